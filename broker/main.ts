@@ -61,6 +61,8 @@ async function runCommand(): Promise<void> {
   // A reader such as `head` may exit early. Commands see EPIPE where they write; a broker keeps serving.
   for (const stream of [process.stdout, process.stderr]) {
     stream.on('error', (error: NodeJS.ErrnoException) => {
+      // A command may still have to clean up after its terminal has closed.
+      if (error.code === 'EIO' && stream.isTTY) return;
       if (error.code !== 'EPIPE') throw error;
     });
   }

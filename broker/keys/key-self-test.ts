@@ -55,6 +55,8 @@ export function isTransientTokenError(error: unknown): boolean {
   );
 }
 
+type Encryptions = Pick<EncryptionCounter, 'take'>;
+
 export const SELF_TEST_TIMEOUT_MS = 10_000;
 const CANARY_BYTES = 32;
 
@@ -63,7 +65,7 @@ export async function createSelfTestValue(
   key: Pick<KeyVersion, 'name' | 'version' | 'purpose' | 'algorithms' | 'spec'>,
   token: TokenAdapter,
   attributes: ObjectAttributes,
-  encryptions: EncryptionCounter,
+  encryptions: Encryptions,
 ): Promise<Uint8Array> {
   if (key.purpose === 'sign') return new Uint8Array();
   const ref = 0xffff_fffe;
@@ -101,7 +103,7 @@ export async function createSelfTestValue(
 
 export interface SelfTestOptions {
   readonly origin: string;
-  readonly encryptions: EncryptionCounter;
+  readonly encryptions: Encryptions;
 }
 
 /** What a request asks of a token. */
@@ -118,7 +120,7 @@ function ownContext(): OperationContext {
 /** Counts one encryption against the key, and returns a context that also counts each of its repeats. */
 async function countEncryption(
   { name, version }: Named,
-  encryptions: EncryptionCounter,
+  encryptions: Encryptions,
   context: OperationContext,
 ): Promise<OperationContext> {
   const count = () => encryptions.take(name, version);
@@ -179,7 +181,7 @@ export async function testOperation(
 async function testEncryption(
   { token, object }: Binding,
   version: KeyVersion,
-  encryptions: EncryptionCounter,
+  encryptions: Encryptions,
 ): Promise<string | undefined> {
   const context = ownContext();
   const plaintext = randomBytes(CANARY_BYTES);
@@ -281,7 +283,7 @@ async function useOnce(
   ref: number,
   version: KeyVersion,
   { publicKey }: TokenObject,
-  encryptions: EncryptionCounter,
+  encryptions: Encryptions,
   context: OperationContext,
 ): Promise<void> {
   const plaintext = randomBytes(CANARY_BYTES);

@@ -5,6 +5,7 @@ import type { NewObject } from '../adapter.ts';
 import type { Profile } from './profile.ts';
 
 const ID_BYTES = 16;
+const MAX_KEY_NAME_BYTES = 128;
 
 /** True if a foreign object may have this CKA_ID by chance. Only the label then proves who created an object. */
 export function isShortId(ckaId: string): boolean {
@@ -35,4 +36,11 @@ export function isGeneratedLabel(label: string, profile?: Pick<Profile, 'labelFo
   const form =
     profile?.labelFormat === 'alphanumeric' ? /^\w+v\d+([0-9a-f]{8})?$/ : /^[\w./-]+#\d+(~[0-9a-f]{8})?$/;
   return form.test(label);
+}
+
+/** Names a test key of `doctor`. The name is as long as a key's can be, and has every kind of character that the label keeps. */
+export function testKeyIdentifiers(profile: Profile): Pick<NewObject, 'ckaId' | 'label'> {
+  const start = profile.labelFormat === 'alphanumeric' ? 'lastmiledoctor' : 'lastmile/doctor-test_key.';
+  const end = `doctor${randomBytes(6).toString('hex')}`;
+  return newIdentifiers(`${start.padEnd(MAX_KEY_NAME_BYTES - end.length, 'x')}${end}#1000`, [profile]);
 }

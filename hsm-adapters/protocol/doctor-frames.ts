@@ -1,6 +1,6 @@
 /** Defines the frames between `lastmile doctor` and the child process that loads the module. */
 
-import type { NewObject, ObjectAttributes, TokenConfig } from '../adapter.ts';
+import type { NewObject, TokenConfig } from '../adapter.ts';
 import type { Algorithm } from '../algorithms.ts';
 import type { ProfileOverrides } from '../profiles/profile.ts';
 
@@ -28,11 +28,12 @@ export type DoctorCommand =
       readonly overrides?: object | undefined;
       readonly serial?: string | undefined;
       readonly label?: string | undefined;
-      readonly pin: { readonly file: string };
+      readonly pin: { readonly file: string } | undefined;
+      readonly role?: TokenConfig['role'];
       readonly require?: TokenConfig['require'];
       readonly sessions: number;
-      /** The duration of the measurement for each session count. */
-      readonly measureMs: number;
+      /** Skips every test that creates a key. */
+      readonly isReadOnly?: boolean;
     }
   /** Removes test keys. Send it only with a PIN that the token has just accepted. */
   | {
@@ -42,7 +43,8 @@ export type DoctorCommand =
       readonly overrides?: object | undefined;
       readonly serial?: string | undefined;
       readonly label?: string | undefined;
-      readonly pin: { readonly file: string };
+      readonly pin: { readonly file: string } | undefined;
+      readonly role?: TokenConfig['role'];
       readonly keys: readonly TrialKey[];
     };
 
@@ -83,17 +85,6 @@ export interface Inventory {
   readonly silentSlots: readonly string[];
 }
 
-export interface LoadFinding {
-  readonly algorithm: Algorithm;
-  readonly sessions: number;
-  readonly perSecond: number;
-  readonly p50Ms: number;
-  readonly p99Ms: number;
-  /** The number of invalid signatures at this session count. `failed` counts operations that returned an error. */
-  readonly wrong: number;
-  readonly failed: number;
-}
-
 export type DoctorFinding =
   /** Announces the next step. After a crash, the last one identifies the cause. */
   | { readonly kind: 'step'; readonly step: string }
@@ -114,13 +105,9 @@ export type DoctorFinding =
       readonly why?: string | undefined;
       /** Set if only a session key could be tested: the reason that `keys create` would fail. */
       readonly notCreated?: string | undefined;
-      /** The test key as it was read back. The public key is in base64. */
-      readonly attributes?:
-        | (Omit<ObjectAttributes, 'publicKey'> & { readonly publicKey: string })
-        | undefined;
+      /** True if the test ran with a token object. */
+      readonly hasStoredKey: boolean;
     }
-  /** The algorithms for which keys can be created and used once every `fix` is applied. */
-  | { readonly kind: 'creatable'; readonly algorithms: readonly Algorithm[] }
   /** A confirmed correction. `overrides` includes the configured ones and all earlier corrections. */
   | { readonly kind: 'fix'; readonly overrides: ProfileOverrides; readonly reasons: readonly string[] }
   | { readonly kind: 'unfixable'; readonly says: string }
@@ -129,6 +116,5 @@ export type DoctorFinding =
   | (TrialKey & { readonly kind: 'trial-key'; readonly is: 'made' | 'removed' })
   /** The process has finished, and stays logged in until it gets `Stop`. */
   | { readonly kind: 'holding' }
-  | { readonly kind: 'load'; readonly load: LoadFinding }
   | { readonly kind: 'failed'; readonly why: string }
   | { readonly kind: 'done' };

@@ -502,6 +502,37 @@ static int is_drawn(void) {
   return (z ^ z >> 31) % 100 < number("failingPercent");
 }
 
+static word count_keys(word session) {
+  word total = 0, handles[64], found = 0;
+  for (word class = CKO_PRIVATE_KEY; class <= CKO_SECRET_KEY; class++) {
+    struct attribute wanted = {CKA_CLASS, &class, sizeof class};
+    REAL(FIND_INIT, session, (word)&wanted, 1);
+    REAL(FIND, session, (word)handles, 64, (word)&found);
+    REAL(FIND_FINAL, session);
+    total += found;
+  }
+  return total;
+}
+
+/* Returns the code with which a limited or broken device refuses the call, or 0. */
+static word limitation(int n, word *a) {
+  enum { CKR_KEY_HANDLE_INVALID = 0x60, CKR_KEY_FUNCTION_NOT_PERMITTED = 0x68, CKR_TOKEN_WRITE_PROTECTED = 0xe2 };
+  static word has_generated, searching_session, sessions;
+  enum { CLOSES_SESSION = 13, CKR_SESSION_COUNT = 0xb1 };
+  int generates = n == GENERATE_KEY || n == GENERATE_KEY_PAIR;
+  int starts = n == SIGN_INIT || n == ENCRYPT_INIT || n == DECRYPT_INIT;
+  if (generates) has_generated = 1;
+  if (n == FIND_INIT) searching_session = a[0];
+  if (generates && text("maxKeys") && count_keys(a[0]) >= number("maxKeys")) return CKR_DEVICE_MEMORY;
+  if (starts && number("handlesPerSession") && a[0] != searching_session) return CKR_KEY_HANDLE_INVALID;
+  if (lists("failingAfterRestart", n) && !has_generated) return CKR_KEY_FUNCTION_NOT_PERMITTED;
+  if (n == OPEN_SESSION && (a[1] & 2) && number("writeProtected")) return CKR_TOKEN_WRITE_PROTECTED;
+  if (n == OPEN_SESSION && text("sessionsPerProcess") && sessions >= number("sessionsPerProcess")) return CKR_SESSION_COUNT;
+  if (n == OPEN_SESSION) sessions++;
+  if (n == CLOSES_SESSION) sessions--;
+  return 0;
+}
+
 static word run(int n, word *a) {
   struct template first, second;
   struct mechanism mechanism = {0};
@@ -510,6 +541,7 @@ static word run(int n, word *a) {
     struct timespec wait = {delay / 1000000, delay % 1000000 * 1000};
     while (nanosleep(&wait, &wait) != 0) {}
   }
+  if ((result = limitation(n, a)) != 0) return result;
   if (lists("missingFunctions", n)) return CKR_FUNCTION_NOT_SUPPORTED;
   if (lists("failingFunctions", n) && (text("failingInputBytes") == NULL || number("failingInputBytes") == a[2]) && is_drawn())
     return fail(n, a, number("failureCode"));

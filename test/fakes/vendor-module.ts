@@ -79,6 +79,16 @@ interface AllSwitches {
   delayMicros: number;
   /** New token objects fail with CKR_DEVICE_MEMORY. */
   full: boolean;
+  /** Generation fails with CKR_DEVICE_MEMORY while the token has this many private and secret keys. */
+  maxKeys: number;
+  /** Further sessions fail with CKR_SESSION_COUNT. */
+  sessionsPerProcess: number;
+  /** Read-write sessions are refused. */
+  writeProtected: boolean;
+  /** A key's handle works only in the session that searched last. */
+  handlesPerSession: boolean;
+  /** These functions fail in a process that has generated no key. */
+  failingAfterRestart: Names<'C'>;
   /** These functions return `failureCode`. */
   failingFunctions: Names<'C'>;
   failureCode: number;

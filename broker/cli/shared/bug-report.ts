@@ -26,7 +26,7 @@ export function bugReport(version: string, options: DoctorOptions, outcome: Doct
       module: options.module && basename(options.module),
       error: safeWords(outcome.message) ?? [],
     };
-  const { library, profile, examined } = outcome;
+  const { library, profile, examined, verdict } = outcome;
   return {
     ...head,
     module: basename(outcome.module),
@@ -46,6 +46,11 @@ export function bugReport(version: string, options: DoctorOptions, outcome: Doct
         mechanisms,
       }),
     ),
+    verdict: verdict && {
+      ...verdict,
+      // An error can quote the label or CKA_ID of an existing key.
+      algorithms: verdict.algorithms.map((one) => ({ ...one, why: safeWords(one.why) })),
+    },
     examined: examined && {
       login: examined.login,
       loginDetail: safeWords(examined.loginDetail),

@@ -1,6 +1,6 @@
 /** Defines the options and the report of `lastmile doctor`. */
 
-import type { TokenConfig } from '../../../hsm-adapters/adapter.ts';
+import type { LOGINS, ObjectQuery, TokenConfig } from '../../../hsm-adapters/adapter.ts';
 
 export interface DoctorReport {
   readonly module: string;
@@ -14,6 +14,8 @@ export interface DoctorReport {
   readonly silentSlots: readonly string[];
   /** Undefined if no PIN was given. */
   readonly examined: DoctorExamination | undefined;
+  /** Set with `examined`. */
+  readonly verdict?: DoctorVerdict | undefined;
   /** The recommended section of lastmile.yaml. Undefined if no token was selected, or the broker would refuse it. */
   readonly recommended: string | undefined;
   /** The same settings as arguments of `init --production`. Undefined for a token that is already configured. */
@@ -79,21 +81,46 @@ export interface DoctorExamination {
   readonly logKey: 'Ed25519' | 'ES256' | 'none' | undefined;
   /** Deviations from the profile. If `isFixed`, the recommended overrides cover it. */
   readonly quirks: readonly { readonly says: string; readonly isFixed: boolean }[];
-  readonly loads: readonly {
-    readonly algorithm: string;
-    readonly sessions: number;
-    readonly perSecond: number;
-    readonly p50Ms: number;
-    readonly p99Ms: number;
-    readonly wrong: number;
-    readonly failed: number;
-  }[];
+  readonly loads: readonly DoctorLoad[];
   /** CKA_IDs of test keys that may remain on the token. */
   readonly left: readonly string[];
   /** For `crashed` and `hung`, `endDetail` names the step that was running. */
   readonly end: 'done' | 'failed' | 'crashed' | 'hung';
   readonly endDetail: string | undefined;
 }
+
+export interface DoctorLoad {
+  readonly algorithm: string;
+  readonly sessions: number;
+  readonly perSecond: number;
+  readonly p50Ms: number;
+  readonly p99Ms: number;
+  /** The number of wrong results. `failed` counts operations that returned an error. */
+  readonly wrong: number;
+  readonly failed: number;
+}
+
+/** What a broker can do with the token, given the recommended settings. */
+export interface DoctorVerdict {
+  readonly result: 'usable' | 'unusable' | 'undecided';
+  /** A fixed phrase, set unless the token is usable. */
+  readonly why?: string;
+  readonly keys: 'created' | 'existing';
+  readonly algorithms: readonly QualifiedAlgorithm[];
+  /** The recommended size of the session pool. */
+  readonly sessions: number;
+}
+
+export interface QualifiedAlgorithm {
+  readonly algorithm: string;
+  readonly works: boolean;
+  readonly failedAt?: 'create' | 'use' | 'restart' | 'load';
+  readonly why?: string | undefined;
+  /** The existing key has usages beyond this algorithm's, so its import needs `--as-is`. */
+  readonly needsAsIs?: true;
+}
+
+export type ExistingKeyName = Pick<ObjectQuery, 'ckaId' | 'label'>;
 
 export interface DoctorOptions {
   /** An absolute path. If undefined, the configured token's module or the distribution's SoftHSM2 is used. */
@@ -103,6 +130,7 @@ export interface DoctorOptions {
   readonly serial: string | undefined;
   /** An absolute path. */
   readonly pinFile: string | undefined;
+  readonly login?: (typeof LOGINS)[number] | undefined;
   /** The module's working directory, as an absolute path. */
   readonly directory: string;
   readonly environment: Readonly<Record<string, string>>;
@@ -116,5 +144,8 @@ export interface DoctorOptions {
   readonly sessions: number;
   readonly measureMs: number;
   readonly hangLimitMs: number;
+  /** If there are any, the token is judged by these keys, and none is created. */
+  readonly keys?: readonly ExistingKeyName[];
+  readonly onProgress?: ((step: string) => void) | undefined;
   readonly warn?: ((message: string) => void) | undefined;
 }

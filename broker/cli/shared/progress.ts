@@ -22,6 +22,7 @@ const ACTIVITIES: Readonly<Record<string, string>> = {
   'audit verify': 'Verifying',
   'backup create': 'Creating the backup',
   'backup verify': 'Verifying the backup',
+  doctor: 'Testing',
   'incident report': 'Writing the report',
   'keys dossier': 'Compiling the dossier',
   'policy simulate': 'Replaying requests',

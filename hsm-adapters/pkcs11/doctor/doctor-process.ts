@@ -12,8 +12,8 @@ import { findProfile } from '../../profiles/profiles.ts';
 import { type DoctorCommand, type DoctorFinding, DoctorFrame } from '../../protocol/doctor-frames.ts';
 import type { AsyncCryptoki } from '../cryptoki/async-cryptoki.ts';
 import { loadModule } from '../cryptoki/shim.ts';
-import { login, Pin } from '../sessions/login.ts';
-import { asyncCalls, loadToken, openForObjects } from '../sessions/token-access.ts';
+import { Pin } from '../sessions/login.ts';
+import { asyncCalls, loadToken, logInToToken, openForObjects } from '../sessions/token-access.ts';
 import { readInventory } from './inventory.ts';
 import { removeProbeKeys } from './probe-keys.ts';
 import { runTokenChecks } from './token-checks.ts';
@@ -92,22 +92,24 @@ async function examineToken(order: Extract<DoctorCommand, { part: 'examination' 
 }
 
 function removeKeys(order: Extract<DoctorCommand, { part: 'removal' }>): void {
-  const { cryptoki, token, pin } = openToken(order);
+  const { cryptoki, token, profile, pin } = openToken(order);
   tell({ kind: 'step', step: 'removing the test keys' });
   const session = openForObjects(cryptoki, token.slot);
-  const { outcome, why } = login(cryptoki, session, pin);
+  const { outcome, why } = logInToToken(cryptoki, token.slot, profile, session, pin);
   tell({ kind: 'login', outcome });
   if (outcome !== 'accepted') throw new Error(`login failed: ${why ?? outcome}`);
   removeProbeKeys(cryptoki, session, order.keys, tell);
 }
 
 function openToken(order: Exclude<DoctorCommand, { part: 'inventory' }>) {
-  const profile = findProfile(order.profile, order.overrides);
+  const profile = findProfile(order.profile, order.overrides, order.role);
   if (profile === undefined) throw new Error(`no profile \`${order.profile}\``);
   // Read the PIN before dropping privileges. The module runs as another user.
-  const pin = Pin.read(order.pin, (message) => {
-    if (order.part === 'examination') tell({ kind: 'warning', message });
-  });
+  const pin =
+    order.pin &&
+    Pin.read(order.pin, (message) => {
+      if (order.part === 'examination') tell({ kind: 'warning', message });
+    });
   isolate();
   return { ...loadToken(order.module, profile, order), profile, pin };
 }

@@ -1,10 +1,9 @@
 /** Creates and removes the keys with which `lastmile doctor` tests a token. */
 
-import crypto from 'node:crypto';
-import { AdapterError, type NewObject, type ObjectAttributes } from '../../adapter.ts';
+import { AdapterError, type NewObject } from '../../adapter.ts';
 import type { KeyPurpose, KeySpec } from '../../algorithms.ts';
 import { generic } from '../../profiles/generic.ts';
-import { isShortId, newIdentifiers } from '../../profiles/identifiers.ts';
+import { isShortId, testKeyIdentifiers } from '../../profiles/identifiers.ts';
 import type { Profile } from '../../profiles/profile.ts';
 import type { DoctorFinding, TrialKey } from '../../protocol/doctor-frames.ts';
 import { CKA } from '../cryptoki/constants.ts';
@@ -23,8 +22,6 @@ export interface ProbeKey {
   /** DER SubjectPublicKeyInfo, or empty for a secret key. */
   readonly publicKey: Uint8Array;
   readonly object: Omit<Parameters<RequestDispatcher['bind']>[1], 'knownGood' | 'placement'>;
-  /** Undefined for a session key. */
-  readonly attributes?: ObjectAttributes;
   /** For a session key, the reason that `keys create` would fail. */
   readonly notCreated?: string;
 }
@@ -78,11 +75,14 @@ export class ProbeKeys {
   readonly #tell: (finding: DoctorFinding) => void;
   readonly #known = new Map<string, { settings: string; object: NewObject; key: ProbeKey | Refusal }>();
 
-  constructor(token: TokenCalls, tell: (finding: DoctorFinding) => void) {
-    const { cryptoki, slot } = token;
+  constructor(
+    token: TokenCalls,
+    tell: (finding: DoctorFinding) => void,
+    session = openForObjects(token.cryptoki, token.slot),
+  ) {
     this.#token = token;
-    this.#cryptoki = cryptoki;
-    this.session = openForObjects(cryptoki, slot);
+    this.#cryptoki = token.cryptoki;
+    this.session = session;
     this.#tell = tell;
   }
 
@@ -165,8 +165,9 @@ export class ProbeKeys {
     const { replicas } = administration;
     let open: Awaited<ReturnType<typeof replicas.openTransport>> | undefined;
     try {
-      open = isSent ? await replicas.openTransport() : undefined;
+      // The announcement also grants the time to generate the transport key.
       const source = this.#announce(profile, kind);
+      open = isSent ? await replicas.openTransport() : undefined;
       const [wrapped] = (await replicas.generate(source, open === undefined ? [] : [open.publicKey]))
         .replicas;
       if (open === undefined || wrapped === undefined) return await found(administration, source);
@@ -180,13 +181,8 @@ export class ProbeKeys {
     }
   }
 
-  /** The name is as long as a key's can be, and has every kind of character that the label keeps. */
   #announce(profile: Profile, kind: KeyKind): NewObject {
-    const start = profile.labelFormat === 'alphanumeric' ? 'lastmiledoctor' : 'lastmile/doctor-test_key.';
-    const end = `doctor${crypto.randomBytes(6).toString('hex')}`;
-    const names = newIdentifiers(`${start.padEnd(MAX_KEY_NAME_BYTES - end.length, 'x')}${end}#1000`, [
-      profile,
-    ]);
+    const names = testKeyIdentifiers(profile);
     this.#tell({ kind: 'trial-key', ...names, is: 'made' });
     return { ...names, ...kind };
   }
@@ -214,10 +210,9 @@ async function found(administration: Administration, { ckaId, spec }: NewObject)
     kind: isSecret(spec) ? 'secret' : 'private',
   });
   const { usages, permitted, publicKey } = attributes;
-  return { publicKey, attributes, object: { handle, spec, usages, permitted } };
+  return { publicKey, object: { handle, spec, usages, permitted } };
 }
 
-const MAX_KEY_NAME_BYTES = 128;
 /** A test key's label of this length is random enough to identify it on a token that ignores CKA_ID. */
 export const UNIQUE_LABEL_BYTES = 16;
 

@@ -40,7 +40,6 @@ async function findingsOn(
       pin: { file: join(directory, 'pin') },
       require,
       sessions: 4,
-      measureMs: 10,
     },
     pin: Pin.read({ file: join(directory, 'pin') }),
     tell: (finding) => findings.push(finding),

@@ -1,4 +1,4 @@
-/** Tests a token's algorithms, session limit and throughput with temporary keys. */
+/** Finds a token's session limit and quirks with temporary keys. Real workers then qualify it with the overrides. */
 
 import crypto from 'node:crypto';
 import { setImmediate } from 'node:timers/promises';
@@ -11,7 +11,7 @@ import {
 } from '../../algorithms.ts';
 import { unmetRequirements } from '../../firmware.ts';
 import type { Profile } from '../../profiles/profile.ts';
-import type { DoctorCommand, DoctorFinding, LoadFinding } from '../../protocol/doctor-frames.ts';
+import type { DoctorCommand, DoctorFinding } from '../../protocol/doctor-frames.ts';
 import type { WorkerFailure } from '../../protocol/worker-frames.ts';
 import type { AsyncCryptoki } from '../cryptoki/async-cryptoki.ts';
 import { ckrName } from '../cryptoki/ckr.ts';
@@ -22,7 +22,7 @@ import { GCM_TAG_BYTES, signingMechanism } from '../cryptoki/mechanisms.ts';
 import { modeOf } from '../objects/fips-mode.ts';
 import type { Pin } from '../sessions/login.ts';
 import type { SessionPool } from '../sessions/session-pool.ts';
-import type { FoundToken } from '../sessions/token.ts';
+import { type FoundToken, requiresLogin } from '../sessions/token.ts';
 import { logInToToken, openForObjects, openForUse, openPool } from '../sessions/token-access.ts';
 import type { WorkerSession } from '../sessions/worker-session.ts';
 import { RequestDispatcher, type Sealed } from '../worker/request-dispatcher.ts';
@@ -37,7 +37,7 @@ interface Examination {
   readonly token: FoundToken;
   readonly profile: Profile;
   readonly order: Extract<DoctorCommand, { readonly part: 'examination' }>;
-  readonly pin: Pin;
+  readonly pin: Pin | undefined;
   readonly tell: (finding: DoctorFinding) => void;
 }
 
@@ -45,17 +45,22 @@ export async function runTokenChecks(examination: Examination): Promise<void> {
   const { cryptoki, token, profile, order, pin, tell } = examination;
   const rejectionReason = reasonToSkipLogin(examination);
   if (rejectionReason !== undefined) {
-    pin.forget();
+    pin?.forget();
     tell({ kind: 'login', outcome: 'not-tried', why: rejectionReason });
     return;
   }
   tell({ kind: 'step', step: 'logging in' });
   const { anchor, refused } = openAnchor(examination);
-  const spare = pin.copy();
-  if (!logIn(examination, profile, anchor, pin)) return spare.forget();
+  const spare = pin?.copy();
+  if (!logIn(examination, profile, anchor, pin)) return spare?.forget();
   tell({ kind: 'step', step: `opening ${order.sessions} sessions` });
   // Open the administration session first, because a worker also needs one in addition to its pool.
-  const keys = new ProbeKeys({ cryptoki, calls: examination.calls, slot: token.slot }, tell);
+  const writable = order.isReadOnly ? undefined : openWritable(examination);
+  const keys = new ProbeKeys(
+    { cryptoki, calls: examination.calls, slot: token.slot },
+    tell,
+    writable ?? anchor,
+  );
   const probe = new TokenProbe(examination, keys);
   const search = new OverrideSearch(profile, order.overrides ?? {}, {
     keys,
@@ -66,6 +71,7 @@ export async function runTokenChecks(examination: Examination): Promise<void> {
   if (refused !== undefined)
     search.adopt([{ says: 'the token refuses read-only sessions', set: { readOnlySessions: false } }]);
   const tryLoginPerSession = (): boolean => {
+    if (spare === undefined) return false;
     if (search.profile.loginPerSession || !logInPerSession(examination, keys.session, spare)) return false;
     search.adopt([{ says: 'each session needs its own login', set: { loginPerSession: true } }]);
     return true;
@@ -74,7 +80,11 @@ export async function runTokenChecks(examination: Examination): Promise<void> {
   const opened = openAsMany(() => openForUse(cryptoki, token.slot, configured), order.sessions);
   for (const session of opened.sessions) cryptoki.closeSession(session);
   tell({ kind: 'sessions', opened: opened.sessions.length, refusedWith: opened.refusedWith });
-  let results = await probe.algorithms(configured);
+  if (opened.sessions.length === 0) {
+    tell({ kind: 'unfixable', says: 'the token grants too few sessions to search for overrides' });
+    return spare?.forget();
+  }
+  let results = await probe.algorithms(configured, writable === undefined ? [] : CORE_ALGORITHMS);
   try {
     cryptoki.requirePresent(keys.session);
   } catch (error) {
@@ -91,6 +101,7 @@ export async function runTokenChecks(examination: Examination): Promise<void> {
       },
     ]);
   }
+  if (writable === undefined) return spare?.forget();
   const correct = async (): Promise<readonly string[]> => {
     const unfixable = await search.templates();
     await search.gcm();
@@ -105,32 +116,24 @@ export async function runTokenChecks(examination: Examination): Promise<void> {
     [...results.values()].some(({ why }) => why?.includes('CKR_USER_NOT_LOGGED_IN')) ||
     (withKey.length > 0 && withKey.every(({ why }) => why !== undefined));
   if (isLockedOut && tryLoginPerSession()) unfixable = await correct();
-  spare.forget();
+  spare?.forget();
   for (const says of unfixable) tell({ kind: 'unfixable', says });
   search.gaps(results);
   const creatable = CORE_ALGORITHMS.filter((algorithm) => isCreatable(results.get(algorithm)!));
-  tell({ kind: 'creatable', algorithms: creatable });
   await search.wrapping(creatable);
-  for (const algorithm of BENCHMARKED) {
-    const { key, why } = results.get(algorithm)!;
-    if (key !== undefined && why === undefined)
-      await probe.load(search.profile, algorithm, key, Math.max(1, opened.sessions.length));
-  }
   // Bad input comes last, because it may crash the module.
   for (const [algorithm, { key, why }] of results)
     if (key !== undefined && why === undefined) await probe.badInput(search.profile, algorithm, key);
   await search.messageLimit(results);
   // These results are only reported, and lead to no override.
   await probe.algorithms(search.profile, OPTIONAL_ALGORITHMS);
-  // A worker cannot even log in with the configured profile.
-  if (refused !== undefined) throw refused;
 }
 
 function logIn(
   { cryptoki, token, tell }: Examination,
   profile: Profile,
   session: SessionHandle,
-  pin: Pin,
+  pin: Pin | undefined,
 ): boolean {
   const { outcome, ckr, why } = logInToToken(
     cryptoki,
@@ -149,7 +152,7 @@ function logIn(
 function logInPerSession(examination: Examination, session: SessionHandle, pin: Pin): boolean {
   const { cryptoki, profile, tell } = examination;
   try {
-    pin.copy().use((text) => cryptoki.login(session, CKU.USER, text));
+    pin.copy().use((text) => cryptoki.login(session, profile.userType ?? CKU.USER, text));
   } catch (error) {
     if (reasonOf(error).includes('ALREADY_LOGGED_IN')) return false;
     if (reasonOf(error).includes('CKR_PIN_'))
@@ -172,8 +175,19 @@ function openAnchor({ cryptoki, token, profile }: Examination): {
   }
 }
 
+/** Returns undefined if the token is write-protected or has no second session. */
+function openWritable({ cryptoki, token }: Examination): SessionHandle | undefined {
+  try {
+    return openForObjects(cryptoki, token.slot);
+  } catch (error) {
+    if (/CKR_(TOKEN_WRITE_PROTECTED|SESSION_COUNT)/.test(reasonOf(error))) return undefined;
+    throw error;
+  }
+}
+
 function reasonToSkipLogin({ cryptoki, token, profile, order }: Examination): string | undefined {
   const { flags, firmware, model } = token.raw;
+  if (order.pin === undefined && requiresLogin(token)) return 'the token requires a PIN';
   // A diagnostic must never use up the last PIN retry and lock the token.
   if ((flags & CKF.USER_PIN_LOCKED) !== 0) return 'the PIN is locked';
   if ((flags & CKF.USER_PIN_FINAL_TRY) !== 0) return 'one more wrong PIN would lock the token';
@@ -185,9 +199,6 @@ function reasonToSkipLogin({ cryptoki, token, profile, order }: Examination): st
   );
   return unmet.length === 0 ? undefined : unmet.join('; ');
 }
-
-/** The two most common signing algorithms. Their relative speed varies between devices. */
-const BENCHMARKED = ['ES256', 'RS256'] as const;
 
 function openAsMany(
   open: () => SessionHandle,
@@ -213,16 +224,14 @@ const NO_DEADLINE = Number.MAX_SAFE_INTEGER;
 class TokenProbe {
   readonly #cryptoki: Cryptoki;
   readonly #keys: ProbeKeys;
-  readonly #order: Examination['order'];
   readonly #tell: Examination['tell'];
   readonly #slot: SlotHandle;
   readonly #answers = new Map<number, (outcome: Buffer | WorkerFailure) => void>();
   #nextId = 1;
 
-  constructor({ cryptoki, token, order, tell }: Examination, keys: ProbeKeys) {
+  constructor({ cryptoki, token, tell }: Examination, keys: ProbeKeys) {
     this.#cryptoki = cryptoki;
     this.#keys = keys;
-    this.#order = order;
     this.#tell = tell;
     this.#slot = token.slot;
   }
@@ -252,79 +261,23 @@ class TokenProbe {
       await setImmediate();
       const { spec, purpose } = keyKindOf(algorithm);
       const made = await this.#keys.key(profile, spec, purpose);
+      // This ends the longer time limit of key generation.
+      this.#tell({ kind: 'step', step: `trying ${algorithm}` });
       const { key, why } =
         'why' in made
           ? { key: undefined, why: made.why }
           : { key: made, why: await this.use(profile, algorithm, made) };
       results.set(algorithm, { key, why });
-      const attributes = key?.attributes && {
-        ...key.attributes,
-        publicKey: Buffer.from(key.publicKey).toString('base64'),
-      };
       this.#tell({
         kind: 'algorithm',
         algorithm,
         works: why === undefined,
         why,
         notCreated: key?.notCreated,
-        attributes,
+        hasStoredKey: key !== undefined && key.notCreated === undefined,
       });
     }
     return results;
-  }
-
-  /** Measures throughput with one key on an increasing number of sessions, then verifies every signature. */
-  async load(profile: Profile, algorithm: 'ES256' | 'RS256', key: ProbeKey, most: number): Promise<void> {
-    for (const sessions of powersUpTo(most)) {
-      this.#tell({ kind: 'step', step: `${algorithm} on ${sessions} sessions at once` });
-      this.#tell({ kind: 'load', load: await this.#measure(profile, algorithm, key, sessions) });
-    }
-  }
-
-  async #measure(
-    profile: Profile,
-    algorithm: 'ES256' | 'RS256',
-    key: ProbeKey,
-    sessions: number,
-  ): Promise<LoadFinding> {
-    const { admission, pool } = this.#worker(profile, sessions);
-    admission.bind(1, key.object);
-    const times: number[] = [];
-    const outcomes: { readonly message: Buffer; readonly signature: Buffer }[] = [];
-    let failed = 0;
-    const start = performance.now();
-    const lane = async (): Promise<void> => {
-      while (performance.now() - start < this.#order.measureMs) {
-        const message = crypto.randomBytes(32);
-        const digest = crypto.createHash('sha256').update(message).digest();
-        const from = performance.now();
-        const outcome = await this.#request((id) =>
-          admission.sign(id, 1, ALGORITHMS.indexOf(algorithm), NO_DEADLINE, digest),
-        );
-        times.push(performance.now() - from);
-        if (Buffer.isBuffer(outcome)) outcomes.push({ message, signature: outcome });
-        else failed += 1;
-      }
-    };
-    await Promise.all(Array.from({ length: sessions }, lane));
-    const elapsed = performance.now() - start;
-    pool.close();
-    const publicKey = publicKeyOf(key);
-    const wrong = outcomes.filter(
-      ({ message, signature }) => !verifies(algorithm, publicKey, message, signature),
-    ).length;
-    times.sort((a, b) => a - b);
-    const at = (share: number) =>
-      round(times[Math.min(times.length - 1, Math.floor(times.length * share))] ?? 0);
-    return {
-      algorithm,
-      sessions,
-      perSecond: Math.round((outcomes.length * 1000) / elapsed),
-      p50Ms: at(0.5),
-      p99Ms: at(0.99),
-      wrong,
-      failed,
-    };
   }
 
   /** Reports a token that accepts a damaged ciphertext, or that stops working after one or after an empty message. */
@@ -350,7 +303,7 @@ class TokenProbe {
     input: Buffer = MESSAGE,
     isDamaged = false,
   ): Promise<string | undefined> {
-    const { admission, pool } = this.#worker(profile, 1);
+    const { admission, pool } = this.#worker(profile);
     const ref = this.#nextId;
     admission.bind(ref, key.object);
     // A device's limit may include the associated data, so it is taken out of a long message.
@@ -419,13 +372,10 @@ class TokenProbe {
     });
   }
 
-  #worker(
-    profile: Profile,
-    sessions: number,
-  ): { admission: RequestDispatcher; pool: SessionPool<WorkerSession> } {
+  #worker(profile: Profile): { admission: RequestDispatcher; pool: SessionPool<WorkerSession> } {
     const pool = openPool(this.#cryptoki, this.#slot, profile, {
-      sessions,
-      maxQueued: sessions,
+      sessions: 1,
+      maxQueued: 1,
       now: () => 0,
       closeFailed: () => undefined,
     });
@@ -475,16 +425,6 @@ function verifies(algorithm: Algorithm, key: crypto.KeyObject, message: Buffer, 
   return crypto.verify(hashOf(algorithm), message, { key, ...how }, signature);
 }
 
-function powersUpTo(most: number): readonly number[] {
-  const numbers: number[] = [];
-  for (let sessions = 1; sessions < most; sessions *= 2) numbers.push(sessions);
-  return [...numbers, most];
-}
-
 function reasonOf(error: unknown): string {
   return error instanceof Error ? error.message : 'not an error';
-}
-
-function round(milliseconds: number): number {
-  return Math.round(milliseconds * 100) / 100;
 }

@@ -153,7 +153,9 @@ describe.runIf(process.getuid?.() === 0).each(DEVICES)(
     it('doctor recognises the device and leaves no key behind', async () => {
       const before = countObjects(at('token'));
       const report = JSON.parse(
-        await run(`doctor ${tokenOptions} --sessions 1 --measure 1 --json`),
+        await run(
+          `doctor ${tokenOptions} --sessions 1 --measure 1 --json${importsOnly ? ' --key-label log' : ''}`,
+        ),
       ) as DoctorReport;
       expect(report).toMatchObject({
         profile: { name: profile, chosen: 'recognised' },

@@ -79,7 +79,7 @@ test('doctor names the attributes that an HSM rejects, and prints overrides that
     omits: ['CKA_COPYABLE', 'CKA_MODIFIABLE', 'CKA_SIGN_RECOVER', 'CKA_VERIFY_RECOVER'],
     key_wrap: { aes_kwp: 0x8000_216f },
   });
-  expect(first.examined).toMatchObject({ logKey: 'ES256', end: 'failed', left: [] });
+  expect(first.examined).toMatchObject({ logKey: 'ES256', end: 'done', left: [] });
   expect(storedObjects()).toEqual([]);
 
   for (const name of ['bundle.pem', 'broker.pem', 'broker.key', 'policy.yaml'])

@@ -28,15 +28,11 @@ describe('lastmile doctor on a token without session objects', () => {
           label: token.label,
           pin: { file: token.pin.kind === 'file' ? token.pin.path : '' },
           sessions: 2,
-          measureMs: 50,
         },
       );
       expect({ end, detail }).toEqual({ end: 'done', detail: undefined });
       const works = findings.flatMap((one) => (one.kind === 'algorithm' && one.works ? [one.algorithm] : []));
       expect(new Set(works)).toEqual(new Set(ALGORITHMS.filter((name) => !tpm2.lacks.includes(name))));
-      const loads = findings.flatMap((one) => (one.kind === 'load' ? [one.load] : []));
-      expect(loads.map(({ sessions }) => sessions)).toEqual([1, 2]);
-      for (const load of loads) expect(load).toMatchObject({ wrong: 0, failed: 0 });
       // This includes RSA keys that failed to sign, which the module holds until it is unloaded.
       expect(left).toEqual([]);
       expect(holdCeremony(module, token, { make: 'count-objects' })).toBe('0');

@@ -1,38 +1,23 @@
 /** Implements `lastmile doctor`, which tests a PKCS#11 module and recommends a configuration for it. */
 
 import { statSync } from 'node:fs';
-import { isPlaceholderSerial, type PinReference } from '../../../../hsm-adapters/adapter.ts';
-import {
-  type Algorithm,
-  OPTIONAL_ALGORITHMS,
-  purposeOf,
-  specFor,
-} from '../../../../hsm-adapters/algorithms.ts';
+import { isPlaceholderSerial } from '../../../../hsm-adapters/adapter.ts';
 import { vendorFirmware } from '../../../../hsm-adapters/firmware.ts';
 import type { Profile } from '../../../../hsm-adapters/profiles/profile.ts';
 import { findProfile, PROFILE_NAMES } from '../../../../hsm-adapters/profiles/profiles.ts';
 import { suggestProfile } from '../../../../hsm-adapters/profiles/suggest.ts';
 import { toWritten } from '../../../../hsm-adapters/profiles/token-profile.ts';
-import type {
-  DoctorFinding,
-  Inventory,
-  InventoryToken,
-} from '../../../../hsm-adapters/protocol/doctor-frames.ts';
+import type { Inventory, InventoryToken } from '../../../../hsm-adapters/protocol/doctor-frames.ts';
 import { findAccessProblems } from '../../../../hsm-adapters/supervisor/token-files.ts';
 import { initialiseToken } from '../../../../hsm-adapters/supervisor/token-init.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { messageOf } from '../../../common/unknown.ts';
-import { attributeProblem } from '../../../keys/expected-attributes.ts';
 import { environmentFinding } from '../../../server/config/checks.ts';
-import type {
-  DoctorExamination,
-  DoctorOptions,
-  DoctorReport,
-  DoctorToken,
-} from '../../shared/doctor-report.ts';
+import type { DoctorOptions, DoctorReport, DoctorToken } from '../../shared/doctor-report.ts';
 import { checkAdvice } from './acceptance.ts';
+import { examineToken } from './examination.ts';
 import { accessProblems, hostFindings } from './host.ts';
-import { examineAndCleanUp, runDoctorPhase } from './phases.ts';
+import { runDoctorPhase } from './phases.ts';
 import { FILE_ACCESS_HINT, findingsOf, INITIALISE_HINT, recommendedConfig } from './recommendations.ts';
 import {
   type DoctorTarget,
@@ -41,7 +26,6 @@ import {
   resolveDoctorTarget,
   withHostSettings,
 } from './target.ts';
-import { workerProblem } from './worker-trial.ts';
 
 /** Never loads the module here. Each phase runs in a child, isolated like a token worker and killed if it hangs. */
 export async function diagnose(options: DoctorOptions): Promise<DoctorReport> {
@@ -69,21 +53,12 @@ export async function diagnose(options: DoctorOptions): Promise<DoctorReport> {
     .filter(({ is }) => is === 'closed')
     .map(({ says }) => says);
   const token = chosenToken(target, inventory, closed);
-  const {
-    examined,
-    mayStartWorker = false,
-    overrides = target.overrides,
-  } = target.pin === undefined || token === undefined
-    ? { examined: undefined }
-    : await examineToken(target, options, profile, token, target.pin);
+  const { pin } = target;
+  const outcome = pin && token && (await examineToken({ target, profile, inventory, token, pin }, options));
+  const { examined, verdict, overrides = target.overrides } = outcome ?? {};
   const advice = token && recommendedConfig({ ...target, overrides }, profile, token, inventory, examined);
   const checked = advice && checkAdvice(advice.yaml);
-  const accepted = checked?.isValid === true ? advice : undefined;
-  const problem =
-    mayStartWorker && checked?.token !== undefined
-      ? await workerProblem(checked.token, target.user, options.hangLimitMs)
-      : undefined;
-  const failure = problem && `a token worker does not start with the recommended settings: ${problem}`;
+  const accepted = checked?.isValid === true && verdict?.result !== 'unusable' ? advice : undefined;
   return {
     module: target.module,
     user: describeModuleUser(target.user),
@@ -105,7 +80,8 @@ export async function diagnose(options: DoctorOptions): Promise<DoctorReport> {
     },
     tokens: inventory.tokens.map(tokenOf),
     silentSlots: inventory.silentSlots,
-    examined: examined && failure ? { ...examined, end: 'failed', endDetail: failure } : examined,
+    examined,
+    verdict,
     recommended: accepted?.yaml,
     initOptions: options.config === undefined ? accepted?.initOptions : undefined,
     overrides: overrides && toWritten(overrides),
@@ -208,105 +184,6 @@ async function takeInventory(target: DoctorTarget, options: DoctorOptions): Prom
       ? FILE_ACCESS_HINT
       : 'check the path, --env and --directory (for init, --module-directory), and that the worker’s user can read the module’s files',
   });
-}
-
-async function examineToken(
-  target: DoctorTarget,
-  options: DoctorOptions,
-  profile: Profile,
-  token: InventoryToken,
-  pin: PinReference,
-): Promise<{
-  readonly examined: DoctorExamination;
-  readonly mayStartWorker: boolean;
-  readonly overrides?: object | undefined;
-}> {
-  if (pin.kind !== 'file')
-    throw new CliError(EXIT.usage, 'doctor can read a PIN only from a file: use --pin-file without --config');
-  const { findings, end, detail, left, mayLogInAgain } = await examineAndCleanUp(target, options, {
-    part: 'examination',
-    module: target.module,
-    profile: profile.name,
-    overrides: target.overrides,
-    ...(target.serial === undefined || isPlaceholderSerial(target.serial)
-      ? { label: token.label }
-      : { serial: target.serial }),
-    pin: { file: pin.path },
-    require: target.require,
-    sessions: options.sessions,
-    measureMs: options.measureMs,
-  });
-  const login = findings.findLast((finding) => finding.kind === 'login');
-  const sessions = findings.find((finding) => finding.kind === 'sessions');
-  const creatable = findings.find((finding) => finding.kind === 'creatable')?.algorithms;
-  const tried = findings.filter((finding) => finding.kind === 'algorithm');
-  const unsuitable = new Map(tried.map((finding) => [finding.algorithm, unsuitability(finding)]));
-  const isUsable = (algorithm: Algorithm): boolean =>
-    creatable?.includes(algorithm) === true && unsuitable.get(algorithm) === undefined;
-  // Ed25519 sends the whole key status list to the token, and the list grows.
-  const logKeys =
-    profile.maxMessageBytes === undefined ? (['Ed25519', 'ES256'] as const) : (['ES256', 'Ed25519'] as const);
-  const examined: DoctorExamination = {
-    token: token.label,
-    login: login?.outcome ?? 'not-tried',
-    loginDetail: login?.why,
-    sessions:
-      sessions === undefined ? undefined : { opened: sessions.opened, refusedWith: sessions.refusedWith },
-    algorithms: [...Map.groupBy(tried, ({ algorithm }) => algorithm)].map(([algorithm, runs]) => {
-      // Show the error that the overrides cure, or else the one that remains.
-      const isCured =
-        isUsable(algorithm) &&
-        findings.slice(0, findings.indexOf(runs.at(-1)!)).some(({ kind }) => kind === 'fix');
-      const { why: failure, notCreated } = runs.at(isCured ? 0 : -1)!;
-      const why = failure ?? unsuitable.get(algorithm);
-      const works = why === undefined;
-      const unexpected = isUnexpected(profile, algorithm, works);
-      return {
-        algorithm,
-        works,
-        why,
-        unexpected,
-        notCreated,
-        worksWithOverrides: (!works && isUsable(algorithm)) || undefined,
-      };
-    }),
-    wrapping: findings
-      .filter((finding) => finding.kind === 'wrapping')
-      .map(({ type, why }) => ({ type, works: why === undefined, why })),
-    logKey: creatable && (logKeys.find(isUsable) ?? 'none'),
-    quirks: findings.flatMap((finding): DoctorExamination['quirks'] => {
-      if (finding.kind === 'fix') return finding.reasons.map((says) => ({ says, isFixed: true }));
-      return finding.kind === 'unfixable' ? [{ says: finding.says, isFixed: false }] : [];
-    }),
-    loads: findings.flatMap((finding) => (finding.kind === 'load' ? [finding.load] : [])),
-    left,
-    end,
-    endDetail: detail,
-  };
-  const mayStartWorker = mayLogInAgain && end === 'done' && examined.login === 'accepted';
-  return {
-    examined,
-    mayStartWorker,
-    overrides: findings.findLast((finding) => finding.kind === 'fix')?.overrides,
-  };
-}
-
-/** Applies the check that the broker runs on a key before it uses it. */
-function unsuitability({
-  algorithm,
-  attributes,
-}: Extract<DoctorFinding, { kind: 'algorithm' }>): string | undefined {
-  if (attributes === undefined) return undefined;
-  const key = { provenance: 'created', purpose: purposeOf(algorithm), algorithms: [algorithm] } as const;
-  return attributeProblem(key, { ...attributes, publicKey: Buffer.from(attributes.publicKey, 'base64') });
-}
-
-/** True if the result contradicts the HSM profile. The profile for unknown modules predicts no results. */
-function isUnexpected(profile: Profile, algorithm: Algorithm, works: boolean): boolean {
-  if (OPTIONAL_ALGORITHMS.includes(algorithm)) return false;
-  // The tests need a generated key, which says nothing about imported ones.
-  if (!works && !profile.makes.includes(specFor(algorithm, 2048).type)) return false;
-  return profile.tested !== 'unknown module' && works === profile.lacks.includes(algorithm);
 }
 
 function matchingTokens(target: DoctorTarget, { tokens }: Inventory): readonly InventoryToken[] {

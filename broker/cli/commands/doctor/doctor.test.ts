@@ -50,6 +50,12 @@ const REPORT: DoctorReport = {
     end: 'done',
     endDetail: undefined,
   },
+  verdict: {
+    result: 'usable',
+    keys: 'created',
+    sessions: 4,
+    algorithms: [{ algorithm: 'ES256', works: true }],
+  },
   recommended: 'tokens:\n  - name: one\n',
   findings: ['operations failed under load'],
 };
@@ -92,6 +98,8 @@ describe('lastmile doctor', () => {
           sessions: 4,
           measureMs: 1000,
           hangLimitMs: 90_000,
+          keys: [],
+          onProgress: expect.any(Function),
           warn: expect.any(Function),
         },
       },
@@ -108,6 +116,8 @@ describe('lastmile doctor', () => {
       'CKM_ECDSA  112 to 521  sign, verify',
       '12, then CKR_SESSION_COUNT',
       'C_Sign: CKR_MECHANISM_INVALID (differs from the profile)',
+      'usable with the settings below',
+      'ES256 2000/s, with `sessions: 4`',
       '- operations failed under load',
       'For lastmile.yaml:\n\ntokens:\n  - name: one\n',
     ])
@@ -125,6 +135,10 @@ describe('lastmile doctor', () => {
         token: 'SECRET',
         end: 'crashed',
         endDetail: 'trying ES256 (SIGABRT: PIN CKR_SECRET)',
+      },
+      verdict: {
+        ...REPORT.verdict!,
+        algorithms: [{ algorithm: 'ES256', works: false, why: 'label SECRET' }],
       },
       recommended: 'environment: { A: SECRET }',
       findings: ['token "SECRET": its PIN is locked'],
@@ -168,6 +182,16 @@ describe('lastmile doctor', () => {
     },
   );
 
+  it.each([
+    ['unusable', 'a broker cannot use this token'],
+    ['undecided', 'name an existing key with --key-label'],
+    [undefined, 'no initialised token'],
+  ] as const)('exits 1 if the verdict is %s', async (result, said) => {
+    terminal.doctorReport = { ...REPORT, verdict: result && { ...REPORT.verdict!, result } };
+    const { code, err } = await terminal.run(['doctor', '--pin-file', 'pin']);
+    expect({ code, err }).toEqual({ code: 1, err: expect.stringContaining(said) });
+  });
+
   it('fails because of an unreadable token directory only if it also finds no token', async () => {
     const closed = ['user id 64010 may not read /srv/tokens'];
     terminal.doctorReport = { ...REPORT, closed, tokens: [], examined: undefined };
@@ -183,6 +207,10 @@ describe('lastmile doctor', () => {
     [['--initialise', 'one']],
     [['--config', 'x.yaml']],
     [['--env', '=x']],
+    [['--key-label', 'log']],
+    [['--pin-file', 'pin', '--key-id', 'abc']],
+    [['--pin-file', 'pin', '--login', 'none']],
+    [['--config', 'x', '--token', 'a', '--login', 'crypto-user']],
     [['--config', 'x', '--token', 'a', '--group', 'g']],
     [['--config', 'x', '--token', 'a', '--module', 'm']],
   ])('exits with a usage error for the invalid or conflicting arguments %s', async (args) => {

@@ -2,7 +2,8 @@
 
 import { writeFile } from 'node:fs/promises';
 import { resolve } from 'node:path';
-import type { Command } from 'commander';
+import { type Command, Option } from 'commander';
+import { LOGINS } from '../../../../hsm-adapters/adapter.ts';
 import { lastmileLine, shellWord } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { VERSION } from '../../../common/telemetry/version.ts';
@@ -12,9 +13,11 @@ import { bugReport } from '../../shared/bug-report.ts';
 import type { CliContext } from '../../shared/context.ts';
 import type {
   DoctorExamination,
+  DoctorLoad,
   DoctorOptions,
   DoctorReport,
   DoctorToken,
+  DoctorVerdict,
 } from '../../shared/doctor-report.ts';
 import { fields, json, printable, table, write } from '../../shared/output.ts';
 import { doctorTasks } from './tasks.ts';
@@ -25,11 +28,14 @@ interface Flags {
   readonly label?: string;
   readonly serial?: string;
   readonly pinFile?: string;
+  readonly login?: DoctorOptions['login'];
   readonly initialise?: string;
   readonly soPinFile?: string;
   readonly directory?: string;
   readonly env: readonly string[];
   readonly group: readonly string[];
+  readonly keyLabel: readonly string[];
+  readonly keyId: readonly string[];
   readonly report?: string;
   readonly config?: string;
   readonly token?: string;
@@ -41,14 +47,14 @@ interface Flags {
 
 export const DEFAULT_SESSIONS = 16;
 const DEFAULT_MEASURE_SECONDS = 1;
-/** A slow token can take a minute to generate an RSA key pair. */
+/** Applies to each step of the search for overrides, except key generation. */
 export const HANG_LIMIT_MS = 90_000;
 
 export function addDoctor(program: Command, context: CliContext): void {
   program
     .command('doctor')
     .description(
-      'Test a PKCS#11 module and recommend a configuration. Loads the module in a temporary process and lists its tokens, mechanisms and limits. With a PIN, it also creates keys as `keys create` does, tests every algorithm and key wrapping, finds the overrides that the token needs, and measures throughput. A wrong PIN costs one attempt. It destroys its test keys, and reports any that remain.',
+      'Test a PKCS#11 module and recommend a configuration. Loads the module in a temporary process and lists its tokens, mechanisms and limits. With a PIN, it also finds the overrides that the token needs and tests key wrapping. Real token workers then create and use a key for every algorithm, use it again after a restart, and measure throughput. It exits 1 unless the verdict is that a broker can use the token. A wrong PIN costs one attempt. It destroys its test keys, and reports any that remain.',
     )
     .option('--module <path>', "path of the PKCS#11 library (default: the distribution's SoftHSM2)")
     .option('--config <file>', 'read all token settings from this lastmile.yaml; requires --token')
@@ -56,7 +62,12 @@ export function addDoctor(program: Command, context: CliContext): void {
     .option('--profile <name>', 'HSM profile (default: detected from the module)')
     .option('--label <label>', 'select the token by label')
     .option('--serial <serial>', 'select the token by serial number')
-    .option('--pin-file <file>', 'file that contains the user PIN; without it, no tests run')
+    .option('--pin-file <file>', 'file that contains the user PIN; without it or --login none, no tests run')
+    .addOption(
+      new Option('--login <role>', 'how to log in, as in `tokens[].login` (default: user)')
+        .choices(LOGINS)
+        .conflicts(['config', 'initialise']),
+    )
     .option(
       '--initialise <label>',
       'first initialise a token with this label in a free slot; requires --so-pin-file and a user PIN',
@@ -65,6 +76,13 @@ export function addDoctor(program: Command, context: CliContext): void {
     .option('--directory <dir>', 'working directory for the module (default: the current directory)')
     .option('--env <NAME=value>', 'environment variable for the module (repeatable)', collect, [])
     .option('--group <name>', "supplementary group for the module's user (repeatable)", collect, [])
+    .option(
+      '--key-label <label>',
+      'judge the token by this existing key, and create none (repeatable)',
+      collect,
+      [],
+    )
+    .option('--key-id <hex>', 'like --key-label, but select the key by its CKA_ID (repeatable)', collect, [])
     .option('--sessions <n>', 'maximum number of concurrent sessions', positiveInteger, DEFAULT_SESSIONS)
     .option(
       '--measure <duration>',
@@ -95,6 +113,17 @@ Examples:
         );
       if ((flags.initialise === undefined) !== (flags.soPinFile === undefined))
         throw new CliError(EXIT.usage, '--initialise and --so-pin-file must be used together');
+      const keys = [...flags.keyLabel.map((label) => ({ label })), ...flags.keyId.map(parseKeyId)];
+      if (flags.login === 'none' && flags.pinFile !== undefined)
+        throw new CliError(EXIT.usage, '--login none sends no PIN: omit --pin-file');
+      const isTested = (flags.pinFile ?? flags.config) !== undefined || flags.login === 'none';
+      if (keys.length > 0 && !isTested)
+        throw new CliError(
+          EXIT.usage,
+          'testing an existing key requires --pin-file, --login none or --config',
+        );
+      if (keys.length > 0 && flags.initialise !== undefined)
+        throw new CliError(EXIT.usage, 'a new token has no existing key: omit --initialise');
       const at = (path: string | undefined) => (path === undefined ? undefined : resolve(context.cwd, path));
       const options: DoctorOptions = {
         module: at(flags.module),
@@ -102,6 +131,7 @@ Examples:
         label: flags.label,
         serial: flags.serial,
         pinFile: at(flags.pinFile),
+        login: flags.login,
         directory: at(flags.directory) ?? context.cwd,
         environment: parseEnvOptions(flags.env),
         groups: flags.group,
@@ -116,6 +146,8 @@ Examples:
         sessions: flags.sessions,
         measureMs: flags.measure * 1000,
         hangLimitMs: HANG_LIMIT_MS,
+        keys,
+        onProgress: context.onProgress,
         warn: context.warn,
       };
       const save = (outcome: DoctorReport | Error) => writeBugReport(at(flags.report), options, outcome);
@@ -131,6 +163,25 @@ Examples:
       );
       await save(report);
       requireWorkingToken(report);
+      if (isTested) requireVerdict(report);
+    });
+}
+
+function parseKeyId(text: string): { readonly ckaId: string } {
+  if (!/^([0-9a-f]{2})+$/i.test(text))
+    throw new CliError(EXIT.usage, `--key-id ${printable(text)}: write the CKA_ID as pairs of hex digits`);
+  return { ckaId: text.toLowerCase() };
+}
+
+/** `init` does not require this, because it also sets up a token whose keys will be imported later. */
+function requireVerdict({ verdict }: DoctorReport): void {
+  if (verdict === undefined)
+    throw new CliError(EXIT.failed, 'the module has no initialised token to test', {
+      advice: 'check that the device is connected, and see the findings',
+    });
+  if (verdict.result === 'undecided')
+    throw new CliError(EXIT.failed, `cannot tell whether a broker can use this token: ${verdict.why}`, {
+      advice: 'if the token is read-only or full, name an existing key with --key-label or --key-id',
     });
 }
 
@@ -150,6 +201,11 @@ export function requireWorkingToken(report: DoctorReport): void {
         bad.login === 'deferred'
           ? 'the device is busy or unavailable, and did not check the PIN: try again later'
           : 'correct the PIN before you try again: tokens lock after repeated failures',
+    });
+  if (report.verdict?.result === 'unusable')
+    throw new CliError(EXIT.failed, `a broker cannot use this token: ${report.verdict.why}`, {
+      advice:
+        'check the device’s state and the user’s permissions; to report the device, attach the file from doctor’s --report option to an issue',
     });
 }
 
@@ -209,6 +265,7 @@ function text(report: DoctorReport, withMechanisms: boolean): string {
   if (examined !== undefined) parts.push(examinationText(examined));
   if (report.findings.length > 0)
     parts.push(`Findings:\n${report.findings.map((finding) => `  - ${printable(finding)}\n`).join('')}`);
+  if (report.verdict !== undefined) parts.push(verdictText(report.verdict, examined?.loads ?? []));
   if (report.initOptions !== undefined) {
     const command = lastmileLine`init --production --administrator SPIFFE-ID`;
     parts.push(`For a new broker:\n\n${command} ${printable(report.initOptions.map(shellWord).join(' '))}\n`);
@@ -216,6 +273,32 @@ function text(report: DoctorReport, withMechanisms: boolean): string {
   if (report.recommended !== undefined)
     parts.push(`For lastmile.yaml:\n\n${printable(report.recommended, '\n')}`);
   return parts.filter((part) => part !== '').join('\n');
+}
+
+function verdictText(
+  { result, why, keys, algorithms, sessions }: DoctorVerdict,
+  loads: readonly DoctorLoad[],
+): string {
+  const names = (rows: typeof algorithms) => [...new Set(rows.map(({ algorithm }) => algorithm))].join(', ');
+  const failed = algorithms.filter(({ works }) => !works);
+  // The table of algorithms has the errors of test keys.
+  const errors = (keys === 'existing' ? failed : []).map(
+    (one) => [`${one.algorithm} fails at ${one.failedAt}`, one.why ?? ''] as const,
+  );
+  if (result !== 'usable') return fields([['verdict', `${result}: ${why}`], ...errors]);
+  const rates = new Map(
+    loads
+      .filter((load) => load.sessions <= sessions)
+      .map(({ algorithm, perSecond }) => [algorithm, `${algorithm} ${perSecond}/s`]),
+  );
+  return fields([
+    ['verdict', `usable ${keys === 'existing' ? 'for existing keys, ' : ''}with the settings below`],
+    ['works', names(algorithms.filter(({ works }) => works))],
+    ['import with --as-is', names(algorithms.filter(({ needsAsIs }) => needsAsIs))],
+    ['does not work', names(failed)],
+    ...errors,
+    ['rate', `${[...rates.values()].join(', ')}, with \`sessions: ${sessions}\``],
+  ]);
 }
 
 function mechanismTable(token: DoctorToken): string {
@@ -252,7 +335,6 @@ function examinationText({
       ({ type, why }) => [`replicates ${type}`, why === undefined ? 'yes' : `no: ${why}`] as const,
     ),
   ]);
-  if (algorithms.length === 0) return head;
   const tried = table(
     ['ALGORITHM', 'WORKS', 'ERROR'],
     algorithms.map(({ algorithm, works, why, unexpected, notCreated, worksWithOverrides }) => [
@@ -267,7 +349,6 @@ function examinationText({
       `${why ?? ''}${unexpected ? ' (differs from the profile)' : ''}`,
     ]),
   );
-  if (loads.length === 0) return `${head}\n${tried}`;
   const load = table(
     ['LOAD', 'SESSIONS', 'PER SECOND', 'P50 MS', 'P99 MS', 'WRONG', 'FAILED'],
     loads.map((one) => [
@@ -280,5 +361,8 @@ function examinationText({
       one.failed,
     ]),
   );
-  return `${head}\n${tried}\n${load}`;
+  const parts = [head];
+  if (algorithms.length > 0) parts.push(tried);
+  if (loads.length > 0) parts.push(load);
+  return parts.join('\n');
 }

@@ -1,5 +1,6 @@
 /** Runs each `lastmile doctor` phase in a child process, so that a module's crash or hang cannot stop the command. */
 
+import { KEY_GENERATION_LIMIT_MS } from '../../../../hsm-adapters/adapter.ts';
 import {
   type ChildExit,
   type ChildUser,
@@ -22,6 +23,8 @@ export interface ModuleLaunchOptions {
   readonly user: ChildUser | undefined;
 }
 
+type PhaseOptions = Pick<DoctorOptions, 'sessions' | 'hangLimitMs' | 'warn' | 'onProgress'>;
+
 interface PhaseResult {
   readonly findings: readonly DoctorFinding[];
   readonly end: DoctorExamination['end'];
@@ -31,18 +34,18 @@ interface PhaseResult {
 
 const STARTING = 'starting';
 /** Minimum timeout until the child reports its first step. A slow start on a busy machine is not a hung module. */
-export const START_LIMIT_MS = 30_000;
+const START_LIMIT_MS = 30_000;
 
 /** Runs one phase. If the module fails, hangs or crashes, the promise still resolves, with the findings so far. */
 export function runDoctorPhase(
   place: ModuleLaunchOptions,
-  options: Pick<DoctorOptions, 'sessions' | 'hangLimitMs' | 'warn'>,
+  options: PhaseOptions,
   order: DoctorCommand,
   interrupted?: AbortSignal,
   whileLoggedIn?: () => Promise<void>,
 ): Promise<PhaseResult> {
   const root = treeRoot();
-  const pinFile = order.part === 'inventory' ? undefined : order.pin.file;
+  const pinFile = order.part === 'inventory' ? undefined : order.pin?.file;
   const findings: DoctorFinding[] = [];
   return new Promise((resolve) => {
     let step = STARTING;
@@ -51,14 +54,14 @@ export function runDoctorPhase(
     let lastLogLine: string | undefined;
     let meanwhile: Promise<unknown> | undefined;
     const stop = () => child.channel?.send(DoctorFrame.Stop, 0, Buffer.alloc(0));
-    const resetHangTimer = (): void => {
+    const resetHangTimer = (leastMs = 0): void => {
       clearTimeout(hangTimer);
       hangTimer = setTimeout(
         () => {
           isHung = true;
           child.kill(new Error('the module is not responding'));
         },
-        Math.max(options.hangLimitMs, step === STARTING ? START_LIMIT_MS : 0),
+        Math.max(options.hangLimitMs, step === STARTING ? START_LIMIT_MS : leastMs),
       );
     };
     const child = new SupervisedChild(
@@ -84,7 +87,9 @@ export function runDoctorPhase(
           const finding = JSON.parse(payload.toString('utf8')) as DoctorFinding;
           if (finding.kind === 'step') step = finding.step;
           if (finding.kind === 'warning') options.warn?.(finding.message);
-          resetHangTimer();
+          options.onProgress?.(step);
+          const isGenerating = finding.kind === 'trial-key' && finding.is === 'made';
+          resetHangTimer(isGenerating ? KEY_GENERATION_LIMIT_MS : 0);
           findings.push(finding);
           if (finding.kind === 'holding') meanwhile = Promise.resolve(whileLoggedIn?.()).then(stop);
         },
@@ -113,24 +118,20 @@ export function runDoctorPhase(
  */
 export async function examineAndCleanUp(
   place: ModuleLaunchOptions,
-  options: Pick<DoctorOptions, 'sessions' | 'hangLimitMs' | 'warn'>,
+  options: PhaseOptions,
   order: Extract<DoctorCommand, { part: 'examination' }>,
   isRepeat = false,
 ): Promise<PhaseResult & { readonly left: readonly string[]; readonly mayLogInAgain: boolean }> {
-  // A signal ends the examination, but not the removal.
-  const interruption = new AbortController();
-  const interrupt = (): void => interruption.abort();
-  for (const signal of STOP_SIGNALS) process.on(signal, interrupt);
-  try {
-    const { sessions: _, measureMs: __, ...token } = order;
+  return await withStopSignals(async (interrupted) => {
+    const { sessions: _, isReadOnly: __, ...token } = order;
     const remove = (keys: readonly TrialKey[], overrides: object | undefined) =>
       runDoctorPhase(place, options, { ...token, overrides, part: 'removal', keys });
     // A broker's replacement worker also logs in beside the old one.
     let beside: PhaseResult | undefined;
-    const result = await runDoctorPhase(place, options, order, interruption.signal, async () => {
+    const result = await runDoctorPhase(place, options, order, interrupted, async () => {
       beside = await remove([], order.overrides);
     });
-    const examination: PhaseResult = interruption.signal.aborted
+    const examination: PhaseResult = interrupted.aborted
       ? { ...result, end: 'failed', detail: 'interrupted' }
       : result;
     const trials = remainingKeys(examination.findings);
@@ -150,12 +151,34 @@ export async function examineAndCleanUp(
       });
     const left = remainingKeys([...findings, ...removal.findings]).map(({ ckaId }) => ckaId);
     const fixed = findings.findLast((one) => one.kind === 'fix')?.overrides;
-    const isClean = removal.end === 'done' && left.length === 0 && !interruption.signal.aborted;
+    const mayLogInAgain = removal.end === 'done' && !interrupted.aborted;
+    const isClean = mayLogInAgain && left.length === 0;
     if (isRepeat || fixed === undefined || !isClean || !mayBeExhausted(findings))
-      return { ...examination, findings, left, mayLogInAgain: isClean };
+      return { ...examination, findings, left, mayLogInAgain };
     const again = await examineAndCleanUp(place, options, { ...order, overrides: fixed }, true);
     const earlier = findings.filter(({ kind }) => kind === 'algorithm' || kind === 'fix');
     return { ...again, findings: [...earlier, ...again.findings] };
+  });
+}
+
+/** Returns the keys that may remain. */
+export async function removeTestKeys(
+  place: ModuleLaunchOptions,
+  options: PhaseOptions,
+  order: Extract<DoctorCommand, { part: 'removal' }>,
+): Promise<readonly TrialKey[]> {
+  const { findings } = await runDoctorPhase(place, options, order);
+  const created = order.keys.map((key): DoctorFinding => ({ ...key, kind: 'trial-key', is: 'made' }));
+  return remainingKeys([...created, ...findings]);
+}
+
+/** While `run` runs, a signal only aborts `interrupted`, so that `run` can still remove its test keys. */
+export async function withStopSignals<T>(run: (interrupted: AbortSignal) => Promise<T>): Promise<T> {
+  const interruption = new AbortController();
+  const interrupt = (): void => interruption.abort();
+  for (const signal of STOP_SIGNALS) process.on(signal, interrupt);
+  try {
+    return await run(interruption.signal);
   } finally {
     for (const signal of STOP_SIGNALS) process.off(signal, interrupt);
   }

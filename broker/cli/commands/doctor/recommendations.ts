@@ -1,21 +1,22 @@
 /** Turns the results of `lastmile doctor` into a recommended token configuration and a list of findings. */
 
-import { isPlaceholderSerial, type PinReference } from '../../../../hsm-adapters/adapter.ts';
+import {
+  isPlaceholderSerial,
+  type PinReference,
+  type TokenConfig,
+} from '../../../../hsm-adapters/adapter.ts';
 import type { Profile } from '../../../../hsm-adapters/profiles/profile.ts';
 import { productionRejectionReason } from '../../../../hsm-adapters/profiles/profiles.ts';
 import { suggestProfile } from '../../../../hsm-adapters/profiles/suggest.ts';
 import { toWritten } from '../../../../hsm-adapters/profiles/token-profile.ts';
-import type {
-  Inventory,
-  InventoryToken,
-  LoadFinding,
-} from '../../../../hsm-adapters/protocol/doctor-frames.ts';
+import type { Inventory, InventoryToken } from '../../../../hsm-adapters/protocol/doctor-frames.ts';
 import { isRecord } from '../../../common/unknown.ts';
-import type { DoctorExamination } from '../../shared/doctor-report.ts';
+import type { DoctorExamination, DoctorLoad } from '../../shared/doctor-report.ts';
 
 export interface TokenSettings {
   readonly module: string;
   readonly pin: PinReference | undefined;
+  readonly role?: TokenConfig['role'];
   readonly directory: string;
   readonly environment: Readonly<Record<string, string>>;
   readonly groups: readonly string[];
@@ -29,7 +30,7 @@ const RESERVED_SESSIONS = 2;
 const PEAK_FRACTION = 0.9;
 
 /** Returns the fewest sessions that reach near-peak throughput for every algorithm, below any count that failed. */
-function bestSessions(loads: readonly LoadFinding[]): number | undefined {
+function bestSessions(loads: readonly DoctorLoad[]): number | undefined {
   // Wrong results mean a race in the module, which a short run on fewer sessions can miss.
   if (loads.some(({ wrong }) => wrong > 0)) return 1;
   const failsFrom = Math.min(
@@ -47,6 +48,15 @@ function bestSessions(loads: readonly LoadFinding[]): number | undefined {
 
 const DEFAULT_SESSIONS = 8;
 
+export function recommendedSessions(token: InventoryToken, examined: DoctorExamination | undefined): number {
+  const measured = bestSessions(examined?.loads ?? []);
+  const granted = Math.min(
+    token.maxSessions === undefined ? DEFAULT_SESSIONS * 128 : token.maxSessions - RESERVED_SESSIONS,
+    examined?.sessions?.opened ?? Number.POSITIVE_INFINITY,
+  );
+  return Math.max(1, Math.min(measured ?? DEFAULT_SESSIONS, granted));
+}
+
 export function recommendedConfig(
   settings: TokenSettings,
   profile: Profile,
@@ -54,12 +64,7 @@ export function recommendedConfig(
   inventory: Inventory,
   examined: DoctorExamination | undefined,
 ): { readonly yaml: string; readonly initOptions: readonly string[] } {
-  const measured = bestSessions((examined?.loads ?? []) as readonly LoadFinding[]);
-  const granted = Math.min(
-    token.maxSessions === undefined ? DEFAULT_SESSIONS * 128 : token.maxSessions - RESERVED_SESSIONS,
-    examined?.sessions?.opened ?? Number.POSITIVE_INFINITY,
-  );
-  const sessions = Math.max(1, Math.min(measured ?? DEFAULT_SESSIONS, granted));
+  const sessions = recommendedSessions(token, examined);
   // A duplicate, blank or all-zero serial number does not identify the token.
   const isSerial =
     settings.identity === undefined &&
@@ -75,6 +80,7 @@ export function recommendedConfig(
       ? `{ file: ${quoted(settings.pin.path)} }`
       : '{ file: /etc/lastmile/pins/… }';
   const identity = settings.identity ?? (token.serial === '' ? name.slice(0, 16) : undefined);
+  const login = settings.pin?.kind === 'none' ? 'none' : settings.role;
   const lines = [
     'tokens:',
     `  - name: ${quoted(name.slice(0, 63))}`,
@@ -82,7 +88,8 @@ export function recommendedConfig(
     `    profile: ${profile.name}`,
     isSerial ? `    serial: ${JSON.stringify(token.serial)}` : `    label: ${quoted(token.label)}`,
     ...(identity === undefined ? [] : [`    identity: ${JSON.stringify(identity)}`]),
-    `    pin: ${pin}`,
+    ...(login === undefined ? [] : [`    login: ${login}`]),
+    ...(login === 'none' ? [] : [`    pin: ${pin}`]),
     `    sessions: ${sessions}`,
     ...(settings.directory === '/' ? [] : [`    directory: ${quoted(settings.directory)}`]),
     ...Object.entries(settings.environment).flatMap(([variable, value], at) => [
@@ -99,6 +106,7 @@ export function recommendedConfig(
     profile: profile.name,
     ...(isSerial ? { serial: token.serial } : { label: token.label }),
     identity,
+    login,
     sessions,
     'module-directory': settings.directory === '/' ? undefined : settings.directory,
     env: Object.entries(settings.environment).map((pair) => pair.join('=')),
@@ -150,7 +158,7 @@ function deviationsOf({ quirks, algorithms, logKey }: DoctorExamination): readon
     );
   if (logKey === 'none')
     findings.push(
-      'the log key cannot be created on this token: import an Ed25519 or ES256 key as lastmile/log, or create it on another token',
+      'no key that can sign the audit log was created on this token: import an Ed25519 or ES256 key as lastmile/log, or create it on another token',
     );
   return findings;
 }

@@ -32,6 +32,8 @@ export interface DoctorTarget extends ModuleLaunchOptions, TokenSettings {
   readonly serial: string | undefined;
   readonly require: TokenConfig['require'];
   readonly overrides: TokenConfig['overrides'];
+  /** The configured `hang_limit`. */
+  readonly hangLimitMs?: number;
 }
 
 export async function resolveDoctorTarget(options: DoctorOptions): Promise<DoctorTarget> {
@@ -41,7 +43,7 @@ export async function resolveDoctorTarget(options: DoctorOptions): Promise<Docto
 }
 
 async function targetFromOptions(options: DoctorOptions): Promise<DoctorTarget> {
-  const { profile, label, serial, pinFile, directory, environment, groups = [] } = options;
+  const { profile, label, serial, directory, environment, groups = [] } = options;
   const unknown = groups.find((group) => !hasGroup(group));
   if (unknown !== undefined)
     throw new CliError(
@@ -63,13 +65,19 @@ async function targetFromOptions(options: DoctorOptions): Promise<DoctorTarget> 
     label: options.initialise?.label ?? label,
     serial,
     require: undefined,
-    pin: pinFile === undefined ? undefined : { kind: 'file', path: pinFile },
+    pin: pinOf(options),
+    role: options.login === 'crypto-user' ? options.login : undefined,
     directory,
     environment,
     groups: [],
     user: owner === undefined ? nextWorker(roles) : roles.worker(owner),
   };
   return withHostSettings(target, { groups });
+}
+
+function pinOf({ login, pinFile }: DoctorOptions): DoctorTarget['pin'] {
+  if (login === 'none') return { kind: 'none' };
+  return pinFile === undefined ? undefined : { kind: 'file', path: pinFile };
 }
 
 /** Adds a profile's variables, and those of its groups that exist. Variables that are already set win. */
@@ -132,6 +140,8 @@ async function targetFromConfig(
     user,
     overrides,
     identity,
+    role: token.role,
+    hangLimitMs: token.hangLimitMs,
   };
 }
 
