@@ -17,6 +17,7 @@ const PAGE = 'docs/guides/replace-an-hsm.md';
 const MODULE = '/usr/lib/softhsm/libsofthsm2.so';
 const INIT = `lastmile init --production --own-ca --for systemd --administrator spiffe://example.org/human/alice --module ${MODULE} --label payments --pin-file token.pin`;
 const DEVICE = { '/opt/hsm/lib/libpkcs11.so': MODULE, generic: 'softhsm2' };
+const CLONE_SERIAL = '0123456789abcdef';
 const EVENTUALLY = { timeout: 60_000, interval: 2000 };
 
 describe.runIf(IS_ROOT)('replacing the only HSM under systemd (needs root)', { timeout: 600_000 }, () => {
@@ -52,9 +53,9 @@ describe.runIf(IS_ROOT)('replacing the only HSM under systemd (needs root)', { t
       install -D -m 0600 token.pin /etc/lastmile/secrets/token-b.pin`);
   }
 
-  function addToken(guide: Guide, name: string): void {
+  function addToken(guide: Guide, name: string, settings = {}): void {
     const [entry] = parse(guide.take('Add the token'));
-    const token = { ...entry, name, environment: { SOFTHSM2_CONF: `/etc/hsm-${name}.conf` } };
+    const token = { ...entry, ...settings, name, environment: { SOFTHSM2_CONF: `/etc/hsm-${name}.conf` } };
     edit((configuration) => configuration.addIn(['tokens'], token));
   }
 
@@ -122,12 +123,12 @@ describe.runIf(IS_ROOT)('replacing the only HSM under systemd (needs root)', { t
     const publicKeys = () => run('lastmile public-key orders/jwt; lastmile audit verifier-key');
     const before = await publicKeys();
     const [{ serial }] = (await status()).tokens;
-    const clone = `cp -a /var/lib/lastmile/hsm-b/* $tokens; sed -i s/${serial}/0123456789abcdef/ $tokens/*/token.object`;
+    const clone = `cp -a /var/lib/lastmile/hsm-b/* $tokens; sed -i s/${serial}/${CLONE_SERIAL}/ $tokens/*/token.object`;
     await installDevice('c', '/var/lib/lastmile/hsm-c', 64012, clone);
     const typed: string[] = [];
     const guide = host.guide(PAGE, { ...DEVICE, 'readmit b': 'readmit c', 'drain a': 'drain b' }, typed);
     await host.underLoad(async () => {
-      addToken(guide, 'c');
+      addToken(guide, 'c', { label: undefined, serial: CLONE_SERIAL });
       await guide.next('Add the token');
       await guide.next('Bind the keys');
       await retireFirstToken(guide);

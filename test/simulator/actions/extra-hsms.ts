@@ -36,9 +36,16 @@ export const EXTRA_HSMS: Actions = {
     if (answer?.remaining?.length !== 0) return false;
     if (!(await world.change(host, `tokens drain ${hsm.name} --wait`))) return false;
     delete hsms[hsm.name];
-    if (await reloadAll(world)) return await world.change(host, `keys take-off ${hsm.device.info.serial}`);
-    hsms[hsm.name] = hsm;
-    await reloadAll(world);
-    return false;
+    if (!(await reloadAll(world))) {
+      hsms[hsm.name] = hsm;
+      await reloadAll(world);
+      return false;
+    }
+    // `status` lists only the configured tokens.
+    world.model.restrictions.set(`drain ${hsm.name}`, 'lifted', {
+      isCertain: true,
+      order: world.model.order,
+    });
+    return await world.change(host, `keys take-off ${hsm.device.info.serial}`);
   }),
 };
