@@ -415,7 +415,7 @@ export interface TokenAdapter {
   readonly isPinInCustody?: boolean | undefined;
   /** The number of operations that the worker has not answered yet. */
   readonly inFlight: number;
-  /** True while the token generates an RSA key or is about to. New operations may then wait for seconds. */
+  /** True while the token generates an RSA key or is about to. New operations may then wait for minutes. */
   readonly isGeneratingKey: boolean;
   /** The number of operations that the worker runs concurrently, one per session. */
   readonly capacity: number;

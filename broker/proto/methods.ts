@@ -69,6 +69,8 @@ interface ControlTraits {
   readonly approval?: true;
   /** Only the `administrators` in lastmile.yaml may call it. No role includes it, not even through `Admin.*`. */
   readonly administrator?: true;
+  /** It generates a key, or queues behind a generation. `limits.max_deadline` does not apply. */
+  readonly slow?: true;
 }
 
 /** The most objects in one adoption or dismissal. They must fit an approval request and an audit entry. */
@@ -79,26 +81,26 @@ const ADMIN = {
   ListKeyVersions: { effect: 'none', tenant: 'custom' },
   GetKey: { effect: 'none', tenant: 'key' },
   ListKeyConsumers: { effect: 'none', tenant: 'key' },
-  CreateKey: { effect: 'permissive', tenant: 'custom', approval: true },
-  ImportKey: { effect: 'permissive', approval: true },
+  CreateKey: { effect: 'permissive', tenant: 'custom', approval: true, slow: true },
+  ImportKey: { effect: 'permissive', approval: true, slow: true },
   ListUnknownVersions: { effect: 'none' },
-  AdoptUnknownVersions: { effect: 'mixed' },
+  AdoptUnknownVersions: { effect: 'mixed', slow: true },
   DismissUnknownVersions: { effect: 'permissive' },
-  TakeOffReplicas: { effect: 'mixed' },
-  RotateKey: { effect: 'permissive', tenant: 'key', approval: true },
-  RotateLogKey: { effect: 'permissive', approval: true },
+  TakeOffReplicas: { effect: 'mixed', slow: true },
+  RotateKey: { effect: 'permissive', tenant: 'key', approval: true, slow: true },
+  RotateLogKey: { effect: 'permissive', approval: true, slow: true },
   ListRotations: { effect: 'none', tenant: 'custom' },
-  PauseRotation: { effect: 'restrictive', tenant: 'key' },
-  ResumeRotation: { effect: 'permissive', tenant: 'key' },
-  RollBackRotation: { effect: 'mixed', tenant: 'key' },
+  PauseRotation: { effect: 'restrictive', tenant: 'key', slow: true },
+  ResumeRotation: { effect: 'permissive', tenant: 'key', slow: true },
+  RollBackRotation: { effect: 'mixed', tenant: 'key', slow: true },
   ConfirmRotation: { effect: 'permissive', tenant: 'key' },
   PlanRotations: { effect: 'none' },
   StartRotationPlan: { effect: 'permissive' },
   ListRotationPlans: { effect: 'none' },
-  PauseRotationPlan: { effect: 'restrictive' },
+  PauseRotationPlan: { effect: 'restrictive', slow: true },
   ResumeRotationPlan: { effect: 'permissive' },
-  CancelRotationPlan: { effect: 'restrictive' },
-  PrepareKeyVersion: { effect: 'permissive', tenant: 'key', approval: true },
+  CancelRotationPlan: { effect: 'restrictive', slow: true },
+  PrepareKeyVersion: { effect: 'permissive', tenant: 'key', approval: true, slow: true },
   ActivateKeyVersion: { effect: 'permissive', tenant: 'key', approval: true },
   SuspendKeyVersion: { effect: 'restrictive', tenant: 'key' },
   ResumeKeyVersion: { effect: 'permissive', tenant: 'key', approval: true },
@@ -126,7 +128,7 @@ const ADMIN = {
   ReadmitToken: { effect: 'mixed' },
   GetReadmission: { effect: 'none' },
   BindKeyVersion: { effect: 'permissive', approval: true },
-  ReplenishKey: { effect: 'permissive' },
+  ReplenishKey: { effect: 'permissive', slow: true },
   Freeze: { effect: 'restrictive', tenant: 'custom' },
   Unfreeze: { effect: 'permissive', tenant: 'custom' },
   ListFreezes: { effect: 'none', tenant: 'custom' },
@@ -296,4 +298,18 @@ const byNumber = new Map([...SERVED.workload, ...SERVED.control].map((m) => [m.n
 
 export function methodByNumber(n: number): Method | undefined {
   return byNumber.get(n);
+}
+
+/** A device may need ten minutes for one key, and a call may wait for several tokens or for earlier calls. */
+export const KEY_GENERATION_SECONDS = 3600;
+
+const SLOW_PATHS: ReadonlySet<string> = new Set(
+  Object.entries<ControlTraits>(ADMIN)
+    .filter(([, { slow }]) => slow)
+    .map(([name]) => `/lastmile.v1.Admin/${name}`),
+);
+
+/** Returns the longest deadline for a call to this gRPC path. `configuredMs` is `limits.max_deadline`. */
+export function maxDeadlineOf(path: string, configuredMs: number): number {
+  return SLOW_PATHS.has(path) ? KEY_GENERATION_SECONDS * 1000 : configuredMs;
 }

@@ -26,8 +26,9 @@ interface Pending {
   readonly answer: number;
   /** On the clock of `Timers`, or Infinity for no deadline. */
   readonly deadline: number;
-  /** The module counts as hung without a reply by this time. Extended while a change may occupy the device. */
+  /** The module counts as hung without a reply by this time. Ignored while a change may occupy the device. */
   hangsAt: number;
+  readonly hangLimitMs: number;
   readonly signal: CancelSignal | undefined;
   readonly trace: TokenTrace | undefined;
   onAbort: (() => void) | undefined;
@@ -43,7 +44,7 @@ interface RequestTableEvents {
   /** Asks the worker to drop a request that has not started. */
   cancel(id: number): void;
   /** A request has exceeded the hang limit. Called at most once until `failAll`. */
-  hangs(): void;
+  hangs(limitMs: number): void;
 }
 
 /** Bounds the pending requests. They share one timer that sweeps the table, so a timely request costs no timer. */
@@ -53,11 +54,10 @@ export class RequestTable {
   readonly #pending = new InFlightRequests<Pending>();
   #operations = 0;
   #administrations = 0;
-  #changes = 0;
-  /** Valid only while `#changes` is not 0. */
-  #changesUntil = 0;
-  /** The hang limit of the latest administration request. */
-  #administrationUntil = 0;
+  /** The requests that change the token. The worker runs them one at a time. */
+  readonly #changes = new Set<Pending>();
+  /** When the running change got its turn. */
+  #changeSince = 0;
   #cancelTimer: (() => void) | undefined;
   #timerAt = Number.POSITIVE_INFINITY;
   #isHanging = false;
@@ -104,7 +104,8 @@ export class RequestTable {
         decode,
         answer: WorkerFrame.Done,
         deadline,
-        hangsAt: this.#changes > 0 ? Math.max(now + hangLimitMs, this.#changesUntil) : now + hangLimitMs,
+        hangsAt: now + hangLimitMs,
+        hangLimitMs,
         signal,
         trace: context.trace,
         onAbort: undefined,
@@ -133,17 +134,26 @@ export class RequestTable {
     });
   }
 
-  /** Registers a key administration request. It has a hang limit but no deadline. */
-  administration<T>(limitMs: number, decode: Decode<T>, send: (id: number) => void): Promise<T> {
+  /**
+   * Registers a key administration request. It has a hang limit but no deadline. A device may serve nothing else during
+   * a change, so only the change can hang meanwhile, and the limits of all other requests start again when it ends.
+   */
+  administration<T>(
+    limitMs: number,
+    decode: Decode<T>,
+    send: (id: number) => void,
+    isChange = false,
+  ): Promise<T> {
     return new Promise<T>((resolve, reject) => {
       const hangsAt = this.#timers.now() + limitMs;
-      const id = this.#pending.add({
+      const pending: Pending = {
         resolve: resolve as (result: unknown) => void,
         reject,
         decode,
         answer: WorkerFrame.DoneJson,
         deadline: Number.POSITIVE_INFINITY,
         hangsAt,
+        hangLimitMs: limitMs,
         signal: undefined,
         trace: undefined,
         onAbort: undefined,
@@ -151,7 +161,8 @@ export class RequestTable {
         isSettled: false,
         metered: undefined,
         calls: 0,
-      });
+      };
+      const id = this.#pending.add(pending);
       try {
         send(id);
       } catch (cause) {
@@ -159,24 +170,10 @@ export class RequestTable {
         throw cause;
       }
       this.#administrations += 1;
-      this.#administrationUntil = hangsAt;
+      if (this.#changes.size === 0) this.#changeSince = this.#timers.now();
+      if (isChange) this.#changes.add(pending);
       this.#scheduleSweep(hangsAt);
     });
-  }
-
-  /**
-   * Awaits the administration request that was just registered. A device may serve nothing else while it changes a
-   * key, so all other requests get that request's hang limit meanwhile.
-   */
-  async duringChange<T>(answer: Promise<T>): Promise<T> {
-    this.#changes += 1;
-    this.#changesUntil = this.#administrationUntil;
-    for (const [, pending] of this.#pending) pending.hangsAt = Math.max(pending.hangsAt, this.#changesUntil);
-    try {
-      return await answer;
-    } finally {
-      this.#changes -= 1;
-    }
   }
 
   /** Reports a `TIMED` Done frame's timestamps and returns the rest. Throws if it is untraced or truncated. */
@@ -227,6 +224,7 @@ export class RequestTable {
     this.#operations = 0;
     this.#notifyIfIdle();
     this.#administrations = 0;
+    this.#changes.clear();
     this.#isHanging = false;
     this.#cancelTimer?.();
     this.#cancelTimer = undefined;
@@ -248,7 +246,24 @@ export class RequestTable {
     this.#pending.take(id);
     if (pending.answer === WorkerFrame.Done) this.#operations -= 1;
     else this.#administrations -= 1;
+    if (this.#changes.delete(pending)) this.#restartHangLimits();
     this.#notifyIfIdle();
+  }
+
+  #restartHangLimits(): void {
+    const now = this.#timers.now();
+    this.#changeSince = now;
+    for (const [, pending] of this.#pending) {
+      pending.hangsAt = now + pending.hangLimitMs;
+      this.#scheduleSweep(pending.hangsAt);
+    }
+  }
+
+  /** Uses the longest limit of the pending changes, because any of them may be the one that runs. */
+  #changeLimit(): Pick<Pending, 'hangsAt' | 'hangLimitMs'> | undefined {
+    if (this.#changes.size === 0) return undefined;
+    const hangLimitMs = Math.max(...[...this.#changes].map((change) => change.hangLimitMs));
+    return { hangsAt: this.#changeSince + hangLimitMs, hangLimitMs };
   }
 
   #notifyIfIdle(): void {
@@ -280,21 +295,26 @@ export class RequestTable {
     this.#timerAt = Number.POSITIVE_INFINITY;
     const now = this.#timers.now();
     let next = Number.POSITIVE_INFINITY;
-    let hangs = false;
+    let exceededMs = 0;
+    const change = this.#changeLimit();
     for (const [id, pending] of this.#pending) {
       if (!pending.isSettled && pending.deadline <= now) {
         this.#rejectWith(pending, failed(pending.isAborted ? 'CANCELLED' : 'DEADLINE_EXCEEDED', 'unknown'));
         if (!pending.isAborted) this.#events.cancel(id);
       }
       if (!pending.isSettled) next = Math.min(next, pending.deadline);
-      if (pending.hangsAt <= now) hangs = true;
-      else next = Math.min(next, pending.hangsAt);
+      const { hangsAt, hangLimitMs } = change ?? pending;
+      if (hangsAt <= now) exceededMs = hangLimitMs;
+      else next = Math.min(next, hangsAt);
     }
     if (next < Number.POSITIVE_INFINITY) this.#scheduleSweep(next);
-    if (hangs && !this.#isHanging) {
-      this.#isHanging = true;
-      this.#events.hangs();
-    }
+    if (exceededMs > 0) this.#reportHang(exceededMs);
+  }
+
+  #reportHang(limitMs: number): void {
+    if (this.#isHanging) return;
+    this.#isHanging = true;
+    this.#events.hangs(limitMs);
   }
 }
 

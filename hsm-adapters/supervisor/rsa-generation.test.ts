@@ -1,10 +1,8 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { expect, test, vi } from 'vitest';
+import { expect, test } from 'vitest';
 import { failure, failureOf, openToken, serve, sign } from '../../test/fakes/token-supervisor-fixture.ts';
 import type { NewObject } from '../adapter.ts';
 import { WorkerFrame } from '../protocol/worker-frames.ts';
-import { RequestTable } from './request-table.ts';
-import { RsaGenerationTracker } from './rsa-generation.ts';
 
 type Supervised = Awaited<ReturnType<typeof serve>>;
 
@@ -55,16 +53,52 @@ test('starts EC generation immediately, without marking the token busy', async (
   expect(supervised.token.isGeneratingKey).toBe(false);
 });
 
+const MINUTE = 60_000;
+const QUERY = { ckaId: '01', kind: 'private' } as const;
+
 test.each([
-  [{ op: 'bind', ref: 1, query: { ckaId: '01', kind: 'private' } }, 1],
-  [{ op: 'generate', object: EC }, 0],
-] as const)('extends the hang limit of operations only during a change: %j', async (request, reports) => {
-  const { timers } = await serve(openToken());
-  const hangs = vi.fn();
-  const table = new RequestTable(timers, { cancel: vi.fn(), hangs });
-  const tracker = new RsaGenerationTracker(table, (_, decode) => table.administration(120, decode, vi.fn()));
-  void tracker.administer(request, String);
-  void table.operation({ deadline: Number.POSITIVE_INFINITY }, 10, String, vi.fn());
-  timers.advance(10);
-  expect(hangs).toHaveBeenCalledTimes(reports);
+  ['an RSA key', ({ token }: Supervised) => token.administration.generate(RSA)],
+  ['an EC key', ({ token }: Supervised) => token.administration.generate(EC)],
+  ['a replicated key', ({ token }: Supervised) => token.administration.generateReplicated(RSA, [])],
+  ['a replica transport key', ({ token }: Supervised) => token.administration.openReplicaTransport()],
+])('generating %s hangs after eleven minutes, whatever waits behind it', async (_, make) => {
+  const supervised = await serve(openToken());
+  const { token, timers, worker } = supervised;
+  const { administration } = token;
+  void Promise.allSettled([
+    make(supervised),
+    sign(supervised),
+    administration.bind(1, QUERY),
+    administration.destroy(QUERY),
+  ]);
+  timers.advance(10 * MINUTE);
+  void Promise.allSettled([administration.generate(EC)]);
+  expect(worker.kills).toEqual([]);
+  timers.advance(MINUTE);
+  expect(worker.kills).toEqual(['the module has not answered for 660000 ms']);
+});
+
+test('the hang limits of waiting requests start when a generation ends', async () => {
+  const supervised = await serve(openToken());
+  const { token, timers, worker } = supervised;
+  void Promise.allSettled([
+    token.administration.generate(RSA),
+    token.administration.generate(RSA),
+    sign(supervised),
+  ]);
+  for (const id of await administered(supervised)) {
+    timers.advance(10 * MINUTE);
+    worker.say(WorkerFrame.Failed, id, failure('OPERATION_UNSUPPORTED'));
+  }
+  timers.advance(999);
+  expect(worker.kills).toEqual([]);
+  timers.advance(1);
+  expect(worker.kills).toEqual(['the module has not answered for 1000 ms']);
+});
+
+test('a look-up does not extend the hang limit of operations', async () => {
+  const supervised = await serve(openToken());
+  void Promise.allSettled([supervised.token.administration.bind(1, QUERY), sign(supervised)]);
+  supervised.timers.advance(1000);
+  expect(supervised.worker.kills).toHaveLength(1);
 });

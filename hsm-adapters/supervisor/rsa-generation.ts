@@ -8,7 +8,7 @@ import type { Decode, RequestTable } from './request-table.ts';
 const IDLE_WAIT_MS = 250;
 const READ_ONLY: readonly AdministrationRequest['op'][] = ['bind', 'release', 'list', 'inspect'];
 
-/** RSA generation takes 0.1 to 60 s, and many devices serve nothing else meanwhile. */
+/** RSA generation takes up to ten minutes, and many devices serve nothing else meanwhile. */
 export class RsaGenerationTracker {
   readonly #requests: RequestTable;
   readonly #administer: Administer;
@@ -25,13 +25,11 @@ export class RsaGenerationTracker {
 
   /** Sends an administration request. Before RSA key generation, it lets in-flight operations finish. */
   async administer<T>(request: AdministrationRequest, decode: Decode<T>): Promise<T> {
-    if (!changesToken(request)) return await this.#administer(request, decode);
-    if (!generatesRsaKey(request))
-      return await this.#requests.duringChange(this.#administer(request, decode));
+    if (!generatesRsaKey(request)) return await this.#administer(request, decode);
     this.#rsaKeys += 1;
     try {
       if (this.#requests.operations > 0) await this.#requests.untilNoOperations(IDLE_WAIT_MS);
-      return await this.#requests.duringChange(this.#administer(request, decode));
+      return await this.#administer(request, decode);
     } finally {
       this.#rsaKeys -= 1;
     }
@@ -40,6 +38,10 @@ export class RsaGenerationTracker {
 
 export function changesToken({ op }: AdministrationRequest): boolean {
   return !READ_ONLY.includes(op);
+}
+
+export function generatesKey({ op }: AdministrationRequest): boolean {
+  return op === 'generate' || op === 'generate-replicated' || op === 'open-replica-transport';
 }
 
 function generatesRsaKey(request: AdministrationRequest): boolean {

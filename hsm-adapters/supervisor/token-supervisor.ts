@@ -7,6 +7,7 @@ import {
   type Device,
   type EncryptResult,
   isPlaceholderSerial,
+  KEY_GENERATION_LIMIT_MS,
   MessageTooLong,
   mayMeanOverload,
   type ObjectRef,
@@ -40,7 +41,7 @@ import { type PinSource, pinSource } from './pin-source.ts';
 import { remoteAdministration } from './remote-administration.ts';
 import { RemoteOperations } from './remote-operations.ts';
 import { type Decode, RequestTable } from './request-table.ts';
-import { changesToken, RsaGenerationTracker } from './rsa-generation.ts';
+import { changesToken, generatesKey, RsaGenerationTracker } from './rsa-generation.ts';
 import { findAccessProblems } from './token-files.ts';
 import { identityProblem } from './token-identity.ts';
 import { type Phase, TokenStatus } from './token-status.ts';
@@ -85,7 +86,7 @@ const DEFAULT_PIPELINING = 4;
 const MAX_ADMINISTRATIONS = 64;
 /** The minimum startup timeout. It covers the PIN command, loading the module, finding the token and C_Login. */
 const MIN_START_TIMEOUT_MS = 30_000;
-/** A slow token can take a minute to generate an RSA key pair. */
+/** One administration request makes many calls into the module. */
 const ADMINISTRATION_HANG_FACTOR = 12;
 const DRAIN_LIMIT_MS = 5_000;
 /** The number of inaccessible paths to report. The first few explain the problem. */
@@ -156,7 +157,7 @@ class TokenSupervisor implements PinChanger {
     this.#status = new TokenStatus(config.name, this.#log);
     this.#requests = new RequestTable(this.#timers, {
       cancel: (id) => this.#channel?.send(WorkerFrame.Cancel, id),
-      hangs: () => this.#replaceWorker(`the module has not answered for ${config.hangLimitMs} ms`),
+      hangs: (limitMs) => this.#replaceWorker(`the module has not answered for ${limitMs} ms`),
     });
     this.#operations = new RemoteOperations(
       this.#requests,
@@ -468,10 +469,11 @@ class TokenSupervisor implements PinChanger {
         }),
       );
     }
-    const limitMs = this.#config.hangLimitMs * ADMINISTRATION_HANG_FACTOR;
-    return this.#requests.administration(limitMs, decode, (id) =>
-      channel.send(WorkerFrame.Administer, id, Buffer.from(JSON.stringify(request))),
-    );
+    const usualMs = this.#config.hangLimitMs * ADMINISTRATION_HANG_FACTOR;
+    const limitMs = generatesKey(request) ? Math.max(usualMs, KEY_GENERATION_LIMIT_MS) : usualMs;
+    const send = (id: number) =>
+      channel.send(WorkerFrame.Administer, id, Buffer.from(JSON.stringify(request)));
+    return this.#requests.administration(limitMs, decode, send, changesToken(request));
   }
 
   #started(channel: FrameChannel): void {

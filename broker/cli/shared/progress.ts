@@ -4,6 +4,7 @@ import { fstatSync } from 'node:fs';
 import type { Writable } from 'node:stream';
 import type { CliContext } from './context.ts';
 
+const GENERATING = 'Generating a key, which takes minutes on some devices';
 /** The commands that can run long, each with its activity. Commands that prompt or never end do not belong here. */
 const ACTIVITIES: Readonly<Record<string, string>> = {
   'audit access-review': 'Reviewing access',
@@ -24,6 +25,13 @@ const ACTIVITIES: Readonly<Record<string, string>> = {
   'backup verify': 'Verifying the backup',
   doctor: 'Testing',
   'incident report': 'Writing the report',
+  'audit rotate-key': GENERATING,
+  'keys create': GENERATING,
+  'keys pool fill': GENERATING,
+  'keys prepare': GENERATING,
+  'keys rotate': GENERATING,
+  'keys import': 'Waiting for the token',
+  'keys rotation resume': 'Running the due steps',
   'keys dossier': 'Compiling the dossier',
   'policy simulate': 'Replaying requests',
   'policy suggest': 'Reading requests',

@@ -246,6 +246,11 @@ const IDLE_PROBE_MS = 5000;
 const POLL_MS = 250;
 const PROBE_DEADLINE_MS = 2000;
 
+/** Behind a key generation, probes would time out, open the circuit and fill the worker's queue. */
+function canBeProbed(token: TokenAdapter): boolean {
+  return isServing(token) && !token.isGeneratingKey;
+}
+
 /** Probes idle and unhealthy tokens, one probe each at a time, to replace a hung worker before a caller reaches it. */
 export class TokenProbe {
   readonly #timer: NodeJS.Timeout;
@@ -260,8 +265,7 @@ export class TokenProbe {
   ) {
     this.#timer = setInterval(() => {
       const now = performance.now();
-      for (const token of tokens) {
-        if (!isServing(token)) continue;
+      for (const token of tokens.filter(canBeProbed)) {
         const health = healthOf(token);
         const isIdle = token.inFlight === 0 && health.quietMs(now) >= idleMs;
         const isUnhealthy = token.state === 'degraded' || health.circuit(now) === 'open';

@@ -181,7 +181,7 @@ const token = group({
   }),
   hang_limit: setting(duration({ min: '1s', max: '10m' }).prefault('10s'), {
     description:
-      'If one PKCS#11 call takes longer than this, the broker treats the module as hung, kills the worker and starts a new one.',
+      'If one PKCS#11 call takes longer than this, the broker treats the module as hung, kills the worker and starts a new one. Key administration gets 12 times as long, and key generation at least 11 minutes.',
     reload: LIVE,
     security: rules.CAPACITY,
   }),
@@ -517,7 +517,8 @@ export const configSchema = group({
     .describe('Isolates the broker’s processes from each other by user id.'),
   limits: group({
     max_deadline: setting(duration({ min: '100ms', max: '10m' }).prefault('30s'), {
-      description: 'The maximum request deadline. It also applies to requests that set none.',
+      description:
+        'The maximum request deadline. It also applies to requests that set none. Operators’ calls that wait for key generation may take an hour instead.',
       reload: LIVE,
       security: rules.CAPACITY,
     }),

@@ -47,6 +47,7 @@ import type { LastmileConfig } from '../config/config.ts';
 import { processUsers } from '../config/process-users.ts';
 import { DormantRules } from '../policy/dormant-rules.ts';
 import { readPolicy } from '../policy/reader.ts';
+import { waitAtMost } from '../process/timeout.ts';
 import { mayBeJoining } from '../recovery/data-id.ts';
 import { IssuerReloader } from '../reload/issuer-reloader.ts';
 import { StaleFileDetector } from '../reload/stale-files.ts';
@@ -63,7 +64,7 @@ import { openAnomalyMonitor } from './anomalies.ts';
 import { approvalService } from './approvals.ts';
 import { openAttestation } from './attestation.ts';
 import { type Core, createCore } from './core.ts';
-import { FirstLogKey } from './first-log-key.ts';
+import { FIRST_KEY_WAIT_MS, FirstLogKey } from './first-log-key.ts';
 import { openHistory } from './history.ts';
 import { createSelfTestedKeys, keysOnTokens } from './keys-on-tokens.ts';
 import { openMetrics } from './metrics.ts';
@@ -478,7 +479,7 @@ async function startLogSigning(services: Services) {
   await onTokens.administration.removeLeftovers();
   const history = opened.use(await openHistory(services));
   const firstLogKey = opened.use(new FirstLogKey({ ...counting, policy }));
-  await firstLogKey.ensure();
+  await waitAtMost(FIRST_KEY_WAIT_MS, firstLogKey.ensure());
   return { witnesses, firstLogKey, history };
 }
 

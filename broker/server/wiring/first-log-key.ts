@@ -16,6 +16,9 @@ import type { PolicyHolder } from '../policy/policy-holder.ts';
 import { earlierKeyOn } from '../recovery/missing-history.ts';
 import { RESTORE_ENTRY } from '../recovery/restored.ts';
 
+/** Startup then goes on while a slow device generates the key, because systemd ends a start that takes two minutes. */
+export const FIRST_KEY_WAIT_MS = 45_000;
+
 interface FirstLogKeyOptions {
   readonly configuration: { readonly current: LastmileConfig };
   readonly policy: Pick<PolicyHolder, 'current'>;

@@ -54,7 +54,7 @@ export function serveKeyLifecycle(
 
   for (const [method, transition] of Object.entries(TRANSITION_OF)) {
     // The five methods have nearly identical requests. They are separate so that roles can allow them individually.
-    serve('Admin', method as keyof typeof TRANSITION_OF, async (request, permission) => {
+    serve('Admin', method as keyof typeof TRANSITION_OF, async (request, permission, call) => {
       const { key, version, reason } = request;
       const stillDecrypt = 'stillDecrypt' in request && request.stillDecrypt;
       const way = stillDecrypt === true ? (`${transition} --still-decrypt` as Transition) : transition;
@@ -69,7 +69,12 @@ export function serveKeyLifecycle(
       const toBe = before === undefined ? TRANSITIONS[way].to : stateAfter(way, before);
       let wasActive = false;
       const replace = async (): Promise<void> => {
-        if (isReplaced) await services.rotations.replaceLost({ ...lost, wasActive });
+        if (!isReplaced) return;
+        // Generating the successor may take minutes. It goes on after the response, so the operator can disable other keys.
+        const late = Promise.withResolvers<void>();
+        const cancel = call.atAnswerTime(late.resolve);
+        const replaced = services.rotations.replaceLost({ ...lost, wasActive });
+        await Promise.race([replaced, late.promise]).finally(cancel);
       };
       using waits = new DisposableStack();
       const { value, leafIndex } = await change(

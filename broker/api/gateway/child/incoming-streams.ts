@@ -3,6 +3,7 @@
 import { subscribe } from 'node:diagnostics_channel';
 import type { IncomingHttpHeaders, ServerHttp2Session, ServerHttp2Stream } from 'node:http2';
 import { Duplex } from 'node:stream';
+import { maxDeadlineOf } from '../../../proto/methods.ts';
 import { LOG_PREFIX } from '../protocol.ts';
 
 /** How long a client may keep its request open after the response is sent. */
@@ -49,7 +50,8 @@ export class IncomingStreams {
       this.#hookedSessions.add(session as ServerHttp2Session);
       // One listener runs before grpc-js's and one after it.
       session.prependListener('stream', (stream: ServerHttp2Stream, headers: IncomingHttpHeaders) => {
-        if (exceedsMaxDeadline(headers['grpc-timeout'], this.maxDeadlineMs)) delete headers['grpc-timeout'];
+        const maxMs = maxDeadlineOf(headers[':path'] ?? '', this.maxDeadlineMs);
+        if (exceedsMaxDeadline(headers['grpc-timeout'], maxMs)) delete headers['grpc-timeout'];
         stream.push = pushUnshared;
         stream.on('close', detachCall);
         this.#current = {

@@ -3,7 +3,7 @@
 import type { Writable } from 'node:stream';
 import { Metadata, status } from '@grpc/grpc-js';
 import { MAX_FRAME_BYTES } from '../../../../hsm-adapters/processes/frame-channel.ts';
-import type { Method } from '../../../proto/methods.ts';
+import { type Method, maxDeadlineOf } from '../../../proto/methods.ts';
 import { type GatewayConfiguration, MAX_REQUEST_PREFIX_BYTES } from '../protocol.ts';
 import { type IncomingStream, LengthPrefixParser } from './incoming-streams.ts';
 import type { Connection } from './listener.ts';
@@ -126,6 +126,8 @@ export class UnaryCall implements OpenCall {
   readonly #memory: CallMemory;
   /** Measured from the arrival of the headers. */
   readonly #deadline: number;
+  /** Even a method that may run longer must receive its request within `limits.max_deadline`. */
+  readonly #receiveBy: number;
   #slot = -1;
   #isAnnounced = false;
   /** True once the call is rejected or ended. grpc-js still delivers events after that. */
@@ -138,7 +140,9 @@ export class UnaryCall implements OpenCall {
     this.#host = host;
     this.#call = call;
     this.#context = context;
-    this.#deadline = deadlineOf(context, host.configuration.maxDeadlineMs);
+    const { maxDeadlineMs } = host.configuration;
+    this.#deadline = deadlineOf(context, maxDeadlineOf(context.method.path, maxDeadlineMs));
+    this.#receiveBy = deadlineOf(context, maxDeadlineMs);
     this.#memory = new CallMemory(
       context,
       (bytes, isCompressed) => this.#onLength(bytes, isCompressed),
@@ -222,7 +226,7 @@ export class UnaryCall implements OpenCall {
     if (this.#context.connection.isRetired) this.drain(RETIRED);
     if (this.#answeredAt !== undefined) {
       if (now - this.#answeredAt > STALLED_MS) this.#context.connection.socket.destroy();
-    } else if (this.#id === undefined && now >= this.#deadline) this.#refuse(INCOMPLETE);
+    } else if (this.#id === undefined && now >= this.#receiveBy) this.#refuse(INCOMPLETE);
   }
 
   drain(why: CallFailure): void {

@@ -4,7 +4,7 @@ import { TIMED } from '../../../../hsm-adapters/processes/frame-channel.ts';
 import { gatewayFlags } from '../../../../hsm-adapters/processes/isolation.ts';
 import { TransientMap } from '../../../../hsm-adapters/processes/transient-map.ts';
 import type { RequestTrace } from '../../../common/telemetry/traces/request-trace.ts';
-import { type Method, methodByNumber, methodsOf } from '../../../proto/methods.ts';
+import { type Method, maxDeadlineOf, methodByNumber, methodsOf } from '../../../proto/methods.ts';
 import {
   ARRIVAL_BYTES,
   clientOf,
@@ -261,7 +261,7 @@ export class GatewayProcess {
     if (!this.#open.has(connection)) throw new ProtocolError('request on a connection that is not open');
     if (this.#waiting.has(id)) throw new ProtocolError('request id is already in use');
     if (this.#waiting.size >= MAX_WAITING) throw new ProtocolError('too many requests in flight');
-    const left = Math.min(payload.readUInt32BE(5), this.#maxDeadlineMs);
+    const left = Math.min(payload.readUInt32BE(5), maxDeadlineOf(method.path, this.#maxDeadlineMs));
     if (hasMetadata && this.#options.configuration.role === 'control')
       throw new ProtocolError('credential or proof on the control listener');
     const plain = {

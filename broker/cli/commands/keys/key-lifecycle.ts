@@ -5,6 +5,7 @@ import { claimOf, type Gap, verdictOf } from '../../../audit/history/verdict.ts'
 import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { AdminMethod } from '../../../proto/methods.ts';
+import { KEY_GENERATION_SECONDS } from '../../../proto/methods.ts';
 import { collect } from '../../input/arguments.ts';
 import { requireComplete } from '../../investigation/query/gap-output.ts';
 import { alsoOption, type HistoryFlags, withHistory } from '../../investigation/query/open-history.ts';
@@ -197,7 +198,7 @@ function addPrepare(keys: Command, context: CliContext): void {
       },
     );
   withNextAlgorithm(command);
-  withConnection(command, context);
+  withConnection(command, context, KEY_GENERATION_SECONDS);
 }
 
 /** Describes the key's default version, unless that is the version that the command changed. */

@@ -13,6 +13,7 @@ import {
 import type { ControlClient } from '../../../client/control-client.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { PoolKeyStatus__Output } from '../../../proto/gen/lastmile/v1/PoolKeyStatus.ts';
+import { KEY_GENERATION_SECONDS } from '../../../proto/methods.ts';
 import { collect, positiveInteger } from '../../input/arguments.ts';
 import { type ConnectionFlags, withConnection, withControlClient } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
@@ -65,7 +66,7 @@ function addFill(parent: Command, context: CliContext): void {
       const text = `${wanted.pool} has ${result.unused} unused ${wanted.type} keys (${result.created.length} new)\n`;
       await write(context.stdout, flags.json === true ? json({ pool: wanted.pool, ...result }) : text);
     });
-  withConnection(command, context);
+  withConnection(command, context, KEY_GENERATION_SECONDS);
 }
 
 function wantedBy(given: string, flags: FillFlags): Wanted {

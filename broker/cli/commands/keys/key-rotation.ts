@@ -4,6 +4,7 @@ import type { Command } from 'commander';
 import { commandName, lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { Rotation__Output } from '../../../proto/gen/lastmile/v1/Rotation.ts';
+import { KEY_GENERATION_SECONDS } from '../../../proto/methods.ts';
 import { applyToEach } from '../../shared/apply-to-each.ts';
 import { type ConnectionFlags, withConnection, withControlClient } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
@@ -48,7 +49,7 @@ export function addKeyRotation(keys: Command, context: CliContext): void {
       );
     });
   withRotationOptions(rotate);
-  withConnection(rotate, context);
+  withConnection(rotate, context, KEY_GENERATION_SECONDS);
 
   const rotation = keys.command('rotation').description('Manage rotations in progress. For operators.');
   const list = rotation
@@ -108,7 +109,7 @@ export function addKeyRotation(keys: Command, context: CliContext): void {
           ),
         );
       });
-    withConnection(command, context);
+    withConnection(command, context, name === 'resume' ? KEY_GENERATION_SECONDS : undefined);
   }
 }
 

@@ -6,6 +6,7 @@ import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { ImportKeyRequest } from '../../../proto/gen/lastmile/v1/ImportKeyRequest.ts';
 import type { KeyVersion__Output } from '../../../proto/gen/lastmile/v1/KeyVersion.ts';
 import type { Replica__Output } from '../../../proto/gen/lastmile/v1/Replica.ts';
+import { KEY_GENERATION_SECONDS } from '../../../proto/methods.ts';
 import { collect, positiveInteger } from '../../input/arguments.ts';
 import { readFileBytes, readTextFile } from '../../input/files.ts';
 import {
@@ -224,7 +225,7 @@ function addCreate(keys: Command, context: CliContext): void {
           `note: the tokens cannot replicate ${printable(created.algorithms.join(', '))}, so ${printable(created.key)} consists of ${created.publicKeys} keys, one per token. Give verifiers all of them: ${lastmile`public-key ${created.key} --format jwks`}. A CA needs a certificate for each. To get a single key, select one token with --token.\n`,
         );
     });
-  withConnection(command, context);
+  withConnection(command, context, KEY_GENERATION_SECONDS);
 }
 
 function addImport(keys: Command, context: CliContext): void {
@@ -297,7 +298,7 @@ function addImport(keys: Command, context: CliContext): void {
       await write(context.stdout, flags.json === true ? json({ version, log }) : keyText(version));
       await warnAboutImport(context, version);
     });
-  withConnection(command, context);
+  withConnection(command, context, KEY_GENERATION_SECONDS);
 }
 
 function dryRunText(changes: readonly string[]): string {

@@ -3,6 +3,7 @@
 import type { Command } from 'commander';
 import { commandName, lastmile } from '../../../../common/command-hint.ts';
 import type { Rotation__Output } from '../../../../proto/gen/lastmile/v1/Rotation.ts';
+import { KEY_GENERATION_SECONDS } from '../../../../proto/methods.ts';
 import { delay } from '../../../input/arguments.ts';
 import { type ConnectionFlags, withConnection, withControlClient } from '../../../shared/connection.ts';
 import type { CliContext } from '../../../shared/context.ts';
@@ -57,7 +58,7 @@ export function addAuditRotateKey(audit: Command, context: CliContext): void {
       ]);
       await write(context.stdout, flags.json === true ? json(answer) : text);
     });
-  withConnection(command, context);
+  withConnection(command, context, KEY_GENERATION_SECONDS);
 }
 
 function progress({ key, version, step, dueAt, problem }: Rotation__Output): (readonly [string, string])[] {
