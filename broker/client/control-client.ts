@@ -11,6 +11,7 @@ import {
   APPROVALS_MESSAGES,
   type ApprovalsMethod,
   type AuditMethod,
+  awaitsKeyGeneration,
 } from '../proto/methods.ts';
 import { openTransport } from './identity/open.ts';
 import type { CallOptions, ConnectOptions, Transport } from './transport/transport.ts';
@@ -18,6 +19,8 @@ import { type RequestOf, type ResponseOf, unaryMethod } from './unary-method.ts'
 
 /** Fits the largest query page: 1000 entries of at most 65,535 bytes (C2SP tlog-tiles). */
 const MAX_RESPONSE_BYTES = 68 * 1024 * 1024;
+/** A long deadline is for the device. A broker that accepts no connection must not use it up. */
+const KEY_GENERATION_WAITS = { isLongPoll: true, connectLimitMs: 10_000 } as const;
 
 const confirmed = codec<never, Confirmed__Output>('lastmile.v1.Confirmed');
 
@@ -91,7 +94,8 @@ export class ControlClient implements AsyncDisposable {
       return answer;
     };
     const response = { ...method.response, decode };
-    return this.#transport.unary({ ...method, response }, request as In & object, options);
+    const waits = awaitsKeyGeneration(method.path) ? KEY_GENERATION_WAITS : {};
+    return this.#transport.unary({ ...method, ...waits, response }, request as In & object, options);
   }
 
   close(): void {

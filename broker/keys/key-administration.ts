@@ -44,7 +44,7 @@ import {
   specSatisfies,
   templateVersion,
 } from './new-key-request.ts';
-import { withNewObject } from './new-object.ts';
+import { requireCreatingRole, withNewObject } from './new-object.ts';
 import { isLost, type OtherBrokers } from './replicas.ts';
 import { createReplicas, type ObjectOnToken, removeObjects } from './replication.ts';
 import type { TokenKeys } from './token-keys.ts';
@@ -233,6 +233,7 @@ export class KeyAdministration {
     checkLogKeySettings(next);
     const tokens = tokensFor(next.name, this.#keys, [token]);
     requireAlgorithmSupport(next, tokens);
+    requireCreatingRole(tokens);
     // The next log key cannot be imported, so this rotation would stay blocked.
     if (profileOf(tokens[0]!)?.makes.includes(next.spec.type) === false)
       throw new Failure(

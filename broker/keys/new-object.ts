@@ -2,7 +2,7 @@
 
 import { AdapterError, type NewObject, type TokenAdapter } from '../../hsm-adapters/adapter.ts';
 import { isShortId, newIdentifiers } from '../../hsm-adapters/profiles/identifiers.ts';
-import { profileOf } from '../../hsm-adapters/profiles/token-profile.ts';
+import { profileOf, roleRestriction } from '../../hsm-adapters/profiles/token-profile.ts';
 import { Failure } from '../common/errors/failure.ts';
 import type { KeyCatalog } from './key-catalog.ts';
 import type { NewKeyRequest } from './new-key-request.ts';
@@ -20,6 +20,7 @@ export async function withNewObject<T>(
   catalog: KeyCatalog,
   create: (object: NewObject) => Promise<T>,
 ): Promise<T> {
+  requireCreatingRole(tokens);
   const profiles = tokens.flatMap((token) => profileOf(token) ?? []);
   for (let draws = 0, collisions = 0; draws < MAX_DRAWS; draws++) {
     const { ckaId, label } = newIdentifiers(`${name}#${number}`, profiles);
@@ -34,6 +35,12 @@ export async function withNewObject<T>(
     'OPERATION_UNSUPPORTED',
     "no unused CKA_ID is left: raise `id_bytes` in the token's overrides",
   );
+}
+
+/** @throws Failure OPERATION_UNSUPPORTED if this broker's login on one of the tokens cannot create keys */
+export function requireCreatingRole(tokens: readonly TokenAdapter[]): void {
+  const [restriction] = tokens.flatMap((token) => roleRestriction(token) ?? []);
+  if (restriction !== undefined) throw new Failure('OPERATION_UNSUPPORTED', restriction);
 }
 
 /** A YubiHSM 2 also refuses the ID of an object that no search finds, such as one in another domain. */

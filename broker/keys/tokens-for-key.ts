@@ -2,7 +2,7 @@
 
 import { isServing, type TokenAdapter } from '../../hsm-adapters/adapter.ts';
 import { needsKeyPerToken } from '../../hsm-adapters/algorithms.ts';
-import { mustBeNamed, profileOf } from '../../hsm-adapters/profiles/token-profile.ts';
+import { mustBeNamed, profileOf, roleRestriction } from '../../hsm-adapters/profiles/token-profile.ts';
 import { Failure } from '../common/errors/failure.ts';
 import type { KeyVersion } from './key-catalog.ts';
 import type { NewKeyRequest } from './new-key-request.ts';
@@ -24,6 +24,8 @@ export function ableTokens(
   { tokens, regions }: Tokens,
 ): readonly TokenAdapter[] {
   const obstacle = (token: TokenAdapter): string | undefined => {
+    const restriction = roleRestriction(token);
+    if (restriction !== undefined) return restriction;
     const { info } = token;
     const lacking = algorithms.find((algorithm) => info?.algorithms.includes(algorithm) === false);
     if (lacking !== undefined) return `${lacking}: token ${token.name} (${info!.model}) does not support it`;

@@ -309,7 +309,11 @@ const SLOW_PATHS: ReadonlySet<string> = new Set(
     .map(([name]) => `/lastmile.v1.Admin/${name}`),
 );
 
+export function awaitsKeyGeneration(path: string): boolean {
+  return SLOW_PATHS.has(path);
+}
+
 /** Returns the longest deadline for a call to this gRPC path. `configuredMs` is `limits.max_deadline`. */
 export function maxDeadlineOf(path: string, configuredMs: number): number {
-  return SLOW_PATHS.has(path) ? KEY_GENERATION_SECONDS * 1000 : configuredMs;
+  return awaitsKeyGeneration(path) ? KEY_GENERATION_SECONDS * 1000 : configuredMs;
 }

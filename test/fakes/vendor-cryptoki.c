@@ -542,6 +542,21 @@ static word run(int n, word *a) {
     while (nanosleep(&wait, &wait) != 0) {}
   }
   if ((result = limitation(n, a)) != 0) return result;
+  if (n == GENERATE_KEY_PAIR) nanosleep(&(struct timespec){number("generationSeconds"), 0}, NULL);
+  const char *pin = text("implicitPin");
+  if (pin && n == LOGIN) return CKR_FUNCTION_NOT_SUPPORTED;
+  if (pin && (n == OPEN_SESSION || n == GET_TOKEN_INFO)) {
+    if ((result = call(n, a)) != 0) return result;
+    if (n == OPEN_SESSION) REAL(LOGIN, *(word *)a[4], 1, (word)pin, strlen(pin));
+    else *(word *)(a[1] + 96) &= ~4UL; /* CKF_LOGIN_REQUIRED */
+    return 0;
+  }
+  if (number("cryptoUser")) {
+    int is_change = n == CREATE_OBJECT || n == DESTROY_OBJECT || n == 25 /* C_SetAttributeValue */;
+    if (is_change || (n >= GENERATE_KEY && n <= UNWRAP_KEY)) return CKR_USER_NOT_LOGGED_IN;
+    if (n == LOGIN && a[1] != 0x80000001) return 0xa0; /* CKR_PIN_INCORRECT */
+    if (n == LOGIN) a[1] = 1;
+  }
   if (lists("missingFunctions", n)) return CKR_FUNCTION_NOT_SUPPORTED;
   if (lists("failingFunctions", n) && (text("failingInputBytes") == NULL || number("failingInputBytes") == a[2]) && is_drawn())
     return fail(n, a, number("failureCode"));

@@ -148,6 +148,12 @@ interface AllSwitches {
   maxMessageBytes: number;
   tooLongCode: number;
   readWriteSessionsOnly: boolean;
+  /** The PIN is that of Luna's Crypto User, who cannot create, change or destroy objects. It is wrong for CKU_USER. */
+  cryptoUser: boolean;
+  /** The token lacks CKF_LOGIN_REQUIRED and refuses C_Login. The module logs in to its target with this PIN. */
+  implicitPin: string;
+  /** Delays C_GenerateKeyPair. */
+  generationSeconds: number;
   /** While one process is logged in, C_Login fails in others with CKR_USER_ANOTHER_ALREADY_LOGGED_IN. */
   sharedLogin: boolean;
   /** A session can use keys and C_GenerateRandom only after its own C_Login. */

@@ -175,12 +175,12 @@ export class Connection implements Routes {
     return outcome !== 'unreachable' || this.#targets.length > 1;
   }
 
-  /** Like `waitUntilConnected`, but fails over after a short timeout if there are several targets. */
+  /** Like `waitUntilConnected`, but fails over after a short timeout if there are several targets, or after `connectLimitMs`. */
   async #waitUntilConnected(channel: Channel, context: CallContext): Promise<boolean> {
-    const limitMs = this.#connectMs;
+    const { connectLimitMs = Number.POSITIVE_INFINITY } = context;
+    const limitMs = this.#targets.length === 1 ? connectLimitMs : this.#connectMs;
     const deadlineAt = performance.now() + limitMs;
-    if (this.#targets.length === 1 || deadlineAt >= context.deadlineAt)
-      return await waitUntilConnected(channel.client, context);
+    if (deadlineAt >= context.deadlineAt) return await waitUntilConnected(channel.client, context);
     try {
       const isUp = await waitUntilConnected(channel.client, { ...context, deadlineAt });
       if (isUp) this.#connectMs = CONNECT_TIMEOUT_MS;

@@ -12,6 +12,8 @@ export interface CallContext {
   readonly waitsForApproval?: boolean | undefined;
   /** True for a watch or a wait for approval, which the broker may hold until the deadline. */
   isLong?: boolean | undefined;
+  /** How long each attempt waits for a connection to the only target. The default is until the deadline. */
+  connectLimitMs?: number | undefined;
   /** True if the call is repeated when its connection is found dead. That happens once, in case the finding is wrong. */
   mayAbandon?: boolean | undefined;
   /** Receives the id of a bound approval request that this call opened. */

@@ -155,6 +155,7 @@ export interface UnaryMethod<In extends object, Out extends object> {
   readonly isReadOnly?: boolean;
   /** True if the broker holds the request until it has news. */
   readonly isLongPoll?: boolean;
+  readonly connectLimitMs?: number;
   /** Converts each field to its protobuf type. @throws LastmileError REQUEST_INVALID */
   readonly check?: (request: In) => In;
   readonly request: Codec<In, never>;
@@ -281,6 +282,7 @@ export class Transport {
       const isIdempotent = (method.hasRequestId && !method.chargesRetries) || method.isReadOnly;
       const context = this.callContext(options, traceparent);
       context.isLong ||= method.isLongPoll;
+      context.connectLimitMs = method.connectLimitMs;
       context.mayAbandon = isIdempotent;
       const response = withRetries(
         () => this.#attempt(routes, method, bytes, context),

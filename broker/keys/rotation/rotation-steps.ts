@@ -17,6 +17,7 @@ import type { KeyAdministration } from '../key-administration.ts';
 import { type KeyCatalog, type KeyVersion, settingsOf } from '../key-catalog.ts';
 import { type KeyLifecycle, TRANSITIONS, type Transition } from '../lifecycle/key-lifecycle.ts';
 import { newestOwn } from '../new-key-request.ts';
+import { requireCreatingRole } from '../new-object.ts';
 import type { UnknownVersions } from '../unknown/unknown-versions.ts';
 import { requireAccepted, switchesTo } from './algorithm-switch.ts';
 import { waitForConsumers } from './consumer-wait.ts';
@@ -220,6 +221,7 @@ async function prepareNext(row: RotationRequest, options: RotationStepOptions): 
   const spread = options.terms(key)?.rotation.spread;
   try {
     const { holders } = administration.checkNext(key, [], algorithm, { spread });
+    requireCreatingRole(holders);
     // The frozen token may be the one that the key was stolen from.
     const frozen = holders.find(({ name }) => options.freezes.isFrozen('token', name));
     if (frozen !== undefined)

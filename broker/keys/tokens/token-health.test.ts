@@ -396,6 +396,16 @@ describe('the background health probe of tokens', () => {
     );
   };
 
+  it('does not probe a token while it generates a key', async () => {
+    one.isGeneratingKey = true;
+    start(1000);
+    await vi.advanceTimersByTimeAsync(5000);
+    expect(one.count('random')).toBe(0);
+    one.isGeneratingKey = false;
+    await vi.advanceTimersByTimeAsync(1500);
+    expect(one.count('random')).toBe(1);
+  });
+
   it('probes idle tokens one call at a time, and skips tokens that are out of service', async () => {
     two.setState('draining');
     start(1000);

@@ -455,3 +455,12 @@ describe('a secret in place of its path', () => {
     expect(problems('pins/first', 'unsealed, sealed: pin.sealed')).not.toContain('names no file');
   });
 });
+
+it.each([
+  ['', 'unless the token has `login: none`'],
+  ['login: none\n    pin: { file: pins/a }', 'is not used with `login: none`'],
+  ['login: none\n    next_pin: { file: pins/a }', 'is not used with `login: none`'],
+  ['login: crypto-user\n    pin: { file: pins/a }', 'needs `profile: luna`'],
+])('rejects the login settings %j', (settings, message) => {
+  expect(refused(/pin: .*/, settings)).toContain(message);
+});

@@ -153,3 +153,6 @@ export interface ClusterRepair {
 
 /** How a state enters a cluster. It `returns` to an origin of this cluster, or `reuses` one of an earlier cluster. */
 export type Arrival = 'founds' | 'joins' | 'returns' | 'reuses';
+
+/** A broker that reports `true` under this name cannot create keys, so it leads only if no other broker can. */
+export const LEADS_LAST_REPORT = 'leads-last';

@@ -156,6 +156,21 @@ keys:
     });
   });
 
+  it('answers a compromise in time while the successor is still being generated', async () => {
+    await fixture.create('app/k', 'ES256');
+    const services = {
+      ...operatorServicesOf(fixture),
+      rotations: { replaceLost: () => Promise.withResolvers().promise },
+    };
+    const call = callFor();
+    call.hurry();
+    const request = { key: 'app/k', version: 1, reason: 'stolen' };
+    expect(await callAdmin(services, 'CompromiseKeyVersion', request, { call })).toMatchObject({
+      version: { state: 'compromised' },
+      active: 0,
+    });
+  });
+
   it('suspends, resumes, deactivates and compromises a version, and rejects invalid transitions', async () => {
     await fixture.create('app/k', 'ES256');
     const asked = { key: 'app/k', version: 1, reason: 'incident 12' };

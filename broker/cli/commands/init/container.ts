@@ -2,7 +2,7 @@
 
 import { dirname, join } from 'node:path';
 import { InitError } from '../../../server/dev/init-error.ts';
-import { installPin, type Platform, requireSafePaths } from './platform.ts';
+import { type Platform, placePin, requireSafePaths } from './platform.ts';
 import { moduleDirectories, type ProductionSettings } from './templates.ts';
 
 interface ContainerOptions {
@@ -53,7 +53,7 @@ exec "\${ENGINE:-docker}" run \\
 `;
   return {
     files: { 'run-container.sh': script },
-    placePin: installPin(run.pinFile),
+    placePin: placePin(directory, texts.token.pin),
     start: [
       `Start the container, from an image that has ${texts.token.module}:`,
       `install -d -m 0711 ${data}`,

@@ -17,7 +17,7 @@ import { DEFAULT_ISSUER } from './kubernetes-flags.ts';
 import { foundCluster, limitToOnePod, readCertificates, requireFile } from './overlay-cluster.ts';
 import { CONFIG, OverlayEditor } from './overlay-editor.ts';
 import { type ProductionOptions, type ProductionPlan, planProduction } from './production-configuration.ts';
-import { administratorFiles, indented, newKeyCommand } from './production-files.ts';
+import { administratorFiles, indented, newKeyCommand, pinStep } from './production-files.ts';
 
 const TRUST_BUNDLE = POD.identityFiles.trustBundle;
 const JWKS = 'kubernetes.jwks';
@@ -167,7 +167,7 @@ function nextSteps(context: CliContext, flags: ProductionFlags, plan: Production
   const issuer = flags.jwksFile === undefined ? ' --issuer URL --jwks-file FILE' : '';
   const activation = wantsCluster(flags) ? ' --at-once' : '';
   const steps = [
-    ...(flags.pinFile === undefined ? [["Install the token's user PIN:", ...platform.placePin]] : []),
+    ...(flags.pinFile === undefined ? [pinStep(plan.texts, platform)] : []),
     ...identitySteps(flags, plan),
     [
       'Start the deployment, and forward the ports of its first pod:',

@@ -41,12 +41,20 @@ export async function initWithOwnCa(
   isProfileGiven: boolean,
 ): Promise<string> {
   const { directory, pinFile } = given;
-  if (pinFile === undefined) throw new CliError(EXIT.usage, '--own-ca needs --pin-file to test the token');
+  if (pinFile === undefined && given.login !== 'none')
+    throw new CliError(EXIT.usage, '--own-ca needs --pin-file to test the token');
+  if (given.login === 'crypto-user')
+    throw new CliError(
+      EXIT.usage,
+      '--own-ca creates keys, so it needs the Crypto Officer: set `login: crypto-user` in lastmile.yaml once the keys exist',
+    );
   if (given.workloadsPort === 0 || given.controlPort === 0)
     throw new CliError(EXIT.usage, '--own-ca needs fixed ports for the client profiles, not 0');
   // The unit cannot read a PIN in a home or temporary directory.
   const pinCopy =
-    HIDDEN.test(pinFile) && !HIDDEN.test(directory) ? join(directory, 'secrets/token-a.pin') : undefined;
+    HIDDEN.test(pinFile ?? '') && !HIDDEN.test(directory)
+      ? join(directory, 'secrets/token-a.pin')
+      : undefined;
   const planWith = (options: ProductionOptions): ProductionPlan =>
     planProduction(
       { ...options, pinFile: pinCopy ?? pinFile },
@@ -75,7 +83,7 @@ export async function initWithOwnCa(
     ...(await identityFiles(ca, administratorFiles(directory), texts.administrator)),
     ...plan.files,
   ]);
-  if (pinCopy !== undefined) await copyPin(pinFile, pinCopy);
+  if (pinFile !== undefined && pinCopy !== undefined) await copyPin(pinFile, pinCopy);
   await writeFiles([...files, [file, await pinnedYaml(given, plan)]]);
   return `The token works, with the HSM profile ${texts.token.profile}.
 Wrote the configuration, the policy and the certificates of the broker and the administrator in ${directory}.
@@ -85,7 +93,17 @@ ${nextSteps(context, flags, plan)}`;
 
 /** The settings that a repeated run must agree with. */
 function choicesOf({ administrators, broker, state, listen, tokens: [token] }: LastmileConfig): unknown {
-  return [administrators[0], broker, state, listen, token?.module, token?.label, token?.serial, token?.pin];
+  return [
+    administrators[0],
+    broker,
+    state,
+    listen,
+    token?.module,
+    token?.label,
+    token?.serial,
+    token?.pin,
+    token?.role,
+  ];
 }
 
 function requireOutsideBroker(secrets: readonly string[], { config, texts }: ProductionPlan): void {

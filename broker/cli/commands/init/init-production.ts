@@ -3,6 +3,7 @@
 import { existsSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { type Command, Option } from 'commander';
+import { LOGINS } from '../../../../hsm-adapters/adapter.ts';
 import { developmentInstance, PRODUCTION_INSTANCE } from '../../../client/default-instance.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { collect, port, positiveInteger } from '../../input/arguments.ts';
@@ -97,6 +98,10 @@ const OPTIONS = [
     .argParser(collect)
     .default([], 'none'),
   new Option(
+    '--login <role>',
+    "how to log in: as Luna's crypto-user, who creates no keys, or none for a token without a PIN (default: user)",
+  ).choices(LOGINS),
+  new Option(
     '--pin-file <file>',
     'file that will contain the user PIN (default: the systemd credential token-a, or secrets/token-a.pin in the instance directory for a container or a host without systemd 250)',
   ),
@@ -179,6 +184,12 @@ function lacksSystemdCredentials(platform: ProductionFlags['for']): boolean {
   return platform === undefined || (platform === 'systemd' && has('systemctl'));
 }
 
+function needsDefaultPinFile(flags: ProductionFlags, asGiven: Command): boolean {
+  if (flags.login !== 'none') return !flags.ownCa && lacksSystemdCredentials(flags.for);
+  rejectUnusedOptions(asGiven, ['pinFile'], '--login none uses no PIN');
+  return false;
+}
+
 function devicesOf({ device, image }: ProductionFlags, asGiven: Command): readonly string[] {
   if (image !== undefined) {
     rejectUnusedOptions(asGiven, ['device'], 'only the systemd drop-in admits devices');
@@ -231,7 +242,7 @@ export async function initProduction(
     );
   else rejectUnusedOptions(asGiven, CA_OPTIONS, 'only --own-ca creates a CA');
   const directory = at(given ?? PRODUCTION_INSTANCE);
-  const lacksCredentials = !flags.ownCa && lacksSystemdCredentials(flags.for);
+  const lacksCredentials = needsDefaultPinFile(flags, asGiven);
   const asked: ProductionOptions = {
     platform: platformOf(flags, asGiven),
     directory,
@@ -255,6 +266,7 @@ export async function initProduction(
     environment: parseEnvOptions(flags.env),
     groups: flags.group,
     devices: devicesOf(flags, asGiven),
+    login: flags.login,
     identity: flags.identity,
     sessions: flags.sessions,
     overrides: flags.overrides,

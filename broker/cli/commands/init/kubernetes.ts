@@ -31,11 +31,13 @@ interface OverlayOptions {
   /** The IP addresses and TCP ports that the network policy lets the pod connect to. */
   readonly hsms: readonly { readonly host: string; readonly port: number }[];
   readonly directories: ModuleDirectories;
+  /** Without a PIN, the Secret that the pod mounts is empty. */
+  readonly hasPin: boolean;
 }
 
 export function kubernetesPlatform(
   directory: string,
-  { base, image, hsms, directories }: OverlayOptions,
+  { base, image, hsms, directories, hasPin }: OverlayOptions,
 ): Platform {
   requireSafePaths([directory]);
   const apply = `kubectl apply --kustomize ${directory}`;
@@ -52,7 +54,7 @@ ${egressPolicy('lastmile-hsm', hsms)}`,
     },
     placePin: [
       `kubectl create namespace ${POD.namespace}`,
-      `${KUBECTL} create secret generic lastmile-pins --from-file=token-a=PIN-FILE`,
+      `${KUBECTL} create secret generic lastmile-pins${hasPin ? ' --from-file=token-a=PIN-FILE' : ''}`,
     ],
     start: [
       `Add the module's client files, if any (they appear in ${POD.tokenDirectory}), start the broker, and forward its ports:`,

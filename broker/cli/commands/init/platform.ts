@@ -1,9 +1,10 @@
 /** Defines the extra files and setup steps that `lastmile init --production --for` generates for a platform. */
 
 import { existsSync } from 'node:fs';
-import { dirname } from 'node:path';
+import { dirname, join } from 'node:path';
 import { shellWord } from '../../../common/command-hint.ts';
 import { InitError } from '../../../server/dev/init-error.ts';
+import type { ProductionSettings } from './templates.ts';
 
 export interface Platform {
   /** File contents, keyed by path relative to the directory of lastmile.yaml. */
@@ -30,11 +31,17 @@ export function requireSafePaths(paths: readonly string[]): void {
 }
 
 /** Returns commands that store the PIN as a systemd credential. The file name becomes the credential name. */
-export const encryptPin = (file: string): readonly string[] => [
+const encryptPin = (file: string): readonly string[] => [
   `install -d -m 0700 ${shellWord(dirname(file))}`,
   `systemd-creds encrypt PIN-FILE ${shellWord(file)}`,
 ];
 
-export const installPin = (file: string): readonly string[] => [
+const installPin = (file: string): readonly string[] => [
   `${existsSync(file) ? 'chmod 0600' : 'install -D -m 0600 PIN-FILE'} ${shellWord(file)}`,
 ];
+
+/** Returns the commands that install the PIN on this host. */
+export function placePin(directory: string, pin: ProductionSettings['token']['pin']): readonly string[] {
+  if (pin === undefined) return [];
+  return 'file' in pin ? installPin(pin.file) : encryptPin(join(directory, 'credentials', pin.credential));
+}

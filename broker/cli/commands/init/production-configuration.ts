@@ -2,9 +2,11 @@
 
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
+import type { LOGINS } from '../../../../hsm-adapters/adapter.ts';
 import { treeRoot } from '../../../../hsm-adapters/processes/isolation.ts';
 import type { Profile } from '../../../../hsm-adapters/profiles/profile.ts';
 import { findProfile } from '../../../../hsm-adapters/profiles/profiles.ts';
+import { profileOf } from '../../../../hsm-adapters/profiles/token-profile.ts';
 import { spiffeIdOrUndefined } from '../../../../policy/rule/scope.ts';
 import { parseYamlSource } from '../../../../policy/source/source.ts';
 import { formatAddress, type ListenAddress, listenAddress } from '../../../common/config/values.ts';
@@ -27,6 +29,7 @@ import { moduleDirectories, type ProductionSettings, productionYaml } from './te
 
 /** The settings that `doctor` finds. */
 export interface TokenAdvice {
+  readonly login?: (typeof LOGINS)[number] | undefined;
   readonly identity?: string | undefined;
   readonly sessions?: number | undefined;
   /** JSON or YAML. */
@@ -104,7 +107,7 @@ export function planProduction(
   options: ProductionOptions,
   more: Partial<Pick<ProductionSettings, 'dnsName' | 'createKey' | 'isCertificateInSecret'>> = {},
 ): ProductionPlan {
-  const { directory, administrator, pinFile, label, serial } = options;
+  const { directory, administrator, label, serial } = options;
   const [, trustDomain] = /^spiffe:\/\/([^/]+)\/./.exec(administrator) ?? [];
   if (trustDomain === undefined)
     throw new InitError(
@@ -148,18 +151,28 @@ export function planProduction(
       module: options.module,
       profile: options.profile,
       match: { ...(label === undefined ? {} : { label }), ...(serial === undefined ? {} : { serial }) },
-      pin: pinFile === undefined ? { credential: PIN_CREDENTIAL } : { file: pinFile },
+      pin: pinOf(options),
       environment: { ...host?.environment, ...options.environment },
       groups: [...new Set([...(options.groups ?? []), ...hostGroups])],
       devices: options.devices,
       directory: options.moduleDirectory,
-      advised: { identity: options.identity, sessions: options.sessions, overrides: parseOverrides(options) },
+      advised: {
+        login: options.login,
+        identity: options.identity,
+        sessions: options.sessions,
+        overrides: parseOverrides(options),
+      },
     },
   });
   const yaml = productionYaml(texts);
   const config = parseConfig(Buffer.from(yaml), { file: join(directory, 'lastmile.yaml') });
-  const logKey = options.logKey ?? likelyLogKey(findProfile(options.profile, config.tokens[0]?.overrides)!);
+  const logKey = options.logKey ?? likelyLogKey(profileOf({ settings: config.tokens[0] }));
   return { config, yaml, files: productionFiles(directory, texts, platform), texts, logKey, platform };
+}
+
+function pinOf({ login, pinFile }: ProductionOptions): ProductionSettings['token']['pin'] {
+  if (login === 'none') return undefined;
+  return pinFile === undefined ? { credential: PIN_CREDENTIAL } : { file: pinFile };
 }
 
 function parseOverrides({ overrides }: TokenAdvice): unknown {
@@ -170,7 +183,9 @@ function parseOverrides({ overrides }: TokenAdvice): unknown {
 }
 
 /** Prefers Ed25519, which every witness accepts, unless the key status list would outgrow the token's message limit. */
-function likelyLogKey({ lacks, makes, maxMessageBytes }: Profile): LogKey {
+function likelyLogKey(profile: Profile | undefined): LogKey {
+  if (profile === undefined) return 'none';
+  const { lacks, makes, maxMessageBytes } = profile;
   if (maxMessageBytes !== undefined && makes.includes('ec')) return 'ES256';
   if (makes.includes('ed25519') && !lacks.includes('Ed25519')) return 'Ed25519';
   return makes.includes('ec') ? 'ES256' : 'none';
@@ -192,7 +207,7 @@ function adaptToPlatform(
       const texts = {
         ...plain,
         listen: CONTAINER_ADDRESSES,
-        token: { ...plain.token, pin: { file: pinFile } },
+        token: { ...plain.token, pin: plain.token.pin && { file: pinFile } },
       };
       const outside = { ...plain.listen, metrics: onLoopback(wanted.metricsPort) };
       const published = (['workloads', 'control', 'metrics'] as const).map(
@@ -209,13 +224,18 @@ function adaptToPlatform(
         ...(plain.isCertificateInSecret ? POD.identityFiles : { workloadApi: POD.workloadApi }),
         // `kubectl port-forward` connects to the pod's loopback interface.
         listen: { ...CONTAINER_ADDRESSES, control: plain.control },
-        token: { ...plain.token, pin: { file: POD.pinFile }, directory: POD.tokenDirectory },
+        token: {
+          ...plain.token,
+          pin: plain.token.pin && { file: POD.pinFile },
+          directory: POD.tokenDirectory,
+        },
       };
       const overlay = {
         base: join(treeRoot(), 'deploy/kubernetes/base'),
         image: wanted.image,
         hsms: wanted.hsms.map(addressOf),
         directories: moduleDirectories(texts),
+        hasPin: plain.token.pin !== undefined,
       };
       return { texts, platform: kubernetesPlatform(directory, overlay) };
     }

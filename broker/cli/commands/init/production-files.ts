@@ -6,7 +6,7 @@ import { withinInstance } from '../../../server/dev/client-files.ts';
 import type { ClientProfile } from '../../../server/dev/client-profiles.ts';
 import { InitError } from '../../../server/dev/init-error.ts';
 import type { Files } from '../../shared/write-files.ts';
-import { encryptPin, installPin, type Platform } from './platform.ts';
+import { type Platform, placePin } from './platform.ts';
 import { systemdPlatform } from './systemd.ts';
 import { moduleDirectories, type ProductionSettings, productionPolicyYaml } from './templates.ts';
 
@@ -41,8 +41,7 @@ export function manualPlatform(directory: string, texts: ProductionSettings): Pl
   const { pin } = texts.token;
   const manual: Platform = {
     files: {},
-    placePin:
-      'file' in pin ? installPin(pin.file) : encryptPin(join(directory, 'credentials', pin.credential)),
+    placePin: placePin(directory, pin),
     start: [
       'Start the broker as root, and continue in a second terminal:',
       lastmileLine`serve --config ${join(directory, 'lastmile.yaml')}`,
@@ -88,6 +87,13 @@ export function closingNotes(texts: ProductionSettings, { alternative }: Platfor
   return `${alternative ? `${indented(alternative)}\n\n` : ''}${directories.join('')}`;
 }
 
+export function pinStep({ token }: ProductionSettings, platform: Platform): readonly string[] {
+  if (token.pin !== undefined) return ["Install the token's user PIN:", ...platform.placePin];
+  const advice = 'The token has no PIN, so make sure that only the broker can reach it.';
+  if (platform.placePin.length === 0) return [advice];
+  return [`${advice} Then create the empty Secret that the pod mounts:`, ...platform.placePin];
+}
+
 export function nextSteps(
   directory: string,
   texts: ProductionSettings,
@@ -114,8 +120,7 @@ export function nextSteps(
      ${certificate}
      ${key}
 
-2. Install the token's user PIN:
-     ${indented(platform.placePin)}
+2. ${indented(pinStep(texts, platform))}
 
 3. ${indented(platform.start)}
 

@@ -8,7 +8,7 @@ import { PRODUCTION_INSTANCE } from '../../../client/default-instance.ts';
 import { HIDDEN, unitWord } from '../../../common/config/unit-paths.ts';
 import { InitError } from '../../../server/dev/init-error.ts';
 import { moduleAccess } from './module-access.ts';
-import { encryptPin, installPin, type Platform, requireSafePaths } from './platform.ts';
+import { type Platform, placePin, requireSafePaths } from './platform.ts';
 import { moduleDirectories, type ProductionSettings } from './templates.ts';
 
 /** The value of `--device` that stands for every USB device, because their paths change when they reconnect. */
@@ -160,7 +160,8 @@ export function systemdPlatform(
 ): Platform {
   const { data, certificate, key, trustBundle, token } = texts;
   const { pin } = token;
-  const source = 'file' in pin ? pin.file : join(directory, 'credentials', pin.credential);
+  const credential = pin && 'credential' in pin ? pin.credential : '';
+  const source = pin && 'file' in pin ? pin.file : join(directory, 'credentials', credential);
   requireSafePaths([directory, data, source]);
   requireVisible([directory, data, source, certificate, key, trustBundle]);
   requireVisible([token.module, token.directory ?? '/', ...Object.values(token.environment)]);
@@ -172,7 +173,7 @@ export function systemdPlatform(
       ...sandboxSettings(texts),
       '# An empty assignment clears the credentials that the unit lists.',
       'LoadCredentialEncrypted=',
-      ...('file' in pin ? [] : [`LoadCredentialEncrypted=${pin.credential}:${source}`]),
+      ...(credential === '' ? [] : [`LoadCredentialEncrypted=${credential}:${source}`]),
     ]),
   };
   const install = (file: string, unit: string): string =>
@@ -190,7 +191,7 @@ export function systemdPlatform(
   }
   return {
     files,
-    placePin: 'file' in pin ? installPin(source) : encryptPin(source),
+    placePin: placePin(directory, pin),
     start: ['Set up the service, and start the broker:', ...steps, 'systemctl enable --now lastmile'],
     guide: 'docs/guides/install-systemd.md',
   };

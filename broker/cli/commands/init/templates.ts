@@ -30,7 +30,7 @@ export interface ProductionSettings {
     readonly profile: string;
     /** Exactly one of the two is set. */
     readonly match: { readonly label?: string; readonly serial?: string };
-    readonly pin: { readonly file: string } | { readonly credential: string };
+    readonly pin: { readonly file: string } | { readonly credential: string } | undefined;
     readonly directory?: string | undefined;
     /** Further keys of the token, as lastmile.yaml names them. */
     readonly advised?: Readonly<Record<string, unknown>>;
@@ -93,8 +93,13 @@ ${Object.entries(token.match)
   .map(([by, value]) => `    ${by}: ${quoted(value)}\n`)
   .join(
     '',
-  )}${'file' in token.pin ? `    pin: { file: ${quoted(token.pin.file)} }` : `    # See LoadCredentialEncrypted= in deploy/systemd/lastmile.service\n    pin: { credential: ${quoted(token.pin.credential)} }`}
-${token.directory === undefined ? '' : `    directory: ${quoted(token.directory)}\n`}${environment.length === 0 ? '' : `    environment:\n${environment.map(([name, value]) => `      ${name}: ${quoted(value)}\n`).join('')}`}${groupsYaml(token)}${advised.join('')}`;
+  )}${pinYaml(token)}${token.directory === undefined ? '' : `    directory: ${quoted(token.directory)}\n`}${environment.length === 0 ? '' : `    environment:\n${environment.map(([name, value]) => `      ${name}: ${quoted(value)}\n`).join('')}`}${groupsYaml(token)}${advised.join('')}`;
+}
+
+function pinYaml({ pin }: ProductionSettings['token']): string {
+  if (pin === undefined) return '';
+  if ('file' in pin) return `    pin: { file: ${quoted(pin.file)} }\n`;
+  return `    # See LoadCredentialEncrypted= in deploy/systemd/lastmile.service\n    pin: { credential: ${quoted(pin.credential)} }\n`;
 }
 
 function groupsYaml({ profile, groups = [] }: ProductionSettings['token']): string {

@@ -74,6 +74,7 @@ export class PinPlans {
     const until = performance.now() + JOIN_MS;
     while (others().some(({ isLive, joined }) => isLive && joined !== plan) && performance.now() < until)
       await this.#sharedState.nextPoll();
+    requireOneRole(token, serial, others());
     const own = custodyOf(token.current.config.nextPin)?.seal;
     const objections = others().flatMap(({ origin, isLive, joined, problem, seal }) => {
       // Nobody can see a generated PIN, so only the same sealed file shows that two brokers have the same one.
@@ -246,7 +247,9 @@ export class PinPlans {
     const isTaking = own.step === 'changed' || afterHold === 'next_pin';
     const problem = this.#problems.get(serial) ?? (isTaking ? own.problem : '');
     const seal = custodyOf(token.current.config.nextPin)?.seal;
+    const { role } = token.settings;
     return {
+      ...(role && { role }),
       ...(seal && { seal }),
       joined: this.#joined.get(serial) ?? 0,
       changes: changes - Number(isTaking),
@@ -287,4 +290,14 @@ export class PinPlans {
   #rowOf(token: SwappingToken) {
     return this.#options.pins.rowOf(token.current.config);
   }
+}
+
+/** A plan moves every broker to its `next_pin`, but C_SetPIN changes the PIN of one role only. @throws Failure CONFLICT */
+function requireOneRole(token: SwappingToken, serial: string, others: ReturnType<typeof brokersWith>): void {
+  const other = others.find(({ role }) => role !== token.settings.role);
+  if (other === undefined) return;
+  throw conflict(
+    token,
+    `${other.origin} does not report the same \`login\`, so it may use another PIN: run ${lastmile`tokens hold ${serial} --reason '…'`}, change the PIN with the vendor's tools, store it in \`pin\` at the brokers of that role, then run ${lastmile`tokens release ${serial} --use pin --reason '…'`}`,
+  );
 }

@@ -252,6 +252,18 @@ describe('PIN changes', () => {
     expect(device).toMatchObject({ pin: 'new', changes: 1, wrongPins: 0 });
   });
 
+  test('a Crypto User leads last, and refuses a PIN change with brokers of another role', async () => {
+    await startAll(NEXT);
+    for (const one of [a, b]) Object.assign(one.token.settings, { profile: 'luna', role: 'crypto-user' });
+    const leaders = (...all: DeviceBroker[]) => all.map(({ member }) => member.cluster.isLeader);
+    await until(() => expect(leaders(a, b, c)).toEqual([false, false, true]));
+    await expect(change(c, true)).rejects.toThrow('a does not report the same `login`');
+    await areFree(a, b, c);
+    expect(device.changes).toBe(0);
+    await device.stop(c);
+    await until(() => expect(leaders(a, b)).toEqual([true, false]));
+  });
+
   test('refuses a PIN change while any broker has no new PIN (`next_pin`) configured', async () => {
     await startAll(NEXT, {});
     await expect(change(a, true)).rejects.toThrow(/c cannot join: .*no `next_pin`/);

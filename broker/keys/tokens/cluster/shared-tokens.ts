@@ -3,6 +3,7 @@
 import { pinName } from '../../../../hsm-adapters/supervisor/pin-source.ts';
 import { lastmile } from '../../../common/command-hint.ts';
 import type { Log } from '../../../common/telemetry/log.ts';
+import { LEADS_LAST_REPORT } from '../../../state/cluster/cluster.ts';
 import { SerialRows } from '../../../state/tables/serial-rows.ts';
 import { TokenRows } from '../../../state/tables/token-rows.ts';
 import type { ActivePins } from '../workers/active-pins.ts';
@@ -41,6 +42,8 @@ export class SharedTokens {
     this.#subscriptions.use(cluster.follow(SerialRows, () => this.#restrictAll()));
     this.#subscriptions.use(cluster.follow(TokenRows, () => this.#restrictAll()));
     this.#subscriptions.use(cluster.watch(() => this.#poll()));
+    const hasLimitedRole = () => options.tokens().some(({ settings }) => settings.role !== undefined);
+    this.#subscriptions.use(cluster.report(LEADS_LAST_REPORT, hasLimitedRole));
     // Never disposed, so that a stopped broker's last heartbeat still lists its tokens.
     cluster.report(TOKENS_REPORT, () => JSON.parse(this.#lastReport || 'null'));
     this.#poll();

@@ -14,6 +14,8 @@ export interface TokenReport {
   readonly problem: string;
   /** Identifies the sealed file of its `next_pin`, once that is unsealed. */
   readonly seal?: string;
+  /** Absent for the ordinary user. Each role has its own PIN. */
+  readonly role?: string;
 }
 
 const EMPTY_REPORT: TokenReport = { joined: 0, changes: 0, problem: '' };
@@ -27,13 +29,17 @@ export function brokersWith(
     const all = reports[TOKENS_REPORT];
     if (typeof all !== 'object' || all === null) return { origin, isLive, ...EMPTY_REPORT };
     if (!Object.hasOwn(all, serial)) return [];
-    const { joined, changes, problem, seal } = Object(Reflect.get(all, serial)) as Record<string, unknown>;
+    const { joined, changes, problem, seal, role } = Object(Reflect.get(all, serial)) as Record<
+      string,
+      unknown
+    >;
     const isRead = typeof joined === 'number' && typeof changes === 'number' && typeof problem === 'string';
     return {
       origin,
       isLive,
       ...(isRead ? { joined, changes, problem } : EMPTY_REPORT),
       ...(typeof seal === 'string' && { seal }),
+      ...(typeof role === 'string' && { role }),
     };
   });
 }

@@ -75,6 +75,8 @@ export class PinChanges {
       const next = pinName(token.current.config.nextPin);
       const isSame = row.old === old && row.next === next;
       if (row.step === 'changing') return;
+      if (token.settings.pin.kind === 'none')
+        throw conflict(token, 'it has `login: none`, and so no PIN to change');
       if (hasSharedLogin(token.settings))
         throw conflict(
           token,

@@ -1,6 +1,6 @@
 /** Tracks the other brokers by their latest verified heartbeats. */
 
-import type { Peer } from '../cluster.ts';
+import { LEADS_LAST_REPORT, type Peer } from '../cluster.ts';
 import type { JournalPoll } from '../journal.ts';
 import type { Statement, Statements } from './statements.ts';
 
@@ -71,6 +71,12 @@ export class Peers {
       if (this.isLive(origin) && this.heartbeatOf(origin)?.isInTouch === true) return false;
     }
     return false;
+  }
+
+  /** True if another broker is eligible to be leader, and does not lead last. */
+  get hasPreferredLeader(): boolean {
+    const eligible = this.heartbeats.filter(({ origin, isInTouch }) => isInTouch && this.isLive(origin));
+    return eligible.some(({ reports }) => reports[LEADS_LAST_REPORT] !== true);
   }
 
   /** True if more than half of the brokers that have not announced a shutdown are live, counting this one. */

@@ -5,7 +5,7 @@ import { Failure } from '../../../common/errors/failure.ts';
 import type { Log } from '../../../common/telemetry/log.ts';
 import { AbsenceRows } from '../../tables/absence-rows.ts';
 import { type Call, callOf, encodeCall } from '../call.ts';
-import { ASYNCHRONOUS_STANDBY, type Exclusion } from '../cluster.ts';
+import { ASYNCHRONOUS_STANDBY, type Exclusion, LEADS_LAST_REPORT } from '../cluster.ts';
 import { type Durability, JournalError, type JournalPoll } from '../journal.ts';
 import { stepOf } from '../ports.ts';
 import type { ReplicaMetadata } from '../replica.ts';
@@ -169,8 +169,14 @@ export class SyncLoop {
     return this.writeBlockedReason === undefined && this.#isFirst;
   }
 
+  get #isCandidate(): boolean {
+    if (this.declinesLeadership) return false;
+    if (this.heartbeatSender.reports.get(LEADS_LAST_REPORT)?.() !== true) return true;
+    return !this.peers.hasPreferredLeader;
+  }
+
   get #isFirst(): boolean {
-    return !this.declinesLeadership && this.peers.isFirst;
+    return this.#isCandidate && this.peers.isFirst;
   }
 
   wake(): void {
@@ -506,7 +512,7 @@ export class SyncLoop {
       position: replica.position,
       inForce: this.#appliedVersion,
       awaits: this.#awaits,
-      isInTouch: this.writeBlockedReason === undefined && !this.declinesLeadership,
+      isInTouch: this.writeBlockedReason === undefined && this.#isCandidate,
       hasStopped,
       hasParted: replicator.fault !== undefined,
       epoch: replicator.epoch,
