@@ -126,14 +126,13 @@ export class PinRetryGate {
       };
     const finding = await this.#ledger.finding(info.serial);
     if (finding !== undefined) return { by: 'finding', advice: this.#adviceFor(finding) };
-    const hasPin = this.#pin.start !== 'none';
-    if (hasPin && info.pinLocked) {
+    const { isLocked, isCounted } = this.#pinFlags(info);
+    if (isLocked) {
       return {
         by: 'login',
         advice: `the token reports that its PIN is locked: have it reset, ${this.#thenUnblock}`,
       };
     }
-    const isCounted = hasPin && (info.pinCountLow || info.pinFinalTry);
     const isUncounted = this.#arePinFlagsReliable && !isCounted;
     const last = await this.#ledger.lookup(info.serial, this.#pin.reference);
     if (last === 'rejected' || (last === 'unfinished' && !isUncounted)) return this.#refusalAfter(last);
@@ -151,6 +150,11 @@ export class PinRetryGate {
         : { by: 'login', advice: `${attempt.why}, ${this.#thenUnblock}` };
     this.#pendingSerial = info.serial;
     return undefined;
+  }
+
+  #pinFlags(info: TokenInfo): { readonly isLocked: boolean; readonly isCounted: boolean } {
+    if (this.#pin.start === 'none') return { isLocked: false, isCounted: false };
+    return { isLocked: info.pinLocked, isCounted: info.pinCountLow || info.pinFinalTry };
   }
 
   /** Records that the last admitted attempt will have no outcome, because its worker exited or was not sent Login. */

@@ -178,8 +178,9 @@ class TokenSupervisor implements PinChanger {
     this.administration = remoteAdministration(
       (request, decode) => {
         // The device would answer CKR_USER_NOT_LOGGED_IN or a vendor's code, which look like faults.
-        if (restriction !== undefined && changesToken(request))
+        if (restriction !== undefined && changesToken(request)) {
           return Promise.reject(new AdapterError('OPERATION_UNSUPPORTED', restriction, { performed: 'no' }));
+        }
         if (request.op === 'bind' || request.op === 'release') this.#checked.forget(request.ref);
         return this.#checked.administered(this.#rsaGeneration.administer(request, decode));
       },

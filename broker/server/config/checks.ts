@@ -186,14 +186,16 @@ function checkLogin(token: TokenDocument, path: YamlPath, findings: Findings): v
     return;
   }
   if (hasPin) checkPin(token.pin, [...path, 'pin'], findings);
-  else
+  else {
     findings.add(
       [...path, 'pin'],
       'needs exactly one of `file`, `credential` and `command`, unless the token has `login: none`',
     );
+  }
   if (token.login !== 'crypto-user') return;
-  if (findProfile(token.profile)?.cryptoUserType === undefined)
+  if (findProfile(token.profile)?.cryptoUserType === undefined) {
     findings.add([...path, 'login'], '`crypto-user` needs `profile: luna`: remove `login` for other devices');
+  }
 }
 
 function checkPin(pin: TokenDocument['pin'], path: YamlPath, findings: Findings): void {

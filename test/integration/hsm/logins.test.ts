@@ -114,9 +114,9 @@ describe.runIf(process.getuid?.() === 0)('token logins', () => {
       target: `127.0.0.1:${(server.address() as AddressInfo).port}`,
       brokerId: 'spiffe://prod.example/lastmile/broker',
       svid: {
-        certificate: at('etc/client/operator.pem'),
-        key: at('etc/client/operator_key.pem'),
-        trustBundle: at('etc/svid/svid_bundle.pem'),
+        certificateFile: at('etc/client/operator.pem'),
+        keyFile: at('etc/client/operator_key.pem'),
+        trustBundleFile: at('etc/svid/svid_bundle.pem'),
       },
       deadlineMs: 3_600_000,
       maxAttempts: 1,

@@ -41,13 +41,15 @@ export async function initWithOwnCa(
   isProfileGiven: boolean,
 ): Promise<string> {
   const { directory, pinFile } = given;
-  if (pinFile === undefined && given.login !== 'none')
+  if (pinFile === undefined && given.login !== 'none') {
     throw new CliError(EXIT.usage, '--own-ca needs --pin-file to test the token');
-  if (given.login === 'crypto-user')
+  }
+  if (given.login === 'crypto-user') {
     throw new CliError(
       EXIT.usage,
       '--own-ca creates keys, so it needs the Crypto Officer: set `login: crypto-user` in lastmile.yaml once the keys exist',
     );
+  }
   if (given.workloadsPort === 0 || given.controlPort === 0)
     throw new CliError(EXIT.usage, '--own-ca needs fixed ports for the client profiles, not 0');
   // The unit cannot read a PIN in a home or temporary directory.

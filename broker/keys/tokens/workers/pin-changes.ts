@@ -75,8 +75,7 @@ export class PinChanges {
       const next = pinName(token.current.config.nextPin);
       const isSame = row.old === old && row.next === next;
       if (row.step === 'changing') return;
-      if (token.settings.pin.kind === 'none')
-        throw conflict(token, 'it has `login: none`, and so no PIN to change');
+      requirePin(token);
       if (hasSharedLogin(token.settings))
         throw conflict(
           token,
@@ -335,4 +334,9 @@ export function absentNextPinProblem({ name, current }: SwappingToken): string |
   if (mayBeMisplacedPin(current.config.nextPin)) return `its \`next_pin\` ${NAMES_NO_FILE}`;
   const hint = sealedHint(name, current.config.nextPin);
   return hint && `its \`next_pin\` is sealed: ${hint}`;
+}
+
+function requirePin(token: SwappingToken): void {
+  if (token.settings.pin.kind !== 'none') return;
+  throw conflict(token, 'it has `login: none`, and so no PIN to change');
 }
