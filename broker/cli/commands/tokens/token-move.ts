@@ -10,11 +10,14 @@ import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { type KeyState, stateNeedsToken } from '../../../keys/key-state.ts';
 import type { KeyVersion__Output as Version } from '../../../proto/gen/lastmile/v1/KeyVersion.ts';
 import type { Rotation__Output as Rotation } from '../../../proto/gen/lastmile/v1/Rotation.ts';
+import { KEY_GENERATION_SECONDS } from '../../../proto/methods.ts';
 import { delay } from '../../input/arguments.ts';
 import { type ConnectionFlags, withConnection, withControlClient } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { json, printable, write } from '../../shared/output.ts';
 import { line, REPLACE_POOL_KEYS } from './readmission-report.ts';
+
+const GENERATING = { deadlineMs: KEY_GENERATION_SECONDS * 1000 };
 
 interface MoveFlags extends ConnectionFlags {
   readonly to: string;
@@ -138,14 +141,18 @@ async function rotateIfNeeded(
   if (prepared !== undefined && prepared.version === rotation?.version) return false;
   const terms = { reason, noWait: !move.wait, ...(overlap !== undefined && { overlapSeconds: overlap }) };
   if (isReservedKeyName(key)) {
-    await client.admin('RotateLogKey', { ...terms, token: to });
+    await client.admin('RotateLogKey', { ...terms, token: to }, GENERATING);
     return true;
   }
   if (prepared === undefined) {
     const others = active.tokens.filter((name) => name !== from && name !== to);
-    await client.admin('PrepareKeyVersion', { key, tokens: [...others, to], reason });
+    await client.admin('PrepareKeyVersion', { key, tokens: [...others, to], reason }, GENERATING);
   }
-  await client.admin('RotateKey', { ...terms, key, ...(keep !== undefined && { keepSeconds: keep }) });
+  await client.admin(
+    'RotateKey',
+    { ...terms, key, ...(keep !== undefined && { keepSeconds: keep }) },
+    GENERATING,
+  );
   return true;
 }
 

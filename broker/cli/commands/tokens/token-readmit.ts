@@ -8,6 +8,7 @@ import { commandName, lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { GetReadmissionResponse__Output as Readmission } from '../../../proto/gen/lastmile/v1/GetReadmissionResponse.ts';
 import type { PossibleCopy__Output as Copy } from '../../../proto/gen/lastmile/v1/PossibleCopy.ts';
+import { KEY_GENERATION_SECONDS } from '../../../proto/methods.ts';
 import { delay } from '../../input/arguments.ts';
 import { confirm } from '../../shared/confirm.ts';
 import { type ConnectionFlags, withConnection, withControlClient } from '../../shared/connection.ts';
@@ -34,7 +35,7 @@ interface Run {
 const POLL_MS = 200;
 /** How long a token may stay down before the command fails. It exceeds the broker's reconnect interval. */
 const DOWN_MS = 10_000;
-/** Five minutes at the default `--timeout`. Key generation queues behind the work of all earlier rotations. */
+/** Five minutes at the default `--timeout`. A self-test queues behind the token's other work. */
 const MAX_TRIES = 60;
 
 export function addReadmit(tokens: Command, context: CliContext): void {
@@ -99,7 +100,13 @@ async function readmit(run: Run): Promise<Outcome> {
       noWait: !flags.wait,
     };
     for (const key of keys) {
-      const error = await tryStep(run, () => client.admin('ReplenishKey', { key, reason, ...terms }));
+      const error = await tryStep(run, () =>
+        client.admin(
+          'ReplenishKey',
+          { key, reason, ...terms },
+          { deadlineMs: KEY_GENERATION_SECONDS * 1000 },
+        ),
+      );
       if (error === undefined) replaced.push(key);
       else failed.push({ key, why: error.message });
     }
