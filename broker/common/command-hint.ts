@@ -3,14 +3,22 @@
  * the CLI, and rejects commands written any other way. The file has no imports, so any module can use it.
  */
 
-/** Formats a command in backticks. Each interpolated value becomes one shell-quoted word. */
-export function lastmile(parts: TemplateStringsArray, ...words: readonly (string | number)[]): string {
+type Value = string | number | readonly string[];
+
+/** Formats a command in backticks. Each value becomes one shell-quoted word. An array repeats the option before it. */
+export function lastmile(parts: TemplateStringsArray, ...words: readonly Value[]): string {
   return `\`${lastmileLine(parts, ...words)}\``;
 }
 
 /** Like `lastmile`, without the backticks, for a command on its own line. */
-export function lastmileLine(parts: TemplateStringsArray, ...words: readonly (string | number)[]): string {
-  return `lastmile ${parts.reduce((line, part, index) => `${line}${shellWord(String(words[index - 1]))}${part}`)}`;
+export function lastmileLine(parts: TemplateStringsArray, ...words: readonly Value[]): string {
+  return `lastmile ${parts.reduce((line, part, index) => `${line}${wordsAfter(line, words[index - 1])}${part}`)}`;
+}
+
+function wordsAfter(line: string, value: Value | undefined): string {
+  if (!Array.isArray(value)) return shellWord(String(value));
+  const option = line.trimEnd().split(' ').at(-1);
+  return value.map(shellWord).join(` ${option} `);
 }
 
 /** Formats the name of a command that the text only mentions: `commandName('policy explain')`. */

@@ -83,9 +83,7 @@ export function holdFailure(absences: readonly Pick<Absence, 'origin'>[]): Failu
 }
 
 export function goOnCommand(origins: readonly string[]): string {
-  const [first = '', ...others] = origins;
-  const command = lastmile`cluster go-on --without ${first} --reason '…'`;
-  return others.length === 0 ? command : `${command} with a further --without for ${others.join(' and ')}`;
+  return lastmile`cluster go-on --without ${origins} --reason '…'`;
 }
 
 export class AbsenceRows {
