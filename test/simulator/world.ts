@@ -157,6 +157,7 @@ export class World implements AsyncDisposable {
     if (host.broker !== undefined) return undefined;
     const { situation, spends } = this.model;
     if (trueTime() - this.#stoppedAt.get(host) >= DAY) spends.unseenAt = ++this.model.order;
+    this.model.startedAt.set(host.name, this.model.now());
     const refusal = await host.start();
     if (refusal !== undefined) {
       const isOnlyDown = situation.troubles.every(

@@ -7,6 +7,8 @@ export const LIMITS = {
   revertedBroker: 'runbooks/snapshot-reverted.md#impact',
   /** A reverted member cannot notice the loss of entries that none of its heartbeats had reported. */
   sinceLastHeartbeat: 'concepts/cluster-consistency.md#reverted-members',
+  /** A member that starts just after another has crashed may have no token for about a minute. */
+  unconfirmedStart: 'concepts/cluster-consistency.md#after-a-failover',
   /** A crash loses the count of the last two minutes' repeated denials. */
   countedDenials: 'concepts/audit-log.md#denial-floods',
   /** A restore loses the restrictions, policies, imports and pool keys that are newer than the backup, and prints its date. */

@@ -25,6 +25,9 @@ export class Model {
   readonly holdings = new Holdings(this.verdicts);
   readonly restrictions = new Restrictions(this.verdicts);
   readonly spends = new Spends(this.uses, this.restrictions, this.verdicts);
+  /** When each broker last started. */
+  readonly startedAt = new Map<string, number>();
+  #crashedAt = Number.NEGATIVE_INFINITY;
 
   constructor(now: () => number) {
     this.now = now;
@@ -57,6 +60,7 @@ export class Model {
 
   /** Records that a broker has lost what it held in memory at `time`. */
   crashed(host: string, time = this.now()): void {
+    this.#crashedAt = this.now();
     const denied = this.uses.filter((use) => use.host === host && use.refusal?.reason === 'POLICY_DENIED');
     const recent = denied.filter(({ at }) => at <= time && time - at <= 2 * MINUTE);
     const isRepeat = (use: Use) =>
@@ -96,6 +100,10 @@ export class Model {
     if (this.restrictions.mayRefuse(use) || this.spends.explains(use)) return;
     if (workload === 'office' && officeHoursAround(use.at).includes(false)) return;
     if (use.lacksActiveVersion && operation !== 'decrypt' && this.restrictions.mayHaveDisabled(key)) return;
+    if (refusal.reason === 'TOKEN_UNREACHABLE' && this.#awaitsConfirmation(use)) {
+      this.verdicts.excuse('unconfirmedStart');
+      return;
+    }
     const text = `${host} refused ${operation} with ${key} for ${workload}: ${refusal.reason}: ${refusal.message}`;
     if (refusal.reason === 'RATE_LIMITED') {
       this.verdicts.violation('budget-withheld', text);
@@ -106,6 +114,12 @@ export class Model {
       return;
     }
     this.verdicts.violation('refused', text);
+  }
+
+  #awaitsConfirmation({ host, at }: Use): boolean {
+    if (!this.situation.troubles.includes('crashed')) return false;
+    const startedAt = this.startedAt.get(host);
+    return startedAt >= this.#crashedAt && at - startedAt <= 70_000;
   }
 
   #mustServe({ host, workload, operation }: Use): boolean {
