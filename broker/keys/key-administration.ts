@@ -176,7 +176,7 @@ export class KeyAdministration {
   adoptUnknown(
     request: NewKeyRequest & { readonly number: number },
     replicas: readonly ObjectOnToken[],
-    state: 'deactivated' | 'compromised',
+    state: 'deactivated' | 'suspended' | 'compromised',
     recheck?: () => void,
   ): Promise<KeyVersion> {
     return this.#serialize(async () => {

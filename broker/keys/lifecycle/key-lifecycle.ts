@@ -57,14 +57,23 @@ export const TRANSITIONS: Readonly<
   'resume --still-decrypt': { from: ['compromised'], to: 'compromised-decrypts' },
 };
 
-/** Cancelling a retirement or a destruction never reactivates a version: it becomes deactivated or compromised. */
+/**
+ * Cancelling a retirement or a destruction never reactivates a version: it becomes deactivated or compromised. An
+ * adopted version never becomes active, because anyone with the PIN could have planted it.
+ */
 export function stateAfter(
   transition: Transition,
-  { state, stateSince, compromisedAt }: Pick<KeyVersion, 'state' | 'stateSince' | 'compromisedAt'>,
+  {
+    state,
+    stateSince,
+    compromisedAt,
+    provenance,
+  }: Pick<KeyVersion, 'state' | 'stateSince' | 'compromisedAt' | 'provenance'>,
 ): KeyState {
-  if (transition === 'resume' && isRetired({ state, stateSince })) return 'deactivated';
-  if (transition !== 'resume' || state !== 'destroy-scheduled') return TRANSITIONS[transition].to;
-  return compromisedAt === '' ? 'deactivated' : 'compromised';
+  if (transition !== 'resume') return TRANSITIONS[transition].to;
+  if (isRetired({ state, stateSince })) return 'deactivated';
+  if (state === 'destroy-scheduled') return compromisedAt === '' ? 'deactivated' : 'compromised';
+  return provenance === 'adopted' ? 'deactivated' : 'active';
 }
 
 /** Holds no state: the store picks the winner of concurrent changes. Only activation waits for a token's self-test. */

@@ -49,7 +49,7 @@ import { damagedBackupError, requireValidLog, verifyBackup } from './verify.ts';
 const MAX_REASON_BYTES = 256;
 /** Number of gaps listed in the audit entry. All gaps are counted. */
 const MAX_LISTED_GAPS = 100;
-const MAX_LISTED_COMPROMISES = 200;
+const MAX_LISTED_VERSIONS = 200;
 
 interface RestoreContext {
   readonly options: RestoreOptions;
@@ -143,6 +143,8 @@ async function beginLog(restoreContext: RestoreContext, origin: string): Promise
   await claimLogFormat(config.audit.directory);
   const log = await openLog(config, origin);
   const { edge, checkpoint } = old.recovered.published;
+  const lostIn = (states: RegExp): string[] =>
+    restricted.lostVersions.flatMap((line) => states.exec(line)?.[1] ?? []).slice(0, MAX_LISTED_VERSIONS);
   const detail = {
     ...backupDetail(restoreContext),
     predecessor: {
@@ -155,10 +157,9 @@ async function beginLog(restoreContext: RestoreContext, origin: string): Promise
     gaps: { count: gaps.length, first: gaps.slice(0, MAX_LISTED_GAPS) },
     from: (['state', 'log', 'entries'] as const).filter((source) => options[source] !== undefined),
     voidApprovals: restricted.voidApprovals,
-    // Adopting one of these versions must not undo its compromise.
-    lostCompromised: restricted.lostVersions
-      .flatMap((line) => /^(\S+) \(compromised/.exec(line)?.[1] ?? [])
-      .slice(0, MAX_LISTED_COMPROMISES),
+    // Adopting one of these versions must not undo its restriction.
+    lostCompromised: lostIn(/^(\S+) \(compromised/),
+    lostDisabled: lostIn(/^(\S+) \((?:suspended|destroy-scheduled)/),
   };
   const drafts = [
     { ...RESTORE_ENTRY, subject: LOG_SUBJECT, decision: 'allow', detail } as const,

@@ -3,7 +3,7 @@
 import type { UnknownVersionParts } from '../../api/control/keys/unknown-version-service.ts';
 import type { LogQueries } from '../../audit/query/queries.ts';
 import { Dismissals } from '../../keys/unknown/dismissals.ts';
-import { loggedCompromises } from '../../keys/unknown/logged-compromises.ts';
+import { loggedStates } from '../../keys/unknown/logged-states.ts';
 import type { UnknownVersions } from '../../keys/unknown/unknown-versions.ts';
 import type { StateStore } from '../../state/sqlite/database.ts';
 import { portOf } from '../../state/sqlite/port.ts';
@@ -20,6 +20,6 @@ export function adoptionParts(
     versions,
     dismissals,
     budgets: portOf(BudgetRows, store),
-    loggedCompromises: (key) => loggedCompromises(log(), key),
+    loggedStates: (key) => loggedStates(log(), key),
   };
 }

@@ -27,7 +27,9 @@ beforeEach(() => {
   people = new People();
   logged = [];
   const page = async ({ operation }: { operation: string }) => ({
-    entries: logged.filter((entry) => entry.operation === operation).map((entry) => ({ entry })),
+    entries: logged
+      .filter((entry) => entry.operation === operation)
+      .map((entry) => ({ entry, leafIndex: logged.indexOf(entry) })),
   });
   const adoption = adoptionParts(
     new UnknownVersions(fixture),
@@ -159,6 +161,23 @@ describe('adoption', () => {
     await revert('ES256', [2, 3]);
     logged.push(entry);
     expect(await adopt()).toMatchObject({ versions: [{ state: 'compromised' }, { state: 'deactivated' }] });
+  });
+
+  it.each([
+    { operation: 'Admin.SuspendKeyVersion', detail: { version: 2 } },
+    { operation: 'Admin.DestroyKeyVersion', detail: { version: 2 } },
+    { operation: 'log.restore', detail: { lostDisabled: [`${KEY}#2`] } },
+  ])('keeps a version disabled after $operation, and resumes it only for reading', async (entry) => {
+    await revert('ES256', [2, 3]);
+    logged.push(
+      { operation: 'Admin.ResumeKeyVersion', detail: { version: 2 } },
+      entry,
+      { operation: 'Admin.SuspendKeyVersion', detail: { version: 3 } },
+      { operation: 'Admin.ResumeKeyVersion', detail: { version: 3 } },
+    );
+    expect(await adopt()).toMatchObject({ versions: [{ state: 'suspended' }, { state: 'deactivated' }] });
+    await admin('ResumeKeyVersion', { version: 2 });
+    expect(fixture.catalog.find(KEY, 2)?.state).toBe('deactivated');
   });
 
   it('locks guess-limited records until the epoch is raised', async () => {

@@ -9,6 +9,7 @@ import { sha256Text } from '../../../keys/algorithms.ts';
 import { type KeyVersion, settingsOf } from '../../../keys/key-catalog.ts';
 import { type Adoption, planAdoption } from '../../../keys/unknown/adoption.ts';
 import type { Dismissals } from '../../../keys/unknown/dismissals.ts';
+import type { LoggedStates } from '../../../keys/unknown/logged-states.ts';
 import type { UnknownObject, UnknownVersions } from '../../../keys/unknown/unknown-versions.ts';
 import { guessCounterOf } from '../../../keyuse/enforcement/guess-counter.ts';
 import type { AdoptUnknownVersionsRequest__Output } from '../../../proto/gen/lastmile/v1/AdoptUnknownVersionsRequest.ts';
@@ -30,7 +31,7 @@ export interface UnknownVersionParts {
   readonly versions: Pick<UnknownVersions, 'search' | 'known'>;
   readonly dismissals: Dismissals;
   readonly budgets: Port<Pick<BudgetRows, 'spend'>>;
-  readonly loggedCompromises: (key: string) => Promise<ReadonlySet<number>>;
+  readonly loggedStates: (key: string) => Promise<LoggedStates>;
 }
 
 type Selection = DismissUnknownVersionsRequest__Output;
@@ -100,7 +101,7 @@ export function serveUnknownVersions(
       }
     }
     if (plans.length === 0) return { adopted, refused, recordsLocked: false };
-    const compromised = await unknown.loggedCompromises(key);
+    const states = await unknown.loggedStates(key);
     const wanted = { adopt: plans.map(approvedFacts) };
     return withImportApproval(permission, key, wanted, note, async ({ recheck }) => {
       const recordsLocked = await lockRecords(key);
@@ -108,7 +109,9 @@ export function serveUnknownVersions(
       for (const plan of plans) {
         const { number } = plan.request;
         try {
-          adopted.push(await adoptOne(permission, plan, compromised.has(number), reason, recheck));
+          adopted.push(
+            await adoptOne(permission, plan, states.get(number) ?? 'deactivated', reason, recheck),
+          );
           note({ adopted: adopted.map(({ version }) => version) });
         } catch (error) {
           // While nothing has changed, a lapse refuses the whole request and releases its approval.
@@ -124,12 +127,11 @@ export function serveUnknownVersions(
   async function adoptOne(
     permission: Permission,
     plan: Adoption,
-    isCompromised: boolean,
+    state: 'deactivated' | 'suspended' | 'compromised',
     reason: string,
     recheck: () => void,
   ) {
     const { request, replicas } = plan;
-    const state = isCompromised ? 'compromised' : 'deactivated';
     const { value } = await change(
       permission,
       { ...approvedFacts(plan), why: truncateForAudit(reason) },
