@@ -105,8 +105,11 @@ async function addKeys(
 async function served(instance: RunningInstance, keys: ReadonlyMap<Algorithm, string>) {
   const client = await workload(instance, 'payments');
   const working = new Map<Algorithm, string>();
-  for (const [algorithm, key] of keys)
-    if (await works(client, key, algorithm).catch(() => false)) working.set(algorithm, key);
+  for (const [algorithm, key] of keys) {
+    // Concurrent requests use several sessions.
+    const requests = Array.from({ length: 4 }, () => works(client, key, algorithm).catch(() => false));
+    if ((await Promise.all(requests)).every(Boolean)) working.set(algorithm, key);
+  }
   client.close();
   return working;
 }

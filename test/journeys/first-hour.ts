@@ -135,6 +135,9 @@ ${site.broker.output().slice(-3000)}`);
     expect(algorithms.filter(({ works }) => works).map(({ algorithm }) => algorithm)).toEqual(
       expect.arrayContaining([...creates]),
     );
+    // Later tests show that a broker creates keys for these, and uses them before and after a restart.
+    const qualified = report.verdict!.algorithms.filter((one) => one.works && one.algorithm !== 'ES256K');
+    expect(qualified.map(({ algorithm }) => algorithm).sort()).toEqual(creates.toSorted());
     expect(loads.filter(({ wrong, failed }) => wrong + failed > 0)).toEqual([]);
     expect(report.overrides, findings).toBeUndefined();
     expect(device.objectCount).toBe(before);
@@ -280,6 +283,8 @@ ${site.broker.output().slice(-3000)}`);
   it('finds every key again after a restart', async () => {
     await site.restart();
     await expectRecovery();
+    for (const algorithm of creates.filter((name) => !['ES256', 'RSA-OAEP-256'].includes(name)))
+      await expectUsable(algorithm.toLowerCase(), algorithm);
     await expectSignature('es256', 'ES256', 'next.pem');
     expect(await workload.run('decrypt first/old-rsa-oaep-256 old-rsa-oaep-256.out')).toBe(MESSAGE);
   });

@@ -81,7 +81,10 @@ export async function runTokenChecks(examination: Examination): Promise<void> {
   for (const session of opened.sessions) cryptoki.closeSession(session);
   tell({ kind: 'sessions', opened: opened.sessions.length, refusedWith: opened.refusedWith });
   if (opened.sessions.length === 0) {
-    tell({ kind: 'unfixable', says: 'the token grants too few sessions to search for overrides' });
+    tell({
+      kind: 'unfixable',
+      says: 'the token grants too few sessions: a broker needs two to use keys, and three to create them',
+    });
     return spare?.forget();
   }
   let results = await probe.algorithms(configured, writable === undefined ? [] : CORE_ALGORITHMS);

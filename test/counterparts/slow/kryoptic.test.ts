@@ -3,11 +3,11 @@ import { appendFile, readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { importJWK, type JWK, jwtVerify } from 'jose';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { diagnose } from '../../../broker/cli/commands/doctor/diagnose.ts';
 import type { LastmileClient } from '../../../broker/client/client.ts';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
 import { ALGORITHMS } from '../../../hsm-adapters/algorithms.ts';
 import { roleUsers } from '../../../hsm-adapters/processes/isolation.ts';
+import { expectBrokerAgrees, runDoctor } from '../../fakes/doctor-verdict.ts';
 import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
 import {
   allowPayments,
@@ -37,7 +37,7 @@ counterpart(
     let client: LastmileClient;
     beforeAll(async () => {
       const library = await kryopticModule();
-      examined = await kryopticToken(library, roleUsers().worker(999));
+      examined = await kryopticToken(library, roleUsers().worker(0));
       // This token is the third, after the two SoftHSM tokens.
       token = await kryopticToken(library, roleUsers().worker(2));
       instance = await startInstance({
@@ -150,21 +150,9 @@ counterpart(
       }
     });
 
-    test('passes doctor’s test of every algorithm', async () => {
-      const report = await diagnose({
-        module: examined.module,
-        profile: undefined,
-        label: examined.label,
-        serial: undefined,
-        pinFile: examined.pin,
-        directory: examined.directory,
-        environment: examined.environment,
-        config: undefined,
-        initialise: undefined,
-        sessions: 4,
-        measureMs: 200,
-        hangLimitMs: 30_000,
-      });
+    test('passes doctor’s test of every algorithm, and a broker agrees', async () => {
+      const options = { ...examined, pinFile: examined.pin, sessions: 4, measureMs: 200 };
+      const report = await runDoctor(options);
       expect(report).toMatchObject({ profile: { name: 'generic', chosen: 'nothing recognised' } });
       expect(report.examined).toMatchObject({ login: 'accepted', end: 'done', sessions: { opened: 4 } });
       expect(
@@ -172,6 +160,7 @@ counterpart(
       ).toEqual([]);
       expect(report.examined?.algorithms.map(({ algorithm }) => algorithm)).toEqual([...ALGORITHMS]);
       for (const load of report.examined?.loads ?? []) expect(load).toMatchObject({ wrong: 0, failed: 0 });
+      await expectBrokerAgrees(report, options);
     });
 
     test('signs JWTs with ML-DSA-65, which jose verifies with the published key', async () => {

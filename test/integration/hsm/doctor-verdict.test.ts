@@ -73,7 +73,11 @@ it.each<Row>([
   ],
   ['a write-protected token', 'usable', { writeProtected: true }, OLD_KEY],
   ['a token that denies the named key', 'unusable', { deniedKey: 'old', deniedCode: 0x68 }, OLD_KEY],
-  ['handles that last one session', 'unusable', { ...SECRET_ONLY, handlesPerSession: true }],
+  [
+    'handles that last one session',
+    'unusable',
+    { ...SECRET_ONLY, handlesPerSession: true, delayMicros: 2000 },
+  ],
   ['decryption that ends at a restart', 'usable', { ...SECRET_ONLY, failingAfterRestart: ['C_DecryptInit'] }],
 ])('a broker agrees with doctor on %s: %s', async (_name, result, switches, more = {}) => {
   const options = { ...device(switches), ...more };
@@ -87,7 +91,7 @@ it.each<Row>([
 it.each([1, 2, 3])('a broker agrees with doctor on a token that grants %i sessions', async (limit) => {
   const options = device({ ...SECRET_ONLY, sessionsPerProcess: limit });
   const report = await runDoctor(options);
-  expect(report.verdict?.sessions).toBe(1);
+  expect(report.verdict).toMatchObject({ sessions: 1, result: limit === 3 ? 'usable' : 'undecided' });
   expect(countObjects(options.directory)).toBe(OLD_OBJECTS);
   await expectBrokerAgrees(report, options);
 });
@@ -101,10 +105,10 @@ describe('the qualification', () => {
 
   it('waits for a key generation that takes longer than the hang limit', async () => {
     const faulty = new FaultyCryptoki(MODULE);
-    faulty.delay('C_GenerateKeyPair', 6000);
-    const onProgress = at(/trying ES384/, () => process.emit('SIGHUP'));
-    const report = await runDoctor({ ...device({}, faulty), hangLimitMs: 4000, onProgress });
-    expect(report.examined?.algorithms[0]).toMatchObject({ algorithm: 'ES256', works: true });
+    faulty.delay('C_GenerateKey', 6000);
+    const onProgress = at(/trying HS384/, () => faulty.delay('C_GenerateKey', 0));
+    const report = await runDoctor({ ...device(SECRET_ONLY, faulty), hangLimitMs: 4000, onProgress });
+    expect(workingAlgorithms(report)).toContain('HS256');
   });
 
   it('removes its keys after a signal', async () => {

@@ -147,7 +147,10 @@ async function qualifyAfter(
   });
 }
 
-/** The algorithms that had a key in the search and kept failing. A worker would only spend its retries on them. */
+/**
+ * The algorithms that had a key in the search and kept failing. The search uses a key on another session than the one
+ * that found it, as a busy broker does. An idle worker reuses one session, and could pass by luck.
+ */
 function failedUses(findings: readonly DoctorFinding[]): readonly QualifiedAlgorithm[] {
   const last = new Map(findings.filter((one) => one.kind === 'algorithm').map((one) => [one.algorithm, one]));
   return [...last.values()]

@@ -146,6 +146,8 @@ class Qualification {
     if (offered === undefined) throw new Error(NOT_OFFERED);
     const kind = keyKind(offered);
     const names = testKeyIdentifiers(this.#plan.profile);
+    // A broker creates keys while its pool holds a session. This look-up opens one, whatever it finds.
+    await Promise.allSettled([findNamedKey(token, { ckaId: names.ckaId })]);
     this.#testKeys = [...this.#testKeys, names];
     const attributes = await token.administration.generate({ ...names, ...kind });
     if (!isShortId(names.ckaId) || attributes.label === names.label) return attributes;
