@@ -280,6 +280,8 @@ export interface ObjectAttributes {
   readonly spec: KeySpec;
   /** CKA_* usage flags that are true: sign, verify, encrypt, decrypt, wrap, unwrap, derive, sign-recover, verify-recover. */
   readonly usages: readonly string[];
+  /** The `usages` that only a public key object has. They give no power, because anyone can copy a public key. */
+  readonly publicUsages?: readonly string[];
   readonly sensitive: boolean;
   readonly extractable: boolean;
   readonly neverExtractable: boolean;

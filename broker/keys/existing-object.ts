@@ -4,11 +4,12 @@ import { createPublicKey } from 'node:crypto';
 import { AdapterError, type ObjectAttributes, type TokenAdapter } from '../../hsm-adapters/adapter.ts';
 import type { KeyPurpose } from '../../hsm-adapters/algorithms.ts';
 import { profileOf } from '../../hsm-adapters/profiles/token-profile.ts';
+import { excessUsages, unneededUsages } from '../../hsm-adapters/usages.ts';
 import type { EntryValue } from '../audit/entry/entry.ts';
 import { commandName } from '../common/command-hint.ts';
 import { sameBytes } from '../common/crypto/same-bytes.ts';
 import { Failure } from '../common/errors/failure.ts';
-import { excessOf, kindOf, narrowingChanges } from './expected-attributes.ts';
+import { kindOf, narrowingChanges } from './expected-attributes.ts';
 import { everyObject, type KeyCatalog } from './key-catalog.ts';
 import type { NewKeyRequest } from './new-key-request.ts';
 
@@ -103,22 +104,23 @@ export function predictNarrowing(
   if (profile?.crossedUsages === true)
     throw new Failure('OPERATION_UNSUPPORTED', `${profile.name} does not keep separate usage flags`);
   // An omitted CKA_MODIFIABLE reads as false, whatever its value.
-  if (changes.length > 0 && !attributes.modifiable && profile?.omits.includes('CKA_MODIFIABLE') !== true)
+  if (attributes.modifiable || profile?.omits.includes('CKA_MODIFIABLE') === true)
+    return [...new Set([...unneededUsages(attributes, purpose), ...changes])];
+  if (changes.length > 0)
     throw new Failure(
       'KEY_UNUSABLE',
       `it needs changes to ${changes.join(', ')}${narrowingHint('bound', attributes, purpose)}`,
     );
-  return changes;
+  return unneededUsages(attributes, purpose).filter((usage) => attributes.publicUsages?.includes(usage));
 }
 
 /**
  * True for an RSA decryption key that also transports keys. Wrapped keys are ordinary RSA-OAEP ciphertexts, so the
  * broker would decrypt them for workloads. AES-GCM ciphertexts are bound to Lastmile's header, which prevents that.
  */
-export function exposesWrappedKeys({ spec, usages }: ObjectAttributes, purpose: KeyPurpose): boolean {
-  return (
-    spec.type === 'rsa' && purpose === 'encrypt' && (usages.includes('wrap') || usages.includes('unwrap'))
-  );
+export function exposesWrappedKeys(attributes: ObjectAttributes, purpose: KeyPurpose): boolean {
+  if (attributes.spec.type !== 'rsa' || purpose !== 'encrypt') return false;
+  return excessUsages(attributes, purpose).some((usage) => usage === 'wrap' || usage === 'unwrap');
 }
 
 /** Throws if the object belongs to a key that was imported as is. Its flags may allow unwrapping, but its purpose does not. */
@@ -201,7 +203,7 @@ export function narrowingHint(provenance: string, attributes: ObjectAttributes, 
   const changes = narrowingChanges(attributes, purpose);
   if (provenance !== 'bound' || changes.length === 0) return '';
   const isAdoptable =
-    changes.length === excessOf(attributes, purpose).length && !exposesWrappedKeys(attributes, purpose);
+    changes.length === excessUsages(attributes, purpose).length && !exposesWrappedKeys(attributes, purpose);
   const asIs = isAdoptable ? '; `--as-is` imports it unchanged' : '';
   return attributes.modifiable
     ? `; \`--narrow\` removes that permanently${asIs}`

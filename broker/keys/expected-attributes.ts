@@ -3,6 +3,7 @@
 import { createPublicKey } from 'node:crypto';
 import type { ObjectAttributes } from '../../hsm-adapters/adapter.ts';
 import type { KeySpec } from '../../hsm-adapters/algorithms.ts';
+import { excessUsages, isRecorded, missingUsages } from '../../hsm-adapters/usages.ts';
 import { rsaProblem } from '../../policy/names/rsa-limits.ts';
 import { sameBytes } from '../common/crypto/same-bytes.ts';
 import type { KeyVersion, TokenObject } from './key-catalog.ts';
@@ -48,9 +49,9 @@ export function attributeProblem(
     if (!found.alwaysSensitive) return 'CKA_ALWAYS_SENSITIVE is false: it was readable in the past';
     if (!found.neverExtractable) return 'CKA_NEVER_EXTRACTABLE is false: it was extractable in the past';
   }
-  const excess = excessOf(found, key.purpose).filter((usage) => key.extraUsages?.includes(usage) !== true);
+  const excess = excessUsages(found, key.purpose).filter((usage) => !isRecorded(usage, key.extraUsages));
   if (excess.length > 0) return `it may also ${excess.join(', ')}: a key has one purpose`;
-  const missing = USAGES[key.purpose].find((usage) => !found.usages.includes(usage));
+  const [missing] = missingUsages(found, key.purpose);
   if (missing !== undefined && !(isImported && missing === 'verify')) return `it may not ${missing}`;
   if (found.alwaysAuthenticate) return 'CKA_ALWAYS_AUTHENTICATE is true: it cannot be used unattended';
   const { permitted } = found;
@@ -69,17 +70,13 @@ export function wasExtractable({ provenance }: KeyVersion, found: ObjectAttribut
   );
 }
 
-/** Returns the usages that narrowing clears, then the attributes that it changes to make the key unreadable. */
+/** Returns the usages that narrowing must clear, then the attributes that it changes to make the key unreadable. */
 export function narrowingChanges(found: ObjectAttributes, purpose: KeyVersion['purpose']): readonly string[] {
   return [
-    ...excessOf(found, purpose),
+    ...excessUsages(found, purpose),
     ...(found.sensitive ? [] : ['CKA_SENSITIVE']),
     ...(found.extractable ? ['CKA_EXTRACTABLE'] : []),
   ];
-}
-
-export function excessOf({ usages }: ObjectAttributes, purpose: KeyVersion['purpose']): readonly string[] {
-  return usages.filter((usage) => !USAGES[purpose].includes(usage));
 }
 
 function weaknessOf({ spec, publicKey }: ObjectAttributes): string | undefined {
@@ -89,12 +86,6 @@ function weaknessOf({ spec, publicKey }: ObjectAttributes): string | undefined {
   const problem = rsaProblem(modulusLength, publicExponent);
   return problem === undefined ? undefined : `the RSA key ${problem}`;
 }
-
-const USAGES: Readonly<Record<KeyVersion['purpose'], readonly string[]>> = {
-  sign: ['sign', 'verify'],
-  mac: ['sign', 'verify'],
-  encrypt: ['encrypt', 'decrypt'],
-};
 
 function sorted(value: object): object {
   return Object.fromEntries(Object.entries(value).sort(([a], [b]) => (a < b ? -1 : 1)));

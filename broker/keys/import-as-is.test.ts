@@ -1,6 +1,7 @@
 import { generateKeyPairSync } from 'node:crypto';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import type { NewObject, ObjectAttributes } from '../../hsm-adapters/adapter.ts';
+import { recordedExcess } from '../../hsm-adapters/usages.ts';
 import { callerOf, callFor, failureOf, KeyUseFixture } from '../../test/fakes/key-use-fixture.ts';
 import { KeysCluster } from '../../test/fakes/keys-cluster.ts';
 import { once } from '../../test/fakes/memory-cluster.ts';
@@ -147,4 +148,57 @@ describe('`keys import --narrow` of an unsuitable key', () => {
       expect([failure.message, fixture.token.count('narrow')]).toEqual([expect.stringContaining(why), 0]);
     },
   );
+});
+
+describe('flags that give no power', () => {
+  const SIGNER = {
+    usages: ['sign', 'verify', 'derive', 'sign-recover'],
+    publicUsages: ['verify', 'derive'],
+    modifiable: false,
+  };
+  const DECRYPTER = {
+    usages: ['verify', 'encrypt', 'decrypt', 'wrap'],
+    publicUsages: ['verify', 'encrypt', 'wrap'],
+  };
+  const OAEP = { algorithms: ['RSA-OAEP-256'] };
+  const AES = { ...EC, spec: { type: 'aes', bytes: 32 }, purpose: 'encrypt' } as const;
+  const bring = (more: Partial<ImportKeyOptions>) =>
+    fixture.administration.importKey({ ...REQUEST, ...more });
+  type Case = [string, Partial<ObjectAttributes>, Partial<ImportKeyOptions>, NewObject];
+
+  it.each<Case>([
+    ['a signing key', SIGNER, {}, EC],
+    [
+      "the audit log's key",
+      { ...SIGNER, local: true, alwaysSensitive: true, neverExtractable: true },
+      { key: 'lastmile/log', asIs: true },
+      EC,
+    ],
+    ['a decryption key', DECRYPTER, OAEP, { ...RSA, purpose: 'encrypt' }],
+    ['a decryption key as is', DECRYPTER, { ...OAEP, asIs: true }, { ...RSA, purpose: 'encrypt' }],
+    ['a decryption key without public flags', { usages: ['decrypt'] }, OAEP, { ...RSA, purpose: 'encrypt' }],
+  ])('imports %s', async (_, attributes, options, object) => {
+    place(attributes, object);
+    const { spec, extraUsages = [], purpose } = await bring(options);
+    expect(recordedExcess(spec, extraUsages, purpose)).toEqual([]);
+  });
+
+  it.each<Case>([
+    ['may also derive:', { ...SIGNER, publicUsages: ['verify'] }, {}, EC],
+    ['may also sign-recover:', { usages: ['decrypt', 'sign-recover'] }, OAEP, RSA],
+    ['may also wrap:', { usages: ['encrypt', 'decrypt', 'wrap'] }, { algorithms: ['A256GCM'] }, AES],
+    ['may not encrypt', { usages: ['decrypt'] }, { algorithms: ['A256GCM'] }, AES],
+  ])('still refuses a private or secret object that %s', async (why, attributes, options, object) => {
+    place(attributes, object);
+    expect((await failureOf(bring(options))).message).toContain(why);
+  });
+
+  it('records them for release 0.5.0, without allowing them on the private object', async () => {
+    place(SIGNER);
+    const version = await bring({ asIs: true });
+    expect(version.extraUsages).toEqual(expect.arrayContaining(['derive', 'sign-recover']));
+    expect(recordedExcess(version.spec, version.extraUsages!, 'sign')).toEqual([]);
+    fixture.token.alter(CKA_ID, { ...SIGNER, publicUsages: ['verify'] });
+    expect(await fixture.keys.selfTestNow(version, version.objects[0]!)).toBe(false);
+  });
 });

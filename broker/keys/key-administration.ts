@@ -8,6 +8,7 @@ import {
 } from '../../hsm-adapters/adapter.ts';
 import { needsKeyPerToken, specFor } from '../../hsm-adapters/algorithms.ts';
 import { profileOf } from '../../hsm-adapters/profiles/token-profile.ts';
+import { excessUsages, usagesToRecord } from '../../hsm-adapters/usages.ts';
 import { isPoolKeyName } from '../../policy/names/pool-key-name.ts';
 import { toOperatorFailure } from '../common/errors/adapter-failure.ts';
 import { Failure } from '../common/errors/failure.ts';
@@ -24,7 +25,7 @@ import {
   refuseAsUnwrappingKey,
   refuseOwned,
 } from './existing-object.ts';
-import { attributeProblem, excessOf, kindOf, specText } from './expected-attributes.ts';
+import { attributeProblem, kindOf, specText } from './expected-attributes.ts';
 import type { EncryptionCounter } from './gcm-limits.ts';
 import type { KeyCatalog, KeyVersion, ReplicaRemoval, TokenObject } from './key-catalog.ts';
 import { createSelfTestValue } from './key-self-test.ts';
@@ -419,13 +420,15 @@ export class KeyAdministration {
         'REQUEST_INVALID',
         `the object is ${specText(attributes.spec)}: ${exact.algorithms.join(', ')} does not fit it`,
       );
-    const extraUsages = excessOf(attributes, exact.purpose);
+    const extraUsages = usagesToRecord(attributes, exact.purpose);
     if (options.asIs !== true || extraUsages.length === 0) return exact;
-    if (exact.name === this.#place.logKey)
+    const excess = excessUsages(attributes, exact.purpose);
+    if (exact.name === this.#place.logKey && excess.length > 0)
       throw new Failure(
         'KEY_UNUSABLE',
-        `the object may also ${extraUsages.join(', ')}, and ${exact.name} must only sign: create a new key, or import one without those usages`,
+        `the object may also ${excess.join(', ')}, and ${exact.name} must only sign: create a new key, or import one without those usages`,
       );
+    if (exact.name === this.#place.logKey) return exact;
     if (exposesWrappedKeys(attributes, exact.purpose))
       throw new Failure(
         'KEY_UNUSABLE',

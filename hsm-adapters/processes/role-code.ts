@@ -171,6 +171,7 @@ export const WORKER_CODE: RoleCode = {
     'hsm-adapters/processes/',
     'hsm-adapters/profiles/',
     'hsm-adapters/protocol/worker-frames',
+    'hsm-adapters/usages',
   ],
   packages: [NATIVE_PACKAGE],
 };

@@ -194,13 +194,12 @@ export function readReplicas(
 }
 
 function attributesOf(json: Json): ObjectAttributes {
-  const usages = list(json, 'usages');
-  if (!usages.every((usage) => typeof usage === 'string' && usage.length <= 32)) throw malformed('usages');
   return {
     ckaId: text(json, 'ckaId'),
     label: text(json, 'label'),
     spec: keySpec(object(json.spec, 'spec')),
-    usages: usages as readonly string[],
+    usages: usageList(json, 'usages'),
+    publicUsages: json.publicUsages === undefined ? [] : usageList(json, 'publicUsages'),
     sensitive: flag(json, 'sensitive'),
     extractable: flag(json, 'extractable'),
     neverExtractable: flag(json, 'neverExtractable'),
@@ -313,4 +312,10 @@ function bytes(json: Json, name: string): Uint8Array {
 
 function malformed(what: string): FrameError {
   return new FrameError(`token worker: \`${what}\` is missing or malformed`);
+}
+
+function usageList(json: Json, name: string): readonly string[] {
+  const usages = list(json, name);
+  if (!usages.every((usage) => typeof usage === 'string' && usage.length <= 32)) throw malformed(name);
+  return usages as readonly string[];
 }

@@ -16,7 +16,7 @@ const LAYERS = [
 ];
 
 const ALGORITHMS = 'hsm-adapters/algorithms.ts';
-const ADAPTER = ['hsm-adapters/adapter.ts', 'hsm-adapters/firmware.ts', ALGORITHMS];
+const ADAPTER = ['hsm-adapters/adapter.ts', 'hsm-adapters/firmware.ts', 'hsm-adapters/usages.ts', ALGORITHMS];
 const OPEN_HISTORY = 'broker/cli/investigation/query/open-history.ts';
 /** The only file of the request steps that an operation may import. */
 const OPERATION_TYPES = 'broker/keyuse/steps/operation.ts';

@@ -1,9 +1,9 @@
 /** Validates new keys before and after their creation on a token. */
 
 import { AdapterError, type NewObject, type ObjectAttributes } from '../../adapter.ts';
+import { excessUsages, missingUsages, usagesOf } from '../../usages.ts';
 import { CKA } from '../cryptoki/constants.ts';
 import { publicMaterial } from './public-key.ts';
-import { usagesOf } from './templates.ts';
 
 /** Returns the search template for all token objects with this CKA_ID. */
 
@@ -68,11 +68,13 @@ export function attributeMismatch(
 ): string | undefined {
   // NetHSM stores no label and reports the key's id instead.
   const isLabelId = [object.ckaId, Buffer.from(object.ckaId, 'hex').toString('utf8')].includes(read.label);
+  const usages = usagesOf(object.purpose);
+  const wrongUsages = [...excessUsages(read, object.purpose), ...missingUsages(read, object.purpose)];
   const expected: readonly (readonly [name: string, asked: unknown, got: unknown])[] = [
     ['CKA_ID', object.ckaId, read.ckaId],
     ['CKA_LABEL', object.label, isLabelId ? object.label : read.label],
     ['key type', JSON.stringify(object.spec), JSON.stringify(read.spec)],
-    ['usages', usagesOf(object.purpose).join(), read.usages.join()],
+    ['usages', usages.join(), (wrongUsages.length === 0 ? usages : read.usages).join()],
     ['CKA_SENSITIVE', true, read.sensitive],
     ['CKA_EXTRACTABLE', false, read.extractable],
     ['CKA_MODIFIABLE', false, read.modifiable],

@@ -104,19 +104,34 @@ const OTHER_CLASSES: Readonly<Record<ReadOptions['kind'] | 'public', readonly nu
   secret: [CKA.SIGN_RECOVER, CKA.VERIFY_RECOVER],
 };
 
-/** Includes public key objects' flags. With `crossedUsages`, the private CKA_SIGN and CKA_DECRYPT imply their pairs. */
-async function readUsages(
+/** With `crossedUsages`, the private CKA_SIGN and CKA_DECRYPT imply their pairs. */
+function usageNames(
   { crossedUsages }: Profile,
-  isAnywhere: (type: number) => Promise<boolean>,
-  isOwn: (type: number) => Promise<boolean>,
-): Promise<readonly string[]> {
-  return (
-    await filterInTurn(USAGE_FLAGS, async ([, type]) => {
-      if (crossedUsages && (type === CKA.SIGN || type === CKA.VERIFY)) return await isOwn(CKA.SIGN);
-      if (crossedUsages && (type === CKA.ENCRYPT || type === CKA.DECRYPT)) return await isOwn(CKA.DECRYPT);
-      return await isAnywhere(type);
-    })
-  ).map(([name]) => name);
+  own: readonly number[],
+  publicFlags: readonly number[],
+): readonly string[] {
+  return USAGE_FLAGS.filter(([, type]) => {
+    if (crossedUsages && (type === CKA.SIGN || type === CKA.VERIFY)) return own.includes(CKA.SIGN);
+    if (crossedUsages && (type === CKA.ENCRYPT || type === CKA.DECRYPT)) return own.includes(CKA.DECRYPT);
+    return own.includes(type) || publicFlags.includes(type);
+  }).map(([name]) => name);
+}
+
+const CKA_TRUSTED = 0x86;
+
+/**
+ * Returns a public key object's usage flags, and those that a copy of it could not have: only an object that the
+ * security officer marked as trusted wraps keys that have CKA_WRAP_WITH_TRUSTED.
+ */
+export async function readPublicFlags(
+  cryptoki: AsyncCryptoki,
+  session: SessionHandle,
+  object: ObjectHandle,
+): Promise<{ readonly flags: readonly number[]; readonly powerful: readonly number[] }> {
+  const isTrue = async (type: number) => (await cryptoki.optionalAttribute(session, object, type))?.[0] === 1;
+  const flags = await filterInTurn(USAGES, isTrue);
+  const isTrustedWrapper = flags.includes(CKA.WRAP) && (await isTrue(CKA_TRUSTED));
+  return { flags, powerful: isTrustedWrapper ? [CKA.WRAP] : [] };
 }
 
 interface ReadOptions {
@@ -197,20 +212,22 @@ export async function readAttributes(
     { handle, keyType, ckaId, publicHandles },
     reading,
   );
-  const flagged = await readUsages(
-    profile,
-    async (type) =>
-      (await mayBeUsed(type)) ||
-      (await mapInTurn(publicHandles, (object) => isTrue(object, type))).includes(true),
-    mayBeUsed,
-  );
+  const ownFlags = await filterInTurn(USAGES, mayBeUsed);
+  const halves = await mapInTurn(publicHandles, (object) => readPublicFlags(cryptoki, session, object));
   const allowed = await readAllowedMechanisms(cryptoki, session, handle);
+  const usagesWith = (publicFlags: readonly number[]): readonly string[] => {
+    const flagged = usageNames(profile, ownFlags, publicFlags);
+    return profile.usageFromMechanisms === true ? usagesWithin(allowed, flagged) : flagged;
+  };
+  const usages = usagesWith(halves.flatMap(({ flags }) => flags));
+  const powers = usagesWith(halves.flatMap(({ powerful }) => powerful));
   const typed = typedHmac(keyType);
   return {
     ckaId: ckaId.toString('hex'),
     label: (await own(CKA.LABEL))?.toString('utf8') ?? '',
     spec,
-    usages: profile.usageFromMechanisms === true ? usagesWithin(allowed, flagged) : flagged,
+    usages,
+    publicUsages: usages.filter((usage) => !powers.includes(usage)),
     // No profile or override affects these two.
     sensitive: await isTrue(handle, CKA.SENSITIVE),
     extractable: (await own(CKA.EXTRACTABLE))?.[0] !== 0,

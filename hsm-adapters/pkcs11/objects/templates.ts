@@ -131,11 +131,6 @@ export function isSecret(spec: KeySpec): boolean {
   return spec.type === 'aes' || spec.type === 'hmac';
 }
 
-/** Returns the `usages` that a key created by Lastmile reports, across both objects of a key pair. */
-export function usagesOf(purpose: KeyPurpose): readonly string[] {
-  return purpose === 'encrypt' ? ['encrypt', 'decrypt'] : ['sign', 'verify'];
-}
-
 /**
  * CKA_WRAP_WITH_TRUSTED is never sent: it defaults to false, and YubiHSM 2 rejects it. Usage flags are sent even where
  * the standard has a default, because modules deviate from it.

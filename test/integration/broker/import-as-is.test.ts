@@ -51,14 +51,12 @@ it('`keys import` previews attribute restrictions with --dry-run, and a key impo
   const spki = await place(ckaId, 'old');
   const preview = await keys(...importing('legacy/old'), '--cka-id', ckaId, '--narrow', '--dry-run');
   expect(preview).toContain('CKA_SIGN_RECOVER: true -> false');
-  expect(await keys(...importing('legacy/old'), '--label', 'old', '--as-is')).toMatch(
-    /warning: .*wrap, unwrap/,
-  );
+  expect(await keys(...importing('legacy/old'), '--label', 'old', '--as-is')).toMatch(/warning: .*unwrap/);
 
   await instance.end();
   instance = await instance.serveAgain();
   const shown = await keys('show', 'legacy/old');
-  expect(shown).toMatch(/extra usages: +encrypt, decrypt, wrap, unwrap, sign-recover, verify-recover/);
+  expect(shown).toMatch(/extra usages: +decrypt, unwrap \(/);
   expect(shown).toMatch(/unverified: +CKA_NEVER_EXTRACTABLE, CKA_ALWAYS_SENSITIVE \(omitted on a\)/);
   const [version] = JSON.parse(await keys('show', 'legacy/old', '--json'));
   expect(version.replicas).toMatchObject([{ state: 'live', unverifiedAttributes: OMITS }]);
@@ -72,7 +70,7 @@ it('`keys import` previews attribute restrictions with --dry-run, and a key impo
     const [adopted, , previewed] = await entries(admin, { operation: 'Admin.ImportKey', limit: 3 });
     expect(adopted?.detail).toMatchObject({
       asIs: true,
-      extraUsages: version.extraUsages,
+      extraUsages: ['encrypt', 'decrypt', 'wrap', 'unwrap', 'sign-recover', 'verify-recover'],
       object: { ckaId },
     });
     expect(previewed?.detail).toMatchObject({ dryRun: true });

@@ -34,7 +34,7 @@ export const ALWAYS: BrokerCode = {
     'broker/server/policy/cluster/policy-compression',
     ...under(
       'hsm-adapters/',
-      'adapter algorithms firmware pin-command-name processes/ profiles/ protocol/ supervisor/',
+      'adapter algorithms firmware pin-command-name processes/ profiles/ protocol/ supervisor/ usages',
     ),
     'policy/',
   ],

@@ -2,6 +2,7 @@
 
 import { unverifiedAttributes } from '../../../../hsm-adapters/profiles/template-changes.ts';
 import { profileOf } from '../../../../hsm-adapters/profiles/token-profile.ts';
+import { recordedExcess } from '../../../../hsm-adapters/usages.ts';
 import type { Destructions } from '../../../keys/destruction/destructions.ts';
 import { type KeyVersion, publishKey } from '../../../keys/key-catalog.ts';
 import type { MinDecryptVersions } from '../../../keys/lifecycle/min-decrypt-versions.ts';
@@ -67,7 +68,7 @@ export async function describeVersion(
     rolledBack: isRolledBack(version),
     minDecryptVersion: version.purpose === 'encrypt' ? services.minDecrypt.of(version.name) : 0,
     rawSigning: version.rawSigning,
-    extraUsages: version.extraUsages ?? [],
+    extraUsages: recordedExcess(version.spec, version.extraUsages ?? [], version.purpose),
     onceExtractable: services.keys.wasExtractable(version.id),
     madeWith: version.madeWith,
     replicas: replicasOf(version, services.keys).map(({ serial, publicKey, token, state, why }) => {
