@@ -10,8 +10,8 @@
 #   --tools       for `npm run test:counterparts`, add the programs that use lastmile-agent (p11tool, OpenSSL's PKCS#11
 #                 engine, a JDK, apksigner, osslsigncode, rpm) and their verifiers; unpack nginx, Apache, HAProxy, sshd,
 #                 Knot and FORT without installing them; as root, also create the `sshd` system account
-#   --hsm         for `npm run test:journeys`, add Yubico's and Nitrokey's PKCS#11 modules, from newer Debian suites if
-#                 necessary, without changing apt's sources; --all and --tools include it
+#   --hsm         for `npm run test:journeys`, add Yubico's, Nitrokey's and OpenSC's PKCS#11 modules, from newer Debian
+#                 suites if necessary, without changing apt's sources; --all and --tools include it
 #   --opensc      for `npm run test:integration`, add pkcs11-tool
 #   --pyjwt       for `npm run rotate-all`, add Python's JWT library
 #   --postgresql  for `npm run demo:cluster`, add PostgreSQL
@@ -333,10 +333,10 @@ if [ -n "$packages" ]; then
   fi
 fi
 
-# Installs the named packages from Debian suite $1, and their dependencies from the machine's own sources. The suite's
-# package lists are temporary, and apt verifies them against Debian's archive keys.
-install_from_suite() {
-  local suite="$1" mirror scratch
+# Saves the named packages of Debian suite $1 in the caller's $scratch. The suite's package lists are temporary, and apt
+# verifies them against Debian's archive keys.
+download_from_suite() {
+  local suite="$1" mirror
   shift
   # shellcheck disable=SC2016 # apt expands these
   mirror="$(apt-get indextargets --no-release-info --format '$(RELEASE) $(COMPONENT) $(REPO_URI)' |
@@ -346,7 +346,6 @@ install_from_suite() {
     exit 1
   fi
   say "downloading $* from $suite"
-  scratch="$(mktemp -d)"
   chmod 755 "$scratch"
   mkdir -p "$scratch/lists/partial"
   (umask 077 && echo "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg target=Packages] $mirror $suite main" >"$scratch/sources.list")
@@ -360,6 +359,13 @@ install_from_suite() {
     exit 1
   fi
   rm -rf "$scratch/lists" "$scratch/sources.list"
+}
+
+# Installs the named packages from Debian suite $1, and their dependencies from the machine's own sources.
+install_from_suite() {
+  local scratch
+  scratch="$(mktemp -d)"
+  download_from_suite "$@"
   install_packages "$scratch"/*.deb
   rm -rf "$scratch"
 }
@@ -397,12 +403,18 @@ make_npm_packages_ready() {
 
 # Runs the caller's `download`, which saves packages in directory $2, and unpacks them into directory $1.
 download_and_unpack() {
-  local root="$1" scratch="$2" package
+  local root="$1" scratch="$2"
   if ! download 2>/dev/null && ! { { apt-get -qq update || sudo -n apt-get -qq update; } >&2 && download; }; then
     rm -rf "$scratch"
     say 'apt-get could not download them; run `sudo apt-get update`, then the same command again'
     exit 1
   fi
+  unpack "$root" "$scratch"
+}
+
+# Unpacks the packages in directory $2 into directory $1, and removes them.
+unpack() {
+  local root="$1" scratch="$2" package
   for package in "$scratch"/*.deb; do dpkg-deb --extract "$package" "$scratch/root"; done
   mv "$scratch/root" "$root"
   rm -rf "$scratch"
@@ -457,6 +469,17 @@ unpack_servers() {
   download_and_unpack "$root" "$scratch"
 }
 
+# Debian 12's OpenSC creates no key for Lastmile, and installing Debian 13's would replace the C library.
+# test/journeys/devices/smartcard-hsm.ts mounts these files over /usr in a namespace of its own.
+unpack_newer_opensc() {
+  local root="$PWD/node_modules/.opensc" codename=bookworm scratch
+  if [ -d "$root" ] || ! grep -qsx "VERSION_CODENAME=$codename" /etc/os-release; then return; fi
+  scratch="$(mktemp -d "$root.XXXXXX")"
+  # OpenSSH refuses a newer OpenSSL than it was built with.
+  download_from_suite trixie opensc opensc-pkcs11 libeac3 libssl3t64 libc6 openssh-client
+  unpack "$root" "$scratch"
+}
+
 # Installing docker.io would start a Docker engine or replace the existing one.
 unpack_docker_engine() {
   local root="$PWD/node_modules/.docker-engine" scratch
@@ -484,6 +507,7 @@ if ! $fresh; then
   if $all; then unpack_syslog_daemons; fi
   if $all; then unpack_prometheus; fi
   if $all; then unpack_docker_engine; fi
+  if $hsm; then unpack_newer_opensc; fi
   if $tools; then unpack_servers; fi
   export PATH="$node_directory:$PWD/node_modules/.bin:$PATH"
 fi

@@ -120,6 +120,8 @@ export interface Profile {
   readonly maxMessageBytes?: number;
   /** The number of keys that the device holds, counting a key pair once. Used only for a warning. */
   readonly maxObjects?: number;
+  /** What to do if a new key reads back as not sensitive, where the cause is known. */
+  readonly notSensitiveAdvice?: string;
   /** HMAC keys need a type such as CKK_SHA256_HMAC instead of CKK_GENERIC_SECRET. */
   readonly typedHmacKeys?: boolean;
   /** Applied in order to the templates of new keys. */

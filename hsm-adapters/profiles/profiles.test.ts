@@ -49,6 +49,7 @@ describe('profiles in production', () => {
     'nshield',
     'yubihsm',
     'nethsm',
+    'opensc',
     'kmsp11',
     'opencryptoki',
     'tpm2',
@@ -65,6 +66,7 @@ describe('profiles in production', () => {
       'nshield',
       'yubihsm',
       'nethsm',
+      'opensc',
       'kmsp11',
     ]);
   });
@@ -74,7 +76,8 @@ it.each([
   ['yubihsm', 'Yubico (www.yubico.com)', 'YubiHSM PKCS#11 Library', '/opt/module.so'],
   ['nethsm', 'Nitrokey', '', '/usr/lib/libnethsm_pkcs11.so'],
   ['kmsp11', 'Google', 'Cryptoki Library for Cloud KMS', '/opt/module.so'],
-  ['generic', 'Nitrokey', '', '/usr/lib/opensc-pkcs11.so'],
+  ['opensc', 'OpenSC Project', 'OpenSC smartcard framework', '/opt/module.so'],
+  ['opensc', 'Nitrokey', '', '/usr/lib/opensc-pkcs11.so'],
   ['generic', 'Cavium', '', '/opt/azurecloudhsm/lib64/libazcloudhsm_pkcs11.so'],
 ])(
   'suggests the profile %s for a PKCS#11 module from the manufacturer %s',

@@ -9,6 +9,7 @@ import { nethsm } from './nethsm.ts';
 import { nshield } from './nshield.ts';
 import { nss } from './nss.ts';
 import { opencryptoki } from './opencryptoki.ts';
+import { opensc } from './opensc.ts';
 import { p11Kit } from './p11-kit.ts';
 import type { Profile, ProfileOverrides } from './profile.ts';
 import { softhsm2 } from './softhsm2.ts';
@@ -16,9 +17,21 @@ import { tpm2 } from './tpm2.ts';
 import { yubihsm } from './yubihsm.ts';
 
 export const PROFILES: ReadonlyMap<string, Profile> = new Map(
-  [softhsm2, cloudhsm, luna, nshield, yubihsm, nethsm, kmsp11, opencryptoki, tpm2, nss, p11Kit, generic].map(
-    (profile) => [profile.name, profile],
-  ),
+  [
+    softhsm2,
+    cloudhsm,
+    luna,
+    nshield,
+    yubihsm,
+    nethsm,
+    opensc,
+    kmsp11,
+    opencryptoki,
+    tpm2,
+    nss,
+    p11Kit,
+    generic,
+  ].map((profile) => [profile.name, profile]),
 );
 
 export const PROFILE_NAMES: readonly string[] = [...PROFILES.keys()];

@@ -24,5 +24,6 @@ const HINTS: readonly (readonly [profile: string, hint: RegExp])[] = [
   ['nshield', /cknfast|nshield|ncipher/i],
   ['yubihsm', /yubihsm/i],
   ['nethsm', /nethsm/i],
+  ['opensc', /OpenSC (Project|smartcard)|opensc-pkcs11/i],
   ['kmsp11', /kmsp11|Cloud KMS/i],
 ];

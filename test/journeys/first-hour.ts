@@ -2,6 +2,7 @@
 
 import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
 import type { DoctorReport } from '../../broker/cli/shared/doctor-report.ts';
+import type { DeviceKey } from './devices/device-key.ts';
 import type { MockDevice } from './devices/mock-device.ts';
 import { eventually, Site } from './harness/site.ts';
 import { type Token, tokenOptions, vendorToken } from './harness/tokens.ts';
@@ -18,6 +19,13 @@ interface Promises {
   readonly asIs?: readonly string[];
 }
 
+interface Module {
+  /** Unpacked packages to mount over /usr. */
+  readonly usr?: string | undefined;
+  /** The module sees only the keys that existed when it was loaded, and its own. */
+  readonly listsKeysOnce?: boolean;
+}
+
 const MESSAGE = 'the first message';
 
 function purposeOf(algorithm: string): string {
@@ -25,6 +33,7 @@ function purposeOf(algorithm: string): string {
   return /OAEP|GCM/.test(algorithm) ? 'encrypt' : 'sign';
 }
 
+const labelOf = (algorithm: string) => algorithm.replaceAll('-', '');
 const keyOptions = (algorithm: string) => `--purpose ${purposeOf(algorithm)} --algorithm ${algorithm}`;
 
 function opensslVerify(algorithm: string, publicKey: string): string {
@@ -36,11 +45,17 @@ function opensslVerify(algorithm: string, publicKey: string): string {
 }
 
 /** Defines the journey's tests, and returns helpers for vendor-specific tests that continue it. */
-export function firstHour(device: MockDevice, { creates, imports, asIs = [] }: Promises) {
+export function firstHour(
+  device: MockDevice,
+  { creates, imports, asIs = [] }: Promises,
+  module: Module = {},
+) {
   let site: Site;
   let token: Token;
   let operator: ReturnType<Site['as']>;
   let workload: ReturnType<Site['as']>;
+
+  const earlierKeys = new Map<string, DeviceKey>();
 
   const status = async () => (await operator.json('tokens list'))[0];
 
@@ -94,8 +109,11 @@ export function firstHour(device: MockDevice, { creates, imports, asIs = [] }: P
   beforeAll(async () => {
     site = await Site.create();
     await device.start();
-    device.addKey('forgotten', 'ES384');
+    if (module.usr !== undefined) await site.overlayUsr(module.usr);
     token = vendorToken(site, device);
+    await device.addKey('forgotten', 'ES384');
+    for (const algorithm of module.listsKeysOnce ? imports : [])
+      earlierKeys.set(algorithm, await device.addKey(labelOf(algorithm), algorithm));
     [operator, workload] = [site.as('operator'), site.as('first')];
     site.write('message', MESSAGE);
   });
@@ -126,7 +144,7 @@ ${site.broker.output().slice(-3000)}`);
       examined: {
         login: 'accepted',
         end: 'done',
-        logKey: device.profile === 'yubihsm' ? 'ES256' : 'Ed25519',
+        logKey: device.profile === 'nethsm' ? 'Ed25519' : 'ES256',
         left: [],
       },
     });
@@ -177,8 +195,8 @@ ${site.broker.output().slice(-3000)}`);
   });
 
   it.each(imports)('imports and uses a key for %s', async (algorithm) => {
-    const [key, label] = [`old-${algorithm.toLowerCase()}`, algorithm.replaceAll('-', '')];
-    const original = device.addKey(label, algorithm);
+    const [key, label] = [`old-${algorithm.toLowerCase()}`, labelOf(algorithm)];
+    const original = earlierKeys.get(algorithm) ?? (await device.addKey(label, algorithm));
     const isMac = HMAC.includes(algorithm);
     if (!isMac) site.write(`${key}.pem`, original.publicPem);
     await operator.run(
@@ -287,6 +305,8 @@ ${site.broker.output().slice(-3000)}`);
       await expectUsable(algorithm.toLowerCase(), algorithm);
     await expectSignature('es256', 'ES256', 'next.pem');
     expect(await workload.run('decrypt first/old-rsa-oaep-256 old-rsa-oaep-256.out')).toBe(MESSAGE);
+    if (creates.includes('RSA-OAEP-256'))
+      expect(await workload.run('decrypt first/rsa-oaep-256 rsa-oaep-256.out')).toBe(MESSAGE);
   });
 
   describe('device faults', () => {

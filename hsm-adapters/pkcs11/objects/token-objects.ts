@@ -232,9 +232,10 @@ export class TokenObjects {
         attributeMismatch({ ...object, label }, origin, attributes) ??
         (await this.#storageMismatch(session, handle));
       if (difference !== undefined) {
+        const advice = attributes.sensitive ? undefined : this.profile.notSensitiveAdvice;
         throw new AdapterError(
           'KEY_UNUSABLE',
-          `the created key differs from the template: ${difference} (${DOCTOR_HINT})`,
+          `the created key differs from the template: ${difference} (${advice ?? DOCTOR_HINT})`,
           {
             performed: 'unknown',
           },

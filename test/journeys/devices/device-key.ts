@@ -14,8 +14,9 @@ import {
   sign,
 } from 'node:crypto';
 import { p256, p384, p521 } from '@noble/curves/nist.js';
+import { secp256k1 } from '@noble/curves/secp256k1.js';
 
-const CURVES = { 'P-256': p256, 'P-384': p384, 'P-521': p521 };
+const CURVES = { 'P-256': p256, 'P-384': p384, 'P-521': p521, secp256k1 };
 
 export type KeyKind = keyof typeof CURVES | 'Ed25519' | 'secret' | `RSA-${number}`;
 
@@ -108,11 +109,11 @@ export class DeviceKey {
     );
     const block = mgf1Mask(Buffer.concat([Buffer.alloc(zeros), Buffer.of(1), salt]), salted, mgf);
     block[0]! &= 0x7f;
-    return this.#rawRsa(Buffer.concat([block, salted, Buffer.of(0xbc)]));
+    return this.rawRsa(Buffer.concat([block, salted, Buffer.of(0xbc)]));
   }
 
   decryptOaep(ciphertext: Buffer, mgf: string, labelHash: Buffer): Buffer {
-    const encoded = this.#rawRsa(ciphertext);
+    const encoded = this.rawRsa(ciphertext);
     const size = labelHash.length;
     const masked = encoded.subarray(1 + size);
     const block = mgf1Mask(masked, mgf1Mask(encoded.subarray(1, 1 + size), masked, mgf), mgf);
@@ -122,7 +123,7 @@ export class DeviceKey {
     return block.subarray(separator + 1);
   }
 
-  #rawRsa(input: Buffer): Buffer {
+  rawRsa(input: Buffer): Buffer {
     const modulus = this.publicBytes;
     if (input.length !== modulus.length || input.compare(modulus) >= 0)
       throw new InvalidInput('out of range');

@@ -5,6 +5,7 @@ import type { IncomingMessage, Server, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 import { buffer } from 'node:stream/consumers';
 import { freePort } from '../../fakes/free-port.ts';
+import type { Site } from '../harness/site.ts';
 import type { DeviceKey } from './device-key.ts';
 
 export interface Reply {
@@ -33,7 +34,9 @@ export abstract class MockDevice {
   abstract get placeholders(): Readonly<Record<string, string>>;
   abstract get objectCount(): number;
   /** Creates a key for one JOSE algorithm, as the vendor's tools would. */
-  abstract addKey(name: string, algorithm: string): DeviceKey;
+  abstract addKey(name: string, algorithm: string): DeviceKey | Promise<DeviceKey>;
+  /** Installs what the module needs on the site to reach the started device. */
+  attachTo?(site: Site): void;
   protected abstract createServer(): Server | Promise<Server>;
   protected abstract respond(request: IncomingMessage, body: Buffer): Reply;
 

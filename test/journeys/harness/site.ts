@@ -48,6 +48,7 @@ export class Site {
   readonly #commands = new Set<ChildProcess>();
   #steps = '';
   #host: Host | undefined;
+  #overlay: Host | undefined;
 
   private constructor(bin: string, issuer: SvidIssuer) {
     this.#bin = bin;
@@ -74,6 +75,11 @@ export class Site {
     const site = new Site(bin, await SvidIssuer.create('prod.example'));
     site.#host = await Host.create(site.path('host'));
     return site;
+  }
+
+  /** Runs later commands and brokers with unpacked packages, as if they were installed in /usr. */
+  async overlayUsr(directory: string): Promise<void> {
+    this.#overlay = await Host.withUsr(directory);
   }
 
   /** The instance directory that commands find by default. */
@@ -242,11 +248,12 @@ export class Site {
     await Promise.all(this.#agents.map((agent) => agent.stop()));
     await this.stop();
     await this.#host?.remove();
+    await this.#overlay?.remove();
     rmSync(this.directory, { recursive: true, force: true });
   }
 
   #enter(cwd = this.directory): string[] {
-    return this.#host?.enter(cwd) ?? [];
+    return (this.#host ?? this.#overlay)?.enter(cwd) ?? [];
   }
 
   #shell(command: string): string[] {

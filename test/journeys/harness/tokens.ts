@@ -12,15 +12,17 @@ export interface Token {
   readonly name: string;
   readonly module: string;
   readonly profile: string;
-  readonly label: string;
+  readonly label?: string;
+  readonly serial?: string;
   readonly pin: { readonly file: string };
   readonly environment: Readonly<Record<string, string>>;
 }
 
 /** The options that select a token for `doctor` and `init`. */
-export function tokenOptions({ module, label, pin, environment }: Token): string {
+export function tokenOptions({ module, label, serial, pin, environment }: Token): string {
   const variables = Object.entries(environment).map(([name, value]) => `--env ${name}=${value}`);
-  return `--module ${module} --label ${label} --pin-file ${pin.file} ${variables.join(' ')}`;
+  const selection = serial === undefined ? `--label ${label}` : `--serial ${serial}`;
+  return `--module ${module} ${selection} --pin-file ${pin.file} ${variables.join(' ')}`;
 }
 
 /** @param position the token's index in lastmile.yaml, which decides its worker's user */
@@ -40,6 +42,7 @@ export function softHsmToken(site: Site, name: string, position: number): Token 
 
 /** Configures the vendor's module and the token as the vendor's page does. Only paths and the device's address differ. */
 export function vendorToken(site: Site, device: MockDevice): Token {
+  device.attachTo?.(site);
   const page = site.guide(`docs/hsm/${device.profile}.md`);
   const [token] = parse(page.take('', { x86_64: machine() })).tokens as [Token];
   const [variable] = Object.keys(token.environment);
