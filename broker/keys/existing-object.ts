@@ -104,13 +104,15 @@ export function predictNarrowing(
   if (profile?.crossedUsages === true)
     throw new Failure('OPERATION_UNSUPPORTED', `${profile.name} does not keep separate usage flags`);
   // An omitted CKA_MODIFIABLE reads as false, whatever its value.
-  if (attributes.modifiable || profile?.omits.includes('CKA_MODIFIABLE') === true)
+  if (attributes.modifiable || profile?.omits.includes('CKA_MODIFIABLE') === true) {
     return [...new Set([...unneededUsages(attributes, purpose), ...changes])];
-  if (changes.length > 0)
+  }
+  if (changes.length > 0) {
     throw new Failure(
       'KEY_UNUSABLE',
       `it needs changes to ${changes.join(', ')}${narrowingHint('bound', attributes, purpose)}`,
     );
+  }
   return unneededUsages(attributes, purpose).filter((usage) => attributes.publicUsages?.includes(usage));
 }
 

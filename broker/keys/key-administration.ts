@@ -423,11 +423,12 @@ export class KeyAdministration {
     const extraUsages = usagesToRecord(attributes, exact.purpose);
     if (options.asIs !== true || extraUsages.length === 0) return exact;
     const excess = excessUsages(attributes, exact.purpose);
-    if (exact.name === this.#place.logKey && excess.length > 0)
+    if (exact.name === this.#place.logKey && excess.length > 0) {
       throw new Failure(
         'KEY_UNUSABLE',
         `the object may also ${excess.join(', ')}, and ${exact.name} must only sign: create a new key, or import one without those usages`,
       );
+    }
     if (exact.name === this.#place.logKey) return exact;
     if (exposesWrappedKeys(attributes, exact.purpose))
       throw new Failure(

@@ -5,7 +5,7 @@ import { expect, it, onTestFinished } from 'vitest';
 import { NEWER_OPENSC, SmartCardHsm } from './devices/smartcard-hsm.ts';
 import { firstHour, RSA } from './first-hour.ts';
 import { eventually, Site } from './harness/site.ts';
-import { vendorToken } from './harness/tokens.ts';
+import { tokenOptions, vendorToken } from './harness/tokens.ts';
 
 const { site } = firstHour(
   new SmartCardHsm(),
@@ -23,15 +23,27 @@ it('`audit posture` finds no second purpose in the flags that OpenSC adds', asyn
 });
 
 // Only Debian 12 has this version.
-it.runIf(NEWER_OPENSC)('OpenSC 0.23 says why it creates no key, and serves imported keys', async () => {
+it.runIf(NEWER_OPENSC)('OpenSC 0.23 serves only imported keys, as `doctor` predicts', async () => {
   const old = await Site.create();
   onTestFinished(() => old.remove());
   const card = new SmartCardHsm();
   await card.start();
   onTestFinished(() => card.stop());
-  await old.init(vendorToken(old, card));
+  const token = vendorToken(old, card);
+  await old.init(token);
   await card.addKey('log', 'ES256');
   await card.addKey('data', 'RSA-OAEP-256');
+  const doctor = `lastmile doctor ${tokenOptions(token)} --sessions 1 --measure 1`;
+  const creating = await old.attempt(doctor);
+  expect(creating.code, creating.out).toBe(1);
+  expect(creating.out).toContain('OpenSC before 0.24');
+  const { verdict } = JSON.parse(await old.run(`${doctor} --key-label log --key-label data --json`));
+  expect(verdict).toMatchObject({ result: 'usable', keys: 'existing' });
+  expect(verdict.algorithms).toEqual([
+    { algorithm: 'ES256', works: true },
+    { algorithm: 'RSA-OAEP-256', works: true },
+  ]);
+
   const operator = old.as('operator');
   const web = await old.addWorkload('web', ['encrypt', 'decrypt']);
   await old.start();

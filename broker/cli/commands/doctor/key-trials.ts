@@ -15,11 +15,12 @@ import {
   purposeOf,
   specFor,
 } from '../../../../hsm-adapters/algorithms.ts';
+import { excessUsages } from '../../../../hsm-adapters/usages.ts';
 import { verifySignatureSync } from '../../../common/crypto/signature-verifier.ts';
 import { FACTS } from '../../../keys/algorithms.ts';
 import { examineObject } from '../../../keys/examine-object.ts';
 import { exposesWrappedKeys, readAttributes } from '../../../keys/existing-object.ts';
-import { attributeProblem, excessOf } from '../../../keys/expected-attributes.ts';
+import { attributeProblem } from '../../../keys/expected-attributes.ts';
 import type { KeyVersion, TokenObject } from '../../../keys/key-catalog.ts';
 import { createSelfTestValue, SELF_TEST_TIMEOUT_MS, testOperation } from '../../../keys/key-self-test.ts';
 import type { Binding } from '../../../keys/token-keys.ts';
@@ -81,7 +82,7 @@ export async function adoptKey(
     verify: 'always',
     decryptOnly: provenance === 'bound',
     rawSigning: false,
-    extraUsages: isAsIs ? excessOf(attributes, purpose) : [],
+    extraUsages: isAsIs ? excessUsages(attributes, purpose) : [],
     madeWith: 1,
     objects: [],
     takenOff: [],
