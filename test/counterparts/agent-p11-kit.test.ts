@@ -131,7 +131,8 @@ counterpart("using lastmile-agent through p11-kit's PKCS#11 client module", NEED
       const pooled = await agentOf('payments', '--key-pool', 'pool');
       onTestFinished(async () => void (await pooled.stop()));
       const use = (...args: string[]) => tool(modules[release]!, [...args, '--id', '0a0b'], pooled.env);
-      const generate = ['--keypairgen', '--key-type', 'EC:prime256v1', '--usage-sign', '--label', 'zone'];
+      const generate = ['--keypairgen', '--key-type', 'EC:prime256v1', '--label', 'zone'];
+      expect((await use(...generate, '--usage-derive')).stderr).toContain('CKR_TEMPLATE_INCONSISTENT');
       expect((await use(...generate, '--extractable')).stderr).toContain('CKR_TEMPLATE_INCONSISTENT');
       expect(await use(...generate), pooled.log()).toMatchObject({ code: 0 });
       expect((await use(...generate)).stderr).toContain('CKR_DEVICE_MEMORY');

@@ -85,7 +85,7 @@ async function start(broker = poolBroker(), args = ['--key-pool', 'dns']) {
       );
       return { publicKey: values.readUInt32BE(4), privateKey: values.readUInt32BE(12) };
     },
-    attempt: (ofPublic = P256, ofPrivate: Values = {}, how = EC) =>
+    attempt: (ofPublic = P256, ofPrivate: Values = { TOKEN: true }, how = EC) =>
       rpc.result('GenerateKeyPair', session, how, attributes(ofPublic), attributes(ofPrivate)),
     /** Returns the handles, or the error. */
     async search(values: Values) {
@@ -163,6 +163,30 @@ test.each<[string, Values, Buffer, object]>([
   expect(broker.claimKey.mock.lastCall?.[0]).toMatchObject({ pool: 'dns', ...wanted });
 });
 
+const PAIR = { TOKEN: true, LABEL: 'zone' };
+const RSA_2048 = { KEY_TYPE: 0, MODULUS_BITS: 2048, PUBLIC_EXPONENT: hex('010001') };
+const POWERDNS = { CLASS: PRIVATE, PRIVATE: true, ID: hex('01020304'), DECRYPT: true, UNWRAP: true };
+
+test.each<[string, Buffer, Values, Values]>([
+  ['PowerDNS for RSA', RSA, { ...RSA_2048, ENCRYPT: true, WRAP: true }, POWERDNS],
+  ['PowerDNS for ECDSA', EC, { ...P256, ENCRYPT: true, WRAP: true }, POWERDNS],
+  [
+    'step-ca for RSA',
+    RSA,
+    { ...RSA_2048, ID: 'a', ENCRYPT: true },
+    { ID: 'a', DECRYPT: true, EXTRACTABLE: false },
+  ],
+  ['pkcs11-tool for ECDSA', EC, { ...P256, PRIVATE: false, DERIVE: true }, { PRIVATE: true, DERIVE: true }],
+  ['a program that requests recovery', RSA, { ...RSA_2048, VERIFY_RECOVER: true }, { SIGN_RECOVER: true }],
+])('the template of %s gets a key that only signs', async (_, how, ofPublic, ofPrivate) => {
+  const { attempt, search } = await start();
+  const signing = { ...PAIR, SENSITIVE: true, SIGN: true, ...ofPrivate };
+  expect(await attempt({ ...PAIR, CLASS: PUBLIC, VERIFY: true, ...ofPublic }, signing, how)).toBe('OK');
+  const others = { DECRYPT: false, UNWRAP: false, DERIVE: false, SIGN_RECOVER: false };
+  expect(await search({ ...PAIR, SIGN: true, ...others })).toHaveLength(1);
+  expect(await search({ ...PAIR, VERIFY: true, ENCRYPT: false, WRAP: false })).toHaveLength(1);
+});
+
 test('refuses a template that no pool key can honour, and claims nothing', async () => {
   const { attempt, broker, rpc } = await start();
   const cases: [result: string, ofPublic: Values, ofPrivate?: Values, how?: Buffer][] = [
@@ -171,6 +195,13 @@ test('refuses a template that no pool key can honour, and claims nothing', async
     ['TEMPLATE_INCONSISTENT', P256, { TOKEN: false }],
     ['TEMPLATE_INCONSISTENT', P256, { DECRYPT: true }],
     ['TEMPLATE_INCONSISTENT', P256, { DERIVE: true }],
+    ['TEMPLATE_INCONSISTENT', P256, { TOKEN: true, SIGN: false, DERIVE: true }],
+    ['TEMPLATE_INCONSISTENT', P256, { TOKEN: true, SIGN: true, DERIVE: true, EXTRACTABLE: true }],
+    // pkcs11-tool --usage-decrypt
+    ['TEMPLATE_INCONSISTENT', { MODULUS_BITS: 2048, ENCRYPT: true }, { TOKEN: true, DECRYPT: true }, RSA],
+    // keytool -genkeypair, without and with `attributes = compatibility`
+    ['TEMPLATE_INCONSISTENT', P256, {}],
+    ['TEMPLATE_INCONSISTENT', { ...P256, VERIFY: true }, { SIGN: true, DERIVE: true }],
     ['TEMPLATE_INCONSISTENT', P256, { KEY_TYPE: 0 }],
     ['TEMPLATE_INCONSISTENT', { ...P256, WRAP: true }],
     ['TEMPLATE_INCONSISTENT', { ...P256, ID: 'a' }, { ID: 'b' }],

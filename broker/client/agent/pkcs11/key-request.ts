@@ -28,6 +28,16 @@ const CHOSEN = {
   RSA: [CKA.ID, CKA.LABEL, CKA.PRIVATE, CKA.MODULUS_BITS, CKA.PUBLIC_EXPONENT],
   EC: [CKA.ID, CKA.LABEL, CKA.PRIVATE, CKA.EC_PARAMS],
 };
+/** Many programs request these beside signing. The key gets none of them, and its attributes say so. */
+const SURPLUS_USES: readonly number[] = [
+  CKA.ENCRYPT,
+  CKA.DECRYPT,
+  CKA.WRAP,
+  CKA.UNWRAP,
+  CKA.DERIVE,
+  CKA.SIGN_RECOVER,
+  CKA.VERIFY_RECOVER,
+];
 
 export interface KeyRequest {
   readonly algorithm: string;
@@ -42,16 +52,40 @@ export function readKeyRequest(request: Reader): KeyRequest {
   const ofPrivate = readEntries(request);
   request.end();
   const common = { ...CLAIMED, KEY_TYPE: CKK[family] };
-  checkFixed('public', ofPublic, { ...common, ...PUBLIC_KEY }, CHOSEN[family]);
-  checkFixed('private', ofPrivate, { ...common, ...PRIVATE_KEY }, CHOSEN[family]);
+  // A program that requests another use instead of signing would spend a key that it cannot use.
+  const free = [...CHOSEN[family], ...(isSet(ofPrivate, CKA.SIGN) ? SURPLUS_USES : [])];
+  checkFixed('public', ofPublic, { ...common, ...PUBLIC_KEY }, free);
+  checkFixed('private', ofPrivate, { ...common, ...PRIVATE_KEY }, free);
   const both = [...ofPublic, ...ofPrivate];
   const names = {
     id: readName(both, CKA.ID, MAX_ID_BYTES),
     label: readName(both, CKA.LABEL, MAX_LABEL_BYTES),
   };
   // A template does not say how an RSA key will sign, so take one that has the most common algorithm.
-  if (family === 'RSA') return { algorithm: 'RS256', rsaBits: rsaBits(both), ...names };
-  return { algorithm: curveAlgorithm(both), ...names };
+  const type =
+    family === 'RSA' ? { algorithm: 'RS256', rsaBits: rsaBits(both) } : { algorithm: curveAlgorithm(both) };
+  checkPermanent(ofPrivate, names);
+  return { ...type, ...names };
+}
+
+function isSet(template: readonly TemplateEntry[], flag: number): boolean {
+  return template.some(([type, wire]) => type === flag && wire[0] === 1);
+}
+
+/**
+ * CKA_TOKEN defaults to false. keytool generates such a session key without a name, and then copies it to the token,
+ * which the agent refuses. A program that names its key needs no copy to find it again.
+ */
+function checkPermanent(
+  ofPrivate: readonly TemplateEntry[],
+  { id, label }: Pick<KeyRequest, 'id' | 'label'>,
+): void {
+  if (isSet(ofPrivate, CKA.TOKEN)) return;
+  if (id.length > 0 || label.length > 0) return;
+  fail(
+    'TEMPLATE_INCONSISTENT',
+    'a pool has no session keys; request a token key with an ID or a label. keytool cannot store a key here: create it in the broker, and put its certificate in --certificates',
+  );
 }
 
 function readName(template: readonly TemplateEntry[], type: number, maxBytes: number): Buffer {
@@ -94,7 +128,7 @@ function checkFixed(
     if (!value.wire.equals(wire)) {
       fail(
         'TEMPLATE_INCONSISTENT',
-        `the ${half} key cannot have this value of ${nameOf(type)}; request a sensitive, unextractable token key that only signs`,
+        `the ${half} key cannot have this value of ${nameOf(type)}; request a sensitive, unextractable token key with CKA_SIGN`,
       );
     }
   }
