@@ -71,6 +71,7 @@ it.each<Row>([
     { ...VENDORS.luna, cryptoUser: true },
     { ...OLD_KEY, login: 'crypto-user' },
   ],
+  ['a token without a login', 'usable', { ...SECRET_ONLY, implicitPin: '123456' }, { login: 'none' }],
   ['a write-protected token', 'usable', { writeProtected: true }, OLD_KEY],
   ['a token that denies the named key', 'unusable', { deniedKey: 'old', deniedCode: 0x68 }, OLD_KEY],
   [

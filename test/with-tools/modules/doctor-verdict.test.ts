@@ -1,6 +1,7 @@
 // @module-tag long
 
 import { expect, it, onTestFinished } from 'vitest';
+import { roleUsers } from '../../../hsm-adapters/processes/isolation.ts';
 import { holdCeremony, type ModuleUnderTest } from '../../conformance/adapters/module-under-test.ts';
 import { expectBrokerAgrees, runDoctor } from '../../fakes/doctor-verdict.ts';
 import { startNss } from './nss-module.ts';
@@ -13,7 +14,7 @@ it.each<[string, () => ModuleUnderTest | Promise<ModuleUnderTest>]>([
   ['SoftHSM', startSoftHsm],
   ['NSS', startNss],
   ['p11-kit', startP11Kit],
-  ['tpm2-pkcs11', startTpm2],
+  ['tpm2-pkcs11', () => startTpm2(roleUsers().worker(0))],
   ['openCryptoki', startOpenCryptoki],
 ])('a broker agrees with doctor on %s', { timeout: 180_000 }, async (name, start) => {
   const module = await start();

@@ -22,14 +22,14 @@ export interface Tpm2 extends ModuleUnderTest {
  * Starts a software TPM behind a resource manager. Without one, a process can use only the two or three keys that fit
  * in the TPM at once.
  */
-export async function startTpm2(): Promise<Tpm2> {
+export async function startTpm2(worker?: ModuleUnderTest['user']): Promise<Tpm2> {
   needs('libtpm2-pkcs11-1', MODULE);
   needs('swtpm', '/usr/bin/swtpm');
   needs('swtpm-tools', '/usr/bin/swtpm_setup');
   needs('tpm2-abrmd', '/usr/sbin/tpm2-abrmd');
   needs('tpm2-tools', '/usr/bin/tpm2_getcap');
   needs('opensc', '/usr/bin/pkcs11-tool');
-  const user = tssUser();
+  const user = worker ?? tssUser();
   const directory = ownDirectory('tpm2', user);
   for (const name of ['state', 'store']) {
     mkdirSync(join(directory, name));
@@ -49,12 +49,13 @@ export async function startTpm2(): Promise<Tpm2> {
     const port = await startTpm(directory, user, daemons);
     const bus = `unix:path=${join(directory, 'bus')}`;
     writeFileSync(join(directory, 'bus.conf'), BUS_CONFIG.replace('ADDRESS', bus));
+    const dbus = ['dbus-daemon', '--config-file', join(directory, 'bus.conf'), '--nofork', '--nosyslog'];
+    const [program, ...args] = [...withNamedUser(directory, worker), ...dbus];
     daemons.push(
-      await Daemon.start(
-        'dbus-daemon',
-        ['--config-file', join(directory, 'bus.conf'), '--nofork', '--nosyslog'],
-        { cwd: directory, isReady: () => accepts({ path: join(directory, 'bus') }) },
-      ),
+      await Daemon.start(program!, args, {
+        cwd: directory,
+        isReady: () => accepts({ path: join(directory, 'bus') }),
+      }),
     );
     const environment = {
       DBUS_SESSION_BUS_ADDRESS: bus,
@@ -120,6 +121,16 @@ function tssUser(): ModuleUnderTest['user'] {
   const found = /^tss:[^:]*:(\d+):(\d+):/m.exec(readFileSync('/etc/passwd', 'utf8'));
   if (found === null) throw new Error('there is no user tss: package tpm2-abrmd makes it');
   return { uid: Number(found[1]), gid: Number(found[2]), groups: [] };
+}
+
+/** Returns a command prefix under which a worker's user has a name, in a private mount namespace. */
+function withNamedUser(directory: string, worker: ModuleUnderTest['user']): readonly string[] {
+  if (worker === undefined) return [];
+  const passwd = join(directory, 'passwd');
+  const line = `lastmile-worker:x:${worker.uid}:${worker.gid}::/nonexistent:/usr/sbin/nologin\n`;
+  writeFileSync(passwd, readFileSync('/etc/passwd', 'utf8') + line);
+  const script = 'mount --bind "$0" /etc/passwd && exec "$@"';
+  return ['unshare', '--mount', '--propagation', 'private', 'sh', '-c', script, passwd];
 }
 
 /** The control port is the data port plus one, so this retries until both are free. */

@@ -18,6 +18,7 @@ import type {
   DoctorReport,
   DoctorToken,
   DoctorVerdict,
+  ExistingKeyName,
 } from '../../shared/doctor-report.ts';
 import { fields, json, printable, table, write } from '../../shared/output.ts';
 import { doctorTasks } from './tasks.ts';
@@ -102,28 +103,8 @@ Examples:
 `,
     )
     .action(async (flags: Flags) => {
-      if ((flags.config === undefined) !== (flags.token === undefined))
-        throw new CliError(EXIT.usage, '--config and --token must be used together');
-      if (flags.config !== undefined && flags.module !== undefined)
-        throw new CliError(EXIT.usage, '--config already specifies the module: omit --module');
-      if (flags.config !== undefined && flags.group.length > 0)
-        throw new CliError(
-          EXIT.usage,
-          '--config already specifies the groups: omit --group, and set the token’s `groups`',
-        );
-      if ((flags.initialise === undefined) !== (flags.soPinFile === undefined))
-        throw new CliError(EXIT.usage, '--initialise and --so-pin-file must be used together');
-      const keys = [...flags.keyLabel.map((label) => ({ label })), ...flags.keyId.map(parseKeyId)];
-      if (flags.login === 'none' && flags.pinFile !== undefined)
-        throw new CliError(EXIT.usage, '--login none sends no PIN: omit --pin-file');
-      const isTested = (flags.pinFile ?? flags.config) !== undefined || flags.login === 'none';
-      if (keys.length > 0 && !isTested)
-        throw new CliError(
-          EXIT.usage,
-          'testing an existing key requires --pin-file, --login none or --config',
-        );
-      if (keys.length > 0 && flags.initialise !== undefined)
-        throw new CliError(EXIT.usage, 'a new token has no existing key: omit --initialise');
+      checkTokenFlags(flags);
+      const keys = namedKeys(flags);
       const at = (path: string | undefined) => (path === undefined ? undefined : resolve(context.cwd, path));
       const options: DoctorOptions = {
         module: at(flags.module),
@@ -153,8 +134,9 @@ Examples:
       const save = (outcome: DoctorReport | Error) => writeBugReport(at(flags.report), options, outcome);
       const report = await doctorTasks.doctor(options).catch(async (error: unknown) => {
         // The diagnosis matters more than a failure to save it.
-        if (error instanceof Error)
+        if (error instanceof Error) {
           await save(error).catch((also: unknown) => write(context.stderr, `${messageOf(also)}\n`));
+        }
         throw error;
       });
       await write(
@@ -163,50 +145,94 @@ Examples:
       );
       await save(report);
       requireWorkingToken(report);
-      if (isTested) requireVerdict(report);
+      if (asksForTest(flags)) requireVerdict(report);
     });
 }
 
+function checkTokenFlags(flags: Flags): void {
+  if ((flags.config === undefined) !== (flags.token === undefined)) {
+    throw new CliError(EXIT.usage, '--config and --token must be used together');
+  }
+  if (flags.config !== undefined && flags.module !== undefined) {
+    throw new CliError(EXIT.usage, '--config already specifies the module: omit --module');
+  }
+  if (flags.config !== undefined && flags.group.length > 0) {
+    throw new CliError(
+      EXIT.usage,
+      '--config already specifies the groups: omit --group, and set the token’s `groups`',
+    );
+  }
+  if ((flags.initialise === undefined) !== (flags.soPinFile === undefined)) {
+    throw new CliError(EXIT.usage, '--initialise and --so-pin-file must be used together');
+  }
+  if (flags.login === 'none' && flags.pinFile !== undefined) {
+    throw new CliError(EXIT.usage, '--login none sends no PIN: omit --pin-file');
+  }
+}
+
+function asksForTest({ pinFile, config, login }: Flags): boolean {
+  return pinFile !== undefined || config !== undefined || login === 'none';
+}
+
+function namedKeys(flags: Flags): readonly ExistingKeyName[] {
+  const keys = [...flags.keyLabel.map((label) => ({ label })), ...flags.keyId.map(parseKeyId)];
+  if (keys.length === 0) return keys;
+  if (!asksForTest(flags)) {
+    throw new CliError(EXIT.usage, 'testing an existing key requires --pin-file, --login none or --config');
+  }
+  if (flags.initialise !== undefined) {
+    throw new CliError(EXIT.usage, 'a new token has no existing key: omit --initialise');
+  }
+  return keys;
+}
+
 function parseKeyId(text: string): { readonly ckaId: string } {
-  if (!/^([0-9a-f]{2})+$/i.test(text))
+  if (!/^([0-9a-f]{2})+$/i.test(text)) {
     throw new CliError(EXIT.usage, `--key-id ${printable(text)}: write the CKA_ID as pairs of hex digits`);
+  }
   return { ckaId: text.toLowerCase() };
 }
 
 /** `init` does not require this, because it also sets up a token whose keys will be imported later. */
 function requireVerdict({ verdict }: DoctorReport): void {
-  if (verdict === undefined)
+  if (verdict === undefined) {
     throw new CliError(EXIT.failed, 'the module has no initialised token to test', {
       advice: 'check that the device is connected, and see the findings',
     });
-  if (verdict.result === 'undecided')
+  }
+  if (verdict.result === 'undecided') {
     throw new CliError(EXIT.failed, `cannot tell whether a broker can use this token: ${verdict.why}`, {
       advice: 'if the token is read-only or full, name an existing key with --key-label or --key-id',
     });
+  }
 }
 
 export function requireWorkingToken(report: DoctorReport): void {
   const isListed = report.tokens.some(({ initialised }) => initialised);
-  if (report.closed.length > 0 && !isListed)
+  if (report.closed.length > 0 && !isListed) {
     throw new CliError(EXIT.failed, `cannot determine whether tokens exist: ${report.closed.join('; ')}`, {
       advice:
         'give that user read access to the files, make it their owner, or add it to their group with --group',
     });
+  }
   const bad = report.examined;
-  if (bad !== undefined && bad.end !== 'done')
+  if (bad !== undefined && bad.end !== 'done') {
     throw new CliError(EXIT.failed, `the examination ${bad.end}: ${bad.endDetail ?? ''}`);
-  if (bad !== undefined && bad.login !== 'accepted')
+  }
+  if (bad !== undefined && bad.login !== 'accepted') {
     throw new CliError(EXIT.failed, `login failed: ${bad.login} (${bad.loginDetail ?? 'no code'})`, {
       advice:
         bad.login === 'deferred'
           ? 'the device is busy or unavailable, and did not check the PIN: try again later'
           : 'correct the PIN before you try again: tokens lock after repeated failures',
     });
-  if (report.verdict?.result === 'unusable')
+  }
+  if (report.verdict?.result === 'unusable') {
     throw new CliError(EXIT.failed, `a broker cannot use this token: ${report.verdict.why}`, {
       advice:
         'check the device’s state and the user’s permissions; to report the device, attach the file from doctor’s --report option to an issue',
     });
+  }
 }
 
 async function writeBugReport(
@@ -227,8 +253,9 @@ export function parseEnvOptions(pairs: readonly string[]): Record<string, string
   const environment: Record<string, string> = {};
   for (const pair of pairs) {
     const [, name, value] = /^([A-Za-z_][A-Za-z0-9_]*)=([\s\S]*)$/.exec(pair) ?? [];
-    if (name === undefined || value === undefined)
+    if (name === undefined || value === undefined) {
       throw new CliError(EXIT.usage, `--env ${printable(pair)}: write NAME=value`);
+    }
     environment[name] = value;
   }
   return environment;
@@ -263,15 +290,17 @@ function text(report: DoctorReport, withMechanisms: boolean): string {
   ];
   if (withMechanisms) parts.push(...tokens.map(mechanismTable));
   if (examined !== undefined) parts.push(examinationText(examined));
-  if (report.findings.length > 0)
+  if (report.findings.length > 0) {
     parts.push(`Findings:\n${report.findings.map((finding) => `  - ${printable(finding)}\n`).join('')}`);
+  }
   if (report.verdict !== undefined) parts.push(verdictText(report.verdict, examined?.loads ?? []));
   if (report.initOptions !== undefined) {
     const command = lastmileLine`init --production --administrator SPIFFE-ID`;
     parts.push(`For a new broker:\n\n${command} ${printable(report.initOptions.map(shellWord).join(' '))}\n`);
   }
-  if (report.recommended !== undefined)
+  if (report.recommended !== undefined) {
     parts.push(`For lastmile.yaml:\n\n${printable(report.recommended, '\n')}`);
+  }
   return parts.filter((part) => part !== '').join('\n');
 }
 

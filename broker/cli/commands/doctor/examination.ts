@@ -43,12 +43,7 @@ export async function examineToken(
   options: DoctorOptions,
 ): Promise<{ examined: DoctorExamination; verdict: DoctorVerdict; overrides: object | undefined }> {
   const { target, profile, token } = subject;
-  if (findProfile(profile.name, target.overrides, target.role) === undefined)
-    throw new CliError(
-      EXIT.usage,
-      `profile \`${profile.name}\` has no Crypto User: omit --login, or use --profile luna`,
-    );
-  const isReadOnly = target.role !== undefined || (options.keys ?? []).length > 0;
+  const isReadOnly = createsNoKeys(target, options);
   const search = await examineAndCleanUp(target, options, {
     ...accessTo(subject),
     part: 'examination',
@@ -82,10 +77,7 @@ export async function examineToken(
       .filter((finding) => finding.kind === 'wrapping')
       .map(({ type, why }) => ({ type, works: why === undefined, why })),
     logKey: isComplete ? logKeyOf(profile, created) : undefined,
-    quirks: findings.flatMap((finding): DoctorExamination['quirks'] => {
-      if (finding.kind === 'fix') return finding.reasons.map((says) => ({ says, isFixed: true }));
-      return finding.kind === 'unfixable' ? [{ says: finding.says, isFixed: false }] : [];
-    }),
+    quirks: quirksOf(findings),
     loads: qualified?.loads ?? [],
     left: [...search.left, ...(qualified?.left ?? [])],
     end: failure === undefined ? search.end : 'failed',
@@ -101,9 +93,20 @@ export async function examineToken(
   return { examined, verdict, overrides };
 }
 
+function createsNoKeys({ role }: DoctorTarget, { keys = [] }: DoctorOptions): boolean {
+  return role !== undefined || keys.length > 0;
+}
+
 function accessTo({ target, profile, token, pin }: Subject) {
-  if (pin.kind !== 'file' && pin.kind !== 'none')
+  if (findProfile(profile.name, target.overrides, target.role) === undefined) {
+    throw new CliError(
+      EXIT.usage,
+      `profile \`${profile.name}\` has no Crypto User: omit --login, or use --profile luna`,
+    );
+  }
+  if (pin.kind !== 'file' && pin.kind !== 'none') {
     throw new CliError(EXIT.usage, 'doctor can read a PIN only from a file: use --pin-file without --config');
+  }
   const { module, overrides, role, serial = '' } = target;
   const choice = isPlaceholderSerial(serial) ? { label: token.label } : { serial };
   return {
@@ -189,6 +192,13 @@ function algorithmRow(
   return why === undefined ? { works: true, why } : { works: false, why, worksWithOverrides: true };
 }
 
+function quirksOf(findings: readonly DoctorFinding[]): DoctorExamination['quirks'] {
+  return findings.flatMap((finding): DoctorExamination['quirks'] => {
+    if (finding.kind === 'fix') return finding.reasons.map((says) => ({ says, isFixed: true }));
+    return finding.kind === 'unfixable' ? [{ says: finding.says, isFixed: false }] : [];
+  });
+}
+
 function logKeyOf(profile: Profile, created: readonly QualifiedAlgorithm[]): DoctorExamination['logKey'] {
   // Ed25519 sends the whole key status list to the token, and the list grows.
   const preferred =
@@ -213,10 +223,12 @@ function judge(
   if (end !== 'done') return { result: 'undecided', why: `the examination ${end}` };
   if (login !== 'accepted') return { result: 'undecided', why: 'the login failed' };
   // The broker quarantines the whole token for one wrong result.
-  if (loads.some(({ sessions, wrong }) => sessions === 1 && wrong > 0))
+  if (loads.some(({ sessions, wrong }) => sessions === 1 && wrong > 0)) {
     return { result: 'unusable', why: 'it returns wrong results' };
+  }
   if (algorithms.some(({ works }) => works)) return { result: 'usable' };
-  if (algorithms.every(({ failedAt }) => failedAt === 'create'))
+  if (algorithms.every(({ failedAt }) => failedAt === 'create')) {
     return { result: 'undecided', why: 'no test key could be created' };
+  }
   return { result: 'unusable', why: 'no algorithm works' };
 }

@@ -88,8 +88,7 @@ export function runDoctorPhase(
           if (finding.kind === 'step') step = finding.step;
           if (finding.kind === 'warning') options.warn?.(finding.message);
           options.onProgress?.(step);
-          const isGenerating = finding.kind === 'trial-key' && finding.is === 'made';
-          resetHangTimer(isGenerating ? KEY_GENERATION_LIMIT_MS : 0);
+          resetHangTimer(leastWaitAfter(finding));
           findings.push(finding);
           if (finding.kind === 'holding') meanwhile = Promise.resolve(whileLoggedIn?.()).then(stop);
         },
@@ -138,23 +137,26 @@ export async function examineAndCleanUp(
     const isPinRejected = [...result.findings, ...(beside?.findings ?? [])].some(
       (one) => one.kind === 'login' && one.outcome === 'rejected',
     );
-    if (trials.length === 0 || isPinRejected)
+    if (trials.length === 0 || isPinRejected) {
       return { ...examination, left: trials.map(({ ckaId }) => ckaId), mayLogInAgain: !isPinRejected };
+    }
     const overrides = result.findings.findLast((one) => one.kind === 'fix')?.overrides ?? order.overrides;
     const removal = await remove(trials, overrides);
     const findings = [...result.findings];
-    if (beside !== undefined && beside.end !== 'done' && removal.end === 'done')
+    if (beside !== undefined && beside.end !== 'done' && removal.end === 'done') {
       findings.push({
         kind: 'fix',
         overrides: { ...overrides, sharedLogin: true },
         reasons: ['a second process can log in only after the first has exited'],
       });
+    }
     const left = remainingKeys([...findings, ...removal.findings]).map(({ ckaId }) => ckaId);
     const fixed = findings.findLast((one) => one.kind === 'fix')?.overrides;
     const mayLogInAgain = removal.end === 'done' && !interrupted.aborted;
     const isClean = mayLogInAgain && left.length === 0;
-    if (isRepeat || fixed === undefined || !isClean || !mayBeExhausted(findings))
+    if (isRepeat || fixed === undefined || !isClean || !mayBeExhausted(findings)) {
       return { ...examination, findings, left, mayLogInAgain };
+    }
     const again = await examineAndCleanUp(place, options, { ...order, overrides: fixed }, true);
     const earlier = findings.filter(({ kind }) => kind === 'algorithm' || kind === 'fix');
     return { ...again, findings: [...earlier, ...again.findings] };
@@ -190,6 +192,11 @@ function mayBeExhausted(findings: readonly DoctorFinding[]): boolean {
     findings.filter((one) => one.kind === 'algorithm').map((one) => [one.algorithm, one.why]),
   );
   return [...last.values()].some((why) => /^C_Generate\w+: CKR_(GENERAL_ERROR|\w+_MEMORY)/.test(why ?? ''));
+}
+
+/** The child announces each key just before it generates it. */
+function leastWaitAfter(finding: DoctorFinding): number {
+  return finding.kind === 'trial-key' && finding.is === 'made' ? KEY_GENERATION_LIMIT_MS : 0;
 }
 
 const STOP_SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;

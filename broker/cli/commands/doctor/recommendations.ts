@@ -156,10 +156,11 @@ function deviationsOf({ quirks, algorithms, logKey }: DoctorExamination): readon
     findings.push(
       `\`keys create\` will fail for ${sessionOnly.map(({ algorithm }) => algorithm).join(', ')}, although existing keys work: ${sessionOnly[0]?.notCreated}`,
     );
-  if (logKey === 'none')
+  if (logKey === 'none') {
     findings.push(
       'no key that can sign the audit log was created on this token: import an Ed25519 or ES256 key as lastmile/log, or create it on another token',
     );
+  }
   return findings;
 }
 

@@ -182,7 +182,7 @@ function knownSerial(
   }
 }
 
-/** Returns the first idle worker user. An untrusted module must not run as the user of a token in service. */
+/** Returns the next idle worker user. An untrusted module must not run as the user of a token in service. */
 function nextWorker(roles: RoleUsers): ChildUser | undefined {
   const first = roles.worker(0);
   if (first === undefined || process.platform !== 'linux') return first;
@@ -192,7 +192,9 @@ function nextWorker(roles: RoleUsers): ChildUser | undefined {
       .map((pid) => statSync(`/proc/${pid}`, { throwIfNoEntry: false })?.uid),
   );
   const users = Array.from({ length: 1000 }, (_, number) => roles.worker(number));
-  return users.find((user) => user !== undefined && !taken.has(user.uid)) ?? first;
+  const isTaken = (user: ChildUser | undefined) => user === undefined || taken.has(user.uid);
+  // The user of a removed token is idle, but a broker does not give it to the next token.
+  return users[users.findLastIndex(isTaken) + 1] ?? users.find((user) => !isTaken(user)) ?? first;
 }
 
 export function describeModuleUser(user: ChildUser | undefined): string {
