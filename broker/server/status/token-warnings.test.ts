@@ -104,6 +104,7 @@ describe('token and replica warnings', () => {
     await fixture.keys.settled();
     expect(states('app/k')).toEqual(['one live', 'two unusable']);
     expect(warnings()).toContain('token two cannot use: app/k#1; `lastmile tokens status two` says why');
+    expect(warnings()).toMatch(/`lastmile tokens readmit two .*`lastmile keys destroy /);
     expect(countReplicaShortages(fixture)).toEqual({ unusable: 0, short: 1 });
   });
 

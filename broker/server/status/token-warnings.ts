@@ -108,11 +108,19 @@ function warningsForToken(
   if (!isServing) return [...found, ...hiddenBusWarnings(token)];
   const unneeded = new Set(concerned.flatMap(({ version }) => (needsToken(version) ? [] : version.id)));
   const unusable = [...keys.report(token).unusable.keys()].filter((id) => !unneeded.has(id));
-  if (unusable.length > 0) {
-    found.push(`token ${name} cannot use: ${listed(unusable)}; ${lastmile`tokens status ${name}`} says why`);
-  }
+  if (unusable.length > 0) found.push(cannotUseWarning(token, unusable, keys));
   if (concerned.length === 0 && holdings.length > 0) found.push(emptyTokenWarning(name));
   return found;
+}
+
+function cannotUseWarning(token: TokenAdapter, ids: readonly string[], keys: Sources['keys']): string {
+  const { name } = token;
+  const warning = `token ${name} cannot use: ${listed(ids)}; ${lastmile`tokens status ${name}`} says why`;
+  // Other failures end when a retest passes.
+  if (!ids.some((id) => keys.isRefuted(token, id))) return warning;
+  const readmit = lastmile`tokens readmit ${name} --reason '…'`;
+  const destroy = lastmile`keys destroy KEY@VERSION --reason '…'`;
+  return `${warning}; restore missing objects from the HSM's backup and run ${readmit}, which otherwise rotates their keys; for an earlier version without a backup, re-encrypt its data, deactivate it and run ${destroy}`;
 }
 
 function emptyTokenWarning(name: string): string {

@@ -31,6 +31,7 @@ const PROCEDURES: [RegExp, Procedure][] = [
     (world, host) => removeMember(world, host, false),
   ],
   [/^no token can use: ([^;]*).*`lastmile keys destroy/, destroyAgain],
+  [/^token (\S+) cannot use: ([^;]*).*`lastmile tokens readmit.*`lastmile keys destroy/, readmitAndDestroy],
   [
     /^an interrupted operation .*\(CKA_ID (\w+)\) on the token with serial (\S+?)000[1-9].*remove it with the token's tools/,
     async (world, _host, ckaId, token) => world.deployment.hsms[token]?.device.remove(ckaId),
@@ -94,6 +95,11 @@ async function takeOutOfPlan(world: World, host: Host, plan: string): Promise<vo
   for (const key of ROTATED_KEYS.filter((one) => printed.includes(one))) {
     await world.change(host, `keys rotation roll-back ${key}`);
   }
+}
+
+async function readmitAndDestroy(world: World, host: Host, token: string, versions: string): Promise<void> {
+  await world.change(host, `tokens readmit ${token}`);
+  await destroyAgain(world, host, versions);
 }
 
 async function destroyAgain(world: World, host: Host, versions: string): Promise<void> {
