@@ -10,6 +10,7 @@ export interface ExistingKey {
   readonly type: 'ec' | 'rsa' | 'aes' | 'hmac';
   /** For RSA: a decryption key instead of a signing key. */
   readonly decrypts?: boolean;
+  readonly extractable?: boolean;
   readonly label: string;
   readonly id: Buffer;
 }
@@ -54,7 +55,11 @@ export function countObjects(directory: string): number {
   return files.filter((file) => file.endsWith('.object') && !file.endsWith('token.object')).length;
 }
 
-function generate(module: pkcs11.PKCS11, session: Buffer, { type, decrypts, label, id }: ExistingKey): void {
+function generate(
+  module: pkcs11.PKCS11,
+  session: Buffer,
+  { type, decrypts, extractable = false, label, id }: ExistingKey,
+): void {
   const template = (...values: [type: number, value: boolean | number | Buffer][]): pkcs11.Template => [
     { type: pkcs11.CKA_TOKEN, value: true },
     { type: pkcs11.CKA_LABEL, value: label },
@@ -75,7 +80,7 @@ function generate(module: pkcs11.PKCS11, session: Buffer, { type, decrypts, labe
     [pkcs11.CKA_DECRYPT, encrypts],
     [pkcs11.CKA_UNWRAP, false],
     [pkcs11.CKA_SENSITIVE, true],
-    [pkcs11.CKA_EXTRACTABLE, false],
+    [pkcs11.CKA_EXTRACTABLE, extractable],
   ];
   if (type === 'aes' || type === 'hmac') {
     const mechanism = encrypts ? pkcs11.CKM_AES_KEY_GEN : pkcs11.CKM_GENERIC_SECRET_KEY_GEN;

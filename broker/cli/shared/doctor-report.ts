@@ -114,7 +114,7 @@ export interface DoctorVerdict {
 export interface QualifiedAlgorithm {
   readonly algorithm: string;
   readonly works: boolean;
-  readonly failedAt?: 'create' | 'use' | 'restart' | 'load';
+  readonly failedAt?: 'create' | 'import' | 'use' | 'restart' | 'load';
   readonly why?: string | undefined;
   /** The existing key has usages beyond this algorithm's, so its import needs `--as-is`. */
   readonly needsAsIs?: true;

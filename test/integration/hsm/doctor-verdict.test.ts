@@ -14,7 +14,7 @@ import {
 import { FaultyCryptoki } from '../../fakes/faulty-cryptoki.ts';
 import { MODULE } from '../../fakes/instance-tokens.ts';
 import { NEWER_MODULES, type Switches, VENDORS, VendorModule } from '../../fakes/vendor-module.ts';
-import { countObjects, createToken } from '../../fakes/vendor-token.ts';
+import { countObjects, createToken, type ExistingKey } from '../../fakes/vendor-token.ts';
 
 vi.setConfig({ testTimeout: 180_000 });
 
@@ -25,7 +25,7 @@ const SECRET_ONLY: Switches = { missingFunctions: ['C_GenerateKeyPair'] };
 const OLD_OBJECTS = 2;
 
 /** A simulated device that holds one EC key. */
-function device(switches: Switches, faulty?: FaultyCryptoki) {
+function device(switches: Switches, faulty?: FaultyCryptoki, key: Partial<ExistingKey> = {}) {
   const parent = mkdtempSync(join(tmpdir(), 'lastmile-verdict-'));
   chmodSync(parent, 0o755);
   const directory = join(parent, 'token');
@@ -35,7 +35,7 @@ function device(switches: Switches, faulty?: FaultyCryptoki) {
     label: 'one',
     pin: '123456',
     owner: roleUsers().worker(0) ?? userInfo(),
-    keys: [{ type: 'ec', label: 'old', id: Buffer.from('old') }],
+    keys: [{ type: 'ec', label: 'old', id: Buffer.from('old'), ...key }],
   });
   const vendor = new VendorModule(faulty?.module ?? MODULE, switches);
   onTestFinished(() => {
@@ -114,10 +114,13 @@ describe('the qualification', () => {
 
   it('removes its keys after a signal', async () => {
     const options = device(SECRET_ONLY);
+    const warn = vi.fn();
     const report = await runDoctor({
       ...options,
+      warn,
       onProgress: at(/creating a key for HS384/, () => process.emit('SIGHUP')),
     });
+    expect(warn).toHaveBeenCalledWith(expect.stringContaining('removing the test keys'));
     expect(report).toMatchObject({
       examined: { endDetail: 'interrupted' },
       verdict: { result: 'undecided' },
@@ -151,6 +154,14 @@ describe('the qualification', () => {
     expect(faulty.wrongPins).toBe(1);
     expect(report.verdict?.result).toBe('undecided');
     expect(report.findings.join()).toContain('test keys may remain');
+  });
+
+  it('does not blame the token for a named key that cannot be imported', async () => {
+    const { verdict } = await runDoctor({ ...device({}, undefined, { extractable: true }), ...OLD_KEY });
+    expect(verdict).toMatchObject({
+      result: 'undecided',
+      algorithms: [{ failedAt: 'import', why: expect.stringContaining('CKA_ID 6f6c64: CKA_EXTRACTABLE') }],
+    });
   });
 
   it('reports a named key that does not exist', async () => {

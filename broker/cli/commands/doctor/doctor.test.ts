@@ -125,6 +125,13 @@ describe('lastmile doctor', () => {
     expect(out).not.toContain('\u001b');
   });
 
+  it('gives no rate for an algorithm that does not work', async () => {
+    const { loads } = REPORT.examined!;
+    const failed = { ...loads[0]!, algorithm: 'RS256', perSecond: 0 };
+    terminal.doctorReport = { ...REPORT, examined: { ...REPORT.examined!, loads: [...loads, failed] } };
+    expect((await terminal.run(['doctor'])).out).toMatch(/rate: +ES256 2000\/s, with/);
+  });
+
   it('writes a bug report without environment values, labels, serials or the module’s output', async () => {
     terminal.doctorReport = {
       ...REPORT,
@@ -170,6 +177,7 @@ describe('lastmile doctor', () => {
 
   it.each([
     ['rejected', { login: 'rejected', loginDetail: 'CKR_PIN_INCORRECT' }, 'CKR_PIN_INCORRECT'],
+    ['not tried', { login: 'not-tried', loginDetail: 'the token requires a PIN' }, 'no PIN was sent'],
     ['crashed', { end: 'crashed', endDetail: 'trying ES256 (SIGSEGV)' }, 'trying ES256 (SIGSEGV)'],
   ] as const)(
     'prints partial results and exits 1 if the examination fails (%s)',

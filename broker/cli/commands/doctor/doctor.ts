@@ -201,8 +201,11 @@ function requireVerdict({ verdict }: DoctorReport): void {
     });
   }
   if (verdict.result === 'undecided') {
+    const isKeyRefused = verdict.algorithms.some(({ failedAt }) => failedAt === 'import');
     throw new CliError(EXIT.failed, `cannot tell whether a broker can use this token: ${verdict.why}`, {
-      advice: 'if the token is read-only or full, name an existing key with --key-label or --key-id',
+      advice: isKeyRefused
+        ? 'name another key, or correct the attributes that the verdict lists'
+        : 'if the token is read-only or full, name an existing key with --key-label or --key-id',
     });
   }
 }
@@ -221,10 +224,7 @@ export function requireWorkingToken(report: DoctorReport): void {
   }
   if (bad !== undefined && bad.login !== 'accepted') {
     throw new CliError(EXIT.failed, `login failed: ${bad.login} (${bad.loginDetail ?? 'no code'})`, {
-      advice:
-        bad.login === 'deferred'
-          ? 'the device is busy or unavailable, and did not check the PIN: try again later'
-          : 'correct the PIN before you try again: tokens lock after repeated failures',
+      advice: loginAdvice(bad.login),
     });
   }
   if (report.verdict?.result === 'unusable') {
@@ -233,6 +233,14 @@ export function requireWorkingToken(report: DoctorReport): void {
         'check the device’s state and the user’s permissions; to report the device, attach the file from doctor’s --report option to an issue',
     });
   }
+}
+
+function loginAdvice(login: DoctorExamination['login']): string {
+  if (login === 'deferred') {
+    return 'the device is busy or unavailable, and did not check the PIN: try again later';
+  }
+  if (login === 'not-tried') return 'no PIN was sent, so no attempt was spent: fix the cause, and try again';
+  return 'correct the PIN before you try again: tokens lock after repeated failures';
 }
 
 async function writeBugReport(
@@ -315,14 +323,16 @@ function verdictText(
     (one) => [`${one.algorithm} fails at ${one.failedAt}`, one.why ?? ''] as const,
   );
   if (result !== 'usable') return fields([['verdict', `${result}: ${why}`], ...errors]);
+  const working = algorithms.filter(({ works }) => works);
   const rates = new Map(
     loads
       .filter((load) => load.sessions <= sessions)
+      .filter((load) => working.some(({ algorithm }) => algorithm === load.algorithm))
       .map(({ algorithm, perSecond }) => [algorithm, `${algorithm} ${perSecond}/s`]),
   );
   return fields([
     ['verdict', `usable ${keys === 'existing' ? 'for existing keys, ' : ''}with the settings below`],
-    ['works', names(algorithms.filter(({ works }) => works))],
+    ['works', names(working)],
     ['import with --as-is', names(algorithms.filter(({ needsAsIs }) => needsAsIs))],
     ['does not work', names(failed)],
     ...errors,

@@ -147,6 +147,7 @@ async function qualifyAfter(
     remove: (keys) => removeTestKeys(target, options, { ...accessTo(subject), part: 'removal', keys }),
     measureMs: options.measureMs,
     onProgress: options.onProgress,
+    warn: options.warn,
   });
 }
 
@@ -229,6 +230,9 @@ function judge(
   if (algorithms.some(({ works }) => works)) return { result: 'usable' };
   if (algorithms.every(({ failedAt }) => failedAt === 'create')) {
     return { result: 'undecided', why: 'no test key could be created' };
+  }
+  if (algorithms.every(({ failedAt }) => failedAt === 'import')) {
+    return { result: 'undecided', why: 'no key can be imported unchanged' };
   }
   return { result: 'unusable', why: 'no algorithm works' };
 }

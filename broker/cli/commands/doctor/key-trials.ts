@@ -19,7 +19,7 @@ import { excessUsages } from '../../../../hsm-adapters/usages.ts';
 import { verifySignatureSync } from '../../../common/crypto/signature-verifier.ts';
 import { FACTS } from '../../../keys/algorithms.ts';
 import { examineObject } from '../../../keys/examine-object.ts';
-import { exposesWrappedKeys, readAttributes } from '../../../keys/existing-object.ts';
+import { exposesWrappedKeys, narrowingHint, readAttributes } from '../../../keys/existing-object.ts';
 import { attributeProblem } from '../../../keys/expected-attributes.ts';
 import type { KeyVersion, TokenObject } from '../../../keys/key-catalog.ts';
 import { createSelfTestValue, SELF_TEST_TIMEOUT_MS, testOperation } from '../../../keys/key-self-test.ts';
@@ -58,6 +58,9 @@ export function algorithmsOfKey({ spec, usages }: ObjectAttributes): readonly Al
   });
 }
 
+/** The attributes of an existing key prevent its import, which says nothing about the token. */
+export class ImportRefusedError extends Error {}
+
 /** Accepts a key as `keys create` or `keys import --as-is` does. @throws Error if they would refuse it */
 export async function adoptKey(
   token: TokenAdapter,
@@ -88,6 +91,10 @@ export async function adoptKey(
     takenOff: [],
   };
   const problem = attributeProblem(version, attributes);
+  if (problem !== undefined && provenance === 'bound') {
+    const hint = narrowingHint(provenance, attributes, purpose);
+    throw new ImportRefusedError(`\`keys import\` refuses CKA_ID ${attributes.ckaId}: ${problem}${hint}`);
+  }
   if (problem !== undefined) throw new Error(problem);
   const object = {
     tokenSerial: token.info?.serial ?? '',

@@ -121,7 +121,7 @@ export async function examineAndCleanUp(
   order: Extract<DoctorCommand, { part: 'examination' }>,
   isRepeat = false,
 ): Promise<PhaseResult & { readonly left: readonly string[]; readonly mayLogInAgain: boolean }> {
-  return await withStopSignals(async (interrupted) => {
+  return await withStopSignals(options, async (interrupted) => {
     const { sessions: _, isReadOnly: __, ...token } = order;
     const remove = (keys: readonly TrialKey[], overrides: object | undefined) =>
       runDoctorPhase(place, options, { ...token, overrides, part: 'removal', keys });
@@ -175,9 +175,16 @@ export async function removeTestKeys(
 }
 
 /** While `run` runs, a signal only aborts `interrupted`, so that `run` can still remove its test keys. */
-export async function withStopSignals<T>(run: (interrupted: AbortSignal) => Promise<T>): Promise<T> {
+export async function withStopSignals<T>(
+  { warn }: Pick<DoctorOptions, 'warn'>,
+  run: (interrupted: AbortSignal) => Promise<T>,
+): Promise<T> {
   const interruption = new AbortController();
-  const interrupt = (): void => interruption.abort();
+  const interrupt = (): void => {
+    interruption.abort();
+    // Silence invites SIGKILL, which leaves keys behind.
+    warn?.('stopping after the current step, and then removing the test keys');
+  };
   for (const signal of STOP_SIGNALS) process.on(signal, interrupt);
   try {
     return await run(interruption.signal);

@@ -18,13 +18,14 @@ import {
   algorithmsOfKey,
   findAndUse,
   findNamedKey,
+  ImportRefusedError,
   type KeyTrial,
   measureLoad,
 } from './key-trials.ts';
 import { withStopSignals } from './phases.ts';
 import type { TrialWorkers } from './trial-workers.ts';
 
-interface Plan extends Pick<DoctorOptions, 'measureMs' | 'onProgress'> {
+interface Plan extends Pick<DoctorOptions, 'measureMs' | 'onProgress' | 'warn'> {
   readonly workers: TrialWorkers;
   readonly profile: Profile;
   /** The algorithms to create keys for. */
@@ -51,7 +52,7 @@ const LASTING_REFUSAL = /MECHANISM|NOT_SUPPORTED|TEMPLATE|ATTRIBUTE_TYPE|DOMAIN_
 
 /** Never rejects. The token must just have accepted the PIN. */
 export function qualify(plan: Plan): Promise<Qualified> {
-  return withStopSignals((interrupted) => new Qualification(plan, interrupted).run());
+  return withStopSignals(plan, (interrupted) => new Qualification(plan, interrupted).run());
 }
 
 class Qualification {
@@ -171,7 +172,7 @@ class Qualification {
         await findAndUse(token, trial);
         passed.push(trial);
       } catch (error) {
-        this.#fail(algorithm, 'use', error);
+        this.#fail(algorithm, error instanceof ImportRefusedError ? 'import' : 'use', error);
       }
     }
     return passed;
