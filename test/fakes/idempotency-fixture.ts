@@ -241,7 +241,12 @@ export class RepeatFixture {
       generation: () => 0,
       confirmations: () => this.confirmations,
       rotationOf: () => undefined,
-      keyPools: new KeyPools({ store: this.store, catalog: this.catalog, freezes: freezesIn(this.store) }),
+      keyPools: new KeyPools({
+        store: this.store,
+        keys: this.#keys,
+        catalog: this.catalog,
+        freezes: freezesIn(this.store),
+      }),
       minDecrypt: minDecryptIn(this.store, this.catalog),
       consumers: consumersIn(this.store),
       log: () => undefined,

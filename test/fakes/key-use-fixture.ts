@@ -197,7 +197,12 @@ export class KeyUseFixture {
       generation: () => 7,
       rotationOf: (key) => this.rotations.find((one) => one.key === key),
       confirmations: () => this.confirmations,
-      keyPools: new KeyPools({ store: this.store, catalog: this.catalog, freezes: this.freezes }),
+      keyPools: new KeyPools({
+        store: this.store,
+        keys: this.keys,
+        catalog: this.catalog,
+        freezes: this.freezes,
+      }),
       minDecrypt: this.minDecrypt,
       refusedDecryptions: { notice: (draft) => this.refusedDecryptions?.notice(draft) },
       consumers: this.consumers,

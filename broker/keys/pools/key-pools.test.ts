@@ -1,13 +1,12 @@
 import { expect, it } from 'vitest';
 import { beginAbsence, keyRow, switchedStore } from '../../../test/fakes/absences.ts';
+import { KeyUseFixture } from '../../../test/fakes/key-use-fixture.ts';
 import { MemoryCluster, once } from '../../../test/fakes/memory-cluster.ts';
-import { catalogIn, freezesIn } from '../../../test/fakes/stores.ts';
 import { announceCapabilities, membersWithout } from '../../state/capabilities/members.ts';
 import { callOf } from '../../state/cluster/call.ts';
 import { heldCallFailure } from '../../state/cluster/holds.ts';
 import { resendingOf } from '../../state/cluster/lost-calls.ts';
 import { Replica } from '../../state/cluster/replica.ts';
-import { StateStore } from '../../state/sqlite/database.ts';
 import { portOf } from '../../state/sqlite/port.ts';
 import { KeyRows } from '../../state/tables/key-rows.ts';
 import { type PoolClaim, PoolClaimRows } from '../../state/tables/pool-claim-rows.ts';
@@ -49,9 +48,9 @@ it('refuses claims until every member announces them', async () => {
   await using members = new MemoryCluster(['a', 'b']);
   const a = await members.start('a');
   const b = await members.start('b');
-  const local = new StateStore(':memory:');
-  using _ = { [Symbol.dispose]: () => local.close() };
-  const pools = new KeyPools({ ...a, catalog: catalogIn(local), freezes: freezesIn(local) });
+  const local = new KeyUseFixture(['one']);
+  await using _ = { [Symbol.asyncDispose]: () => local.close() };
+  const pools = new KeyPools({ ...a, catalog: local.catalog, keys: local.keys, freezes: local.freezes });
   expect(() => pools.requireSupport()).toThrow('upgrade and start b');
   announceCapabilities(b.cluster);
   b.cluster.announce();

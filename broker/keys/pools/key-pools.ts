@@ -11,6 +11,8 @@ import { type Port, portOf } from '../../state/sqlite/port.ts';
 import { type PoolClaim, PoolClaimRows } from '../../state/tables/pool-claim-rows.ts';
 import type { KeyCatalog, KeyVersion } from '../key-catalog.ts';
 import { distinctPublicKeys } from '../public-keys.ts';
+import { isLost } from '../replicas.ts';
+import type { TokenKeys } from '../token-keys.ts';
 
 /** The operation of the audit entries around a claim or a release. Their `detail` is the `PoolClaim`. */
 export const CLAIM_OPERATION = 'KeyUse.ClaimKey';
@@ -32,6 +34,7 @@ export interface PoolSummary {
 interface KeyPoolsOptions {
   readonly store: StateStore;
   readonly catalog: Pick<KeyCatalog, 'find' | 'versions' | 'names' | 'namesWithin'>;
+  readonly keys: TokenKeys;
   readonly freezes: Pick<Freezes, 'isFrozen'>;
   readonly cluster?: Pick<Cluster, 'peers' | 'isSwitchedOver' | 'confirmed'> | undefined;
 }
@@ -50,7 +53,7 @@ export class KeyPools {
 
   /** `key` must be a pool key's name. */
   stateOf(key: string): PoolKeyState {
-    const { catalog, freezes } = this.#options;
+    const { catalog, freezes, keys } = this.#options;
     const row = this.#rows.find(key);
     if (row !== undefined) return row;
     const version = catalog.find(key, 0);
@@ -62,6 +65,8 @@ export class KeyPools {
     if (freezes.isFrozen('key', key)) return { key, state: 'unavailable' };
     // The program publishes one public key, which must verify the signatures of every token.
     if (distinctPublicKeys(version).length !== 1) return { key, state: 'unavailable' };
+    // The program would publish a key that never signs.
+    if (isLost(version, keys)) return { key, state: 'unavailable' };
     return { key, state: 'unclaimed' };
   }
 

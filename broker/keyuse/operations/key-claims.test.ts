@@ -123,6 +123,14 @@ it.each(['sign', 'claim-key'])('skips a key on which a rule denies %s', async (o
   expect((await claim()).key).toBe(FIRST);
 });
 
+it('skips the keys that were lost with their device', async () => {
+  fixture.token.initialiseAgain('serial-new');
+  await fixture.token.accept('serial-new');
+  await fixture.keys.settled();
+  const { name } = await fixture.create('dns/pool-es256-000003', 'ES256');
+  expect(await claimAll()).toEqual([name]);
+});
+
 it('skips a frozen key', async () => {
   vi.spyOn(fixture.freezes, 'isFrozen').mockImplementation((_kind, name) => name === SECOND);
   expect(await claimAll()).toEqual([FIRST]);

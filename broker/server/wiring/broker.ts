@@ -416,7 +416,7 @@ async function openKeyUse(
     isPolicySuperseded: () => policy.isSuperseded,
     administrators: { has: (id) => configuration.current.administrators.includes(id) },
     catalog,
-    keyPools: new KeyPools({ store, catalog, freezes, cluster }),
+    keyPools: new KeyPools({ store, catalog, keys, freezes, cluster }),
     minDecrypt,
     refusedDecryptions,
     keys,
