@@ -2106,7 +2106,9 @@ type GetPublicKeyRequest struct {
 	// Names a store of certificates, in up to 32 letters and digits. A rotation beyond the returned version then waits until
 	// the same holder requests the next one, on any connection. Holds nothing if the key has `rotation.needs`.
 	// With `passive`, the hold lapses after 15 seconds unless it is renewed.
-	Holder        string `protobuf:"bytes,7,opt,name=holder,proto3" json:"holder,omitempty"`
+	Holder string `protobuf:"bytes,7,opt,name=holder,proto3" json:"holder,omitempty"`
+	// Requests `key_set`. It acknowledges no version, so a verifier also sets `with_next`. Cannot be combined with `version`.
+	WithPrevious  bool `protobuf:"varint,8,opt,name=with_previous,json=withPrevious,proto3" json:"with_previous,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2190,6 +2192,13 @@ func (x *GetPublicKeyRequest) GetHolder() string {
 	return ""
 }
 
+func (x *GetPublicKeyRequest) GetWithPrevious() bool {
+	if x != nil {
+		return x.WithPrevious
+	}
+	return false
+}
+
 type GetPublicKeyResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The SubjectPublicKeyInfo of `jwk`, in PEM (RFC 7468). With `all`, one block follows for each of `other_jwks`.
@@ -2211,7 +2220,10 @@ type GetPublicKeyResponse struct {
 	// As in WatchedKey.
 	Needs string `protobuf:"bytes,10,opt,name=needs,proto3" json:"needs,omitempty"`
 	// As in WatchedKey.
-	MayConfirm    bool `protobuf:"varint,11,opt,name=may_confirm,json=mayConfirm,proto3" json:"may_confirm,omitempty"`
+	MayConfirm bool `protobuf:"varint,11,opt,name=may_confirm,json=mayConfirm,proto3" json:"may_confirm,omitempty"`
+	// With `with_previous`: a JWK Set (RFC 7517, section 5) of every version that a verifier should accept, including the
+	// next one. It omits keys that are compromised under any name. A broker older than 0.6.0 leaves this field empty.
+	KeySet        string `protobuf:"bytes,12,opt,name=key_set,json=keySet,proto3" json:"key_set,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2321,6 +2333,13 @@ func (x *GetPublicKeyResponse) GetMayConfirm() bool {
 		return x.MayConfirm
 	}
 	return false
+}
+
+func (x *GetPublicKeyResponse) GetKeySet() string {
+	if x != nil {
+		return x.KeySet
+	}
+	return ""
 }
 
 type ListKeysRequest struct {
@@ -4944,7 +4963,7 @@ const file_lastmile_v1_key_use_proto_rawDesc = "" +
 	"request_id\x18\x0e \x01(\fR\trequestId\"\\\n" +
 	"\x16GenerateRandomResponse\x12\x16\n" +
 	"\x06random\x18\x01 \x01(\fR\x06random\x12*\n" +
-	"\x03log\x18\x02 \x01(\v2\x18.lastmile.v1.LogPositionR\x03log\"\xbc\x01\n" +
+	"\x03log\x18\x02 \x01(\v2\x18.lastmile.v1.LogPositionR\x03log\"\xe1\x01\n" +
 	"\x13GetPublicKeyRequest\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\rR\aversion\x12\x10\n" +
@@ -4952,7 +4971,8 @@ const file_lastmile_v1_key_use_proto_rawDesc = "" +
 	"\aaccepts\x18\x04 \x03(\tR\aaccepts\x12\x1b\n" +
 	"\twith_next\x18\x05 \x01(\bR\bwithNext\x12\x18\n" +
 	"\apassive\x18\x06 \x01(\bR\apassive\x12\x16\n" +
-	"\x06holder\x18\a \x01(\tR\x06holder\"\xc5\x02\n" +
+	"\x06holder\x18\a \x01(\tR\x06holder\x12#\n" +
+	"\rwith_previous\x18\b \x01(\bR\fwithPrevious\"\xde\x02\n" +
 	"\x14GetPublicKeyResponse\x12\x10\n" +
 	"\x03pem\x18\x01 \x01(\tR\x03pem\x12\x10\n" +
 	"\x03jwk\x18\x02 \x01(\tR\x03jwk\x12\x10\n" +
@@ -4969,7 +4989,8 @@ const file_lastmile_v1_key_use_proto_rawDesc = "" +
 	"\x05needs\x18\n" +
 	" \x01(\tR\x05needs\x12\x1f\n" +
 	"\vmay_confirm\x18\v \x01(\bR\n" +
-	"mayConfirm\"%\n" +
+	"mayConfirm\x12\x17\n" +
+	"\akey_set\x18\f \x01(\tR\x06keySet\"%\n" +
 	"\x0fListKeysRequest\x12\x12\n" +
 	"\x04keys\x18\x01 \x03(\tR\x04keys\">\n" +
 	"\x10ListKeysResponse\x12*\n" +

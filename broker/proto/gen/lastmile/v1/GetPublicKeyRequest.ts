@@ -9,6 +9,7 @@ export interface GetPublicKeyRequest {
   'withNext'?: (boolean);
   'passive'?: (boolean);
   'holder'?: (string);
+  'withPrevious'?: (boolean);
 }
 
 export interface GetPublicKeyRequest__Output {
@@ -19,4 +20,5 @@ export interface GetPublicKeyRequest__Output {
   'withNext': (boolean);
   'passive': (boolean);
   'holder': (string);
+  'withPrevious': (boolean);
 }

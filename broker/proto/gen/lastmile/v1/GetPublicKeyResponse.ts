@@ -13,6 +13,7 @@ export interface GetPublicKeyResponse {
   'activeVersions'?: (number)[];
   'needs'?: (string);
   'mayConfirm'?: (boolean);
+  'keySet'?: (string);
 }
 
 export interface GetPublicKeyResponse__Output {
@@ -27,4 +28,5 @@ export interface GetPublicKeyResponse__Output {
   'activeVersions': (number)[];
   'needs': (string);
   'mayConfirm': (boolean);
+  'keySet': (string);
 }

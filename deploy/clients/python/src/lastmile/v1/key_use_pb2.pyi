@@ -389,7 +389,7 @@ class GenerateRandomResponse(_message.Message):
     def __init__(self, random: _Optional[bytes] = ..., log: _Optional[_Union[_common_pb2.LogPosition, _Mapping]] = ...) -> None: ...
 
 class GetPublicKeyRequest(_message.Message):
-    __slots__ = ("key", "version", "all", "accepts", "with_next", "passive", "holder")
+    __slots__ = ("key", "version", "all", "accepts", "with_next", "passive", "holder", "with_previous")
     KEY_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
     ALL_FIELD_NUMBER: _ClassVar[int]
@@ -397,6 +397,7 @@ class GetPublicKeyRequest(_message.Message):
     WITH_NEXT_FIELD_NUMBER: _ClassVar[int]
     PASSIVE_FIELD_NUMBER: _ClassVar[int]
     HOLDER_FIELD_NUMBER: _ClassVar[int]
+    WITH_PREVIOUS_FIELD_NUMBER: _ClassVar[int]
     key: str
     version: int
     all: bool
@@ -404,10 +405,11 @@ class GetPublicKeyRequest(_message.Message):
     with_next: bool
     passive: bool
     holder: str
-    def __init__(self, key: _Optional[str] = ..., version: _Optional[int] = ..., all: bool = ..., accepts: _Optional[_Iterable[str]] = ..., with_next: bool = ..., passive: bool = ..., holder: _Optional[str] = ...) -> None: ...
+    with_previous: bool
+    def __init__(self, key: _Optional[str] = ..., version: _Optional[int] = ..., all: bool = ..., accepts: _Optional[_Iterable[str]] = ..., with_next: bool = ..., passive: bool = ..., holder: _Optional[str] = ..., with_previous: bool = ...) -> None: ...
 
 class GetPublicKeyResponse(_message.Message):
-    __slots__ = ("pem", "jwk", "kid", "version", "algorithms", "other_jwks", "next_version", "next_jwks", "active_versions", "needs", "may_confirm")
+    __slots__ = ("pem", "jwk", "kid", "version", "algorithms", "other_jwks", "next_version", "next_jwks", "active_versions", "needs", "may_confirm", "key_set")
     PEM_FIELD_NUMBER: _ClassVar[int]
     JWK_FIELD_NUMBER: _ClassVar[int]
     KID_FIELD_NUMBER: _ClassVar[int]
@@ -419,6 +421,7 @@ class GetPublicKeyResponse(_message.Message):
     ACTIVE_VERSIONS_FIELD_NUMBER: _ClassVar[int]
     NEEDS_FIELD_NUMBER: _ClassVar[int]
     MAY_CONFIRM_FIELD_NUMBER: _ClassVar[int]
+    KEY_SET_FIELD_NUMBER: _ClassVar[int]
     pem: str
     jwk: str
     kid: str
@@ -430,7 +433,8 @@ class GetPublicKeyResponse(_message.Message):
     active_versions: _containers.RepeatedScalarFieldContainer[int]
     needs: str
     may_confirm: bool
-    def __init__(self, pem: _Optional[str] = ..., jwk: _Optional[str] = ..., kid: _Optional[str] = ..., version: _Optional[int] = ..., algorithms: _Optional[_Iterable[str]] = ..., other_jwks: _Optional[_Iterable[str]] = ..., next_version: _Optional[int] = ..., next_jwks: _Optional[_Iterable[str]] = ..., active_versions: _Optional[_Iterable[int]] = ..., needs: _Optional[str] = ..., may_confirm: bool = ...) -> None: ...
+    key_set: str
+    def __init__(self, pem: _Optional[str] = ..., jwk: _Optional[str] = ..., kid: _Optional[str] = ..., version: _Optional[int] = ..., algorithms: _Optional[_Iterable[str]] = ..., other_jwks: _Optional[_Iterable[str]] = ..., next_version: _Optional[int] = ..., next_jwks: _Optional[_Iterable[str]] = ..., active_versions: _Optional[_Iterable[int]] = ..., needs: _Optional[str] = ..., may_confirm: bool = ..., key_set: _Optional[str] = ...) -> None: ...
 
 class ListKeysRequest(_message.Message):
     __slots__ = ("keys",)
