@@ -19,6 +19,7 @@ import {
 } from '../state/tables/key-rows.ts';
 import { sha256Text } from './algorithms.ts';
 import { fromRow, type KeyRestriction, keysNamedIn, storedSpec, withRestrictions } from './catalog-rows.ts';
+import { CompromisedKeys } from './compromised-keys.ts';
 import { isCompromised, isInService, type KeyState } from './key-state.ts';
 
 export type Verification = 'always' | 'sampled' | 'never';
@@ -65,6 +66,7 @@ export interface KeyVersion {
 
 /** Reads come from memory, so key use never waits for the store. `KeyAdministration` serializes changes. */
 export class KeyCatalog {
+  readonly compromised: CompromisedKeys = new CompromisedKeys();
   readonly #store: KeyStore;
   readonly #byName = new Map<string, readonly KeyVersion[]>();
   readonly #namesByPrefix = new Map<string, string[]>();
@@ -141,6 +143,7 @@ export class KeyCatalog {
     this.#byName.clear();
     this.#namesByPrefix.clear();
     this.#namesByObject.clear();
+    this.compromised.clear();
     this.#sortedNames = undefined;
   }
 
@@ -150,6 +153,7 @@ export class KeyCatalog {
       this.#sortedNames = undefined;
       for (const prefix of prefixesOf(name)) append(this.#namesByPrefix, prefix, name);
     }
+    this.compromised.note(everyObject(version), version.compromisedAt);
     for (const { ckaId, publicKey } of everyObject(version)) {
       const ids = publicKey.length === 0 ? [ckaId] : [ckaId, sha256Text(publicKey)];
       for (const id of ids)

@@ -5,6 +5,7 @@ import { leafHash } from '../../audit/tlog/hash.ts';
 import { asFailure, denied, Failure } from '../../common/errors/failure.ts';
 import type { Caller } from '../../identity/caller.ts';
 import { actsFor } from '../../identity/caller-facts.ts';
+import type { Published } from '../../keyuse/operations/key-lookup.ts';
 import type { WatchedKey } from '../../keyuse/operations/key-watch.ts';
 import type { Signed } from '../../keyuse/operations/signing.ts';
 import type { Content } from '../../keyuse/request-validation.ts';
@@ -163,19 +164,13 @@ export function keyUseHandlers(
 
     GetPublicKey: async (caller, call, payload) => {
       const request = publicKeyCodec.decode(payload);
-      const found = await keyUse.lookup.publicKey(caller, call, request);
-      const [first, ...others] = found.keys;
-      return publicKeyCodec.encode({
-        pem: request.all ? found.keys.map(({ pem }) => pem).join('') : first.pem,
-        jwk: JSON.stringify(first.jwk),
-        kid: first.kid,
-        version: found.version.version,
-        algorithms: found.version.algorithms,
-        ...found.rotation,
-        nextVersion: found.next?.version ?? 0,
-        nextJwks: found.next?.keys.map(({ jwk }) => JSON.stringify(jwk)) ?? [],
-        otherJwks: others.map(({ jwk }) => JSON.stringify(jwk)),
-      });
+      if (!request.withPrevious) {
+        const found = await keyUse.lookup.publicKey(caller, call, request);
+        return publicKeyCodec.encode(publicKeyFields(found, request.all));
+      }
+      const { jwks, active } = await keyUse.lookup.keySet(caller, call, request);
+      const fields = active && publicKeyFields(active, request.all);
+      return publicKeyCodec.encode({ ...fields, keySet: JSON.stringify({ keys: jwks }) });
     },
 
     ListKeys: async (caller, call, payload) => {
@@ -286,4 +281,19 @@ function visibleEntry(entry: Uint8Array, { identity }: Caller): Uint8Array | und
   const hasReturnValue =
     Array.isArray(attempts) && attempts.some((attempt: object) => Object.hasOwn(attempt, 'ckr'));
   return hasReturnValue ? new Uint8Array() : entry;
+}
+
+function publicKeyFields(found: Published, all: boolean) {
+  const [first, ...others] = found.keys;
+  return {
+    pem: all ? found.keys.map(({ pem }) => pem).join('') : first.pem,
+    jwk: JSON.stringify(first.jwk),
+    kid: first.kid,
+    version: found.version.version,
+    algorithms: found.version.algorithms,
+    ...found.rotation,
+    nextVersion: found.next?.version ?? 0,
+    nextJwks: found.next?.keys.map(({ jwk }) => JSON.stringify(jwk)) ?? [],
+    otherJwks: others.map(({ jwk }) => JSON.stringify(jwk)),
+  };
 }

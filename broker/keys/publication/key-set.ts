@@ -4,23 +4,26 @@ import type { Algorithm } from '../../../hsm-adapters/algorithms.ts';
 import type { PolicySet, Publication } from '../../../policy/decision.ts';
 import type { StaticDocument } from '../../proto/static-document.ts';
 import { isRetired, unmarkedTime } from '../../state/tables/key-rows.ts';
-import { type KeyVersion, publishKey } from '../key-catalog.ts';
+import { CompromisedKeys } from '../compromised-keys.ts';
+import { everyObject, type KeyVersion, publishKey } from '../key-catalog.ts';
 import { isWithdrawn, type KeyState } from '../key-state.ts';
 import { distinctPublicKeys } from '../public-keys.ts';
 
-/** A public key that the policy publishes, in any state. */
-export interface PublishedKey {
-  readonly kid: string;
-  readonly jwk: object;
+/** A public key as verifiers see it, in any state. */
+interface KeyWithState extends VerifyingKey {
   readonly version: KeyVersion;
-  readonly publication: Publication;
   readonly state: KeyState;
   /** RFC 3339, or empty if unknown. */
   readonly since: string;
 }
 
+/** A public key that the policy publishes. */
+export interface PublishedKey extends KeyWithState {
+  readonly publication: Publication;
+}
+
 /** Verifiers need the next key before it signs, and old keys while their signatures may be valid. */
-export const isVerifying = ({ state, version }: PublishedKey): boolean =>
+export const isVerifying = ({ state, version }: KeyWithState): boolean =>
   !isWithdrawn(state) && !isRetired(version);
 
 /** Returns signing keys only. Takes the whole catalog, because a key compromised under one name is so under all. */
@@ -28,27 +31,35 @@ export function publishedKeys(
   versions: readonly KeyVersion[],
   policy: Pick<PolicySet, 'keyTerms'>,
 ): readonly PublishedKey[] {
-  const compromised = new Map(
-    versions
-      .filter(({ compromisedAt }) => compromisedAt !== '')
-      .flatMap((version) => verifyingKeysOf(version).map(({ kid }) => [kid, version.compromisedAt])),
-  );
+  const compromised = new CompromisedKeys();
+  for (const version of versions) compromised.note(everyObject(version), version.compromisedAt);
   return versions.flatMap((version) => {
     const publication = version.purpose === 'sign' ? policy.keyTerms(version.name)?.publication : undefined;
     if (publication === undefined) return [];
-    return verifyingKeysOf(version).map((key) => {
-      // Keep reporting a compromise after destruction, which does not make an attacker's signatures trustworthy.
-      const lostAt = compromised.get(key.kid);
-      const [state, since] =
-        lostAt === undefined
-          ? [version.state, unmarkedTime(version.stateSince)]
-          : (['compromised', lostAt] as const);
-      return { ...key, version, publication, state, since };
-    });
+    return keysWithState(version, compromised).map((key) => ({ ...key, publication }));
   });
 }
 
+/** Returns the JWKs of these versions that a verifier should accept, as a published set would list them. */
+export function acceptedJwks(versions: readonly KeyVersion[], compromised: CompromisedKeys): readonly object[] {
+  return distinctJwks(versions.flatMap((version) => keysWithState(version, compromised)).filter(isVerifying));
+}
+
+function keysWithState(version: KeyVersion, compromised: CompromisedKeys): readonly KeyWithState[] {
+  return verifyingKeysOf(version).map((key) => {
+    // Keep reporting a compromise after destruction, which does not make an attacker's signatures trustworthy.
+    const lostAt = compromised.since(key.spki);
+    if (lostAt !== undefined) return { ...key, version, state: 'compromised', since: lostAt };
+    return { ...key, version, state: version.state, since: unmarkedTime(version.stateSince) };
+  });
+}
+
+function distinctJwks(keys: readonly VerifyingKey[]): readonly object[] {
+  return [...new Map(keys.map(({ kid, jwk }) => [kid, jwk])).values()];
+}
+
 interface VerifyingKey {
+  readonly spki: Uint8Array;
   readonly kid: string;
   readonly jwk: object;
 }
@@ -72,7 +83,7 @@ function verifyingKeysOf(version: KeyVersion): readonly VerifyingKey[] {
  */
 export function verifyingKey(spki: Uint8Array, algorithms: readonly Algorithm[]): VerifyingKey {
   const { kid, jwk } = publishKey(spki, algorithms[0] === 'Ed25519' ? [] : algorithms);
-  return { kid, jwk: { ...jwk, use: 'sig' } };
+  return { spki, kid, jwk: { ...jwk, use: 'sig' } };
 }
 
 export function keySet(path: string, maxAgeSeconds: number, keys: readonly object[]): StaticDocument {
@@ -85,10 +96,9 @@ export function keySetDocuments(
   { as, maxAgeMs }: Publication,
   verifying: readonly PublishedKey[],
 ): readonly [keySet: StaticDocument, discovery: StaticDocument] {
-  const keys = new Map(verifying.map((key) => [key.kid, key]));
   const maxAgeSeconds = Math.floor(maxAgeMs / 1000);
-  const jwks = [...keys.values()].map(({ jwk }) => jwk);
-  const algorithms = new Set([...keys.values()].flatMap(({ version }) => version.algorithms));
+  const jwks = distinctJwks(verifying);
+  const algorithms = new Set(verifying.flatMap(({ version }) => version.algorithms));
   return [
     keySet(`/${as}/jwks.json`, maxAgeSeconds, jwks),
     discovery(`${origin}/${as}`, `/${as}/.well-known/openid-configuration`, maxAgeSeconds, [...algorithms]),

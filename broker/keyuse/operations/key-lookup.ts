@@ -9,6 +9,7 @@ import { denied, Failure } from '../../common/errors/failure.ts';
 import type { Caller } from '../../identity/caller.ts';
 import type { KeyVersion, PublishedKey } from '../../keys/key-catalog.ts';
 import { newestOwn } from '../../keys/new-key-request.ts';
+import { acceptedJwks } from '../../keys/publication/key-set.ts';
 import type { Call } from '../idempotency/call.ts';
 import { hasRuleFor } from '../key-checks.ts';
 import { acceptsProblem } from '../request-validation.ts';
@@ -18,7 +19,7 @@ import { mayConfirm } from './key-confirmation.ts';
 import { publishedKeysOf } from './key-watch.ts';
 import { candidateNames, ITEMS_PER_TURN, lookupIntent, namesProblem, operationsOn } from './usable-keys.ts';
 
-interface Published {
+export interface Published {
   readonly version: KeyVersion;
   /** Has several elements if the version has a different key on each token. */
   readonly keys: readonly [PublishedKey, ...PublishedKey[]];
@@ -30,6 +31,12 @@ interface Published {
     readonly needs: string;
     readonly mayConfirm: boolean;
   };
+}
+
+interface KeySet {
+  readonly jwks: readonly object[];
+  /** Undefined if no version is active. */
+  readonly active: Published | undefined;
 }
 
 interface PublicKeyRequest {
@@ -75,11 +82,39 @@ export class KeyLookup {
     });
   }
 
+  /** Also answers while no version is active, or a verifier would keep its cached set after a compromise. */
+  keySet(caller: Caller, call: Call, request: PublicKeyRequest): Promise<KeySet> {
+    return this.#parts.useKey(caller, call, {
+      intent: lookupIntent('get-public-key', request.key, request.version),
+      problem: () => keySetProblem(request),
+      answer: (use) => {
+        const jwks = this.#acceptedJwks(use);
+        if (this.#parts.catalog.find(use.key, 0) === undefined) return { jwks, active: undefined };
+        return { jwks, active: this.#noteLookup(caller, request, this.#published(use, request)) };
+      },
+    });
+  }
+
+  #isVisible({ caller, key }: Use): boolean {
+    return hasRuleFor(this.#parts.policy(), caller, key) && !isReservedKeyName(key);
+  }
+
+  /** @throws Refused */
+  #acceptedJwks(use: Use): readonly object[] {
+    const { catalog } = this.#parts;
+    const versions = this.#isVisible(use) ? catalog.versions(use.key) : [];
+    if (versions.length === 0) throw new Refused(use, denied());
+    const signing = versions.filter(({ purpose }) => purpose === 'sign');
+    if (signing.length === 0) {
+      throw new Refused(use, new Failure('REQUEST_INVALID', 'only a signing key has a key set'));
+    }
+    return acceptedJwks(signing, catalog.compromised);
+  }
+
   /** @throws Refused */
   #published(use: Use, request: PublicKeyRequest): Published {
-    const { policy, catalog } = this.#parts;
-    const isVisible = hasRuleFor(policy(), use.caller, use.key) && !isReservedKeyName(use.key);
-    const version = isVisible ? catalog.find(use.key, request.version) : undefined;
+    const { catalog } = this.#parts;
+    const version = this.#isVisible(use) ? catalog.find(use.key, request.version) : undefined;
     if (version === undefined) throw new Refused(use, denied());
     const [first, ...rest] = publishedKeysOf(version);
     if (first === undefined) {
@@ -159,6 +194,11 @@ export class KeyLookup {
     const { state, version, id, label } = found;
     return { name, state, version, id: Buffer.from(id, 'hex'), label: Buffer.from(label, 'hex') };
   }
+}
+
+function keySetProblem(request: PublicKeyRequest): string | undefined {
+  if (request.version !== 0) return 'a key set has every accepted version: do not name a version';
+  return publicKeyProblem(request);
 }
 
 function publicKeyProblem({

@@ -6,7 +6,7 @@ import { literalPrefix, prefixesOf } from '../../../policy/rule/pattern.ts';
 import { SerialWork } from '../../common/serial-work.ts';
 import type { Caller } from '../../identity/caller.ts';
 import { sha256Text } from '../../keys/algorithms.ts';
-import { type KeyVersion, type PublishedKey, publishKey } from '../../keys/key-catalog.ts';
+import { everyObject, type KeyVersion, type PublishedKey, publishKey } from '../../keys/key-catalog.ts';
 import { isWithdrawn } from '../../keys/key-state.ts';
 import { distinctPublicKeys } from '../../keys/public-keys.ts';
 import type { Rotation } from '../../keys/rotation/rotation-state.ts';
@@ -79,7 +79,27 @@ export class KeyWatch {
 
   constructor(options: KeyWatchOptions) {
     this.#options = options;
-    options.catalog.follow((key) => this.changed(key));
+    options.catalog.follow((key) => {
+      this.changed(key);
+      if (key !== undefined) this.#wakeOtherNames(key);
+    });
+  }
+
+  /** A compromise also withdraws the key pair under its other names. */
+  #wakeOtherNames(key: string): void {
+    const { catalog } = this.#options;
+    const compromised = catalog.versions(key).filter(({ compromisedAt }) => compromisedAt !== '');
+    const same = compromised.flatMap(distinctPublicKeys).flatMap((spki) => catalog.withPublicKey(spki));
+    for (const { name } of same) {
+      if (name !== key) this.changed(name);
+    }
+  }
+
+  /** Shows a version as compromised if its key pair is compromised under another name, as the key status list does. */
+  #asShown(version: KeyVersion): KeyVersion {
+    if (isWithdrawn(version.state)) return version;
+    if (!this.#options.catalog.compromised.hasAny(everyObject(version))) return version;
+    return { ...version, state: 'compromised' };
   }
 
   /** Call it when a key's versions or rotation plan may have changed. Omit `key` for all keys or a new policy. */
@@ -215,7 +235,7 @@ export class KeyWatch {
     let leftOff = 0;
     for (const name of candidateNames(policy(), catalog, caller, named)) {
       if (!this.#isUsable(caller, name)) continue;
-      const versions = catalog.versions(name);
+      const versions = catalog.versions(name).map((version) => this.#asShown(version));
       const [first, ...others] = versions;
       if (first === undefined) continue;
       bytesLeft -= OVERHEAD_BYTES.key + name.length;
