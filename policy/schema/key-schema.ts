@@ -95,7 +95,7 @@ const rotation = z
     waitLimit: duration
       .optional()
       .describe(
-        'How long to wait after `overlap` for workloads that fetch public keys from the broker or pin versions, and have not yet seen the next version. With `needs`, also how long to wait after `keep` for workloads that sign with the previous one. Defaults to `1d`.',
+        'How long to wait after `overlap` for workloads that fetch public keys from the broker or pin versions, and have not yet seen the next version. Also how long to wait after `keep` for workloads that sign with the previous one. Defaults to `1d`.',
       ),
     lookback: duration
       .optional()

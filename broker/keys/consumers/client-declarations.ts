@@ -1,4 +1,4 @@
-/** Records the client software, accepted algorithms and holds that a workload's replicas declare for one key. */
+/** Records the client software, accepted algorithms, holds and pins that a workload's replicas declare for one key. */
 
 import { parseAlgorithm } from '../../../hsm-adapters/algorithms.ts';
 
@@ -6,12 +6,15 @@ import { parseAlgorithm } from '../../../hsm-adapters/algorithms.ts';
 export const FETCH_STALE_MS = 3_600_000;
 const MAX_DISTINCT = 4;
 const MAX_HOLDERS = 32;
+const MAX_PINS = 16;
 
 /** Maps each value to when it was last seen, in Unix milliseconds. */
 type LastSeen = Map<string, number>;
 type Stored = Readonly<Record<'clients' | 'lists', readonly [string, number][]>> & {
   readonly silentAt: number;
   readonly holds?: readonly Hold[];
+  /** Brokers before 0.6.0 store none. */
+  readonly pins?: readonly [version: number, at: number][];
 };
 /** `version` is the newest for which the holder has a certificate, or 0 if it holds nothing. */
 type Hold = readonly [holder: string, version: number, at: number];
@@ -25,6 +28,21 @@ export class ClientDeclarations {
   #silentAt = 0;
   /** Most recent first. Unlike fetches, holds are stored and replicated, so they depend on no connection or broker. */
   #holds: Hold[] = [];
+  /** When the workload pinned each version for new output. */
+  readonly #pins = new Map<number, number>();
+
+  /** At the limit, drops the least recent pin. */
+  pin(version: number, at: number): void {
+    if (at <= this.pinnedAt(version)) return;
+    this.#pins.set(version, at);
+    const byRecency = [...this.#pins].sort((one, other) => other[1] - one[1]);
+    for (const [stale] of byRecency.slice(MAX_PINS)) this.#pins.delete(stale);
+  }
+
+  /** Returns 0 if the version was never pinned. */
+  pinnedAt(version: number): number {
+    return this.#pins.get(version) ?? 0;
+  }
 
   /** Returns true if the holder's version changed. At the limit, drops a stale hold, or else the least restrictive. */
   hold(holder: string, version: number, at: number): boolean {
@@ -115,17 +133,20 @@ export class ClientDeclarations {
       clients: [...this.#clients],
       lists: [...this.#lists],
       silentAt: this.#silentAt,
+      pins: [...this.#pins],
       ...(this.#holds.length > 0 && { holds: this.#holds }),
     } satisfies Stored);
   }
 
-  restore(stored: string): void {
-    if (stored === '') return;
-    const { clients, lists, silentAt, holds = [] } = JSON.parse(stored) as Stored;
+  restore(stored: string): { readonly hasPins: boolean } {
+    if (stored === '') return { hasPins: false };
+    const { clients, lists, silentAt, holds = [], pins } = JSON.parse(stored) as Stored;
     for (const hold of holds) this.hold(...hold);
     for (const [name, at] of clients) this.client(name, at);
     for (const [list, at] of lists) this.#list(list, at);
     this.#silentAt = Math.max(this.#silentAt, silentAt);
+    for (const pin of pins ?? []) this.pin(...pin);
+    return { hasPins: pins !== undefined };
   }
 }
 

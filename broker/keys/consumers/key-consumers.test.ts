@@ -122,10 +122,9 @@ describe("an agent's hold on a key version, which delays rotation", () => {
 
   it('a stopped agent that was using the old key version blocks the rotation until its replacement uses the new version', () => {
     hold(1);
-    expect(consumers.isHeld(KEY)).toBe(true);
     pass(DAY);
     consumers.looked('web', {}, KEY, 2);
-    expect([names(), consumers.isHeld(KEY)]).toEqual([['web'], false]);
+    expect(names()).toEqual(['web']);
     hold(2, 'successor');
     expect(names()).toEqual([]);
   });
@@ -270,5 +269,22 @@ describe('client versions and algorithms declared by workloads', () => {
     for (const client of ['sdk/1', 'sdk/2']) consumers.used('w', { client }, KEY, 1, false);
     expect(shown()).toMatchObject({ clients: ['sdk/2', 'sdk/1'], accepts: undefined });
     expect(consumers.verifiersOf(KEY, DAY)).toEqual({ verifiers: [], hasOthers: false });
+  });
+});
+
+describe('signers after a restart', () => {
+  it('are only the workloads that pinned the version', async () => {
+    for (const workload of ['reader', 'signer']) consumers.used(workload, {}, KEY, 1, false);
+    await consumers.close();
+    pass(1000);
+    consumers.used('signer', {}, KEY, 1, true, false);
+    await consumers.close();
+    expect((await open()).signersOf(KEY, 1, now - HOUR)).toEqual(['signer']);
+  });
+
+  it('include every user that an older broker stored', async () => {
+    const stated = '{"clients":[],"lists":[],"silentAt":0}';
+    await store.put([{ key: KEY, workload: 'old', version: 1, usedAt: now, lookedAt: 0, stated }]);
+    expect((await open()).signersOf(KEY, 1, now - HOUR)).toEqual(['old']);
   });
 });

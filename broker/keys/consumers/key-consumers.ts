@@ -131,9 +131,12 @@ export class KeyConsumers {
     const consumer = this.#consumer(row.key, row.workload, row.lookedAt);
     if (consumer === undefined || consumer.traces.size === MAX_VERSIONS) return;
     const { declarations } = consumer;
-    declarations.restore(stated);
-    // Assume that the uses pinned the version, and went on for as long as they could have stayed unwritten.
-    const pinnedAt = row.usedAt && Math.min(this.#options.now(), row.usedAt + WRITE_AGAIN_MS);
+    const { hasPins } = declarations.restore(stated);
+    // An older broker's row does not say whether its uses pinned the version.
+    if (!hasPins) declarations.pin(row.version, row.usedAt);
+    // Assume that the pinned uses went on for as long as they could have stayed unwritten.
+    const storedPin = declarations.pinnedAt(row.version);
+    const pinnedAt = storedPin && Math.min(this.#options.now(), storedPin + WRITE_AGAIN_MS);
     consumer.traces.set(row.version, { ...row, declarations, pinnedAt, writtenAt: this.#options.now() });
     consumer.usedAt = Math.max(consumer.usedAt, row.usedAt);
     consumer.lookedAt = Math.max(consumer.lookedAt, row.lookedAt);
@@ -164,7 +167,9 @@ export class KeyConsumers {
     const isNew = trace.usedAt === 0;
     trace.usedAt = now;
     consumer.usedAt = now;
-    this.#recordActivity(consumer, connection, trace, now, isNew);
+    const isNewPin = isNamed && now - consumer.declarations.pinnedAt(version) > WRITE_AGAIN_MS;
+    if (isNewPin) consumer.declarations.pin(version, now);
+    this.#recordActivity(consumer, connection, trace, now, isNew || isNewPin);
     if (isNamed) trace.pinnedAt = now;
     // A live hold speaks for the workload's signatures, whose connections may close at any time.
     if (holdsActivation && !consumer.declarations.isHeldSince(now - LIVE_HOLD_MS))
@@ -210,14 +215,6 @@ export class KeyConsumers {
       until: now + LEASE_MS,
     });
     if (before < version) for (const follower of this.#listeners) follower(key);
-  }
-
-  /** True if an agent has lately served the key with a certificate. */
-  isHeld(key: string): boolean {
-    const since = this.#options.now() - LIVE_HOLD_MS;
-    return [...(this.#keys.get(key)?.consumers.values() ?? [])].some(({ declarations }) =>
-      declarations.isHeldSince(since),
-    );
   }
 
   /** Records a fetch of public keys up to `version`. `accepts` is undefined if the RPC cannot declare algorithms. */

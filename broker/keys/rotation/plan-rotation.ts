@@ -33,7 +33,7 @@ export interface RotationRequest
   readonly keepMs?: number | undefined;
   /** The next version's algorithm. Undefined or empty keeps the current one. */
   readonly algorithm?: string;
-  /** Do not wait for workloads to fetch the next version. */
+  /** Do not wait for workloads to fetch the next version, or to stop signing with the previous one. */
   readonly isUrgent?: boolean | undefined;
   /** Set only by Admin.RotateLogKey, the one request that may rotate the log key. */
   readonly isOfLog?: true;

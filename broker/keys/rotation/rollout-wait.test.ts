@@ -165,14 +165,6 @@ describe('deactivating the old version after a rotation', () => {
     expect(warnings()).toContain('web/tls#1 is kept in use');
   });
 
-  it('waits for a workload that still signs with the old key version if its lastmile-agent pairs the key with a certificate', async () => {
-    await rotateAndConfirm();
-    settings('');
-    broker.keys.consumers.held(API, {}, key, 2, 'agent', true);
-    await keepSigning(1.5);
-    expect(warnings()).toContain(`version 1 still signs for ${API}`);
-  });
-
   it('stops the rotation if the old version is still in use when the wait times out, and deactivates it when an operator resumes', async () => {
     await rotateAndConfirm();
     await keepSigning(12);
@@ -194,6 +186,49 @@ describe('deactivating the old version after a rotation', () => {
     await admin('RotateKey', { noWait: true });
     await keepSigning(2.5);
     expect(broker.states(key)).toEqual(['deactivated', 'active']);
+  });
+});
+
+describe('a planned rotation of a key without `needs`', () => {
+  async function rotate(rotation = '') {
+    settings(rotation);
+    await admin('RotateKey');
+    await broker.pass(MINUTE);
+  }
+
+  it('names the workload that still signs with the old version, and ends once it has stopped', async () => {
+    await rotate();
+    await keepSigning(3);
+    expect(warnings()).toContain(`version 1 still signs for ${API}`);
+    await broker.pass(MINUTE);
+    expect([broker.states(key), warnings()]).toEqual([['deactivated', 'active'], '']);
+  });
+
+  it.each([
+    ['stop', 'active'],
+    ['activate', 'deactivated'],
+  ])('with `afterLimit: %s` leaves the old version %s after the wait limit', async (afterLimit, state) => {
+    await rotate(`afterLimit: ${afterLimit}`);
+    await keepSigning(12);
+    expect(broker.states(key)[0]).toBe(state);
+  });
+
+  it('waits for signers after an operator has ended the wait for verifiers', async () => {
+    await broker.keys.keyUse.lookup.publicKey(callerOf(OTHER), callFor(), { key, version: 0 });
+    await rotate();
+    await broker.pass(11 * MINUTE);
+    await admin('ResumeRotation');
+    await keepSigning(3);
+    expect(warnings()).toContain(`version 1 still signs for ${API}`);
+  });
+
+  it('does not delay a compromise', async () => {
+    await rotate();
+    await keepSigning(2);
+    await admin('CompromiseKeyVersion', { version: 1 });
+    await expect(sign(1)).rejects.toMatchObject(UNUSABLE);
+    await broker.pass(0);
+    expect(warnings()).toBe('');
   });
 });
 

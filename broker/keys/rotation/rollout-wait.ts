@@ -1,6 +1,6 @@
 /**
- * Holds the rotation of a key with `rotation.needs`, whose versions someone must put in place: activation waits for a
- * confirmation, and deactivation for the workloads that still sign with the old version.
+ * Holds a rotation until its versions are in place. With `rotation.needs`, activation waits for a confirmation. In every
+ * planned rotation, deactivation waits for the workloads that still sign with the old version.
  */
 
 import type { RotationPolicy } from '../../../policy/decision.ts';
@@ -40,10 +40,8 @@ function unconfirmed(row: RotationRow, { catalog, terms }: Options): RotationPol
 export function withPause(row: RotationRow, isPaused: boolean, options: RotationStepOptions): RotationRow {
   if (unconfirmed(row, options)) return { ...row, isPaused };
   const changed = pausedOrResumed(row, isPaused, options.clock.now());
-  // The mark tells it from an urgent rotation, even if an operator activated the version without confirming it.
-  return changed.waitMs !== row.waitMs && options.terms(row.key)?.rotation.needs
-    ? confirmed(changed)
-    : changed;
+  // The mark tells it from an urgent rotation, so that `withWaitLimit` restores the wait for signers.
+  return changed.waitMs === row.waitMs ? changed : confirmed(changed);
 }
 
 /** An operator who ended one wait has not ended those of the next step, or of a replacement version. */
@@ -80,9 +78,8 @@ export async function waitForSigners(
 ): Promise<void> {
   const { consumers, sharedUses, freezes, terms, clock } = options;
   const { key, keepMs = 0, waitMs } = row;
-  const { needs, afterLimit } = terms(key)?.rotation ?? {};
+  const { afterLimit } = terms(key)?.rotation ?? {};
   const isOver = isPastWaitLimit(row, clock.now());
-  if (needs === undefined && !consumers.isHeld(key)) return;
   if (waitMs === undefined) return;
   if (afterLimit === 'activate' && isPastWaitLimit(row, pruningTime(clock))) return;
   const since = pruningTime(clock) - Math.max(MIN_QUIET_MS, Math.min(keepMs, waitMs));

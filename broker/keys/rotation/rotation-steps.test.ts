@@ -53,6 +53,18 @@ describe('the previous version', () => {
     expect([broker.states(KEY), broker.rotating.rotations.list()]).toEqual([['deactivated', 'active'], []]);
   });
 
+  it('names a workload whose pinned JWTs keep postponing the last expiry', async () => {
+    mint(MINUTE);
+    await rotate();
+    await broker.pass(50_000);
+    mint(HOUR, { version: 1, inputs: { expires: Date.now() + HOUR, pinned: 1 } });
+    broker.keys.consumers.used('issuer', {}, KEY, 1, true);
+    await broker.pass(15_000);
+    expect(broker.rotating.rotations.of(KEY).problem).toContain('version 1 still signs for issuer');
+    await broker.pass(MINUTE);
+    expect(broker.rotating.rotations.of(KEY)).toMatchObject({ step: 'deactivate', problem: '' });
+  });
+
   it('stays active after a key rotation if it has signed anything that, unlike a JWT, has no expiry time', async () => {
     mint(MINUTE);
     broker.used(KEY);

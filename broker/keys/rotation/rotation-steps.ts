@@ -23,13 +23,13 @@ import { requireAccepted, switchesTo } from './algorithm-switch.ts';
 import { waitForConsumers } from './consumer-wait.ts';
 import { AUTOMATIC, type RotationRequest } from './plan-rotation.ts';
 import { awaitedConfirmation, waitForSigners, withWaitLimit } from './rollout-wait.ts';
-import { replacedBy, type Step } from './rotation-state.ts';
+import { dueAt, replacedBy, type Step } from './rotation-state.ts';
 import { outputOfVersion } from './version-output.ts';
 
 export interface RotationStepOptions {
   readonly catalog: Pick<KeyCatalog, 'find' | 'versions' | 'names' | 'follow'>;
   readonly terms: (key: string) => KeyPolicy | undefined;
-  readonly consumers: Pick<KeyConsumers, 'unawareOf' | 'verifiersOf' | 'signersOf' | 'isHeld' | 'follow'>;
+  readonly consumers: Pick<KeyConsumers, 'unawareOf' | 'verifiersOf' | 'signersOf' | 'follow'>;
   readonly administration: Pick<KeyAdministration, 'checkNext' | 'prepareNext'>;
   readonly unknownVersions?: Pick<UnknownVersions, 'holdsSchedule'> | undefined;
   readonly lifecycle: Pick<KeyLifecycle, 'check' | 'change'>;
@@ -141,10 +141,14 @@ export const ROTATION_STEPS: Record<
       if (row.keepMs === undefined && !made.isAllExpiring) continue;
       // A CA version ignores `keep`: after deactivation, renewalInfo tells all certificate holders to renew at once.
       const signsCrls = uses.some((use) => use.version === earlier.version && use.operation === 'sign-crl');
-      if ((row.keepMs !== undefined && !signsCrls) || made.expiresAt <= clock.earliestNow()) {
+      const isDue = (row.keepMs !== undefined && !signsCrls) || made.expiresAt <= clock.earliestNow();
+      // A workload that goes on signing postpones the last expiry for ever, so it is named before that.
+      if (isDue || made.pinnedAt > dueAt(row)) {
         // Without an active successor, nobody must be told to leave this version.
         options.lifecycle.check('deactivate', row.key, earlier.version, row.version);
         await waitForSigners(row, earlier, options);
+      }
+      if (isDue) {
         // Require the new version to stay active. It could be revoked concurrently, leaving none.
         await applyTransition('deactivate', earlier, row, options, row.version);
       } else if (first === undefined || made.expiresAt < first.until)

@@ -86,8 +86,8 @@ export function recordConsumer({ policy, consumers }: StepParts, permitted: Perm
   if (version === undefined) return;
   // A certificate is not published yet when it is signed, so it must not end the rotation's wait for this workload.
   if (version.state === 'pre-activation') return;
-  const isPinned = isVersionPinned(permitted) && !permitted.call.isOfList;
-  // With `needs`, a caller that pins a version delays its deactivation, and not the activation of the next.
-  const holds = isPinned && policy().keyTerms(key)?.rotation.needs === undefined;
+  const isPinned = isVersionPinned(permitted);
+  // With `needs`, or for a checksum list, a pin delays the version's deactivation, and not the activation of the next.
+  const holds = isPinned && !permitted.call.isOfList && policy().keyTerms(key)?.rotation.needs === undefined;
   consumers.used(caller.identity.spiffeId.id, caller, key, version.version, isPinned, holds);
 }

@@ -24,7 +24,7 @@ export function withRotationOptions(command: Command): void {
     )
     .option(
       '--no-wait',
-      'activate the next version after the overlap even if workloads have not fetched it; by default the broker waits for affected workloads, for as long as the policy specifies',
+      'activate the next version after the overlap even if workloads have not fetched it, and deactivate the previous one even if they still sign with it; by default the broker waits for affected workloads, for as long as the policy specifies',
     );
   withNextAlgorithm(command);
 }
