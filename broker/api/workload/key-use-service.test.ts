@@ -8,6 +8,7 @@ import {
   callerOf,
   callFor,
   failureOf,
+  isSettled,
   KeyUseFixture,
   OTHER,
 } from '../../../test/fakes/key-use-fixture.ts';
@@ -313,4 +314,90 @@ describe('GetReceipt', () => {
     receipt = undefined;
     expect((await failureOf(receiptOf(0))).reason).toBe('TOKEN_UNREACHABLE');
   });
+});
+
+describe('the key set', () => {
+  const key = 'app/k';
+  const getSet = (more = {}, caller = callerOf()) =>
+    ask('GetPublicKey', { key, withPrevious: true, ...more }, caller);
+  const jwks = async () => JSON.parse((await getSet()).keySet).keys;
+  const change = (version: number, state: string) =>
+    fixture.catalog.changeStates([fixture.catalog.find(key, version)], state);
+
+  it.each([
+    ['active', 2],
+    ['suspended', 2],
+    ['deactivated', 2],
+    ['compromised', 1],
+    ['destroy-scheduled', 1],
+  ])('with a previous version that is %s has %i keys', async (state, count) => {
+    await fixture.create(key, 'ES256');
+    await fixture.administration.prepareNext(key, []);
+    await change(2, 'active');
+    await change(1, state);
+    expect(await jwks()).toHaveLength(count);
+  });
+
+  it('changes neither the other fields nor what the caller acknowledges', async () => {
+    await fixture.create(key, 'ES256');
+    await fixture.administration.prepareNext(key, []);
+    const caller = callerOf();
+    expect({ ...(await getSet({}, caller)), keySet: '' }).toEqual(await ask('GetPublicKey', { key }, caller));
+    expect(fixture.consumers.unawareOf(key, 2, 1).workloads).toEqual([API]);
+    await getSet({ withNext: true }, caller);
+    expect(fixture.consumers.unawareOf(key, 2, 1).workloads).toEqual([]);
+    expect(await jwks()).toHaveLength(2);
+  });
+
+  it("has each token's Ed25519 key, without `alg`", async () => {
+    await fixture.create(key, 'Ed25519', { tokens: fixture.tokens.map(({ name }) => name) });
+    expect((await jwks()).map(({ alg }) => alg)).toEqual([undefined, undefined]);
+  });
+
+  it('is empty once the only version is compromised', async () => {
+    await fixture.create(key, 'ES256');
+    await change(1, 'compromised');
+    expect(await jwks()).toEqual([]);
+  });
+
+  it('loses a key that is compromised under another name, as does a waiting watcher', async () => {
+    await fixture.create(key, 'ES256');
+    const version = fixture.catalog.find(key, 1);
+    const objects = version.objects.map((object) => ({ ...object, ckaId: 'ff' }));
+    const alias = { ...version, name: 'old/k', id: 'old/k#1', objects };
+    await fixture.catalog.add(alias);
+    const { cursor } = await ask('WatchKeys', { keys: [key] });
+    const watching = ask('WatchKeys', { keys: [key], cursor });
+    expect(await isSettled(watching)).toBe(false);
+    const compromised = await fixture.catalog.restrict(alias, 'compromised');
+    expect(await isSettled(watching)).toBe(true);
+    expect(await watching).toMatchObject({ keys: [{ versions: [{ state: 'compromised', jwks: [] }] }] });
+    expect(await jwks()).toEqual([]);
+    await fixture.catalog.changeStates([compromised], 'destroyed');
+    await fixture.catalog.reload();
+    expect(await jwks()).toEqual([]);
+  });
+
+  it('is refused for a pinned version, a key that does not sign, and an unknown or forbidden key', async () => {
+    await fixture.create(key, 'ES256');
+    await fixture.create('app/box', 'A256GCM');
+    await change(1, 'suspended');
+    await expect(getSet({ version: 1 })).rejects.toThrow('do not name a version');
+    await expect(getSet({ key: 'app/box' })).rejects.toThrow('only a signing key');
+    await expect(getSet({ key: 'app/none' })).rejects.toMatchObject({ reason: 'POLICY_DENIED' });
+    await expect(getSet({}, callerOf('spiffe://example.org/stranger'))).rejects.toMatchObject({
+      reason: 'POLICY_DENIED',
+    });
+  });
+});
+
+it.each([
+  ['Decrypt', 100, 'CIPHERTEXT_REJECTED', '`open`'],
+  ['Decrypt', 70_000, 'REQUEST_INVALID', '`open`'],
+  ['ReEncrypt', 70_000, 'REQUEST_INVALID', '`rewrap`'],
+])('%s names the right call for an envelope of %i bytes', async (method, bytes, reason, call) => {
+  await fixture.create('app/box', 'A256GCM');
+  const ciphertext = Buffer.concat([Buffer.from('lastmile-envelope-v4\n')], bytes);
+  const failure = await failureOf(ask(method, { key: 'app/box', ciphertext }));
+  expect(failure).toMatchObject({ reason, message: expect.stringContaining(call) });
 });

@@ -41,7 +41,10 @@ export function publishedKeys(
 }
 
 /** Returns the JWKs of these versions that a verifier should accept, as a published set would list them. */
-export function acceptedJwks(versions: readonly KeyVersion[], compromised: CompromisedKeys): readonly object[] {
+export function acceptedJwks(
+  versions: readonly KeyVersion[],
+  compromised: CompromisedKeys,
+): readonly object[] {
   return distinctJwks(versions.flatMap((version) => keysWithState(version, compromised)).filter(isVerifying));
 }
 

@@ -22,6 +22,8 @@ import { associatedDataProblem, MAX_PLAINTEXT_BYTES } from '../request-validatio
 import type { OperationParts, OperationRequest } from '../steps/operation.ts';
 import { type Intent, type KeyPermitted, Refused, type Use } from '../use.ts';
 
+const ENVELOPE_PREFIX = Buffer.from('lastmile-envelope-v');
+
 interface RawParameters {
   readonly version: number;
   readonly algorithm: string;
@@ -91,7 +93,12 @@ export function readCiphertext(
   });
   // A ciphertext that has a context does not decrypt without it, so no context is ever replaced.
   const encryption = addsContext ? undefined : intent.encryption;
+  const hint = envelopeHint(ciphertext, operation);
   const check: CiphertextRequest['check'] = (permitted, use) => {
+    if (hint !== '') {
+      const { reason, message } = ciphertextRejected();
+      throw new Refused(use, new Failure(reason, `${message}${hint}`), permitted.decision);
+    }
     if (parsed === undefined || !fits(parsed, permitted, request.associatedData, encryption)) {
       throw new Refused(use, ciphertextRejected(), permitted.decision);
     }
@@ -107,13 +114,20 @@ export function readCiphertext(
     return { permitted, parsed, record: ciphertext, associatedData };
   };
   const version = parsed?.key === key ? parsed.version : 0;
-  return { intent, problem: () => decryptionProblem(request, addsContext), version, check };
+  return { intent, problem: () => decryptionProblem(request, addsContext, hint), version, check };
 }
 
-function decryptionProblem(request: DecryptRequest, addsContext: boolean): string | undefined {
+/** Names the right call for an envelope, or returns ''. It reveals nothing, because the prefix is not encrypted. */
+function envelopeHint(ciphertext: Uint8Array, operation: 'decrypt' | 're-encrypt'): string {
+  if (!ENVELOPE_PREFIX.equals(ciphertext.subarray(0, ENVELOPE_PREFIX.length))) return '';
+  const call = operation === 'decrypt' ? 'open' : 'rewrap';
+  return ` (the broker takes only an envelope's wrapped key, which a library's \`${call}\` sends)`;
+}
+
+function decryptionProblem(request: DecryptRequest, addsContext: boolean, hint: string): string | undefined {
   const { length } = request.ciphertext;
   if (length === 0) return 'ciphertext is empty';
-  if (length > MAX_PLAINTEXT_BYTES + 512) return 'ciphertext is longer than any that Encrypt produces';
+  if (length > MAX_PLAINTEXT_BYTES + 512) return `ciphertext is longer than any that Encrypt produces${hint}`;
   const hasContext = nonEmptyContext(request.encryptionContext) !== undefined;
   if (addsContext && !hasContext) return 'there is no encryption context to add';
   return associatedDataProblem(request.associatedData);

@@ -205,9 +205,10 @@ describe('the `nbf` claim', () => {
 
   test('rejects caller-supplied `iat`, `exp` and `jti` claims, and explains how the broker sets each', () => {
     const told = (name: string): string => refusal(() => jwtRequest(input({ [name]: 1 }), NOW));
-    expect(told('iat')).toBe('claims must not have `iat`: the broker sets it to the signing time');
-    expect(told('exp')).toBe('claims must not have `exp`: the broker sets it from lifetime_seconds');
-    expect(told('jti')).toBe('claims must not have `jti`: the broker sets it to a random value');
+    expect(told('iat')).toContain('claims must not have `iat`: the broker sets it to the signing time');
+    expect(told('exp')).toContain('claims must not have `exp`: the broker sets it from lifetime_seconds');
+    expect(told('jti')).toContain('claims must not have `jti`: the broker sets it to a random value');
+    for (const claim of ['iat', 'exp', 'jti']) expect(told(claim)).toContain('send a finished `payload`');
   });
 });
 

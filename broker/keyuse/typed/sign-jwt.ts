@@ -20,12 +20,13 @@ const MAX_DEPTH = 16;
 /** How far `iat` and `nbf` in a finished payload may be from the broker's clock. Issuers often backdate by a minute. */
 const MAX_AHEAD_SECONDS = 60;
 const MAX_BEHIND_SECONDS = 300;
+const TO_CHOOSE = 'to choose it, send a finished `payload` under a rule with `jwt.finishedPayload`';
 /** The broker adds these to `claims`, so that a caller cannot choose the validity period. Each value names the source. */
 const BROKER_CLAIMS = {
-  iat: 'the broker sets it to the signing time',
-  exp: 'the broker sets it from lifetime_seconds',
+  iat: `the broker sets it to the signing time; ${TO_CHOOSE}`,
+  exp: `the broker sets it from lifetime_seconds; ${TO_CHOOSE}`,
   nbf: 'request it with not_before, and the broker sets it to the signing time',
-  jti: 'the broker sets it to a random value',
+  jti: `the broker sets it to a random value; ${TO_CHOOSE}`,
 } as const;
 /** Fields that conditions read alongside the claims. A claim with one of these names could shadow them. */
 const FACT_NAMES = ['header', 'lifetime'] as const;
