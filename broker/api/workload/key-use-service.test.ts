@@ -342,7 +342,8 @@ describe('the key set', () => {
     await fixture.create(key, 'ES256');
     await fixture.administration.prepareNext(key, []);
     const caller = callerOf();
-    expect({ ...(await getSet({}, caller)), keySet: '' }).toEqual(await ask('GetPublicKey', { key }, caller));
+    const { keySet: _added, ...others } = await getSet({}, caller);
+    expect(others).toEqual({ ...(await ask('GetPublicKey', { key }, caller)) });
     expect(fixture.consumers.unawareOf(key, 2, 1).workloads).toEqual([API]);
     await getSet({ withNext: true }, caller);
     expect(fixture.consumers.unawareOf(key, 2, 1).workloads).toEqual([]);

@@ -1,4 +1,5 @@
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { API } from '../../../test/fakes/key-use-fixture.ts';
 import { RotatingFixture } from '../../../test/fakes/rotating-fixture.ts';
 
 const KEY = 'app/jwt';
@@ -58,9 +59,9 @@ describe('the previous version', () => {
     await rotate();
     await broker.pass(50_000);
     mint(HOUR, { version: 1, inputs: { expires: Date.now() + HOUR, pinned: 1 } });
-    broker.keys.consumers.used('issuer', {}, KEY, 1, true);
+    broker.keys.consumers.used(API, {}, KEY, 1, true);
     await broker.pass(15_000);
-    expect(broker.rotating.rotations.of(KEY).problem).toContain('version 1 still signs for issuer');
+    expect(broker.rotating.rotations.of(KEY).problem).toContain(`version 1 still signs for ${API}`);
     await broker.pass(MINUTE);
     expect(broker.rotating.rotations.of(KEY)).toMatchObject({ step: 'deactivate', problem: '' });
   });
