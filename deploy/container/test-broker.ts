@@ -16,12 +16,24 @@ import { connect, createServer, type Socket } from 'node:net';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { pipeline } from 'node:stream';
+import { parseArgs } from 'node:util';
 
-const PORT = 7440;
-const WORKLOADS = { host: '127.0.0.1', port: 7443 };
-/** Matches the image's LASTMILE_INSTANCE. It is hard-coded because the directory is deleted at each start. */
-const INSTANCE = '/tmp/lastmile';
-const MOUNTED = '/etc/lastmile';
+/** The image passes no options. They let Lastmile's own tests run this file outside a container. */
+const { values: options } = parseArgs({
+  options: {
+    root: { type: 'string', default: '/' },
+    host: { type: 'string' },
+    port: { type: 'string', default: '7440' },
+    'workloads-port': { type: 'string', default: '7443' },
+  },
+  allowPositionals: true,
+});
+
+const PORT = Number(options.port);
+const WORKLOADS = { host: '127.0.0.1', port: Number(options['workloads-port']) };
+/** Matches the image's LASTMILE_INSTANCE. It is not read from there, because the directory is deleted at each start. */
+const INSTANCE = join(options.root, 'tmp/lastmile');
+const MOUNTED = join(options.root, 'etc/lastmile');
 const POLICY = join(MOUNTED, 'policy.yaml');
 const SETUP = join(MOUNTED, 'setup.sh');
 /** The content type of a TLS handshake record (RFC 8446, 5.1). No HTTP request starts with this byte. */
@@ -33,6 +45,7 @@ function say(text: string): void {
 
 function fail(why: string): never {
   say(why);
+  broker?.kill('SIGTERM');
   process.exit(1);
 }
 
@@ -128,6 +141,7 @@ await run(
   'could not create the instance; if the root file system is read-only, add `--tmpfs /tmp`',
   'lastmile',
   'init',
+  ...['--workloads-port', `${WORKLOADS.port}`, '--control-port', `${WORKLOADS.port + 1}`],
 );
 if (existsSync(POLICY)) {
   await run(`${POLICY} is refused; the reason is above`, 'lastmile', 'policy', 'check', POLICY);
@@ -136,5 +150,5 @@ if (existsSync(POLICY)) {
 broker = start('lastmile', ['serve'], 'pipe').once('exit', (code) => process.exit(code ?? 1));
 await once(createInterface({ input: broker.stdout! }), 'line');
 if (existsSync(SETUP)) await run(`${SETUP} has failed; the reason is above`, 'sh', '-e', SETUP);
-await once(createServer({ noDelay: true }, admit).listen(PORT), 'listening');
+await once(createServer({ noDelay: true }, admit).listen(PORT, options.host), 'listening');
 say(`ready on port ${PORT}. This port serves private keys without authentication: for tests only`);

@@ -1,15 +1,17 @@
 /** Builds the release and the client's npm package from the working tree, and installs each when it is first needed. */
 
-import { existsSync, mkdirSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { done } from '../../with-tools/deploy/own-root.ts';
 import { REPOSITORY, unpackRelease } from '../../with-tools/deploy/releases.ts';
 
-const INSTALLERS = { release: unpackRelease, client: installClient };
+const INSTALLERS = { release: unpackRelease, client: installClient, source: linkSource };
 
 /** Returns the directory with the release's commands. */
 export async function installedCommands(): Promise<string> {
-  return join(await installed('release'), 'bin');
+  // For a quick run while you edit a client library.
+  const name = process.env['LASTMILE_JOURNEY_SOURCE'] === '1' ? 'source' : 'release';
+  return join(await installed(name), 'bin');
 }
 
 /** Returns the file that Node runs for a command. A release's commands are shell scripts, and npm's are not. */
@@ -31,6 +33,12 @@ async function installed(name: keyof typeof INSTALLERS): Promise<string> {
   mkdirSync(directory, { recursive: true });
   await done(['flock', directory, process.execPath, import.meta.filename, name, directory], process.env);
   return directory;
+}
+
+async function linkSource(directory: string): Promise<void> {
+  mkdirSync(join(directory, 'bin'));
+  symlinkSync(join(REPOSITORY, 'broker/main.ts'), join(directory, 'bin/lastmile'));
+  symlinkSync(join(REPOSITORY, 'broker/client/agent/main.ts'), join(directory, 'bin/lastmile-agent'));
 }
 
 async function installClient(directory: string): Promise<void> {

@@ -1,0 +1,30 @@
+/** Builds one client library as a release does, so that a test needs neither the other libraries nor the broker's packages. */
+
+import { mkdirSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { CLIENT_BUILDERS, CLIENT_SOURCES } from '../../../deploy/release/clients.ts';
+import { built, CACHE, must, ROOT } from '../../counterparts/support.ts';
+
+type Language = keyof typeof CLIENT_SOURCES;
+
+/** Returns a cached directory with the library's files of a release. Do not modify it. */
+export async function releasedClient(language: Language): Promise<string> {
+  mkdirSync(CACHE, { recursive: true });
+  // Two builds under one name would delete each other.
+  const lock = join(CACHE, `released-${language}.lock`);
+  return (await must('flock', [lock, process.execPath, import.meta.filename, language])).trim();
+}
+
+if (import.meta.main) {
+  const language = process.argv[2] as Language;
+  const { version } = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8'));
+  const sources = [...CLIENT_SOURCES[language], 'deploy/release/clients.ts', 'package.json'];
+  const directory = await built(
+    `released-${language}`,
+    sources.map((path) => join(ROOT, path)),
+    async (destination) => {
+      await CLIENT_BUILDERS[language]({ source: ROOT, version, seconds: 1_767_323_045, destination });
+    },
+  );
+  process.stdout.write(directory);
+}
