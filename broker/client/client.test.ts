@@ -8,7 +8,8 @@ import { compactVerify } from 'jose';
 import { afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest';
 import { FakeBroker, refusal } from '../../test/fakes/fake-broker.ts';
 import { SvidIssuer, writeSvidFiles } from '../../test/fakes/svid-files.ts';
-import { connect, type LastmileClient, LastmileError } from './client.ts';
+import { REASONS } from '../proto/reasons.ts';
+import { connect, type LastmileClient, LastmileError, LastmileReason } from './client.ts';
 import { connectControl } from './control-client.ts';
 
 const BROKER = 'spiffe://example.org/lastmile/broker';
@@ -43,6 +44,31 @@ function answers(method: string, response: Record<string, unknown>): void {
     return response;
   });
 }
+
+it('has a constant for every reason', () => {
+  for (const reason of [...REASONS, 'CLIENT_CLOSED']) expect(LastmileReason[reason]).toBe(reason);
+});
+
+it('returns the whole key set, and never the single key of an older broker', async () => {
+  answers('GetPublicKey', { jwk: '{"kid":"b"}', keySet: '{"keys":[{"kid":"a"},{"kid":"b"}]}' });
+  expect(await client.getKeySet({ key: 'k' })).toEqual({ keys: [{ kid: 'a' }, { kid: 'b' }] });
+  expect(seen).toMatchObject({ withNext: true, withPrevious: true });
+  answers('GetPublicKey', { jwk: '{"kid":"b"}' });
+  await expect(client.getKeySet({ key: 'k' })).rejects.toThrow('upgrade every broker');
+});
+
+describe('call', () => {
+  it("keeps the request's own ID and context", async () => {
+    answers('Mac', { mac: BYTES, version: 1, log: LOG });
+    const request = { key: 'k', requestId: Buffer.alloc(16, 7), context: { ticket: 'T-1' } };
+    expect(await client.call('Mac', request, { context: { tool: 'shop' } })).toMatchObject({ version: 1 });
+    expect(seen).toMatchObject({ ...request, context: { ticket: 'T-1', tool: 'shop' } });
+  });
+
+  it.each(['SignStream', 'signJwt', '../Admin/Freeze'])('refuses the method %s', async (method) => {
+    await expect(client.call(method, {})).rejects.toThrow('must be one of Sign, Verify');
+  });
+});
 
 describe('LastmileClient', () => {
   it('signs a message and uses the raw signature format by default', async () => {

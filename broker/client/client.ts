@@ -5,11 +5,13 @@ import type { LogPosition__Output } from '../proto/gen/lastmile/v1/LogPosition.t
 import type { SignRequest } from '../proto/gen/lastmile/v1/SignRequest.ts';
 import type { SignResponse__Output } from '../proto/gen/lastmile/v1/SignResponse.ts';
 import type { VerifyRequest } from '../proto/gen/lastmile/v1/VerifyRequest.ts';
-import { type ProfileOptions, withProfile } from './connect-options.ts';
+import { type InlineProfileOptions, type ProfileOptions, withProfile } from './connect-options.ts';
 import { DataKeys, envelopeSettings } from './data-keys.ts';
 import { DataKeyCache } from './envelope/data-key-cache.ts';
+import { withFormatHint } from './envelope/format-hint.ts';
 import { type EscrowInput, escrowRequest, joinRecord, type RecoverInput, recoverRequest } from './escrow.ts';
 import { checkFields, type OnUnknownField } from './field-check.ts';
+import { callByName, type KeyUseMethods } from './generic-call.ts';
 import { forSubject, openTransport } from './identity/open.ts';
 import type {
   ClaimedKey,
@@ -22,6 +24,8 @@ import type {
   EncryptInput,
   Escrowed,
   KeyRef,
+  KeySet,
+  KeySetInput,
   LogPosition,
   Mac,
   MacInput,
@@ -43,7 +47,7 @@ import type {
   VerifyInput,
   VerifyMacInput,
 } from './inputs-and-results.ts';
-import { readJwk } from './jwk.ts';
+import { readJwk, readKeySet } from './jwk.ts';
 import {
   CLAIM_KEY,
   CONFIRM_KEY_VERSION,
@@ -113,8 +117,9 @@ import {
 } from './typed-signing.ts';
 
 export type { Performed } from '../proto/reasons.ts';
-export type { ProfileOptions } from './connect-options.ts';
+export type { InlineProfileOptions, ProfileOptions } from './connect-options.ts';
 export type { EscrowInput, RecoverInput } from './escrow.ts';
+export type { KeyUseMethods } from './generic-call.ts';
 export type {
   ClaimedKey,
   ClaimKeyInput,
@@ -127,6 +132,8 @@ export type {
   EncryptInput,
   Escrowed,
   KeyRef,
+  KeySet,
+  KeySetInput,
   LogPosition,
   Mac,
   MacInput,
@@ -157,7 +164,7 @@ export type { Opened, OpenInput, OpenStreamInput, Sealed, SealInput, SealStreamI
 export type { TrailPage, TrailQuestion } from './trail.ts';
 export type { SvidState } from './transport/connection.ts';
 // biome-ignore lint/performance/noBarrelFile: `lastmile-client` is the package's only entry point.
-export { type GrpcCode, LastmileError, type LastmileReason } from './transport/errors.ts';
+export { type GrpcCode, LastmileError, LastmileReason } from './transport/errors.ts';
 export type {
   EvidenceSource,
   HardwareEvidenceSource,
@@ -195,7 +202,9 @@ const DEFAULT_MAX_IN_FLIGHT = 256;
  *
  * @throws LastmileError SVID_MISSING, SVID_INVALID or REQUEST_INVALID
  */
-export async function connect(options: ConnectOptions | ProfileOptions): Promise<LastmileClient> {
+export async function connect(
+  options: ConnectOptions | ProfileOptions | InlineProfileOptions,
+): Promise<LastmileClient> {
   const onUnknownField = checkedOptions(options).strict ? 'refuse' : 'warn';
   checkFields('connect', options, optionsOf('connect'), onUnknownField);
   const settings = envelopeSettings(options);
@@ -344,14 +353,22 @@ export class LastmileClient implements AsyncDisposable {
   /** Decrypts a ciphertext or a wrapped data key. Every decryption failure rejects with CIPHERTEXT_REJECTED. */
   async decrypt(input: DecryptInput, options: CallOptions = {}): Promise<Decrypted> {
     this.#checkCall('decrypt', input, options);
-    const response = await this.#transport.unary(DECRYPT, input, options);
+    const response = await withFormatHint(
+      this.#transport.unary(DECRYPT, input, options),
+      input?.ciphertext,
+      'open',
+    );
     return { plaintext: bytes(response.plaintext), version: response.version, log: position(response.log) };
   }
 
   /** Re-encrypts a ciphertext under the key's active version. The plaintext never leaves the broker. */
   async reEncrypt(input: ReEncryptInput, options: CallOptions = {}): Promise<Encrypted> {
     this.#checkCall('reEncrypt', input, options);
-    const response = await this.#transport.unary(RE_ENCRYPT, input, options);
+    const response = await withFormatHint(
+      this.#transport.unary(RE_ENCRYPT, input, options),
+      input?.ciphertext,
+      'rewrap',
+    );
     return { ciphertext: bytes(response.ciphertext), version: response.version, log: position(response.log) };
   }
 
@@ -368,6 +385,12 @@ export class LastmileClient implements AsyncDisposable {
   async open(input: OpenInput, options: CallOptions = {}): Promise<Opened> {
     this.#checkCall('open', input, options);
     return await new EnvelopeCall(this.#dataKeys, input, options).open(input);
+  }
+
+  /** Moves the output of `seal` or `encrypt` to the active key version. It needs `re-encrypt`, and sees no plaintext. */
+  async rewrap(input: OpenInput, options: CallOptions = {}): Promise<Sealed> {
+    this.#checkCall('rewrap', input, options);
+    return await new EnvelopeCall(this.#dataKeys, input, options).rewrap(input);
   }
 
   /**
@@ -472,6 +495,26 @@ export class LastmileClient implements AsyncDisposable {
       next: nextVersion === 0 ? undefined : { version: nextVersion, jwks: nextJwks.map(readJwk) },
       ...(activeVersions?.length > 0 && { activeVersions, needs, mayConfirm }),
     };
+  }
+
+  /** Returns every public key that a verifier should accept: those of the previous, current and next versions. */
+  async getKeySet(input: KeySetInput, options: CallOptions = {}): Promise<KeySet> {
+    this.#checkCall('getKeySet', input, options);
+    const { key, accepts, passive } = checkedObject(input, 'input');
+    const request = { key, accepts, passive, withNext: true, withPrevious: true };
+    const { keySet } = await this.#transport.unary(GET_PUBLIC_KEY, request as GetPublicKeyRequest, options);
+    return readKeySet(keySet);
+  }
+
+  /** Calls any unary KeyUse method with this client's identity, retries and errors, as in `call('ListKeys', {})`. */
+  async call<Name extends keyof KeyUseMethods>(
+    method: Name,
+    request: KeyUseMethods[Name]['request'],
+    options: CallOptions = {},
+  ): Promise<KeyUseMethods[Name]['response']> {
+    this.#checkOptions('call', options);
+    const response = await callByName(this.#transport, method, request, options, this.#onUnknownField);
+    return response as KeyUseMethods[Name]['response'];
   }
 
   /** Lists only the keys that this client may use. `keys` narrows the list to at most 100 names. */

@@ -37,6 +37,15 @@ it('reads the profile in LASTMILE_INSTANCE, with paths relative to the instance'
   expect(optionsOf(FILES, { instance, env: { LASTMILE_INSTANCE: '/nowhere' } }).svid).toEqual(SVID);
 });
 
+it('takes a profile in code, with the checks of a file', () => {
+  expect(withProfile({ profile: FILES, instance })).toMatchObject({ ...BROKER, svid: SVID });
+  expect(withProfile({ profile: FILES }).svid.keyFile).toBe(join(process.cwd(), 'web.key'));
+  expect(() => withProfile({ profile: { ...FILES, timeout: '9s' } })).toThrow(
+    'timeout: the SDK does not know',
+  );
+  expect(() => withProfile({ profile: null })).toThrow('`profile` must be a mapping');
+});
+
 it('reads the Workload API, evidence and a subject', () => {
   expect(optionsOf({ ...BROKER, workloadApi: true, spiffeId: 'id' }).svid).toEqual({
     workloadApi: true,

@@ -9,7 +9,7 @@ import {
   PROFILE_FIELDS,
   requiredField,
 } from './profile/profile-fields.ts';
-import { ProfileError, readProfileFile } from './profile/profile-file.ts';
+import { ProfileError, profileObject, readProfileFile } from './profile/profile-file.ts';
 import { checkedString } from './transport/arguments.ts';
 import { invalidRequest } from './transport/errors.ts';
 import type { ConnectOptions } from './transport/transport.ts';
@@ -24,36 +24,42 @@ export type ProfileOptions = {
   readonly instance?: string | undefined;
 };
 
+/** The options of `connect` with a client profile that is given in code. */
+export type InlineProfileOptions = Omit<ProfileOptions, 'profile'> & {
+  /** The fields of a profile file. Paths are relative to `instance`, or else to the working directory. */
+  readonly profile: Readonly<Record<string, unknown>>;
+};
+
 /** `workload add` writes these for other clients and for people. */
 const NOTES = ['brokerDnsName', 'maintained'];
 
 /** @throws LastmileError REQUEST_INVALID */
-export function withProfile(options: ConnectOptions | ProfileOptions): ConnectOptions {
-  const { profile, instance, ...rest }: Partial<ProfileOptions> = options;
+export function withProfile(options: ConnectOptions | ProfileOptions | InlineProfileOptions): ConnectOptions {
+  const { profile, instance, ...rest }: Partial<ProfileOptions | InlineProfileOptions> = options;
   if (profile === undefined) {
     if (instance !== undefined && rest.target === undefined) {
       throw invalidRequest('`instance` needs `profile`');
     }
     return options as ConnectOptions;
   }
-  const directory = checkedString(instance ?? defaultInstance(rest.env || process.env, '.'), 'instance');
+  const fallback = typeof profile === 'string' ? defaultInstance(rest.env || process.env, '.') : '.';
+  const directory = checkedString(instance ?? fallback, 'instance');
   const given = Object.fromEntries(
     Object.entries(rest).filter(([, value]) => value !== undefined && value !== null),
   );
   try {
-    return merged(readProfile(resolve(directory), checkedString(profile, 'profile')), given);
+    return merged(readProfile(resolve(directory), profile), given);
   } catch (error) {
     if (!(error instanceof ProfileError)) throw error;
     throw invalidRequest(error.advice === undefined ? error.message : `${error.message}; ${error.advice}`);
   }
 }
 
-function readProfile(instance: string, name: string): ClientProfile {
-  const { file, json } = readProfileFile(
-    instance,
-    name,
-    'select its directory with `instance` or LASTMILE_INSTANCE',
-  );
+function readProfile(instance: string, nameOrFields: unknown): ClientProfile {
+  const { file, json } =
+    typeof nameOrFields === 'string'
+      ? readProfileFile(instance, nameOrFields, 'select its directory with `instance` or LASTMILE_INSTANCE')
+      : { file: '`profile`', json: profileObject(nameOrFields, '`profile`') };
   const profile = clientProfile(json, file, instance);
   if ('login' in json) {
     throw new ProfileError(

@@ -4,8 +4,9 @@ import { randomUUID } from 'node:crypto';
 import type { EncryptionContext } from '../proto/context-limits.ts';
 import type { DataKeyCache, FetchedKey } from './envelope/data-key-cache.ts';
 import { DATA_KEY_BYTES, isAesV3, type SaltedVersion, wrappingAssociatedData } from './envelope/envelope.ts';
+import { withFormatHint } from './envelope/format-hint.ts';
 import { isGuessLimited } from './envelope/guess-limit.ts';
-import { DECRYPT, GENERATE_DATA_KEY, LIST_KEYS, RECOVER } from './key-use-methods.ts';
+import { DECRYPT, GENERATE_DATA_KEY, LIST_KEYS, RE_ENCRYPT, RECOVER } from './key-use-methods.ts';
 import { clientClosed } from './transport/connection.ts';
 import { invalidRequest, LastmileError } from './transport/errors.ts';
 import { type CallContext, cancelled } from './transport/retry.ts';
@@ -160,7 +161,19 @@ export class DataKeys {
     options: CallOptions,
   ): Promise<{ readonly plaintext: Uint8Array; readonly version: number }> {
     const method = isGuessLimited(ciphertext) ? RECOVER : DECRYPT;
-    return this.#transport.unary(method, { ...scope, ciphertext, associatedData }, options);
+    const response = this.#transport.unary(method, { ...scope, ciphertext, associatedData }, options);
+    return withFormatHint(response, ciphertext);
+  }
+
+  reEncrypt(
+    scope: KeyScope,
+    ciphertext: Uint8Array,
+    associatedData: Uint8Array,
+    options: CallOptions,
+  ): Promise<{ readonly ciphertext: Uint8Array; readonly version: number }> {
+    const method = { ...RE_ENCRYPT, chargesRetries: isGuessLimited(ciphertext) };
+    const response = this.#transport.unary(method, { ...scope, ciphertext, associatedData }, options);
+    return withFormatHint(response, ciphertext);
   }
 
   close(): void {

@@ -181,6 +181,16 @@ export interface PublicKeyInput extends KeyRef, Pick<WatchOptions, 'accepts' | '
   readonly withNext?: boolean;
 }
 
+/** The input of `getKeySet`. */
+export interface KeySetInput extends Pick<WatchOptions, 'accepts' | 'passive'> {
+  readonly key: string;
+}
+
+/** A JWK Set (RFC 7517). */
+export interface KeySet {
+  readonly keys: Record<string, unknown>[];
+}
+
 /** A key that the caller may use, with the permitted operations. */
 export interface UsableKey {
   readonly key: string;

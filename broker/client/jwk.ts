@@ -1,5 +1,6 @@
 /** Parses the JWKs (RFC 7517) that the broker returns. */
 
+import type { KeySet } from './inputs-and-results.ts';
 import { LastmileError } from './transport/errors.ts';
 
 /** @throws LastmileError PROTOCOL_MISMATCH */
@@ -13,4 +14,12 @@ export function readJwk(text: string): Readonly<Record<string, unknown>> {
       cause,
     });
   }
+}
+
+/** @throws LastmileError PROTOCOL_MISMATCH */
+export function readKeySet(text: string): KeySet {
+  const keys = text === '' ? undefined : readJwk(text)?.['keys'];
+  if (Array.isArray(keys)) return { keys };
+  const problem = 'the broker returned no key set: upgrade every broker to 0.6.0 or later';
+  throw new LastmileError('PROTOCOL_MISMATCH', problem, { code: 'INTERNAL', performed: 'no' });
 }

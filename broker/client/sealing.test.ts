@@ -59,6 +59,21 @@ function setUp(limits?, settings = {}) {
   return { client, broker, clock, seal, wiped };
 }
 
+it('never retries a guess through `call`, and refuses an unknown field there', async () => {
+  const { client, broker } = setUp();
+  await client.call('Decrypt', { key, ciphertext: GUESS_LIMITED });
+  await client.call('Decrypt', { key, ciphertext: RSA });
+  expect(broker.requests.map(({ chargesRetries }) => chargesRetries)).toEqual([true, false]);
+  await expect(client.call('Decrypt', { key, aad: 'row 1' })).rejects.toThrow('associatedData');
+});
+
+it('does not rewrap an envelope that the reader refuses', async () => {
+  const { ciphertext } = await setUp().seal();
+  const { client, broker } = setUp(undefined, { envelopeVersion: 4, refuseAesEnvelopeV3: true });
+  await expect(client.rewrap({ key, ciphertext })).rejects.toMatchObject({ reason: 'CIPHERTEXT_REJECTED' });
+  expect(broker.requests).toEqual([]);
+});
+
 describe('without the cache', () => {
   it.each([0, 1, FRAME_BYTES, 3 * FRAME_BYTES + 1])(
     'seals and opens %i bytes, whole and as a stream',

@@ -4,10 +4,13 @@ import type { DataKeys, KeyScope } from './data-keys.ts';
 import { ByteSource } from './envelope/byte-source.ts';
 import type { FetchedKey } from './envelope/data-key-cache.ts';
 import {
+  assertAccepted,
   DATA_KEY_BYTES,
   isSalted,
   isWrappingAssociatedData,
   openCiphertext,
+  readHeader,
+  rewrappedHeader,
   sealEnvelope,
   sealInMemory,
 } from './envelope/envelope.ts';
@@ -66,13 +69,13 @@ export interface OpenStreamInput extends EnvelopeInput {
   readonly ciphertext: AsyncIterable<Uint8Array>;
 }
 
-/** One call of `seal`, `open` or their stream forms. */
+/** One call of `seal`, `open`, `rewrap` or a stream form. */
 export class EnvelopeCall {
   readonly #keys: DataKeys;
   readonly #options: CallOptions;
   readonly #scope: KeyScope;
   readonly #associatedData: Uint8Array;
-  /** Set once `open` has its key. */
+  /** Set once the broker has answered `open` or `rewrap`. */
   #version = 0;
 
   constructor(keys: DataKeys, input: EnvelopeInput, options: CallOptions) {
@@ -113,6 +116,31 @@ export class EnvelopeCall {
     } finally {
       for (const piece of pieces) piece.fill(0);
     }
+  }
+
+  async rewrap(input: OpenInput): Promise<Sealed> {
+    requireField(input, 'ciphertext');
+    const stored = Buffer.from(checkedBytes(input.ciphertext, 'ciphertext'));
+    try {
+      return { ciphertext: joined(await this.#rewrapped(stored)), version: this.#version };
+    } catch (error) {
+      throw this.#asRejection('rewrap', error);
+    }
+  }
+
+  async #rewrapped(stored: Buffer): Promise<Uint8Array[]> {
+    const reEncrypt = async (wrapped: Uint8Array, bound: Uint8Array): Promise<Uint8Array> => {
+      const { ciphertext, version } = await this.#keys.reEncrypt(this.#scope, wrapped, bound, this.#options);
+      this.#version = version;
+      return ciphertext;
+    };
+    const header = await readHeader(ByteSource.of(stored));
+    if (header === undefined) return [await reEncrypt(stored, this.#associatedData)];
+    assertAccepted(header, this.#keys.settings);
+    return [
+      await rewrappedHeader(header, this.#associatedData, reEncrypt),
+      stored.subarray(header.bytes.length),
+    ];
   }
 
   sealStream(input: SealStreamInput): AsyncGenerator<Uint8Array, void, undefined> {
@@ -162,14 +190,18 @@ export class EnvelopeCall {
         if (holds === 'value' && isWrappingAssociatedData(bound)) refuseDataKey(plaintext);
         return plaintext;
       });
-    } catch (cause) {
-      if (!(cause instanceof EnvelopeError)) throw cause;
-      throw new LastmileError('CIPHERTEXT_REJECTED', `cannot open the ciphertext: ${cause.message}`, {
-        code: 'INVALID_ARGUMENT',
-        performed: this.#version === 0 ? 'no' : 'yes',
-        cause,
-      });
+    } catch (error) {
+      throw this.#asRejection('open', error);
     }
+  }
+
+  #asRejection(verb: string, cause: unknown): unknown {
+    if (!(cause instanceof EnvelopeError)) return cause;
+    return new LastmileError('CIPHERTEXT_REJECTED', `cannot ${verb} the ciphertext: ${cause.message}`, {
+      code: 'INVALID_ARGUMENT',
+      performed: this.#version === 0 ? 'no' : 'yes',
+      cause,
+    });
   }
 }
 
@@ -192,7 +224,7 @@ async function* checkedChunks(stream: AsyncIterable<unknown>, name: string): Asy
 }
 
 /** Returns an array with a buffer of its own, unlike `Buffer.concat`. */
-function joined(pieces: readonly Buffer[]): Uint8Array {
+function joined(pieces: readonly Uint8Array[]): Uint8Array {
   const whole = new Uint8Array(pieces.reduce((sum, { length }) => sum + length, 0));
   let offset = 0;
   for (const piece of pieces) {

@@ -11,3 +11,4 @@ const sdk = require(process.features.typescript && existsSync(sources) ? sources
 exports.connect = sdk.connect;
 exports.LastmileClient = sdk.LastmileClient;
 exports.LastmileError = sdk.LastmileError;
+exports.LastmileReason = sdk.LastmileReason;

@@ -1,6 +1,7 @@
 /** Implements envelope encryption for data of any size, as docs/reference/ciphertext-formats.md specifies. */
 
 import { createHash, hkdfSync, randomBytes, timingSafeEqual } from 'node:crypto';
+import { isTinkEnvelope, TINK_HINT } from './format-hint.ts';
 import { type ByteReader, EnvelopeError, openFrames, sealAllFrames, sealFrames } from './frames.ts';
 import { isGuessLimited } from './guess-limit.ts';
 
@@ -207,6 +208,7 @@ export async function* openCiphertext(
   }
   const ciphertext = await source.read(MAX_CIPHERTEXT_BYTES + 1);
   if (ciphertext.length > MAX_CIPHERTEXT_BYTES) {
+    if (isTinkEnvelope(ciphertext)) throw new EnvelopeError(TINK_HINT);
     throw new EnvelopeError('the input is not an envelope, and is too long for a direct ciphertext');
   }
   const { buffer, byteOffset, byteLength } = await decrypt(ciphertext, associatedData, 'value');

@@ -26,6 +26,10 @@ type ClientReason = (typeof CLIENT_REASONS)[number];
 
 /** Why a call failed. docs/reference/errors.md describes each reason. */
 export type LastmileReason = Reason | ClientReason;
+/** A constant for each reason, as in `error.reason === LastmileReason.POLICY_DENIED`. */
+export const LastmileReason = Object.freeze(
+  Object.fromEntries([...REASONS, ...CLIENT_REASONS].map((reason) => [reason, reason])),
+) as { readonly [Name in LastmileReason]: Name };
 
 /** gRPC status names, indexed by code. grpc-js has them too, but it is slow to load and many commands never need it. */
 const GRPC_CODES = [

@@ -1,0 +1,73 @@
+/** Calls any unary method of the KeyUse service with its protobuf messages. */
+
+import { declaredMethods, messageType } from '../proto/codec.ts';
+import type { KeyUseDefinition } from '../proto/gen/lastmile/v1/KeyUse.ts';
+import { isGuessLimited } from './envelope/guess-limit.ts';
+import { checkFields, type Fields, type OnUnknownField } from './field-check.ts';
+import { checkedBytes, checkedObject, checkedOptions } from './transport/arguments.ts';
+import { invalidRequest } from './transport/errors.ts';
+import type { CallOptions, RequestContext, Transport } from './transport/transport.ts';
+import { type RequestOf, type ResponseOf, unaryMethod } from './unary-method.ts';
+
+/** Each unary method of `key_use.proto`, with its messages. Field names are in camel case. */
+export type KeyUseMethods = {
+  readonly [Name in Exclude<
+    keyof { [M in keyof KeyUseDefinition as string extends M ? never : M]: M },
+    'SignStream'
+  >]: {
+    readonly request: RequestOf<KeyUseDefinition[Name]>;
+    readonly response: ResponseOf<KeyUseDefinition[Name]>;
+  };
+};
+
+interface SharedFields {
+  readonly ciphertext?: unknown;
+  readonly requestId?: Uint8Array | string;
+  readonly waitForApproval?: boolean;
+  readonly context?: (RequestContext & Pick<CallOptions, 'toolIsDefault'>) | null;
+}
+
+/** @throws LastmileError */
+export function callByName(
+  transport: Transport,
+  name: string,
+  given: unknown,
+  options: CallOptions,
+  onUnknownField: OnUnknownField,
+): Promise<object> {
+  const unary = declaredMethods(['KeyUse']).filter(({ streaming }) => !streaming);
+  const declared = unary.find((method) => method.name === name);
+  if (declared === undefined) {
+    throw invalidRequest(`\`method\` must be one of ${unary.map((method) => method.name).join(', ')}`);
+  }
+  const request = checkedObject(given, 'request') as SharedFields;
+  checkFields(name, request, { fields: fieldsOf(messageType(declared.requestType)) }, onUnknownField);
+  const chargesRetries = isGuessLimited(checkedBytes(request.ciphertext ?? [], 'ciphertext'));
+  const method = { ...unaryMethod('KeyUse', name), chargesRetries };
+  return transport.unary(method, request, withOptionsOf(request, checkedOptions(options)));
+}
+
+/** The transport writes these fields from the call's options, and would otherwise replace the request's own. */
+function withOptionsOf(
+  { requestId, waitForApproval, context }: SharedFields,
+  options: CallOptions,
+): CallOptions {
+  const { toolIsDefault, ...parts } = context ?? {};
+  const set = Object.entries(parts).filter(([, value]) => value !== '');
+  return {
+    ...(requestId?.length ? { requestId } : {}),
+    ...(waitForApproval && { waitForApproval }),
+    toolIsDefault,
+    ...options,
+    context: { ...Object.fromEntries(set), ...options.context },
+  };
+}
+
+function fieldsOf(type: ReturnType<typeof messageType>): Fields {
+  const fields: Record<string, true | Fields> = {};
+  for (const { name } of type.oneofsArray) fields[name] = true;
+  for (const { name, resolvedType } of type.fieldsArray) {
+    fields[name] = resolvedType !== null && 'fieldsArray' in resolvedType ? fieldsOf(resolvedType) : true;
+  }
+  return fields;
+}
