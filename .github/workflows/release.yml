@@ -45,10 +45,13 @@ jobs:
       - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
-      - run: sudo apt-get update && sudo apt-get install -y --no-install-recommends rpm
-      - name: Build the tarball, .deb, .rpm, SBOM and provenance
+      - run: sudo apt-get update && sudo apt-get install -y --no-install-recommends rpm maven
+      - name: Build the tarball, .deb, .rpm, client libraries, SBOM and provenance
         run: |
-          npm run package -- "$RUNNER_TEMP/packages"
+          # The client libraries are the same for every platform, so only one job builds them.
+          options=()
+          if [ "$ARCH" != x64 ]; then options=(--no-clients); fi
+          npm run package -- "$RUNNER_TEMP/packages" "${options[@]}"
           mv "$RUNNER_TEMP/packages/provenance.json" "$RUNNER_TEMP/packages/provenance-linux-$ARCH.json"
       - name: Build the images
         run: |

@@ -1,6 +1,6 @@
 /** Builds the client libraries' files for a release. They are the same for every platform. */
 
-import { cpSync, existsSync, mkdtempDisposableSync } from 'node:fs';
+import { cpSync, mkdtempDisposableSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
 import { run } from './run.ts';
@@ -47,7 +47,9 @@ async function buildGoModule({ source, version, seconds, destination }: ClientBu
   const name = `lastmile-go-${version}.tgz`;
   const members = ['--sort=name', `--mtime=@${seconds}`, '--owner=0', '--group=0', '--numeric-owner'];
   const format = ['--format=gnu', '--mode=u=rwX,go=rX', '--use-compress-program=gzip -n'];
-  await run('tar', [...members, ...format, '-cf', join(destination, name), 'lastmile-go'], { cwd: stage.path });
+  await run('tar', [...members, ...format, '-cf', join(destination, name), 'lastmile-go'], {
+    cwd: stage.path,
+  });
   return [name];
 }
 
@@ -65,9 +67,8 @@ async function buildJar({ source, version, destination }: ClientBuild): Promise<
   );
   const jar = `lastmile-client-${version}.jar`;
   const pom = `lastmile-client-${version}.pom`;
-  const reduced = join(project, 'dependency-reduced-pom.xml');
   cpSync(join(project, 'target', jar), join(destination, jar));
-  cpSync(existsSync(reduced) ? reduced : join(project, 'pom.xml'), join(destination, pom));
+  cpSync(join(project, 'pom.xml'), join(destination, pom));
   return [jar, pom];
 }
 

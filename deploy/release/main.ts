@@ -28,12 +28,13 @@ const program = new Command('release').exitOverride();
 const verb = (name: string, description: string): Command =>
   program.command(name).description(description).argument('[directory]', 'the release directory', 'release');
 
-verb('package', 'Build the tarball, .deb, .rpm, SBOM and provenance for this commit.')
+verb('package', 'Build the tarball, .deb, .rpm, client libraries, SBOM and provenance for this commit.')
   .option('--no-deb', 'skip the .deb')
   .option('--no-rpm', 'skip the .rpm')
-  .action(async (directory: string, flags: { deb: boolean; rpm: boolean }) => {
+  .option('--no-clients', 'skip the client libraries')
+  .action(async (directory: string, flags: { deb: boolean; rpm: boolean; clients: boolean }) => {
     const extras = (['deb', 'rpm'] as const).filter((format) => flags[format]);
-    say((await makeRelease(at(directory), extras)).map((name) => join(directory, name)));
+    say((await makeRelease(at(directory), extras, flags.clients)).map((name) => join(directory, name)));
   });
 
 verb('sign', 'Sign the provenance with a key file. For a key in an HSM, use `lastmile sign-dsse`.')

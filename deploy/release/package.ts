@@ -17,6 +17,7 @@ import { delimiter, dirname, join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { NATIVE_PACKAGE } from '../../hsm-adapters/processes/role-code.ts';
 import { buildTree } from '../build/build.ts';
+import { CLIENT_BUILDERS } from './clients.ts';
 import { type Format, PACKERS, pack } from './formats.ts';
 import { digestOf, STATEMENT_FILE, statementOf } from './provenance.ts';
 import { ReleaseError } from './release-error.ts';
@@ -34,10 +35,15 @@ const git = (...args: string[]): Promise<string> => run('git', args, { cwd: ROOT
 /**
  * @param directory an absolute path, created atomically
  * @param extras the packages to build beside the tarball
+ * @param hasClients whether to build the client libraries
  * @returns the names of the release's files
  * @throws ReleaseError
  */
-export async function makeRelease(directory: string, extras: readonly Format[]): Promise<readonly string[]> {
+export async function makeRelease(
+  directory: string,
+  extras: readonly Format[],
+  hasClients: boolean,
+): Promise<readonly string[]> {
   if (process.platform !== 'linux')
     throw new ReleaseError('BUILD_FAILED', 'the package can only be built on Linux');
   if (existsSync(directory))
@@ -51,6 +57,11 @@ export async function makeRelease(directory: string, extras: readonly Format[]):
     micromamba: 'it fetches the compiler for glibc 2.28; see https://mamba.readthedocs.io',
     ...(extras.includes('deb') && { 'dpkg-deb': 'install dpkg, or pass --no-deb' }),
     ...(extras.includes('rpm') && { rpmbuild: 'install rpm (Debian) or rpm-build (RHEL), or pass --no-rpm' }),
+    ...(hasClients && {
+      mvn: 'install Maven and JDK 17, or pass --no-clients',
+      javac: 'install JDK 17, or pass --no-clients',
+      python3: 'install Python 3.10 or later with pip, or pass --no-clients',
+    }),
   });
   const { commit, seconds } = await committedSource();
   const { version } = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8')) as { version: string };
@@ -69,6 +80,11 @@ export async function makeRelease(directory: string, extras: readonly Format[]):
       fetchNode(ROOT, scratch),
       installSource(source),
     ]);
+    const builders = hasClients ? Object.values(CLIENT_BUILDERS) : [];
+    // These run before the toolchain is on the PATH. Its programs are only for the add-ons.
+    const clients = await together(
+      builders.map((build) => build({ source: ROOT, version, seconds, destination: made })),
+    );
     process.env['PATH'] = `${join(toolchain, 'bin')}${delimiter}${process.env['PATH']}`;
     await run(process.execPath, ['deploy/launcher/addon.cjs', source], {
       cwd: source,
@@ -93,10 +109,17 @@ export async function makeRelease(directory: string, extras: readonly Format[]):
       node: digestOf(process.execPath),
       ...toolchainDigests(toolchain),
     };
-    const tools = await versionsOf(['node', COMPILER, 'gzip', ...formats.map((format) => PACKERS[format])]);
-    write(STATEMENT_FILE, statementOf(made, [...packages, sbom], { commit, platform, inputs, tools }));
+    const tools = await versionsOf([
+      'node',
+      COMPILER,
+      'gzip',
+      ...formats.map((format) => PACKERS[format]),
+      ...(hasClients ? ['npm', 'javac', 'python3'] : []),
+    ]);
+    const files = [...packages, sbom, ...clients.flat()];
+    write(STATEMENT_FILE, statementOf(made, files, { commit, platform, inputs, tools }));
     renameSync(made, directory);
-    return [...packages, sbom, STATEMENT_FILE];
+    return [...files, STATEMENT_FILE];
   } finally {
     rmSync(scratch, { recursive: true });
   }

@@ -63,7 +63,7 @@ describe('the package', () => {
       await guide.run(`PATH=/none '${process.execPath}' deploy/release/main.ts package ../more`),
     ).toEqual({
       code: 1,
-      printed: expect.stringMatching(/^TOOL_MISSING.*micromamba: .*--no-deb.*--no-rpm/s),
+      printed: expect.stringMatching(/^TOOL_MISSING.*micromamba: .*--no-deb.*--no-rpm.*--no-clients/s),
     });
   });
 
@@ -169,8 +169,9 @@ describe('the provenance', () => {
   test('verifies when a key in a file has signed it', async () => {
     await guide.next('Sign', WITHOUT_NPM);
     const printed = await guide.next('Verify', WITHOUT_NPM);
-    for (const ending of ['.tar.gz', '.deb', '.rpm', '.cdx.json'])
+    for (const ending of ['.tar.gz', '.deb', '.rpm', '.cdx.json', '.whl', '.jar', '.pom'])
       expect(printed).toContain(digestOf(fileOf(ending)));
+    expect(printed).toMatch(/lastmile-client-[\d.]+tgz.*lastmile-go-[\d.]+tgz/s);
     expect(guide.left()).toEqual([]);
   });
 

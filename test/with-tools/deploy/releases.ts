@@ -46,7 +46,7 @@ export function cloneInto(directory: string): void {
   execFileSync('sh', ['-c', script], { cwd: directory, env: { PATH: process.env['PATH'], ...env } });
 }
 
-/** Returns the directory of a release that all tests in a run share. It has no .deb or .rpm. Do not modify it. */
+/** Returns the directory of a release that all tests in a run share. It has no .deb, .rpm or client library. Do not modify it. */
 export async function sharedRelease(): Promise<string> {
   const cache = process.env['RUN_CACHE']!;
   // To skip the build while you edit only a test, name a release that outlives the run.
@@ -57,7 +57,7 @@ export async function sharedRelease(): Promise<string> {
     cloneInto(clone);
     // Not through bootstrap.sh: after a change to the lockfile, its `npm ci` would empty the linked node_modules.
     await done(
-      ['sh', '-c', 'umask 022; node deploy/release/main.ts package --no-deb --no-rpm'],
+      ['sh', '-c', 'umask 022; node deploy/release/main.ts package --no-deb --no-rpm --no-clients'],
       { ...process.env, LASTMILE_CACHE: CACHE, INIT_CWD: clone },
       clone,
     );
