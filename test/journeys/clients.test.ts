@@ -3,15 +3,19 @@
 /**
  * The conformance suite of the client libraries. Each is installed outside the checkout, as its users would install it,
  * and driven against a production cluster of two brokers. See clients/driver.ts. The long round is clients-endurance.test.ts.
- * LASTMILE_TEST_CLIENTS=go,python selects languages. Only the rotation and the last test depend on earlier ones.
+ * LASTMILE_TEST_CLIENTS=go,python selects languages, and LASTMILE_JOURNEY_SOURCE=1 skips the broker's packaging.
+ * Only the rotation and the last test depend on earlier ones.
  */
 
 import { createHash, verify, X509Certificate } from 'node:crypto';
-import { statSync } from 'node:fs';
-import { decodeJwt, importSPKI, jwtVerify } from 'jose';
+import { cpSync, statSync } from 'node:fs';
+import { createLocalJWKSet, decodeJwt, importSPKI, jwtVerify } from 'jose';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { codec } from '../../broker/proto/codec.ts';
+import { must, ROOT } from '../counterparts/support.ts';
 import { NetworkPath } from '../fakes/network-path.ts';
 import { SvidIssuer } from '../fakes/svid-files.ts';
+import { startTestContainer } from '../fakes/test-container.ts';
 import { FakeWorkloadApi } from '../fakes/workload-api.ts';
 import { certificateOf, targetOf } from './clients/deployment.ts';
 import { Client, hex } from './clients/driver.ts';
@@ -171,6 +175,231 @@ describe('operations', () => {
         ciphertext,
         associatedData: hex('row 8'),
       });
+    },
+  );
+});
+
+describe('shared data', () => {
+  const ROW = { ...BOUND, key: 'shared/rows' };
+  const FRAME_BYTES = 65_536;
+  const textOf = (sealed: string) => Buffer.from(sealed, 'hex').toString('latin1');
+  const rejected = (text: RegExp) => ({
+    reason: 'CIPHERTEXT_REJECTED',
+    message: expect.stringMatching(text),
+  });
+
+  async function expectAllOpen(rows, version: number): Promise<void> {
+    await inEach(async (reader) => {
+      for (const { writer, sealed, plaintext } of rows) {
+        const opened = await clients[reader].call('open', { ...ROW, sealed });
+        expect([opened.plaintext === plaintext, opened.version], `${writer} to ${reader}`).toEqual([
+          true,
+          version,
+        ]);
+      }
+    });
+  }
+
+  const expectOutstanding = (version: number, total: number) =>
+    eventually(async () =>
+      expect(await deployment.operator.json(`keys outstanding ${ROW.key}@${version}`)).toMatchObject({
+        total: String(total),
+      }),
+    );
+
+  it('each client opens what each other one sealed, before and after `re-encrypt` and `rewrap`', async () => {
+    const { home, operator } = deployment;
+    const rows = [];
+    for (const writer of LANGUAGES) {
+      for (const size of [0, 21, FRAME_BYTES, 2 * FRAME_BYTES + 1]) {
+        const plaintext = hex(Buffer.alloc(size, SECRET));
+        rows.push({ writer, plaintext, ...(await clients[writer].call('seal', { ...ROW, plaintext })) });
+      }
+    }
+    await expectAllOpen(rows, 1);
+    await expectOutstanding(1, rows.length);
+
+    await operator.run(`keys rotate ${ROW.key} --reason scheduled`);
+    await deployment.untilActive(ROW.key, 2);
+    for (const [n, { sealed }] of rows.entries()) home.write(`rows/${n}`, Buffer.from(sealed, 'hex'));
+    await home
+      .as('migrator')
+      .run(`re-encrypt rows --associated-data 'row 7' --encryption-context tenant=äcme`);
+    for (const [n, row] of rows.entries()) row.sealed = hex(home.read(`rows/${n}`));
+    await expectAllOpen(rows, 2);
+    await expectOutstanding(1, 0);
+    await expectOutstanding(2, rows.length);
+
+    await operator.run(`keys rotate ${ROW.key} --reason scheduled`);
+    await deployment.untilActive(ROW.key, 3);
+    // Each client rewraps one row of each writer.
+    for (const [n, row] of rows.entries()) {
+      const client = clients[LANGUAGES[n % LANGUAGES.length]];
+      Object.assign(row, await client.call('rewrap', { ...ROW, sealed: row.sealed }));
+    }
+    await expectOutstanding(2, 0);
+    await expectAllOpen(rows, 3);
+  });
+
+  it.each(LANGUAGES)('%s refuses a moved, changed, truncated or extended envelope', async (language) => {
+    const { sealed } = await clients[language].call('seal', { ...BOUND, plaintext: hex(SECRET) });
+    for (const wrong of [
+      { associatedData: hex('row 8') },
+      { encryptionContext: { tenant: 'other' } },
+      { sealed: sealed.slice(0, -1) + (sealed.endsWith('0') ? '1' : '0') },
+      { sealed: sealed.slice(0, -2) },
+      { sealed: sealed.slice(0, 60) },
+      { sealed: `${sealed}00` },
+    ]) {
+      const { reason } = await clients[language].refusal('open', { ...BOUND, sealed, ...wrong });
+      expect(reason).toBe('CIPHERTEXT_REJECTED');
+    }
+  });
+
+  it.each(LANGUAGES)('%s writes version 4, and can refuse version 3', async (language) => {
+    const profile = deployment.profile(certificateOf(`app/${language}`));
+    const client = await drivers[language].connect({ ...profile, refuseAesEnvelopeV3: true });
+    const { sealed } = await client.call('seal', { ...BOUND, plaintext: message });
+    expect(textOf(sealed)).toMatch(/^lastmile-envelope-v4\n/);
+    for (const reader of [client, ...Object.values(clients)])
+      expect(await reader.call('open', { ...BOUND, sealed })).toMatchObject({ plaintext: message });
+    const older = sealed.replace(hex('envelope-v4'), hex('envelope-v3'));
+    expect(await client.refusal('open', { ...BOUND, sealed: older })).toMatchObject(rejected(/version 3/));
+    await client.call('close');
+  });
+
+  it.each(LANGUAGES)('%s opens and rewraps a direct ciphertext', async (language) => {
+    const client = clients[language];
+    const { ciphertext } = await client.call('encrypt', { ...BOUND, plaintext: message });
+    const { sealed } = await client.call('rewrap', { ...BOUND, sealed: ciphertext });
+    expect(await client.call('open', { ...BOUND, sealed })).toMatchObject({ plaintext: message });
+  });
+
+  it.each(LANGUAGES)('%s names the right call for an envelope', async (language) => {
+    const client = clients[language];
+    for (const plaintext of [message, hex(SECRET.repeat(10_000))]) {
+      const { sealed: ciphertext } = await client.call('seal', { ...BOUND, plaintext });
+      const error = await client.refusal('decrypt', { ...BOUND, ciphertext });
+      expect(error.message).toMatch(/\bopen\b/i);
+      if (plaintext === message) expect(error.reason).toBe('CIPHERTEXT_REJECTED');
+      expect((await client.refusal('reEncrypt', { ...BOUND, ciphertext })).message).toMatch(/rewrap/i);
+    }
+  });
+
+  it.each(SMALL)('every client names Tink for an envelope from Tink in %s', async (language) => {
+    const { key, associatedData } = BOUND;
+    for (const plaintext of [message, hex(SECRET.repeat(10_000))]) {
+      const { ciphertext: sealed } = await clients[language].call('tinkEncrypt', {
+        key,
+        associatedData,
+        plaintext,
+      });
+      for (const reader of LANGUAGES)
+        expect(await clients[reader].refusal('open', { key, associatedData, sealed }), reader).toMatchObject(
+          rejected(/Tink/),
+        );
+    }
+  });
+});
+
+describe('key sets', () => {
+  const key = 'shared/tokens';
+  const keySets = () =>
+    inEach(async (language) => JSON.parse((await clients[language].call('getKeySet', { key })).jwks));
+
+  it('each client verifies every JWT locally through two rotations and a roll-back, until a compromise', async () => {
+    const { operator } = deployment;
+    const tokens = [];
+    const signAndVerifyAll = async (version: number) => {
+      await deployment.untilActive(key, version);
+      for (const sub of LANGUAGES) {
+        const signed = await clients[sub].call('signJwt', {
+          key,
+          claims: { sub, aud: 'bank' },
+          lifetimeSeconds: 3600,
+        });
+        expect(signed.version).toBe(version);
+        tokens.push({ sub, ...signed });
+      }
+      await inEach(async (verifier) => {
+        for (const { sub, jwt } of tokens)
+          expect(await clients[verifier].attempt('verifyJwt', { key, jwt }), verifier).toMatchObject({
+            result: { claims: { sub } },
+          });
+      });
+    };
+
+    await signAndVerifyAll(1);
+    for (const version of [2, 3]) {
+      await operator.run(
+        `keys rotate ${key} --overlap 1s --keep ${version === 2 ? '1s' : '1h'} --reason scheduled`,
+      );
+      // The rotation waits for these fetches, so a verifier that caches its set also knows the new version in time.
+      const cached = await eventually(async () => {
+        const sets = await keySets();
+        for (const { keys } of sets) expect(keys).toHaveLength(version);
+        return sets;
+      });
+      await signAndVerifyAll(version);
+      for (const set of cached) await jwtVerify(tokens.at(-1).jwt, createLocalJWKSet(set));
+    }
+    await operator.run(`keys rotation roll-back ${key} --reason drill`);
+    await signAndVerifyAll(2);
+
+    await operator.run(`keys compromise ${key}@1 --reason drill`);
+    await inEach(async (verifier) => {
+      await clients[verifier].refusal('verifyJwt', { key, jwt: tokens[0].jwt });
+      await clients[verifier].call('verifyJwt', { key, jwt: tokens.at(-1).jwt });
+    });
+  });
+});
+
+describe('fitting in', () => {
+  it.each(LANGUAGES)('%s issues a certificate through its generic entry point', async (language) => {
+    const issue = (key: string) => {
+      const publicKey = { subject: [{ type: 'CN', value: language }] };
+      const request = codec('lastmile.v1.SignCertificateRequest').encode({ key, profile: 'root', publicKey });
+      return { method: 'SignCertificate', request: hex(request) };
+    };
+    const { response } = await clients[language].call('call', issue('shared/ca'));
+    const { certificate } = codec('lastmile.v1.SignCertificateResponse').decode(Buffer.from(response, 'hex'));
+    expect(new X509Certificate(certificate).subject).toBe(`CN=${language}`);
+    expect(await clients[language].refusal('call', issue('forbidden'))).toMatchObject({
+      reason: 'POLICY_DENIED',
+      performed: 'no',
+    });
+  });
+
+  it.each(LANGUAGES)('%s connects from a profile in code, with a default deadline', async (language) => {
+    const { home, ports } = deployment;
+    const { certificate, key } = certificateOf(`app/${language}`);
+    const inline = {
+      target: targetOf(ports),
+      brokerId: spiffeId('lastmile/broker'),
+      certificate: home.read(`.lastmile/${certificate}`).toString(),
+      key: home.read(`.lastmile/${key}`).toString(),
+      trustBundle: home.path('.lastmile/svid/svid_bundle.pem'),
+    };
+    const client = await drivers[language].connect({ inline, defaultDeadlineMs: 1 });
+    // The client has no connection yet, and no handshake and audited signature fit in a millisecond.
+    const { reason } = await client.refusal('sign', { ...SIGN, deadlineMs: undefined });
+    expect(reason).toMatch(/^(DEADLINE_EXCEEDED|BROKER_UNREACHABLE)$/);
+    expect(await verifiesLocally(client, await client.call('sign', SIGN))).toBe(true);
+    await client.call('close');
+  });
+
+  // The other languages' examples are on their pages, and the tests of those pages run them.
+  it.each(LANGUAGES.filter((language) => language === 'typescript'))(
+    "the example in %s passes against the test container's entry point",
+    async (language) => {
+      await using container = await startTestContainer();
+      const cwd = deployment.home.path(`${language}-service/example`);
+      cpSync(`${ROOT}/deploy/examples/ci`, cwd, { recursive: true });
+      const printed = await must(process.execPath, ['--test'], {
+        cwd,
+        env: { LASTMILE_TEST_URL: container.url },
+      });
+      expect(printed).toMatch(/pass 2\n. fail 0/);
     },
   );
 });

@@ -1,8 +1,10 @@
 /** Two production brokers, with the identities, rules and keys that the clients' conformance suite uses. */
 
+import { expect } from 'vitest';
+import { connect } from '../../../broker/client/client.ts';
 import { attestationOf, FakeIssuer } from '../../fakes/issuers.ts';
 import { createCluster } from '../harness/cluster.ts';
-import { type Site, spiffeId } from '../harness/site.ts';
+import { eventually, type Site, spiffeId } from '../harness/site.ts';
 
 export const POD = spiffeId('kubernetes/ns/payments/sa/api');
 export const CREDENTIAL_LIFETIME_MS = 10_000;
@@ -17,6 +19,9 @@ const KEYS = {
   'shared/jwt': SIGNING,
   'shared/data': '--purpose encrypt --algorithm A256GCM',
   'shared/mac': '--purpose mac --algorithm HS256',
+  'shared/ca': SIGNING,
+  'shared/tokens': SIGNING,
+  'shared/rows': '--purpose encrypt --algorithm A256GCM',
   budget: SIGNING,
   hourly: SIGNING,
   paced: SIGNING,
@@ -25,7 +30,7 @@ const KEYS = {
 
 /** Each language has the identities `app/LANGUAGE` and `renewing/LANGUAGE`. */
 function rules() {
-  const workloads = [spiffeId('app/*'), spiffeId('renewing/*'), POD];
+  const workloads = [spiffeId('app/*'), spiffeId('renewing/*'), POD, spiffeId('migrator')];
   const signing = (key: string, terms: object) => ({
     id: key,
     workloads,
@@ -37,10 +42,11 @@ function rules() {
     {
       id: 'shared',
       workloads,
-      keys: ['shared/sign', 'shared/data', 'shared/mac'],
+      keys: ['shared/sign', 'shared/data', 'shared/rows', 'shared/mac'],
       operations: EVERY_OPERATION.filter((operation) => operation !== 'sign-jwt'),
     },
-    { id: 'jwt', workloads, keys: ['shared/jwt'], operations: ['sign-jwt'] },
+    { id: 'jwt', workloads, keys: ['shared/jwt', 'shared/tokens'], operations: ['sign-jwt'] },
+    { id: 'ca', workloads, keys: ['shared/ca'], operations: ['sign-certificate'] },
     signing('budget', { limits: [{ max: 1, per: 'life', by: 'workload' }] }),
     signing('hourly', { limits: [{ max: 1, per: '1h', by: 'workload' }] }),
     signing('paced', { limits: [{ max: 1, per: '2s', by: 'workload' }] }),
@@ -76,6 +82,7 @@ export class Deployment {
     home.write(profile, JSON.stringify({ ...JSON.parse(home.read(profile).toString()), controls }));
     for (const [key, kind] of Object.entries(KEYS)) await operator.run(`keys create ${key} ${kind}`);
     for (const language of languages) await home.addIdentity(`app/${language}`);
+    await home.addIdentity('migrator');
     return deployment;
   }
 
@@ -104,6 +111,17 @@ export class Deployment {
     return (await this.operator.json(`audit query ${filter} --kind key-use --limit 1000`)).entries;
   }
 
+  /** Waits until both brokers use this version for new requests. */
+  async untilActive(key: string, version: number): Promise<void> {
+    const { instance, profile } = this.profile(certificateOf('migrator'));
+    for (const port of this.ports) {
+      await using client = await connect({ instance, profile, target: targetOf([port]) });
+      await eventually(async () =>
+        expect(await client.listKeys({ keys: [key] })).toMatchObject([{ activeVersion: version }]),
+      );
+    }
+  }
+
   vote(verb: 'approve' | 'reject', id: string): Promise<string> {
     const how = verb === 'approve' ? `--ssh-key ${APPROVER}.key --yes` : '--reason unwanted';
     return this.home.as(APPROVER).run(`approvals ${verb} ${id} ${how}`);
@@ -119,6 +137,8 @@ export class Deployment {
       ];
       policy.groups = { approvers: [APPROVER] };
       policy.rules = rules();
+      const root = { id: 'root', issuer: 'self', subject: { CN: '*' }, validity: { max: '1d' } };
+      policy.certificateProfiles = [{ ...root, keyUsage: ['keyCertSign'], ca: { pathLength: 0 } }];
     });
     const people = new FakeIssuer('people');
     for (const site of this.sites) {

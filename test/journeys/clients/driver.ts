@@ -5,13 +5,13 @@
  * each: `{ id, result }` or `{ id, error: { reason, performed, message, metadata, retryAfterMs } }`. Bytes are hex. At the
  * end of its input it closes its clients and returns from `main`, so a thread or socket that a library leaves shows as a hang.
  *
- * Every request has `id`, `op` and `client`, a name for the connection. Key operations also have `key` and `deadlineMs`,
- * and may have `version`, `algorithm`, `context` and `waitForApproval`. The four that take or return a ciphertext may have
+ * Every request has `id`, `op` and `client`, a name for the connection. Key operations also have `key`, and may have
+ * `deadlineMs`, `version`, `algorithm`, `context` and `waitForApproval`. Those that take or return a ciphertext may have
  * `associatedData` and `encryptionContext`.
  *
  * | op | Request | Result |
  * | --- | --- | --- |
- * | connect | instance, profile; workloadApi, an address for the language's SPIFFE library | |
+ * | connect | instance and profile, or inline, a profile as an object; defaultDeadlineMs; refuseAesEnvelopeV3; workloadApi, an address for the language's SPIFFE library | |
  * | close | | |
  * | sign | message or digest; der | signature, version, leafIndex |
  * | verify | message or digest; signature, der | valid, version |
@@ -23,6 +23,12 @@
  * | mac | message | mac, version |
  * | verifyMac | message, mac | valid, version |
  * | getPublicKey | | pem, version |
+ * | seal | plaintext | sealed, version |
+ * | open | sealed | plaintext, version |
+ * | rewrap | sealed | sealed, version |
+ * | getKeySet | | jwks, as JSON text |
+ * | verifyJwt | jwt, with ES256 and the audience `bank` | claims, verified by the language's JWT library with the key set |
+ * | call | method, which is SignCertificate; request, in protobuf | response, in protobuf, from the generic entry point |
  * | tinkEncrypt | plaintext, associatedData | ciphertext, from Tink's KMS envelope AEAD with an AES256_GCM data key |
  * | tinkDecrypt | ciphertext, associatedData | plaintext |
  * | signInForks | message, children | signatures, one from each forked child. Only for Python |

@@ -1,26 +1,72 @@
 // Drives the packaged SDK. See ../driver.ts for the protocol.
 
 import { createInterface } from 'node:readline';
+import { errors } from 'jose';
 import { connect, LastmileError } from 'lastmile-client';
+import protobuf from 'protobufjs';
+import { loadVerifier } from './verifier.mjs';
 
-const BYTES = ['message', 'digest', 'signature', 'plaintext', 'ciphertext', 'associatedData', 'mac'];
+const BYTES = [
+  'message',
+  'digest',
+  'signature',
+  'plaintext',
+  'ciphertext',
+  'associatedData',
+  'mac',
+  'sealed',
+  'request',
+];
 const clients = new Map();
 const respond = (response) => process.stdout.write(`${JSON.stringify(response)}\n`);
 
-async function run({
-  op,
-  client,
-  instance,
-  profile,
-  workloadApi,
-  deadlineMs,
-  context,
-  waitForApproval,
-  der,
-  ...input
-}) {
+const protos = new protobuf.Root();
+protos.resolvePath = (_origin, file) =>
+  `../node_modules/lastmile-client/proto/${file.startsWith('google/') ? 'third-party/' : ''}${file}`;
+protos.loadSync('lastmile/v1/key_use.proto');
+
+/** The operations whose fields differ from those of the SDK's method. */
+const ADAPTED = {
+  async seal(client, input, options) {
+    const { ciphertext, version } = await client.seal(input, options);
+    return { sealed: ciphertext, version };
+  },
+  open: (client, { sealed, ...input }, options) => client.open({ ...input, ciphertext: sealed }, options),
+  async rewrap(client, { sealed, ...input }, options) {
+    const { ciphertext, version } = await client.rewrap({ ...input, ciphertext: sealed }, options);
+    return { sealed: ciphertext, version };
+  },
+  getKeySet: async (client, input, options) => ({
+    jwks: JSON.stringify(await client.getKeySet(input, options)),
+  }),
+  async verifyJwt(client, { key, jwt }) {
+    const verify = await loadVerifier(client, key);
+    return { claims: await verify(jwt) };
+  },
+  async call(client, { method, request }, options) {
+    const response = await client.call(
+      method,
+      protos.lookupType(`${method}Request`).decode(request),
+      options,
+    );
+    return { response: protos.lookupType(`${method}Response`).encode(response).finish() };
+  },
+};
+
+function connectWith({ instance, profile, inline, defaultDeadlineMs, refuseAesEnvelopeV3 }) {
+  const envelopes = refuseAesEnvelopeV3 && { envelopeVersion: 4, refuseAesEnvelopeV3 };
+  return connect({
+    instance,
+    profile: inline ?? profile,
+    deadlineMs: defaultDeadlineMs,
+    strict: true,
+    ...envelopes,
+  });
+}
+
+async function run({ op, client, deadlineMs, context, waitForApproval, der, ...input }) {
   if (op === 'connect') {
-    clients.set(client, await connect({ instance, profile, strict: true }));
+    clients.set(client, await connectWith(input));
     return {};
   }
   if (op === 'close') {
@@ -29,7 +75,12 @@ async function run({
   }
   for (const name of BYTES) if (name in input) input[name] = Buffer.from(input[name], 'hex');
   if (der) input.signatureFormat = 'der';
-  const { log, ...result } = await clients.get(client)[op](input, { deadlineMs, context, waitForApproval });
+  const method = ADAPTED[op] ?? ((sdk, ...args) => sdk[op](...args));
+  const { log, ...result } = await method(clients.get(client), input, {
+    deadlineMs,
+    context,
+    waitForApproval,
+  });
   for (const [name, value] of Object.entries(result)) {
     if (value instanceof Uint8Array) result[name] = Buffer.from(value).toString('hex');
   }
@@ -40,6 +91,7 @@ async function answer({ id, ...request }) {
   try {
     respond({ id, result: await run(request) });
   } catch (error) {
+    if (error instanceof errors.JOSEError) return respond({ id, error: { message: error.message } });
     if (!(error instanceof LastmileError)) throw error;
     const { reason, performed, message, metadata } = error;
     const retryAfterMs = metadata.retry_after && Number.parseFloat(metadata.retry_after) * 1000;
