@@ -79,6 +79,10 @@ describe('with `strict`', () => {
   });
 
   const ARGUMENTS = {
+    call: [
+      ['Sign', odd],
+      ['Sign', {}, odd],
+    ],
     generateRandom: [[1, odd]],
     getReceipt: [[1, odd]],
     withdrawApproval: [['id', odd]],
