@@ -26,7 +26,7 @@ func (c *connection) attest(ctx context.Context) (string, time.Duration, *Error)
 	for _, token := range c.profile.tokens {
 		content, err := readJWT(token.path)
 		if err != nil {
-			return "", 0, unsent("EVIDENCE_UNAVAILABLE", "no JWT from the file %s: %v", token.path, err)
+			return "", 0, unsent(ReasonEvidenceUnavailable, "no JWT from the file %s: %v", token.path, err)
 		}
 		request.Evidence = append(request.Evidence, &pb.Evidence{Kind: token.kind, Content: content})
 	}
@@ -43,7 +43,7 @@ func (c *connection) attest(ctx context.Context) (string, time.Duration, *Error)
 	}
 	request.KeySignature, err = signES256(c.certificate.Load().PrivateKey.(*ecdsa.PrivateKey), signed)
 	if err != nil {
-		return "", 0, unsent("SVID_INVALID", "cannot sign with the certificate's key: %v", err)
+		return "", 0, unsent(ReasonSVIDInvalid, "cannot sign with the certificate's key: %v", err)
 	}
 	response, err := stub.Attest(ctx, request)
 	if err != nil {

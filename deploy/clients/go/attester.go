@@ -43,7 +43,7 @@ func (a *attester) get(ctx context.Context) (string, *Error) {
 		return a.credential, nil
 	}
 	if a.failure == nil {
-		return "", unsent("CREDENTIAL_EXPIRED", "the credential expired before it could be used").asTransient()
+		return "", unsent(ReasonCredentialExpired, "the credential expired before it could be used").asTransient()
 	}
 	failure := *a.failure
 	if failure.RetryAfter > 0 {
@@ -88,7 +88,7 @@ func (a *attester) renew() {
 	// The waiting calls were never sent.
 	a.failure = err.with(PerformedNo)
 	switch err.Reason {
-	case "DEADLINE_EXCEEDED", "CANCELLED", "EVIDENCE_CHALLENGE_INVALID", "EVIDENCE_UNVERIFIABLE":
+	case ReasonDeadlineExceeded, ReasonCancelled, ReasonEvidenceChallengeInvalid, ReasonEvidenceUnverifiable:
 		a.failure.transient = true
 	}
 	pause := rejectionPause
@@ -103,7 +103,7 @@ func (a *attester) renew() {
 // afterFailure discards a credential that the broker no longer accepts, and returns the attempt's error.
 func (a *attester) afterFailure(credential string, err *Error) *Error {
 	switch err.Reason {
-	case "CREDENTIAL_MISSING", "CREDENTIAL_INVALID", "CREDENTIAL_EXPIRED", "CREDENTIAL_REVOKED", "CREDENTIAL_WRONG_HOLDER":
+	case ReasonCredentialMissing, ReasonCredentialInvalid, ReasonCredentialExpired, ReasonCredentialRevoked, ReasonCredentialWrongHolder:
 	default:
 		return err
 	}

@@ -2,7 +2,6 @@ package lastmile
 
 import (
 	"bufio"
-	"bytes"
 	"context"
 	"crypto/rand"
 	"io"
@@ -50,6 +49,18 @@ func unary[In, Out any](method func(pb.KeyUseClient, context.Context, In, ...grp
 	}
 }
 
+// Call calls any unary method of the KeyUse service with the client's identity, retries and errors:
+//
+//	issued, err := lastmile.Call(ctx, client, pb.KeyUseClient.SignCertificate, request)
+func Call[In, Out proto.Message](
+	ctx context.Context,
+	client *Client,
+	method func(pb.KeyUseClient, context.Context, In, ...grpc.CallOption) (Out, error),
+	request In,
+) (Out, error) {
+	return call(ctx, client, request, unary(method))
+}
+
 // call sends a copy of request, with the same request ID in every attempt.
 func call[In, Out proto.Message](ctx context.Context, c *Client, request In, send sender[In, Out]) (Out, error) {
 	var none, response Out
@@ -62,21 +73,33 @@ func call[In, Out proto.Message](ctx context.Context, c *Client, request In, sen
 	}
 	request = proto.CloneOf(request)
 	setRequestID(request)
-	retries := retrier{idempotent: !isGuessLimited(request), waitsForApproval: waitsForApproval(request)}
-	err := retries.run(ctx, func(ctx context.Context) *Error {
+	ciphertext := ciphertextOf(request)
+	// Under maxDecryptions, the broker charges each retry.
+	retries := retrier{idempotent: !isGuessLimited(ciphertext), waitsForApproval: waitsForApproval(request)}
+	attempt := func(ctx context.Context) *Error {
 		return c.attempt(ctx, func(r route) (err *Error) {
 			response, err = send(ctx, r, request)
 			return err
 		})
-	})
+	}
+	ctx, cancel := c.withDeadline(ctx)
+	defer cancel()
+	err := traced(ctx, request, func(ctx context.Context) *Error { return retries.run(ctx, attempt) })
 	if err != nil {
-		return none, err
+		return none, withFormatHint(err, ciphertext)
 	}
 	if ignoresEncryptionContext(request, response) {
-		message := "the broker ignored the encryption context: upgrade every broker"
-		return none, &Error{Reason: "PROTOCOL_MISMATCH", Performed: PerformedYes, Message: message}
+		return none, withheld(ReasonProtocolMismatch, "the broker ignored the encryption context: upgrade every broker")
 	}
 	return response, nil
+}
+
+// withDeadline applies the client's timeout if ctx has no deadline.
+func (c *Client) withDeadline(ctx context.Context) (context.Context, context.CancelFunc) {
+	if _, ok := ctx.Deadline(); ok {
+		return ctx, func() {}
+	}
+	return context.WithTimeout(ctx, c.timeout)
 }
 
 // attempt runs send on the current connection, and prepares the next attempt if it fails.
@@ -102,8 +125,12 @@ func (c *Client) attempt(ctx context.Context, send func(route) *Error) *Error {
 }
 
 func setRequestID(request proto.Message) {
-	// Brokers before 0.5.0 would return the same data key to whoever repeats the ID.
-	if generate, ok := request.(*pb.GenerateDataKeyRequest); ok {
+	// Brokers before 0.5.0 would return the same secret to whoever repeats the ID.
+	switch generate := request.(type) {
+	case *pb.GenerateDataKeyRequest:
+		generate.RequestId = nil
+		return
+	case *pb.GenerateRandomRequest:
 		generate.RequestId = nil
 		return
 	}
@@ -129,14 +156,11 @@ func newRequestID() []byte {
 	return id
 }
 
-// isGuessLimited recognises the ciphertext of a key with maxDecryptions. The broker charges each of its retries.
-func isGuessLimited(request any) bool {
-	r, ok := request.(interface{ GetCiphertext() []byte })
-	if !ok {
-		return false
+func ciphertextOf(request any) []byte {
+	if r, ok := request.(interface{ GetCiphertext() []byte }); ok {
+		return r.GetCiphertext()
 	}
-	header := r.GetCiphertext()
-	return len(header) > 6 && bytes.HasPrefix(header, []byte("LMc")) && header[6] == 3
+	return nil
 }
 
 func waitsForApproval(request any) bool {

@@ -139,3 +139,25 @@ func TestClientSendsNoBandwidthProbe(t *testing.T) {
 		t.Error("sent a probe")
 	}
 }
+
+func TestAnyMethodIsRetriedWithOneRequestID(t *testing.T) {
+	broker := &fakeBroker{refusals: []*status.Status{refusal("BUSY", PerformedNo), refusal("POLICY_DENIED", PerformedNo)}}
+	_, err := Call(patient(t), clientOf(t, broker), pb.KeyUseClient.SignCertificate, &pb.SignCertificateRequest{})
+	wantError(t, err, ReasonPolicyDenied, PerformedNo)
+	if ids := broker.seen(); ids[0] == "" || ids[0] != ids[1] {
+		t.Errorf("got %q", ids)
+	}
+}
+
+func TestRandomBytesAreRequestedWithoutAnID(t *testing.T) {
+	broker := &fakeBroker{}
+	must(Call(patient(t), clientOf(t, broker), pb.KeyUseClient.GenerateRandom, &pb.GenerateRandomRequest{RequestId: newRequestID()}))
+	if id := broker.seen()[0]; id != "" {
+		t.Errorf("got %q", id)
+	}
+}
+
+func TestOldBrokerGivesNoPartialKeySet(t *testing.T) {
+	_, err := clientOf(t, &fakeBroker{}).GetKeySet(patient(t), "payments/jwt")
+	wantError(t, err, ReasonProtocolMismatch, PerformedNo)
+}

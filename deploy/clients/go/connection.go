@@ -123,7 +123,7 @@ func (h handshaker) ClientHandshake(ctx context.Context, authority string, socke
 	certificate, roots, err := h.source(h.profile.trustDomain)
 	if err != nil {
 		// A SPIFFE source may recover.
-		h.handshakeErr.Store(unsent("SVID_INVALID", "%v", err).asTransient())
+		h.handshakeErr.Store(unsent(ReasonSVIDInvalid, "%v", err).asTransient())
 		return nil, nil, err
 	}
 	h.certificate.Store(certificate)
@@ -134,7 +134,7 @@ func (h handshaker) ClientHandshake(ctx context.Context, authority string, socke
 		InsecureSkipVerify: true,
 		VerifyConnection: func(state tls.ConnectionState) error {
 			if err := verifyBroker(state.PeerCertificates, roots, h.profile.brokerID); err != nil {
-				return unsent("BROKER_UNTRUSTED", "refused to connect to %s: %v", h.target, err)
+				return unsent(ReasonBrokerUntrusted, "refused to connect to %s: %v", h.target, err)
 			}
 			return nil
 		},
@@ -153,7 +153,7 @@ func explainHandshake(err error, target string) *Error {
 		return untrusted
 	}
 	if _, ok := errors.AsType[tls.RecordHeaderError](err); ok {
-		return unsent("PROTOCOL_MISMATCH", "%s does not speak TLS 1.3: %v", target, err)
+		return unsent(ReasonProtocolMismatch, "%s does not speak TLS 1.3: %v", target, err)
 	}
 	return unreachable("the TLS handshake with %s failed: %v", target, err)
 }

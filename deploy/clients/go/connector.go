@@ -54,7 +54,7 @@ func (c *connector) retain() (*connection, *Error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.isClosed {
-		return nil, unsent("CLIENT_CLOSED", "the client was closed")
+		return nil, unsent(ReasonClientClosed, "the client was closed")
 	}
 	if c.current != nil && c.current.isLost() {
 		c.retire(c.current)
@@ -87,7 +87,7 @@ func (c *connector) finishDial(conn *connection, err *Error) {
 	conn.dialErr = err
 	// A gateway that exits during a handshake looks like a rejection, but only a rejection repeats.
 	if err == errRejected && c.wasRejected {
-		conn.dialErr = unsent("SVID_UNTRUSTED", "the broker at %s rejected the client certificate: its operational log names "+
+		conn.dialErr = unsent(ReasonSVIDUntrusted, "the broker at %s rejected the client certificate: its operational log names "+
 			"the failed check; a token without a certificate needs attestation.self_signed", conn.target)
 	}
 	c.wasRejected = c.wasRejected || err == errRejected
@@ -97,7 +97,7 @@ func (c *connector) finishDial(conn *connection, err *Error) {
 
 // afterFailure leaves a connection on which the next attempt would fail too, and returns the attempt's error.
 func (c *connector) afterFailure(conn *connection, err *Error) *Error {
-	concernsCertificate := strings.HasPrefix(err.Reason, "SVID_") || err.Reason == "CREDENTIAL_FROZEN"
+	concernsCertificate := strings.HasPrefix(err.Reason, "SVID_") || err.Reason == ReasonCredentialFrozen
 	isRenewed := concernsCertificate && conn.hasNewerCertificate()
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -114,10 +114,10 @@ func (c *connector) afterFailure(conn *connection, err *Error) *Error {
 
 func (c *connector) mayAffectOneBroker(reason string) bool {
 	switch reason {
-	case "STATE_UNAVAILABLE":
+	case ReasonStateUnavailable:
 		// The broker belongs to a cluster, so a single target may be a load balancer.
 		return true
-	case "AUDIT_UNAVAILABLE", "TOKEN_UNREACHABLE", "DEADLINE_EXCEEDED":
+	case ReasonAuditUnavailable, ReasonTokenUnreachable, ReasonDeadlineExceeded:
 		return len(c.profile.targets) > 1
 	}
 	return false

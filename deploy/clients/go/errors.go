@@ -24,7 +24,7 @@ const (
 
 // Error is the type of every error that this package returns. Match on Reason, never on Message.
 type Error struct {
-	// Reason, such as POLICY_DENIED, is one of those in docs/reference/errors.md.
+	// Reason is one of the Reason constants, such as [ReasonPolicyDenied].
 	Reason    string
 	Performed Performed
 	// RetryAfter is the time until a rate limit refills. It is 0 for other errors and for an exhausted budget.
@@ -44,9 +44,9 @@ func (e *Error) Error() string {
 // Is makes DEADLINE_EXCEEDED and CANCELLED match the errors of package context.
 func (e *Error) Is(target error) bool {
 	switch e.Reason {
-	case "DEADLINE_EXCEEDED":
+	case ReasonDeadlineExceeded:
 		return target == context.DeadlineExceeded
-	case "CANCELLED":
+	case ReasonCancelled:
 		return target == context.Canceled
 	}
 	return false
@@ -71,19 +71,24 @@ func unsent(reason, format string, args ...any) *Error {
 	return &Error{Reason: reason, Performed: PerformedNo, Message: fmt.Sprintf(format, args...)}
 }
 
+// withheld returns the error of a call whose key use succeeded, but whose result must not be used.
+func withheld(reason, format string, args ...any) *Error {
+	return unsent(reason, format, args...).with(PerformedYes)
+}
+
 func invalid(format string, args ...any) *Error {
-	return unsent("REQUEST_INVALID", format, args...)
+	return unsent(ReasonRequestInvalid, format, args...)
 }
 
 func unreachable(format string, args ...any) *Error {
-	return unsent("BROKER_UNREACHABLE", format, args...).asTransient()
+	return unsent(ReasonBrokerUnreachable, format, args...).asTransient()
 }
 
 // connectionLost returns the error of a request whose connection or stream broke.
 func connectionLost(cause string, performed Performed) *Error {
 	err := unreachable("the connection to the broker broke: %s", cause).with(performed)
 	if performed != PerformedNo {
-		err.Reason = "CONNECTION_LOST"
+		err.Reason = ReasonConnectionLost
 	}
 	return err
 }
@@ -91,9 +96,9 @@ func connectionLost(cause string, performed Performed) *Error {
 // interrupted returns the error of a call that was cancelled or whose deadline has passed.
 func interrupted(ctx context.Context, performed Performed) *Error {
 	if errors.Is(ctx.Err(), context.Canceled) {
-		return &Error{Reason: "CANCELLED", Performed: performed, Message: "the caller cancelled the call"}
+		return &Error{Reason: ReasonCancelled, Performed: performed, Message: "the caller cancelled the call"}
 	}
-	return &Error{Reason: "DEADLINE_EXCEEDED", Performed: performed, Message: "no answer before the deadline"}
+	return &Error{Reason: ReasonDeadlineExceeded, Performed: performed, Message: "no answer before the deadline"}
 }
 
 // fromStatus converts a gRPC status. performed applies if gRPC made the status itself, so that it has no ErrorInfo.
@@ -110,9 +115,9 @@ func fromStatus(ctx context.Context, failure *status.Status, performed Performed
 	case codes.Unavailable, codes.Canceled:
 		return connectionLost(failure.Message(), performed)
 	case codes.Unimplemented:
-		return unsent("PROTOCOL_MISMATCH", "the server does not know this method: check that target is a workload listener")
+		return unsent(ReasonProtocolMismatch, "the server does not know this method: check that target is a workload listener")
 	}
-	return &Error{Reason: "INTERNAL", Performed: performed, Message: failure.Message()}
+	return &Error{Reason: ReasonInternal, Performed: performed, Message: failure.Message()}
 }
 
 // detail returns the status's first detail of type T, or nil.
@@ -136,16 +141,16 @@ func fromBroker(info *errdetails.ErrorInfo, logged *errdetails.RequestInfo, mess
 	}
 	delete(err.Metadata, "performed")
 	switch err.Reason {
-	case "BUSY", "TOKEN_UNREACHABLE", "AUDIT_UNAVAILABLE", "STATE_UNAVAILABLE":
+	case ReasonBusy, ReasonTokenUnreachable, ReasonAuditUnavailable, ReasonStateUnavailable:
 		err.transient = true
-	case "APPROVAL_REQUIRED":
+	case ReasonApprovalRequired:
 		err.transient = err.Metadata["ask_again"] == "true"
-	case "RATE_LIMITED":
+	case ReasonRateLimited:
 		if wait, malformed := time.ParseDuration(err.Metadata["retry_after"]); malformed == nil {
 			err.RetryAfter = wait
 			err.transient = err.Performed == PerformedNo
 		}
-	case "POLICY_DENIED":
+	case ReasonPolicyDenied:
 		if needs := err.Metadata["needs"]; needs != "" {
 			err.Message += "; this library cannot supply " + needs + ", but lastmile-agent can"
 		}

@@ -41,8 +41,10 @@ func must[T any](value T, err error) T {
 }
 
 // patient returns a context whose deadline only ends a test that hangs.
-func patient(t *testing.T) context.Context {
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+func patient(t *testing.T) context.Context { return within(t, 2*time.Minute) }
+
+func within(t *testing.T, timeout time.Duration) context.Context {
+	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	t.Cleanup(cancel)
 	return ctx
 }
@@ -136,11 +138,11 @@ func (s site) connect(changes map[string]any, with ...Option) (*Client, error) {
 	return client, err
 }
 
-func (s site) serve(broker *fakeBroker, config *tls.Config) string {
+func (s site) serve(broker pb.KeyUseServer, config *tls.Config) string {
 	return s.serveWith(broker, credentials.NewTLS(config))
 }
 
-func (s site) serveWith(broker *fakeBroker, transport credentials.TransportCredentials) string {
+func (s site) serveWith(broker pb.KeyUseServer, transport credentials.TransportCredentials) string {
 	listener := must(net.Listen("tcp", "127.0.0.1:0"))
 	server := grpc.NewServer(grpc.Creds(transport))
 	pb.RegisterKeyUseServer(server, broker)
@@ -153,9 +155,9 @@ func presenting(certificate *tls.Certificate) *tls.Config {
 	return &tls.Config{Certificates: []tls.Certificate{*certificate}}
 }
 
-func clientOf(t *testing.T, broker *fakeBroker) *Client {
+func clientOf(t *testing.T, broker pb.KeyUseServer, with ...Option) *Client {
 	s := newSite(t)
-	return must(s.connect(map[string]any{"target": s.serve(broker, presenting(issue(s.ca, testBroker)))}))
+	return must(s.connect(map[string]any{"target": s.serve(broker, presenting(issue(s.ca, testBroker)))}, with...))
 }
 
 // fakeBroker records its unary requests. It ignores encryption contexts, as an old broker does.
@@ -197,4 +199,32 @@ func (b *fakeBroker) Decrypt(_ context.Context, r *pb.DecryptRequest) (*pb.Decry
 
 func (b *fakeBroker) GenerateDataKey(_ context.Context, r *pb.GenerateDataKeyRequest) (*pb.GenerateDataKeyResponse, error) {
 	return &pb.GenerateDataKeyResponse{}, b.record(r.RequestId)
+}
+
+func (b *fakeBroker) GenerateRandom(_ context.Context, r *pb.GenerateRandomRequest) (*pb.GenerateRandomResponse, error) {
+	return &pb.GenerateRandomResponse{}, b.record(r.RequestId)
+}
+
+func (b *fakeBroker) SignCertificate(_ context.Context, r *pb.SignCertificateRequest) (*pb.SignCertificateResponse, error) {
+	return &pb.SignCertificateResponse{}, b.record(r.RequestId)
+}
+
+// GetPublicKey returns no key set, as an old broker does.
+func (b *fakeBroker) GetPublicKey(context.Context, *pb.GetPublicKeyRequest) (*pb.GetPublicKeyResponse, error) {
+	return &pb.GetPublicKeyResponse{Jwk: "{}"}, nil
+}
+
+// contextBroker hands the context of each Mac request to the test.
+type contextBroker struct {
+	pb.UnimplementedKeyUseServer
+	contexts chan context.Context
+}
+
+func newContextBroker() *contextBroker {
+	return &contextBroker{contexts: make(chan context.Context, 8)}
+}
+
+func (b *contextBroker) Mac(ctx context.Context, _ *pb.MacRequest) (*pb.MacResponse, error) {
+	b.contexts <- ctx
+	return &pb.MacResponse{}, nil
 }

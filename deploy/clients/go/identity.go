@@ -59,7 +59,7 @@ func requireID(source Source, id string) Source {
 func readPEM(field string, file *location) ([]byte, error) {
 	text, err := file.read()
 	if err != nil {
-		return nil, unsent("SVID_MISSING", "%s: %v", field, err)
+		return nil, unsent(ReasonSVIDMissing, "%s: %v", field, err)
 	}
 	// Concatenated files can have a byte-order mark before each block.
 	return bytes.ReplaceAll(text, []byte("\ufeff"), []byte("\n")), nil

@@ -54,8 +54,10 @@ func exists(path string) bool {
 // readText reads a file without the byte-order mark that some editors add.
 func readText(path string) ([]byte, error) {
 	text, err := os.ReadFile(path)
-	return bytes.TrimPrefix(text, []byte("\ufeff")), err
+	return withoutBOM(text), err
 }
+
+func withoutBOM(text []byte) []byte { return bytes.TrimPrefix(text, []byte("\ufeff")) }
 
 // readProfile reads client/NAME.json. hasSource is true if the caller supplies the SVID.
 func readProfile(instance, name string, hasSource bool) (*profile, error) {
@@ -75,25 +77,30 @@ func readProfile(instance, name string, hasSource bool) (*profile, error) {
 		const advice = "select its instance with WithInstance or LASTMILE_INSTANCE"
 		return nil, fmt.Errorf("cannot read the profile: open %s: %w; %s", file, withoutPath(err), advice)
 	}
+	return parseProfile(text, file, instance, hasSource)
+}
+
+// parseProfile validates a profile's JSON. Its errors call the profile origin.
+func parseProfile(text []byte, origin, instance string, hasSource bool) (*profile, error) {
 	var fields map[string]any
 	if err := json.Unmarshal(text, &fields); err != nil {
 		// The parser's message quotes the text.
 		if syntax, ok := errors.AsType[*json.SyntaxError](err); ok {
-			return nil, fmt.Errorf("%s is not a JSON object in UTF-8: invalid syntax at byte %d", file, syntax.Offset)
+			return nil, fmt.Errorf("%s is not a JSON object in UTF-8: invalid syntax at byte %d", origin, syntax.Offset)
 		}
-		return nil, fmt.Errorf("%s is not a JSON object in UTF-8", file)
+		return nil, fmt.Errorf("%s is not a JSON object in UTF-8", origin)
 	}
 	p := &profile{}
 	for _, field := range slices.Sorted(maps.Keys(fields)) {
 		if err := p.set(field, fields[field], instance, hasSource); err != nil {
-			return nil, fmt.Errorf("%s: %s: %w", file, field, err)
+			return nil, fmt.Errorf("%s: %s: %w", origin, field, err)
 		}
 	}
 	if err := p.checkOneIdentity(hasSource); err != nil {
-		return nil, fmt.Errorf("%s: %w", file, err)
+		return nil, fmt.Errorf("%s: %w", origin, err)
 	}
 	if field := p.missingField(hasSource); field != "" {
-		return nil, fmt.Errorf("%s: %s: is missing", file, field)
+		return nil, fmt.Errorf("%s: %s: is missing", origin, field)
 	}
 	return p, nil
 }

@@ -7,9 +7,8 @@ import (
 )
 
 const (
-	defaultTimeout = 5 * time.Second
-	baseBackoff    = 20 * time.Millisecond
-	maxBackoff     = time.Second
+	baseBackoff = 20 * time.Millisecond
+	maxBackoff  = time.Second
 	// A broker ends a wait at most 2 s before the deadline. With more time left, its own max_deadline ended it.
 	resumeMargin = 2500 * time.Millisecond
 )
@@ -25,13 +24,9 @@ type retrier struct {
 	hasResumed bool
 }
 
-// run repeats attempt until it succeeds, its error is permanent, or the next one would start after the deadline.
+// run repeats attempt until it succeeds, its error is permanent, or the next one would start after the deadline,
+// which ctx must have.
 func (r *retrier) run(ctx context.Context, attempt func(context.Context) *Error) *Error {
-	if _, ok := ctx.Deadline(); !ok {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, defaultTimeout)
-		defer cancel()
-	}
 	deadline, _ := ctx.Deadline()
 	var previous *Error
 	for ctx.Err() == nil {
@@ -40,7 +35,7 @@ func (r *retrier) run(ctx context.Context, attempt func(context.Context) *Error)
 			return nil
 		}
 		// An outage must not appear as DEADLINE_EXCEEDED only because jitter started a retry just before the deadline.
-		if previous != nil && err.Reason == "DEADLINE_EXCEEDED" && err.Performed == PerformedNo && ctx.Err() != nil {
+		if previous != nil && err.Reason == ReasonDeadlineExceeded && err.Performed == PerformedNo && ctx.Err() != nil {
 			return r.report(previous)
 		}
 		if !r.mayRetry(err, time.Until(deadline)) {
@@ -69,15 +64,15 @@ func (r *retrier) mayRetry(err *Error, left time.Duration) bool {
 	if err.Performed != PerformedNo && !r.idempotent {
 		return false
 	}
-	if !r.waitsForApproval || err.Reason == "RATE_LIMITED" {
+	if !r.waitsForApproval || err.Reason == ReasonRateLimited {
 		return err.transient
 	}
 	r.hasResumed = true
-	isOpen := err.Reason == "APPROVAL_REQUIRED" && err.Metadata["state"] == "open"
+	isOpen := err.Reason == ReasonApprovalRequired && err.Metadata["state"] == "open"
 	if isOpen {
 		r.retries = 0
 	}
-	isCutShort := isOpen || err.Reason == "DEADLINE_EXCEEDED" || err.Reason == "CANCELLED"
+	isCutShort := isOpen || err.Reason == ReasonDeadlineExceeded || err.Reason == ReasonCancelled
 	return err.transient || (isCutShort && left > resumeMargin)
 }
 

@@ -45,7 +45,7 @@ func TestRetries(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				started := time.Now()
 				left := append(c.failures, nil)
-				err := c.retrier.run(t.Context(), func(context.Context) (next *Error) {
+				err := c.retrier.run(within(t, defaultTimeout), func(context.Context) (next *Error) {
 					next, left = left[0], left[1:]
 					return next
 				})
@@ -63,7 +63,7 @@ func TestOutageIsReportedAlthoughTheLastRetryTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		started := time.Now()
 		r := &retrier{}
-		err := r.run(t.Context(), func(ctx context.Context) *Error {
+		err := r.run(within(t, defaultTimeout), func(ctx context.Context) *Error {
 			if r.retries < 3 {
 				return unreachable("down")
 			}

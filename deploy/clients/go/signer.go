@@ -19,7 +19,7 @@ import (
 // Signer is a crypto.Signer for an ECDSA, RSA or Ed25519 key. It signs with one version, so that its signatures match
 // Public after a rotation. Set its fields before the first use.
 type Signer struct {
-	// Timeout limits each signature. The default is 5 seconds.
+	// Timeout limits each signature. The default is the client's.
 	Timeout time.Duration
 	// WaitForApproval makes Sign wait for an approval, within Timeout.
 	WaitForApproval bool
@@ -29,6 +29,7 @@ type Signer struct {
 	client    *Client
 	key       string
 	version   uint32
+	kid       string
 	algorithm string
 	public    publicKey
 }
@@ -42,7 +43,7 @@ func (c *Client) Signer(ctx context.Context, key string, public crypto.PublicKey
 	if public == nil || (err == nil && active.public.Equal(public)) {
 		return active, err
 	}
-	watched, err := call(ctx, c, &pb.WatchKeysRequest{Keys: []string{key}, Passive: true}, unary(pb.KeyUseClient.WatchKeys))
+	watched, err := Call(ctx, c, pb.KeyUseClient.WatchKeys, &pb.WatchKeysRequest{Keys: []string{key}, Passive: true})
 	if err != nil {
 		return nil, err
 	}
@@ -76,11 +77,17 @@ func (c *Client) signer(ctx context.Context, request *pb.GetPublicKeyRequest) (*
 	if !ok || len(found.Algorithms) == 0 {
 		return nil, invalid("%s is not an ECDSA, RSA or Ed25519 key that crypto/x509 can read", request.Key)
 	}
-	return &Signer{client: c, key: request.Key, version: found.Version, algorithm: found.Algorithms[0], public: public}, nil
+	return &Signer{client: c, key: request.Key, version: found.Version, kid: found.Kid, algorithm: found.Algorithms[0], public: public}, nil
 }
 
 // Public returns the public key of the pinned version.
 func (s *Signer) Public() crypto.PublicKey { return s.public }
+
+// Version returns the pinned version.
+func (s *Signer) Version() uint32 { return s.version }
+
+// KeyID returns the pinned version's kid, as in [Client.GetKeySet]: the RFC 7638 thumbprint of its public key.
+func (s *Signer) KeyID() string { return s.kid }
 
 // Sign signs a SHA-2 digest, or with Ed25519 the message itself. It fails with KEY_UNUSABLE once the version is deactivated.
 func (s *Signer) Sign(_ io.Reader, digest []byte, opts crypto.SignerOpts) ([]byte, error) {
@@ -88,7 +95,7 @@ func (s *Signer) Sign(_ io.Reader, digest []byte, opts crypto.SignerOpts) ([]byt
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), cmp.Or(s.Timeout, defaultTimeout))
+	ctx, cancel := context.WithTimeout(context.Background(), cmp.Or(s.Timeout, s.client.timeout))
 	defer cancel()
 	response, err := s.client.Sign(ctx, request)
 	return response.GetSignature(), err

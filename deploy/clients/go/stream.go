@@ -145,6 +145,7 @@ func (s *signStreams) write(stream *signStream, pipe pb.KeyUse_SignStreamClient)
 		}
 		deadline, _ := call.ctx.Deadline()
 		call.message.TimeoutMs = uint32(min(max(time.Until(deadline).Milliseconds(), 1), math.MaxInt32))
+		call.message.Traceparent = streamedTraceparent(call.ctx)
 		// Recv reports the failure.
 		if pipe.Send(call.message) != nil {
 			return

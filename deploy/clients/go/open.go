@@ -1,0 +1,75 @@
+package lastmile
+
+import (
+	"context"
+
+	"google.golang.org/protobuf/proto"
+
+	pb "lastmile.example/lastmile/lastmilev1"
+)
+
+// Open decrypts an envelope from any Lastmile client, or a ciphertext of [Client.Encrypt]. It needs the operation
+// decrypt. AssociatedData and EncryptionContext must match those used to seal.
+func (c *Client) Open(ctx context.Context, request *pb.DecryptRequest) (*pb.DecryptResponse, error) {
+	if request.GetRaw() != nil {
+		return nil, invalid("Open reads only Lastmile's formats: for Raw, call Decrypt")
+	}
+	e, err := c.readStored(request.GetCiphertext())
+	if err != nil {
+		return nil, err
+	}
+	if e == nil {
+		return c.openDirect(ctx, request)
+	}
+	unwrap := proto.CloneOf(request)
+	unwrap.Ciphertext = e.wrapped
+	unwrap.AssociatedData = e.version.label(request.AssociatedData)
+	response, err := c.Decrypt(ctx, unwrap)
+	if err != nil {
+		return nil, err
+	}
+	dataKey := response.Plaintext
+	defer clear(dataKey)
+	if response.Plaintext, err = e.open(dataKey, request.AssociatedData); err != nil {
+		return nil, withheld(ReasonCiphertextRejected, "%v", err)
+	}
+	return response, nil
+}
+
+func (c *Client) openDirect(ctx context.Context, request *pb.DecryptRequest) (*pb.DecryptResponse, error) {
+	response, err := c.Decrypt(ctx, request)
+	if err != nil {
+		return nil, err
+	}
+	// Whoever can write to the database could store an envelope's wrapped key as a value.
+	if len(response.Plaintext) == dataKeyBytes && isLabel(request.AssociatedData) {
+		clear(response.Plaintext)
+		return nil, withheld(ReasonCiphertextRejected, "this may be the data key of an envelope; if it is a value, call Decrypt")
+	}
+	return response, nil
+}
+
+// readStored checks a value before any of it goes to the broker. It returns nil for what may be a direct ciphertext.
+func (c *Client) readStored(stored []byte) (*envelope, error) {
+	if isTinkEnvelope(stored) {
+		return nil, unsent(ReasonCiphertextRejected, tinkHint)
+	}
+	if !isEnvelope(stored) {
+		if len(stored) > maxDirectBytes {
+			return nil, unsent(ReasonCiphertextRejected, "the input is not an envelope, and is too long for a direct ciphertext")
+		}
+		return nil, nil
+	}
+	e, err := parseEnvelope(stored)
+	if err != nil {
+		return nil, unsent(ReasonCiphertextRejected, "%v", err)
+	}
+	if e.evadesGuessLimit() {
+		return nil, unsent(ReasonCiphertextRejected, "a key with maxDecryptions cannot protect an envelope of version %d", e.version)
+	}
+	if c.refusesAESV3 && e.isAESV3() {
+		const message = "this client refuses envelopes of version 3 under an AES key: this one was not converted, or is forged"
+		return nil, unsent(ReasonCiphertextRejected, message)
+	}
+	return e, nil
+}
