@@ -1,21 +1,44 @@
 import { spawn } from 'node:child_process';
 import { verify } from 'node:crypto';
-import { mkdtemp, readFile, rm } from 'node:fs/promises';
+import { appendFile, mkdtemp, readFile, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
+import { CLIENT_REASONS } from '../../broker/client/transport/errors.ts';
+import { REASONS } from '../../broker/proto/reasons.ts';
 import { Guide } from '../fakes/guide.ts';
 import { type RunningInstance, startInstance } from '../fakes/instance.ts';
 import { allowPayments, workload } from '../fakes/instance-clients.ts';
+import { startTestContainer } from '../fakes/test-container.ts';
+import { releasedClient } from '../journeys/clients/released.ts';
 import { GO_LIBRARY, goExample } from './go-program.ts';
 import { counterpart, GO, HERE, must, put, ROOT, run } from './support.ts';
 
 /** With an empty build cache, a test compiles gRPC. */
 const BUILD_MS = 900_000;
-/** It pins Tink and go-spiffe. */
+/** It pins Tink, go-spiffe and golang-jwt. */
 const DRIVER_MODULE = join(ROOT, 'test/journeys/clients/go/go.mod');
 const EMPTY_MODULE = 'module service.example/service\ngo 1.26\n';
+const JWT_RULE = `
+  - id: go-jwts
+    workloads: [spiffe://example.org/ns/payments/sa/api]
+    keys: ["go-jwts/*"]
+    operations: [sign-jwt]
+`;
+
+async function prepare(directory: string): Promise<void> {
+  await allowPayments(directory, 'go', 'go/*');
+  await appendFile(join(directory, 'policy.yaml'), JWT_RULE);
+}
+
+test('the Go library has a constant for each reason', async () => {
+  const source = await readFile(join(GO_LIBRARY, 'reasons.go'), 'utf8');
+  const constants = [...source.matchAll(/\tReason(\w+) += "(\w+)"/g)];
+  expect(Object.fromEntries(constants.map(([, name, value]) => [value, name.toUpperCase()]))).toEqual(
+    Object.fromEntries([...REASONS, ...CLIENT_REASONS].map((reason) => [reason, reason.replaceAll('_', '')])),
+  );
+});
 
 counterpart('the Go library', [GO], () => {
   let instance: RunningInstance;
@@ -25,11 +48,16 @@ counterpart('the Go library', [GO], () => {
   let installCommands: string;
   let signerProgram: string;
 
-  /** Makes a module with this main.go, and installs the library as the page says. */
-  async function service(name: string, source: string, module = EMPTY_MODULE): Promise<string> {
+  /** Makes a module with this source file, and installs the library as the page says. */
+  async function service(
+    name: string,
+    source: string,
+    module = EMPTY_MODULE,
+    file = 'main.go',
+  ): Promise<string> {
     const cwd = join(scratch, name);
     await put(join(cwd, 'go.mod'), module);
-    await put(join(cwd, 'main.go'), source);
+    await put(join(cwd, file), source);
     await must('bash', ['-ec', installCommands], { cwd });
     return cwd;
   }
@@ -41,10 +69,10 @@ counterpart('the Go library', [GO], () => {
 
   beforeAll(async () => {
     scratch = await mkdtemp(join(tmpdir(), 'lastmile-go-library-'));
-    instance = await startInstance({ prepare: (directory) => allowPayments(directory, 'go', 'go/*') });
+    instance = await startInstance({ prepare });
     env = { LASTMILE_INSTANCE: instance.directory };
     guide = new Guide('docs/integrations/go-library.md', { cwd: instance.directory, env });
-    installCommands = guide.take('Install', { '/path/to/lastmile/': ROOT });
+    installCommands = guide.take('Install', { '/path/to/release': await releasedClient('go') });
     const source = await readFile(join(HERE, 'library-signer/main.go'), 'utf8');
     signerProgram = await build(await service('signer', source));
   }, BUILD_MS);
@@ -81,9 +109,13 @@ counterpart('the Go library', [GO], () => {
   });
 
   test("the page's program works, and needs neither Tink nor go-spiffe", { timeout: BUILD_MS }, async () => {
-    const cwd = await service('first', guide.take('Sign and encrypt'));
+    const endOfMain = '}\n\nfunc check';
+    const source = guide.take('Sign and encrypt', {
+      [endOfMain]: `${guide.take('Envelopes')}\n${endOfMain}`,
+    });
+    const cwd = await service('first', source);
     const printed = await must(await build(cwd), [], { env });
-    const [, signature] = /^version 1 signed (\w+)\ncard number\n$/.exec(printed);
+    const [, signature] = /^version 1 signed (\w+)\ncard number\nwrapped by version 1\n$/.exec(printed);
     expect(await verifies(signature)).toBe(true);
     expect(await readFile(join(cwd, 'go.mod'), 'utf8')).not.toMatch(/tink|spiffe/);
   });
@@ -100,18 +132,39 @@ counterpart('the Go library', [GO], () => {
 
   test("the page's fragments compile", { timeout: BUILD_MS }, async () => {
     const source = `package main
-import ("context"; "crypto/tls"; "crypto/x509"; "errors"; "log"; "time"
+import ("context"; "crypto/tls"; "crypto/x509"; "errors"; "log"; "os"; "time"
   "github.com/spiffe/go-spiffe/v2/workloadapi"
   "lastmile.example/lastmile"; "lastmile.example/lastmile/spiffe"; pb "lastmile.example/lastmile/lastmilev1")
-var (ctx context.Context; client *lastmile.Client; request *pb.SignRequest; leaf *x509.Certificate; config tls.Config)
+var (ctx context.Context; client *lastmile.Client; request *pb.SignRequest; leaf *x509.Certificate; config tls.Config; csr []byte)
 func check(error) {}
 func main() {
   { ${guide.take('Identity')}; client.Close() }
+  { ${guide.take('Identity')}; client.Close() }
+  { ${guide.take('Other methods')} }
   { ${guide.take('Errors')} }
   { ${guide.take('crypto.Signer')} }
 }`;
     const cwd = await service('fragments', source, await readFile(DRIVER_MODULE, 'utf8'));
     expect(await run('go', ['vet', '-trimpath', '.'], { cwd })).toMatchObject({ code: 0 });
+  });
+
+  test('golang-jwt verifies ECDSA, RSA and Ed25519 tokens with the key set', {
+    timeout: BUILD_MS,
+  }, async () => {
+    const cwd = await service('tokens', guide.take('Verify JWTs'), await readFile(DRIVER_MODULE, 'utf8'));
+    const verified = 'verified order-42\n';
+    expect(await must('bash', ['-ec', guide.take('Verify JWTs')], { cwd, env })).toBe(verified);
+    await keys('create go-jwts/ed --purpose sign --algorithm Ed25519');
+    expect(await must(join(cwd, 'tokens'), ['go-jwts/ed', 'EdDSA'], { env })).toBe(verified);
+    await keys('create go-jwts/rsa --purpose sign --algorithm RS256 --algorithm PS256');
+    expect(await must(join(cwd, 'tokens'), ['go-jwts/rsa', 'PS256'], { env })).toBe(verified);
+  });
+
+  test("the page's test passes against the test container", { timeout: BUILD_MS }, async () => {
+    const cwd = await service('shop', guide.take('Test with'), EMPTY_MODULE, 'shop_test.go');
+    await using container = await startTestContainer();
+    const options = { cwd, env: { LASTMILE_TEST_URL: container.url } };
+    expect(await must('go', ['test', '-trimpath', '-v'], options)).toContain('--- PASS');
   });
 
   test('Tink encrypts, and a keyset is rewrapped after a rotation', { timeout: BUILD_MS }, async () => {
@@ -156,6 +209,9 @@ func main() {
     expect(await signer('active')).toBe('signed');
     await keys('activate go/tls@2 --reason test');
     expect(await signer('first')).toBe('signed');
+    await using payments = await workload(instance, 'payments');
+    const { kid } = await payments.getPublicKey({ key: 'go/tls', version: 1 });
+    expect(await signer('describe')).toBe(`1 ${kid} signed`);
     expect(await signer('same')).toBe('signed');
     expect(await signer('active')).toContain('signed with another version');
     await keys('deactivate go/tls@1 --reason test');

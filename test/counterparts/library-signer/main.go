@@ -53,6 +53,8 @@ func use(client *lastmile.Client, step, name string) (err error) {
 	first := firstSigners[name]
 	key := first
 	switch step {
+	case "describe":
+		fmt.Print(key.Version(), " ", key.KeyID(), " ")
 	case "sha3":
 		_, err = key.Sign(nil, make([]byte, 32), crypto.SHA3_256)
 	case "salt":

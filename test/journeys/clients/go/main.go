@@ -12,8 +12,11 @@ import (
 	"sync"
 	"time"
 
+	"github.com/MicahParks/keyfunc/v3"
+	"github.com/golang-jwt/jwt/v5"
 	"github.com/spiffe/go-spiffe/v2/workloadapi"
 	"github.com/tink-crypto/tink-go/v2/aead"
+	"google.golang.org/protobuf/proto"
 
 	"lastmile.example/lastmile"
 	pb "lastmile.example/lastmile/lastmilev1"
@@ -30,9 +33,13 @@ func (b *hexBytes) UnmarshalText(text []byte) (err error) {
 type request struct {
 	ID                                                                     int
 	Op, Client, Instance, Profile, WorkloadAPI, Key, Algorithm             string
-	DeadlineMs                                                             time.Duration
+	JWT, Method                                                            string
+	Sealed, Request                                                        hexBytes
+	Inline                                                                 *lastmile.Profile
+	DeadlineMs                                                             *time.Duration
+	DefaultDeadlineMs                                                      time.Duration
 	Version, LifetimeSeconds, Length                                       uint32
-	WaitForApproval, DER                                                   bool
+	WaitForApproval, DER, RefuseAESEnvelopeV3                              bool
 	Message, Digest, Signature, Plaintext, Ciphertext, AssociatedData, MAC hexBytes
 	Claims                                                                 json.RawMessage
 	Context                                                                *pb.RequestContext
@@ -46,27 +53,72 @@ var (
 	toHex   = hex.EncodeToString
 )
 
-func connect(ctx context.Context, r request) error {
+func connect(ctx context.Context, r request) (*lastmile.Client, error) {
 	options := []lastmile.Option{lastmile.WithInstance(r.Instance)}
 	if r.WorkloadAPI != "" {
 		source, err := workloadapi.NewX509Source(ctx, workloadapi.WithClientOptions(workloadapi.WithAddr(r.WorkloadAPI)))
 		if err != nil {
-			return err
+			return nil, err
 		}
 		options = append(options, spiffe.WithSource(source))
 	}
-	client, err := lastmile.Connect(r.Profile, options...)
-	if err == nil {
-		clients.Store(r.Client, client)
+	if r.DefaultDeadlineMs != 0 {
+		options = append(options, lastmile.WithTimeout(r.DefaultDeadlineMs*time.Millisecond))
 	}
-	return err
+	if r.RefuseAESEnvelopeV3 {
+		options = append(options, lastmile.RefuseAESEnvelopeV3())
+	}
+	if r.Inline != nil {
+		return lastmile.ConnectProfile(*r.Inline, options...)
+	}
+	return lastmile.Connect(r.Profile, options...)
+}
+
+func verifyJWT(ctx context.Context, client *lastmile.Client, r request) (object, error) {
+	set, err := client.GetKeySet(ctx, r.Key)
+	if err != nil {
+		return nil, err
+	}
+	keys, err := keyfunc.NewJWKSetJSON(set)
+	if err != nil {
+		return nil, err
+	}
+	token, err := jwt.Parse(r.JWT, keys.Keyfunc, jwt.WithValidMethods([]string{"ES256"}), jwt.WithAudience("bank"), jwt.WithExpirationRequired())
+	if err != nil {
+		return nil, err
+	}
+	return object{"claims": token.Claims}, nil
+}
+
+func callMethod(ctx context.Context, client *lastmile.Client, r request) (object, error) {
+	if r.Method != "SignCertificate" {
+		return nil, errors.New("the driver lacks the method " + r.Method)
+	}
+	in := &pb.SignCertificateRequest{}
+	if err := proto.Unmarshal(r.Request, in); err != nil {
+		return nil, err
+	}
+	out, err := lastmile.Call(ctx, client, pb.KeyUseClient.SignCertificate, in)
+	if err != nil {
+		return nil, err
+	}
+	encoded, err := proto.Marshal(out)
+	return object{"response": toHex(encoded)}, err
 }
 
 func run(r request) (object, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), r.DeadlineMs*time.Millisecond)
-	defer cancel()
+	ctx := context.Background()
+	if r.DeadlineMs != nil {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, *r.DeadlineMs*time.Millisecond)
+		defer cancel()
+	}
 	if r.Op == "connect" {
-		return object{}, connect(ctx, r)
+		client, err := connect(ctx, r)
+		if err == nil {
+			clients.Store(r.Client, client)
+		}
+		return object{}, err
 	}
 	stored, _ := clients.Load(r.Client)
 	client := stored.(*lastmile.Client)
@@ -137,6 +189,31 @@ func run(r request) (object, error) {
 			Key: r.Key, Version: r.Version, Algorithm: r.Algorithm, Context: r.Context, Message: r.Message, Mac: r.MAC,
 		})
 		return object{"valid": out.GetValid(), "version": out.GetVersion()}, err
+	case "seal":
+		out, err := client.Seal(ctx, &pb.EncryptRequest{
+			Key: r.Key, Context: r.Context, WaitForApproval: r.WaitForApproval,
+			Plaintext: r.Plaintext, AssociatedData: r.AssociatedData, EncryptionContext: r.EncryptionContext,
+		})
+		return object{"sealed": toHex(out.GetCiphertext()), "version": out.GetVersion()}, err
+	case "open":
+		out, err := client.Open(ctx, &pb.DecryptRequest{
+			Key: r.Key, Context: r.Context, WaitForApproval: r.WaitForApproval,
+			Ciphertext: r.Sealed, AssociatedData: r.AssociatedData, EncryptionContext: r.EncryptionContext,
+		})
+		return object{"plaintext": toHex(out.GetPlaintext()), "version": out.GetVersion()}, err
+	case "rewrap":
+		out, err := client.Rewrap(ctx, &pb.ReEncryptRequest{
+			Key: r.Key, Context: r.Context, WaitForApproval: r.WaitForApproval,
+			Ciphertext: r.Sealed, AssociatedData: r.AssociatedData, EncryptionContext: r.EncryptionContext,
+		})
+		return object{"sealed": toHex(out.GetCiphertext()), "version": out.GetVersion()}, err
+	case "getKeySet":
+		set, err := client.GetKeySet(ctx, r.Key)
+		return object{"jwks": string(set)}, err
+	case "verifyJwt":
+		return verifyJWT(ctx, client, r)
+	case "call":
+		return callMethod(ctx, client, r)
 	case "getPublicKey":
 		out, err := client.GetPublicKey(ctx, &pb.GetPublicKeyRequest{Key: r.Key, Version: r.Version})
 		return object{"pem": out.GetPem(), "version": out.GetVersion()}, err
@@ -161,7 +238,7 @@ func answer(r request) object {
 	if err == nil {
 		return object{"id": r.ID, "result": result}
 	}
-	// Tink has errors of its own.
+	// Tink and golang-jwt have errors of their own.
 	refusal, _ := errors.AsType[*lastmile.Error](err)
 	refusal = cmp.Or(refusal, &lastmile.Error{})
 	fields := object{"reason": refusal.Reason, "performed": refusal.Performed, "message": err.Error(), "metadata": refusal.Metadata}
