@@ -69,6 +69,8 @@ try {
   writeFileSync(join(stage, 'package.json'), `${JSON.stringify(manifest, null, 2)}\n`);
   // The client bundles no library: npm installs its dependencies.
   writeSbom(ROOT, [], stage);
+  // The archive records modes, and those of copied files depend on the clone's umask.
+  execFileSync('chmod', ['-R', 'u=rwX,go=rX', stage]);
   mkdirSync(destination, { recursive: true });
   const packed = execFileSync('npm', ['pack', '--silent', `--pack-destination=${destination}`], {
     cwd: stage,

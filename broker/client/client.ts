@@ -11,7 +11,7 @@ import { DataKeyCache } from './envelope/data-key-cache.ts';
 import { withFormatHint } from './envelope/format-hint.ts';
 import { type EscrowInput, escrowRequest, joinRecord, type RecoverInput, recoverRequest } from './escrow.ts';
 import { checkFields, type OnUnknownField } from './field-check.ts';
-import { callByName, type KeyUseMethods } from './generic-call.ts';
+import { callByName } from './generic-call.ts';
 import { forSubject, openTransport } from './identity/open.ts';
 import type {
   ClaimedKey,
@@ -119,7 +119,6 @@ import {
 export type { Performed } from '../proto/reasons.ts';
 export type { InlineProfileOptions, ProfileOptions } from './connect-options.ts';
 export type { EscrowInput, RecoverInput } from './escrow.ts';
-export type { KeyUseMethods } from './generic-call.ts';
 export type {
   ClaimedKey,
   ClaimKeyInput,
@@ -506,15 +505,13 @@ export class LastmileClient implements AsyncDisposable {
     return readKeySet(keySet);
   }
 
-  /** Calls any unary KeyUse method with this client's identity, retries and errors, as in `call('ListKeys', {})`. */
-  async call<Name extends keyof KeyUseMethods>(
-    method: Name,
-    request: KeyUseMethods[Name]['request'],
-    options: CallOptions = {},
-  ): Promise<KeyUseMethods[Name]['response']> {
+  /**
+   * Calls any unary method of `key_use.proto` with this client's identity, retries and errors, as in
+   * `call('GenerateRandom', { length: 16 })`. Field names are in camel case, and are checked at run time.
+   */
+  async call(method: string, request: object, options: CallOptions = {}): Promise<Record<string, unknown>> {
     this.#checkOptions('call', options);
-    const response = await callByName(this.#transport, method, request, options, this.#onUnknownField);
-    return response as KeyUseMethods[Name]['response'];
+    return await callByName(this.#transport, method, request, options, this.#onUnknownField);
   }
 
   /** Lists only the keys that this client may use. `keys` narrows the list to at most 100 names. */

@@ -1,24 +1,12 @@
 /** Calls any unary method of the KeyUse service with its protobuf messages. */
 
 import { declaredMethods, messageType } from '../proto/codec.ts';
-import type { KeyUseDefinition } from '../proto/gen/lastmile/v1/KeyUse.ts';
 import { isGuessLimited } from './envelope/guess-limit.ts';
 import { checkFields, type Fields, type OnUnknownField } from './field-check.ts';
 import { checkedBytes, checkedObject, checkedOptions } from './transport/arguments.ts';
 import { invalidRequest } from './transport/errors.ts';
 import type { CallOptions, RequestContext, Transport } from './transport/transport.ts';
-import { type RequestOf, type ResponseOf, unaryMethod } from './unary-method.ts';
-
-/** Each unary method of `key_use.proto`, with its messages. Field names are in camel case. */
-export type KeyUseMethods = {
-  readonly [Name in Exclude<
-    keyof { [M in keyof KeyUseDefinition as string extends M ? never : M]: M },
-    'SignStream'
-  >]: {
-    readonly request: RequestOf<KeyUseDefinition[Name]>;
-    readonly response: ResponseOf<KeyUseDefinition[Name]>;
-  };
-};
+import { unaryMethod } from './unary-method.ts';
 
 interface SharedFields {
   readonly ciphertext?: unknown;
@@ -34,7 +22,7 @@ export function callByName(
   given: unknown,
   options: CallOptions,
   onUnknownField: OnUnknownField,
-): Promise<object> {
+): Promise<Record<string, unknown>> {
   const unary = declaredMethods(['KeyUse']).filter(({ streaming }) => !streaming);
   const declared = unary.find((method) => method.name === name);
   if (declared === undefined) {
@@ -43,7 +31,7 @@ export function callByName(
   const request = checkedObject(given, 'request') as SharedFields;
   checkFields(name, request, { fields: fieldsOf(messageType(declared.requestType)) }, onUnknownField);
   const chargesRetries = isGuessLimited(checkedBytes(request.ciphertext ?? [], 'ciphertext'));
-  const method = { ...unaryMethod('KeyUse', name), chargesRetries };
+  const method = { ...unaryMethod<object, Record<string, unknown>>('KeyUse', name), chargesRetries };
   return transport.unary(method, request, withOptionsOf(request, checkedOptions(options)));
 }
 
