@@ -2,23 +2,32 @@
 
 import { createPublicKey, verify } from 'node:crypto';
 import { readFileSync, symlinkSync, writeFileSync } from 'node:fs';
-import { dirname, join } from 'node:path';
+import { delimiter, dirname, join } from 'node:path';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
+import { CLIENT_REASONS } from '../../broker/client/transport/errors.ts';
+import { REASONS } from '../../broker/proto/reasons.ts';
 import { Guide } from '../fakes/guide.ts';
 import { type RunningInstance, runLastmile, startInstance } from '../fakes/instance.ts';
 import { PAYMENTS } from '../fakes/instance-clients.ts';
+import { startTestContainer } from '../fakes/test-container.ts';
 import { FakeWorkloadApi } from '../fakes/workload-api.ts';
 import { installLibrary, LIBRARY, PAGE } from '../journeys/clients/python/install.ts';
 import { productionProfileTests } from './production-profile.ts';
-import { counterpart, must, PYTHON, put, ROOT, run } from './support.ts';
+import { built, counterpart, must, PYTHON, put, ROOT, run } from './support.ts';
 
 counterpart('the Python library', [PYTHON], () => {
   let instance: RunningInstance;
   let cwd: string;
   let env: Record<string, string>;
   beforeAll(async () => {
-    env = { PYTHONPATH: await installLibrary('python-library') };
-    instance = await startInstance();
+    env = { PYTHONPATH: await installLibrary('python-library', 'pyjwt gevent') };
+    instance = await startInstance({
+      prepare: async (directory) => {
+        const policy = join(directory, 'policy.yaml');
+        const keys = '[payments/statements, payments/eddsa, payments/rs256]';
+        await put(policy, readFileSync(policy, 'utf8').replace('[payments/statements]', keys));
+      },
+    });
     cwd = dirname(instance.directory);
     symlinkSync(instance.directory, join(cwd, '.lastmile'));
   });
@@ -37,9 +46,20 @@ counterpart('the Python library', [PYTHON], () => {
     });
   }
 
-  test("the manual's programs sign, encrypt with Tink, and rewrap a keyset after a rotation", async () => {
-    const guide = new Guide(PAGE, { cwd, env, fill }).without('Install').without('Kubernetes and SPIRE');
-    for (const file of ['app.py', 'envelope.py', 'rewrap.py']) {
+  test("the manual's programs run, also after a rotation", async () => {
+    const guide = new Guide(PAGE, { cwd, env, fill })
+      .without('Install')
+      .without('Kubernetes and SPIRE')
+      .without('Test with');
+    for (const file of [
+      'app.py',
+      'fields.py',
+      'tokens.py',
+      'other.py',
+      'service.py',
+      'keyset.py',
+      'rewrap.py',
+    ]) {
       writeFileSync(join(cwd, file), guide.take());
       await guide.follow();
     }
@@ -74,6 +94,53 @@ counterpart('the Python library', [PYTHON], () => {
     const program = new Guide(PAGE, { cwd, fill }).take('Kubernetes and SPIRE');
     const variables = { ...env, LASTMILE_INSTANCE: 'spire', SPIFFE_ENDPOINT_SOCKET: agent.address };
     expect(await must('python3', ['-c', program], { cwd, env: variables })).toBe('version 1\n');
+  });
+
+  test.each([
+    ['Ed25519', 'EdDSA'],
+    ['RS256', 'RS256'],
+  ])("the manual's PyJWT program also verifies the tokens of a key with %s", async (algorithm, name) => {
+    const key = `payments/${name.toLowerCase()}`;
+    const guide = new Guide(PAGE, { cwd, env, fill: { ...fill, 'payments/statements': key, ES256: name } });
+    const created = await guide.run(`lastmile keys create ${key} --purpose sign --algorithm ${algorithm}`);
+    expect(created).toMatchObject({ code: 0 });
+    writeFileSync(join(cwd, 'tokens.py'), guide.take('Sign and verify JWTs'));
+    await guide.follow('Sign and verify JWTs');
+  });
+
+  test("the manual's tests pass against the test container", async () => {
+    await using container = await startTestContainer();
+    const guide = new Guide(PAGE, { cwd, env, fill: { 'http://127.0.0.1:7440': container.url } });
+    writeFileSync(join(cwd, 'test_receipts.py'), guide.take('Test with'));
+    await guide.follow('Test with');
+  });
+
+  test('it has a constant for each reason', async () => {
+    const script = [
+      'import json, lastmile',
+      'print(json.dumps({name: value for name, value in vars(lastmile.Reason).items() if name.isupper()}))',
+    ];
+    expect(JSON.parse(await must('python3', ['-c', script.join('\n')], { env }))).toEqual(
+      Object.fromEntries([...REASONS, ...CLIENT_REASONS].map((reason) => [reason, reason])),
+    );
+  });
+
+  test('it works with the oldest protobuf that it allows', async () => {
+    const project = join(ROOT, LIBRARY, 'pyproject.toml');
+    const oldest = [
+      ...readFileSync(project, 'utf8').matchAll(/"(protobuf|googleapis-common-protos)>=([\d.]+)/g),
+    ];
+    const packages = await built('python-protobuf', [project], async (place) => {
+      const pins = oldest.map(([, name, version]) => `${name}==${version}`);
+      await must('python3', ['-m', 'pip', 'install', '--no-compile', '--target', place, ...pins]);
+    });
+    const script =
+      'import google.protobuf, unittest; print(google.protobuf.__version__); unittest.main("test_client")';
+    const printed = await must('python3', ['-B', '-c', script], {
+      cwd: join(ROOT, LIBRARY, 'tests'),
+      env: { PYTHONPATH: [packages, env['PYTHONPATH']].join(delimiter) },
+    });
+    expect(printed).toMatch(/^5\./);
   });
 
   test('the example prints a signature that verifies outside Lastmile, or the refusal', async () => {

@@ -1,3 +1,4 @@
+import array
 import hashlib
 import threading
 import time
@@ -6,7 +7,10 @@ from unittest import mock
 
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, utils
-from support import GUESS_LIMITED, TOKEN, InstanceTest, refuse
+from support import BROKER, GUESS_LIMITED, TIMEOUT, TOKEN, InstanceTest, refuse
+
+import lastmile
+from lastmile.v1 import key_use_pb2 as api
 
 
 class RequestTest(InstanceTest):
@@ -40,6 +44,54 @@ class RequestTest(InstanceTest):
         key = client.get_public_key("k", with_next=True)
         self.assertEqual((key.jwks, key.next_version, key.next_jwks), (("a", "b"), 2, ("c",)))
         self.assertEqual([(sent.passive, sent.with_next) for _, sent in broker.calls], [(True, False), (False, True)])
+
+    def test_returns_a_whole_key_set_or_an_error(self):
+        broker = self.broker()
+        client = self.connect(broker)
+        self.assertIn("upgrade", self.fails("PROTOCOL_MISMATCH", client.get_key_set, "k").message)
+        broker.answers["GetPublicKey"] = lambda *_: {"key_set": '{"keys":[]}'}
+        self.assertEqual(client.get_key_set("k").jwks, '{"keys":[]}')
+        self.assertEqual(broker.calls[-1][1], api.GetPublicKeyRequest(key="k", with_next=True, with_previous=True))
+
+    def test_a_generic_call_has_the_same_retries_and_checks(self):
+        broker = self.broker()
+        client = self.connect(broker)
+        request = api.SignCertificateRequest(key="k", wait_for_approval=True)
+        broker.refuse_once("SignCertificate", "TOKEN_UNREACHABLE", "unknown")
+        self.assertIsInstance(client.call("SignCertificate", request), api.SignCertificateResponse)
+        client.call("ClaimKey", api.ClaimKeyRequest(request_id=bytes(20)))
+        client.call("GenerateRandom", api.GenerateRandomRequest(request_id=bytes(20)))
+        first, retry, claim, random = [sent for _, sent in broker.calls]
+        self.assertEqual((first, first.wait_for_approval), (retry, True))
+        self.assertEqual([len(sent.request_id) for sent in (request, first, claim, random)], [0, 16, 20, 0])
+        bound = api.EncryptRequest(encryption_context={"a": "b"})
+        self.fails("PROTOCOL_MISMATCH", client.call, "Encrypt", bound, performed="yes")
+        self.fails("REQUEST_INVALID", client.call, "SignStream", api.SignStreamRequest())
+        self.fails("REQUEST_INVALID", client.call, "Sign", request)
+
+    def test_accepts_any_bytes_like_value(self):
+        client = self.connect(self.broker())
+        for message in (bytearray(b"ab"), memoryview(b"a-b-")[::2], array.array("H", b"ab")):
+            self.assertEqual(client.sign("k", message, request_id=bytearray(16)).signature, b"ab")
+        for other in ("ab", 2, [97], None):
+            self.fails("REQUEST_INVALID", client.seal, "k", other)
+
+    def test_signs_a_finished_payload_only_without_claims(self):
+        broker = self.broker()
+        client = self.connect(broker)
+        client.sign_jwt("k", payload={"exp": 1})
+        client.sign_jwt("k", payload=b'{ "exp": 1 }')
+        self.fails("REQUEST_INVALID", client.sign_jwt, "k", {}, payload={"exp": 1})
+        self.fails("REQUEST_INVALID", client.sign_jwt, "k", {})
+        self.assertEqual([sent.payload for _, sent in broker.calls], [b'{"exp":1}', b'{ "exp": 1 }'])
+
+    def test_connects_from_a_profile_in_code(self):
+        files = {"certificate": self.instance / "own.pem", "key": "own.key", "trustBundle": self.ca.pem}
+        profile = {"target": self.broker().target, "brokerId": BROKER} | files
+        with lastmile.connect(profile, instance=self.instance, timeout=TIMEOUT) as client:
+            self.assertEqual(client.sign("k", b"m").signature, b"m")
+        self.assertIn("broker_id", self.fails("REQUEST_INVALID", lastmile.connect, profile | {"broker_id": ""}).message)
+        self.fails("REQUEST_INVALID", lastmile.connect, None)
 
     def test_takes_the_retry_time_only_from_the_metadata(self):
         broker = self.broker()

@@ -10,8 +10,10 @@ import threading
 import traceback
 import warnings
 
+import jwt
 import lastmile
 import lastmile.tink
+from lastmile.v1 import key_use_pb2
 from tink import TinkError, aead
 
 # py-spiffe imports names that `cryptography` has deprecated.
@@ -19,7 +21,7 @@ with warnings.catch_warnings():
     warnings.simplefilter("ignore")
     from spiffe import X509Source
 
-BYTES = ("message", "digest", "signature", "plaintext", "ciphertext", "associated_data", "mac")
+BYTES = ("message", "digest", "signature", "plaintext", "ciphertext", "associated_data", "mac", "sealed", "request")
 clients = {}
 sources = {}
 output = threading.Lock()
@@ -29,9 +31,11 @@ def snake_case(name):
     return re.sub("[A-Z]", lambda capital: f"_{capital[0].lower()}", name)
 
 
-def connect(name, instance, profile, workload_api=None):
+def connect(name, profile=None, inline=None, workload_api=None, default_deadline_ms=None, **options):
     source = X509Source(socket_path=workload_api) if workload_api else None
-    clients[name] = lastmile.connect(profile, instance=instance, x509_source=source)
+    if default_deadline_ms is not None:
+        options["timeout"] = default_deadline_ms / 1000
+    clients[name] = lastmile.connect(inline or profile, x509_source=source, **options)
     if source is not None:
         sources[name] = source
     return {}
@@ -68,7 +72,30 @@ def sign_in_forks(client, children, **request):
     return {"signatures": [signatures.get() for process in processes if process.exitcode == 0]}
 
 
-def run(op, client, deadline_ms, **request):
+def verify_jwt(client, **request):
+    token = request.pop("jwt")
+    keys = {jwk["kid"]: jwt.PyJWK(jwk).key for jwk in json.loads(client.get_key_set(**request).jwks)["keys"]}
+    kid = jwt.get_unverified_header(token).get("kid")
+    if kid not in keys:
+        raise jwt.InvalidTokenError("unknown key")
+    return {"claims": jwt.decode(token, keys[kid], algorithms=["ES256"], audience="bank", leeway=5)}
+
+
+def call(client, method, request, **options):
+    message = getattr(key_use_pb2, f"{method}Request").FromString(request)
+    return {"response": client.call(method, message, **options).SerializeToString()}
+
+
+def operation(client, op, **request):
+    if "sealed" in request:
+        request["ciphertext"] = request.pop("sealed")
+    result = dataclasses.asdict(getattr(client, snake_case(op))(**request))
+    if op in ("seal", "rewrap"):
+        result["sealed"] = result.pop("ciphertext")
+    return result | {"leafIndex": result.pop("log", {}).get("leaf_index")}
+
+
+def run(op, client, deadline_ms=None, **request):
     if op == "connect":
         return connect(client, **request)
     if op == "close":
@@ -80,19 +107,18 @@ def run(op, client, deadline_ms, **request):
     if op == "tinkDecrypt":
         tink = envelope(clients[client], request["key"])
         return {"plaintext": tink.decrypt(request["ciphertext"], request["associated_data"])}
-    request["timeout"] = deadline_ms / 1000
+    request["timeout"] = deadline_ms and deadline_ms / 1000
     if "context" in request:
         request["context"] = lastmile.RequestContext(**request["context"])
-    if op == "signInForks":
-        return sign_in_forks(clients[client], **request)
-    result = dataclasses.asdict(getattr(clients[client], snake_case(op))(**request))
-    return result | {"leafIndex": result.pop("log", {}).get("leaf_index")}
+    if special := {"signInForks": sign_in_forks, "verifyJwt": verify_jwt, "call": call}.get(op):
+        return special(clients[client], **request)
+    return operation(clients[client], op, **request)
 
 
 def outcome(request):
     try:
         return {"result": run(**{snake_case(name): value for name, value in request.items()})}
-    except TinkError as error:
+    except (TinkError, jwt.InvalidTokenError) as error:
         return {"error": {"message": str(error)}}
     except lastmile.LastmileError as error:
         fields = {name: getattr(error, name) for name in ("reason", "performed", "message", "metadata")}

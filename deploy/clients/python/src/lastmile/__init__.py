@@ -8,11 +8,13 @@ Example:
 from lastmile._client import Client, connect
 from lastmile._errors import LastmileError, Performed
 from lastmile._identity import X509Source
+from lastmile._reasons import Reason
 from lastmile._requests import CallOptions, RequestContext
 from lastmile._results import (
     Ciphertext,
     DataKey,
     Jwt,
+    KeySet,
     LogPosition,
     Mac,
     Plaintext,
@@ -27,12 +29,14 @@ __all__ = [
     "Client",
     "DataKey",
     "Jwt",
+    "KeySet",
     "LastmileError",
     "LogPosition",
     "Mac",
     "Performed",
     "Plaintext",
     "PublicKey",
+    "Reason",
     "RequestContext",
     "Signature",
     "Verification",

@@ -16,6 +16,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, utils
 from lastmile._connection import Connection
 from lastmile._errors import LastmileError, Retryable, copy_of
 from lastmile._fork import CRYPTO_LOCK
+from lastmile._green import start_thread
 from lastmile._profile import TokenFile
 from lastmile._retry import is_retryable
 from lastmile.v1 import attestation_pb2 as api
@@ -53,7 +54,7 @@ class Attester:
             return ""
         with self._changed:
             if not self._is_attesting and time.monotonic() >= self._due_at:
-                threading.Thread(target=self._renew, name="lastmile-attester", daemon=True).start()
+                start_thread("lastmile-attester", self._renew)
                 self._is_attesting = True
             self._changed.wait_for(lambda: self._is_usable() or not self._is_attesting, deadline - time.monotonic())
             if self._is_usable():

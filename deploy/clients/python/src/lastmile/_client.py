@@ -2,20 +2,30 @@
 
 from __future__ import annotations
 
-import json
 import os
-import time
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
 from google.protobuf.message import Message
 
-from lastmile._errors import LastmileError, invalid_request
+from lastmile._caller import Caller, new_request
+from lastmile._errors import invalid_request
 from lastmile._identity import X509Source, open_identity
-from lastmile._profile import read_profile
-from lastmile._requests import CallOptions, checked_timeout, content_field, fill
-from lastmile._results import Ciphertext, DataKey, Jwt, LogPosition, Mac, Plaintext, PublicKey, Signature, Verification
-from lastmile._retry import RetriedCall
+from lastmile._profile import profile_from_code, read_profile
+from lastmile._requests import BytesLike, CallOptions, checked_bytes, checked_timeout, content_field, jwt_fields
+from lastmile._results import (
+    Ciphertext,
+    DataKey,
+    Jwt,
+    KeySet,
+    Mac,
+    Plaintext,
+    PublicKey,
+    Signature,
+    Verification,
+    log_position,
+)
+from lastmile._sealing import EnvelopeCall
 from lastmile._transport import Transport
 from lastmile.v1 import key_use_pb2 as api
 
@@ -24,26 +34,33 @@ if TYPE_CHECKING:
 
 
 def connect(
-    profile: str,
+    profile: str | Mapping[str, object],
     *,
     instance: str | os.PathLike[str] | None = None,
     timeout: float = 5.0,
     x509_source: X509Source | None = None,
+    refuse_aes_envelope_v3: bool = False,
 ) -> Client:
     """Returns a client for a client profile. The first call dials.
 
     Args:
-        profile: The name given to `lastmile workload add`, which writes `client/NAME.json`.
+        profile: The name given to `lastmile workload add`, which writes `client/NAME.json`, or that file's fields.
+            Relative paths among such fields start at `instance`, or else at the working directory.
         instance: The instance directory. Defaults to LASTMILE_INSTANCE, else `./.lastmile`, or `/etc/lastmile` if
             only that exists.
         timeout: The default number of seconds for a call, including its retries.
         x509_source: py-spiffe's source of the SVID and trust bundle, in place of files. The caller closes it.
+        refuse_aes_envelope_v3: Makes `open` and `rewrap` reject an envelope of version 3 under an AES key.
 
     Raises:
         LastmileError: REQUEST_INVALID for a bad client profile, or SVID_MISSING or SVID_INVALID for its files.
     """
-    settings = read_profile(profile, instance, has_source=x509_source is not None)
-    return Client(Transport(settings, open_identity(settings, x509_source)), checked_timeout(timeout))
+    if isinstance(profile, str):
+        settings = read_profile(profile, instance, has_source=x509_source is not None)
+    else:
+        settings = profile_from_code(profile, instance, has_source=x509_source is not None)
+    transport = Transport(settings, open_identity(settings, x509_source))
+    return Client(transport, checked_timeout(timeout), refuse_aes_envelope_v3)
 
 
 class Client:
@@ -53,9 +70,12 @@ class Client:
     0 selects the active one, and a key with only one algorithm needs no `algorithm`.
     """
 
-    def __init__(self, transport: Transport, timeout: float) -> None:
+    def __init__(self, transport: Transport, timeout: float, refuse_aes_envelope_v3: bool = False) -> None:
         self._transport = transport
-        self._timeout = timeout
+        self._caller = Caller(transport, timeout)
+        self._call = self._caller.call
+        self._refuses_aes_v3 = refuse_aes_envelope_v3
+        self._envelope_versions: dict[str, int] = {}
 
     def __enter__(self) -> Self:
         return self
@@ -70,9 +90,9 @@ class Client:
     def sign(
         self,
         key: str,
-        message: bytes | None = None,
+        message: BytesLike | None = None,
         *,
-        digest: bytes | None = None,
+        digest: BytesLike | None = None,
         der: bool = False,
         algorithm: str = "",
         version: int = 0,
@@ -81,15 +101,15 @@ class Client:
         """Signs a message of up to 1 MiB, or its digest. An ECDSA signature is r||s, unless `der` is set."""
         fields = content_field(message, digest) | {"signature_format": _format(der)}
         response = self._call("Sign", options, key=key, algorithm=algorithm, version=version, **fields)
-        return Signature(response.signature, response.version, _log(response))
+        return Signature(response.signature, response.version, log_position(response))
 
     def verify(
         self,
         key: str,
-        message: bytes | None = None,
+        message: BytesLike | None = None,
         *,
-        signature: bytes,
-        digest: bytes | None = None,
+        signature: BytesLike,
+        digest: BytesLike | None = None,
         der: bool = False,
         algorithm: str = "",
         version: int = 0,
@@ -103,29 +123,30 @@ class Client:
     def sign_jwt(
         self,
         key: str,
-        claims: Mapping[str, object],
+        claims: Mapping[str, object] | None = None,
         *,
-        lifetime_seconds: int,
+        lifetime_seconds: int | None = None,
+        payload: Mapping[str, object] | BytesLike | None = None,
         typ: str = "",
         algorithm: str = "",
         version: int = 0,
         **options: Unpack[CallOptions],
     ) -> Jwt:
-        """Signs a JWT. The broker sets the header, `iat`, `exp` and `jti`. `typ` defaults to `JWT`."""
-        try:
-            encoded = json.dumps(dict(claims), ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode()
-        except (TypeError, ValueError):
-            raise invalid_request("`claims` must be a mapping that JSON can represent") from None
-        fields = {"claims": encoded, "lifetime_seconds": lifetime_seconds, "type": typ}
+        """Signs a JWT. The broker sets the header, and adds `iat`, `exp` and `jti` to `claims`.
+
+        To set those yourself, give a finished `payload` instead, which needs a rule with `jwt.finishedPayload`.
+        `typ` defaults to `JWT`.
+        """
+        fields = jwt_fields(claims, lifetime_seconds, payload) | {"type": typ}
         response = self._call("SignJwt", options, key=key, algorithm=algorithm, version=version, **fields)
-        return Jwt(response.jwt, response.version, _log(response))
+        return Jwt(response.jwt, response.version, log_position(response))
 
     def encrypt(
         self,
         key: str,
-        plaintext: bytes,
+        plaintext: BytesLike,
         *,
-        associated_data: bytes = b"",
+        associated_data: BytesLike = b"",
         encryption_context: Mapping[str, str] | None = None,
         algorithm: str = "",
         version: int = 0,
@@ -134,64 +155,103 @@ class Client:
         """Encrypts up to 64 KiB. Rules and the audit log see `encryption_context`, but not `associated_data`."""
         fields = _binding(associated_data, encryption_context) | {"plaintext": plaintext}
         response = self._call("Encrypt", options, key=key, algorithm=algorithm, version=version, **fields)
-        return Ciphertext(response.ciphertext, response.version, _log(response))
+        return Ciphertext(response.ciphertext, response.version, log_position(response))
 
     def decrypt(
         self,
         key: str,
-        ciphertext: bytes,
+        ciphertext: BytesLike,
         *,
-        associated_data: bytes = b"",
+        associated_data: BytesLike = b"",
         encryption_context: Mapping[str, str] | None = None,
         **options: Unpack[CallOptions],
     ) -> Plaintext:
         """Decrypts a ciphertext or a wrapped data key."""
         fields = _binding(associated_data, encryption_context) | {"ciphertext": ciphertext}
         response = self._call("Decrypt", options, key=key, **fields)
-        return Plaintext(response.plaintext, response.version, _log(response))
+        return Plaintext(response.plaintext, response.version, log_position(response))
 
     def re_encrypt(
         self,
         key: str,
-        ciphertext: bytes,
+        ciphertext: BytesLike,
         *,
-        associated_data: bytes = b"",
+        associated_data: BytesLike = b"",
         encryption_context: Mapping[str, str] | None = None,
         **options: Unpack[CallOptions],
     ) -> Ciphertext:
         """Re-encrypts a ciphertext under the active version, without revealing the plaintext."""
         fields = _binding(associated_data, encryption_context) | {"ciphertext": ciphertext}
         response = self._call("ReEncrypt", options, key=key, **fields)
-        return Ciphertext(response.ciphertext, response.version, _log(response))
+        return Ciphertext(response.ciphertext, response.version, log_position(response))
+
+    def seal(
+        self,
+        key: str,
+        plaintext: BytesLike,
+        *,
+        associated_data: BytesLike = b"",
+        encryption_context: Mapping[str, str] | None = None,
+        **options: Unpack[CallOptions],
+    ) -> Ciphertext:
+        """Encrypts a value of any size locally under a new data key, as an envelope that every client reads."""
+        call = self._envelope_call(key, associated_data, encryption_context, options)
+        return call.seal(checked_bytes(plaintext, "plaintext"))
+
+    def open(
+        self,
+        key: str,
+        ciphertext: BytesLike,
+        *,
+        associated_data: BytesLike = b"",
+        encryption_context: Mapping[str, str] | None = None,
+        **options: Unpack[CallOptions],
+    ) -> Plaintext:
+        """Decrypts the output of `seal`, `encrypt` or `lastmile encrypt`. Damage gives CIPHERTEXT_REJECTED."""
+        call = self._envelope_call(key, associated_data, encryption_context, options)
+        return call.open(checked_bytes(ciphertext, "ciphertext"))
+
+    def rewrap(
+        self,
+        key: str,
+        ciphertext: BytesLike,
+        *,
+        associated_data: BytesLike = b"",
+        encryption_context: Mapping[str, str] | None = None,
+        **options: Unpack[CallOptions],
+    ) -> Ciphertext:
+        """Moves the output of `seal` or `encrypt` to the active version. It neither reads nor checks sealed data."""
+        call = self._envelope_call(key, associated_data, encryption_context, options)
+        return call.rewrap(checked_bytes(ciphertext, "ciphertext"))
 
     def generate_data_key(
         self,
         key: str,
         *,
         length: int = 32,
-        associated_data: bytes = b"",
+        associated_data: BytesLike = b"",
         encryption_context: Mapping[str, str] | None = None,
         version: int = 0,
         **options: Unpack[CallOptions],
     ) -> DataKey:
         """Generates a data key of 16, 24, 32, 48 or 64 bytes. It sends no request ID, so each retry gets a new key."""
-        fields = _binding(associated_data, encryption_context) | {"length": length, "request_id": b""}
+        fields = _binding(associated_data, encryption_context) | {"length": length}
         response = self._call("GenerateDataKey", options, key=key, version=version, **fields)
-        return DataKey(response.plaintext, response.wrapped, response.version, _log(response))
+        return DataKey(response.plaintext, response.wrapped, response.version, log_position(response))
 
     def mac(
-        self, key: str, message: bytes, *, algorithm: str = "", version: int = 0, **options: Unpack[CallOptions]
+        self, key: str, message: BytesLike, *, algorithm: str = "", version: int = 0, **options: Unpack[CallOptions]
     ) -> Mac:
         """Computes an HMAC."""
         response = self._call("Mac", options, key=key, message=message, algorithm=algorithm, version=version)
-        return Mac(response.mac, response.version, _log(response))
+        return Mac(response.mac, response.version, log_position(response))
 
     def verify_mac(
         self,
         key: str,
-        message: bytes,
+        message: BytesLike,
         *,
-        mac: bytes,
+        mac: BytesLike,
         algorithm: str = "",
         version: int = 0,
         **options: Unpack[CallOptions],
@@ -214,6 +274,7 @@ class Client:
         """Returns a public key, and makes the caller a consumer for which a rotation waits.
 
         Set `with_next` if you also accept `next_jwks`, or `passive` if you do not verify with the result.
+        A verifier of JWTs needs `get_key_set`, which also has the previous versions.
         """
         fields = {"key": key, "version": version, "passive": passive, "with_next": with_next}
         response = self._call("GetPublicKey", {"timeout": timeout}, **fields)
@@ -221,35 +282,45 @@ class Client:
         upcoming = (response.next_version, tuple(response.next_jwks))
         return PublicKey(response.pem, response.kid, jwks, tuple(response.algorithms), response.version, *upcoming)
 
-    def _call(self, method: str, options: CallOptions, /, **fields: Any) -> Any:
-        # The request is built once, so every attempt has the same request ID.
-        request = getattr(api, f"{method}Request")()
-        fill(request, fields, options)
-        kind = getattr(api, f"{method}Response")
-        timeout = options.get("timeout")
-        deadline = time.monotonic() + (self._timeout if timeout is None else checked_timeout(timeout))
-        waits = getattr(request, "wait_for_approval", False)
-        call = RetriedCall(deadline, not _is_guess_limited(request), waits, self._transport.sleep)
-        response = call.run(lambda: self._transport.attempt(f"KeyUse/{method}", request, kind, deadline))
-        if fields.get("encryption_context") and not response.encryption_context_bound:
-            message = "the broker ignored the encryption context: upgrade every broker"
-            raise LastmileError("PROTOCOL_MISMATCH", message, "yes")
-        return response
+    def get_key_set(self, key: str, *, timeout: float | None = None) -> KeySet:
+        """Returns every version that a verifier should accept: the previous ones, the active one and the next.
 
+        It makes the caller a consumer for which a rotation waits. A broker before 0.6.0 gives PROTOCOL_MISMATCH.
+        """
+        response = self._call("GetPublicKey", {"timeout": timeout}, key=key, with_next=True, with_previous=True)
+        return KeySet(response.key_set)
 
-def _is_guess_limited(request: Message) -> bool:
-    """Recognises the ciphertext of a key with `maxDecryptions`. The broker charges each of its retries."""
-    ciphertext: bytes = getattr(request, "ciphertext", b"")
-    return ciphertext.startswith(b"LMc") and ciphertext[6:7] == b"\x03"
+    def call(self, method: str, request: Message, **options: Unpack[CallOptions]) -> Any:
+        """Calls any unary method of KeyUse, with a message of `lastmile.v1.key_use_pb2`, which it does not change.
+
+        Example:
+            client.call("GenerateRandom", GenerateRandomRequest(length=32)).random
+        """
+        copy = new_request(method)
+        if not isinstance(request, type(copy)):
+            raise invalid_request(f"`request` must be a lastmile.v1.key_use_pb2.{method}Request")
+        copy.CopyFrom(request)
+        return self._caller.send(method, copy, {}, options)
+
+    def _envelope_call(
+        self, key: str, associated_data: BytesLike, encryption_context: Mapping[str, str] | None, options: CallOptions
+    ) -> EnvelopeCall:
+        if not isinstance(key, str):
+            raise invalid_request("`key` must be a string")
+        return EnvelopeCall(
+            caller=self._caller,
+            versions=self._envelope_versions,
+            refuses_aes_v3=self._refuses_aes_v3,
+            key=key,
+            associated_data=checked_bytes(associated_data, "associated_data"),
+            encryption_context=encryption_context or {},
+            options=options,
+        )
 
 
 def _format(der: bool) -> api.SignatureFormat:
     return api.SIGNATURE_FORMAT_DER if der else api.SIGNATURE_FORMAT_RAW
 
 
-def _binding(associated_data: bytes, encryption_context: Mapping[str, str] | None) -> dict[str, Any]:
+def _binding(associated_data: BytesLike, encryption_context: Mapping[str, str] | None) -> dict[str, Any]:
     return {"associated_data": associated_data, "encryption_context": encryption_context or {}}
-
-
-def _log(response: Any) -> LogPosition:
-    return LogPosition(response.log.origin, response.log.leaf_index)

@@ -2,6 +2,7 @@
 
 import contextlib
 import functools
+import os
 import threading
 import time
 from collections.abc import Callable
@@ -12,6 +13,7 @@ from google.protobuf.message import Message
 
 from lastmile._errors import LastmileError, copy_of, from_rpc_error
 from lastmile._fork import GATE
+from lastmile._green import close_channel, open_channel, start_thread, uses_greenlets
 from lastmile._identity import Identity
 from lastmile._profile import Target
 from lastmile._relay import Relay
@@ -39,7 +41,24 @@ _OPEN_CHANNELS: set[grpc.Channel] = set()
 @functools.cache
 def _keep_grpc_initialised() -> grpc.Channel:
     """gRPC shuts down in the background after its last channel, which a fork could interrupt. This one never dials."""
-    return grpc.insecure_channel("unix:/dev/null")
+    return open_channel("unix:/dev/null")
+
+
+def _invoke(
+    method: "grpc.UnaryUnaryMultiCallable[Message, Response]",
+    request: Message,
+    timeout: float,
+    metadata: tuple[tuple[str, str], ...],
+) -> Response:
+    if not uses_greenlets():
+        return method(request, timeout=timeout, metadata=metadata)
+    # Each blocking call would hold one of the ten threads in which gevent also resolves names. Futures share one.
+    future = method.future(request, timeout=timeout, metadata=metadata)
+    try:
+        return future.result()
+    finally:
+        # The greenlet may have been killed, or have reached a `gevent.Timeout`.
+        future.cancel()
 
 
 class Connection:
@@ -52,11 +71,9 @@ class Connection:
         self._channel: grpc.Channel
         self._relay: Relay | None = None
         self._calls = 0
+        self._owner = os.getpid()
         self._changed = threading.Condition()
-        self._thread = threading.Thread(
-            target=self._run, args=[target, broker_id, load_identity, timeout], name="lastmile-connection", daemon=True
-        )
-        self._thread.start()
+        self._thread = start_thread("lastmile-connection", lambda: self._run(target, broker_id, load_identity, timeout))
 
     def wait_until_open(self, deadline: float) -> None:
         """Returns once `identity` is set and `call` may be used. Its errors have `performed: no`."""
@@ -101,6 +118,12 @@ class Connection:
             # A signal handler may run in the thread of a call, which cannot end before the handler does.
             self._thread.join(timeout=2)
 
+    def abandon(self) -> None:
+        """Ends a connection that no caller can reach. It takes no lock, so a finalizer may call it in any thread."""
+        self.is_retired = True
+        if self._relay is not None:
+            self._relay.cut()
+
     def has_ended(self) -> bool:
         """Returns True once no call can be in flight."""
         return not self._thread.is_alive()
@@ -108,8 +131,11 @@ class Connection:
     def _send(self, path: str, request: Message, kind: type[Response], deadline: float, credential: str) -> Response:
         metadata = (("lastmile-credential", credential),) if credential else ()
         try:
-            return self._channel.unary_unary(path, type(request).SerializeToString, kind.FromString)(
-                request, timeout=deadline - time.monotonic(), metadata=metadata
+            return _invoke(
+                self._channel.unary_unary(path, type(request).SerializeToString, kind.FromString),
+                request,
+                deadline - time.monotonic(),
+                metadata,
             )
         except grpc.RpcError as error:
             failure = from_rpc_error(error)
@@ -117,10 +143,14 @@ class Connection:
         raise failure
 
     def _check_usable(self, deadline: float) -> None:
-        if self.is_retired:
+        if self.is_retired or self._is_inherited():
             raise LastmileError("BROKER_UNREACHABLE", "the connection to the broker has ended")
         if self._relay is None or time.monotonic() >= deadline:
             raise LastmileError("DEADLINE_EXCEEDED", "the deadline passed before the request was sent")
+
+    def _is_inherited(self) -> bool:
+        """Unlike threads, greenlets go on in a forked child, where they must not touch the parent's channel."""
+        return os.getpid() != self._owner
 
     def _cut_if_unused(self) -> None:
         self._changed.notify_all()
@@ -143,7 +173,7 @@ class Connection:
     def _serve(self, relay: Relay) -> None:
         with GATE.enter():
             _keep_grpc_initialised()
-            self._channel = grpc.insecure_channel(relay.address, _CHANNEL_OPTIONS)
+            self._channel = open_channel(relay.address, _CHANNEL_OPTIONS)
             _OPEN_CHANNELS.add(self._channel)
         with self._changed:
             self._relay = relay
@@ -151,10 +181,14 @@ class Connection:
         try:
             relay.run()
         finally:
-            with self._changed:
-                self.interrupt()
-                self._changed.wait_for(lambda: self._calls == 0)
-            with GATE.enter():
-                self._channel.close()
-                _OPEN_CHANNELS.remove(self._channel)
-                del self._channel
+            if not self._is_inherited():
+                self._close_channel()
+
+    def _close_channel(self) -> None:
+        with self._changed:
+            self.interrupt()
+            self._changed.wait_for(lambda: self._calls == 0)
+        with GATE.enter():
+            close_channel(self._channel)
+            _OPEN_CHANNELS.remove(self._channel)
+            del self._channel

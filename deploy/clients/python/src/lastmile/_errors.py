@@ -20,7 +20,7 @@ class LastmileError(Exception):
     """A failed call. Match on `reason`, not on the message.
 
     Attributes:
-        reason: A stable identifier such as `POLICY_DENIED`. docs/reference/errors.md lists them.
+        reason: A stable identifier such as `POLICY_DENIED`. `Reason` has a constant for each.
         message: What failed. It never contains a plaintext, token or key.
         performed: Whether any attempt of the call used the key.
         metadata: Details from the broker, such as the ID of an approval request in `approval`.

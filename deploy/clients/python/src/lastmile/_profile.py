@@ -3,6 +3,7 @@
 import json
 import os
 import re
+from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -76,6 +77,24 @@ def read_profile(name: str, instance: str | os.PathLike[str] | None, has_source:
         problem = f"{file}: {error.message}"
     # A parser's error holds the whole text, so it must not become this error's `__context__`.
     raise invalid_request(problem)
+
+
+def profile_from_code(fields: object, instance: str | os.PathLike[str] | None, has_source: bool) -> Profile:
+    """Like `read_profile`, for the fields themselves."""
+    if not isinstance(fields, Mapping):
+        raise invalid_request("`profile` must be a profile's name, or a mapping of its settings")
+    return _parse(_as_json(fields), Path(instance or ".").absolute(), has_source)
+
+
+def _as_json(value: object) -> object:
+    """Converts the types in which a program holds paths and PEM text to those of a file."""
+    if isinstance(value, Mapping):
+        return {name: _as_json(member) for name, member in value.items()}
+    if isinstance(value, list | tuple):
+        return [_as_json(item) for item in value]
+    if isinstance(value, bytes | os.PathLike):
+        return os.fsdecode(value)
+    return value
 
 
 def _default_instance() -> Path:

@@ -7,11 +7,11 @@ import socket
 import struct
 import sys
 import tempfile
-import threading
 import time
 import weakref
 
 from lastmile._fork import RESET_IN_CHILD
+from lastmile._green import start_thread
 from lastmile._tls import CHUNK_BYTES, TlsStream
 
 # The broker does not keep a connection that stays silent after its handshake either.
@@ -53,8 +53,7 @@ class Relay:
             self._remove_directory()
         if local is None:
             return
-        responses = threading.Thread(target=self._copy_responses, args=[local], name="lastmile-relay", daemon=True)
-        responses.start()
+        responses = start_thread("lastmile-relay", lambda: self._copy_responses(local))
         self._copy_requests(local)
         self.cut()
         responses.join()

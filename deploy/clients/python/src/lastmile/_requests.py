@@ -1,13 +1,23 @@
 """Defines the options of a call, and builds requests without quoting a bad value in an error."""
 
 import dataclasses
+import json
 import math
 import secrets
-from typing import Any, TypedDict
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Any, TypeAlias, TypedDict
 
+from google.protobuf.descriptor import FieldDescriptor
 from google.protobuf.message import Message
 
 from lastmile._errors import invalid_request
+
+if TYPE_CHECKING:
+    from typing_extensions import Buffer
+
+    BytesLike: TypeAlias = Buffer
+else:
+    BytesLike = bytes | bytearray | memoryview
 
 # The broker's timers overflow soon after 24 days.
 _MAX_TIMEOUT_SECONDS = 24 * 86_400
@@ -32,7 +42,7 @@ class CallOptions(TypedDict, total=False):
     """Describes the use in the audit log."""
     wait_for_approval: bool
     """Waits until the timeout instead of failing with APPROVAL_REQUIRED."""
-    request_id: bytes | None
+    request_id: BytesLike | None
     """An idempotency key of 16 to 64 bytes, to retry from another process. Defaults to a random value."""
 
 
@@ -43,7 +53,38 @@ def checked_timeout(seconds: object) -> float:
     return min(seconds, _MAX_TIMEOUT_SECONDS)
 
 
-def content_field(message: bytes | None, digest: bytes | None) -> dict[str, Any]:
+def checked_bytes(value: BytesLike, name: str) -> bytes:
+    """Copies any other bytes-like value, so that a later change to it cannot affect the call."""
+    if type(value) is bytes:
+        return value
+    try:
+        return memoryview(value).tobytes()
+    except (TypeError, ValueError):
+        raise invalid_request(f"`{name}` must be bytes or another bytes-like value") from None
+
+
+def jwt_fields(
+    claims: Mapping[str, object] | None, lifetime_seconds: int | None, payload: Mapping[str, object] | BytesLike | None
+) -> dict[str, Any]:
+    """Returns the fields that give a JWT its content."""
+    if payload is None:
+        if claims is None or lifetime_seconds is None:
+            raise invalid_request("give either `claims` and `lifetime_seconds`, or `payload`")
+        return {"claims": _json(claims, "claims"), "lifetime_seconds": lifetime_seconds}
+    # An older broker ignores `payload`, and would sign the claims instead.
+    if claims is not None or lifetime_seconds is not None:
+        raise invalid_request("`payload` has its own claims and times: omit `claims` and `lifetime_seconds`")
+    return {"payload": _json(payload, "payload") if isinstance(payload, Mapping) else payload}
+
+
+def _json(members: Mapping[str, object], name: str) -> bytes:
+    try:
+        return json.dumps(dict(members), ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode()
+    except (TypeError, ValueError):
+        raise invalid_request(f"`{name}` must be a mapping that JSON can represent") from None
+
+
+def content_field(message: BytesLike | None, digest: BytesLike | None) -> dict[str, Any]:
     """Returns the field that Sign and Verify work on."""
     if (message is None) == (digest is None):
         raise invalid_request("give either `message` or `digest`")
@@ -54,23 +95,26 @@ def fill(request: Message, fields: dict[str, Any], options: CallOptions) -> None
     """Sets the operation's own fields, and those of the options that it has."""
     for name in options.keys() - CallOptions.__annotations__.keys():
         raise TypeError(f"unexpected keyword argument '{name}'")
-    for name, value in (_option_fields(options) | fields).items():
+    for name, value in (_option_fields(request, options) | fields).items():
         if name not in request.DESCRIPTOR.fields_by_name:
             continue
         # Protobuf treats None as empty, which would encrypt nothing or bind no associated data.
         if value is None:
             raise invalid_request(f"`{name}` must not be None")
+        if request.DESCRIPTOR.fields_by_name[name].type == FieldDescriptor.TYPE_BYTES:
+            value = checked_bytes(value, name)
         try:
             request.MergeFrom(type(request)(**{name: value}))
         except (TypeError, ValueError, AttributeError):
             raise invalid_request(f"`{name}` has the wrong type or is out of range") from None
 
 
-def _option_fields(options: CallOptions) -> dict[str, Any]:
+def _option_fields(request: Message, options: CallOptions) -> dict[str, Any]:
     request_id = options.get("request_id")
     if request_id is None:
-        request_id = secrets.token_bytes(16)
-    if not isinstance(request_id, bytes) or not 16 <= len(request_id) <= 64:
+        request_id = getattr(request, "request_id", b"") or secrets.token_bytes(16)
+    request_id = checked_bytes(request_id, "request_id")
+    if not 16 <= len(request_id) <= 64:
         raise invalid_request("request_id must be 16 to 64 bytes")
     fields: dict[str, Any] = {"request_id": request_id, "wait_for_approval": options.get("wait_for_approval", False)}
     context = options.get("context")

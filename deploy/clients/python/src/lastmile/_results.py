@@ -1,6 +1,7 @@
 """The results of calls. `version` is the key version that was used, and no `repr` shows a secret."""
 
 from dataclasses import dataclass, field
+from typing import Any
 
 
 @dataclass(frozen=True)
@@ -9,6 +10,11 @@ class LogPosition:
 
     origin: str
     leaf_index: int
+
+
+def log_position(response: Any) -> LogPosition:
+    """Reads the field `log` of a response."""
+    return LogPosition(response.log.origin, response.log.leaf_index)
 
 
 @dataclass(frozen=True)
@@ -46,7 +52,7 @@ class Jwt:
 
 @dataclass(frozen=True)
 class Ciphertext:
-    """The result of `Client.encrypt` and `Client.re_encrypt`."""
+    """The result of `Client.encrypt`, `Client.re_encrypt`, `Client.seal` and `Client.rewrap`."""
 
     ciphertext: bytes
     version: int
@@ -55,7 +61,7 @@ class Ciphertext:
 
 @dataclass(frozen=True)
 class Plaintext:
-    """The result of `Client.decrypt`."""
+    """The result of `Client.decrypt` and `Client.open`."""
 
     plaintext: bytes = field(repr=False)
     version: int
@@ -96,3 +102,10 @@ class PublicKey:
     version: int
     next_version: int
     next_jwks: tuple[str, ...]
+
+
+@dataclass(frozen=True)
+class KeySet:
+    """The result of `Client.get_key_set`. `jwks` is a JWK Set (RFC 7517) as JSON text."""
+
+    jwks: str

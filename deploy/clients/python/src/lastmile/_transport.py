@@ -11,6 +11,7 @@ from lastmile._attestation import Attester
 from lastmile._connection import Connection, Response
 from lastmile._errors import LastmileError, Retryable, copy_of
 from lastmile._fork import GATE, RESET_IN_CHILD
+from lastmile._green import prepare_grpc, uses_greenlets
 from lastmile._identity import Identity
 from lastmile._profile import Profile
 from lastmile._retry import RANDOM
@@ -39,6 +40,7 @@ class Transport:
     def after_fork(self) -> None:
         """Starts without connections, with new locks and at a random target. The identity stays."""
         self._changed = threading.Condition()
+        self._has_green_lock = uses_greenlets()
         self._current: tuple[Connection, Attester] | None = None
         self._connections: list[Connection] = []
         self._target_index = RANDOM.randrange(len(self._profile.targets))
@@ -78,8 +80,18 @@ class Transport:
         for connection in self._connections:
             connection.close()
 
+    def abandon(self) -> None:
+        """Like `close`, for the garbage collector: it takes no lock and does not wait."""
+        for connection in self._connections:
+            connection.abandon()
+
     def _route(self) -> tuple[Connection, Attester]:
         GATE.claim()
+        prepare_grpc()
+        if uses_greenlets() and not self._has_green_lock:
+            # A lock from before gevent's patch would admit every greenlet at once.
+            self._changed = threading.Condition()
+            self._has_green_lock = True
         with self._changed:
             if self._is_closed:
                 raise LastmileError("CLIENT_CLOSED", "the client was closed")

@@ -1,0 +1,86 @@
+"""Sends the unary requests of KeyUse. Every operation gets its deadline, retries and response checks here."""
+
+import contextvars
+import threading
+import time
+import weakref
+from typing import Any
+
+from google.protobuf.message import Message
+
+from lastmile._errors import LastmileError, invalid_request
+from lastmile._formats import is_guess_limited, right_call_for
+from lastmile._requests import CallOptions, checked_timeout, fill
+from lastmile._retry import RetriedCall
+from lastmile._transport import Transport
+from lastmile.v1 import key_use_pb2 as api
+
+CANCELLED: contextvars.ContextVar[threading.Event | None] = contextvars.ContextVar("cancelled", default=None)
+"""Once this event is set, the calls of the context make no further attempt."""
+
+_UNARY_METHODS = [
+    method.name for method in api.DESCRIPTOR.services_by_name["KeyUse"].methods if not method.server_streaming
+]
+# These get no request ID, because brokers before 0.5.0 would hand out the same secret again.
+_GENERATES_SECRET = ("GenerateDataKey", "GenerateRandom")
+
+
+def new_request(method: str) -> Message:
+    """Returns an empty request for a method such as `Sign`."""
+    if method not in _UNARY_METHODS:
+        raise invalid_request(f"`method` must name a unary method of KeyUse: {', '.join(_UNARY_METHODS)}")
+    request: Message = getattr(api, f"{method}Request")()
+    return request
+
+
+class Caller:
+    """No background thread refers to it, so its connections end when the application drops it."""
+
+    def __init__(self, transport: Transport, timeout: float) -> None:
+        self._transport = transport
+        self._timeout = timeout
+        weakref.finalize(self, transport.abandon).atexit = False
+
+    def deadline(self, timeout: object) -> float:
+        """Returns the value of `time.monotonic` at which a call that starts now must end."""
+        return time.monotonic() + (self._timeout if timeout is None else checked_timeout(timeout))
+
+    def call(self, method: str, options: CallOptions, /, **fields: Any) -> Any:
+        """Builds a request from its fields, and returns the response."""
+        return self.send(method, new_request(method), fields, options)
+
+    def send(self, method: str, request: Message, fields: dict[str, Any], options: CallOptions) -> Any:
+        """Completes the request in place and only once, so every attempt has the same request ID."""
+        fill(request, fields, options)
+        if method in _GENERATES_SECRET:
+            request.ClearField("request_id")
+        deadline = self.deadline(options.get("timeout"))
+        ciphertext = getattr(request, "ciphertext", b"")
+        # The broker charges each retry of such a ciphertext.
+        is_idempotent = not is_guess_limited(ciphertext)
+        call = RetriedCall(deadline, is_idempotent, getattr(request, "wait_for_approval", False), self._transport.sleep)
+        try:
+            response = call.run(lambda: self._attempt(method, request, deadline))
+        except LastmileError as error:
+            # Newer brokers give this advice themselves.
+            advice = right_call_for(ciphertext)
+            if advice and " envelope" not in error.message:
+                message = f"{error.message}; {advice}"
+                raise LastmileError(error.reason, message, error.performed, error.metadata, error.retry_after) from None
+            raise
+        if getattr(request, "encryption_context", None) and not response.encryption_context_bound:
+            message = "the broker ignored the encryption context: upgrade every broker"
+            raise LastmileError("PROTOCOL_MISMATCH", message, "yes")
+        if getattr(request, "with_previous", False) and not response.key_set:
+            raise LastmileError("PROTOCOL_MISMATCH", "the broker returned no key set: upgrade every broker to 0.6.0")
+        return response
+
+    def _attempt(self, method: str, request: Message, deadline: float) -> Any:
+        cancelled = CANCELLED.get()
+        if cancelled is not None and cancelled.is_set():
+            raise _Abandoned
+        return self._transport.attempt(f"KeyUse/{method}", request, getattr(api, f"{method}Response"), deadline)
+
+
+class _Abandoned(Exception):
+    """Ends a call whose result nobody awaits. It is no `LastmileError`, so nothing retries it."""

@@ -1,0 +1,148 @@
+"""Implements `seal`, `open` and `rewrap`: the broker handles the data key, and the data stays in this process."""
+
+import contextlib
+import dataclasses
+import time
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+from lastmile import _envelope as envelope
+from lastmile._caller import Caller
+from lastmile._envelope import DATA_KEY_BYTES, EnvelopeError, Header
+from lastmile._errors import LastmileError, Performed
+from lastmile._formats import is_guess_limited, right_call_for
+from lastmile._requests import CallOptions
+from lastmile._results import Ciphertext, Plaintext, log_position
+
+# 64 KiB of plaintext, and room for the header.
+_MAX_DIRECT_BYTES = 128 * 1024
+# The broker refuses a label for an RSA key with the first, and `_seal_as` an AES key without one with the second.
+_OTHER_KEY_TYPE_REASONS = ("REQUEST_INVALID", "KEY_UNUSABLE")
+
+
+@dataclasses.dataclass(kw_only=True, repr=False)
+class EnvelopeCall:
+    """One call, whose requests share a deadline. `versions` is the client's cache of each key's envelope version."""
+
+    caller: Caller
+    versions: dict[str, int]
+    refuses_aes_v3: bool
+    key: str
+    associated_data: bytes
+    encryption_context: Mapping[str, str]
+    options: CallOptions
+
+    def __post_init__(self) -> None:
+        self._deadline = self.caller.deadline(self.options.get("timeout"))
+        self._performed: Performed = "no"
+
+    def seal(self, plaintext: bytes) -> Ciphertext:
+        """Looks the key's type up first, because the broker would audit a label for an RSA key as a refusal."""
+        expected = self.versions.get(self.key) or self._look_up_version()
+        try:
+            return self._seal_as(expected, plaintext)
+        except LastmileError as error:
+            if error.reason not in _OTHER_KEY_TYPE_REASONS:
+                raise
+            # An imported key version can have another type than the one before it.
+            current = self._look_up_version()
+            if current == expected:
+                raise
+        return self._seal_as(current, plaintext)
+
+    def open(self, value: bytes) -> Plaintext:
+        """Also reads a direct ciphertext."""
+        with self._rejecting("open"):
+            header = self._accepted_header(value)
+            response = self._use_stored("Decrypt", value, header)
+            plaintext = response.plaintext
+            if header is not None:
+                plaintext = envelope.open_envelope(value, header, plaintext, self.associated_data)
+            elif envelope.may_be_data_key(plaintext, self.associated_data):
+                # Whoever can write to the database could store an envelope's wrapped key as a value.
+                raise EnvelopeError("it may be the data key of an envelope; if it is a value, call `decrypt`")
+        return Plaintext(plaintext, response.version, log_position(response))
+
+    def rewrap(self, value: bytes) -> Ciphertext:
+        """Keeps the frames and the envelope version. Also re-encrypts a direct ciphertext."""
+        with self._rejecting("rewrap"):
+            header = self._accepted_header(value)
+            if header is not None:
+                self._check_rewrap(header)
+            response = self._use_stored("ReEncrypt", value, header)
+            rewrapped = response.ciphertext
+            if header is not None:
+                new_header = dataclasses.replace(header, wrapped=rewrapped)
+                self._check_accepted(new_header)
+                rewrapped = bytes(new_header) + envelope.frames_of(value, header)
+        return Ciphertext(rewrapped, response.version, log_position(response))
+
+    def _look_up_version(self) -> int:
+        for listed in self._call("ListKeys", keys=[self.key]).keys:
+            if listed.key == self.key:
+                self.versions[self.key] = 3 if "RSA-OAEP-256" in listed.algorithms else 4
+                return self.versions[self.key]
+        # The request for the data key reports why the key is missing.
+        return 4
+
+    def _seal_as(self, version: int, plaintext: bytes) -> Ciphertext:
+        key = self._use("GenerateDataKey", length=DATA_KEY_BYTES, associated_data=envelope.wrapping_data(version))
+        if len(key.plaintext) != DATA_KEY_BYTES or not key.wrapped:
+            raise LastmileError("PROTOCOL_MISMATCH", "the response has no data key of 32 bytes", "yes")
+        if is_guess_limited(key.wrapped):
+            message = "the key has `maxDecryptions`, and an envelope would allow unlimited guesses: use `encrypt`"
+            raise LastmileError("KEY_UNUSABLE", message, "yes")
+        if envelope.is_aes_v3(version, key.wrapped):
+            message = "the key changed from RSA to AES during the call: seal the value again"
+            raise LastmileError("KEY_UNUSABLE", message, "yes")
+        sealed = envelope.seal_envelope(version, key.plaintext, key.wrapped, self.associated_data, plaintext)
+        return Ciphertext(sealed, key.version, log_position(key))
+
+    def _accepted_header(self, value: bytes) -> Header | None:
+        """Returns None for what may be a direct ciphertext."""
+        header = envelope.read_header(value)
+        if header is not None:
+            self._check_accepted(header)
+            return header
+        if advice := right_call_for(value):
+            raise EnvelopeError(advice)
+        if len(value) > _MAX_DIRECT_BYTES:
+            raise EnvelopeError("it is not an envelope, and is too long for a direct ciphertext")
+        return None
+
+    def _check_accepted(self, header: Header) -> None:
+        if self.refuses_aes_v3 and envelope.is_aes_v3(header.version, header.wrapped):
+            raise EnvelopeError(
+                "this reader refuses envelopes of version 3 under an AES key: this one was not converted, or is forged"
+            )
+
+    def _check_rewrap(self, header: Header) -> None:
+        """Runs before the request, after which `keys outstanding` no longer counts the stored value."""
+        if header.version == 1:
+            raise EnvelopeError("an envelope of version 1 needs a new data key: call `open` and then `seal`")
+        if not self.refuses_aes_v3 or header.version != 3:
+            return
+        if self._look_up_version() == 4:
+            raise EnvelopeError("this reader would refuse version 3 under the AES key: call `open` and then `seal`")
+
+    def _use_stored(self, method: str, value: bytes, header: Header | None) -> Any:
+        if header is None:
+            return self._use(method, ciphertext=value, associated_data=self.associated_data)
+        label = envelope.wrapping_data(header.version, self.associated_data)
+        return self._use(method, ciphertext=header.wrapped, associated_data=label)
+
+    def _use(self, method: str, **fields: Any) -> Any:
+        response = self._call(method, key=self.key, encryption_context=self.encryption_context, **fields)
+        self._performed = "yes"
+        return response
+
+    def _call(self, method: str, **fields: Any) -> Any:
+        return self.caller.call(method, {**self.options, "timeout": self._deadline - time.monotonic()}, **fields)
+
+    @contextlib.contextmanager
+    def _rejecting(self, verb: str) -> Iterator[None]:
+        try:
+            yield
+        except EnvelopeError as error:
+            message = f"cannot {verb} the ciphertext: {error}"
+            raise LastmileError("CIPHERTEXT_REJECTED", message, self._performed) from None

@@ -1,0 +1,114 @@
+"""Offers the client's operations as coroutines.
+
+Example:
+    async with lastmile.aio.Client(lastmile.connect("payments")) as client:
+        signed = await client.sign("payments/jwt", b"order 4711")
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextvars
+import functools
+import threading
+import time
+from collections.abc import Callable, Coroutine
+from concurrent.futures import ThreadPoolExecutor
+from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, TypeVar
+
+from lastmile._caller import CANCELLED
+from lastmile._client import Client as Blocking
+from lastmile._errors import LastmileError, invalid_request
+from lastmile._fork import RESET_IN_CHILD
+
+if TYPE_CHECKING:
+    from typing_extensions import Self
+
+__all__ = ["Client"]
+
+_P = ParamSpec("_P")
+_T = TypeVar("_T")
+
+
+def _awaitable(
+    method: Callable[Concatenate[Blocking, _P], _T],
+) -> Callable[Concatenate[Client, _P], Coroutine[Any, Any, _T]]:
+    @functools.wraps(method)
+    async def operation(self: Client, /, *arguments: _P.args, **keywords: _P.kwargs) -> _T:
+        call = functools.partial(method, self._client, *arguments, **keywords)
+        return await self._run(call, keywords.get("timeout"))
+
+    return operation
+
+
+class Client:
+    """Runs a client's calls in threads of its own, because the loop's executor also resolves names.
+
+    At most `max_calls` run at once. The others wait, within their timeouts. A cancelled call makes no further attempt,
+    but the one that has begun may still use the key.
+    """
+
+    def __init__(self, client: Blocking, *, max_calls: int = 128) -> None:
+        if not isinstance(client, Blocking):
+            raise invalid_request("`client` must be the result of `lastmile.connect`")
+        if not isinstance(max_calls, int) or max_calls < 1:
+            raise invalid_request("`max_calls` must be a whole number above 0")
+        self._client = client
+        self._max_calls = max_calls
+        self._is_closed = False
+        self.after_fork()
+        RESET_IN_CHILD.add(self)
+
+    def after_fork(self) -> None:
+        """Starts without threads. The library calls this in each forked child."""
+        self._threads = ThreadPoolExecutor(self._max_calls, "lastmile-call")
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()
+
+    async def close(self) -> None:
+        """Also closes the wrapped client. Calls in flight and later ones fail with CLIENT_CLOSED."""
+        self._is_closed = True
+        self._threads.shutdown(wait=False)
+        await asyncio.shield(asyncio.to_thread(self._client.close))
+
+    sign = _awaitable(Blocking.sign)
+    verify = _awaitable(Blocking.verify)
+    sign_jwt = _awaitable(Blocking.sign_jwt)
+    encrypt = _awaitable(Blocking.encrypt)
+    decrypt = _awaitable(Blocking.decrypt)
+    re_encrypt = _awaitable(Blocking.re_encrypt)
+    seal = _awaitable(Blocking.seal)
+    open = _awaitable(Blocking.open)
+    rewrap = _awaitable(Blocking.rewrap)
+    generate_data_key = _awaitable(Blocking.generate_data_key)
+    mac = _awaitable(Blocking.mac)
+    verify_mac = _awaitable(Blocking.verify_mac)
+    get_public_key = _awaitable(Blocking.get_public_key)
+    get_key_set = _awaitable(Blocking.get_key_set)
+    call = _awaitable(Blocking.call)
+
+    async def _run(self, call: Callable[..., _T], timeout: object) -> _T:
+        if self._is_closed:
+            raise LastmileError("CLIENT_CLOSED", "the client was closed")
+        deadline = self._client._caller.deadline(timeout)
+        cancelled = threading.Event()
+
+        def work() -> _T:
+            CANCELLED.set(cancelled)
+            return call(timeout=deadline - time.monotonic())
+
+        job = self._threads.submit(contextvars.copy_context().run, work)
+        result = asyncio.wrap_future(job)
+        try:
+            await asyncio.wait([result], timeout=deadline - time.monotonic())
+            # A call that has begun reports its own timeout, and whether it used the key.
+            if job.cancel():
+                raise LastmileError("DEADLINE_EXCEEDED", "the deadline passed while `max_calls` other calls ran")
+            return await result
+        finally:
+            cancelled.set()
+            result.cancel()
