@@ -2,6 +2,7 @@ package lastmile
 
 import (
 	"bytes"
+	"context"
 	"crypto/sha256"
 	"encoding/binary"
 	"slices"
@@ -198,4 +199,34 @@ func TestEnvelopeCallsRefuseFieldsThatTheyCannotHonour(t *testing.T) {
 	} {
 		wantError(t, err, ReasonRequestInvalid, PerformedNo)
 	}
+}
+
+func TestDamagedHeaderNeverReachesTheBroker(t *testing.T) {
+	client := clientOf(t, newKeyBroker(aesKey))
+	sealed := sealValue(t, client)
+	for want, damaged := range map[string][]byte{
+		"truncated":         must(parseEnvelope(sealed)).header(),
+		"header is damaged": slices.Concat(envelopeVersion(4).magic(), make([]byte, 4), sealed),
+	} {
+		wantRejected(t, errorOf(client.Rewrap(patient(t), &pb.ReEncryptRequest{Ciphertext: damaged})), PerformedNo, want)
+	}
+}
+
+// forgetfulBroker omits wrapped keys from its responses.
+type forgetfulBroker struct{ *keyBroker }
+
+func (forgetfulBroker) GenerateDataKey(context.Context, *pb.GenerateDataKeyRequest) (*pb.GenerateDataKeyResponse, error) {
+	return &pb.GenerateDataKeyResponse{Plaintext: make([]byte, dataKeyBytes)}, nil
+}
+
+func (forgetfulBroker) ReEncrypt(context.Context, *pb.ReEncryptRequest) (*pb.ReEncryptResponse, error) {
+	return &pb.ReEncryptResponse{}, nil
+}
+
+func TestNoEnvelopeIsReturnedWithoutItsWrappedKey(t *testing.T) {
+	broker := newKeyBroker(aesKey)
+	stored := &pb.ReEncryptRequest{Ciphertext: sealValue(t, clientOf(t, broker))}
+	client := clientOf(t, forgetfulBroker{broker})
+	wantError(t, errorOf(client.Seal(patient(t), &pb.EncryptRequest{})), ReasonProtocolMismatch, PerformedYes)
+	wantError(t, errorOf(client.Rewrap(patient(t), stored)), ReasonProtocolMismatch, PerformedYes)
 }
