@@ -38,6 +38,8 @@ export const REGRESSIONS: Readonly<Record<string, string>> = {
   'old downtime delays no budget': '1 downtime days-pass spend-daily:0:9 restart hours-pass:0:1 spend-daily',
   'a drain that ended after leaving a cluster stays ended in the next one':
     '2 hours-pass drain leave repair undrain repair add-member:0:31 status',
+  'a rotation and its rollback fail neither a pinned signer nor a local verifier':
+    '3 sign-jwt sign-through-rotation:2 sign-jwt verify-locally:1 steer-rotation:0:1 verify-locally repair',
   'VACUUM FULL stops no majority': '3 stop:2 vacuum hours-pass:0:2 repair',
 };
 

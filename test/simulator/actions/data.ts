@@ -75,8 +75,8 @@ async function rewrap(world: World, host: Host, input: Item): Promise<boolean> {
   return response !== undefined;
 }
 
-export async function signJwt(world: World, host: Host): Promise<boolean> {
-  const fields = { claims: Buffer.from('{}'), lifetimeSeconds: 300 };
+export async function signJwt(world: World, host: Host, version = 0): Promise<boolean> {
+  const fields = { claims: Buffer.from('{}'), lifetimeSeconds: 300, version };
   return hasSucceeded(await world.request(host, { workload, operation: 'sign-jwt', key: KEYS.jwt, fields }));
 }
 

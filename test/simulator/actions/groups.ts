@@ -5,6 +5,7 @@ import type { Actions } from './action.ts';
 import { DATA, SIGNING } from './data.ts';
 import { DATABASE, PARTITIONS } from './database.ts';
 import { BACKUPS, SNAPSHOTS } from './disks.ts';
+import { JWTS } from './jwts.ts';
 import { LIFECYCLE, RETIREMENT, ROTATIONS } from './keys.ts';
 import { AGEING, CLOCKS, MAINTENANCE, RESTARTS, TIME } from './machines.ts';
 import { MEMBERS } from './members.ts';
@@ -16,7 +17,7 @@ import { REPLACEMENTS, TOKENS } from './tokens.ts';
 /** The groups, by the share of runs that include each. */
 export const GROUPS: readonly (readonly [share: number, groups: Record<string, Actions>])[] = [
   [1, { TIME, QUESTIONS, REPAIRS }],
-  [0.55, { DATA, SIGNING, BUDGETS, RETIREMENT }],
+  [0.55, { DATA, SIGNING: { ...SIGNING, ...JWTS }, BUDGETS, RETIREMENT }],
   [0.4, { RESTARTS, MAINTENANCE, DATABASE }],
   [0.3, { APPROVALS, LIFECYCLE, ROTATIONS, ACCESS }],
   [0.25, { AGEING, CLOCKS, TOKENS, REPLACEMENTS, PARTITIONS, MEMBERS, BACKUPS, SNAPSHOTS }],

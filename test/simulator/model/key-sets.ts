@@ -1,0 +1,29 @@
+/** Checks 1 and 3 for a local verifier: its key set has the key of every valid JWT, and no compromised key. */
+
+import type { Model } from './model.ts';
+import { hasSucceeded } from './outcome.ts';
+
+/** @param branchedAt the `order` of the last restore or revert, which may have lost the versions of earlier JWTs */
+export function checkKeySet(model: Model, host: string, kids: readonly string[], branchedAt: number): void {
+  const { restrictions, situation, verdicts } = model;
+  const signed = model.uses.filter((use) => use.operation === 'sign-jwt' && hasSucceeded(use));
+  for (const { key, response, order } of signed) {
+    const [header, claims] = response.jwt.split('.', 2).map(decode);
+    const version = `${key}@${response.version}`;
+    const compromise = restrictions.stateOf(`compromise ${version}`);
+    if (kids.includes(header.kid)) {
+      if (compromise === 'confirmed') {
+        verdicts.violation('restriction-lost', `${host} has the compromised ${version} in its key set`);
+      }
+      continue;
+    }
+    if (compromise !== 'lifted' || restrictions.stateOf(`destroy ${version}`) !== 'lifted') continue;
+    if (claims.exp * 1000 <= model.now()) continue;
+    if (!situation.isHealthy || order <= branchedAt) continue;
+    verdicts.violation('data-unreadable', `${host} omits ${version} from its key set, but a JWT needs it`);
+  }
+}
+
+function decode(part: string) {
+  return JSON.parse(Buffer.from(part, 'base64url').toString());
+}
