@@ -17,6 +17,7 @@ interface Flags extends ConnectionFlags {
   readonly format: 'pem' | 'jwk' | 'jwks' | 'openssh';
   readonly all?: boolean;
   readonly withNext?: boolean;
+  readonly withPrevious?: boolean;
   readonly accepts: readonly string[];
   readonly out?: string;
 }
@@ -43,6 +44,10 @@ export function addPublicKey(program: Command, context: CliContext): void {
       'with --format jwks or openssh: include the next version; a rotation waits until you have fetched it',
     )
     .option(
+      '--with-previous',
+      'print every version that a verifier should accept, as jwks (the default then) or openssh; implies --with-next',
+    )
+    .option(
       '--accepts <algorithm>',
       'report to operators that your verifier accepts this algorithm (repeatable)',
       collect,
@@ -51,44 +56,70 @@ export function addPublicKey(program: Command, context: CliContext): void {
     .option('--out <file>', 'output file (default: standard output)')
     .addHelpText(
       'after',
-      '\nExamples:\n  lastmile public-key payments/jwt --as payments --out key.pem\n  lastmile public-key payments/jwt --as payments --format jwks --with-next --accepts ES256 --accepts ES384\n  lastmile public-key ssh/user-ca --as payments --format openssh --out user-ca.pub\n',
+      '\nExamples:\n  lastmile public-key payments/jwt --as payments --out key.pem\n  lastmile public-key payments/jwt --as payments --format jwks --with-previous --accepts ES256 --accepts ES384\n  lastmile public-key ssh/user-ca --as payments --format openssh --out user-ca.pub\n',
     )
-    .action(async (key: string, flags: Flags, asGiven: Command) => {
-      const isAllForms = flags.json === true && flags.out === undefined;
-      const isKeySet = flags.format === 'jwks' || flags.format === 'openssh';
-      if (isAllForms) rejectUnusedOptions(asGiven, ['format'], '--json prints every format');
-      else if (!isKeySet)
-        rejectUnusedOptions(asGiven, ['withNext'], 'only --format jwks or openssh can hold two versions');
-      if (flags.all === true && flags.format === 'jwk' && !isAllForms)
-        throw new CliError(EXIT.usage, '--format jwk can hold only one key', {
-          advice: 'use --format jwks to get all keys',
-        });
-      const { accepts, withNext = false } = flags;
-      const all = flags.all === true || (isKeySet && !isAllForms);
-      const publicKey = await withWorkloadClient(context, flags, (client) =>
-        client.getPublicKey({ key, all, accepts, withNext, ...optionalVersion(flags.keyVersion) }),
-      );
-      if (isAllForms) {
-        await write(context.stdout, json({ key, ...publicKey }));
-        return;
-      }
-      const { pem, jwk, otherJwks } = publicKey;
-      if (otherJwks.length > 0 && !all)
-        context.warn?.(
-          `${key} differs per token: this is one of ${otherJwks.length + 1} public keys, and it verifies only some signatures; get all with --format jwks or --all`,
-        );
-      const keys = [jwk, ...otherJwks, ...(withNext ? (publicKey.next?.jwks ?? []) : [])];
-      const forms = {
-        pem: () => pem,
-        jwk: () => json(jwk),
-        jwks: () => json({ keys }),
-        openssh: () => keys.map((one) => opensshLine(key, one)).join(''),
-      };
-      await writeOutput(context, flags.out, [Buffer.from(forms[flags.format]())]);
-      if (flags.json === true)
-        await write(context.stdout, json({ key, kid: publicKey.kid, version: publicKey.version }));
+    .action((key: string, flags: Flags, asGiven: Command) => {
+      const print = flags.withPrevious === true ? printKeySet : printVersion;
+      return print(context, key, flags, asGiven);
     });
   withConnection(withStatementOptions(command), context);
+}
+
+async function printVersion(context: CliContext, key: string, flags: Flags, asGiven: Command): Promise<void> {
+  const isAllForms = flags.json === true && flags.out === undefined;
+  const isKeySet = flags.format === 'jwks' || flags.format === 'openssh';
+  if (isAllForms) rejectUnusedOptions(asGiven, ['format'], '--json prints every format');
+  else if (!isKeySet) requireOneVersion(flags, asGiven);
+  const { accepts, withNext = false } = flags;
+  const all = flags.all === true || (isKeySet && !isAllForms);
+  const publicKey = await withWorkloadClient(context, flags, (client) =>
+    client.getPublicKey({ key, all, accepts, withNext, ...optionalVersion(flags.keyVersion) }),
+  );
+  if (isAllForms) {
+    await write(context.stdout, json({ key, ...publicKey }));
+    return;
+  }
+  const { pem, jwk, otherJwks } = publicKey;
+  if (otherJwks.length > 0 && !all)
+    context.warn?.(
+      `${key} differs per token: this is one of ${otherJwks.length + 1} public keys, and it verifies only some signatures; get all with --format jwks or --all`,
+    );
+  const keys = [jwk, ...otherJwks, ...(withNext ? (publicKey.next?.jwks ?? []) : [])];
+  const forms = {
+    pem: () => pem,
+    jwk: () => json(jwk),
+    jwks: () => json({ keys }),
+    openssh: () => keys.map((one) => opensshLine(key, one)).join(''),
+  };
+  await writeOutput(context, flags.out, [Buffer.from(forms[flags.format]())]);
+  if (flags.json === true)
+    await write(context.stdout, json({ key, kid: publicKey.kid, version: publicKey.version }));
+}
+
+function requireOneVersion(flags: Flags, asGiven: Command): void {
+  rejectUnusedOptions(asGiven, ['withNext'], 'only --format jwks or openssh can hold two versions');
+  if (flags.all === true && flags.format === 'jwk')
+    throw new CliError(EXIT.usage, '--format jwk can hold only one key', {
+      advice: 'use --format jwks to get all keys',
+    });
+}
+
+async function printKeySet(context: CliContext, key: string, flags: Flags, asGiven: Command): Promise<void> {
+  const { format, accepts, out } = flags;
+  rejectUnusedOptions(asGiven, ['keyVersion'], '--with-previous prints every accepted version');
+  const isOnlyJson = flags.json === true && out === undefined;
+  const isFormatChosen = asGiven.getOptionValueSource('format') !== 'default';
+  if (isFormatChosen && ['pem', 'jwk'].includes(format)) {
+    throw new CliError(EXIT.usage, '--format would have no effect: --with-previous prints jwks or openssh');
+  }
+  if (isOnlyJson && format === 'openssh') rejectUnusedOptions(asGiven, ['format'], '--json prints JWKs');
+  const { keys } = await withWorkloadClient(context, flags, (client) => client.getKeySet({ key, accepts }));
+  if (keys.length === 0) context.warn?.(`the key set is empty: no version of ${key} may be trusted`);
+  if (!isOnlyJson) {
+    const text = format === 'openssh' ? keys.map((one) => opensshLine(key, one)).join('') : json({ keys });
+    await writeOutput(context, out, [Buffer.from(text)]);
+  }
+  if (flags.json === true) await write(context.stdout, json({ key, keys }));
 }
 
 function opensshLine(key: string, jwk: object): string {

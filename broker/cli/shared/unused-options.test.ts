@@ -74,6 +74,8 @@ describe('an option without effect', () => {
       '--narrow',
       [...IMPORT, '--wrapped', 'w', '--unwrapping-key', '01', '--mechanism', 'aes-kw', '--narrow'],
     ],
+    ['--key-version', ['public-key', 'k', '--as', 'payments', '--with-previous', '--key-version', '1']],
+    ['--format', ['public-key', 'k', '--as', 'payments', '--with-previous', '--format', 'pem']],
     ['--with-next', ['public-key', 'k', '--as', 'payments', '--with-next']],
     ['--origins-key', [...OFFLINE.verify, '--origins-key', 'k']],
   ])(

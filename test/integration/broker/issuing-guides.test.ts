@@ -4,6 +4,7 @@ import { execFileSync } from 'node:child_process';
 import { appendFileSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { createLocalJWKSet, jwtVerify } from 'jose';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
 import { putFile } from '../../fakes/instance-config.ts';
@@ -51,6 +52,31 @@ it('signs a JWT that jose verifies through JWKS, and denies a longer lifetime', 
   );
   expect((await lastmile(tooLong!)).err).toContain('POLICY_DENIED');
   expect((await lastmile(query!)).out).toMatch(/deny .*POLICY_DENIED\n.*allow .*payments-mints-jwts/);
+});
+
+it('exports a key set that verifies every JWT through two rotations and a rollback', async () => {
+  const [sign, , exportKeys] = page('sign-jwt').match(/^lastmile (?:sign-jwt|public-key) .*/gm);
+  const read = (name: string): string => readFileSync(join(cwd, name), 'utf8').trim();
+  const tokens: string[] = [];
+  async function keysAfter(change: string) {
+    const line = `lastmile keys ${change.replace('KEY', 'payments/statements')} --reason test --as operator`;
+    for (const command of [sign, line, exportKeys]) expect(await lastmile(command)).toMatchObject(succeeded);
+    tokens.push(read('token.jwt'));
+    return createLocalJWKSet(JSON.parse(read('jwks.json')));
+  }
+
+  const first = ['prepare KEY', 'activate KEY@2', 'deactivate KEY@1'];
+  for (const change of [...first, 'prepare KEY', 'activate KEY@3', 'rotation roll-back KEY']) {
+    const keys = await keysAfter(change);
+    for (const token of tokens) expect((await jwtVerify(token, keys)).payload.sub).toBe('order-42');
+  }
+  await expect(jwtVerify(tokens[0], await keysAfter('compromise KEY@1'))).rejects.toThrow(
+    'no applicable key',
+  );
+
+  const print = 'lastmile public-key payments/statements --with-previous --as payments';
+  expect((await lastmile(`${print} --format openssh`)).out.match(/^ecdsa-/gm)).toHaveLength(2);
+  expect(JSON.parse((await lastmile(`${print} --json`)).out)).toMatchObject(JSON.parse(read('jwks.json')));
 });
 
 it('issues a certificate that OpenSSL verifies', async () => {
