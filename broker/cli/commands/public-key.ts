@@ -98,10 +98,11 @@ async function printVersion(context: CliContext, key: string, flags: Flags, asGi
 
 function requireOneVersion(flags: Flags, asGiven: Command): void {
   rejectUnusedOptions(asGiven, ['withNext'], 'only --format jwks or openssh can hold two versions');
-  if (flags.all === true && flags.format === 'jwk')
+  if (flags.all === true && flags.format === 'jwk') {
     throw new CliError(EXIT.usage, '--format jwk can hold only one key', {
       advice: 'use --format jwks to get all keys',
     });
+  }
 }
 
 async function printKeySet(context: CliContext, key: string, flags: Flags, asGiven: Command): Promise<void> {
