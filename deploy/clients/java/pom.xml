@@ -14,30 +14,41 @@
     <protoc.version>3.25.8</protoc.version>
   </properties>
   <dependencies>
+    <!-- This brings protobuf-java. A direct dependency on that would override the version that Tink needs. -->
     <dependency>
-      <groupId>io.grpc</groupId>
-      <artifactId>grpc-netty-shaded</artifactId>
-      <version>${grpc.version}</version>
-    </dependency>
-    <dependency>
-      <groupId>io.grpc</groupId>
-      <artifactId>grpc-protobuf</artifactId>
-      <version>${grpc.version}</version>
-    </dependency>
-    <dependency>
-      <groupId>io.grpc</groupId>
-      <artifactId>grpc-stub</artifactId>
-      <version>${grpc.version}</version>
+      <groupId>com.google.api.grpc</groupId>
+      <artifactId>proto-google-common-protos</artifactId>
+      <version>2.63.2</version>
     </dependency>
     <dependency>
       <groupId>com.google.code.gson</groupId>
       <artifactId>gson</artifactId>
       <version>2.15.0</version>
     </dependency>
+    <!-- The jar has private copies of the next four. They are optional so that applications do not inherit them. -->
+    <dependency>
+      <groupId>io.grpc</groupId>
+      <artifactId>grpc-netty-shaded</artifactId>
+      <version>${grpc.version}</version>
+      <optional>true</optional>
+    </dependency>
+    <dependency>
+      <groupId>io.grpc</groupId>
+      <artifactId>grpc-protobuf</artifactId>
+      <version>${grpc.version}</version>
+      <optional>true</optional>
+    </dependency>
+    <dependency>
+      <groupId>io.grpc</groupId>
+      <artifactId>grpc-stub</artifactId>
+      <version>${grpc.version}</version>
+      <optional>true</optional>
+    </dependency>
     <dependency>
       <groupId>org.bouncycastle</groupId>
       <artifactId>bcpkix-jdk18on</artifactId>
       <version>1.87</version>
+      <optional>true</optional>
     </dependency>
     <!-- Only the interfaces of these two are used. Their dependencies would change the protobuf version. -->
     <dependency>
@@ -116,6 +127,101 @@
       <plugin>
         <artifactId>maven-jar-plugin</artifactId>
         <version>3.4.2</version>
+        <configuration>
+          <!-- A second build must not shade the shaded jar. -->
+          <forceCreation>true</forceCreation>
+        </configuration>
+      </plugin>
+      <!--
+        gRPC's modules work only with their own version, and their service files overwrite each other in a merged jar.
+        Bouncy Castle's signatures are invalid in a merged jar, and slow to check in any other.
+      -->
+      <plugin>
+        <artifactId>maven-shade-plugin</artifactId>
+        <version>3.6.0</version>
+        <executions>
+          <execution>
+            <goals>
+              <goal>shade</goal>
+            </goals>
+          </execution>
+        </executions>
+        <configuration>
+          <createDependencyReducedPom>false</createDependencyReducedPom>
+          <artifactSet>
+            <includes>
+              <include>io.grpc:*</include>
+              <include>io.perfmark:*</include>
+              <include>com.google.guava:*</include>
+              <include>org.bouncycastle:*</include>
+            </includes>
+          </artifactSet>
+          <relocations>
+            <relocation>
+              <pattern>io.grpc</pattern>
+              <shadedPattern>lastmile.shaded.io.grpc</shadedPattern>
+            </relocation>
+            <relocation>
+              <pattern>io.perfmark</pattern>
+              <shadedPattern>lastmile.shaded.io.perfmark</shadedPattern>
+            </relocation>
+            <relocation>
+              <pattern>com.google.common</pattern>
+              <shadedPattern>lastmile.shaded.com.google.common</shadedPattern>
+            </relocation>
+            <relocation>
+              <pattern>com.google.thirdparty</pattern>
+              <shadedPattern>lastmile.shaded.com.google.thirdparty</shadedPattern>
+            </relocation>
+            <relocation>
+              <pattern>org.bouncycastle</pattern>
+              <shadedPattern>lastmile.shaded.org.bouncycastle</shadedPattern>
+            </relocation>
+          </relocations>
+          <filters>
+            <filter>
+              <artifact>*:*</artifact>
+              <excludes>
+                <exclude>META-INF/*.SF</exclude>
+                <exclude>META-INF/*.DSA</exclude>
+                <exclude>META-INF/*.RSA</exclude>
+                <exclude>META-INF/INDEX.LIST</exclude>
+                <exclude>META-INF/*.versions.properties</exclude>
+                <exclude>META-INF/maven/com.*/**</exclude>
+                <exclude>META-INF/maven/io.*/**</exclude>
+                <exclude>META-INF/maven/org.*/**</exclude>
+                <exclude>META-INF/native*/**</exclude>
+                <exclude>META-INF/proguard/**</exclude>
+                <exclude>META-INF/services/java.security.Provider</exclude>
+                <exclude>META-INF/services/*BlockHound*</exclude>
+                <exclude>META-INF/versions/**</exclude>
+                <exclude>lastmile/v1/*Grpc*.class</exclude>
+              </excludes>
+            </filter>
+          </filters>
+          <transformers>
+            <transformer implementation="org.apache.maven.plugins.shade.resource.ServicesResourceTransformer"/>
+          </transformers>
+        </configuration>
+      </plugin>
+      <!-- The service stubs are for the application's own gRPC, so they join the jar after the relocation. -->
+      <plugin>
+        <artifactId>maven-antrun-plugin</artifactId>
+        <version>3.1.0</version>
+        <executions>
+          <execution>
+            <phase>package</phase>
+            <goals>
+              <goal>run</goal>
+            </goals>
+          </execution>
+        </executions>
+        <configuration>
+          <target>
+            <zip destfile="${project.build.directory}/${project.build.finalName}.jar" update="true" filesonly="true"
+                basedir="${project.build.outputDirectory}" includes="lastmile/v1/*Grpc*.class" modificationtime="2026-01-01T00:00:00"/>
+          </target>
+        </configuration>
       </plugin>
     </plugins>
   </build>

@@ -4,6 +4,7 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 import static java.util.concurrent.TimeUnit.SECONDS;
 
 import com.google.protobuf.ByteString;
+import com.google.protobuf.Message;
 import io.grpc.Deadline;
 import java.security.GeneralSecurityException;
 import java.security.MessageDigest;
@@ -12,9 +13,9 @@ import java.util.List;
 import java.util.StringJoiner;
 import lastmile.v1.AttestRequest;
 import lastmile.v1.AttestResponse;
-import lastmile.v1.AttestationGrpc;
 import lastmile.v1.Evidence;
 import lastmile.v1.GetChallengeRequest;
+import lastmile.v1.GetChallengeResponse;
 
 /** Performs one attestation: fetches a challenge, then sends the tokens on the same connection. */
 final class Attestation {
@@ -33,18 +34,24 @@ final class Attestation {
     }
     var empty = GetChallengeRequest.getDefaultInstance();
     request.setChallenge(
-        connection.call(AttestationGrpc.getGetChallengeMethod(), empty, deadline).getChallenge());
+        call(connection, empty, GetChallengeResponse.class, deadline).getChallenge());
     try {
       request.setKeySignature(ByteString.copyFrom(connection.svid.sign(signingInput(request))));
     } catch (GeneralSecurityException failure) {
-      throw LastmileException.unsent("SVID_INVALID", "the workload's key cannot sign", failure);
+      throw LastmileException.unsent(
+          Reasons.SVID_INVALID, "the workload's key cannot sign", failure);
     }
-    AttestResponse response =
-        connection.call(AttestationGrpc.getAttestMethod(), request.build(), deadline);
+    AttestResponse response = call(connection, request.build(), AttestResponse.class, deadline);
     if (!response.getCredential().matches("[!-~]{1,8192}")) {
-      throw LastmileException.unsent("PROTOCOL_MISMATCH", "the Attest response has no credential");
+      throw LastmileException.unsent(
+          Reasons.PROTOCOL_MISMATCH, "the Attest response has no credential");
     }
     return response;
+  }
+
+  private static <R extends Message> R call(
+      Connection connection, Message request, Class<R> responseType, Deadline deadline) {
+    return connection.call(Methods.ATTESTATION.find(request, responseType), request, deadline);
   }
 
   /** See {@code key_signature} in attestation.proto. */

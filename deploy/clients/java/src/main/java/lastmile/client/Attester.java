@@ -21,14 +21,17 @@ final class Attester {
   /** Errors that a new credential may fix. CREDENTIAL_FROZEN is excluded, so the caller sees it. */
   private static final Set<String> STALE =
       Set.of(
-          "CREDENTIAL_MISSING",
-          "CREDENTIAL_INVALID",
-          "CREDENTIAL_EXPIRED",
-          "CREDENTIAL_REVOKED",
-          "CREDENTIAL_WRONG_HOLDER");
+          Reasons.CREDENTIAL_MISSING,
+          Reasons.CREDENTIAL_INVALID,
+          Reasons.CREDENTIAL_EXPIRED,
+          Reasons.CREDENTIAL_REVOKED,
+          Reasons.CREDENTIAL_WRONG_HOLDER);
 
   private static final Set<String> TRANSIENT =
-      Set.of("DEADLINE_EXCEEDED", "EVIDENCE_CHALLENGE_INVALID", "EVIDENCE_UNVERIFIABLE");
+      Set.of(
+          Reasons.DEADLINE_EXCEEDED,
+          Reasons.EVIDENCE_CHALLENGE_INVALID,
+          Reasons.EVIDENCE_UNVERIFIABLE);
 
   /** How long a failure is repeated to callers before the broker is contacted again. */
   private static final long REJECTION_CACHE_MS = 1000;
@@ -111,7 +114,7 @@ final class Attester {
       fail(error);
     } catch (RuntimeException | Error unexpected) {
       // Without a result, every later call would wait for this attestation.
-      fail(LastmileException.unsent("INTERNAL", "cannot attest", unexpected));
+      fail(LastmileException.unsent(Reasons.INTERNAL, "cannot attest", unexpected));
     }
   }
 

@@ -37,7 +37,7 @@ final class ClientTls extends X509ExtendedKeyManager {
           .trustManager(trust)
           .build();
     } catch (SSLException failure) {
-      throw LastmileException.unsent("INTERNAL", "this JVM cannot set up TLS 1.3", failure);
+      throw LastmileException.unsent(Reasons.INTERNAL, "this JVM cannot set up TLS 1.3", failure);
     }
   }
 
@@ -48,18 +48,19 @@ final class ClientTls extends X509ExtendedKeyManager {
       svid.leaf().checkValidity();
       trust.checkOwnChain(svid.chain());
     } catch (CertificateExpiredException expired) {
-      return LastmileException.unsent("SVID_EXPIRED", refused + "our certificate has expired");
+      return LastmileException.unsent(
+          Reasons.SVID_EXPIRED, refused + "our certificate has expired");
     } catch (CertificateNotYetValidException early) {
       return LastmileException.unsent(
-          "SVID_NOT_YET_VALID", refused + "our certificate is not valid yet");
+          Reasons.SVID_NOT_YET_VALID, refused + "our certificate is not valid yet");
     } catch (GeneralSecurityException untrusted) {
       String advice = "a self-signed one needs `attestation.self_signed: true` in lastmile.yaml";
       return LastmileException.unsent(
-          "SVID_UNTRUSTED",
+          Reasons.SVID_UNTRUSTED,
           refused + "our certificate does not chain to the trust bundle; " + advice);
     }
     return LastmileException.unsent(
-        "SVID_INVALID", refused + "its log says why it rejects our certificate");
+        Reasons.SVID_INVALID, refused + "its log says why it rejects our certificate");
   }
 
   @Override

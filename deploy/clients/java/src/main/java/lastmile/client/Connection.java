@@ -9,7 +9,6 @@ import io.grpc.Channel;
 import io.grpc.ClientInterceptors;
 import io.grpc.ClientStreamTracer;
 import io.grpc.ConnectivityState;
-import io.grpc.Context;
 import io.grpc.Deadline;
 import io.grpc.ManagedChannel;
 import io.grpc.Metadata;
@@ -130,7 +129,7 @@ final class Connection {
     awaitHandshake(deadline);
     if (phase() == Phase.TIMED_OUT) {
       throw LastmileException.unsent(
-          "BROKER_UNREACHABLE", "no broker answers at " + target + " in time");
+          Reasons.BROKER_UNREACHABLE, "no broker answers at " + target + " in time");
     }
     if (attester == null) {
       return call(method, request, deadline);
@@ -157,14 +156,10 @@ final class Connection {
     SendDetector detector = new SendDetector();
     CallOptions options =
         CallOptions.DEFAULT.withDeadline(deadline).withStreamTracerFactory(detector);
-    // If the caller is itself serving a gRPC request, that request's deadline must not apply here.
-    Context callers = Context.ROOT.attach();
     try {
       return ClientCalls.blockingUnaryCall(through, method, options, request);
     } catch (StatusRuntimeException failure) {
       throw detector.mayBeSent ? StatusErrors.of(failure) : whyUnsent(failure.getStatus());
-    } finally {
-      Context.ROOT.detach(callers);
     }
   }
 
@@ -194,7 +189,7 @@ final class Connection {
     }
     if (trust.rejection() != null) {
       return LastmileException.unsent(
-          "BROKER_UNTRUSTED", "refused to connect to " + target + ": " + trust.rejection());
+          Reasons.BROKER_UNTRUSTED, "refused to connect to " + target + ": " + trust.rejection());
     }
     // A broker that exits during the handshake looks like a refusal, but only a refusal repeats.
     if (wasRefused() && followsRefusal) {
@@ -203,7 +198,7 @@ final class Connection {
     Throwable cause = status.getCause();
     String why = Objects.toString(cause, status.getDescription());
     return LastmileException.unsent(
-        "BROKER_UNREACHABLE", "no broker answers at " + target + ": " + why, cause);
+        Reasons.BROKER_UNREACHABLE, "no broker answers at " + target + ": " + why, cause);
   }
 
   /**

@@ -14,7 +14,7 @@ import lastmile.client.LastmileException.Performed;
 final class Connections {
   /** Errors that may affect only one broker, so another is worth trying. */
   private static final Set<String> FAILOVER_REASONS =
-      Set.of("AUDIT_UNAVAILABLE", "TOKEN_UNREACHABLE");
+      Set.of(Reasons.AUDIT_UNAVAILABLE, Reasons.TOKEN_UNREACHABLE);
 
   private static final long MAX_CONNECT_SECONDS = 8;
 
@@ -39,7 +39,7 @@ final class Connections {
   /** Returns the connection for the next attempt. It may still be connecting. */
   synchronized Connection current() {
     if (isClosed) {
-      throw LastmileException.unsent("CLIENT_CLOSED", "the client was closed");
+      throw LastmileException.unsent(Reasons.CLIENT_CLOSED, "the client was closed");
     }
     if (connection == null) {
       return open();
@@ -68,7 +68,8 @@ final class Connections {
       nextFailover = Deadline.after(1, SECONDS);
       used.end(Phase.ABANDONED);
     }
-    boolean concernsSvid = error.reason().startsWith("SVID_") || error.is("CREDENTIAL_FROZEN");
+    boolean concernsSvid =
+        error.reason().startsWith("SVID_") || error.is(Reasons.CREDENTIAL_FROZEN);
     if (concernsSvid && isRenewed(used)) {
       used.end(Phase.ENDED);
       return error.markedRetryable();
@@ -96,10 +97,10 @@ final class Connections {
   private boolean suggestsFailover(LastmileException error) {
     // Even a single target is redialled on these two. It may be a load balancer, or a NAT may have
     // forgotten the connection.
-    if (error.is("STATE_UNAVAILABLE")) {
+    if (error.is(Reasons.STATE_UNAVAILABLE)) {
       return true;
     }
-    if (error.is("DEADLINE_EXCEEDED")) {
+    if (error.is(Reasons.DEADLINE_EXCEEDED)) {
       return error.performed() == Performed.UNKNOWN;
     }
     return profile.targets.size() > 1 && FAILOVER_REASONS.contains(error.reason());

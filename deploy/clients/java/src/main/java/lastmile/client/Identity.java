@@ -34,7 +34,8 @@ record Identity(Supplier<Svid> svid, Supplier<List<X509Certificate>> roots) {
     Svid svid = new Svid(Pem.certificates(certificate), Pem.privateKey(key));
     if (!svid.isKeyPair()) {
       throw LastmileException.unsent(
-          "SVID_INVALID", "`" + key + "` is not the key of the certificate `" + certificate + "`");
+          Reasons.SVID_INVALID,
+          "`" + key + "` is not the key of the certificate `" + certificate + "`");
     }
     return svid;
   }

@@ -6,9 +6,9 @@ import java.util.List;
 import java.util.stream.Stream;
 
 /**
- * A Tink {@link Aead} over one of the broker's AES keys, to wrap Tink's data keys and keysets. It
- * needs the optional dependency {@code com.google.crypto.tink:tink}. The cause of each of its
- * exceptions is a {@link LastmileException}.
+ * A Tink {@link Aead} over one of the broker's AES keys, to wrap Tink's keysets. For values, prefer
+ * {@link LastmileClient#seal}. It needs the optional dependency {@code
+ * com.google.crypto.tink:tink}. The cause of each of its exceptions is a {@link LastmileException}.
  */
 public final class LastmileAead implements Aead {
   private final LastmileClient client;

@@ -3,6 +3,7 @@ package lastmile.client;
 import static com.google.protobuf.ByteString.copyFrom;
 import static com.google.protobuf.ByteString.copyFromUtf8;
 
+import com.google.protobuf.Message;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.util.List;
@@ -11,21 +12,32 @@ import lastmile.client.Results.Decrypted;
 import lastmile.client.Results.Encrypted;
 import lastmile.client.Results.LogPosition;
 import lastmile.client.Results.Mac;
+import lastmile.client.Results.Opened;
 import lastmile.client.Results.PublicKey;
+import lastmile.client.Results.Sealed;
 import lastmile.client.Results.Signed;
 import lastmile.client.Results.SignedJwt;
 import lastmile.client.Results.Verified;
 import lastmile.v1.DecryptRequest;
+import lastmile.v1.DecryptResponse;
 import lastmile.v1.EncryptRequest;
+import lastmile.v1.EncryptResponse;
 import lastmile.v1.GenerateDataKeyRequest;
+import lastmile.v1.GenerateDataKeyResponse;
 import lastmile.v1.GetPublicKeyRequest;
-import lastmile.v1.KeyUseGrpc;
+import lastmile.v1.GetPublicKeyResponse;
 import lastmile.v1.MacRequest;
+import lastmile.v1.MacResponse;
 import lastmile.v1.ReEncryptRequest;
+import lastmile.v1.ReEncryptResponse;
 import lastmile.v1.SignJwtRequest;
+import lastmile.v1.SignJwtResponse;
 import lastmile.v1.SignRequest;
+import lastmile.v1.SignResponse;
 import lastmile.v1.VerifyMacRequest;
+import lastmile.v1.VerifyMacResponse;
 import lastmile.v1.VerifyRequest;
+import lastmile.v1.VerifyResponse;
 
 /**
  * A workload's connection to a Lastmile broker. It is thread-safe, so share one. A call blocks,
@@ -40,9 +52,16 @@ import lastmile.v1.VerifyRequest;
  */
 public final class LastmileClient implements AutoCloseable {
   private final Transport transport;
+  private final Sealer sealer;
 
-  LastmileClient(Profile profile, Identity identity) {
-    transport = new Transport(new Connections(profile, identity));
+  LastmileClient(Transport transport, Sealer sealer) {
+    this.transport = transport;
+    this.sealer = sealer;
+  }
+
+  /** Starts a client with a profile given in code, a default deadline or other settings. */
+  public static ClientBuilder builder() {
+    return new ClientBuilder();
   }
 
   /**
@@ -55,8 +74,7 @@ public final class LastmileClient implements AutoCloseable {
 
   /** Reads {@code client/PROFILE.json} in the given instance directory. The first call dials. */
   public static LastmileClient connect(String profile, Path instance) {
-    Profile settings = new Profile(profile, instance);
-    return new LastmileClient(settings, Identity.fromFiles(settings));
+    return builder().profile(profile).instance(instance).connect();
   }
 
   /** Signs a message of up to 1 MiB, which the broker hashes. */
@@ -65,7 +83,7 @@ public final class LastmileClient implements AutoCloseable {
   }
 
   private Signed sign(SignRequest.Builder request, Option... options) {
-    var result = transport.call(KeyUseGrpc.getSignMethod(), request, options);
+    var result = transport.call(request, SignResponse.class, options);
     return new Signed(
         result.getSignature().toByteArray(), result.getVersion(), position(result.getLog()));
   }
@@ -83,7 +101,7 @@ public final class LastmileClient implements AutoCloseable {
 
   private Verified verify(VerifyRequest.Builder request, byte[] signature, Option... options) {
     request.setSignature(copyFrom(signature));
-    var result = transport.call(KeyUseGrpc.getVerifyMethod(), request, options);
+    var result = transport.call(request, VerifyResponse.class, options);
     return new Verified(result.getValid(), result.getVersion(), result.getVersionsUntried());
   }
 
@@ -95,7 +113,7 @@ public final class LastmileClient implements AutoCloseable {
 
   /**
    * Signs a JSON object as a JWT. The broker sets the header, {@code iat}, {@code exp} and {@code
-   * jti}.
+   * jti}. To set those claims yourself, call {@link #signJwtPayload}.
    */
   public SignedJwt signJwt(String key, String claimsJson, Duration lifetime, Option... options) {
     long seconds = lifetime.toSeconds();
@@ -103,15 +121,51 @@ public final class LastmileClient implements AutoCloseable {
       throw LastmileException.invalid("a JWT's lifetime must be between 1 second and 366 days");
     }
     var request = SignJwtRequest.newBuilder().setKey(key).setClaims(copyFromUtf8(claimsJson));
-    request.setLifetimeSeconds((int) seconds);
-    var result = transport.call(KeyUseGrpc.getSignJwtMethod(), request, options);
+    return signJwt(request.setLifetimeSeconds((int) seconds), options);
+  }
+
+  private SignedJwt signJwt(SignJwtRequest.Builder request, Option... options) {
+    var result = transport.call(request, SignJwtResponse.class, options);
     return new SignedJwt(result.getJwt(), result.getVersion(), position(result.getLog()));
   }
 
-  /** Encrypts up to 64 KiB. For more, see {@link LastmileAead}. */
+  /**
+   * Signs a finished JWT payload byte for byte. It must have {@code exp}, and the rule must set
+   * {@code jwt.finishedPayload}.
+   */
+  public SignedJwt signJwtPayload(String key, String payloadJson, Option... options) {
+    return signJwt(
+        SignJwtRequest.newBuilder().setKey(key).setPayload(copyFromUtf8(payloadJson)), options);
+  }
+
+  /**
+   * Encrypts a value of any size locally, under a new data key. Every Lastmile client opens the
+   * envelope. The rule must allow {@code generate-data-key}.
+   */
+  public Sealed seal(String key, byte[] plaintext, Option... options) {
+    return sealer.start(key, options).seal(plaintext);
+  }
+
+  /**
+   * Decrypts an envelope or a result of {@link #encrypt}. The associated data and the encryption
+   * context must match. The rule must allow {@code decrypt}.
+   */
+  public Opened open(String key, byte[] ciphertext, Option... options) {
+    return sealer.start(key, options).open(copyFrom(ciphertext));
+  }
+
+  /**
+   * Moves an input of {@link #open} to the key's active version. An envelope's data is neither
+   * decrypted nor checked. The rule must allow {@code re-encrypt}.
+   */
+  public Sealed rewrap(String key, byte[] ciphertext, Option... options) {
+    return sealer.start(key, options).rewrap(copyFrom(ciphertext));
+  }
+
+  /** Encrypts up to 64 KiB in the HSM. For more, see {@link #seal}. */
   public Encrypted encrypt(String key, byte[] plaintext, Option... options) {
     var request = EncryptRequest.newBuilder().setKey(key).setPlaintext(copyFrom(plaintext));
-    var result = transport.call(KeyUseGrpc.getEncryptMethod(), request, options);
+    var result = transport.call(request, EncryptResponse.class, options);
     return new Encrypted(
         result.getCiphertext().toByteArray(), result.getVersion(), position(result.getLog()));
   }
@@ -119,7 +173,11 @@ public final class LastmileClient implements AutoCloseable {
   /** Decrypts a ciphertext or a wrapped data key. Every mismatch is CIPHERTEXT_REJECTED. */
   public Decrypted decrypt(String key, byte[] ciphertext, Option... options) {
     var request = DecryptRequest.newBuilder().setKey(key).setCiphertext(copyFrom(ciphertext));
-    var result = transport.call(KeyUseGrpc.getDecryptMethod(), request, options);
+    var result =
+        Formats.hintingAt(
+            "open",
+            request.getCiphertext(),
+            () -> transport.call(request, DecryptResponse.class, options));
     return new Decrypted(
         result.getPlaintext().toByteArray(), result.getVersion(), position(result.getLog()));
   }
@@ -127,7 +185,11 @@ public final class LastmileClient implements AutoCloseable {
   /** Re-encrypts a ciphertext under the active version. The plaintext never leaves the broker. */
   public Encrypted reEncrypt(String key, byte[] ciphertext, Option... options) {
     var request = ReEncryptRequest.newBuilder().setKey(key).setCiphertext(copyFrom(ciphertext));
-    var result = transport.call(KeyUseGrpc.getReEncryptMethod(), request, options);
+    var result =
+        Formats.hintingAt(
+            "rewrap",
+            request.getCiphertext(),
+            () -> transport.call(request, ReEncryptResponse.class, options));
     return new Encrypted(
         result.getCiphertext().toByteArray(), result.getVersion(), position(result.getLog()));
   }
@@ -137,7 +199,7 @@ public final class LastmileClient implements AutoCloseable {
    */
   public DataKey generateDataKey(String key, int length, Option... options) {
     var request = GenerateDataKeyRequest.newBuilder().setKey(key).setLength(length);
-    var result = transport.call(KeyUseGrpc.getGenerateDataKeyMethod(), request, options);
+    var result = transport.call(request, GenerateDataKeyResponse.class, options);
     return new DataKey(
         result.getPlaintext().toByteArray(),
         result.getWrapped().toByteArray(),
@@ -148,7 +210,7 @@ public final class LastmileClient implements AutoCloseable {
   /** Computes an HMAC. */
   public Mac mac(String key, byte[] message, Option... options) {
     var request = MacRequest.newBuilder().setKey(key).setMessage(copyFrom(message));
-    var result = transport.call(KeyUseGrpc.getMacMethod(), request, options);
+    var result = transport.call(request, MacResponse.class, options);
     return new Mac(result.getMac().toByteArray(), result.getVersion(), position(result.getLog()));
   }
 
@@ -156,17 +218,18 @@ public final class LastmileClient implements AutoCloseable {
   public Verified verifyMac(String key, byte[] message, byte[] mac, Option... options) {
     var request = VerifyMacRequest.newBuilder().setKey(key).setMessage(copyFrom(message));
     request.setMac(copyFrom(mac));
-    var result = transport.call(KeyUseGrpc.getVerifyMacMethod(), request, options);
+    var result = transport.call(request, VerifyMacResponse.class, options);
     return new Verified(result.getValid(), result.getVersion(), result.getVersionsUntried());
   }
 
   /**
    * Returns a key's public key. A rotation then waits until this workload has read the next one,
-   * unless it passes {@link Option#withNext} or {@link Option#passive}.
+   * unless it passes {@link Option#withNext} or {@link Option#passive}. A verifier needs {@link
+   * #getKeySet} instead.
    */
   public PublicKey getPublicKey(String key, Option... options) {
     var request = GetPublicKeyRequest.newBuilder().setKey(key);
-    var result = transport.call(KeyUseGrpc.getGetPublicKeyMethod(), request, options);
+    var result = transport.call(request, GetPublicKeyResponse.class, options);
     return new PublicKey(
         result.getPem(),
         result.getJwk(),
@@ -176,6 +239,34 @@ public final class LastmileClient implements AutoCloseable {
         List.copyOf(result.getOtherJwksList()),
         result.getNextVersion(),
         List.copyOf(result.getNextJwksList()));
+  }
+
+  /**
+   * Returns a JWK Set document (RFC 7517) with every version that a verifier should accept: the
+   * previous ones, the current one and the next one.
+   */
+  public String getKeySet(String key, Option... options) {
+    var request =
+        GetPublicKeyRequest.newBuilder().setKey(key).setWithPrevious(true).setWithNext(true);
+    String keySet = transport.call(request, GetPublicKeyResponse.class, options).getKeySet();
+    if (keySet.isEmpty()) {
+      throw LastmileException.unsent(
+          Reasons.PROTOCOL_MISMATCH,
+          "the broker returned no key set: upgrade every broker to 0.6.0 or later");
+    }
+    return keySet;
+  }
+
+  /**
+   * Calls the unary {@code KeyUse} method that takes this request, with the client's identity,
+   * retries and errors. The messages are in the package {@code lastmile.v1}.
+   *
+   * <pre>{@code
+   * var keys = lastmile.call(ListKeysRequest.getDefaultInstance(), ListKeysResponse.class);
+   * }</pre>
+   */
+  public <R extends Message> R call(Message request, Class<R> responseType, Option... options) {
+    return transport.call(request.toBuilder(), responseType, options);
   }
 
   /** Returns at once. Requests in flight finish, and new ones fail with CLIENT_CLOSED. */

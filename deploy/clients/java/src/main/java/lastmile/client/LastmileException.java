@@ -22,6 +22,7 @@ public final class LastmileException extends RuntimeException {
   }
 
   private final String reason;
+  private final String description;
   private final Performed performed;
   private final Map<String, String> metadata;
   private boolean isMarkedRetryable;
@@ -33,7 +34,8 @@ public final class LastmileException extends RuntimeException {
       Performed performed,
       Map<String, String> metadata,
       Throwable cause) {
-    super(message, cause);
+    super(reason + ": " + message, cause);
+    this.description = message;
     this.reason = reason;
     this.performed = performed;
     this.metadata = Map.copyOf(metadata);
@@ -48,21 +50,26 @@ public final class LastmileException extends RuntimeException {
     return new LastmileException(reason, message, Performed.NO, Map.of(), cause);
   }
 
+  /** Creates the error of a call that used the key, but whose result is unusable. */
+  static LastmileException withheld(String reason, String message) {
+    return new LastmileException(reason, message, Performed.YES, Map.of(), null);
+  }
+
   static LastmileException invalid(String message) {
-    return unsent("REQUEST_INVALID", message);
+    return unsent(Reasons.REQUEST_INVALID, message);
   }
 
   static LastmileException deadlineExceeded(String activity) {
-    return unsent("DEADLINE_EXCEEDED", "the deadline passed while " + activity);
+    return unsent(Reasons.DEADLINE_EXCEEDED, "the deadline passed while " + activity);
   }
 
   /** Also restores the thread's interrupt status, which a blocking method has cleared. */
   static LastmileException interrupted() {
     Thread.currentThread().interrupt();
-    return unsent("CANCELLED", "the calling thread was interrupted");
+    return unsent(Reasons.CANCELLED, "the calling thread was interrupted");
   }
 
-  /** Returns a stable identifier, such as {@code POLICY_DENIED}. See docs/reference/errors.md. */
+  /** Returns one of {@link Reasons}. The message also starts with it. */
   public String reason() {
     return reason;
   }
@@ -91,7 +98,7 @@ public final class LastmileException extends RuntimeException {
   @Override
   public String toString() {
     return "%s: %s (performed: %s): %s"
-        .formatted(getClass().getName(), reason, performed, getMessage());
+        .formatted(getClass().getName(), reason, performed, description);
   }
 
   boolean is(String other) {
@@ -109,8 +116,13 @@ public final class LastmileException extends RuntimeException {
     return copy;
   }
 
+  LastmileException withHint(String hint) {
+    return new LastmileException(
+        reason, description + "; " + hint, performed, metadata, getCause());
+  }
+
   LastmileException withPerformed(Performed other) {
-    var copy = new LastmileException(reason, getMessage(), other, metadata, getCause());
+    var copy = new LastmileException(reason, description, other, metadata, getCause());
     copy.isMarkedRetryable = isMarkedRetryable;
     return copy;
   }

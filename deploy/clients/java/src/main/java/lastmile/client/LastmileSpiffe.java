@@ -26,7 +26,12 @@ public final class LastmileSpiffe {
    * instead of files. Close the source after the client.
    */
   public static LastmileClient connect(String profile, Path instance, X509Source source) {
-    Profile settings = new Profile(profile, instance);
+    return connect(LastmileClient.builder().profile(profile).instance(instance), source);
+  }
+
+  /** Like {@link #connect(String, Path, X509Source)}, with the builder's profile and settings. */
+  public static LastmileClient connect(ClientBuilder builder, X509Source source) {
+    Profile settings = builder.loadProfile();
     settings.refuseEvidenceBeside("an X509Source", true);
     for (String field : List.of("certificate", "key", "trustBundle")) {
       if (settings.has(field)) {
@@ -36,7 +41,7 @@ public final class LastmileSpiffe {
     String wantedId = settings.has("spiffeId") ? settings.text("spiffeId") : null;
     TrustDomain domain = SpiffeId.parse(settings.brokerId).getTrustDomain();
     Identity identity = new Identity(() -> svid(source, wantedId), () -> roots(source, domain));
-    return new LastmileClient(settings, identity);
+    return builder.connect(settings, identity);
   }
 
   private static Svid svid(X509Source source, String wantedId) {
@@ -44,13 +49,15 @@ public final class LastmileSpiffe {
     try {
       svid = source.getX509Svid();
     } catch (IllegalStateException closed) {
-      throw LastmileException.unsent("SVID_MISSING", "the X509Source has no X.509-SVID", closed);
+      throw LastmileException.unsent(
+          Reasons.SVID_MISSING, "the X509Source has no X.509-SVID", closed);
     }
     String id = svid.getSpiffeId().toString();
     if (wantedId != null && !wantedId.equals(id)) {
       String problem =
           "the X509Source supplies " + id + ", but the profile's spiffeId is " + wantedId;
-      throw LastmileException.unsent("SVID_MISSING", problem + "; set the source's svidPicker");
+      throw LastmileException.unsent(
+          Reasons.SVID_MISSING, problem + "; set the source's svidPicker");
     }
     return new Svid(List.copyOf(svid.getChain()), svid.getPrivateKey());
   }
@@ -60,7 +67,7 @@ public final class LastmileSpiffe {
       return List.copyOf(source.getBundleForTrustDomain(domain).getX509Authorities());
     } catch (BundleNotFoundException | IllegalStateException missing) {
       throw LastmileException.unsent(
-          "BROKER_UNTRUSTED", "the X509Source has no trust bundle for " + domain, missing);
+          Reasons.BROKER_UNTRUSTED, "the X509Source has no trust bundle for " + domain, missing);
     }
   }
 }

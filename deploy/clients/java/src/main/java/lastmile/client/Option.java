@@ -17,8 +17,7 @@ import lastmile.v1.SignatureFormat;
  */
 public final class Option {
   /** Any call accepts these, because it loses nothing if its request lacks the field. */
-  private static final Set<String> GENERAL =
-      Set.of("deadline", "context", "request_id", "wait_for_approval");
+  private static final Set<String> GENERAL = Set.of("context", "request_id", "wait_for_approval");
 
   final String name;
   final Object value;
@@ -30,7 +29,7 @@ public final class Option {
     this.value = Objects.requireNonNull(value, name);
   }
 
-  /** Limits the whole call, including retries. The default is 5 seconds. */
+  /** Limits the whole call, including retries. It overrides the client's default deadline. */
   public static Option deadline(Duration timeout) {
     return new Option("deadline", "deadline", timeout);
   }
@@ -110,6 +109,24 @@ public final class Option {
   /** Refers to a change or an incident, in the request context. */
   public static Option ticket(String ticket) {
     return new Option("ticket", "context", RequestContext.newBuilder().setTicket(ticket).build());
+  }
+
+  @Override
+  public boolean equals(Object other) {
+    return other instanceof Option option && name.equals(option.name) && value.equals(option.value);
+  }
+
+  @Override
+  public int hashCode() {
+    return Objects.hash(name, value);
+  }
+
+  /** Omits bytes, because associated data can be secret. */
+  @Override
+  public String toString() {
+    String shown =
+        value instanceof ByteString bytes ? bytes.size() + " bytes" : value.toString().strip();
+    return name + "(" + shown + ")";
   }
 
   void applyTo(Message.Builder request) {

@@ -58,7 +58,7 @@ final class Pem {
       text = file.read();
     } catch (IOException failure) {
       throw LastmileException.unsent(
-          "SVID_MISSING", "cannot read `" + file + "`: " + Location.describe(failure));
+          Reasons.SVID_MISSING, "cannot read `" + file + "`: " + Location.describe(failure));
     }
     List<Object> blocks = new ArrayList<>();
     try (PEMParser parser = new PEMParser(new StringReader(text))) {
@@ -72,6 +72,6 @@ final class Pem {
   }
 
   private static LastmileException invalid(Location file, String problem) {
-    return LastmileException.unsent("SVID_INVALID", "`" + file + "` " + problem);
+    return LastmileException.unsent(Reasons.SVID_INVALID, "`" + file + "` " + problem);
   }
 }

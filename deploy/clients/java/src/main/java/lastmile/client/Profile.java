@@ -42,25 +42,15 @@ final class Profile {
   final List<String> targets;
   final String brokerId;
   final List<TokenFile> tokens;
-  private final Path instance;
-  private final Path file;
+  private final Path directory;
+  private final String source;
   private final JsonObject json;
 
-  Profile(String name, Path instance) {
-    if (!name.matches("[\\w-]+")) {
-      String shown = Location.looksLikeName(name) ? name : Location.NOT_SHOWN;
-      throw LastmileException.invalid("`" + shown + "` is not a valid profile name");
-    }
-    this.instance = instance.toAbsolutePath();
-    file = this.instance.resolve("client").resolve(name + ".json");
-    try {
-      json = Text.jsonObject(Text.read(file));
-    } catch (IOException failure) {
-      boolean isShown = Location.looksLikeName(name) && Location.looksLikePath(file.toString());
-      String shown = isShown ? file.toString() : Location.NOT_SHOWN;
-      throw LastmileException.invalid(
-          "cannot read the profile " + shown + ": " + Location.describe(failure));
-    }
+  /** Errors name {@code source}. Relative paths start at {@code directory}. */
+  private Profile(JsonObject json, String source, Path directory) {
+    this.json = json;
+    this.source = source;
+    this.directory = directory.toAbsolutePath();
     json.keySet().forEach(this::checkSupported);
     checkProof();
     targets = Stream.of(text("target").split(", *", -1)).map(this::checkedTarget).toList();
@@ -71,6 +61,30 @@ final class Profile {
     refuseEvidenceBeside("`certificate`", has("certificate"));
     refuseEvidenceBeside("`workloadApi`", has("workloadApi"));
     tokens = has("evidence") ? tokenFiles(json.get("evidence")) : List.of();
+  }
+
+  static Profile read(String name, Path instance) {
+    if (!name.matches("[\\w-]+")) {
+      String shown = Location.looksLikeName(name) ? name : Location.NOT_SHOWN;
+      throw LastmileException.invalid("`" + shown + "` is not a valid profile name");
+    }
+    Path file = instance.toAbsolutePath().resolve("client").resolve(name + ".json");
+    try {
+      return new Profile(Text.jsonObject(Text.read(file)), file.toString(), instance);
+    } catch (IOException failure) {
+      boolean isShown = Location.looksLikeName(name) && Location.looksLikePath(file.toString());
+      String shown = isShown ? file.toString() : Location.NOT_SHOWN;
+      throw LastmileException.invalid(
+          "cannot read the profile " + shown + ": " + Location.describe(failure));
+    }
+  }
+
+  static Profile parse(String json, Path directory) {
+    try {
+      return new Profile(Text.jsonObject(json), "the profile", directory);
+    } catch (IOException failure) {
+      throw LastmileException.invalid("cannot read the profile: " + Location.describe(failure));
+    }
   }
 
   static Path defaultInstance() {
@@ -116,14 +130,14 @@ final class Profile {
 
   private Location path(JsonElement value, String field) {
     try {
-      return Location.ofFile(instance, text(value, field), field);
+      return Location.ofFile(directory, text(value, field), field);
     } catch (InvalidPathException malformed) {
       throw invalid(field, "is not a path");
     }
   }
 
   LastmileException invalid(String field, String problem) {
-    return LastmileException.invalid(file + ": " + field + ": " + problem);
+    return LastmileException.invalid(source + ": " + field + ": " + problem);
   }
 
   /** The broker binds a token to the first key that presents it, so a renewed key is a replay. */

@@ -34,6 +34,12 @@ public final class Results {
   /** A plaintext. */
   public record Decrypted(byte[] plaintext, int version, LogPosition log) {}
 
+  /** An envelope. {@code version} wraps its data key. */
+  public record Sealed(byte[] ciphertext, int version) {}
+
+  /** The plaintext of an envelope. */
+  public record Opened(byte[] plaintext, int version) {}
+
   /** An HMAC. */
   public record Mac(byte[] mac, int version, LogPosition log) {}
 

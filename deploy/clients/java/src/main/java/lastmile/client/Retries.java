@@ -13,12 +13,12 @@ import lastmile.client.LastmileException.Performed;
 final class Retries {
   private static final Set<String> TRANSIENT =
       Set.of(
-          "BUSY",
-          "TOKEN_UNREACHABLE",
-          "AUDIT_UNAVAILABLE",
-          "STATE_UNAVAILABLE",
-          "BROKER_UNREACHABLE",
-          "CONNECTION_LOST");
+          Reasons.BUSY,
+          Reasons.TOKEN_UNREACHABLE,
+          Reasons.AUDIT_UNAVAILABLE,
+          Reasons.STATE_UNAVAILABLE,
+          Reasons.BROKER_UNREACHABLE,
+          Reasons.CONNECTION_LOST);
   private static final long BASE_MS = 20;
   private static final long CAP_MS = 1000;
 
@@ -53,7 +53,7 @@ final class Retries {
   }
 
   static boolean isTransient(LastmileException error) {
-    if (error.is("APPROVAL_REQUIRED")) {
+    if (error.is(Reasons.APPROVAL_REQUIRED)) {
       // The broker interrupted a wait, to shut down or to report the request that it opened.
       return "true".equals(error.metadata().get("ask_again"));
     }
@@ -77,7 +77,7 @@ final class Retries {
   /** Throws unless another attempt may follow this error. */
   private void requireRetry(LastmileException error) {
     // Report the outage, so that it does not randomly appear as DEADLINE_EXCEEDED.
-    if (lateRetryCause != null && error.is("DEADLINE_EXCEEDED")) {
+    if (lateRetryCause != null && error.is(Reasons.DEADLINE_EXCEEDED)) {
       throw reported(lateRetryCause);
     }
     if (mayHaveRun && !isIdempotent) {
@@ -103,7 +103,7 @@ final class Retries {
     if (isTransient(error)) {
       return true;
     }
-    boolean isCutShort = isOpenApproval(error) || error.is("DEADLINE_EXCEEDED");
+    boolean isCutShort = isOpenApproval(error) || error.is(Reasons.DEADLINE_EXCEEDED);
     return isCutShort && remainingMs() > RESUME_WAIT_MS;
   }
 
@@ -131,13 +131,13 @@ final class Retries {
   }
 
   private static boolean refills(LastmileException error) {
-    return error.is("RATE_LIMITED")
+    return error.is(Reasons.RATE_LIMITED)
         && error.performed() == Performed.NO
         && error.retryAfter().isPresent();
   }
 
   private static boolean isOpenApproval(LastmileException error) {
-    return error.is("APPROVAL_REQUIRED") && "open".equals(error.metadata().get("state"));
+    return error.is(Reasons.APPROVAL_REQUIRED) && "open".equals(error.metadata().get("state"));
   }
 
   private LastmileException reported(LastmileException error) {

@@ -56,7 +56,7 @@ final class SelfSigned {
       return generator.generateKeyPair().getPrivate();
     } catch (GeneralSecurityException failure) {
       throw LastmileException.unsent(
-          "SVID_INVALID", "this JVM cannot generate a P-256 key", failure);
+          Reasons.SVID_INVALID, "this JVM cannot generate a P-256 key", failure);
     }
   }
 
@@ -67,13 +67,14 @@ final class SelfSigned {
       }
     } catch (IOException failure) {
       throw LastmileException.unsent(
-          "SVID_INVALID", "cannot create the key `" + file + "`: " + Location.describe(failure));
+          Reasons.SVID_INVALID,
+          "cannot create the key `" + file + "`: " + Location.describe(failure));
     }
     PrivateKey key = Pem.privateKey(file);
     if (key instanceof ECPrivateKey ec && ec.getParams().getOrder().equals(CURVE.getN())) {
       return key;
     }
-    throw LastmileException.unsent("SVID_INVALID", "`" + file + "` holds no P-256 key");
+    throw LastmileException.unsent(Reasons.SVID_INVALID, "`" + file + "` holds no P-256 key");
   }
 
   /** Creates the file atomically with a hard link. If processes race, all read the winner's key. */
@@ -98,7 +99,7 @@ final class SelfSigned {
       return new Svid(List.of(certificate(key)), key);
     } catch (IOException | GeneralSecurityException | OperatorCreationException failure) {
       throw LastmileException.unsent(
-          "SVID_INVALID", "cannot create a self-signed certificate", failure);
+          Reasons.SVID_INVALID, "cannot create a self-signed certificate", failure);
     }
   }
 

@@ -30,7 +30,7 @@ final class StatusErrors {
       }
       return refusal(status, info.get());
     } catch (InvalidProtocolBufferException | IllegalArgumentException malformed) {
-      return unknown("INTERNAL", "the details of the broker's error cannot be read", failure);
+      return unknown(Reasons.INTERNAL, "the details of the broker's error cannot be read", failure);
     }
   }
 
@@ -41,7 +41,7 @@ final class StatusErrors {
     detail(status, RequestInfo.class)
         .ifPresent(entry -> metadata.put("entry", entry.getRequestId()));
     String message = status.getMessage();
-    if (info.getReason().equals("POLICY_DENIED") && metadata.containsKey("needs")) {
+    if (info.getReason().equals(Reasons.POLICY_DENIED) && metadata.containsKey("needs")) {
       message +=
           "; this library cannot supply " + metadata.get("needs") + ", but lastmile-agent can";
     }
@@ -63,20 +63,20 @@ final class StatusErrors {
   /** Converts a status that gRPC generated itself. The broker's own errors always have details. */
   private static LastmileException withoutDetails(StatusRuntimeException failure) {
     if (Thread.currentThread().isInterrupted()) {
-      return unknown("CANCELLED", "the calling thread was interrupted", failure);
+      return unknown(Reasons.CANCELLED, "the calling thread was interrupted", failure);
     }
     // gRPC reports some closed sockets as UNKNOWN.
     boolean isBroken = failure.getCause() instanceof IOException;
     return switch (isBroken ? io.grpc.Status.Code.UNAVAILABLE : failure.getStatus().getCode()) {
       // A gateway that stops resets its streams, which gRPC reports as CANCELLED.
       case UNAVAILABLE, CANCELLED ->
-          unknown("CONNECTION_LOST", "the connection to the broker broke", failure);
+          unknown(Reasons.CONNECTION_LOST, "the connection to the broker broke", failure);
       case DEADLINE_EXCEEDED ->
-          unknown("DEADLINE_EXCEEDED", "no answer before the deadline", failure);
+          unknown(Reasons.DEADLINE_EXCEEDED, "no answer before the deadline", failure);
       case UNIMPLEMENTED ->
           LastmileException.unsent(
-              "PROTOCOL_MISMATCH", "the broker does not know this method", failure);
-      default -> unknown("INTERNAL", failure.getMessage(), failure);
+              Reasons.PROTOCOL_MISMATCH, "the broker does not know this method", failure);
+      default -> unknown(Reasons.INTERNAL, failure.getMessage(), failure);
     };
   }
 

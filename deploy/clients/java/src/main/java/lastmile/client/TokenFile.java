@@ -42,6 +42,6 @@ record TokenFile(Location path, String kind) {
 
   private LastmileException unavailable(String why) {
     return LastmileException.unsent(
-        "EVIDENCE_UNAVAILABLE", "no JWT from the file `" + path + "`: " + why);
+        Reasons.EVIDENCE_UNAVAILABLE, "no JWT from the file `" + path + "`: " + why);
   }
 }

@@ -5,44 +5,54 @@ import static java.util.concurrent.TimeUnit.NANOSECONDS;
 import com.google.protobuf.ByteString;
 import com.google.protobuf.Descriptors.FieldDescriptor;
 import com.google.protobuf.Message;
+import com.google.protobuf.MessageOrBuilder;
 import io.grpc.Deadline;
 import io.grpc.MethodDescriptor;
 import java.security.SecureRandom;
 import java.time.Duration;
-import java.util.HashMap;
-import java.util.Map;
-import lastmile.client.LastmileException.Performed;
+import java.util.List;
 import lastmile.v1.GenerateDataKeyRequest;
+import lastmile.v1.GenerateRandomRequest;
 
 /** Makes calls: applies their options, sets the request ID, retries, and checks the response. */
 final class Transport {
-  private static final Duration DEFAULT_DEADLINE = Duration.ofSeconds(5);
-
   /** The broker's timers overflow above 24.8 days. */
   private static final long MAX_DEADLINE_NANOS = Duration.ofDays(24).toNanos();
 
-  private static final ByteString CIPHERTEXT_MAGIC = ByteString.copyFromUtf8("LMc");
   private static final SecureRandom RANDOM = new SecureRandom();
 
   private final Connections connections;
+  private final Duration defaultDeadline;
 
-  Transport(Connections connections) {
+  Transport(Connections connections, Duration defaultDeadline) {
     this.connections = connections;
+    this.defaultDeadline = defaultDeadline;
   }
 
-  <Q, R extends Message> R call(
-      MethodDescriptor<Q, R> method, Message.Builder builder, Option... options) {
-    Map<String, Object> given = applyOptions(builder, options);
+  /** Starts the time of a call, which may make several requests. */
+  Deadline takeDeadline(Options options) {
+    long nanos =
+        NANOSECONDS.convert(options.take("deadline", Duration.class).orElse(defaultDeadline));
+    return Deadline.after(Math.min(nanos, MAX_DEADLINE_NANOS), NANOSECONDS);
+  }
+
+  <R extends Message> R call(Message.Builder request, Class<R> responseType, Option... given) {
+    Options options = new Options(given);
+    return call(request, responseType, options, takeDeadline(options));
+  }
+
+  <R extends Message> R call(
+      Message.Builder builder, Class<R> responseType, Options options, Deadline deadline) {
+    options.remaining().forEach(option -> option.applyTo(builder));
+    setRequestId(builder);
     // Built once, so that every attempt sends the same request.
-    @SuppressWarnings("unchecked")
-    Q request = (Q) builder.build();
-    long nanos = NANOSECONDS.convert((Duration) given.getOrDefault("deadline", DEFAULT_DEADLINE));
-    Deadline deadline = Deadline.after(Math.min(nanos, MAX_DEADLINE_NANOS), NANOSECONDS);
-    boolean waitsForApproval = given.containsKey("waitForApproval");
+    Message request = builder.build();
+    var method = Methods.KEY_USE.find(request, responseType);
+    boolean waitsForApproval = Boolean.TRUE.equals(field(request, "wait_for_approval"));
     Retries retries =
-        new Retries(deadline, !isGuessLimited(builder), waitsForApproval, Thread::sleep);
+        new Retries(deadline, !chargesRetries(request), waitsForApproval, Thread::sleep);
     R response = retries.run(() -> attempt(method, request, deadline));
-    if (given.get("encryptionContext") instanceof Map<?, ?> pairs && !pairs.isEmpty()) {
+    if (field(request, "encryption_context") instanceof List<?> pairs && !pairs.isEmpty()) {
       requireContextBound(response);
     }
     return response;
@@ -52,33 +62,28 @@ final class Transport {
     connections.close();
   }
 
-  /** Completes the request, and returns the options' values by name. */
-  private static Map<String, Object> applyOptions(Message.Builder request, Option... options) {
-    byte[] id = new byte[16];
-    RANDOM.nextBytes(id);
-    Option.requestId(id).applyTo(request);
-    Map<String, Object> given = new HashMap<>();
-    for (Option option : options) {
-      if (given.put(option.name, option.value) != null) {
-        throw LastmileException.invalid("the option " + option.name + " is given twice");
-      }
-      option.applyTo(request);
-    }
-    // With an ID, a broker before 0.5.0 would hand out the same data key again.
+  private static void setRequestId(Message.Builder request) {
+    // With an ID, a broker before 0.5.0 would hand out the same secret again.
     if (request instanceof GenerateDataKeyRequest.Builder dataKey) {
       dataKey.clearRequestId();
+    } else if (request instanceof GenerateRandomRequest.Builder random) {
+      random.clearRequestId();
+    } else if (ByteString.EMPTY.equals(field(request, "request_id"))) {
+      byte[] id = new byte[16];
+      RANDOM.nextBytes(id);
+      Option.requestId(id).applyTo(request);
     }
-    return given;
   }
 
-  /** Recognises the ciphertext of a key with maxDecryptions. The broker charges each retry. */
-  private static boolean isGuessLimited(Message.Builder request) {
-    FieldDescriptor field = request.getDescriptorForType().findFieldByName("ciphertext");
-    if (field == null) {
-      return false;
-    }
-    ByteString header = (ByteString) request.getField(field);
-    return header.size() > 6 && header.startsWith(CIPHERTEXT_MAGIC) && header.byteAt(6) == 3;
+  private static boolean chargesRetries(Message request) {
+    return field(request, "ciphertext") instanceof ByteString ciphertext
+        && Formats.isGuessLimited(ciphertext);
+  }
+
+  /** Returns null if the message's type has no such field. */
+  private static Object field(MessageOrBuilder message, String name) {
+    FieldDescriptor field = message.getDescriptorForType().findFieldByName(name);
+    return field == null ? null : message.getField(field);
   }
 
   private <Q, R> R attempt(MethodDescriptor<Q, R> method, Q request, Deadline deadline) {
@@ -92,11 +97,10 @@ final class Transport {
 
   /** An older broker ignores the encryption context, so its result must not be used. */
   private static void requireContextBound(Message response) {
-    FieldDescriptor isBound =
-        response.getDescriptorForType().findFieldByName("encryption_context_bound");
-    if (!Boolean.TRUE.equals(response.getField(isBound))) {
-      String message = "the broker ignored the encryption context: upgrade every broker";
-      throw new LastmileException("PROTOCOL_MISMATCH", message, Performed.YES, Map.of(), null);
+    if (!Boolean.TRUE.equals(field(response, "encryption_context_bound"))) {
+      throw LastmileException.withheld(
+          Reasons.PROTOCOL_MISMATCH,
+          "the broker ignored the encryption context: upgrade every broker");
     }
   }
 }

@@ -6,20 +6,11 @@ import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
-import com.google.protobuf.Any;
 import com.google.protobuf.ByteString;
-import com.google.rpc.ErrorInfo;
 import io.grpc.Deadline;
 import io.grpc.Server;
 import io.grpc.Status;
-import io.grpc.netty.shaded.io.grpc.netty.GrpcSslContexts;
-import io.grpc.netty.shaded.io.grpc.netty.NettyServerBuilder;
-import io.grpc.netty.shaded.io.netty.handler.ssl.ClientAuth;
-import io.grpc.netty.shaded.io.netty.handler.ssl.SslContextBuilder;
-import io.grpc.netty.shaded.io.netty.handler.ssl.SslProvider;
-import io.grpc.protobuf.StatusProto;
 import io.grpc.stub.StreamObserver;
-import java.net.InetSocketAddress;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
@@ -34,6 +25,8 @@ import lastmile.v1.EncryptRequest;
 import lastmile.v1.EncryptResponse;
 import lastmile.v1.GenerateDataKeyRequest;
 import lastmile.v1.GenerateDataKeyResponse;
+import lastmile.v1.GenerateRandomRequest;
+import lastmile.v1.GenerateRandomResponse;
 import lastmile.v1.GetPublicKeyRequest;
 import lastmile.v1.GetPublicKeyResponse;
 import lastmile.v1.KeyUseGrpc;
@@ -41,6 +34,8 @@ import lastmile.v1.MacRequest;
 import lastmile.v1.MacResponse;
 import lastmile.v1.ReEncryptRequest;
 import lastmile.v1.ReEncryptResponse;
+import lastmile.v1.SignStreamRequest;
+import lastmile.v1.SignStreamResponse;
 import org.bouncycastle.asn1.pkcs.PrivateKeyInfo;
 import org.bouncycastle.asn1.sec.ECPrivateKey;
 import org.bouncycastle.util.io.pem.PemObject;
@@ -86,12 +81,20 @@ class LastmileClientTest {
       response.onCompleted();
     }
 
+    @Override
+    public void generateRandom(
+        GenerateRandomRequest request, StreamObserver<GenerateRandomResponse> response) {
+      requestIds.add(request.getRequestId());
+      response.onNext(GenerateRandomResponse.getDefaultInstance());
+      response.onCompleted();
+    }
+
     /** Is busy at first, then resets the stream, then answers. */
     @Override
     public void decrypt(DecryptRequest request, StreamObserver<DecryptResponse> response) {
       requestIds.add(request.getRequestId());
       if (requestIds.size() == 1) {
-        response.onError(busy());
+        response.onError(Loopback.refusal(Status.Code.UNAVAILABLE, Reasons.BUSY));
       } else if (requestIds.size() == 2) {
         response.onError(Status.CANCELLED.asException());
       } else {
@@ -125,27 +128,8 @@ class LastmileClientTest {
     }
   }
 
-  private static Exception busy() {
-    var info = ErrorInfo.newBuilder().setDomain("lastmile").setReason("BUSY");
-    Any detail = Any.pack(info.putMetadata("performed", "no").build());
-    return StatusProto.toStatusException(
-        com.google.rpc.Status.newBuilder()
-            .setCode(Status.Code.UNAVAILABLE.value())
-            .addDetails(detail)
-            .build());
-  }
-
   private void start(String serverId, Svid own, String keyPem) throws Exception {
-    Svid broker = Issuer.of(root).leaf(serverId);
-    var tls =
-        GrpcSslContexts.configure(
-            SslContextBuilder.forServer(broker.key(), broker.chain()), SslProvider.JDK);
-    server =
-        NettyServerBuilder.forAddress(new InetSocketAddress("127.0.0.1", 0))
-            .sslContext(tls.trustManager(root.leaf()).clientAuth(ClientAuth.REQUIRE).build())
-            .addService(new FakeBroker())
-            .build()
-            .start();
+    server = Loopback.serve(root, serverId, new FakeBroker());
     Files.writeString(instance.resolve("ca.pem"), Issuer.pem(root.leaf()));
     Files.writeString(instance.resolve("svid.pem"), Issuer.pem(own.leaf()));
     Files.writeString(instance.resolve("key.pem"), keyPem);
@@ -282,9 +266,65 @@ class LastmileClientTest {
   }
 
   @Test
+  void returnsNoPartialKeySetFromOlderBrokers() throws Exception {
+    start(BROKER, root);
+    var error = assertThrows(LastmileException.class, () -> client.getKeySet("k", PATIENT));
+    assertEquals(Reasons.PROTOCOL_MISMATCH, error.reason());
+  }
+
+  @Test
+  void appliesTheDefaultDeadlineUnlessTheCallHasOne() throws Exception {
+    start(BROKER, root);
+    try (var hasty = Loopback.client(root, server).defaultDeadline(Duration.ofNanos(1)).connect()) {
+      assertEquals(3, hasty.encrypt("k", DATA, PATIENT).version());
+      var error = assertThrows(LastmileException.class, () -> hasty.encrypt("k", DATA));
+      assertEquals(Reasons.DEADLINE_EXCEEDED, error.reason());
+    }
+  }
+
+  @Test
+  void retriesGenericCallsWithTheirOwnRequestIdExceptForSecrets() throws Exception {
+    start(BROKER, root);
+    ByteString id = ByteString.copyFrom(new byte[20]);
+    client.call(
+        EncryptRequest.newBuilder().setRequestId(id).build(), EncryptResponse.class, PATIENT);
+    client.call(
+        GenerateRandomRequest.newBuilder().setRequestId(id).build(),
+        GenerateRandomResponse.class,
+        PATIENT);
+    assertEquals(List.of(id, id, ByteString.EMPTY), requestIds);
+  }
+
+  @Test
+  void checksTheEncryptionContextOfGenericCalls() throws Exception {
+    start(BROKER, root);
+    var request = EncryptRequest.newBuilder().putEncryptionContext("a", "b").build();
+    var error =
+        assertThrows(
+            LastmileException.class, () -> client.call(request, EncryptResponse.class, PATIENT));
+    assertEquals(Reasons.PROTOCOL_MISMATCH, error.reason());
+  }
+
+  @Test
+  void refusesGenericCallsThatMatchNoUnaryMethod() throws Exception {
+    start(BROKER, root);
+    var calls =
+        Map.of(
+            EncryptRequest.getDefaultInstance(), MacResponse.class,
+            MacResponse.getDefaultInstance(), MacResponse.class,
+            SignStreamRequest.getDefaultInstance(), SignStreamResponse.class);
+    calls.forEach(
+        (request, type) -> {
+          var error =
+              assertThrows(LastmileException.class, () -> client.call(request, type, PATIENT));
+          assertEquals(Reasons.REQUEST_INVALID, error.reason());
+        });
+  }
+
+  @Test
   void shutsDownFailedChannels() throws Exception {
     start("spiffe://example.org/other", root);
-    Profile profile = new Profile("app", instance);
+    Profile profile = Profile.read("app", instance);
     var connection =
         new Connection(profile, Identity.fromFiles(profile), profile.targets.get(0), 300, null);
     var request = EncryptRequest.getDefaultInstance();

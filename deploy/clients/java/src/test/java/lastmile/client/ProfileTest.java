@@ -15,9 +15,11 @@ import java.nio.charset.Charset;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.nio.file.attribute.PosixFilePermissions;
+import java.time.Duration;
 import java.time.Instant;
 import java.util.Date;
 import java.util.List;
+import java.util.Map;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.function.Executable;
 import org.junit.jupiter.api.io.TempDir;
@@ -41,7 +43,7 @@ class ProfileTest {
   private Profile profile(byte[] content) throws Exception {
     Files.createDirectories(instance.resolve("client"));
     Files.write(instance.resolve("client/app.json"), content);
-    return new Profile("app", instance);
+    return Profile.read("app", instance);
   }
 
   private Identity identity(String fields) throws Exception {
@@ -229,9 +231,24 @@ class ProfileTest {
       String token = json("'evidence': {'from': 'file'" + field("path", value) + "}");
       assertHidden(secret, () -> profile(token.getBytes(UTF_8)).tokens.get(0).read());
       if (group.equals("content")) {
-        assertHidden(secret, () -> new Profile(value, instance));
+        assertHidden(secret, () -> Profile.read(value, instance));
       }
     }
+  }
+
+  @Test
+  void validatesProfilesGivenInCode() {
+    var builder = LastmileClient.builder().instance(instance);
+    assertThrows(LastmileException.class, builder::connect);
+    var evidence = List.of(Map.of("from", "file", "path", Path.of("token")));
+    builder.profile(Map.of("target", "a:1", "brokerId", Issuer.BROKER, "evidence", evidence));
+    assertEquals(List.of(new TokenFile(file("token"), "oidc")), builder.loadProfile().tokens);
+    assertThrows(LastmileException.class, () -> builder.profile("app"));
+    assertThrows(LastmileException.class, () -> builder.defaultDeadline(Duration.ZERO));
+    assertHidden("hunter2", () -> LastmileClient.builder().profileJson("{hunter2").connect());
+    assertHidden(
+        "hunter2",
+        () -> LastmileClient.builder().profile(Map.of("key", new StringBuilder("hunter2"))));
   }
 
   @Test

@@ -1,0 +1,208 @@
+package lastmile.client;
+
+import com.google.protobuf.ByteString;
+import io.grpc.Deadline;
+import java.util.Map;
+import java.util.Objects;
+import java.util.concurrent.ConcurrentHashMap;
+import lastmile.client.LastmileException.Performed;
+import lastmile.client.Results.Opened;
+import lastmile.client.Results.Sealed;
+import lastmile.v1.DecryptRequest;
+import lastmile.v1.DecryptResponse;
+import lastmile.v1.GenerateDataKeyRequest;
+import lastmile.v1.GenerateDataKeyResponse;
+import lastmile.v1.ListKeysRequest;
+import lastmile.v1.ListKeysResponse;
+import lastmile.v1.ReEncryptRequest;
+import lastmile.v1.ReEncryptResponse;
+
+/** Implements {@code seal}, {@code open} and {@code rewrap} with data keys from the broker. */
+final class Sealer {
+  private static final int AES_VERSION = 4;
+
+  /** RSA has no associated data, so it cannot label a wrapped key as version 4 requires. */
+  private static final int RSA_VERSION = 3;
+
+  private static final int MAX_DIRECT_BYTES = 128 * 1024;
+
+  private final Transport transport;
+  private final boolean refusesAesV3;
+
+  /** The envelope version that suited each key when it was looked up. */
+  private final Map<String, Integer> versions = new ConcurrentHashMap<>();
+
+  Sealer(Transport transport, boolean refusesAesV3) {
+    this.transport = transport;
+    this.refusesAesV3 = refusesAesV3;
+  }
+
+  Call start(String key, Option... options) {
+    return new Call(key, new Options(options));
+  }
+
+  /** One call, whose requests share a deadline. */
+  final class Call {
+    private final String key;
+    private final Options options;
+    private final Deadline deadline;
+    private final ByteString associatedData;
+
+    private Call(String key, Options options) {
+      this.key = key;
+      this.options = options;
+      deadline = transport.takeDeadline(options);
+      associatedData = options.take("associatedData", ByteString.class).orElse(ByteString.EMPTY);
+    }
+
+    Sealed seal(byte[] plaintext) {
+      // Checked first, because an unused data key would stay in `keys outstanding`.
+      Objects.requireNonNull(plaintext, "plaintext");
+      int expected = Objects.requireNonNullElseGet(versions.get(key), this::lookUpVersion);
+      try {
+        return sealAs(expected, plaintext);
+      } catch (LastmileException error) {
+        // An imported key version can have another type than the one before it.
+        if (!error.is(Reasons.REQUEST_INVALID) && !error.is(Reasons.KEY_UNUSABLE)) {
+          throw error;
+        }
+        int current = lookUpVersion();
+        if (current == expected) {
+          throw error;
+        }
+        return sealAs(current, plaintext);
+      }
+    }
+
+    Opened open(ByteString input) {
+      if (!Formats.isEnvelope(input)) {
+        return openDirect(input);
+      }
+      Envelope envelope = accepted(Envelope.parse(input), Performed.NO);
+      var dataKey =
+          decrypt(envelope.wrapped(), Envelope.wrappingData(envelope.version(), associatedData));
+      return new Opened(
+          envelope.open(dataKey.getPlaintext().toByteArray(), associatedData),
+          dataKey.getVersion());
+    }
+
+    Sealed rewrap(ByteString input) {
+      if (!Formats.isEnvelope(input)) {
+        var result = reEncrypt(direct(input), associatedData);
+        return new Sealed(result.getCiphertext().toByteArray(), result.getVersion());
+      }
+      Envelope envelope = accepted(Envelope.parse(input), Performed.NO);
+      // Its frames authenticate the wrapped key.
+      if (envelope.version() == 1) {
+        throw rejected(
+            "an envelope of version 1 cannot be rewrapped: call `open`, then `seal`", Performed.NO);
+      }
+      var result =
+          reEncrypt(envelope.wrapped(), Envelope.wrappingData(envelope.version(), associatedData));
+      // The result replaces the stored value, so this client must be able to open it.
+      Envelope rewrapped = accepted(envelope.withWrapped(result.getCiphertext()), Performed.YES);
+      return new Sealed(rewrapped.toByteArray(), result.getVersion());
+    }
+
+    /** Trying a label instead would leave a refusal in the audit log for an RSA key. */
+    private int lookUpVersion() {
+      var request = ListKeysRequest.newBuilder().addKeys(key);
+      var response = transport.call(request, ListKeysResponse.class, new Options(), deadline);
+      for (var listed : response.getKeysList()) {
+        if (listed.getKey().equals(key)) {
+          int version =
+              listed.getAlgorithmsList().contains("RSA-OAEP-256") ? RSA_VERSION : AES_VERSION;
+          versions.put(key, version);
+          return version;
+        }
+      }
+      // The request for the data key reports why the key is missing.
+      return AES_VERSION;
+    }
+
+    private Sealed sealAs(int version, byte[] plaintext) {
+      var request =
+          GenerateDataKeyRequest.newBuilder().setKey(key).setLength(Envelope.DATA_KEY_BYTES);
+      request.setAssociatedData(Envelope.wrappingData(version, associatedData));
+      var result = transport.call(request, GenerateDataKeyResponse.class, options, deadline);
+      ByteString wrapped = result.getWrapped();
+      if (wrapped.isEmpty() || result.getPlaintext().size() != Envelope.DATA_KEY_BYTES) {
+        throw LastmileException.withheld(
+            Reasons.PROTOCOL_MISMATCH, "the response has no data key of 32 bytes");
+      }
+      if (Envelope.evadesGuessLimit(version, wrapped)) {
+        throw LastmileException.withheld(
+            Reasons.KEY_UNUSABLE,
+            "an envelope would evade the key's `maxDecryptions`: call `encrypt`");
+      }
+      if (Envelope.isAesV3(version, wrapped)) {
+        throw LastmileException.withheld(
+            Reasons.KEY_UNUSABLE,
+            "the key changed from RSA to AES during the call: seal the value again");
+      }
+      byte[] dataKey = result.getPlaintext().toByteArray();
+      return new Sealed(
+          Envelope.seal(version, dataKey, wrapped, associatedData, plaintext), result.getVersion());
+    }
+
+    private Opened openDirect(ByteString input) {
+      var result = decrypt(direct(input), associatedData);
+      // Whoever can write to the database could store an envelope's wrapped key as a value.
+      if (result.getPlaintext().size() == Envelope.DATA_KEY_BYTES
+          && Envelope.isWrappingData(associatedData)) {
+        throw rejected(
+            "this may be the data key of an envelope; if it is a value, call `decrypt`",
+            Performed.YES);
+      }
+      return new Opened(result.getPlaintext().toByteArray(), result.getVersion());
+    }
+
+    private DecryptResponse decrypt(ByteString ciphertext, ByteString bound) {
+      var request =
+          DecryptRequest.newBuilder()
+              .setKey(key)
+              .setCiphertext(ciphertext)
+              .setAssociatedData(bound);
+      return transport.call(request, DecryptResponse.class, options, deadline);
+    }
+
+    private ReEncryptResponse reEncrypt(ByteString ciphertext, ByteString bound) {
+      var request =
+          ReEncryptRequest.newBuilder()
+              .setKey(key)
+              .setCiphertext(ciphertext)
+              .setAssociatedData(bound);
+      return transport.call(request, ReEncryptResponse.class, options, deadline);
+    }
+  }
+
+  private Envelope accepted(Envelope envelope, Performed performed) {
+    if (Envelope.evadesGuessLimit(envelope.version(), envelope.wrapped())) {
+      throw rejected(
+          "a key with `maxDecryptions` cannot protect an envelope of this version", performed);
+    }
+    if (refusesAesV3 && Envelope.isAesV3(envelope.version(), envelope.wrapped())) {
+      throw rejected(
+          "this client refuses envelopes of version 3 under an AES key: this one was not converted,"
+              + " or is forged",
+          performed);
+    }
+    return envelope;
+  }
+
+  /** Returns the input, unless it is clearly not a direct ciphertext. */
+  private static ByteString direct(ByteString input) {
+    if (Formats.isTinkEnvelope(input)) {
+      throw rejected(Formats.USE_TINK, Performed.NO);
+    }
+    if (input.size() > MAX_DIRECT_BYTES) {
+      throw rejected(
+          "the input is not an envelope, and is too long for a direct ciphertext", Performed.NO);
+    }
+    return input;
+  }
+
+  private static LastmileException rejected(String message, Performed performed) {
+    return new LastmileException(Reasons.CIPHERTEXT_REJECTED, message, performed, Map.of(), null);
+  }
+}
