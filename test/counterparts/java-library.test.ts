@@ -1,14 +1,17 @@
 /** Follows docs/integrations/java-library.md against a real broker, and runs the example. */
 
 import { createHash, verify } from 'node:crypto';
-import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
+import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
+import { CLIENT_SOURCES } from '../../deploy/release/clients.ts';
 import { type RunningInstance, runLastmile, startInstance } from '../fakes/instance.ts';
 import { PAYMENTS, readProfile, workload } from '../fakes/instance-clients.ts';
+import { startTestContainer } from '../fakes/test-container.ts';
 import { FakeWorkloadApi } from '../fakes/workload-api.ts';
-import { cloneTo, copyProject, JVM_OPTIONS, MAVEN_ENV, packageWith } from '../journeys/clients/java/maven.ts';
+import { copyProject, JVM_OPTIONS, MAVEN_ENV, maven, packageWith } from '../journeys/clients/java/maven.ts';
+import { releasedClient } from '../journeys/clients/released.ts';
 import { productionProfileTests } from './production-profile.ts';
 import { counterpart, JAVAC, MAVEN, must, put, ROOT, run } from './support.ts';
 
@@ -18,30 +21,43 @@ const PAGE = readFileSync(join(ROOT, 'docs/integrations/java-library.md'), 'utf8
 const blocks = (language: string) =>
   [...PAGE.matchAll(new RegExp(`^\`\`\`${language}\\n([^]*?)^\`\`\``, 'gm'))].map(([, text]) => text);
 
+const fixture = (name: string) => readFileSync(new URL(`java-library/${name}.java`, import.meta.url), 'utf8');
+
+const [LIBRARY] = blocks('xml');
+const [ORDERS] = blocks('java');
+const [ORDERS_OUTPUT] = blocks('text');
+const DEFAULT_SHADE = `<plugin><artifactId>maven-shade-plugin</artifactId><version>3.6.0</version>
+  <executions><execution><goals><goal>shade</goal></goals></execution></executions></plugin>`;
+const OTHER_GRPC = ['grpc-netty', 'grpc-protobuf', 'grpc-stub'].map(
+  (name) =>
+    `<dependency><groupId>io.grpc</groupId><artifactId>${name}</artifactId><version>1.71.0</version></dependency>`,
+);
+
 counterpart('the Java library', [MAVEN, JAVAC], () => {
   let scratch: string;
+  let release: string;
   let instance: RunningInstance;
 
-  /** Writes a project with the page's programs and dependencies. */
-  async function writeService(project: string): Promise<void> {
-    const pom = readFileSync(join(EXAMPLE, 'pom.xml'), 'utf8');
-    const dependencies = `<dependencies>${blocks('xml').join('')}</dependencies>`;
-    await put(join(project, 'pom.xml'), pom.replace(/<dependencies>.*<\/dependencies>/s, dependencies));
-    for (const program of blocks('java')) {
+  /** Builds a project with the example's plugins. */
+  async function build(name: string, dependencies: string[], programs: string[], plugin = ''): Promise<void> {
+    const project = join(scratch, name);
+    const pom = readFileSync(join(EXAMPLE, 'pom.xml'), 'utf8')
+      .replace(/<dependencies>.*<\/dependencies>/s, `<dependencies>${dependencies.join('')}</dependencies>`)
+      .replace('</plugins>', `${plugin}</plugins>`);
+    await put(join(project, 'pom.xml'), pom);
+    for (const program of programs) {
       await put(join(project, `src/main/java/${/public class (\w+)/.exec(program)[1]}.java`), program);
     }
+    await packageWith(release, project);
   }
 
   beforeAll(async () => {
     scratch = mkdtempSync(join(tmpdir(), 'lastmile-java-'));
-    const library = cloneTo(join(scratch, 'lastmile'));
-    // This also runs the library's unit tests.
-    await must('bash', ['-ec', blocks('sh').join('')], { cwd: join(scratch, 'lastmile'), env: MAVEN_ENV });
-    expect(readdirSync(join(library, 'target/surefire-reports'))).not.toEqual([]);
+    release = await releasedClient('java');
+    await must('bash', ['-ec', blocks('sh').join('')], { cwd: release, env: MAVEN_ENV });
     copyProject(EXAMPLE, join(scratch, 'example'));
-    await packageWith(library, join(scratch, 'example'));
-    await writeService(join(scratch, 'service'));
-    await packageWith(library, join(scratch, 'service'));
+    await packageWith(release, join(scratch, 'example'));
+    await build('service', blocks('xml'), [...blocks('java'), fixture('FinishedPayload')]);
     instance = await startInstance();
   }, 1_800_000);
   afterAll(async () => {
@@ -52,9 +68,12 @@ counterpart('the Java library', [MAVEN, JAVAC], () => {
   const lastmile = (command: string) =>
     runLastmile([...command.split(' '), '--instance', instance.directory]);
 
-  /** Runs a program of the page with the dependencies of `project`. */
   function program(name: string, project = 'service', env: Record<string, string> = {}): Promise<string> {
-    return must('java', [...JVM_OPTIONS, '-cp', `service/target/classes:${project}/target/lib/*`, name], {
+    return java(`${project}/target/classes:${project}/target/lib/*`, name, env);
+  }
+
+  function java(classPath: string, name: string, env: Record<string, string> = {}): Promise<string> {
+    return must('java', [...JVM_OPTIONS, '-cp', classPath, name], {
       cwd: scratch,
       env: { LASTMILE_INSTANCE: instance.directory, ...env },
     });
@@ -67,10 +86,57 @@ counterpart('the Java library', [MAVEN, JAVAC], () => {
     });
   }
 
-  test("the page's first program runs without Tink and java-spiffe", async () => {
-    expect(readdirSync(join(scratch, 'example/target/lib')).join()).not.toMatch(/tink|spiffe/);
-    expect(await program('Orders', 'example')).toBe(blocks('text')[0]);
+  test('the unit tests pass, with the published vectors', async () => {
+    for (const path of [...CLIENT_SOURCES.java, 'deploy/test-vectors']) {
+      cpSync(join(ROOT, path), join(scratch, 'clone', path), { recursive: true });
+    }
+    const library = join(scratch, 'clone/deploy/clients/java');
+    await maven(library, `-DargLine=${JVM_OPTIONS.join(' ')}`, 'test');
+    expect(readdirSync(join(library, 'target/surefire-reports'))).toContain('lastmile.client.SealerTest.txt');
+  }, 900_000);
+
+  test("the page's first program runs from a default Shade jar, without optional dependencies", async () => {
+    await build('shaded', [LIBRARY], [ORDERS], DEFAULT_SHADE);
+    const dependencies = join(scratch, 'shaded/target/lib');
+    expect(readdirSync(dependencies).join()).not.toMatch(/tink|spiffe|grpc|bcprov/);
+    rmSync(dependencies, { recursive: true });
+    expect(await java('shaded/target/client.jar', 'Orders')).toBe(ORDERS_OUTPUT);
+  }, 600_000);
+
+  test('the library and its stubs work beside another gRPC version', async () => {
+    await build('beside', [LIBRARY, ...OTHER_GRPC], [ORDERS, fixture('OwnGrpc')]);
+    expect(await program('OwnGrpc', 'beside')).toBe(`${ORDERS_OUTPUT}UNIMPLEMENTED\n`);
+  }, 600_000);
+
+  test('Nimbus verifies a JWT with the key set', async () => {
+    expect(await program('Tokens')).toBe('order-42\n');
   });
+
+  test('Nimbus verifies a finished payload under an Ed25519 key', async () => {
+    const rule = {
+      id: 'finished',
+      workloads: [PAYMENTS],
+      keys: ['tokens/edwards'],
+      operations: ['sign-jwt'],
+      jwt: { finishedPayload: true },
+    };
+    const policy = join(instance.directory, 'policy.yaml');
+    await put(policy, readFileSync(policy, 'utf8').replace(/^rules:\n/m, `$&  - ${JSON.stringify(rule)}\n`));
+    await lastmile('keys create tokens/edwards --purpose sign --algorithm Ed25519');
+    await lastmile('policy reload');
+    expect(await program('FinishedPayload')).toBe('true mine\n');
+  });
+
+  test('the generic call reaches another method', async () => {
+    expect(await program('Keys')).toBe('[ES256]\n');
+  });
+
+  test("a program connects with the test container's profiles", async () => {
+    await using container = await startTestContainer();
+    expect(await program('Receipts', 'service', { LASTMILE_TEST_URL: container.url })).toBe(
+      'valid: true\ndenied: true\n',
+    );
+  }, 600_000);
 
   test('the SPIRE program takes its SVID from the Workload API', async () => {
     const { target, brokerId, certificate, key, trustBundle } = readProfile(instance, 'payments');
@@ -90,8 +156,8 @@ counterpart('the Java library', [MAVEN, JAVAC], () => {
     await expect(connectAs(`${PAYMENTS}-other`)).rejects.toThrow('SVID_MISSING');
   });
 
-  test('Tink encrypts with an envelope and a keyset, and the rewrapped keyset needs only the new version', async () => {
-    const output = 'order 4711\norder 4711\n';
+  test('Tink encrypts with a keyset, and the rewrapped keyset needs only the new version', async () => {
+    const output = 'order 4711\n';
     expect(await program('WithTink')).toBe(output);
     await lastmile('keys rotate payments/data --overlap 0s --no-wait --reason scheduled');
     await expect.poll(() => program('Rewrap'), { timeout: 240_000 }).toBe('version 2\n');

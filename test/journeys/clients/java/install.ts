@@ -1,20 +1,22 @@
-import { cpSync } from 'node:fs';
+import { cpSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { built } from '../../../counterparts/support.ts';
 import type { DriverCommand } from '../driver.ts';
-import { cloneTo, copyProject, JVM_OPTIONS, LIBRARY_SOURCES, maven, packageWith } from './maven.ts';
+import { releasedClient } from '../released.ts';
+import { copyProject, JVM_OPTIONS, maven, packageWith } from './maven.ts';
 
 const DRIVER = fileURLToPath(new URL('./', import.meta.url));
 
-/** Installs the library from a clone in `directory`, and builds the driver there as a project of its own. */
+/** Installs the release's jar, and builds the driver in `directory` as a project of its own. */
 export async function install(directory: string): Promise<DriverCommand> {
-  const cached = await built('java-driver', [...LIBRARY_SOURCES, DRIVER], async (place) => {
-    const library = cloneTo(join(directory, 'lastmile'));
-    await maven(library, '-Dmaven.test.skip', 'install');
+  const release = await releasedClient('java');
+  const cached = await built('java-driver', [release, DRIVER], async (place) => {
+    const [jar, pom] = readdirSync(release).sort();
+    await maven(release, 'install:install-file', `-Dfile=${jar}`, `-DpomFile=${pom}`);
     const project = join(directory, 'driver');
     copyProject(DRIVER, project);
-    await packageWith(library, project);
+    await packageWith(release, project);
     cpSync(join(project, 'target'), place, { recursive: true });
   });
   cpSync(cached, directory, { recursive: true });

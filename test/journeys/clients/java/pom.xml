@@ -29,6 +29,11 @@
       <artifactId>grpc-netty-linux</artifactId>
       <version>0.8.17</version>
     </dependency>
+    <dependency>
+      <groupId>com.nimbusds</groupId>
+      <artifactId>nimbus-jose-jwt</artifactId>
+      <version>10.5</version>
+    </dependency>
   </dependencies>
   <build>
     <finalName>driver</finalName>

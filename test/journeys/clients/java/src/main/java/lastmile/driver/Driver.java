@@ -10,6 +10,14 @@ import com.google.gson.Gson;
 import com.google.gson.GsonBuilder;
 import com.google.gson.JsonPrimitive;
 import com.google.gson.JsonSerializer;
+import com.nimbusds.jose.JOSEException;
+import com.nimbusds.jose.JWSAlgorithm;
+import com.nimbusds.jose.jwk.JWKSet;
+import com.nimbusds.jose.jwk.source.ImmutableJWKSet;
+import com.nimbusds.jose.proc.BadJOSEException;
+import com.nimbusds.jose.proc.JWSVerificationKeySelector;
+import com.nimbusds.jwt.proc.DefaultJWTClaimsVerifier;
+import com.nimbusds.jwt.proc.DefaultJWTProcessor;
 import io.spiffe.workloadapi.DefaultX509Source;
 import io.spiffe.workloadapi.DefaultX509Source.X509SourceOptions;
 import io.spiffe.workloadapi.X509Source;
@@ -18,12 +26,14 @@ import java.io.InputStreamReader;
 import java.io.PrintStream;
 import java.nio.file.Path;
 import java.security.GeneralSecurityException;
+import java.text.ParseException;
 import java.time.Duration;
 import java.util.HashMap;
 import java.util.HexFormat;
 import java.util.List;
 import java.util.Locale;
 import java.util.Map;
+import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.ExecutorService;
@@ -36,12 +46,18 @@ import lastmile.client.LastmileClient;
 import lastmile.client.LastmileException;
 import lastmile.client.LastmileSpiffe;
 import lastmile.client.Option;
+import lastmile.client.Results.Sealed;
+import lastmile.v1.SignCertificateRequest;
+import lastmile.v1.SignCertificateResponse;
 
 /** Drives the installed Java library. See test/journeys/clients/driver.ts for the protocol. */
 public final class Driver {
   /** Kept in a field, because a logger that is collected forgets its level. */
   private static final List<Logger> THIRD_PARTIES =
-      List.of(Logger.getLogger("io.spiffe"), Logger.getLogger("io.grpc"));
+      List.of(
+          Logger.getLogger("io.spiffe"),
+          Logger.getLogger("io.grpc"),
+          Logger.getLogger("lastmile.shaded"));
 
   private static final JsonSerializer<byte[]> AS_HEX =
       (bytes, type, context) -> new JsonPrimitive(HexFormat.of().formatHex(bytes));
@@ -83,6 +99,8 @@ public final class Driver {
           error.getCause() instanceof LastmileException cause
               ? describe(cause)
               : Map.of("message", error.toString()));
+    } catch (BadJOSEException | JOSEException | ParseException rejected) {
+      response.put("error", Map.of("message", rejected.toString()));
     } catch (Exception | Error crash) {
       crash.printStackTrace();
       System.exit(1);
@@ -128,6 +146,16 @@ public final class Driver {
       case "mac" -> client.mac(key, bytes(in.message()), options);
       case "verifyMac" -> client.verifyMac(key, bytes(in.message()), bytes(in.mac()), options);
       case "getPublicKey" -> client.getPublicKey(key, options);
+      case "seal" -> sealed(client.seal(key, bytes(in.plaintext()), options));
+      case "open" -> client.open(key, bytes(in.sealed()), options);
+      case "rewrap" -> sealed(client.rewrap(key, bytes(in.sealed()), options));
+      case "getKeySet" -> Map.of("jwks", client.getKeySet(key, options));
+      case "verifyJwt" -> verifyJwt(client.getKeySet(key, options), in.jwt());
+      case "call" -> {
+        var request = SignCertificateRequest.parseFrom(bytes(in.request()));
+        yield Map.of(
+            "response", client.call(request, SignCertificateResponse.class, options).toByteArray());
+      }
       case "tinkEncrypt" ->
           Map.of(
               "ciphertext",
@@ -141,14 +169,26 @@ public final class Driver {
   }
 
   private static LastmileClient connect(Request in) throws Exception {
+    var builder = LastmileClient.builder();
+    if (in.inline() == null) {
+      builder.profile(in.profile()).instance(Path.of(in.instance()));
+    } else {
+      builder.profile(in.inline());
+    }
+    if (in.defaultDeadlineMs() != null) {
+      builder.defaultDeadline(Duration.ofMillis(in.defaultDeadlineMs()));
+    }
+    if (in.refuseAesEnvelopeV3()) {
+      builder.refuseAesEnvelopeV3();
+    }
     if (in.workloadApi() == null) {
-      return LastmileClient.connect(in.profile(), Path.of(in.instance()));
+      return builder.connect();
     }
     X509Source source =
         DefaultX509Source.newSource(
             X509SourceOptions.builder().spiffeSocketPath(in.workloadApi()).build());
     SOURCES.add(source);
-    return LastmileSpiffe.connect(in.profile(), Path.of(in.instance()), source);
+    return LastmileSpiffe.connect(builder, source);
   }
 
   private static Object sign(LastmileClient client, Request in) {
@@ -163,6 +203,18 @@ public final class Driver {
         signed.version(),
         "leafIndex",
         signed.log().leafIndex());
+  }
+
+  private static Object sealed(Sealed result) {
+    return Map.of("sealed", result.ciphertext(), "version", result.version());
+  }
+
+  private static Object verifyJwt(String keySet, String jwt) throws Exception {
+    var keys = new ImmutableJWKSet<>(JWKSet.parse(keySet));
+    var verifier = new DefaultJWTProcessor<>();
+    verifier.setJWSKeySelector(new JWSVerificationKeySelector<>(JWSAlgorithm.ES256, keys));
+    verifier.setJWTClaimsSetVerifier(new DefaultJWTClaimsVerifier<>("bank", null, Set.of("exp")));
+    return Map.of("claims", verifier.process(jwt, null).toJSONObject());
   }
 
   private static Aead envelope(LastmileClient client, Request in) throws GeneralSecurityException {

@@ -18,7 +18,13 @@ record Request(
     String profile,
     String workloadApi,
     String key,
-    long deadlineMs,
+    Long deadlineMs,
+    Long defaultDeadlineMs,
+    Map<String, Object> inline,
+    boolean refuseAesEnvelopeV3,
+    String sealed,
+    String jwt,
+    String request,
     Integer version,
     String algorithm,
     Map<String, String> context,
@@ -46,8 +52,10 @@ record Request(
           "ticket",
           Option::ticket);
 
-  Option deadline() {
-    return Option.deadline(Duration.ofMillis(deadlineMs));
+  Option[] deadline() {
+    return deadlineMs == null
+        ? new Option[0]
+        : new Option[] {Option.deadline(Duration.ofMillis(deadlineMs))};
   }
 
   Option[] options() {
