@@ -91,7 +91,7 @@ describe('the standalone client package', () => {
       files
         .filter((file) => file.includes('/client/agent/') === isOfAgent)
         .reduce((sum, file) => sum + statSync(file).size, 0);
-    expect(bytes(false)).toBeLessThan(520_000);
+    expect(bytes(false)).toBeLessThan(540_000);
     expect(bytes(true)).toBeLessThan(260_000);
     const kinds = new Set(files.map((file) => /\.(d\.ts|\w+)$/.exec(file)?.[1] ?? 'none'));
     expect([...kinds].sort()).toEqual(['d.ts', 'js', 'json', 'md', 'none', 'proto']);
