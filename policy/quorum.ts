@@ -38,13 +38,20 @@ interface ActorLink {
 /** A number of seats, each of which any member of `groups` can fill. */
 export type Seats = { readonly approvals: number; readonly groups: readonly string[] };
 
+/** One way to meet a quorum: parts that must each be met, by different people. */
+export type Branch = readonly Seats[];
+
 export interface Quorum {
-  /** At least 1, and at most the number of distinct approvers in `groups`. With `all`, the sum of its parts. */
+  /** The fewest approvers who can meet the quorum, at least 1. Only `seatsMet` says whether some approvers do. */
   readonly approvals: number;
   /** Group names; a member of any of them counts. */
   readonly groups: readonly string[];
   /** The parts that must each be met, by different people. `groups` then has the groups of every part. */
   readonly all?: readonly Seats[];
+  /** The branches of which one must be met. `groups` then has the groups of every branch. Excludes `all`. */
+  readonly any?: readonly Branch[];
+  /** The waiting period between the vote that meets the quorum and the first use. Whole seconds, less than `withinMs`. */
+  readonly waitMs?: number;
   /** The time allowed from the request until it is approved and used. */
   readonly withinMs: number;
   readonly uses: number;
@@ -62,7 +69,7 @@ export interface Quorum {
 }
 
 /** The quorum that must approve policy changes. */
-export type Governance = Pick<Quorum, 'approvals' | 'groups' | 'all' | 'withinMs' | 'methods'>;
+export type Governance = Pick<Quorum, 'approvals' | 'groups' | 'all' | 'any' | 'waitMs' | 'withinMs' | 'methods'>;
 
 export interface ApprovalPolicy {
   /** `sha256:<hex>` of the file. */

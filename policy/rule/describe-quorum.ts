@@ -1,20 +1,24 @@
 /** Describes a quorum for display, such as `2 approvals of treasury, within 15m`. */
 
 import { formatDuration } from '../names/duration.ts';
-import type { Quorum, Seats } from '../quorum.ts';
+import type { Branch, Quorum, Seats } from '../quorum.ts';
 
 export function describeQuorum({
   approvals,
   groups,
   all,
+  any,
+  waitMs,
   withinMs,
   uses,
   covers,
   bind,
   emergency,
 }: Quorum): string {
+  const branches = any ?? (all && [all]);
   const parts = [
-    all ? describeSeats(all) : `${countText(approvals)} of ${groups.join(', ')}`,
+    branches ? describeBranches(branches) : `${countText(approvals)} of ${groups.join(', ')}`,
+    ...(waitMs === undefined ? [] : [`then a wait of ${formatDuration(waitMs)}`]),
     `within ${formatDuration(withinMs)}`,
     ...(covers === 'rule'
       ? [`for up to ${uses} uses`]
@@ -33,6 +37,12 @@ export function describeSeats(parts: readonly Seats[]): string {
   return parts
     .map(({ approvals, groups }) => `${countText(approvals)} of ${groups.join(' or ')}`)
     .join(' and ');
+}
+
+/** Returns, for example, `either 2 approvals of engineering, or 1 approval of ciso`. */
+export function describeBranches(branches: readonly Branch[]): string {
+  const text = branches.map(describeSeats).join(', or ');
+  return branches.length > 1 ? `either ${text}` : text;
 }
 
 /** Returns a clause to append to a message, or '' if no seat is open. */

@@ -3,9 +3,9 @@
  * the broker, the cluster's activation check, offline verification and the diff all use `assignSeats`.
  */
 
-import type { Quorum, Seats } from '../quorum.ts';
+import type { Branch, Quorum, Seats } from '../quorum.ts';
 
-type Requirement = Pick<Quorum, 'approvals' | 'groups' | 'all'>;
+export type Requirement = Pick<Quorum, 'approvals' | 'groups' | 'all' | 'any'>;
 
 export interface GroupDirectory {
   groupMembers(group: string): ReadonlySet<string>;
@@ -40,6 +40,31 @@ export function assignSeats<Person, Part extends { readonly approvals: number }>
     seat(person, new Set());
   }
   return seated;
+}
+
+/** Returns the ways to meet a quorum. Without `any` there is one, and without `all` it has one part. */
+export function branchesOf({ approvals, groups, all, any }: Requirement): readonly Branch[] {
+  return any ?? [all ?? [{ approvals, groups }]];
+}
+
+/** True if the approvers with these ids fill every seat of some branch. A branch without seats is never met. */
+export function seatsMet(quorum: Requirement, people: readonly string[], directory: GroupDirectory): boolean {
+  return branchesOf(quorum).some((branch) => {
+    const filled = assignSeats(branch, people, (id, part) => isMember(id, part, directory)).size;
+    return filled > 0 && filled === seatCount(branch);
+  });
+}
+
+/** True if a vote by `id`, after those of `people`, would fill one more seat of some branch. */
+export function wouldFillSeat(
+  quorum: Requirement,
+  people: readonly string[],
+  id: string,
+  directory: GroupDirectory,
+): boolean {
+  const filled = (branch: Branch, voters: readonly string[]): number =>
+    assignSeats(branch, voters, (voter, part) => isMember(voter, part, directory)).size;
+  return branchesOf(quorum).some((branch) => filled(branch, [...people, id]) > filled(branch, people));
 }
 
 /** Seats approvers by id. A quorum without `all` has one part. */
@@ -94,6 +119,11 @@ export function sortedSeats(parts: readonly Seats[]): readonly Seats[] {
   return parts
     .map(({ approvals, groups }) => ({ approvals, groups: groups.toSorted() }))
     .sort((a, b) => (keyOf(a) < keyOf(b) ? -1 : 1));
+}
+
+/** Like `sortedSeats`, for the branches of `any`. */
+export function sortedBranches(branches: readonly Branch[]): readonly Branch[] {
+  return branches.map(sortedSeats).sort((a, b) => (JSON.stringify(a) < JSON.stringify(b) ? -1 : 1));
 }
 
 function partsOf({ approvals, groups, all }: Requirement): readonly Seats[] {

@@ -3,10 +3,11 @@
 import { isUtf8 } from 'node:buffer';
 import { createHash, hash } from 'node:crypto';
 import { quoteLines, wrapForTerminal } from '../../../policy/names/display-text.ts';
+import { formatDuration } from '../../../policy/names/duration.ts';
 import { parseInstant } from '../../../policy/names/instant.ts';
 import { contextEntries, contextOf, type RequestContext } from '../../../policy/names/request-context.ts';
-import type { Seats } from '../../../policy/quorum.ts';
-import { describeSeats } from '../../../policy/rule/describe-quorum.ts';
+import type { Branch, Seats } from '../../../policy/quorum.ts';
+import { describeBranches, describeSeats } from '../../../policy/rule/describe-quorum.ts';
 import { canonicalize } from '../../audit/entry/canonical.ts';
 import { isRecord } from '../../common/unknown.ts';
 import type { Manifest } from './manifest.ts';
@@ -40,6 +41,10 @@ export interface ApprovalRequest {
   readonly rule: string;
   /** The sorted parts of the rule's quorum. Present only if it has `all`, so that older releases refuse the document. */
   readonly all?: readonly Seats[];
+  /** The sorted branches of the rule's quorum. Present only if it has `any`, and never together with `all`. */
+  readonly any?: readonly Branch[];
+  /** The quorum's waiting period. Present only if it has `wait`. */
+  readonly waitSeconds?: number;
   /** SHA-256 (base64url) of the rule's policy inputs (`PolicySet.authorityOf`) and the key's catalog entry. */
   readonly authority: string;
   /** RFC 3339, UTC, seconds. */
@@ -210,12 +215,15 @@ export function asApprovalRequest(value: unknown): ApprovalRequest {
 
 function isAct(value: unknown): value is ApprovalRequest {
   if (!isRecord(value)) return false;
-  const { onBehalfOf, context, bound, all, ...always } = value;
+  const { onBehalfOf, context, bound, all, any, waitSeconds, ...always } = value;
   if (Object.keys(always).sort().join() !== MEMBERS.join()) return false;
   if (!isAbsentOr(onBehalfOf, isDelegation)) return false;
   if (!isAbsentOr(context, isContext)) return false;
   if (!isAbsentOr(bound, isBound)) return false;
-  if (!isAbsentOr(all, (parts) => isListOf(parts, isSeats))) return false;
+  if (!isAbsentOr(all, isBranch)) return false;
+  if (!isAbsentOr(any, (branches) => isListOf(branches, isBranch))) return false;
+  if (all !== undefined && any !== undefined) return false;
+  if (!isAbsentOr(waitSeconds, (seconds) => isNonNegativeInteger(seconds) && seconds > 0)) return false;
   const texts = ['origin', 'requester', 'operation', 'key', 'algorithm', 'rule', 'authority', 'nonce'];
   if (value['v'] !== 1) return false;
   if (!texts.every((name) => typeof value[name] === 'string')) return false;
@@ -233,6 +241,10 @@ function isAbsentOr(value: unknown, isValid: (value: unknown) => boolean): boole
 /** Rejects an empty list. */
 function isListOf(value: unknown, isItem: (item: unknown) => boolean): boolean {
   return Array.isArray(value) && value.length > 0 && value.every(isItem);
+}
+
+function isBranch(value: unknown): boolean {
+  return isListOf(value, isSeats);
 }
 
 function isSeats(value: unknown): boolean {
@@ -325,8 +337,14 @@ function claimRows(label: string, heading: string, claims: readonly [string, str
   ];
 }
 
-function seatRows({ all }: ApprovalRequest): [string, string][] {
-  return all === undefined ? [] : [['needs', describeSeats(all)]];
+function quorumRows({ all, any, waitSeconds }: ApprovalRequest): [string, string][] {
+  const rows: [string, string][] = [];
+  if (all !== undefined) rows.push(['needs', describeSeats(all)]);
+  if (any !== undefined) rows.push(['needs', describeBranches(any)]);
+  if (waitSeconds !== undefined) {
+    rows.push(['then waits', `${formatDuration(waitSeconds * 1000)}, in which any approver can still reject`]);
+  }
+  return rows;
 }
 
 /** Without a pinned version, the document has the version only inside its `authority` digest. */
@@ -372,7 +390,7 @@ export function renderApprovalRequest(
     ...(act.key === '' ? [] : [['with key', `${act.key}, ${versionText(act.version, keyVersion)}`] as const]),
     ...(act.algorithm === '' || act.algorithm === ANY ? [] : [['algorithm', act.algorithm] as const]),
     ['by rule', act.rule],
-    ...seatRows(act),
+    ...quorumRows(act),
     ['how often', act.uses === 1 ? 'once' : `up to ${act.uses} times`],
     ['from', act.notBefore],
     ['until', act.notAfter],

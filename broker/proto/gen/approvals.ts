@@ -4,6 +4,7 @@ import type { MessageTypeDefinition } from '@grpc/proto-loader';
 import type { AcceptStateRequest as _lastmile_v1_AcceptStateRequest, AcceptStateRequest__Output as _lastmile_v1_AcceptStateRequest__Output } from './lastmile/v1/AcceptStateRequest.ts';
 import type { AcceptStateResponse as _lastmile_v1_AcceptStateResponse, AcceptStateResponse__Output as _lastmile_v1_AcceptStateResponse__Output } from './lastmile/v1/AcceptStateResponse.ts';
 import type { Approval as _lastmile_v1_Approval, Approval__Output as _lastmile_v1_Approval__Output } from './lastmile/v1/Approval.ts';
+import type { ApprovalBranch as _lastmile_v1_ApprovalBranch, ApprovalBranch__Output as _lastmile_v1_ApprovalBranch__Output } from './lastmile/v1/ApprovalBranch.ts';
 import type { ApprovalSeats as _lastmile_v1_ApprovalSeats, ApprovalSeats__Output as _lastmile_v1_ApprovalSeats__Output } from './lastmile/v1/ApprovalSeats.ts';
 import type { ApprovalVote as _lastmile_v1_ApprovalVote, ApprovalVote__Output as _lastmile_v1_ApprovalVote__Output } from './lastmile/v1/ApprovalVote.ts';
 import type { ApprovalsClient as _lastmile_v1_ApprovalsClient, ApprovalsDefinition as _lastmile_v1_ApprovalsDefinition } from './lastmile/v1/Approvals.ts';
@@ -39,6 +40,7 @@ export interface ProtoGrpcType {
       AcceptStateRequest: MessageTypeDefinition<_lastmile_v1_AcceptStateRequest, _lastmile_v1_AcceptStateRequest__Output>
       AcceptStateResponse: MessageTypeDefinition<_lastmile_v1_AcceptStateResponse, _lastmile_v1_AcceptStateResponse__Output>
       Approval: MessageTypeDefinition<_lastmile_v1_Approval, _lastmile_v1_Approval__Output>
+      ApprovalBranch: MessageTypeDefinition<_lastmile_v1_ApprovalBranch, _lastmile_v1_ApprovalBranch__Output>
       ApprovalSeats: MessageTypeDefinition<_lastmile_v1_ApprovalSeats, _lastmile_v1_ApprovalSeats__Output>
       ApprovalVote: MessageTypeDefinition<_lastmile_v1_ApprovalVote, _lastmile_v1_ApprovalVote__Output>
       Approvals: SubtypeConstructor<typeof grpc.Client, _lastmile_v1_ApprovalsClient> & { service: _lastmile_v1_ApprovalsDefinition }

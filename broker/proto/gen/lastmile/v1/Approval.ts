@@ -2,6 +2,7 @@
 
 import type { ApprovalVote as _lastmile_v1_ApprovalVote, ApprovalVote__Output as _lastmile_v1_ApprovalVote__Output } from '../../lastmile/v1/ApprovalVote.ts';
 import type { ApprovalSeats as _lastmile_v1_ApprovalSeats, ApprovalSeats__Output as _lastmile_v1_ApprovalSeats__Output } from '../../lastmile/v1/ApprovalSeats.ts';
+import type { ApprovalBranch as _lastmile_v1_ApprovalBranch, ApprovalBranch__Output as _lastmile_v1_ApprovalBranch__Output } from '../../lastmile/v1/ApprovalBranch.ts';
 import type { Long } from '@grpc/proto-loader';
 
 export interface Approval {
@@ -25,6 +26,8 @@ export interface Approval {
   'keyVersion'?: (number);
   'openSeats'?: (_lastmile_v1_ApprovalSeats)[];
   'blocked'?: (string);
+  'openBranches'?: (_lastmile_v1_ApprovalBranch)[];
+  'waitsUntil'?: (string);
 }
 
 export interface Approval__Output {
@@ -48,4 +51,6 @@ export interface Approval__Output {
   'keyVersion': (number);
   'openSeats': (_lastmile_v1_ApprovalSeats__Output)[];
   'blocked': (string);
+  'openBranches': (_lastmile_v1_ApprovalBranch__Output)[];
+  'waitsUntil': (string);
 }
