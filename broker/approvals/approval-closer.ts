@@ -212,8 +212,8 @@ export class ApprovalCloser {
   }
 }
 
-function isReminderDue({ isReminded, isApproved, row }: OpenApproval, now: number): boolean {
+function isReminderDue({ isReminded, isApproved, row, quorum }: OpenApproval, now: number): boolean {
   if (isReminded || isApproved) return false;
-  const { openedAt, notAfter } = row;
-  return now >= notAfter - (notAfter - openedAt) / REMINDER_SHARE;
+  const lastVoteAt = row.notAfter - (quorum.waitMs ?? 0);
+  return now >= lastVoteAt - (lastVoteAt - row.openedAt) / REMINDER_SHARE;
 }

@@ -6,6 +6,7 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { Quorum } from '../../policy/quorum.ts';
 import { spiffeIdOrUndefined } from '../../policy/rule/scope.ts';
+import { nearestBranch, seatCount } from '../../policy/rule/seats.ts';
 import type { ApprovalRow, ApprovalStore } from '../state/tables/approval-rows.ts';
 import { type ApprovalPeers, OPEN_STATES, type OpenApprovals } from './open-approvals.ts';
 import { awaitStore } from './refusals.ts';
@@ -42,6 +43,7 @@ export interface RecentDecisions {
 /** Rows per query, and the maximum number of rows scanned for one list. */
 const PAGE = 200;
 const MAX_SCANNED_ROWS = 20_000;
+const TOO_LATE = 'it is too late for the waiting period to end before the request expires';
 
 export class ApprovalLists {
   readonly #options: ListOptions;
@@ -72,7 +74,7 @@ export class ApprovalLists {
       let blocked = '';
       if (open !== undefined && validity.due(open) !== undefined) state = 'expired';
       else if (open !== undefined) {
-        blocked = this.#blocked(open.act);
+        blocked = progress?.isTooLate ? TOO_LATE : this.#blocked(open.act);
         state = progress?.isMet && blocked === '' ? 'approved' : 'open';
       }
       const used = row.used - (open?.drawn.length ?? 0);
@@ -83,9 +85,17 @@ export class ApprovalLists {
         cast.get(row.id) ?? [],
         progress,
         open && votes.objections(open),
+        this.#nearestSize(quorum, cast.get(row.id) ?? []),
       );
       return open?.facts === undefined ? view : { ...view, actors: votes.requesters(open).claimSets };
     });
+  }
+
+  /** Returns the size of the branch that the votes came nearest to, whether or not they still count. */
+  #nearestSize({ any, approvals }: Quorum, cast: readonly { readonly approver: string }[]): number {
+    if (any === undefined) return approvals;
+    const voters = cast.map(({ approver }) => approver);
+    return seatCount(nearestBranch(any, voters, this.#options.votes.context().policy).branch);
   }
 
   /** Returns why no votes would make the request usable now, or ''. Key use enforces the freeze; this only reports it. */

@@ -21,6 +21,7 @@ import {
   approvalRequiredFailure,
   awaitStore,
   notYetApprovedFailure,
+  quorumNotMetFailure,
   RULE_CHANGED_MESSAGE,
   tooFewApproversFailure,
 } from './refusals.ts';
@@ -101,6 +102,7 @@ export class ApprovalRequests {
     const { quorum } = open;
     // Nobody would be asked to replace the vote of this run's actor on a request that is already approved.
     if (votes.isMet(open, quorum)) return votes.isMet(open, quorum, claimSets);
+    if (votes.progress(open, quorum).hasVotes) return votes.progress(open, quorum, claimSets).hasVotes;
     if (votes.shortage(open, claimSets) === undefined) return true;
     // A separate request helps only if the shortage comes from the run that opened this one.
     return votes.shortage({ ...open, facts: undefined }, claimSets) !== undefined;
@@ -265,7 +267,7 @@ export class ApprovalRequests {
   #notYetApproved(id: string): Failure {
     const { approvals, votes } = this.#options;
     const open = approvals.get(id);
-    return notYetApprovedFailure(id, open ? votes.progress(open, open.quorum).openSeats : []);
+    return notYetApprovedFailure(id, open && votes.progress(open, open.quorum));
   }
 
   async approved(id: string, signal: AbortSignal): Promise<void> {
@@ -283,7 +285,9 @@ export class ApprovalRequests {
         await closer.end(open, VOIDED_OUTCOME);
         throw approvalRequiredFailure(id, RULE_CHANGED_MESSAGE);
       }
-      if (approvals.stands(open) && votes.isMet(open, open.quorum)) {
+      const progress = votes.progress(open, open.quorum);
+      if (progress.isTooLate) throw quorumNotMetFailure(open, progress);
+      if (approvals.stands(open) && progress.isMet) {
         // A caller that is denied again calls back immediately. Yield, so that the work that would unblock it can run.
         await nextTurn();
         return;

@@ -14,7 +14,7 @@ import { type Actor, acceptDraft } from './audit/approval-entries.ts';
 import type { ChangeApprovals } from './governed-change.ts';
 import { type ApprovalUses, type ApprovalUsesOptions, LocalUses } from './local-uses.ts';
 import { LostVotes } from './lost-votes.ts';
-import { type ApprovalPeers, OPEN_STATES, OpenApprovals } from './open-approvals.ts';
+import { type ApprovalPeers, OPEN_STATES, type OpenApproval, OpenApprovals } from './open-approvals.ts';
 import { appendApprovalEntry, awaitStore, REASON_STATE_RESTORED, requireReason } from './refusals.ts';
 import type { ApprovalRequest, VoteSignature } from './request/approval-request.ts';
 import type {
@@ -32,6 +32,7 @@ import type { ApprovalView } from './views/approval-view.ts';
 import { ApprovalNotifier, type ApprovalNotifierOptions } from './views/notifier.ts';
 import { VoteCheck, type VoteCheckOptions } from './vote-check.ts';
 import { VoteHandler, type Voter } from './vote-handler.ts';
+import { WaitAnnouncer } from './wait-announcer.ts';
 import { WaitingJobs } from './waiting-jobs.ts';
 
 interface ApprovalLimits extends ApprovalQuotaLimits {
@@ -100,6 +101,7 @@ export class ApprovalService implements Approvals, ChangeApprovals {
   readonly #notifier: ApprovalNotifier;
   readonly #closer: ApprovalCloser;
   readonly #lostVotes: LostVotes;
+  readonly #waits: WaitAnnouncer;
   readonly #requests: ApprovalRequests;
   readonly #using: ApprovalUses;
   readonly #voting: VoteHandler;
@@ -130,6 +132,7 @@ export class ApprovalService implements Approvals, ChangeApprovals {
     const ending = { ...shared, quota, notifier: this.#notifier, retentionMs: limits.retentionMs };
     this.#closer = new ApprovalCloser(ending);
     this.#lostVotes = new LostVotes(ending);
+    this.#waits = new WaitAnnouncer(ending);
     const requests = { ...ending, closer: this.#closer, requireState: () => this.#requireState() };
     this.#requests = new ApprovalRequests(requests);
     const using = { ...requests, requests: this.#requests };
@@ -274,8 +277,9 @@ export class ApprovalService implements Approvals, ChangeApprovals {
   backlog(): { readonly pending: number; readonly approved: number; readonly since: number | undefined } {
     let pending = 0;
     let since: number | undefined;
-    for (const { isApproved, row } of this.#open.values()) {
-      if (isApproved) continue;
+    for (const open of this.#open.values()) {
+      if (this.#needsNoVotes(open)) continue;
+      const { row } = open;
       pending += 1;
       since = Math.min(since ?? row.openedAt, row.openedAt);
     }
@@ -285,8 +289,13 @@ export class ApprovalService implements Approvals, ChangeApprovals {
   /** Returns the open approvals that have reached their quorum and can be used without further votes. */
   granted(): { readonly id: string; readonly act: ApprovalRequest }[] {
     return [...this.#open.values()]
-      .filter(({ isApproved }) => isApproved)
+      .filter((open) => this.#needsNoVotes(open))
       .map(({ row, act }) => ({ id: row.id, act }));
+  }
+
+  #needsNoVotes(open: OpenApproval): boolean {
+    if (open.isApproved) return true;
+    return open.quorum.waitMs !== undefined && this.#votes.progress(open, open.quorum).hasVotes;
   }
 
   get(
@@ -324,11 +333,13 @@ export class ApprovalService implements Approvals, ChangeApprovals {
   async #run(): Promise<void> {
     const { others } = this.#options;
     try {
+      this.#waits.wakeCallers();
       if (others !== undefined) {
         await this.#closer.followPolicy();
         if (others.isAway) return;
         await others.run();
       }
+      if (this.#stopped === undefined) await this.#waits.remindApprovers();
       await this.#closer.run();
       await this.#actors.recordOpeners();
       if (this.#stopped === undefined && others === undefined) await this.#lostVotes.run();

@@ -19,6 +19,7 @@ import { type ApprovalRequest, approvalDocument } from './request/approval-reque
 import type { ApprovalRequirement } from './request/approval-requirement.ts';
 import { findCoverageGap, type UseReport } from './request/coverage.ts';
 import { buildApprovalRequest, listingOf } from './request/terms.ts';
+import type { ApprovalQuota } from './request-quota.ts';
 import { type CastVote, votesToCite } from './signatures/tally.ts';
 import type { Validity, ValidityOptions } from './validity.ts';
 import type { VoteCheck } from './vote-check.ts';
@@ -29,12 +30,14 @@ export interface Entitled {
   readonly counting: readonly CastVote[];
   /** See `votesToCite`. */
   readonly seats?: readonly number[];
+  readonly branch?: number;
   readonly use: Omit<UseReport, 'number'>;
 }
 
 interface EntitlementOptions extends ValidityOptions {
   readonly audit: Pick<AuditLog, 'origin'>;
   readonly approvals: OpenApprovals;
+  readonly quota: ApprovalQuota;
   readonly votes: VoteCheck;
   readonly validity: Validity;
 }
@@ -54,8 +57,8 @@ export class Entitlement {
     return this.ever(open, approvalRequirement);
   }
 
-  /** Like `now`, but does not check that the approval is still open and unexpired. */
-  ever(open: OpenApproval, approvalRequirement: ApprovalRequirement): Entitled {
+  /** Like `now`, but does not check that the approval is still open and unexpired. For `reservedAt`, see `progress`. */
+  ever(open: OpenApproval, approvalRequirement: ApprovalRequirement, reservedAt?: number): Entitled {
     const { audit, validity, votes, clock, others } = this.#options;
     const { id } = open.row;
     const quorum = approvalRequirement.allowance.quorum!;
@@ -67,11 +70,12 @@ export class Entitlement {
     const withinMs = Date.parse(act.notAfter) - Date.parse(act.notBefore);
     if (approvalDocument(act) !== open.row.act || withinMs > quorum.withinMs + 1000)
       throw approvalRequiredFailure(id, 'the request differs from the approved one');
-    const progress = votes.progress(open, quorum, approvalRequirement.claimSets);
+    const progress = votes.progress(open, quorum, approvalRequirement.claimSets, reservedAt);
     if (!progress.isMet) {
       const shortage = votes.shortage(open, approvalRequirement.claimSets);
       if (shortage !== undefined) throw tooFewApproversFailure(id, shortage);
-      throw quorumNotMetFailure(open, progress);
+      const rejection = open.votes.length === 0 ? this.#options.quota.lastRejection(act) : undefined;
+      throw quorumNotMetFailure(open, progress, rejection);
     }
     const { requester, operation, key, version, algorithm, allowance } = approvalRequirement;
     const listing = listingOf(approvalRequirement);
@@ -93,21 +97,25 @@ export class Entitlement {
       uncertaintyMs,
       content: { shownSha256: 'sha256' in content ? content.sha256 : undefined, lines: listing?.lines },
     };
-    return { act, quorum, ...votesToCite(progress.counting, quorum, this.#options.policy()), use };
+    return { act, quorum, ...votesToCite(progress.usable, quorum, this.#options.policy()), use };
   }
 
   /** Returns a failure if a policy change or a freeze has invalidated the rule or the votes of a reserved use. */
-  lapse(open: OpenApproval, { claimSets }: ApprovalRequirement): Failure | undefined {
+  lapse(
+    open: OpenApproval,
+    { claimSets }: ApprovalRequirement,
+    reservedAt: number | undefined,
+  ): Failure | undefined {
     const { validity, votes } = this.#options;
     if (!validity.fits(open)) return approvalRequiredFailure(open.row.id, RULE_CHANGED_MESSAGE);
-    const progress = votes.progress(open, open.quorum, claimSets);
+    const progress = votes.progress(open, open.quorum, claimSets, reservedAt);
     return progress.isMet ? undefined : quorumNotMetFailure(open, progress);
   }
 
   /** Builds the use's audit record after the same comparison that an offline verifier makes. @throws Failure */
   record(
     { row }: Pick<OpenApproval, 'row'>,
-    { act, quorum, counting, seats, use }: Entitled,
+    { act, quorum, counting, seats, branch, use }: Entitled,
     number: number,
   ): EntryValue {
     const difference = findCoverageGap(act, { ...use, number });
@@ -120,6 +128,7 @@ export class Entitlement {
         use: number,
         opened: row.openedLeaf ?? 0,
         ...(seats && { seats }),
+        ...(branch !== undefined && { branch }),
         emergency: quorum.emergency,
         at: at!,
         doubt: uncertaintyMs,

@@ -282,16 +282,16 @@ export class LocalUses implements ApprovalUses {
     // An approval that is not in memory can no longer be rejected, so its row is final.
     const open = unsettled ?? approvalOf(row, await awaitStore(store.votes([id])));
     await votes.verify(open);
-    const entitled = this.#entitlement.ever(open, approvalRequirement);
+    // The approval may have expired since, so check the time of reservation.
+    const { at, doubt } = citedApproval({ inputs: { approval: taken.record } }) ?? {};
+    const entitled = this.#entitlement.ever(open, approvalRequirement, at);
     if (number > row.taken) throw approvalRequiredFailure(id, 'the approval has no record of this use');
     const rejectionReason = checkReservedUse(open);
     if (rejectionReason !== undefined) throw rejectionReason;
-    // The approval may have expired since, so check the time of reservation.
-    const { at, doubt } = citedApproval({ inputs: { approval: taken.record } }) ?? {};
     const use = { ...entitled.use, at, uncertaintyMs: doubt ?? 0 };
     return {
       record: this.#entitlement.record(open, { ...entitled, use }, number),
-      rejectionReason: () => checkReservedUse(open) ?? this.#entitlement.lapse(open, approvalRequirement),
+      rejectionReason: () => checkReservedUse(open) ?? this.#entitlement.lapse(open, approvalRequirement, at),
       keep: () => this.#settle(open, number),
     };
   }
@@ -299,7 +299,7 @@ export class LocalUses implements ApprovalUses {
   #use(
     open: OpenApproval,
     approvalRequirement: ApprovalRequirement,
-    { act, quorum, counting }: Entitled,
+    { act, quorum, counting, use }: Entitled,
     number: number,
     record: EntryValue,
   ): ApprovalUse {
@@ -315,7 +315,8 @@ export class LocalUses implements ApprovalUses {
       votes: counting.map(({ leafIndex }) => leafIndex),
       isEmergency: quorum.emergency,
       record,
-      rejectionReason: () => checkReservedUse(open) ?? this.#entitlement.lapse(open, approvalRequirement),
+      rejectionReason: () =>
+        checkReservedUse(open) ?? this.#entitlement.lapse(open, approvalRequirement, use.at),
       release: (write) => this.#release(open, number, write),
       keep: () => this.#settle(open, number),
     };

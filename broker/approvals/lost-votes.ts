@@ -37,8 +37,9 @@ export class LostVotes {
       const changedVotes = open.votes.filter(
         ({ leafIndex }) => lost.has(leafIndex) !== this.told.has(leafIndex),
       );
-      if (changedVotes.length === 0 || !approvals.stands(open) || validity.due(open) !== undefined) return [];
-      const { approvals: left, isMet: isApproved } = votes.progress(open, open.quorum);
+      if (changedVotes.length === 0 && !hasFinishedWaiting(open, votes)) return [];
+      if (!approvals.stands(open) || validity.due(open) !== undefined) return [];
+      const { approvals: left, needed, isMet: isApproved } = votes.progress(open, open.quorum);
       const gone = changedVotes.filter(({ leafIndex }) => lost.has(leafIndex));
       let kind: 'vote-lost' | 'approved' | undefined;
       if (gone.length > 0) kind = 'vote-lost';
@@ -49,7 +50,7 @@ export class LostVotes {
       const drafts = gone.map((vote) =>
         lostVoteDraft(id, open.act, vote, this.#options.policy().hash, {
           approvals: left,
-          needed: open.quorum.approvals,
+          needed,
           why: lossOf(vote, open, votes),
         }),
       );
@@ -69,6 +70,12 @@ export class LostVotes {
     }
     this.told = lost;
   }
+}
+
+/** No vote marks an approval with a waiting period as approved, so the recount does. */
+function hasFinishedWaiting(open: OpenApproval, check: VoteCheck): boolean {
+  if (open.isApproved || open.quorum.waitMs === undefined) return false;
+  return check.isMet(open, open.quorum);
 }
 
 /** Returns the last vote of each approver who acted in the run, or has no vote with an enrolled key. */

@@ -1,8 +1,8 @@
 /** Defines the failures that approvals return, and converts store and audit log errors into them. */
 
 import { escapeHidden } from '../../policy/names/display-text.ts';
-import type { Seats } from '../../policy/quorum.ts';
-import { formatSeats, stillNeeded } from '../../policy/rule/describe-quorum.ts';
+import { formatDuration } from '../../policy/names/duration.ts';
+import { formatBranches, stillNeeded } from '../../policy/rule/describe-quorum.ts';
 import { canonicalize } from '../audit/entry/canonical.ts';
 import { AuditError, type AuditLog, type EntryDraft } from '../audit/entry/entry.ts';
 import { BOUNDS } from '../audit/entry/entry-format.ts';
@@ -10,7 +10,7 @@ import { describeWriteFailure, isDiskFull } from '../common/errors/disk-full.ts'
 import { Failure } from '../common/errors/failure.ts';
 import type { ApprovalRow } from '../state/tables/approval-rows.ts';
 import type { OpenApproval } from './open-approvals.ts';
-import { contentProof, reasonText } from './request/approval-request.ts';
+import { type ApprovalRequest, contentProof, reasonText } from './request/approval-request.ts';
 import type { QuorumProgress } from './signatures/tally.ts';
 
 /** A closing reason. The closing reasons are stored in rows and compared, so their text must not change. */
@@ -54,26 +54,54 @@ export function approvalEndedFailure(
   );
 }
 
-/** The failure for a request whose approval lacks votes. */
+/**
+ * The failure for a request whose approval lacks votes, or is in its waiting period.
+ * @param rejection the reason of an earlier rejection, which a client that waited out the cooldown has not reported
+ */
 export function quorumNotMetFailure(
-  { row, quorum, act, votes }: OpenApproval,
-  { counting, approvals, openSeats }: QuorumProgress,
+  { row, act, votes }: OpenApproval,
+  progress: QuorumProgress,
+  rejection?: string,
 ): Failure {
+  const { counting, approvals, needed, isTooLate } = progress;
   const lost = new Set(votes.map(({ approver }) => approver)).size - counting.length;
   const more = lost === 0 ? '' : `; ${lost} more no longer ${lost === 1 ? 'counts' : 'count'}`;
-  const received = `${approvals} of ${quorum.approvals} approvals received${more}`;
-  const message = `${received}${stillNeeded(openSeats)}; expires at ${act.notAfter}`;
-  return waitingFailure(row.id, message, openSeats);
+  const received = `${approvals} of ${needed} approvals received${more}`;
+  if (isTooLate) {
+    const metadata = { approval: row.id, approvers: 'too-late' };
+    return new Failure('APPROVAL_REQUIRED', `${received}; ${tooLateText(act)}`, { metadata });
+  }
+  const earlier =
+    rejection === undefined ? '' : `; an earlier request was rejected: ${escapeHidden(rejection)}`;
+  return waitingFailure(
+    row.id,
+    `${received}${pendingText(progress)}; expires at ${act.notAfter}${earlier}`,
+    progress,
+  );
 }
+
+type Pending = Pick<QuorumProgress, 'openBranches' | 'wait'>;
 
 /** The failure for a caller whose wait has timed out. */
-export function notYetApprovedFailure(id: string, openSeats: readonly Seats[]): Failure {
-  return waitingFailure(id, `not yet approved${stillNeeded(openSeats)}`, openSeats);
+export function notYetApprovedFailure(id: string, pending: Pending = { openBranches: [] }): Failure {
+  return waitingFailure(id, `not yet approved${pendingText(pending)}`, pending);
 }
 
-function waitingFailure(id: string, message: string, openSeats: readonly Seats[]): Failure {
-  const metadata = { approval: id, ...(openSeats.length > 0 && { open_seats: formatSeats(openSeats) }) };
+function pendingText({ openBranches, wait }: Pending): string {
+  return wait === undefined ? stillNeeded(openBranches) : `; the waiting period ends at ${wait.until}`;
+}
+
+function waitingFailure(id: string, message: string, { openBranches, wait }: Pending): Failure {
+  const metadata = {
+    approval: id,
+    ...(openBranches.length > 0 && { open_seats: formatBranches(openBranches) }),
+    ...(wait && { waits_until: wait.until }),
+  };
   return new Failure('APPROVAL_REQUIRED', message, { metadata });
+}
+
+export function tooLateText({ waitSeconds = 0, notAfter }: ApprovalRequest): string {
+  return `it is too late to vote: the waiting period of ${formatDuration(waitSeconds * 1000)} would not end before the request expires at ${notAfter}, so the requester must withdraw it and ask again`;
 }
 
 export function noSuchApproval(): Failure {

@@ -85,3 +85,12 @@ test.each([
     }),
   );
 });
+
+test('neither a full quota nor a withdrawal hides a rejection from a retry', () => {
+  const quota = new ApprovalQuota({ ...DEFAULT_LIMITS, perRequesterAndRule: 1 });
+  const job = { requester: 'spiffe://example.org/ci', rule: 'release' };
+  quota.enter(job);
+  quota.countClosure(job, 0, { state: 'rejected', reason: 'wrong build' });
+  quota.countClosure(job, 1, { state: 'withdrawn', reason: '' });
+  expect(() => quota.demand(job, 2)).toThrow('rejected: wrong build');
+});

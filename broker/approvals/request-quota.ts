@@ -96,8 +96,11 @@ export class ApprovalQuota {
     // A cancelled job, or an operator who cleans up after it, withdraws many requests together. That counts once.
     const isCleanUp = bound !== undefined || (isWithdrawn && reason === BY_AN_OPERATOR);
     if (isCleanUp && this.#cooldownMs(key, at) > 0) return;
+    const isAfterRejection =
+      this.#lastOutcome.get(key)?.state === 'rejected' && this.#cooldownMs(key, at) > 0;
+    const hidesRejection = isWithdrawn && isAfterRejection;
     recordTime(this.#closeTimes, key, at, MAX_REMEMBERED);
-    this.#lastOutcome.set(key, { state, reason });
+    if (!hidesRejection) this.#lastOutcome.set(key, { state, reason });
   }
 
   /** Drops history that is older than an hour. */
@@ -110,6 +113,15 @@ export class ApprovalQuota {
 
   /** Checks that the requester may open another approval. @throws Failure RATE_LIMITED with `retry_after` */
   demand(one: Requester, now: number, tenants: readonly { readonly id: string }[] = []): void {
+    // The cooldown comes first, so that no other quota hides a rejection.
+    for (const key of [cooldownKey(one), cooldownKey(one, one.bound)]) {
+      const pauseMs = this.#cooldownMs(key, now);
+      if (pauseMs === 0) continue;
+      const { state = '', reason = '' } = this.#lastOutcome.get(key) ?? {};
+      // SDKs before 0.4.0 recognise the start of this message.
+      const message = `wait before requesting approval again: your last request was ${describeOutcome(state, reason)}`;
+      throw rateLimited(message, pauseMs, { cooldown: state });
+    }
     const tenant = tenants.find((each) => isIdOf(each, one.rule));
     const ofTenant = tenant === undefined ? [] : [...this.#byRule].filter(([rule]) => isIdOf(tenant, rule));
     if (ofTenant.reduce((sum, [, open]) => sum + open, 0) >= MAX_OPEN_PER_TENANT)
@@ -126,20 +138,18 @@ export class ApprovalQuota {
     const isShared = Math.min(perRule, total) > perRequesterAndRule;
     if (ofRule >= perRule || this.#total >= total || (isShared && isHalf && own > 0))
       throw rateLimited('too many approval requests are open', RETRY_WHEN_FULL_MS);
-    for (const key of [cooldownKey(one), cooldownKey(one, one.bound)]) {
-      const pauseMs = this.#cooldownMs(key, now);
-      if (pauseMs === 0) continue;
-      const { state = '', reason = '' } = this.#lastOutcome.get(key) ?? {};
-      // SDKs before 0.4.0 recognise the start of this message.
-      const message = `wait before requesting approval again: your last request was ${describeOutcome(state, reason)}`;
-      throw rateLimited(message, pauseMs, { cooldown: state });
-    }
     const recent = lastHour(this.#requestTimes.get(name), now);
     if (recent.length >= askedPerHour)
       throw rateLimited(
         'you have made too many approval requests in the last hour',
         recent[0]! + HOUR_MS - now,
       );
+  }
+
+  /** Returns the reason if the requester's last closed request was rejected, in about the past hour. */
+  lastRejection(one: Requester): string | undefined {
+    const outcome = this.#lastOutcome.get(cooldownKey(one));
+    return outcome?.state === 'rejected' ? outcome.reason : undefined;
   }
 
   #cooldownMs(name: string, now: number): number {

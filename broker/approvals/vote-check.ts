@@ -6,33 +6,35 @@
  */
 
 import type { ApprovalPolicy, ApproverKey, Quorum } from '../../policy/quorum.ts';
-import { describeSeats } from '../../policy/rule/describe-quorum.ts';
-import { fillSeats } from '../../policy/rule/seats.ts';
+import { describeBranches } from '../../policy/rule/describe-quorum.ts';
+import { branchesOf, seatsMet } from '../../policy/rule/seats.ts';
 import { Failure } from '../common/errors/failure.ts';
 import type { OpenApproval } from './open-approvals.ts';
-import type { VoteSignature } from './request/approval-request.ts';
+import { approvalTimestamp, type VoteSignature } from './request/approval-request.ts';
 import { type ClaimSet, checkOwnRun } from './request/verified-claims.ts';
 import type { RunActors } from './run-actors.ts';
 import type { RelyingParty } from './signatures/passkey.ts';
 import {
-  approvalCount,
   type CastVote,
   checkApproverEligibility,
   checkApproverKey,
   countingVotes,
   type IsFrozen,
+  isThreshold,
   meetsQuorum,
   type QuorumProgress,
   type Requesters,
   requestersOf,
   type TallyContext,
-  unfilledSeats,
+  tallySeats,
   voteKeyOf,
+  waitEndOf,
 } from './signatures/tally.ts';
 import { voteFault } from './signatures/vote-fault.ts';
 import { spkiOf, type VerifiedVote, VoteFormatError, verifyVote } from './signatures/vote-signature.ts';
+import { type WaitingPeriodOptions, WaitingPeriods } from './waiting-periods.ts';
 
-export interface VoteCheckOptions extends Pick<TallyContext, 'hasIssuer'> {
+export interface VoteCheckOptions extends WaitingPeriodOptions, Pick<TallyContext, 'hasIssuer'> {
   readonly policy: () => ApprovalPolicy;
   readonly isFrozen: IsFrozen;
   /** True if a token that the broker logs in to holds this key (DER SubjectPublicKeyInfo). */
@@ -44,6 +46,7 @@ export interface VoteCheckOptions extends Pick<TallyContext, 'hasIssuer'> {
 const MAX_KEYS = 10_000;
 
 export class VoteCheck {
+  readonly waits: WaitingPeriods;
   readonly #options: VoteCheckOptions;
   readonly #actors: RunActors;
   /** Verification depends only on the document, key and signature, so this cache never goes stale. */
@@ -51,6 +54,7 @@ export class VoteCheck {
   readonly #spkis = new Map<string, Buffer>();
 
   constructor(options: VoteCheckOptions, actors: RunActors) {
+    this.waits = new WaitingPeriods(options);
     this.#actors = actors;
     this.#options = options;
   }
@@ -81,22 +85,65 @@ export class VoteCheck {
     );
   }
 
-  /** True if the votes that currently count meet `quorum`. */
+  /** True if the votes that currently count meet `quorum`, and any waiting period is over. */
   isMet(open: OpenApproval, quorum: Quorum, user?: readonly ClaimSet[]): boolean {
-    return meetsQuorum(this.counting(open, quorum, user), quorum, this.#options.policy());
+    const usable = this.#usable(open, this.counting(open, quorum, user));
+    return meetsQuorum(usable, quorum, this.#options.policy());
   }
 
-  /** Returns how far the votes that currently count are from `quorum`. */
-  progress(open: OpenApproval, quorum: Quorum, user?: readonly ClaimSet[]): QuorumProgress {
+  /**
+   * Returns how far the votes that currently count are from `quorum`.
+   * @param reservedAt for a use that is already reserved, the time by which the waiting period must have ended
+   */
+  progress(
+    open: OpenApproval,
+    quorum: Quorum,
+    user?: readonly ClaimSet[],
+    reservedAt?: number,
+  ): QuorumProgress {
     const policy = this.#options.policy();
     const counting = this.counting(open, quorum, user);
-    const isMet = meetsQuorum(counting, quorum, policy);
+    const usable = this.#usable(open, counting, reservedAt);
+    const hasVotes = meetsQuorum(counting, quorum, policy);
+    const isMet = meetsQuorum(usable, quorum, policy);
     return {
+      ...tallySeats(counting, quorum, policy),
       counting,
+      usable,
+      hasVotes,
       isMet,
-      approvals: approvalCount(counting, quorum, policy),
-      openSeats: isMet ? [] : unfilledSeats(counting, quorum, policy),
+      wait: hasVotes && !isMet ? this.#wait(open, quorum, counting) : undefined,
+      isTooLate: !hasVotes && this.waits.isTooLate(open),
     };
+  }
+
+  /** Takes the length of the wait from the signed document, which every use compares with the policy. */
+  #usable(open: OpenApproval, counting: readonly CastVote[], reservedAt?: number): readonly CastVote[] {
+    const { waitSeconds } = open.act;
+    if (waitSeconds === undefined) return counting;
+    const waitMs = waitSeconds * 1000;
+    if (reservedAt !== undefined) return counting.filter((vote) => waitEndOf(vote, waitMs) <= reservedAt);
+    const objections = this.objections(open);
+    for (const vote of open.votes) {
+      if (objections.get(voteKeyOf(vote)) !== undefined) this.waits.restart(vote, waitMs);
+    }
+    return counting.filter((vote) => this.waits.of(vote, waitMs).leftMs <= 0);
+  }
+
+  /** Describes the period of the first vote that meets the quorum together with the earlier ones. */
+  #wait({ act }: OpenApproval, quorum: Quorum, counting: readonly CastVote[]): QuorumProgress['wait'] {
+    const { clock, policy } = this.#options;
+    const waitMs = (act.waitSeconds ?? 0) * 1000;
+    // Read the clock first, so that the time that this takes does not move the reported end.
+    const now = clock.now();
+    const periodOf = (vote: CastVote) => this.waits.of(vote, waitMs);
+    const inOrder = counting.toSorted((a, b) => periodOf(a).endsAt - periodOf(b).endsAt);
+    const last = inOrder.find((_vote, i) => meetsQuorum(inOrder.slice(0, i + 1), quorum, policy()));
+    if (last === undefined) return undefined;
+    const { endsAt, leftMs } = periodOf(last);
+    if (!Number.isFinite(endsAt)) return undefined;
+    const until = Number.isFinite(leftMs) ? Math.max(endsAt, now + leftMs) : endsAt;
+    return { since: endsAt - waitMs, until: approvalTimestamp(Math.ceil(until / 1000) * 1000) };
   }
 
   /** Maps each vote's `voteKeyOf` key to the reason why it does not count, phrased with the approver as its subject. */
@@ -133,8 +180,8 @@ export class VoteCheck {
     const remaining = eligible.filter((one) => checkOwnRun(one, claimSets) === undefined).map(({ id }) => id);
     const acted = eligible.length - remaining.length;
     if (acted === 0) return undefined;
-    if (fillSeats(quorum, remaining, context.policy).size >= quorum.approvals) return undefined;
-    const needed = quorum.all ? describeSeats(quorum.all) : quorum.approvals;
+    if (seatsMet(quorum, remaining, context.policy)) return undefined;
+    const needed = isThreshold(quorum) ? quorum.approvals : describeBranches(branchesOf(quorum));
     return `too few approvers remain: the rule needs ${needed}, and \`alsoActsAs\` bars ${acted} of its ${eligible.length} as actors of this run; start a new run in which fewer approvers start or retry jobs`;
   }
 

@@ -19,6 +19,7 @@ import {
   requireContent,
   requireFitsInEntry,
   requireReason,
+  tooLateText,
 } from './refusals.ts';
 import { ANY, BY_THE_REQUESTER, hasAttachment, type VoteSignature } from './request/approval-request.ts';
 import { BY_AN_OPERATOR } from './request-quota.ts';
@@ -27,6 +28,7 @@ import {
   checkApproverEligibility,
   checkApproverKey,
   checkUserPresence,
+  type DatedSignature,
   isSameKey,
 } from './signatures/tally.ts';
 import { storedSignature } from './signatures/vote-signature.ts';
@@ -81,13 +83,13 @@ export class VoteHandler {
         );
       }
       const { key, verification } = await votes.keyOf(person, signature, open);
-      const kept = storedSignature(signature);
       const problem =
         checkApproverKey(person, key, open.quorum, context) ??
         checkUserPresence({ signature }, verification, open.quorum);
       if (problem !== undefined) throw new Failure('POLICY_DENIED', `\`${person}\` ${problem}`);
       // Check again: a rejection may have arrived during signature verification.
       await this.#requireVotable(this.#options.approvals.get(id), id, by);
+      const kept = this.#dated(storedSignature(signature), person, open);
       const draft = (number: number) =>
         voteDraft(id, open.act, by, { number, approver: person, key, signature: kept });
       requireFitsInEntry(draft(WIDEST_NUMBER));
@@ -110,6 +112,19 @@ export class VoteHandler {
     });
   }
 
+  /** Under a waiting period, adds the time from which the vote counts. @throws Failure REQUEST_INVALID if it is too late */
+  #dated(signature: VoteSignature, person: string, open: OpenApproval): DatedSignature {
+    if (open.act.waitSeconds === undefined) return signature;
+    const { votes } = this.#options;
+    const { counting, isTooLate } = votes.progress(open, open.quorum);
+    if (isTooLate) throw new Failure('REQUEST_INVALID', tooLateText(open.act));
+    // A vote that is signed again with a new key keeps its time, so that removing the old key starts no new wait.
+    const renewed = counting.find(({ approver }) => approver === person);
+    if (renewed === undefined) return { ...signature, countsFrom: votes.waits.latestNow(open) };
+    const waitMs = open.act.waitSeconds * 1000;
+    return { ...signature, countsFrom: votes.waits.of(renewed, waitMs).endsAt - waitMs };
+  }
+
   /**
    * Inserts the vote's row. The store atomically refuses duplicate votes and votes on closed approvals. A vote that
    * races with expiry is audited but grants nothing, because every use checks the time.
@@ -124,10 +139,10 @@ export class VoteHandler {
     const before = (await awaitStore(store.votes([id]))).filter(({ approver }) => approver === person);
     if (others !== undefined) await others.refresh();
     // Count after the read: another vote by this approver may have arrived or started to count meanwhile.
-    const { counting, isMet } = votes.progress(open, open.quorum);
+    const { counting, hasVotes } = votes.progress(open, open.quorum);
     // An approver may sign again with a new key, so that the request stays approved when the old key is removed.
     const isRenewal =
-      isMet && !open.votes.some((vote) => vote.approver === person && isSameKey(vote.key, key));
+      hasVotes && !open.votes.some((vote) => vote.approver === person && isSameKey(vote.key, key));
     if (!isRenewal && counting.some(({ approver }) => approver === person)) throw alreadyVoted(person);
     const isAlone = ![...this.#pending].some(
       (other) => other !== underway && other.id === id && other.person === person,

@@ -34,7 +34,7 @@ export async function awaitApproval<T>(
     }
     if (waitMs === 0 || !(error instanceof LastmileError) || error.metadata['approval'] === undefined)
       throw error;
-    if (error.metadata['approvers'] === 'too-few') throw error;
+    if (error.metadata['approvers'] !== undefined) throw error;
     open = error;
     await onWaiting(error.metadata);
   }

@@ -54,8 +54,8 @@ export const REASONS = [
   /** No rule allows the request, or the key does not exist. The two cases look the same on purpose. `metadata.needs` lists the client features that a rule asks for: `proof`, `hardware-evidence` or `delegation`. */
   'POLICY_DENIED',
   /**
-   * The request needs approval. `metadata.approval` is its id, and `metadata.link` is its page, if any. Under `all`,
-   * `metadata.open_seats` lists the open seats.
+   * The request needs approval. `metadata.approval` is its id, and `metadata.link` is its page, if any. Under `all` or `any`,
+   * `metadata.open_seats` lists the open seats. `metadata.waits_until` is the end of a running waiting period.
    */
   'APPROVAL_REQUIRED',
   /** A limit is exhausted. `metadata.limit` names a limit of the policy. If it will refill, `metadata.retry_after` says when. `metadata.cooldown` marks the pause after a `rejected` or `withdrawn` approval request. */

@@ -15,7 +15,7 @@ import { TYPED_OPERATIONS } from '../operations.ts';
 import { GOVERNANCE_RULE } from '../quorum.ts';
 import { matchesPattern, type Pattern, spiffeIdSegments } from '../rule/pattern.ts';
 import { spiffeIdOrUndefined } from '../rule/scope.ts';
-import { sortedSeats } from '../rule/seats.ts';
+import { sortedBranches, sortedSeats } from '../rule/seats.ts';
 import { isIdOf, isProfileFor } from '../tenant.ts';
 import { readsClock, termsAuthority } from '../terms/rule-terms.ts';
 import { json, sortedQuorum, sortedTexts } from '../terms/sorted.ts';
@@ -43,9 +43,16 @@ function authorityJson(
     Object.fromEntries(names.map((name) => [name, (members.get(name) ?? []).toSorted()]));
   if (rule === GOVERNANCE_RULE) {
     if (governance === undefined) return undefined;
-    const { approvals, all, withinMs, methods } = governance;
+    const { approvals, all, any, waitMs, withinMs, methods } = governance;
     return {
-      governance: { approvals, all: all && sortedSeats(all), withinMs, methods: methods.toSorted() },
+      governance: {
+        approvals,
+        all: all && sortedSeats(all),
+        any: any && sortedBranches(any),
+        waitMs,
+        withinMs,
+        methods: methods.toSorted(),
+      },
       groups: groups(governance.groups),
     };
   }

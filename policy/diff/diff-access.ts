@@ -18,6 +18,7 @@ import {
   type OperationChange,
   operationChanges,
 } from './operation-changes.ts';
+import { withoutPastFreezes } from './past-freezes.ts';
 import { isTyped } from './restrictive-change.ts';
 import { type Labelled, type NameClass, nameClasses } from './sample-names.ts';
 import { BudgetExhausted, SearchBudget } from './search-budget.ts';
@@ -72,11 +73,13 @@ export function accessChanges(
   after: PolicyText,
   parts: readonly PartChange[],
   maxSteps: number = MAX_STEPS,
+  now?: number,
 ): AccessSearch {
   const policies = { before, after };
-  const rules = comparedRules(policies, parts);
+  const all = comparedRules(policies, parts);
+  const rules = now === undefined ? all : withoutPastFreezes(all, now);
   const budget = new SearchBudget(maxSteps);
-  const collector = new ChangeCollector(rules.length, budget);
+  const collector = new ChangeCollector(all.length, budget);
   try {
     for (const names of nameClasses(keyPatterns(policies, rules, parts), 1, budget))
       collector.examine(keyClass(policies, names));

@@ -24,21 +24,29 @@ type PolicyDiffResult =
 export function diffPolicies(
   before: Uint8Array,
   after: Uint8Array,
-  options: { readonly before?: PolicyOptions; readonly after?: PolicyOptions } = {},
+  options: { readonly before?: PolicyOptions; readonly after?: PolicyOptions; readonly now?: number } = {},
 ): PolicyDiffResult {
   const old = readPolicyText(before, options.before);
   if (old.loaded.issues.length > 0) return { ok: false, issues: old.loaded.issues };
-  return diffPolicyTexts(old, readPolicyText(after, options.after));
+  return diffPolicyTexts(old, readPolicyText(after, options.after), undefined, options.now);
 }
 
-/** @param maxSteps replaces the bound on the search; see `SearchBudget` */
-export function diffPolicyTexts(before: PolicyText, after: PolicyText, maxSteps?: number): PolicyDiffResult {
+/**
+ * @param maxSteps replaces the bound on the search; see `SearchBudget`
+ * @param now if given, removing a change freeze that ended before this time is no gain
+ */
+export function diffPolicyTexts(
+  before: PolicyText,
+  after: PolicyText,
+  maxSteps?: number,
+  now?: number,
+): PolicyDiffResult {
   for (const { loaded } of [before, after]) {
     if (loaded.issues.length > 0) return { ok: false, issues: loaded.issues };
   }
   const parts = partChanges(before.document, after.document);
   const voids = voidedRules(before.loaded, after.loaded);
-  const access = accessChanges(before, after, parts, maxSteps);
+  const access = accessChanges(before, after, parts, maxSteps, now);
   const others = otherGains(before, after);
   const search: AccessSearch = others.isCut ? { isCut: true, partialAccess: foundChanges(access) } : access;
   return { ok: true, diff: { parts, ...search, otherGains: others.found, voids } };

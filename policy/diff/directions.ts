@@ -31,7 +31,7 @@ import {
 } from '../terms/direction.ts';
 import type { Approver, ComparedFields, Replace } from '../terms/entry.ts';
 import { RULE_FIELDS } from '../terms/table.ts';
-import { keepsEverySeat, withTotals } from '../terms/written-seats.ts';
+import { impliesQuorum } from '../terms/written-seats.ts';
 import { eachById, eachKept, fields, irrelevant, withDefault } from './direction.ts';
 
 type Section<Name extends keyof WrittenPolicy> = NonNullable<WrittenPolicy[Name]>;
@@ -211,14 +211,12 @@ export const ROLE: Direction<Section<'roles'>[number]> = removedOr(
 
 export const GROUP: Direction<Section<'groups'>[string]> = fewer;
 
-const fewerGroups: Direction<string | string[]> = (old, next) => fewer([old].flat(), [next].flat());
-
 /** Compares groups by name. `GROUP` compares their members. */
-const NAMED_QUORUM: Direction<Section<'governance'>> = (old, next) =>
-  fields<Section<'governance'>>({ ...VOTES, of: fewerGroups, all: keepsEverySeat })(
-    old && withTotals(old),
-    next && withTotals(next),
-  );
+const NAMED_QUORUM: Direction<Section<'governance'>> = (old, next) => {
+  const seats = old && next && impliesQuorum(next, old) ? irrelevant : unchanged;
+  const table = { ...VOTES, approvals: seats, of: seats, all: seats, any: seats };
+  return fields<Section<'governance'>>(table)(old, next);
+};
 
 export const GOVERNANCE: Direction<Section<'governance'>> = addedOr(NAMED_QUORUM);
 

@@ -5,7 +5,7 @@ import { canonical } from '../names/canonical.ts';
 import { changedValueLines, replacementLine } from './changed-values.ts';
 import { listOf } from './diff-parts.ts';
 
-const SEAT_FIELDS: ReadonlySet<string> = new Set(['approvals', 'of', 'all']);
+const SEAT_FIELDS: ReadonlySet<string> = new Set(['approvals', 'of', 'all', 'any']);
 
 export function quorumLines(
   field: string,
@@ -27,7 +27,8 @@ function quorumText(quorum: PolicyDocument): string {
   return [seatsText(quorum), ...settings].join(', ');
 }
 
-function seatsText({ approvals, of, all }: PolicyDocument): string {
+function seatsText({ approvals, of, all, any }: PolicyDocument): string {
+  if (any !== undefined) return listOf(any).map(seatsText).join(', or ');
   if (all !== undefined) return listOf(all).map(seatsText).join(' and ');
   return `${approvals} ${approvals === 1 ? 'approval' : 'approvals'} of ${[of].flat().join(' or ')}`;
 }

@@ -3,7 +3,7 @@
 import type { LoadedRule } from '../load/load-rule.ts';
 import type { PolicyDocument, PolicyText } from '../load/policy-text.ts';
 import type { Operation } from '../operations.ts';
-import type { Quorum } from '../quorum.ts';
+import type { Branch, Quorum } from '../quorum.ts';
 import { matchesPattern } from '../rule/pattern.ts';
 import type { WrittenPolicy } from '../schema/schema.ts';
 import { isProfileFor } from '../tenant.ts';
@@ -68,11 +68,14 @@ function resolvedQuorum(
   if (written === undefined || quorum === undefined) return undefined;
   const membersOf = (groups: readonly string[]) =>
     groups.flatMap((group) => text.loaded.groups.get(group) ?? []);
+  const partsOf = (branch: Branch) =>
+    branch.map(({ approvals, groups }) => ({ approvals, of: membersOf(groups) }));
   return {
     ...written,
     approvals: quorum.approvals,
     of: selectById(writtenPolicy(text).approvers ?? [], membersOf(quorum.groups)),
-    all: quorum.all?.map(({ approvals, groups }) => ({ approvals, of: membersOf(groups) })),
+    all: quorum.all && partsOf(quorum.all),
+    any: quorum.any?.map((branch) => ({ all: partsOf(branch) })),
   };
 }
 

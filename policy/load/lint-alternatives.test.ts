@@ -31,7 +31,9 @@ describe('rules with different quorums', () => {
     ['emergency groups', quorum('security', { emergency: true }), quorum('engineering', { emergency: true })],
     ['groups, under a wildcard', quorum('security'), { ...quorum('engineering'), keys: ['app/*'] }],
   ])('get a warning for different %s', (_, ...terms) => {
-    expect(check(terms)).toEqual([expect.stringMatching(/`r0` and `r1` .* weaker one .* `quorum.all`/)]);
+    expect(check(terms)).toEqual([
+      expect.stringMatching(/`r0` and `r1` .* only one rule.* `quorum.any` .* `quorum.all`/),
+    ]);
   });
 
   it.each([

@@ -2,6 +2,7 @@
 
 import type { Limit } from '../decision.ts';
 import type { Quorum } from '../quorum.ts';
+import { branchesOf } from '../rule/seats.ts';
 import type { Report } from '../source/report.ts';
 import type { Tenant } from '../tenant.ts';
 import { sortedQuorum } from '../terms/sorted.ts';
@@ -43,14 +44,13 @@ function warnOfDifferentQuorums(rules: readonly LoadedRule[], report: Report): v
     if (later === undefined) continue;
     report.warn(
       ['rules', rule.index, 'quorum'],
-      `the rules \`${rule.id}\` and \`${later.id}\` match some of the same requests with different quorums: either quorum is enough, so the weaker one decides; to require both, write one rule with \`quorum.all\``,
+      `the rules \`${rule.id}\` and \`${later.id}\` match some of the same requests with different quorums: a request goes to the approvers of only one rule, which may be the weaker one; write one rule, with \`quorum.any\` to accept either quorum or \`quorum.all\` to require both`,
     );
   }
 }
 
 function requiredVotes(quorum: Quorum): string {
-  const { approvals, groups, all } = sortedQuorum(quorum);
-  return JSON.stringify(all ?? [{ approvals, groups }]);
+  return JSON.stringify([branchesOf(sortedQuorum(quorum)), quorum.waitMs]);
 }
 
 /** Warns if a workload can use a key under the limits of two rules, or if two rules limit the key's total. */

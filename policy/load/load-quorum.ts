@@ -109,6 +109,9 @@ export class ApproverDirectory {
     }
     return {
       ...seats,
+      ...(fields.wait !== undefined && {
+        waitMs: loadWait(fields.wait, withinMs, [...path, 'wait'], report),
+      }),
       withinMs,
       uses: fields.uses ?? DEFAULT_QUORUM_USES,
       methods,
@@ -156,6 +159,18 @@ export class ApproverDirectory {
       }
     }
   }
+}
+
+function loadWait(wait: string, withinMs: number, at: YamlPath, report: Report): number {
+  const waitMs = parseDuration(wait) ?? withinMs;
+  if (waitMs % 1000 !== 0) report.refuse(at, `${quoteSource(wait)} is not a whole number of seconds`);
+  if (waitMs >= withinMs) {
+    report.refuse(
+      at,
+      `${quoteSource(wait)} is not shorter than \`within\`, which must cover the votes, the wait and the use`,
+    );
+  }
+  return waitMs;
 }
 
 function loadKey(

@@ -28,7 +28,7 @@ const PLACES = {
   governance: (quorum: object) => ({ governance: quorum }),
 };
 
-describe.each(Object.entries(PLACES))('`all` in %s', (id, place) => {
+describe.each(Object.entries(PLACES))('a quorum in %s', (id, place) => {
   const policy = (quorum: object, groups = GROUPS) => file({ approvers: PEOPLE, groups, ...place(quorum) });
   const authority = (bytes: Uint8Array) => authorityOf(load(bytes), id, SETTLE, RULE.keys[0]);
   const diff = (old: Uint8Array, next: Uint8Array) =>
@@ -38,6 +38,33 @@ describe.each(Object.entries(PLACES))('`all` in %s', (id, place) => {
     return otherGains.length > 0 || access.some(({ change }) => change === 'gains');
   };
   const MOVED = { ...GROUPS, security: ['cleo'], engineering: ['anna', 'ben', 'cleo'] };
+
+  const any = (...branches: object[]) => ({ any: branches, within: '1h' });
+  const EITHER = any(part('engineering', 2), part('lead'));
+  const ENGINEER = { ...part('engineering'), within: '1h' };
+
+  it('loads `any` and `wait`, and binds approvals to both', () => {
+    const delayed = policy({ ...EITHER, wait: '10m' });
+    expect(refusals(delayed)).toBe('');
+    expect(describeQuorum(quorumOfRule(load(delayed), id))).toBe(
+      'either 2 approvals of engineering, or 1 approval of lead, then a wait of 10m, within 1h',
+    );
+    const own = authority(policy(EITHER));
+    expect(authority(policy(any(...EITHER.any.toReversed())))).toBe(own);
+    expect(authority(policy(any(part('engineering'), part('lead'))))).not.toBe(own);
+    expect(authority(delayed)).not.toBe(own);
+  });
+
+  it.each([
+    ['a second team', ENGINEER, TEAMS],
+    ['a removed branch', EITHER, any(part('lead'))],
+    ['a larger branch', any(part('engineering'), part('lead')), EITHER],
+    ['a second team in a branch', ENGINEER, any({ all: TEAMS.all })],
+    ['a wait', EITHER, { ...EITHER, wait: '1m' }],
+  ])('counts %s as no gain, and the reverse as one', (_change, weak, strong) => {
+    expect(gains(policy(weak), policy(strong))).toBe(false);
+    expect(gains(policy(strong), policy(weak))).toBe(true);
+  });
 
   it('loads', () => {
     expect(refusals(policy(TEAMS))).toBe('');
@@ -49,6 +76,14 @@ describe.each(Object.entries(PLACES))('`all` in %s', (id, place) => {
   it.each([
     ['`all` replaces `approvals`', { ...TEAMS, approvals: 2 }],
     ['`all` replaces `of`', { ...TEAMS, of: 'security' }],
+    ['`any` replaces `all`', { ...EITHER, ...TEAMS }],
+    ['any` is too small', any()],
+    ['`any`', any({ any: EITHER.any })],
+    ['`any[0].of` is missing', any({ approvals: 1 })],
+    ['only 1 approver in lead', any(part('security'), part('lead', 2))],
+    ['`any` names 33 groups', any(part(Array(32).fill('lead')), part('engineering'))],
+    ['not shorter than `within`', { ...TEAMS, wait: '60m' }],
+    ['whole number of seconds', { ...TEAMS, wait: '1500ms' }],
     ['all` is too small', all()],
     ['did you mean `security`?', all(part('securty'), part('engineering'))],
     ['there is only 1 approver in lead', all(part('security'), part('lead', 2))],

@@ -1,16 +1,22 @@
-/** Loads the `approvals`, `of` and `all` of a quorum, and rejects those that the approvers cannot meet. */
+/** Loads the `approvals`, `of`, `all` and `any` of a quorum, and rejects those that the approvers cannot meet. */
 
 import type { ApprovalMethod, Quorum, Seats } from '../quorum.ts';
-import { describeSeats } from '../rule/describe-quorum.ts';
+import { describeBranches } from '../rule/describe-quorum.ts';
 import type { Pattern } from '../rule/pattern.ts';
-import { fillSeats, seatCount } from '../rule/seats.ts';
+import { branchesOf, fillSeats, type GroupDirectory, seatCount, seatsMet } from '../rule/seats.ts';
 import { MAX_APPROVALS, MAX_QUORUM_GROUPS } from '../schema/quorum-schema.ts';
 import type { Report } from '../source/report.ts';
 import type { YamlPath } from '../source/source.ts';
 import { nearestName, quoteSource } from '../source/source-issue.ts';
-import { seatsOf, type WrittenPart, type WrittenSeats } from '../terms/written-seats.ts';
+import {
+  groupsField,
+  seatsOf,
+  type WrittenBranch,
+  type WrittenPart,
+  type WrittenSeats,
+} from '../terms/written-seats.ts';
 
-type LoadedSeats = Pick<Quorum, 'approvals' | 'groups' | 'all'>;
+type LoadedSeats = Pick<Quorum, 'approvals' | 'groups' | 'all' | 'any'>;
 
 interface SeatContext {
   readonly groups: ReadonlyMap<string, readonly string[]>;
@@ -27,6 +33,31 @@ interface SeatContext {
 const NO_SEATS: LoadedSeats = { approvals: 0, groups: [] };
 
 export function loadSeats(written: WrittenSeats, path: YamlPath, context: SeatContext): LoadedSeats {
+  const { report } = context;
+  const before = report.issues.length;
+  const seats = written.any ? loadAny(written, path, context) : loadBranch(written, path, context);
+  if (report.issues.length > before) return seats;
+  const field = written.approvals === undefined ? groupsField(written) : 'approvals';
+  checkRequesters(seats, [...path, field], context);
+  return seats;
+}
+
+/** Every branch must be possible, but a requester needs only one that can do without their own vote. */
+function loadAny(written: WrittenSeats, path: YamlPath, context: SeatContext): LoadedSeats {
+  const { report } = context;
+  for (const field of (['approvals', 'of', 'all'] as const).filter((name) => written[name] !== undefined)) {
+    report.refuseAtKey([...path, field], `\`any\` replaces \`${field}\`: move it into a branch of \`any\``);
+  }
+  const at = [...path, 'any'];
+  const any = (written.any ?? []).flatMap((branch, i) => branchesOf(loadBranch(branch, [...at, i], context)));
+  const names = any.flat().flatMap(({ groups }) => groups);
+  if (names.length > MAX_QUORUM_GROUPS) {
+    report.refuse(at, `\`any\` names ${names.length} groups, but at most ${MAX_QUORUM_GROUPS} are allowed`);
+  }
+  return { approvals: Math.min(...any.map(seatCount)), groups: [...new Set(names)], any };
+}
+
+function loadBranch(written: WrittenBranch, path: YamlPath, context: SeatContext): LoadedSeats {
   const { approvals, of, all } = written;
   const { report } = context;
   if (all !== undefined) {
@@ -36,13 +67,13 @@ export function loadSeats(written: WrittenSeats, path: YamlPath, context: SeatCo
     return loadAll(all, [...path, 'all'], context);
   }
   if (approvals === undefined || of === undefined) {
-    const field = `${path.at(-1)}.${approvals === undefined ? 'approvals' : 'of'}`;
+    const parent = path.at(-2) === 'any' ? `any[${path.at(-1)}]` : path.at(-1);
+    const field = `${parent}.${approvals === undefined ? 'approvals' : 'of'}`;
     report.refuseAtKey(path, `\`${field}\` is missing: set \`approvals\` and \`of\`, or \`all\``);
     return NO_SEATS;
   }
-  const seats = seatsOf({ approvals, of });
-  if (checkPart({ approvals, of }, path, context)) checkRequesters(seats, [...path, 'approvals'], context);
-  return seats;
+  checkPart({ approvals, of }, path, context);
+  return seatsOf({ approvals, of });
 }
 
 function loadAll(written: readonly WrittenPart[], at: YamlPath, context: SeatContext): LoadedSeats {
@@ -63,15 +94,17 @@ function loadAll(written: readonly WrittenPart[], at: YamlPath, context: SeatCon
   }
   const arePossible = written.map((part, i) => checkPart(part, [...at, i], context));
   if (arePossible.includes(false)) return seats;
-  const filled = seatsFilled(seats, () => true, context);
+  const filled = fillSeats(
+    all,
+    membersOf(seats, context).filter(context.canSign),
+    directoryOf(seats, context),
+  ).size;
   if (filled < seats.approvals) {
     report.refuse(
       at,
       `\`all\` needs ${seats.approvals} different approvers, but its groups overlap and can fill only ${filled} of the seats: one person fills one seat`,
     );
-    return seats;
   }
-  checkRequesters(seats, at, context);
   return seats;
 }
 
@@ -111,24 +144,26 @@ function checkGroupNames(of: WrittenPart['of'], path: YamlPath, { groups, report
 /** Reports requesters who could meet the quorum only with their own vote. It is an error if that is all of them. */
 function checkRequesters(seats: LoadedSeats, at: YamlPath, context: SeatContext): void {
   const { requesters, report } = context;
-  const stuck = requesters.filter(
-    (requester) => seatsFilled(seats, (id) => !context.isOwn(id, requester), context) < seats.approvals,
-  );
+  const signers = membersOf(seats, context).filter(context.canSign);
+  const directory = directoryOf(seats, context);
+  const stuck = requesters.filter((requester) => {
+    const voters = signers.filter((id) => !context.isOwn(id, requester));
+    return !seatsMet(seats, voters, directory);
+  });
   const [first] = stuck;
   if (first === undefined) return;
-  const needed = seats.all
-    ? describeSeats(seats.all)
-    : `${seats.approvals} approvals from ${seats.groups.join(' and ')}`;
+  const needed =
+    (seats.all ?? seats.any)
+      ? describeBranches(branchesOf(seats))
+      : `${seats.approvals} approvals from ${seats.groups.join(' and ')}`;
   const why = `requests from ${quoteSource(first.text)} cannot get ${needed}: approvers cannot approve their own requests`;
   if (stuck.length === requesters.length) report.refuse(at, why);
   else report.warn(at, why);
 }
 
-/** Returns how many seats are filled if every member votes who can sign and `mayVote`. */
-function seatsFilled(seats: LoadedSeats, mayVote: (id: string) => boolean, context: SeatContext): number {
-  const voters = membersOf(seats, context).filter((id) => context.canSign(id) && mayVote(id));
-  const members = new Map(seats.groups.map((group) => [group, new Set(context.groups.get(group))]));
-  return fillSeats(seats, voters, { groupMembers: (group) => members.get(group) ?? new Set() }).size;
+function directoryOf({ groups }: LoadedSeats, context: SeatContext): GroupDirectory {
+  const members = new Map(groups.map((group) => [group, new Set(context.groups.get(group))]));
+  return { groupMembers: (group) => members.get(group) ?? new Set() };
 }
 
 function membersOf({ groups }: Pick<Seats, 'groups'>, context: SeatContext): string[] {

@@ -21,6 +21,7 @@ import { checkIdentities } from '../tenants/load-tenants.ts';
 import { loadNamedLimits } from '../terms/load-limit.ts';
 import { loadDates } from '../terms/load-schedule.ts';
 import type { RuleContext } from '../terms/term.ts';
+import { groupsField } from '../terms/written-seats.ts';
 import { checkGuessLimits } from './check-guess-limits.ts';
 import { checkRunClaims } from './check-run-claims.ts';
 import { RuleCompactor } from './compact-rules.ts';
@@ -248,16 +249,24 @@ function loadGovernance(
 ): Governance | undefined {
   if (governance === undefined) return undefined;
   const before = report.issues.length;
-  const { approvals, groups, all, withinMs, methods } = approvers.quorum(
+  const { approvals, groups, all, any, waitMs, withinMs, methods } = approvers.quorum(
     governance,
     ['governance'],
     callers('Admin.ActivatePolicy'),
     report,
   );
   if (report.issues.length === before) {
-    warnOfUnmapped(approvers, groups, ['governance', all ? 'all' : 'of'], report);
+    warnOfUnmapped(approvers, groups, ['governance', groupsField(governance)], report);
   }
-  return { approvals, groups, ...(all && { all }), withinMs, methods };
+  return {
+    approvals,
+    groups,
+    ...(all && { all }),
+    ...(any && { any }),
+    ...(waitMs !== undefined && { waitMs }),
+    withinMs,
+    methods,
+  };
 }
 
 /** An approver without a known SPIFFE ID could also be an operator and approve their own proposal. */

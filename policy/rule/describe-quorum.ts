@@ -46,13 +46,18 @@ export function describeBranches(branches: readonly Branch[]): string {
 }
 
 /** Returns a clause to append to a message, or '' if no seat is open. */
-export function stillNeeded(openSeats: readonly Seats[]): string {
-  return openSeats.length === 0 ? '' : `; still needs ${describeSeats(openSeats)}`;
+export function stillNeeded(open: readonly Branch[]): string {
+  return open.length === 0 ? '' : `; still needs ${describeBranches(open)}`;
 }
 
 /** Returns the form for programs, such as `security:1,engineering|operations:2`. */
-export function formatSeats(parts: readonly Seats[]): string {
+function formatSeats(parts: readonly Seats[]): string {
   return parts.map(({ approvals, groups }) => `${groups.join('|')}:${approvals}`).join();
+}
+
+/** Like `formatSeats`, with `;` between the branches, such as `engineering:2;ciso:1`. */
+export function formatBranches(branches: readonly Branch[]): string {
+  return branches.map(formatSeats).join(';');
 }
 
 function countText(approvals: number): string {

@@ -5,7 +5,7 @@
 
 import type { Branch, Quorum, Seats } from '../quorum.ts';
 
-export type Requirement = Pick<Quorum, 'approvals' | 'groups' | 'all' | 'any'>;
+type Requirement = Pick<Quorum, 'approvals' | 'groups' | 'all' | 'any'>;
 
 export interface GroupDirectory {
   groupMembers(group: string): ReadonlySet<string>;
@@ -50,7 +50,7 @@ export function branchesOf({ approvals, groups, all, any }: Requirement): readon
 /** True if the approvers with these ids fill every seat of some branch. A branch without seats is never met. */
 export function seatsMet(quorum: Requirement, people: readonly string[], directory: GroupDirectory): boolean {
   return branchesOf(quorum).some((branch) => {
-    const filled = assignSeats(branch, people, (id, part) => isMember(id, part, directory)).size;
+    const filled = fillSeats(branch, people, directory).size;
     return filled > 0 && filled === seatCount(branch);
   });
 }
@@ -62,18 +62,39 @@ export function wouldFillSeat(
   id: string,
   directory: GroupDirectory,
 ): boolean {
-  const filled = (branch: Branch, voters: readonly string[]): number =>
-    assignSeats(branch, voters, (voter, part) => isMember(voter, part, directory)).size;
-  return branchesOf(quorum).some((branch) => filled(branch, [...people, id]) > filled(branch, people));
+  return branchesOf(quorum).some(
+    (branch) =>
+      fillSeats(branch, [...people, id], directory).size > fillSeats(branch, people, directory).size,
+  );
 }
 
-/** Seats approvers by id. A quorum without `all` has one part. */
+/** Seats approvers by id, and returns the index of each one's part. */
 export function fillSeats(
-  quorum: Requirement,
+  branch: Branch,
   people: readonly string[],
   directory: GroupDirectory,
 ): ReadonlyMap<string, number> {
-  return assignSeats(partsOf(quorum), people, (id, part) => isMember(id, part, directory));
+  return assignSeats(branch, people, (id, part) => isMember(id, part, directory));
+}
+
+interface SeatedBranch {
+  readonly index: number;
+  readonly branch: Branch;
+  readonly seated: ReadonlyMap<string, number>;
+}
+
+/** Returns the branch in which `people` leave the fewest seats open, and among those the one that seats most of them. */
+export function nearestBranch(
+  branches: readonly Branch[],
+  people: readonly string[],
+  directory: GroupDirectory,
+): SeatedBranch {
+  const lacking = ({ branch, seated }: SeatedBranch): number => seatCount(branch) - seated.size;
+  const [nearest] = branches
+    .map((branch, index) => ({ index, branch, seated: fillSeats(branch, people, directory) }))
+    .sort((a, b) => lacking(a) - lacking(b) || b.seated.size - a.seated.size);
+  if (nearest === undefined) throw new RangeError('a quorum has no branch');
+  return nearest;
 }
 
 /**
@@ -81,11 +102,10 @@ export function fillSeats(
  * depending on where a member of both sits, comes last and lists the groups of all such parts.
  */
 export function openSeats(
-  quorum: Requirement,
+  parts: Branch,
   people: readonly string[],
   directory: GroupDirectory,
 ): readonly Seats[] {
-  const parts = partsOf(quorum);
   const voters = [...new Set(people)];
   const filledOf = (some: readonly Seats[]): number =>
     assignSeats(some, voters, (id, part) => isMember(id, part, directory)).size;
@@ -124,8 +144,4 @@ export function sortedSeats(parts: readonly Seats[]): readonly Seats[] {
 /** Like `sortedSeats`, for the branches of `any`. */
 export function sortedBranches(branches: readonly Branch[]): readonly Branch[] {
   return branches.map(sortedSeats).sort((a, b) => (JSON.stringify(a) < JSON.stringify(b) ? -1 : 1));
-}
-
-function partsOf({ approvals, groups, all }: Requirement): readonly Seats[] {
-  return all ?? [{ approvals, groups }];
 }

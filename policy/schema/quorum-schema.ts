@@ -12,6 +12,7 @@ export const MAX_APPROVALS = 64;
 /** The most group names in one quorum. They must fit in the approval request and its audit entries. */
 export const MAX_QUORUM_GROUPS = 32;
 const MAX_PARTS = 8;
+const MAX_BRANCHES = 8;
 
 export const LIFECYCLE_METHODS = methodsWith('approval');
 export type LifecycleMethod = (typeof LIFECYCLE_METHODS)[number];
@@ -93,14 +94,14 @@ const of = z
   })
   .describe('A group or a list of groups. Any member can approve, and each person counts once.');
 /** The loader requires either `approvals` and `of`, or `all`. */
-const seats = {
+const branch = {
   approvals: approvalCount
     .optional()
-    .describe('The number of distinct approvers required, from 1 to 64. Required without `all`.'),
+    .describe('The number of distinct approvers required, from 1 to 64. Required without `all` or `any`.'),
   of: of
     .optional()
     .describe(
-      'A group or a list of groups. Any member can approve, and each person counts once. Required without `all`.',
+      'A group or a list of groups. Any member can approve, and each person counts once. Required without `all` or `any`.',
     ),
   all: z
     .array(z.strictObject({ approvals: approvalCount, of }))
@@ -111,6 +112,22 @@ const seats = {
       'Replaces `approvals` and `of` with several parts that must all be met. One person fills one seat, whichever groups they belong to.',
     ),
 };
+const seats = {
+  ...branch,
+  any: z
+    .array(z.strictObject(branch))
+    .min(1)
+    .max(MAX_BRANCHES)
+    .optional()
+    .describe(
+      'Replaces `approvals`, `of` and `all` with several branches, of which one must be met. An approver of any branch can reject. It does not nest.',
+    ),
+};
+const wait = duration
+  .optional()
+  .describe(
+    'A waiting period that starts when the quorum is met, and in which any approver can still reject. Whole seconds, and shorter than `within`.',
+  );
 const methods = z
   .array(z.enum(APPROVAL_METHODS))
   .min(1)
@@ -127,6 +144,7 @@ export const quorum = z
   .strictObject({
     ...seats,
     within,
+    wait,
     uses: z
       .number()
       .int()
@@ -169,7 +187,7 @@ export const quorum = z
   .describe('Requires approval before the rule allows a request. Allow rules only.');
 
 export const governance = z
-  .strictObject({ ...seats, within, methods })
+  .strictObject({ ...seats, within, wait, methods })
   .describe(
     "Requires approval for every policy change, so editing the file alone has no effect. The active policy's quorum also governs changes to `governance`.",
   );
@@ -185,7 +203,7 @@ export const lifecycleRule = z
         'The methods that need approval. `Admin.CreateKey` also covers every other method that creates key material, unless a rule names that method.',
       ),
     keys: keyPatterns.optional().describe('Key name patterns. Defaults to all keys.'),
-    quorum: z.strictObject({ ...seats, within, methods }).describe('The required approvals.'),
+    quorum: z.strictObject({ ...seats, within, wait, methods }).describe('The required approvals.'),
     description: z.string().max(1024).optional().describe('A free-text description.'),
   })
   .describe('Requires approval for key management. Only one rule may match a given method and key.');

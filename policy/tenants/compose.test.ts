@@ -13,6 +13,7 @@ const people = (name: string, key: string) => ({
 });
 const quorum = (of: string) => ({ approvals: 1, of, within: '1h' });
 const allOf = (of: string) => ({ all: [{ approvals: 1, of }], within: '1h' });
+const anyOf = (of: string) => ({ any: [{ all: allOf(of).all }], wait: '1m', within: '1h' });
 const shopRule = (more: object) => ({ rules: [ruleOf('shop', more)] });
 const lifecycle = (more: object) => ({
   ...people('shop.', ANNA),
@@ -50,7 +51,9 @@ describe("a tenant's policy file", () => {
     [shopRule({ workloads: [id('bank/api')] }), 'not among the `workloads`'],
     [shopRule({ quorum: quorum('bank.all') }), 'not among the `groups` of this file'],
     [shopRule({ quorum: allOf('bank.all') }), 'not among the `groups` of this file'],
+    [shopRule({ quorum: anyOf('bank.all') }), 'not among the `groups` of this file'],
     [lifecycle({ quorum: allOf('bank.all') }), 'not among the `groups` of this file'],
+    [lifecycle({ quorum: anyOf('bank.all') }), 'not among the `groups` of this file'],
     [shopRule({ windows: [{ zone: 'UTC', except: ['holidays'] }] }), 'not among the `calendars`'],
     [
       shopRule({ operations: ['sign-certificate'], certificate: { profiles: ['bank.ca'] } }),
@@ -187,6 +190,7 @@ describe('the platform policy', () => {
     [{ rules: [ruleOf('shop')] }, 'belongs to the tenant `shop`'],
     [{ governance: quorum('shop.all') }, 'belongs to the tenant `shop`'],
     [{ governance: allOf('shop.all') }, 'belongs to the tenant `shop`'],
+    [{ governance: anyOf('shop.all') }, 'belongs to the tenant `shop`'],
     [{ keys: [{ id: 'k', keys: ['k'], publish: { as: 'shop--x' } }] }, 'belongs to the tenant'],
     [{ tenants: [tenant('shop')] }, 'a file for `bank`, which is not declared'],
   ])(

@@ -92,4 +92,4 @@ export const stricterCondition: Direction<string> = safeIf((old = '', next = '')
   return before.named.isSubsetOf(after.named) && (after.mayReadAny || !before.mayReadAny);
 });
 
-export const VOTES = { approvals: higher, within: lower, methods: addedOr<string[]>(fewer) };
+export const VOTES = { within: lower, wait: addedOr<string>(higher), methods: addedOr<string[]>(fewer) };

@@ -10,7 +10,7 @@ import type { YamlPath } from '../source/source.ts';
 import { quoteSource } from '../source/source-issue.ts';
 import { sortedQuorum } from './sorted.ts';
 import type { Only, RuleContext, RulePatterns, Term } from './term.ts';
-import { groupReferences } from './written-seats.ts';
+import { groupReferences, groupsField } from './written-seats.ts';
 
 export const QUORUM: Term<'quorum', 'quorum'> = {
   load: (rule, path, context, patterns) => ({ quorum: loadQuorum(rule, path, patterns, context) }),
@@ -44,7 +44,7 @@ function loadQuorum(
   { approvers, report }: RuleContext,
 ): Quorum | undefined {
   if (rule.quorum === undefined || rule.effect === 'deny') return undefined;
-  rule.quorum satisfies Only<typeof rule.quorum, keyof Quorum | 'of' | 'within' | 'presence'>;
+  rule.quorum satisfies Only<typeof rule.quorum, keyof Quorum | 'of' | 'within' | 'wait' | 'presence'>;
   const free = rule.operations.findIndex((operation) => WITHOUT_APPROVAL.has(operation));
   if (free >= 0) {
     report.refuse(
@@ -73,7 +73,7 @@ function loadQuorum(
   const alone = approvers.onlyRequester(quorum.groups, workloads);
   if (alone !== undefined && report.issues.length === before) {
     report.refuse(
-      [...at, quorum.all ? 'all' : 'of'],
+      [...at, groupsField(quorum)],
       `${quoteSource(alone)} is the only requester under this rule, and approvers cannot approve their own requests`,
     );
   }

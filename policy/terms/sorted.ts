@@ -3,7 +3,7 @@
 import { canonical } from '../names/canonical.ts';
 import type { Quorum } from '../quorum.ts';
 import type { Pattern } from '../rule/pattern.ts';
-import { sortedSeats } from '../rule/seats.ts';
+import { sortedBranches, sortedSeats } from '../rule/seats.ts';
 
 export function sortedTexts(patterns: readonly Pattern[]): string[] {
   return [...new Set(patterns.map(({ text }) => text))].sort();
@@ -14,11 +14,12 @@ export function sortedValues(values: readonly unknown[]): unknown[] {
 }
 
 export function sortedQuorum(quorum: Quorum): Quorum {
-  const { groups, all, methods } = quorum;
+  const { groups, all, any, methods } = quorum;
   return {
     ...quorum,
     groups: groups.toSorted(),
     ...(all && { all: sortedSeats(all) }),
+    ...(any && { any: sortedBranches(any) }),
     methods: methods.toSorted(),
   };
 }

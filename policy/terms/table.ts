@@ -25,6 +25,7 @@ import {
   fewerGlobs,
   fewerKeys,
   fewerWorkloads,
+  higher,
   later,
   lower,
   more,
@@ -46,7 +47,7 @@ import { LIMITS } from './limits.ts';
 import { QUORUM } from './quorum.ts';
 import { SCHEDULE } from './schedule.ts';
 import { TYPED } from './typed.ts';
-import { keepsEverySeat } from './written-seats.ts';
+import { unlessSeatsImplied } from './written-seats.ts';
 
 /** Terms are loaded in this order, and evaluated in this order within their stage. */
 export const RULE_FIELDS = {
@@ -226,17 +227,21 @@ export const RULE_FIELDS = {
     keepsState: false,
     direction: ({ approvers, fields, withDefault }) =>
       addedOr(
-        fields({
-          ...VOTES,
-          of: approvers,
-          all: keepsEverySeat,
-          uses: withDefault(DEFAULT_QUORUM_USES, lower),
-          blind: turnedOff,
-          presence: backTo('required'),
-          covers: backTo('act'),
-          bind: more,
-          emergency: withDefault(false, unchanged),
-        }),
+        unlessSeatsImplied(
+          fields({
+            ...VOTES,
+            approvals: higher,
+            of: approvers,
+            all: unchanged,
+            any: unchanged,
+            uses: withDefault(DEFAULT_QUORUM_USES, lower),
+            blind: turnedOff,
+            presence: backTo('required'),
+            covers: backTo('act'),
+            bind: more,
+            emergency: withDefault(false, unchanged),
+          }),
+        ),
       ),
   },
   until: {

@@ -1,9 +1,9 @@
-/** Reads the `approvals`, `of` and `all` of a quorum as written in a policy file. */
+/** Reads the `approvals`, `of`, `all` and `any` of a quorum as written in a policy file. */
 
-import type { Seats } from '../quorum.ts';
+import type { Branch, Seats } from '../quorum.ts';
 import { assignSeats, seatCount } from '../rule/seats.ts';
 import type { YamlPath } from '../source/source.ts';
-import { addedOr, type Direction, safeIf } from './direction.ts';
+import type { Direction } from './direction.ts';
 import type { Reference } from './term.ts';
 
 export interface WrittenPart {
@@ -11,10 +11,20 @@ export interface WrittenPart {
   readonly of: string | readonly string[];
 }
 
-export interface WrittenSeats {
+export interface WrittenBranch {
   readonly approvals?: number | undefined;
   readonly of?: WrittenPart['of'] | undefined;
   readonly all?: readonly WrittenPart[] | undefined;
+}
+
+export interface WrittenSeats extends WrittenBranch {
+  readonly any?: readonly WrittenBranch[] | undefined;
+}
+
+/** Returns the field that names a quorum's groups. */
+export function groupsField({ all, any }: { readonly all?: unknown; readonly any?: unknown }): string {
+  if (any !== undefined) return 'any';
+  return all === undefined ? 'of' : 'all';
 }
 
 export function seatsOf({ approvals, of }: WrittenPart): Seats {
@@ -27,25 +37,45 @@ export function groupReferences(quorum: WrittenSeats | undefined, ...path: YamlP
   return [
     { list: 'groups', ids: quorum?.of, path: [...path, 'of'] },
     ...parts.map(({ of }, i): Reference => ({ list: 'groups', ids: of, path: [...path, 'all', i, 'of'] })),
+    ...(quorum?.any ?? []).flatMap((branch, i) => groupReferences(branch, ...path, 'any', i)),
   ];
 }
 
-/** Adds the `approvals` and `of` that `all` implies, so that the diff can compare the two forms of a quorum. */
-export function withTotals<Written extends WrittenSeats>(quorum: Written): Written {
-  if (quorum.all === undefined) return quorum;
-  return { ...quorum, approvals: seatCount(quorum.all), of: quorum.all.flatMap(({ of }) => of) };
+/** True only if whoever meets `next` also meets `old`. Both must name groups, or both their members. */
+export function impliesQuorum(next: WrittenSeats, old: WrittenSeats): boolean {
+  const oldBranches = writtenBranches(old);
+  return writtenBranches(next).every((branch) => oldBranches.some((one) => keepsEverySeat(one, branch)));
 }
 
+function writtenBranches(quorum: WrittenSeats): Branch[] {
+  return (quorum.any ?? [quorum]).map(({ approvals = 0, of = [], all }) =>
+    (all ?? [{ approvals, of }]).map(seatsOf),
+  );
+}
+
+/** True if each old seat has its own new seat, which nobody else can fill. */
+function keepsEverySeat(old: Branch, next: Branch): boolean {
+  const newSeats = next.flatMap(({ approvals, groups }) =>
+    Array.from({ length: approvals }, () => new Set(groups)),
+  );
+  const kept = assignSeats(old, newSeats, (seat, part) => seat.isSubsetOf(new Set(part.groups)));
+  return kept.size === seatCount(old);
+}
+
+/** A rule's quorum in the diff: its parts list members, and `of` has every voter's enrolment by id. */
+type ResolvedSeats = Omit<WrittenSeats, 'of'> & { readonly of?: Record<string, unknown> | undefined };
+
 /**
- * For `all`: each old seat must have its own new seat, which nobody else can fill. Whoever meets the new quorum then
- * meets the old one. Adding `all` is safe if the totals of `withTotals` are.
+ * Compares a rule's quorums field by field. If the new seats imply the old ones, their fields and the added voters are
+ * no gain. The enrolments of the remaining voters are still compared.
  */
-export const keepsEverySeat: Direction<readonly WrittenPart[]> = addedOr(
-  safeIf((old = [], next = []) => {
-    const newSeats = next.flatMap((part) => Array.from({ length: part.approvals }, () => seatsOf(part)));
-    const kept = assignSeats(old.map(seatsOf), newSeats, (seat, part) =>
-      new Set(seat.groups).isSubsetOf(new Set(part.groups)),
-    );
-    return kept.size === seatCount(old);
-  }),
-);
+export function unlessSeatsImplied<T extends ResolvedSeats>(byField: Direction<NoInfer<T>>): Direction<T> {
+  const withIds = (quorum: T): WrittenSeats => ({ ...quorum, of: Object.keys(quorum.of ?? {}) });
+  return (old, next) => {
+    if (old === undefined || next === undefined) return byField(old, next);
+    if (!impliesQuorum(withIds(next), withIds(old))) return byField(old, next);
+    const { approvals, all, any, of = {} } = old;
+    const remaining = Object.entries(next.of ?? {}).filter(([id]) => Object.hasOwn(of, id));
+    return byField(old, { ...next, approvals, all, any, of: Object.fromEntries(remaining) });
+  };
+}

@@ -58,7 +58,7 @@ export function ownApprovalHandlers(
 }
 
 /** Leaves out the content, which another job with the same identity may have sent. */
-function summaryOf({ id, state, approvals, used, quorum, act, keyVersion }: ApprovalView) {
+function summaryOf({ id, state, approvals, approvalsNeeded, used, act, keyVersion }: ApprovalView) {
   const { operation, key, uses, notAfter, bound } = act;
   return {
     id,
@@ -67,7 +67,7 @@ function summaryOf({ id, state, approvals, used, quorum, act, keyVersion }: Appr
     key,
     keyVersion,
     approvals,
-    approvalsNeeded: quorum.approvals,
+    approvalsNeeded,
     used,
     uses,
     notAfter,

@@ -6,7 +6,7 @@ import { BOUNDS } from '../../audit/entry/entry-format.ts';
 import type { Failure } from '../../common/errors/failure.ts';
 import type { ApprovalRequest, VoteSignature } from '../request/approval-request.ts';
 import { factsDigest, type OpeningFacts } from '../request/opening-facts.ts';
-import type { CastVote } from '../signatures/tally.ts';
+import { type CastVote, isThreshold } from '../signatures/tally.ts';
 
 /** The caller, as authenticated by its connection. */
 export interface Actor {
@@ -60,8 +60,8 @@ export function openDraft(
     detail: {
       approval: id,
       act: entryAct(act),
-      // Under `all` there is no threshold, so that a verifier that knows only thresholds rejects the use.
-      ...(act.all === undefined && { approvals: quorum.approvals }),
+      // Under `all` or `any` there is no threshold, so that a verifier that knows only thresholds rejects the use.
+      ...(isThreshold(act) && { approvals: quorum.approvals }),
       groups: quorum.groups,
       methods: quorum.methods,
       emergency: quorum.emergency,

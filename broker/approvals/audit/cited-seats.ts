@@ -1,14 +1,20 @@
-/** Verifies offline the seats that a use records for its votes under an `all` quorum. */
+/** Verifies offline the seats that a use records for its votes under a quorum with `all` or `any`. */
 
-import type { Seats } from '../../../policy/quorum.ts';
+import type { Branch, Seats } from '../../../policy/quorum.ts';
 import { type GroupDirectory, isMember, seatCount } from '../../../policy/rule/seats.ts';
 import type { ApprovalRequest } from '../request/approval-request.ts';
+import { isThreshold } from '../signatures/tally.ts';
 import type { CitedApproval } from './used-approval.ts';
 
-/** Returns the part of `all` in which the use says that its vote number `at` fills a seat. */
-export function citedPart({ all }: ApprovalRequest, { seats }: CitedApproval, at: number): Seats | undefined {
-  const index = seats?.[at];
-  return index === undefined ? undefined : all?.[index];
+/** Returns the signed parts that the use says its votes fill. Empty if it names no branch of the request. */
+export function citedBranch({ all, any }: ApprovalRequest, { branch = -1 }: CitedApproval): Branch {
+  return all ?? any?.[branch] ?? [];
+}
+
+/** Returns the part in which the use says that its vote number `at` fills a seat. */
+export function citedPart(act: ApprovalRequest, cited: CitedApproval, at: number): Seats | undefined {
+  const index = cited.seats?.[at];
+  return index === undefined ? undefined : citedBranch(act, cited)[index];
 }
 
 /** Checks that the votes fill exactly the signed seats and, if the policy is available, that each voter may. */
@@ -18,8 +24,9 @@ export function seatProblems(
   votes: readonly { readonly approver: string }[],
   policy: GroupDirectory | undefined,
 ): string[] {
-  const { all } = act;
-  if (all === undefined) return [];
+  if (isThreshold(act)) return [];
+  const all = citedBranch(act, cited);
+  if (all.length === 0) return ['it names no branch of the approval request'];
   const { seats = [] } = cited;
   const isFull = all.every(({ approvals }, part) => seats.filter((one) => one === part).length === approvals);
   const hasOneEach = seats.length === votes.length && seats.length === seatCount(all);

@@ -11,7 +11,7 @@ import { contextOf } from '../../../policy/names/request-context.ts';
 import type { ApprovalPolicy, ApproverKey, Quorum } from '../../../policy/quorum.ts';
 import { decodeInputs, recordedEncryption } from '../../../policy/replay/replay-inputs.ts';
 import { stillNeeded } from '../../../policy/rule/describe-quorum.ts';
-import { seatCount, sortedSeats } from '../../../policy/rule/seats.ts';
+import { seatCount } from '../../../policy/rule/seats.ts';
 import { canonicalize } from '../../audit/entry/canonical.ts';
 import type { DigestedContent } from '../../audit/entry/entry.ts';
 import {
@@ -26,16 +26,18 @@ import {
 import { findCoverageGap, isWithin, type UseReport } from '../request/coverage.ts';
 import { factsWithoutTimestamps } from '../request/facts-for-approvers.ts';
 import type { Manifest } from '../request/manifest.ts';
+import { signedQuorum } from '../request/terms.ts';
 import { bindClaims, boundNames, claimSetsOf } from '../request/verified-claims.ts';
 import {
-  approvalCount,
   type CastVote,
   checkApproverEligibility,
   checkApproverKey,
   checkUserPresence,
+  isThreshold,
   meetsQuorum,
   type TallyContext,
-  unfilledSeats,
+  tallySeats,
+  waitEndOf,
 } from '../signatures/tally.ts';
 import {
   signatureDigest,
@@ -44,7 +46,7 @@ import {
   verifyVote,
 } from '../signatures/vote-signature.ts';
 import { type CopiedFrom, copiedFrom, OPERATIONS } from './approval-entries.ts';
-import { citedPart, seatProblems } from './cited-seats.ts';
+import { citedBranch, citedPart, seatProblems } from './cited-seats.ts';
 import {
   type CitedApproval,
   citedApproval,
@@ -150,6 +152,7 @@ export async function verifyApprovalUse(evidence: UseEvidence): Promise<CheckedU
     if (difference?.finding === 'other') problems.push(`the approval request differs in: ${difference.part}`);
     if (difference?.finding === 'untold') untold.push(`${difference.part} of the use`);
     problems.push(...timeProblems(act, cited, use.entry));
+    for (const { vote } of cast) problems.push(...waitProblems(act, vote, cited));
     problems.push(...openProblems(act, evidence));
     problems.push(...seatProblems(act, cited, votes, evidence.policy?.policy));
     // Every release records the policy of a key use, so a key use without one gets no legacy exemption.
@@ -361,6 +364,19 @@ function timeProblems(
   return problems;
 }
 
+/** Both times are the broker's, so this check rests on the log key. */
+function waitProblems(
+  { waitSeconds, notBefore }: ApprovalRequest,
+  vote: CastVote,
+  { at }: CitedApproval,
+): string[] {
+  if (waitSeconds === undefined) return [];
+  const waitMs = waitSeconds * 1000;
+  const endsAt = Math.max(waitEndOf(vote, waitMs), Date.parse(notBefore) + waitMs);
+  if (at !== undefined && at >= endsAt) return [];
+  return [`it came before the end of the waiting period after the vote of \`${vote.approver}\``];
+}
+
 function openProblems(act: ApprovalRequest, { opened, votes, use }: UseEvidence): string[] {
   if (opened === undefined) return [];
   const { leafIndex, entry } = opened;
@@ -402,7 +418,7 @@ function tally(
 ): void {
   if (policy === undefined) {
     untold.push('who was enrolled then');
-    const needed = requiredApprovals(act, opened);
+    const needed = requiredApprovals(act, cited, opened);
     if (typeof needed !== 'number') untold.push('the required number of approvals');
     else if (!(needed >= 1) || cast.length < needed)
       problems.push(`${cast.length} of ${needed} approvals received`);
@@ -433,18 +449,22 @@ function tally(
   }
   const counting = cast.map(({ vote }) => vote);
   if (!meetsQuorum(counting, quorum, policy.policy)) {
-    const received = approvalCount(counting, quorum, policy.policy);
-    const open = unfilledSeats(counting, quorum, policy.policy);
-    problems.push(`${received} of ${quorum.approvals} approvals received${stillNeeded(open)}`);
+    const { approvals, needed, openBranches } = tallySeats(counting, quorum, policy.policy);
+    problems.push(`${approvals} of ${needed} approvals received${stillNeeded(openBranches)}`);
   }
 }
 
-function requiredApprovals({ all }: ApprovalRequest, opened: ProvenEntry | undefined): unknown {
-  return all === undefined ? asObject(opened?.entry['detail'])['approvals'] : seatCount(all);
+function requiredApprovals(
+  act: ApprovalRequest,
+  cited: CitedApproval,
+  opened: ProvenEntry | undefined,
+): unknown {
+  if (isThreshold(act)) return asObject(opened?.entry['detail'])['approvals'];
+  return seatCount(citedBranch(act, cited));
 }
 
 function quorumProblems(
-  { all, uses, notBefore, notAfter, content, bound }: ApprovalRequest,
+  { all, any, waitSeconds, uses, notBefore, notAfter, content, bound }: ApprovalRequest,
   quorum: Quorum,
   cited: CitedApproval,
 ): string[] {
@@ -460,7 +480,10 @@ function quorumProblems(
     problems.push('the rule at the time did not allow blind approval');
   if (boundNames(bound).join(' ') !== (quorum.bind ?? []).join(' '))
     problems.push('the rule at the time bound different claims');
-  if (canonicalize(all ?? []) !== canonicalize(sortedSeats(quorum.all ?? []))) {
+  const signed = signedQuorum(quorum) ?? {};
+  if (waitSeconds !== signed.waitSeconds)
+    problems.push('the rule at the time had a different waiting period');
+  if (canonicalize([all ?? [], any ?? []]) !== canonicalize([signed.all ?? [], signed.any ?? []])) {
     problems.push('the rule at the time required approvals of different groups');
   }
   if (quorum.emergency !== cited.emergency)

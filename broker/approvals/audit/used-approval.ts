@@ -20,7 +20,9 @@ export interface UsedApproval {
   /** Leaf indexes of the counted votes, and one digest over their signatures (`signaturesDigest`). */
   readonly votes: readonly number[];
   readonly signatures: string;
-  /** For each vote, the index of the part of the request's `all` in which it fills a seat. Absent without `all`. */
+  /** Under `any`, the index of the request's branch that the votes meet. */
+  readonly branch?: number;
+  /** For each vote, the index of the part of that branch, or of `all`, in which it fills a seat. Absent without either. */
   readonly seats?: readonly number[];
   readonly emergency: boolean;
   /** When the use was reserved, in Unix milliseconds, and the clock uncertainty at that time. */
@@ -97,6 +99,7 @@ export function citedApproval(entry: {
     ...(isList(seats, (part): part is number => Number.isSafeInteger(part)) && { seats }),
     ...(typeof signatures === 'string' ? { signatures } : {}),
     ...(isList(signatures, (one) => typeof one === 'string') ? { signatureDigests: signatures } : {}),
+    branch: number('branch'),
     use: number('use'),
     opened: number('opened'),
     emergency: rest['emergency'] === true,

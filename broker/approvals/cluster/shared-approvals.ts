@@ -163,6 +163,17 @@ export class SharedApprovals implements ClusterApprovals {
     return Math.max(0, skewMs < MIN_SKEW_MS ? 0 : skewMs, startsInMs);
   }
 
+  clockSpread(): { readonly aheadMs: number; readonly behindMs: number } {
+    const peers = this.#cluster.peers();
+    const differing = peers.filter(({ skewMs }) => Math.abs(skewMs) >= MIN_SKEW_MS);
+    // A member that has stopped or been outvoted may have dated a vote before that, so `aheadMs` includes it.
+    const trusted = differing.filter(({ isLive, skewMs }) => isLive && !isOutvotedPeer(skewMs, peers));
+    return {
+      aheadMs: Math.max(0, ...differing.map(({ skewMs }) => -skewMs)),
+      behindMs: Math.max(0, ...trusted.map(({ skewMs }) => skewMs)),
+    };
+  }
+
   /** A release before 0.6.0 goes on dating approvals by an outvoted clock. */
   #hasStoppedDating(origin: string, skewMs: number): boolean {
     if (!isOutvotedPeer(skewMs, this.#cluster.peers())) return false;
@@ -241,12 +252,12 @@ export class SharedApprovals implements ClusterApprovals {
   async #tally(open: OpenApproval, lost: readonly string[] | undefined): Promise<void> {
     const { votes, notifier, audit, policy, clock } = this.#parts;
     const { row, act, quorum } = open;
-    const { approvals, isMet: isApproved } = votes.progress(open, quorum);
+    const { approvals, needed, isMet: isApproved } = votes.progress(open, quorum);
     const { hash } = policy();
     const toldAt = notifier.row(row.id, 'approved', clock.now())?.at;
     const gone = await awaitStore(this.#shared.tally({ id: row.id, isApproved, lost, toldAt }));
     await this.refresh();
-    const left = { approvals, needed: quorum.approvals };
+    const left = { approvals, needed };
     for (const vote of open.votes.filter((one) => gone.includes(voteKeyOf(one))))
       await appendApprovalEntry(
         audit,

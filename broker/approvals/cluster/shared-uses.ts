@@ -83,7 +83,8 @@ export class SharedUses implements ApprovalUses {
       votes: cited.votes.map(({ leafIndex }) => leafIndex),
       isEmergency: entitled.quorum.emergency,
       record,
-      rejectionReason: () => this.#rejectionOf(open) ?? this.#entitlement.lapse(open, approvalRequirement),
+      rejectionReason: () =>
+        this.#rejectionOf(open) ?? this.#entitlement.lapse(open, approvalRequirement, entitled.use.at),
       release: (write) => this.#release(open, number, write),
       keep: () => undefined,
     };
@@ -160,18 +161,19 @@ export class SharedUses implements ApprovalUses {
     if (row === undefined) throw approvalRequiredFailure(id, 'the approval no longer exists');
     const open = approvalOf(row, copy.votes([id]));
     await votes.verify(open);
-    const entitled = this.#entitlement.ever(open, approvalRequirement);
+    const { at, doubt = 0 } = citedApproval({ inputs: { approval: record } }) ?? {};
+    const entitled = this.#entitlement.ever(open, approvalRequirement, at);
     if (number > row.taken || isReturned(row, number))
       throw approvalRequiredFailure(id, 'the approval has no record of this use');
     const rejectionReason = this.#rejectionOf(open);
     if (rejectionReason !== undefined) throw rejectionReason;
     const cited = await copies.cite(open, entitled.counting);
     // The approval may have expired since. Check the reservation time, whose clock may be ahead of this one.
-    const { at, doubt = 0 } = citedApproval({ inputs: { approval: record } }) ?? {};
     const uncertaintyMs = Math.max(doubt, Date.parse(open.act.notBefore) - clock.now());
     return {
       record: this.#record(open, { ...entitled, use: { ...entitled.use, at, uncertaintyMs } }, cited, number),
-      rejectionReason: () => this.#rejectionOf(open) ?? this.#entitlement.lapse(open, approvalRequirement),
+      rejectionReason: () =>
+        this.#rejectionOf(open) ?? this.#entitlement.lapse(open, approvalRequirement, at),
       keep: () => undefined,
     };
   }

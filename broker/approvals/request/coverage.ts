@@ -122,8 +122,10 @@ const PARTS: {
     return content.kind === 'manifest' ? compareLine(use) : undefined;
   },
   rule: ({ rule }, use) => same(rule, use.rule),
-  // The tally compares `all` with the votes and the policy.
+  // The tally compares these three with the votes and the policy.
   all: () => undefined,
+  any: () => undefined,
+  waitSeconds: () => undefined,
   authority: ({ authority }, use) => same(authority, use.authority),
   notBefore: (act, { at, uncertaintyMs }) => {
     if (at === undefined) return 'untold';

@@ -6,7 +6,7 @@
 import { hash } from 'node:crypto';
 import { type RequestContext, withoutTool } from '../../../policy/names/request-context.ts';
 import type { Quorum } from '../../../policy/quorum.ts';
-import { sortedSeats } from '../../../policy/rule/seats.ts';
+import { sortedBranches, sortedSeats } from '../../../policy/rule/seats.ts';
 import { canonicalize } from '../../audit/entry/canonical.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import {
@@ -20,7 +20,7 @@ import type { ApprovalRequirement } from './approval-requirement.ts';
 import { type Manifest, ManifestError, parseManifest } from './manifest.ts';
 import { bindClaims } from './verified-claims.ts';
 
-/** Space in the document for all members except the requester, the context, the content and `all`. */
+/** Space in the document for all members except the requester, the context, the content and the quorum. */
 const OTHER_MEMBERS_BYTES = 1536;
 
 /** An approval request without its origin, validity period and nonce. */
@@ -37,6 +37,8 @@ export type ApprovalTerms = Pick<
   | 'content'
   | 'rule'
   | 'all'
+  | 'any'
+  | 'waitSeconds'
   | 'authority'
   | 'uses'
 >;
@@ -61,7 +63,7 @@ export function termsOf(
   // A standing grant is bound to the context too, so its uses cannot move to another artefact or ticket.
   const signed = signedContext(approvalRequirement);
   const context = signed && { context: signed };
-  const seats = signedSeats(quorum);
+  const seats = signedQuorum(quorum);
   const meaning = authority(rule, who, key, approvalRequirement.catalogEntry);
   if (quorum.covers === 'rule') {
     return {
@@ -100,8 +102,18 @@ export function termsOf(
   };
 }
 
-function signedSeats({ all }: Quorum): Pick<ApprovalRequest, 'all'> | undefined {
-  return all && { all: sortedSeats(all) };
+/** Returns the terms of a quorum that approvers sign, or undefined if it is a plain threshold. */
+export function signedQuorum({
+  all,
+  any,
+  waitMs,
+}: Quorum): Pick<ApprovalRequest, 'all' | 'any' | 'waitSeconds'> | undefined {
+  const terms = {
+    ...(all && { all: sortedSeats(all) }),
+    ...(any && { any: sortedBranches(any) }),
+    ...(waitMs !== undefined && { waitSeconds: waitMs / 1000 }),
+  };
+  return Object.keys(terms).length === 0 ? undefined : terms;
 }
 
 /** @throws Failure REQUEST_INVALID */

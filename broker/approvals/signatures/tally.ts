@@ -1,16 +1,30 @@
 /** Determines which votes count, as a pure function of the approval request, the votes and the active policy. */
 
-import type { ApprovalPolicy, Approver, ApproverKey, Quorum, Seats } from '../../../policy/quorum.ts';
+import type { ApprovalPolicy, Approver, ApproverKey, Branch, Quorum, Seats } from '../../../policy/quorum.ts';
 import { spiffeIdOrUndefined } from '../../../policy/rule/scope.ts';
-import { fillSeats, type GroupDirectory, openSeats, sortedSeats } from '../../../policy/rule/seats.ts';
+import {
+  branchesOf,
+  type GroupDirectory,
+  nearestBranch,
+  openSeats,
+  seatCount,
+  seatsMet,
+  sortedBranches,
+} from '../../../policy/rule/seats.ts';
 import type { RequesterChain, VoteSignature } from '../request/approval-request.ts';
 import type { OpeningFacts } from '../request/opening-facts.ts';
 import { type ClaimSet, checkOwnRun } from '../request/verified-claims.ts';
 import type { VerifiedVote } from './vote-signature.ts';
 
+/**
+ * A signature as the broker stores and audits it. Under a waiting period, the broker adds the time from which the vote
+ * counts, in Unix milliseconds. Whatever compares or copies the signature thus covers that time too.
+ */
+export type DatedSignature = VoteSignature & { readonly countsFrom?: number };
+
 export interface CastVote {
   readonly approver: string;
-  readonly signature: VoteSignature;
+  readonly signature: DatedSignature;
   /** The signing key, as it was enrolled at the time of the vote. */
   readonly key: ApproverKey;
   readonly leafIndex: number;
@@ -38,12 +52,37 @@ export interface TallyContext {
   readonly hasIssuer?: ((name: string) => boolean) | undefined;
 }
 
-export interface QuorumProgress {
-  readonly counting: readonly CastVote[];
-  readonly isMet: boolean;
-  /** See `approvalCount`. */
+/** Under `any`, the first three members describe the branch that lacks the fewest votes. */
+interface SeatTally {
+  /** The number of votes, or under `all` and `any` of filled seats. A vote without a seat stays in reserve. */
   readonly approvals: number;
+  readonly needed: number;
+  /** Empty for a plain threshold, and once the quorum is met. */
   readonly openSeats: readonly Seats[];
+  /** Like `openSeats`, for every branch. */
+  readonly openBranches: readonly Branch[];
+}
+
+export interface QuorumProgress extends SeatTally {
+  readonly counting: readonly CastVote[];
+  /** Those of `counting` whose waiting period, if any, is over. */
+  readonly usable: readonly CastVote[];
+  /** True if no further vote is needed. */
+  readonly hasVotes: boolean;
+  /** True if any waiting period is over too. */
+  readonly isMet: boolean;
+  /** Set during the waiting period: its start in Unix milliseconds, and its expected end in RFC 3339. */
+  readonly wait?: { readonly since: number; readonly until: string } | undefined;
+  /** True if votes are lacking, and their waiting period could no longer end in time. */
+  readonly isTooLate: boolean;
+}
+
+/** Returns when a vote's waiting period is due to end. That of an undated vote never does. */
+export function waitEndOf(
+  { signature: { countsFrom } }: Pick<CastVote, 'signature'>,
+  waitMs: number,
+): number {
+  return typeof countsFrom === 'number' ? countsFrom + waitMs : Number.POSITIVE_INFINITY;
 }
 
 export function requestersOf(
@@ -124,45 +163,48 @@ export function countingVotes(
   return [...people.values()];
 }
 
-/**
- * Returns the number of approvals that `counting` amounts to. Under `all` that is the number of filled seats. A vote
- * without a seat stays in reserve, and takes a seat if another vote stops counting.
- */
-export function approvalCount(counting: readonly CastVote[], quorum: Quorum, groups: GroupDirectory): number {
-  return quorum.all === undefined ? counting.length : fillSeats(quorum, approversOf(counting), groups).size;
-}
-
-/** A quorum below one is never met. The policy loader also rejects such a rule. */
+/** Ignores the waiting period. A quorum below one is never met, and the policy loader also rejects such a rule. */
 export function meetsQuorum(counting: readonly CastVote[], quorum: Quorum, groups: GroupDirectory): boolean {
   if (!Number.isSafeInteger(quorum.approvals)) return false;
   if (quorum.approvals < 1) return false;
-  return approvalCount(counting, quorum, groups) >= quorum.approvals;
+  if (isThreshold(quorum)) return counting.length >= quorum.approvals;
+  return seatsMet(quorum, approversOf(counting), groups);
 }
 
-/** Returns the seats of an `all` quorum that still need a vote. Empty for any other quorum. */
-export function unfilledSeats(
-  counting: readonly CastVote[],
-  quorum: Quorum,
-  groups: GroupDirectory,
-): readonly Seats[] {
-  return quorum.all === undefined ? [] : openSeats(quorum, approversOf(counting), groups);
+/** Returns how far `counting` is from the quorum, for display. */
+export function tallySeats(counting: readonly CastVote[], quorum: Quorum, groups: GroupDirectory): SeatTally {
+  if (isThreshold(quorum)) {
+    return { approvals: counting.length, needed: quorum.approvals, openSeats: [], openBranches: [] };
+  }
+  const people = approversOf(counting);
+  const branches = branchesOf(quorum);
+  const { index, branch, seated } = nearestBranch(branches, people, groups);
+  const needed = seatCount(branch);
+  const openBranches = seated.size === needed ? [] : branches.map((one) => openSeats(one, people, groups));
+  return { approvals: seated.size, needed, openSeats: openBranches[index] ?? [], openBranches };
 }
 
 /**
- * Selects the earliest votes that meet the quorum, because an audit entry may not have space for all of them. Under
- * `all`, `seats` has the index of each one's part in the approval request.
+ * Selects the earliest votes that meet the quorum, because an audit entry may not have space for all of them. `branch`
+ * is an index into the approval request's `any`, and `seats` has the index of each vote's part in that branch or in `all`.
  */
 export function votesToCite(
   counting: readonly CastVote[],
   quorum: Quorum,
   groups: GroupDirectory,
-): { readonly counting: readonly CastVote[]; readonly seats?: readonly number[] } {
-  if (quorum.all === undefined) return { counting: counting.slice(0, quorum.approvals) };
-  const seated = fillSeats({ ...quorum, all: sortedSeats(quorum.all) }, approversOf(counting), groups);
+): { readonly counting: readonly CastVote[]; readonly seats?: readonly number[]; readonly branch?: number } {
+  if (isThreshold(quorum)) return { counting: counting.slice(0, quorum.approvals) };
+  const { index, seated } = nearestBranch(sortedBranches(branchesOf(quorum)), approversOf(counting), groups);
   return {
     counting: counting.filter(({ approver }) => seated.has(approver)),
     seats: counting.flatMap(({ approver }) => seated.get(approver) ?? []),
+    ...(quorum.any && { branch: index }),
   };
+}
+
+/** True if any voter can fill any seat of a quorum or an approval request. */
+export function isThreshold({ all, any }: Pick<Quorum, 'all' | 'any'>): boolean {
+  return all === undefined && any === undefined;
 }
 
 function approversOf(votes: readonly CastVote[]): string[] {

@@ -1,8 +1,8 @@
 /** Builds the API view of an approval and the payload of its notifications. */
 
 import { escapeHidden } from '../../../policy/names/display-text.ts';
-import type { Quorum, Seats } from '../../../policy/quorum.ts';
-import { formatSeats } from '../../../policy/rule/describe-quorum.ts';
+import type { Branch, Quorum, Seats } from '../../../policy/quorum.ts';
+import { formatBranches } from '../../../policy/rule/describe-quorum.ts';
 import type {
   ApprovalNotificationRow,
   ApprovalRow,
@@ -45,6 +45,11 @@ export interface ApprovalView {
   readonly approvals: number;
   /** Under `all`, the seats that an open request still needs. Otherwise empty. */
   readonly openSeats: readonly Seats[];
+  /** Under `any`, the open seats of each branch. `approvals`, `approvalsNeeded` and `openSeats` describe the nearest. */
+  readonly openBranches: readonly Branch[];
+  readonly approvalsNeeded: number;
+  /** During the waiting period, when it ends, in RFC 3339. */
+  readonly waitsUntil?: string;
   readonly used: number;
   /** The requester's justification, or empty. It is not signed. */
   readonly why: string;
@@ -72,9 +77,10 @@ export function viewOf(
   votes: readonly ApprovalVoteRow[],
   progress: QuorumProgress | undefined,
   objections?: ReadonlyMap<string, string | undefined>,
+  neededWhenClosed: number = quorum.approvals,
 ): ApprovalView {
   const { facts } = decodeQuorumColumn(row.quorum);
-  const { counting = [], approvals = 0, openSeats = [] } = progress ?? {};
+  const { counting = [], approvals = 0, openSeats = [], openBranches = [], wait } = progress ?? {};
   const places = new Set(counting.map(voteKeyOf));
   return {
     id: row.id,
@@ -100,6 +106,9 @@ export function viewOf(
     ),
     approvals,
     openSeats: state === 'open' ? openSeats : [],
+    openBranches: state === 'open' && quorum.any ? openBranches : [],
+    approvalsNeeded: progress?.needed ?? neededWhenClosed,
+    ...(state === 'open' && wait && { waitsUntil: wait.until }),
     used: row.used,
     why: row.why,
     ...(facts && { claims: claimsForApprovers(facts.claimSets), ...facts }),
@@ -134,8 +143,10 @@ export interface ApprovalNotification {
   readonly notAfter: string;
   readonly approvals: number;
   readonly approvalsNeeded: number;
-  /** Under `all`, the seats that are open at delivery, as in `metadata.open_seats`. */
+  /** Under `all` or `any`, the seats that are open at delivery, as in `metadata.open_seats`. */
   readonly openSeats?: string;
+  /** During the waiting period, when it ends, in RFC 3339. */
+  readonly waitsUntil?: string;
   readonly groups: readonly string[];
   readonly isEmergency: boolean;
   readonly reason: string;
@@ -161,8 +172,11 @@ export function approvalNotificationOf(
     rule: act.rule,
     notAfter: act.notAfter,
     approvals: view.approvals,
-    approvalsNeeded: quorum.approvals,
-    ...(view.openSeats.length > 0 && { openSeats: formatSeats(view.openSeats) }),
+    approvalsNeeded: view.approvalsNeeded,
+    ...(view.openSeats.length > 0 && {
+      openSeats: formatBranches(quorum.any ? view.openBranches : [view.openSeats]),
+    }),
+    ...(view.waitsUntil !== undefined && { waitsUntil: view.waitsUntil }),
     groups: quorum.groups,
     isEmergency: quorum.emergency,
     reason: escapeHidden(view.reason),

@@ -241,7 +241,7 @@ function composedGains(given: Uint8Array, composed: Uint8Array): PolicyGains {
   for (const { tenant } of splitPolicy(composed).files) {
     if (!present.has(tenant)) before = withTenantFile(before, { tenant, bytes: Buffer.from('version: 1\n') });
   }
-  const compared = diffPolicies(before, composed, { before: { isInForce: true } });
+  const compared = diffPolicies(before, composed, { before: { isInForce: true }, now: Date.now() });
   return compared.ok ? gainsOf(compared.diff) : UNKNOWN_GAINS;
 }
 

@@ -49,6 +49,8 @@ export async function callWithApproval<T>(
     requestId: Buffer.from(id, 'utf8'),
     ...(emergency === true ? { emergency } : {}),
     context: contextOf(flags),
+    // Without a wait, the final error names the rejection, and is all that `--json` may print.
+    ...(waitForApproval !== undefined && { onRetry: (_retry, error) => reportRejection(context, error) }),
   };
   try {
     return await awaitApproval(call, options, (waitForApproval ?? 0) * 1000, (metadata) =>
@@ -60,9 +62,21 @@ export async function callWithApproval<T>(
   }
 }
 
-function waitingLine({ approval = '', link, open_seats: seats }: LastmileError['metadata']): string {
+/** The client waits out the pause after a rejection if its deadline allows, and then opens a new request. */
+function reportRejection({ stderr }: Pick<CliContext, 'stderr'>, error: unknown): void {
+  if (!(error instanceof LastmileError) || error.metadata['cooldown'] !== 'rejected') return;
+  stderr.write(`${printable(`${error.message}; asking again in ${error.metadata['retry_after']}`)}\n`);
+}
+
+function waitingLine({
+  approval = '',
+  link,
+  open_seats: seats,
+  waits_until: until,
+}: LastmileError['metadata']): string {
   const open = seats === undefined ? '' : ` (open seats: ${seats})`;
-  return `waiting for the approval ${printable(link ? `${approval} at ${link}` : approval)}${printable(open)}\n`;
+  const wait = until === undefined ? '' : ` (the waiting period ends at ${until})`;
+  return `waiting for the approval ${printable(link ? `${approval} at ${link}` : approval)}${printable(open + wait)}\n`;
 }
 
 function withId(error: unknown, id: string): unknown {

@@ -173,6 +173,15 @@ function adviceFor({ reason, metadata }: LastmileError, callerType: CliCallerTyp
   }
   if (metadata['approvers'] === 'too-few')
     return `retrying this job cannot help unless the policy gains an approver; approvers see the request with ${lastmile`approvals show ${metadata['approval'] ?? 'ID'}`}`;
+  if (metadata['approvers'] === 'too-late') {
+    return `run ${lastmile`approvals withdraw ${metadata['approval'] ?? 'ID'} --own`}, then repeat the command`;
+  }
+  if (metadata['waits_until'] !== undefined) {
+    return 'no more votes are needed: repeat the command unchanged after the waiting period';
+  }
+  if (metadata['cooldown'] === 'rejected') {
+    return `an approver's rejection is final, so address its reason first; to open a new request, ${advise(reason, callerType, metadata)}`;
+  }
   if (metadata['policy'] === 'superseded') return `an operator finds the commands with ${lastmile`status`}`;
   if (metadata['ended_early'] !== undefined) return EARLY_TIMEOUT_HINT;
   return SIGNATURE_ADVICE[metadata['signature_fault'] ?? ''] ?? advise(reason, callerType, metadata);

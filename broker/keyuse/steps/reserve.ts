@@ -84,7 +84,7 @@ function approvalToAwait(error: unknown, call: Call, opened: string | undefined,
   }
   if (!call.waitsForApproval) throw error;
   if (call.aborted || performance.now() >= call.answerBy) throw error;
-  if (metadata['approvers'] === 'too-few') throw error;
+  if (metadata['approvers'] !== undefined) throw error;
   // The approval has its votes and still does not cover this retry, so waiting again would spin.
   if (hasWaited && 'signed_under' in metadata) throw error;
   return id;

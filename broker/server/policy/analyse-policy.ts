@@ -24,12 +24,17 @@ export async function analysePolicy(policy: PolicyToRead): Promise<PolicyReadRes
   if (issues.length > 0 || before === undefined) {
     return { loaded: checked, isCompared: false, differences: [] };
   }
-  return { loaded: checked, ...compared(before, text, asksForGain) };
+  return { loaded: checked, ...compared(before, text, asksForGain, options.now) };
 }
 
-function compared(old: Uint8Array, next: PolicyText, asksForGain: boolean): Omit<PolicyReadResult, 'loaded'> {
+function compared(
+  old: Uint8Array,
+  next: PolicyText,
+  asksForGain: boolean,
+  now: number | undefined,
+): Omit<PolicyReadResult, 'loaded'> {
   const active = readPolicyText(old, { isInForce: true });
-  const result = diffPolicyTexts(active, next);
+  const result = diffPolicyTexts(active, next, undefined, now);
   if (!result.ok)
     return { isCompared: false, differences: ['the policy before is not one that this version reads'] };
   const gain = asksForGain ? anyGain(active, next, result.diff) : undefined;

@@ -2,7 +2,7 @@
 
 import type { PolicySet } from '../../../policy/decision.ts';
 import type { Approver } from '../../../policy/quorum.ts';
-import { fillSeats } from '../../../policy/rule/seats.ts';
+import { branchesOf, nearestBranch, seatCount } from '../../../policy/rule/seats.ts';
 
 const MAX_LISTED = 8;
 
@@ -11,19 +11,18 @@ export function quorumWarnings(
   isFrozen: (approver: Approver) => boolean,
 ): readonly string[] {
   const short = policy.quorums.flatMap(({ rule, quorum }) => {
-    const { approvals, groups, methods } = quorum;
-    const seatsFilledBy = (people: readonly Approver[]): number =>
-      fillSeats(
-        quorum,
-        people.map(({ id }) => id),
-        policy,
-      ).size;
+    const { groups, methods } = quorum;
+    const tally = (people: readonly Approver[]) => {
+      const ids = people.map(({ id }) => id);
+      const { branch, seated } = nearestBranch(branchesOf(quorum), ids, policy);
+      return { lacking: seatCount(branch) - seated.size, text: `${seated.size} of ${seatCount(branch)}` };
+    };
     const members = new Set(groups.flatMap((group) => [...policy.groupMembers(group)]));
     const able = [...members]
       .flatMap((id) => policy.approvers.get(id) ?? [])
       .filter((approver) => approver.keys.some(({ method }) => methods.includes(method)));
-    const left = seatsFilledBy(able.filter((approver) => !isFrozen(approver)));
-    return left < seatsFilledBy(able) ? `${rule} (${left} of ${approvals})` : [];
+    const left = tally(able.filter((approver) => !isFrozen(approver)));
+    return left.lacking > tally(able).lacking ? `${rule} (${left.text})` : [];
   });
   if (short.length === 0) return [];
   const rest = short.length > MAX_LISTED ? ` and ${short.length - MAX_LISTED} more` : '';

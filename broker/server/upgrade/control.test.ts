@@ -71,7 +71,7 @@ const rule = (fields: object) =>
       { id: 'r', workloads: ['spiffe://example.org/a'], keys: ['k/*'], operations: ['sign'], ...fields },
     ],
   });
-const request = (query: 'hasSeats' | 'hasBoundOrManifest') => () =>
+const request = (query: 'hasSeats' | 'hasMember' | 'hasBoundOrManifest') => () =>
   vi.spyOn(ApprovalRows.prototype, query).mockReturnValue(true);
 
 it.each<[string, 'ends' | 'blocks' | 'warns', number, Use]>([
@@ -80,6 +80,8 @@ it.each<[string, 'ends' | 'blocks' | 'warns', number, Use]>([
   ['switched over', 'ends', 5, ({ store }) => new FormatRows(store).switchOver()],
   ['`bind`', 'blocks', 3, request('hasBoundOrManifest')],
   ['a quorum with `all`', 'blocks', 5, request('hasSeats')],
+  ['a quorum with `any`', 'blocks', 6, request('hasMember')],
+  ['a quorum with `wait`', 'blocks', 6, request('hasMember')],
   ['`retire`', 'blocks', 4, policy({ keys: [{ id: 'k', keys: ['k'], retire: { after: '30d' } }] })],
   ['`limits.zone`', 'blocks', 5, rule({ limits: [{ max: 1, per: 'month', zone: 'UTC', by: 'key' }] })],
   ['`claim-key`', 'blocks', 5, rule({ operations: ['claim-key'] })],

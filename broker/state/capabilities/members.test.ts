@@ -87,4 +87,8 @@ it('lets a policy introduce `bind`, because only its requests wait for an older 
     return { rules, keys: [], roles: [], lifecycle: [], limitUsers: new Map() } as LoadedPolicy;
   };
   expect(introducedTerms(policyWith({}), policyWith({ bind: [], all: [] }))).toEqual(['quorum.all']);
+  expect(introducedTerms(policyWith({}), policyWith({ any: [], waitMs: 1000 }))).toEqual([
+    'quorum.any',
+    'quorum.wait',
+  ]);
 });

@@ -6,6 +6,7 @@
  * before the first use.
  */
 
+import { quorumsOf } from '../../../policy/decide/rule-quorum.ts';
 import type { LoadedPolicy } from '../../../policy/load/load.ts';
 import { isReservedKeyName } from '../../../policy/names/key-name.ts';
 import { isPoolKeyName } from '../../../policy/names/pool-key-name.ts';
@@ -82,10 +83,22 @@ const TABLE = {
     ),
   },
   'quorum.all': {
-    ...policyTerm(hasQuorumWithAll),
+    ...quorumTerm('all'),
     offer: flag('readsSeats'),
     rollback: unreadable('blocks', `${REQUESTS} a quorum with \`all\``, ({ store }) =>
       new ApprovalRows(store).hasSeats(),
+    ),
+  },
+  'quorum.any': {
+    ...quorumTerm('any'),
+    rollback: unreadable('blocks', `${REQUESTS} a quorum with \`any\``, ({ store }) =>
+      new ApprovalRows(store).hasMember('any'),
+    ),
+  },
+  'quorum.wait': {
+    ...quorumTerm('waitMs'),
+    rollback: unreadable('blocks', `${REQUESTS} a quorum with \`wait\``, ({ store }) =>
+      new ApprovalRows(store).hasMember('waitSeconds'),
     ),
   },
   'limits.zone': {
@@ -214,10 +227,8 @@ function isFromRelease3(reports: Announcement): boolean {
   return 'approval-format' in reports || 'features' in reports;
 }
 
-function hasQuorumWithAll({ governance, lifecycle, rules }: LoadedPolicy): boolean {
-  if (governance?.all !== undefined) return true;
-  if (lifecycle.some(({ quorum }) => quorum.all !== undefined)) return true;
-  return rules.some(({ dynamic }) => dynamic?.quorum?.all !== undefined);
+function quorumTerm(term: 'all' | 'any' | 'waitMs'): CapabilityRow {
+  return policyTerm((policy) => quorumsOf(policy).some(({ quorum }) => quorum[term] !== undefined));
 }
 
 function ignoredCutOff(workload: string): string {

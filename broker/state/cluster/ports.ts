@@ -87,6 +87,7 @@ export const SHARED_PORTS: Readonly<Record<string, SharedPort>> = {
     closedSince: 'local',
     openedSince: 'local',
     hasBoundOrManifest: 'local',
+    hasMember: 'local',
     hasSeats: 'local',
     lastChange: 'local',
     attachment: 'local',

@@ -59,7 +59,7 @@ export interface ApprovalVoteRow {
   /** Counts from 1 within each approval. */
   readonly number: number;
   readonly approver: string;
-  /** `ApproverKey` and `VoteSignature` as JSON. */
+  /** `ApproverKey` and `DatedSignature` as JSON. */
   readonly key: string;
   readonly signature: string;
   /** The leaf index of the vote's audit entry. Until that is durable, this is null and the vote does not count. */
@@ -153,6 +153,11 @@ export class ApprovalRows {
   /** True if any request, open or closed, is for a quorum with `all`. */
   hasSeats(): boolean {
     return this.#rows(`act ->> '$.all' IS NOT NULL LIMIT 1`).length > 0;
+  }
+
+  /** True if the document of any request, open or closed, has this member. */
+  hasMember(name: 'any' | 'waitSeconds'): boolean {
+    return this.#rows('act ->> ? IS NOT NULL LIMIT 1', `$.${name}`).length > 0;
   }
 
   #rows(where: string, ...values: (string | number)[]): readonly ApprovalRow[] {

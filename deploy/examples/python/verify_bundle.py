@@ -450,13 +450,20 @@ def check_approval(use, approval, origin, recent):
         need(verifies(key["publicKey"], signature, document), f"the vote in entry {vote['leaf']} does not verify")
         need(policy is None or is_in_policy(key, policy), f"the key in entry {vote['leaf']} is not in the policy")
     people = {vote["detail"]["approver"] for vote in votes}
-    if "all" in act:
-        # The use names each vote's part of `all`. Only the policy says who belongs to its groups.
-        seats, counts = approval["seats"], [one["approvals"] for one in act["all"]]
+    parts = act.get("all")
+    if "any" in act:
+        need(approval.get("branch") in range(len(act["any"])), "the use names no branch of the act")
+        parts = act["any"][approval["branch"]]
+    if parts is not None:
+        # The use names each vote's part. Only the policy says who belongs to its groups.
+        seats, counts = approval["seats"], [one["approvals"] for one in parts]
         is_full = all(seats.count(index) == count for index, count in enumerate(counts))
         need(is_full and len(seats) == len(votes) == sum(counts), "the votes do not fill the seats")
-    needed = len(votes) if "all" in act else opened["detail"]["approvals"]
+    needed = len(votes) if parts is not None else opened["detail"]["approvals"]
     need(len(people) == len(votes) >= max(1, needed), "too few different people approved")
+    if "waitSeconds" in act:
+        met_at = max(seconds_of(act["notBefore"]) * 1000, *(one["detail"]["signature"]["countsFrom"] for one in votes))
+        need(approval["at"] >= met_at + act["waitSeconds"] * 1000, "the use came before the end of the waiting period")
     check_act(act, use, approval, origin)
     return policy is not None
 

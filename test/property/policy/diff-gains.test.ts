@@ -125,6 +125,15 @@ const quorums = (covers: string) =>
     seats('some', 'all'),
     seats('some', 'other'),
     seats('all', 'all'),
+    {
+      ...seats(),
+      all: undefined,
+      any: [
+        { approvals: 2, of: 'all' },
+        { approvals: 1, of: 'other' },
+      ],
+    },
+    { wait: '10m' },
   ].map((more) => ({ approvals: 1, of: 'all', within: '1h', covers, ...more }));
 
 /** Each pair of policies keeps to one theme, so that its rules compete for the same requests. */
@@ -324,9 +333,8 @@ function isApproved(policy: PolicySet, quorum: Quorum, at: Situation): boolean {
   if (at.isOtherContent && quorum.covers === 'act') return false;
   if (at.isOtherRun && quorum.bind !== undefined) return false;
   if (at.isUnattended && !quorum.withoutPresence) return false;
-  const seatGroups = (quorum.all ?? [quorum]).flatMap(({ approvals, groups }) =>
-    Array(approvals).fill(groups),
-  );
+  if (!at.isLate && quorum.waitMs !== undefined) return false;
+  const seatGroups = (branch) => branch.flatMap(({ approvals, groups }) => Array(approvals).fill(groups));
   const canFill = ([groups, ...rest]: string[][], voters: string[]): boolean =>
     groups === undefined ||
     voters.some(
@@ -337,7 +345,7 @@ function isApproved(policy: PolicySet, quorum: Quorum, at: Situation): boolean {
           voters.filter((other) => other !== one),
         ),
     );
-  return canFill(seatGroups, at.voters);
+  return (quorum.any ?? [quorum.all ?? [quorum]]).some((branch) => canFill(seatGroups(branch), at.voters));
 }
 
 function keyAdmits(

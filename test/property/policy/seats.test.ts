@@ -2,10 +2,10 @@
 
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { meetsQuorum, unfilledSeats, votesToCite } from '../../../broker/approvals/signatures/tally.ts';
+import { meetsQuorum, tallySeats, votesToCite } from '../../../broker/approvals/signatures/tally.ts';
 import type { Seats } from '../../../policy/quorum.ts';
-import { fillSeats, seatCount, sortedSeats } from '../../../policy/rule/seats.ts';
-import { keepsEverySeat } from '../../../policy/terms/written-seats.ts';
+import { fillSeats, seatCount, seatsMet, sortedSeats } from '../../../policy/rule/seats.ts';
+import { impliesQuorum } from '../../../policy/terms/written-seats.ts';
 
 const SEEDED = { seed: 64, numRuns: 400 };
 const PEOPLE = ['a', 'b', 'c', 'd', 'e', 'f'];
@@ -61,7 +61,7 @@ test('the tally agrees with brute force in every order of the votes', () => {
           cited: new Set(counting).size,
           areMembers: counting.every(({ approver }, i) => belongs(approver, signed[seats[i]], directory)),
           fit: signed.every(({ approvals }, i) => seats.filter((one) => one === i).length <= approvals),
-          open: unfilledSeats(votes, quorum, directory),
+          open: tallySeats(votes, quorum, directory).openSeats,
         }),
       );
     }
@@ -88,22 +88,27 @@ test('a person who is listed twice fills one seat', () => {
     { approvals: 1, groups: ['g'] },
     { approvals: 1, groups: ['h'] },
   ]);
-  expect(fillSeats(quorum, ['a', 'a'], { groupMembers: () => new Set(['a']) }).size).toBe(1);
+  expect(fillSeats(quorum.all, ['a', 'a'], { groupMembers: () => new Set(['a']) }).size).toBe(1);
 });
 
-test('whoever meets an `all` that the diff calls stricter also meets the old one', () => {
-  const written = (all: Seats[]) => all.map(({ approvals, groups }) => ({ approvals, of: groups }));
+test('whoever meets a quorum that the diff calls stricter also meets the old one', () => {
+  const written = (any: Seats[][]) => ({
+    any: any.map((all) => ({ all: all.map(({ approvals, groups }) => ({ approvals, of: groups })) })),
+  });
+  const branches = fc.array(parts, { minLength: 1, maxLength: 2 });
   let compared = 0;
   const property = fc.property(
-    parts,
-    parts,
+    branches,
+    branches,
     directories,
     fc.subarray(PEOPLE),
     (old, next, directory, people) => {
-      if (keepsEverySeat(written(old), written(next)).length > 0) return;
-      if (mostSeated(next, people, directory) < seatCount(next)) return;
+      if (!impliesQuorum(written(next), written(old))) return;
+      const isFull = (all: Seats[]) => mostSeated(all, people, directory) === seatCount(all);
+      expect(seatsMet({ any: next }, people, directory)).toBe(next.some(isFull));
+      if (!next.some(isFull)) return;
       compared++;
-      expect(mostSeated(old, people, directory)).toBe(seatCount(old));
+      expect(old.some(isFull)).toBe(true);
     },
   );
   fc.assert(property, { ...SEEDED, numRuns: 4000 });

@@ -8,7 +8,7 @@ import type { Request, World } from '../world.ts';
 import { type Actions, action, type Turn } from './action.ts';
 
 /** Sends requests at the same moment, spread over the running brokers. */
-async function race({ world, host }: Turn, count: number, request: Request): Promise<boolean> {
+export async function race({ world, host }: Turn, count: number, request: Request): Promise<boolean> {
   const hosts = [host, ...world.deployment.running.filter((other) => other !== host)];
   const sent = Array.from({ length: count }, (_, i) => {
     const requestId = Buffer.from(world.uniqueName('a-unique-request'));
@@ -18,7 +18,7 @@ async function race({ world, host }: Turn, count: number, request: Request): Pro
   return uses.some(hasSucceeded);
 }
 
-function signing(workload: string, content = 'a build'): Request {
+export function signing(workload: string, content = 'a build'): Request {
   return {
     workload,
     operation: 'sign',
@@ -29,7 +29,21 @@ function signing(workload: string, content = 'a build'): Request {
 }
 
 function latestApproval(world: World): string | undefined {
-  return [...world.model.spends.approvals.keys()].at(-1);
+  return world.model.spends.latestApproval('release');
+}
+
+/** Returns true if the broker accepted a vote. */
+export async function vote({ world, host }: Turn, id: string, people: readonly string[]): Promise<boolean> {
+  let votes = 0;
+  for (const person of people) {
+    const file = world.deployment.write(
+      'approver.jwk',
+      JSON.stringify(APPROVERS[person].privateKey.export({ format: 'jwk' })),
+    );
+    const { code } = await world.command(host, `approvals approve ${id} --jws-key ${file} --yes`, person);
+    if (code === 0) votes++;
+  }
+  return votes > 0;
 }
 
 export const BUDGETS: Actions = {
@@ -88,19 +102,9 @@ export const BUDGETS: Actions = {
 export const APPROVALS: Actions = {
   release: action(6, (turn) => race(turn, turn.pick([1, 3]), signing('release', 'a release'))),
 
-  approve: action(6, async ({ world, host, pick }) => {
-    const id = latestApproval(world);
-    if (id === undefined) return false;
-    let votes = 0;
-    for (const person of pick([['ann'], ['ben', 'ann'], ['ann', 'ben']])) {
-      const file = world.deployment.write(
-        'approver.jwk',
-        JSON.stringify(APPROVERS[person].privateKey.export({ format: 'jwk' })),
-      );
-      const { code } = await world.command(host, `approvals approve ${id} --jws-key ${file} --yes`, person);
-      if (code === 0) votes++;
-    }
-    return votes > 0;
+  approve: action(6, async (turn) => {
+    const id = latestApproval(turn.world);
+    return id !== undefined && (await vote(turn, id, turn.pick([['ann'], ['ben', 'ann'], ['ann', 'ben']])));
   }),
 
   reject: action(0.6, async ({ world, host }) => {

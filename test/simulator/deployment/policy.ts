@@ -2,9 +2,13 @@
 
 import { generateKeyPairSync } from 'node:crypto';
 import { stringify } from 'yaml';
-import { DAILY_MAX, KEYS, LIFETIME_MAX, OFFICE_HOURS, POOL, VOTES_NEEDED } from '../model/terms.ts';
+import { DAILY_MAX, KEYS, LIFETIME_MAX, OFFICE_HOURS, POOL, VOTES_NEEDED, WAIT } from '../model/terms.ts';
 
-export const APPROVERS = { ann: generateKeyPairSync('ed25519'), ben: generateKeyPairSync('ed25519') };
+export const APPROVERS = {
+  ann: generateKeyPairSync('ed25519'),
+  ben: generateKeyPairSync('ed25519'),
+  cy: generateKeyPairSync('ed25519'),
+};
 
 export function idOf(name: string): string {
   return `spiffe://example.org/${name}`;
@@ -45,6 +49,16 @@ export function policyText({ revision, hasContractor, issuer }: PolicyChoices): 
     signs('nightly', { limits: [{ max: DAILY_MAX, per: 'day', zone: 'UTC', by: 'key' }] }),
     signs('trial', { limits: [{ max: LIFETIME_MAX, per: 'life', by: 'key' }] }),
     signs('release', { quorum: { approvals: VOTES_NEEDED, of: 'security', within: '7d' } }),
+    signs('firmware', {
+      quorum: {
+        any: [
+          { approvals: VOTES_NEEDED, of: 'security' },
+          { approvals: 1, of: 'ciso' },
+        ],
+        wait: `${WAIT}ms`,
+        within: '7d',
+      },
+    }),
     signs('office', {
       windows: [{ from: clockTime(OFFICE_HOURS.from), to: clockTime(OFFICE_HOURS.to), zone: 'UTC' }],
     }),
@@ -88,7 +102,7 @@ export function policyText({ revision, hasContractor, issuer }: PolicyChoices): 
       },
     ],
     certificateProfiles,
-    groups: { security: Object.keys(APPROVERS) },
+    groups: { security: ['ann', 'ben'], ciso: ['cy'] },
     approvers: Object.entries(APPROVERS).map(([id, { publicKey }]) => ({
       id,
       spiffeId: idOf(id),

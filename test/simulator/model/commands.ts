@@ -35,7 +35,10 @@ const EFFECTS: [RegExp, (change: Change, ...words: string[]) => void][] = [
   ],
   [/^keys destroy (\S+)@(\d+)/, giveUpSignatures],
   [/^keys min-decrypt-version (\S+)@(\d+)( --lower)?/, setMinimum],
-  [/^approvals approve (\S+)/, ({ model, person }, id) => model.spends.approvals.get(id).voters.add(person)],
+  [
+    /^approvals approve (\S+)/,
+    ({ model, person }, id) => model.spends.approvals.get(id).voters.getOrInsert(person, model.now()),
+  ],
   [/^approvals (?:reject|withdraw) (\S+)/, ({ impose }, id) => impose(`close ${id}`)],
   [/^policy activate --hash (\S+)/, activatePolicy],
 ];

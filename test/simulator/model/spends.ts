@@ -2,13 +2,14 @@
 
 import { hasSucceeded, mayHaveRun, type Use } from './outcome.ts';
 import type { Restrictions } from './restrictions.ts';
-import { DAILY_MAX, DAY, LIFETIME_MAX, VOTES_NEEDED } from './terms.ts';
+import { DAILY_MAX, DAY, LIFETIME_MAX, SECOND, VOTES_NEEDED, WAIT } from './terms.ts';
 import type { Verdicts } from './verdicts.ts';
 
 interface ApprovalRequest {
+  readonly workload: string;
   readonly content: string;
-  /** The approvers whose vote may have arrived. */
-  readonly voters: Set<string>;
+  /** The approvers whose vote may have arrived, and when its command ended. */
+  readonly voters: Map<string, number>;
   isGranted?: boolean;
 }
 
@@ -53,10 +54,15 @@ export class Spends {
     for (const request of this.approvals.values()) request.isGranted = false;
   }
 
+  latestApproval(workload: string): string | undefined {
+    return [...this.approvals].findLast(([, request]) => request.workload === workload)?.[0];
+  }
+
   check(use: Use): void {
     const opened = use.refusal?.metadata?.approval;
-    if (opened !== undefined) this.approvals.getOrInsert(opened, { content: use.content, voters: new Set() });
-    if (use.workload === 'release' && mayHaveRun(use)) this.#forgetApprovals();
+    if (opened !== undefined)
+      this.approvals.getOrInsert(opened, { workload: use.workload, content: use.content, voters: new Map() });
+    if (needsApproval(use) && mayHaveRun(use)) this.#forgetApprovals();
     if (!hasSucceeded(use)) return;
     const spent = this.#requestsLike(use, hasSucceeded);
     const sameContent = spent.filter(({ content }) => content === use.content);
@@ -69,17 +75,17 @@ export class Spends {
     if (use.workload === 'trial') this.#requireAtMost(LIFETIME_MAX, spent, 'the lifetime budget');
     if (use.workload === 'ledger') this.#requireAtMost(1, sameContent, `the guard value ${use.content}`);
     if (use.workload === 'nightly') this.#checkDay(use, spent);
-    if (use.workload === 'release') this.#checkApproval(use, sameContent);
+    if (needsApproval(use)) this.#checkApproval(use, sameContent);
   }
 
   explains(use: Use): boolean {
     const { reason } = use.refusal;
     if (use.operation === 'claim-key') return reason === 'KEY_UNUSABLE' && this.#mayPoolBeEmpty(use);
     if (use.workload === 'ledger') return reason === 'POLICY_DENIED' && this.#isRepeated(use);
-    if (use.workload === 'release' && reason === 'APPROVAL_REQUIRED') return !this.#isGranted(use);
+    if (needsApproval(use) && reason === 'APPROVAL_REQUIRED') return !this.#isGranted(use);
     if (reason !== 'RATE_LIMITED') return false;
     // After a rejection or a withdrawal, the workload must pause before it asks again.
-    if (use.workload === 'release') return this.#restrictions.subjects('close').length > 0;
+    if (needsApproval(use)) return this.#restrictions.subjects('close').length > 0;
     const charged = this.#requestsLike(use, mayHaveRun);
     if (use.workload === 'trial') return charged.length >= LIFETIME_MAX || this.#exhaustedOn !== undefined;
     if (use.workload !== 'nightly') return false;
@@ -99,6 +105,8 @@ export class Spends {
 
   /** True if the refusal names a request whose last approver was told that it is approved. */
   #isGranted({ refusal }: Use): boolean {
+    // A restart after unseen time can start a waiting period again.
+    if (refusal.metadata.waits_until !== undefined) return false;
     return this.approvals.get(refusal.metadata.approval)?.isGranted === true;
   }
 
@@ -112,9 +120,15 @@ export class Spends {
 
   #checkApproval(use: Use, signed: Use[]): void {
     const granted = [...this.approvals].filter(
-      ([, { content, voters }]) => content === use.content && voters.size >= VOTES_NEEDED,
+      ([, { content, voters }]) => content === use.content && meetsQuorum([...voters.keys()]),
     );
     this.#requireAtMost(granted.length, signed, `the approval of ${use.content}`);
+    if (use.workload === 'firmware')
+      this.#checkWait(
+        use,
+        granted.map(([, request]) => request),
+        signed,
+      );
     if (
       granted.length === 0 ||
       !granted.every(([id]) => this.#restrictions.stateOf(`close ${id}`) === 'confirmed')
@@ -124,6 +138,17 @@ export class Spends {
       'restriction-lost',
       `${use.host} used an approval that was rejected or withdrawn`,
     );
+  }
+
+  #checkWait(use: Use, granted: ApprovalRequest[], signed: Use[]): void {
+    const early = granted.filter((request) => !hasWaited(request, use.at));
+    const usable = granted.length - early.length;
+    const votedAt = early.flatMap(({ voters }) => [...voters.values()]);
+    if (signed.length > usable && votedAt.some((at) => at <= this.wrongClockUntil)) {
+      this.#verdicts.excuse('wrongClock');
+      return;
+    }
+    this.#requireAtMost(usable, signed, `after its waiting period, the approval of ${use.content}`);
   }
 
   /** True if the manual lets the open period differ from today. */
@@ -155,6 +180,20 @@ export class Spends {
     }
     this.#verdicts.violation('spent-twice', `${what} allows ${max} uses, and had ${spent.length}`);
   }
+}
+
+function needsApproval({ workload }: Use): boolean {
+  return workload === 'release' || workload === 'firmware';
+}
+
+/** `cy` votes only on requests of `firmware`. */
+function meetsQuorum(people: string[]): boolean {
+  return people.includes('cy') || people.length >= VOTES_NEEDED;
+}
+
+function hasWaited({ voters }: ApprovalRequest, now: number): boolean {
+  // A vote arrives a little before its command ends.
+  return meetsQuorum([...voters.keys()].filter((person) => voters.get(person) + WAIT - 30 * SECOND <= now));
 }
 
 function onDayOf(use: Use, uses: Use[]): Use[] {

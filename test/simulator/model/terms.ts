@@ -11,6 +11,8 @@ export const POOL = 'app/pool';
 export const DAILY_MAX = 3;
 export const LIFETIME_MAX = 6;
 export const VOTES_NEEDED = 2;
+/** The waiting period of `firmware`, which the security team or `cy` alone can approve. */
+export const WAIT = 3 * HOUR;
 /** In UTC. */
 export const OFFICE_HOURS = { from: 8, to: 18 };
 export const RETENTION_DAYS = 60;

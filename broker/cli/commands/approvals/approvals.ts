@@ -4,7 +4,8 @@ import { createHash } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Command } from 'commander';
 import { quoteLines, wrapForTerminal } from '../../../../policy/names/display-text.ts';
-import { describeSeats, formatSeats, stillNeeded } from '../../../../policy/rule/describe-quorum.ts';
+import type { Branch } from '../../../../policy/quorum.ts';
+import { describeBranches, formatBranches, stillNeeded } from '../../../../policy/rule/describe-quorum.ts';
 import {
   ActError,
   type ApprovalRequest,
@@ -110,12 +111,25 @@ function approvalTable(all: readonly Approval__Output[]): string {
   );
 }
 
-function stateOf({ state, blocked }: Approval__Output): string {
-  return blocked === '' ? state : `${state} (${printable(blocked)})`;
+function stateOf(approval: Approval__Output): string {
+  const obstacle = obstacleOf(approval);
+  return obstacle === '' ? approval.state : `${approval.state} (${printable(obstacle)})`;
 }
 
-function openSeatsOf({ openSeats }: Approval__Output): string {
-  return openSeats.length === 0 ? '' : ` (needs ${printable(formatSeats(openSeats))})`;
+/** Returns what keeps a request open, other than missing votes, or ''. */
+function obstacleOf({ blocked, waitsUntil }: Approval__Output): string {
+  if (blocked !== '') return blocked;
+  return waitsUntil ? `the waiting period ends at ${waitsUntil}` : '';
+}
+
+function openBranchesOf({ openSeats, openBranches }: Approval__Output): readonly Branch[] {
+  if (openSeats.length === 0) return [];
+  return openBranches.length === 0 ? [openSeats] : openBranches.map(({ seats }) => seats);
+}
+
+function openSeatsOf(approval: Approval__Output): string {
+  const open = openBranchesOf(approval);
+  return open.length === 0 ? '' : ` (needs ${printable(formatBranches(open))})`;
 }
 
 function keyOf(act: ApprovalRequest, { keyVersion }: Approval__Output): string {
@@ -189,7 +203,7 @@ function approvalText(approval: Approval__Output): string {
     ['why', wrapForTerminal(reasonText(approval.reason), LABEL_COLUMNS)],
     ['by', approval.closedBy],
     ['votes', `${votesOf(approval)} of ${approval.approvalsNeeded}`],
-    ['still needs', describeSeats(approval.openSeats)],
+    ['still needs', describeBranches(openBranchesOf(approval))],
     ['uses', `${approval.used} of ${parseDocument(approval).uses}`],
     ['approved by', votes.join('; ')],
     ['groups', approval.groups.join(', ')],
@@ -271,7 +285,7 @@ Example:
         }),
       );
       const now = done.approval!;
-      const text = `approved: ${now.approvals} of ${now.approvalsNeeded} approvals received${printable(stillNeeded(now.openSeats))}; the request is ${stateOf(now)}\n`;
+      const text = `approved: ${now.approvals} of ${now.approvalsNeeded} approvals received${printable(stillNeeded(openBranchesOf(now)))}; the request is ${stateOf(now)}\n`;
       await write(context.stdout, flags.json === true ? json(now) : text);
     });
   withConnection(command, context);
@@ -357,11 +371,13 @@ function line(approval: Approval__Output): string {
   const what = [act.operation, keyOf(act, approval), describeRequester(act)]
     .filter((part) => part !== '')
     .map((part) => printable(part));
-  return `${approval.id} ${approval.state} ${approval.approvals}/${approval.approvalsNeeded} ${what.join(' ')}${openSeatsOf(approval)}\n`;
+  const wait = approval.waitsUntil ? ` (${printable(obstacleOf(approval))})` : '';
+  return `${approval.id} ${approval.state} ${approval.approvals}/${approval.approvalsNeeded} ${what.join(' ')}${openSeatsOf(approval)}${wait}\n`;
 }
 
-function notYetApproved({ openSeats, blocked }: Approval__Output): CliError {
-  const why = blocked === '' ? stillNeeded(openSeats) : `: ${blocked}`;
+function notYetApproved(approval: Approval__Output): CliError {
+  const obstacle = obstacleOf(approval);
+  const why = obstacle === '' ? stillNeeded(openBranchesOf(approval)) : `: ${obstacle}`;
   return new CliError(EXIT.unreachable, `not yet approved${printable(why)}`);
 }
 

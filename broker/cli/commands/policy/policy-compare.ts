@@ -73,6 +73,7 @@ function addDiff(policy: Command, context: CliContext): void {
         // Parse the old policy leniently, because an earlier release with fewer checks may have accepted it.
         before: { file: old, isInForce: true },
         after: { file: next },
+        now: Date.now(),
       });
       if (!result.ok) throw invalidFileError(result.issues[0]?.file ?? next, result.issues);
       const text = diffLines(result.diff, passkeyFingerprint)

@@ -180,7 +180,7 @@ export async function planPolicy(instance: Instance, edit: (text: string) => str
   const served = [trustDomain, ...config.trustDomains.map(({ name }) => name)];
   const rawSigning = await planRawSigning(client, before.loaded, edited.text.loaded, served);
   const { content, text } = withRules(config, edited, rawSigning.denyRules);
-  const compared = diffPolicyTexts(before, text);
+  const compared = diffPolicyTexts(before, text, undefined, Date.now());
   const diff = compared.ok ? compared.diff : undefined;
   const gains = diff ? gainsOf(diff, rawSigning.rawSigningKeys) : UNKNOWN_GAINS;
   const apply = await planActivation(instance, content);

@@ -70,7 +70,13 @@ const FLAG = [false, true];
 const IDS = [[id('human/a')], [id('human/*')]];
 const KEYS = [[KEY], [KEY, 'other/key']];
 const each = (names, values) => Object.fromEntries(names.split(' ').map((name) => [name, values]));
-const QUORUMS = { approvals: [2, 1], of: ['treasury', 'all'], within: TIME, methods: [['jws'], undefined] };
+const QUORUMS = {
+  approvals: [2, 1],
+  of: ['treasury', 'all'],
+  within: TIME,
+  wait: ['5m', '1m'],
+  methods: [['jws'], undefined],
+};
 const TEAMS = {
   all: [
     { approvals: 1, of: 'treasury' },
@@ -158,6 +164,15 @@ const CASES = [
     { ...TEAM_GROUPS, lifecycle: [{ id: 'life', methods: ['Admin.DestroyKeyVersion'], quorum: TEAMS }] },
     SEATS,
   ),
+  ...Object.entries({ any: TEAMS.all, 'any.all': [{ all: TEAMS.all }] }).flatMap(([path, any]) => {
+    const quorum = { any, within: '1h' };
+    const lifecycle = [{ id: 'life', methods: ['Admin.DestroyKeyVersion'], quorum }];
+    return [
+      under(`governance.${path}`, { ...TEAM_GROUPS, governance: quorum }, SEATS),
+      under(`lifecycle.quorum.${path}`, { ...TEAM_GROUPS, lifecycle }, SEATS),
+      under(`rules.quorum.${path}`, { ...TEAM_GROUPS, 'rules.quorum': quorum }, SEATS),
+    ];
+  }),
   under('rules.quorum.all', { ...TEAM_GROUPS, 'rules.quorum': TEAMS }, SEATS),
   ...[{ lifecycle: [{ id: 'life', methods: ['Admin.DestroyKeyVersion'], quorum: QUORUM }] }].flatMap(
     (needs) => [
@@ -399,6 +414,7 @@ const UNORDERED = Object.values({
     rules.limits.per rules.limits.by rules.limits.unit rules.limits.window rules.limits.zone
     limits.name.per limits.name.by limits.name.unit limits.name.window limits.name.zone`,
   'the diff compares only the text': `governance.of governance.all.of lifecycle.quorum.of lifecycle.quorum.all.of
+    governance.any.of governance.any.all.of lifecycle.quorum.any.of lifecycle.quorum.any.all.of
     certificateProfiles.subject certificateProfiles.names.uri certificateProfiles.names.email
     certificateProfiles.names.ip rules.until rules.ssh.criticalOptions`,
 }).flatMap((names) => names.split(/\s+/));
@@ -538,4 +554,11 @@ it('fails if the comparison is incomplete', () => {
   expect(failures(side(BASE), side(withServices(BASE, [1])), 0)).toMatchObject([
     { detail: expect.stringContaining('incomplete') },
   ]);
+});
+
+it('passes when a second team is required, and when an expired freeze is deleted', () => {
+  const withQuorum = (quorum) => side(policyWith(TEAM_GROUPS, { 'rules.quorum': quorum }));
+  expect(failures(withQuorum({ ...TEAMS.all[0], within: '1h' }), withQuorum(TEAMS))).toEqual([]);
+  const freeze = { ...RULE, id: 'freeze', effect: 'deny', 'not-after': '2020-01-01T00:00:00Z' };
+  expect(failures(side({ ...BASE, rules: [RULE, freeze] }), side(BASE))).toEqual([]);
 });

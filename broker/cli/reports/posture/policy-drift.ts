@@ -32,7 +32,7 @@ type KeyNames = ReadonlyMap<string, string>;
 
 /** @param maxSteps as for `diffPolicyTexts` */
 export function policyDrift(before: Side, after: Side, maxSteps?: number): Drift[] {
-  const compared = diffPolicyTexts(before.policy, after.policy, maxSteps);
+  const compared = diffPolicyTexts(before.policy, after.policy, maxSteps, Date.now());
   if (!compared.ok) {
     const detail = `this release cannot load one of the two policies: ${compared.issues.slice(0, 1).map(formatSourceIssue)}`;
     return [{ subject: 'policy', result: 'unknown', detail }];

@@ -1,6 +1,6 @@
 /**
  * Verifies the approvers' signatures on a governed change instead of trusting the broker that counted them. Only that
- * broker knows the freezes and the time of approval, so they are not rechecked.
+ * broker knows the freezes and the time of approval, so they and the waiting period are not rechecked.
  */
 
 import { governanceQuorum } from '../../../../policy/decide/rule-quorum.ts';
@@ -15,10 +15,10 @@ import {
   type VoteSignature,
 } from '../../../approvals/request/approval-request.ts';
 import {
-  approvalCount,
   type CastVote,
   countingVotes,
   meetsQuorum,
+  tallySeats,
 } from '../../../approvals/signatures/tally.ts';
 import {
   type VerifiedVote,
@@ -82,9 +82,9 @@ async function checkGovernanceApproval(
   const verified = await verifiedVotes(agreement);
   const context = { policy: active, isFrozen: () => false, isBrokerHeldKey: () => false };
   const counting = countingVotes([...verified.keys()], quorum, act, context, (vote) => verified.get(vote));
-  return meetsQuorum(counting, quorum, active)
-    ? undefined
-    : `has ${approvalCount(counting, quorum, active)} of the ${quorum.approvals} signatures that \`governance\` requires`;
+  if (meetsQuorum(counting, quorum, active)) return undefined;
+  const { approvals, needed } = tallySeats(counting, quorum, active);
+  return `has ${approvals} of the ${needed} signatures that \`governance\` requires`;
 }
 
 /** Returns an approval in the form that `checkGovernanceApproval` verifies. */

@@ -1,0 +1,61 @@
+/**
+ * Times the waiting period of a quorum. Each vote has its own period, and an approval can be used once the votes whose
+ * periods are over meet the quorum. The wait thus starts with the vote that meets the quorum, later votes do not
+ * prolong it, and a vote that replaces a lost one starts it again. Clock uncertainty can only prolong it.
+ */
+
+import { type ScheduleClock, WatchedPeriod } from '../common/schedule-clock.ts';
+import type { OpenApproval } from './open-approvals.ts';
+import { type CastVote, waitEndOf } from './signatures/tally.ts';
+import type { ValidityOptions } from './validity.ts';
+
+export type WaitingPeriodOptions = Pick<ValidityOptions, 'clock' | 'others'>;
+
+export class WaitingPeriods {
+  readonly #options: WaitingPeriodOptions;
+  /** Has certainly reached a time only once the slowest member's clock has. */
+  readonly #clock: ScheduleClock;
+  readonly #periods = new WeakMap<CastVote, WatchedPeriod>();
+
+  constructor(options: WaitingPeriodOptions) {
+    const { clock, others } = options;
+    this.#options = options;
+    this.#clock = {
+      now: () => clock.now(),
+      uncertaintyMs: () => clock.uncertaintyMs(),
+      unseenMs: () => clock.unseenMs(),
+      earliestNow: () => clock.earliestNow() - (others?.clockSpread().aheadMs ?? 0),
+    };
+  }
+
+  /** Returns the latest time that it may be now, from which a new vote counts. */
+  latestNow({ act }: Pick<OpenApproval, 'act'>): number {
+    const { clock, others } = this.#options;
+    const lagMs = Math.max(others?.lagMs(act) ?? 0, others?.clockSpread().behindMs ?? 0);
+    return Math.ceil(clock.now() + clock.uncertaintyMs() + lagMs);
+  }
+
+  /** True if the period of a vote that arrived now might not end before the request expires. */
+  isTooLate(open: Pick<OpenApproval, 'act'>): boolean {
+    const { waitSeconds, notAfter } = open.act;
+    if (waitSeconds === undefined) return false;
+    return this.latestNow(open) + waitSeconds * 1000 >= Date.parse(notAfter);
+  }
+
+  /** Returns when the vote's period is due to end, and how long this broker still waits: 0 or less once it is over. */
+  of(vote: CastVote, waitMs: number): { readonly endsAt: number; readonly leftMs: number } {
+    const clock = this.#clock;
+    const dueAt = waitEndOf(vote, waitMs);
+    if (!Number.isFinite(dueAt)) return { endsAt: dueAt, leftMs: dueAt };
+    const period = this.#periods.get(vote) ?? new WatchedPeriod(clock, dueAt - waitMs, dueAt);
+    this.#periods.set(vote, period);
+    const { endsAt } = period;
+    return { endsAt, leftMs: Math.max(period.leftMs(), endsAt + clock.uncertaintyMs() - clock.now()) };
+  }
+
+  /** Starts the period again for a vote that does not count now, such as that of a frozen approver. */
+  restart(vote: CastVote, waitMs: number): void {
+    const endsAt = Math.max(waitEndOf(vote, waitMs), this.#clock.now() + waitMs);
+    this.#periods.set(vote, new WatchedPeriod(this.#clock, endsAt - waitMs, endsAt));
+  }
+}

@@ -1,0 +1,28 @@
+/** A workload whose quorum has two branches and a waiting period, and the people who approve or veto its requests. */
+
+import { HOUR, MINUTE, WAIT } from '../model/terms.ts';
+import { type Actions, action, type Turn } from './action.ts';
+import { race, signing, vote } from './spending.ts';
+
+const ask = (turn: Turn) => race(turn, turn.pick([1, 2]), signing('firmware', 'an image'));
+
+export const WAITS: Actions = {
+  'sign-firmware': action(4, ask),
+
+  /** Asks, votes and asks again, before or after the end of the wait. */
+  'approve-firmware': action(4, async (turn) => {
+    const { world, pick } = turn;
+    await ask(turn);
+    const id = world.model.spends.latestApproval('firmware');
+    if (id === undefined) return false;
+    const hasVoted = await vote(turn, id, pick([['cy'], ['ann'], ['ann', 'ben']]));
+    await world.pass(pick([MINUTE, WAIT - MINUTE, WAIT + HOUR]));
+    await ask(turn);
+    return hasVoted;
+  }),
+
+  'veto-firmware': action(1, async ({ world, host, pick }) => {
+    const id = world.model.spends.latestApproval('firmware');
+    return id !== undefined && (await world.change(host, `approvals reject ${id}`, pick(['ann', 'cy'])));
+  }),
+};
