@@ -54,7 +54,7 @@ export const RARE_PATHS: Readonly<Record<string, string>> = {
   'approvals work after the state is restored':
     '1 release approve:0:1 backup release restore-state repair release withdraw',
   'a waiting period lasts through a restart and a failover, and a veto ends it':
-    '2 approve-firmware restart failover repair sign-firmware:1 hours-pass:0:2 sign-firmware:1 approve-firmware:1 veto-firmware hours-pass:0:2 sign-firmware',
+    '2 approve-firmware restart failover repair await-firmware:1 approve-firmware:1 veto-firmware await-firmware',
   'a plan can be cancelled, and ciphertexts abandoned':
     '1 encrypt rotate:0:7 destroy:0:4 abandon start-plan:0:2 steer-plan:0:0 prune repair',
 };

@@ -1,6 +1,6 @@
 /** A workload whose quorum has two branches and a waiting period, and the people who approve or veto its requests. */
 
-import { HOUR, MINUTE, WAIT } from '../model/terms.ts';
+import { MINUTE, WAIT } from '../model/terms.ts';
 import { type Actions, action, type Turn } from './action.ts';
 import { race, signing, vote } from './spending.ts';
 
@@ -9,14 +9,20 @@ const ask = (turn: Turn) => race(turn, turn.pick([1, 2]), signing('firmware', 'a
 export const WAITS: Actions = {
   'sign-firmware': action(4, ask),
 
-  /** Asks, votes and asks again, before or after the end of the wait. */
+  /** Asks just before and just after the end of a wait that has just started. */
+  'await-firmware': action(3, async (turn) => {
+    await turn.world.pass(WAIT - MINUTE);
+    const hasSigned = await ask(turn);
+    await turn.world.pass(2 * MINUTE);
+    return (await ask(turn)) || hasSigned;
+  }),
+
   'approve-firmware': action(4, async (turn) => {
     const { world, pick } = turn;
     await ask(turn);
     const id = world.model.spends.latestApproval('firmware');
     if (id === undefined) return false;
     const hasVoted = await vote(turn, id, pick([['cy'], ['ann'], ['ann', 'ben']]));
-    await world.pass(pick([MINUTE, WAIT - MINUTE, WAIT + HOUR]));
     await ask(turn);
     return hasVoted;
   }),
