@@ -77,21 +77,26 @@ export class DataKeys {
 
   /** Looks the key's type up first, because the broker would audit a label for an RSA key as a refusal. */
   async #generateNewest(scope: KeyScope, shared: boolean, options: CallOptions): Promise<FetchedKey> {
-    const context = this.#transport.callContext(options);
-    const call = () => withTimeLeft(options, context);
-    const expected = this.#newest.get(scope.key) ?? (await this.#lookUpNewest(scope.key, call()));
+    const call = this.underOneDeadline(options);
+    const expected = this.#newest.get(scope.key) ?? (await this.lookUpNewest(scope.key, call()));
     try {
       return await this.#generateFor(expected, scope, shared, call());
     } catch (error) {
       // An imported key version can have another type than the one before it.
       if (!mayBeOtherKeyType(error)) throw error;
-      const current = await this.#lookUpNewest(scope.key, call());
+      const current = await this.lookUpNewest(scope.key, call());
       if (current === expected) throw error;
       return await this.#generateFor(current, scope, shared, call());
     }
   }
 
-  async #lookUpNewest(name: string, options: CallOptions): Promise<SaltedVersion> {
+  /** Returns a source of options for the requests of one call. */
+  underOneDeadline(options: CallOptions): () => CallOptions {
+    const context = this.#transport.callContext(options);
+    return () => withTimeLeft(options, context);
+  }
+
+  async lookUpNewest(name: string, options: CallOptions): Promise<SaltedVersion> {
     const { waitForApproval: _wait, emergency: _emergency, ...call } = options;
     const { keys } = await this.#transport.unary(LIST_KEYS, { keys: [name] }, call);
     const listed = keys.find(({ key }) => key === name);

@@ -41,7 +41,13 @@ function setUp(limits?, settings = {}) {
     const plaintext = request.ciphertext ? Buffer.from(request.ciphertext.subarray(7)) : randomBytes(32);
     broker.keys.push(plaintext);
     const wrapped = Buffer.concat([broker.prefix, plaintext]);
-    return { plaintext, wrapped, version: 3, shared: broker.knowsShared && request.shared };
+    return {
+      plaintext,
+      wrapped,
+      ciphertext: wrapped,
+      version: 3,
+      shared: broker.knowsShared && request.shared,
+    };
   };
   transport.withRoutes = () => transport;
   const cache =
@@ -72,6 +78,21 @@ it('does not rewrap an envelope that the reader refuses', async () => {
   const { client, broker } = setUp(undefined, { envelopeVersion: 4, refuseAesEnvelopeV3: true });
   await expect(client.rewrap({ key, ciphertext })).rejects.toMatchObject({ reason: 'CIPHERTEXT_REJECTED' });
   expect(broker.requests).toEqual([]);
+});
+
+it('does not rewrap an RSA envelope into one that the reader would refuse', async () => {
+  const { client, broker, seal } = setUp(undefined, { envelopeVersion: 4, refuseAesEnvelopeV3: true });
+  const aes = broker.prefix;
+  broker.prefix = RSA;
+  const stored = { key, ciphertext: (await seal()).ciphertext };
+  expect((await client.rewrap(stored)).ciphertext).toEqual(stored.ciphertext);
+  broker.before = () => {
+    broker.prefix = aes;
+  };
+  // The key's type changes during the first call, and so before the second.
+  for (const performed of ['yes', 'no']) {
+    await expect(client.rewrap(stored)).rejects.toMatchObject({ reason: 'CIPHERTEXT_REJECTED', performed });
+  }
 });
 
 describe('without the cache', () => {

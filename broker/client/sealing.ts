@@ -6,6 +6,7 @@ import type { FetchedKey } from './envelope/data-key-cache.ts';
 import {
   assertAccepted,
   DATA_KEY_BYTES,
+  type EnvelopeHeader,
   isSalted,
   isWrappingAssociatedData,
   openCiphertext,
@@ -129,18 +130,33 @@ export class EnvelopeCall {
   }
 
   async #rewrapped(stored: Buffer): Promise<Uint8Array[]> {
+    const call = this.#keys.underOneDeadline(this.#options);
     const reEncrypt = async (wrapped: Uint8Array, bound: Uint8Array): Promise<Uint8Array> => {
-      const { ciphertext, version } = await this.#keys.reEncrypt(this.#scope, wrapped, bound, this.#options);
+      const { ciphertext, version } = await this.#keys.reEncrypt(this.#scope, wrapped, bound, call());
       this.#version = version;
       return ciphertext;
     };
     const header = await readHeader(ByteSource.of(stored));
     if (header === undefined) return [await reEncrypt(stored, this.#associatedData)];
-    assertAccepted(header, this.#keys.settings);
-    return [
-      await rewrappedHeader(header, this.#associatedData, reEncrypt),
-      stored.subarray(header.bytes.length),
-    ];
+    await this.#checkRewrap(header, call());
+    const start = await rewrappedHeader(header, this.#associatedData, async (old, bound) => {
+      const wrapped = Buffer.from(await reEncrypt(old, bound));
+      // The result replaces the stored value, and the key's type may have changed since the check.
+      assertAccepted({ ...header, wrapped }, this.#keys.settings);
+      return wrapped;
+    });
+    return [start, stored.subarray(header.bytes.length)];
+  }
+
+  /** Runs before the request, after which `keys outstanding` omits the stored value. @throws EnvelopeError */
+  async #checkRewrap(header: EnvelopeHeader, options: CallOptions): Promise<void> {
+    const { settings } = this.#keys;
+    assertAccepted(header, settings);
+    if (settings.refuseAesEnvelopeV3 !== true || header.version !== 3) return;
+    if ((await this.#keys.lookUpNewest(this.#scope.key, options)) === 3) return;
+    throw new EnvelopeError(
+      'this client rewraps version 3 only under a usable RSA key: call `open`, then `seal`',
+    );
   }
 
   sealStream(input: SealStreamInput): AsyncGenerator<Uint8Array, void, undefined> {
