@@ -10,7 +10,7 @@ import gevent
 from gevent import monkey
 
 scenario, instance = sys.argv[1:]
-if scenario != "preloaded":
+if scenario not in ("preloaded", "partly_patched_later"):
     monkey.patch_all(thread=scenario != "without_threads")
 lastmile = importlib.import_module("lastmile")
 client = lastmile.connect("app", instance=instance, timeout=60)
@@ -54,6 +54,12 @@ def forked():
     sign_concurrently()
     in_child(sign_concurrently)
     subprocess.run(["true"], check=True)
+    sign()
+
+
+def partly_patched_later():
+    sign()
+    monkey.patch_all(thread=False, ssl=False)
     sign()
 
 

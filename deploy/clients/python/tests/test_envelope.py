@@ -139,6 +139,7 @@ class EnvelopeTest(InstanceTest):
         tink = len(AES).to_bytes(4, "big") + AES + bytes(28)
         for operation, value, advice in [
             (self.client.open, tink, "KmsEnvelopeAead"),
+            (self.client.open, b"\1abcd" + tink, "KmsEnvelopeAead"),
             (self.client.rewrap, tink, "KmsEnvelopeAead"),
             (self.client.decrypt, tink, "KmsEnvelopeAead"),
             (self.client.decrypt, input_of("envelope 4"), "`open`"),

@@ -55,6 +55,9 @@ class GeventTest(SilentBrokerTest):
         self.assertEqual(self.run_program("forked"), (0, ""))
         self.assertEqual(len(self.fake.requests("Attest")), 2)
 
+    def test_an_open_connection_survives_a_partial_patch(self):
+        self.assertEqual(self.run_program("partly_patched_later"), (0, ""))
+
     def test_patches_that_cannot_work_are_named(self):
         self.assertIn("gevent must patch both", self.run_program("without_threads")[1])
         with mock.patch.dict(sys.modules, {"eventlet.patcher": mock.Mock()}):

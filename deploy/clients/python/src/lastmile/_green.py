@@ -20,13 +20,17 @@ def uses_greenlets() -> bool:
     return _is_patched("threading")
 
 
-def prepare_grpc() -> None:
-    """Makes grpcio yield to other greenlets. Raises an error under patches with which every call would hang."""
+def check_patches() -> None:
+    """Raises an error under patches with which a new connection would hang. An earlier one has native sockets."""
     eventlet = sys.modules.get("eventlet.patcher")
     if eventlet is not None and eventlet.is_monkey_patched("thread"):
         raise invalid_request("grpcio cannot run under eventlet; use gevent or threads")
     if _is_patched("socket") != _is_patched("threading"):
         raise invalid_request("gevent must patch both sockets and threads; call `monkey.patch_all()` with its defaults")
+
+
+def prepare_grpc() -> None:
+    """Makes grpcio yield to other greenlets."""
     if uses_greenlets():
         _init_gevent()
 

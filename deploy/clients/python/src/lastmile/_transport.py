@@ -11,7 +11,7 @@ from lastmile._attestation import Attester
 from lastmile._connection import Connection, Response
 from lastmile._errors import LastmileError, Retryable, copy_of
 from lastmile._fork import GATE, RESET_IN_CHILD
-from lastmile._green import prepare_grpc, uses_greenlets
+from lastmile._green import check_patches, prepare_grpc, uses_greenlets
 from lastmile._identity import Identity
 from lastmile._profile import Profile
 from lastmile._retry import RANDOM
@@ -102,6 +102,7 @@ class Transport:
             return self._current
 
     def _open_connection(self) -> Connection:
+        check_patches()
         if self._current is not None and self._current[0].failure is not None:
             self._target_index += 1
             self._connect_seconds = min(2 * self._connect_seconds, _LONG_CONNECT_SECONDS)
