@@ -1,5 +1,6 @@
 // @module-tag heavy
 
+import { hash } from 'node:crypto';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { ANNA, actingFor, withCredential } from '../../../test/fakes/attested.ts';
 import { API, callerOf, callFor, OTHER } from '../../../test/fakes/key-use-fixture.ts';
@@ -18,13 +19,14 @@ const settings = (rotation) =>
 rules: [{ id: web, workloads: ["${API}", "${OTHER}"], keys: ["web/*"], operations: [sign, verify] }]
 keys: [{ id: web-keys, keys: ["web/*"], rotation: { overlap: 1m, keep: 1m, waitLimit: 10m, ${rotation} } }]`);
 const admin = (method, more = {}) => broker.admin(method, { key, reason: 'test', ...more });
-const sign = (version, who = API) =>
+const sign = (version, who = API, more = {}) =>
   broker.keys.keyUse.signing.sign(callerOf(who), callFor(), {
     key,
     version,
     algorithm: 'ES256',
     content,
     der: false,
+    ...more,
   });
 const verify = ({ version, signature }) =>
   broker.keys.keyUse.verification.verify(callerOf(), callFor(), {
@@ -219,6 +221,18 @@ describe('a planned rotation of a key without `needs`', () => {
     await broker.pass(11 * MINUTE);
     await admin('ResumeRotation');
     await keepSigning(3);
+    expect(warnings()).toContain(`version 1 still signs for ${API}`);
+  });
+
+  it('lets a job that signs a checksum list delay the deactivation, but not the activation', async () => {
+    const manifest = Buffer.from(`${hash('sha256', content.bytes)}  hello\n`);
+    settings('');
+    await sign(1, API, { manifest });
+    await rotate();
+    expect(broker.inUse(key)).toBe(2);
+    await broker.pass(MINUTE / 2);
+    await sign(1, API, { manifest });
+    await broker.pass(MINUTE / 2);
     expect(warnings()).toContain(`version 1 still signs for ${API}`);
   });
 
