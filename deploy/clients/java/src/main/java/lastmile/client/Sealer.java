@@ -92,16 +92,29 @@ final class Sealer {
         return new Sealed(result.getCiphertext().toByteArray(), result.getVersion());
       }
       Envelope envelope = accepted(Envelope.parse(input), Performed.NO);
-      // Its frames authenticate the wrapped key.
-      if (envelope.version() == 1) {
-        throw rejected(
-            "an envelope of version 1 cannot be rewrapped: call `open`, then `seal`", Performed.NO);
-      }
+      checkRewrap(envelope.version());
       var result =
           reEncrypt(envelope.wrapped(), Envelope.wrappingData(envelope.version(), associatedData));
       // The result replaces the stored value, so this client must be able to open it.
       Envelope rewrapped = accepted(envelope.withWrapped(result.getCiphertext()), Performed.YES);
       return new Sealed(rewrapped.toByteArray(), result.getVersion());
+    }
+
+    /** Runs before the request, after which {@code keys outstanding} omits the stored value. */
+    private void checkRewrap(int version) {
+      // Its frames authenticate the wrapped key.
+      if (version == 1) {
+        throw rejected(
+            "an envelope of version 1 cannot be rewrapped: call `open`, then `seal`", Performed.NO);
+      }
+      if (!refusesAesV3 || version != RSA_VERSION) {
+        return;
+      }
+      if (lookUpVersion() != RSA_VERSION) {
+        throw rejected(
+            "this client rewraps version 3 only under a usable RSA key: call `open`, then `seal`",
+            Performed.NO);
+      }
     }
 
     /** Trying a label instead would leave a refusal in the audit log for an RSA key. */

@@ -148,7 +148,10 @@ class SealerTest {
   @Test
   void rewrapsNothingThatWouldNotOpenAfterwards() {
     broker.source = vector("envelope 3").envelope();
-    assertRejected("version 3", () -> strict.rewrap("k", vector(RSA).bytes()));
+    var error =
+        assertThrows(LastmileException.class, () -> strict.rewrap("k", vector(RSA).bytes()));
+    assertEquals(Reasons.CIPHERTEXT_REJECTED, error.reason());
+    assertEquals(LastmileException.Performed.NO, error.performed());
     assertRejected("version 1", () -> client.rewrap("k", vector("envelope 1").bytes()));
   }
 
