@@ -24,6 +24,7 @@ const blocks = (language: string) =>
 const fixture = (name: string) => readFileSync(new URL(`java-library/${name}.java`, import.meta.url), 'utf8');
 
 const [LIBRARY] = blocks('xml');
+const WITHOUT_EXCLUSION = LIBRARY.replace(/<exclusions>.*<\/exclusions>/s, '');
 const [ORDERS] = blocks('java');
 const [ORDERS_OUTPUT] = blocks('text');
 const DEFAULT_SHADE = `<plugin><artifactId>maven-shade-plugin</artifactId><version>3.6.0</version>
@@ -106,6 +107,19 @@ counterpart('the Java library', [MAVEN, JAVAC], () => {
   test('the library and its stubs work beside another gRPC version', async () => {
     await build('beside', [LIBRARY, ...OTHER_GRPC], [ORDERS, fixture('OwnGrpc')]);
     expect(await program('OwnGrpc', 'beside')).toBe(`${ORDERS_OUTPUT}UNIMPLEMENTED\n`);
+  }, 600_000);
+
+  test('a project for 0.5.0 inherits gRPC for the stubs, and its default Shade jar runs the client', async () => {
+    const stubs = fixture('OwnGrpc').replace('io.grpc.netty.', 'io.grpc.netty.shaded.io.grpc.netty.');
+    await build('inheriting', [WITHOUT_EXCLUSION], [ORDERS, stubs], DEFAULT_SHADE);
+    expect(await program('OwnGrpc', 'inheriting')).toBe(`${ORDERS_OUTPUT}UNIMPLEMENTED\n`);
+    rmSync(join(scratch, 'inheriting/target/lib'), { recursive: true });
+    expect(await java('inheriting/target/client.jar', 'Orders')).toBe(ORDERS_OUTPUT);
+  }, 600_000);
+
+  test('the client works beside another gRPC version without the exclusion too', async () => {
+    await build('mixed', [WITHOUT_EXCLUSION, ...OTHER_GRPC], [ORDERS]);
+    expect(await program('Orders', 'mixed')).toBe(ORDERS_OUTPUT);
   }, 600_000);
 
   test('Nimbus verifies a JWT with the key set', async () => {
