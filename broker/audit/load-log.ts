@@ -9,6 +9,7 @@ import { LogIndex } from './reader/log-index.ts';
 import { missingDataError } from './reader/log-reader.ts';
 import { catchUpIndex, type Recovered, recover, requireUnretiredSigner } from './recovery.ts';
 import { TlogError } from './tlog/hash.ts';
+import { lastUseAfter } from './tlog/heads/last-use.ts';
 import { SNAPSHOTS } from './tlog/heads/snapshot.ts';
 import { SubjectHeads } from './tlog/heads/subject-heads.ts';
 import { MissingError } from './tlog/published.ts';
@@ -88,8 +89,11 @@ async function prepare(options: AuditLogOptions, index: LogIndex, history: Heads
   await catchUpIndex(index, recovered, storage);
   await requireUnretiredSigner(index, recovered, storage, verifierKeysOf(options));
   const heads = await history.headsAt(recovered.published.edge.size);
-  for (const { rows } of recovered.batches)
-    for (const { subject, seq, hash, leaf } of rows) heads.set({ subject, seq, head: hash, leaf });
+  for (const { rows } of recovered.batches) {
+    for (const { subject, seq, hash, leaf, fields } of rows) {
+      heads.set({ subject, seq, head: hash, leaf, lastUse: lastUseAfter(fields, leaf) });
+    }
+  }
   return { recovered, heads };
 }
 

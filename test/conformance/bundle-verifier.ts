@@ -3,12 +3,15 @@
 import { generateKeyPairSync, hash } from 'node:crypto';
 import fc from 'fast-check';
 import { beforeAll, expect, it } from 'vitest';
+import { formatHashes } from '../../broker/audit/tlog/bundle/records.ts';
+import { shortProof } from '../../broker/audit/tlog/bundle/short-proof.ts';
 import type { BundleReport, ProvenBundle } from '../../broker/audit/tlog/bundle/verify-bundle.ts';
 import { parseWitnessPolicy } from '../../broker/audit/tlog/witness/policy.ts';
 import { checkBundle } from '../../broker/cli/commands/audit/bundle/check.ts';
 import { jwsVoter, passkeyVoter, sshVoter } from '../fakes/bundle-voters.ts';
 import { ExportingLog, minute } from '../fakes/exporting-log.ts';
 import { makeLogSigner } from '../fakes/log-signer.ts';
+import { withholding } from '../fakes/own-trail.ts';
 import { SETTLE } from '../fakes/quorum-policy.ts';
 import { cosigned, type SampleBundle, sampleBundle } from '../fakes/sample-bundle.ts';
 import { inField, linesOf, sealed, tamperedBundles } from '../fakes/tampered-bundle.ts';
@@ -155,9 +158,8 @@ export function describeBundleVerifier(verify: VerifyBundle): void {
   });
 
   it.each([
-    ['an entry', (log: ExportingLog) => log.use({ decision: 'deny' })],
+    ['its last entry', (log: ExportingLog) => log.use({ decision: 'deny' })],
     ['evidence', (log: ExportingLog) => log.use({ attested: { evidence: [{ digest: 'ab' }] } })],
-    ['the policy of an approval', (log: ExportingLog) => log.approvedUse([jwsVoter(), jwsVoter()])],
   ])(
     'reports a bundle that withholds only %s as incomplete, unless the verifier accepts that',
     async (_, use) => {
@@ -215,8 +217,61 @@ export function describeBundleVerifier(verify: VerifyBundle): void {
     });
   });
 
+  describeWithheld(verify);
   describeApprovals(verify);
   describeMutations(verify, () => sample);
+}
+
+function describeWithheld(verify: VerifyBundle): void {
+  it('accepts withheld entries only if the next shown entry proves that they are no key uses', async () => {
+    await using log = await ExportingLog.open();
+    const denials = [await log.use({ decision: 'deny' })];
+    const use = await log.use();
+    denials.push(await log.use({ decision: 'deny' }), await log.use({ decision: 'deny' }));
+    await log.use();
+    const bytes = await log.bundle();
+    expect(await verify(withholding(bytes, denials), keyOf(log))).toMatchObject({
+      verdict: 'sound',
+      logs: [{ withheld: 3, withheldNonUses: 3 }],
+    });
+    for (const hidden of [[use], [use, ...denials]])
+      expect(await verify(withholding(bytes, hidden), keyOf(log))).toMatchObject({ verdict: 'incomplete' });
+  });
+
+  it("does not let another subject's later leaf stand in for a withheld key use", async () => {
+    await using log = await ExportingLog.open();
+    await log.use();
+    const decoy = await log.use({ subject: `${SETTLE}2` });
+    const denial = await log.use({ decision: 'deny' });
+    const shown = await log.use();
+    const lines = linesOf(await log.bundle()).filter((line) => !line.startsWith('entry '));
+    const { reader, size } = log.log;
+    for (const leaf of [decoy, denial, shown]) {
+      const proof = formatHashes(await shortProof(leaf, undefined, size, reader.nodes()));
+      lines.push(`entry ${leaf} ${proof} ${Buffer.from(await reader.getEntry(leaf))}`);
+    }
+    expect(await verify(withholding(sealed(lines), [decoy, denial]), keyOf(log))).toMatchObject({
+      verdict: 'incomplete',
+    });
+  });
+
+  it('verifies votes without the policy text, and counts them separately', async () => {
+    const withoutPolicy = async (...how: Parameters<ExportingLog['approvedUse']>) => {
+      await using log = await ExportingLog.open();
+      await log.approvedUse(...how);
+      log.kept.clear();
+      return await verify(await log.bundle(), keyOf(log));
+    };
+    const voters = [jwsVoter(), jwsVoter()];
+    expect(await withoutPolicy(voters)).toMatchObject({
+      verdict: 'sound',
+      logs: [{ approved: 0, approvedWithoutPolicy: 1 }],
+    });
+    expect(await withoutPolicy(voters, { key: 'treasury/other' })).toMatchObject({ part: 'approval' });
+    expect(await withoutPolicy([voters[0], { ...voters[1], sign: jwsVoter().sign }])).toMatchObject({
+      part: 'approval',
+    });
+  });
 }
 
 function describeApprovals(verify: VerifyBundle): void {
@@ -225,6 +280,21 @@ function describeApprovals(verify: VerifyBundle): void {
     await log.approvedUse(...how);
     return await verify(await log.bundle(), keyOf(log));
   }
+
+  it.each([
+    [60, { request: 'an-id' }, 'sound'],
+    [26 * 60, { request: 'an-id' }, 'changed'],
+    [60, {}, 'changed'],
+  ])('accepts a late use of an approval only as a retry (%i minutes, %j)', async (late, more, verdict) => {
+    await using log = await ExportingLog.open();
+    const use = log.use.bind(log);
+    log.use = (draft) => {
+      log.now = minute(late);
+      return use(draft);
+    };
+    await log.approvedUse([jwsVoter(), jwsVoter()], more);
+    expect(await verify(await log.bundle(0, late + 1), keyOf(log))).toMatchObject({ verdict });
+  });
 
   it('verifies votes of each family of JWS algorithms', async () => {
     const rsa = () => generateKeyPairSync('rsa', { modulusLength: 2048 });

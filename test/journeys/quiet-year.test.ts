@@ -190,8 +190,8 @@ describe('an incident', () => {
     await endDay();
   });
 
-  it("month 10: the owner's trail withholds the thief's refused request, and a further workload changes nothing", async () => {
-    await endMonth(10, '--accept-withheld');
+  it("month 10: the owner's trail verifies despite the thief's refused request, and a further workload changes nothing", async () => {
+    await endMonth(10);
     await addWorkload('shop');
     await endDay();
   });

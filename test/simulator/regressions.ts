@@ -55,6 +55,8 @@ export const RARE_PATHS: Readonly<Record<string, string>> = {
     '1 release approve:0:1 backup release restore-state repair release withdraw',
   'a waiting period lasts through a restart and a failover, and a veto ends it':
     '2 approve-firmware restart failover repair await-firmware:1 approve-firmware:1 veto-firmware await-firmware',
+  'a trail with approvals, denials, a faulty HSM and a crash verifies at each member':
+    '2 release approve:0:1 faulty-hsm release:1 release crash read-trail repair hours-pass read-trail:0:1',
   'a plan can be cancelled, and ciphertexts abandoned':
     '1 encrypt rotate:0:7 destroy:0:4 abandon start-plan:0:2 steer-plan:0:0 prune repair',
 };

@@ -1,6 +1,9 @@
-import { afterEach, beforeEach, expect, it } from 'vitest';
+import { afterEach, beforeEach, expect, it, vi } from 'vitest';
+import { ownVerifier } from '../../../test/conformance/bundle-verifier.ts';
+import { jwsVoter } from '../../../test/fakes/bundle-voters.ts';
 import { ExportingLog, minute } from '../../../test/fakes/exporting-log.ts';
 import { callerOf, callFor } from '../../../test/fakes/key-use-fixture.ts';
+import { ownTrail } from '../../../test/fakes/own-trail.ts';
 import { SETTLE } from '../../../test/fakes/quorum-policy.ts';
 import { codec } from '../../proto/codec.ts';
 import type { Handler } from '../wire/handler.ts';
@@ -26,21 +29,86 @@ afterEach(() => fixture.log.close());
 const REQUEST = codec<object, object>('lastmile.v1.GetTrailRequest').encode({ since: minute(0) });
 const ask = (spiffeId = SETTLE) => handler(callerOf(spiffeId), callFor(), REQUEST);
 
-it("a workload's export of its own audit entries omits the policy and entries with details hidden from it, and is itself audited", async () => {
-  await fixture.use({ policy: fixture.keep('policy', 'secret'), generation: 0 });
-  await fixture.use({ decision: 'deny' });
-  await fixture.use({ reason: 'TOKEN_UNREACHABLE' });
-  await fixture.use({
-    attempts: [{ token: 't', outcome: 'failed', ckr: 'CKR_DEVICE_ERROR', performed: 'no', micros: 1 }],
+const ALICE = { subject: 'spiffe://example.org/alice' };
+const FAILED = { token: 't', outcome: 'failed', ckr: 'CKR_DEVICE_ERROR', performed: 'no', micros: 1 };
+
+async function trail(to?: string) {
+  fixture.now = minute(60);
+  const bytes = await ownTrail(fixture.log, SETTLE, { from: minute(0), to }, fixture.kept);
+  const report = await ownVerifier(bytes, { verifierKeys: fixture.signer.verifierKey });
+  const text = bytes.toString();
+  return { text, verdict: report.verdict, records: text.match(/^\S+/gm).slice(5, -1).join(' ') };
+}
+
+it.each([
+  ['a use after a failed attempt', { attempts: [FAILED] }, 'entry', 'sound'],
+  ['a failure on a token', { reason: 'BUSY', performed: 'no', attempts: [FAILED] }, 'entry', 'sound'],
+  ['a failure before any token', { reason: 'BUSY', performed: 'no', attempts: [] }, 'withheld', 'sound'],
+  ['a denial', { decision: 'deny' }, 'withheld', 'sound'],
+  ['a rejected ciphertext', { reason: 'CIPHERTEXT_REJECTED' }, 'withheld', 'sound'],
+  ['a cancelled decryption', { operation: 'decrypt', reason: 'CANCELLED' }, 'withheld', 'sound'],
+  ['a use for another subject', { attested: { evidence: [], onBehalfOf: ALICE } }, 'withheld', 'incomplete'],
+  [
+    'an approval request for another subject',
+    { kind: 'approval', operation: 'Approvals.Open', detail: { act: { onBehalfOf: ALICE } } },
+    'withheld',
+    'sound',
+  ],
+])('a trail shows or withholds %s, and audits its own export', async (_, draft, record, verdict) => {
+  await fixture.use(draft);
+  expect(await trail()).toMatchObject({
+    records: `${record} entry`,
+    verdict,
+    text: expect.stringContaining('"operation":"get-trail"'),
   });
-  await fixture.use({ attested: { evidence: [], onBehalfOf: { subject: 'spiffe://example.org/alice' } } });
-  await fixture.use({ kind: 'approval' });
-  const { content } = codec<object, { content: Uint8Array }>('lastmile.v1.GetTrailResponse').decode(
-    await ask(),
-  );
-  const text = Buffer.from(content).toString();
-  expect(text.match(/^\S+/gm)).toEqual(['checkpoint', 'to', 'entry', ...Array(5).fill('withheld'), 'entry']);
-  expect(text).toContain('"operation":"get-trail"');
+});
+
+it.each([undefined, { askedAt: 'log.example.org/b' }])(
+  'a trail has its evidence, approval request and votes, but no policy or runtime manifest (%j)',
+  async (elsewhere) => {
+    const digest = fixture.keep('evidence', 'header.claims');
+    await fixture.use({ kind: 'attestation', operation: 'evidence', credential: digest });
+    const voters = [jwsVoter(), jwsVoter()];
+    await fixture.approvedUse(
+      voters,
+      { generation: 0, attested: { evidence: [{ digest }] } },
+      voters,
+      elsewhere,
+    );
+    expect(await trail()).toMatchObject({
+      verdict: 'sound',
+      records: 'entry entry evidence cited cited cited entry entry',
+    });
+  },
+);
+
+it('a trail omits evidence that was stored only for another workload', async () => {
+  const digest = fixture.keep('evidence', 'header.claims');
+  await fixture.use({ kind: 'attestation', operation: 'evidence', credential: digest, ...ALICE });
+  await fixture.use({ attested: { evidence: [{ digest }] } });
+  expect(await trail()).toMatchObject({ verdict: 'incomplete', records: 'entry entry' });
+});
+
+it('a past period that ends in a denial extends to the first commitment after a shown entry', async () => {
+  for (const decisions of [['deny'], ['allow', 'deny'], ['allow'], ['allow']]) {
+    for (const decision of decisions) await fixture.use({ decision });
+    fixture.now = minute(10);
+    await fixture.log.heads.commit();
+  }
+  expect(await trail(minute(5))).toMatchObject({
+    verdict: 'sound',
+    records: 'withheld entry withheld entry',
+  });
+});
+
+it('a trail verifies although its workload is denied during the export', async () => {
+  const append = fixture.log.append.bind(fixture.log);
+  vi.spyOn(fixture.log, 'append').mockImplementation(async (draft) => {
+    const appended = await append(draft);
+    if (draft.operation === 'get-trail') await fixture.use({ decision: 'deny' });
+    return appended;
+  });
+  expect(await trail()).toMatchObject({ verdict: 'sound', records: 'entry withheld entry' });
 });
 
 it('rate-limits GetTrail per workload and appends no audit entry for a rejected request', async () => {

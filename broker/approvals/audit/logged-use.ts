@@ -113,6 +113,8 @@ export interface CheckedUse {
 
 /** From reservation to audit entry: the longest deadline (10 minutes) plus a margin for a hung token. */
 const MAX_USE_MS = 15 * 60_000;
+/** A retry with the same idempotency key can run again for a day, under the first try's use of the approval. */
+const MAX_RETRY_MS = 25 * 3_600_000;
 /** A new key's entry lists at most 8 algorithms and 16 tokens, so a list of this length may be truncated. */
 const MAX_LISTED = 8;
 
@@ -356,11 +358,14 @@ function timeProblems(
 ): string[] {
   const entered = timeOf(entry);
   if (entered === undefined) return ['its entry has no timestamp'];
+  const maxDelayMs = entry['request'] === undefined ? MAX_USE_MS : MAX_RETRY_MS;
   const problems: string[] = [];
-  if (entered + doubt < Date.parse(notBefore) || entered - doubt >= Date.parse(notAfter) + MAX_USE_MS)
+  if (entered + doubt < Date.parse(notBefore) || entered - doubt >= Date.parse(notAfter) + maxDelayMs) {
     problems.push("its entry was written outside the approval request's validity period");
-  if (at !== undefined && Math.abs(entered - at) > MAX_USE_MS + doubt)
+  }
+  if (at !== undefined && Math.abs(entered - at) > maxDelayMs + doubt) {
     problems.push("its entry's timestamp does not match the recorded time of use");
+  }
   return problems;
 }
 

@@ -195,6 +195,7 @@ describe('formatEntry', () => {
         seq: Number.MAX_SAFE_INTEGER,
         prev: 'x'.repeat(43),
         salt: 'x'.repeat(22),
+        lastUse: Number.MAX_SAFE_INTEGER,
         time: place.time,
       },
     );

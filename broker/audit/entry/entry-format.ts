@@ -1,6 +1,7 @@
 /** Encodes and parses version 1 audit entries, which are canonical JSON with a size limit on each field. */
 
 import { isCount, TlogError } from '../tlog/hash.ts';
+import { NO_USE } from '../tlog/heads/last-use.ts';
 import { MAX_ENTRY_BYTES } from '../tlog/tile.ts';
 import { canonicalize } from './canonical.ts';
 import {
@@ -22,6 +23,8 @@ export interface SequencerFields {
   readonly seq: number;
   /** Leaf hash of the subject's previous entry, base64url; empty for its first. */
   readonly prev: string;
+  /** Leaf index of the subject's latest key use before this entry, or `NO_USE`. */
+  readonly lastUse?: number | undefined;
   readonly view?: EntryView | undefined;
 }
 
@@ -41,6 +44,8 @@ export interface Entry extends EntryDraft {
   readonly salt: string;
   readonly seq: number;
   readonly prev: string;
+  /** Absent before release 0.6.0. */
+  readonly lastUse?: number | undefined;
   readonly view?: EntryView | undefined;
 }
 
@@ -99,6 +104,11 @@ function count(out: JsonBytes, name: string, value: number): void {
 /** Rounds the duration, because entries hold only integers. */
 function micros(out: JsonBytes, name: string, value: number): void {
   count(out, name, Math.round(value));
+}
+
+function lastUse(out: JsonBytes, name: string, leaf: number | undefined): void {
+  if (leaf === NO_USE) out.ascii(name).ascii('-1');
+  else if (leaf !== undefined) count(out, name, leaf);
 }
 
 function content(out: JsonBytes, name: string, value: DigestedContent): void {
@@ -183,6 +193,7 @@ export function writeEntry(out: JsonBytes, draft: EntryDraft, place: SequencerFi
   if (draft.inputs !== undefined) freeForm(out, ',"inputs":', draft.inputs, BOUNDS.inputs);
   if (draft.key !== undefined) text(out, ',"key":', draft.key, BOUNDS.key);
   text(out, ',"kind":', draft.kind, BOUNDS.short);
+  lastUse(out, ',"lastUse":', place.lastUse);
   if (draft.latencyMicros !== undefined) micros(out, ',"latencyMicros":', draft.latencyMicros);
   count(out, ',"leaf":', place.leaf);
   text(out, ',"operation":', draft.operation, BOUNDS.short);

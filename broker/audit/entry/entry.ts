@@ -1,8 +1,8 @@
 /**
  * Defines audit entries and the interface for appending them. docs/reference/audit-formats.md describes every field.
  *
- * A caller submits a draft. The sequencer adds `v`, `leaf`, `time`, `salt`, `seq` and `prev`, and encodes it as
- * canonical JSON (RFC 8785).
+ * A caller submits a draft. The sequencer adds `v`, `leaf`, `time`, `salt`, `seq`, `prev` and `lastUse`, and encodes
+ * it as canonical JSON (RFC 8785).
  */
 export const ENTRY_VERSION = 1;
 

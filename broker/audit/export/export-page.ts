@@ -9,6 +9,7 @@ import type { Commitment } from '../tlog/heads/commitment.ts';
 import { parseKeyList } from '../tlog/key-list.ts';
 import { ExportError, formatPageToken, parsePageToken } from './page-token.ts';
 import { type Disclosure, PageWriter, textOf } from './page-writer.ts';
+import { sectionEnd } from './section-end.ts';
 
 export interface ExportedLog {
   readonly reader: LogReader;
@@ -46,7 +47,7 @@ export async function exportPage(
 ): Promise<ExportedPage> {
   const { reader } = log;
   const { page, until } =
-    'pageToken' in query ? await resume(log, query.pageToken) : await begin(log, query, signal);
+    'pageToken' in query ? await resume(log, query.pageToken) : await begin(log, query, disclosure, signal);
   const { position } = page;
   if (position.from < position.before) await fill(page, reader, query.subject, disclosure, signal);
   const nextPageToken = position.from < position.before ? formatPageToken(position) : '';
@@ -62,6 +63,7 @@ async function resume({ reader }: ExportedLog, pageToken: string) {
 async function begin(
   { reader, heads }: ExportedLog,
   { subject, since, until: asked }: Period & { subject: string },
+  disclosure: Disclosure,
   signal: AbortSignal | undefined,
 ) {
   // After a clock rollback, the period's entries may lie outside the commitments found by time.
@@ -73,9 +75,11 @@ async function begin(
   const first = await heads.before(since, await outermost(true));
   if ((first?.leaf ?? 0) < reader.prunedBefore)
     throw prunedError(reader.prunedBefore, await heads.atOrAfter(since, reader.prunedBefore - 1));
-  const last =
+  const earliestEnd =
     (asked === undefined ? undefined : await heads.atOrAfter(asked, await outermost(false))) ??
     (await heads.commit());
+  const section = { subject, from: first?.leaf ?? 0, earliestEnd };
+  const last = await sectionEnd(reader.queries({ signal }), heads, section, disclosure);
   const until = asked !== undefined && asked < last.time ? asked : last.time;
   if (since >= until) throw new ExportError('REQUEST_INVALID', `the period must begin before ${until}`);
 
@@ -87,7 +91,7 @@ async function begin(
   const bounds = { from: first && (await boundOf(first)), to: await boundOf(last) };
   // Use a current checkpoint. An older one may be large enough, but its key may have been retired since.
   const { note, treeSize } = await reader.witnessedCheckpoint();
-  const range = { from: first?.leaf ?? 0, before: (bounds.to.proof.head?.leaf ?? -1) + 1 };
+  const range = { from: section.from, before: (bounds.to.proof.head?.leaf ?? -1) + 1 };
   const recent = { policy: [], evidence: [], cited: [] };
   const page = new PageWriter({ treeSize, ...range, offset: 0, recent }, reader.nodes());
 

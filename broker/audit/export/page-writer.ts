@@ -1,5 +1,6 @@
 /** Writes one page of a bundle export: entries with their inclusion proofs, each preceded by its attachments. */
 
+import type { EntryDraft } from '../entry/entry.ts';
 import type { Entry } from '../entry/entry-format.ts';
 import type { LoggedEntry } from '../query/queries.ts';
 import { formatHashes, formatRecord } from '../tlog/bundle/records.ts';
@@ -14,6 +15,8 @@ export interface Disclosure {
   isShown(entry: Entry): boolean;
   /** Returns undefined if the attachment is hidden from the caller or gone. The verifier reports it as missing. */
   attachment(reference: Reference, signal: AbortSignal | undefined): Promise<Uint8Array | undefined>;
+  /** A shown entry of the subject. The export appends it if it finds no other to follow the withheld ones. */
+  readonly closingEntry?: EntryDraft;
 }
 
 /** A page may exceed this by one entry and still fit in a 2 MiB gateway frame. */

@@ -5,6 +5,7 @@ import { SerialWork } from '../../common/serial-work.ts';
 import { equalHashes, HASH_BYTES, leafHash, TlogError } from '../tlog/hash.ts';
 import { readFields } from '../tlog/heads/chains.ts';
 import type { SubjectHead } from '../tlog/heads/heads-map.ts';
+import { lastUseAfter } from '../tlog/heads/last-use.ts';
 import {
   formatSnapshot,
   parseSnapshot,
@@ -56,7 +57,8 @@ export class HeadsHistory {
         const fields = readFields(entries[i]!);
         if (fields === undefined || !equalHashes(leafHash(entries[i]!), hashes[i]!))
           throw new TlogError(`entry ${leaf} is not the one that was logged`);
-        heads.set({ subject: fields.subject, seq: fields.seq, head: base64url(hashes[i]!), leaf });
+        const lastUse = lastUseAfter(fields, leaf);
+        heads.set({ subject: fields.subject, seq: fields.seq, head: base64url(hashes[i]!), leaf, lastUse });
       }
       if (!isSnapshotDue(leaf - saved, heads.subjects)) continue;
       await this.save(leaf, heads.all());

@@ -93,6 +93,14 @@ export class LogHeads {
     return this.#next;
   }
 
+  /** Appends `draft` and a commitment with nothing between them, so that it is its subject's head. @throws AuditError */
+  async commitAfter(draft: EntryDraft): Promise<Commitment> {
+    const { builder, append } = this.#options;
+    await hashInTurns(builder.heads);
+    const [, commitment] = await Promise.all([append(draft), this.#appendCommitment()]);
+    return commitment;
+  }
+
   /** Returns the last commitment dated before `time` and, if `leafIndex` is given, located before that index. */
   before(time: string, leafIndex?: number): Promise<Commitment | undefined> {
     return this.#last({ until: time, before: leafIndex });
@@ -135,10 +143,14 @@ export class LogHeads {
   }
 
   async #commit(): Promise<Commitment> {
-    const { builder, append, reader } = this.#options;
-    await hashInTurns(builder.heads);
-    // Do not await between here and the sequencing of the entry: the map must cover exactly the entries before it.
+    await hashInTurns(this.#options.builder.heads);
     this.#next = undefined;
+    return await this.#appendCommitment();
+  }
+
+  async #appendCommitment(): Promise<Commitment> {
+    const { builder, append, reader } = this.#options;
+    // Do not await between here and the sequencing of the entry: the map must cover exactly the entries before it.
     const { root, subjects } = this.#remember(builder.heads.hash());
     const detail = { root, subjects, intervalMs: this.#intervalMs };
     const { leafIndex } = await append({ ...ENTRY, subject: 'lastmile', decision: 'allow', detail });

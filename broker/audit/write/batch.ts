@@ -5,6 +5,7 @@ import type { Appended, Attempt, AuditError, EntryDraft } from '../entry/entry.t
 import { triedVersion } from '../entry/entry-details.ts';
 import { BOUNDS, boundString, type Entry, type SequencerFields, writeEntry } from '../entry/entry-format.ts';
 import { JsonBytes } from '../entry/json-bytes.ts';
+import { isKeyUse, NO_USE } from '../tlog/heads/last-use.ts';
 import type { SubjectHeads } from '../tlog/heads/subject-heads.ts';
 import { MAX_ENTRY_BYTES } from '../tlog/tile.ts';
 
@@ -95,9 +96,12 @@ export class BatchBuilder {
     const subject = boundString(draft.subject, BOUNDS.subject).toWellFormed();
     const head = this.heads.get(subject);
     const seq = head === undefined ? 0 : head.seq + 1;
+    const prev = head?.head ?? '';
+    // If the latest use is unknown, any entry so far may be one.
+    const lastUse = head?.lastUse ?? head?.leaf ?? NO_USE;
     const time = this.#timeText(timeMs);
     const at = this.#out.length;
-    const written = this.#write(draft, { leaf, time, salt: this.#salt(), seq, prev: head?.head ?? '', view });
+    const written = this.#write(draft, { leaf, time, salt: this.#salt(), seq, prev, lastUse, view });
     const { buffer } = this.#out;
     // The leaf hash covers 0x00 and the entry. Temporarily use the second length byte as that prefix, to avoid a copy.
     buffer[at + 1] = 0;
@@ -105,7 +109,7 @@ export class BatchBuilder {
     buffer.writeUInt16BE(written, at);
 
     this.#nextLeaf = leaf + 1;
-    this.heads.set({ subject, seq, head: leafHash, leaf });
+    this.heads.set({ subject, seq, head: leafHash, leaf, lastUse: isKeyUse(draft) ? leaf : lastUse });
     const { kind, operation, decision } = draft;
     const key = draft.key === undefined ? undefined : boundString(draft.key, BOUNDS.key);
     const use = useRowOf(draft);

@@ -109,6 +109,12 @@ export async function withWorkloadClient<T>(
   );
 }
 
+/** Returns each broker that `--target` or the client profile names. */
+export function workloadTargets(context: CliContext, flags: ConnectionFlags): string[] {
+  const targets = flags.target ?? requireProfileField(readProfile(context, flags, 'target'), 'target');
+  return targets.split(/, */);
+}
+
 /** Selects the hint for a failure. Hints about key use would mislead operators, auditors and approvers. */
 export type CliCallerType = 'workload' | 'operator' | 'operator-as-workload' | 'login';
 

@@ -44,7 +44,12 @@ export function createRouter(
         now: () => enforcement.clock.now(),
       }),
       ...ownApprovalHandlers(approvals, keyUse.callerValidator),
-      GetTrail: ownTrailHandler({ ...trails, callerValidator: keyUse.callerValidator, audit }),
+      GetTrail: ownTrailHandler({
+        ...trails,
+        callerValidator: keyUse.callerValidator,
+        audit,
+        evidence: parts.attesting.evidence,
+      }),
     },
     attestation: parts.attesting.handlers,
     credentials: parts.attesting.credentials,

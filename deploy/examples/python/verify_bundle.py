@@ -9,7 +9,8 @@ docs/reference/bundle-format.md; it builds on RFC 6962 and on c2sp.org's signed-
 and tlog-policy. Get the keys and the witness policy from a trusted source, not from the bundle's sender.
 
 Exit codes: 0 valid; 2 invalid arguments or input file, or a missing tool; 4 the bundle failed verification;
-5 the bundle is valid but incomplete. Withheld policy texts and runtime manifests are only notes.
+5 the bundle is valid but incomplete. Withheld policy texts, runtime manifests and entries that are proven to be no
+key uses are only notes.
 """
 
 import argparse
@@ -429,7 +430,7 @@ def is_in_policy(key, policy):
 
 def check_approval(use, approval, origin, recent):
     """Checks that enough distinct approvers signed a request that matches the use. False if evidence is missing."""
-    if not {"opened", "use", "at", "rule", "authority"} <= set(approval):
+    if not {"opened", "use", "at", "rule", "authority", "policy"} <= set(approval):
         return False
     cited, policy = recent["cited"], recent["policy"].get(approval.get("policy"))
     opened, votes = cited[str(approval["opened"])], [cited[str(leaf)] for leaf in approval["votes"]]
@@ -465,7 +466,34 @@ def check_approval(use, approval, origin, recent):
         met_at = max(seconds_of(act["notBefore"]) * 1000, *(one["detail"]["signature"]["countsFrom"] for one in votes))
         need(approval["at"] >= met_at + act["waitSeconds"] * 1000, "the use came before the end of the waiting period")
     check_act(act, use, approval, origin)
-    return policy is not None
+    if act["content"]["kind"] == "manifest":
+        return check_listed(act, use, approval, recent["evidence"].get(approval["manifest"]))
+    return True
+
+
+def check_listed(act, use, approval, manifest):
+    """Checks that use N signed line N of the approved checksum list. False if the list or the input is missing."""
+    if manifest is None or "input" not in use:
+        return False
+    need(to_url64(sha256(manifest)) == act["content"]["sha256"], "the act says otherwise: list")
+    digest = bytes.fromhex(manifest.split(b"\n")[approval["use"] - 1].partition(b" ")[0].decode())
+    # An entry records a SHA-256 digest as it is, and a longer one by its SHA-256.
+    logged = to_url64(digest if len(digest) == 32 else sha256(digest))
+    length = use["input"]["bytes"] if use["input"]["kind"] == "digest" else 32
+    need((len(digest), logged) == (length, use["input"]["sha256"]), "the approved list has another file")
+    return True
+
+
+def approved_context(act, use):
+    """Returns the use's context as approvers sign it, with an encryption context as part of the artefact."""
+    context, pairs = dict(members(use.get("callerContext"))), members(use.get("inputs")).get("encryption")
+    if pairs is not None:
+        text = json.dumps(pairs, separators=(",", ":"), ensure_ascii=False)
+        context["artefact"] = context.get("artefact", "") + "\nencryption context: " + text
+    # A bound grant that names no tool covers every tool.
+    if act["content"]["kind"] == "any" and "bound" in act and "tool" not in members(act.get("context")):
+        context.pop("tool", None)
+    return context
 
 
 def check_act(act, use, approval, origin):
@@ -483,7 +511,7 @@ def check_act(act, use, approval, origin):
         if use["kind"] == "key-use":
             done.update(algorithm=use.get("algorithm", ""), version=use["inputs"].get("pinned", 0))
         need(approval["content"] == content["sha256"], "the act says otherwise: content")
-        if act["operation"] == "sign" and "input" in use:
+        if act["operation"] == "sign" and "input" in use and content["kind"] != "manifest":
             signed = use["input"]["sha256"]
             of_digest = to_url64(sha256(from_url64(signed))) if content["kind"] == "not-shown" else None
             need(content["sha256"] in (signed, of_digest), "the act says otherwise: content")
@@ -491,11 +519,13 @@ def check_act(act, use, approval, origin):
         need(act[name] == value, f"the act says otherwise: {name}")
     acted_for = [members(members(one).get("onBehalfOf")).get("subject") for one in (act, use.get("attested"))]
     need(acted_for[0] == acted_for[1], "the act says otherwise: onBehalfOf")
-    need(act.get("context") == use.get("callerContext"), "the act says otherwise: context")
+    need(members(act.get("context")) == approved_context(act, use), "the act says otherwise: context")
     need(1 <= approval["use"] <= act["uses"], "the act says otherwise: uses")
     at, doubt = approval["at"] / 1000, approval.get("doubt", 0) / 1000
     need(seconds_of(act["notBefore"]) <= at + doubt < seconds_of(act["notAfter"]), "the act is of another time")
-    need(abs(seconds_of(use["time"]) - at) <= 15 * 60 + doubt, "the entry is of another time than the use")
+    # A retry with the same idempotency key can run again for a day, under the first try's use of the approval.
+    delay = 25 * 3600 if "request" in use else 15 * 60
+    need(abs(seconds_of(use["time"]) - at) <= delay + doubt, "the entry is of another time than the use")
 
 
 def approval_of(entry):
@@ -509,6 +539,7 @@ def references(entry):
     pieces = [*attested.get("evidence", []), members(attested.get("onBehalfOf")).get("evidence")]
     digests = [("policy", one.get("policy")) for one in (entry, approval)]
     digests += [("evidence", members(piece).get("digest")) for piece in pieces]
+    digests.append(("evidence", approval.get("manifest")))
     leaves = [("approval", leaf) for leaf in (approval.get("opened"), *approval.get("votes", []))]
     leaves.append(("software", entry.get("generation")))
     yield from ((what, name, what) for what, name in digests if name)
@@ -599,6 +630,7 @@ class Section:
     def __init__(self, records, claim, origin, tree):
         self.records, self.claim, self.origin, self.tree = records, claim, origin, tree
         self.head, self.unclaimed, self.recent = NO_HEAD, set(), {kind: {} for kind in REMEMBERED}
+        self.before_withheld = None
         self.report = dict.fromkeys(["inPeriod", "outsidePeriod", "withheld", "approved"], 0)
         self.report["lacking"] = dict.fromkeys(["policy", "evidence", "approval", "software"], 0)
 
@@ -631,7 +663,7 @@ class Section:
             with part(kind):
                 digest = ("sha256:" if kind == "policy" else "") + sha256(from64(content)).hex()
                 need(name == digest, f"the {kind} does not have the digest that it is named by")
-            self.attach(kind, name, from64(content) if kind == "policy" else None)
+            self.attach(kind, name, from64(content))
         elif kind == "cited":
             entry, _ = self.tree.entry(*self.records.take(kind))
             self.attach(kind, str(entry["leaf"]), entry)
@@ -639,6 +671,7 @@ class Section:
             leaf, proof, digest = self.records.take(kind)
             with part("inclusion"):
                 leaf = self.tree.prove(leaf, proof, from64(digest))
+            self.before_withheld = self.before_withheld or self.head
             self.advance(leaf, from64(digest))
             self.report["withheld"] += 1
         else:
@@ -662,9 +695,19 @@ class Section:
         need(leaf > self.head[2], f"entry {leaf} is out of order")
         self.head = self.head[0] + 1, to_url64(digest), leaf
 
+    def count(self, name, more=1):
+        self.report[name] = self.report.get(name, 0) + more
+
+    def end_withheld_run(self, last_use):
+        """Compares with the head before the run, because a forger can choose the run's own leaf indexes."""
+        before, self.before_withheld = self.before_withheld, None
+        if before and type(last_use) is int and -1 <= last_use <= before[2]:
+            self.count("withheldNonUses", self.head[0] - before[0])
+
     def add_entry(self, entry, digest):
         due = self.claim["subject"], self.head[0] + 1, self.head[1]
         need((entry["subject"], entry["seq"], entry["prev"]) == due, f"entry {entry['leaf']} is not the chain's next")
+        self.end_withheld_run(entry.get("lastUse"))
         self.advance(entry["leaf"], digest)
         lacking, approval = set(), approval_of(entry)
         for kind, name, what in references(entry):
@@ -676,9 +719,9 @@ class Section:
             with part("approval"):
                 is_whole = check_approval(entry, approval, self.origin, self.recent)
             if is_whole:
-                self.report["approved"] += 1
+                self.count("approved" if approval["policy"] in self.recent["policy"] else "approvedWithoutPolicy")
                 if self.recent["cited"][str(approval["opened"])]["operation"] == "Approvals.CopyRequest":
-                    self.report["askedElsewhere"] = self.report.get("askedElsewhere", 0) + 1
+                    self.count("askedElsewhere")
             else:
                 lacking.add("approval")
         for what in lacking:
@@ -755,11 +798,13 @@ def verify(file, verifier_keys="", origins_keys="", witness_policy="quorum none"
 
 # What a bundle may withhold, with its name in the report and what could not be checked without it.
 ACTIVITY = {
-    "content": ("content", "only their number is proven"),
+    "content": ("content", "only their number is proven, and they may include key uses"),
     "evidence": ("evidence", "it was not compared with its digest"),
     "approval": ("complete approval", "who approved was not checked"),
 }
 BACKGROUND = {
+    "non-use": ("content", "the log proves that no key use is among them"),
+    "enrolment": ("voters' policy", "the votes are validly signed, but who was enrolled was not checked"),
     "policy": ("policy text", "the bundle names the rules, but cannot show what they allowed"),
     "software": ("runtime manifest", "the bundle cannot show which software and configuration the broker ran"),
 }
@@ -767,7 +812,8 @@ BACKGROUND = {
 
 def withheld(report, kinds, verb=""):
     for log in report["logs"]:
-        counts = {"content": log["withheld"], **log["lacking"]}
+        counts = {"non-use": log.get("withheldNonUses", 0), "enrolment": log.get("approvedWithoutPolicy", 0)}
+        counts.update(log["lacking"], content=log["withheld"] - counts["non-use"])
         for kind, (name, consequence) in kinds.items():
             if counts[kind]:
                 yield f"the {name} of {counts[kind]} of the entries of {log['origin']}{verb}: {consequence}"

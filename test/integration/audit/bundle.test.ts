@@ -123,7 +123,7 @@ it('audit bundle commands reject a missing verifier key, inapplicable options, a
 it('`audit mine` shows a workload its own key uses, only counts its other entries, and refuses a frozen workload', async () => {
   const { code, out } = await type('audit mine --as payments --verifier-key @log.vkey --out mine');
   expect(code).toBe(0);
-  expect(out).toMatch(/treasury\/moves.*payments\/jwt.*withheld: +5 entries.*proves: .* exactly/s);
+  expect(out).toMatch(/treasury\/moves.*payments\/jwt.*withheld: +4 entries.*proves: .* exactly/s);
   expect(out).toMatch(/does not prove: .*no withheld entry is a key use.*audit monitor/s);
   for (const absent of ['billing/secret', people.spiffeId])
     expect(await readFile(path('mine'), 'utf8')).not.toContain(absent);

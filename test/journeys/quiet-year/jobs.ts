@@ -9,7 +9,7 @@ import type { Deployment } from './deployment.ts';
 const PAGE = readFileSync(new URL('../../../docs/guides/scheduled-jobs.md', import.meta.url), 'utf8');
 /** A job can need several steps: a gap is accepted, and then avoided. */
 const MAX_ROUNDS = 3;
-const ADVISED_OPTION = /\b(?:use|add) (--since|--from|--accept-withheld)( \S+Z)?/;
+const ADVISED_OPTION = /\b(?:use|add) (--since|--from)( \S+Z)?/;
 const NEW_BASELINE = 'audit posture --out';
 
 function jobsUnder(heading: string): string[] {

@@ -13,11 +13,12 @@ import { QUESTIONS } from './questions.ts';
 import { REPAIRS } from './repair.ts';
 import { APPROVALS, BUDGETS } from './spending.ts';
 import { REPLACEMENTS, TOKENS } from './tokens.ts';
+import { TRAILS } from './trail.ts';
 import { WAITS } from './waits.ts';
 
 /** The groups, by the share of runs that include each. */
 export const GROUPS: readonly (readonly [share: number, groups: Record<string, Actions>])[] = [
-  [1, { TIME, QUESTIONS, REPAIRS }],
+  [1, { TIME, QUESTIONS, TRAILS, REPAIRS }],
   [0.55, { DATA, SIGNING: { ...SIGNING, ...JWTS }, BUDGETS, RETIREMENT }],
   [0.4, { RESTARTS, MAINTENANCE, DATABASE }],
   [0.3, { APPROVALS, LIFECYCLE, ROTATIONS, ACCESS, WAITS }],

@@ -1,12 +1,11 @@
 /** Implements Audit.Export: this broker's section of a bundle, with the attachments that the caller may see. */
 
 import { compileScope } from '../../../../policy/rule/scope.ts';
-import { AuditError } from '../../../audit/entry/entry.ts';
 import { parseEntry } from '../../../audit/entry/entry-format.ts';
+import { readEvidence, unlessGone } from '../../../audit/export/attachments.ts';
 import type { Disclosure } from '../../../audit/export/page-writer.ts';
 import type { LogReader } from '../../../audit/reader/log-reader.ts';
-import { PrunedError } from '../../../audit/tlog/published.ts';
-import { EVIDENCE_ENTRY, type EvidenceStore } from '../../../audit/write/evidence-store.ts';
+import type { EvidenceStore } from '../../../audit/write/evidence-store.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import { parseTrailRequest, type TrailSource, trailPage, trailReadDetail } from '../../wire/trail-page.ts';
 import { requireExactNames } from '../filter-values.ts';
@@ -67,14 +66,8 @@ function disclosureTo(permission: Permission, services: ExportServices): Disclos
     async evidence(digest: string, signal: AbortSignal | undefined) {
       const decision = decide('Audit.GetEvidence');
       if (decision.effect !== 'allow') return undefined;
-      const filter = {
-        ...EVIDENCE_ENTRY,
-        credential: digest,
-        limit: 1,
-        isVisible: compileScope(decision.scope),
-      };
-      const [kept] = await reader.query(filter, signal);
-      return kept && (await services.evidence.read(kept.entry));
+      const sources = { reader, evidence: services.evidence };
+      return await readEvidence(sources, digest, compileScope(decision.scope), signal);
     },
     async cited(leaf: string) {
       const bytes = await reader.getEntry(Number(leaf));
@@ -83,11 +76,6 @@ function disclosureTo(permission: Permission, services: ExportServices): Disclos
   };
   return {
     isShown: () => true,
-    attachment: ({ type, name }, signal) =>
-      readers[type](name, signal).catch((error: unknown) => {
-        // An erased or pruned attachment must not block the export.
-        if (error instanceof AuditError || error instanceof PrunedError) return undefined;
-        throw error;
-      }),
+    attachment: ({ type, name }, signal) => unlessGone(readers[type](name, signal)),
   };
 }

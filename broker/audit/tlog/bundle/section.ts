@@ -4,6 +4,7 @@ import type { TreeHead } from '../checkpoint.ts';
 import { decodeBase64, HASH_BYTES, leafHash, parseCount } from '../hash.ts';
 import { commitmentOf } from '../heads/commitment.ts';
 import { type HeadProof, verifyHeadProof } from '../heads/heads-map.ts';
+import { isLastUse } from '../heads/last-use.ts';
 import { Attachments } from './attachments.ts';
 import {
   BundleError,
@@ -22,16 +23,18 @@ export interface BundledEntry {
   readonly entry: EntryJson;
 }
 
+/** How much of an approval could be checked. Only the policy text shows who was enrolled, and the rule's quorum. */
+export type ApprovalCheck = 'complete' | 'without-policy' | 'incomplete';
+
 export interface EntryChecks {
   /**
    * Checks a key use against the approval that it cites. Called only if all of the approval's entries are present.
-   * @returns false if part of it could not be compared
    * @throws BundleError if the approval does not cover the use
    */
   checkApproval(
     use: BundledEntry,
     attachments: Pick<Attachments, 'cited' | 'policy' | 'evidence'>,
-  ): Promise<boolean>;
+  ): Promise<ApprovalCheck>;
   /** Called once an entry in the period is proven included. Completeness is known only at the section's end. */
   onEntry?(entry: BundledEntry): void;
 }
@@ -42,7 +45,11 @@ interface SectionCounts {
   outsidePeriod: number;
   /** Entries present only as a leaf hash. */
   withheld: number;
+  /** Withheld entries that the next shown entry proves to be no key uses. Absent if 0. */
+  withheldNonUses?: number;
   approved: number;
+  /** Further entries whose votes verify, but whose policy text is withheld. Absent if 0. */
+  approvedWithoutPolicy?: number;
   /** Approved entries whose approval was requested at another broker. Absent if 0. */
   askedElsewhere?: number;
   /** Approved entries in the original record format, which has fewer details. Absent if 0. */
@@ -83,6 +90,8 @@ export class Section {
     lacking: { policy: 0, evidence: 0, approval: 0, software: 0 },
   };
   #head = NO_HEAD;
+  /** The head before the current run of withheld entries, if there is a run. */
+  #beforeWithheld: Head | undefined;
   #provenSince = '';
 
   /** @param tree the tree head of a verified checkpoint */
@@ -155,14 +164,14 @@ export class Section {
         'chain',
         `entry ${leafIndex} does not follow the one before it: entries are missing or out of order`,
       );
+    this.#endWithheldRun(entry);
     this.#advance(leafIndex, hash);
 
     const bundled = { origin: this.#origin, leafIndex, entry };
     const lacking = this.#attachments.claim(entry);
     for (const what of lacking) counts.lacking[what]++;
     if (approvalOf(entry) !== undefined && !lacking.includes('approval')) {
-      if (await this.#checks.checkApproval(bundled, this.#attachments)) this.#countApproved(entry);
-      else counts.lacking.approval++;
+      this.#countApproval(entry, await this.#checks.checkApproval(bundled, this.#attachments));
     }
     const time = String(entry['time']);
     if (time < from || time >= to) counts.outsidePeriod++;
@@ -172,9 +181,23 @@ export class Section {
     }
   }
 
-  #countApproved(entry: EntryJson): void {
+  #endWithheldRun({ lastUse }: EntryJson): void {
+    const before = this.#beforeWithheld;
+    this.#beforeWithheld = undefined;
+    if (before === undefined) return;
+    // Do not compare with the run's own leaf indexes: a forger can replace all but the last with other subjects' leaves.
+    if (!isLastUse(lastUse) || lastUse > before.leaf) return;
+    this.#counts.withheldNonUses = (this.#counts.withheldNonUses ?? 0) + this.#head.seq - before.seq;
+  }
+
+  #countApproval(entry: EntryJson, check: ApprovalCheck): void {
     const counts = this.#counts;
-    counts.approved++;
+    if (check === 'incomplete') {
+      counts.lacking.approval++;
+      return;
+    }
+    if (check === 'complete') counts.approved++;
+    else counts.approvedWithoutPolicy = (counts.approvedWithoutPolicy ?? 0) + 1;
     if (Array.isArray(approvalOf(entry)?.['signatures']))
       counts.legacyApproved = (counts.legacyApproved ?? 0) + 1;
     const opened = this.#attachments.cited(Number(approvalOf(entry)?.['opened']));
@@ -184,6 +207,7 @@ export class Section {
 
   #addWithheld([leaf = '', proof = '', encoded = '']: readonly string[]): void {
     const hash = checkBundlePart('inclusion', () => decodeBase64(encoded));
+    this.#beforeWithheld ??= this.#head;
     this.#advance(this.#prove(leaf, proof, hash), hash);
     this.#counts.withheld++;
   }

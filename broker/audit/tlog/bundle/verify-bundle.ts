@@ -33,7 +33,7 @@ export interface BundledLog extends Omit<SignedTree, 'rootHash'>, SectionReport 
 }
 
 /**
- * A bundle whose contents all verified. It is `incomplete` if it lacks a log, an entry's content, evidence or an
+ * A bundle whose contents all verified. It is `incomplete` if it lacks a log, a possible key use, evidence or an
  * approval. It need not have policy texts or runtime manifests, which a workload's owner may not read.
  */
 export interface ProvenBundle extends Claim {
@@ -104,9 +104,14 @@ async function verifyRecords(
   return { verdict: isWhole ? 'sound' : 'incomplete', ...claim, logs, origins };
 }
 
-/** True if the section withholds what the subject did, or the evidence or approvals with which it did so. */
-export function withholdsActivity({ withheld, lacking }: SectionReport): boolean {
-  return withheld > 0 || lacking.evidence > 0 || lacking.approval > 0;
+/** True if the section may withhold a key use, or withholds evidence or approvals. */
+export function withholdsActivity(section: SectionReport): boolean {
+  return possibleUses(section) > 0 || section.lacking.evidence > 0 || section.lacking.approval > 0;
+}
+
+/** Returns the number of withheld entries that may be key uses. */
+export function possibleUses({ withheld, withheldNonUses = 0 }: SectionReport): number {
+  return withheld - withheldNonUses;
 }
 
 async function readClaim(records: RecordReader): Promise<Claim> {

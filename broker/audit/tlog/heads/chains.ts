@@ -1,9 +1,10 @@
-/** Verifies each subject's hash chain: sequence numbers, `prev` hashes, and the heads in `log.heads`. */
+/** Verifies each subject's hash chain: sequence numbers, `prev` hashes, `lastUse`, and the heads in `log.heads`. */
 
 import type { Findings } from '../findings.ts';
 import { isCount, TlogError } from '../hash.ts';
 import { type Commitment, commitmentOf, HEADS_OPERATION } from './commitment.ts';
 import type { SubjectHead } from './heads-map.ts';
+import { isLastUse, lastUseAfter, NO_USE } from './last-use.ts';
 import { parseSnapshot } from './snapshot.ts';
 import { SubjectHeads } from './subject-heads.ts';
 
@@ -15,6 +16,7 @@ interface EntryFields {
   readonly time: string;
   readonly kind?: unknown;
   readonly operation?: unknown;
+  readonly lastUse?: unknown;
 }
 
 /** JSON-serializable. */
@@ -82,7 +84,11 @@ export class Chains {
     const isNext = seq === due || !mayHaveMissed;
     if (isNext ? prev !== (head?.head ?? '') : prev === '')
       findings.add('chain', `the entry is not linked to the previous entry of ${subject}`, leafIndex);
-    this.#heads.set({ subject: head?.subject ?? subject, seq, head: hash, leaf: leafIndex });
+    if (prev === head?.head && hidesUse(entry, head)) {
+      findings.add('chain', `the entry's lastUse hides a key use of ${subject}`, leafIndex);
+    }
+    const lastUse = lastUseAfter(entry, leafIndex);
+    this.#heads.set({ subject: head?.subject ?? subject, seq, head: hash, leaf: leafIndex, lastUse });
   }
 
   #checkCommitment(entry: EntryFields, leafIndex: number, findings: Findings): void {
@@ -109,6 +115,11 @@ export class Chains {
       findings.add('heads', error.message, leafIndex);
     }
   }
+}
+
+/** A higher or absent `lastUse`, as after a rollback, only proves less. */
+function hidesUse({ lastUse }: EntryFields, previous: SubjectHead): boolean {
+  return isLastUse(lastUse) && lastUse < (previous.lastUse ?? NO_USE);
 }
 
 /** Returns the whole parsed entry, or undefined if it is not a version 1 entry. */

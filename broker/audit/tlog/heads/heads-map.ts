@@ -13,6 +13,8 @@ interface Head {
 
 export interface SubjectHead extends Head {
   readonly subject: string;
+  /** The `lastUse` of its next entry. The map does not hash it, and snapshots from before 0.6.0 lack it. */
+  readonly lastUse?: number | undefined;
 }
 
 /** A JSON-serializable proof with base64url hashes. Without `head`, it proves that the subject has no entries. */

@@ -3,6 +3,7 @@
 import { createHash, hash } from 'node:crypto';
 import { isCount, TlogError } from '../hash.ts';
 import { isBase64urlHash, type SubjectHead } from './heads-map.ts';
+import { isLastUse } from './last-use.ts';
 
 /** The log's snapshot directory. Each file is named by its tree size, in decimal. */
 export const SNAPSHOTS = 'heads';
@@ -24,9 +25,7 @@ export function* formatSnapshot(size: number, heads: readonly SubjectHead[]): Ge
   const checksum = createHash('sha256').update(headerOf(size));
   yield Buffer.from(headerOf(size));
   for (let at = 0; at < heads.length; at += HEADS_PER_LINE) {
-    const rows = heads
-      .slice(at, at + HEADS_PER_LINE)
-      .map(({ subject, seq, head, leaf }) => [subject, seq, head, leaf]);
+    const rows = heads.slice(at, at + HEADS_PER_LINE).map(rowOf);
     const line = Buffer.from(`${JSON.stringify(rows)}\n`);
     checksum.update(line);
     yield line;
@@ -45,15 +44,22 @@ export function* parseSnapshot(size: number, file: Uint8Array): Generator<Subjec
   let entries = 0;
   while (at < body.length) {
     const end = bytes.indexOf('\n', at);
-    yield rowsIn(bytes.toString('utf8', at, end), damaged).map(([subject, seq, head, leaf]) => {
+    yield rowsIn(bytes.toString('utf8', at, end), damaged).map(([subject, seq, head, leaf, lastUse]) => {
       if (typeof subject !== 'string' || !subject.isWellFormed()) throw damaged;
       if (!isCount(seq) || !isBase64urlHash(head) || !isCount(leaf) || leaf >= size) throw damaged;
       entries += seq + 1;
-      return { subject, seq, head, leaf };
+      if (lastUse === undefined) return { subject, seq, head, leaf };
+      if (!isLastUse(lastUse) || lastUse > leaf) throw damaged;
+      return { subject, seq, head, leaf, lastUse };
     });
     at = end + 1;
   }
   if (entries !== size) throw damaged;
+}
+
+/** Release 0.5.0 ignores the fifth column. */
+function rowOf({ subject, seq, head, leaf, lastUse }: SubjectHead): (string | number)[] {
+  return lastUse === undefined ? [subject, seq, head, leaf] : [subject, seq, head, leaf, lastUse];
 }
 
 function headerOf(size: number): string {

@@ -81,6 +81,18 @@ describe('verifyLog', () => {
     files = writeLog(600);
   });
 
+  it("reports an entry whose lastUse hides its subject's key use", async () => {
+    const use = { kind: 'key-use', decision: 'allow' };
+    const claiming = (lastUse: number | undefined) =>
+      writeLog(7, (fields) => ({
+        ...fields,
+        lastUse: -1,
+        ...{ 0: use, 3: { lastUse: 0 }, 6: { lastUse } }[fields.leaf],
+      }));
+    for (const lastUse of [0, 3, undefined]) expect(await problems(claiming(lastUse))).toEqual([]);
+    expect(await problems(claiming(-1))).toEqual(["the entry's lastUse hides a key use of w0"]);
+  });
+
   it('accepts an intact log and notes that it is unwitnessed', async () => {
     const report = await verifyLog({ read: async (path) => files.get(path), verifierKeys });
     expect(report).toMatchObject({

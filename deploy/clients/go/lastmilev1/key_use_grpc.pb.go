@@ -85,8 +85,8 @@ type KeyUseClient interface {
 	// Returns an inclusion proof (C2SP tlog-proof) for one of the caller's own key uses. Refusals have no receipt. For a
 	// use on behalf of a subject, the caller must be acting for that subject.
 	GetReceipt(ctx context.Context, in *GetReceiptRequest, opts ...grpc.CallOption) (*GetReceiptResponse, error)
-	// Returns the caller's own audit entries for a period, with a completeness proof. Refusals and failures appear only
-	// as leaf hashes.
+	// Returns the caller's own audit entries for a period, with a completeness proof. Refusals and failed decryptions
+	// appear only as leaf hashes.
 	GetTrail(ctx context.Context, in *GetTrailRequest, opts ...grpc.CallOption) (*GetTrailResponse, error)
 	// Builds and signs a JWT (RFC 7519) in JWS compact serialization. The broker sets the header, `iat`, `exp` and `jti`.
 	// This and the next two methods are typed signing: the broker builds the document, so rules can inspect its contents.
@@ -396,8 +396,8 @@ type KeyUseServer interface {
 	// Returns an inclusion proof (C2SP tlog-proof) for one of the caller's own key uses. Refusals have no receipt. For a
 	// use on behalf of a subject, the caller must be acting for that subject.
 	GetReceipt(context.Context, *GetReceiptRequest) (*GetReceiptResponse, error)
-	// Returns the caller's own audit entries for a period, with a completeness proof. Refusals and failures appear only
-	// as leaf hashes.
+	// Returns the caller's own audit entries for a period, with a completeness proof. Refusals and failed decryptions
+	// appear only as leaf hashes.
 	GetTrail(context.Context, *GetTrailRequest) (*GetTrailResponse, error)
 	// Builds and signs a JWT (RFC 7519) in JWS compact serialization. The broker sets the header, `iat`, `exp` and `jti`.
 	// This and the next two methods are typed signing: the broker builds the document, so rules can inspect its contents.

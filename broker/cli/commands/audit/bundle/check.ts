@@ -28,7 +28,8 @@ export function checkBundle(
     checkApproval: async (use, attachments) => {
       const approval = await verifiedApproval(use, attachments);
       approvals.set(use, approval);
-      return approval !== undefined;
+      if (approval === undefined) return 'incomplete';
+      return approval.untold.length === 0 ? 'complete' : 'without-policy';
     },
     onEntry: (entry) => onEntry?.(entry, approvals.get(entry)),
   });
@@ -61,7 +62,9 @@ export function gapsOfBundle(
     .concat(lost);
 }
 
-/** Returns undefined unless every check could be run. @throws BundleError if one fails */
+const NEEDS_POLICY = 'who was enrolled then';
+
+/** Returns undefined if a check could not be run, except for want of the policy text. @throws BundleError if one fails */
 async function verifiedApproval(
   use: BundledEntry,
   attachments: Parameters<EntryChecks['checkApproval']>[1],
@@ -77,11 +80,12 @@ async function verifiedApproval(
   const problem = vote === undefined ? checked.problems[0] : `the vote of ${vote.approver} ${vote.problem}`;
   if (problem !== undefined)
     throw new BundleError('approval', `entry ${use.leafIndex} is not covered by its approval: ${problem}`);
-  // A legacy record passes without its policy text, so removing the text could hide a voter who was not enrolled.
   const cited = citedApproval(use.entry);
   const policy = cited && countingPolicy(cited, use.entry);
-  if (policy !== undefined && attachments.policy(policy) === undefined) return undefined;
-  return checked.untold.length === 0 ? checked : undefined;
+  const isPolicyWithheld = policy !== undefined && attachments.policy(policy) === undefined;
+  if (!isPolicyWithheld) return checked.untold.length === 0 ? checked : undefined;
+  // This excludes a legacy record, which without its policy does not even show how many votes it needed.
+  return checked.untold.join() === NEEDS_POLICY ? checked : undefined;
 }
 
 interface ActivityRow {

@@ -33,6 +33,12 @@ export function bundlePath(text: string): string {
   return text;
 }
 
+/** @throws CliError with exit code 2 */
+export function requireOrderedPeriod(from: string, to: string | undefined): void {
+  if (to !== undefined && from >= to)
+    throw new CliError(EXIT.usage, `--from ${from} is not before --to ${to}`);
+}
+
 /**
  * The period ends at `to` or at the earliest current time among `brokers` (at least one), whichever is first.
  * @throws CliError with exit code 2 for an empty period or a duplicate log, or 5 if a broker shortens the period
@@ -42,8 +48,7 @@ export async function fetchBundle(
   { subject, from, to, now = 0 }: BundleRequest,
   origins?: string,
 ): Promise<FetchedBundle> {
-  if (to !== undefined && from >= to)
-    throw new CliError(EXIT.usage, `--from ${from} is not before --to ${to}`);
+  requireOrderedPeriod(from, to);
   const firsts = await Promise.all(brokers.map((ask) => ask({ since: from, until: to ?? '' })));
   if (new Set(firsts.map(({ origin }) => origin)).size < firsts.length)
     throw new CliError(

@@ -1,7 +1,11 @@
-import { afterAll, expect, it } from 'vitest';
+import { writeFileSync } from 'node:fs';
+import { afterAll, expect, it, onTestFinished } from 'vitest';
 import { CommandLine } from '../../../../../test/fakes/command-line.ts';
 import { ExportingLog, minute } from '../../../../../test/fakes/exporting-log.ts';
+import { makeLogSigner } from '../../../../../test/fakes/log-signer.ts';
 import { SETTLE } from '../../../../../test/fakes/quorum-policy.ts';
+import { signNote } from '../../../../audit/publish/signers.ts';
+import { formatOriginList } from '../../../../audit/tlog/heads/origins.ts';
 
 const shell = await CommandLine.start();
 afterAll(() => shell.stop());
@@ -61,3 +65,47 @@ it.each([
     }
   },
 );
+
+it('`audit mine` reads each target once, and exits 5 if a broker or a listed log is missing', async () => {
+  await using a = await ExportingLog.open('log.example.org/a');
+  await using b = await ExportingLog.open('log.example.org/b');
+  const peer = await shell.startPeer();
+  onTestFinished(() => peer.stop());
+  for (const [at, log] of [a, a, b, b, a].entries()) {
+    log.now = minute(at);
+    await log.use();
+  }
+  for (const [broker, log] of [
+    [shell.broker, a],
+    [peer, b],
+  ]) {
+    log.now = minute(60);
+    broker.answers.set('GetTrail', ({ since, until }) => log.asBroker()({ since, until }));
+  }
+  const lister = makeLogSigner('example.org/origins');
+  const logs = [a, b].map(({ log, signer }) => ({ origin: log.origin, ...signer }));
+  writeFileSync(
+    shell.path('origins'),
+    await signNote(formatOriginList({ issued: minute(0), expires: minute(99), logs }), [lister]),
+  );
+  const run = (line: string) => shell.run(line.split(' '));
+  const mine = `audit mine --as payments --from ${minute(0)} --to ${minute(60)} --out own.bundle --json`;
+  const key = `--origins-key ${lister.verifierKey}`;
+  const own = `--target ${shell.broker.target}`;
+
+  const all = await run(`${mine} ${own},${peer.target},${peer.target} --origins origins ${key} --limit 2`);
+  expect(all.code, all.err).toBe(0);
+  expect(JSON.parse(all.out)).toMatchObject({
+    total: 5,
+    entries: [{ entry: { time: minute(4) } }, { entry: { time: minute(3) } }],
+  });
+  expect((await run(`audit verify own.bundle ${key}`)).code).toBe(0);
+
+  expect((await run(`${mine} ${own} --origins origins ${key}`)).code).toBe(5);
+  expect((await run(`audit verify own.bundle ${key}`)).code).toBe(5);
+
+  peer.answers.clear();
+  const partial = await run(`${mine} ${own},${peer.target} --verifier-key ${a.signer.verifierKey}`);
+  expect(partial).toMatchObject({ code: 5, err: expect.stringContaining(`${peer.target} was not read`) });
+  expect(JSON.parse(partial.out)).toMatchObject({ total: 3, verdict: 'incomplete' });
+});

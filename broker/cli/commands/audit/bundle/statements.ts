@@ -1,7 +1,11 @@
 /** Builds the `proves`, `lacks`, `notes` and `does not prove` statements for a verified audit bundle. */
 
 import type { Gap } from '../../../../audit/history/verdict.ts';
-import type { BundledLog, ProvenBundle } from '../../../../audit/tlog/bundle/verify-bundle.ts';
+import {
+  type BundledLog,
+  type ProvenBundle,
+  possibleUses,
+} from '../../../../audit/tlog/bundle/verify-bundle.ts';
 import { commandName } from '../../../../common/command-hint.ts';
 import { formatEntryCount, withheldStatements } from './withheld.ts';
 
@@ -29,8 +33,7 @@ export function statementsOf(
   if (origins === undefined)
     doesNotProve.push('that there is no other broker: that requires a list of origins and --origins-key');
   else {
-    lacks.push(...origins.missing.map((origin) => `the log ${origin}, which the list of origins names`));
-    if (origins.expires < to) lacks.push(`a list of origins for the time after ${origins.expires}`);
+    lacks.push(...lacksOfOrigins({ origins, to }));
     if (lacks.length === 0)
       proves.push(`all brokers are included, according to the list of origins issued at ${origins.issued}`);
     if (origins.issued < to) doesNotProve.push(`that no broker was added after ${origins.issued}`);
@@ -72,21 +75,29 @@ export function statementsOf(
   return { proves, lacks, notes: withheld.notes, doesNotProve };
 }
 
-/** Returns the statements for `audit mine`, whose bundle covers one broker and has no attachments. */
+export function lacksOfOrigins({ origins, to }: Pick<ProvenBundle, 'origins' | 'to'>): string[] {
+  if (origins === undefined) return [];
+  const lacks = origins.missing.map((origin) => `the log ${origin}, which the list of origins names`);
+  if (origins.expires < to) lacks.push(`a list of origins for the time after ${origins.expires}`);
+  return lacks;
+}
+
+/** Returns the statements for `audit mine`. */
 export function ownStatements(
   { logs }: ProvenBundle,
   isKeyFromBroker: boolean,
   acceptsWithheld: boolean,
 ): Statements {
   const { proves, doesNotProve } = logStatements(logs, isKeyFromBroker);
-  if (logs.some(({ withheld }) => withheld > 0))
+  if (logs.some((log) => possibleUses(log) > 0)) {
     doesNotProve.push(
-      'that no withheld entry is a key use: uses for another subject or after a failed attempt are also withheld',
+      'that no withheld entry is a key use: uses for another subject are withheld, and entries from before release 0.6.0 lack the proof',
     );
+  }
   return {
     proves,
     ...withheldStatements(logs, acceptsWithheld),
-    doesNotProve: [...doesNotProve, NEEDS_MONITOR, 'anything about other brokers: query each with --target'],
+    doesNotProve: [...doesNotProve, NEEDS_MONITOR, 'anything about other brokers: name them all in --target'],
   };
 }
 

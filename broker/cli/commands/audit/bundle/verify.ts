@@ -32,7 +32,8 @@ export async function readBundleTrust(context: CliContext, flags: BundleFlags): 
   };
 }
 
-const hasKeys = (trust: BundleTrust): boolean => (trust.verifierKeys ?? trust.originsKeys) !== undefined;
+export const hasKeys = (trust: BundleTrust): boolean =>
+  (trust.verifierKeys ?? trust.originsKeys) !== undefined;
 
 export async function verifyBundleCommand(
   context: CliContext,

@@ -4,6 +4,7 @@ import { Option } from 'commander';
 import {
   type BundledLog,
   type ProvenBundle,
+  possibleUses,
   withholdsActivity,
 } from '../../../../audit/tlog/bundle/verify-bundle.ts';
 import { CliError, EXIT } from '../../../../common/errors/cli-error.ts';
@@ -15,7 +16,7 @@ export interface WithheldFlags {
 export function acceptWithheldOption(): Option {
   return new Option(
     '--accept-withheld',
-    'report withheld entries, evidence and approvals as notes, instead of exiting with 5',
+    'report withheld key uses, evidence and approvals as notes, instead of exiting with 5',
   );
 }
 
@@ -31,11 +32,21 @@ export function withheldStatements(
     return count === 0 ? [] : [`${what} of ${formatEntryCount(count)}${consequence}`];
   };
   const activity = [
-    ...statement('the content', (log) => log.withheld, ': only their number is proven'),
+    ...statement('the content', possibleUses, ': only their number is proven, and they may include key uses'),
     ...statement('the evidence', (log) => log.lacking.evidence, ': it was not compared with its digest'),
     ...statement('the complete approval', (log) => log.lacking.approval, ': who approved was not checked'),
   ];
   const notes = [
+    ...statement(
+      'the content',
+      (log) => log.withheldNonUses ?? 0,
+      " is withheld, as for denials in a workload's own trail: the log proves that no key use is among them",
+    ),
+    ...statement(
+      'the votes',
+      (log) => log.approvedWithoutPolicy ?? 0,
+      ' are validly signed and cover the use, but who was enrolled was not checked: that needs the policy text',
+    ),
     ...statement(
       'the policy text',
       (log) => log.lacking.policy,
@@ -66,7 +77,7 @@ export function requireCompleteBundle(
       'add --accept-withheld to accept it without the withheld parts, or ask an auditor to verify those',
     );
   }
-  if (!acceptWithheld && logs.some(({ withheld, lacking }) => withheld > 0 || lacking.evidence > 0)) {
+  if (!acceptWithheld && logs.some((log) => possibleUses(log) > 0 || log.lacking.evidence > 0)) {
     advice.push(
       'a role that is scoped to this workload can export its entries and evidence with Audit.Export and Audit.GetEvidence',
     );

@@ -1,4 +1,4 @@
-/** The tour's step in which the workload verifies its own audit trail, as `lastmile audit mine --accept-withheld` does. */
+/** The tour's step in which the workload verifies its own audit trail, as `lastmile audit mine` does. */
 
 import { checkBundle } from '../../audit/bundle/check.ts';
 import { fetchBundle } from '../../audit/bundle/fetch.ts';
@@ -12,12 +12,12 @@ export async function trail(session: Session): Promise<string> {
   const from = new Date(Date.now() - HOUR_MS).toISOString();
   const { chunks } = await fetchBundle([(query) => workload.getTrail(query)], { from });
   const proven = new Set<number>();
-  // The earlier steps caused denials and votes, which a workload may not read.
-  const trust = { verifierKeys: [verifierKey], acceptsWithheld: true };
+  const trust = { verifierKeys: [verifierKey] };
   const report = await checkBundle(chunks, trust, ({ leafIndex }) => {
     proven.add(leafIndex);
   });
   if (report.verdict === 'changed') throw new Error(`the trail is invalid: ${report.message}`);
+  if (report.verdict === 'incomplete') throw new Error('the trail is incomplete');
   const missing = session.signedAt.filter((leafIndex) => !proven.has(leafIndex));
   if (missing.length > 0) throw new Error(`the trail lacks ${missing.length} of the workload's signatures`);
   return `the workload verifies that its own trail has all its ${session.signedAt.length} signatures`;
