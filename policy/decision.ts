@@ -73,7 +73,7 @@ export interface DecisionInputs extends IdentityFacts {
 export type LimitScope = 'workload' | 'key' | 'workload-and-key' | 'trust-domain' | 'rule' | 'subject';
 
 export interface LimitCalendar {
-  readonly unit: 'day' | 'week' | 'month';
+  readonly unit: 'day' | 'week' | 'month' | 'quarter' | 'year';
   /** IANA name. */
   readonly zone: string;
 }

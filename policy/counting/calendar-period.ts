@@ -1,19 +1,19 @@
-/** Divides time into the days, weeks or months of a time zone, and names the counter of each period. */
+/** Divides time into the days, weeks, months, quarters or years of a time zone, and names the counter of each period. */
 
 /// <reference lib="esnext.temporal" />
 import type { LimitCalendar } from '../decision.ts';
 import { isTimeZone } from '../rule/windows.ts';
 
 export interface CalendarPeriod {
-  /** `2027-03` for a month, and the first day, such as `2027-03-01`, for a day or a week. Names sort by time. */
+  /** `2027`, `2027-Q1` or `2027-03`, and the first day, such as `2027-03-01`, for a day or a week. Names sort by time. */
   readonly name: string;
   /** Unix milliseconds. `endsAt` is exclusive. */
   readonly startsAt: number;
   readonly endsAt: number;
 }
 
-const LENGTHS = { day: { days: 1 }, week: { weeks: 1 }, month: { months: 1 } } as const;
-const CALENDAR_COUNTER = /^((?:[^/]+\/){3}([a-z]+)\/([^@]+))(?:@[\d-]+)?$/;
+const LENGTHS = { day: { days: 1 }, week: { weeks: 1 }, month: { months: 1 }, quarter: { months: 3 }, year: { years: 1 } } as const;
+const CALENDAR_COUNTER = /^((?:[^/]+\/){3}([a-z]+)\/([^@]+))(?:@[\dQ-]+)?$/;
 
 // Two periods per calendar are enough: a charge concerns the present one and the next, and a policy names few zones.
 const recent = new Map<string, readonly CalendarPeriod[]>();
@@ -39,10 +39,27 @@ export function periodOf(calendar: LimitCalendar, now: number): CalendarPeriod {
 
 /** Reverses `CalendarPeriod.name`. */
 export function periodNamed(calendar: LimitCalendar, name: string): CalendarPeriod {
-  return periodFrom(calendar, Temporal.PlainDate.from(calendar.unit === 'month' ? `${name}-01` : name));
+  return periodFrom(calendar, firstDayNamed(calendar, name));
+}
+
+function firstDayNamed({ unit }: LimitCalendar, name: string): Temporal.PlainDate {
+  if (unit === 'year') return Temporal.PlainDate.from(`${name}-01-01`);
+  if (unit === 'month') return Temporal.PlainDate.from(`${name}-01`);
+  if (unit !== 'quarter') return Temporal.PlainDate.from(name);
+  const [year, quarter] = name.split('-Q');
+  return new Temporal.PlainDate(Number(year), 3 * Number(quarter) - 2, 1);
+}
+
+function periodName(unit: LimitCalendar['unit'], first: Temporal.PlainDate): string {
+  if (unit === 'year') return String(first.year);
+  if (unit === 'quarter') return `${first.year}-Q${Math.ceil(first.month / 3)}`;
+  if (unit === 'month') return first.toPlainYearMonth().toString();
+  return first.toString();
 }
 
 function firstDay({ unit }: LimitCalendar, day: Temporal.PlainDate): Temporal.PlainDate {
+  if (unit === 'year') return day.with({ month: 1, day: 1 });
+  if (unit === 'quarter') return day.with({ month: day.month - ((day.month - 1) % 3), day: 1 });
   if (unit === 'month') return day.with({ day: 1 });
   if (unit === 'week') return day.subtract({ days: day.dayOfWeek - 1 });
   return day;
@@ -50,7 +67,7 @@ function firstDay({ unit }: LimitCalendar, day: Temporal.PlainDate): Temporal.Pl
 
 function periodFrom({ unit, zone }: LimitCalendar, first: Temporal.PlainDate): CalendarPeriod {
   return {
-    name: (unit === 'month' ? first.toPlainYearMonth() : first).toString(),
+    name: periodName(unit, first),
     startsAt: first.toZonedDateTime(zone).epochMilliseconds,
     endsAt: first.add(LENGTHS[unit]).toZonedDateTime(zone).epochMilliseconds,
   };

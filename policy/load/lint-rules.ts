@@ -37,7 +37,7 @@ interface LintContext extends KnownNames {
 const DAYS_LOOKED_AHEAD = 1500;
 const DAYS_OF_28_YEARS = 10_228;
 /** Includes the hour that the end of daylight saving time adds. */
-const MAX_PERIOD_HOURS = { day: 25, week: 169, month: 745 };
+const MAX_PERIOD_HOURS = { day: 25, week: 169, month: 745, quarter: 2209, year: 8785 };
 /** The start date for window checks if the caller supplies no time. */
 const DEFAULT_START: number = Date.UTC(2026, 0, 1);
 
@@ -236,7 +236,9 @@ function isExhaustedFirst(other: Limit, limit: Limit): boolean {
 function spansPeriodOf(other: Limit, { perMs, calendar }: Limit): boolean {
   if (other.calendar !== undefined) {
     if (calendar?.zone !== other.calendar.zone) return false;
-    return calendar.unit === 'day' || calendar.unit === other.calendar.unit;
+    // A week can straddle the end of any longer period.
+    if (calendar.unit === 'week') return other.calendar.unit === 'week';
+    return MAX_PERIOD_HOURS[calendar.unit] <= MAX_PERIOD_HOURS[other.calendar.unit];
   }
   if (other.perMs === undefined) return true;
   if (calendar !== undefined) return other.perMs >= MAX_PERIOD_HOURS[calendar.unit] * 3_600_000;

@@ -60,14 +60,14 @@ export const limit = z.strictObject({
     .min(1)
     .max(16)
     .describe(
-      'A window length such as `1s`, `1h` or `30d`; `day`, `week` (from Monday) or `month` for a budget that follows the calendar; or `life` for one that never resets.',
+      'A window length such as `1s`, `1h` or `30d`; `day`, `week` (from Monday), `month`, `quarter` or `year` for a budget that follows the calendar; or `life` for one that never resets.',
     ),
   zone: z
     .string()
     .min(1)
     .max(64)
     .optional()
-    .describe('IANA time zone of the calendar. Required for `day`, `week` and `month`, and only for them.'),
+    .describe('IANA time zone of the calendar. Required for `day`, `week`, `month`, `quarter` and `year`, and only for them.'),
   by: z
     .enum(['workload', 'key', 'workload-and-key', 'trust-domain', 'rule', 'subject'])
     .describe(

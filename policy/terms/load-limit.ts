@@ -48,7 +48,7 @@ function loadLength(per: string, at: YamlPath, report: Report): number | undefin
     report.refuse(
       [...at, 'per'],
       `${quoteSource(per)} is not a valid period for a limit`,
-      '1s to 366d, day, week, month, or life',
+      '1s to 366d, day, week, month, quarter, year, or life',
     );
   }
   return perMs;
@@ -57,7 +57,7 @@ function loadLength(per: string, at: YamlPath, report: Report): number | undefin
 function loadCalendar({ per, zone }: LimitDocument, at: YamlPath, report: Report): LimitCalendar | undefined {
   if (!isCalendarUnit(per)) {
     if (zone !== undefined) {
-      report.refuseAtKey([...at, 'zone'], '`zone` requires `per: day`, `week` or `month`');
+      report.refuseAtKey([...at, 'zone'], '`zone` requires `per: day`, `week`, `month`, `quarter` or `year`');
     }
     return undefined;
   }

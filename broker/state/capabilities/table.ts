@@ -7,6 +7,7 @@
  */
 
 import { quorumsOf } from '../../../policy/decide/rule-quorum.ts';
+import type { Limit } from '../../../policy/decision.ts';
 import type { LoadedPolicy } from '../../../policy/load/load.ts';
 import { isReservedKeyName } from '../../../policy/names/key-name.ts';
 import { isPoolKeyName } from '../../../policy/names/pool-key-name.ts';
@@ -107,6 +108,9 @@ const TABLE = {
     ),
     offer: flag('readsSeats'),
   },
+  'quarterly and yearly limits': policyTerm(({ rules }) =>
+    rules.some(({ dynamic }) => dynamic?.limits.some(isByQuarterOrYear)),
+  ),
   'named limits': { ...policyTerm(({ limitUsers }) => limitUsers.size > 0), offer: flag('readsSeats') },
   'Admin.ListBudgets': { ...roleMethod('Admin.ListBudgets'), offer: flag('readsSeats') },
   'switch-over': {
@@ -229,6 +233,10 @@ function isFromRelease3(reports: Announcement): boolean {
 
 function quorumTerm(term: 'all' | 'any' | 'waitMs'): CapabilityRow {
   return policyTerm((policy) => quorumsOf(policy).some(({ quorum }) => quorum[term] !== undefined));
+}
+
+function isByQuarterOrYear({ calendar }: Limit): boolean {
+  return calendar?.unit === 'quarter' || calendar?.unit === 'year';
 }
 
 function ignoredCutOff(workload: string): string {

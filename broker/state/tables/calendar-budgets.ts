@@ -9,7 +9,7 @@ import type { Tables } from './tables.ts';
 /** The closed periods that are stored for each limit. Once there are that many, all earlier ones count as closed too. */
 export const KEPT_CLOSED_PERIODS = 100;
 
-const PERIOD_COUNTER = /^(.+)@(\d{4}-\d\d(?:-\d\d)?)$/;
+const PERIOD_COUNTER = /^(.+)@(\d{4}(?:-Q[1-4]|-\d\d|-\d\d-\d\d)?)$/;
 /** Sorts after the name of every period. */
 const AFTER_ALL = '~';
 
