@@ -21,8 +21,6 @@ export interface KeyUseQuery {
   readonly decisionInputs?: DecisionInputs | undefined;
   /** The caller. The policy sets it internally while evaluating a subject's rules, when `spiffeId` is the subject. */
   readonly actor?: string | undefined;
-  /** True if the caller asks for emergency access. Only then does a denial name the terms of an emergency rule. */
-  readonly isEmergency?: boolean | undefined;
   /** Ids of frozen rules. A frozen allow rule allows nothing; a deny rule ignores the freeze. */
   readonly frozenRules?: ReadonlySet<string> | undefined;
   /** In a cluster, the age of the broker's local replica. A rule with a shorter `freshness` allows nothing. */
@@ -61,6 +59,8 @@ export interface DecisionInputs extends IdentityFacts {
   readonly isRawMigration?: boolean | undefined;
   /** True for `re-encrypt` that adds an encryption context, which also needs `decrypt` without one. */
   readonly addsContext?: boolean | undefined;
+  /** True if the caller asks for emergency access. Only then does a denial name the terms of an emergency rule. */
+  readonly isEmergency?: boolean | undefined;
   readonly typed?: { readonly type: FactsType; readonly facts: Facts } | undefined;
   /** Without the port. Empty when unknown. */
   readonly peerAddress: string;
@@ -125,11 +125,13 @@ export interface Guard {
 /** A matching allow rule, with the limits, guards and quorum that the broker must enforce to use it. */
 export interface Allowance {
   readonly rule: string;
-  /** The two matching rules of a delegated request. `rule` is then the one with a quorum, or else the actor's. */
+  /** The two matching rules of a delegated request. `rule` is then the one with a quorum or `emergency`, or else the actor's. */
   readonly rules?: { readonly actor: string; readonly subject: string } | undefined;
   readonly limits: readonly Limit[];
   readonly guards: readonly Guard[];
   readonly quorum?: Quorum | undefined;
+  /** True if `rule` has `emergency` and no quorum. The broker must then flag the use and notify. */
+  readonly isBreakGlass?: boolean | undefined;
   /** Rechecks the time-dependent terms just before the operation goes to the token. */
   isOpenAt(now: number, clockDoubtMs: number): boolean;
 }
@@ -171,8 +173,12 @@ export interface Decision {
    */
   readonly alternatives?: readonly Allowance[] | undefined;
   readonly observed?: readonly DryRunOutcome[] | undefined;
-  /** For a default deny, the identity and context terms that the caller did not meet. Safe to return to the caller. */
+  /** For an allowed request for emergency access, why a rule with `emergency` does not match, if the caller can fix it. */
+  readonly emergencyDenial?: Decision | undefined;
+  /** For a denial, the identity and context terms that the caller did not meet. Safe to return to the caller. */
   readonly missing?: readonly string[] | undefined;
+  /** For a denial, the time windows that alone keep a rule from allowing the request. Safe to return to the caller. */
+  readonly closedWindows?: readonly string[] | undefined;
   /** For a default deny, true if an allow rule has `proof: required` and the request has no proof. */
   readonly lacksProof?: boolean | undefined;
   /** What a client must support to meet the terms in `missing`. Absent if any client could. */

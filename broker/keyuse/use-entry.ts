@@ -204,10 +204,10 @@ function inputsOf(
   return fits(all) ? all : withRoomFor(costs ?? {}, permitted);
 }
 
-/** Returns what a restart or reconciliation counts again from the entry, or undefined if there is nothing. */
+/** Returns what a restart, reconciliation or a report counts again from the entry, or undefined if there is nothing. */
 function costFields(
   permitted: Permitted,
-  { charges, guards, approval }: UseReservation,
+  { charges, guards, approval, allowance }: UseReservation,
   tried: readonly number[] | undefined,
 ): { [name: string]: EntryValue } | undefined {
   const { request } = permitted.call;
@@ -216,8 +216,10 @@ function costFields(
     charges.length > 0 || guards.length > 0 || approval !== undefined || guessLimit !== undefined;
   // A use that reserves and stores nothing is not tracked across restarts, so its entry has no digest.
   const digest = request !== undefined && (hasCosts || request.isKept) ? request.storedDigest : undefined;
-  if (!hasCosts && digest === undefined && tried === undefined) return undefined;
+  const flag = allowance?.isBreakGlass ? { breakGlass: true } : undefined;
+  if (!hasCosts && digest === undefined && tried === undefined) return flag;
   return {
+    ...flag,
     ...(digest === undefined ? {} : { request: digest }),
     ...(charges.length === 0 ? {} : { charges }),
     ...(guards.length === 0 ? {} : { guards }),

@@ -4,7 +4,14 @@ import { calendarLimitOf, periodNamed, periodOf } from './calendar-period.ts';
 it.each([
   ['month', 'Europe/Berlin', '2027-03-31T21:59:59.999Z', '2027-03', '2027-02-28T23:00Z', '2027-03-31T22:00Z'],
   ['month', 'Europe/Berlin', '2027-03-31T22:00Z', '2027-04', '2027-03-31T22:00Z', '2027-04-30T22:00Z'],
-  ['quarter', 'Europe/Berlin', '2027-03-31T21:59:59.999Z', '2027-Q1', '2026-12-31T23:00Z', '2027-03-31T22:00Z'],
+  [
+    'quarter',
+    'Europe/Berlin',
+    '2027-03-31T21:59:59.999Z',
+    '2027-Q1',
+    '2026-12-31T23:00Z',
+    '2027-03-31T22:00Z',
+  ],
   ['quarter', 'Europe/Berlin', '2027-03-31T22:00Z', '2027-Q2', '2027-03-31T22:00Z', '2027-06-30T22:00Z'],
   ['quarter', 'UTC', '2027-11-30T12:00Z', '2027-Q4', '2027-10-01T00:00Z', '2028-01-01T00:00Z'],
   ['year', 'Asia/Tokyo', '2027-12-31T15:00Z', '2028', '2027-12-31T15:00Z', '2028-12-31T15:00Z'],
@@ -29,4 +36,12 @@ it("reads the calendar from a calendar limit's counter, and from no other", () =
   for (const other of ['day/key/calls/life/smooth', '/decryptions/1/day/UTC', 'r/key/calls/day/Mars/Base']) {
     expect(calendarLimitOf(other)).toBeUndefined();
   }
+});
+
+it.each([
+  ['quarter', '2027-Q4'],
+  ['year', '2027'],
+])('recognises the counter of a %s', (unit, name) => {
+  const id = `r/key/calls/${unit}/UTC`;
+  expect(calendarLimitOf(`${id}@${name}`)).toEqual({ id, calendar: { unit, zone: 'UTC' } });
 });

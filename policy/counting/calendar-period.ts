@@ -12,7 +12,13 @@ export interface CalendarPeriod {
   readonly endsAt: number;
 }
 
-const LENGTHS = { day: { days: 1 }, week: { weeks: 1 }, month: { months: 1 }, quarter: { months: 3 }, year: { years: 1 } } as const;
+const LENGTHS = {
+  day: { days: 1 },
+  week: { weeks: 1 },
+  month: { months: 1 },
+  quarter: { months: 3 },
+  year: { years: 1 },
+} as const;
 const CALENDAR_COUNTER = /^((?:[^/]+\/){3}([a-z]+)\/([^@]+))(?:@[\dQ-]+)?$/;
 
 // Two periods per calendar are enough: a charge concerns the present one and the next, and a policy names few zones.

@@ -24,8 +24,8 @@ function advice(terms, isEmergency = false) {
     key: 'ca',
     operation: SSH,
     algorithm: 'ES256',
-    isEmergency,
     decisionInputs: {
+      isEmergency,
       now: NOW,
       clockDoubtMs: 0,
       bytes: 1,

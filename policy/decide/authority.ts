@@ -37,7 +37,9 @@ function authorityJson(
   const { lifecycle: lifecycleRules, approvers: _votes, roles: _methods, weights: _shares, ...more } = others;
   // Tenants' rules are already in `rules`, and ownership does not affect decisions.
   const { keys: _published, tenants, ruleOwners: _owners, ruleDescriptions: _prose, ...about } = more;
-  const { issues: _issues, warnings: _warnings, tolerated: _tolerated, limitUsers, ...unhandled } = about;
+  const { issues: _issues, warnings: _warnings, tolerated: _tolerated, ...shared } = about;
+  // A rule holds the definitions of the named limits that it lists.
+  const { limitUsers, namedLimits: _definitions, ...unhandled } = shared;
   unhandled satisfies Record<string, never>;
   const groups = (names: readonly string[]): object =>
     Object.fromEntries(names.map((name) => [name, (members.get(name) ?? []).toSorted()]));

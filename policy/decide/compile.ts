@@ -40,6 +40,7 @@ import {
   KNOWN_ALGORITHMS,
   NO_PAYLOAD,
   verdictOf,
+  withOverride,
 } from './compiled-rule.ts';
 import { combineDecisions, subjectQuery } from './delegation.ts';
 import { ownershipOf } from './ownership.ts';
@@ -250,7 +251,10 @@ class CompiledPolicy implements PolicySet {
     const decision = this.decide(query);
     const verdicts = (asked: KeyUseQuery) => {
       const context = new EvaluationContext(asked, this.maxClockDoubtMs);
-      return this.#loaded.rules.map(({ index }) => verdictOf(this.#table.rule(index), context));
+      return this.#loaded.rules.map(({ index }) => {
+        const rule = this.#table.rule(index);
+        return withOverride(verdictOf(rule, context), rule, decision);
+      });
     };
     const theirs = subjectQuery(query);
     const ofSubject =

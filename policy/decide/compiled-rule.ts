@@ -21,11 +21,20 @@ export interface CompiledRule extends Omit<LoadedRule, 'dynamic'> {
 }
 
 /** Allow rules are tried in this order, least demanding first. */
-const RANKS = ['unconditional', 'conditional', 'limits', 'dry-run', 'approvals', 'emergency'] as const;
+const RANKS = [
+  'unconditional',
+  'conditional',
+  'limits',
+  'dry-run',
+  'approvals',
+  'break-glass',
+  'emergency',
+] as const;
 
 function rankOf({ dynamic }: CompiledRule): (typeof RANKS)[number] {
   if (dynamic === undefined) return 'unconditional';
   if (dynamic.quorum !== undefined) return dynamic.quorum.emergency ? 'emergency' : 'approvals';
+  if (dynamic.isEmergency) return 'break-glass';
   if (dynamic.observeUntil !== undefined) return 'dry-run';
   return dynamic.isFree ? 'conditional' : 'limits';
 }
@@ -128,4 +137,10 @@ export function verdictOf(rule: CompiledRule, asked: EvaluationContext): RuleVer
     matched: gaps.length === 0 || isObserving,
     missing: isObserving ? gaps.map((gap) => `dry run: ${gap}`) : gaps,
   };
+}
+
+/** A deny rule can match an allowed request only if an emergency rule overrides it. */
+export function withOverride(verdict: RuleVerdict, rule: CompiledRule, decision: Decision): RuleVerdict {
+  if (!verdict.matched || !rule.dynamic?.exceptsEmergency || decision.effect === 'deny') return verdict;
+  return { ...verdict, matched: false, missing: ['an emergency rule overrides it'] };
 }

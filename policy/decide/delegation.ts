@@ -39,6 +39,7 @@ export function combineDecisions(own: Decision, theirs: Decision, query: Delegat
   if (theirs.effect === 'deny') {
     if (theirs.rule !== '') return theirs;
     const missing = theirs.missing?.map((gap) => `the subject's ${gap}`);
+    if (theirs.closedWindows !== undefined) return { ...theirs, missing };
     return { ...theirs, missing: missing ?? ["the subject's own rules do not allow it"] };
   }
   const pairs = allowances(own).flatMap((one) =>
@@ -60,6 +61,7 @@ export function combineDecisions(own: Decision, theirs: Decision, query: Delegat
     effect: 'allow',
     rule: first.rule,
     policyHash,
+    emergencyDenial: own.emergencyDenial ?? theirs.emergencyDenial,
     alternatives,
     ...(observed.length === 0 ? {} : { observed }),
   };
@@ -69,8 +71,10 @@ export function allowances({ rule, alternatives }: Decision): readonly Allowance
   return alternatives ?? [{ rule, limits: [], guards: [], isOpenAt: () => true }];
 }
 
-export function rank({ quorum }: Allowance): number {
-  return quorum === undefined ? 0 : 1 + Number(quorum.emergency);
+export function rank({ quorum, isBreakGlass }: Allowance): number {
+  if (quorum?.emergency) return 3;
+  if (isBreakGlass) return 2;
+  return quorum === undefined ? 0 : 1;
 }
 
 function combineAllowances(own: Allowance, theirs: Allowance, query: DelegatedQuery): Allowance | string {
@@ -90,13 +94,17 @@ function combineAllowances(own: Allowance, theirs: Allowance, query: DelegatedQu
     return `a guard of rule ${own.rule} has one value for the actor and another for the subject`;
   const guards = isOneRule ? own.guards : [...own.guards, ...theirs.guards];
   if (guards.length > MAX_GUARDS) return `${names} have more than ${MAX_GUARDS} guards together`;
-  const { rule, quorum } = own.quorum === undefined && theirs.quorum !== undefined ? theirs : own;
+  const { rule, quorum, isBreakGlass } = rank(theirs) > rank(own) ? theirs : own;
+  if (isBreakGlass && (own.quorum ?? theirs.quorum) !== undefined) {
+    return `${names} mix emergency access with an ordinary quorum`;
+  }
   return {
     rule,
     rules: { actor: own.rule, subject: theirs.rule },
     limits,
     guards,
     quorum,
+    isBreakGlass,
     isOpenAt: (now, uncertaintyMs) => own.isOpenAt(now, uncertaintyMs) && theirs.isOpenAt(now, uncertaintyMs),
   };
 }

@@ -4,10 +4,11 @@ import type { Guard, IdentityInputs, JwtNotBefore, Limit } from '../decision.ts'
 import type { Operation } from '../operations.ts';
 import type { Quorum } from '../quorum.ts';
 import { exceededMaxAge, NO_PROOF } from '../rule/identity-terms.ts';
-import { isUsableClock } from '../rule/windows.ts';
+import { isUsableClock, type Schedule } from '../rule/windows.ts';
 import { MAX_DRY_RUN_MS } from '../terms/dry-run.ts';
 import type { EvaluationContext } from '../terms/evaluation-context.ts';
 import { TERMS_BY_STAGE } from '../terms/rule-terms.ts';
+import { SCHEDULE } from '../terms/schedule.ts';
 import type { AllowCheck, Caller, DenyCheck, DynamicParts } from '../terms/term.ts';
 
 const NO_GAPS: readonly string[] = [];
@@ -19,6 +20,9 @@ export class DynamicTermsEvaluator {
   readonly isFree: boolean;
   readonly observeUntil: number | undefined;
   readonly quorum: Quorum | undefined;
+  readonly isEmergency: true | undefined;
+  readonly exceptsEmergency: true | undefined;
+  readonly schedule: Schedule;
   readonly jwtNotBefore: JwtNotBefore | undefined;
   readonly allowsPayload: boolean;
   readonly #parts: DynamicParts;
@@ -27,6 +31,7 @@ export class DynamicTermsEvaluator {
   /** The checks that depend neither on the caller nor on an expression. */
   readonly #requestChecks: AllowCheck[] = [];
   readonly #clockChecks: AllowCheck[] = [];
+  readonly #scheduleCheck: AllowCheck | undefined;
   readonly #denyChecks: readonly DenyCheck[];
 
   constructor(parts: DynamicParts, operations: readonly Operation[]) {
@@ -34,6 +39,9 @@ export class DynamicTermsEvaluator {
     this.isFree = parts.limits.length === 0 && parts.guards.length === 0 && parts.quorum === undefined;
     this.observeUntil = parts.observeUntil;
     this.quorum = parts.quorum;
+    this.isEmergency = parts.isEmergency;
+    this.exceptsEmergency = parts.exceptsEmergency;
+    this.schedule = parts.schedule;
     this.jwtNotBefore = parts.typed.jwt?.notBefore;
     this.allowsPayload = parts.typed.jwt?.finishedPayload === true;
     this.#parts = parts;
@@ -42,6 +50,7 @@ export class DynamicTermsEvaluator {
       const check = term.allow(parts, operations);
       if (check === undefined) continue;
       this.#checks.push(check);
+      if (term === SCHEDULE) this.#scheduleCheck = check;
       if (term.stage === 'caller') this.#callerChecks.push(check);
       else if (term.stage !== 'expression') this.#requestChecks.push(check);
       if (term.readsClock(parts)) this.#clockChecks.push(check);
@@ -51,6 +60,17 @@ export class DynamicTermsEvaluator {
   /** Returns an allow rule's unmet terms, only the first unless `all`. Appends evaluated guards to `guards`. */
   gaps(context: EvaluationContext, guards: Guard[], all: boolean): readonly string[] {
     return gapsOf(this.#checks, context, guards, all);
+  }
+
+  /** True if an allow rule's schedule does not admit the request. */
+  isClosed(context: EvaluationContext): boolean {
+    return this.#scheduleCheck !== undefined && this.#scheduleCheck.gaps(context, []).length > 0;
+  }
+
+  /** True if the request meets all terms of an allow rule but its schedule. */
+  matchesWhenOpen(context: EvaluationContext): boolean {
+    const others = this.#checks.filter((check) => check !== this.#scheduleCheck);
+    return gapsOf(others, context, [], false).length === 0;
   }
 
   /** Returns the terms that the caller can fix, unless the rule would fail even with them fixed. */

@@ -36,6 +36,7 @@ export interface DescribedRequest {
   /** For typed signing: the content as conditions see it, in JSON or YAML. May be empty. */
   readonly facts: string;
   readonly context?: RequestContext | null | undefined;
+  readonly emergency?: boolean;
   readonly encryptionContext?: Readonly<Record<string, string>>;
 }
 
@@ -75,6 +76,7 @@ export function buildExplainQuery(
     ...identityOf(asked, now),
     peerAddress: asked.peerAddress,
     ...(context && { context }),
+    ...(asked.emergency && { isEmergency: true }),
     ...(encryption && { encryption }),
   };
   return {

@@ -33,6 +33,7 @@ export function decideMigration(
   // The context belongs to the new ciphertext, and proves nothing about the old one.
   const unbound = { ...decisionInputs, encryption: undefined };
   const read = decide({ ...query, operation, decisionInputs: unbound });
+  if (read.closedWindows !== undefined) return read;
   if (read.effect === 'deny') return { missing: [NEEDED[operation]], ...read };
 
   const observed = [...(read.observed ?? []), ...(write.observed ?? [])];
@@ -43,7 +44,7 @@ export function decideMigration(
   const [best] = alternatives;
   if (best !== undefined) return { ...both, rule: best.rule, alternatives };
   const missing = [
-    `rules ${read.rule} and ${write.rule} both have limits or a quorum: allow both operations in one`,
+    `rules ${read.rule} and ${write.rule} both have limits or a quorum, or one is for emergencies: allow both operations in one`,
   ];
   return { effect: 'deny', rule: '', policyHash: read.policyHash, missing };
 }
@@ -64,11 +65,13 @@ function jointAllowances(reads: readonly Allowance[], writes: readonly Allowance
 /** Returns the allowance to charge, or undefined if two different rules would both need a charge. */
 function chargedAllowance(read: Allowance, write: Allowance): Allowance | undefined {
   if (read.rule === write.rule) return read;
-  if (isFree(write)) return read;
-  if (isFree(read)) return write;
+  if (addsNothing(write, read)) return read;
+  if (addsNothing(read, write)) return write;
   return undefined;
 }
 
-function isFree({ limits, quorum }: Allowance): boolean {
-  return limits.length === 0 && quorum === undefined;
+/** True if charging only `charged` skips no limit, approval or emergency notification of the other half. */
+function addsNothing({ limits, quorum, isBreakGlass }: Allowance, charged: Allowance): boolean {
+  if (limits.length > 0 || quorum !== undefined) return false;
+  return !isBreakGlass || charged.isBreakGlass === true;
 }

@@ -5,6 +5,7 @@ import type { PolicyText } from '../load/policy-text.ts';
 import { canonical } from '../names/canonical.ts';
 import { type Pattern, patternsOverlap } from '../rule/pattern.ts';
 import { PatternIndex } from '../rule/pattern-index.ts';
+import { isForEmergencies } from '../terms/emergency.ts';
 import { sortedQuorum } from '../terms/sorted.ts';
 import { widenings } from './direction.ts';
 import { RULE, type RuleTerms } from './directions.ts';
@@ -185,10 +186,11 @@ function areAlike(lists: readonly (readonly LoadedRule[])[]): boolean {
 }
 
 function isEmergency({ dynamic }: LoadedRule): boolean {
-  return dynamic?.quorum?.emergency === true;
+  return isForEmergencies(dynamic);
 }
 
 function isCharged({ dynamic }: LoadedRule): boolean {
+  if (dynamic?.isEmergency) return true;
   return dynamic !== undefined && (dynamic.limits.length > 0 || dynamic.quorum !== undefined);
 }
 

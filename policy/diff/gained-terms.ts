@@ -24,7 +24,7 @@ export function gainedTerms(
 ): string[] {
   const old = Object.groupBy(from, ({ rule }) => rule.effect);
   const next = Object.groupBy(to, ({ rule }) => rule.effect);
-  const allowed = new AllowRuleComparer(old.allow ?? [], next.allow ?? [], budget).gains();
+  const allowed = new AllowRuleComparer(from, to, budget).gains();
   const lifted = liftedDenials(old.deny ?? [], next.deny ?? [], budget);
   return [...new Set([...allowed, ...lifted.map(({ rule }) => `deny rule ${rule.id}`)])];
 }
@@ -38,8 +38,7 @@ export function liftsApproval(
   to: readonly ResolvedRule[],
   budget: SearchBudget,
 ): boolean {
-  const allows = ({ rule }: ResolvedRule): boolean => rule.effect === 'allow';
-  return new AllowRuleComparer(from.filter(allows), to.filter(allows), budget).liftsApproval();
+  return new AllowRuleComparer(from, to, budget).liftsApproval();
 }
 
 class AllowRuleComparer {
@@ -47,9 +46,13 @@ class AllowRuleComparer {
   readonly #next: readonly ResolvedRule[];
   readonly #oldWithGuardsOrQuorum: readonly ResolvedRule[];
   readonly #nextById: ReadonlyMap<string, ResolvedRule>;
+  readonly #hasEmergencyException: boolean;
   readonly #budget: SearchBudget;
 
-  constructor(old: readonly ResolvedRule[], next: readonly ResolvedRule[], budget: SearchBudget) {
+  constructor(from: readonly ResolvedRule[], to: readonly ResolvedRule[], budget: SearchBudget) {
+    const old = from.filter(({ rule }) => rule.effect === 'allow');
+    const next = to.filter(({ rule }) => rule.effect === 'allow');
+    this.#hasEmergencyException = from.some(({ rule }) => rule.dynamic?.exceptsEmergency);
     this.#old = old;
     this.#next = next;
     this.#oldWithGuardsOrQuorum = old.filter(
@@ -101,6 +104,8 @@ class AllowRuleComparer {
     this.#budget.spend(STEPS_PER_COMPARISON);
     const wider = [...widerTerms(old.terms, next.terms)];
     if (admitsOtherEvidence(old.rule, next.rule)) wider.push('evidence');
+    const becomesEmergency = next.rule.dynamic?.isEmergency && !old.rule.dynamic?.isEmergency;
+    if (becomesEmergency && this.#hasEmergencyException) wider.push('emergency');
     return wider;
   }
 

@@ -33,9 +33,10 @@ export function liftedDenials(
   });
 }
 
-/** Leaves out the schedule and `when`. */
+/** Leaves out the schedule, `when` and `except-emergency`. */
 function conditionsText({ rule, written, operation }: ResolvedRule): string {
-  const { when, windows, 'not-before': notBefore, 'not-after': notAfter, ...conditions } = written;
+  const { when, windows, 'not-before': notBefore, 'not-after': notAfter, ...others } = written;
+  const { 'except-emergency': exception, ...conditions } = others;
   // A condition sees `decrypt-raw` as `decrypt`, unless its rule lists `decrypt-raw`.
   const seesOperation = deniesByRequest(rule.dynamic) && rule.operations.includes(operation);
   return canonical([conditions, seesOperation]);
@@ -45,12 +46,14 @@ function wholeText(rule: ResolvedRule): string {
   return canonical([
     conditionsText(rule),
     rule.rule.dynamic?.when ?? '',
+    rule.rule.dynamic?.exceptsEmergency ?? false,
     scheduleOf(rule),
     settingsReadBy(rule),
   ]);
 }
 
 function coversCondition({ rule: heir }: ResolvedRule, { rule }: ResolvedRule): boolean {
+  if (heir.dynamic?.exceptsEmergency && !rule.dynamic?.exceptsEmergency) return false;
   return implies(rule.dynamic?.when ?? '', heir.dynamic?.when ?? '');
 }
 

@@ -92,9 +92,10 @@ function deniesAsMuch(
 ): boolean {
   if (now?.rule.effect !== 'deny') return false;
   if (!isWithin(was.rule, now.rule)) return false;
-  return terms.every(
-    (field) => field === 'windows' && isStricter(field, now.source[field], was.source[field]),
-  );
+  return terms.every((field) => {
+    if (field === 'except-emergency') return now.source[field] === undefined;
+    return field === 'windows' && isStricter(field, now.source[field], was.source[field]);
+  });
 }
 
 /** Resolves the calendars in each source's `windows`, and the names in its `limits`. */

@@ -73,6 +73,7 @@ function resolvedQuorum(
   return {
     ...written,
     approvals: quorum.approvals,
+    emergency: quorum.emergency,
     of: selectById(writtenPolicy(text).approvers ?? [], membersOf(quorum.groups)),
     all: quorum.all && partsOf(quorum.all),
     any: quorum.any?.map((branch) => ({ all: partsOf(branch) })),

@@ -5,6 +5,7 @@ import type { Quorum } from '../quorum.ts';
 import { branchesOf } from '../rule/seats.ts';
 import type { Report } from '../source/report.ts';
 import type { Tenant } from '../tenant.ts';
+import { isForEmergencies } from '../terms/emergency.ts';
 import { sortedQuorum } from '../terms/sorted.ts';
 import { contentOverlaps } from './content-overlap.ts';
 import { keyUsesOverlap, rulesOverlap } from './lint-rules.ts';
@@ -19,7 +20,7 @@ const ACROSS_WORKLOADS: ReadonlySet<Limit['by']> = new Set(['key', 'rule', 'trus
 export function warnOfAlternatives(rules: readonly LoadedRule[], tenantOf: TenantOf, report: Report): void {
   const enforced = rules.filter(({ dynamic }) => dynamic !== undefined && dynamic.observeUntil === undefined);
   // An emergency rule is meant to be an alternative to the ordinary ones.
-  for (const alike of Map.groupBy(enforced, ({ dynamic }) => dynamic?.quorum?.emergency === true).values()) {
+  for (const alike of Map.groupBy(enforced, ({ dynamic }) => isForEmergencies(dynamic)).values()) {
     warnOfDifferentQuorums(alike, report);
     // Rules can share a limit only within one file.
     for (const ofFile of Map.groupBy(alike, ({ id }) => tenantOf(id)).values()) {

@@ -52,8 +52,9 @@ export function lintRules(rules: readonly LoadedRule[], context: LintContext): v
   warnOfRawSigning(rules, ruleSearch(typed, ['keys'], incomplete('refused raw signing')), context.report);
   // An emergency rule exists to overlap the ordinary ones: it serves what they refuse.
   const approved = rules.filter((rule) => rule.dynamic?.quorum?.emergency === false);
-  const unapproved = rules.filter((rule) => rule.effect === 'allow' && rule.dynamic?.quorum === undefined);
+  const unapproved = rules.filter(allowsWithoutApproval);
   warnOfQuorumBypass(approved, ruleSearch(unapproved, both, incomplete('quorum bypasses')), context.report);
+  const hasExceptions = rules.some(({ dynamic }) => dynamic?.exceptsEmergency);
   const keys = context.knownKeys?.map((name) => name.split('/'));
   const workloads = context.knownWorkloads?.map((id) => id.slice('spiffe://'.length).split('/'));
   const subjects = rules
@@ -81,22 +82,32 @@ export function lintRules(rules: readonly LoadedRule[], context: LintContext): v
       );
       continue;
     }
-    // An unconditional rule allows no finished payload, so it never replaces a rule that does.
-    const wider =
-      rule.dynamic?.typed.jwt?.finishedPayload !== true
-        ? findAllow(rule, (allow) => allow !== rule && covers(allow, rule))
-        : undefined;
-    // For two equivalent rules, warn only about the later one.
-    if (
-      wider !== undefined &&
-      (wider.index < rule.index || !covers(rule, wider) || rule.dynamic !== undefined)
-    ) {
-      context.report.warn(
-        path,
-        `the rule \`${rule.id}\` has no effect: the rule \`${wider.id}\` allows the same requests unconditionally`,
-      );
-    }
+    // An emergency rule can override a deny rule that stops an unconditional one.
+    if (rule.dynamic?.isEmergency && hasExceptions) continue;
+    warnOfNoEffect(rule, findAllow, context.report);
   }
+}
+
+function warnOfNoEffect(rule: LoadedRule, findAllow: RuleSearch, report: Report): void {
+  // An unconditional rule allows no finished payload, so it never replaces a rule that does.
+  const wider =
+    rule.dynamic?.typed.jwt?.finishedPayload !== true
+      ? findAllow(rule, (allow) => allow !== rule && covers(allow, rule))
+      : undefined;
+  // For two equivalent rules, warn only about the later one.
+  if (
+    wider !== undefined &&
+    (wider.index < rule.index || !covers(rule, wider) || rule.dynamic !== undefined)
+  ) {
+    report.warn(
+      ['rules', rule.index, 'id'],
+      `the rule \`${rule.id}\` has no effect: the rule \`${wider.id}\` allows the same requests unconditionally`,
+    );
+  }
+}
+
+function allowsWithoutApproval({ effect, dynamic }: LoadedRule): boolean {
+  return effect === 'allow' && dynamic?.quorum === undefined && !dynamic?.isEmergency;
 }
 
 function isTyped(operation: Operation): boolean {

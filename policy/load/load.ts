@@ -1,6 +1,6 @@
 /** Loads a policy file into validated rules, collecting errors and warnings with their positions in one pass. */
 
-import type { CertificateProfile } from '../decision.ts';
+import type { CertificateProfile, Limit } from '../decision.ts';
 import { parseDuration } from '../names/duration.ts';
 import { RecentCache } from '../names/recent-cache.ts';
 import type { Approver, Governance } from '../quorum.ts';
@@ -78,6 +78,8 @@ export interface LoadedPolicy {
   readonly ruleOwners: ReadonlyMap<string, string>;
   /** Maps rule ids to `description`, for the rules that approvers see. */
   readonly ruleDescriptions: ReadonlyMap<string, string>;
+  /** Includes those that no rule lists. */
+  readonly namedLimits: readonly Limit[];
   /** Maps each named limit to the sorted ids of the rules that share it. */
   readonly limitUsers: ReadonlyMap<string, readonly string[]>;
   readonly maxClockDoubtMs: number;
@@ -111,6 +113,7 @@ export function loadComposed(composed: ComposedPolicy, options: PolicyOptions = 
     ruleOwners: new Map(),
     ruleDescriptions: new Map(),
     limitUsers: new Map(),
+    namedLimits: [],
     maxClockDoubtMs: 0,
   });
   if (!composed.ok) return refused(composed.issues);
@@ -208,6 +211,7 @@ export function loadComposed(composed: ComposedPolicy, options: PolicyOptions = 
       ),
     ),
     limitUsers,
+    namedLimits: [...limits.values()],
     maxClockDoubtMs,
   };
 }

@@ -78,6 +78,7 @@ const requestFields = {
     .partialRecord(z.enum(CONTEXT_FIELDS), z.string())
     .optional()
     .describe("The request's context: `tool`, `artefact`, `reason` and `ticket`."),
+  emergency: z.boolean().optional().describe('The request asks for emergency access.'),
   peer: z.string().max(64).optional().describe("The peer's IP address, without the port."),
   request: z
     .strictObject({
@@ -302,6 +303,7 @@ function decisionInputsOf(
     ...(step.identity && describedFacts(step.identity, step.workload ?? '', now)),
     peerAddress: step.peer ?? '127.0.0.1',
     ...(context && { context }),
+    isEmergency: step.emergency,
     ...(encryption && { encryption }),
   });
 }

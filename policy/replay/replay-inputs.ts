@@ -2,7 +2,7 @@
  * Encodes and decodes an audit entry's `inputs`, so that the request can be replayed under another policy.
  *
  * The encoding is JSON without nulls or fractions, with the names `at`, `doubt`, `bytes`, `content`, `pinned`,
- * `encryption`, `evidence`, `issued`, `peer` and `typed`. The broker adds limit charges, guard reservations, `raw` (the
+ * `emergency`, `encryption`, `evidence`, `issued`, `peer` and `typed`. The broker adds limit charges, guard reservations, `raw` (the
  * key allows raw signing) and `expires` (a JWT's or certificate's expiry, in Unix milliseconds).
  */
 
@@ -54,6 +54,7 @@ export function encodeInputs(decisionInputs: DecisionInputs): Inputs {
   // Insert the fields in sorted order, as the entry stores them.
   const inputs: Record<string, InputValue> = { at, bytes, content };
   if (doubt !== 0) inputs['doubt'] = Number.isSafeInteger(doubt) ? doubt : 'unknown';
+  if (decisionInputs.isEmergency === true) inputs['emergency'] = true;
   if (encryption !== undefined) inputs['encryption'] = encryption;
   inputs['evidence'] = evidence.slice(0, MAX_EVIDENCE).map((kind) => kind.slice(0, MAX_WORD));
   if (svidIssuedAt > 0) inputs['issued'] = svidIssuedAt;
@@ -152,6 +153,7 @@ export function decodeInputs(inputs: unknown): RecordedDecisionInputs | undefine
       version: pinned,
       ...(inputs.rawCiphertext === true && { isRawMigration: true }),
       ...(inputs.addedContext === true && { addsContext: true }),
+      ...(inputs.emergency === true && { isEmergency: true }),
       typed: 'typed' in recorded ? recorded.typed : undefined,
       ...(encryption && { encryption }),
       evidence: Object.freeze([...evidence]),

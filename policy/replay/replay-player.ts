@@ -1,6 +1,7 @@
 /** Evaluates a sequence of requests with limits and guards enforced in memory, for simulations and test cases. */
 
 import {
+  type Allowance,
   type ExplainedDecision,
   type KeyUseQuery,
   type Limit,
@@ -72,7 +73,7 @@ export class PolicyReplayer {
       clockDoubtMs: decisionInputs?.clockDoubtMs,
     };
     let refusal: { readonly rule: string; readonly why: string } | undefined;
-    for (const allowance of alternatives) {
+    for (const allowance of triedRules(alternatives, query, isApproved)) {
       const taken = this.limits.take(allowance.limits, request);
       if (!taken.ok) {
         refusal ??= { rule: allowance.rule, why: describeExhaustedLimit(taken.limit, taken.retryAfterMs) };
@@ -104,6 +105,18 @@ export class PolicyReplayer {
     }
     return { effect: 'deny', ...(refusal ?? { rule, why: '' }), quorum: '', release: NO_OP };
   }
+}
+
+/** Like the broker, asks for no ordinary approval if an emergency rule can serve the request. */
+function triedRules(
+  alternatives: readonly Allowance[],
+  { decisionInputs }: KeyUseQuery,
+  isApproved: boolean,
+): readonly Allowance[] {
+  if (isApproved || decisionInputs?.isEmergency !== true) return alternatives;
+  if (!alternatives.some(({ isBreakGlass, quorum }) => isBreakGlass || quorum?.emergency))
+    return alternatives;
+  return alternatives.filter(({ quorum }) => quorum?.emergency !== false);
 }
 
 function describeExhaustedLimit(limit: Limit, retryAfterMs: number | undefined): string {

@@ -2,6 +2,7 @@
 
 import type { LoadedRule } from '../load/load-rule.ts';
 import { PatternIndex } from '../rule/pattern-index.ts';
+import { isForEmergencies } from '../terms/emergency.ts';
 import type { Permissions } from './permissions.ts';
 
 /** `uses` covers the review period. `lastUsed` (RFC 3339) covers the whole log, and is empty if never used. */
@@ -80,7 +81,7 @@ export function reviewAccess(permissions: Permissions, seen: SeenAccess, now: nu
       .map(({ id, dynamic }) => ({
         rule: id,
         lastUsed: (seen.rules.get(id) ?? NEVER).lastUsed,
-        isEmergency: dynamic?.quorum?.emergency === true,
+        isEmergency: isForEmergencies(dynamic),
       }))
       .sort(byLastUse),
     unused: unused.sort(byLastUse),

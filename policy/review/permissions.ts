@@ -6,6 +6,7 @@ import type { LoadedPolicy } from '../load/load.ts';
 import type { LoadedRule } from '../load/load-rule.ts';
 import type { Operation } from '../operations.ts';
 import { matchesPattern } from '../rule/pattern.ts';
+import { overrides } from '../terms/emergency.ts';
 
 /** An operation that some version of a key currently supports. */
 export interface KeyAbility {
@@ -58,6 +59,7 @@ export class Permissions {
           .map((algorithm) => this.#policy.applicableRuleIds({ spiffeId, key, operation, algorithm }))
           .filter((ids) => ids.includes(id))
           .map((ids) => ids.map((other) => this.#rules.get(other)!).filter(({ effect }) => effect === 'deny'))
+          .map((rules) => rules.filter((deny) => !overrides(rule, deny)))
           .filter((rules) => rules.every(({ dynamic }) => dynamic !== undefined));
         if (denies.length > 0) yield { key, operation, rule, denies };
       }

@@ -67,7 +67,9 @@ export const limit = z.strictObject({
     .min(1)
     .max(64)
     .optional()
-    .describe('IANA time zone of the calendar. Required for `day`, `week`, `month`, `quarter` and `year`, and only for them.'),
+    .describe(
+      'IANA time zone of the calendar. Required for `day`, `week`, `month`, `quarter` and `year`, and only for them.',
+    ),
   by: z
     .enum(['workload', 'key', 'workload-and-key', 'trust-domain', 'rule', 'subject'])
     .describe(
@@ -255,7 +257,9 @@ export const rule = z.strictObject({
   effect: z
     .enum(['allow', 'deny'])
     .default('allow')
-    .describe('Whether the rule allows or denies. A matching deny rule overrides every allow rule.'),
+    .describe(
+      'Whether the rule allows or denies. A matching deny rule overrides every allow rule, unless it has `except-emergency`.',
+    ),
   workloads: workloadPatterns,
   keys: keyPatterns
     .optional()
@@ -351,6 +355,16 @@ export const rule = z.strictObject({
     .optional()
     .describe('Checks against signing history, for replay protection. Only for typed signing.'),
   quorum: quorum.optional(),
+  emergency: z
+    .literal(true)
+    .optional()
+    .describe(
+      'Makes an allow rule match only requests for emergency access that give a reason. It is tried last and needs no quorum. Each use is notified and reported.',
+    ),
+  'except-emergency': z
+    .literal(true)
+    .optional()
+    .describe('Lets rules with `emergency: true` override this deny rule.'),
   mode: z
     .enum(['enforce', 'observe'])
     .default('enforce')

@@ -62,7 +62,7 @@ function checkDryRunScope(rule: RuleDocument, path: YamlPath, patterns: RulePatt
       );
     }
   }
-  for (const name of ['guards', 'quorum'] as const) {
+  for (const name of ['guards', 'quorum', 'emergency'] as const) {
     if (rule[name] !== undefined)
       report.refuseAtKey([...path, name], `\`${name}\` cannot be used with \`mode: observe\``);
   }

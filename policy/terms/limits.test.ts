@@ -73,7 +73,7 @@ describe('loading', () => {
     ['no limit `shard` in the top-level `limits` (did you mean `shared`?)', policy([rule('a', ['shard'])])],
     ['there is no limit `constructor`', policy([rule('a', ['constructor'])])],
     ['the limit `shared` is listed twice', policy([rule('a', ['shared', 'shared'])])],
-    ['`year` is not a valid period', policy([], { unused: { max: 1, per: 'year', by: 'key' } })],
+    ['`decade` is not a valid period', policy([], { unused: { max: 1, per: 'decade', by: 'key' } })],
     ['`random` uses no key', policy([rule('a', ['shared'], { keys: undefined, operations: ['random'] })])],
     [
       'do not fit in an audit entry',

@@ -69,7 +69,8 @@ function loadQuorum(
     );
   }
   const before = report.issues.length;
-  const quorum = approvers.quorum(rule.quorum, at, workloads, report);
+  const written = rule.emergency ? { ...rule.quorum, emergency: true } : rule.quorum;
+  const quorum = approvers.quorum(written, at, workloads, report);
   const alone = approvers.onlyRequester(quorum.groups, workloads);
   if (alone !== undefined && report.issues.length === before) {
     report.refuse(

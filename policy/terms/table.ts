@@ -35,10 +35,12 @@ import {
   safeIf,
   stricterCondition,
   turnedOff,
+  turnedOn,
   unchanged,
   VOTES,
 } from './direction.ts';
 import { DRY_RUN } from './dry-run.ts';
+import { EMERGENCY } from './emergency.ts';
 import type { ComparedFields, FieldTable } from './entry.ts';
 import { checkExpression } from './expressions.ts';
 import { GUARDS } from './guards.ts';
@@ -243,6 +245,14 @@ export const RULE_FIELDS = {
           }),
         ),
       ),
+  },
+  // Adding `emergency` allows more beside a deny rule with `except-emergency`, which `gainedTerms` checks.
+  emergency: { term: EMERGENCY, addingRestricts: false, keepsState: false, direction: () => turnedOn },
+  'except-emergency': {
+    term: EMERGENCY,
+    addingRestricts: false,
+    keepsState: false,
+    direction: () => turnedOff,
   },
   until: {
     term: DRY_RUN,

@@ -29,6 +29,10 @@ export interface DynamicParts {
   readonly limits: readonly Limit[];
   readonly guards: readonly LoadedGuard[];
   readonly quorum: Quorum | undefined;
+  /** Set for an allow rule with `emergency`. See also `isForEmergencies`. */
+  readonly isEmergency: true | undefined;
+  /** Set for a deny rule that such a rule overrides. */
+  readonly exceptsEmergency: true | undefined;
   /** The end of the dry run, in Unix milliseconds. Undefined if the rule is always enforced. */
   readonly observeUntil: number | undefined;
 }

@@ -45,6 +45,10 @@ export const REGRESSIONS: Readonly<Record<string, string>> = {
 
 /** These reach RPCs and actions that the fixed seeds may miss. */
 export const RARE_PATHS: Readonly<Record<string, string>> = {
+  'quarterly and yearly budgets last through a restart and a failover':
+    '2 spend-quarterly spend-yearly restart failover repair spend-quarterly:1 spend-yearly:1 months-pass:0:4 spend-quarterly spend-yearly',
+  'an emergency rule overrides a change freeze, but no operator':
+    '2 break-glass sign-as-other freeze-on-call break-glass:1 unfreeze break-glass ask-denials ask-report',
   'a cluster goes on without a member that was lost during a failover':
     '3 spend-lifetime:2 remove-member:2:2 add-member repair add-member partition:2:6 failover remove-member:2:2 repair rewrite-journal',
   'a replacement HSM can be accepted, and a quarantined one unblocked':

@@ -33,7 +33,10 @@ export function withKeyUseRequestOptions(command: Command): Command {
       'if the request needs approval, wait up to this long, such as 15m',
       seconds,
     )
-    .option('--emergency', 'break-glass: use an emergency rule, which triggers notifications');
+    .option(
+      '--emergency',
+      'break-glass: use an emergency rule, which triggers notifications; say why with --reason',
+    );
 }
 
 /** If the outcome is unknown, the error's `request_id` metadata holds the idempotency key for a retry, unless no retry can repeat the result. */

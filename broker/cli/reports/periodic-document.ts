@@ -55,8 +55,9 @@ export function periodicDocument(report: PeriodicReport, timeline?: Timeline): D
       Workload: ({ workload }) => code(workload),
       Request: ({ operation, key }) => [operation, ' ', code(key)],
       Rule: ({ rule }) => code(rule),
+      Reason: ({ reason }) => reason,
       Ticket: ({ ticket }) => ticket,
-      Approval: ({ approval }) => code(approval),
+      Approval: ({ approval }) => (approval === '' ? 'none needed' : code(approval)),
       Uses: ({ count }) => count,
     }),
     'Refused requests': [

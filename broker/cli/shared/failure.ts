@@ -183,6 +183,9 @@ function adviceFor({ reason, metadata }: LastmileError, callerType: CliCallerTyp
     return `an approver's rejection is final, so address its reason first; to open a new request, ${advise(reason, callerType, metadata)}`;
   }
   if (metadata['policy'] === 'superseded') return `an operator finds the commands with ${lastmile`status`}`;
+  if (metadata['window'] === 'closed') {
+    return 'repeat the request at a time that the rule allows; if there is none, an operator must correct the rule or the clock';
+  }
   if (metadata['ended_early'] !== undefined) return EARLY_TIMEOUT_HINT;
   return SIGNATURE_ADVICE[metadata['signature_fault'] ?? ''] ?? advise(reason, callerType, metadata);
 }

@@ -23,21 +23,25 @@ export class Failure extends Error {
 
 interface UnmetRequirements {
   readonly missing?: readonly string[] | undefined;
+  readonly closedWindows?: readonly string[] | undefined;
   readonly lacksProof?: boolean | undefined;
   readonly needs?: readonly string[] | undefined;
   readonly exceededMaxAge?: string | undefined;
 }
 
 /** Used both for a policy denial and for a missing key, so that callers cannot distinguish them. */
-export function denied({ missing, lacksProof, needs, exceededMaxAge }: UnmetRequirements = {}): Failure {
-  // `Decision.missing` describes the caller's identity. It does not reveal whether the key exists.
-  const why = missing === undefined ? '' : `: ${missing.join('; ')}`;
+export function denied(unmet: UnmetRequirements = {}): Failure {
+  const { missing = [], closedWindows = [], lacksProof, needs, exceededMaxAge } = unmet;
+  // These describe the caller and its rules. They do not reveal whether the key exists.
+  const causes = [...missing, ...closedWindows];
+  const why = causes.length === 0 ? '' : `: ${causes.join('; ')}`;
   // The SDK starts signing its requests when it sees this.
   const metadata: Record<string, string> = lacksProof === true ? { proof: 'required' } : {};
   // A library that lacks these features refers its user to the agent.
   if (needs !== undefined) metadata['needs'] = needs.join(',');
   // The SDK renews its hardware evidence when it sees this.
   if (exceededMaxAge !== undefined) metadata['max_age'] = exceededMaxAge;
+  if (closedWindows.length > 0) metadata['window'] = 'closed';
   return new Failure('POLICY_DENIED', `the policy does not allow this${why}`, { metadata });
 }
 

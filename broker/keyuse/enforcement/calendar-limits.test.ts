@@ -20,7 +20,7 @@ import { PeriodSelector } from './rate-limits/period-selector.ts';
 
 const HOUR = 3_600_000;
 const DAY = 24 * HOUR;
-const calendarLimit = (unit: 'day' | 'month', max: number): Limit => ({
+const calendarLimit = (unit: 'day' | 'month' | 'quarter' | 'year', max: number): Limit => ({
   id: `limit:shared/rule/calls/${unit}/UTC`,
   name: 'shared',
   max,
@@ -96,6 +96,20 @@ class Broker {
 }
 
 describe('a calendar limit', () => {
+  it.each([
+    ['quarter', 91, '2028-Q1'],
+    ['year', 366, '2028'],
+  ] as const)('opens the next %s, and closes the last', async (unit, days, name) => {
+    const limits = [calendarLimit(unit, 2)];
+    const broker = new Broker('2027-11-30T00:00Z');
+    expect(await broker.drain(limits)).toEqual([2, 32 * 24]);
+    broker.pass(31 * DAY);
+    expect(await broker.drain(limits)).toEqual([0, 24]);
+    broker.pass(DAY);
+    expect(await broker.drain(limits)).toEqual([2, days * 24]);
+    expect(usage(store)).toEqual({ [name]: 2 });
+  });
+
   it('recovers at the end of the period, and keeps the count when `max` changes', async () => {
     const broker = new Broker('2027-03-31T22:00Z');
     expect(await broker.drain()).toEqual([2, 2]);

@@ -210,7 +210,7 @@ export class Enforcer {
       if (outcome.kind === 'reserved') return outcome.reservation;
       refusals.add(outcome);
     }
-    throw refusals.approvalFailure(costs.isEmergency) ?? this.#exhausted(spiffeId, now, refusals.soonest);
+    throw refusals.approvalFailure(costs) ?? this.#exhausted(spiffeId, now, refusals.soonest);
   }
 
   /** Reserves under one rule: its limits, then its approval. @throws Failure if the error would affect every rule */

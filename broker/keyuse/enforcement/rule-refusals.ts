@@ -1,8 +1,9 @@
 /** Collects why each matching rule could not serve a request, and chooses the error for the caller. */
 
 import type { Limit } from '../../../policy/decision.ts';
-import { Failure } from '../../common/errors/failure.ts';
+import { denied, Failure } from '../../common/errors/failure.ts';
 import type { ChargedPeriod } from './rate-limits/period-selector.ts';
+import type { ReservationRequest } from './reservation.ts';
 
 /** A limit has no capacity. */
 export interface Exhaustion {
@@ -47,9 +48,12 @@ export class RuleRefusals {
     return this.#approval.reason !== 'POLICY_DENIED' || 'signed_under' in this.#approval.metadata;
   }
 
-  /** Returns the error if an approval is what the request lacks. Undefined means that it lacks capacity. */
-  approvalFailure(isEmergency: boolean): Failure | undefined {
+  /** Returns the error if an approval or an emergency rule's term is what the request lacks. Undefined means that it lacks capacity. */
+  approvalFailure({ isEmergency, decision }: ReservationRequest): Failure | undefined {
     if (this.#approval !== undefined) return this.#approval;
+    // An emergency rule without a quorum can lack only capacity.
+    if (decision.alternatives?.some(({ isBreakGlass }) => isBreakGlass)) return undefined;
+    if (decision.emergencyDenial !== undefined) return denied(decision.emergencyDenial);
     if (!this.#hasSkippedRule || this.soonest?.retryAfterMs !== undefined) return undefined;
     // Only rules with the other emergency flag remain, so report that instead of an exhausted limit.
     return new Failure(

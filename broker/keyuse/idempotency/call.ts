@@ -20,7 +20,7 @@ export class Call implements CancelSignal, OperationContext {
   readonly trace: RequestTrace | undefined;
   /** True if the caller waits for approvers until its deadline, instead of getting APPROVAL_REQUIRED at once. */
   waitsForApproval = false;
-  /** True if the caller requests emergency access, which has its own quorum and is flagged in the audit log. */
+  /** True if the caller requests emergency access, which has its own rules and is flagged in the audit log. */
   isEmergency = false;
   /** True if the request is one of a checksum list, whose job pins a key version only while it runs. */
   isOfList = false;

@@ -36,6 +36,7 @@ export function beginUse({ clock }: StepParts, from: Caller, call: Call, intent:
       isProven,
       peerAddress: hostOfPeer(caller.peer),
       context: call.context,
+      isEmergency: call.isEmergency || undefined,
       encryption: intent.encryption,
       isRawMigration: intent.isRawMigration,
       addsContext: intent.addsContext,

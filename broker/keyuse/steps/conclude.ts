@@ -41,6 +41,7 @@ export async function conclude(
       request.used(reservation.record, attempts, leafIndex);
       request.released = repeatableResult(parts, permitted, leafIndex);
     }
+    if (reservation.allowance?.isBreakGlass) await parts.emergencyUses?.announce(leafIndex, draft);
     return leafIndex;
   } catch (error) {
     request?.used(reservation.record, attempts, undefined);
@@ -72,6 +73,7 @@ export async function failed(parts: StepParts, use: ReservedUse, last: Failure):
     if (mayHaveUsedKey) {
       parts.enforcer.recorded(leafIndex, draft);
       request?.used(reservation.record, attempts, leafIndex);
+      if (reservation.allowance?.isBreakGlass) await parts.emergencyUses?.announce(leafIndex, draft);
     }
   } catch (error) {
     if (mayHaveUsedKey) request?.used(reservation.record, attempts, undefined);

@@ -28,7 +28,7 @@ function refusalOf(parts: StepParts, use: Use, denial: Decision): Refused {
 /** Without `viewAgeMs`, the rules' `freshness` counts as met. */
 export function evaluate(
   { policy, freezes }: StepParts,
-  { caller, call, operation, key, algorithm }: Omit<Use, 'call'> & Partial<Pick<Use, 'call'>>,
+  { caller, operation, key, algorithm }: Omit<Use, 'call'>,
   decisionInputs: DecisionInputs,
   viewAgeMs?: number,
 ): Decision {
@@ -38,7 +38,6 @@ export function evaluate(
     key,
     algorithm: canonicalAlgorithmName(algorithm),
     decisionInputs,
-    isEmergency: call?.isEmergency,
     frozenRules: freezes.rules,
     viewAgeMs,
   });

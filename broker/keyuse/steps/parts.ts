@@ -1,7 +1,7 @@
 /** The components that the steps of the request path share. */
 
 import type { PolicySet } from '../../../policy/decision.ts';
-import type { AuditLog } from '../../audit/entry/entry.ts';
+import type { AuditLog, EntryDraft } from '../../audit/entry/entry.ts';
 import type { Log } from '../../common/telemetry/log.ts';
 import type { CallerValidator } from '../../identity/caller-validator.ts';
 import type { KeyConsumers } from '../../keys/consumers/key-consumers.ts';
@@ -37,6 +37,8 @@ export interface StepOptions {
   readonly audit: AuditLog;
   readonly sinks?: { readonly isStoppingKeyUse: boolean };
   readonly enforcer: Enforcer;
+  /** Announces a use under an emergency rule without a quorum. It never rejects. */
+  readonly emergencyUses?: { announce(leafIndex: number, entry: EntryDraft): Promise<void> };
   readonly consumers: KeyConsumers;
   /** The broker's clock. One that never steps needs only the time and its uncertainty. */
   readonly clock: Pick<BrokerClock, 'now' | 'uncertaintyMs'> &

@@ -5,8 +5,8 @@ import { recheck } from './recheck.ts';
 const allowanceOf = (rule, more = {}) => ({ rule, isOpenAt: () => true, ...more });
 const DELEGATED = allowanceOf('pair', { rules: { actor: 'actor', subject: 'subject' } });
 
-/** Rechecks a use that two rules allow, of which `allowance` was charged. Returns the reason of a refusal. */
-function reasonFor({ allowance = undefined, frozen = [], freshnessMs = {} }) {
+/** Rechecks a use that two rules allow, of which `allowance` was charged. */
+function refusalFor({ allowance = undefined, frozen = [], freshnessMs = {} }) {
   const allowRules = new Map(Object.entries(freshnessMs).map(([rule, ms]) => [rule, { freshnessMs: ms }]));
   const parts = {
     audit: {},
@@ -16,17 +16,22 @@ function reasonFor({ allowance = undefined, frozen = [], freshnessMs = {} }) {
     freshness: { isBeyondGrace: () => false, ageMs: () => 60_000 },
     keyPools: { rejectionReason: () => undefined },
     minDecrypt: { rejectionReason: () => undefined },
-    policy: () => ({ hash: 'same', allowRules }),
+    policy: () => ({ hash: 'same', allowRules, decide: () => ({ closedWindows: ['it is closed'] }) }),
   };
   const alternatives = [allowanceOf('first'), allowanceOf('second')];
   const decision = { effect: 'allow', rule: 'first', policyHash: 'same', alternatives };
   const permitted = { caller: callerOf(), call: callFor(), key: '', operation: 'random', decision };
-  return recheck(parts, permitted, { allowance })?.reason;
+  return recheck(parts, permitted, { allowance });
 }
+
+const reasonFor = (options) => refusalFor(options)?.reason;
 
 test('stops a use whose time window closed while it waited', () => {
   expect(reasonFor({ allowance: allowanceOf('first') })).toBeUndefined();
-  expect(reasonFor({ allowance: allowanceOf('first', { isOpenAt: () => false }) })).toBe('POLICY_DENIED');
+  expect(refusalFor({ allowance: allowanceOf('first', { isOpenAt: () => false }) })).toMatchObject({
+    reason: 'POLICY_DENIED',
+    metadata: { window: 'closed' },
+  });
 });
 
 test.each([

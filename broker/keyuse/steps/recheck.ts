@@ -35,7 +35,7 @@ export function recheck(
     checkDates(parts, permitted, stage === 'released');
   if (failure !== undefined) return failure;
   if (policy().hash !== permitted.decision.policyHash) return decideAgain(parts, permitted);
-  return checkTimeWindow(parts, reservation) ?? reservation.approval?.rejectionReason();
+  return checkTimeWindow(parts, permitted, reservation) ?? reservation.approval?.rejectionReason();
 }
 
 function checkCall(call: Call): Failure | undefined {
@@ -80,9 +80,17 @@ function checkReplicaAge(
   return rulesOf(permitted, reservation).some(isTooOld) ? staleReplicaFailure() : undefined;
 }
 
-function checkTimeWindow({ clock }: StepParts, { allowance }: UseReservation): Failure | undefined {
+function checkTimeWindow(
+  parts: StepParts,
+  permitted: Permitted,
+  { allowance }: UseReservation,
+): Failure | undefined {
   if (allowance === undefined) return undefined;
-  return allowance.isOpenAt(clock.now(), clock.uncertaintyMs()) ? undefined : denied();
+  const now = parts.clock.now();
+  const clockDoubtMs = parts.clock.uncertaintyMs();
+  if (allowance.isOpenAt(now, clockDoubtMs)) return undefined;
+  const { closedWindows } = evaluate(parts, permitted, { ...permitted.decisionInputs, now, clockDoubtMs });
+  return denied({ closedWindows });
 }
 
 function decideAgain(parts: StepParts, permitted: Permitted): Failure | Decision {
@@ -92,7 +100,8 @@ function decideAgain(parts: StepParts, permitted: Permitted): Failure | Decision
   const inputs = { ...permitted.decisionInputs, now: clock.now(), clockDoubtMs: clock.uncertaintyMs() };
   const decision = evaluate(parts, permitted, inputs, freshness?.ageMs());
   if (decision.effect === 'allow') return decision;
-  return decisionIfFresh(parts, permitted, inputs) === undefined ? denied() : staleReplicaFailure();
+  if (decisionIfFresh(parts, permitted, inputs) !== undefined) return staleReplicaFailure();
+  return denied({ closedWindows: decision.closedWindows });
 }
 
 /** If the charged alternative is unknown, returns the rules of all alternatives. */

@@ -101,7 +101,7 @@ function reservationRequest(
     identity: caller.identity,
     key,
     bytes: decisionInputs.bytes,
-    isEmergency: call.isEmergency,
+    isEmergency: decisionInputs.isEmergency === true,
     request: call.request,
     approvalRequirement: () => ({
       requester: caller.identity.spiffeId.id,

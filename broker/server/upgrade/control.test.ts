@@ -85,6 +85,20 @@ it.each<[string, 'ends' | 'blocks' | 'warns', number, Use]>([
   ['`retire`', 'blocks', 4, policy({ keys: [{ id: 'k', keys: ['k'], retire: { after: '30d' } }] })],
   ['`limits.zone`', 'blocks', 5, rule({ limits: [{ max: 1, per: 'month', zone: 'UTC', by: 'key' }] })],
   ['`claim-key`', 'blocks', 5, rule({ operations: ['claim-key'] })],
+  ['`emergency`', 'blocks', 6, rule({ emergency: true })],
+  ['`except-emergency`', 'blocks', 6, rule({ effect: 'deny', 'except-emergency': true })],
+  [
+    'quarterly and yearly',
+    'blocks',
+    6,
+    rule({ limits: [{ max: 1, per: 'quarter', zone: 'UTC', by: 'key' }] }),
+  ],
+  [
+    'yearly limits',
+    'blocks',
+    6,
+    policy({ limits: { unused: { max: 1, per: 'year', zone: 'UTC', by: 'key' } } }),
+  ],
   ['ES256K keys', 'warns', 3, key({ algorithms: ['ES256K'] })],
   [
     'retired key versions',

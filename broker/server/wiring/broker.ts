@@ -1,6 +1,7 @@
 /** Assembles the broker. This folder and main.ts are the composition root, which alone depends on every module. */
 
 import { mkdir } from 'node:fs/promises';
+import { join } from 'node:path';
 import { hasPolicyAccess } from '../../../policy/decide/has-access.ts';
 import { KeyUse } from '../../api/workload/key-use.ts';
 import type { ApprovalService } from '../../approvals/approval-service.ts';
@@ -64,6 +65,7 @@ import { openAnomalyMonitor } from './anomalies.ts';
 import { approvalService } from './approvals.ts';
 import { openAttestation } from './attestation.ts';
 import { type Core, createCore } from './core.ts';
+import { EmergencyUses } from './emergency-uses.ts';
 import { FIRST_KEY_WAIT_MS, FirstLogKey } from './first-log-key.ts';
 import { openHistory } from './history.ts';
 import { createSelfTestedKeys, keysOnTokens } from './keys-on-tokens.ts';
@@ -319,6 +321,14 @@ async function openServices(storage: Storage) {
   const sinks = opened.adopt(openSinks(config, audit.reader, pagesAndEgress.egressReloader, log), (open) =>
     open.close(),
   );
+  const emergencyUses = opened.use(
+    new EmergencyUses({
+      origin: audit.origin,
+      directory: join(config.state, 'emergency-outbox'),
+      egress: pagesAndEgress.egressReloader,
+      log,
+    }),
+  );
   const enforcement = await openEnforcement({
     audit,
     store,
@@ -364,7 +374,7 @@ async function openServices(storage: Storage) {
   const { configuration, manifest } = openRuntimeManifest({ ...storage, policy, tokens });
   const counting = { ...onTokens, configuration, audit, catalog, pagesAndEgress, firstLeaf, log };
   const reconciling = opened.use(openReconciliation({ ...counting, isSuccessor: adopted !== undefined }));
-  const decisions = { policy, clusterPolicy, enforcement, approvals, evidence, deciding };
+  const decisions = { policy, clusterPolicy, enforcement, approvals, emergencyUses, evidence, deciding };
   const reporting = { refusalNotes, refusedHandshakes, pagesAndEgress, sinks, counting, reconciling };
   return { ...storage, ...hsm, ...decisions, ...reporting, configuration, manifest };
 }
@@ -419,6 +429,7 @@ async function openKeyUse(
     keyPools: new KeyPools({ store, catalog, keys, freezes, cluster }),
     minDecrypt,
     refusedDecryptions,
+    emergencyUses: services.emergencyUses,
     keys,
     pool,
     freezes,
@@ -564,6 +575,7 @@ async function assembleCore(
       hasActiveVersion: (key) => services.catalog.versions(key).some(({ state }) => state === 'active'),
     }),
     approvals: services.approvals,
+    emergencyUses: services.emergencyUses,
     reconciling: services.reconciling,
     anomalies: opened.use(
       openAnomalyMonitor({ configuration, signedLog, policy, freezes, pagesAndEgress, cluster, log }),

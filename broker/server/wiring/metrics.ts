@@ -115,7 +115,7 @@ function sourcesOf(parts: BrokerComponents, report: StatusReport): MetricSources
     keys: () => countReplicaShortages({ catalog, keys }),
     otlp: () =>
       Object.entries(parts.telemetryExporter.queues).map(([signal, { counts }]) => ({ signal, ...counts })),
-    emergencyUses: () => parts.approvals.emergencyUses,
+    emergencyUses: () => parts.approvals.emergencyUses + parts.emergencyUses.count,
     clock,
     publicationAnswers: () => parts.publication.answers,
     exhaustedRecords: () => parts.enforcement.enforcer.guesses.exhausted,

@@ -41,6 +41,7 @@ import type { TlsReloader } from '../reload/tls-reloader.ts';
 import type { ClientCertificates } from '../status/client-certificates.ts';
 import type { RefusedHandshakes } from '../status/refused-handshakes.ts';
 import type { AttestationComponents } from './attestation.ts';
+import type { EmergencyUses } from './emergency-uses.ts';
 import type { FirstLogKey } from './first-log-key.ts';
 import type { KeysOnTokens, SelfTestedKeys } from './keys-on-tokens.ts';
 import type { PagesAndEgress } from './pages-and-egress.ts';
@@ -109,6 +110,7 @@ export interface BrokerComponents extends KeysOnTokens {
   readonly consumers: KeyConsumers;
   readonly sinks: Sinks;
   readonly telemetryExporter: TelemetryExporter;
+  readonly emergencyUses: EmergencyUses;
   readonly pagesAndEgress: PagesAndEgress;
   readonly publication: PublicationService;
   readonly certificates: Certificates;

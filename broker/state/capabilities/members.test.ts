@@ -84,7 +84,14 @@ it.each([
 it('lets a policy introduce `bind`, because only its requests wait for an older member', () => {
   const policyWith = (quorum: object) => {
     const rules = [{ operations: [], dynamic: { limits: [], quorum } }];
-    return { rules, keys: [], roles: [], lifecycle: [], limitUsers: new Map() } as LoadedPolicy;
+    return {
+      rules,
+      keys: [],
+      roles: [],
+      lifecycle: [],
+      limitUsers: new Map(),
+      namedLimits: [],
+    } as LoadedPolicy;
   };
   expect(introducedTerms(policyWith({}), policyWith({ bind: [], all: [] }))).toEqual(['quorum.all']);
   expect(introducedTerms(policyWith({}), policyWith({ any: [], waitMs: 1000 }))).toEqual([

@@ -108,10 +108,14 @@ const TABLE = {
     ),
     offer: flag('readsSeats'),
   },
-  'quarterly and yearly limits': policyTerm(({ rules }) =>
-    rules.some(({ dynamic }) => dynamic?.limits.some(isByQuarterOrYear)),
+  'quarterly and yearly limits': policyTerm(
+    ({ rules, namedLimits }) =>
+      namedLimits.some(isByQuarterOrYear) ||
+      rules.some(({ dynamic }) => dynamic?.limits.some(isByQuarterOrYear)),
   ),
   'named limits': { ...policyTerm(({ limitUsers }) => limitUsers.size > 0), offer: flag('readsSeats') },
+  emergency: policyTerm(({ rules }) => rules.some(({ dynamic }) => dynamic?.isEmergency)),
+  'except-emergency': policyTerm(({ rules }) => rules.some(({ dynamic }) => dynamic?.exceptsEmergency)),
   'Admin.ListBudgets': { ...roleMethod('Admin.ListBudgets'), offer: flag('readsSeats') },
   'switch-over': {
     heartbeat: 'listed',

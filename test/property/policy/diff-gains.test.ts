@@ -72,6 +72,7 @@ const DENY_TERMS = {
   'not-after': ['2027-03-05T00:00:00Z', '2027-03-09T00:00:00Z'],
 };
 const TERMS = {
+  emergency: [true],
   ...DENY_TERMS,
   limits: [
     [limit(5)],
@@ -181,6 +182,7 @@ function randomPair(pick: Pick, theme: Theme): object[] {
   const isCrowded = pick([true, false]);
   const hasTerm = () => pick([true, true, isCrowded, false]);
   const choices = {
+    'except-emergency': [true],
     ...terms,
     workloads: isCrowded ? [[spiffe('**')], [spiffe('a/**')], [spiffe('b/**')]] : WORKLOADS,
     keys: isCrowded ? [['**']] : PATTERNS,
@@ -196,7 +198,8 @@ function randomPair(pick: Pick, theme: Theme): object[] {
   };
   const newRule = () => {
     const effect = pick(['allow', 'allow', 'allow', 'allow', 'deny']);
-    const names = effect === 'allow' ? used : [pick(Object.keys(DENY_TERMS)), 'algorithms'];
+    const names =
+      effect === 'allow' ? used : [pick(Object.keys(DENY_TERMS)), 'algorithms', 'except-emergency'];
     return {
       id: newId(),
       effect,
@@ -235,6 +238,10 @@ function randomPair(pick: Pick, theme: Theme): object[] {
     () => editRule(choose([pick(used)])),
     () => editRule(choose([pick(['workloads', 'keys', 'operations'])])),
     () => editRule({ id: newId() }),
+    () => {
+      const rule = pick(after.rules);
+      rule[rule.effect === 'deny' ? 'except-emergency' : 'emergency'] = true;
+    },
     () => editRule({ workloads: WORKLOADS[0], keys: PATTERNS[0], mode: 'observe', until: pick(TIMES) }),
     () => after.rules.unshift(newRule()),
     () => after.rules.push({ ...pick(after.rules), id: newId(), ...choose([pick(used)]) }),
@@ -288,7 +295,8 @@ function randomRequest(pick: Pick, theme: Theme): KeyUseQuery {
       evidence: evidence.map(({ kind }) => kind),
       attested: { evidence, onBehalfOf },
       isProven: pick([true, false]),
-      context: pick([undefined, { ticket: 'INC-1' }, { ticket: 'INC-2' }, { ticket: 'other' }]),
+      context: pick([undefined, ...['INC-1', 'INC-2', 'other'].map((ticket) => ({ ticket, reason: 'r' }))]),
+      isEmergency: pick([false, false, true]),
       typed: operation === 'sign-jwt' ? { type: 'jwt', facts } : undefined,
       isRawMigration: operation === 're-encrypt' && pick([true, false]),
     },
@@ -316,7 +324,6 @@ function randomSituation(pick: Pick) {
       ['bob', 'cat'],
       ['ann', 'bob', 'cat'],
     ]),
-    isEmergency: rarely(),
     isLate: rarely(),
     isSecondUse: rarely(),
     isOtherContent: rarely(),
@@ -364,7 +371,7 @@ function keyAdmits(
 function succeeds(policy: PolicySet, query: KeyUseQuery, decision: Decision, at: Situation): boolean {
   if (decision.effect === 'deny' || !keyAdmits(policy, query, at)) return false;
   const chosen = (decision.alternatives ?? [{ rule: decision.rule, limits: [], guards: [] }])
-    .filter(({ quorum }) => quorum === undefined || quorum.emergency === at.isEmergency)
+    .filter(({ quorum }) => quorum === undefined || quorum.emergency === query.decisionInputs.isEmergency)
     .find(({ limits }) => limits.every(({ id, max, burst = max }) => at.count(id) < burst));
   if (chosen === undefined) return false;
   if (chosen.quorum !== undefined && !isApproved(policy, chosen.quorum, at)) return false;

@@ -11,6 +11,7 @@ import { AGEING, CLOCKS, MAINTENANCE, RESTARTS, TIME } from './machines.ts';
 import { MEMBERS } from './members.ts';
 import { QUESTIONS } from './questions.ts';
 import { REPAIRS } from './repair.ts';
+import { RULES } from './rules.ts';
 import { APPROVALS, BUDGETS } from './spending.ts';
 import { REPLACEMENTS, TOKENS } from './tokens.ts';
 import { TRAILS } from './trail.ts';
@@ -23,6 +24,7 @@ export const GROUPS: readonly (readonly [share: number, groups: Record<string, A
   [0.4, { RESTARTS, MAINTENANCE, DATABASE }],
   [0.3, { APPROVALS, LIFECYCLE, ROTATIONS, ACCESS, WAITS }],
   [0.25, { AGEING, CLOCKS, TOKENS, REPLACEMENTS, PARTITIONS, MEMBERS, BACKUPS, SNAPSHOTS }],
+  [0.2, { RULES }],
 ];
 
 export const ACTIONS: Actions = Object.assign({}, ...GROUPS.flatMap(([, groups]) => Object.values(groups)));

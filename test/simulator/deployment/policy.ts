@@ -2,6 +2,7 @@
 
 import { generateKeyPairSync } from 'node:crypto';
 import { stringify } from 'yaml';
+import { LONG_PERIOD_MAX } from '../model/long-periods.ts';
 import { DAILY_MAX, KEYS, LIFETIME_MAX, OFFICE_HOURS, POOL, VOTES_NEEDED, WAIT } from '../model/terms.ts';
 
 export const APPROVERS = {
@@ -62,6 +63,11 @@ export function policyText({ revision, hasContractor, issuer }: PolicyChoices): 
     signs('office', {
       windows: [{ from: clockTime(OFFICE_HOURS.from), to: clockTime(OFFICE_HOURS.to), zone: 'UTC' }],
     }),
+    signs('quarterly', { limits: [{ max: LONG_PERIOD_MAX, per: 'quarter', zone: 'UTC', by: 'key' }] }),
+    signs('yearly', { limits: [{ max: LONG_PERIOD_MAX, per: 'year', zone: 'UTC', by: 'key' }] }),
+    signs('on-call', { emergency: true }),
+    signs('on-call', { id: 'on-call-as-usual' }),
+    signs('on-call', { id: 'change-freeze', effect: 'deny', 'except-emergency': true }),
     signs('ledger', {
       keys: [KEYS.jwt],
       operations: ['sign-jwt'],

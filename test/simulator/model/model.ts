@@ -81,6 +81,9 @@ export class Model {
   #checkSuccess(use: Use): void {
     if (use.workload === 'stranger')
       this.verdicts.violation('restriction-lost', `${use.host} served a workload that has no rule`);
+    if (isUnderChangeFreeze(use)) {
+      this.verdicts.violation('restriction-lost', `${use.host} overrode a deny rule without an emergency`);
+    }
     if (use.workload === 'office' && !officeHoursAround(use.at).includes(true))
       this.#wrongTime(use, 'signed outside the time window');
     if (use.operation !== 'sign-jwt' || use.retryOf !== undefined) return;
@@ -98,7 +101,9 @@ export class Model {
     const { host, workload, operation, key, input, refusal } = use;
     if (!this.#mustServe(use)) return;
     if (this.restrictions.mayRefuse(use) || this.spends.explains(use)) return;
-    if (workload === 'office' && officeHoursAround(use.at).includes(false)) return;
+    if (isUnderChangeFreeze(use) && refusal.reason === 'POLICY_DENIED') return;
+    const mayBeClosed = workload === 'office' && officeHoursAround(use.at).includes(false);
+    if (mayBeClosed && refusal.metadata?.window === 'closed') return;
     if (use.lacksActiveVersion && operation !== 'decrypt' && this.restrictions.mayHaveDisabled(key)) return;
     if (refusal.reason === 'TOKEN_UNREACHABLE' && this.#awaitsConfirmation(use)) {
       this.verdicts.excuse('unconfirmedStart');
@@ -129,6 +134,10 @@ export class Model {
     const isPlain = workload === 'app' && operation !== 'claim-key';
     return isPlain && this.situation.mustServePlainRules;
   }
+}
+
+function isUnderChangeFreeze({ workload, fields }: Use): boolean {
+  return workload === 'on-call' && !(fields.emergency && fields.context?.reason);
 }
 
 /** Tells whether the window is open just before and just after `time`, because a request takes a moment. */

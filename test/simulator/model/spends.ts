@@ -1,5 +1,6 @@
 /** Check 2: no budget, approval, guard value or pool key is spent twice. Also tells which refusals these explain. */
 
+import { LONG_PERIOD_MAX, longPeriodOf } from './long-periods.ts';
 import { hasSucceeded, mayHaveRun, type Use } from './outcome.ts';
 import type { Restrictions } from './restrictions.ts';
 import { DAILY_MAX, DAY, LIFETIME_MAX, SECOND, VOTES_NEEDED, WAIT } from './terms.ts';
@@ -72,6 +73,7 @@ export class Spends {
       );
       this.#requireAtMost(1, claims, `the pool key ${use.response.key}`);
     }
+    if (longPeriodOf(use.workload, use.at) !== undefined) this.#checkLongPeriod(use, spent);
     if (use.workload === 'trial') this.#requireAtMost(LIFETIME_MAX, spent, 'the lifetime budget');
     if (use.workload === 'ledger') this.#requireAtMost(1, sameContent, `the guard value ${use.content}`);
     if (use.workload === 'nightly') this.#checkDay(use, spent);
@@ -88,10 +90,37 @@ export class Spends {
     if (needsApproval(use)) return this.#restrictions.subjects('close').length > 0;
     const charged = this.#requestsLike(use, mayHaveRun);
     if (use.workload === 'trial') return charged.length >= LIFETIME_MAX || this.#exhaustedOn !== undefined;
+    if (longPeriodOf(use.workload, use.at) !== undefined) return this.#isLongPeriodSpent(use, charged);
     if (use.workload !== 'nightly') return false;
     if (this.#exhaustedOn === dayOf(use.at)) return true;
     if (onDayOf(use, charged).length >= DAILY_MAX) return true;
     return this.#excusesPeriod(use, charged);
+  }
+
+  #checkLongPeriod(use: Use, spent: Use[]): void {
+    const within = spent.filter(({ at }) => isInLongPeriodOf(use, at));
+    if (within.length <= LONG_PERIOD_MAX) return;
+    const periods = this.#excusesLongPeriod(use, spent) ? 2 + this.wrongDates : 1;
+    this.#requireAtMost(periods * LONG_PERIOD_MAX, within, `the ${use.workload} budget`);
+  }
+
+  #isLongPeriodSpent(use: Use, charged: Use[]): boolean {
+    if (this.#exhaustedOn !== undefined && isInLongPeriodOf(use, this.#exhaustedOn * DAY)) return true;
+    if (charged.filter(({ at }) => isInLongPeriodOf(use, at)).length >= LONG_PERIOD_MAX) return true;
+    return this.#excusesLongPeriod(use, charged);
+  }
+
+  /** True if a wrong date may have opened another period, or unseen time may have kept an earlier one open. */
+  #excusesLongPeriod(use: Use, charged: Use[]): boolean {
+    if (this.wrongDates > 0) {
+      this.#verdicts.excuse('wrongClock');
+      return true;
+    }
+    const hasEarlier =
+      this.#exhaustedOn !== undefined || charged.some(({ at }) => !isInLongPeriodOf(use, at));
+    if (this.unseenAt < 0 || !hasEarlier) return false;
+    this.#verdicts.excuse('unseenTime');
+    return true;
   }
 
   #mayPoolBeEmpty(use: Use): boolean {
@@ -198,4 +227,8 @@ function hasWaited({ voters }: ApprovalRequest, now: number): boolean {
 
 function onDayOf(use: Use, uses: Use[]): Use[] {
   return uses.filter(({ at }) => dayOf(at) === dayOf(use.at));
+}
+
+function isInLongPeriodOf({ workload, at }: Use, time: number): boolean {
+  return longPeriodOf(workload, time) === longPeriodOf(workload, at);
 }

@@ -52,6 +52,7 @@ interface ExplainFlags extends ConnectionFlags {
   readonly identity?: string;
   readonly peer?: string;
   readonly facts?: string;
+  readonly emergency?: boolean;
   readonly encryptionContext?: Record<string, string>;
   readonly policy?: string;
 }
@@ -191,6 +192,7 @@ function addExplain(policy: Command, context: CliContext): void {
       '--facts <file>',
       'for typed signing, a JSON or YAML file with the fields that conditions inspect; for a JWT, its claims and `lifetime` in seconds',
     )
+    .option('--emergency', 'the request asks for emergency access')
     .addOption(encryptionContextOption("pair in the request's encryption context"))
     .option('--policy <file>', 'evaluate this policy file instead of calling the broker')
     .addHelpText(
@@ -256,6 +258,7 @@ async function requestFrom(context: CliContext, flags: ExplainFlags): Promise<De
     identity: flags.identity ?? '',
     peerAddress: flags.peer ?? '',
     context: contextOf(flags),
+    ...(flags.emergency && { emergency: true }),
     encryptionContext: flags.encryptionContext ?? {},
     facts: flags.facts === undefined ? '' : await readTextFile(context, flags.facts, MAX_FACTS_BYTES),
   };

@@ -3,6 +3,7 @@
 import type { LoadedRule } from '../../../../policy/load/load-rule.ts';
 import { isReservedKeyName } from '../../../../policy/names/key-name.ts';
 import { isPoolKeyName } from '../../../../policy/names/pool-key-name.ts';
+import { isForEmergencies } from '../../../../policy/terms/emergency.ts';
 import { acceptedGapId } from '../../../audit/query/log-start.ts';
 import { commandName } from '../../../common/command-hint.ts';
 import { DEFAULT_MARK } from '../../../server/config/security-drift.ts';
@@ -133,8 +134,8 @@ export const CHECKS: Readonly<Record<string, Check>> = {
   ),
   'unused-rule': eachRule(({ id, operations, dynamic }, { history }) => {
     // The log does not name the rule of a successful `verify`.
-    if (operations.includes('verify') || dynamic?.quorum?.emergency || history?.usedRules.has(id))
-      return false;
+    if (operations.includes('verify')) return false;
+    if (isForEmergencies(dynamic) || history?.usedRules.has(id)) return false;
     if (history === undefined) return undefined;
     if (history.gaps.length > 0) {
       return {

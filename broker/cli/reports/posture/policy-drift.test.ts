@@ -262,6 +262,17 @@ const CASES = [
       'not-before': ['2030-01-01T00:00:00Z', '2020-01-01T00:00:00Z'],
       'not-after': ['2030-01-01T00:00:00Z', '2040-01-01T00:00:00Z'],
       'dormant-after': TIME,
+      emergency: [true, undefined],
+      'except-emergency': [
+        undefined,
+        true,
+        {
+          rules: [
+            { ...RULE, id: 'hold', effect: 'deny' },
+            { ...RULE, emergency: true },
+          ],
+        },
+      ],
       freshness: ['1s', '1m'],
       'other-regions': [['eu'], ['*']],
       when: ['request.encryption.customer == "acme"', undefined, doing('decrypt')],

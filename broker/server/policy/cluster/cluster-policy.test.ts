@@ -63,6 +63,8 @@ describe('the policy of a cluster', () => {
     ['quorum.all', withTerms({}, { governance: quorum })],
     ['quorum.all', withTerms({}, { lifecycle: [{ id: 'keys', methods: ['Admin.CreateKey'], quorum }] })],
     ['limits.zone', withTerms({ limits: [{ max: 1, per: 'month', zone: 'UTC', by: 'key' }] })],
+    ['emergency', withTerms({ emergency: true })],
+    ['except-emergency', withTerms({ effect: 'deny', 'except-emergency': true })],
     ['named limits', withTerms({ limits: ['shared'] }, { limits })],
     [
       'Admin.ListBudgets',

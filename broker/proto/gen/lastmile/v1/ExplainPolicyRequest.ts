@@ -19,6 +19,7 @@ export interface ExplainPolicyRequest {
   'identity'?: (string);
   'context'?: (_lastmile_v1_RequestContext | null);
   'encryptionContext'?: ({[key: string]: string});
+  'emergency'?: (boolean);
 }
 
 export interface ExplainPolicyRequest__Output {
@@ -37,4 +38,5 @@ export interface ExplainPolicyRequest__Output {
   'identity': (string);
   'context': (_lastmile_v1_RequestContext__Output | null);
   'encryptionContext': ({[key: string]: string});
+  'emergency': (boolean);
 }
