@@ -114,8 +114,9 @@ function triedRules(
   isApproved: boolean,
 ): readonly Allowance[] {
   if (isApproved || decisionInputs?.isEmergency !== true) return alternatives;
-  if (!alternatives.some(({ isBreakGlass, quorum }) => isBreakGlass || quorum?.emergency))
+  if (!alternatives.some(({ isBreakGlass, quorum }) => isBreakGlass || quorum?.emergency)) {
     return alternatives;
+  }
   return alternatives.filter(({ quorum }) => quorum?.emergency !== false);
 }
 
