@@ -24,7 +24,7 @@ export interface BundledEntry {
 }
 
 /** How much of an approval could be checked. Only the policy text shows who was enrolled, and the rule's quorum. */
-export type ApprovalCheck = 'complete' | 'without-policy' | 'incomplete';
+type ApprovalCheck = 'complete' | 'without-policy' | 'incomplete';
 
 export interface EntryChecks {
   /**
