@@ -167,6 +167,7 @@ describe('help', async () => {
       'policy suggest',
       'policy blast-radius',
       'policy limits',
+      'policy trust',
       'policy history',
       'policy show',
       'policy propose',

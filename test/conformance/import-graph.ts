@@ -259,7 +259,7 @@ const IMPORTERS: Record<string, string[]> = {
   re2js: ['policy/condition/'],
   'reflect-metadata': ['broker/server/dev/'],
   'shamir-secret-sharing': ['broker/cli/commands/pin/'],
-  yaml: ['policy/source/', 'broker/client/agent/core/'],
+  yaml: ['policy/source/', 'broker/cli/commands/policy/policy-trust.ts', 'broker/client/agent/core/'],
   zod: ['broker/', 'policy/source/', 'policy/schema/', 'policy/replay/'],
 };
 

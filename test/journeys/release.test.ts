@@ -222,6 +222,8 @@ it('proves offline who approved each signature, and for which commit', async () 
   }
   expect(printed).toContain(`${hash('sha256', `v2.0.0 part ${MANY}\n`)}  dist/app-${MANY}.bin`);
 
+  // gate.test.ts follows this section.
+  guide.without('8.');
   // later-releases.test.ts follows these sections.
   guide.without('Add a user ID').without('The packages key');
   expect(guide.without('6.').without('Files').without('Packages').left()).toEqual([]);

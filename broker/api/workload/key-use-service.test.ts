@@ -283,6 +283,18 @@ describe('GetReceipt', () => {
     expect(fixture.log.refusals.map(({ operation }) => operation)).toEqual(['get-receipt', 'get-receipt']);
   });
 
+  it('returns the entry of a use that succeeded after a failed attempt', async () => {
+    const { leafIndex } = await fixture.log.append({
+      kind: 'key-use',
+      subject: API,
+      operation: 'sign',
+      decision: 'allow',
+      performed: 'yes',
+      attempts: [{ token: 'a', outcome: 'failed', ckr: 'CKR_DEVICE_ERROR', performed: 'no', micros: 1 }],
+    });
+    expect(String((await receiptOf(leafIndex))['entry'])).toContain('CKR_DEVICE_ERROR');
+  });
+
   it('returns the receipt of a delegated key use only to a caller acting on behalf of the same subject', async () => {
     const all = [undefined, actingFor(ANNA), actingFor(BEN)];
     for (const attested of all) {

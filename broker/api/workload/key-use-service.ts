@@ -1,10 +1,7 @@
 /** Decodes KeyUse requests, delegates them and encodes the responses. It makes no decisions. */
 
-import type { EntryDraft } from '../../audit/entry/entry.ts';
-import { leafHash } from '../../audit/tlog/hash.ts';
-import { asFailure, denied, Failure } from '../../common/errors/failure.ts';
+import { asFailure, Failure } from '../../common/errors/failure.ts';
 import type { Caller } from '../../identity/caller.ts';
-import { actsFor } from '../../identity/caller-facts.ts';
 import type { Published } from '../../keyuse/operations/key-lookup.ts';
 import type { WatchedKey } from '../../keyuse/operations/key-watch.ts';
 import type { Signed } from '../../keyuse/operations/signing.ts';
@@ -16,13 +13,8 @@ import { methodCodec } from '../wire/messages.ts';
 import { wireStatus } from '../wire/status.ts';
 import type { KeyUse } from './key-use.ts';
 import { idempotentOperation, operationHandler } from './operation-handler.ts';
+import { type ReceiptSource, receiptHandler } from './receipts.ts';
 import { type TypedSources, typedHandlers } from './typed-handlers.ts';
-
-interface ReceiptSource {
-  readonly origin: string;
-  getReceipt(leafIndex: number): Promise<string | undefined>;
-  getEntry(leafIndex: number): Promise<Uint8Array | undefined>;
-}
 
 const SIGNATURE_FORMATS = 2;
 
@@ -56,7 +48,6 @@ export function keyUseHandlers(
   const listKeysCodec = methodCodec('KeyUse', 'ListKeys');
   const watchKeysCodec = methodCodec('KeyUse', 'WatchKeys');
   const confirmCodec = methodCodec('KeyUse', 'ConfirmKeyVersion');
-  const receiptCodec = methodCodec('KeyUse', 'GetReceipt');
 
   return {
     ...typedHandlers(keyUse, typed, log),
@@ -204,27 +195,7 @@ export function keyUseHandlers(
       return confirmCodec.encode({});
     },
 
-    GetReceipt: async (caller, call, payload) => {
-      const { leafIndex } = receiptCodec.decode(payload);
-      await keyUse.callerValidator.identify(caller, call, 'get-receipt');
-      const entry = await receipts.getEntry(leafIndex);
-      const shown = entry === undefined ? undefined : visibleEntry(entry, caller);
-      // Another workload's entry must look like a missing one. A denial's entry is withheld because it reveals more
-      // than the error did.
-      if (entry === undefined || shown === undefined) {
-        throw await keyUse.callerValidator.refuse(caller, call, 'get-receipt', denied());
-      }
-      const receipt = await receipts.getReceipt(leafIndex);
-      if (receipt === undefined) {
-        throw new Failure(
-          'TOKEN_UNREACHABLE',
-          'the entry is in the audit log but is not signed yet: the token with the log key is unavailable',
-        );
-      }
-      // The caller may have been frozen during the wait for a checkpoint.
-      await keyUse.callerValidator.identify(caller, call, 'get-receipt');
-      return receiptCodec.encode({ receipt, entry: shown, leafHash: leafHash(entry) });
-    },
+    GetReceipt: receiptHandler(keyUse, receipts),
   };
 }
 
@@ -265,22 +236,6 @@ function isDer(format: number): boolean {
   if (format >= SIGNATURE_FORMATS || format < 0)
     throw new Failure('REQUEST_INVALID', 'signature_format is not known');
   return format === 1;
-}
-
-/**
- * Returns the entry if the caller may see it. Returns empty bytes, meaning the leaf hash only, if it contains a token's
- * return values. Returns undefined unless it records a key use by this workload on behalf of its current subject.
- */
-function visibleEntry(entry: Uint8Array, { identity }: Caller): Uint8Array | undefined {
-  const { subject, attested, kind, decision, performed, attempts } = JSON.parse(
-    Buffer.from(entry).toString('utf8'),
-  ) as EntryDraft;
-  if (subject !== identity.spiffeId.id || attested?.onBehalfOf?.subject !== actsFor(identity))
-    return undefined;
-  if (kind !== 'key-use' || decision !== 'allow' || performed !== 'yes') return undefined;
-  const hasReturnValue =
-    Array.isArray(attempts) && attempts.some((attempt: object) => Object.hasOwn(attempt, 'ckr'));
-  return hasReturnValue ? new Uint8Array() : entry;
 }
 
 function publicKeyFields(found: Published, all: boolean) {

@@ -31,6 +31,8 @@ export interface Manifest {
   readonly names: readonly string[];
   /** Returns the numbers, from 1, of the lines that list this input. A message is listed by its SHA-256. */
   linesOf(input: DigestedContent): readonly number[];
+  /** Like `linesOf`, for a file's own digest. */
+  linesOfDigest(digest: Buffer): readonly number[];
 }
 
 const byBytes = new WeakMap<Uint8Array, Manifest>();
@@ -67,14 +69,18 @@ function parse(bytes: Uint8Array, sha256: string): Manifest {
       );
     if (names.has(name)) throw new ManifestError(`the list names \`${name.slice(-200)}\` twice`);
     names.add(name);
-    // An audit entry records a SHA-256 digest as it is, and a longer one by its SHA-256.
-    const digest = Buffer.from(hex, 'hex');
-    const logged = digest.length === 32 ? digest.toString('base64url') : hash('sha256', digest, 'base64url');
-    numbers.getOrInsert(`${digest.length} ${logged}`, []).push(i + 1);
+    numbers.getOrInsert(lineKey(Buffer.from(hex, 'hex')), []).push(i + 1);
   }
   return {
     content: { kind: 'manifest', sha256, bytes: bytes.length, files: lines.length },
     names: [...names],
     linesOf: (input) => numbers.get(`${input.kind === 'digest' ? input.bytes : 32} ${input.sha256}`) ?? [],
+    linesOfDigest: (digest) => numbers.get(lineKey(digest)) ?? [],
   };
+}
+
+/** An audit entry records a SHA-256 digest as it is, and a longer one by its SHA-256. */
+function lineKey(digest: Buffer): string {
+  const logged = digest.length === 32 ? digest.toString('base64url') : hash('sha256', digest, 'base64url');
+  return `${digest.length} ${logged}`;
 }

@@ -2,20 +2,30 @@
 
 import type { Command } from 'commander';
 import { leafHash } from '../../audit/tlog/hash.ts';
+import type { LogPosition } from '../../client/inputs-and-results.ts';
+import { LastmileError } from '../../client/transport/errors.ts';
 import { commandName, lastmile } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { count } from '../input/arguments.ts';
 import { writeOutput } from '../input/files.ts';
 import { verifierKeyOption } from '../input/verifier-key.ts';
 import { readTrustOptions, type TrustFlags, witnessPolicyOption } from '../input/witness-policy.ts';
+import { fetchReceipt, isOtherLog, proofOf, warnIfUnapproved, writeProof } from '../proof/fetch-proof.ts';
 import { checkReceipt, checkReceiptWitnesses } from '../shared/check-receipt.ts';
-import { type ConnectionFlags, withConnection, withWorkloadClient } from '../shared/connection.ts';
+import {
+  type ConnectionFlags,
+  readProfile,
+  withConnection,
+  withWorkloadClient,
+} from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
 import { json, printable, write } from '../shared/output.ts';
+import { requireProfileField } from '../shared/profile.ts';
 
 interface Flags extends ConnectionFlags, TrustFlags {
   readonly out?: string;
   readonly entry?: string;
+  readonly proof?: string;
 }
 
 export function addReceipt(program: Command, context: CliContext): void {
@@ -24,9 +34,14 @@ export function addReceipt(program: Command, context: CliContext): void {
     .description(
       `Get the receipt for one of your own audit entries. The receipt (c2sp.org/tlog-proof@v1) includes the witnesses' cosignatures. --verifier-key verifies it locally, and --witness-policy also verifies the cosignatures. Exits with code 4 if verification fails. Auditors use ${commandName('audit show')} instead.`,
     )
-    .argument('<leaf>', "leaf index of the entry, from the operation's result", count)
+    .argument(
+      '<leaf>',
+      "leaf index of the entry, from the operation's result; in a cluster, LEAF@ORIGIN",
+      logPosition,
+    )
     .option('--out <file>', 'output file (default: standard output)')
     .option('--entry <file>', "write the entry's exact bytes to this file")
+    .option('--proof <file>', 'save the receipt with its approval request and votes, for a deploy gate')
     .addOption(
       verifierKeyOption("the audit log's verifier key (C2SP signed note) or @FILE, from a trusted source"),
     )
@@ -35,7 +50,8 @@ export function addReceipt(program: Command, context: CliContext): void {
       'after',
       '\nExample:\n  lastmile receipt 17 --as payments --out 17.tlog-proof --entry 17.json\n',
     )
-    .action(async (leafIndex: number, flags: Flags) => {
+    .action(async (position: LogPosition, flags: Flags) => {
+      const { leafIndex } = position;
       const { verifierKeys, witnessPolicy } = await readTrustOptions(context, flags);
       if (witnessPolicy !== undefined && verifierKeys === undefined)
         throw new CliError(
@@ -43,34 +59,85 @@ export function addReceipt(program: Command, context: CliContext): void {
           'a witness policy needs a verifier key, because witnesses cosign many logs',
           { advice: 'give --verifier-key, or add a log line to the witness policy' },
         );
-      const receiptOf = await withWorkloadClient(context, flags, (client) => client.getReceipt(leafIndex));
+      const receiptOf = await findReceipt(context, flags, position);
       const { receipt, entry } = receiptOf;
-      // For an entry that only auditors may read, the broker returns just the leaf hash.
+      // For an entry with a failed attempt, release 0.5.0 returns just the leaf hash.
       const leaf = entry.length === 0 ? receiptOf.leafHash : leafHash(entry);
       const treeSize =
         verifierKeys === undefined ? undefined : checkReceipt(receipt, leaf, leafIndex, verifierKeys);
       const witnessing = checkReceiptWitnesses(receipt, witnessPolicy);
-      if (flags.entry !== undefined) {
-        if (entry.length === 0)
-          throw new CliError(
-            EXIT.failed,
-            `only auditors may read entry ${leafIndex}, so --entry cannot write it`,
-            {
-              advice: `an auditor can get it and its receipt with ${lastmile`audit show ${leafIndex}`}; omit --entry to get only the receipt`,
-            },
-          );
-        await writeOutput(context, flags.entry, [entry]);
-      }
+      await saveParts(context, flags, leafIndex, receiptOf);
       if (flags.json === true) {
         await write(
           context.stdout,
           json({ leafIndex, receipt, entry: Buffer.from(entry).toString('utf8'), treeSize, witnessing }),
         );
-        if (flags.out === undefined) return;
       }
-      await writeOutput(context, flags.out, [
-        Buffer.from(flags.out === undefined ? printable(receipt, '\n') : receipt),
-      ]);
+      if (flags.out !== undefined) await writeOutput(context, flags.out, [Buffer.from(receipt)]);
+      else if (flags.json !== true && flags.proof === undefined) {
+        await write(context.stdout, printable(receipt, '\n'));
+      }
     });
   withConnection(command, context);
+}
+
+/** Writes the files of `--entry` and `--proof`. */
+async function saveParts(
+  context: CliContext,
+  flags: Flags,
+  leafIndex: number,
+  receiptOf: Awaited<ReturnType<typeof fetchReceipt>>,
+): Promise<void> {
+  const { entry } = receiptOf;
+  if (flags.entry !== undefined) {
+    if (entry.length === 0) {
+      throw new CliError(
+        EXIT.failed,
+        `only auditors may read entry ${leafIndex}, so --entry cannot write it`,
+        {
+          advice: `an auditor can get it and its receipt with ${lastmile`audit show ${leafIndex}`}; omit --entry to get only the receipt`,
+        },
+      );
+    }
+    await writeOutput(context, flags.entry, [entry]);
+  }
+  if (flags.proof !== undefined) {
+    const proof = proofOf(receiptOf);
+    warnIfUnapproved(context, proof);
+    await writeProof(context, flags.proof, proof);
+  }
+}
+
+function logPosition(text: string): LogPosition {
+  const [leaf = '', ...origin] = text.split('@');
+  return { leafIndex: count(leaf), origin: origin.join('@') };
+}
+
+/** Each broker has its own audit log, so a position with an origin is tried at each of the profile's targets. */
+async function findReceipt(
+  context: CliContext,
+  flags: Flags,
+  position: LogPosition,
+): ReturnType<typeof fetchReceipt> {
+  const fetchFrom = (target: string) =>
+    withWorkloadClient(context, { ...flags, target }, (client) =>
+      fetchReceipt(client, position, flags.proof !== undefined),
+    );
+  const targets = flags.target ?? requireProfileField(readProfile(context, flags, 'target'), 'target');
+  if (position.origin === '') {
+    if (flags.proof === undefined || !targets.includes(',')) return await fetchFrom(targets);
+    throw new CliError(EXIT.usage, `each broker has its own entry ${position.leafIndex}`, {
+      advice: 'give LEAF@ORIGIN, from `log` in the --json output of the signing command, or one --target',
+    });
+  }
+  const errors: LastmileError[] = [];
+  for (const target of targets.split(',')) {
+    try {
+      return await fetchFrom(target.trim());
+    } catch (error) {
+      if (!(error instanceof LastmileError)) throw error;
+      errors.push(error);
+    }
+  }
+  throw errors.find((error) => !isOtherLog(error)) ?? errors[0];
 }

@@ -26,6 +26,7 @@ import {
   type KeyUseRequestFlags,
   withKeyUseRequestOptions,
 } from '../input/request-options.ts';
+import { proofOfSignature, warnIfUnapproved, writeProof } from '../proof/fetch-proof.ts';
 import { type ConnectionFlags, withConnection, withWorkloadClient } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
 import { json, printable, write } from '../shared/output.ts';
@@ -36,6 +37,7 @@ interface Flags extends ConnectionFlags, KeyUseRequestFlags {
   readonly algorithm?: string;
   readonly keyVersion?: number;
   readonly der?: boolean;
+  readonly proof?: boolean;
   readonly encoding?: Encoding;
 }
 
@@ -45,6 +47,21 @@ interface Release {
   readonly client: LastmileClient;
   readonly key: string;
   readonly algorithm: string;
+}
+
+/** One file's result, as `--json` prints it. */
+interface FileResult extends Signed {
+  readonly file: string;
+  readonly digest: string;
+  readonly out: string;
+  readonly proof?: string;
+}
+
+interface SignedFile {
+  readonly file: ReleaseFile;
+  /** The list under which it was signed. */
+  readonly manifest: Buffer;
+  result: FileResult;
 }
 
 export function addSignFiles(program: Command, context: CliContext): void {
@@ -60,6 +77,7 @@ export function addSignFiles(program: Command, context: CliContext): void {
     .option('--algorithm <name>', 'JOSE algorithm name; required if the key has several')
     .option('--key-version <n>', 'key version to use (default: the active version)', positiveInteger)
     .option('--der', 'encode ECDSA signatures as DER, which openssl expects (default: r‖s)')
+    .option('--proof', 'also write FILE.proof: the receipt, approval request and votes, for a deploy gate')
     .addOption(encodingOption())
     .addHelpText(
       'after',
@@ -74,8 +92,7 @@ export function addSignFiles(program: Command, context: CliContext): void {
         const keyVersion =
           flags.keyVersion ?? (await client.getPublicKey({ key, all: true, passive: true })).version;
         const algorithm = await soleAlgorithm(client, key, keyVersion, flags.algorithm);
-        // `dist/*` also matches the signatures of an earlier attempt.
-        const inputs = names.filter((name) => !(name.endsWith('.sig') && names.includes(name.slice(0, -4))));
+        const inputs = names.filter((name) => !isEarlierOutput(name, names, flags));
         const listed = given ?? (await hashFiles(context, inputs, hashOf(algorithm) ?? 'sha256'));
         const files = given && inputs.length > 0 ? selectFiles(context, given, inputs) : listed;
         const requestId = flags.requestId ?? randomUUID();
@@ -88,10 +105,18 @@ export function addSignFiles(program: Command, context: CliContext): void {
           manifest,
           files.length === listed.length,
         );
-        if (flags.json === true) await write(context.stdout, json({ key, algorithm, files: signed }));
+        if (flags.proof === true) await saveProofs(release, signed);
+        const results = signed.map(({ result }) => result);
+        if (flags.json === true) await write(context.stdout, json({ key, algorithm, files: results }));
       });
     });
   withConnection(withKeyUseRequestOptions(command), context);
+}
+
+/** `dist/*` also matches the signatures and proofs of an earlier attempt. */
+function isEarlierOutput(name: string, names: readonly string[], flags: Flags): boolean {
+  const stem = name.replace(flags.proof === true ? /\.(?:sig|proof)$/ : /\.sig$/, '');
+  return stem !== name && names.includes(stem);
 }
 
 /** Finds local faults before approvers are asked. @throws CliError */
@@ -115,10 +140,14 @@ async function checkFiles(
             : 'use an ECDSA or RSA key, or a SHA-256 list of files up to 512 KiB',
         },
       );
-    const out = resolve(context.cwd, signaturePath(file, flags));
+    const out = resolve(context.cwd, outputPath(file, flags, 'sig'));
     if (taken.has(out))
       throw new CliError(EXIT.usage, `the signature of \`${file.name}\` would overwrite ${taken.get(out)}`);
     taken.set(out, `that of \`${file.name}\``);
+    const proof = resolve(context.cwd, outputPath(file, flags, 'proof'));
+    if (flags.proof === true && taken.has(proof)) {
+      throw new CliError(EXIT.usage, `the proof of \`${file.name}\` would overwrite ${taken.get(proof)}`);
+    }
     await mkdir(dirname(out), { recursive: true })
       .then(() => access(dirname(out), constants.W_OK))
       .catch((cause: NodeJS.ErrnoException) => {
@@ -150,13 +179,13 @@ async function signAll(
   files: readonly ReleaseFile[],
   manifest: Buffer,
   isWhole = false,
-): Promise<object[]> {
+): Promise<SignedFile[]> {
   const { stderr } = release.context;
-  const signed: object[] = [];
+  const signed: SignedFile[] = [];
   const spent: ReleaseFile[] = [];
   for (const file of files) {
     try {
-      signed.push(await signOne(release, file, manifest));
+      signed.push({ file, manifest, result: await signOne(release, file, manifest) });
     } catch (error) {
       if (!(error instanceof LastmileError)) throw error;
       if (error.metadata['signed_under'] !== undefined) spent.push(file);
@@ -181,7 +210,7 @@ async function signOne(
   { context, flags, client, key, algorithm }: Release,
   file: ReleaseFile,
   manifest: Buffer,
-): Promise<object> {
+): Promise<FileResult> {
   await requireUnchanged(context, file);
   const input = {
     key,
@@ -213,7 +242,7 @@ async function signOne(
   const signed = await callWithApproval(context, flags, sign);
   // The file may have changed during the wait.
   if (calls > 1) await requireUnchanged(context, file);
-  const out = signaturePath(file, flags);
+  const out = outputPath(file, flags, 'sig');
   await writeOutput(context, out, [encodeResult(context, signed.signature, flags.encoding, out)]);
   if (flags.json !== true)
     await write(
@@ -223,6 +252,22 @@ async function signOne(
   return { file: file.path, digest: file.digest, out, ...signed };
 }
 
-function signaturePath({ path }: ReleaseFile, { outDir }: Flags): string {
-  return `${outDir === undefined ? path : join(outDir, basename(path))}.sig`;
+/** Runs after the last signature, so that one checkpoint of the audit log covers every receipt. */
+async function saveProofs(release: Release, files: readonly SignedFile[]): Promise<void> {
+  const { context, flags, client } = release;
+  for (const signed of files) {
+    const proof = await proofOfSignature(context, client, signed.result, async () => {
+      signed.result = await signOne(release, signed.file, signed.manifest);
+      return signed.result;
+    });
+    if (signed === files[0]) warnIfUnapproved(context, proof);
+    const out = outputPath(signed.file, flags, 'proof');
+    await writeProof(context, out, proof);
+    signed.result = { ...signed.result, proof: out };
+    if (flags.json !== true) await write(context.stdout, `${printable(out)}\n`);
+  }
+}
+
+function outputPath({ path }: ReleaseFile, { outDir }: Flags, suffix: 'sig' | 'proof'): string {
+  return `${outDir === undefined ? path : join(outDir, basename(path))}.${suffix}`;
 }

@@ -1,7 +1,10 @@
 /** Defines `lastmile sign`, which signs a file. */
 
+import { randomUUID } from 'node:crypto';
+import { resolve } from 'node:path';
 import type { Command } from 'commander';
-import type { LastmileClient } from '../../client/client.ts';
+import type { LastmileClient, Signed } from '../../client/client.ts';
+import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { optionalVersion, positiveInteger } from '../input/arguments.ts';
 import { signedContent, soleAlgorithm } from '../input/content.ts';
 import { type Encoding, encodeResult, encodingOption } from '../input/encoding.ts';
@@ -11,6 +14,7 @@ import {
   type KeyUseRequestFlags,
   withKeyUseRequestOptions,
 } from '../input/request-options.ts';
+import { proofOfSignature, warnIfUnapproved, writeProof } from '../proof/fetch-proof.ts';
 import { type ConnectionFlags, withConnection, withWorkloadClient } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
 import { deniedAs } from '../shared/denied-request.ts';
@@ -24,6 +28,7 @@ interface Flags extends ConnectionFlags, KeyUseRequestFlags {
   readonly digest?: boolean;
   readonly der?: boolean;
   readonly out?: string;
+  readonly proof?: string;
   readonly encoding?: Encoding;
   readonly trace?: boolean;
 }
@@ -41,6 +46,7 @@ export function addSign(program: Command, context: CliContext): void {
     .option('--digest', 'treat the input as a precomputed digest')
     .option('--der', 'encode an ECDSA signature as DER, which openssl expects (default: r‖s)')
     .option('--out <file>', 'output file (default: standard output)')
+    .option('--proof <file>', 'also save the receipt, approval request and votes, for a deploy gate')
     .addOption(encodingOption())
     .option(
       '--trace',
@@ -53,6 +59,7 @@ export function addSign(program: Command, context: CliContext): void {
     .action(async (key: string, file: string | undefined, flags: Flags, asGiven: Command) => {
       if (flags.json === true && flags.out === undefined)
         rejectUnusedOptions(asGiven, ['encoding'], '--json always encodes bytes as base64');
+      checkProofPath(context, file, flags);
       const sign = async (client: LastmileClient): Promise<void> => {
         const algorithm = await soleAlgorithm(client, key, flags.keyVersion, flags.algorithm);
         const content = await signedContent(openInput(context, file), algorithm, flags.digest === true);
@@ -63,17 +70,51 @@ export function addSign(program: Command, context: CliContext): void {
           ...content,
           signatureFormat: flags.der === true ? ('der' as const) : ('raw' as const),
         };
-        const signed = await callWithApproval(context, flags, (options) => client.sign(input, options)).catch(
-          deniedAs({ algorithm }),
-        );
-        if (flags.out !== undefined || flags.json !== true) {
-          const bytes = encodeResult(context, signed.signature, flags.encoding, flags.out);
-          await writeOutput(context, flags.out, [bytes]);
-        }
-        if (flags.json === true) await write(context.stdout, json({ key, algorithm, ...signed }));
+        await signAndSave(context, flags, client, input);
       };
       if (flags.trace !== true) await withWorkloadClient(context, flags, sign);
       else await inTrace(context, 'sign', (more) => withWorkloadClient(context, flags, sign, () => more));
     });
   withConnection(withKeyUseRequestOptions(command), context);
+}
+
+function checkProofPath({ cwd }: CliContext, file: string | undefined, { proof, out }: Flags): void {
+  if (proof === undefined) return;
+  const taken = ['-', file ?? '-', out ?? '-'].map((name) => resolve(cwd, name));
+  if (taken.includes(resolve(cwd, proof))) {
+    throw new CliError(EXIT.usage, '--proof needs a file of its own, apart from the input and the signature');
+  }
+}
+
+async function signAndSave(
+  context: CliContext,
+  flags: Flags,
+  client: LastmileClient,
+  input: Parameters<LastmileClient['sign']>[0] & { readonly algorithm: string },
+): Promise<void> {
+  const { key, algorithm } = input;
+  // Fetching a proof can repeat the request, which must then have the same idempotency key.
+  const request = flags.proof === undefined ? flags : { requestId: randomUUID(), ...flags };
+  const sign = (): Promise<Signed> =>
+    callWithApproval(context, request, (options) => client.sign(input, options)).catch(
+      deniedAs({ algorithm }),
+    );
+  let signed = await sign();
+  try {
+    if (flags.proof === undefined) return;
+    const proof = await proofOfSignature(context, client, signed, async () => {
+      signed = await sign();
+      return signed;
+    });
+    warnIfUnapproved(context, proof);
+    await writeProof(context, flags.proof, proof);
+  } finally {
+    // The approval is spent, so the signature is saved even without its proof.
+    if (flags.out !== undefined || flags.json !== true) {
+      await writeOutput(context, flags.out, [
+        encodeResult(context, signed.signature, flags.encoding, flags.out),
+      ]);
+    }
+    if (flags.json === true) await write(context.stdout, json({ key, algorithm, ...signed }));
+  }
 }

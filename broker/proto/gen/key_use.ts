@@ -3,6 +3,7 @@ import type { EnumTypeDefinition, MessageTypeDefinition } from '@grpc/proto-load
 
 import type { Any as _google_protobuf_Any, Any__Output as _google_protobuf_Any__Output } from './google/protobuf/Any.ts';
 import type { Status as _google_rpc_Status, Status__Output as _google_rpc_Status__Output } from './google/rpc/Status.ts';
+import type { CitedEntry as _lastmile_v1_CitedEntry, CitedEntry__Output as _lastmile_v1_CitedEntry__Output } from './lastmile/v1/CitedEntry.ts';
 import type { ClaimKeyRequest as _lastmile_v1_ClaimKeyRequest, ClaimKeyRequest__Output as _lastmile_v1_ClaimKeyRequest__Output } from './lastmile/v1/ClaimKeyRequest.ts';
 import type { ClaimKeyResponse as _lastmile_v1_ClaimKeyResponse, ClaimKeyResponse__Output as _lastmile_v1_ClaimKeyResponse__Output } from './lastmile/v1/ClaimKeyResponse.ts';
 import type { ConfirmKeyVersionRequest as _lastmile_v1_ConfirmKeyVersionRequest, ConfirmKeyVersionRequest__Output as _lastmile_v1_ConfirmKeyVersionRequest__Output } from './lastmile/v1/ConfirmKeyVersionRequest.ts';
@@ -81,6 +82,7 @@ export interface ProtoGrpcType {
   }
   lastmile: {
     v1: {
+      CitedEntry: MessageTypeDefinition<_lastmile_v1_CitedEntry, _lastmile_v1_CitedEntry__Output>
       ClaimKeyRequest: MessageTypeDefinition<_lastmile_v1_ClaimKeyRequest, _lastmile_v1_ClaimKeyRequest__Output>
       ClaimKeyResponse: MessageTypeDefinition<_lastmile_v1_ClaimKeyResponse, _lastmile_v1_ClaimKeyResponse__Output>
       ConfirmKeyVersionRequest: MessageTypeDefinition<_lastmile_v1_ConfirmKeyVersionRequest, _lastmile_v1_ConfirmKeyVersionRequest__Output>

@@ -6,6 +6,7 @@ import { Router } from '../../api/wire/router.ts';
 import { keyUseHandlers } from '../../api/workload/key-use-service.ts';
 import { ownApprovalHandlers } from '../../api/workload/own-approvals.ts';
 import { ownTrailHandler } from '../../api/workload/own-trail.ts';
+import { receiptSource } from '../../api/workload/receipts.ts';
 import type { Metrics } from '../../common/telemetry/metrics.ts';
 import { ProofVerifier } from '../../identity/proof/proofs.ts';
 import { exactly, type ResponseOf } from '../../proto/message-types.ts';
@@ -38,7 +39,7 @@ export function createRouter(
   const trails = { exported: () => audit, verifierKeys: () => signedLog.signers.verifierKeys() };
   return new Router({
     keyUse: {
-      ...keyUseHandlers(keyUse, audit.reader, {
+      ...keyUseHandlers(keyUse, receiptSource(audit.reader, parts.attesting.evidence), {
         profileOf: (id) => policy.current.certificateProfile(id),
         notBeforeOf: (...asked) => policy.current.jwtNotBefore(...asked),
         now: () => enforcement.clock.now(),

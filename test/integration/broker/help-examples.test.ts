@@ -31,6 +31,7 @@ const ELSEWHERE: Readonly<Record<string, string>> = {
   'findings acknowledge': 'needs a finding',
   'findings unexpect': 'needs the id of a pattern',
   'policy propose': 'needs governance',
+  'policy trust': 'needs a rule for releases',
   'policy stage': 'needs a cluster',
   'policy abort': 'needs a cluster',
   'tenants show': 'needs a tenant',

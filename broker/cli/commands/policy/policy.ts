@@ -31,6 +31,7 @@ import { type EntryReference, entryReference, explainEntry, explainedOf } from '
 import { addPolicyComparisons } from './policy-compare.ts';
 import { addPolicyLimits } from './policy-limits.ts';
 import { addPolicyReplays } from './policy-replay.ts';
+import { addPolicyTrust } from './policy-trust.ts';
 import { addPolicyVersions } from './policy-versions.ts';
 
 interface CheckFlags extends ConnectionFlags {
@@ -67,6 +68,7 @@ export function addPolicy(program: Command, context: CliContext): void {
   addPolicyReplays(policy, context);
   addBlastRadius(policy, context);
   addPolicyLimits(policy, context);
+  addPolicyTrust(policy, context);
   addPolicyVersions(policy, context);
   addReload(policy, context);
 }

@@ -3494,8 +3494,13 @@ func (x *WithdrawOwnApprovalResponse) GetApproval() *OwnApproval {
 }
 
 type GetReceiptRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	LeafIndex     uint64                 `protobuf:"varint,1,opt,name=leaf_index,json=leafIndex,proto3" json:"leaf_index,omitempty"`
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	LeafIndex uint64                 `protobuf:"varint,1,opt,name=leaf_index,json=leafIndex,proto3" json:"leaf_index,omitempty"`
+	// The audit log that has the entry, from the operation's result. A broker with another log refuses with
+	// REQUEST_INVALID, and names its own in the metadata `log_origin`. Empty accepts any log.
+	Origin string `protobuf:"bytes,2,opt,name=origin,proto3" json:"origin,omitempty"`
+	// Also return the approval that the key use cites, if any.
+	WithApproval  bool `protobuf:"varint,3,opt,name=with_approval,json=withApproval,proto3" json:"with_approval,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3537,14 +3542,33 @@ func (x *GetReceiptRequest) GetLeafIndex() uint64 {
 	return 0
 }
 
+func (x *GetReceiptRequest) GetOrigin() string {
+	if x != nil {
+		return x.Origin
+	}
+	return ""
+}
+
+func (x *GetReceiptRequest) GetWithApproval() bool {
+	if x != nil {
+		return x.WithApproval
+	}
+	return false
+}
+
 type GetReceiptResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The index, inclusion proof and checkpoint, in the format c2sp.org/tlog-proof@v1.
 	Receipt string `protobuf:"bytes,1,opt,name=receipt,proto3" json:"receipt,omitempty"`
-	// The entry's exact bytes; the leaf hash is SHA-256(0x00 || entry). Empty if the entry includes a token's error from
-	// a failed attempt, which only auditors may read. Verify the receipt against `leaf_hash` then.
-	Entry         []byte `protobuf:"bytes,2,opt,name=entry,proto3" json:"entry,omitempty"`
-	LeafHash      []byte `protobuf:"bytes,3,opt,name=leaf_hash,json=leafHash,proto3" json:"leaf_hash,omitempty"`
+	// The entry's exact bytes; the leaf hash is SHA-256(0x00 || entry). Brokers before 0.6.0 leave it empty if the
+	// entry has a failed attempt. Verify the receipt against `leaf_hash` then.
+	Entry    []byte `protobuf:"bytes,2,opt,name=entry,proto3" json:"entry,omitempty"`
+	LeafHash []byte `protobuf:"bytes,3,opt,name=leaf_hash,json=leafHash,proto3" json:"leaf_hash,omitempty"`
+	// With `with_approval`: the entries of the approval request and of the votes that were counted.
+	ApprovalRequest *CitedEntry   `protobuf:"bytes,4,opt,name=approval_request,json=approvalRequest,proto3" json:"approval_request,omitempty"`
+	Votes           []*CitedEntry `protobuf:"bytes,5,rep,name=votes,proto3" json:"votes,omitempty"`
+	// With `with_approval`, under `covers: manifest`: the approved checksum list.
+	Manifest      []byte `protobuf:"bytes,6,opt,name=manifest,proto3" json:"manifest,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3600,6 +3624,80 @@ func (x *GetReceiptResponse) GetLeafHash() []byte {
 	return nil
 }
 
+func (x *GetReceiptResponse) GetApprovalRequest() *CitedEntry {
+	if x != nil {
+		return x.ApprovalRequest
+	}
+	return nil
+}
+
+func (x *GetReceiptResponse) GetVotes() []*CitedEntry {
+	if x != nil {
+		return x.Votes
+	}
+	return nil
+}
+
+func (x *GetReceiptResponse) GetManifest() []byte {
+	if x != nil {
+		return x.Manifest
+	}
+	return nil
+}
+
+// An audit entry that a key use cites, and its receipt.
+type CitedEntry struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Receipt       string                 `protobuf:"bytes,1,opt,name=receipt,proto3" json:"receipt,omitempty"`
+	Entry         []byte                 `protobuf:"bytes,2,opt,name=entry,proto3" json:"entry,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CitedEntry) Reset() {
+	*x = CitedEntry{}
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[43]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CitedEntry) String() string {
+	return stringWithoutSecrets(x)
+}
+
+func (*CitedEntry) ProtoMessage() {}
+
+func (x *CitedEntry) ProtoReflect() protoreflect.Message {
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[43]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CitedEntry.ProtoReflect.Descriptor instead.
+func (*CitedEntry) Descriptor() ([]byte, []int) {
+	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{43}
+}
+
+func (x *CitedEntry) GetReceipt() string {
+	if x != nil {
+		return x.Receipt
+	}
+	return ""
+}
+
+func (x *CitedEntry) GetEntry() []byte {
+	if x != nil {
+		return x.Entry
+	}
+	return nil
+}
+
 type GetTrailRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// RFC 3339. `until` is exclusive and defaults to now.
@@ -3613,7 +3711,7 @@ type GetTrailRequest struct {
 
 func (x *GetTrailRequest) Reset() {
 	*x = GetTrailRequest{}
-	mi := &file_lastmile_v1_key_use_proto_msgTypes[43]
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3625,7 +3723,7 @@ func (x *GetTrailRequest) String() string {
 func (*GetTrailRequest) ProtoMessage() {}
 
 func (x *GetTrailRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lastmile_v1_key_use_proto_msgTypes[43]
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3638,7 +3736,7 @@ func (x *GetTrailRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTrailRequest.ProtoReflect.Descriptor instead.
 func (*GetTrailRequest) Descriptor() ([]byte, []int) {
-	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{43}
+	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *GetTrailRequest) GetSince() string {
@@ -3680,7 +3778,7 @@ type GetTrailResponse struct {
 
 func (x *GetTrailResponse) Reset() {
 	*x = GetTrailResponse{}
-	mi := &file_lastmile_v1_key_use_proto_msgTypes[44]
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3692,7 +3790,7 @@ func (x *GetTrailResponse) String() string {
 func (*GetTrailResponse) ProtoMessage() {}
 
 func (x *GetTrailResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lastmile_v1_key_use_proto_msgTypes[44]
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3705,7 +3803,7 @@ func (x *GetTrailResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTrailResponse.ProtoReflect.Descriptor instead.
 func (*GetTrailResponse) Descriptor() ([]byte, []int) {
-	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{44}
+	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *GetTrailResponse) GetContent() []byte {
@@ -3793,7 +3891,7 @@ type SignJwtRequest struct {
 
 func (x *SignJwtRequest) Reset() {
 	*x = SignJwtRequest{}
-	mi := &file_lastmile_v1_key_use_proto_msgTypes[45]
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3805,7 +3903,7 @@ func (x *SignJwtRequest) String() string {
 func (*SignJwtRequest) ProtoMessage() {}
 
 func (x *SignJwtRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lastmile_v1_key_use_proto_msgTypes[45]
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3818,7 +3916,7 @@ func (x *SignJwtRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignJwtRequest.ProtoReflect.Descriptor instead.
 func (*SignJwtRequest) Descriptor() ([]byte, []int) {
-	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{45}
+	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *SignJwtRequest) GetKey() string {
@@ -3938,7 +4036,7 @@ type SignJwtResponse struct {
 
 func (x *SignJwtResponse) Reset() {
 	*x = SignJwtResponse{}
-	mi := &file_lastmile_v1_key_use_proto_msgTypes[46]
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3950,7 +4048,7 @@ func (x *SignJwtResponse) String() string {
 func (*SignJwtResponse) ProtoMessage() {}
 
 func (x *SignJwtResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lastmile_v1_key_use_proto_msgTypes[46]
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3963,7 +4061,7 @@ func (x *SignJwtResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignJwtResponse.ProtoReflect.Descriptor instead.
 func (*SignJwtResponse) Descriptor() ([]byte, []int) {
-	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{46}
+	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *SignJwtResponse) GetJwt() string {
@@ -4016,7 +4114,7 @@ type SignCertificateRequest struct {
 
 func (x *SignCertificateRequest) Reset() {
 	*x = SignCertificateRequest{}
-	mi := &file_lastmile_v1_key_use_proto_msgTypes[47]
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4028,7 +4126,7 @@ func (x *SignCertificateRequest) String() string {
 func (*SignCertificateRequest) ProtoMessage() {}
 
 func (x *SignCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lastmile_v1_key_use_proto_msgTypes[47]
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4041,7 +4139,7 @@ func (x *SignCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignCertificateRequest.ProtoReflect.Descriptor instead.
 func (*SignCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{47}
+	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *SignCertificateRequest) GetKey() string {
@@ -4170,7 +4268,7 @@ type PublicKeyApplicant struct {
 
 func (x *PublicKeyApplicant) Reset() {
 	*x = PublicKeyApplicant{}
-	mi := &file_lastmile_v1_key_use_proto_msgTypes[48]
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4182,7 +4280,7 @@ func (x *PublicKeyApplicant) String() string {
 func (*PublicKeyApplicant) ProtoMessage() {}
 
 func (x *PublicKeyApplicant) ProtoReflect() protoreflect.Message {
-	mi := &file_lastmile_v1_key_use_proto_msgTypes[48]
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4195,7 +4293,7 @@ func (x *PublicKeyApplicant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublicKeyApplicant.ProtoReflect.Descriptor instead.
 func (*PublicKeyApplicant) Descriptor() ([]byte, []int) {
-	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{48}
+	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *PublicKeyApplicant) GetSpki() []byte {
@@ -4258,7 +4356,7 @@ type SubjectAttribute struct {
 
 func (x *SubjectAttribute) Reset() {
 	*x = SubjectAttribute{}
-	mi := &file_lastmile_v1_key_use_proto_msgTypes[49]
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4270,7 +4368,7 @@ func (x *SubjectAttribute) String() string {
 func (*SubjectAttribute) ProtoMessage() {}
 
 func (x *SubjectAttribute) ProtoReflect() protoreflect.Message {
-	mi := &file_lastmile_v1_key_use_proto_msgTypes[49]
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4283,7 +4381,7 @@ func (x *SubjectAttribute) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubjectAttribute.ProtoReflect.Descriptor instead.
 func (*SubjectAttribute) Descriptor() ([]byte, []int) {
-	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{49}
+	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *SubjectAttribute) GetType() string {
@@ -4312,7 +4410,7 @@ type SignCertificateResponse struct {
 
 func (x *SignCertificateResponse) Reset() {
 	*x = SignCertificateResponse{}
-	mi := &file_lastmile_v1_key_use_proto_msgTypes[50]
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4324,7 +4422,7 @@ func (x *SignCertificateResponse) String() string {
 func (*SignCertificateResponse) ProtoMessage() {}
 
 func (x *SignCertificateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lastmile_v1_key_use_proto_msgTypes[50]
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4337,7 +4435,7 @@ func (x *SignCertificateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignCertificateResponse.ProtoReflect.Descriptor instead.
 func (*SignCertificateResponse) Descriptor() ([]byte, []int) {
-	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{50}
+	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *SignCertificateResponse) GetCertificate() []byte {
@@ -4386,7 +4484,7 @@ type SignDsseRequest struct {
 
 func (x *SignDsseRequest) Reset() {
 	*x = SignDsseRequest{}
-	mi := &file_lastmile_v1_key_use_proto_msgTypes[51]
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4398,7 +4496,7 @@ func (x *SignDsseRequest) String() string {
 func (*SignDsseRequest) ProtoMessage() {}
 
 func (x *SignDsseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lastmile_v1_key_use_proto_msgTypes[51]
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4411,7 +4509,7 @@ func (x *SignDsseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignDsseRequest.ProtoReflect.Descriptor instead.
 func (*SignDsseRequest) Descriptor() ([]byte, []int) {
-	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{51}
+	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *SignDsseRequest) GetKey() string {
@@ -4489,7 +4587,7 @@ type SignDsseResponse struct {
 
 func (x *SignDsseResponse) Reset() {
 	*x = SignDsseResponse{}
-	mi := &file_lastmile_v1_key_use_proto_msgTypes[52]
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4501,7 +4599,7 @@ func (x *SignDsseResponse) String() string {
 func (*SignDsseResponse) ProtoMessage() {}
 
 func (x *SignDsseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lastmile_v1_key_use_proto_msgTypes[52]
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4514,7 +4612,7 @@ func (x *SignDsseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignDsseResponse.ProtoReflect.Descriptor instead.
 func (*SignDsseResponse) Descriptor() ([]byte, []int) {
-	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{52}
+	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *SignDsseResponse) GetEnvelope() []byte {
@@ -4574,7 +4672,7 @@ type SignSshCertificateRequest struct {
 
 func (x *SignSshCertificateRequest) Reset() {
 	*x = SignSshCertificateRequest{}
-	mi := &file_lastmile_v1_key_use_proto_msgTypes[53]
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4586,7 +4684,7 @@ func (x *SignSshCertificateRequest) String() string {
 func (*SignSshCertificateRequest) ProtoMessage() {}
 
 func (x *SignSshCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lastmile_v1_key_use_proto_msgTypes[53]
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4599,7 +4697,7 @@ func (x *SignSshCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignSshCertificateRequest.ProtoReflect.Descriptor instead.
 func (*SignSshCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{53}
+	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *SignSshCertificateRequest) GetKey() string {
@@ -4714,7 +4812,7 @@ type SignSshCertificateResponse struct {
 
 func (x *SignSshCertificateResponse) Reset() {
 	*x = SignSshCertificateResponse{}
-	mi := &file_lastmile_v1_key_use_proto_msgTypes[54]
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4726,7 +4824,7 @@ func (x *SignSshCertificateResponse) String() string {
 func (*SignSshCertificateResponse) ProtoMessage() {}
 
 func (x *SignSshCertificateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lastmile_v1_key_use_proto_msgTypes[54]
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4739,7 +4837,7 @@ func (x *SignSshCertificateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignSshCertificateResponse.ProtoReflect.Descriptor instead.
 func (*SignSshCertificateResponse) Descriptor() ([]byte, []int) {
-	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{54}
+	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *SignSshCertificateResponse) GetCertificate() string {
@@ -5086,14 +5184,23 @@ const file_lastmile_v1_key_use_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\runless_needed\x18\x02 \x01(\bR\funlessNeeded\"S\n" +
 	"\x1bWithdrawOwnApprovalResponse\x124\n" +
-	"\bapproval\x18\x01 \x01(\v2\x18.lastmile.v1.OwnApprovalR\bapproval\"2\n" +
+	"\bapproval\x18\x01 \x01(\v2\x18.lastmile.v1.OwnApprovalR\bapproval\"o\n" +
 	"\x11GetReceiptRequest\x12\x1d\n" +
 	"\n" +
-	"leaf_index\x18\x01 \x01(\x04R\tleafIndex\"a\n" +
+	"leaf_index\x18\x01 \x01(\x04R\tleafIndex\x12\x16\n" +
+	"\x06origin\x18\x02 \x01(\tR\x06origin\x12#\n" +
+	"\rwith_approval\x18\x03 \x01(\bR\fwithApproval\"\xf0\x01\n" +
 	"\x12GetReceiptResponse\x12\x18\n" +
 	"\areceipt\x18\x01 \x01(\tR\areceipt\x12\x14\n" +
 	"\x05entry\x18\x02 \x01(\fR\x05entry\x12\x1b\n" +
-	"\tleaf_hash\x18\x03 \x01(\fR\bleafHash\"\\\n" +
+	"\tleaf_hash\x18\x03 \x01(\fR\bleafHash\x12B\n" +
+	"\x10approval_request\x18\x04 \x01(\v2\x17.lastmile.v1.CitedEntryR\x0fapprovalRequest\x12-\n" +
+	"\x05votes\x18\x05 \x03(\v2\x17.lastmile.v1.CitedEntryR\x05votes\x12\x1a\n" +
+	"\bmanifest\x18\x06 \x01(\fR\bmanifest\"<\n" +
+	"\n" +
+	"CitedEntry\x12\x18\n" +
+	"\areceipt\x18\x01 \x01(\tR\areceipt\x12\x14\n" +
+	"\x05entry\x18\x02 \x01(\fR\x05entry\"\\\n" +
 	"\x0fGetTrailRequest\x12\x14\n" +
 	"\x05since\x18\x01 \x01(\tR\x05since\x12\x14\n" +
 	"\x05until\x18\x02 \x01(\tR\x05until\x12\x1d\n" +
@@ -5245,7 +5352,7 @@ func file_lastmile_v1_key_use_proto_rawDescGZIP() []byte {
 }
 
 var file_lastmile_v1_key_use_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_lastmile_v1_key_use_proto_msgTypes = make([]protoimpl.MessageInfo, 60)
+var file_lastmile_v1_key_use_proto_msgTypes = make([]protoimpl.MessageInfo, 61)
 var file_lastmile_v1_key_use_proto_goTypes = []any{
 	(SignatureFormat)(0),                // 0: lastmile.v1.SignatureFormat
 	(*SignRequest)(nil),                 // 1: lastmile.v1.SignRequest
@@ -5291,126 +5398,129 @@ var file_lastmile_v1_key_use_proto_goTypes = []any{
 	(*WithdrawOwnApprovalResponse)(nil), // 41: lastmile.v1.WithdrawOwnApprovalResponse
 	(*GetReceiptRequest)(nil),           // 42: lastmile.v1.GetReceiptRequest
 	(*GetReceiptResponse)(nil),          // 43: lastmile.v1.GetReceiptResponse
-	(*GetTrailRequest)(nil),             // 44: lastmile.v1.GetTrailRequest
-	(*GetTrailResponse)(nil),            // 45: lastmile.v1.GetTrailResponse
-	(*SignJwtRequest)(nil),              // 46: lastmile.v1.SignJwtRequest
-	(*SignJwtResponse)(nil),             // 47: lastmile.v1.SignJwtResponse
-	(*SignCertificateRequest)(nil),      // 48: lastmile.v1.SignCertificateRequest
-	(*PublicKeyApplicant)(nil),          // 49: lastmile.v1.PublicKeyApplicant
-	(*SubjectAttribute)(nil),            // 50: lastmile.v1.SubjectAttribute
-	(*SignCertificateResponse)(nil),     // 51: lastmile.v1.SignCertificateResponse
-	(*SignDsseRequest)(nil),             // 52: lastmile.v1.SignDsseRequest
-	(*SignDsseResponse)(nil),            // 53: lastmile.v1.SignDsseResponse
-	(*SignSshCertificateRequest)(nil),   // 54: lastmile.v1.SignSshCertificateRequest
-	(*SignSshCertificateResponse)(nil),  // 55: lastmile.v1.SignSshCertificateResponse
-	nil,                                 // 56: lastmile.v1.EncryptRequest.EncryptionContextEntry
-	nil,                                 // 57: lastmile.v1.DecryptRequest.EncryptionContextEntry
-	nil,                                 // 58: lastmile.v1.ReEncryptRequest.EncryptionContextEntry
-	nil,                                 // 59: lastmile.v1.GenerateDataKeyRequest.EncryptionContextEntry
-	nil,                                 // 60: lastmile.v1.OwnApproval.BoundEntry
-	(*RequestContext)(nil),              // 61: lastmile.v1.RequestContext
-	(*LogPosition)(nil),                 // 62: lastmile.v1.LogPosition
-	(*status.Status)(nil),               // 63: google.rpc.Status
+	(*CitedEntry)(nil),                  // 44: lastmile.v1.CitedEntry
+	(*GetTrailRequest)(nil),             // 45: lastmile.v1.GetTrailRequest
+	(*GetTrailResponse)(nil),            // 46: lastmile.v1.GetTrailResponse
+	(*SignJwtRequest)(nil),              // 47: lastmile.v1.SignJwtRequest
+	(*SignJwtResponse)(nil),             // 48: lastmile.v1.SignJwtResponse
+	(*SignCertificateRequest)(nil),      // 49: lastmile.v1.SignCertificateRequest
+	(*PublicKeyApplicant)(nil),          // 50: lastmile.v1.PublicKeyApplicant
+	(*SubjectAttribute)(nil),            // 51: lastmile.v1.SubjectAttribute
+	(*SignCertificateResponse)(nil),     // 52: lastmile.v1.SignCertificateResponse
+	(*SignDsseRequest)(nil),             // 53: lastmile.v1.SignDsseRequest
+	(*SignDsseResponse)(nil),            // 54: lastmile.v1.SignDsseResponse
+	(*SignSshCertificateRequest)(nil),   // 55: lastmile.v1.SignSshCertificateRequest
+	(*SignSshCertificateResponse)(nil),  // 56: lastmile.v1.SignSshCertificateResponse
+	nil,                                 // 57: lastmile.v1.EncryptRequest.EncryptionContextEntry
+	nil,                                 // 58: lastmile.v1.DecryptRequest.EncryptionContextEntry
+	nil,                                 // 59: lastmile.v1.ReEncryptRequest.EncryptionContextEntry
+	nil,                                 // 60: lastmile.v1.GenerateDataKeyRequest.EncryptionContextEntry
+	nil,                                 // 61: lastmile.v1.OwnApproval.BoundEntry
+	(*RequestContext)(nil),              // 62: lastmile.v1.RequestContext
+	(*LogPosition)(nil),                 // 63: lastmile.v1.LogPosition
+	(*status.Status)(nil),               // 64: google.rpc.Status
 }
 var file_lastmile_v1_key_use_proto_depIdxs = []int32{
 	2,  // 0: lastmile.v1.SignRequest.openpgp_certification:type_name -> lastmile.v1.OpenPgpCertification
 	0,  // 1: lastmile.v1.SignRequest.signature_format:type_name -> lastmile.v1.SignatureFormat
-	61, // 2: lastmile.v1.SignRequest.context:type_name -> lastmile.v1.RequestContext
-	62, // 3: lastmile.v1.SignResponse.log:type_name -> lastmile.v1.LogPosition
+	62, // 2: lastmile.v1.SignRequest.context:type_name -> lastmile.v1.RequestContext
+	63, // 3: lastmile.v1.SignResponse.log:type_name -> lastmile.v1.LogPosition
 	1,  // 4: lastmile.v1.SignStreamRequest.sign:type_name -> lastmile.v1.SignRequest
 	3,  // 5: lastmile.v1.SignStreamResponse.signed:type_name -> lastmile.v1.SignResponse
-	63, // 6: lastmile.v1.SignStreamResponse.error:type_name -> google.rpc.Status
+	64, // 6: lastmile.v1.SignStreamResponse.error:type_name -> google.rpc.Status
 	0,  // 7: lastmile.v1.VerifyRequest.signature_format:type_name -> lastmile.v1.SignatureFormat
-	61, // 8: lastmile.v1.VerifyRequest.context:type_name -> lastmile.v1.RequestContext
-	56, // 9: lastmile.v1.EncryptRequest.encryption_context:type_name -> lastmile.v1.EncryptRequest.EncryptionContextEntry
-	61, // 10: lastmile.v1.EncryptRequest.context:type_name -> lastmile.v1.RequestContext
-	62, // 11: lastmile.v1.EncryptResponse.log:type_name -> lastmile.v1.LogPosition
-	57, // 12: lastmile.v1.DecryptRequest.encryption_context:type_name -> lastmile.v1.DecryptRequest.EncryptionContextEntry
+	62, // 8: lastmile.v1.VerifyRequest.context:type_name -> lastmile.v1.RequestContext
+	57, // 9: lastmile.v1.EncryptRequest.encryption_context:type_name -> lastmile.v1.EncryptRequest.EncryptionContextEntry
+	62, // 10: lastmile.v1.EncryptRequest.context:type_name -> lastmile.v1.RequestContext
+	63, // 11: lastmile.v1.EncryptResponse.log:type_name -> lastmile.v1.LogPosition
+	58, // 12: lastmile.v1.DecryptRequest.encryption_context:type_name -> lastmile.v1.DecryptRequest.EncryptionContextEntry
 	10, // 13: lastmile.v1.DecryptRequest.raw:type_name -> lastmile.v1.RawCiphertext
-	61, // 14: lastmile.v1.DecryptRequest.context:type_name -> lastmile.v1.RequestContext
-	62, // 15: lastmile.v1.DecryptResponse.log:type_name -> lastmile.v1.LogPosition
-	58, // 16: lastmile.v1.ReEncryptRequest.encryption_context:type_name -> lastmile.v1.ReEncryptRequest.EncryptionContextEntry
+	62, // 14: lastmile.v1.DecryptRequest.context:type_name -> lastmile.v1.RequestContext
+	63, // 15: lastmile.v1.DecryptResponse.log:type_name -> lastmile.v1.LogPosition
+	59, // 16: lastmile.v1.ReEncryptRequest.encryption_context:type_name -> lastmile.v1.ReEncryptRequest.EncryptionContextEntry
 	10, // 17: lastmile.v1.ReEncryptRequest.raw:type_name -> lastmile.v1.RawCiphertext
-	61, // 18: lastmile.v1.ReEncryptRequest.context:type_name -> lastmile.v1.RequestContext
-	62, // 19: lastmile.v1.ReEncryptResponse.log:type_name -> lastmile.v1.LogPosition
-	61, // 20: lastmile.v1.MacRequest.context:type_name -> lastmile.v1.RequestContext
-	62, // 21: lastmile.v1.MacResponse.log:type_name -> lastmile.v1.LogPosition
-	61, // 22: lastmile.v1.VerifyMacRequest.context:type_name -> lastmile.v1.RequestContext
-	62, // 23: lastmile.v1.VerifyMacResponse.log:type_name -> lastmile.v1.LogPosition
-	59, // 24: lastmile.v1.GenerateDataKeyRequest.encryption_context:type_name -> lastmile.v1.GenerateDataKeyRequest.EncryptionContextEntry
-	61, // 25: lastmile.v1.GenerateDataKeyRequest.context:type_name -> lastmile.v1.RequestContext
-	62, // 26: lastmile.v1.GenerateDataKeyResponse.log:type_name -> lastmile.v1.LogPosition
-	62, // 27: lastmile.v1.GenerateRandomResponse.log:type_name -> lastmile.v1.LogPosition
+	62, // 18: lastmile.v1.ReEncryptRequest.context:type_name -> lastmile.v1.RequestContext
+	63, // 19: lastmile.v1.ReEncryptResponse.log:type_name -> lastmile.v1.LogPosition
+	62, // 20: lastmile.v1.MacRequest.context:type_name -> lastmile.v1.RequestContext
+	63, // 21: lastmile.v1.MacResponse.log:type_name -> lastmile.v1.LogPosition
+	62, // 22: lastmile.v1.VerifyMacRequest.context:type_name -> lastmile.v1.RequestContext
+	63, // 23: lastmile.v1.VerifyMacResponse.log:type_name -> lastmile.v1.LogPosition
+	60, // 24: lastmile.v1.GenerateDataKeyRequest.encryption_context:type_name -> lastmile.v1.GenerateDataKeyRequest.EncryptionContextEntry
+	62, // 25: lastmile.v1.GenerateDataKeyRequest.context:type_name -> lastmile.v1.RequestContext
+	63, // 26: lastmile.v1.GenerateDataKeyResponse.log:type_name -> lastmile.v1.LogPosition
+	63, // 27: lastmile.v1.GenerateRandomResponse.log:type_name -> lastmile.v1.LogPosition
 	27, // 28: lastmile.v1.ListKeysResponse.keys:type_name -> lastmile.v1.UsableKey
 	28, // 29: lastmile.v1.UsableKey.pool:type_name -> lastmile.v1.PoolKey
-	61, // 30: lastmile.v1.ClaimKeyRequest.context:type_name -> lastmile.v1.RequestContext
-	62, // 31: lastmile.v1.ClaimKeyResponse.log:type_name -> lastmile.v1.LogPosition
+	62, // 30: lastmile.v1.ClaimKeyRequest.context:type_name -> lastmile.v1.RequestContext
+	63, // 31: lastmile.v1.ClaimKeyResponse.log:type_name -> lastmile.v1.LogPosition
 	33, // 32: lastmile.v1.WatchKeysResponse.keys:type_name -> lastmile.v1.WatchedKey
 	34, // 33: lastmile.v1.WatchedKey.versions:type_name -> lastmile.v1.WatchedVersion
-	60, // 34: lastmile.v1.OwnApproval.bound:type_name -> lastmile.v1.OwnApproval.BoundEntry
+	61, // 34: lastmile.v1.OwnApproval.bound:type_name -> lastmile.v1.OwnApproval.BoundEntry
 	37, // 35: lastmile.v1.ListOwnApprovalsResponse.approvals:type_name -> lastmile.v1.OwnApproval
 	37, // 36: lastmile.v1.WithdrawOwnApprovalResponse.approval:type_name -> lastmile.v1.OwnApproval
-	61, // 37: lastmile.v1.SignJwtRequest.context:type_name -> lastmile.v1.RequestContext
-	62, // 38: lastmile.v1.SignJwtResponse.log:type_name -> lastmile.v1.LogPosition
-	49, // 39: lastmile.v1.SignCertificateRequest.public_key:type_name -> lastmile.v1.PublicKeyApplicant
-	61, // 40: lastmile.v1.SignCertificateRequest.context:type_name -> lastmile.v1.RequestContext
-	50, // 41: lastmile.v1.PublicKeyApplicant.subject:type_name -> lastmile.v1.SubjectAttribute
-	62, // 42: lastmile.v1.SignCertificateResponse.log:type_name -> lastmile.v1.LogPosition
-	61, // 43: lastmile.v1.SignDsseRequest.context:type_name -> lastmile.v1.RequestContext
-	62, // 44: lastmile.v1.SignDsseResponse.log:type_name -> lastmile.v1.LogPosition
-	61, // 45: lastmile.v1.SignSshCertificateRequest.context:type_name -> lastmile.v1.RequestContext
-	62, // 46: lastmile.v1.SignSshCertificateResponse.log:type_name -> lastmile.v1.LogPosition
-	1,  // 47: lastmile.v1.KeyUse.Sign:input_type -> lastmile.v1.SignRequest
-	4,  // 48: lastmile.v1.KeyUse.SignStream:input_type -> lastmile.v1.SignStreamRequest
-	6,  // 49: lastmile.v1.KeyUse.Verify:input_type -> lastmile.v1.VerifyRequest
-	8,  // 50: lastmile.v1.KeyUse.Encrypt:input_type -> lastmile.v1.EncryptRequest
-	11, // 51: lastmile.v1.KeyUse.Decrypt:input_type -> lastmile.v1.DecryptRequest
-	13, // 52: lastmile.v1.KeyUse.ReEncrypt:input_type -> lastmile.v1.ReEncryptRequest
-	15, // 53: lastmile.v1.KeyUse.Mac:input_type -> lastmile.v1.MacRequest
-	17, // 54: lastmile.v1.KeyUse.VerifyMac:input_type -> lastmile.v1.VerifyMacRequest
-	19, // 55: lastmile.v1.KeyUse.GenerateDataKey:input_type -> lastmile.v1.GenerateDataKeyRequest
-	21, // 56: lastmile.v1.KeyUse.GenerateRandom:input_type -> lastmile.v1.GenerateRandomRequest
-	23, // 57: lastmile.v1.KeyUse.GetPublicKey:input_type -> lastmile.v1.GetPublicKeyRequest
-	25, // 58: lastmile.v1.KeyUse.ListKeys:input_type -> lastmile.v1.ListKeysRequest
-	31, // 59: lastmile.v1.KeyUse.WatchKeys:input_type -> lastmile.v1.WatchKeysRequest
-	42, // 60: lastmile.v1.KeyUse.GetReceipt:input_type -> lastmile.v1.GetReceiptRequest
-	44, // 61: lastmile.v1.KeyUse.GetTrail:input_type -> lastmile.v1.GetTrailRequest
-	46, // 62: lastmile.v1.KeyUse.SignJwt:input_type -> lastmile.v1.SignJwtRequest
-	48, // 63: lastmile.v1.KeyUse.SignCertificate:input_type -> lastmile.v1.SignCertificateRequest
-	52, // 64: lastmile.v1.KeyUse.SignDsse:input_type -> lastmile.v1.SignDsseRequest
-	54, // 65: lastmile.v1.KeyUse.SignSshCertificate:input_type -> lastmile.v1.SignSshCertificateRequest
-	35, // 66: lastmile.v1.KeyUse.ConfirmKeyVersion:input_type -> lastmile.v1.ConfirmKeyVersionRequest
-	38, // 67: lastmile.v1.KeyUse.ListOwnApprovals:input_type -> lastmile.v1.ListOwnApprovalsRequest
-	40, // 68: lastmile.v1.KeyUse.WithdrawOwnApproval:input_type -> lastmile.v1.WithdrawOwnApprovalRequest
-	29, // 69: lastmile.v1.KeyUse.ClaimKey:input_type -> lastmile.v1.ClaimKeyRequest
-	3,  // 70: lastmile.v1.KeyUse.Sign:output_type -> lastmile.v1.SignResponse
-	5,  // 71: lastmile.v1.KeyUse.SignStream:output_type -> lastmile.v1.SignStreamResponse
-	7,  // 72: lastmile.v1.KeyUse.Verify:output_type -> lastmile.v1.VerifyResponse
-	9,  // 73: lastmile.v1.KeyUse.Encrypt:output_type -> lastmile.v1.EncryptResponse
-	12, // 74: lastmile.v1.KeyUse.Decrypt:output_type -> lastmile.v1.DecryptResponse
-	14, // 75: lastmile.v1.KeyUse.ReEncrypt:output_type -> lastmile.v1.ReEncryptResponse
-	16, // 76: lastmile.v1.KeyUse.Mac:output_type -> lastmile.v1.MacResponse
-	18, // 77: lastmile.v1.KeyUse.VerifyMac:output_type -> lastmile.v1.VerifyMacResponse
-	20, // 78: lastmile.v1.KeyUse.GenerateDataKey:output_type -> lastmile.v1.GenerateDataKeyResponse
-	22, // 79: lastmile.v1.KeyUse.GenerateRandom:output_type -> lastmile.v1.GenerateRandomResponse
-	24, // 80: lastmile.v1.KeyUse.GetPublicKey:output_type -> lastmile.v1.GetPublicKeyResponse
-	26, // 81: lastmile.v1.KeyUse.ListKeys:output_type -> lastmile.v1.ListKeysResponse
-	32, // 82: lastmile.v1.KeyUse.WatchKeys:output_type -> lastmile.v1.WatchKeysResponse
-	43, // 83: lastmile.v1.KeyUse.GetReceipt:output_type -> lastmile.v1.GetReceiptResponse
-	45, // 84: lastmile.v1.KeyUse.GetTrail:output_type -> lastmile.v1.GetTrailResponse
-	47, // 85: lastmile.v1.KeyUse.SignJwt:output_type -> lastmile.v1.SignJwtResponse
-	51, // 86: lastmile.v1.KeyUse.SignCertificate:output_type -> lastmile.v1.SignCertificateResponse
-	53, // 87: lastmile.v1.KeyUse.SignDsse:output_type -> lastmile.v1.SignDsseResponse
-	55, // 88: lastmile.v1.KeyUse.SignSshCertificate:output_type -> lastmile.v1.SignSshCertificateResponse
-	36, // 89: lastmile.v1.KeyUse.ConfirmKeyVersion:output_type -> lastmile.v1.ConfirmKeyVersionResponse
-	39, // 90: lastmile.v1.KeyUse.ListOwnApprovals:output_type -> lastmile.v1.ListOwnApprovalsResponse
-	41, // 91: lastmile.v1.KeyUse.WithdrawOwnApproval:output_type -> lastmile.v1.WithdrawOwnApprovalResponse
-	30, // 92: lastmile.v1.KeyUse.ClaimKey:output_type -> lastmile.v1.ClaimKeyResponse
-	70, // [70:93] is the sub-list for method output_type
-	47, // [47:70] is the sub-list for method input_type
-	47, // [47:47] is the sub-list for extension type_name
-	47, // [47:47] is the sub-list for extension extendee
-	0,  // [0:47] is the sub-list for field type_name
+	44, // 37: lastmile.v1.GetReceiptResponse.approval_request:type_name -> lastmile.v1.CitedEntry
+	44, // 38: lastmile.v1.GetReceiptResponse.votes:type_name -> lastmile.v1.CitedEntry
+	62, // 39: lastmile.v1.SignJwtRequest.context:type_name -> lastmile.v1.RequestContext
+	63, // 40: lastmile.v1.SignJwtResponse.log:type_name -> lastmile.v1.LogPosition
+	50, // 41: lastmile.v1.SignCertificateRequest.public_key:type_name -> lastmile.v1.PublicKeyApplicant
+	62, // 42: lastmile.v1.SignCertificateRequest.context:type_name -> lastmile.v1.RequestContext
+	51, // 43: lastmile.v1.PublicKeyApplicant.subject:type_name -> lastmile.v1.SubjectAttribute
+	63, // 44: lastmile.v1.SignCertificateResponse.log:type_name -> lastmile.v1.LogPosition
+	62, // 45: lastmile.v1.SignDsseRequest.context:type_name -> lastmile.v1.RequestContext
+	63, // 46: lastmile.v1.SignDsseResponse.log:type_name -> lastmile.v1.LogPosition
+	62, // 47: lastmile.v1.SignSshCertificateRequest.context:type_name -> lastmile.v1.RequestContext
+	63, // 48: lastmile.v1.SignSshCertificateResponse.log:type_name -> lastmile.v1.LogPosition
+	1,  // 49: lastmile.v1.KeyUse.Sign:input_type -> lastmile.v1.SignRequest
+	4,  // 50: lastmile.v1.KeyUse.SignStream:input_type -> lastmile.v1.SignStreamRequest
+	6,  // 51: lastmile.v1.KeyUse.Verify:input_type -> lastmile.v1.VerifyRequest
+	8,  // 52: lastmile.v1.KeyUse.Encrypt:input_type -> lastmile.v1.EncryptRequest
+	11, // 53: lastmile.v1.KeyUse.Decrypt:input_type -> lastmile.v1.DecryptRequest
+	13, // 54: lastmile.v1.KeyUse.ReEncrypt:input_type -> lastmile.v1.ReEncryptRequest
+	15, // 55: lastmile.v1.KeyUse.Mac:input_type -> lastmile.v1.MacRequest
+	17, // 56: lastmile.v1.KeyUse.VerifyMac:input_type -> lastmile.v1.VerifyMacRequest
+	19, // 57: lastmile.v1.KeyUse.GenerateDataKey:input_type -> lastmile.v1.GenerateDataKeyRequest
+	21, // 58: lastmile.v1.KeyUse.GenerateRandom:input_type -> lastmile.v1.GenerateRandomRequest
+	23, // 59: lastmile.v1.KeyUse.GetPublicKey:input_type -> lastmile.v1.GetPublicKeyRequest
+	25, // 60: lastmile.v1.KeyUse.ListKeys:input_type -> lastmile.v1.ListKeysRequest
+	31, // 61: lastmile.v1.KeyUse.WatchKeys:input_type -> lastmile.v1.WatchKeysRequest
+	42, // 62: lastmile.v1.KeyUse.GetReceipt:input_type -> lastmile.v1.GetReceiptRequest
+	45, // 63: lastmile.v1.KeyUse.GetTrail:input_type -> lastmile.v1.GetTrailRequest
+	47, // 64: lastmile.v1.KeyUse.SignJwt:input_type -> lastmile.v1.SignJwtRequest
+	49, // 65: lastmile.v1.KeyUse.SignCertificate:input_type -> lastmile.v1.SignCertificateRequest
+	53, // 66: lastmile.v1.KeyUse.SignDsse:input_type -> lastmile.v1.SignDsseRequest
+	55, // 67: lastmile.v1.KeyUse.SignSshCertificate:input_type -> lastmile.v1.SignSshCertificateRequest
+	35, // 68: lastmile.v1.KeyUse.ConfirmKeyVersion:input_type -> lastmile.v1.ConfirmKeyVersionRequest
+	38, // 69: lastmile.v1.KeyUse.ListOwnApprovals:input_type -> lastmile.v1.ListOwnApprovalsRequest
+	40, // 70: lastmile.v1.KeyUse.WithdrawOwnApproval:input_type -> lastmile.v1.WithdrawOwnApprovalRequest
+	29, // 71: lastmile.v1.KeyUse.ClaimKey:input_type -> lastmile.v1.ClaimKeyRequest
+	3,  // 72: lastmile.v1.KeyUse.Sign:output_type -> lastmile.v1.SignResponse
+	5,  // 73: lastmile.v1.KeyUse.SignStream:output_type -> lastmile.v1.SignStreamResponse
+	7,  // 74: lastmile.v1.KeyUse.Verify:output_type -> lastmile.v1.VerifyResponse
+	9,  // 75: lastmile.v1.KeyUse.Encrypt:output_type -> lastmile.v1.EncryptResponse
+	12, // 76: lastmile.v1.KeyUse.Decrypt:output_type -> lastmile.v1.DecryptResponse
+	14, // 77: lastmile.v1.KeyUse.ReEncrypt:output_type -> lastmile.v1.ReEncryptResponse
+	16, // 78: lastmile.v1.KeyUse.Mac:output_type -> lastmile.v1.MacResponse
+	18, // 79: lastmile.v1.KeyUse.VerifyMac:output_type -> lastmile.v1.VerifyMacResponse
+	20, // 80: lastmile.v1.KeyUse.GenerateDataKey:output_type -> lastmile.v1.GenerateDataKeyResponse
+	22, // 81: lastmile.v1.KeyUse.GenerateRandom:output_type -> lastmile.v1.GenerateRandomResponse
+	24, // 82: lastmile.v1.KeyUse.GetPublicKey:output_type -> lastmile.v1.GetPublicKeyResponse
+	26, // 83: lastmile.v1.KeyUse.ListKeys:output_type -> lastmile.v1.ListKeysResponse
+	32, // 84: lastmile.v1.KeyUse.WatchKeys:output_type -> lastmile.v1.WatchKeysResponse
+	43, // 85: lastmile.v1.KeyUse.GetReceipt:output_type -> lastmile.v1.GetReceiptResponse
+	46, // 86: lastmile.v1.KeyUse.GetTrail:output_type -> lastmile.v1.GetTrailResponse
+	48, // 87: lastmile.v1.KeyUse.SignJwt:output_type -> lastmile.v1.SignJwtResponse
+	52, // 88: lastmile.v1.KeyUse.SignCertificate:output_type -> lastmile.v1.SignCertificateResponse
+	54, // 89: lastmile.v1.KeyUse.SignDsse:output_type -> lastmile.v1.SignDsseResponse
+	56, // 90: lastmile.v1.KeyUse.SignSshCertificate:output_type -> lastmile.v1.SignSshCertificateResponse
+	36, // 91: lastmile.v1.KeyUse.ConfirmKeyVersion:output_type -> lastmile.v1.ConfirmKeyVersionResponse
+	39, // 92: lastmile.v1.KeyUse.ListOwnApprovals:output_type -> lastmile.v1.ListOwnApprovalsResponse
+	41, // 93: lastmile.v1.KeyUse.WithdrawOwnApproval:output_type -> lastmile.v1.WithdrawOwnApprovalResponse
+	30, // 94: lastmile.v1.KeyUse.ClaimKey:output_type -> lastmile.v1.ClaimKeyResponse
+	72, // [72:95] is the sub-list for method output_type
+	49, // [49:72] is the sub-list for method input_type
+	49, // [49:49] is the sub-list for extension type_name
+	49, // [49:49] is the sub-list for extension extendee
+	0,  // [0:49] is the sub-list for field type_name
 }
 
 func init() { file_lastmile_v1_key_use_proto_init() }
@@ -5432,7 +5542,7 @@ func file_lastmile_v1_key_use_proto_init() {
 		(*VerifyRequest_Message)(nil),
 		(*VerifyRequest_Digest)(nil),
 	}
-	file_lastmile_v1_key_use_proto_msgTypes[47].OneofWrappers = []any{
+	file_lastmile_v1_key_use_proto_msgTypes[48].OneofWrappers = []any{
 		(*SignCertificateRequest_Csr)(nil),
 		(*SignCertificateRequest_PublicKey)(nil),
 	}
@@ -5442,7 +5552,7 @@ func file_lastmile_v1_key_use_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_lastmile_v1_key_use_proto_rawDesc), len(file_lastmile_v1_key_use_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   60,
+			NumMessages:   61,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

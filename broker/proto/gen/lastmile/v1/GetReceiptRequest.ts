@@ -4,8 +4,12 @@ import type { Long } from '@grpc/proto-loader';
 
 export interface GetReceiptRequest {
   'leafIndex'?: (number | string | Long);
+  'origin'?: (string);
+  'withApproval'?: (boolean);
 }
 
 export interface GetReceiptRequest__Output {
   'leafIndex': (number);
+  'origin': (string);
+  'withApproval': (boolean);
 }

@@ -635,20 +635,38 @@ class WithdrawOwnApprovalResponse(_message.Message):
     def __init__(self, approval: _Optional[_Union[OwnApproval, _Mapping]] = ...) -> None: ...
 
 class GetReceiptRequest(_message.Message):
-    __slots__ = ("leaf_index",)
+    __slots__ = ("leaf_index", "origin", "with_approval")
     LEAF_INDEX_FIELD_NUMBER: _ClassVar[int]
+    ORIGIN_FIELD_NUMBER: _ClassVar[int]
+    WITH_APPROVAL_FIELD_NUMBER: _ClassVar[int]
     leaf_index: int
-    def __init__(self, leaf_index: _Optional[int] = ...) -> None: ...
+    origin: str
+    with_approval: bool
+    def __init__(self, leaf_index: _Optional[int] = ..., origin: _Optional[str] = ..., with_approval: bool = ...) -> None: ...
 
 class GetReceiptResponse(_message.Message):
-    __slots__ = ("receipt", "entry", "leaf_hash")
+    __slots__ = ("receipt", "entry", "leaf_hash", "approval_request", "votes", "manifest")
     RECEIPT_FIELD_NUMBER: _ClassVar[int]
     ENTRY_FIELD_NUMBER: _ClassVar[int]
     LEAF_HASH_FIELD_NUMBER: _ClassVar[int]
+    APPROVAL_REQUEST_FIELD_NUMBER: _ClassVar[int]
+    VOTES_FIELD_NUMBER: _ClassVar[int]
+    MANIFEST_FIELD_NUMBER: _ClassVar[int]
     receipt: str
     entry: bytes
     leaf_hash: bytes
-    def __init__(self, receipt: _Optional[str] = ..., entry: _Optional[bytes] = ..., leaf_hash: _Optional[bytes] = ...) -> None: ...
+    approval_request: CitedEntry
+    votes: _containers.RepeatedCompositeFieldContainer[CitedEntry]
+    manifest: bytes
+    def __init__(self, receipt: _Optional[str] = ..., entry: _Optional[bytes] = ..., leaf_hash: _Optional[bytes] = ..., approval_request: _Optional[_Union[CitedEntry, _Mapping]] = ..., votes: _Optional[_Iterable[_Union[CitedEntry, _Mapping]]] = ..., manifest: _Optional[bytes] = ...) -> None: ...
+
+class CitedEntry(_message.Message):
+    __slots__ = ("receipt", "entry")
+    RECEIPT_FIELD_NUMBER: _ClassVar[int]
+    ENTRY_FIELD_NUMBER: _ClassVar[int]
+    receipt: str
+    entry: bytes
+    def __init__(self, receipt: _Optional[str] = ..., entry: _Optional[bytes] = ...) -> None: ...
 
 class GetTrailRequest(_message.Message):
     __slots__ = ("since", "until", "page_token")

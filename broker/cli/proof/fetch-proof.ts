@@ -1,0 +1,104 @@
+/** Fetches the proof of a signature from the broker whose audit log has the key use, and saves it. */
+
+import { citedApproval } from '../../approvals/audit/used-approval.ts';
+import { parseTlogProof } from '../../audit/tlog/tlog-proof.ts';
+import type { LastmileClient, Signed } from '../../client/client.ts';
+import type { LogPosition } from '../../client/inputs-and-results.ts';
+import { LastmileError } from '../../client/transport/errors.ts';
+import { lastmile } from '../../common/command-hint.ts';
+import { CliError, EXIT } from '../../common/errors/cli-error.ts';
+import type { GetReceiptResponse__Output } from '../../proto/gen/lastmile/v1/GetReceiptResponse.ts';
+import { writeOutput } from '../input/files.ts';
+import type { CliContext } from '../shared/context.ts';
+import { printable, write } from '../shared/output.ts';
+import type { LoggedEntry, Proof } from './proof-file.ts';
+
+const FORMAT = 'lastmile-proof-v1';
+
+/** An empty `origin` accepts the log of whichever broker answers. @throws LastmileError */
+export async function fetchReceipt(
+  client: LastmileClient,
+  { origin, leafIndex }: LogPosition,
+  withApproval: boolean,
+): Promise<GetReceiptResponse__Output> {
+  const message: object = await client.call('GetReceipt', { leafIndex, origin, withApproval });
+  const response = message as GetReceiptResponse__Output;
+  if (origin === '') return response;
+  // Release 0.5.0 ignores `origin`, and answers from its own log.
+  const [actual = ''] = parseTlogProof(response.receipt).checkpoint.split('\n');
+  if (actual === origin) return response;
+  throw new LastmileError('REQUEST_INVALID', `this broker's audit log is ${actual}, not ${origin}`, {
+    code: 'INVALID_ARGUMENT',
+    performed: 'no',
+    metadata: { log_origin: actual },
+  });
+}
+
+export function isOtherLog(error: unknown): boolean {
+  return error instanceof LastmileError && error.metadata['log_origin'] !== undefined;
+}
+
+/** @throws CliError if the broker left out the entry or its approval */
+export function proofOf(response: GetReceiptResponse__Output): Proof {
+  const { approvalRequest, votes, manifest } = response;
+  const use = asText(response);
+  if (approvalRequest) {
+    const list = Buffer.from(manifest).toString();
+    return {
+      format: FORMAT,
+      use,
+      request: asText(approvalRequest),
+      votes: votes.map(asText),
+      manifest: list || undefined,
+    };
+  }
+  if (use.entry !== '' && citedApproval(JSON.parse(use.entry)) === undefined) {
+    return { format: FORMAT, use, votes: [] };
+  }
+  throw new CliError(EXIT.failed, 'the broker returned no approval with the receipt', {
+    advice: 'upgrade the broker to 0.6.0 or later, and fetch the proof again',
+  });
+}
+
+function asText({ entry, receipt }: { readonly entry: Uint8Array; readonly receipt: string }): LoggedEntry {
+  return { entry: Buffer.from(entry).toString(), receipt };
+}
+
+export async function writeProof(context: CliContext, file: string, proof: Proof): Promise<void> {
+  await writeOutput(context, file, [Buffer.from(`${JSON.stringify(proof, undefined, 2)}\n`)]);
+}
+
+/** Tells the signer now what a gate would tell the deployer later. */
+export function warnIfUnapproved(context: CliContext, { use }: Proof): void {
+  const cited = citedApproval(JSON.parse(use.entry));
+  if (cited === undefined) context.warn?.('no gate accepts this proof: the rule required no votes');
+  else if (cited.content === undefined) {
+    context.warn?.('no gate accepts this proof: the votes name no content (`covers: rule`)');
+  }
+}
+
+/**
+ * Fetches the proof of a new signature. If the client has failed over since, the first broker's log is out of reach.
+ * `signAgain` then repeats the request with its idempotency key, which needs no new votes, and replaces the signature.
+ */
+export async function proofOfSignature(
+  context: CliContext,
+  client: LastmileClient,
+  signed: Signed,
+  signAgain: () => Promise<Signed>,
+): Promise<Proof> {
+  let { log } = signed;
+  try {
+    const response = await fetchReceipt(client, log, true).catch(async (error: unknown) => {
+      if (!isOtherLog(error)) throw error;
+      ({ log } = await signAgain());
+      return await fetchReceipt(client, log, true);
+    });
+    return proofOf(response);
+  } catch (error) {
+    const leaf = `${log.leafIndex}@${log.origin}`;
+    const command = lastmile`receipt ${leaf} --proof FILE`;
+    await write(context.stderr, `signed, but the proof is missing: get it with ${printable(command)}\n`);
+    throw error;
+  }
+}

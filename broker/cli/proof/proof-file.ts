@@ -1,0 +1,44 @@
+/** Reads the proof of a signature, which docs/reference/approval-format.md describes. */
+
+import { z } from 'zod';
+import { formatPath } from '../../../policy/source/source.ts';
+import { CliError, EXIT } from '../../common/errors/cli-error.ts';
+import { readTextFile } from '../input/files.ts';
+import type { CliContext } from '../shared/context.ts';
+
+const MAX_PROOF_BYTES = 8 * 1024 * 1024;
+
+const loggedEntry = z.strictObject({ entry: z.string(), receipt: z.string() });
+const proofSchema = z.strictObject({
+  format: z.literal('lastmile-proof-v1'),
+  use: loggedEntry,
+  request: loggedEntry.optional(),
+  votes: z.array(loggedEntry),
+  manifest: z.string().optional(),
+});
+
+/** An audit entry's exact text, and its c2sp.org/tlog-proof@v1. */
+export type LoggedEntry = z.output<typeof loggedEntry>;
+export type Proof = z.output<typeof proofSchema>;
+
+/** Checks only the file's form. @throws CliError with exit code 2, because an unreadable file shows no tampering */
+export async function readProof(context: CliContext, file: string): Promise<Proof> {
+  const text = await readTextFile(context, file, MAX_PROOF_BYTES);
+  let value: unknown;
+  try {
+    value = JSON.parse(text);
+  } catch {
+    throw notAProof(file, 'it is not valid JSON');
+  }
+  const parsed = proofSchema.safeParse(value);
+  if (parsed.success) return parsed.data;
+  const [issue] = parsed.error.issues;
+  const place = formatPath((issue?.path ?? []).filter((step) => typeof step !== 'symbol'));
+  throw notAProof(file, `${place || 'the top level'}: ${issue?.message}`);
+}
+
+function notAProof(file: string, why: string): CliError {
+  return new CliError(EXIT.usage, `\`${file}\` is not a proof: ${why}`, {
+    advice: 'give the unchanged file that --proof saved',
+  });
+}

@@ -1,0 +1,91 @@
+/** Hashes a file and verifies its signature in one pass. It uses only node:crypto, so a gate needs no add-on. */
+
+import { constants, createHash, createVerify, type KeyObject, verify } from 'node:crypto';
+import { SCHEMES, type SignatureAlgorithm } from '../../../hsm-adapters/algorithms.ts';
+import type { ByteSource } from '../../client/envelope/byte-source.ts';
+import { ecdsaFromDer, FACTS, normaliseEcdsa, sha256, sha256Text } from '../../keys/algorithms.ts';
+import { MAX_MESSAGE_BYTES } from '../input/content.ts';
+
+export interface SignedFile {
+  readonly sha256: Buffer;
+  /** The file's digest under the algorithm's own hash function, or its SHA-256 if there is none. */
+  readonly digest: Buffer;
+  readonly signer: KeyObject;
+  /** The digest by which an audit entry identifies the signature. */
+  readonly signatureDigest: string;
+}
+
+type Verified = Omit<SignedFile, 'signatureDigest'> | undefined;
+
+const PIECE_BYTES = 1024 * 1024;
+
+/** Returns undefined unless one of `keys` signed the file. An ECDSA signature may be DER or r‖s. */
+export async function verifySignedFile(
+  file: ByteSource,
+  given: Uint8Array,
+  algorithm: SignatureAlgorithm,
+  keys: readonly KeyObject[],
+): Promise<SignedFile | undefined> {
+  const { curve, hash } = FACTS[algorithm];
+  const isDer = curve !== undefined && given.length !== 2 * curve.bytes;
+  const signature = isDer ? ecdsaFromDer(given, curve.bytes) : given;
+  if (signature === undefined) return undefined;
+  const suitable = keys.filter((key) => suits(key, algorithm));
+  const verified =
+    hash === undefined
+      ? await verifyWhole(file, signature, suitable)
+      : await verifyHashed(file, signature, suitable, { hash, isPss: SCHEMES[algorithm].scheme === 'pss' });
+  if (verified === undefined) return undefined;
+  return { ...verified, signatureDigest: sha256Text(curve ? normaliseEcdsa(signature, curve) : signature) };
+}
+
+function suits(key: KeyObject, algorithm: SignatureAlgorithm): boolean {
+  const row = SCHEMES[algorithm];
+  const type: string | undefined = key.asymmetricKeyType;
+  switch (row.scheme) {
+    case 'ecdsa':
+      return type === 'ec' && key.export({ format: 'jwk' }).crv === row.curve;
+    case 'eddsa':
+      return type === 'ed25519';
+    case 'ml-dsa':
+      return type === `ml-dsa-${row.set}`;
+    case 'pkcs1':
+    case 'pss':
+      return type === 'rsa';
+    default:
+      return row satisfies never;
+  }
+}
+
+async function verifyWhole(
+  file: ByteSource,
+  signature: Uint8Array,
+  keys: readonly KeyObject[],
+): Promise<Verified> {
+  const message = await file.read(MAX_MESSAGE_BYTES + 1);
+  if (message.length > MAX_MESSAGE_BYTES) return undefined;
+  const signer = keys.find((key) => verify(null, message, key, signature));
+  const digest = sha256(message);
+  return signer && { signer, digest, sha256: digest };
+}
+
+async function verifyHashed(
+  file: ByteSource,
+  signature: Uint8Array,
+  keys: readonly KeyObject[],
+  { hash, isPss }: { readonly hash: string; readonly isPss: boolean },
+): Promise<Verified> {
+  const plain = createHash('sha256');
+  const own = createHash(hash);
+  const checks = keys.map((key) => ({ key, verifier: createVerify(hash) }));
+  for (let piece = await file.read(PIECE_BYTES); piece.length > 0; piece = await file.read(PIECE_BYTES)) {
+    plain.update(piece);
+    own.update(piece);
+    for (const { verifier } of checks) verifier.update(piece);
+  }
+  const options = isPss
+    ? { padding: constants.RSA_PKCS1_PSS_PADDING, saltLength: constants.RSA_PSS_SALTLEN_DIGEST }
+    : { dsaEncoding: 'ieee-p1363' as const };
+  const valid = checks.find(({ key, verifier }) => verifier.verify({ key, ...options }, signature));
+  return valid && { signer: valid.key, digest: own.digest(), sha256: plain.digest() };
+}
