@@ -8,13 +8,14 @@ import type { Quorum } from '../../policy/quorum.ts';
 import { spiffeIdOrUndefined } from '../../policy/rule/scope.ts';
 import { nearestBranch, seatCount } from '../../policy/rule/seats.ts';
 import type { ApprovalRow, ApprovalStore } from '../state/tables/approval-rows.ts';
-import { type ApprovalPeers, OPEN_STATES, type OpenApprovals } from './open-approvals.ts';
+import { type ApprovalPeers, OPEN_STATES, type OpenApproval, type OpenApprovals } from './open-approvals.ts';
 import { awaitStore } from './refusals.ts';
 import {
   type ApprovalRequest,
   type ApprovalState,
   parseApprovalRequest,
 } from './request/approval-request.ts';
+import type { QuorumProgress } from './signatures/tally.ts';
 import type { Validity } from './validity.ts';
 import { type ApprovalView, viewOf } from './views/approval-view.ts';
 import type { ApprovalNotifier } from './views/notifier.ts';
@@ -60,7 +61,7 @@ export class ApprovalLists {
   async #views(rows: readonly ApprovalRow[]): Promise<readonly ApprovalView[]> {
     // The common case in `changes`: most changed rows concern other approvers.
     if (rows.length === 0) return [];
-    const { store, approvals, votes, validity, others } = this.#options;
+    const { store, approvals, votes, others } = this.#options;
     const cast = Map.groupBy(
       await awaitStore(store.votes(rows.map(({ id }) => id))),
       ({ approval }) => approval,
@@ -70,17 +71,11 @@ export class ApprovalLists {
       const open = approvals.get(row.id);
       const quorum = JSON.parse(row.quorum) as Quorum;
       const progress = open && votes.progress(open, quorum);
-      let state = row.state as ApprovalState;
-      let blocked = '';
-      if (open !== undefined && validity.due(open) !== undefined) state = 'expired';
-      else if (open !== undefined) {
-        blocked = progress?.isTooLate ? TOO_LATE : this.#blocked(open.act);
-        state = progress?.isMet && blocked === '' ? 'approved' : 'open';
-      }
+      const status = this.#status(row, open, progress);
       const used = row.used - (open?.drawn.length ?? 0);
       const view = viewOf(
         { ...row, used },
-        { state, blocked },
+        status,
         quorum,
         cast.get(row.id) ?? [],
         progress,
@@ -89,6 +84,17 @@ export class ApprovalLists {
       );
       return open?.facts === undefined ? view : { ...view, actors: votes.requesters(open).claimSets };
     });
+  }
+
+  #status(
+    row: ApprovalRow,
+    open: OpenApproval | undefined,
+    progress: QuorumProgress | undefined,
+  ): Pick<ApprovalView, 'state' | 'blocked'> {
+    if (open === undefined) return { state: row.state as ApprovalState, blocked: '' };
+    if (this.#options.validity.due(open) !== undefined) return { state: 'expired', blocked: '' };
+    const blocked = progress?.isTooLate ? TOO_LATE : this.#blocked(open.act);
+    return { state: progress?.isMet && blocked === '' ? 'approved' : 'open', blocked };
   }
 
   /** Returns the size of the branch that the votes came nearest to, whether or not they still count. */

@@ -270,6 +270,15 @@ export class ApprovalRequests {
     return notYetApprovedFailure(id, open && votes.progress(open, open.quorum));
   }
 
+  /** @throws Failure APPROVAL_REQUIRED if waiting for votes cannot help */
+  #requireAttainable(open: OpenApproval): void {
+    const { votes } = this.#options;
+    const shortage = votes.shortage(open);
+    if (shortage !== undefined) throw tooFewApproversFailure(open.row.id, shortage);
+    const progress = votes.progress(open, open.quorum);
+    if (progress.isTooLate) throw quorumNotMetFailure(open, progress);
+  }
+
   async approved(id: string, signal: AbortSignal): Promise<void> {
     const { approvals, store, closer, notifier, validity, votes, requireState } = this.#options;
     for (;;) {
@@ -285,15 +294,12 @@ export class ApprovalRequests {
         await closer.end(open, VOIDED_OUTCOME);
         throw approvalRequiredFailure(id, RULE_CHANGED_MESSAGE);
       }
-      const progress = votes.progress(open, open.quorum);
-      if (progress.isTooLate) throw quorumNotMetFailure(open, progress);
-      if (approvals.stands(open) && progress.isMet) {
+      if (approvals.stands(open) && votes.isMet(open, open.quorum)) {
         // A caller that is denied again calls back immediately. Yield, so that the work that would unblock it can run.
         await nextTurn();
         return;
       }
-      const shortage = votes.shortage(open);
-      if (shortage !== undefined) throw tooFewApproversFailure(id, shortage);
+      this.#requireAttainable(open);
       await notifier.nextChange(seen, signal);
     }
   }

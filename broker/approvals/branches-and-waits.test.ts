@@ -139,6 +139,7 @@ describe('the waiting period', () => {
     await voted();
     fixture.now += WAIT;
     fixture.unseenMs = WAIT;
+    expect((await refusal()).metadata.waits_until).toBe('2026-03-01T12:10:00Z');
     await fixture.restart();
     await expectUsableAfter(WAIT);
   });

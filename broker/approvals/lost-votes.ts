@@ -37,8 +37,8 @@ export class LostVotes {
       const changedVotes = open.votes.filter(
         ({ leafIndex }) => lost.has(leafIndex) !== this.told.has(leafIndex),
       );
-      if (changedVotes.length === 0 && !hasFinishedWaiting(open, votes)) return [];
-      if (!approvals.stands(open) || validity.due(open) !== undefined) return [];
+      const hasChanged = changedVotes.length > 0 || hasFinishedWaiting(open, votes);
+      if (!hasChanged || !approvals.stands(open) || validity.due(open) !== undefined) return [];
       const { approvals: left, needed, isMet: isApproved } = votes.progress(open, open.quorum);
       const gone = changedVotes.filter(({ leafIndex }) => lost.has(leafIndex));
       let kind: 'vote-lost' | 'approved' | undefined;

@@ -154,7 +154,7 @@ export async function verifyApprovalUse(evidence: UseEvidence): Promise<CheckedU
     if (difference?.finding === 'other') problems.push(`the approval request differs in: ${difference.part}`);
     if (difference?.finding === 'untold') untold.push(`${difference.part} of the use`);
     problems.push(...timeProblems(act, cited, use.entry));
-    for (const { vote } of cast) problems.push(...waitProblems(act, vote, cited));
+    problems.push(...waitProblems(act, cast, cited));
     problems.push(...openProblems(act, evidence));
     problems.push(...seatProblems(act, cited, votes, evidence.policy?.policy));
     // Every release records the policy of a key use, so a key use without one gets no legacy exemption.
@@ -372,14 +372,14 @@ function timeProblems(
 /** Both times are the broker's, so this check rests on the log key. */
 function waitProblems(
   { waitSeconds, notBefore }: ApprovalRequest,
-  vote: CastVote,
+  cast: readonly { readonly vote: CastVote }[],
   { at }: CitedApproval,
 ): string[] {
   if (waitSeconds === undefined) return [];
   const waitMs = waitSeconds * 1000;
-  const endsAt = Math.max(waitEndOf(vote, waitMs), Date.parse(notBefore) + waitMs);
+  const endsAt = Math.max(Date.parse(notBefore) + waitMs, ...cast.map(({ vote }) => waitEndOf(vote, waitMs)));
   if (at !== undefined && at >= endsAt) return [];
-  return [`it came before the end of the waiting period after the vote of \`${vote.approver}\``];
+  return ['it came before the end of the waiting period'];
 }
 
 function openProblems(act: ApprovalRequest, { opened, votes, use }: UseEvidence): string[] {
@@ -437,7 +437,7 @@ function tally(
     problems.push(`rule \`${act.rule}\` required no approval in the policy at the time`);
     return;
   }
-  problems.push(...quorumProblems(act, quorum, cited));
+  problems.push(...quorumProblems(act, quorum, cited), ...signedQuorumProblems(act, quorum));
   const context: TallyContext = {
     policy: policy.policy,
     isFrozen: () => false,
@@ -469,7 +469,7 @@ function requiredApprovals(
 }
 
 function quorumProblems(
-  { all, any, waitSeconds, uses, notBefore, notAfter, content, bound }: ApprovalRequest,
+  { uses, notBefore, notAfter, content, bound }: ApprovalRequest,
   quorum: Quorum,
   cited: CitedApproval,
 ): string[] {
@@ -485,14 +485,20 @@ function quorumProblems(
     problems.push('the rule at the time did not allow blind approval');
   if (boundNames(bound).join(' ') !== (quorum.bind ?? []).join(' '))
     problems.push('the rule at the time bound different claims');
+  if (quorum.emergency !== cited.emergency)
+    problems.push('the rule at the time had a different emergency setting');
+  return problems;
+}
+
+function signedQuorumProblems({ all, any, waitSeconds }: ApprovalRequest, quorum: Quorum): string[] {
+  const problems: string[] = [];
   const signed = signedQuorum(quorum) ?? {};
-  if (waitSeconds !== signed.waitSeconds)
+  if (waitSeconds !== signed.waitSeconds) {
     problems.push('the rule at the time had a different waiting period');
+  }
   if (canonicalize([all ?? [], any ?? []]) !== canonicalize([signed.all ?? [], signed.any ?? []])) {
     problems.push('the rule at the time required approvals of different groups');
   }
-  if (quorum.emergency !== cited.emergency)
-    problems.push('the rule at the time had a different emergency setting');
   return problems;
 }
 

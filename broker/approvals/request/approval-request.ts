@@ -220,10 +220,7 @@ function isAct(value: unknown): value is ApprovalRequest {
   if (!isAbsentOr(onBehalfOf, isDelegation)) return false;
   if (!isAbsentOr(context, isContext)) return false;
   if (!isAbsentOr(bound, isBound)) return false;
-  if (!isAbsentOr(all, isBranch)) return false;
-  if (!isAbsentOr(any, (branches) => isListOf(branches, isBranch))) return false;
-  if (all !== undefined && any !== undefined) return false;
-  if (!isAbsentOr(waitSeconds, (seconds) => isNonNegativeInteger(seconds) && seconds > 0)) return false;
+  if (!isSignedQuorum(all, any, waitSeconds)) return false;
   const texts = ['origin', 'requester', 'operation', 'key', 'algorithm', 'rule', 'authority', 'nonce'];
   if (value['v'] !== 1) return false;
   if (!texts.every((name) => typeof value[name] === 'string')) return false;
@@ -232,6 +229,13 @@ function isAct(value: unknown): value is ApprovalRequest {
   if (!isNonNegativeInteger(value['version'])) return false;
   if (!isNonNegativeInteger(value['uses']) || value['uses'] < 1) return false;
   return isContent(value['content']);
+}
+
+function isSignedQuorum(all: unknown, any: unknown, waitSeconds: unknown): boolean {
+  if (!isAbsentOr(all, isBranch)) return false;
+  if (!isAbsentOr(any, (branches) => isListOf(branches, isBranch))) return false;
+  if (all !== undefined && any !== undefined) return false;
+  return isAbsentOr(waitSeconds, (seconds) => isNonNegativeInteger(seconds) && seconds > 0);
 }
 
 function isAbsentOr(value: unknown, isValid: (value: unknown) => boolean): boolean {
@@ -342,7 +346,10 @@ function quorumRows({ all, any, waitSeconds }: ApprovalRequest): [string, string
   if (all !== undefined) rows.push(['needs', describeSeats(all)]);
   if (any !== undefined) rows.push(['needs', describeBranches(any)]);
   if (waitSeconds !== undefined) {
-    rows.push(['then waits', `${formatDuration(waitSeconds * 1000)}, in which any approver can still reject`]);
+    rows.push([
+      'then waits',
+      `${formatDuration(waitSeconds * 1000)}, in which any approver can still reject`,
+    ]);
   }
   return rows;
 }
