@@ -117,3 +117,9 @@ it.each([
   const text = entryText('key-use', { operation: 'sign', subject: WORKLOAD, peer });
   expect(eventOf(text).src_endpoint).toEqual(endpoint);
 });
+
+it('every event has its whole `time` within the first 128 characters', () => {
+  for (const text of ALL) {
+    expect(ocsfLine(text, ORIGIN).slice(0, 128)).toContain(`"time":${eventOf(text).time},`);
+  }
+});

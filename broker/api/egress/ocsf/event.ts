@@ -43,6 +43,8 @@ export function ocsfLine(text: string, origin: string | undefined): string {
   const operation = textOf(entry['operation']);
   const event = {
     class_uid: classUid,
+    // By default, Splunk looks for the timestamp only in the first 128 characters.
+    time: timestampOf(entry['time']) ?? 0,
     class_name: className,
     category_uid: categoryUid,
     category_name: CATEGORIES[categoryUid],
@@ -50,7 +52,6 @@ export function ocsfLine(text: string, origin: string | undefined): string {
     activity_name: classified.activity === OTHER ? operation : activityName,
     type_uid: classUid * 100 + activityId,
     type_name: `${className}: ${activityName}`,
-    time: timestampOf(entry['time']) ?? 0,
     ...aggregationOf(entry),
     severity_id: severityId,
     severity,
