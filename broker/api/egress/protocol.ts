@@ -1,7 +1,7 @@
 /** Defines the frames between the broker and the egress process, and that process's configuration. */
 
 import type { Egress } from '../../common/http/proxy.ts';
-import type { NotificationType } from './notification.ts';
+import type { ChatContext, NotificationType } from './notification.ts';
 import type { CollectorConfig } from './otlp-protocol.ts';
 import type { SinkConfig, SinkSource } from './sink-protocol.ts';
 
@@ -69,6 +69,7 @@ export interface HookDestination {
 export interface ChatDestination extends Omit<WebhookDestination, 'kind' | 'url'> {
   readonly kind: 'chat';
   readonly format: 'slack' | 'teams';
+  readonly context?: readonly ChatContext[] | undefined;
   readonly allowsLoopbackHttp: boolean;
 }
 

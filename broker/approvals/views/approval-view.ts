@@ -2,7 +2,7 @@
 
 import { escapeHidden } from '../../../policy/names/display-text.ts';
 import type { Branch, Quorum, Seats } from '../../../policy/quorum.ts';
-import { formatBranches } from '../../../policy/rule/describe-quorum.ts';
+import { describeBranches, formatBranches } from '../../../policy/rule/describe-quorum.ts';
 import type {
   ApprovalNotificationRow,
   ApprovalRow,
@@ -120,6 +120,24 @@ export function viewOf(
   };
 }
 
+/** Returns each approver who approved, once. `lost` says why none of their votes counts any more, or is empty. */
+export function votersOf({ votes }: ApprovalView): { readonly approver: string; readonly lost: string }[] {
+  const voters = new Map<string, string>();
+  for (const { approver, lost } of votes) {
+    if (voters.get(approver) !== '') voters.set(approver, lost);
+  }
+  return [...voters].map(([approver, lost]) => ({ approver, lost }));
+}
+
+/** Under `all` or `any`, returns each way to complete the quorum. Otherwise, or if the quorum is met, returns none. */
+export function missingSeats({
+  openSeats,
+  openBranches,
+}: Pick<ApprovalView, 'openSeats' | 'openBranches'>): readonly Branch[] {
+  if (openSeats.length === 0) return [];
+  return openBranches.length === 0 ? [openSeats] : openBranches;
+}
+
 export type ApprovalNotificationKind =
   'opened' | 'reminder' | 'approved' | 'vote-lost' | 'rejected' | 'withdrawn' | 'expired' | 'emergency-used';
 
@@ -145,6 +163,15 @@ export interface ApprovalNotification {
   readonly approvalsNeeded: number;
   /** Under `all` or `any`, the seats that are open at delivery, as in `metadata.open_seats`. */
   readonly openSeats?: string;
+  /** The same seats, in words. */
+  readonly stillNeeds?: string;
+  /** Approvers' ids, at delivery. */
+  readonly approvedBy: readonly string[];
+  readonly lostVotes: readonly string[];
+  readonly rejectedBy?: string;
+  /** The requester's own claims, or empty. */
+  readonly claimedReason: string;
+  readonly ticket: string;
   /** During the waiting period, when it ends, in RFC 3339. */
   readonly waitsUntil?: string;
   readonly groups: readonly string[];
@@ -157,6 +184,8 @@ export function approvalNotificationOf(
   view: ApprovalView,
 ): ApprovalNotification {
   const { act, quorum } = view;
+  const voters = votersOf(view);
+  const missing = missingSeats(view);
   return {
     id: `${row.approval}:${row.kind}:${row.at}`,
     kind: row.kind as ApprovalNotificationKind,
@@ -173,9 +202,12 @@ export function approvalNotificationOf(
     notAfter: act.notAfter,
     approvals: view.approvals,
     approvalsNeeded: view.approvalsNeeded,
-    ...(view.openSeats.length > 0 && {
-      openSeats: formatBranches(quorum.any ? view.openBranches : [view.openSeats]),
-    }),
+    ...(missing.length > 0 && { openSeats: formatBranches(missing), stillNeeds: describeBranches(missing) }),
+    approvedBy: voters.filter(({ lost }) => lost === '').map(({ approver }) => approver),
+    lostVotes: voters.filter(({ lost }) => lost !== '').map(({ approver }) => approver),
+    ...(view.state === 'rejected' && { rejectedBy: view.closedBy }),
+    claimedReason: act.context?.reason ?? view.why,
+    ticket: act.context?.ticket ?? '',
     ...(view.waitsUntil !== undefined && { waitsUntil: view.waitsUntil }),
     groups: quorum.groups,
     isEmergency: quorum.emergency,

@@ -3,7 +3,7 @@
 import { isAbsolute } from 'node:path';
 import { z } from 'zod';
 import { quoteSource } from '../../../policy/source/source-issue.ts';
-import { NOTIFICATION_TYPES } from '../../api/egress/notification.ts';
+import { CHAT_CONTEXT, NOTIFICATION_TYPES } from '../../api/egress/notification.ts';
 import type { Destination } from '../../api/egress/protocol.ts';
 import type { FileFinding, Findings } from '../../common/config/file-checks.ts';
 import { credential, credentialFile, path, program } from '../../common/config/paths.ts';
@@ -52,6 +52,12 @@ const chat = group({
     description: '`slack` for an incoming webhook, or `teams` for a Workflows webhook.',
     reload: LIVE,
     security: rules.ANY,
+  }),
+  context: setting(z.array(z.enum(CHAT_CONTEXT)).default([]), {
+    description:
+      'The free text that messages include: the requester’s `reason` and `ticket`. `reason` also adds the reason for a rejection.',
+    reload: LIVE,
+    security: rules.MORE_WEAKENS,
   }),
   url: secret(rules.ANY).describe(
     'The source of the `https://` URL, which is a credential. Set exactly one of `file` and `credential`.',
@@ -208,8 +214,10 @@ export function toDestination(
     ...(ca === undefined ? {} : { caFile: at(ca) }),
   });
   const allowsLoopbackHttp = profile === 'development';
-  if (chat)
-    return { kind: 'chat', ...common, format: chat.format, allowsLoopbackHttp, ...files(chat.url, chat.ca) };
+  if (chat) {
+    const { format, context } = chat;
+    return { kind: 'chat', ...common, format, context, allowsLoopbackHttp, ...files(chat.url, chat.ca) };
+  }
   if (webhook) return { kind: 'webhook', ...common, url: webhook.url, ...files(webhook.secret, webhook.ca) };
   return { kind: 'hook', ...common, command: hook ?? [] };
 }

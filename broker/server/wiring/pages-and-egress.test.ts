@@ -4,6 +4,7 @@ import {
   MAX_NOTIFICATION_BYTES,
   notificationBody,
   parseNotification,
+  serializeNotification,
 } from '../../api/egress/notification.ts';
 import type { ApprovalNotification } from '../../approvals/views/approval-view.ts';
 import { egressWarnings, toNotice } from './pages-and-egress.ts';
@@ -22,13 +23,17 @@ const NOTICE: ApprovalNotification = {
   approvals: 0,
   approvalsNeeded: 2,
   groups: ['treasury', 'board'],
+  approvedBy: ['somebody'],
+  lostVotes: [],
+  claimedReason: 'what somebody claimed',
+  ticket: 'somebody-1',
   isEmergency: false,
   reason: 'what somebody wrote',
 };
 
 test('a notification links to the approval and omits user-written text', () => {
   const notice = toNotice(NOTICE, 'https://approvals.example.org');
-  expect(parseNotification(notificationBody(notice))).toEqual(notice);
+  expect(parseNotification(serializeNotification(notice))).toEqual(notice);
   expect(notice).toMatchObject({
     id: NOTICE.id,
     type: 'approval.opened',
@@ -99,4 +104,20 @@ test('a chat message names the repository, the tag and the key version, as plain
     type: 'plain_text',
     text: expect.stringContaining('\nKey version: 2\n'),
   });
+});
+
+test('a notification whose chat details are too long arrives without them', () => {
+  const notice = toNotice({ ...NOTICE, claimedReason: 'x'.repeat(MAX_NOTIFICATION_BYTES) }, undefined);
+  expect(parseNotification(serializeNotification(notice))).toEqual({ ...notice, chat: undefined });
+});
+
+test.each([null, 'text', { reason: {} }])('refuses the chat details %j', (chat) => {
+  expect(() => parseNotification(JSON.stringify({ ...toNotice(NOTICE, undefined), chat }))).toThrow(
+    'not text',
+  );
+});
+
+test('a chat message separates the votes that no longer count', () => {
+  const { text } = chatMessage('slack', toNotice({ ...NOTICE, approvals: 1, lostVotes: ['bob'] }, undefined));
+  expect(text).toContain('Votes: 1 of 2\nApproved by: somebody\nVotes that no longer count: bob\n');
 });

@@ -31,6 +31,7 @@ export interface PagesAndEgress {
     type: Notification['type'],
     data: Notification['data'],
     onDelivered?: (destination: string) => void,
+    chat?: Notification['chat'],
   ): void;
   readonly egress: EgressProcess | undefined;
   readonly egressReloader: EgressReloader;
@@ -72,7 +73,7 @@ export function openPagesAndEgress(
       const egress = egressReloader.notices;
       return egress && ((notice: ApprovalNotice) => egress.enqueueNotification(toNotice(notice, origins[0])));
     },
-    enqueueNotification: (type, data, onDelivered) => {
+    enqueueNotification: (type, data, onDelivered, chat) => {
       // The ID is stable across restarts, so that receivers can deduplicate.
       const id = sha256Text(Buffer.from(JSON.stringify([type, data])));
       if (onDelivered) listeners.set(id, onDelivered);
@@ -82,6 +83,7 @@ export function openPagesAndEgress(
           type,
           timestamp: new Date().toISOString(),
           data,
+          chat,
         })
         .catch((error: unknown) =>
           log('warn', 'cannot send a notification', { type, ...data, error: String(error) }),
@@ -117,7 +119,7 @@ function approvalUrl(pagesOrigin: string, id: string): string {
   return `${pagesOrigin}/#${id}`;
 }
 
-/** Builds the external notification, which omits the request's content and any free-text reason. */
+/** Builds the external notification. Its `data` omits the request's content, the voters and all free text. */
 export function toNotice(notice: ApprovalNotice, pagesOrigin: string | undefined): Notification {
   return {
     id: notice.id,
@@ -137,9 +139,19 @@ export function toNotice(notice: ApprovalNotice, pagesOrigin: string | undefined
       approvals: notice.approvals,
       needed: notice.approvalsNeeded,
       ...(notice.openSeats === undefined ? {} : { openSeats: notice.openSeats }),
+      ...(notice.waitsUntil === undefined ? {} : { waitsUntil: notice.waitsUntil }),
       groups: notice.groups.join(' '),
       emergency: notice.isEmergency,
       ...(pagesOrigin === undefined ? {} : { url: approvalUrl(pagesOrigin, notice.approval) }),
+    },
+    chat: {
+      approvedBy: notice.approvedBy.join(', '),
+      lostVotes: notice.lostVotes.join(', '),
+      rejectedBy: notice.rejectedBy,
+      stillNeeds: notice.stillNeeds,
+      rejectionReason: notice.rejectedBy && notice.reason,
+      ticket: notice.ticket,
+      reason: notice.claimedReason,
     },
   };
 }

@@ -66,3 +66,18 @@ it.each([
     );
   },
 );
+
+it.each([
+  [[], []],
+  [['ticket'], ['Ticket (not verified)']],
+  [['reason'], ['Rejection reason', 'Reason (not verified)']],
+])('with the context %j, a message has only the free text %j, each as one plain line', (context, labels) => {
+  const written = `${MARKUP}\nApproved by: ciso`;
+  const sent = { ...notice(), chat: { reason: written, ticket: written, rejectionReason: written } };
+  const expected = labels.map((label) => `${label}: ${MARKUP} Approved by: ciso`);
+  const slack = chatMessage('slack', sent, context).blocks[1].text.text.split('\n');
+  const teams = chatMessage('teams', sent, context).attachments[0].content.body.map(
+    ({ inlines }) => inlines[0].text,
+  );
+  for (const lines of [slack, teams]) expect(lines.filter((line) => line.includes('ciso'))).toEqual(expected);
+});

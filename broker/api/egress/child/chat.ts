@@ -1,6 +1,6 @@
 /** Formats a notification as a Slack or Teams message in which no value can become a mention or a link. */
 
-import type { Notification, NotificationType } from '../notification.ts';
+import type { ChatContext, ChatDetails, Notification, NotificationType } from '../notification.ts';
 import type { ChatDestination } from '../protocol.ts';
 
 const HEADLINES: Readonly<Record<NotificationType, string>> = {
@@ -19,6 +19,7 @@ const HEADLINES: Readonly<Record<NotificationType, string>> = {
   'anomaly.finding': 'An anomaly was detected',
   'anomaly.alert': 'An anomaly raised an alert',
 };
+const WAIT_HEADLINE = 'A request has its votes, and can still be rejected';
 /** Any other field is labelled with its own name. */
 const LABELS: Readonly<Record<string, string>> = {
   notAfter: 'Expires',
@@ -26,6 +27,10 @@ const LABELS: Readonly<Record<string, string>> = {
   todo: 'To do',
   text: 'Details',
   leafIndex: 'Log entry',
+  waitsUntil: 'Waiting period ends',
+  lostVotes: 'Votes that no longer count',
+  ticket: 'Ticket (not verified)',
+  reason: 'Reason (not verified)',
 };
 const MAX_LINE_LENGTH = 800;
 const MAX_SLACK_SECTION_LENGTH = 3_000;
@@ -40,15 +45,36 @@ export function readChatUrl(text: string, allowsLoopbackHttp: boolean): string {
   return url.href;
 }
 
-export function chatMessage(format: ChatDestination['format'], { type, data }: Notification): object {
-  const { url, approvals, needed, approval, origin, ...rest } = data;
+export function chatMessage(
+  format: ChatDestination['format'],
+  { type, data, chat = {} }: Notification,
+  context: readonly ChatContext[] = [],
+): object {
+  const { url, approvals, needed, openSeats, approval, origin, ...rest } = data;
+  const { approvedBy, lostVotes, rejectedBy, stillNeeds = openSeats } = chat;
   const grant = rest['operation'] === '*' && { operation: 'standing grant' };
-  const votes = needed !== undefined && `${approvals} of ${needed}`;
-  const lines = Object.entries({ ...rest, ...grant, votes, approval, origin })
+  // No vote counts once a request is closed, and "0 of 2" would contradict the names.
+  const hasOnlyPastVotes = approvals === 0 && Boolean(approvedBy);
+  const votes = needed !== undefined && !hasOnlyPastVotes && `${approvals} of ${needed}`;
+  const voting = { votes, approvedBy, lostVotes, rejectedBy, stillNeeds };
+  // Free text comes last, so that it cannot push a verified fact beyond Slack's limit.
+  const lines = Object.entries({ ...rest, ...grant, ...voting, approval, origin, ...freeText(chat, context) })
     .filter(([, value]) => value !== undefined && value !== '' && value !== false)
     .map(([name, value]) => `${labelOf(name)}: ${value === true ? 'yes' : value}`)
     .map((line) => cut(line.replace(/[\s\p{C}]+/gu, ' '), MAX_LINE_LENGTH));
-  return (format === 'slack' ? slackMessage : teamsMessage)(HEADLINES[type], lines, url?.toString());
+  const isWaiting = type === 'approval.reminder' && data['waitsUntil'] !== undefined;
+  const headline = isWaiting ? WAIT_HEADLINE : HEADLINES[type];
+  return (format === 'slack' ? slackMessage : teamsMessage)(headline, lines, url?.toString());
+}
+
+function freeText(
+  { ticket, reason, rejectionReason }: ChatDetails,
+  context: readonly ChatContext[],
+): ChatDetails {
+  return {
+    ...(context.includes('ticket') && { ticket }),
+    ...(context.includes('reason') && { rejectionReason, reason }),
+  };
 }
 
 function labelOf(name: string): string {

@@ -122,7 +122,7 @@ function start(
       const { url, secrets, ca } = credentials.get(destination.name)!;
       const endpoint = { url, ca, timeoutMs: destination.timeoutMs, egress: configuration.egress };
       return destination.kind === 'chat'
-        ? postJson(endpoint, JSON.stringify(chatMessage(destination.format, notice)))
+        ? postJson(endpoint, JSON.stringify(chatMessage(destination.format, notice, destination.context)))
         : postWebhook(endpoint, secrets, notice, Date.now());
     },
     outcome: (outcome) =>

@@ -12,7 +12,7 @@ import type { FrameChannel } from '../../../../hsm-adapters/processes/frame-chan
 import { egressFlags, entryUrl } from '../../../../hsm-adapters/processes/isolation.ts';
 import type { Log } from '../../../common/telemetry/log.ts';
 import { messageOf } from '../../../common/unknown.ts';
-import { isUrgent, type Notification, notificationBody, parseNotification } from '../notification.ts';
+import { isUrgent, type Notification, parseNotification, serializeNotification } from '../notification.ts';
 import { EgressFrame, type EgressProcessConfiguration, type Outcome } from '../protocol.ts';
 import { type CallOptions, Calls } from './calls.ts';
 
@@ -183,7 +183,7 @@ class SupervisedEgress implements EgressProcess {
     if (this.#isStopping || this.#pending.size >= room)
       throw new EgressError('the egress process is not accepting notifications');
     try {
-      parseNotification(notificationBody(notification));
+      parseNotification(serializeNotification(notification));
     } catch (error) {
       // An invalid notification would crash the egress process on every resend.
       this.#reportLost('invalid notification dropped', notification.id, {
@@ -316,7 +316,7 @@ class SupervisedEgress implements EgressProcess {
   }
 
   #send(id: number, notification: Notification): void {
-    this.#channel()?.send(EgressFrame.Tell, id, Buffer.from(notificationBody(notification)));
+    this.#channel()?.send(EgressFrame.Tell, id, Buffer.from(serializeNotification(notification)));
   }
 
   /** Returns undefined if no process is running. Kills a process that has stopped reading its pipe. */
