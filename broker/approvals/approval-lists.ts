@@ -44,7 +44,7 @@ export interface RecentDecisions {
 /** Rows per query, and the maximum number of rows scanned for one list. */
 const PAGE = 200;
 const MAX_SCANNED_ROWS = 20_000;
-const TOO_LATE = 'it is too late for the waiting period to end before the request expires';
+export const TOO_LATE = 'it is too late for the waiting period to end before the request expires';
 
 export class ApprovalLists {
   readonly #options: ListOptions;

@@ -81,8 +81,12 @@ export interface ApprovalSummary {
   readonly notAfter: string;
   readonly approvals: number;
   readonly approvalsNeeded: number;
-  /** Under `all`, the seats that are still open, in words. Otherwise empty. */
+  /** Under `all` or `any`, the seats that are still open, in words. Otherwise empty. */
   readonly openSeats?: string;
+  /** During the waiting period, when it ends, in RFC 3339. */
+  readonly waitsUntil?: string | undefined;
+  /** True if this approver has not voted on an open request, and a vote would bring it no nearer to its quorum. */
+  readonly fillsNoSeat?: boolean;
   /** Why an open request cannot be used whatever its votes, or empty. */
   readonly blocked?: string;
   readonly vote: 'approve' | 'reject' | 'none';
@@ -94,6 +98,40 @@ export interface ApprovalSummary {
   readonly claimedReason: string;
   /** The verified repository and ref of the opening request, if it had them. */
   readonly source?: string;
+}
+
+export type SignedSeats = readonly { readonly approvals: number; readonly groups: readonly string[] }[];
+
+/**
+ * Mirrors `ApprovalRequest` in broker/approvals/request/approval-request.ts, which needs Node's types.
+ * `signedDocument` in page-approvals.ts does not compile while a member is missing here.
+ */
+export interface SignedRequest {
+  readonly v: number;
+  readonly origin: string;
+  readonly requester: string;
+  readonly onBehalfOf?: { readonly subject: string; readonly priorActors: readonly string[] };
+  readonly context?: Readonly<Record<string, string | undefined>>;
+  readonly bound?: Readonly<Record<string, string>>;
+  readonly operation: string;
+  readonly key: string;
+  readonly version: number;
+  readonly algorithm: string;
+  readonly content:
+    | { readonly kind: 'shown'; readonly type: string; readonly text: string; readonly sha256: string }
+    | { readonly kind: 'message'; readonly text: string; readonly sha256: string; readonly bytes: number }
+    | { readonly kind: 'attached' | 'not-shown'; readonly sha256: string; readonly bytes: number }
+    | { readonly kind: 'manifest'; readonly sha256: string; readonly bytes: number; readonly files: number }
+    | { readonly kind: 'any' };
+  readonly rule: string;
+  readonly all?: SignedSeats;
+  readonly any?: readonly SignedSeats[];
+  readonly waitSeconds?: number;
+  readonly authority: string;
+  readonly notBefore: string;
+  readonly notAfter: string;
+  readonly uses: number;
+  readonly nonce: string;
 }
 
 /** The response to `approvals`. */
@@ -112,7 +150,8 @@ export interface ApprovalDetail extends ApprovalSummary {
   readonly why: string;
   /** From the active policy, or empty. */
   readonly ruleDescription: string;
-  readonly groups: readonly string[];
+  /** The quorum's terms that the document lacks, as sentences. */
+  readonly unsignedTerms?: readonly string[];
   /** One for each approver who approved. `lost` says why the vote no longer counts, or is empty. */
   readonly votes: readonly { readonly approver: string; readonly lost: string }[];
   readonly closedBy: string;

@@ -19,7 +19,7 @@ const SINGLE_FILES = [
   'broker/cli/commands/demo/demo-client',
   'broker/cli/commands/demo/tour/tour-client',
   'hsm-adapters/pkcs11/doctor/token-init',
-  ...['approvals', 'enrol', 'release', 'request', 'wire'].map(
+  ...['approvals', 'enrol', 'release', 'request', 'terms', 'wire'].map(
     (script) => `broker/api/approver-pages/pages/${script}`,
   ),
 ];

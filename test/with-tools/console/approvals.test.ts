@@ -27,7 +27,7 @@ import { SMALLEST_CONFIG } from '../../fakes/smallest-config.ts';
 import { type Receiver, startReceiver } from '../../integration/egress/receiver.ts';
 import { brokerSvid, type FakeBroker, startFakeBroker } from '../../integration/gateway/edge.ts';
 import { enrol, openBrowser, type Visitor } from './browser.ts';
-import { savePictures } from './request-page.ts';
+import { fieldsOf, overflowing, savePictures } from './request-page.ts';
 
 /**
  * Tests approvals through a real browser, passkey, gateway, broker, egress process and webhook receiver. Only the
@@ -40,6 +40,7 @@ let fixture: ApprovalFixture;
 let pagesAndEgress: PagesAndEgress;
 let gateway: FakeBroker;
 let chat: Receiver;
+let slack: Receiver;
 let origin: string;
 let visitors: Visitor[];
 
@@ -53,10 +54,12 @@ afterAll(() => browser.close());
 beforeEach(async () => {
   visitors = [];
   chat = await startReceiver();
+  slack = await startReceiver();
   const options: Record<string, unknown> = {};
   fixture = await ApprovalFixture.start(options);
   const { directory } = fixture;
   writeFileSync(join(directory, 'secret'), 'a secret of more than 24 bytes', { mode: 0o600 });
+  writeFileSync(join(directory, 'slack.url'), slack.url, { mode: 0o600 });
   writeFileSync(join(directory, 'pages.pem'), svid.certificatePem);
   writeFileSync(join(directory, 'pages.key'), svid.keyPem, { mode: 0o600 });
   const yaml = `${SMALLEST_CONFIG}listen:
@@ -64,6 +67,7 @@ beforeEach(async () => {
 courier:
   destinations:
     - { name: chat, webhook: { url: "${chat.url}", secret: { file: secret } } }
+    - { name: slack, chat: { format: slack, url: { file: slack.url }, context: [reason, ticket] } }
 tokens:
   - { name: first, module: /lib/m.so, label: first, pin: { file: pin } }
 `;
@@ -110,6 +114,7 @@ afterEach(async () => {
   await gateway.stop();
   await pagesAndEgress.close();
   await chat.stop();
+  await slack.stop();
   await fixture.close();
 });
 
@@ -309,4 +314,92 @@ test("hides passkey approval if the rule's methods exclude WebAuthn", async () =
   await page.getByRole('heading', { name: 'sign with' }).waitFor();
   expect(QUORUM.methods).toContain('webauthn');
   expect(await page.getByRole('button', { name: 'Approve with your passkey' }).isVisible()).toBe(false);
+});
+
+const seats = (approvals: number, group: string) => ({ approvals, groups: [group] });
+const approveButton = (page: Page) => page.getByRole('button', { name: 'Approve with your passkey' });
+
+async function slackText(headline: string): Promise<string> {
+  const find = () => slack.received.find(({ body }) => body.includes(headline));
+  await fixture.service.tick();
+  await slack.until(() => find() !== undefined);
+  return JSON.parse(find().body).text;
+}
+
+test.each([
+  { security: ['bob'], fillsNoSeat: true },
+  // Alice can move to the other team's seat.
+  { security: ['alice', 'bob'], fillsNoSeat: false },
+])(
+  'shows `all` in words, and whether a second engineer fills a seat if security is $security',
+  async ({ security, fillsNoSeat }) => {
+    fixture.groups.set('engineering', new Set(['alice', 'carol'])).set('security', new Set(security));
+    const page = await passkeyOf('carol');
+    const all = [seats(1, 'engineering'), seats(1, 'security')];
+    const id = await ask(
+      approvalRequirement('release 1.4', {}, { all, groups: ['engineering', 'security'] }),
+    );
+    await fixture.approve(id, 0);
+    await signIn(page, `${origin}/#${id}`);
+    await approveButton(page).waitFor();
+    expect(await fieldsOf(page, '#approval-terms')).toMatchObject({
+      Needs: '1 approval of engineering and 1 approval of security, by different people',
+    });
+    expect(await page.locator('#no-seat').isVisible()).toBe(fillsNoSeat);
+    if (fillsNoSeat) await savePictures(page, 'no-seat');
+  },
+);
+
+test('the page and the chat follow `any` through its waiting period to a veto by its own voter', async () => {
+  fixture.groups.set('engineering', new Set(['alice', 'bob'])).set('ciso', new Set(['carol']));
+  const page = await passkeyOf('carol');
+  const any = [[seats(2, 'engineering')], [seats(1, 'ciso')]];
+  const quorum = { any, approvals: 1, groups: ['engineering', 'ciso'], waitMs: 300_000 };
+  const context = { reason: 'hotfix <!channel>', ticket: 'REL-7' };
+  const id = await ask(approvalRequirement('release 1.4', { context }, quorum));
+  const opening = await slackText('needs approval');
+  expect(opening).toContain('Still needs: either 2 approvals of engineering, or 1 approval of ciso');
+  expect(opening).toContain('Ticket (not verified): REL-7\nReason (not verified): hotfix &lt;!channel&gt;');
+
+  await fixture.approve(id, 0);
+  await signIn(page, `${origin}/#${id}`);
+  await approveButton(page).waitFor();
+  expect(await page.textContent('#approval-status')).toContain('1 of 2 approvalsStill needs either');
+  expect(await page.locator('.branches li').allTextContents()).toEqual([
+    '1 approval of ciso',
+    '2 approvals of engineering',
+  ]);
+  expect((await fieldsOf(page, '#approval-terms'))['Waiting period']).toMatch(/^5 minutes after/);
+  expect(await page.locator('#no-seat').isVisible()).toBe(false);
+  expect(await overflowing(page)).toEqual([]);
+  await press(page, 'Approve with your passkey', 'Your approval is recorded. The quorum is met.');
+  await savePictures(page, 'waiting-list');
+  expect(await slackText('can still be rejected')).toMatch(
+    /Waiting period ends: 2026.*Approved by: alice, carol/s,
+  );
+
+  await page.goto(`${origin}/#${id}`);
+  await page.locator('#waiting').waitFor();
+  await savePictures(page, 'waiting');
+  expect(await approveButton(page).isVisible()).toBe(false);
+  await page.getByLabel('Reject it').fill('wrong build');
+  await press(page, 'Reject', 'Rejected.');
+  const closing = await slackText('was rejected');
+  expect(closing).toMatch(/Rejected by: carol.*Rejection reason: wrong build/s);
+  expect(closing).not.toContain('Votes: 0');
+  await chat.until((received) => received.some(({ notice }) => notice.type === 'approval.rejected'));
+  expect(chat.received.map(({ body }) => body).join()).not.toMatch(/carol|hotfix|REL-7|wrong build/);
+});
+
+test('offers no approval once the waiting period would outlast the request', async () => {
+  const page = await passkeyOf('carol');
+  const id = await ask(approvalRequirement('release 1.4', {}, { waitMs: QUORUM.withinMs - 60_000 }));
+  fixture.now += 120_000;
+  await signIn(page, `${origin}/#${id}`);
+  await page.locator('#approval-status').getByText('too late').waitFor();
+  await savePictures(page, 'too-late');
+  expect(await approveButton(page).isVisible()).toBe(false);
+  expect(await page.textContent('#approval-votes')).toContain(
+    'Needs 2 approvals of treasury. Approvers sign with',
+  );
 });

@@ -144,7 +144,6 @@ function ask(changes: Partial<ApprovalRequest> = {}, detail: Partial<ApprovalDet
     openedAt: act.notBefore,
     claimedReason: act.context?.reason ?? '',
     ruleDescription: 'Settlement of the day’s payments.',
-    groups: ['treasury'],
     closedBy: '',
     closeReason: '',
     why: '',
@@ -337,7 +336,6 @@ describe('a release on a phone', () => {
         claims,
         source: 'example/widget refs/tags/v1.4.0',
         ruleDescription: 'Signs tagged releases.',
-        groups: ['release'],
         ...detail,
       },
     );

@@ -12,6 +12,7 @@ import type {
   AttachedContent,
   PasskeyAssertion,
   SignedIn,
+  SignedRequest,
   SignInChallenge,
   VoteResult,
 } from '../../../proto/page-calls.ts';
@@ -25,11 +26,10 @@ import {
   localTime,
   node,
   requesterPart,
-  type SignedRequest,
   scopePart,
-  termsParts,
   titleOf,
 } from './request.ts';
+import { termsParts } from './terms.ts';
 import {
   callApi,
   element,
@@ -75,7 +75,7 @@ function showMessage(text: string): void {
   if (text !== '') message.scrollIntoView({ block: 'nearest' });
 }
 
-async function runAction(work: () => Promise<void>): Promise<void> {
+async function runAction(work: () => Promise<unknown>): Promise<void> {
   const buttons = [...document.querySelectorAll('button')].filter((button) => !button.disabled);
   for (const button of buttons) button.disabled = true;
   try {
@@ -138,7 +138,7 @@ async function signOut(): Promise<void> {
   showMessage('Signed out.');
 }
 
-async function showList(): Promise<void> {
+async function showList(): Promise<ApprovalList> {
   const list = await callApi<ApprovalList>('approvals', {});
   signedIn = list;
   current = undefined;
@@ -149,6 +149,7 @@ async function showList(): Promise<void> {
   element('recent-view', HTMLElement).hidden = list.recent.length === 0 && list.isRecentComplete;
   element('recent-incomplete', HTMLElement).hidden = list.isRecentComplete;
   show('list');
+  return list;
 }
 
 function fill(id: string, ...children: readonly (Node | string)[]): void {
@@ -165,6 +166,8 @@ function summaryItem(approval: ApprovalSummary): HTMLElement {
     approval.claimedReason &&
       node('span', 'small', 'Requester’s claim: ', node('q', '', approval.claimedReason)),
     node('span', 'status', ...statusOf(approval)),
+    approval.waitsUntil ? node('span', 'small', waitText(approval.waitsUntil)) : '',
+    approval.fillsNoSeat ? node('span', 'small', 'Your approval would fill no seat.') : '',
   );
   link.setAttribute('href', `#${approval.id}`);
   return node('li', '', link);
@@ -177,6 +180,7 @@ function statusOf(approval: ApprovalSummary): (Node | string)[] {
   return [
     approval.isEmergency ? node('span', 'badge rejected', 'Emergency access') : '',
     node('span', `badge ${state}`, label),
+    approval.waitsUntil ? node('span', 'badge open', 'Waiting period') : '',
     approval.blocked ? node('span', 'badge rejected', capitalised(approval.blocked)) : '',
     approval.openSeats ? node('span', 'small', `Still needs ${approval.openSeats}`) : '',
     vote === 'none' ? '' : node('span', 'badge', vote === 'approve' ? 'You approved' : 'You rejected'),
@@ -184,21 +188,19 @@ function statusOf(approval: ApprovalSummary): (Node | string)[] {
   ];
 }
 
-function votesPart(detail: ApprovalDetail, { all }: SignedRequest): Node[] {
-  const { votes, state, closedBy, closeReason, groups, approvalsNeeded } = detail;
+function waitText(until: string): string {
+  return `The quorum is met. Unless an approver rejects the request, it can be used from ${localTime(until)}.`;
+}
+
+function votesPart(detail: ApprovalDetail): Node[] {
+  const { votes, state, closedBy, closeReason, unsignedTerms = [] } = detail;
   const rows = votes.map(
     ({ approver, lost }) =>
       [approver, lost === '' ? 'Approved' : `No longer counts: ${approver} ${lost}`] as const,
   );
   const closing = `${capitalised(state)}${closeReason && `: ${closeReason}`}`;
-  const parts = all?.map((part) => `${part.approvals} from ${part.groups.join(' or ')}`);
-  const needed = parts
-    ? `Needs ${parts.join(' and ')}. One person fills one seat.`
-    : `Needs ${approvalsNeeded} from ${groups.join(', ')}.`;
-  return [
-    node('p', 'small', votes.length === 0 && state === 'open' ? `No votes yet. ${needed}` : needed),
-    fields([...rows, closedBy !== '' && [closedBy, closing]]),
-  ];
+  const notes = votes.length === 0 && state === 'open' ? ['No votes yet.', ...unsignedTerms] : unsignedTerms;
+  return [node('p', 'small', notes.join(' ')), fields([...rows, closedBy !== '' && [closedBy, closing]])];
 }
 
 async function showApproval(id: string): Promise<void> {
@@ -242,22 +244,35 @@ async function showApproval(id: string): Promise<void> {
       detail.why !== '' && ['Requester’s note, not verified', detail.why],
     ]),
   );
-  fill('approval-votes', ...votesPart(detail, request));
+  fill('approval-votes', ...votesPart(detail));
   element('attachment', HTMLElement).hidden = !detail.hasAttachment;
   element('attachment-fetch', HTMLElement).hidden = false;
   for (const part of ['digest', 'text', 'save']) fill(`attachment-${part}`);
-  element('vote', HTMLElement).hidden = detail.state !== 'open' || detail.vote !== 'none';
-  const decision = element('decision', HTMLElement);
-  decision.hidden = !detail.canApprove;
-  // Where there is content to read, the button stays below it.
-  decision.classList.toggle('pinned', ['manifest', 'any', 'not-shown'].includes(content.kind));
-  fill('cannot-approve', `Your approval would not count: ${detail.whyNot}.`);
-  element('cannot-approve', HTMLElement).hidden = !detail.whyNot;
+  showChoices(detail, request);
   element('reason', HTMLTextAreaElement).value = '';
   contentProof = '';
   current = detail;
   show('approval');
   if (content.kind === 'manifest' && detail.state === 'open') await fetchAttachment();
+}
+
+/** Shows the buttons that this approver can use, and says what a vote would do. */
+function showChoices(detail: ApprovalDetail, { content, waitSeconds }: SignedRequest): void {
+  const { state, vote, waitsUntil, fillsNoSeat, canApprove } = detail;
+  const hasVoted = vote !== 'none';
+  // A waiting period is also for those who have approved, and then learn of a problem.
+  const offersVeto = !hasVoted || waitSeconds !== undefined;
+  element('vote', HTMLElement).hidden = state !== 'open' || !offersVeto;
+  const decision = element('decision', HTMLElement);
+  decision.hidden = !canApprove || hasVoted;
+  // Where there is content to read, the button stays below it.
+  decision.classList.toggle('pinned', ['manifest', 'any', 'not-shown'].includes(content.kind));
+  fill('cannot-approve', `Your approval would not count: ${detail.whyNot}.`);
+  element('cannot-approve', HTMLElement).hidden = !detail.whyNot;
+  element('no-seat', HTMLElement).hidden = !canApprove || !fillsNoSeat;
+  fill('waiting', waitsUntil ? waitText(waitsUntil) : '');
+  element('waiting', HTMLElement).hidden = !waitsUntil;
+  fill('reason-label', `${decision.hidden ? 'Reject' : 'Or reject'} it permanently. Reason:`);
 }
 
 /** The document holds only the hash of a bare digest. */
@@ -309,11 +324,17 @@ async function approve(): Promise<void> {
     throw new Error('Fetch and read the content first: the request contains only its digest.');
   const assertion = await getAssertion(await challengeOf(act), signedIn.credentialIds);
   const { state } = await callApi<VoteResult>('approve', { id, contentProof, ...assertion });
-  await returnToList(
-    state === 'open'
-      ? 'Your approval is recorded. The request needs more approvals.'
-      : 'Your approval is recorded. The request is approved.',
-  );
+  const { open } = await returnToList();
+  const summary = open.find((one) => one.id === id);
+  showMessage(`Your approval is recorded. ${outcomeText(state, summary)}`);
+}
+
+function outcomeText(state: string, summary: ApprovalSummary | undefined): string {
+  if (state !== 'open') return 'The request is approved.';
+  if (summary === undefined) return '';
+  if (summary.blocked) return `The request cannot be used: ${summary.blocked}.`;
+  if (summary.waitsUntil) return waitText(summary.waitsUntil);
+  return 'The request needs more approvals.';
 }
 
 async function reject(): Promise<void> {
@@ -322,13 +343,13 @@ async function reject(): Promise<void> {
   if (reason === '')
     throw new Error('enter a reason: it is shown to the requester and recorded in the audit log');
   await callApi<VoteResult>('reject', { id: current.id, reason });
-  await returnToList('Rejected.');
+  await returnToList();
+  showMessage('Rejected.');
 }
 
-async function returnToList(text: string): Promise<void> {
+function returnToList(): Promise<ApprovalList> {
   history.replaceState(null, '', '/');
-  await showList();
-  showMessage(text);
+  return showList();
 }
 
 /** Shows the approval named by the URL fragment. Notifications link to it, and the fragment survives sign-in. */
@@ -339,7 +360,7 @@ async function route(): Promise<void> {
   if (!isList) await showApproval(id);
 }
 
-function onClick(id: string, work: () => Promise<void>): void {
+function onClick(id: string, work: () => Promise<unknown>): void {
   element(id, HTMLButtonElement).addEventListener('click', () => {
     showMessage('');
     void runAction(work);

@@ -1,37 +1,11 @@
 /** Renders an approval request in the browser, using only the document that the passkey signs. */
 
 import type { TypedOperation } from '../../../../policy/operations.ts';
+import type { SignedRequest } from '../../../proto/page-calls.ts';
 import { fromBase64, toHex } from './wire.ts';
 
-/** Mirrors `ApprovalRequest` in broker/approvals/request/approval-request.ts, which needs Node's types. */
-export interface SignedRequest {
-  readonly v: number;
-  readonly origin: string;
-  readonly requester: string;
-  readonly onBehalfOf?: { readonly subject: string; readonly priorActors: readonly string[] };
-  readonly context?: Readonly<Record<string, string>>;
-  readonly bound?: Readonly<Record<string, string>>;
-  readonly operation: string;
-  readonly key: string;
-  readonly version: number;
-  readonly algorithm: string;
-  readonly content:
-    | { readonly kind: 'shown'; readonly type: string; readonly text: string; readonly sha256: string }
-    | { readonly kind: 'message'; readonly text: string; readonly sha256: string; readonly bytes: number }
-    | { readonly kind: 'attached' | 'not-shown'; readonly sha256: string; readonly bytes: number }
-    | { readonly kind: 'manifest'; readonly sha256: string; readonly bytes: number; readonly files: number }
-    | { readonly kind: 'any' };
-  readonly rule: string;
-  readonly all?: readonly { readonly approvals: number; readonly groups: readonly string[] }[];
-  readonly authority: string;
-  readonly notBefore: string;
-  readonly notAfter: string;
-  readonly uses: number;
-  readonly nonce: string;
-}
-
 type Child = Node | string;
-type Row = readonly [name: string, value: Child];
+export type Row = readonly [name: string, value: Child];
 
 /** Must equal `HIDDEN` in policy/names/display-text.ts. A test compares them. */
 const HIDDEN = /(?! )[\p{C}\p{Default_Ignorable_Code_Point}\p{Z}\p{White_Space}\u{2800}\u{1d159}]/gu;
@@ -149,36 +123,6 @@ export function contentPart({ content }: SignedRequest, bareDigest: string): Chi
       ];
 }
 
-/** Returns the terms, and the technical members. A member that this page does not know is shown among the terms. */
-export function termsParts(request: SignedRequest, reportedVersion = 0): readonly [HTMLElement, HTMLElement] {
-  const { requester: _who, onBehalfOf: _for, context: _why, bound: _run, content, ...terms } = request;
-  const { operation, key, version, algorithm, rule, uses, notBefore, notAfter, origin, ...technical } = terms;
-  const { v, authority, nonce, ...unknown } = technical;
-  const covered =
-    reportedVersion > 0 ? `version ${reportedVersion} (reported by the broker)` : 'the version active at use';
-  // An Admin request names its version, if any, in its content.
-  const unpinned = operation.startsWith('Admin.') ? '' : `, ${covered}`;
-  const how = [operation === '*' ? 'Any that the rule allows' : operation, algorithm.replace(/^\*$/, '')];
-  return [
-    fields([
-      ['Operation', how.filter((part) => part !== '').join(', ')],
-      key !== '' && ['Key', `${key}${version === 0 ? unpinned : `, version ${version}`}`],
-      ['Rule', rule],
-      ['Uses', uses === 1 ? 'Once' : `Up to ${uses}`],
-      ['Valid from', localTime(notBefore)],
-      ['Valid until', localTime(notAfter)],
-      ['Broker', identity(origin)],
-      ...Object.entries(unknown).map(([name, value]): Row => [name, JSON.stringify(value)]),
-    ]),
-    fields([
-      content.kind === 'manifest' && ['SHA-256 of the list', hex(content.sha256)],
-      ['Rule and key digest', hex(authority)],
-      ['Nonce', hex(nonce)],
-      ['Format version', String(v)],
-    ]),
-  ];
-}
-
 /** Renders fetched content, after the caller has checked it against the document's digest. */
 export function attachmentPart(bytes: Uint8Array): Child[] {
   const decoder = (): TextDecoder => new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
@@ -201,7 +145,7 @@ export function attachmentPart(bytes: Uint8Array): Child[] {
   return [partial('text', SHOWN_TEXT_BYTES), lines(text), partial('text', SHOWN_TEXT_BYTES)];
 }
 
-function hex(base64url: string): HTMLElement {
+export function hex(base64url: string): HTMLElement {
   return node('code', 'digest', toHex(fromBase64(base64url)));
 }
 
@@ -247,7 +191,7 @@ function jsonValue(value: unknown, depth: number): Child {
   );
 }
 
-function duration(seconds: number): string {
+export function duration(seconds: number): string {
   const units = [
     ['day', 86_400],
     ['hour', 3600],

@@ -1,13 +1,16 @@
 /** Adapts the approval service for the approvers' pages. The service decides what each approver may see and do. */
 
 import type { ApprovalPolicy } from '../../../../policy/quorum.ts';
-import { describeSeats } from '../../../../policy/rule/describe-quorum.ts';
+import { describeBranches } from '../../../../policy/rule/describe-quorum.ts';
+import { seatsMet, wouldFillSeat } from '../../../../policy/rule/seats.ts';
+import { TOO_LATE } from '../../../approvals/approval-lists.ts';
 import type { ApprovalService } from '../../../approvals/approval-service.ts';
 import { describeRequester, hasAttachment, reasonText } from '../../../approvals/request/approval-request.ts';
 import { checkApproverEligibility, type IsFrozen } from '../../../approvals/signatures/tally.ts';
-import type { ApprovalView } from '../../../approvals/views/approval-view.ts';
+import { type ApprovalView, missingSeats, votersOf } from '../../../approvals/views/approval-view.ts';
 import type { Voter } from '../../../approvals/vote-handler.ts';
-import type { ApprovalDetail, ApprovalSummary } from '../../../proto/page-calls.ts';
+import type { ApprovalDetail, ApprovalSummary, SignedRequest } from '../../../proto/page-calls.ts';
+import { unsignedTerms } from './unsigned-terms.ts';
 import type { PageApprovals, SignedInApprover } from './webauthn-pages.ts';
 
 interface ApprovalDeskOptions {
@@ -29,8 +32,10 @@ export function createPageApprovals({ service, policy, isFrozen }: ApprovalDeskO
     rule: view.act.rule,
     notAfter: view.act.notAfter,
     approvals: view.approvals,
-    approvalsNeeded: view.quorum.approvals,
-    openSeats: describeSeats(view.openSeats),
+    approvalsNeeded: view.approvalsNeeded,
+    openSeats: describeBranches(missingSeats(view)),
+    waitsUntil: view.waitsUntil,
+    fillsNoSeat: fillsNoSeat(view, approver, policy()),
     blocked: view.blocked,
     vote:
       view.state === 'rejected' && view.closedBy === approver
@@ -51,6 +56,7 @@ export function createPageApprovals({ service, policy, isFrozen }: ApprovalDeskO
     approver: string,
   ): Pick<ApprovalDetail, 'canApprove' | 'whyNot'> => {
     if (view.state !== 'open') return { canApprove: false };
+    if (view.blocked === TOO_LATE) return { canApprove: false };
     const context = { policy: policy(), isFrozen, isBrokerHeldKey: () => false };
     const reason =
       checkApproverEligibility(
@@ -84,11 +90,11 @@ export function createPageApprovals({ service, policy, isFrozen }: ApprovalDeskO
           ...summary(view, approver),
           why: view.why,
           ruleDescription: policy().ruleDescription(view.act.rule),
-          groups: view.quorum.groups,
-          votes: votesOf(view),
+          unsignedTerms: unsignedTerms(view.quorum),
+          votes: votersOf(view),
           closedBy: view.closedBy,
           closeReason: reasonText(view.reason),
-          document: view.document,
+          document: signedDocument(view),
           hasAttachment: hasAttachment(view.act.content),
           claims: view.claims,
           digest: view.digest,
@@ -103,11 +109,18 @@ export function createPageApprovals({ service, policy, isFrozen }: ApprovalDeskO
   };
 }
 
-function votesOf({ votes }: ApprovalView): ApprovalDetail['votes'] {
-  return [...Map.groupBy(votes, ({ approver }) => approver)].map(([approver, own]) => ({
-    approver,
-    lost: own.some(({ lost }) => lost === '') ? '' : own.at(-1)!.lost,
-  }));
+/** Does not compile if the document has a member that the page does not know. */
+function signedDocument({ act, document }: ApprovalView): string {
+  act satisfies SignedRequest & Record<Exclude<keyof typeof act, keyof SignedRequest>, never>;
+  return document;
+}
+
+function fillsNoSeat({ state, quorum, votes }: ApprovalView, id: string, policy: ApprovalPolicy): boolean {
+  if (state !== 'open') return false;
+  const voters = votes.filter(({ counts }) => counts).map(({ approver }) => approver);
+  if (voters.includes(id)) return false;
+  if (seatsMet(quorum, voters, policy)) return true;
+  return !wouldFillSeat(quorum, voters, id, policy);
 }
 
 function voter({ approver, spiffeId, peer }: SignedInApprover): Voter {

@@ -9,7 +9,7 @@ export interface PageFile {
 }
 
 const DIRECTORY = new URL('../../approver-pages/pages/', import.meta.url);
-const SCRIPTS = ['approvals', 'enrol', 'release', 'request', 'wire'] as const;
+const SCRIPTS = ['approvals', 'enrol', 'release', 'request', 'terms', 'wire'] as const;
 /** In a source checkout the scripts are TypeScript, and their types are stripped here. */
 const EXTENSION = import.meta.url.endsWith('.ts') ? '.ts' : '.js';
 
