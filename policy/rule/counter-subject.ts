@@ -28,6 +28,13 @@ export function counterSubject(
   }
 }
 
+/** False if `subject`, a result of `counterSubject`, names another key. */
+export function isCounterOfKey({ by }: Pick<Limit, 'by'>, subject: string, key: string): boolean {
+  if (by === 'key') return subject === key;
+  if (by === 'workload-and-key') return subject.endsWith(` ${key}`);
+  return true;
+}
+
 function trustDomainOf(spiffeId: string): string {
   const start = 'spiffe://'.length;
   const end = spiffeId.indexOf('/', start);

@@ -1,6 +1,7 @@
 /** Implements the Approvals RPCs, which identify the caller and delegate to the approval service. */
 
 import type { MethodDecision } from '../../../policy/decision.ts';
+import type { Viewer } from '../../approvals/approval-lists.ts';
 import type { ApprovalService } from '../../approvals/approval-service.ts';
 import type { VoteSignature } from '../../approvals/request/approval-request.ts';
 import type { ApprovalView } from '../../approvals/views/approval-view.ts';
@@ -74,11 +75,20 @@ export function approvalsHandlers(services: ApprovalsServices): ReadonlyMap<stri
     return new Failure('POLICY_DENIED', 'the policy does not allow this');
   }
 
-  serve('List', async ({ all, limit }, caller) => {
+  /** @throws Failure POLICY_DENIED */
+  async function viewerOf(caller: Caller, all: boolean, key: string): Promise<Viewer> {
+    if (key !== '') {
+      if (!hasRole(caller, 'List')) throw await denied(caller, 'List');
+      return (act) => act.key === key;
+    }
     // An administrator who is also an approver gets the requests to vote on, unless they ask for all.
     const isApprover = approvals.approverOf(caller.identity.spiffeId.id) !== undefined;
     const seesAll = (all || !isApprover) && hasRole(caller, 'List');
-    const viewer = seesAll ? () => true : (await voter(caller, 'List')).approver;
+    return seesAll ? () => true : (await voter(caller, 'List')).approver;
+  }
+
+  serve('List', async ({ all, limit, key }, caller) => {
+    const viewer = await viewerOf(caller, all, key);
     const cursor = await approvals.cursor();
     const most = limit === 0 ? DEFAULT_LIMIT : Math.min(limit, MAX_LIMIT);
     const { views, isComplete } = all
@@ -88,6 +98,7 @@ export function approvalsHandlers(services: ApprovalsServices): ReadonlyMap<stri
       approvals: views.slice(0, most).map(wireApproval),
       cursor,
       truncated: !isComplete || views.length > most,
+      key,
     };
   });
 

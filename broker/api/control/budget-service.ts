@@ -9,18 +9,18 @@ const DEFAULT_LIMIT = 100;
 const MAX_LIMIT = 1000;
 
 export function serveBudgets({ serve }: OperatorMethods, budgets: BudgetSurvey): void {
-  serve('Admin', 'ListBudgets', async ({ name, limit }, { decision: { tenant } }) => {
+  serve('Admin', 'ListBudgets', async ({ name, limit, key }, { decision: { tenant } }) => {
     const isSelected = (one: string): boolean => {
       if (tenant !== undefined && !isIdOf(tenant, one)) return false;
       return name === '' || name === one;
     };
-    const list = await budgets.list(isSelected, Math.min(limit || DEFAULT_LIMIT, MAX_LIMIT));
-    if (name !== '' && list.counters.length === 0) {
+    const list = await budgets.list(isSelected, Math.min(limit || DEFAULT_LIMIT, MAX_LIMIT), key);
+    if (name !== '' && key === '' && list.counters.length === 0) {
       throw new Failure(
         'REQUEST_INVALID',
         'no lifetime or calendar budget that a rule uses has this name: omit the name to list them all',
       );
     }
-    return list;
+    return { ...list, key };
   });
 }

@@ -10,5 +10,6 @@ export function readOnly(client: ReadClient): ReadClient {
   return {
     admin: (name, ...rest) => (READS.test(name) ? client.admin(name, ...rest) : refuse(name)),
     audit: (name, ...rest) => (READS.test(name) ? client.audit(name, ...rest) : refuse(name)),
+    approvals: (name, ...rest) => (name === 'List' ? client.approvals(name, ...rest) : refuse(name)),
   };
 }

@@ -124,7 +124,9 @@ it('reports a bug to the terminal, not to the page', async () => {
 
 it("lets console pages call only the broker's read-only API methods", async () => {
   const call = async (name) => name;
-  const client = readOnly({ admin: call, audit: call });
+  const client = readOnly({ admin: call, audit: call, approvals: call });
+  for (const name of ['Approve', 'Reject', 'Withdraw', 'AcceptState'] as const)
+    await expect(client.approvals(name, {})).rejects.toThrow('read-only');
   expect(await client.admin('ListTokens', {})).toBe('ListTokens');
   for (const name of ['Freeze', 'RotateKey', 'AcknowledgeAnomalies', 'SnapshotState'] as const)
     await expect(client.admin(name, {})).rejects.toThrow('read-only');

@@ -265,6 +265,10 @@ export const STYLESHEET = css`
     grid-template-columns: fit-content(35%) 1fr;
     gap: 7px 24px;
   }
+  .fields + .fields {
+    padding-top: 12px;
+    border-top: 1px solid var(--line);
+  }
   dt {
     overflow-wrap: break-word;
   }

@@ -4,6 +4,7 @@ import type { Command } from 'commander';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { BudgetCounter__Output } from '../../../proto/gen/lastmile/v1/BudgetCounter.ts';
 import { positiveInteger } from '../../input/arguments.ts';
+import { budgetState } from '../../shared/budget-state.ts';
 import { type ConnectionFlags, withConnection, withControlClient } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { json, table, write } from '../../shared/output.ts';
@@ -47,14 +48,8 @@ function textOf(counters: readonly BudgetCounter__Output[], omitted: number): st
     counter.used,
     counter.left,
     counter.resetsAt || 'never',
-    stateOf(counter),
+    budgetState(counter),
   ]);
   const text = table(['LIMIT', 'SUBJECT', 'MAX', 'USED', 'LEFT', 'RESETS', 'STATE'], rows);
   return omitted === 0 ? text : `${text}and ${omitted} more: name a limit, or raise --limit\n`;
-}
-
-function stateOf({ isLost, isLow, left, used }: BudgetCounter__Output): string {
-  if (isLost) return 'used up: its count was lost';
-  if (left === 0) return used === 0 ? 'not open: the clock is uncertain' : 'used up';
-  return isLow ? 'low' : 'ok';
 }

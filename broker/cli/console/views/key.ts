@@ -1,13 +1,16 @@
 /** The Key view: one key's users, versions, tokens and rules, or the list of keys. */
 
+import type { LoadedPolicy } from '../../../../policy/load/load.ts';
+import type { LoadedRule } from '../../../../policy/load/load-rule.ts';
 import { isKeyName } from '../../../../policy/names/key-name.ts';
 import { reviewAccess } from '../../../../policy/review/access-review.ts';
 import { Permissions } from '../../../../policy/review/permissions.ts';
-import { matchesPattern } from '../../../../policy/rule/pattern.ts';
+import { matchesPattern, type Pattern } from '../../../../policy/rule/pattern.ts';
 import type { Filter } from '../../../audit/query/filter.ts';
 import { LastmileError } from '../../../client/transport/errors.ts';
 import { lastmileLine } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import type { GetAccessResponse__Output } from '../../../proto/gen/lastmile/v1/GetAccessResponse.ts';
 import type { KeyVersion__Output } from '../../../proto/gen/lastmile/v1/KeyVersion.ts';
 import { activity } from '../../document/activity.ts';
 import { code, command, joined, paragraph } from '../../document/builders.ts';
@@ -16,9 +19,17 @@ import { formatPeriod, formatTime } from '../../document/format.ts';
 import { countLink, keyLink, viewLink, workloadLink } from '../../document/links.ts';
 import { loadedPolicy } from '../../input/policy-file.ts';
 import { freezeState } from './freezes.ts';
+import { budgetsLeft, quorumsAndWindows, waitingRequests } from './key-controls.ts';
 import * as part from './parts.ts';
 import { periodFields } from './period.ts';
 import { panel, type ViewRequest } from './view.ts';
+
+interface KeyAccess extends Pick<GetAccessResponse__Output, 'abilities' | 'frozen' | 'now'> {
+  readonly loaded: LoadedPolicy;
+  /** The rules that name the key. */
+  readonly rules: readonly LoadedRule[];
+  readonly lifecycle: LoadedPolicy['lifecycle'];
+}
 
 export async function key(request: ViewRequest): Promise<Document> {
   const { log, period, params } = request;
@@ -43,16 +54,28 @@ export async function key(request: ViewRequest): Promise<Document> {
       ? [paragraph('The name starts with a dash. In a command, put it last, after --.')]
       : [command('Rotate the key', lastmileLine`keys rotate ${name} --reason '…'`), action]),
   ];
+  const access = accessTo(request, name);
+  const [rules, terms, waiting, budgets] = await Promise.all([
+    panel(async () => rulesOf(request, name, await access, allowed, users, totals.gaps)),
+    panel(() =>
+      access.then(({ rules, lifecycle, now }) => quorumsAndWindows(rules, lifecycle, Date.parse(now))),
+    ),
+    panel(() => waitingRequests(request.client, name)),
+    panel(() => budgetsLeft(request.client, name)),
+  ]);
   return {
     title: 'Key',
     subtitle: [code(name), `, ${formatPeriod(period)}`],
     gaps: totals.gaps,
     sections: [
       { blocks: [...notices, { type: 'stats', stats: [...part.activityStats(totals), stat] }] },
+      { title: 'Waiting requests', blocks: waiting },
       { title: 'Uses and denials', blocks: [totals.timeline] },
       { title: 'Who uses it', blocks: table },
       { title: 'Versions', blocks: versions },
-      { title: 'Rules', blocks: await panel(() => rulesOf(request, name, allowed, users, totals.gaps)) },
+      { title: 'Rules', blocks: rules },
+      { title: 'Quorums, windows and limits', blocks: terms },
+      { title: 'Budgets', blocks: budgets },
       { title: 'Uses by token', half: true, blocks: [byToken] },
       { title: 'Actions', half: true, blocks: actions },
     ],
@@ -129,17 +152,24 @@ async function versionsOf({ client, log }: ViewRequest, name: string, allowed: F
   });
 }
 
+async function accessTo({ client }: ViewRequest, name: string): Promise<KeyAccess> {
+  const { policy, administrators, abilities, frozen, now } = await client.audit('GetAccess', {});
+  const { loaded } = loadedPolicy(policy, { file: 'the active policy', administrators, isInForce: true });
+  const namesKey = (pattern: Pattern): boolean => matchesPattern(pattern, name.split('/'));
+  const rules = loaded.rules.filter(({ keys }) => keys.some(namesKey));
+  const lifecycle = loaded.lifecycle.filter(({ keys }) => keys === undefined || keys.some(namesKey));
+  return { loaded, rules, lifecycle, abilities, frozen, now };
+}
+
 /** Lists the rules that name the key, and the workloads that may use it but did not. */
 async function rulesOf(
   request: ViewRequest,
   name: string,
+  { loaded, rules, abilities, frozen, now }: KeyAccess,
   allowed: Filter,
   users: readonly part.Usage[],
   gaps: readonly string[],
 ): Promise<Block[]> {
-  const { policy, administrators, abilities, frozen, now } = await request.client.audit('GetAccess', {});
-  const { loaded } = loadedPolicy(policy, { file: 'the active policy', administrators, isInForce: true });
-  const rules = loaded.rules.filter(({ keys }) => keys.some((one) => matchesPattern(one, name.split('/'))));
   const usesOf = await usesBy(request.log, allowed, 'rule');
   const permissions = new Permissions(
     loaded,

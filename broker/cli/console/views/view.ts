@@ -8,7 +8,7 @@ import { notice } from '../../document/builders.ts';
 import type { Block, Document } from '../../document/document.ts';
 import type { Upload } from './upload.ts';
 
-export type ReadClient = Pick<ControlClient, 'admin' | 'audit'>;
+export type ReadClient = Pick<ControlClient, 'admin' | 'audit' | 'approvals'>;
 
 export interface ViewRequest {
   /** Refuses every method that is not listed in read-only.ts. */

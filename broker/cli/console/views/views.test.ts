@@ -52,7 +52,7 @@ function show(address, coverage = {}, upload?) {
   };
   const { pathname, searchParams: params } = new URL(address, 'http://console');
   return ROUTES.get(pathname)!({
-    client: { admin: call, audit: call },
+    client: { admin: call, audit: call, approvals: call },
     log: {
       page: async (...args) => ({ ...(await queries.page(...args)), ...coverage }),
       count: async (...args) => ({ ...(await queries.count(...args)), ...coverage }),
@@ -506,4 +506,21 @@ it('Search notes an accepted gap as `audit query` does, unless it finds nothing'
   expect((await show('/search?key=found', coverage)).gaps).toEqual([]);
   expect(await text('/search?key=found', coverage)).toContain('alice accepted this gap');
   expect((await show('/search?key=other', coverage)).gaps).toEqual([expect.stringContaining('may be lost')]);
+});
+
+it.each([
+  ['the role may not list them', undefined, /Not available to your role: no List\b.*no ListBudgets/s],
+  ['an older broker ignores the key', { key: '' }, /(from this version of the broker.*){2}/s],
+])("a key's page does not report that it has no requests or budgets if %s", async (_, answer, warning) => {
+  answers['List'] = answer && { ...answer, approvals: [] };
+  answers['ListBudgets'] = answer && { ...answer, counters: [] };
+  const page = await text(DETAILS[1]);
+  expect(page).toMatch(warning);
+  expect(page).not.toMatch(/No request for|No lifetime/);
+});
+
+it("a key's page says when its requests or budgets are incomplete", async () => {
+  answers['List'] = { key: 'payments/jwt', approvals: [], truncated: true };
+  answers['ListBudgets'] = { key: 'payments/jwt', counters: [], omitted: 7, isStale: true };
+  expect(await text(DETAILS[1])).toMatch(/Only the latest 20.*database is unreachable.*7 more counters/s);
 });

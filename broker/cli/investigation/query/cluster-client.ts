@@ -7,7 +7,7 @@ import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { AcknowledgeAnomaliesRequest } from '../../../proto/gen/lastmile/v1/AcknowledgeAnomaliesRequest.ts';
 import type { ListFindingsRequest } from '../../../proto/gen/lastmile/v1/ListFindingsRequest.ts';
 
-export type ClusterClient = Pick<ControlClient, 'admin' | 'audit'>;
+export type ClusterClient = Pick<ControlClient, 'admin' | 'audit' | 'approvals'>;
 
 export interface Broker extends Pick<NamedLog, 'origin' | 'address'> {
   readonly client: ControlClient;
@@ -28,6 +28,7 @@ export function clusterClient(brokers: readonly Broker[], missing: readonly stri
   return {
     admin: (name, request, options) => call(name, request) ?? client.admin(name, request, options),
     audit: (name, request, options) => call(name, request) ?? client.audit(name, request, options),
+    approvals: (name, request, options) => client.approvals(name, request, options),
   };
 }
 

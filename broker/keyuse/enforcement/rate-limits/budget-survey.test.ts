@@ -66,6 +66,19 @@ describe('the list of budgets', () => {
     expect((await list()).counters[0]).toMatchObject({ limit: 'month', left: 100, period: '2027-05' });
   });
 
+  it.each([
+    ['key', 'app/k', 70],
+    ['key', 'app/other', 100],
+    ['workload-and-key', `${id('app/api')} app/k`, 70],
+    ['workload-and-key', `${id('app/api')} app/app/k`, 100],
+    ['rule', '', 70],
+  ])('for one key, a budget by %s that "%s" has used leaves %i', async (by, subject, left) => {
+    const { survey, use } = open(limited({ ...LIFE, by }, { keys: ['app/*'] }));
+    use(subject, 30);
+    expect((await survey.list(() => true, 10, 'app/k')).counters).toMatchObject([{ left }]);
+    expect((await survey.list(() => true, 10, 'other/k')).counters).toEqual([]);
+  });
+
   it('keeps the emptiest of many counters, and counts the rest', async () => {
     const { use, list } = open(limited({ ...LIFE, max: 10_000 }));
     for (let i = 1; i <= 700; i++) use(`app/${i}`, i);

@@ -3,6 +3,8 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { periodCounter, periodOf } from '../../../../policy/counting/calendar-period.ts';
 import type { Budget, Limit, PolicySet } from '../../../../policy/decision.ts';
+import { isCounterOfKey } from '../../../../policy/rule/counter-subject.ts';
+import { matchesPattern } from '../../../../policy/rule/pattern.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import type { BudgetCounter__Output as Counter } from '../../../proto/gen/lastmile/v1/BudgetCounter.ts';
 import type { Cluster } from '../../../state/cluster/cluster.ts';
@@ -38,18 +40,27 @@ export class BudgetSurvey {
     this.#options = options;
   }
 
-  /** Lists at most `most` counters. A budget that nobody has used has one, without a subject. */
-  async list(isSelected: (name: string) => boolean, most: number): Promise<Counters & { isStale: boolean }> {
+  /**
+   * Lists at most `most` counters. A budget that nobody has used has one, without a subject.
+   * With `key`, lists only the budgets that are enforced for that key, without the counters of other keys.
+   */
+  async list(
+    isSelected: (name: string) => boolean,
+    most: number,
+    key = '',
+  ): Promise<Counters & { isStale: boolean }> {
     const isStale = !(await this.#catchUp());
     const budgets = this.#options.policy().budgets();
-    const selected = budgets.filter(({ name }) => isSelected(name));
-    return { ...(await this.#survey(selected, () => true, most)), isStale };
+    const selected = budgets.filter(
+      (budget) => isSelected(budget.name) && (key === '' || limitsKey(budget, key)),
+    );
+    return { ...(await this.#survey(this.#pages(selected, key), () => true, most)), isStale };
   }
 
   /** Lists at most `most` low counters, from the local state or replica. */
   low(most: number): Promise<Counters> {
     const watched = this.#options.policy().budgets().filter(isWatchedBudget);
-    return this.#survey(watched, ({ isLow }) => isLow, most);
+    return this.#survey(this.#pages(watched, ''), ({ isLow }) => isLow, most);
   }
 
   /** Counts the low counters, at most every 30 seconds under one policy. */
@@ -77,14 +88,14 @@ export class BudgetSurvey {
   }
 
   async #survey(
-    budgets: readonly Budget[],
+    pages: Iterable<readonly Counter[]>,
     keeps: (one: Counter) => boolean,
     most: number,
   ): Promise<Counters> {
     let counters: Counter[] = [];
     let total = 0;
     let until = performance.now() + SLICE_MS;
-    for (const page of this.#pages(budgets)) {
+    for (const page of pages) {
       const kept = page.filter(keeps);
       total += kept.length;
       counters.push(...kept);
@@ -96,11 +107,11 @@ export class BudgetSurvey {
     return { counters: mostUrgent(counters, most), omitted: Math.max(0, total - most) };
   }
 
-  *#pages(budgets: readonly Budget[]): Generator<readonly Counter[]> {
-    for (const budget of budgets) yield* this.#pagesOf(budget);
+  *#pages(budgets: readonly Budget[], key: string): Generator<readonly Counter[]> {
+    for (const budget of budgets) yield* this.#pagesOf(budget, key);
   }
 
-  *#pagesOf(budget: Budget): Generator<readonly Counter[]> {
+  *#pagesOf(budget: Budget, key: string): Generator<readonly Counter[]> {
     const { usage, periods, clock, hasActiveVersion } = this.#options;
     const { limit } = budget;
     const period = limit.calendar && periods.select(limit.id, limit.calendar);
@@ -121,8 +132,19 @@ export class BudgetSurvey {
       const left = Math.max(0, limit.max - used);
       return { ...unused, subject, used, left, isLow: used >= lowFrom && isWatched(subject) };
     };
-    for (const rows of usage.pages(id)) yield rows.length === 0 ? [unused] : rows.map(counterOf);
+    let isUsed = false;
+    for (const rows of usage.pages(id)) {
+      const selected = key === '' ? rows : rows.filter(({ subject }) => isCounterOfKey(limit, subject, key));
+      isUsed ||= selected.length > 0;
+      yield selected.map(counterOf);
+    }
+    if (!isUsed) yield [unused];
   }
+}
+
+function limitsKey({ rules }: Budget, key: string): boolean {
+  const segments = key.split('/');
+  return rules.some(({ keys }) => keys.some((pattern) => matchesPattern(pattern, segments)));
 }
 
 function waitsForNextPeriod({ limit: { calendar }, notBefore }: Budget, now: number): boolean {

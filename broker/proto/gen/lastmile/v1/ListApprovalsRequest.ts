@@ -4,9 +4,11 @@
 export interface ListApprovalsRequest {
   'all'?: (boolean);
   'limit'?: (number);
+  'key'?: (string);
 }
 
 export interface ListApprovalsRequest__Output {
   'all': (boolean);
   'limit': (number);
+  'key': (string);
 }

@@ -7,10 +7,12 @@ export interface ListApprovalsResponse {
   'approvals'?: (_lastmile_v1_Approval)[];
   'cursor'?: (number | string | Long);
   'truncated'?: (boolean);
+  'key'?: (string);
 }
 
 export interface ListApprovalsResponse__Output {
   'approvals': (_lastmile_v1_Approval__Output)[];
   'cursor': (number);
   'truncated': (boolean);
+  'key': (string);
 }

@@ -4,9 +4,11 @@
 export interface ListBudgetsRequest {
   'name'?: (string);
   'limit'?: (number);
+  'key'?: (string);
 }
 
 export interface ListBudgetsRequest__Output {
   'name': (string);
   'limit': (number);
+  'key': (string);
 }

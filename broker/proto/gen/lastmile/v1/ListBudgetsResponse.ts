@@ -6,10 +6,12 @@ export interface ListBudgetsResponse {
   'counters'?: (_lastmile_v1_BudgetCounter)[];
   'omitted'?: (number);
   'isStale'?: (boolean);
+  'key'?: (string);
 }
 
 export interface ListBudgetsResponse__Output {
   'counters': (_lastmile_v1_BudgetCounter__Output)[];
   'omitted': (number);
   'isStale': (boolean);
+  'key': (string);
 }

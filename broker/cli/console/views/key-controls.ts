@@ -1,0 +1,158 @@
+/** The Key view's panels on what a use must pass now: approvals, time windows and budgets. */
+
+import type { LoadedLifecycleRule } from '../../../../policy/load/load-quorum.ts';
+import type { LoadedRule } from '../../../../policy/load/load-rule.ts';
+import { describeRate } from '../../../../policy/rule/describe-limit.ts';
+import { describeQuorum, stillNeeded } from '../../../../policy/rule/describe-quorum.ts';
+import { isAlwaysOpen, isOpenAtInstant } from '../../../../policy/rule/windows.ts';
+import { ANY, parseApprovalRequest } from '../../../approvals/request/approval-request.ts';
+import { missingSeats } from '../../../approvals/views/approval-view.ts';
+import type { Approval__Output } from '../../../proto/gen/lastmile/v1/Approval.ts';
+import type { BudgetCounter__Output } from '../../../proto/gen/lastmile/v1/BudgetCounter.ts';
+import { code, type Fields, fields, notice, paragraph } from '../../document/builders.ts';
+import type { Block, Inline, Tone } from '../../document/document.ts';
+import { formatCount, formatTime } from '../../document/format.ts';
+import { workloadLink } from '../../document/links.ts';
+import { budgetState } from '../../shared/budget-state.ts';
+import * as part from './parts.ts';
+import type { ReadClient } from './view.ts';
+
+const MAX_REQUESTS = 20;
+const OLDER_BROKER = notice('warning', 'Not available from this version of the broker.');
+
+export async function waitingRequests(client: ReadClient, key: string): Promise<Block[]> {
+  const list = await client.approvals('List', { key, limit: MAX_REQUESTS });
+  if (list.key !== key) return [OLDER_BROKER];
+  const blocks = list.approvals.filter(({ state }) => state !== 'expired').map(requestFields);
+  if (list.truncated) {
+    const text = [
+      `Only the latest ${MAX_REQUESTS} are shown. For more, run `,
+      code('lastmile approvals list'),
+      '.',
+    ];
+    return [notice('warning', text), ...blocks];
+  }
+  return blocks.length > 0 ? blocks : [paragraph('No request for this key is waiting.')];
+}
+
+function requestFields(approval: Approval__Output): Block {
+  const { requester, onBehalfOf, operation, rule, context, notAfter } = parseApprovalRequest(approval.act);
+  const voters = approval.votes.filter(({ counts }) => counts).map(({ approver }) => approver);
+  return fields(
+    withValues([
+      ['Request', code(approval.id)],
+      ['State', requestState(approval)],
+      ['Approved by', voters.join(', ')],
+      ['Requester', workloadLink(requester)],
+      ['Acting for', onBehalfOf ? workloadLink(onBehalfOf.subject) : ''],
+      ['Operation', [operation === ANY ? 'standing grant' : operation, ', under ', code(rule)]],
+      ['Claimed reason', context?.reason ?? approval.why],
+      ['Claimed ticket', context?.ticket ?? ''],
+      ['Expires', formatTime(notAfter)],
+    ]),
+  );
+}
+
+function requestState(approval: Approval__Output): Inline {
+  const { state, blocked, waitsUntil, approvals, approvalsNeeded, openSeats } = approval;
+  if (blocked !== '') return [{ text: 'blocked', tone: 'bad' }, ` because ${blocked}`];
+  if (state === 'approved') return [{ text: 'approved', tone: 'good' }, ' and ready for use'];
+  if (waitsUntil !== '')
+    return [{ text: 'waiting period', tone: 'warning' }, ` until ${formatTime(waitsUntil)}`];
+  const missing = missingSeats({ openSeats, openBranches: approval.openBranches.map(({ seats }) => seats) });
+  return [
+    { text: 'open', tone: 'warning' },
+    ` ${approvals} of ${approvalsNeeded} approvals${stillNeeded(missing)}`,
+  ];
+}
+
+/** `now` is the broker's time, in Unix milliseconds. */
+export function quorumsAndWindows(
+  rules: readonly LoadedRule[],
+  lifecycle: readonly LoadedLifecycleRule[],
+  now: number,
+): Block[] {
+  const blocks: Block[] = [];
+  for (const rule of rules) {
+    const terms = termsOf(rule, now);
+    if (terms.length === 0) continue;
+    blocks.push(fields([[rule.effect === 'deny' ? 'Deny rule' : 'Rule', code(rule.id)], ...terms]));
+  }
+  for (const { id, methods, quorum } of lifecycle) {
+    blocks.push(
+      fields([
+        ['Lifecycle rule', code(id)],
+        ['Methods', methods.join(', ')],
+        ['Quorum', describeQuorum(quorum)],
+      ]),
+    );
+  }
+  return blocks.length > 0
+    ? blocks
+    : [paragraph('No rule for this key has a quorum, a time window or a limit.')];
+}
+
+function termsOf({ effect, dynamic }: LoadedRule, now: number): Fields {
+  if (dynamic === undefined) return [];
+  const { quorum, schedule, limits, observeUntil } = dynamic;
+  const timeOf = (ms: number | undefined): string => (ms === undefined ? '' : formatTime(ms));
+  return withValues([
+    ['Dry run until', timeOf(observeUntil)],
+    ['Quorum', quorum ? describeQuorum(quorum) : ''],
+    ...schedule.windows.map(({ text }) => ['Window', text] as const),
+    ['Not before', timeOf(schedule.notBefore)],
+    ['Not after', timeOf(schedule.notAfter)],
+    ['Now', isAlwaysOpen(schedule) ? '' : scheduleState(effect, isOpenAtInstant(schedule, now))],
+    ...limits.map((limit) => ['Limit', `${describeRate(limit)}, by ${limit.by}`] as const),
+  ]);
+}
+
+function scheduleState(effect: LoadedRule['effect'], isOpen: boolean): Inline {
+  if (effect === 'deny') return isOpen ? { text: 'applies', tone: 'bad' } : 'does not apply';
+  return isOpen ? { text: 'open', tone: 'good' } : { text: 'closed', tone: 'warning' };
+}
+
+export async function budgetsLeft(client: ReadClient, key: string): Promise<Block[]> {
+  const list = await client.admin('ListBudgets', { key, limit: part.MAX_ROWS });
+  if (list.key !== key) return [OLDER_BROKER];
+  const blocks = part.table(
+    list.counters,
+    'No lifetime or calendar budget that you can see limits this key.',
+    {
+      Budget: (counter) => [code(counter.limit), ', ', chargedTo(counter)],
+      Left: amountLeft,
+      Resets: ({ resetsAt }) => (resetsAt === '' ? 'never' : formatTime(resetsAt)),
+    },
+  );
+  if (list.isStale) {
+    blocks.unshift(notice('warning', "Less may be left, because the cluster's database is unreachable."));
+  }
+  if (list.omitted > 0) {
+    blocks.push(
+      paragraph([
+        `For ${formatCount(list.omitted)} more counters, run `,
+        code('lastmile policy limits'),
+        '.',
+      ]),
+    );
+  }
+  return blocks;
+}
+
+function chargedTo({ by, subject }: BudgetCounter__Output): Inline {
+  if (by === 'rule') return 'shared by all its keys and workloads';
+  if (by === 'key') return 'for this key';
+  return subject === '' ? `for each ${by.replaceAll('-', ' ')}` : ['for ', code(subject)];
+}
+
+function amountLeft(counter: BudgetCounter__Output): Inline {
+  const { left, max, unit, isLow } = counter;
+  const amount = `${formatCount(left)} of ${formatCount(max)} ${unit}`;
+  if (left > 0 && !isLow) return amount;
+  const tone: Tone = left === 0 ? 'bad' : 'warning';
+  return [amount, ' ', { text: budgetState(counter), tone }];
+}
+
+function withValues(all: Fields): Fields {
+  return all.filter(([, value]) => value !== '');
+}
