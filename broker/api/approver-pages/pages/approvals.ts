@@ -179,8 +179,7 @@ function statusOf(approval: ApprovalSummary): (Node | string)[] {
   const label = state === 'open' ? `${approvals} of ${approvalsNeeded} approvals` : capitalised(state);
   return [
     approval.isEmergency ? node('span', 'badge rejected', 'Emergency access') : '',
-    node('span', `badge ${state}`, label),
-    approval.waitsUntil ? node('span', 'badge open', 'Waiting period') : '',
+    node('span', `badge ${state}`, approval.waitsUntil ? 'Waiting period' : label),
     approval.blocked ? node('span', 'badge rejected', capitalised(approval.blocked)) : '',
     approval.openSeats ? node('span', 'small', `Still needs ${approval.openSeats}`) : '',
     vote === 'none' ? '' : node('span', 'badge', vote === 'approve' ? 'You approved' : 'You rejected'),

@@ -22,13 +22,19 @@ const TERMS: Readonly<Record<keyof Quorum, Presentation>> = {
   waitMs: 'waitSeconds',
   withinMs: 'notAfter',
   uses: 'uses',
-  methods: ({ methods }) => `Approvers sign with ${methods.map((method) => METHODS[method]).join(' or ')}.`,
+  methods: ({ methods }) => `Approvers sign with ${methodsText(methods)}.`,
   withoutPresence: ({ withoutPresence }) => withoutPresence && 'Security keys need no touch or PIN.',
   blind: 'content',
   covers: 'content',
   bind: 'bound',
   emergency: 'isEmergency',
 };
+
+function methodsText(methods: readonly ApprovalMethod[]): string {
+  return new Intl.ListFormat('en-GB', { type: 'disjunction' }).format(
+    methods.map((method) => METHODS[method]),
+  );
+}
 
 export function unsignedTerms(quorum: Quorum): string[] {
   return Object.values(TERMS)
