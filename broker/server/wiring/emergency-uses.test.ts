@@ -12,14 +12,17 @@ it('sends after a restart what the egress process never took, despite a damaged 
   await using root = await mkdtempDisposable(join(tmpdir(), 'lastmile-outbox-'));
   const directory = join(root.path, 'outbox');
   using crashed = open(directory, () => Promise.withResolvers<void>().promise);
-  await crashed.announce(7, ENTRY);
+  const chat = { reason: 'outage', ticket: 'INC-1' };
+  await crashed.announce(7, { ...ENTRY, callerContext: chat });
   expect(crashed.count).toBe(1);
   await writeFile(join(directory, '-.json'), '{');
 
   const send = vi.fn(async () => undefined);
   using _restarted = open(directory, send);
   await expect.poll(() => readdir(directory), { timeout: 20_000 }).toEqual(['-.json']);
-  expect(send.mock.calls).toMatchObject([[{ type: 'emergency.used', data: { leafIndex: 7, key: 'k' } }]]);
+  expect(send.mock.calls).toMatchObject([
+    [{ type: 'emergency.used', data: { leafIndex: 7, key: 'k' }, chat }],
+  ]);
 });
 
 it('still sends if the outbox cannot be written', async () => {

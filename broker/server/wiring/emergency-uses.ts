@@ -2,7 +2,11 @@
 
 import { mkdir, readdir, readFile, rm } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
-import { type Notification, parseNotification } from '../../api/egress/notification.ts';
+import {
+  type Notification,
+  parseNotification,
+  serializeNotification,
+} from '../../api/egress/notification.ts';
 import type { EgressProcess } from '../../api/egress/parent/egress-supervisor.ts';
 import type { EntryDraft } from '../../audit/entry/entry.ts';
 import { isFileMissing, replaceFile, syncDirectory } from '../../common/fs/replace-file.ts';
@@ -46,7 +50,7 @@ export class EmergencyUses implements Disposable {
     try {
       await mkdir(directory, { recursive: true, mode: 0o700 });
       await syncDirectory(dirname(directory));
-      await replaceFile(join(directory, `${notification.id}.json`), JSON.stringify(notification));
+      await replaceFile(join(directory, `${notification.id}.json`), serializeNotification(notification));
     } catch (error) {
       // The use is audited, and a full disk must not stop the response to an emergency.
       this.#warn(error);
@@ -126,5 +130,6 @@ function emergencyNotification(origin: string, leafIndex: number, entry: EntryDr
       emergency: true,
       leafIndex,
     },
+    chat: { ticket: entry.callerContext?.ticket, reason: entry.callerContext?.reason },
   };
 }

@@ -31,7 +31,6 @@ export interface PagesAndEgress {
     type: Notification['type'],
     data: Notification['data'],
     onDelivered?: (destination: string) => void,
-    chat?: Notification['chat'],
   ): void;
   readonly egress: EgressProcess | undefined;
   readonly egressReloader: EgressReloader;
@@ -73,7 +72,7 @@ export function openPagesAndEgress(
       const egress = egressReloader.notices;
       return egress && ((notice: ApprovalNotice) => egress.enqueueNotification(toNotice(notice, origins[0])));
     },
-    enqueueNotification: (type, data, onDelivered, chat) => {
+    enqueueNotification: (type, data, onDelivered) => {
       // The ID is stable across restarts, so that receivers can deduplicate.
       const id = sha256Text(Buffer.from(JSON.stringify([type, data])));
       if (onDelivered) listeners.set(id, onDelivered);
@@ -83,7 +82,6 @@ export function openPagesAndEgress(
           type,
           timestamp: new Date().toISOString(),
           data,
-          chat,
         })
         .catch((error: unknown) =>
           log('warn', 'cannot send a notification', { type, ...data, error: String(error) }),

@@ -94,9 +94,11 @@ export function quorumsAndWindows(
 
 function termsOf({ effect, dynamic }: LoadedRule, now: number): Fields {
   if (dynamic === undefined) return [];
-  const { quorum, schedule, limits, observeUntil } = dynamic;
+  const { quorum, schedule, limits, observeUntil, isEmergency, exceptsEmergency } = dynamic;
   const timeOf = (ms: number | undefined): string => (ms === undefined ? '' : formatTime(ms));
   return withValues([
+    ['Emergency', isEmergency ? 'matches only with --emergency and a reason' : ''],
+    ['Emergency', exceptsEmergency ? 'an emergency rule overrides this rule' : ''],
     ['Dry run until', timeOf(observeUntil)],
     ['Quorum', quorum ? describeQuorum(quorum) : ''],
     ...schedule.windows.map(({ text }) => ['Window', text] as const),
