@@ -28,7 +28,7 @@ export async function consoleRows(signal: AbortSignal, sized: Sized): Promise<re
   // The panels that do not read the audit log are left out.
   const deny = () => Promise.reject(new LastmileError('POLICY_DENIED', 'not measured', { performed: 'no' }));
   const common = {
-    client: { admin: deny, audit: deny },
+    client: { admin: deny, audit: deny, approvals: deny },
     period,
     params: new URLSearchParams(),
     command: String,

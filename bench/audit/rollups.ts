@@ -113,7 +113,7 @@ async function overviewAndReport(reader: { queries(): Search; history: OwnHistor
   };
   // The panels that do not read the audit log are left out.
   const deny = () => Promise.reject(new LastmileError('POLICY_DENIED', 'not measured', { performed: 'no' }));
-  const client = { admin: deny, audit: deny };
+  const client = { admin: deny, audit: deny, approvals: deny };
   const page = await overview({
     client,
     log,

@@ -57,8 +57,9 @@ function requestState(approval: Approval__Output): Inline {
   const { state, blocked, waitsUntil, approvals, approvalsNeeded, openSeats } = approval;
   if (blocked !== '') return [{ text: 'blocked', tone: 'bad' }, ` because ${blocked}`];
   if (state === 'approved') return [{ text: 'approved', tone: 'good' }, ' and ready for use'];
-  if (waitsUntil !== '')
+  if (waitsUntil !== '') {
     return [{ text: 'waiting period', tone: 'warning' }, ` until ${formatTime(waitsUntil)}`];
+  }
   const missing = missingSeats({ openSeats, openBranches: approval.openBranches.map(({ seats }) => seats) });
   return [
     { text: 'open', tone: 'warning' },
