@@ -45,7 +45,12 @@ export async function key(request: ViewRequest): Promise<Document> {
     freezeState(request, 'key', name),
   ]);
   const users = await part.usageBy(log, totals.requests, 'workload');
-  const table = part.usageTable(users, 'Workload', workloadLink, 'It was not requested in this period.');
+  const table = part.usageTable(
+    users,
+    'Workload',
+    workloadLink,
+    'It has no recorded use or denial in this period.',
+  );
   const byToken = part.usageBars(tokens, code, 'No token used it in this period.');
   const actions = [
     paragraph({ text: 'What would its compromise reach?', href: viewLink('/impact', own) }),

@@ -87,7 +87,7 @@ it.each([
   ['/findings', 'No findings'],
   ['/search?kind=key-use', '0 matching entries'],
   [DETAILS[0], 'It requested no key'],
-  [DETAILS[1], 'It was not requested'],
+  [DETAILS[1], 'It has no recorded use or denial'],
   [DETAILS[2], 'check the spelling'],
   ['/entry?leaf=999', 'beyond the end'],
   ['/find', 'Choose a file first'],
