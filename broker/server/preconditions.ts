@@ -20,6 +20,33 @@ export function ownPrivileges(): Privileges {
   return { uid: process.getuid?.(), capabilities: hex === undefined ? undefined : BigInt(`0x${hex}`) };
 }
 
+/** @throws CliError if this process could not start a broker with this configuration */
+export function requireStartable(config: LastmileConfig): void {
+  const privileges = ownPrivileges();
+  requirePrivileges(config.isolation, privileges);
+  requireSharedUser(config, privileges.uid);
+  requireWritable('state', config.state);
+  requireWritable('audit.directory', config.audit.directory);
+}
+
+function requireSharedUser({ profile, isolation }: LastmileConfig, uid: number | undefined): void {
+  if (isolation.user !== undefined && isolation.user.uid !== uid) {
+    throw new CliError(EXIT.failed, `isolation.uid is ${isolation.user.uid}, and this is user id ${uid}`, {
+      advice: 'start the broker as that user: see docs/guides/run-without-root.md',
+    });
+  }
+  if (profile === 'production' && isolation.mode === 'shared' && uid === 0) {
+    throw new CliError(
+      EXIT.failed,
+      'isolation.mode is `shared`, so the gateways and the PKCS#11 module would run as root',
+      {
+        advice:
+          'start the broker as an unprivileged user and set `isolation.uid`, or remove `isolation.mode`',
+      },
+    );
+  }
+}
+
 /** @throws CliError if child processes must run as separate users and the broker lacks the privileges for that */
 export function requirePrivileges(
   { mode }: Pick<LastmileConfig['isolation'], 'mode'>,
@@ -31,7 +58,7 @@ export function requirePrivileges(
       `isolation.mode is \`users\`, which needs the broker to be started as root, and this is user id ${uid}`,
       {
         advice:
-          'start it as root (a container: without `--user`); each of its processes drops to a user of its own',
+          'start it as root (a container: without `--user`); each of its processes drops to a user of its own. If the platform forbids root, see docs/guides/run-without-root.md',
       },
     );
   }

@@ -10,7 +10,7 @@ import { type LastmileConfig, loadConfig } from './config/config.ts';
 import { MetricsListener } from './metrics-listener.ts';
 import { takeOver } from './new-broker.ts';
 import { handOver } from './old-broker.ts';
-import { ownPrivileges, requirePrivileges, requireWritable } from './preconditions.ts';
+import { requireStartable } from './preconditions.ts';
 import { waitForStopSignal } from './process/signals.ts';
 import { closeSockets, openSockets, type Sockets } from './process/sockets.ts';
 import { activatedSockets, systemdNotifier } from './process/systemd.ts';
@@ -83,12 +83,7 @@ export async function startService(configPath: string, log: Log): Promise<Servic
 
 async function configure(configPath: string, log: Log): Promise<LastmileConfig> {
   const config = loadConfig(configPath);
-  requirePrivileges(config.isolation, ownPrivileges());
-  for (const [key, path] of [
-    ['state', config.state],
-    ['audit.directory', config.audit.directory],
-  ] as const)
-    requireWritable(key, path);
+  requireStartable(config);
   await loadConfiguredCode(config);
   if (config.profile === 'development') {
     const { renewAtStartup } = await loadDevelopmentCode();

@@ -211,7 +211,7 @@ export function roleUsers(
   };
 }
 
-function groupId(name: string): number {
+export function groupId(name: string): number {
   const line = readFileSync('/etc/group', 'utf8')
     .split('\n')
     .find((entry) => entry.startsWith(`${name}:`));

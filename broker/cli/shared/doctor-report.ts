@@ -1,6 +1,7 @@
 /** Defines the options and the report of `lastmile doctor`. */
 
 import type { LOGINS, ObjectQuery, TokenConfig } from '../../../hsm-adapters/adapter.ts';
+import type { Owner } from '../../common/fs/replace-file.ts';
 
 export interface DoctorReport {
   readonly module: string;
@@ -134,6 +135,8 @@ export interface DoctorOptions {
   /** The module's working directory, as an absolute path. */
   readonly directory: string;
   readonly environment: Readonly<Record<string, string>>;
+  /** The module's user in place of a token worker's, if this process is root. */
+  readonly user?: Owner | undefined;
   /** Supplementary groups for the module's user. */
   readonly groups?: readonly string[];
   readonly overrides?: TokenConfig['overrides'];

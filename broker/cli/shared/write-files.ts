@@ -1,9 +1,9 @@
 /** Writes a set of new files without overwriting any. */
 
 import { existsSync } from 'node:fs';
-import { mkdir, rm } from 'node:fs/promises';
+import { rm } from 'node:fs/promises';
 import { dirname } from 'node:path';
-import { createFileAtomically } from '../../common/fs/replace-file.ts';
+import { createFileAtomically, createPrivateDirectory } from '../../common/fs/replace-file.ts';
 import { readTextSync } from '../../common/text/read-file.ts';
 import { InitError } from '../../server/dev/init-error.ts';
 
@@ -31,7 +31,7 @@ export async function writeFiles(files: Files): Promise<void> {
   const created: string[] = [];
   try {
     for (const [file, text] of missingFiles(files)) {
-      await mkdir(dirname(file), { recursive: true, mode: 0o700 });
+      await createPrivateDirectory(dirname(file));
       if (!(await createFileAtomically(file, text))) throw nameTaken(file);
       created.push(file);
     }

@@ -10,6 +10,9 @@ import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { replaceFile } from '../../common/fs/replace-file.ts';
 import { readTextSync } from '../../common/text/read-file.ts';
 
+/** The patch that `init --user` adds to an overlay. */
+export const WITHOUT_ROOT_PATCH = 'without-root.yaml';
+
 export interface Overlay {
   readonly directory: string;
   readonly namespace: string;

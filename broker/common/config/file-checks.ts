@@ -6,6 +6,7 @@ import { dirname, join, resolve } from 'node:path';
 import type { PinReference, TokenConfig } from '../../../hsm-adapters/adapter.ts';
 import type { YamlPath } from '../../../policy/source/source.ts';
 import { resolvePathStepsSync } from '../fs/path-resolution.ts';
+import type { Owner } from '../fs/replace-file.ts';
 import { InputFileError } from '../text/decode.ts';
 import { pemCertificates, unusedSuffix } from '../text/pem.ts';
 import { readTextSync } from '../text/read-file.ts';
@@ -82,7 +83,7 @@ const REQUIREMENTS: Readonly<Record<ConfiguredPathKind, PathRequirements>> = {
 
 export interface FileCheckSettings {
   readonly profile: 'development' | 'production';
-  readonly isolation: { readonly uidBase: number };
+  readonly isolation: { readonly uidBase: number; readonly mode?: string; readonly user?: Owner };
 }
 
 /**
@@ -154,11 +155,13 @@ interface PathFinding {
 function findingsAt(place: ConfiguredPath, config: FileCheckSettings): readonly PathFinding[] {
   const { kind, path } = place;
   const { isNeeded, isAlways, isMarked, isDirectory } = REQUIREMENTS[kind];
+  // systemd hides a unit's credentials from other units, such as the backup's.
+  if (kind === 'pin-credential' && !canLookUp(path)) return [];
   const production = config.profile === 'production';
   const missing = isNeeded === true ? findMissing(path) : undefined;
   const problems: (string | PathFinding | undefined)[] = [missing];
   if (missing === undefined && (isAlways === true || production)) {
-    const message = findUnsafePermissions(place, production, ownersOf(kind, config));
+    const message = findUnsafePermissions(place, config);
     problems.push(message === undefined || isDirectory !== true ? message : { message, about: path });
   }
   if (production) {
@@ -179,13 +182,11 @@ function withoutMissingPin({ kind, path }: ConfiguredPath, finding: PathFinding)
   return { ...finding, message: finding.message.replace(path, 'the PIN file') };
 }
 
-function findUnsafePermissions(
-  { kind, path }: ConfiguredPath,
-  production: boolean,
-  owners: Owners,
-): FileFinding {
+function findUnsafePermissions({ kind, path }: ConfiguredPath, config: FileCheckSettings): FileFinding {
+  const production = config.profile === 'production';
+  const owners = ownersOf(kind, config);
   const { isSecret, isDirectory } = REQUIREMENTS[kind];
-  if (isSecret === true) return findExposedSecret(path);
+  if (isSecret === true) return findExposedSecret(path, owners, secretReadersOf(config));
   // The metrics file is never read, so only its directories matter. A sink file belongs to the egress process.
   if (kind === 'metrics' || kind === 'sink-file') return undefined;
   // The egress process executes hooks, so a hook must not be group-writable even in development.
@@ -195,12 +196,23 @@ function findUnsafePermissions(
   });
 }
 
-/** Returns the users that may own the path, besides root and the broker's user. */
-function ownersOf(kind: ConfiguredPathKind, { isolation }: FileCheckSettings): Owners {
+/** Returns the users that may own the path, besides root and this process's user. */
+export function ownersOf(kind: ConfiguredPathKind, { isolation }: FileCheckSettings): Owners {
   if (kind === 'metrics' || kind === 'sink-file') return 'anybody';
+  if (isolation.user !== undefined) return { from: isolation.user.uid, to: isolation.user.uid };
   if (REQUIREMENTS[kind].mayBeWorkers !== true) return undefined;
   // Matches the allocation in process-users.ts: ten user ids for other roles, then the workers.
   return { from: isolation.uidBase + 10, to: isolation.uidBase + 1009 };
+}
+
+/**
+ * Returns the groups that may read a secret. Platforms pass secrets to an unprivileged user with mode 0440: Kubernetes
+ * through the pod's `fsGroup`, and systemd through an ACL on a file of root's group.
+ */
+function secretReadersOf({ isolation }: FileCheckSettings): readonly number[] {
+  if (isolation.mode !== 'shared') return [];
+  if (isolation.user !== undefined) return [0, isolation.user.gid];
+  return [0, ...(process.getgroups?.() ?? [])];
 }
 
 function findMissing(path: string, shown = path): FileFinding {
@@ -226,15 +238,16 @@ export function missingFilesOf({ name, module, pin, directory }: TokenConfig): r
 }
 
 /** Checks that a secret is owned by the broker's user or root, and is inaccessible to others. A missing file passes. */
-function findExposedSecret(path: string): FileFinding {
+function findExposedSecret(path: string, owners: Owners, readers: readonly number[]): FileFinding {
   const found = status(path);
   if (found === undefined) return undefined;
   if (!found.isFile()) return `${path} is not a file`;
   const mode = found.mode & 0o777;
-  if ((mode & 0o077) !== 0) {
+  const forbidden = readers.includes(found.gid) ? 0o037 : 0o077;
+  if ((mode & forbidden) !== 0) {
     return `${path} can be read or changed by others (mode ${octal(mode)}): run \`chmod 600 ${path}\``;
   }
-  const owner = foreignOwner(found);
+  const owner = foreignOwner(found, owners);
   return owner === undefined ? undefined : `${path} belongs to user ${owner}, who can read it`;
 }
 

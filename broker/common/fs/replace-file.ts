@@ -1,9 +1,29 @@
 /** Creates files durably and replaces them atomically. Callers must first check that the file is their own. */
 
 import { randomBytes } from 'node:crypto';
-import { type FileHandle, link, lstat, open, readFile, realpath, rename, rm } from 'node:fs/promises';
-import { basename, dirname, join } from 'node:path';
+import {
+  type FileHandle,
+  lchown,
+  link,
+  lstat,
+  mkdir,
+  open,
+  readFile,
+  realpath,
+  rename,
+  rm,
+  stat,
+} from 'node:fs/promises';
+import { basename, dirname, join, resolve } from 'node:path';
 import { UnfinishedFiles } from './unfinished-files.ts';
+
+export interface Owner {
+  readonly uid: number;
+  readonly gid: number;
+}
+
+/** The files that mark an instance directory and a state directory. */
+const BROKER_FILES = ['lastmile.yaml', 'state.db'];
 
 interface ReplaceOptions {
   /** The mode of a new file; defaults to 0600. An existing file keeps its mode and owner. */
@@ -77,6 +97,33 @@ export async function createFileAtomically(file: string, content: string): Promi
   return true;
 }
 
+/** Creates a directory and its missing parents, with mode 0700. */
+export async function createPrivateDirectory(directory: string): Promise<void> {
+  const path = resolve(directory);
+  const first = await mkdir(path, { recursive: true, mode: 0o700 });
+  if (first === undefined) return;
+  const owner = await serviceUserOf(dirname(first));
+  if (owner === undefined) return;
+  for (let at = path; at !== dirname(first); at = dirname(at)) await lchown(at, owner.uid, owner.gid);
+}
+
+/**
+ * Returns the user who must own what root creates in `directory`, if it lies in the instance or state directory of an
+ * unprivileged broker. That broker could not read root's private files.
+ */
+async function serviceUserOf(directory: string): Promise<Owner | undefined> {
+  if (process.geteuid?.() !== 0) return undefined;
+  const owner = await stat(directory);
+  if (owner.uid === 0) return undefined;
+  for (let at = await realpath(directory); at !== '/'; at = dirname(at)) {
+    if ((await stat(at)).uid !== owner.uid) return undefined;
+    for (const name of BROKER_FILES) {
+      if ((await lstatIfPresent(join(at, name))) !== undefined) return owner;
+    }
+  }
+  return undefined;
+}
+
 /** Returns true if `name` is a temporary file that `replaceFile` left for a file whose name satisfies `isOurs`. */
 export function isLeftover(name: string, isOurs: (name: string) => boolean): boolean {
   const [, file] = /^\.(.+)\.[0-9a-f]{12}$/.exec(name) ?? [];
@@ -109,6 +156,8 @@ async function writeNew(
   const handle = await unfinished.create(file, () => open(file, 'wx', 0o600));
   try {
     try {
+      const owner = await serviceUserOf(dirname(file));
+      if (owner !== undefined) await handle.chown(owner.uid, owner.gid);
       await handle.writeFile(content);
       await finish(handle);
       await handle.sync();

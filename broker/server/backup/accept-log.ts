@@ -18,6 +18,7 @@ import { LastSignedTree, LogRows } from '../../state/tables/log-rows.ts';
 import { PolicyRows } from '../../state/tables/policy-rows.ts';
 import { MemberLog } from '../cluster/member-log.ts';
 import { type LastmileConfig, loadConfig } from '../config/config.ts';
+import { becomeServiceUser } from '../config/service-user.ts';
 import { describePolicyMismatch, scanLastActivation } from '../policy/activations.ts';
 import { holdSupersededPolicies, LoggedPolicies } from '../recovery/policies.ts';
 import { requireWritableLog } from '../recovery/restored.ts';
@@ -56,6 +57,7 @@ export async function acceptLog(configPath: string, why: string, now: Date = new
   if (why.trim() === '' || Buffer.byteLength(why) > MAX_REASON_BYTES)
     throw new AcceptError(`give a reason of at most ${MAX_REASON_BYTES} bytes`);
   const config = loadConfig(configPath);
+  becomeServiceUser(config);
   requireState(config);
   const { origin, directory } = config.audit;
   const store = await openState(config.state);

@@ -11,6 +11,7 @@ import { KeyRows } from '../../state/tables/key-rows.ts';
 import { PoolClaimRows } from '../../state/tables/pool-claim-rows.ts';
 import { numberFloorAt, RestoreRows } from '../../state/tables/restore-rows.ts';
 import { type LastmileConfig, loadConfig } from '../config/config.ts';
+import { becomeServiceUser } from '../config/service-user.ts';
 import { readPolicyFile } from '../policy/history.ts';
 import { assignDataId, dataIdMismatch, hasState } from '../recovery/data-id.ts';
 import { loadValidPolicy } from '../recovery/exhaust.ts';
@@ -32,6 +33,7 @@ export async function discardHistory({
   if (reason.trim() === '' || Buffer.byteLength(reason) > MAX_REASON_BYTES)
     throw new CliError(EXIT.usage, `--reason must give a reason of at most ${MAX_REASON_BYTES} bytes`);
   const config = loadConfig(configPath);
+  becomeServiceUser(config);
   if (isNothingLost) requireOwnData(config);
   requireState(config);
   const { keys } = loadValidPolicy(await readPolicyFile(config.policy), config.policy);

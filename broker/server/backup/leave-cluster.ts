@@ -19,6 +19,7 @@ import { PolicyRows } from '../../state/tables/policy-rows.ts';
 import { numberFloorAt, RestoreRows } from '../../state/tables/restore-rows.ts';
 import { MemberLog } from '../cluster/member-log.ts';
 import { type LastmileConfig, loadConfig } from '../config/config.ts';
+import { becomeServiceUser } from '../config/service-user.ts';
 import { PolicyHistory, readPolicyFile } from '../policy/history.ts';
 import { lifetimeAllowancesOf, loadValidPolicy, planExhaustion } from '../recovery/exhaust.ts';
 import { clusterPolicyIn, holdSupersededPolicies, LoggedPolicies } from '../recovery/policies.ts';
@@ -36,6 +37,7 @@ export async function leaveCluster(
   if (reason.trim() === '' || Buffer.byteLength(reason) > MAX_REASON_BYTES)
     throw new CliError(EXIT.usage, `--reason must give a reason of at most ${MAX_REASON_BYTES} bytes`);
   const config = loadConfig(configPath);
+  becomeServiceUser(config);
   const file = join(config.state, 'state.db');
   // Check first, because opening would create the database.
   if (!existsSync(file)) throw new CliError(EXIT.usage, `there is no state in ${config.state}`);

@@ -1,20 +1,16 @@
 /** Creates and reads `cluster.key`, with which a broker signs its messages to the other brokers. */
 
 import { createPrivateKey, generateKeyPairSync, type KeyObject } from 'node:crypto';
-import { writeFile } from 'node:fs/promises';
-import { uninterrupted } from '../../common/fs/unfinished-files.ts';
+import { createFile } from '../../common/fs/replace-file.ts';
 import { readText } from '../../common/text/read-file.ts';
 import { StateError } from '../../state/sqlite/database.ts';
 
 /** Generates the key unless the file exists, and returns its `public_key`. @throws StateError */
 export async function ensureMemberKey(file: string): Promise<string> {
   const pem = generateKeyPairSync('ed25519').privateKey.export({ type: 'pkcs8', format: 'pem' });
-  await uninterrupted(() => writeFile(file, pem, { mode: 0o600, flag: 'wx', flush: true })).catch(
-    (cause: NodeJS.ErrnoException) => {
-      if (cause.code !== 'EEXIST')
-        throw new StateError(`the key cannot be written: ${cause.message}`, { cause });
-    },
-  );
+  await createFile(file, pem).catch((cause: Error) => {
+    throw new StateError(`the key cannot be written: ${cause.message}`, { cause });
+  });
   return publicKeyText(await readMemberKey(file));
 }
 

@@ -87,12 +87,18 @@ function checkListeners(document: ConfigDocument, findings: Findings): void {
 const MAX_USERS = 130;
 
 function checkIsolation({ profile, isolation }: ConfigDocument, findings: Findings): void {
-  if (profile === 'production' && isolation.mode !== undefined && isolation.mode !== 'users') {
+  if (profile === 'production' && isolation.mode === 'auto') {
     findings.add(
       ['isolation', 'mode'],
-      `${quoteSource(isolation.mode)} is refused in production: processes need users of their own`,
-      'users',
+      '`auto` is refused in production, because it could give up process isolation unnoticed',
+      'users or shared',
     );
+  }
+  if (isolation.uid !== undefined && isolation.mode !== 'shared') {
+    findings.add(['isolation', 'uid'], '`uid` needs `mode: shared`');
+  }
+  if (isolation.gid !== undefined && isolation.uid === undefined) {
+    findings.add(['isolation', 'gid'], '`gid` needs `uid`');
   }
   const first = isolation.uid_base;
   if (first <= 65_535 && first + MAX_USERS > 65_534) {

@@ -270,9 +270,13 @@ describe('validation errors and their source positions', () => {
     ]);
   });
 
-  it.each(['shared', 'auto'])('rejects the isolation mode %s in production', (mode) => {
-    const text = `${MINIMAL.replace('development', 'production')}isolation: { mode: ${mode} }\n`;
-    expect(refusals(() => parsed(text))[0]).toContain(`16:20: \`${mode}\` is refused in production`);
+  it.each([
+    ['mode: auto', '16:20: `auto` is refused in production'],
+    ['uid: 4711', '`uid` needs `mode: shared`'],
+    ['mode: shared, gid: 4711', '`gid` needs `uid`'],
+  ])('rejects the isolation settings `%s` in production', (settings, message) => {
+    const text = `${MINIMAL.replace('development', 'production')}isolation: { ${settings} }\n`;
+    expect(refusals(() => parsed(text))[0]).toContain(message);
   });
 
   it.each([

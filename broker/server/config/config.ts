@@ -265,6 +265,9 @@ function toConfig(document: ConfigDocument, written: unknown, file: string, sha2
     isolation: {
       mode: isolation.mode ?? (document.profile === 'production' ? 'users' : 'auto'),
       uidBase: isolation.uid_base,
+      ...(isolation.uid !== undefined && {
+        user: { uid: isolation.uid, gid: isolation.gid ?? isolation.uid },
+      }),
     },
     /** A cluster's members compare a digest of this object, so its names and their order must stay. */
     limits: {

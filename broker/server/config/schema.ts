@@ -503,9 +503,20 @@ export const configSchema = group({
   isolation: group({
     mode: setting(z.enum(['users', 'shared', 'auto']).optional(), {
       description:
-        '`users` runs each child process as its own user, which requires starting the broker as root. `shared` runs all processes as one user, which `status` reports. `auto` selects `users` if possible. Production accepts only `users`, its default; development defaults to `auto`.',
+        '`users` runs each child process as its own user, which requires starting the broker as root. `shared` runs all processes as one user, which in production must not be root. `auto` selects `users` if possible. Production defaults to `users` and refuses `auto`, the default in development.',
       reload: RESTART_FOR_USERS,
       security: rules.strongestFirst('users', 'auto', 'shared'),
+    }),
+    uid: setting(z.int().min(1).max(2_147_483_647).optional(), {
+      description:
+        'With `shared`, the only user id that may start the broker. Commands that root runs then accept that user’s files. Omit it if the platform assigns the id.',
+      reload: RESTART_FOR_USERS,
+      security: rules.ANY,
+    }),
+    gid: setting(z.int().min(1).max(2_147_483_647).optional(), {
+      description: 'That user’s own group id, which may read the broker’s secrets. Defaults to `uid`.',
+      reload: RESTART_FOR_USERS,
+      security: rules.ANY,
     }),
     uid_base: setting(z.int().min(1000).max(2_000_000_000).default(64_000), {
       description: 'The first user id of the range assigned to child processes.',

@@ -26,6 +26,7 @@ import { messageLimitWarnings } from '../status/message-limits.ts';
 import { quorumWarnings } from '../status/quorums.ts';
 import { rotationWarnings } from '../status/rotations.ts';
 import { sealedPinWarnings } from '../status/sealed-pins.ts';
+import { metricsFileWarnings, notIsolatedWarning } from '../status/shared-user.ts';
 import { singleTokenWarnings } from '../status/single-token.ts';
 import { destructionWarnings, stalledScheduleWarnings } from '../status/stalled-schedule.ts';
 import { residencyWarnings, tokenWarnings } from '../status/token-warnings.ts';
@@ -81,9 +82,8 @@ export class StatusReport {
     found.push(...this.#parts.clientCertificates.warnings());
     found.push(...this.#parts.configuration.warnings(), ...pagesAndEgress.egressReloader.refusals());
     if (config.profile === 'development') found.push('development instance: its CA and PINs are files');
-    if (!users.isIsolated(this.#parts.tokens.users)) {
-      found.push('processes not isolated: start the broker as root, and each gets a user of its own');
-    }
+    if (!users.isIsolated(this.#parts.tokens.users)) found.push(notIsolatedWarning(config));
+    found.push(...metricsFileWarnings(this.#parts.configuration.current));
     found.push(...tokenWarnings({ tokens, catalog, keys }), ...this.#parts.tokens.workers.warnings());
     for (const settings of this.#parts.configuration.current.tokens) {
       const isReported = tokens.some(({ name, state }) => name === settings.name && state === 'sealed');

@@ -41,6 +41,10 @@ spec:
             - sh
             - -euc
             - |
+              if [ -e /var/lib/lastmile/broker/state ]; then
+                echo 'this volume holds the data of a broker that ran without root: see docs/guides/run-without-root.md' >&2
+                exit 1
+              fi
               # With fsGroup, the kubelet opens every file to the group and sets the setgid bit of every directory.
               # Undo that, the root last, so that an interrupted run is repeated.
               if [ -g /var/lib/lastmile ]; then

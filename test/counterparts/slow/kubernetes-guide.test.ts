@@ -69,7 +69,7 @@ counterpart('the Kubernetes guide on a real node', [MICROMAMBA, GCC], () => {
   }
 
   /** Provides what the guide requires: an empty token and database, and their files on a new workstation. */
-  async function startFromNothing(name: string): Promise<void> {
+  async function startFromNothing(name: string, initOptions = ''): Promise<void> {
     home = join(node.directory, name);
     mkdirSync(join(home, 'hsm-client'), { recursive: true });
     for (const pod of [...forwards.keys()]) await endForward(pod);
@@ -88,7 +88,7 @@ counterpart('the Kubernetes guide on a real node', [MICROMAMBA, GCC], () => {
       ...reader,
       env: { ...reader.env, LASTMILE_CA_PASSPHRASE_FILE: join(home, 'passphrase') },
       fill: {
-        '/opt/hsm/lib/libpkcs11.so': '/usr/lib/softhsm/libsofthsm2.so --profile softhsm2',
+        '/opt/hsm/lib/libpkcs11.so': `/usr/lib/softhsm/libsofthsm2.so --profile softhsm2 ${initOptions}`,
         HSM_CONF: 'SOFTHSM2_CONF',
       },
       instead: { [`${KUBECTL} port-forward`]: forward },
@@ -132,6 +132,25 @@ counterpart('the Kubernetes guide on a real node', [MICROMAMBA, GCC], () => {
     await expectServing(3);
     await lastmile('audit verifier-key --out log.vkey');
     expect(await lastmile('audit verify --verifier-key @log.vkey')).toMatch(/^result: +valid$/m);
+  });
+
+  test('a broker without root signs in namespaces that enforce the restricted profile', {
+    timeout: 900_000,
+  }, async () => {
+    const uid = 1_000_680_000;
+    await startFromNothing('restricted', `--user ${uid}`);
+    await sh(`chown -R ${uid} ${node.shared}/tokens
+      kubectl create namespace billing
+      kubectl label namespace billing pod-security.kubernetes.io/enforce=restricted`);
+    await guide.next('Start one broker');
+    const signs = () =>
+      expect.poll(() => sh(`${IN_WORKLOAD} ${SIGN}`), EVENTUALLY).toMatch(/^[0-9a-f]{128}$/m);
+    await signs();
+    const ordinary = await node.attempt(`${KUBECTL} run ordinary --image pause:1 --dry-run=server`);
+    expect(ordinary.printed).toContain('violates PodSecurity "restricted');
+    expect(await lastmile('status')).toContain(`all processes are user id ${uid}`);
+    await sh(`${KUBECTL} delete pod lastmile-0`);
+    await signs();
   });
 
   describe('from one broker to three', { timeout: 900_000 }, () => {

@@ -39,6 +39,8 @@ interface Container {
   readonly volumeMounts?: readonly {
     readonly name: string;
     readonly mountPath: string;
+    /** Must name a directory. */
+    readonly subPath?: string;
     /** Must name a file. */
     readonly subPathExpr?: string;
     readonly readOnly?: boolean;
@@ -59,6 +61,11 @@ interface Volume {
 }
 
 export interface PodSpec {
+  readonly securityContext?: {
+    readonly runAsUser?: number;
+    readonly runAsGroup?: number;
+    readonly fsGroup?: number;
+  };
   readonly initContainers: readonly Container[];
   readonly containers: readonly [Container];
   readonly volumes: readonly Volume[];
@@ -130,6 +137,7 @@ export class Pod implements AsyncDisposable {
   /** Resolves when the broker is serving. @throws Error with the failed container's output */
   async start(): Promise<void> {
     await this.hasNetwork();
+    await this.#applyFsGroup();
     for (const container of this.#spec.initContainers) await done(...this.#commandOf(container));
     this.#broker = start(...this.#commandOf(this.#spec.containers[0]));
     await this.#broker.says(/^{"serving":/m);
@@ -170,6 +178,14 @@ export class Pod implements AsyncDisposable {
 
   get #spec(): PodSpec {
     return this.#statefulSet.template!.spec;
+  }
+
+  /** Opens every volume to the group at each start, as a driver that ignores `fsGroupChangePolicy` does. */
+  async #applyFsGroup(): Promise<void> {
+    const { fsGroup } = this.#spec.securityContext ?? {};
+    if (fsGroup === undefined) return;
+    const script = `chgrp -R ${fsGroup} .; chmod -R g+rX .; chmod -R g+w data; find . -type d -exec chmod g+s {} +`;
+    await done(['sh', '-euc', script], { PATH }, this.volume(''));
   }
 
   #lay({ name, configMap, projected, secret, emptyDir, csi }: Volume): void {
@@ -214,7 +230,7 @@ export class Pod implements AsyncDisposable {
     // Kubernetes reads `$$` as `$`, and `$(NAME)` as a variable of `env`.
     const expand = (text: string): string =>
       text.replaceAll(/\$\$|\$\((\w+)\)/g, (all, name) => (all === '$$' ? '$' : (variables[name] ?? all)));
-    const mounts = volumeMounts.map(({ name, mountPath, subPathExpr = '', readOnly }) => {
+    const mounts = volumeMounts.map(({ name, mountPath, subPath = '', subPathExpr = '', readOnly }) => {
       const volume = this.#spec.volumes.find((each) => each.name === name);
       const at = join(this.#root, mountPath);
       if (subPathExpr !== '') put(at, '');
@@ -223,18 +239,20 @@ export class Pod implements AsyncDisposable {
         volume?.csi?.driver === 'csi.spiffe.io'
           ? `\nmount --bind '${this.#node.agent}' '${at}/spire-agent.sock'`
           : '';
-      return `mount --bind ${readOnly === true ? '-o ro' : ''} '${join(this.volume(name), expand(subPathExpr))}' '${at}'${socket}`;
+      return `mount --bind ${readOnly === true ? '-o ro' : ''} '${join(this.volume(name), subPath, expand(subPathExpr))}' '${at}'${socket}`;
     });
     const capabilities = (securityContext.capabilities.add ?? [])
       .map((name) => `,+${name.toLowerCase()}`)
       .join('');
+    const { runAsUser = 0, runAsGroup = 0, fsGroup = runAsGroup } = this.#spec.securityContext ?? {};
+    const user = `--reuid ${runAsUser} --regid ${runAsGroup} --groups ${fsGroup} --pdeathsig keep`;
     const script = `${MOUNT_ROOT}
 mount --bind -o ro '${this.#node.build}' "$root/opt/lastmile"
 ${mounts.join('\n')}
 ${ENTER_ROOT}
 mount -o remount,bind,ro /
 umask 022
-exec setpriv --no-new-privs --inh-caps -all --bounding-set -all${capabilities} "$@"`;
+exec setpriv ${user} --no-new-privs --inh-caps -all --bounding-set -all${capabilities} "$@"`;
     const words = [...command, ...args].map(expand);
     return [
       [...this.network, ...UNSHARE, 'sh', '-euc', script, 'sh', ...words],

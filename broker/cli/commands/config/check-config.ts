@@ -23,6 +23,7 @@ import { MAX_FILE_BYTES } from '../../../server/reload/reloadable-file-set.ts';
 import { parseStatementTrust } from '../../../server/reload/statement-files.ts';
 import { TlsReloader } from '../../../server/reload/tls-reloader.ts';
 import { sealedPinWarnings } from '../../../server/status/sealed-pins.ts';
+import { checkStartup } from './check-startup.ts';
 
 /** @throws ConfigError, TlsError */
 export async function checkConfig(file: string): Promise<{ sha256: string; warnings: readonly string[] }> {
@@ -33,6 +34,7 @@ export async function checkConfig(file: string): Promise<{ sha256: string; warni
     ...config.tokens.flatMap(missingFilesOf),
     ...config.tokens.flatMap(sealedPinWarnings),
     ...dataWarnings(config),
+    ...checkStartup(config),
   ];
   const checked = new Set(tls.files().map(({ place }) => place.key));
   const issues: SourceIssue[] = [];

@@ -26,7 +26,7 @@ export function addConfig(program: Command, context: CliContext): void {
     .command('check')
     .argument('[file]', "configuration file (default: the instance's lastmile.yaml)")
     .description(
-      "Validate a configuration file with the same checks as startup. Covers its content, the owners and modes of the files it refers to, the certificates and the trust bundle. Needs no running broker, but run it on the broker's machine as the broker's user.",
+      "Validate a configuration file with the same checks as startup. Covers its content, the owners and modes of the files it refers to, the certificates, the trust bundle and the user's privileges. Needs no running broker, but run it on the broker's machine as the broker's user, or as root if `isolation.uid` is set.",
     )
     .addOption(instanceOption(context))
     .addOption(jsonOption())

@@ -2,6 +2,7 @@
 
 import type { TokenConfig } from '../../../../hsm-adapters/adapter.ts';
 import { configuredPathProblem } from '../../../common/config/file-checks.ts';
+import type { Owner } from '../../../common/fs/replace-file.ts';
 import { ConfigError, parseConfig } from '../../../server/config/config.ts';
 
 /** The rest of a valid lastmile.yaml. None of these files is read. */
@@ -17,7 +18,10 @@ audit: { directory: audit, origin: example.org/lastmile }
 `;
 
 /** `tokens` is that section of lastmile.yaml. It can be valid and still have findings about its files. */
-export function checkAdvice(tokens: string): {
+export function checkAdvice(
+  tokens: string,
+  user?: Owner,
+): {
   readonly isValid: boolean;
   readonly findings: string[];
   readonly token?: TokenConfig | undefined;
@@ -28,9 +32,10 @@ export function checkAdvice(tokens: string): {
       isolation,
       tokens: parsed,
     } = parseConfig(Buffer.from(SURROUNDINGS + tokens), { file: '/lastmile.yaml' });
+    const settings = { profile: 'production', isolation: { ...isolation, ...(user && { user }) } } as const;
     const problems = places
       .filter(({ yaml }) => yaml[0] === 'tokens')
-      .flatMap((place) => configuredPathProblem(place, { profile: 'production', isolation }) ?? []);
+      .flatMap((place) => configuredPathProblem(place, settings) ?? []);
     return {
       isValid: true,
       token: parsed[0],

@@ -57,7 +57,7 @@ export async function diagnose(options: DoctorOptions): Promise<DoctorReport> {
   const outcome = pin && token && (await examineToken({ target, profile, inventory, token, pin }, options));
   const { examined, verdict, overrides = target.overrides } = outcome ?? {};
   const advice = token && recommendedConfig({ ...target, overrides }, profile, token, inventory, examined);
-  const checked = advice && checkAdvice(advice.yaml);
+  const checked = advice && checkAdvice(advice.yaml, options.user);
   const accepted = checked?.isValid === true && verdict?.result !== 'unusable' ? advice : undefined;
   return {
     module: target.module,

@@ -16,6 +16,7 @@ import { messageOf } from '../../../common/unknown.ts';
 import { readPinStatus } from '../../../keys/tokens/workers/pin-status-file.ts';
 import { loadConfig } from '../../../server/config/config.ts';
 import { owningWorkerIndex, workerUsers } from '../../../server/config/process-users.ts';
+import { becomeServiceUser } from '../../../server/config/service-user.ts';
 import { findSoftHsm2 } from '../../../server/dev/module-path.ts';
 import { StateStore } from '../../../state/sqlite/database.ts';
 import { KnownTokenRows } from '../../../state/tables/token-rows.ts';
@@ -57,6 +58,7 @@ async function targetFromOptions(options: DoctorOptions): Promise<DoctorTarget> 
   const place = { module, profile: likelyProfile({ module, profile }), directory, environment };
   const roles = roleUsers();
   const owner = await owningWorkerIndex(place, DEFAULT_UID_BASE);
+  const worker = owner === undefined ? nextWorker(roles) : roles.worker(owner);
   const target: DoctorTarget = {
     module,
     profile,
@@ -70,7 +72,7 @@ async function targetFromOptions(options: DoctorOptions): Promise<DoctorTarget> 
     directory,
     environment,
     groups: [],
-    user: owner === undefined ? nextWorker(roles) : roles.worker(owner),
+    user: worker && { ...worker, ...options.user },
   };
   return withHostSettings(target, { groups });
 }
@@ -97,6 +99,7 @@ async function targetFromConfig(
   { path, token: name }: NonNullable<DoctorOptions['config']>,
 ): Promise<DoctorTarget> {
   const config = loadConfig(path);
+  becomeServiceUser(config);
   const at = config.tokens.findIndex((token) => token.name === name);
   const token = config.tokens[at];
   if (token === undefined) {

@@ -1,8 +1,10 @@
 /** Generates the script that runs the broker in a container with minimal mounts and capabilities. */
 
 import { dirname, join } from 'node:path';
+import { shellWord } from '../../../common/command-hint.ts';
 import { InitError } from '../../../server/dev/init-error.ts';
 import { type Platform, placePin, requireSafePaths } from './platform.ts';
+import { handOverSteps } from './shared-user.ts';
 import { moduleDirectories, type ProductionSettings } from './templates.ts';
 
 interface ContainerOptions {
@@ -34,7 +36,7 @@ export function containerPlatform(
     // The broker forces its own exit 30 s after its longest hang_limit, which is at most 10 min.
     '--detach --name lastmile --restart unless-stopped --stop-timeout 660',
     '--read-only --tmpfs /tmp --ulimit core=0 --security-opt no-new-privileges',
-    '--cap-drop ALL --cap-add CHOWN --cap-add DAC_OVERRIDE --cap-add KILL --cap-add SETGID --cap-add SETUID',
+    `--cap-drop ALL ${privilegesOf(texts)}`,
     ...mounted.map((path) => `--volume ${path}:${path}:ro`),
     `--volume ${data}:${data}`,
     // Unlike --volume, --mount fails if the key directory is missing, instead of creating an empty one.
@@ -56,9 +58,18 @@ exec "\${ENGINE:-docker}" run \\
     placePin: placePin(directory, texts.token.pin),
     start: [
       `Start the container, from an image that has ${texts.token.module}:`,
-      `install -d -m 0711 ${data}`,
+      ...new Set([`install -d -m 0711 ${data}`, ...handOverSteps(directory, texts)]),
       `sh ${join(directory, 'run-container.sh')}`,
     ],
     guide: 'docs/guides/install-container.md',
   };
+}
+
+function privilegesOf({ user, token: { groups = [] } }: ProductionSettings): string {
+  if (user === undefined) {
+    return '--cap-add CHOWN --cap-add DAC_OVERRIDE --cap-add KILL --cap-add SETGID --cap-add SETUID';
+  }
+  return [`--user ${user.uid}:${user.gid}`, ...groups.map((name) => `--group-add ${shellWord(name)}`)].join(
+    ' ',
+  );
 }

@@ -46,6 +46,9 @@ const memberOf = (pod: string) => ({
 });
 
 test.each([
+  ['--user 0', 'not root or nobody'],
+  ['--user 4294967296', 'with ids up to'],
+  ['--user daemon', 'is not a user id'],
   ['--replicas 3', 'needs --database and --database-password-file'],
   [`${DATABASE} --replicas 33`, 'at most 32'],
   [`${DATABASE} --database db;x`, 'must be a host name'],

@@ -49,7 +49,7 @@ export async function initOverlay(
   if (pinFile !== undefined) {
     overlay.copy('secrets/pins/token-a', requireFile('--pin-file', pinFile));
     // Without the PIN, the user creates the namespace for its Secret.
-    overlay.addResource('namespace.yaml', NAMESPACE);
+    overlay.addResource('namespace.yaml', options.isShared ? NAMESPACE + RESTRICTED : NAMESPACE);
   }
   if (flags.hsmClient !== undefined) addHsmClient(overlay, resolve(context.cwd, flags.hsmClient));
   await trustServiceAccounts(context, overlay, flags);
@@ -235,4 +235,8 @@ apiVersion: v1
 kind: Namespace
 metadata:
   name: ${POD.namespace}
+`;
+
+const RESTRICTED = `  labels:
+    pod-security.kubernetes.io/enforce: restricted
 `;

@@ -9,6 +9,7 @@ import {
   configuredPathProblem,
   findUnsafeAncestor,
   missingFilesOf,
+  ownersOf,
 } from '../../../common/config/file-checks.ts';
 import { HIDDEN } from '../../../common/config/unit-paths.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
@@ -94,12 +95,20 @@ ${nextSteps(context, flags, plan)}`;
 }
 
 /** The settings that a repeated run must agree with. */
-function choicesOf({ administrators, broker, state, listen, tokens: [token] }: LastmileConfig): unknown {
+function choicesOf({
+  administrators,
+  broker,
+  state,
+  listen,
+  isolation,
+  tokens: [token],
+}: LastmileConfig): unknown {
   return [
     administrators[0],
     broker,
     state,
     listen,
+    isolation.user,
     token?.module,
     token?.label,
     token?.serial,
@@ -120,7 +129,9 @@ function requireSafeFiles(config: LastmileConfig): void {
     ...config.places.flatMap(
       (place) => (existsSync(place.path) ? configuredPathProblem(place, config) : undefined) ?? [],
     ),
-    ...[config.file, config.state].flatMap((path) => findUnsafeAncestor(path)?.message ?? []),
+    ...[config.file, config.state].flatMap(
+      (path) => findUnsafeAncestor(path, ownersOf('configuration', config))?.message ?? [],
+    ),
   ];
   if (problems.length > 0) throw new CliError(EXIT.usage, problems.join('; '));
 }

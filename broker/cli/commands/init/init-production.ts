@@ -26,6 +26,7 @@ export interface ProductionFlags extends TokenAdvice, CaFlags, OverlayFlags {
   readonly json?: boolean;
   readonly for?: 'systemd' | 'container' | 'kubernetes';
   readonly image?: string;
+  readonly user?: string;
   readonly hsm: readonly string[];
   readonly metricsPort: number;
   readonly administrator?: string;
@@ -59,6 +60,10 @@ const OPTIONS = [
   new Option(
     '--image <name>',
     'Lastmile image that includes the PKCS#11 module (container and kubernetes only)',
+  ),
+  new Option(
+    '--user <user>',
+    'run every process as this unprivileged user id or account, which gives up isolation by user id; with --for kubernetes, `auto` lets the platform assign the id',
   ),
   new Option('--hsm <ip:port>', 'HSM address that the pod may connect to (kubernetes only; repeatable)')
     .argParser(collect)
@@ -243,7 +248,10 @@ export async function initProduction(
   else rejectUnusedOptions(asGiven, CA_OPTIONS, 'only --own-ca creates a CA');
   const directory = at(given ?? PRODUCTION_INSTANCE);
   const lacksCredentials = needsDefaultPinFile(flags, asGiven);
+  const { sharedUserOf } = await import('./shared-user.ts');
+  const shared = sharedUserOf(flags.user, flags.for);
   const asked: ProductionOptions = {
+    ...shared,
     platform: platformOf(flags, asGiven),
     directory,
     administrator,
@@ -256,7 +264,7 @@ export async function initProduction(
     controlPort: flags.controlPort,
     data: at(flags.data),
     // For an image, `init` often runs in a container that lacks the data volume.
-    isDataLocal: flags.image === undefined && process.geteuid?.() === 0,
+    isDataLocal: flags.image === undefined && [0, shared.user?.uid].includes(process.geteuid?.()),
     module: at(module),
     profile: flags.profile,
     label: flags.label,

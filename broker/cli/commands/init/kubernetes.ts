@@ -3,7 +3,9 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { isIPv6 } from 'node:net';
 import { join } from 'node:path';
+import { WITHOUT_ROOT_PATCH } from '../../site/overlay.ts';
 import { type Platform, requireSafePaths } from './platform.ts';
+import type { SharedUser } from './shared-user.ts';
 import type { ModuleDirectories } from './templates.ts';
 
 /** Names and paths that must match the pod in deploy/kubernetes/base. */
@@ -24,7 +26,7 @@ export const POD = {
 
 export const KUBECTL = `kubectl --namespace ${POD.namespace}`;
 
-interface OverlayOptions {
+interface OverlayOptions extends SharedUser {
   /** The path of deploy/kubernetes/base in this build. */
   readonly base: string;
   readonly image: string;
@@ -37,18 +39,22 @@ interface OverlayOptions {
 
 export function kubernetesPlatform(
   directory: string,
-  { base, image, hsms, directories, hasPin }: OverlayOptions,
+  { base, image, hsms, directories, hasPin, isShared = false, user }: OverlayOptions,
 ): Platform {
   requireSafePaths([directory]);
   const apply = `kubectl apply --kustomize ${directory}`;
   const copied = readdirSync(base).map(
     (name) => [`base/${name}`, readFileSync(join(base, name), 'utf8')] as const,
   );
+  const patches = {
+    ...(isShared && { [WITHOUT_ROOT_PATCH]: withoutRootPatch(user) }),
+    ...(directories.length > 0 && { 'hsm-volumes.yaml': volumesPatch(directories, isShared) }),
+  };
   return {
     files: {
       ...Object.fromEntries(copied),
-      'kustomization.yaml': kustomization(image, directories.length > 0),
-      ...(directories.length === 0 ? {} : { 'hsm-volumes.yaml': volumesPatch(directories) }),
+      'kustomization.yaml': kustomization(image, Object.keys(patches)),
+      ...patches,
       'hsm-egress.yaml': `# Allows egress to the HSMs, in addition to DNS. Add any sinks, witnesses, webhooks, collectors and issuers from lastmile.yaml.
 ${egressPolicy('lastmile-hsm', hsms)}`,
     },
@@ -68,7 +74,8 @@ ${egressPolicy('lastmile-hsm', hsms)}`,
   };
 }
 
-function kustomization(image: string, hasVolumes: boolean): string {
+function kustomization(image: string, patches: readonly string[]): string {
+  const listed = patches.map((name) => `  - ${name}\n`).join('');
   const [, name, tag, digest] = /^(.+?)(?::([\w.-]+))?(?:@(.+))?$/.exec(image) ?? [];
   const version =
     digest === undefined ? `newTag: ${JSON.stringify(tag ?? 'latest')}` : `digest: ${JSON.stringify(digest)}`;
@@ -80,7 +87,7 @@ bases:
   - base
 resources:
   - hsm-egress.yaml
-${hasVolumes ? 'patchesStrategicMerge:\n  - hsm-volumes.yaml\n' : ''}images:
+${listed === '' ? '' : `patchesStrategicMerge:\n${listed}`}images:
   - name: lastmile
     newName: ${JSON.stringify(name)}
     ${version}
@@ -93,14 +100,66 @@ generatorOptions:
 `;
 }
 
+/** Without `user`, the patch removes the base's ids, and the platform must assign `runAsUser` and `fsGroup`. */
+function withoutRootPatch(user: SharedUser['user']): string {
+  return `# Runs every process as one unprivileged user, as the restricted Pod Security Standard requires.
+# See docs/guides/run-without-root.md.
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: ${POD.statefulSet}
+spec:
+  template:
+    spec:
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: ${user?.uid ?? null}
+        runAsGroup: ${user?.gid ?? null}
+${user === undefined ? '' : `        fsGroup: ${user.gid}\n`}        fsGroupChangePolicy: OnRootMismatch
+      initContainers:
+        - name: prepare
+          command:
+            - sh
+            - -euc
+            - |
+              cd /var/lib/lastmile
+              if [ -e state ]; then
+                echo 'this volume holds the data of a broker that ran as root: see docs/guides/run-without-root.md' >&2
+                exit 1
+              fi
+              # Only root can close the volume's own directory to others, so the broker mounts a subdirectory.
+              mkdir -p broker
+              # The kubelet may have opened every file to fsGroup. Undo that, the top last, so that an interrupted run
+              # is repeated.
+              if [ -g broker ]; then
+                find broker -mindepth 1 -maxdepth 1 ! -type l -exec chmod -R go=,g-s {} +
+              fi
+              chmod go=,g-s broker
+              for token in $TOKENS; do
+                rm -rf "/run/hsm/$token"
+                mkdir -m 0700 "/run/hsm/$token"
+                cp -RL /run/hsm-client/..data/. "/run/hsm/$token"
+              done
+          securityContext:
+            capabilities: { add: [] }
+      containers:
+        - name: lastmile
+          securityContext:
+            capabilities: { add: [] }
+          volumeMounts:
+            - { name: data, mountPath: /var/lib/lastmile, subPath: broker }
+`;
+}
+
 /** Keys go on the data volume, which outlives the pod. The worker of the first token has the user id 64010. */
-function volumesPatch(directories: ModuleDirectories): string {
+function volumesPatch(directories: ModuleDirectories, isShared: boolean): string {
   const mounts = directories.map(({ path, holdsKeys }, at) => {
     const [name, root] = holdsKeys ? ['data', '/var/lib/lastmile'] : ['tmp', '/tmp'];
     return { name, root, path, subPath: `hsm-${at}` };
   });
+  const makePrivate = isShared ? 'chmod -R go=' : 'chown 64010:64010';
   const commands = mounts.map(
-    ({ root, subPath }) => `mkdir -p -m 0700 ${root}/${subPath}; chown 64010:64010 ${root}/${subPath}`,
+    ({ root, subPath }) => `mkdir -p -m 0700 ${root}/${subPath}; ${makePrivate} ${root}/${subPath}`,
   );
   return `# Mounts the directories that the PKCS#11 module writes to. Those on the volume \`data\` hold keys: back them up.
 apiVersion: apps/v1
@@ -117,7 +176,7 @@ spec:
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
-            capabilities: { drop: [ALL], add: [CHOWN, DAC_OVERRIDE] }
+            capabilities: { drop: [ALL]${isShared ? '' : ', add: [CHOWN, DAC_OVERRIDE]'} }
           volumeMounts:
             - { name: data, mountPath: /var/lib/lastmile }
             - { name: tmp, mountPath: /tmp }

@@ -17,9 +17,14 @@ import {
 } from '../../../common/config/module-paths.ts';
 import { readBytesSync } from '../../../common/text/read-file.ts';
 import { hasGroup } from '../../shared/host-groups.ts';
+import type { SharedUser } from './shared-user.ts';
 import type { ProductionSettings } from './templates.ts';
 
-type Token = Pick<ProductionSettings['token'], 'module' | 'profile' | 'directory' | 'environment' | 'groups'>;
+type Token = Pick<
+  ProductionSettings['token'],
+  'module' | 'profile' | 'directory' | 'environment' | 'groups'
+> &
+  SharedUser;
 
 interface ModuleAccess {
   /** The paths that the module's variables and configuration files name. */
@@ -64,10 +69,10 @@ export function unwritableTokenWarning(token: Token): string | undefined {
   return `the token's worker cannot create keys in ${closed.join(', ')}: for the directory of this token, run \`chown -R ${worker.uid} ${closed.length === 1 ? closed.map(shellWord).join('') : 'DIRECTORY'}\``;
 }
 
-function workerOf({ groups = [] }: Token): ChildUser {
+function workerOf({ groups = [], user }: Token): ChildUser {
   const worker = roleUsers({ isRoot: true }).worker(0, groups.filter(hasGroup));
   if (worker === undefined) throw new Error('a root broker has a user for each token worker');
-  return worker;
+  return { ...worker, ...user };
 }
 
 function linksLibusb(module: string): boolean {

@@ -24,6 +24,7 @@ import { kubernetesPlatform, POD } from './kubernetes.ts';
 import { pinData } from './pin-data.ts';
 import type { Platform } from './platform.ts';
 import { type LogKey, manualPlatform, nextSteps, productionFiles } from './production-files.ts';
+import type { SharedUser } from './shared-user.ts';
 import { systemdPlatform } from './systemd.ts';
 import { moduleDirectories, type ProductionSettings, productionYaml } from './templates.ts';
 
@@ -39,7 +40,7 @@ export interface TokenAdvice {
 }
 
 /** Paths are absolute. Undefined paths default to files beside lastmile.yaml. */
-export interface ProductionOptions extends TokenAdvice {
+export interface ProductionOptions extends TokenAdvice, SharedUser {
   readonly platform:
     | { readonly name: 'systemd'; readonly metricsPort: number }
     | { readonly name: 'container'; readonly metricsPort: number; readonly image: string }
@@ -138,6 +139,8 @@ export function planProduction(
   const hostGroups = (host?.groups ?? []).filter((group) => isImage || hasGroup(group));
   const { texts, platform } = adaptToPlatform(options, {
     ...more,
+    isShared: options.isShared,
+    user: options.user,
     administrator,
     trustDomain,
     brokerId,
@@ -221,6 +224,8 @@ function adaptToPlatform(
     case 'kubernetes': {
       const texts = {
         ...plain,
+        // Only the pod's security context names the user, so that an admission controller can change it.
+        user: undefined,
         ...(plain.isCertificateInSecret ? POD.identityFiles : { workloadApi: POD.workloadApi }),
         // `kubectl port-forward` connects to the pod's loopback interface.
         listen: { ...CONTAINER_ADDRESSES, control: plain.control },
@@ -235,6 +240,8 @@ function adaptToPlatform(
         image: wanted.image,
         hsms: wanted.hsms.map(addressOf),
         directories: moduleDirectories(texts),
+        isShared: plain.isShared,
+        user: plain.user,
         hasPin: plain.token.pin !== undefined,
       };
       return { texts, platform: kubernetesPlatform(directory, overlay) };

@@ -1,12 +1,13 @@
 /** Builds the files of `lastmile init --production` and lists the remaining setup steps. */
 
 import { join, resolve } from 'node:path';
-import { lastmileLine } from '../../../common/command-hint.ts';
+import { lastmileLine, shellWord } from '../../../common/command-hint.ts';
 import { withinInstance } from '../../../server/dev/client-files.ts';
 import type { ClientProfile } from '../../../server/dev/client-profiles.ts';
 import { InitError } from '../../../server/dev/init-error.ts';
 import type { Files } from '../../shared/write-files.ts';
 import { type Platform, placePin } from './platform.ts';
+import { handOverSteps } from './shared-user.ts';
 import { systemdPlatform } from './systemd.ts';
 import { moduleDirectories, type ProductionSettings, productionPolicyYaml } from './templates.ts';
 
@@ -42,10 +43,7 @@ export function manualPlatform(directory: string, texts: ProductionSettings): Pl
   const manual: Platform = {
     files: {},
     placePin: placePin(directory, pin),
-    start: [
-      'Start the broker as root, and continue in a second terminal:',
-      lastmileLine`serve --config ${join(directory, 'lastmile.yaml')}`,
-    ],
+    start: manualStart(directory, texts),
     guide: 'docs/guides/harden.md',
   };
   try {
@@ -55,6 +53,19 @@ export function manualPlatform(directory: string, texts: ProductionSettings): Pl
     if (!(error instanceof InitError)) throw error;
     return { ...manual, alternative: [`There is no systemd drop-in, because ${error.message}.`] };
   }
+}
+
+function manualStart(directory: string, texts: ProductionSettings): Platform['start'] {
+  const { user, token } = texts;
+  const serve = lastmileLine`serve --config ${join(directory, 'lastmile.yaml')}`;
+  if (user === undefined) return ['Start the broker as root, and continue in a second terminal:', serve];
+  const groups = shellWord([user.gid, ...(token.groups ?? [])].join(','));
+  const asUser = `setpriv --reuid ${user.uid} --regid ${user.gid} --groups ${groups} --no-new-privs`;
+  return [
+    `Start the broker as user id ${user.uid}, and continue in a second terminal:`,
+    ...handOverSteps(directory, texts),
+    user.uid === process.geteuid?.() ? serve : `${asUser} ${serve}`,
+  ];
 }
 
 export function administratorFiles(directory: string): {

@@ -9,6 +9,7 @@ import { HIDDEN, unitWord } from '../../../common/config/unit-paths.ts';
 import { InitError } from '../../../server/dev/init-error.ts';
 import { moduleAccess } from './module-access.ts';
 import { type Platform, placePin, requireSafePaths } from './platform.ts';
+import { accountOf, handOverSteps } from './shared-user.ts';
 import { moduleDirectories, type ProductionSettings } from './templates.ts';
 
 /** The value of `--device` that stands for every USB device, because their paths change when they reconnect. */
@@ -66,10 +67,26 @@ function reveal(setting: 'BindPaths' | 'BindReadOnlyPaths', paths: readonly stri
   return paths.length === 0 ? [] : ['ProtectHome=tmpfs', `${setting}=${paths.join(' ')}`];
 }
 
+/** Returns the settings that run a unit as the broker's unprivileged user, if it has one. */
+function userSettings({ user, token: { groups = [] } }: ProductionSettings): readonly string[] {
+  if (user === undefined) return [];
+  return [
+    `User=${user.uid}`,
+    ...groups.map((name) => `SupplementaryGroups=${unitWord(name)}`),
+    'CapabilityBoundingSet=',
+  ];
+}
+
+/** systemd starts no service under a user id that has no account. */
+function accountSteps({ user }: ProductionSettings): readonly string[] {
+  if (user === undefined || accountOf(String(user.uid)) !== undefined) return [];
+  return [`systemd-sysusers --inline 'u lastmile-${user.uid} ${user.uid}'`];
+}
+
 /** Returns the settings that widen the sandbox by what the token's module and the listeners need. */
 function sandboxSettings(texts: ProductionSettings): readonly string[] {
-  const { data, token, listen } = texts;
-  const access = moduleAccess(token);
+  const { data, token, listen, user } = texts;
+  const access = moduleAccess({ ...token, user });
   // Without its key directory the unit must not start. The prefix `-` makes the others optional.
   const known = moduleDirectories(texts).map(({ path, holdsKeys }) => `${holdsKeys ? '' : '-'}${path}`);
   const found = access.writable.filter((path) => !`${path}/`.startsWith(`${data}/`));
@@ -95,7 +112,10 @@ function sandboxSettings(texts: ProductionSettings): readonly string[] {
       'RestrictAddressFamilies=AF_NETLINK',
     );
   }
-  if (Object.values(listen).some(isPrivileged)) settings.push('CapabilityBoundingSet=CAP_NET_BIND_SERVICE');
+  if (Object.values(listen).some(isPrivileged)) {
+    settings.push('CapabilityBoundingSet=CAP_NET_BIND_SERVICE');
+    if (user !== undefined) settings.push('AmbientCapabilities=CAP_NET_BIND_SERVICE');
+  }
   const sessions = Number(token.advised?.['sessions'] ?? 0);
   if (sessions > SESSIONS) settings.push(`TasksMax=${TASKS + 2 * sessions}`);
   return settings;
@@ -170,6 +190,9 @@ export function systemdPlatform(
       '[Service]',
       ...programSettings('lastmile.service', installation),
       `Environment=LASTMILE_INSTANCE=${directory}`,
+      ...userSettings(texts),
+      // The shared user also owns the administrator's key.
+      ...(texts.isShared ? [`InaccessiblePaths=-${directory}/client`] : []),
       ...sandboxSettings(texts),
       '# An empty assignment clears the credentials that the unit lists.',
       'LoadCredentialEncrypted=',
@@ -178,13 +201,13 @@ export function systemdPlatform(
   };
   const install = (file: string, unit: string): string =>
     `install -D -m 0644 ${join(directory, file)} /etc/systemd/system/${unit}.d/instance.conf`;
-  const steps: string[] = [];
-  if (data !== DATA) steps.push(`install -d -m 0711 ${data}`);
+  const steps = [...accountSteps(texts), ...handOverSteps(directory, texts)];
+  if (data !== DATA && !texts.isShared) steps.push(`install -d -m 0711 ${data}`);
   if (!installation.hasUnits) {
     steps.push(`install -m 0644 ${UNITS.map((unit) => unitPath(unit)).join(' ')} /etc/systemd/system/`);
   }
   steps.push(install('systemd/instance.conf', 'lastmile.service'));
-  const backup = backupSettings(directory, texts, source, installation);
+  const backup = [...backupSettings(directory, texts, source, installation), ...userSettings(texts)];
   if (backup.length > 0) {
     files['systemd/backup.conf'] = dropIn('lastmile-backup.service', ['[Service]', ...backup]);
     steps.push(install('systemd/backup.conf', 'lastmile-backup.service'));

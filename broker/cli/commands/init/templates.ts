@@ -2,8 +2,9 @@
 
 import type { Profile } from '../../../../hsm-adapters/profiles/profile.ts';
 import { findProfile } from '../../../../hsm-adapters/profiles/profiles.ts';
+import type { SharedUser } from './shared-user.ts';
 
-export interface ProductionSettings {
+export interface ProductionSettings extends SharedUser {
   readonly administrator: string;
   readonly trustDomain: string;
   readonly brokerId: string;
@@ -56,7 +57,7 @@ version: 1
 
 # The production profile rejects development material, and files that users other than root can modify.
 profile: production
-
+${isolationYaml(texts)}
 # Clients need an X.509-SVID that belongs to this trust domain and chains to its trust bundle.
 trust_domain: ${quoted(texts.trustDomain)}
 ${identityYaml(texts)}
@@ -94,6 +95,15 @@ ${Object.entries(token.match)
   .join(
     '',
   )}${pinYaml(token)}${token.directory === undefined ? '' : `    directory: ${quoted(token.directory)}\n`}${environment.length === 0 ? '' : `    environment:\n${environment.map(([name, value]) => `      ${name}: ${quoted(value)}\n`).join('')}`}${groupsYaml(token)}${advised.join('')}`;
+}
+
+function isolationYaml({ isShared, user }: SharedUser): string {
+  if (isShared !== true) return '';
+  return `
+# All processes run as one unprivileged user, who may own the files too. See docs/guides/run-without-root.md.
+isolation:
+  mode: shared
+${user === undefined ? '' : `  uid: ${user.uid}\n  gid: ${user.gid}\n`}`;
 }
 
 function pinYaml({ pin }: ProductionSettings['token']): string {

@@ -1,10 +1,10 @@
 /** Implements `lastmile pin seal`, which writes a sealed PIN and an age-encrypted share for each custodian. */
 
-import { mkdir, readdir } from 'node:fs/promises';
+import { readdir } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { armor, Encrypter } from 'age-encryption';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
-import { createFile } from '../../../common/fs/replace-file.ts';
+import { createFile, createPrivateDirectory } from '../../../common/fs/replace-file.ts';
 import { UnfinishedFiles } from '../../../common/fs/unfinished-files.ts';
 import { CUSTODIAN_ID, MAX_CUSTODIANS } from '../../../keys/tokens/sealed-file.ts';
 import { readInput } from '../../input/files.ts';
@@ -46,7 +46,7 @@ export async function seal(context: CliContext, flags: SealFlags) {
   const { sealed, shares } = await splitPin(pin, threshold, ids);
   const directory = resolve(context.cwd, flags.out);
   const occupied = usage(`${flags.out} is not empty: name a new directory, so that no share is overwritten`);
-  await mkdir(directory, { recursive: true, mode: 0o700 });
+  await createPrivateDirectory(directory);
   if ((await readdir(directory)).length > 0) throw occupied;
   // An incomplete set of shares is useless, and would block the next run.
   using unfinished = new UnfinishedFiles();

@@ -16,6 +16,7 @@ import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { isFileMissing, replaceFile } from '../../../common/fs/replace-file.ts';
 import { readSealedFile, type SealedFile, sealedFileError } from '../../../keys/tokens/sealed-file.ts';
 import { parseConfig } from '../../../server/config/config.ts';
+import { becomeServiceUser } from '../../../server/config/service-user.ts';
 import { readFileBytes, readTextInput } from '../../input/files.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { requirePinFormat } from './pin-format.ts';
@@ -63,6 +64,7 @@ export async function abandonUnseal(context: CliContext, configPath: string, nam
 export async function unseal(context: CliContext, configPath: string, name: string) {
   const { config, token, sources } = await readToken(context, configPath, name);
   const share = await readShare(context);
+  becomeServiceUser(config);
   const { pin, sealed, id } = await findSource(sources, share);
   await prepareDirectory(context, dirname(pin.path));
   for (const place of config.places.filter(({ path }) => [configPath, pin.path, pin.sealed].includes(path))) {

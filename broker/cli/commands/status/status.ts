@@ -49,6 +49,7 @@ function statusText(status: GetStatusResponse__Output): string {
       ['not serving', status.notServing],
       ['version', status.version],
       ['node', nodeText(status.node)],
+      ['isolation', isolationText(status.processes)],
       ['policy', status.policyHash],
       ['policy loaded', status.policyLoadedAt],
       // One policy error per line.
@@ -102,6 +103,15 @@ function statusText(status: GetStatusResponse__Output): string {
     freezeTable(status.freezes),
   ];
   return sections.filter((section) => section !== '').join('\n');
+}
+
+function isolationText(processes: GetStatusResponse__Output['processes']): string {
+  const broker = processes.find(({ role }) => role === 'broker');
+  if (broker === undefined) return '';
+  if (broker.uid === 0 && processes.some(({ uid }) => uid !== 0)) {
+    return 'a user for each child process; the broker process runs as root';
+  }
+  return `all processes are user id ${broker.uid}; native code in any of them can reach the PINs, the state and the audit log`;
 }
 
 function nodeText(node: GetStatusResponse__Output['node']): string {

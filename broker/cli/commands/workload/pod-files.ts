@@ -3,12 +3,14 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { formatYaml } from '../../../../policy/source/edit.ts';
+import { parseYamlSource } from '../../../../policy/source/source.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { pemCertificates } from '../../../common/text/pem.ts';
+import { readTextSync } from '../../../common/text/read-file.ts';
 import { readPemSourceSync, shownPath } from '../../../common/text/secret-path.ts';
 import { json } from '../../shared/output.ts';
 import { type Files, missingFiles } from '../../shared/write-files.ts';
-import { applyPodFilesCommand, type Overlay } from '../../site/overlay.ts';
+import { applyPodFilesCommand, type Overlay, WITHOUT_ROOT_PATCH } from '../../site/overlay.ts';
 
 interface PodClient {
   readonly name: string;
@@ -76,8 +78,24 @@ export function podFiles(overlay: Overlay, client: PodClient): Files {
   ];
 }
 
+/** Where the broker may not be root, neither may the example. Returns the broker's pod security context in that case. */
+function unprivilegedContext(directory: string): object | undefined {
+  const file = join(directory, WITHOUT_ROOT_PATCH);
+  if (!existsSync(file)) return undefined;
+  const parsed = parseYamlSource(readTextSync(file));
+  if (!parsed.ok) throw new CliError(EXIT.usage, `${file} is not valid YAML: ${parsed.issues[0]?.message}`);
+  const patch = parsed.source.value as {
+    spec?: { template?: { spec?: { securityContext?: object } } };
+  } | null;
+  const fields = Object.entries(patch?.spec?.template?.spec?.securityContext ?? {});
+  return {
+    ...Object.fromEntries(fields.filter(([, value]) => value !== null)),
+    seccompProfile: { type: 'RuntimeDefault' },
+  };
+}
+
 function examplePod(
-  { image }: Overlay,
+  { image, directory }: Overlay,
   { name, audience }: PodClient,
   namespace: string,
   account: string,
@@ -90,6 +108,7 @@ function examplePod(
     { serviceAccountToken: { path: 'token', audience, expirationSeconds: 600 } },
     { configMap: { name: `lastmile-${name}`, items } },
   ];
+  const securityContext = unprivilegedContext(directory);
   const container = {
     name: 'app',
     image,
@@ -98,6 +117,9 @@ function examplePod(
       { name: 'LASTMILE_INSTANCE', value: INSTANCE },
       { name: 'LASTMILE_AS', value: name },
     ],
+    ...(securityContext && {
+      securityContext: { allowPrivilegeEscalation: false, capabilities: { drop: ['ALL'] } },
+    }),
     volumeMounts: [
       { name: 'lastmile', mountPath: INSTANCE, readOnly: true },
       { name: 'lastmile-key', mountPath: KEY_DIRECTORY },
@@ -111,6 +133,11 @@ function examplePod(
     apiVersion: 'v1',
     kind: 'Pod',
     metadata: { name, namespace },
-    spec: { serviceAccountName: account, containers: [container], volumes },
+    spec: {
+      serviceAccountName: account,
+      ...(securityContext && { securityContext }),
+      containers: [container],
+      volumes,
+    },
   };
 }

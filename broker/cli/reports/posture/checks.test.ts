@@ -27,7 +27,7 @@ function reportAfter(change, baseline?) {
   const broker = {
     origin,
     tokens: ['1', '2'].map((name) => ({ name, knownSerial: name, software: false, pinInCustody: true })),
-    access: { policy: file(policy), settings: { profile: '"production"' } },
+    access: { policy: file(policy), settings: { profile: '"production"', 'isolation.mode': '"users"' } },
     checkpoint: `${origin}\n1\nhash\n\n— ${origin} one\n— witness.example two\n`,
     reconciled: { findings: [], tokens: [{ name: 'a', source: 'counter', until: daysFromNow(0) }] },
     detector: { state: 'running', problems: [], findings: [{ id: 'canary-1', firstAt: daysFromNow(-6) }] },
@@ -63,6 +63,8 @@ const WEAKENINGS = {
   'software-token': ({ broker }) => Object.assign(broker.tokens[0], { software: true }),
   'extra-usages': ({ version }) => version.extraUsages.push('unwrap'),
   'pin-custody': ({ broker }) => delete broker.tokens[0].pinInCustody,
+  'process-isolation': ({ broker }) =>
+    Object.assign(broker.access.settings, { 'isolation.mode': '"shared"' }),
   witness: ({ broker }) =>
     Object.assign(broker, { checkpoint: broker.checkpoint.replace('witness.example', origin) }),
   'usage-counts': ({ broker }) => Object.assign(broker.reconciled.tokens[0], { source: '' }),
@@ -75,7 +77,7 @@ it.each(Object.keys(CHECKS).filter((check) => check !== 'unused-rule'))(
   'violating the posture check %s fails only that check, and is not a new failure once it is in the baseline report',
   (check) => {
     const weak = reportAfter(WEAKENINGS[check], reportAfter(unchanged));
-    const isOwn = (row) => row.check !== 'policy-drift';
+    const isOwn = (row) => !row.check.endsWith('-drift');
     expect(notPassed(weak).filter(isOwn)).toMatchObject([{ check, result: 'fail' }]);
     expect(new Set(weak.changes.newFailures)).toEqual(new Set(notPassed(weak)));
     expect(weak.remedies.failures.at(-1)).toMatch(new RegExp(`^${check}: `));

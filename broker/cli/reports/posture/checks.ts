@@ -16,8 +16,8 @@ export interface PostureRow {
   readonly detail: string;
 }
 
-/** The failure's description, false for a pass, or why the facts do not say. Undefined if a fact was not read. */
-type Verdict = string | false | { readonly unknown: string } | undefined;
+/** The failure's description, false or a caveat for a pass, or why the facts do not say. Undefined if a fact was not read. */
+type Verdict = string | false | { readonly caveat: string } | { readonly unknown: string } | undefined;
 type Check = (facts: PostureFacts) => readonly (readonly [subject: string, verdict: Verdict])[] | undefined;
 type Versions = NonNullable<PostureFacts['versions']>;
 type Broker = PostureFacts['brokers'][number];
@@ -97,6 +97,22 @@ function openFindings(
   if (reconciled.findings.length <= bypasses.length) return due;
   const unknown = `the log no longer says when an open reconciliation finding was raised: investigate it, and close it with ${commandName('audit acknowledge')}`;
   return [...due, [origin, { unknown }]];
+}
+
+/** Gives no row if the mode is not reported, or is the development profile's `auto`. */
+function processIsolation({ origin, access }: Broker): ReturnType<Check> {
+  if (access === undefined) return undefined;
+  const mode = access.settings?.['isolation.mode']?.replace(DEFAULT_MARK, '');
+  if (mode === '"users"') {
+    return [[origin, { caveat: 'each child process has its own user, but the broker process runs as root' }]];
+  }
+  if (mode !== '"shared"') return [];
+  return [
+    [
+      origin,
+      'its processes share one user, so native code in any of them can read the PINs and change the state and the audit log',
+    ],
+  ];
 }
 
 /** Baselines store these names, so never rename one. */
@@ -200,6 +216,7 @@ export const CHECKS: Readonly<Record<string, Check>> = {
       !pinInCustody && 'its PIN is not sealed, so the host logs in without custodians',
     ]),
   ),
+  'process-isolation': eachBroker(processIsolation),
   witness: eachBroker(({ origin, checkpoint }) => {
     const isCosigned = checkpoint
       ?.split('\n')
@@ -231,6 +248,7 @@ export function runChecks(facts: PostureFacts): PostureRow[] {
     (run(facts) ?? [['all', UNREAD]]).map(([subject, verdict = UNREAD]): PostureRow => {
       if (verdict === false) return { check, subject, result: 'pass', detail: '' };
       if (typeof verdict === 'string') return { check, subject, result: 'fail', detail: verdict };
+      if ('caveat' in verdict) return { check, subject, result: 'pass', detail: verdict.caveat };
       return { check, subject, result: 'unknown', detail: verdict.unknown };
     }),
   );

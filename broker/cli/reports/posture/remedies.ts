@@ -21,6 +21,8 @@ const REMEDIES: Readonly<Record<string, Remedy>> = {
   'software-token': 'rotate the key onto hardware tokens',
   'extra-usages': 'rotate the key, and retire its imported version',
   'pin-custody': "seal the token's PIN, as in docs/guides/pin-custody.md",
+  'process-isolation':
+    'start the broker as root with `isolation.mode: users`; if the platform forbids root, accept this row in a baseline',
   witness: `set \`audit.witnesses\`, or repair the witness that ${lastmile`status`} names`,
   'usage-counts': 'give the token a usage count, as in docs/guides/reconcile.md',
   detection: `set \`anomaly_detection.enabled\`, or repair the stall that ${lastmile`status`} names`,
