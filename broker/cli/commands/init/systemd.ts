@@ -192,7 +192,7 @@ export function systemdPlatform(
       `Environment=LASTMILE_INSTANCE=${directory}`,
       ...userSettings(texts),
       // The shared user also owns the administrator's key.
-      ...(texts.isShared ? [`InaccessiblePaths=-${directory}/client`] : []),
+      ...(texts.isShared ? [`TemporaryFileSystem=${directory}/client:ro`] : []),
       ...sandboxSettings(texts),
       '# An empty assignment clears the credentials that the unit lists.',
       'LoadCredentialEncrypted=',
