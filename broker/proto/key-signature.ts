@@ -70,6 +70,11 @@ export function attestSigningInput(request: {
   );
 }
 
+/** Builds the bytes that both keys of a renewal sign, from DER. See RenewCertificateRequest in attestation.proto. */
+export function renewalSigningInput(certificate: Uint8Array, newPublicKey: Uint8Array): Buffer {
+  return Buffer.from(`lastmile-renew-v1\n${hash('sha256', certificate)}\n${hash('sha256', newPublicKey)}`);
+}
+
 /** Returns the base64url SHA-256 JWK thumbprint (RFC 7638) of a public or private key, as used in `jkt`. */
 export function keyThumbprint(key: KeyObject): string {
   const { crv, e, kty, n, x, y } = key.export({ format: 'jwk' });

@@ -45,7 +45,7 @@ const KEY_USE = [
   'WithdrawOwnApproval',
   'ClaimKey',
 ] as const;
-const ATTESTATION = ['GetChallenge', 'Attest', 'GetIdentity'] as const;
+const ATTESTATION = ['GetChallenge', 'Attest', 'GetIdentity', 'RenewCertificate'] as const;
 
 interface ControlTraits {
   /**

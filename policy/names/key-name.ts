@@ -7,6 +7,9 @@ export const MAX_KEY_NAME_LENGTH = 128;
 /** The broker's own keys, such as the audit log key. Rules cannot name them and workloads cannot use them. */
 export const RESERVED_KEY_PREFIX = 'lastmile/';
 
+/** The reserved key that signs renewed workload certificates. */
+export const RENEWAL_CA_KEY = 'lastmile/renewal-ca';
+
 const KEY_NAME = /^(?!\.\.?(?:\/|$))[A-Za-z0-9._-]+(?:\/(?!\.\.?(?:\/|$))[A-Za-z0-9._-]+)*$/;
 
 export function isKeyName(name: string): boolean {

@@ -12,6 +12,8 @@ import type { GetIdentityRequest as _lastmile_v1_GetIdentityRequest, GetIdentity
 import type { GetIdentityResponse as _lastmile_v1_GetIdentityResponse, GetIdentityResponse__Output as _lastmile_v1_GetIdentityResponse__Output } from './lastmile/v1/GetIdentityResponse.ts';
 import type { Identity as _lastmile_v1_Identity, Identity__Output as _lastmile_v1_Identity__Output } from './lastmile/v1/Identity.ts';
 import type { OwnRule as _lastmile_v1_OwnRule, OwnRule__Output as _lastmile_v1_OwnRule__Output } from './lastmile/v1/OwnRule.ts';
+import type { RenewCertificateRequest as _lastmile_v1_RenewCertificateRequest, RenewCertificateRequest__Output as _lastmile_v1_RenewCertificateRequest__Output } from './lastmile/v1/RenewCertificateRequest.ts';
+import type { RenewCertificateResponse as _lastmile_v1_RenewCertificateResponse, RenewCertificateResponse__Output as _lastmile_v1_RenewCertificateResponse__Output } from './lastmile/v1/RenewCertificateResponse.ts';
 
 type SubtypeConstructor<Constructor extends new (...args: any) => any, Subtype> = {
   new(...args: ConstructorParameters<Constructor>): Subtype;
@@ -31,6 +33,8 @@ export interface ProtoGrpcType {
       GetIdentityResponse: MessageTypeDefinition<_lastmile_v1_GetIdentityResponse, _lastmile_v1_GetIdentityResponse__Output>
       Identity: MessageTypeDefinition<_lastmile_v1_Identity, _lastmile_v1_Identity__Output>
       OwnRule: MessageTypeDefinition<_lastmile_v1_OwnRule, _lastmile_v1_OwnRule__Output>
+      RenewCertificateRequest: MessageTypeDefinition<_lastmile_v1_RenewCertificateRequest, _lastmile_v1_RenewCertificateRequest__Output>
+      RenewCertificateResponse: MessageTypeDefinition<_lastmile_v1_RenewCertificateResponse, _lastmile_v1_RenewCertificateResponse__Output>
     }
   }
 }
