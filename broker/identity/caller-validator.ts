@@ -14,6 +14,7 @@ import { type IdentityFreezes, isEvidenceFrozen, isOriginFrozen } from './origin
 export interface CallerValidatorOptions {
   readonly freezes: IdentityFreezes;
   readonly certificateStatus?: { problemOf(certificate: OwnCertificate): string | undefined };
+  readonly renewalLines?: { check(caller: Caller): Failure | undefined };
   /** The broker's wall clock, in milliseconds. */
   readonly clock: { now(): number; identityNow?(): number; staysExpired?(expiresAt: number): boolean };
   readonly audit: {
@@ -47,8 +48,9 @@ export class CallerValidator {
     this.#options = options;
   }
 
-  /** Returns the failure if the caller is no longer valid, otherwise undefined. Writes no audit entry. */
-  rejectionReason({ identity, isDistrusted, over }: Caller): Failure | undefined {
+  /** Returns the failure if the caller is no longer valid, otherwise undefined. Audits no denial. */
+  rejectionReason(caller: Caller): Failure | undefined {
+    const { identity, isDistrusted, over } = caller;
     const { freezes } = this.#options;
     const { credential } = identity;
     if (this.#hasExpired(credential)) {
@@ -78,7 +80,7 @@ export class CallerValidator {
     ) {
       return new Failure('CREDENTIAL_FROZEN', 'this identity is frozen: ask your security team');
     }
-    return checkCutOffs(freezes, identity);
+    return checkCutOffs(freezes, identity) ?? this.#options.renewalLines?.check(caller);
   }
 
   #checkCertificates({ certificates, origin }: Lineage): Failure | undefined {

@@ -20,6 +20,8 @@ export interface Caller extends Connection {
   readonly over?: Connection;
   /** Set if the broker verified the workload's signature over this request. */
   readonly isProven?: true;
+  /** Set for a renewal, which may be retried with a superseded certificate. */
+  readonly isRenewing?: true;
   /** Encrypts a plaintext result as a JWE. Set if the request's proof asks for an encrypted response. */
   readonly seal?: (plaintext: Uint8Array) => Promise<string>;
 }

@@ -23,7 +23,7 @@ export function checkCutOffs(freezes: CutOffs, identity: WorkloadIdentity): Fail
   const ofSubject = subjectCutOff(freezes, credential);
   if (ofSubject !== undefined) return refusal("your subject's token", ofSubject);
   for (const requester of credential.lineage?.origin ?? []) {
-    const ofOrigin = requesterCutOff(freezes, requester, issueTime(credential));
+    const ofOrigin = requesterCutOff(freezes, requester, requester.line?.issuedAt ?? issueTime(credential));
     if (ofOrigin !== undefined) return refusal('your certificate, or the token that requested it,', ofOrigin);
   }
   return undefined;

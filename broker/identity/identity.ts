@@ -46,6 +46,16 @@ export interface OwnCertificate {
   readonly serial: string;
 }
 
+/** What a line of renewals depends on. */
+export interface RenewalLine {
+  /** Hex SHA-256 of the bootstrap root's SubjectPublicKeyInfo. */
+  readonly root: string;
+  /** The start of the first certificate, in milliseconds since the epoch. */
+  readonly issuedAt: number;
+  /** The versions of the renewal CA that have signed a part of it. */
+  readonly versions: readonly number[];
+}
+
 /** The caller that requested a certificate, as recorded in the origin extension. */
 export interface Requester {
   readonly id: string;
@@ -56,6 +66,8 @@ export interface Requester {
   readonly digests: readonly string[];
   readonly evidence: readonly AppraisedEvidence[];
   readonly certificates: readonly OwnCertificate[];
+  /** Set on the first requester, if its bootstrap certificate began a line of renewals. */
+  readonly line?: RenewalLine | undefined;
 }
 
 /** With these limits, an origin fits into a certificate and into an audit entry's `attested`. */
@@ -88,6 +100,7 @@ interface X509SvidCredential {
   /** Hex SHA-256 of each CA's SubjectPublicKeyInfo, issuer first. A stolen CA key outlives its certificate. */
   readonly authorityKeys?: readonly string[];
   readonly isFromPeopleCa?: true;
+  readonly isFromRenewalCa?: true;
   readonly lineage?: Lineage | undefined;
 }
 

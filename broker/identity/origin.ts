@@ -3,7 +3,7 @@
 import type { AppraisedEvidence, Attested } from '../../policy/names/attested.ts';
 import { Failure } from '../common/errors/failure.ts';
 import type { CutOff } from '../state/cut-offs.ts';
-import { MAX_ORIGIN, type Requester, type WorkloadIdentity } from './identity.ts';
+import { MAX_ORIGIN, type RenewalLine, type Requester, type WorkloadIdentity } from './identity.ts';
 
 /** The `issuer` of a requester in audit entries. No configured issuer can have this name. */
 export const ORIGIN_ISSUER = '@origin';
@@ -18,8 +18,9 @@ export interface IdentityFreezes {
 }
 
 /** Returns the JSON for a certificate that this caller requests: its own origin, then itself. @throws Failure */
-export function originText(caller: WorkloadIdentity): string {
+export function originText(caller: WorkloadIdentity, line?: RenewalLine): string {
   const origin = [...(caller.credential.lineage?.origin ?? []), requesterOf(caller)];
+  if (line !== undefined && origin[0] !== undefined) origin[0] = { ...origin[0], line };
   const fits = (bytes: number): boolean =>
     origin.length <= MAX_ORIGIN.requesters && Buffer.byteLength(JSON.stringify(origin)) <= bytes;
   // A workload may renew its own certificate forever. Keep its first and its latest credentials.

@@ -9,7 +9,7 @@ import {
   parseAlgorithm,
   specFor,
 } from '../../hsm-adapters/algorithms.ts';
-import { isKeyName, isReservedKeyName } from '../../policy/names/key-name.ts';
+import { isKeyName, isLogKeyName, RENEWAL_CA_KEY } from '../../policy/names/key-name.ts';
 import { isPoolKeyName, parsePoolKeyName, poolKeyType } from '../../policy/names/pool-key-name.ts';
 import { lastmile } from '../common/command-hint.ts';
 import { Failure } from '../common/errors/failure.ts';
@@ -75,7 +75,7 @@ const invalid = (text: string): Failure => new Failure('REQUEST_INVALID', text);
 
 export interface NewKeyContext {
   readonly catalog: Pick<KeyCatalog, 'versions'>;
-  /** The name of the key that signs checkpoints. It is the only reserved name that an operator may create. */
+  /** The name of the key that signs checkpoints. */
   readonly logKey: string;
   /** True if the log key exists but is permanently lost, which allows replacing it. */
   readonly isLogKeyLost?: (() => boolean) | undefined;
@@ -91,9 +91,9 @@ export function checkNewKey(
     throw invalid(
       'key name must be segments of a-z, A-Z, 0-9, dot, dash and underscore, with slashes between',
     );
-  if (isReservedKeyName(options.key) && options.key !== logKey)
+  if (isLogKeyName(options.key) && options.key !== logKey)
     throw invalid(
-      `names under \`lastmile\` are reserved for the broker, and no rule can name them: only ${logKey}, the log key, can be created`,
+      `names under \`lastmile\` are reserved for the broker, and no rule can name them: only ${logKey}, the log key, and ${RENEWAL_CA_KEY} can be created`,
     );
   if (catalog.versions(options.key).length > 0 && !(options.key === logKey && isLogKeyLost?.() === true))
     throw invalid(
@@ -103,7 +103,13 @@ export function checkNewKey(
     );
   const request = { name: options.key, ...settingsFrom(options, modulusBits) };
   if (options.key === logKey) checkLogKeySettings(request);
+  checkRenewalCaAlgorithm(options.key, request.algorithms.join());
   return request;
+}
+
+/** @throws Failure REQUEST_INVALID */
+export function checkRenewalCaAlgorithm(name: string, algorithm: string): void {
+  if (name === RENEWAL_CA_KEY && algorithm !== 'ES256') throw invalid(`${name} must be an ES256 key`);
 }
 
 /** A claim selects a key by the type in its name. @throws Failure REQUEST_INVALID */
@@ -128,8 +134,9 @@ export function requireRotatable(
   algorithm = '',
 ): KeyVersion {
   const newest = templateVersion(catalog.versions(name), algorithm);
-  if (newest === undefined || isReservedKeyName(name)) throw invalid('there is no such workload key');
+  if (newest === undefined || isLogKeyName(name)) throw invalid('there is no such workload key');
   refusePoolKeyRotation(name);
+  if (algorithm !== '') checkRenewalCaAlgorithm(name, algorithm);
   if (newest.state === 'pre-activation')
     throw new Failure('CONFLICT', `${newest.id} is prepared already, and not active yet`);
   return newest;
@@ -259,8 +266,7 @@ export function requireAlgorithmSupport(
 ): void {
   for (const { name, info } of tokens) {
     const lacking = algorithms.find((algorithm) => !info!.algorithms.includes(algorithm));
-    const hint =
-      isReservedKeyName(key) && lacking === 'Ed25519' ? '; use --algorithm ES256 for the log key' : '';
+    const hint = isLogKeyName(key) && lacking === 'Ed25519' ? '; use --algorithm ES256 for the log key' : '';
     if (lacking !== undefined)
       throw new Failure(
         'OPERATION_UNSUPPORTED',

@@ -35,7 +35,7 @@ export const REASONS = [
   'EVIDENCE_WRONG_AUDIENCE',
   /** The evidence names another key, workload or actor. */
   'EVIDENCE_WRONG_HOLDER',
-  /** The bearer token is already bound to another key. */
+  /** The bearer token is already bound to another key, or the certificate was already renewed for another key. */
   'EVIDENCE_REPLAYED',
   /** The challenge is unknown, used or expired, or belongs to another connection or broker. */
   'EVIDENCE_CHALLENGE_INVALID',

@@ -99,6 +99,7 @@ export async function openStandby(
     log('info', 'upgrade: the whole log is read for a new index, while the old broker serves');
   await catchUp();
   const tls = opened.adopt(await TlsReloader.open({ config, log }), (open) => open.close());
+  tls.followRenewalCa(catalog);
   const issuers = opened.adopt(await IssuerReloader.open({ config, tls, log }, offer.issuerKeys), (open) =>
     open.close(),
   );

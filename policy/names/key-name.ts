@@ -19,3 +19,8 @@ export function isKeyName(name: string): boolean {
 export function isReservedKeyName(name: string): boolean {
   return name === 'lastmile' || name.startsWith(RESERVED_KEY_PREFIX);
 }
+
+/** True for the reserved keys that can sign the audit log, and therefore have their own lifecycle. */
+export function isLogKeyName(name: string): boolean {
+  return isReservedKeyName(name) && name !== RENEWAL_CA_KEY;
+}

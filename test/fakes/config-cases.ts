@@ -26,6 +26,7 @@ const SAMPLES: readonly (readonly unknown[])[] = [
       '00000000-0000-0000-0000-00000000000#',
       `#${'A'.repeat(42)}=`,
       '0x8000000#',
+      `#${'a'.repeat(63)}`,
     )
     .map((form) => ['1', '2'].map((digit) => form.replace('#', digit))),
   [{ ref: ['a'] }, { ref: ['a', 'b'] }, {}],

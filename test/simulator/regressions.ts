@@ -55,6 +55,10 @@ export const RARE_PATHS: Readonly<Record<string, string>> = {
     '1 hold-logins faulty-hsm repair replace-hsm accept-hsm repair',
   'a cluster clones an HSM and retires it without an alarm':
     '2 encrypt clone-hsm repair rotate:0:7 encrypt:1 retire-hsm:1 restart repair',
+  'a line of renewals crosses members, a rotation and a failover, and any member notices its copy':
+    '3 renew renew:1:1 rotate-renewal-ca renew:2 failover repair renew-copy:1 renew',
+  'a restored state still notices a copied certificate':
+    '1 renew backup renew restore-state repair renew-copy',
   'approvals work after the state is restored':
     '1 release approve:0:1 backup release restore-state repair release withdraw',
   'a waiting period lasts through a restart and a failover, and a veto ends it':

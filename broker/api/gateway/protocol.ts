@@ -1,6 +1,7 @@
 /** Defines the frames between the broker and its gateways, and the gateways' configuration. */
 
 import { BROKEN_RULES } from '../../identity/identity.ts';
+import type { RenewalMaterial } from '../../identity/x509/client-trust.ts';
 
 /**
  * Frame types and payload layouts. A count covers the time since the previous frame of its kind.
@@ -115,6 +116,7 @@ export interface TlsMaterial {
   readonly trustBundle: readonly string[];
   /** `people_ca`, for the control listener only. */
   readonly people?: { readonly roots: readonly string[]; readonly prefix: string } | undefined;
+  readonly renewal?: RenewalMaterial | undefined;
   /** The other trust domains that this listener serves. Each of `roots` is one PEM certificate. */
   readonly federated?: readonly { readonly trustDomain: string; readonly roots: readonly string[] }[];
   /** A browser-trusted certificate and key in PEM for the approvers' pages, if they are enabled. */

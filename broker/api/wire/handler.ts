@@ -44,3 +44,6 @@ export interface AttestationHandlers {
   ): Promise<{ readonly bytes: Uint8Array; readonly identity: Caller['identity'] }>;
   readonly GetIdentity: Handler;
 }
+
+/** Handles RenewCertificate, which takes the connection's own certificate and ignores credentials. */
+export type RenewalHandler = (connected: ConnectedPeer, payload: Uint8Array) => Promise<Uint8Array>;

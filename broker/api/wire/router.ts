@@ -12,6 +12,7 @@ import { type ListenerRole, type Method, methodByNumber } from '../../proto/meth
 import type { Reason } from '../../proto/reasons.ts';
 import { reflect } from '../../proto/reflection/reflection.ts';
 import { type AuthenticationServices, authenticate, queueNameBeforeProof } from './authenticate.ts';
+import type { RenewalHandler } from './handler.ts';
 import {
   type AttestationHandlers,
   bytesOf,
@@ -34,6 +35,7 @@ export interface Reply {
 
 interface RouterOptions extends AuthenticationServices {
   readonly keyUse: KeyUseHandlers;
+  readonly renewCertificate?: RenewalHandler;
   readonly attestation?: AttestationHandlers;
   /** Called when a self-signed connection obtains or presents its first credential. */
   readonly onAuthenticated?: (connection: number, spiffeId: string) => void;
@@ -351,6 +353,12 @@ export class Router {
   #dispatch(own: OpenRequest, { connected, caller, refusal }: Authentication): Promise<Uint8Array> {
     const { method, request } = own;
     if (refusal !== undefined) throw refusal;
+    if (method.name === 'RenewCertificate') {
+      const { renewCertificate } = this.#options;
+      if (renewCertificate === undefined)
+        throw new Failure('OPERATION_UNSUPPORTED', 'method is not served here');
+      return renewCertificate(connected, request.payload);
+    }
     if (caller === undefined || method.service === 'Attestation') {
       const { attestation } = this.#options;
       if (attestation === undefined) throw new Failure('OPERATION_UNSUPPORTED', 'method is not served here');

@@ -32,7 +32,7 @@ import { type IdempotentRunner, idempotentRunners } from './idempotent.ts';
 
 export interface KeyUseOptions
   extends Omit<StepOptions, 'callerValidator'>,
-    Pick<CallerValidatorOptions, 'administrators' | 'certificateStatus'>,
+    Pick<CallerValidatorOptions, 'administrators' | 'certificateStatus' | 'renewalLines'>,
     Pick<KeyConfirmationOptions, 'confirmations'>,
     Pick<KeyWatchOptions, 'rotationOf'> {
   readonly verifier: SignatureVerifier;

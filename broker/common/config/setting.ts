@@ -10,7 +10,10 @@ import type { Security } from './security-rules.ts';
 export type Reload =
   | { readonly kind: 'live' }
   | { readonly kind: 'restart'; readonly reason: string }
-  | { readonly kind: 'governed'; readonly as: 'written' | 'bundle-source' | 'people-ca' | 'administrators' };
+  | {
+      readonly kind: 'governed';
+      readonly as: 'written' | 'bundle-source' | 'people-ca' | 'renewal' | 'administrators';
+    };
 
 /** A reload applies the change. Its consumer must read `ConfigReloader.current`, or follow it. */
 export const LIVE: Reload = { kind: 'live' };

@@ -4,7 +4,14 @@ import { AsnConvert } from '@peculiar/asn1-schema';
 import { AuthorityKeyIdentifier } from '@peculiar/asn1-x509';
 import type { AppraisedEvidence } from '../../../policy/names/attested.ts';
 import { uncheckedSpan } from '../../common/text/der.ts';
-import { IdentityError, type Lineage, MAX_ORIGIN, type OwnCertificate, type Requester } from '../identity.ts';
+import {
+  IdentityError,
+  type Lineage,
+  MAX_ORIGIN,
+  type OwnCertificate,
+  type RenewalLine,
+  type Requester,
+} from '../identity.ts';
 import type { ParsedCertificate } from './certificate.ts';
 
 /** A GUID under the arc that Microsoft leaves open for them. Go cannot parse the 128-bit arcs under 2.25. */
@@ -69,7 +76,13 @@ export function originIn({ extensions }: ParsedCertificate): readonly Requester[
 function isRequester(one: Partial<Requester> | null): boolean {
   if (!isListOf(one?.digests, isText)) return false;
   if (![one.id, one.onBehalfOf ?? '', one.key ?? '', one.digests[0]].every(isText)) return false;
+  if (one.line !== undefined && !(isText(one.key) && isLine(one.line))) return false;
   return isListOf(one.evidence, isEvidence) && isListOf(one.certificates, isOwnCertificate);
+}
+
+function isLine(line: Partial<RenewalLine> | null): boolean {
+  if (!isListOf(line?.versions, Number.isSafeInteger)) return false;
+  return isText(line.root) && Number.isSafeInteger(line.issuedAt);
 }
 
 function isEvidence(one: Partial<AppraisedEvidence> | null): boolean {

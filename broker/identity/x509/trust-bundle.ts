@@ -1,6 +1,6 @@
 /** Parses and looks up the X.509 authorities of trust domains. */
 
-import { hash, X509Certificate } from 'node:crypto';
+import { hash, type KeyObject, X509Certificate } from 'node:crypto';
 import { type PemPurpose, pemCertificates, unusedSuffix } from '../../common/text/pem.ts';
 import { IdentityError } from '../identity.ts';
 
@@ -13,12 +13,21 @@ export interface TrustBundle {
   readonly people?:
     | { readonly roots: readonly X509Certificate[]; readonly prefix?: string | undefined }
     | undefined;
+  readonly renewal?: RenewalTrust | undefined;
+}
+
+/** The renewal CA. On the control listener, it has `keys` but no roots or workloads. */
+export interface RenewalTrust {
+  /** The keys of all its versions. They vouch for nobody through another authority. */
+  readonly keys: readonly KeyObject[];
+  readonly roots: readonly X509Certificate[];
+  readonly workloads: ReadonlySet<string>;
 }
 
 /** One bundle for each trust domain that is served. */
 export type TrustBundles = TrustBundle | readonly TrustBundle[];
 
-const MAX_ROOTS = 64;
+export const MAX_ROOTS = 64;
 
 /** Each text may hold several certificates. @throws IdentityError for none, too many, or an invalid one */
 export function trustBundleFromPem(
@@ -39,7 +48,9 @@ export function hasAuthority(bundles: TrustBundles, trustDomain: string, authori
   if (bundle === undefined) return false;
   let known = digests.get(bundle);
   if (known === undefined) {
-    known = new Set(bundle.roots.map(({ raw }) => hash('sha256', raw)));
+    known = new Set(
+      [...bundle.roots, ...(bundle.renewal?.roots ?? [])].map(({ raw }) => hash('sha256', raw)),
+    );
     digests.set(bundle, known);
   }
   return known.has(authority);

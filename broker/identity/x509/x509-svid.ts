@@ -4,12 +4,12 @@ import { createHash, hash, type X509Certificate } from 'node:crypto';
 import { parseSpiffeId, type SpiffeId, SpiffeIdError } from '../../../policy/names/spiffe-id.ts';
 import { alternativeNamesOf } from '../../common/text/alternative-names.ts';
 import { credentialKeyOf } from '../credential-key.ts';
-import { IdentityError, type Lineage, type WorkloadIdentity } from '../identity.ts';
+import { IdentityError, type Lineage, type RenewalLine, type WorkloadIdentity } from '../identity.ts';
 import { type ParsedCertificate, parseCertificate, parseWithOpenSsl } from './certificate.ts';
-import { lineageOf } from './lineage.ts';
+import { lineageOf, originIn } from './lineage.ts';
 import { malleatedCertificate } from './malleability.ts';
 import { checkNameConstraints } from './name-constraints.ts';
-import { bundleFor, type TrustBundle, type TrustBundles } from './trust-bundle.ts';
+import { bundleFor, type RenewalTrust, type TrustBundle, type TrustBundles } from './trust-bundle.ts';
 
 export const MAX_CHAIN = 5;
 const SERVER_AUTH = '1.3.6.1.5.5.7.3.1';
@@ -51,7 +51,9 @@ export function verifyX509Svid(
     );
   }
   const { roots: peopleRoots = [], prefix } = bundle.people ?? {};
-  const anchors = prefix === undefined ? bundle : { ...bundle, roots: [...bundle.roots, ...peopleRoots] };
+  const { renewal } = bundle;
+  const roots = bundle.roots.concat(prefix === undefined ? [] : peopleRoots, renewal?.roots ?? []);
+  const anchors = { ...bundle, roots };
   let refusal: IdentityError | undefined;
   // Authorities may share a name and key but differ in dates or constraints. One valid path is enough.
   for (const { below, root } of pathsOf(leaf, chain.slice(1), anchors)) {
@@ -61,6 +63,12 @@ export function verifyX509Svid(
       const validity = checkValidity(path, now);
       const lineage = lineageOf(path, path.slice(1).map(keyDigest), isOwnKey);
       const facts = { ...validity, ...(lineage && { lineage }) };
+      if (renewal?.keys.some((key) => path.some((one) => one.x509.publicKey.equals(key)))) {
+        const line = checkRenewed(leaf, spiffeId, root, renewal);
+        // An investigation of the bootstrap CA must find the lines that it began.
+        const authorityKeys = [keyDigest(parsedRoot(root)), line.root];
+        return identity(leaf, spiffeId, path, { ...facts, authorityKeys, isFromRenewalCa: true });
+      }
       // Compare keys, because another authority may have certified the people CA's key.
       const isFromPeopleCa = peopleRoots.some(({ publicKey }) =>
         path.some((one) => one.x509.publicKey.equals(publicKey)),
@@ -75,6 +83,22 @@ export function verifyX509Svid(
     }
   }
   throw refusal ?? noPathError(leaf, chain.slice(1), anchors);
+}
+
+/** Checks a path that has a key of the renewal CA. Its anchors allow no intermediates. */
+function checkRenewed(
+  leaf: ParsedCertificate,
+  { id }: SpiffeId,
+  root: X509Certificate,
+  renewal: RenewalTrust,
+): RenewalLine {
+  if (!renewal.roots.includes(root))
+    throw untrusted('the renewal CA is valid only on the workload listener, as its own root');
+  if (!renewal.workloads.has(id)) throw untrusted('the renewal CA is valid only for `renewal.workloads`');
+  const [first] = originIn(leaf);
+  if (first?.line === undefined || first.id !== id)
+    throw untrusted('a renewed certificate must descend from one with the same SPIFFE ID');
+  return first.line;
 }
 
 const parsedRoots = new WeakMap<X509Certificate, ParsedCertificate>();
@@ -127,7 +151,12 @@ function identity(
   leaf: ParsedCertificate,
   spiffeId: SpiffeId,
   path: readonly ParsedCertificate[],
-  facts: Validity & { readonly isFromPeopleCa?: true; readonly lineage?: Lineage },
+  facts: Validity & {
+    readonly isFromPeopleCa?: true;
+    readonly isFromRenewalCa?: true;
+    readonly authorityKeys?: readonly string[];
+    readonly lineage?: Lineage;
+  },
 ): WorkloadIdentity {
   const authority = path.at(-1)!;
   const malleated = malleatedCertificate(leaf.raw, leaf.signature, path[1]!.x509.publicKey);

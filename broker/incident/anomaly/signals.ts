@@ -12,6 +12,9 @@ export const SIGNALS = [
   'canary',
 ] as const;
 
+/** Renewal raises this alert itself. It needs no baseline, and cannot be turned off or expected. */
+export const COPIED_CREDENTIAL = 'copied-credential';
+
 export type Signal = (typeof SIGNALS)[number];
 
 /**

@@ -16,7 +16,7 @@ import { messageOf } from '../../common/unknown.ts';
 import { DAY_MS } from '../anomaly/baseline.ts';
 import { AnomalyDetector, type DetectorState } from '../anomaly/detector.ts';
 import { ExpectedPatterns, matchedPattern, patternSchema } from '../anomaly/expected.ts';
-import type { Finding } from '../anomaly/signals.ts';
+import type { Finding, Observation } from '../anomaly/signals.ts';
 import type { AnomalyDetectionConfig } from './config.ts';
 import { type FeedTarget, IndexFeed } from './feed.ts';
 import {
@@ -40,6 +40,8 @@ interface MonitorOptions {
   readonly pinsOf?: (rule: string) => readonly string[];
   readonly measurements: () => readonly string[];
   readonly statementSources?: () => readonly string[];
+  /** Returns the issuer by which a request is judged. */
+  readonly issuerOf?: (seen: Observation) => string;
   readonly cluster?: SharingCluster | undefined;
   /** Resolves to true if the workload is now frozen for this finding. */
   readonly freeze: (finding: FindingDetail) => Promise<boolean>;
@@ -145,6 +147,30 @@ export class AnomalyMonitor implements AsyncDisposable {
   /** Oldest first. */
   findings(): FindingRecord[] {
     return this.#records.all();
+  }
+
+  /** Records an alert that another component found in the entry `leaf`, even while the detector is off. */
+  async raiseAlert(
+    found: Pick<FindingDetail, 'signal' | 'workload' | 'text' | 'alertReason'>,
+    leaf: number,
+  ): Promise<void> {
+    const { audit, now, onFinding, onAlert } = this.#options;
+    const at = new Date(now()).toISOString();
+    const detail: FindingDetail = {
+      ...found,
+      id: `${found.signal}-${leaf}`,
+      key: '',
+      count: 1,
+      firstAt: at,
+      lastAt: at,
+      leaves: [leaf],
+      frozen: false,
+      severity: 'alert',
+    };
+    const record = { ...detail, leafIndex: (await audit.append(findingEntry(detail))).leafIndex };
+    this.#records.add(record);
+    onFinding(record);
+    onAlert?.(record);
   }
 
   /** Applies an entry that matches `RECORD_ENTRIES`, even while the detector is off or behind. */
@@ -367,7 +393,10 @@ export class AnomalyMonitor implements AsyncDisposable {
     if (feed.next >= size) return;
     const isHistory = feed.next < firstDetected;
     const target: FeedTarget = {
-      observe: (seen) => detector.observe(seen),
+      observe: (seen) => {
+        seen.issuer = this.#options.issuerOf?.(seen) ?? seen.issuer;
+        detector.observe(seen);
+      },
       acknowledge: (entry) => {
         this.#records.apply(entry);
         for (const id of acknowledgedIn(entry)) detector.acknowledge(id, entry.detail?.['misuse'] !== true);

@@ -2,7 +2,7 @@
 
 import { z } from 'zod';
 import { AdapterError } from '../../../hsm-adapters/adapter.ts';
-import { isReservedKeyName } from '../../../policy/names/key-name.ts';
+import { isLogKeyName, RENEWAL_CA_KEY } from '../../../policy/names/key-name.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import { membersWithout, requireCapability } from '../../state/capabilities/members.ts';
 import type { CallOf } from '../../state/cluster/call.ts';
@@ -109,7 +109,8 @@ export class SharedKeys implements OtherBrokers, Disposable {
    */
   async adopt(version: KeyVersion, follows?: number, recheck?: () => void): Promise<KeyVersion> {
     const { catalog, keys } = this.#options;
-    if (isReservedKeyName(version.name) && version.spec.type === 'ec') await this.requireEcdsaLogKey();
+    if (isLogKeyName(version.name) && version.spec.type === 'ec') await this.requireEcdsaLogKey();
+    if (version.name === RENEWAL_CA_KEY) requireCapability(this.#options.cluster, 'renewal');
     if (version.algorithms.includes('ES256K')) requireCapability(this.#options.cluster, 'ES256K');
     for (const object of version.objects) {
       const token = keys.tokenOf(object.tokenSerial);

@@ -1,6 +1,6 @@
 /** Applies operators' NIST SP 800-57 state transitions to key versions. */
 
-import { isReservedKeyName } from '../../../policy/names/key-name.ts';
+import { isLogKeyName } from '../../../policy/names/key-name.ts';
 import { lastmile } from '../../common/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import { isRetired, isRolledBack, type RotationStep, rollbackTime } from '../../state/tables/key-rows.ts';
@@ -171,7 +171,7 @@ export class KeyLifecycle {
     const current = version === 0 ? undefined : this.#catalog.find(name, version);
     if (current === undefined)
       throw new Failure('REQUEST_INVALID', `there is no version ${version} of such a key`);
-    if (isReservedKeyName(name) && isInService(current.state))
+    if (isLogKeyName(name) && isInService(current.state))
       throw new Failure(
         'REQUEST_INVALID',
         `${name} is reserved for the broker, and this version signs the log until ${lastmile`audit rotate-key --reason '…'`} retires it`,

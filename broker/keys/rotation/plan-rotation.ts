@@ -2,7 +2,7 @@
 
 import type { KeyPolicy } from '../../../policy/decision.ts';
 import { formatDuration } from '../../../policy/names/duration.ts';
-import { isReservedKeyName } from '../../../policy/names/key-name.ts';
+import { isLogKeyName, RENEWAL_CA_KEY } from '../../../policy/names/key-name.ts';
 import { defaultMs } from '../../../policy/schema/defaults.ts';
 import { lastmile } from '../../common/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
@@ -56,6 +56,8 @@ export function planRotation(
 ): RotationRow {
   const { key, by, reason, algorithm = '', isUrgent = false } = request;
   const { keepMs, waitLimitMs = WAIT_LIMIT_MS } = options.terms(key)?.rotation ?? {};
+  // The certificates of the renewal CA's deactivated versions stay valid.
+  const defaultKeepMs = key === RENEWAL_CA_KEY ? 0 : undefined;
   return {
     key,
     by,
@@ -68,7 +70,7 @@ export function planRotation(
     since: now,
     isPaused: false,
     overlapMs: overlapOf(request, options),
-    keepMs: request.keepMs ?? keepMs ?? before?.keepMs,
+    keepMs: request.keepMs ?? keepMs ?? before?.keepMs ?? defaultKeepMs,
     waitMs: isUrgent ? undefined : waitLimitMs,
   };
 }
@@ -96,7 +98,7 @@ function overlapOf({ key, overlapMs }: RotationRequest, { catalog, terms }: Plan
   const versions = catalog.versions(key);
   const newest = versions.at(-1);
   if (newest === undefined) throw new Failure('REQUEST_INVALID', 'there is no such workload key');
-  if (isReservedKeyName(key))
+  if (isLogKeyName(key))
     throw new Failure(
       'REQUEST_INVALID',
       `the log's key is replaced by ${lastmile`audit rotate-key --reason '…'`}`,

@@ -5,7 +5,7 @@
 
 import { isServing, type TokenAdapter } from '../../../hsm-adapters/adapter.ts';
 import { deviceText } from '../../../hsm-adapters/firmware.ts';
-import { isReservedKeyName } from '../../../policy/names/key-name.ts';
+import { isLogKeyName } from '../../../policy/names/key-name.ts';
 import { isPoolKeyName } from '../../../policy/names/pool-key-name.ts';
 import { isSupersedable } from '../../state/tables/rotation-rows.ts';
 import type { KeyCatalog, KeyVersion } from '../key-catalog.ts';
@@ -45,7 +45,7 @@ export function remedyFor(
   key: string,
   rotation: Rotation | undefined,
 ): 'begin' | 'redo' | 'hurry' | 'wait' | 'none' {
-  if (isReservedKeyName(key)) return 'none';
+  if (isLogKeyName(key)) return 'none';
   if (isPoolKeyName(key)) return 'none';
   const lacksReplica = (version: KeyVersion | undefined): boolean =>
     version !== undefined && tokensMissingVersion(version, keys).length > 0;

@@ -1,7 +1,7 @@
 /** Computes the impact of losing a token: the keys that no other token serves, and the share of capacity lost. */
 
 import { isServing, type TokenAdapter } from '../../../hsm-adapters/adapter.ts';
-import { isReservedKeyName } from '../../../policy/names/key-name.ts';
+import { isLogKeyName } from '../../../policy/names/key-name.ts';
 import type { Freezes } from '../../state/freezes.ts';
 import type { KeyCatalog, KeyVersion } from '../key-catalog.ts';
 import { needsToken, replicasOf } from '../replicas.ts';
@@ -64,7 +64,7 @@ export function tokenLossImpact({
   const isLastCapable = lastCapableCheck(keys.tokens, tokenLoad);
   for (const version of catalog.all()) {
     // Skip the log key, because a drained token still signs checkpoints.
-    if (isReservedKeyName(version.name) || !needsToken(version)) continue;
+    if (isLogKeyName(version.name) || !needsToken(version)) continue;
     const holders = replicasOf(version, keys).filter(
       ({ token }) => token !== undefined && keys.regions.admits(version.name, token),
     );

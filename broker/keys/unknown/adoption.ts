@@ -2,7 +2,7 @@
 
 import type { ObjectAttributes } from '../../../hsm-adapters/adapter.ts';
 import { ALGORITHMS, type Algorithm, needsKeyPerToken, specFor } from '../../../hsm-adapters/algorithms.ts';
-import { isReservedKeyName } from '../../../policy/names/key-name.ts';
+import { isLogKeyName } from '../../../policy/names/key-name.ts';
 import { lastmile } from '../../common/command-hint.ts';
 import { sameBytes } from '../../common/crypto/same-bytes.ts';
 import { Failure } from '../../common/errors/failure.ts';
@@ -10,7 +10,12 @@ import { refuseOwned } from '../existing-object.ts';
 import { attributeProblem, specText } from '../expected-attributes.ts';
 import type { KeyAdministration } from '../key-administration.ts';
 import type { KeyCatalog, KeyVersion } from '../key-catalog.ts';
-import { type NewKeyRequest, settingsFrom, specSatisfies } from '../new-key-request.ts';
+import {
+  checkRenewalCaAlgorithm,
+  type NewKeyRequest,
+  settingsFrom,
+  specSatisfies,
+} from '../new-key-request.ts';
 import type { ObjectOnToken } from '../replication.ts';
 import type { TokenKeys } from '../token-keys.ts';
 import { tokensFor } from '../tokens-for-key.ts';
@@ -39,7 +44,7 @@ export async function planAdoption(
   const [claim] = objects;
   if (claim === undefined) throw new Error('a version needs an object');
   const { key, version, ckaId, kind } = claim;
-  if (isReservedKeyName(key))
+  if (isLogKeyName(key))
     throw new Failure(
       'REQUEST_INVALID',
       `this audit log was never handed over to that version, so it cannot be adopted: run ${lastmile`keys unknown ${key} --dismiss --reason '…'`}`,
@@ -61,6 +66,7 @@ export async function planAdoption(
     replicas.push({ token, attributes: await administration.readObject(token, { ckaId, kind }) });
   const [first] = replicas as [ObjectOnToken];
   const settings = settingsFor(catalog.versions(key), first.attributes, algorithms);
+  checkRenewalCaAlgorithm(key, settings.algorithms.join());
   for (const replica of replicas) {
     const { token, attributes } = replica;
     refuseOwned(catalog, token, attributes);

@@ -1,12 +1,12 @@
 /**
- * Signs CSRs and CRLs with an issuer's key on the broker's own behalf, so no policy rule applies. The other guarantees
+ * Signs CSRs, CRLs and renewals with an issuer's key on the broker's own behalf, so no policy rule applies. The other guarantees
  * of `use-key.ts` hold: freezes and the key's state are checked in the same event loop turn as the send, the signature
  * is verified, and the audit entry is durable before the signature is returned.
  */
 
 import { hash as digestNow } from 'node:crypto';
 import type { Algorithm } from '../../../hsm-adapters/algorithms.ts';
-import { isReservedKeyName } from '../../../policy/names/key-name.ts';
+import { isReservedKeyName, RENEWAL_CA_KEY } from '../../../policy/names/key-name.ts';
 import { isPoolKeyName } from '../../../policy/names/pool-key-name.ts';
 import { auditFailure } from '../../audit/entry/audit-failure.ts';
 import type { DigestedContent, EntryDraft } from '../../audit/entry/entry.ts';
@@ -29,9 +29,10 @@ import { contentDigestOf, withEarlierAttempts } from '../use-entry.ts';
  * section 7.1). A version that no longer issues must still sign CRLs, or verifiers would reject its unexpired
  * certificates.
  */
-const STATES: Readonly<Record<'sign-csr' | 'sign-crl', readonly KeyState[]>> = {
+const STATES: Readonly<Record<'sign-csr' | 'sign-crl' | 'sign-renewal', readonly KeyState[]>> = {
   'sign-csr': ['pre-activation', 'active'],
   'sign-crl': ['active', 'suspended', 'deactivated'],
+  'sign-renewal': ['active'],
 };
 const SUBJECT = 'lastmile';
 const ATTEMPT_MS = 5000;
@@ -63,8 +64,8 @@ export class IssuerSigning {
     const conflict = (text: string): Failure => new Failure('CONFLICT', text);
     if (audit.failure !== undefined) return auditFailure(audit.failure, 'no');
     if (this.#parts.freshness?.isBeyondGrace() === true) return staleReplicaFailure();
-    if (isReservedKeyName(name) || version.purpose !== 'sign')
-      return conflict(`${name} cannot be used as an issuer key`);
+    const isIssuer = operation === 'sign-renewal' ? name === RENEWAL_CA_KEY : !isReservedKeyName(name);
+    if (!isIssuer || version.purpose !== 'sign') return conflict(`${name} cannot be used as an issuer key`);
     if (isPoolKeyName(name)) return conflict(`${name} is a pool key, with which only its claimant signs`);
     const state = catalog.find(name, version.version)?.state ?? 'destroyed';
     // A suspended version keeps signing CRLs while another is active. Suspending the last one stops the issuer.
@@ -74,7 +75,7 @@ export class IssuerSigning {
       return conflict(
         `${name} is frozen: run ${lastmile`unfreeze key ${name} --reason '…'`} to lift the freeze`,
       );
-    return operation === 'sign-crl' ? this.#parts.clock.datingFailure?.() : undefined;
+    return operation === 'sign-csr' ? undefined : this.#parts.clock.datingFailure?.();
   }
 
   /** Returns r‖s for ECDSA. @throws Failure, audited if a token was called */

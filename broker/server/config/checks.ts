@@ -13,6 +13,7 @@ import { checkCluster } from './cluster.ts';
 import { checkCourier } from './pages-and-egress.ts';
 import { checkPeopleCa } from './people-ca.ts';
 import { refinementFinding } from './profile-overrides.ts';
+import { checkRenewal } from './renewal.ts';
 import type { ConfigDocument } from './schema.ts';
 import { checkOtlp, checkSinks } from './sinks.ts';
 import { checkTrustDomains } from './trust-domains.ts';
@@ -23,6 +24,7 @@ export function checkDocument(document: ConfigDocument, findings: Findings): voi
   }
   checkTrustDomains(document, findings);
   checkPeopleCa(document, findings);
+  checkRenewal(document, findings);
   checkListeners(document, findings);
   checkIsolation(document, findings);
   if (resolve('/', document.state) === resolve('/', document.audit.directory)) {

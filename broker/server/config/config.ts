@@ -28,6 +28,7 @@ import { toCluster } from './cluster.ts';
 import { toEgress } from './egress.ts';
 import { toDestination, toHttpsListener } from './pages-and-egress.ts';
 import { explainFixedField, toOverrides } from './profile-overrides.ts';
+import { toRenewal } from './renewal.ts';
 import { type ConfigDocument, configSchema } from './schema.ts';
 import { toOtlp, toSink } from './sinks.ts';
 import { toTrustDomains } from './trust-domains.ts';
@@ -229,6 +230,7 @@ function toConfig(document: ConfigDocument, written: unknown, file: string, sha2
     /** All accepted trust domains, starting with `trustDomain`. */
     trustDomains: toTrustDomains(document, at),
     peopleCa: document.people_ca && { ...document.people_ca, file: at(document.people_ca.file) },
+    renewal: toRenewal(document),
     workloadApi: document.workload_api && {
       socket: document.workload_api.socket,
       spiffeId: document.workload_api.spiffe_id,

@@ -9,7 +9,7 @@ import { childKey, childNode, childValues, SETTINGS, type SettingNode } from './
 export type AuthenticationSettings = Readonly<Record<string, string>>;
 
 type Entry = readonly [key: string, value: unknown];
-type Config = Pick<LastmileConfig, 'settings' | 'trustDomains' | 'workloadApi' | 'peopleCa'>;
+type Config = Pick<LastmileConfig, 'settings' | 'trustDomains' | 'workloadApi' | 'peopleCa' | 'renewal'>;
 
 /**
  * Returns the governed settings, without the content of the files that they name. `administrators` is not among them:
@@ -19,6 +19,7 @@ export function authenticationSettings(config: Config): AuthenticationSettings {
   const entries: Entry[] = [
     ...bundleSources(config),
     ['people_ca', config.peopleCa],
+    ...config.renewal.workloads.map((id): Entry => [`renewal.workloads[${id}]`, true]),
     ...governedAsWritten(SETTINGS, '', config.settings.written),
   ];
   const enabled = entries.filter(([, value]) => value !== undefined && value !== false);

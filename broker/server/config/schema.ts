@@ -30,6 +30,7 @@ import { egressSchema } from './egress.ts';
 import { destinationSchema, witnessesSchema } from './pages-and-egress.ts';
 import { peopleCaSchema } from './people-ca.ts';
 import { overridesSchema } from './profile-overrides.ts';
+import { renewalSchema } from './renewal.ts';
 import { otlpSchema, sinksSchema, tracesSchema } from './sinks.ts';
 import { BUNDLE_SOURCE, trustDomainName, trustDomainsSchema, workloadApiSchema } from './trust-domains.ts';
 
@@ -322,6 +323,7 @@ export const configSchema = group({
   }),
   trust_domains: trustDomainsSchema,
   people_ca: peopleCaSchema,
+  renewal: renewalSchema,
   workload_api: workloadApiSchema,
   broker: group({
     certificate: setting(path('certificate').optional(), {

@@ -30,6 +30,7 @@ function configWith(key: string, value: unknown, base: unknown = EVERY_KEY) {
     trustDomains: toTrustDomains(document, String),
     workloadApi: { socket: document.workload_api?.socket, spiffeId: document.workload_api?.spiffe_id },
     peopleCa: document.people_ca,
+    renewal: { workloads: document.renewal?.workloads ?? [] },
   };
 }
 

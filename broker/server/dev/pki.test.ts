@@ -1,3 +1,4 @@
+import { DEVELOPMENT_CA_NAME } from '../../identity/x509/bootstrap-root.ts';
 import { execFileSync } from 'node:child_process';
 import { createPublicKey, X509Certificate } from 'node:crypto';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
@@ -7,7 +8,6 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import {
   CA_LIFE_MS,
   createDevelopmentCa,
-  DEVELOPMENT_CA_NAME,
   issueX509Svid,
   type PemPair,
   reissueCertificate,

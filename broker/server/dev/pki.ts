@@ -22,9 +22,7 @@ import {
   X509CertificateGenerator,
 } from '@peculiar/x509';
 import { parseSpiffeId } from '../../../policy/names/spiffe-id.ts';
-
-/** The CA's common name. A production configuration rejects trust bundles that contain it. */
-export const DEVELOPMENT_CA_NAME = 'Lastmile development CA';
+import { DEVELOPMENT_CA_NAME } from '../../identity/x509/bootstrap-root.ts';
 
 const DAY_MS = 24 * 60 * 60 * 1000;
 export const CA_LIFE_MS = 10 * 365 * DAY_MS;

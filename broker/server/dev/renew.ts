@@ -9,6 +9,7 @@ import type { Log } from '../../common/telemetry/log.ts';
 import { InputFileError } from '../../common/text/decode.ts';
 import { pemBlocks } from '../../common/text/pem.ts';
 import { readBytes, readText } from '../../common/text/read-file.ts';
+import { DEVELOPMENT_CA_NAME } from '../../identity/x509/bootstrap-root.ts';
 import { InitError } from './init-error.ts';
 import { requireDevelopmentInstance } from './instance.ts';
 import type { PemPair } from './pki.ts';
@@ -97,7 +98,6 @@ async function readAuthority(directory: string, now: number): Promise<Authority 
   if (keyPem === undefined) return 'the key of the development CA, pki/ca.key, is missing';
   const publicKey = publicKeyOf(keyPem);
   if (publicKey === undefined) return 'pki/ca.key is not a private key';
-  const { DEVELOPMENT_CA_NAME } = await import('./pki.ts');
   for (const certificate of parseCertificates(
     (await readIfPresent(join(directory, 'pki', 'ca.crt'))) ?? '',
   )) {

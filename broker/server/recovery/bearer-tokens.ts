@@ -30,8 +30,7 @@ export class BearerReplay implements Replayer {
   settle(differences: StateDifferences): void {
     this.#sweep();
     for (const [row, place] of this.#found)
-      if (this.#rows.put(row))
-        differences.add(row.digest.includes('/') ? 'actor' : 'bearer', row.digest, place);
+      if (this.#rows.put(row)) differences.add(kindOf(row), row.digest, place);
   }
 
   /** Drops expired bindings to bound memory, since recovering a lost state may read years of entries. */
@@ -39,4 +38,9 @@ export class BearerReplay implements Replayer {
     this.#found = this.#found.filter(([{ expires }]) => expires + MARGIN_MS > this.#time);
     this.#sweepAt = 1024 + 2 * this.#found.length;
   }
+}
+
+function kindOf({ digest }: BearerRow): 'renewal' | 'actor' | 'bearer' {
+  if (digest.startsWith('renewal/')) return 'renewal';
+  return digest.includes('/') ? 'actor' : 'bearer';
 }

@@ -8,6 +8,7 @@ import type { EntryPosition } from './restrictions.ts';
 const DIFFERENCES = {
   freeze: ['a freeze', 'freezes'],
   bearer: ['the key of a bearer token', 'keys of bearer tokens'],
+  renewal: ['a renewal of a certificate', 'renewals of certificates'],
   actor: ['an actor of a CI run', 'actors of CI runs'],
   drain: ['a token out of service', 'tokens out of service'],
   quarantine: ['a finding against a token', 'findings against tokens'],

@@ -2,6 +2,7 @@
 
 import { hash, type X509Certificate } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
+import { RENEWAL_CA_KEY } from '../../../policy/names/key-name.ts';
 import type { GatewayConfiguration, TlsMaterial } from '../../api/gateway/protocol.ts';
 import type { ConfiguredPath } from '../../common/config/paths.ts';
 import type { FileContent } from '../../common/fs/file-content.ts';
@@ -10,7 +11,10 @@ import type { Log } from '../../common/telemetry/log.ts';
 import { authoritiesOf } from '../../identity/bundles/bundle-rollback.ts';
 import { Fetcher } from '../../identity/bundles/fetcher/parent/fetcher.ts';
 import type { JwtAuthority, SpiffeBundle } from '../../identity/bundles/spiffe-bundle.ts';
+import type { RenewalMaterial } from '../../identity/x509/client-trust.ts';
 import type { ServerCertificate } from '../../identity/x509/server-certificate.ts';
+import type { KeyCatalog } from '../../keys/key-catalog.ts';
+import { type RenewalAnchors, renewalAnchors } from '../../keyuse/renewal/renewal-ca.ts';
 import type { LastmileConfig } from '../config/config.ts';
 import { configuredUsers } from '../config/process-users.ts';
 import type { PreparedReload } from '../config/reloadable.ts';
@@ -27,6 +31,8 @@ import { MAX_FILE_BYTES, NotTaken, type Outcome, type ReloadableFileSet } from '
 import { formatValidityTime } from './replacement-certificate.ts';
 import { openTlsSources, type TlsSources } from './tls-sources.ts';
 import type { TrustContext, TrustSources } from './trust-sources.ts';
+
+const MAX_RENEWING_CONNECTION_AGE_MS = 3_600_000;
 
 export class TlsError extends Error {
   override readonly name = 'TlsError';
@@ -76,6 +82,9 @@ export class TlsReloader {
   #bundles: readonly SpiffeBundle[] = [];
   /** The prefix and digest of `people_ca` as of that notification, or empty. */
   #peopleLine = '';
+  #renewalAnchors: RenewalAnchors = { keys: [], roots: [] };
+  /** The renewal CA's anchors and workloads as of that notification. `bundleSha256` omits them, as they are no file. */
+  #renewalState: unknown;
   #loggedProblems: readonly string[] = [];
   #followed: Promise<unknown> = Promise.resolve();
   readonly #followers = new Set<TlsFollower>();
@@ -133,8 +142,34 @@ export class TlsReloader {
   /** The control listener accepts only the broker's own trust domain, where all operators, auditors and approvers are. */
   bundlesFor(role: GatewayConfiguration['role']): readonly SpiffeBundle[] {
     if (role === 'workload') return this.#bundles;
-    const { people } = this.bundle;
-    return [people ? { ...this.bundle, people: { ...people, prefix: this.peoplePrefix } } : this.bundle];
+    const { people, renewal } = this.bundle;
+    if (people === undefined && renewal === undefined) return [this.bundle];
+    return [
+      {
+        ...this.bundle,
+        people: people && { ...people, prefix: this.peoplePrefix },
+        renewal: renewal && { keys: renewal.keys, roots: [], workloads: new Set() },
+      },
+    ];
+  }
+
+  /** Takes the renewal CA from the catalog, now and after each change. Call it before the gateways start. */
+  followRenewalCa(catalog: Pick<KeyCatalog, 'versions' | 'follow'>): void {
+    const update = (key?: string): void => {
+      if (key !== undefined && key !== RENEWAL_CA_KEY) return;
+      if (catalog.versions(RENEWAL_CA_KEY).length + this.#renewalAnchors.keys.length === 0) return;
+      this.#renewalAnchors = renewalAnchors(catalog);
+      this.#apply([]);
+    };
+    catalog.follow(update);
+    update();
+  }
+
+  #renewalMaterial(): RenewalMaterial | undefined {
+    const { workloads, graceMs } = this.#sources.config.renewal;
+    if (workloads.length === 0) return undefined;
+    const maxConnectionAgeMs = Math.min(graceMs / 2, MAX_RENEWING_CONNECTION_AGE_MS);
+    return { roots: this.#renewalAnchors.roots.map(String), workloads, maxConnectionAgeMs };
   }
 
   get peoplePrefix(): string | undefined {
@@ -181,6 +216,7 @@ export class TlsReloader {
     }
     const { certificate, key } = this.#own;
     const people = this.bundlesFor(role)[0]!.people;
+    const renewal = role === 'workload' ? this.#renewalMaterial() : undefined;
     const pages = role === 'control' ? this.#sources.pages?.value : undefined;
     return {
       certificate,
@@ -190,6 +226,7 @@ export class TlsReloader {
         .slice(1)
         .map(({ trustDomain, roots }) => ({ trustDomain, roots: roots.map(String) })),
       ...(people?.prefix && { people: { prefix: people.prefix, roots: people.roots.map(String) } }),
+      ...(renewal && { renewal }),
       ...(pages === undefined ? {} : { pages: { certificate: pages.certificate, key: pages.key } }),
     };
   }
@@ -249,7 +286,8 @@ export class TlsReloader {
   /** Changed sources must pass the same checks as a replaced file. @throws NotTaken */
   async prepare(config: LastmileConfig): Promise<PreparedReload | undefined> {
     const before = this.#sources;
-    const keysOf = ({ trustDomains, workloadApi, broker, listen, peopleCa }: LastmileConfig) => [
+    const keysOf = ({ trustDomains, workloadApi, broker, listen, peopleCa, renewal }: LastmileConfig) => [
+      renewal,
       peopleCa,
       trustDomains,
       workloadApi,
@@ -379,11 +417,9 @@ export class TlsReloader {
     const [before, sha256Before] = [this.#active, this.bundleSha256];
     this.#active = trust.current();
     this.#peopleLine = people ? `${this.peoplePrefix} ${people.sha256[0]}\n` : '';
-    const isBundleNew = this.bundleSha256 !== sha256Before;
-    if (isBundleNew)
-      this.#bundles = this.#active.map(({ bundle }) =>
-        people ? { ...bundle, people: people.value } : bundle,
-      );
+    const isRenewalNew = this.#noteRenewalState();
+    const isBundleNew = this.bundleSha256 !== sha256Before || isRenewalNew;
+    if (isBundleNew) this.#bundles = this.#withLimitedCas();
     for (const { bundle, source, sha256, isFile } of this.#active) {
       const { trustDomain } = bundle;
       if (isFile || before.some((old) => old.sha256 === sha256 && old.bundle.trustDomain === trustDomain))
@@ -400,12 +436,30 @@ export class TlsReloader {
       if (!this.#loggedProblems.includes(why))
         this.#log('warn', 'a source of bundles or of the X.509-SVID fails', { why });
     this.#loggedProblems = problems;
-    if (lines.length === 0 && !areSourcesNew) return;
+    if (lines.length === 0 && !areSourcesNew && !isRenewalNew) return;
     this.#followed = Promise.all([...this.#followers].map((follower) => follower({ isBundleNew })));
     // Log only after the followers finish, because a reader of the log may connect immediately.
     void this.#followed.then(() => {
       for (const line of lines) line();
     });
+  }
+
+  /** Returns true if it has changed. */
+  #noteRenewalState(): boolean {
+    const { keys, roots } = this.#renewalAnchors;
+    const before = this.#renewalState;
+    this.#renewalState = [keys.length, roots.map(String), this.#sources.config.renewal.workloads];
+    return !isDeepStrictEqual(before, this.#renewalState);
+  }
+
+  #withLimitedCas(): SpiffeBundle[] {
+    const { people, config } = this.#sources;
+    const renewal = { ...this.#renewalAnchors, workloads: new Set(config.renewal.workloads) };
+    return this.#active.map(({ bundle }) => ({
+      ...bundle,
+      ...(people && { people: people.value }),
+      ...(renewal.keys.length > 0 && { renewal }),
+    }));
   }
 
   #reloadFileSet<T>(

@@ -52,9 +52,10 @@ export class TrustedConnections {
       // There may be thousands of connections. Skip those whose authority remains, as they were already verified.
       const { spiffeId, credential } = caller.identity;
       const lacksLineage = !credential.lineage && credential.authorityKeys?.some(this.#isOwnKey);
-      // The people CA's limits can change while the authority remains.
+      // The limits of these CAs can change while the authority remains.
+      const isLimited = 'isFromPeopleCa' in credential || 'isFromRenewalCa' in credential;
       if (
-        !('isFromPeopleCa' in credential) &&
+        !isLimited &&
         !lacksLineage &&
         hasAuthority(bundle, spiffeId.trustDomain, credential.authority ?? '')
       )

@@ -1,7 +1,7 @@
 /** Warns about keys that depend on one token although another could hold them, as after adding a second HSM. */
 
 import { needsKeyPerToken } from '../../../hsm-adapters/algorithms.ts';
-import { isReservedKeyName } from '../../../policy/names/key-name.ts';
+import { isLogKeyName } from '../../../policy/names/key-name.ts';
 import { isPoolKeyName } from '../../../policy/names/pool-key-name.ts';
 import { lastmile } from '../../common/command-hint.ts';
 import type { KeyCatalog, KeyVersion } from '../../keys/key-catalog.ts';
@@ -21,7 +21,7 @@ export function singleTokenWarnings(
   const replicable: string[] = [];
   const perToken: string[] = [];
   // No `keys rotate` could end the warning for the log key or a pool key.
-  const names = catalog.names().filter((name) => !isReservedKeyName(name) && !isPoolKeyName(name));
+  const names = catalog.names().filter((name) => !isLogKeyName(name) && !isPoolKeyName(name));
   for (const name of names) {
     const version = catalog.find(name, 0);
     if (version === undefined) continue;

@@ -3,6 +3,8 @@
 import { join } from 'node:path';
 import { claimDimension } from '../../audit/query/dimensions.ts';
 import { lastmile } from '../../common/command-hint.ts';
+import { ORIGIN_ISSUER } from '../../identity/origin.ts';
+import { COPIED_CREDENTIAL } from '../../incident/anomaly/signals.ts';
 import { freezeWorkload } from '../../incident/findings/freeze.ts';
 import { AnomalyMonitor } from '../../incident/findings/monitor.ts';
 import { type FindingRecord, scopedKeyOf } from '../../incident/findings/records.ts';
@@ -13,13 +15,13 @@ import type { BrokerComponents } from './parts.ts';
 
 /** The claims of hardware evidence that describe the software. */
 const MEASUREMENT = /^(?:pcr\d+|rtmr\d|mr\w+|measurement|host_data)$/;
-/** Keeps a flood of findings from filling the queue that approvals share. Freezes and canaries have their own quota. */
+/** Keeps a flood of findings from filling the queue that approvals share. Urgent findings have their own quota. */
 const NOTIFICATIONS_PER_MINUTE = 30;
 
 export function openAnomalyMonitor(
   parts: Pick<
     BrokerComponents,
-    'configuration' | 'signedLog' | 'policy' | 'freezes' | 'pagesAndEgress' | 'cluster' | 'log'
+    'configuration' | 'signedLog' | 'policy' | 'freezes' | 'pagesAndEgress' | 'cluster' | 'renewal' | 'log'
   >,
 ): AnomalyMonitor {
   const { configuration, policy, freezes, pagesAndEgress, log } = parts;
@@ -28,7 +30,8 @@ export function openAnomalyMonitor(
 
   async function notify(type: 'anomaly.finding' | 'anomaly.alert', record: FindingRecord): Promise<void> {
     const { id, signal, workload, frozen, leafIndex, text, alertReason = '' } = record;
-    if ((await charge(`${type} ${frozen || signal === 'canary'}`)) > 0) return;
+    const isUrgent = frozen || signal === 'canary' || signal === COPIED_CREDENTIAL;
+    if ((await charge(`${type} ${isUrgent}`)) > 0) return;
     const data = { finding: id, signal, workload, key: scopedKeyOf(record) ?? '', frozen, leafIndex };
     const isAlert = type === 'anomaly.alert';
     if (!isAlert) log('warn', 'an anomaly was detected', { ...data, frozen: String(frozen) });
@@ -67,6 +70,8 @@ export function openAnomalyMonitor(
         )
         .sort(),
     statementSources: () => configuration.current.attestation.statements.map(({ name }) => name),
+    issuerOf: ({ workload, issuer }) =>
+      parts.renewal.lines.isOptedIn(workload) ? withoutOrigin(issuer) : issuer,
     cluster: parts.cluster,
     freeze: (finding) => freezeWorkload(finding, policy.current, freezes, audit),
     onFinding: (record) => void notify('anomaly.finding', record),
@@ -75,6 +80,15 @@ export function openAnomalyMonitor(
     log,
   });
   return monitor;
+}
+
+/** A renewed certificate has an origin, which does not make its issuer a new one. */
+function withoutOrigin(issuers: string): string {
+  if (issuers === ORIGIN_ISSUER) return 'x509-svid';
+  return issuers
+    .split(' + ')
+    .filter((issuer) => issuer !== ORIGIN_ISSUER)
+    .join(' + ');
 }
 
 /** Findings are warnings only: they change neither the broker's health nor the exit code of `status`. */

@@ -97,7 +97,7 @@ export function openAttestation(options: AttestingOptions): AttestationComponent
   };
 }
 
-function hasRole(policy: PolicySet, spiffeId: string): boolean {
+export function hasRole(policy: PolicySet, spiffeId: string): boolean {
   const { effect, isMember } = policy.decideMethod({ spiffeId, method: 'Admin.GetStatus' });
   return (
     effect === 'allow' ||

@@ -28,6 +28,8 @@ import { TokenProbe } from '../../keys/tokens/token-health.ts';
 import { CertificateStatus } from '../../keyuse/certificates/certificate-status.ts';
 import { openEnforcement } from '../../keyuse/enforcement/open-enforcement.ts';
 import { BudgetSurvey } from '../../keyuse/enforcement/rate-limits/budget-survey.ts';
+import { RenewalLines } from '../../keyuse/renewal/lines.ts';
+import { Successors } from '../../keyuse/renewal/successors.ts';
 import { freshnessOf } from '../../state/cluster/freshness.ts';
 import { openState } from '../../state/open-state.ts';
 import { RestrictionWrites } from '../../state/restriction-writes.ts';
@@ -79,6 +81,7 @@ import { openPolicy } from './policy.ts';
 import { openPublishing } from './publication.ts';
 import { openReconciliation } from './reconciliation.ts';
 import { followConfiguration } from './reload.ts';
+import { alertOnCopies } from './renewal.ts';
 import { startRetention } from './retention.ts';
 import { openRetirement } from './retirement.ts';
 import { openRotationComponents } from './rotation.ts';
@@ -249,6 +252,7 @@ async function openStorage(startup: Startup) {
   recordReplicaVersionInEntries(audit, cluster);
   catalog.retryWith(writes);
   await catalog.share(cluster);
+  if (prepared?.catalog === undefined) startup.tls.followRenewalCa(catalog);
   const base = { store, cluster, catalog, audit, log };
   return { ...startup, ...base, base, clusterCode, dataId, verifier, signedLog, writes, state };
 }
@@ -418,7 +422,15 @@ async function openKeyUse(
   const logEvidence = new LogEvidence({ catalog, reader, refusedDecryptions, cluster, peerQueries });
   const minDecrypt = await MinDecryptVersions.open(portOf(MinDecryptRows, store), catalog, cluster, writes);
   const certificateStatus = opened.use(new CertificateStatus({ store, cluster, catalog }));
+  const successors = new Successors(store, enforcement.clock);
+  const lines = new RenewalLines({
+    ...services.deciding,
+    settings: () => configuration.current.renewal,
+    tls,
+    successors,
+  });
   const keyUse: KeyUse = new KeyUse({
+    renewalLines: lines,
     certificateStatus,
     needsOrigin: (planned) => needsOrigin(planned, tls.bundles, tls.peoplePrefix),
     onIssued: (certificate) => certificates().issued(certificate),
@@ -465,6 +477,7 @@ async function openKeyUse(
     refusedDecryptions,
     keyUse,
     certificateStatus,
+    renewal: { lines, successors },
   };
 }
 
@@ -578,7 +591,16 @@ async function assembleCore(
     emergencyUses: services.emergencyUses,
     reconciling: services.reconciling,
     anomalies: opened.use(
-      openAnomalyMonitor({ configuration, signedLog, policy, freezes, pagesAndEgress, cluster, log }),
+      openAnomalyMonitor({
+        renewal: started.renewal,
+        configuration,
+        signedLog,
+        policy,
+        freezes,
+        pagesAndEgress,
+        cluster,
+        log,
+      }),
     ),
     pagesAndEgress,
     sinks,
@@ -609,6 +631,7 @@ async function assembleCore(
         isTokenFrozen: (name) => freezes.isFrozen('token', name),
       }),
   };
+  alertOnCopies(parts);
   await sinks.settled(SINKS_LIMIT_MS.start);
   if (cluster !== undefined) opened.use(services.clusterCode?.auditAbsences({ store, cluster, audit, log }));
   report = new StatusReport(parts, opened.use(openClusterStatus(parts)));

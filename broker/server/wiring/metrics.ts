@@ -7,7 +7,7 @@ import { REFUSALS } from '../../api/gateway/protocol.ts';
 import type { MetricSources } from '../../common/telemetry/metric-table.ts';
 import { Metrics } from '../../common/telemetry/metrics.ts';
 import { startMetricsFile } from '../../common/telemetry/metrics-file.ts';
-import { SIGNALS } from '../../incident/anomaly/signals.ts';
+import { COPIED_CREDENTIAL, SIGNALS } from '../../incident/anomaly/signals.ts';
 import { problemsOf } from '../../incident/reconciliation/warnings.ts';
 import { FREEZE_KINDS } from '../../state/freezes.ts';
 import { issuerRemainingRatio, issuerValidityPeriods } from '../policy/issuer-validity.ts';
@@ -108,7 +108,10 @@ function sourcesOf(parts: BrokerComponents, report: StatusReport): MetricSources
     anomalies: () => {
       const open = parts.anomalies.findings().filter(({ acknowledged }) => !acknowledged);
       return {
-        open: SIGNALS.map((signal) => [signal, open.filter((one) => one.signal === signal).length]),
+        open: [...SIGNALS, COPIED_CREDENTIAL].map((signal) => [
+          signal,
+          open.filter((one) => one.signal === signal).length,
+        ]),
         isStalled: parts.anomalies.status().state === 'stalled',
       };
     },

@@ -19,6 +19,7 @@ import { evidenceSources } from './evidence-sources.ts';
 import type { ConnectionControl } from './gateways.ts';
 import type { BrokerComponents } from './parts.ts';
 import { describeFiles, reloadAll } from './reload.ts';
+import { renewalHandler } from './renewal.ts';
 import type { StatusReport } from './status-report.ts';
 
 /** @param connections controls the connections of the gateways that this router serves */
@@ -53,6 +54,7 @@ export function createRouter(
       }),
     },
     attestation: parts.attesting.handlers,
+    renewCertificate: renewalHandler(parts),
     credentials: parts.attesting.credentials,
     log,
     tracer: parts.telemetryExporter,

@@ -36,6 +36,7 @@ import { wrongHolderWarnings } from '../status/wrong-holders.ts';
 import { anomalyWarnings } from './anomalies.ts';
 import { egressWarnings } from './pages-and-egress.ts';
 import type { BrokerComponents } from './parts.ts';
+import { renewalWarnings } from './renewal.ts';
 
 /** Methods that use no private key and are counted instead of audited when they succeed. */
 const READS: readonly KeyUseMethod[] = ['Verify', 'GetPublicKey', 'ListKeys', 'WatchKeys', 'GetReceipt'];
@@ -80,6 +81,7 @@ export class StatusReport {
     found.push(...(clusterPolicy?.warnings() ?? []), ...(sameSoftware?.warnings() ?? []));
     found.push(...tls.warnings(), ...(this.#parts.control?.warnings() ?? []));
     found.push(...this.#parts.clientCertificates.warnings());
+    found.push(...renewalWarnings(this.#parts));
     found.push(...this.#parts.configuration.warnings(), ...pagesAndEgress.egressReloader.refusals());
     if (config.profile === 'development') found.push('development instance: its CA and PINs are files');
     if (!users.isIsolated(this.#parts.tokens.users)) found.push(notIsolatedWarning(config));

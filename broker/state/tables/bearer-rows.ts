@@ -1,5 +1,6 @@
 /**
  * Stores the key that each bearer token is bound to, until the token expires. Rows hold digests, never the tokens.
+ * `Successors` binds renewed keys in the same way.
  *
  * `RunActors` and `WaitingJobs` keep their insert-only records here too, under paths in place of digests. A 0.3.0 broker
  * replicates, recovers and prunes such rows, whereas a new table would rule out a rollback and a mixed cluster.
@@ -118,4 +119,17 @@ export class BearerRows {
     const count = this.#store.sql('SELECT count(*) AS n FROM bearer WHERE number > 0 AND pod = ? AND at > ?');
     return Number(count.get(pod, at - HOUR_MS)?.['n']);
   }
+}
+
+/** Returns the time of the latest binding under each `path/NAME/`, where every name has `length` characters. */
+export function latestBindings(
+  store: StateStore,
+  path: string,
+  length: number,
+): { name: string; at: number }[] {
+  return store
+    .sql(
+      'SELECT substr(digest, ?, ?) AS name, max(at) AS at FROM bearer WHERE digest > ? AND digest < ? GROUP BY name',
+    )
+    .all(path.length + 2, length, `${path}/`, `${path}0`) as unknown as { name: string; at: number }[];
 }

@@ -2,6 +2,10 @@
 
 /** Runs `init --production --own-ca`, the commands that it prints, and `lastmile ca`, on SoftHSM2. */
 
+import { unaryMethod } from '../../../broker/client/unary-method.ts';
+import { rawCall, rawClient } from '../../fakes/instance-clients.ts';
+import { editYaml } from '../../fakes/instance-config.ts';
+import { newKeyPem, renewalRequest } from '../../fakes/renewal-request.ts';
 import { execFileSync } from 'node:child_process';
 import { hash, X509Certificate } from 'node:crypto';
 import { existsSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
@@ -49,6 +53,19 @@ async function renew(options = '') {
   return Object.fromEntries(
     certificates.map(({ spiffeId, skipped }) => [spiffeId.split('/').at(-1), skipped ?? 'renewed']),
   );
+}
+
+/** Renews the profile's certificate as its host would. */
+async function renewItself(name: string) {
+  const { certificate, key } = JSON.parse(read(`client/${name}.json`));
+  const keyPem = newKeyPem();
+  const { path, request, response } = unaryMethod('Attestation', 'RenewCertificate');
+  const client = rawClient({ directory: at('') }, name, 'target', { dnsName: 'localhost' });
+  const payload = request.encode(renewalRequest({ certificatePem: read(certificate), keyPem: read(key) }, keyPem));
+  const { ok, details } = await rawCall(client, path, payload).finally(() => client.close());
+  expect(ok, details).toBeDefined();
+  writeFileSync(at(certificate), response.decode(ok).certificate);
+  writeFileSync(at(key), keyPem);
 }
 
 describe.runIf(process.getuid?.() === 0)(
@@ -220,6 +237,30 @@ describe.runIf(process.getuid?.() === 0)(
       expect(await run(retire)).toContain('no longer trusts');
       await run(sign);
       expect((await attempt(`${sign} --certificate own.pem`)).err).toContain('SVID_UNTRUSTED');
+    });
+
+    it('moves a line of renewals to the next CA only with --move-renewals, and waits for it', async () => {
+      const replace = 'ca replace third --yes';
+      const sign = 'sign orders/jwt due.pem --as renewing';
+      await run('workload add renewing --key orders/jwt --allow sign --ca-dir next');
+      await run(`client add chief --spiffe-id ${ADMINISTRATOR} --ca-dir next`);
+      await run('keys create lastmile/renewal-ca --purpose sign --algorithm ES256 --as chief');
+      const id = new X509Certificate(read('client/renewing.pem')).subjectAltName.slice('URI:'.length);
+      await editYaml({ directory: at('') }, (yaml) => yaml.set('renewal', { workloads: [id] }));
+      expect((await attempt(replace)).err).toContain('add --move-renewals');
+      expect((await attempt(`${replace} --move-renewals`)).err).toContain('edits that are not active');
+      await run('config reload --as chief');
+      await renewItself('renewing');
+      await run(sign);
+      await run(`${replace} --move-renewals`);
+      expect((await attempt(`${replace} --move-renewals --until move`)).err).toMatch(/depend on the old CA: .*renewing at/);
+      await renewItself('renewing');
+      await run(sign);
+      await run(`${replace} --until move`);
+      await run('sign orders/jwt due.pem --as remote --private-key own.key');
+      expect(await run(`${replace} --until retire`)).toContain('no longer trusts');
+      await renewItself('renewing');
+      await run(sign);
     });
   },
 );

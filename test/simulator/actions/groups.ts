@@ -10,6 +10,7 @@ import { LIFECYCLE, RETIREMENT, ROTATIONS } from './keys.ts';
 import { AGEING, CLOCKS, MAINTENANCE, RESTARTS, TIME } from './machines.ts';
 import { MEMBERS } from './members.ts';
 import { QUESTIONS } from './questions.ts';
+import { RENEWAL } from './renewal.ts';
 import { REPAIRS } from './repair.ts';
 import { RULES } from './rules.ts';
 import { APPROVALS, BUDGETS } from './spending.ts';
@@ -22,7 +23,7 @@ export const GROUPS: readonly (readonly [share: number, groups: Record<string, A
   [1, { TIME, QUESTIONS, TRAILS, REPAIRS }],
   [0.55, { DATA, SIGNING: { ...SIGNING, ...JWTS }, BUDGETS, RETIREMENT }],
   [0.4, { RESTARTS, MAINTENANCE, DATABASE }],
-  [0.3, { APPROVALS, LIFECYCLE, ROTATIONS, ACCESS, WAITS }],
+  [0.3, { APPROVALS, LIFECYCLE, ROTATIONS, ACCESS: { ...ACCESS, ...RENEWAL }, WAITS }],
   [0.25, { AGEING, CLOCKS, TOKENS, REPLACEMENTS, PARTITIONS, MEMBERS, BACKUPS, SNAPSHOTS }],
   [0.2, { RULES }],
 ];

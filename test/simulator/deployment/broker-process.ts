@@ -1,6 +1,9 @@
 /** One run of a real broker, from its start to its exit, without the gateways and other child processes. */
 
-import { hash } from 'node:crypto';
+import { hash, type X509Certificate } from 'node:crypto';
+import { LastmileError } from '../../../broker/client/transport/errors.ts';
+import { IdentityError } from '../../../broker/identity/identity.ts';
+import { verifyX509Svid } from '../../../broker/identity/x509/x509-svid.ts';
 import { loadConfig } from '../../../broker/server/config/config.ts';
 import { analysePolicy } from '../../../broker/server/policy/analyse-policy.ts';
 import { openCore } from '../../../broker/server/wiring/broker.ts';
@@ -73,10 +76,15 @@ export class BrokerProcess implements Process {
     for (const resolve of this.#waiting) resolve({});
   }
 
-  async handle(spiffeId: string, method: number, payload: Buffer, deadlineMs: number): Promise<Reply> {
+  async handle(
+    caller: string | X509Certificate,
+    method: number,
+    payload: Buffer,
+    deadlineMs: number,
+  ): Promise<Reply> {
     const { promise, resolve } = Promise.withResolvers<Reply>();
     const request = {
-      connection: this.#connectionOf(spiffeId),
+      connection: typeof caller === 'string' ? this.#connectionOf(caller) : this.#handshake(caller),
       method,
       payload,
       deadline: performance.now() + deadlineMs,
@@ -92,6 +100,22 @@ export class BrokerProcess implements Process {
     }, deadlineMs + 1);
     runAs(this, () => this.#router.handle(request, reply));
     return await promise.finally(() => this.#waiting.delete(resolve));
+  }
+
+  /** Opens a connection to the workload listener with a real certificate. */
+  #handshake({ raw }: X509Certificate): number {
+    const { tls, catalog } = this.#core;
+    const connection = this.#connections.size + 1;
+    this.#connections.set(String(connection), connection);
+    const isOwnKey = (digest: string) => catalog.withKeyDigest(digest).length > 0;
+    try {
+      const identity = verifyX509Svid([raw], tls.bundlesFor('workload'), this.wallMs(), isOwnKey);
+      this.#router.opened(connection, { peer: '192.0.2.1:1', identity, certificate: raw });
+      return connection;
+    } catch (error) {
+      if (!(error instanceof IdentityError)) throw error;
+      throw new LastmileError(error.reason, error.message, { code: 'UNAUTHENTICATED', performed: 'no' });
+    }
   }
 
   #connectionOf(spiffeId: string): number {

@@ -27,6 +27,7 @@ export class Deployment implements AsyncDisposable {
   hosts: Host[] = [];
   #built = 0;
   readonly #removeFiles = () => rmSync(this.directory, { recursive: true, maxRetries: 3 });
+  hasRenewal = false;
 
   constructor(trace: (line: string) => void) {
     this.trace = trace;

@@ -13,8 +13,15 @@ import { START, sleep, trueTime } from './virtual-time.ts';
 
 const CENTURY_MS = 36_500 * 86_400_000;
 const validity = { notBefore: new Date(0), notAfter: new Date(START + CENTURY_MS) };
-const pki = await createTestPki({ trustDomain: 'example.org', ...validity });
+const pki = await createTestPki({
+  trustDomain: 'example.org',
+  subject: 'CN=Lastmile bootstrap CA',
+  ...validity,
+});
 const svid = await pki.issue({ spiffeId: idOf('lastmile'), ...validity });
+export const bootstrapCertificates = await Promise.all(
+  Array.from({ length: 8 }, () => pki.issue({ spiffeId: idOf('remote'), ...validity })),
+);
 
 export class Host {
   readonly deployment: Deployment;
@@ -80,6 +87,7 @@ export class Host {
       administrators: [idOf('operator')],
       listen: { control: this.address },
       policy: 'policy.yaml',
+      renewal: this.deployment.hasRenewal ? { workloads: [idOf('remote')] } : undefined,
       state: 'data/state',
       data_id: this.dataId,
       audit: {

@@ -1,5 +1,6 @@
 /** Carries the calls of workloads and of the real command line to the simulated brokers. */
 
+import type { X509Certificate } from 'node:crypto';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { PassThrough, Readable } from 'node:stream';
@@ -32,11 +33,13 @@ export class Network {
   }
 
   /** Makes one call, as a stock gRPC client would. */
-  async call(host: Host, caller: string, rpc: string, request: object): Promise<Outcome> {
+  async call(host: Host, caller: string | X509Certificate, rpc: string, request: object): Promise<Outcome> {
     const [service, name] = rpc.split('.');
     const method = unaryMethod(service, name);
     const trace = (result: string) =>
-      this.#deployment.trace(`  ${caller} at ${host.name}: ${rpc} ${request.key ?? ''}: ${result}`);
+      this.#deployment.trace(
+        `  ${caller.subjectAltName ?? caller} at ${host.name}: ${rpc} ${request.key ?? ''}: ${result}`,
+      );
     try {
       const response = await this.#send(host.address, caller, method, request, DEADLINE_MS);
       trace(`ok ${response.version ?? ''}`);
@@ -87,7 +90,7 @@ export class Network {
 
   async #send(
     address: string,
-    caller: string,
+    caller: string | X509Certificate,
     method: UnaryMethod<object, object>,
     request: object,
     deadlineMs: number,
@@ -101,7 +104,7 @@ export class Network {
     }
     const { number, service, name } = METHODS.find(({ path }) => path === method.path);
     const { response, status } = await broker.handle(
-      idOf(caller),
+      typeof caller === 'string' ? idOf(caller) : caller,
       number,
       method.request.encode(request),
       deadlineMs,

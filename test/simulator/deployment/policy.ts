@@ -46,7 +46,7 @@ export function policyText({ revision, hasContractor, issuer }: PolicyChoices): 
     uses('jwt', KEYS.jwt, ['sign-jwt']),
     uses('ca', KEYS.ca, ['sign-certificate']),
     uses('pool', `${POOL}/*`, ['claim-key', 'sign']),
-    { id: 'random', workloads: [idOf('app')], operations: ['random'] },
+    { id: 'random', workloads: [idOf('app'), idOf('remote')], operations: ['random'] },
     signs('nightly', { limits: [{ max: DAILY_MAX, per: 'day', zone: 'UTC', by: 'key' }] }),
     signs('trial', { limits: [{ max: LIFETIME_MAX, per: 'life', by: 'key' }] }),
     signs('release', { quorum: { approvals: VOTES_NEEDED, of: 'security', within: '7d' } }),

@@ -15,6 +15,8 @@ const REMINDERS = [
   /^rotation plan \w+ waits/,
   /^token \S+ is draining/,
   /^the policy \S+ is being staged/,
+  /^(a host of \S+ has|hosts that have) stopped renewing/,
+  /^no certificate can be renewed without/,
   /^replaced versions stay active/,
   // Random workloads really do behave unusually.
   /^(cluster: )?open anomaly findings/,

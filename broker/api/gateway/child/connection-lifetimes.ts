@@ -84,10 +84,12 @@ export class ConnectionLifetimes {
     if (connection.refusal !== undefined) return true;
     const ageMs = now - connection.openedAt;
     if (connection.isCertificateRejected && ageMs >= REJECTED_CERTIFICATE_MS) return true;
+    const share = 1 - lifetime.jitter * AGE_JITTER;
+    if (connection.maxAgeMs !== undefined && ageMs >= connection.maxAgeMs * share) return true;
     const { role, maxConnectionAgeMs = 0 } = this.#limits;
     // Operators connect directly to one broker, so there is nothing to rebalance.
     if (role === 'control' || maxConnectionAgeMs === 0) return false;
-    return ageMs >= maxConnectionAgeMs * (1 - lifetime.jitter * AGE_JITTER);
+    return ageMs >= maxConnectionAgeMs * share;
   }
 
   #retire(connection: Connection, lifetime: Lifetime, now: number): void {

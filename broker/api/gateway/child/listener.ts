@@ -66,6 +66,8 @@ export interface Connection {
   readonly isSelfSigned: boolean;
   /** Undefined for a self-signed certificate, whose dates the broker ignores. */
   readonly validity: Validity | undefined;
+  /** Set while its workload renews its own certificate. */
+  maxAgeMs?: number | undefined;
   /** Replaced once, when a connection with a self-signed certificate attests. */
   workload: Workload;
   readonly held: MemoryQuota;
@@ -196,6 +198,8 @@ export class Listener {
     const shrunk = trust.shrunkSince(this.#trust).map((trustDomain) => `spiffe://${trustDomain}/`);
     this.#trust = trust;
     this.resize();
+    for (const connection of this.#byNumber.values())
+      connection.maxAgeMs = trust.maxConnectionAgeOf(connection.workload.spiffeId);
     for (const { isSelfSigned, workload, chain, socket } of this.#byNumber.values()) {
       if (isSelfSigned || !shrunk.some((prefix) => workload.spiffeId.startsWith(prefix))) continue;
       if ('fault' in this.#verifyChain(chain)) socket.destroy();
@@ -395,6 +399,7 @@ export class Listener {
       peer: joinHostPort(address, port),
       chain,
       isSelfSigned,
+      maxAgeMs: identity && this.#trust.maxConnectionAgeOf(identity.spiffeId.id),
       validity: identity && {
         notBefore: identity.credential.notBefore,
         notAfter: identity.credential.notAfter,

@@ -140,6 +140,10 @@ export function addCa(program: Command, context: CliContext): void {
       ).choices(['trust', 'move', 'retire']),
     )
     .option('--dry-run', 'list the certificates, and change nothing')
+    .option(
+      '--move-renewals',
+      'let hosts that renew their own certificates move to the new CA; omit it if the old CA may have leaked',
+    )
     .option('--force', 'continue even if that locks out clients that have not moved')
     .option('--yes', 'do not ask for confirmation')
     .addHelpText('after', '\nExample:\n  lastmile ca replace /media/usb/next-ca\n')

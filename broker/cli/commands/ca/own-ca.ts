@@ -10,6 +10,7 @@ import { spiffeIdOrUndefined } from '../../../../policy/rule/scope.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { createFileAtomically, replaceFile } from '../../../common/fs/replace-file.ts';
 import { messageOf } from '../../../common/unknown.ts';
+import { BOOTSTRAP_CA_NAME } from '../../../identity/x509/bootstrap-root.ts';
 import { derItems } from '../../input/der-items.ts';
 import { readTextFile } from '../../input/files.ts';
 import type { CliContext } from '../../shared/context.ts';
@@ -49,7 +50,6 @@ interface Changes {
   readonly predecessor?: X509Certificate | undefined;
 }
 
-const CA_NAME = 'Lastmile bootstrap CA';
 /** The passphrases that a command has prompted for, by key file, so that it prompts once. */
 const typed = new WeakMap<CliContext, Map<string, string>>();
 
@@ -80,7 +80,7 @@ export function caFiles(
 }
 
 export function isBootstrapRoot({ subject }: X509Certificate): boolean {
-  return subject.startsWith(`CN=${CA_NAME}`);
+  return subject.startsWith(`CN=${BOOTSTRAP_CA_NAME}`);
 }
 
 export function isIssuedBy(certificate: X509Certificate, issuerPem: string): boolean {
@@ -109,7 +109,7 @@ export async function openCa(
   const pki = await import('../../../server/dev/pki.ts');
   if (isNew) {
     // Some TLS libraries try only the first root with the issuer's name, and a successor shares a bundle with this CA.
-    const name = `${CA_NAME} ${randomBytes(4).toString('hex')}`;
+    const name = `${BOOTSTRAP_CA_NAME} ${randomBytes(4).toString('hex')}`;
     const { keyPem, certificatePem } = await pki.createCa(name, createFor!, Date.now());
     await mkdir(dirname(keyFile), { recursive: true, mode: 0o700 });
     await createFileAtomically(keyFile, encryptKey(keyPem, passphrase) + certificatePem);

@@ -114,6 +114,27 @@ export function stragglers(
   return [...new Set(behind)];
 }
 
+/** Returns the hosts that renew their own certificates, and may have an unexpired one that depends on `roots`. */
+export function unmovedLines(
+  { config, eligibility, sightings }: Survey,
+  roots: readonly X509Certificate[],
+  next: X509Certificate,
+): string[] {
+  const { workloads, lifetimeMs } = config.renewal;
+  const authorities = roots.map(authorityOf);
+  const nextAuthority = authorityOf(next);
+  const hostOf = ({ spiffeId, peer }: Sighting): string => `${spiffeId} at ${peer}`;
+  const moved = Map.groupBy(
+    sightings.filter(({ ca }) => ca === nextAuthority),
+    hostOf,
+  );
+  const behind = sightings
+    .filter(({ ca, last }) => authorities.includes(ca) && last > Date.now() - lifetimeMs)
+    .filter(({ spiffeId }) => workloads.includes(spiffeId) && isEntitled(eligibility, spiffeId))
+    .filter((old) => !moved.get(hostOf(old))?.some(({ last }) => last >= old.last));
+  return [...new Set(behind.map(hostOf))];
+}
+
 export function abridged(items: readonly string[]): string {
   const shown = items.slice(0, 20).join(', ');
   return items.length > 20 ? `${shown} and ${items.length - 20} more` : shown;

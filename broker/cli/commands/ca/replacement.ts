@@ -36,9 +36,11 @@ import {
 } from './holders.ts';
 import { readCertificate, spiffeIdIn } from './identity-files.ts';
 import { requireOutside } from './location.ts';
+import { moveRenewals, requireMovedLines } from './move-renewals.ts';
 import { caFiles, isBootstrapRoot, isIssuedBy, type OwnCa, openCa } from './own-ca.ts';
 import {
   abridged,
+  authorityOf,
   isLoopback,
   RELOAD_MS,
   readSightings,
@@ -57,6 +59,7 @@ export interface ReplaceFlags extends ConnectionFlags {
   readonly dryRun?: boolean;
   readonly yes?: boolean;
   readonly force?: boolean;
+  readonly moveRenewals?: boolean;
 }
 
 interface Plan {
@@ -135,6 +138,7 @@ export async function replaceCa(context: CliContext, caDir: string, flags: Repla
     throw new CliError(EXIT.usage, `the CA in ${caDir} is for ${ca.trustDomain}, not ${config.trustDomain}`);
   await replaceFile(recordFile(keyFile), plan.oldRoots.join(''));
   await trust(plan, ca);
+  await prepareRenewals(plan, ca);
   if (until !== 'trust') certificates = listing(plan, await move(plan, ca));
   if (until === 'retire') await retire(plan, ca);
   await report(until, nextSteps(plan, caDir, until));
@@ -268,6 +272,7 @@ function overlayStep({ flags: { until }, isTrusted, oldRoots, broker }: Plan): S
 function isSelfContained({ config, inventory }: Plan, elsewhere: readonly string[]): boolean {
   if (config.cluster !== undefined) return false;
   if (elsewhere.length > 0) return false;
+  if (config.renewal.workloads.length > 0) return false;
   if (!isLoopback(config.listen.workloads.host)) return false;
   if (!isLoopback(config.listen.control.host)) return false;
   // A program whose profile holds PEM text needs a restart between the steps.
@@ -337,6 +342,27 @@ async function trust(plan: Plan, ca: OwnCa): Promise<void> {
   }
 }
 
+async function prepareRenewals(plan: Plan, ca: OwnCa): Promise<void> {
+  const { context, flags, config, oldRoots } = plan;
+  const from = oldRoots.at(-1);
+  const to = new X509Certificate(ca.certificate);
+  if (config.renewal.workloads.length === 0 || from === undefined) return;
+  if (!flags.moveRenewals) {
+    if (config.renewal.moveTo !== authorityOf(to))
+      context.warn?.(
+        'renewed certificates end with the old CA: unless it may have leaked, add --move-renewals',
+      );
+    return;
+  }
+  if (plan.overlay) return moveRenewals(config.file, { from, to });
+  await poll(
+    plan,
+    () => 'the broker does not accept the new CA',
+    () => ask(plan, ca, async () => true),
+  );
+  await ask(plan, ca, (client) => moveRenewals(config.file, { from, to }, client));
+}
+
 async function move(plan: Plan, ca: OwnCa): Promise<Survey> {
   const { config, inventory, broker, oldRoots } = plan;
   async function reissue(holder: Holder): Promise<void> {
@@ -346,7 +372,13 @@ async function move(plan: Plan, ca: OwnCa): Promise<Survey> {
   }
   // Nobody can connect to a broker whose certificate has expired, this command included.
   if (!isValidNow(broker.old)) await reissue(broker);
-  await awaitBrokers(plan, ca, 'accept the new CA');
+  const members = await awaitBrokers(plan, ca, 'accept the new CA');
+  if (config.renewal.workloads.length > 0 && !plan.flags.force && (await oldBundles(plan)).size > 0)
+    requireMovedLines(
+      await surveyWithMembers(plan, ca, members),
+      oldRoots,
+      new X509Certificate(ca.certificate),
+    );
   const survey = await ask(plan, ca, (client) => surveyOf(plan, client));
   const due = inventory.holders.filter((holder) => skipReason(plan, survey, holder) === undefined);
   if (due.length > 0) await delay(RELOAD_MS);

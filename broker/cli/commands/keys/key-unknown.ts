@@ -1,7 +1,7 @@
 /** Defines `lastmile keys unknown`, which lists, adopts or dismisses key versions that only the tokens have. */
 
 import { type Command, Option } from 'commander';
-import { isReservedKeyName } from '../../../../policy/names/key-name.ts';
+import { isLogKeyName } from '../../../../policy/names/key-name.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
 import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
@@ -163,7 +163,7 @@ async function adopt(
   flags: UnknownFlags,
   isNamed: boolean,
 ) {
-  const skipped = new Set(isNamed ? [] : all.map(({ key }) => key).filter(isReservedKeyName));
+  const skipped = new Set(isNamed ? [] : all.map(({ key }) => key).filter(isLogKeyName));
   for (const key of skipped)
     await write(
       context.stderr,

@@ -1,6 +1,6 @@
 /** Formats the final report of `lastmile tokens readmit`: the keys that were restored, are rotating or are lost. */
 
-import { isReservedKeyName } from '../../../../policy/names/key-name.ts';
+import { isLogKeyName } from '../../../../policy/names/key-name.ts';
 import { isPoolKeyName } from '../../../../policy/names/pool-key-name.ts';
 import { commandName, lastmile } from '../../../common/command-hint.ts';
 import { type KeyState, stateNeedsToken } from '../../../keys/key-state.ts';
@@ -36,12 +36,12 @@ export function unreplacedKeys({ missing, rotations, toReplace }: Outcome): read
 
 /** A readmission rotates neither pool keys nor the log key, so it has not failed while another token serves them. */
 function staysElsewhere({ key, leftOn }: Missing): boolean {
-  return leftOn.length > 0 && (isPoolKeyName(key) || isReservedKeyName(key));
+  return leftOn.length > 0 && (isPoolKeyName(key) || isLogKeyName(key));
 }
 
 function groupOfActive(one: Missing, short: readonly Missing[]) {
   if (isPoolKeyName(one.key)) return staysElsewhere(one) ? 'pool' : 'lostPool';
-  if (isReservedKeyName(one.key)) return staysElsewhere(one) ? 'logElsewhere' : 'log';
+  if (isLogKeyName(one.key)) return staysElsewhere(one) ? 'logElsewhere' : 'log';
   return short.includes(one) ? 'short' : 'rotating';
 }
 

@@ -1,7 +1,7 @@
 /** Defines `lastmile tokens move`, which rotates a token's keys onto another token. It continues wherever it stopped. */
 
 import type { Command } from 'commander';
-import { isReservedKeyName } from '../../../../policy/names/key-name.ts';
+import { isLogKeyName } from '../../../../policy/names/key-name.ts';
 import { isPoolKeyName } from '../../../../policy/names/pool-key-name.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
 import { LastmileError } from '../../../client/transport/errors.ts';
@@ -140,7 +140,7 @@ async function rotateIfNeeded(
   }
   if (prepared !== undefined && prepared.version === rotation?.version) return false;
   const terms = { reason, noWait: !move.wait, ...(overlap !== undefined && { overlapSeconds: overlap }) };
-  if (isReservedKeyName(key)) {
+  if (isLogKeyName(key)) {
     await client.admin('RotateLogKey', { ...terms, token: to }, GENERATING);
     return true;
   }

@@ -1,5 +1,6 @@
 /** Lists the remediation steps that the audit log does not show as done, most urgent first. */
 
+import { isLogKeyName } from '../../../../policy/names/key-name.ts';
 import { commandName, lastmile } from '../../../common/command-hint.ts';
 import type { Assessment } from '../../../incident/impact/assessment.ts';
 import { holdsCredentials } from '../../../incident/impact/recovery.ts';
@@ -175,7 +176,7 @@ function containment(suspect: SuspectReport): string | undefined {
 
 function replacement({ key, version, standing, successor, ciphertexts, isSecp256k1 }: AffectedKey): string[] {
   const id = `${key}@${version}`;
-  if (key.startsWith('lastmile/'))
+  if (isLogKeyName(key))
     return standing === 'in-use'
       ? [
           `Replace the log's key immediately, on an unaffected token (docs/runbooks/log-key-lost.md): ${lastmile`audit rotate-key --token OTHER --overlap 0 --no-wait --reason '…'`}`,

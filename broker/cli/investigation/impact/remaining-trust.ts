@@ -1,5 +1,6 @@
 /** Names who still trusts a key after the broker withdraws it. The audit log cannot confirm these steps, so they stay listed. */
 
+import { isLogKeyName, RENEWAL_CA_KEY } from '../../../../policy/names/key-name.ts';
 import type { Operation } from '../../../../policy/operations.ts';
 import { commandName } from '../../../common/command-hint.ts';
 import type { AffectedKey } from '../../../incident/impact/report.ts';
@@ -14,6 +15,8 @@ const ciphertexts: Step = (ids) =>
   `Check the data under ${ids} for forged records, move it with ${commandName('re-encrypt')}, and end --still-decrypt. Under maxDecryptions, keep it until users have recovered and escrowed their records again. Senders with a copy of a public key use it until you replace it. A stolen key still decrypts every old copy of the data.`;
 const checkpoints: Step = (ids) =>
   `Give monitors, witnesses and auditors the log's new verifier key. They trust ${ids} until they remove it.`;
+const renewals: Step = (ids) =>
+  `Give each host that ${ids} renewed a certificate for a new key, with ${commandName('ca issue')}. Marking the version compromised ends their lines of renewals.`;
 const unknown: Step = (ids) =>
   `Remove ${ids} from any server, verifier or trust store that has a copy. The log shows no use that tells who trusts it.`;
 
@@ -46,8 +49,14 @@ export function trustSteps(keys: readonly AffectedKey[]): string[] {
     if (harm === 'data-lost' || (harm === 'issued' && standing !== 'withdrawn')) continue;
     const operations = keys.flatMap((one) => (one.key === key ? one.operations : []));
     const known = Object.entries(STEPS).flatMap(([name, step]) => (operations.includes(name) && step) || []);
-    for (const step of key.startsWith('lastmile/') ? [checkpoints] : known.length > 0 ? known : [unknown])
+    for (const step of stepsOf(key, known))
       versions.set(step, (versions.get(step) ?? new Set<string>()).add(`${key}@${version}`));
   }
   return [...versions].map(([step, ids]) => step([...ids].join(', ')));
+}
+
+function stepsOf(key: string, known: readonly Step[]): readonly Step[] {
+  if (key === RENEWAL_CA_KEY) return [renewals];
+  if (isLogKeyName(key)) return [checkpoints];
+  return known.length > 0 ? known : [unknown];
 }

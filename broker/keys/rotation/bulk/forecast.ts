@@ -1,6 +1,6 @@
 /** Dry-runs a bulk rotation: lists the keys, their order, and what each would wait for. */
 
-import { isReservedKeyName } from '../../../../policy/names/key-name.ts';
+import { isLogKeyName } from '../../../../policy/names/key-name.ts';
 import type { VersionUse } from '../../../audit/entry/version-use.ts';
 import { lastmile } from '../../../common/command-hint.ts';
 import { Failure } from '../../../common/errors/failure.ts';
@@ -107,7 +107,7 @@ function* forecastKey(
   const exclusionReason = (version: KeyVersion, isSure: boolean): string | undefined => {
     const rotation = known.rotations().of(key);
     const next = newestOwn(catalog.versions(key))!;
-    if (isReservedKeyName(key))
+    if (isLogKeyName(key))
       return `the log's key, which has its own command: ${lastmile`audit rotate-key --reason '…'`}`;
     if (version.state === 'suspended' || isRolledBack(version))
       return `${isRolledBack(version) ? 'rolled back' : 'suspended'}: ${lastmile`keys compromise KEY@VERSION --reason '…'`} prevents it from being resumed`;

@@ -159,7 +159,7 @@ function parseNameConstraints(der: ArrayBuffer): NameConstraints {
   );
 }
 
-function parseIssuer(der: Buffer): Issuer {
+export function parseIssuer(der: Buffer): Issuer {
   let x509: X509Certificate;
   let certificate: Certificate;
   try {

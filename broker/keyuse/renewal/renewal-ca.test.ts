@@ -1,0 +1,58 @@
+/** Checks what the holder of the renewal CA's key can make a listener accept. */
+
+import { createPublicKey, sign, X509Certificate } from 'node:crypto';
+import { expect, it } from 'vitest';
+import { newKeyPem } from '../../../test/fakes/renewal-request.ts';
+import { checkCutOffs } from '../../identity/cut-off-check.ts';
+import { verifyX509Svid } from '../../identity/x509/x509-svid.ts';
+import { signed } from '../certificates/issuance/der.ts';
+import { subjectKey } from '../certificates/issuance/subject-key.ts';
+import { encodeRenewal, renewalAnchors } from './renewal-ca.ts';
+
+const APP = 'spiffe://example.org/app';
+const OTHER = 'spiffe://example.org/other';
+const NOW = Date.UTC(2030, 0);
+const spkiOf = (pem: string) => createPublicKey(pem).export({ type: 'spki', format: 'der' });
+const caKey = newKeyPem();
+const version = { state: 'active', objects: [{ publicKey: spkiOf(caKey) }], takenOff: [] };
+const anchors = renewalAnchors({ versions: () => [version] });
+const bundle = { trustDomain: 'example.org', roots: [], renewal: { ...anchors, workloads: new Set([APP]) } };
+
+function verify(spiffeId: string, first: object = {}, trusted = bundle) {
+  const line = { root: 'ab', issuedAt: 0, versions: [1] };
+  const origin = JSON.stringify([
+    { id: spiffeId, key: 'cd', digests: ['ef'], evidence: [], certificates: [], line, ...first },
+  ]);
+  const key = subjectKey(spkiOf(newKeyPem()));
+  const tbs = encodeRenewal(spkiOf(caKey), { spiffeId, key, origin, notBefore: NOW, notAfter: NOW + 1000 });
+  const signature = sign('sha256', tbs, { key: caKey, dsaEncoding: 'ieee-p1363' });
+  return verifyX509Svid([signed(tbs, 'ES256', signature)], trusted, NOW, () => true);
+}
+
+it("accepts an opted-in workload, and lists its line's root as an authority", () => {
+  expect(verify(APP).credential).toMatchObject({
+    isFromRenewalCa: true,
+    authorityKeys: [expect.any(String), 'ab'],
+  });
+});
+
+it.each([
+  ['a workload that has not opted in', OTHER, {}, 'only for `renewal.workloads`'],
+  ["another workload's line", APP, { id: OTHER }, 'same SPIFFE ID'],
+  ['a certificate without a line', APP, { line: undefined }, 'same SPIFFE ID'],
+  ['a malformed line', APP, { line: { root: 'ab' } }, 'cannot be read'],
+])('refuses %s', (_, id, first, message) => {
+  expect(() => verify(id, first)).toThrow(message);
+});
+
+it('refuses its key as a part of the ordinary trust bundle', () => {
+  const roots = anchors.roots.map(({ raw }) => new X509Certificate(raw));
+  expect(() => verify(APP, {}, { ...bundle, roots, renewal: { ...bundle.renewal, roots: [] } })).toThrow(
+    'only on the workload listener',
+  );
+});
+
+it('dates a line by its first certificate, so that a renewal at a stale member escapes no cut-off', () => {
+  const cutOff = { workload: APP, time: new Date(NOW - 1000).toISOString(), admitted: [] };
+  expect(checkCutOffs({ cutOffsOf: () => [cutOff] }, verify(APP))?.reason).toBe('CREDENTIAL_FROZEN');
+});

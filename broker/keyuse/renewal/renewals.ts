@@ -1,0 +1,245 @@
+/**
+ * Implements `Attestation.RenewCertificate`. The order of steps matters:
+ * 1. Verify the old key's signature, since a gateway could claim any public chain. Only its holder can raise an alert.
+ * 2. Sign before binding, so that an unavailable HSM supersedes no certificate.
+ * 3. Make the binding and the audit entry durable before returning the certificate.
+ */
+
+import { hash, X509Certificate } from 'node:crypto';
+import { RENEWAL_CA_KEY } from '../../../policy/names/key-name.ts';
+import type { AuditLog } from '../../audit/entry/entry.ts';
+import { Failure } from '../../common/errors/failure.ts';
+import type { Caller, ConnectedPeer } from '../../identity/caller.ts';
+import { callerFields } from '../../identity/caller-facts.ts';
+import type { CallerValidator } from '../../identity/caller-validator.ts';
+import { clientCertificateOf } from '../../identity/credential/holder.ts';
+import { credentialKeyOf } from '../../identity/credential-key.ts';
+import type { RenewalLine } from '../../identity/identity.ts';
+import { type IdentityFreezes, originText } from '../../identity/origin.ts';
+import type { KeyCatalog } from '../../keys/key-catalog.ts';
+import { distinct } from '../../keys/public-keys.ts';
+import type { RenewCertificateRequest__Output } from '../../proto/gen/lastmile/v1/RenewCertificateRequest.ts';
+import { renewalSigningInput, verifyWithKey } from '../../proto/key-signature.ts';
+import { signed } from '../certificates/issuance/der.ts';
+import { type SubjectKey, subjectKey } from '../certificates/issuance/subject-key.ts';
+import type { IssuerSigning } from '../certificates/issuer-signing.ts';
+import { throttle } from '../enforcement/rate-limits/throttle.ts';
+import { type Copy, lineIdOf, type RenewalLines, type RenewalSettings } from './lines.ts';
+import { encodeRenewal, type RenewalPlan } from './renewal-ca.ts';
+import type { LineId, Successors } from './successors.ts';
+
+const DAY_MS = 86_400_000;
+const BACKDATED_MS = 5 * 60_000;
+/** These bound a line's rows in the state, and its signatures. */
+const RENEWALS_PER_DAY = 48;
+const TRIES_PER_MINUTE = 10;
+
+interface RenewalsOptions {
+  readonly settings: () => RenewalSettings;
+  readonly lines: RenewalLines;
+  readonly successors: Successors;
+  readonly callerValidator: Pick<CallerValidator, 'rejectionReason'>;
+  readonly freezes: IdentityFreezes;
+  readonly catalog: Pick<KeyCatalog, 'find'>;
+  readonly signing: Pick<IssuerSigning, 'sign'>;
+  readonly audit: Pick<AuditLog, 'append'>;
+  readonly tls: { readonly brokerId: string; readonly chain: readonly X509Certificate[] };
+  readonly hasAccess: (spiffeId: string) => boolean;
+  readonly hasRole: (spiffeId: string) => boolean;
+  readonly generation: () => number;
+  readonly now: () => number;
+}
+
+const denied = (why: string): Failure => new Failure('POLICY_DENIED', why);
+const wholeSeconds = (ms: number): number => Math.floor(ms / 1000) * 1000;
+
+export class Renewals {
+  readonly #options: RenewalsOptions;
+  readonly #chargeTry = throttle(TRIES_PER_MINUTE, 60_000);
+
+  constructor(options: RenewalsOptions) {
+    this.#options = options;
+  }
+
+  /** @throws Failure, which the router audits; AuditError */
+  async renew(
+    caller: ConnectedPeer,
+    request: RenewCertificateRequest__Output,
+  ): Promise<{ certificate: string; notAfterMs: number; trustBundle: string }> {
+    const { successors, audit, generation } = this.#options;
+    if (caller.identity === undefined) throw denied('a self-signed certificate cannot be renewed');
+    this.#admit(caller);
+    const line = this.#moved(this.#lineOf(caller));
+    const key = provenKey(caller, request);
+    const oldKey = credentialKeyOf(clientCertificateOf(caller).publicKey);
+    const newKey = credentialKeyOf(key.key);
+    const id = lineIdOf(caller.identity, oldKey);
+    this.#checkSuccession(caller, id, oldKey, newKey);
+    const waitMs = await this.#chargeTry(oldKey);
+    if (waitMs > 0) throw tooOften(waitMs);
+
+    const certificate = await this.#sign(caller, line, key);
+    this.#admit(caller);
+    const row = await successors.bind(id, oldKey, newKey, caller.identity.credential.notAfter);
+    if (row === undefined) throw this.#reportCopy({ ...id, caller, sign: 'second-key' });
+    await audit.append({
+      kind: 'attestation',
+      ...callerFields(caller),
+      operation: 'Attestation.RenewCertificate',
+      decision: 'allow',
+      generation: generation(),
+      detail: {
+        renewed: hash('sha256', certificate.raw),
+        newKey,
+        firstKey: id.firstKey,
+        root: line.root,
+        notAfter: certificate.validToDate.toISOString(),
+        bound: [{ ...row }],
+      },
+    });
+    this.#admit(caller);
+    return {
+      certificate: certificate.toString(),
+      notAfterMs: certificate.validToDate.getTime(),
+      trustBundle: this.#trustBundle(),
+    };
+  }
+
+  /** Runs again after each wait. */
+  #admit(caller: Caller): void {
+    const { callerValidator, settings, hasAccess, tls } = this.#options;
+    const { id } = caller.identity.spiffeId;
+    const failure = callerValidator.rejectionReason({ ...caller, isRenewing: true });
+    if (failure !== undefined) throw failure;
+    if (!settings().workloads.includes(id))
+      throw denied(`${id} has not opted in to renewal: ask an operator to add it to \`renewal.workloads\``);
+    if (id === tls.brokerId) throw denied("only its own CA can renew the broker's certificate");
+    if (!hasAccess(id)) throw denied(`the policy gives ${id} no access, so its certificate is not renewed`);
+  }
+
+  #lineOf({ identity: { spiffeId, credential } }: Caller): RenewalLine {
+    const { lines, hasRole } = this.#options;
+    const line = credential.lineage?.origin[0]?.line;
+    if (credential.type !== 'x509-svid') throw denied('only a certificate can be renewed');
+    if (credential.isFromRenewalCa && line !== undefined) return line;
+    const [root = ''] = credential.authorityKeys ?? [];
+    if (credential.lineage !== undefined || !lines.isRootTrusted(root))
+      throw denied('only a certificate from the bootstrap CA, or a renewal of one, can be renewed');
+    if (hasRole(spiffeId.id))
+      throw denied(
+        `${spiffeId.id} is an operator, auditor or approver, and the control listener accepts no renewed certificate`,
+      );
+    return { root, issuedAt: credential.leafNotBefore ?? 0, versions: [] };
+  }
+
+  #moved(line: RenewalLine): RenewalLine {
+    const { moveFrom, moveTo } = this.#options.settings();
+    if (line.root !== moveFrom || moveTo === undefined) return line;
+    return this.#options.lines.isRootTrusted(moveTo) ? { ...line, root: moveTo } : line;
+  }
+
+  /** Reads the local replica, to spare the HSM. `Successors.bind` decides a race. */
+  #checkSuccession(caller: Caller, id: LineId, oldKey: string, newKey: string): void {
+    const { successors, freezes, now } = this.#options;
+    const history = successors.historyOf(id);
+    const successor = history.get(oldKey)?.holder;
+    if (successor !== undefined) {
+      if (successor !== newKey) throw this.#reportCopy({ ...id, caller, sign: 'second-key' });
+      if (history.has(newKey)) throw this.#reportCopy({ ...id, caller, sign: 'superseded' });
+      return;
+    }
+    if ([oldKey, id.firstKey, ...history.keys()].includes(newKey))
+      throw new Failure('REQUEST_INVALID', 'this line has already used that key: generate a new one');
+    if (freezes.isFrozen('credential', newKey))
+      throw new Failure('REQUEST_INVALID', 'that key is frozen: generate a new one');
+    const recent = [...history.values()].map(({ at }) => at).filter((at) => Math.abs(now() - at) < DAY_MS);
+    if (recent.length >= RENEWALS_PER_DAY) throw tooOften(Math.min(...recent) + DAY_MS - now());
+  }
+
+  #reportCopy(copy: Copy): Failure {
+    this.#options.lines.onCopy(copy);
+    return new Failure(
+      'EVIDENCE_REPLAYED',
+      'another key has already replaced this certificate, so someone else has a copy of it: tell your security team. Each host needs its own certificate',
+    );
+  }
+
+  async #sign({ identity }: Caller, line: RenewalLine, key: SubjectKey): Promise<X509Certificate> {
+    const { catalog, signing } = this.#options;
+    const version = catalog.find(RENEWAL_CA_KEY, 0);
+    let failure: unknown = new Failure(
+      'KEY_UNUSABLE',
+      `${RENEWAL_CA_KEY} has no active version: ask an operator to create or rotate it`,
+    );
+    if (version === undefined) throw failure;
+    const spiffeId = identity.spiffeId.id;
+    const versions = [...new Set([...line.versions, version.version])];
+    const plan = {
+      spiffeId,
+      key,
+      origin: originText(identity, { ...line, versions }),
+      ...this.#validity(spiffeId),
+    };
+    // A version can have a different key on each token.
+    for (const publicKey of distinct(version.objects)) {
+      const message = encodeRenewal(publicKey, plan);
+      const detail = { workload: spiffeId, newKey: credentialKeyOf(key.key) };
+      try {
+        const signature = await signing.sign({
+          operation: 'sign-renewal',
+          version,
+          jose: 'ES256',
+          publicKey,
+          message,
+          detail,
+        });
+        return new X509Certificate(signed(message, 'ES256', signature));
+      } catch (error) {
+        failure = error;
+      }
+    }
+    throw failure;
+  }
+
+  /** Backdating must not take the certificate behind a cut-off that its predecessor passed. */
+  #validity(spiffeId: string): Pick<RenewalPlan, 'notBefore' | 'notAfter'> {
+    const { freezes, settings } = this.#options;
+    const now = this.#options.now();
+    const afterCutOffs = freezes.cutOffsOf(spiffeId).map(({ time }) => Date.parse(time) + 1000);
+    const notBefore = wholeSeconds(Math.max(now - BACKDATED_MS, ...afterCutOffs));
+    if (notBefore > now)
+      throw new Failure('BUSY', `the cut-off of ${spiffeId} has not passed yet: retry later`);
+    return { notBefore, notAfter: wholeSeconds(now + settings().lifetimeMs) };
+  }
+
+  /** Other roots of the bundle vouch for clients, and a host must not accept a broker from them. */
+  #trustBundle(): string {
+    const { lines, tls } = this.#options;
+    const roots = lines.bootstrapRoots();
+    return roots.some(({ publicKey }) => tls.chain[0]?.verify(publicKey)) ? roots.join('') : '';
+  }
+}
+
+/** The new key signs too, or a workload could get another's key frozen along with its own line. @throws Failure */
+function provenKey(caller: Caller, request: RenewCertificateRequest__Output): SubjectKey {
+  const { der, publicKey } = clientCertificateOf(caller);
+  const input = renewalSigningInput(der, request.publicKey);
+  if (!verifyWithKey(publicKey, input, request.oldKeySignature))
+    throw new Failure(
+      'PROOF_INVALID',
+      'old_key_signature is not a signature over this request by the key of the client certificate',
+    );
+  const key = subjectKey(request.publicKey);
+  if (!verifyWithKey(key.key, input, request.newKeySignature))
+    throw new Failure(
+      'PROOF_INVALID',
+      'new_key_signature is not a signature over this request by public_key',
+    );
+  return key;
+}
+
+function tooOften(waitMs: number): Failure {
+  return new Failure('RATE_LIMITED', 'this certificate is renewed too often: once a day is enough', {
+    metadata: { retry_after: `${Math.ceil(waitMs / 1000)}s` },
+  });
+}

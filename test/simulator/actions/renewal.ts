@@ -1,0 +1,114 @@
+/** A host that renews its own certificate, and a thief with a copy of its earlier files. */
+
+import { X509Certificate } from 'node:crypto';
+import type { PemPair } from '../../../broker/server/dev/pki.ts';
+import { RENEWAL_CA_KEY } from '../../../policy/names/key-name.ts';
+import { keyDigest, newKeyPem, renewalRequest } from '../../fakes/renewal-request.ts';
+import { bootstrapCertificates, type Host } from '../deployment/host.ts';
+import { sleep } from '../deployment/virtual-time.ts';
+import { MINUTE } from '../model/terms.ts';
+import { SETTLE_MS, type World } from '../world.ts';
+import { type Actions, action } from './action.ts';
+
+interface Line {
+  readonly number: number;
+  readonly firstKey: string;
+  current: PemPair;
+  /** Saved before the request, and kept until a renewal succeeds. */
+  pendingKey: string;
+  /** What the last renewal superseded, and the model's `order` at that time. */
+  copy?: PemPair & { readonly order: number };
+}
+
+const lines = new WeakMap<World, Line>();
+
+/** The operator gives the host a bootstrap certificate. */
+function startLine(world: World): Line | undefined {
+  const number = (lines.get(world)?.number ?? -1) + 1;
+  const current = bootstrapCertificates[number];
+  if (current === undefined) return undefined;
+  lines.set(world, { number, firstKey: keyDigest(current.keyPem), current, pendingKey: newKeyPem() });
+  return lines.get(world);
+}
+
+function liveLine(world: World): Line | undefined {
+  const line = lines.get(world);
+  if (line === undefined || !isUnexpired(world, line.current)) return undefined;
+  return world.model.restrictions.stateOf(`freeze credential ${line.firstKey}`) === 'lifted'
+    ? line
+    : undefined;
+}
+
+function isUnexpired({ model }: World, { certificatePem }: PemPair): boolean {
+  return new X509Certificate(certificatePem).validToDate.getTime() > model.now() + MINUTE;
+}
+
+function ask(world: World, host: Host, old: PemPair, keyPem: string) {
+  const caller = new X509Certificate(old.certificatePem);
+  return world.deployment.network.call(
+    host,
+    caller,
+    'Attestation.RenewCertificate',
+    renewalRequest(old, keyPem),
+  );
+}
+
+export const RENEWAL: Actions = {
+  renew: action(3, async ({ world, host, pick }) => {
+    const { model } = world;
+    if (model.situation.troubles.includes('wrong-clock')) return false;
+    if ((await world.versions(host, RENEWAL_CA_KEY)).length === 0) {
+      if (!model.situation.isHealthy) return false;
+      const { code } = await world.command(
+        host,
+        `keys create ${RENEWAL_CA_KEY} --purpose sign --algorithm ES256`,
+      );
+      if (code !== 0) return false;
+    }
+    if (!world.deployment.hasRenewal) {
+      if (!model.situation.isHealthy) return false;
+      world.deployment.hasRenewal = true;
+      for (const member of world.deployment.running) {
+        member.writeConfiguration();
+        await world.command(member, 'config reload');
+      }
+    }
+    const line = liveLine(world) ?? startLine(world);
+    if (line === undefined) return false;
+    const isResponseLost = pick([false, true]);
+    if (isResponseLost) await ask(world, host, line.current, line.pendingKey);
+    const { response, refusal } = await ask(world, host, line.current, line.pendingKey);
+    if (refusal?.reason === 'EVIDENCE_REPLAYED') model.verdicts.violation('false-alarm', refusal.message);
+    else if (refusal && model.situation.isHealthy)
+      model.verdicts.violation('refused', `renewal: ${refusal.message}`);
+    if (refusal) return false;
+    line.copy = { ...line.current, order: ++model.order };
+    line.current = { certificatePem: response.certificate, keyPem: line.pendingKey };
+    line.pendingKey = newKeyPem();
+    return true;
+  }),
+
+  'renew-copy': action(1, async ({ world, host }) => {
+    const { model } = world;
+    const line = liveLine(world);
+    if (line?.copy === undefined || !isUnexpired(world, line.copy)) return false;
+    // After lost history, a copy may go unnoticed.
+    if (!model.situation.isHealthy || model.mayHaveGaps || line.copy.order <= world.branchedAt) return false;
+    if ((await ask(world, host, line.copy, newKeyPem())).response)
+      model.verdicts.violation('spent-twice', 'a certificate was renewed for two keys');
+    await sleep(SETTLE_MS);
+    const { printed } = await world.command(host, 'findings list');
+    if (!printed.includes(line.firstKey))
+      model.verdicts.violation('false-answer', 'a copied certificate raised no alert');
+    if (!(await world.change(host, `freeze credential ${line.firstKey}`))) return false;
+    for (const member of world.deployment.running) {
+      if ((await ask(world, member, line.current, line.pendingKey)).response)
+        model.verdicts.violation('restriction-lost', `${member.name} renewed a frozen line`);
+    }
+    return true;
+  }),
+
+  'rotate-renewal-ca': action(0.5, ({ world, host }) =>
+    world.change(host, `keys rotate ${RENEWAL_CA_KEY} --overlap 0`),
+  ),
+};
