@@ -9,7 +9,6 @@ import {
 import { needsKeyPerToken, specFor } from '../../hsm-adapters/algorithms.ts';
 import { profileOf } from '../../hsm-adapters/profiles/token-profile.ts';
 import { excessUsages, usagesToRecord } from '../../hsm-adapters/usages.ts';
-import { RENEWAL_CA_KEY } from '../../policy/names/key-name.ts';
 import { isPoolKeyName } from '../../policy/names/pool-key-name.ts';
 import { toOperatorFailure } from '../common/errors/adapter-failure.ts';
 import { Failure } from '../common/errors/failure.ts';
@@ -41,6 +40,7 @@ import {
   type NewKeyContext,
   type NewKeyRequest,
   nextKey,
+  refuseRenewalCaImport,
   requireAlgorithmSupport,
   requireRotatable,
   specSatisfies,
@@ -379,11 +379,7 @@ export class KeyAdministration {
     readonly given: Uint8Array | undefined;
   } {
     const { source } = options;
-    if (options.key === RENEWAL_CA_KEY)
-      throw new Failure(
-        'REQUEST_INVALID',
-        `${RENEWAL_CA_KEY} cannot be imported: anyone with a copy of it could impersonate workloads`,
-      );
+    refuseRenewalCaImport(options.key);
     const check = options.isNext === true ? checkImportedNext : checkNewKey;
     const [token] = tokensFor(options.key, this.#keys, [options.token]) as [TokenAdapter];
     const { publicKeyPem = '' } = source;

@@ -91,10 +91,11 @@ export function checkNewKey(
     throw invalid(
       'key name must be segments of a-z, A-Z, 0-9, dot, dash and underscore, with slashes between',
     );
-  if (isLogKeyName(options.key) && options.key !== logKey)
+  if (isLogKeyName(options.key) && options.key !== logKey) {
     throw invalid(
-      `names under \`lastmile\` are reserved for the broker, and no rule can name them: only ${logKey}, the log key, and ${RENEWAL_CA_KEY} can be created`,
+      `names under \`lastmile\` are reserved for the broker, and no rule can name them: only ${logKey}, the log key, can be created, apart from ${RENEWAL_CA_KEY}`,
     );
+  }
   if (catalog.versions(options.key).length > 0 && !(options.key === logKey && isLogKeyLost?.() === true))
     throw invalid(
       options.key === logKey
@@ -110,6 +111,12 @@ export function checkNewKey(
 /** @throws Failure REQUEST_INVALID */
 export function checkRenewalCaAlgorithm(name: string, algorithm: string): void {
   if (name === RENEWAL_CA_KEY && algorithm !== 'ES256') throw invalid(`${name} must be an ES256 key`);
+}
+
+/** @throws Failure REQUEST_INVALID */
+export function refuseRenewalCaImport(name: string): void {
+  if (name !== RENEWAL_CA_KEY) return;
+  throw invalid(`${name} cannot be imported: anyone with a copy of it could impersonate workloads`);
 }
 
 /** A claim selects a key by the type in its name. @throws Failure REQUEST_INVALID */

@@ -57,6 +57,8 @@ export const RARE_PATHS: Readonly<Record<string, string>> = {
     '2 encrypt clone-hsm repair rotate:0:7 encrypt:1 retire-hsm:1 restart repair',
   'a line of renewals crosses members, a rotation and a failover, and any member notices its copy':
     '3 renew renew:1:1 rotate-renewal-ca renew:2 failover repair renew-copy:1 renew',
+  'renewal goes on after a restore has lost a rotation of its CA':
+    '1 renew backup rotate-renewal-ca repair renew restore repair renew',
   'a restored state still notices a copied certificate':
     '1 renew backup renew restore-state repair renew-copy',
   'approvals work after the state is restored':

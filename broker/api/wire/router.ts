@@ -349,25 +349,29 @@ export class Router {
       : 0;
   }
 
+  #dispatchAttestation(own: OpenRequest, connected: ConnectedPeer, caller?: Caller): Promise<Uint8Array> {
+    const { method, request } = own;
+    const { attestation, renewCertificate } = this.#options;
+    const notServed = (): Failure => new Failure('OPERATION_UNSUPPORTED', 'method is not served here');
+    if (method.name === 'RenewCertificate') {
+      if (renewCertificate === undefined) throw notServed();
+      return renewCertificate(connected, request.payload);
+    }
+    if (attestation === undefined) throw notServed();
+    if (caller !== undefined) return attestation.GetIdentity(caller, this.#newCall(own), request.payload);
+    if (method.name === 'GetChallenge') return attestation.GetChallenge(connected, request.payload);
+    return attestation.Attest(connected, request.payload).then(({ bytes, identity }) => {
+      this.#authenticated(request, connected, identity);
+      return bytes;
+    });
+  }
+
   /** May throw or reject. Not `async`, which would hold about half a kilobyte per request. */
   #dispatch(own: OpenRequest, { connected, caller, refusal }: Authentication): Promise<Uint8Array> {
     const { method, request } = own;
     if (refusal !== undefined) throw refusal;
-    if (method.name === 'RenewCertificate') {
-      const { renewCertificate } = this.#options;
-      if (renewCertificate === undefined)
-        throw new Failure('OPERATION_UNSUPPORTED', 'method is not served here');
-      return renewCertificate(connected, request.payload);
-    }
     if (caller === undefined || method.service === 'Attestation') {
-      const { attestation } = this.#options;
-      if (attestation === undefined) throw new Failure('OPERATION_UNSUPPORTED', 'method is not served here');
-      if (caller !== undefined) return attestation.GetIdentity(caller, this.#newCall(own), request.payload);
-      if (method.name === 'GetChallenge') return attestation.GetChallenge(connected, request.payload);
-      return attestation.Attest(connected, request.payload).then(({ bytes, identity }) => {
-        this.#authenticated(request, connected, identity);
-        return bytes;
-      });
+      return this.#dispatchAttestation(own, connected, caller);
     }
     if (method.describes !== undefined) return describeServices(method.describes, request.payload);
     if (method.name === 'SignStream') {

@@ -1,6 +1,6 @@
 /** Verifies an X.509-SVID chain and returns the identity that it proves. */
 
-import { createHash, hash, type X509Certificate } from 'node:crypto';
+import { createHash, hash, type KeyObject, type X509Certificate } from 'node:crypto';
 import { parseSpiffeId, type SpiffeId, SpiffeIdError } from '../../../policy/names/spiffe-id.ts';
 import { alternativeNamesOf } from '../../common/text/alternative-names.ts';
 import { credentialKeyOf } from '../credential-key.ts';
@@ -50,10 +50,7 @@ export function verifyX509Svid(
       `SPIFFE ID is not of the trust domain ${served.join(' or ')}`,
     );
   }
-  const { roots: peopleRoots = [], prefix } = bundle.people ?? {};
-  const { renewal } = bundle;
-  const roots = bundle.roots.concat(prefix === undefined ? [] : peopleRoots, renewal?.roots ?? []);
-  const anchors = { ...bundle, roots };
+  const anchors = withLimitedCas(bundle);
   let refusal: IdentityError | undefined;
   // Authorities may share a name and key but differ in dates or constraints. One valid path is enough.
   for (const { below, root } of pathsOf(leaf, chain.slice(1), anchors)) {
@@ -63,26 +60,48 @@ export function verifyX509Svid(
       const validity = checkValidity(path, now);
       const lineage = lineageOf(path, path.slice(1).map(keyDigest), isOwnKey);
       const facts = { ...validity, ...(lineage && { lineage }) };
-      if (renewal?.keys.some((key) => path.some((one) => one.x509.publicKey.equals(key)))) {
-        const line = checkRenewed(leaf, spiffeId, root, renewal);
-        // An investigation of the bootstrap CA must find the lines that it began.
-        const authorityKeys = [keyDigest(parsedRoot(root)), line.root];
-        return identity(leaf, spiffeId, path, { ...facts, authorityKeys, isFromRenewalCa: true });
-      }
-      // Compare keys, because another authority may have certified the people CA's key.
-      const isFromPeopleCa = peopleRoots.some(({ publicKey }) =>
-        path.some((one) => one.x509.publicKey.equals(publicKey)),
-      );
-      if (!isFromPeopleCa) return identity(leaf, spiffeId, path, facts);
-      if (prefix === undefined || !spiffeId.id.startsWith(`${prefix}/`))
-        throw untrusted('the people CA is valid only on the control listener, for IDs under its prefix');
-      return identity(leaf, spiffeId, path, { ...facts, isFromPeopleCa });
+      return identity(leaf, spiffeId, path, {
+        ...facts,
+        ...checkLimitedCas(path, { leaf, root }, spiffeId, bundle),
+      });
     } catch (error) {
       if (!(error instanceof IdentityError)) throw error;
       refusal ??= error;
     }
   }
   throw refusal ?? noPathError(leaf, chain.slice(1), anchors);
+}
+
+function withLimitedCas(bundle: TrustBundle): TrustBundle {
+  const { roots, people, renewal } = bundle;
+  const ofPeople = people?.prefix === undefined ? [] : people.roots;
+  return { ...bundle, roots: roots.concat(ofPeople, renewal?.roots ?? []) };
+}
+
+interface LimitedCaFacts {
+  readonly isFromPeopleCa?: true;
+  readonly isFromRenewalCa?: true;
+  readonly authorityKeys?: readonly string[];
+}
+
+/** Applies the limits of the renewal CA and the people CA. Compares keys, which another authority may have certified. */
+function checkLimitedCas(
+  path: readonly ParsedCertificate[],
+  { leaf, root }: { readonly leaf: ParsedCertificate; readonly root: X509Certificate },
+  spiffeId: SpiffeId,
+  { people, renewal }: TrustBundle,
+): LimitedCaFacts {
+  const isInPath = (key: KeyObject): boolean => path.some((one) => one.x509.publicKey.equals(key));
+  if (renewal?.keys.some(isInPath)) {
+    const line = checkRenewed(leaf, spiffeId, root, renewal);
+    // An investigation of the bootstrap CA must find the lines that it began.
+    return { authorityKeys: [keyDigest(parsedRoot(root)), line.root], isFromRenewalCa: true };
+  }
+  if (!people?.roots.some(({ publicKey }) => isInPath(publicKey))) return {};
+  if (people.prefix === undefined || !spiffeId.id.startsWith(`${people.prefix}/`)) {
+    throw untrusted('the people CA is valid only on the control listener, for IDs under its prefix');
+  }
+  return { isFromPeopleCa: true };
 }
 
 /** Checks a path that has a key of the renewal CA. Its anchors allow no intermediates. */
@@ -92,12 +111,14 @@ function checkRenewed(
   root: X509Certificate,
   renewal: RenewalTrust,
 ): RenewalLine {
-  if (!renewal.roots.includes(root))
+  if (!renewal.roots.includes(root)) {
     throw untrusted('the renewal CA is valid only on the workload listener, as its own root');
+  }
   if (!renewal.workloads.has(id)) throw untrusted('the renewal CA is valid only for `renewal.workloads`');
   const [first] = originIn(leaf);
-  if (first?.line === undefined || first.id !== id)
+  if (first?.line === undefined || first.id !== id) {
     throw untrusted('a renewed certificate must descend from one with the same SPIFFE ID');
+  }
   return first.line;
 }
 
@@ -151,12 +172,7 @@ function identity(
   leaf: ParsedCertificate,
   spiffeId: SpiffeId,
   path: readonly ParsedCertificate[],
-  facts: Validity & {
-    readonly isFromPeopleCa?: true;
-    readonly isFromRenewalCa?: true;
-    readonly authorityKeys?: readonly string[];
-    readonly lineage?: Lineage;
-  },
+  facts: Validity & LimitedCaFacts & { readonly lineage?: Lineage },
 ): WorkloadIdentity {
   const authority = path.at(-1)!;
   const malleated = malleatedCertificate(leaf.raw, leaf.signature, path[1]!.x509.publicKey);

@@ -96,6 +96,12 @@ export class SharedKeys implements OtherBrokers, Disposable {
     if (hold !== undefined) throw hold;
   }
 
+  async #requireCapabilities({ name, spec, algorithms }: KeyVersion): Promise<void> {
+    if (isLogKeyName(name) && spec.type === 'ec') await this.requireEcdsaLogKey();
+    if (name === RENEWAL_CA_KEY) requireCapability(this.#options.cluster, 'renewal');
+    if (algorithms.includes('ES256K')) requireCapability(this.#options.cluster, 'ES256K');
+  }
+
   /** An older member would let anyone sign with an unclaimed key. @throws Failure CONFLICT */
   requireKeyPools(): void {
     requireCapability(this.#options.cluster, 'claim-key');
@@ -109,9 +115,7 @@ export class SharedKeys implements OtherBrokers, Disposable {
    */
   async adopt(version: KeyVersion, follows?: number, recheck?: () => void): Promise<KeyVersion> {
     const { catalog, keys } = this.#options;
-    if (isLogKeyName(version.name) && version.spec.type === 'ec') await this.requireEcdsaLogKey();
-    if (version.name === RENEWAL_CA_KEY) requireCapability(this.#options.cluster, 'renewal');
-    if (version.algorithms.includes('ES256K')) requireCapability(this.#options.cluster, 'ES256K');
+    await this.#requireCapabilities(version);
     for (const object of version.objects) {
       const token = keys.tokenOf(object.tokenSerial);
       if (token === undefined) throw new Error(`token ${object.tokenSerial} is not configured`);

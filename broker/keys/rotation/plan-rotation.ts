@@ -98,11 +98,12 @@ function overlapOf({ key, overlapMs }: RotationRequest, { catalog, terms }: Plan
   const versions = catalog.versions(key);
   const newest = versions.at(-1);
   if (newest === undefined) throw new Failure('REQUEST_INVALID', 'there is no such workload key');
-  if (isLogKeyName(key))
+  if (isLogKeyName(key)) {
     throw new Failure(
       'REQUEST_INVALID',
       `the log's key is replaced by ${lastmile`audit rotate-key --reason '…'`}`,
     );
+  }
   refusePoolKeyRotation(key);
   const { publication, rotation } = terms(key) ?? {};
   const shortest = publication?.maxAgeMs ?? 0;

@@ -58,7 +58,9 @@ it('reports a host that has missed more than a weekend, until its line is frozen
 it("ends a derived credential when the line's root expires or its workload opts out", async () => {
   const { world, lines } = await open();
   const origin = [{ id: LINE.workload, key: FIRST, line: { root: keyDigest(root.keyPem), versions: [] } }];
-  const caller = { identity: { spiffeId: { id: 'spiffe://example.org/job' }, credential: { lineage: { origin } } } };
+  const caller = {
+    identity: { spiffeId: { id: 'spiffe://example.org/job' }, credential: { lineage: { origin } } },
+  };
   expect(lines.check(caller)).toBeUndefined();
   world.day = 3651;
   expect(lines.check(caller)?.message).toContain('has expired');

@@ -79,11 +79,12 @@ export class RenewalLines {
     const first = credential.lineage?.origin[0];
     if (first?.line === undefined && !this.isOptedIn(spiffeId.id)) return undefined;
     const end = first?.line && this.#endOf(first.id, first.line);
-    if (end !== undefined)
+    if (end !== undefined) {
       return new Failure(
         'SVID_UNTRUSTED',
         `your line of renewals has ended, because ${end}: ask an operator for a certificate for a new key`,
       );
+    }
     if (credential.keySha256 === undefined) return undefined;
     return this.#checkHistory(caller, credential.keySha256);
   }
@@ -91,8 +92,9 @@ export class RenewalLines {
   #endOf(workload: string, { root, versions }: RenewalLine): string | undefined {
     if (!this.isOptedIn(workload)) return `\`renewal.workloads\` no longer lists ${workload}`;
     if (!this.isRootTrusted(root)) return 'its bootstrap root was removed or has expired';
-    if (versions.some((version) => this.#options.catalog.find(RENEWAL_CA_KEY, version)?.compromisedAt))
+    if (versions.some((version) => this.#options.catalog.find(RENEWAL_CA_KEY, version)?.compromisedAt)) {
       return 'a compromised version of the renewal CA signed a part of it';
+    }
     return undefined;
   }
 
@@ -109,11 +111,12 @@ export class RenewalLines {
     const isJudged = !isFresh && caller.isRenewing !== true;
     if (isJudged) this.#recent.set(name, { history, readAt: now });
     // An origin has room for only the latest keys, so quick renewals would otherwise escape a freeze.
-    if (this.#hasFrozenKey(history))
+    if (this.#hasFrozenKey(history)) {
       return new Failure(
         'CREDENTIAL_FROZEN',
         'a key in your line of renewals is frozen: ask your security team',
       );
+    }
     if (!isJudged) return undefined;
     const supersededAt = history.get(key)?.at ?? now;
     if (now - supersededAt > graceMs) this.onCopy({ ...line, caller, sign: 'superseded' });
@@ -147,8 +150,9 @@ export class RenewalLines {
 /** A credential that derives from no renewal is the start of its own line. */
 export function lineIdOf({ spiffeId, credential }: WorkloadIdentity, ownKey: string): LineId {
   const first = credential.lineage?.origin[0];
-  if (first?.line === undefined || first.key === undefined)
+  if (first?.line === undefined || first.key === undefined) {
     return { workload: spiffeId.id, firstKey: ownKey };
+  }
   return { workload: first.id, firstKey: first.key };
 }
 

@@ -111,8 +111,9 @@ export class Renewals {
     const { id } = caller.identity.spiffeId;
     const failure = callerValidator.rejectionReason({ ...caller, isRenewing: true });
     if (failure !== undefined) throw failure;
-    if (!settings().workloads.includes(id))
+    if (!settings().workloads.includes(id)) {
       throw denied(`${id} has not opted in to renewal: ask an operator to add it to \`renewal.workloads\``);
+    }
     if (id === tls.brokerId) throw denied("only its own CA can renew the broker's certificate");
     if (!hasAccess(id)) throw denied(`the policy gives ${id} no access, so its certificate is not renewed`);
   }
@@ -123,12 +124,14 @@ export class Renewals {
     if (credential.type !== 'x509-svid') throw denied('only a certificate can be renewed');
     if (credential.isFromRenewalCa && line !== undefined) return line;
     const [root = ''] = credential.authorityKeys ?? [];
-    if (credential.lineage !== undefined || !lines.isRootTrusted(root))
+    if (credential.lineage !== undefined || !lines.isRootTrusted(root)) {
       throw denied('only a certificate from the bootstrap CA, or a renewal of one, can be renewed');
-    if (hasRole(spiffeId.id))
+    }
+    if (hasRole(spiffeId.id)) {
       throw denied(
         `${spiffeId.id} is an operator, auditor or approver, and the control listener accepts no renewed certificate`,
       );
+    }
     return { root, issuedAt: credential.leafNotBefore ?? 0, versions: [] };
   }
 
@@ -148,10 +151,12 @@ export class Renewals {
       if (history.has(newKey)) throw this.#reportCopy({ ...id, caller, sign: 'superseded' });
       return;
     }
-    if ([oldKey, id.firstKey, ...history.keys()].includes(newKey))
+    if ([oldKey, id.firstKey, ...history.keys()].includes(newKey)) {
       throw new Failure('REQUEST_INVALID', 'this line has already used that key: generate a new one');
-    if (freezes.isFrozen('credential', newKey))
+    }
+    if (freezes.isFrozen('credential', newKey)) {
       throw new Failure('REQUEST_INVALID', 'that key is frozen: generate a new one');
+    }
     const recent = [...history.values()].map(({ at }) => at).filter((at) => Math.abs(now() - at) < DAY_MS);
     if (recent.length >= RENEWALS_PER_DAY) throw tooOften(Math.min(...recent) + DAY_MS - now());
   }
@@ -207,8 +212,9 @@ export class Renewals {
     const now = this.#options.now();
     const afterCutOffs = freezes.cutOffsOf(spiffeId).map(({ time }) => Date.parse(time) + 1000);
     const notBefore = wholeSeconds(Math.max(now - BACKDATED_MS, ...afterCutOffs));
-    if (notBefore > now)
+    if (notBefore > now) {
       throw new Failure('BUSY', `the cut-off of ${spiffeId} has not passed yet: retry later`);
+    }
     return { notBefore, notAfter: wholeSeconds(now + settings().lifetimeMs) };
   }
 
@@ -224,17 +230,19 @@ export class Renewals {
 function provenKey(caller: Caller, request: RenewCertificateRequest__Output): SubjectKey {
   const { der, publicKey } = clientCertificateOf(caller);
   const input = renewalSigningInput(der, request.publicKey);
-  if (!verifyWithKey(publicKey, input, request.oldKeySignature))
+  if (!verifyWithKey(publicKey, input, request.oldKeySignature)) {
     throw new Failure(
       'PROOF_INVALID',
       'old_key_signature is not a signature over this request by the key of the client certificate',
     );
+  }
   const key = subjectKey(request.publicKey);
-  if (!verifyWithKey(key.key, input, request.newKeySignature))
+  if (!verifyWithKey(key.key, input, request.newKeySignature)) {
     throw new Failure(
       'PROOF_INVALID',
       'new_key_signature is not a signature over this request by public_key',
     );
+  }
   return key;
 }
 

@@ -58,13 +58,15 @@ export function checkRenewal(document: ConfigDocument, findings: Findings): void
     const problem = workloadProblem(document, id);
     if (problem !== undefined) findings.add(['renewal', 'workloads', i], problem);
   }
-  if (renewal.grace >= renewal.lifetime)
+  if (renewal.grace >= renewal.lifetime) {
     findings.add(
       ['renewal', 'grace'],
       'must be shorter than `renewal.lifetime`, or a copy expires unnoticed',
     );
-  if ((renewal.move_from === undefined) !== (renewal.move_to === undefined))
+  }
+  if ((renewal.move_from === undefined) !== (renewal.move_to === undefined)) {
     findings.add(['renewal'], 'needs both `move_from` and `move_to`, or neither');
+  }
   if (audit.key === RENEWAL_CA_KEY) findings.add(['audit', 'key'], 'is the name of the renewal CA’s key');
 }
 
@@ -74,7 +76,8 @@ function workloadProblem(document: ConfigDocument, id: string): string | undefin
   if (parsed?.id !== id || parsed.segments.length === 0) return 'must be one workload’s SPIFFE ID';
   if (parsed.trustDomain !== own) return `must be in the trust domain ${own}`;
   if (administrators.includes(id)) return 'is an administrator, whose certificate only its CA can renew';
-  if (people && id.startsWith(`${people.prefix}/`))
+  if (people && id.startsWith(`${people.prefix}/`)) {
     return 'is under `people_ca.prefix`, so it is no workload';
+  }
   return undefined;
 }

@@ -1,10 +1,10 @@
-import { DEVELOPMENT_CA_NAME } from '../../identity/x509/bootstrap-root.ts';
 import { execFileSync } from 'node:child_process';
 import { createPublicKey, X509Certificate } from 'node:crypto';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { DEVELOPMENT_CA_NAME } from '../../identity/x509/bootstrap-root.ts';
 import {
   CA_LIFE_MS,
   createDevelopmentCa,

@@ -29,8 +29,9 @@ export class BearerReplay implements Replayer {
 
   settle(differences: StateDifferences): void {
     this.#sweep();
-    for (const [row, place] of this.#found)
+    for (const [row, place] of this.#found) {
       if (this.#rows.put(row)) differences.add(kindOf(row), row.digest, place);
+    }
   }
 
   /** Drops expired bindings to bound memory, since recovering a lost state may read years of entries. */

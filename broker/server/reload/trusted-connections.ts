@@ -58,8 +58,9 @@ export class TrustedConnections {
         !isLimited &&
         !lacksLineage &&
         hasAuthority(bundle, spiffeId.trustDomain, credential.authority ?? '')
-      )
+      ) {
         continue;
+      }
       try {
         // The chain may now verify under another authority, on which new credentials must then depend.
         Object.assign(caller, { identity: verifyX509Svid(chain, bundle, now, this.#isOwnKey) });

@@ -90,10 +90,11 @@ export function renewalWarnings({
   enforcement,
 }: BrokerComponents): string[] {
   if (configuration.current.renewal.workloads.length === 0) return [];
-  if (catalog.versions(RENEWAL_CA_KEY).length === 0)
+  if (catalog.versions(RENEWAL_CA_KEY).length === 0) {
     return [
       `no certificate can be renewed without the renewal CA: run ${lastmile`keys create ${RENEWAL_CA_KEY} --purpose sign --algorithm ES256`}`,
     ];
+  }
   const overdue = renewal.lines
     .overdue()
     .filter(({ workload }) => hasPolicyAccess(policy.current, workload, enforcement.clock.now()));

@@ -2,10 +2,6 @@
 
 /** Runs `init --production --own-ca`, the commands that it prints, and `lastmile ca`, on SoftHSM2. */
 
-import { unaryMethod } from '../../../broker/client/unary-method.ts';
-import { rawCall, rawClient } from '../../fakes/instance-clients.ts';
-import { editYaml } from '../../fakes/instance-config.ts';
-import { newKeyPem, renewalRequest } from '../../fakes/renewal-request.ts';
 import { execFileSync } from 'node:child_process';
 import { hash, X509Certificate } from 'node:crypto';
 import { existsSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
@@ -13,8 +9,12 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 import { doctorTasks } from '../../../broker/cli/commands/doctor/tasks.ts';
+import { unaryMethod } from '../../../broker/client/unary-method.ts';
 import { freePorts } from '../../fakes/free-port.ts';
 import { type RunningInstance, serveInstance } from '../../fakes/instance.ts';
+import { rawCall, rawClient } from '../../fakes/instance-clients.ts';
+import { editYaml } from '../../fakes/instance-config.ts';
+import { newKeyPem, renewalRequest } from '../../fakes/renewal-request.ts';
 import { runCommand } from '../../fakes/run-command.ts';
 import { SvidIssuer } from '../../fakes/svid-files.ts';
 import { useSources } from '../../fakes/test-build.ts';
@@ -61,7 +61,9 @@ async function renewItself(name: string) {
   const keyPem = newKeyPem();
   const { path, request, response } = unaryMethod('Attestation', 'RenewCertificate');
   const client = rawClient({ directory: at('') }, name, 'target', { dnsName: 'localhost' });
-  const payload = request.encode(renewalRequest({ certificatePem: read(certificate), keyPem: read(key) }, keyPem));
+  const payload = request.encode(
+    renewalRequest({ certificatePem: read(certificate), keyPem: read(key) }, keyPem),
+  );
   const { ok, details } = await rawCall(client, path, payload).finally(() => client.close());
   expect(ok, details).toBeDefined();
   writeFileSync(at(certificate), response.decode(ok).certificate);
@@ -253,7 +255,9 @@ describe.runIf(process.getuid?.() === 0)(
       await renewItself('renewing');
       await run(sign);
       await run(`${replace} --move-renewals`);
-      expect((await attempt(`${replace} --move-renewals --until move`)).err).toMatch(/depend on the old CA: .*renewing at/);
+      expect((await attempt(`${replace} --move-renewals --until move`)).err).toMatch(
+        /depend on the old CA: .*renewing at/,
+      );
       await renewItself('renewing');
       await run(sign);
       await run(`${replace} --until move`);

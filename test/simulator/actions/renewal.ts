@@ -78,6 +78,13 @@ export const RENEWAL: Actions = {
     const isResponseLost = pick([false, true]);
     if (isResponseLost) await ask(world, host, line.current, line.pendingKey);
     const { response, refusal } = await ask(world, host, line.current, line.pendingKey);
+    // A backup from before the CA's creation does not know its first version.
+    const [oldest] = await world.versions(host, RENEWAL_CA_KEY);
+    if (refusal?.reason === 'SVID_UNTRUSTED' && oldest?.version > 1) {
+      model.verdicts.excuse('changesAfterBackup');
+      startLine(world);
+      return false;
+    }
     if (refusal?.reason === 'EVIDENCE_REPLAYED') model.verdicts.violation('false-alarm', refusal.message);
     else if (refusal && model.situation.isHealthy)
       model.verdicts.violation('refused', `renewal: ${refusal.message}`);

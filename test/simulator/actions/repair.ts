@@ -37,7 +37,9 @@ async function checkServing(world: World): Promise<void> {
 /** Takes back the restrictions that can be taken back, so that none explains a refusal or a warning. */
 async function liftRestrictions(world: World, host: Host): Promise<void> {
   const { restrictions, holdings } = world.model;
-  for (const subject of restrictions.subjects('freeze')) await world.change(host, `unfreeze ${subject}`);
+  // The freeze of a credential is itself the remedy for a copied or abandoned certificate.
+  const frozen = restrictions.subjects('freeze').filter((subject) => !subject.startsWith('credential '));
+  for (const subject of frozen) await world.change(host, `unfreeze ${subject}`);
   for (const token of restrictions.subjects('drain')) await world.change(host, `tokens undrain ${token}`);
   if (restrictions.subjects('below-minimum').length > 0)
     await world.change(host, `keys min-decrypt-version ${KEYS.data}@1 --lower`);

@@ -198,8 +198,9 @@ export class Listener {
     const shrunk = trust.shrunkSince(this.#trust).map((trustDomain) => `spiffe://${trustDomain}/`);
     this.#trust = trust;
     this.resize();
-    for (const connection of this.#byNumber.values())
+    for (const connection of this.#byNumber.values()) {
       connection.maxAgeMs = trust.maxConnectionAgeOf(connection.workload.spiffeId);
+    }
     for (const { isSelfSigned, workload, chain, socket } of this.#byNumber.values()) {
       if (isSelfSigned || !shrunk.some((prefix) => workload.spiffeId.startsWith(prefix))) continue;
       if ('fault' in this.#verifyChain(chain)) socket.destroy();

@@ -19,10 +19,11 @@ export async function moveRenewals(
   text = setYamlValue(text, ['renewal', 'move_from'], authorityOf(from));
   text = setYamlValue(text, ['renewal', 'move_to'], authorityOf(to));
   const diff = await client?.admin('DiffConfiguration', { file, content: Buffer.from(text) });
-  if (diff?.changes.some(({ key }) => !key.startsWith('renewal.move_')))
+  if (diff?.changes.some(({ key }) => !key.startsWith('renewal.move_'))) {
     throw new CliError(EXIT.failed, `${file} has edits that are not active, so no renewal moves yet`, {
       advice: `review them with ${lastmile`config diff`}, reload or restart the broker, and repeat this command`,
     });
+  }
   await replaceFile(file, text);
   await client?.admin('ReloadConfiguration', {});
 }

@@ -348,10 +348,11 @@ async function prepareRenewals(plan: Plan, ca: OwnCa): Promise<void> {
   const to = new X509Certificate(ca.certificate);
   if (config.renewal.workloads.length === 0 || from === undefined) return;
   if (!flags.moveRenewals) {
-    if (config.renewal.moveTo !== authorityOf(to))
+    if (config.renewal.moveTo !== authorityOf(to)) {
       context.warn?.(
         'renewed certificates end with the old CA: unless it may have leaked, add --move-renewals',
       );
+    }
     return;
   }
   if (plan.overlay) return moveRenewals(config.file, { from, to });
@@ -373,12 +374,13 @@ async function move(plan: Plan, ca: OwnCa): Promise<Survey> {
   // Nobody can connect to a broker whose certificate has expired, this command included.
   if (!isValidNow(broker.old)) await reissue(broker);
   const members = await awaitBrokers(plan, ca, 'accept the new CA');
-  if (config.renewal.workloads.length > 0 && !plan.flags.force && (await oldBundles(plan)).size > 0)
+  if (config.renewal.workloads.length > 0 && !plan.flags.force && (await oldBundles(plan)).size > 0) {
     requireMovedLines(
       await surveyWithMembers(plan, ca, members),
       oldRoots,
       new X509Certificate(ca.certificate),
     );
+  }
   const survey = await ask(plan, ca, (client) => surveyOf(plan, client));
   const due = inventory.holders.filter((holder) => skipReason(plan, survey, holder) === undefined);
   if (due.length > 0) await delay(RELOAD_MS);

@@ -176,12 +176,13 @@ function containment(suspect: SuspectReport): string | undefined {
 
 function replacement({ key, version, standing, successor, ciphertexts, isSecp256k1 }: AffectedKey): string[] {
   const id = `${key}@${version}`;
-  if (isLogKeyName(key))
+  if (isLogKeyName(key)) {
     return standing === 'in-use'
       ? [
           `Replace the log's key immediately, on an unaffected token (docs/runbooks/log-key-lost.md): ${lastmile`audit rotate-key --token OTHER --overlap 0 --no-wait --reason '…'`}`,
         ]
       : [];
+  }
   const steps = [];
   if (isSecp256k1)
     steps.push(

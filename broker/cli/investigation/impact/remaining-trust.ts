@@ -49,8 +49,9 @@ export function trustSteps(keys: readonly AffectedKey[]): string[] {
     if (harm === 'data-lost' || (harm === 'issued' && standing !== 'withdrawn')) continue;
     const operations = keys.flatMap((one) => (one.key === key ? one.operations : []));
     const known = Object.entries(STEPS).flatMap(([name, step]) => (operations.includes(name) && step) || []);
-    for (const step of stepsOf(key, known))
+    for (const step of stepsOf(key, known)) {
       versions.set(step, (versions.get(step) ?? new Set<string>()).add(`${key}@${version}`));
+    }
   }
   return [...versions].map(([step, ids]) => step([...ids].join(', ')));
 }

@@ -107,8 +107,9 @@ function* forecastKey(
   const exclusionReason = (version: KeyVersion, isSure: boolean): string | undefined => {
     const rotation = known.rotations().of(key);
     const next = newestOwn(catalog.versions(key))!;
-    if (isLogKeyName(key))
+    if (isLogKeyName(key)) {
       return `the log's key, which has its own command: ${lastmile`audit rotate-key --reason '…'`}`;
+    }
     if (version.state === 'suspended' || isRolledBack(version))
       return `${isRolledBack(version) ? 'rolled back' : 'suspended'}: ${lastmile`keys compromise KEY@VERSION --reason '…'`} prevents it from being resumed`;
     if (version.state === 'pre-activation')

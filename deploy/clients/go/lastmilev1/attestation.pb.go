@@ -753,6 +753,137 @@ func (x *GetIdentityResponse) GetRoles() []string {
 	return nil
 }
 
+type RenewCertificateRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The new key, as a DER SubjectPublicKeyInfo: P-256, P-384, P-521, Ed25519 or RSA.
+	PublicKey []byte `protobuf:"bytes,1,opt,name=public_key,json=publicKey,proto3" json:"public_key,omitempty"`
+	// A signature by the client certificate's key, encoded like `AttestRequest.key_signature`, over these lines, joined
+	// by LF:
+	// - `lastmile-renew-v1`
+	// - the hex SHA-256 of the client certificate's DER
+	// - the hex SHA-256 of `public_key`
+	OldKeySignature []byte `protobuf:"bytes,2,opt,name=old_key_signature,json=oldKeySignature,proto3" json:"old_key_signature,omitempty"`
+	// A signature by the new key over the same lines.
+	NewKeySignature []byte `protobuf:"bytes,3,opt,name=new_key_signature,json=newKeySignature,proto3" json:"new_key_signature,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *RenewCertificateRequest) Reset() {
+	*x = RenewCertificateRequest{}
+	mi := &file_lastmile_v1_attestation_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RenewCertificateRequest) String() string {
+	return stringWithoutSecrets(x)
+}
+
+func (*RenewCertificateRequest) ProtoMessage() {}
+
+func (x *RenewCertificateRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_lastmile_v1_attestation_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RenewCertificateRequest.ProtoReflect.Descriptor instead.
+func (*RenewCertificateRequest) Descriptor() ([]byte, []int) {
+	return file_lastmile_v1_attestation_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *RenewCertificateRequest) GetPublicKey() []byte {
+	if x != nil {
+		return x.PublicKey
+	}
+	return nil
+}
+
+func (x *RenewCertificateRequest) GetOldKeySignature() []byte {
+	if x != nil {
+		return x.OldKeySignature
+	}
+	return nil
+}
+
+func (x *RenewCertificateRequest) GetNewKeySignature() []byte {
+	if x != nil {
+		return x.NewKeySignature
+	}
+	return nil
+}
+
+type RenewCertificateResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// PEM. It needs no intermediates.
+	Certificate string `protobuf:"bytes,1,opt,name=certificate,proto3" json:"certificate,omitempty"`
+	// Milliseconds since the epoch.
+	NotAfterMs uint64 `protobuf:"varint,2,opt,name=not_after_ms,json=notAfterMs,proto3" json:"not_after_ms,omitempty"`
+	// The PEM bootstrap roots that the broker trusts, if one of them issued its own certificate; otherwise empty. Store
+	// them before the certificate, so that the host still trusts the broker after `ca replace`.
+	TrustBundle   string `protobuf:"bytes,3,opt,name=trust_bundle,json=trustBundle,proto3" json:"trust_bundle,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RenewCertificateResponse) Reset() {
+	*x = RenewCertificateResponse{}
+	mi := &file_lastmile_v1_attestation_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RenewCertificateResponse) String() string {
+	return stringWithoutSecrets(x)
+}
+
+func (*RenewCertificateResponse) ProtoMessage() {}
+
+func (x *RenewCertificateResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_lastmile_v1_attestation_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RenewCertificateResponse.ProtoReflect.Descriptor instead.
+func (*RenewCertificateResponse) Descriptor() ([]byte, []int) {
+	return file_lastmile_v1_attestation_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *RenewCertificateResponse) GetCertificate() string {
+	if x != nil {
+		return x.Certificate
+	}
+	return ""
+}
+
+func (x *RenewCertificateResponse) GetNotAfterMs() uint64 {
+	if x != nil {
+		return x.NotAfterMs
+	}
+	return 0
+}
+
+func (x *RenewCertificateResponse) GetTrustBundle() string {
+	if x != nil {
+		return x.TrustBundle
+	}
+	return ""
+}
+
 var File_lastmile_v1_attestation_proto protoreflect.FileDescriptor
 
 const file_lastmile_v1_attestation_proto_rawDesc = "" +
@@ -817,11 +948,22 @@ const file_lastmile_v1_attestation_proto_rawDesc = "" +
 	"\bidentity\x18\x01 \x01(\v2\x15.lastmile.v1.IdentityR\bidentity\x12\x16\n" +
 	"\x06proven\x18\x02 \x01(\bR\x06proven\x12*\n" +
 	"\x05rules\x18\x03 \x03(\v2\x14.lastmile.v1.OwnRuleR\x05rules\x12\x14\n" +
-	"\x05roles\x18\x04 \x03(\tR\x05roles2\xf7\x01\n" +
+	"\x05roles\x18\x04 \x03(\tR\x05roles\"\x90\x01\n" +
+	"\x17RenewCertificateRequest\x12\x1d\n" +
+	"\n" +
+	"public_key\x18\x01 \x01(\fR\tpublicKey\x12*\n" +
+	"\x11old_key_signature\x18\x02 \x01(\fR\x0foldKeySignature\x12*\n" +
+	"\x11new_key_signature\x18\x03 \x01(\fR\x0fnewKeySignature\"\x81\x01\n" +
+	"\x18RenewCertificateResponse\x12 \n" +
+	"\vcertificate\x18\x01 \x01(\tR\vcertificate\x12 \n" +
+	"\fnot_after_ms\x18\x02 \x01(\x04R\n" +
+	"notAfterMs\x12!\n" +
+	"\ftrust_bundle\x18\x03 \x01(\tR\vtrustBundle2\xd8\x02\n" +
 	"\vAttestation\x12S\n" +
 	"\fGetChallenge\x12 .lastmile.v1.GetChallengeRequest\x1a!.lastmile.v1.GetChallengeResponse\x12A\n" +
 	"\x06Attest\x12\x1a.lastmile.v1.AttestRequest\x1a\x1b.lastmile.v1.AttestResponse\x12P\n" +
-	"\vGetIdentity\x12\x1f.lastmile.v1.GetIdentityRequest\x1a .lastmile.v1.GetIdentityResponseBG\n" +
+	"\vGetIdentity\x12\x1f.lastmile.v1.GetIdentityRequest\x1a .lastmile.v1.GetIdentityResponse\x12_\n" +
+	"\x10RenewCertificate\x12$.lastmile.v1.RenewCertificateRequest\x1a%.lastmile.v1.RenewCertificateResponseBG\n" +
 	"\vlastmile.v1B\x10AttestationProtoP\x01Z\x16lastmile/v1;lastmilev1\xaa\x02\vLastmile.V1b\x06proto3"
 
 var (
@@ -836,25 +978,27 @@ func file_lastmile_v1_attestation_proto_rawDescGZIP() []byte {
 	return file_lastmile_v1_attestation_proto_rawDescData
 }
 
-var file_lastmile_v1_attestation_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_lastmile_v1_attestation_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
 var file_lastmile_v1_attestation_proto_goTypes = []any{
-	(*GetChallengeRequest)(nil),  // 0: lastmile.v1.GetChallengeRequest
-	(*GetChallengeResponse)(nil), // 1: lastmile.v1.GetChallengeResponse
-	(*Evidence)(nil),             // 2: lastmile.v1.Evidence
-	(*AttestRequest)(nil),        // 3: lastmile.v1.AttestRequest
-	(*AttestResponse)(nil),       // 4: lastmile.v1.AttestResponse
-	(*AppraisedEvidence)(nil),    // 5: lastmile.v1.AppraisedEvidence
-	(*Identity)(nil),             // 6: lastmile.v1.Identity
-	(*GetIdentityRequest)(nil),   // 7: lastmile.v1.GetIdentityRequest
-	(*OwnRule)(nil),              // 8: lastmile.v1.OwnRule
-	(*GetIdentityResponse)(nil),  // 9: lastmile.v1.GetIdentityResponse
-	nil,                          // 10: lastmile.v1.AppraisedEvidence.ClaimsEntry
+	(*GetChallengeRequest)(nil),      // 0: lastmile.v1.GetChallengeRequest
+	(*GetChallengeResponse)(nil),     // 1: lastmile.v1.GetChallengeResponse
+	(*Evidence)(nil),                 // 2: lastmile.v1.Evidence
+	(*AttestRequest)(nil),            // 3: lastmile.v1.AttestRequest
+	(*AttestResponse)(nil),           // 4: lastmile.v1.AttestResponse
+	(*AppraisedEvidence)(nil),        // 5: lastmile.v1.AppraisedEvidence
+	(*Identity)(nil),                 // 6: lastmile.v1.Identity
+	(*GetIdentityRequest)(nil),       // 7: lastmile.v1.GetIdentityRequest
+	(*OwnRule)(nil),                  // 8: lastmile.v1.OwnRule
+	(*GetIdentityResponse)(nil),      // 9: lastmile.v1.GetIdentityResponse
+	(*RenewCertificateRequest)(nil),  // 10: lastmile.v1.RenewCertificateRequest
+	(*RenewCertificateResponse)(nil), // 11: lastmile.v1.RenewCertificateResponse
+	nil,                              // 12: lastmile.v1.AppraisedEvidence.ClaimsEntry
 }
 var file_lastmile_v1_attestation_proto_depIdxs = []int32{
 	2,  // 0: lastmile.v1.AttestRequest.evidence:type_name -> lastmile.v1.Evidence
 	2,  // 1: lastmile.v1.AttestRequest.subject_token:type_name -> lastmile.v1.Evidence
 	6,  // 2: lastmile.v1.AttestResponse.identity:type_name -> lastmile.v1.Identity
-	10, // 3: lastmile.v1.AppraisedEvidence.claims:type_name -> lastmile.v1.AppraisedEvidence.ClaimsEntry
+	12, // 3: lastmile.v1.AppraisedEvidence.claims:type_name -> lastmile.v1.AppraisedEvidence.ClaimsEntry
 	5,  // 4: lastmile.v1.Identity.evidence:type_name -> lastmile.v1.AppraisedEvidence
 	5,  // 5: lastmile.v1.Identity.subject_evidence:type_name -> lastmile.v1.AppraisedEvidence
 	6,  // 6: lastmile.v1.GetIdentityResponse.identity:type_name -> lastmile.v1.Identity
@@ -862,11 +1006,13 @@ var file_lastmile_v1_attestation_proto_depIdxs = []int32{
 	0,  // 8: lastmile.v1.Attestation.GetChallenge:input_type -> lastmile.v1.GetChallengeRequest
 	3,  // 9: lastmile.v1.Attestation.Attest:input_type -> lastmile.v1.AttestRequest
 	7,  // 10: lastmile.v1.Attestation.GetIdentity:input_type -> lastmile.v1.GetIdentityRequest
-	1,  // 11: lastmile.v1.Attestation.GetChallenge:output_type -> lastmile.v1.GetChallengeResponse
-	4,  // 12: lastmile.v1.Attestation.Attest:output_type -> lastmile.v1.AttestResponse
-	9,  // 13: lastmile.v1.Attestation.GetIdentity:output_type -> lastmile.v1.GetIdentityResponse
-	11, // [11:14] is the sub-list for method output_type
-	8,  // [8:11] is the sub-list for method input_type
+	10, // 11: lastmile.v1.Attestation.RenewCertificate:input_type -> lastmile.v1.RenewCertificateRequest
+	1,  // 12: lastmile.v1.Attestation.GetChallenge:output_type -> lastmile.v1.GetChallengeResponse
+	4,  // 13: lastmile.v1.Attestation.Attest:output_type -> lastmile.v1.AttestResponse
+	9,  // 14: lastmile.v1.Attestation.GetIdentity:output_type -> lastmile.v1.GetIdentityResponse
+	11, // 15: lastmile.v1.Attestation.RenewCertificate:output_type -> lastmile.v1.RenewCertificateResponse
+	12, // [12:16] is the sub-list for method output_type
+	8,  // [8:12] is the sub-list for method input_type
 	8,  // [8:8] is the sub-list for extension type_name
 	8,  // [8:8] is the sub-list for extension extendee
 	0,  // [0:8] is the sub-list for field type_name
@@ -883,7 +1029,7 @@ func file_lastmile_v1_attestation_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_lastmile_v1_attestation_proto_rawDesc), len(file_lastmile_v1_attestation_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   11,
+			NumMessages:   13,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

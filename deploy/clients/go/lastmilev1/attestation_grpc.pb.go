@@ -19,9 +19,10 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Attestation_GetChallenge_FullMethodName = "/lastmile.v1.Attestation/GetChallenge"
-	Attestation_Attest_FullMethodName       = "/lastmile.v1.Attestation/Attest"
-	Attestation_GetIdentity_FullMethodName  = "/lastmile.v1.Attestation/GetIdentity"
+	Attestation_GetChallenge_FullMethodName     = "/lastmile.v1.Attestation/GetChallenge"
+	Attestation_Attest_FullMethodName           = "/lastmile.v1.Attestation/Attest"
+	Attestation_GetIdentity_FullMethodName      = "/lastmile.v1.Attestation/GetIdentity"
+	Attestation_RenewCertificate_FullMethodName = "/lastmile.v1.Attestation/RenewCertificate"
 )
 
 // AttestationClient is the client API for Attestation service.
@@ -37,6 +38,10 @@ type AttestationClient interface {
 	Attest(ctx context.Context, in *AttestRequest, opts ...grpc.CallOption) (*AttestResponse, error)
 	// Returns the caller's identity as the broker sees it, and the rules that name it.
 	GetIdentity(ctx context.Context, in *GetIdentityRequest, opts ...grpc.CallOption) (*GetIdentityResponse, error)
+	// Replaces the connection's certificate with one for a new key and the same SPIFFE ID, which `renewal.workloads` must
+	// list. Store the new key durably first: a retry with that key succeeds, but a second key fails with
+	// EVIDENCE_REPLAYED and raises an alert.
+	RenewCertificate(ctx context.Context, in *RenewCertificateRequest, opts ...grpc.CallOption) (*RenewCertificateResponse, error)
 }
 
 type attestationClient struct {
@@ -77,6 +82,16 @@ func (c *attestationClient) GetIdentity(ctx context.Context, in *GetIdentityRequ
 	return out, nil
 }
 
+func (c *attestationClient) RenewCertificate(ctx context.Context, in *RenewCertificateRequest, opts ...grpc.CallOption) (*RenewCertificateResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RenewCertificateResponse)
+	err := c.cc.Invoke(ctx, Attestation_RenewCertificate_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // AttestationServer is the server API for Attestation service.
 // All implementations must embed UnimplementedAttestationServer
 // for forward compatibility.
@@ -90,6 +105,10 @@ type AttestationServer interface {
 	Attest(context.Context, *AttestRequest) (*AttestResponse, error)
 	// Returns the caller's identity as the broker sees it, and the rules that name it.
 	GetIdentity(context.Context, *GetIdentityRequest) (*GetIdentityResponse, error)
+	// Replaces the connection's certificate with one for a new key and the same SPIFFE ID, which `renewal.workloads` must
+	// list. Store the new key durably first: a retry with that key succeeds, but a second key fails with
+	// EVIDENCE_REPLAYED and raises an alert.
+	RenewCertificate(context.Context, *RenewCertificateRequest) (*RenewCertificateResponse, error)
 	mustEmbedUnimplementedAttestationServer()
 }
 
@@ -108,6 +127,9 @@ func (UnimplementedAttestationServer) Attest(context.Context, *AttestRequest) (*
 }
 func (UnimplementedAttestationServer) GetIdentity(context.Context, *GetIdentityRequest) (*GetIdentityResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetIdentity not implemented")
+}
+func (UnimplementedAttestationServer) RenewCertificate(context.Context, *RenewCertificateRequest) (*RenewCertificateResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RenewCertificate not implemented")
 }
 func (UnimplementedAttestationServer) mustEmbedUnimplementedAttestationServer() {}
 func (UnimplementedAttestationServer) testEmbeddedByValue()                     {}
@@ -184,6 +206,24 @@ func _Attestation_GetIdentity_Handler(srv interface{}, ctx context.Context, dec 
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Attestation_RenewCertificate_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RenewCertificateRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AttestationServer).RenewCertificate(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Attestation_RenewCertificate_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AttestationServer).RenewCertificate(ctx, req.(*RenewCertificateRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Attestation_ServiceDesc is the grpc.ServiceDesc for Attestation service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -202,6 +242,10 @@ var Attestation_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "GetIdentity",
 			Handler:    _Attestation_GetIdentity_Handler,
+		},
+		{
+			MethodName: "RenewCertificate",
+			Handler:    _Attestation_RenewCertificate_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

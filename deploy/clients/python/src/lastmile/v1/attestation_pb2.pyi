@@ -133,3 +133,23 @@ class GetIdentityResponse(_message.Message):
     rules: _containers.RepeatedCompositeFieldContainer[OwnRule]
     roles: _containers.RepeatedScalarFieldContainer[str]
     def __init__(self, identity: _Optional[_Union[Identity, _Mapping]] = ..., proven: bool = ..., rules: _Optional[_Iterable[_Union[OwnRule, _Mapping]]] = ..., roles: _Optional[_Iterable[str]] = ...) -> None: ...
+
+class RenewCertificateRequest(_message.Message):
+    __slots__ = ("public_key", "old_key_signature", "new_key_signature")
+    PUBLIC_KEY_FIELD_NUMBER: _ClassVar[int]
+    OLD_KEY_SIGNATURE_FIELD_NUMBER: _ClassVar[int]
+    NEW_KEY_SIGNATURE_FIELD_NUMBER: _ClassVar[int]
+    public_key: bytes
+    old_key_signature: bytes
+    new_key_signature: bytes
+    def __init__(self, public_key: _Optional[bytes] = ..., old_key_signature: _Optional[bytes] = ..., new_key_signature: _Optional[bytes] = ...) -> None: ...
+
+class RenewCertificateResponse(_message.Message):
+    __slots__ = ("certificate", "not_after_ms", "trust_bundle")
+    CERTIFICATE_FIELD_NUMBER: _ClassVar[int]
+    NOT_AFTER_MS_FIELD_NUMBER: _ClassVar[int]
+    TRUST_BUNDLE_FIELD_NUMBER: _ClassVar[int]
+    certificate: str
+    not_after_ms: int
+    trust_bundle: str
+    def __init__(self, certificate: _Optional[str] = ..., not_after_ms: _Optional[int] = ..., trust_bundle: _Optional[str] = ...) -> None: ...
