@@ -144,7 +144,7 @@ install_build() {
     fail "the build's Node does not run, so $link is unchanged. It needs glibc 2.28, and $opt mounted without noexec."
 
   next='to set up a broker, follow /opt/lastmile/docs/tutorials/go-to-production.md.'
-  if [ -e "$link" ]; then next="a running broker keeps its build. To switch it without downtime, run: lastmile upgrade"; fi
+  if [ -e "$link" ]; then next="a running broker keeps its build. To switch it without downtime, run: lastmile upgrade --reason 'install $1'"; fi
   if ! is_same "$build" "$link"; then
     if [ -e "$link" ]; then
       # Resolved, because after a rollback the link may lead through the previous one.

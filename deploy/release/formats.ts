@@ -31,6 +31,7 @@ export interface Packing {
   readonly scratch: string;
   /** The level of gzip, which every dpkg and rpm reads. */
   readonly level: number;
+  readonly onStep?: (step: string) => void;
 }
 
 interface Package extends Packing {
@@ -69,6 +70,7 @@ export async function pack(
   // One at a time, because tar fails if a file gains a hard link while it is read.
   for (const format of formats) {
     const name = `lastmile-${version}-linux-${process.arch}.${format}`;
+    packing.onStep?.(`writing ${name}`);
     await writers[format](one, join(directory, name));
     names.push(name);
   }
@@ -121,9 +123,25 @@ function script(command: string): string {
   return `${readFileSync(new URL('builds.sh', import.meta.url), 'utf8')}\n${command}\n`;
 }
 
+/** Debian Policy 12.5 requires this file, and licence scanners read it. */
+function writeCopyright({ tree }: Package, directory: string): void {
+  const text = `Lastmile
+Copyright: The Lastmile authors
+License: Apache-2.0
+
+On Debian systems, the licence is in /usr/share/common-licenses/Apache-2.0.
+
+The package includes the following software under its own licences.
+
+${readFileSync(join(tree, 'THIRD-PARTY-LICENSES'), 'utf8')}`;
+  mkdirSync(directory, { recursive: true });
+  writeFileSync(join(directory, 'copyright'), text);
+}
+
 async function writeDeb(one: Package, file: string): Promise<void> {
   const root = join(one.scratch, 'deb');
   await stage(one, root);
+  writeCopyright(one, join(root, 'usr/share/doc/lastmile'));
   const files = filesBelow(root);
   const bytes = files.reduce((sum, name) => sum + statSync(join(root, name)).size, 0);
   const write = (name: string, text: string, mode: number): void =>

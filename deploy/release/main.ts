@@ -12,6 +12,11 @@ import { ReleaseError } from './release-error.ts';
 const at = (path: string): string => resolve(process.env['INIT_CWD'] ?? '.', path);
 const say = (lines: readonly string[]): void => void process.stdout.write(`${lines.join('\n')}\n`);
 
+/** Uses standard error, because standard output lists the release's files. */
+function showStep(step: string): void {
+  process.stderr.write(`[${Math.round(process.uptime())} s] ${step}\n`);
+}
+
 function keysIn(file: string, read: (pem: string) => KeyObject): readonly [KeyObject, ...KeyObject[]] {
   try {
     const [first, ...more] =
@@ -34,7 +39,8 @@ verb('package', 'Build the tarball, .deb, .rpm, client libraries, SBOM and prove
   .option('--no-clients', 'skip the client libraries')
   .action(async (directory: string, flags: { deb: boolean; rpm: boolean; clients: boolean }) => {
     const extras = (['deb', 'rpm'] as const).filter((format) => flags[format]);
-    say((await makeRelease(at(directory), extras, flags.clients)).map((name) => join(directory, name)));
+    const names = await makeRelease(at(directory), extras, flags.clients, showStep);
+    say(names.map((name) => join(directory, name)));
   });
 
 verb('sign', 'Sign the provenance with a key file. For a key in an HSM, use `lastmile sign-dsse`.')

@@ -36,6 +36,7 @@ const git = (...args: string[]): Promise<string> => run('git', args, { cwd: ROOT
  * @param directory an absolute path, created atomically
  * @param extras the packages to build beside the tarball
  * @param hasClients whether to build the client libraries
+ * @param onStep receives each step as it begins
  * @returns the names of the release's files
  * @throws ReleaseError
  */
@@ -43,6 +44,7 @@ export async function makeRelease(
   directory: string,
   extras: readonly Format[],
   hasClients: boolean,
+  onStep: (step: string) => void,
 ): Promise<readonly string[]> {
   if (process.platform !== 'linux')
     throw new ReleaseError('BUILD_FAILED', 'the package can only be built on Linux');
@@ -75,21 +77,25 @@ export async function makeRelease(
     const tree = join(scratch, 'tree');
     const made = join(scratch, 'made');
     mkdirSync(made);
+    onStep('fetching the compiler, Node and the npm packages');
     const [toolchain, node] = await together([
       installToolchain(CACHE),
       fetchNode(ROOT, scratch),
       installSource(source),
     ]);
+    if (hasClients) onStep('building the client libraries');
     const builders = hasClients ? Object.values(CLIENT_BUILDERS) : [];
     // These run before the toolchain is on the PATH. Its programs are only for the add-ons.
     const clients = await together(
       builders.map((build) => build({ source: ROOT, version, seconds, destination: made })),
     );
+    onStep('compiling the PKCS#11 add-on');
     process.env['PATH'] = `${join(toolchain, 'bin')}${delimiter}${process.env['PATH']}`;
     await run(process.execPath, ['deploy/launcher/addon.cjs', source], {
       cwd: source,
       env: { CXX: COMPILER },
     });
+    onStep('building the broker and the agent');
     const included = [
       ...(await buildTree(source, tree, commit, { compiler: COMPILER, hasAgent: true })),
       NATIVE,
@@ -97,8 +103,9 @@ export async function makeRelease(
     cpSync(join(source, NATIVE), join(tree, NATIVE), { recursive: true });
     const runtime = await addRuntime(source, tree, node, toolchain);
     writeSbom(source, included, tree, runtime);
-    const packages = await pack({ tree, version, seconds, scratch, level: 6 }, formats, made);
+    const packages = await pack({ tree, version, seconds, scratch, level: 6, onStep }, formats, made);
 
+    onStep('writing the SBOM and the provenance');
     const write = (name: string, document: object): void =>
       writeFileSync(join(made, name), `${JSON.stringify(document, null, 2)}\n`);
     const sbom = `lastmile-${version}-${platform}.cdx.json`;

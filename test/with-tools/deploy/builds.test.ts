@@ -43,6 +43,7 @@ async function makePackage(name: string, version: string): Promise<void> {
   const directory = join(parent, name);
   const tree = join(directory, 'tree');
   put(join(tree, 'name'), name);
+  put(join(tree, 'THIRD-PARTY-LICENSES'), '== yaml (ISC)');
   put(join(tree, 'runtime/bin/node'), readFileSync('/bin/sleep'), 0o755);
   for (const command of ['lastmile', 'lastmile-agent'])
     cpSync(join(REPOSITORY, 'deploy/release/command.sh'), join(tree, 'bin', command));
@@ -66,7 +67,11 @@ describe.skipIf(!IS_ROOT)('the package (needs root)', () => {
     expect(inOpt()).toEqual(['lastmile', 'lastmile-1.0.0']);
     expect(statSync(join(root, 'opt/lastmile/name')).nlink).toBe(2);
     expect(await sh('find opt ! -type l \\( ! -perm -004 -o -perm /022 \\)')).toBe('');
-    expect(await sh('put 2')).toContain('run: lastmile upgrade');
+    expect(await sh('put 2')).toMatch(/run: lastmile upgrade --reason 'install 2\.0\.0-\w+'/);
+  });
+
+  test('has a copyright file with the licences of what it bundles', async () => {
+    expect(await sh('put 1; cat usr/share/doc/lastmile/copyright')).toMatch(/Apache-2\.0.*== yaml/s);
   });
 
   test('keeps the current and the previous build, through a reinstall and a downgrade', async () => {
