@@ -48,6 +48,19 @@ export function specialIndent(
   return { offset, message: `the line is indented with ${characterCause(text.charAt(offset))}` };
 }
 
+/** Finds a tab in the indentation at or beside a syntax error. Elsewhere, as in a block of text, tabs are valid. */
+export function tabIndent(
+  text: string,
+  errorLines: readonly number[],
+): { readonly line: number; readonly column: number } | undefined {
+  const lines = text.split('\n');
+  for (const line of errorLines.flatMap((at) => [at, at + 1, at - 1])) {
+    const indent = /^[ -]*\t(?=\s*[^\s#])/.exec(lines[line - 1] ?? '');
+    if (indent !== null) return { line, column: indent[0].length };
+  }
+  return undefined;
+}
+
 /** Appends the likely cause to `message`, if the line at `offset` shows one. */
 export function withCause(message: string, text: string, offset: number): string {
   if (/^\d,\d{3}$/.test(text.slice(Math.max(0, offset - 2), offset + 3)))

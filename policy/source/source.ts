@@ -7,7 +7,7 @@
 
 import { Composer, CST, isMap, isNode, isScalar, isSeq, Lexer, LineCounter, type Node, Parser } from 'yaml';
 import { decodeText, InputFileError } from '../../broker/common/text/decode.ts';
-import { mayHaveNearMiss, specialIndent, valueNearMiss, withCause } from './near-misses.ts';
+import { mayHaveNearMiss, specialIndent, tabIndent, valueNearMiss, withCause } from './near-misses.ts';
 import { quoteSource, type SourceIssue } from './source-issue.ts';
 
 interface YamlSourceOptions {
@@ -35,6 +35,7 @@ type ParsedYaml =
 const DEFAULT_MAX_BYTES = 1024 * 1024;
 const MAX_YAML_DEPTH = 32;
 const MAX_ISSUES = 20;
+const NOT_YAML = 'not YAML: ';
 
 // Control characters (except tab, LF and CR) and bidirectional controls, which can make text display misleadingly.
 // biome-ignore lint/suspicious/noControlCharactersInRegex: refusing them is the point
@@ -179,8 +180,13 @@ export function parseYamlSource(input: Uint8Array | string, options: YamlSourceO
   }
 
   const parsed = parseDocument(text, file);
-  const indent = parsed.ok ? undefined : specialIndent(text);
-  if (parsed.ok || indent === undefined) return parsed;
+  if (parsed.ok) return parsed;
+  const errorLines = parsed.issues.filter(({ message }) => message.startsWith(NOT_YAML)).map(({ line }) => line);
+  const tab = tabIndent(text, errorLines);
+  // The parser's own errors follow from the tab, and most do not mention it.
+  if (tab) return refuse(tab.line, tab.column, `${NOT_YAML}the line is indented with a tab: use spaces`);
+  const indent = specialIndent(text);
+  if (indent === undefined) return parsed;
   const { line, col } = linesOf(text).linePos(indent.offset);
   return {
     ok: false,
@@ -194,7 +200,7 @@ function refusing(file: string | undefined): (line: number, column: number, mess
 
 /** Drops the source text that some of the parser's messages end with, because it may be a secret. */
 function notYaml(message: string): string {
-  return `not YAML: ${message.replace(/(?<=\w): .*|(?<=escape sequence) .*/s, '')}`;
+  return `${NOT_YAML}${message.replace(/(?<=\w): .*|(?<=escape sequence) .*/s, '')}`;
 }
 
 /** Parses text with the `yaml` package. The caller must have checked its size and rejected forbidden characters. */
