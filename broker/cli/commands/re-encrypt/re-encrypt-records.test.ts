@@ -198,3 +198,15 @@ it("derives a record's request id from its ciphertext, and not from its associat
   expect(await idOf({ associatedData: 'BBBB' })).toBe(first);
   expect(await idOf({ associatedData: 'AAAA', ciphertext: 'BBBB' })).not.toBe(first);
 });
+
+it('converts a JSON array on one line, and names the record that fails', async () => {
+  const { code, out, err } = await run('[{"id":9007199254740993,"ciphertext":null},{"id":2},{"id":3,"ciphertext":null}]');
+  expect(out).toBe('{"id":9007199254740993,"ciphertext":null}\n{"id":3,"ciphertext":null}\n');
+  expect(err).toContain('line 1, record 2: ');
+  expect(code).toBe(1);
+});
+
+it('explains that a record of an indented array spans several lines', async () => {
+  const { err } = await run(JSON.stringify([{ id: 1, ciphertext: null }], null, 2));
+  expect(err).toMatch(/^line 2: .*it spans several lines/);
+});

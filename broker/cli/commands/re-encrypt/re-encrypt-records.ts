@@ -24,7 +24,7 @@ import {
   looksLikeHex,
   type OutputEncoding,
 } from './record-encodings.ts';
-import { contextOfRow, ESCAPED_TWICE, formatRow, invalidRecord, parseRow, type Row } from './record-lines.ts';
+import { contextOfRow, ESCAPED_TWICE, formatRow, invalidRecord, parseLine, type Row, rowOf } from './record-lines.ts';
 
 export interface RecordFlags extends ReEncryptFlags {
   readonly inputEncoding?: InputEncoding;
@@ -38,7 +38,7 @@ const BASE64URL_WARNING =
 /** Prints the results in input order. A record that fails is reported, and does not stop the others. */
 export async function reEncryptRecords(run: ReEncryptRun<RecordFlags>, concurrency: number): Promise<void> {
   const { context, flags } = run;
-  const counts = { read: 0, done: 0, nulls: 0, failed: 0 };
+  const counts = { done: 0, nulls: 0, failed: 0 };
   let hasChangedAlphabet = false;
 
   const outputEncoding = ({ encoding }: Column): OutputEncoding => {
@@ -58,34 +58,56 @@ export async function reEncryptRecords(run: ReEncryptRun<RecordFlags>, concurren
     counts.done++;
     return encodeColumn(result.ciphertext, outputEncoding(stored), result.version);
   };
-  const convertLine = async (line: string): Promise<string> => {
-    const where = `line ${++counts.read}`;
+  const reportFailure = async (where: string, error: unknown, row?: Row): Promise<void> => {
+    const report = failureReportOf(error);
+    if (report === undefined) throw error;
+    counts.failed++;
+    const isHex = row !== undefined && isRejection(report.reason) && isHexReadAsBase64(row, flags);
+    await write(context.stderr, `${where}: ${formatReport(isHex ? { ...report, advice: HEX_ADVICE } : report)}`);
+  };
+  const convertRecord = async ({ where, record, error }: InputRecord): Promise<string> => {
     let row: Row | undefined;
     try {
-      row = parseRow(Buffer.from(line, 'latin1'));
-      return row === undefined ? '' : formatRow(row.id, await convertRow(row));
-    } catch (error) {
-      const report = failureReportOf(error);
-      if (report === undefined) throw error;
-      counts.failed++;
-      const isHex = row !== undefined && isRejection(report.reason) && isHexReadAsBase64(row, flags);
-      await write(
-        context.stderr,
-        `${where}: ${formatReport(isHex ? { ...report, advice: HEX_ADVICE } : report)}`,
-      );
+      if (error !== undefined) throw error;
+      row = rowOf(record);
+      return formatRow(row.id, await convertRow(row));
+    } catch (cause) {
+      await reportFailure(where, cause, row);
       return '';
     }
   };
 
-  // Latin-1 keeps every byte, so that `parseRow` can refuse the lines that are not UTF-8.
+  // Latin-1 keeps every byte, so that `parseLine` can refuse the lines that are not UTF-8.
   const input = Readable.from(context.stdin, { objectMode: false }).setEncoding('latin1');
   const lines = splitLines(input, 'standard input', Number.POSITIVE_INFINITY);
-  for await (const text of Readable.from(lines).map(convertLine, { concurrency }))
+  for await (const text of Readable.from(recordsIn(lines)).map(convertRecord, { concurrency }))
     await write(context.stdout, text);
   if (hasChangedAlphabet) await write(context.stderr, BASE64URL_WARNING);
   const { done, nulls, failed } = counts;
   await write(context.stderr, `${done} re-encrypted${nulls > 0 ? `, ${nulls} null` : ''}\n`);
   if (failed > 0) throw new CliError(EXIT.failed, `${failed} could not be re-encrypted`);
+}
+
+interface InputRecord {
+  readonly where: string;
+  readonly record?: unknown;
+  /** Set instead of `record` if the line cannot be parsed. */
+  readonly error?: unknown;
+}
+
+async function* recordsIn(lines: AsyncIterable<string>): AsyncGenerator<InputRecord> {
+  let number = 0;
+  for await (const line of lines) yield* recordsOfLine(line, `line ${++number}`);
+}
+
+function recordsOfLine(line: string, where: string): InputRecord[] {
+  try {
+    const records = parseLine(Buffer.from(line, 'latin1'));
+    if (records.length === 1) return [{ where, record: records[0] }];
+    return records.map((record, i) => ({ where: `${where}, record ${i + 1}`, record }));
+  } catch (error) {
+    return [{ where, error }];
+  }
 }
 
 async function reEncryptRecord(

@@ -29,8 +29,8 @@ export function invalidRecord(why: string, advice?: string): CliError {
   return new CliError(EXIT.failed, `invalid record: ${why}`, advice === undefined ? {} : { advice });
 }
 
-/** Returns undefined for a line without a row. */
-export function parseRow(line: Buffer): Row | undefined {
+/** Returns the line's records for `rowOf`. A line with a JSON array, or a part of one, may have none or several. */
+export function parseLine(line: Buffer): readonly unknown[] {
   if (line.includes(0)) {
     throw invalidRecord('it is not JSON', 'if the file is UTF-16, convert it to UTF-8');
   }
@@ -43,8 +43,14 @@ export function parseRow(line: Buffer): Row | undefined {
     .toString()
     .trim()
     .replace(/^\[|[,\]]$/g, '');
-  if (text === '') return undefined;
-  return validate(ROW, parseJson(text, 'it'), []);
+  if (text === '{') {
+    throw invalidRecord('it spans several lines', 'export compact JSON, without line breaks inside a record');
+  }
+  return parseJson(`[${text}]`, 'it') as unknown[];
+}
+
+export function rowOf(record: unknown): Row {
+  return validate(ROW, record, []);
 }
 
 /** A database without a JSON type exports the object as text. */
