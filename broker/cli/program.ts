@@ -142,7 +142,7 @@ export async function runCli(context: CliContext, argv: readonly string[]): Prom
       checkPathOptions(context.cwd, command);
       // The progress line would overwrite input that is typed for `-`.
       if (context.stdin.isTTY === true && argv.includes('-')) return;
-      progress.start(`${command.parent === program ? '' : `${command.parent?.name()} `}${command.name()}`);
+      progress.start(wordsOf(command).join(' '));
     });
     await program
       .parseAsync([...dropHelpAfterUnknownCommand(program, argv)], { from: 'user' })
@@ -164,4 +164,9 @@ export async function runCli(context: CliContext, argv: readonly string[]): Prom
     await end({ json: reportJson(report), text: formatReport(report) });
     return report.exitCode;
   }
+}
+
+/** Returns the words that select a command, such as `keys`, `pool` and `fill`. */
+function wordsOf(command: Command): string[] {
+  return command.parent === null ? [] : [...wordsOf(command.parent), command.name()];
 }

@@ -57,3 +57,16 @@ it.each([
   progress.stop();
   expect(screen).toEqual([]);
 });
+
+it('progress continues after a plan, and waits while a prompt is open', () => {
+  const { progress, screen, stdout, stderr } = terminal();
+  Object.assign(stdout, { isTTY: true });
+  progress.start('workload add');
+  stdout.write('plan\n');
+  stderr.write('CA passphrase: ');
+  vi.advanceTimersByTime(5000);
+  stderr.write('\n');
+  vi.advanceTimersByTime(100);
+  progress.stop();
+  expect(screen).toEqual(['plan\n', 'CA passphrase: ', '\n', `${CLEAR}| Adding the workload (5 s)`, CLEAR]);
+});

@@ -5,8 +5,24 @@ import type { Writable } from 'node:stream';
 import type { CliContext } from './context.ts';
 
 const GENERATING = 'Generating a key, which takes minutes on some devices';
-/** The commands that can run long, each with its activity. Commands that prompt or never end do not belong here. */
+/** The long commands that print a plan before they work. */
+const AFTER_PLAN: Readonly<Record<string, string>> = {
+  'ca replace': 'Replacing the CA',
+  'client sso': 'Setting up single sign-on',
+  inventory: 'Waiting for the tokens',
+  'workload add': 'Adding the workload',
+};
+/** The commands that can run long, each with its activity. Commands that never end do not belong here. */
 const ACTIVITIES: Readonly<Record<string, string>> = {
+  ...AFTER_PLAN,
+  'audit posture': 'Checking the deployment',
+  'audit reconcile': 'Reconciling',
+  'ca renew': 'Renewing certificates',
+  'cluster final-log': 'Reading the audit log',
+  'config reload': 'Waiting for the broker',
+  init: 'Setting up',
+  restore: 'Restoring the backup',
+  'tokens move': 'Rotating keys',
   'audit access-review': 'Reviewing access',
   'policy blast-radius': 'Reviewing access',
   'audit bundle': 'Building the bundle',
@@ -27,7 +43,7 @@ const ACTIVITIES: Readonly<Record<string, string>> = {
   'incident report': 'Writing the report',
   'audit rotate-key': GENERATING,
   'keys create': GENERATING,
-  'keys pool fill': GENERATING,
+  'keys pool fill': 'Generating keys',
   'keys prepare': GENERATING,
   'keys rotate': GENERATING,
   'keys import': 'Waiting for the token',
@@ -51,6 +67,8 @@ export class ProgressLine {
   #frame = 0;
   #draw: ((text: string) => void) | undefined;
   #isShown = false;
+  /** True while other output has not ended its line, as a prompt that waits for its answer. */
+  #isLineTaken = false;
   #undo = new DisposableStack();
 
   constructor(context: CliContext) {
@@ -65,9 +83,10 @@ export class ProgressLine {
     this.#startedAt = Date.now();
     this.#drawAt = this.#startedAt + QUIET_MS;
     this.#draw = stderr.write.bind(stderr);
-    this.#beforeWrite(stderr, () => this.#clear());
+    this.#beforeWrite(stderr, this.#makeRoom);
+    if (stdout.isTTY === true && Object.hasOwn(AFTER_PLAN, command)) this.#beforeWrite(stdout, this.#makeRoom);
     // The result is on the screen from now on, perhaps through a pager, unless it goes to a file.
-    if (!isFile(stdout)) this.#beforeWrite(stdout, () => this.stop());
+    else if (!isFile(stdout)) this.#beforeWrite(stdout, () => this.stop());
     this.#undo.adopt(setInterval(() => this.update(this.#detail), REDRAW_MS).unref(), clearInterval);
   }
 
@@ -75,7 +94,7 @@ export class ProgressLine {
   readonly update = (detail: string): void => {
     this.#detail = detail;
     const now = Date.now();
-    if (this.#activity === undefined || now < this.#drawAt) return;
+    if (this.#activity === undefined || this.#isLineTaken || now < this.#drawAt) return;
     this.#drawAt = now + REDRAW_MS;
     const seconds = Math.floor((now - this.#startedAt) / 1000);
     const line = `${SPINNER[this.#frame++ % SPINNER.length]} ${this.#activity}${detail && `: ${detail}`} (${seconds} s)`;
@@ -90,15 +109,21 @@ export class ProgressLine {
     this.#undo.dispose();
   }
 
+  readonly #makeRoom = (output: unknown): void => {
+    this.#clear();
+    const text = String(output);
+    if (text !== '') this.#isLineTaken = !text.endsWith('\n');
+  };
+
   #clear(): void {
     if (this.#isShown) this.#draw?.(CLEAR_LINE);
     this.#isShown = false;
   }
 
-  #beforeWrite(stream: Writable, run: () => void): void {
+  #beforeWrite(stream: Writable, run: (output: unknown) => void): void {
     const { write } = stream;
     stream.write = (...args: unknown[]) => {
-      run();
+      run(args[0]);
       return Reflect.apply(write, stream, args);
     };
     this.#undo.defer(() => {

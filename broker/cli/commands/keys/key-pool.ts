@@ -62,9 +62,14 @@ function addFill(parent: Command, context: CliContext): void {
     .addHelpText('after', '\nExample:\n  lastmile keys pool fill dns/keys --algorithm ES256 --size 4\n')
     .action(async (pool: string, flags: FillFlags) => {
       const wanted = wantedBy(pool, flags);
-      const result = await withControlClient(context, flags, (client) => fill(client, wanted));
+      const onKey = async (position: string): Promise<void> => {
+        if (context.stderr.isTTY === true) context.onProgress?.(position);
+        else if (flags.json !== true) await write(context.stderr, `generating key ${position}\n`);
+      };
+      const result = await withControlClient(context, flags, (client) => fill(client, wanted, onKey));
+      const changed = result.created.length > 0;
       const text = `${wanted.pool} has ${result.unused} unused ${wanted.type} keys (${result.created.length} new)\n`;
-      await write(context.stdout, flags.json === true ? json({ pool: wanted.pool, ...result }) : text);
+      await write(context.stdout, flags.json === true ? json({ pool: wanted.pool, ...result, changed }) : text);
     });
   withConnection(command, context, KEY_GENERATION_SECONDS);
 }
@@ -91,7 +96,7 @@ function wantedBy(given: string, flags: FillFlags): Wanted {
 }
 
 /** Names are consecutive, so a run that follows an approval, or runs beside another, asks for the same key. */
-async function fill(client: ControlClient, wanted: Wanted): Promise<{ unused: number; created: string[] }> {
+async function fill(client: ControlClient, wanted: Wanted, onKey: (position: string) => Promise<void>): Promise<{ unused: number; created: string[] }> {
   const { pool, type, size, algorithms, modulusBits, tokens } = wanted;
   const { keys, poolKeys } = await client.admin('ListKeyVersions', {});
   const suitable = new Set(
@@ -107,6 +112,7 @@ async function fill(client: ControlClient, wanted: Wanted): Promise<{ unused: nu
   }
   const created: string[] = [];
   for (; unused < size; unused++) {
+    await onKey(`${unused + 1} of ${size}`);
     const key = poolKeyName({ pool, type, number: ++number });
     const result = await createKeyIfAbsent(client, { key, purpose: 'sign', algorithms, modulusBits, tokens });
     if (result.versions.some(({ publicKeys }) => publicKeys > 1)) {
