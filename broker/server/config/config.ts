@@ -59,8 +59,8 @@ export const MAX_CONFIG_BYTES: number = 1024 * 1024;
  * Also checks the named files: missing ones, secrets that other users can read, and development keys in production.
  * A missing PIN file affects only its token, whose worker reports it. @throws ConfigError
  */
-export function loadConfig(path: string, bytes: Uint8Array = readBytes(path)): LastmileConfig {
-  const { config, source, document } = parse(bytes, resolve(path), path, readOrigin, true);
+export function loadConfig(path: string, bytes: Uint8Array = readBytes(path), shown: string = path): LastmileConfig {
+  const { config, source, document } = parse(bytes, resolve(path), shown, readOrigin, true);
   const findings = new Issues(source);
   checkConfiguredPaths(config.places, config, findings);
   findings.throwIfAny();
@@ -79,6 +79,11 @@ export function loadConfig(path: string, bytes: Uint8Array = readBytes(path)): L
   }
 }
 
+/** Loads `candidate` as if it had been moved to `destination`. Messages name the candidate. @throws ConfigError */
+export function loadCandidateConfig(candidate: string, destination: string): LastmileConfig {
+  return loadConfig(destination, readBytes(candidate), candidate);
+}
+
 function readBytes(path: string): Uint8Array {
   try {
     return readBytesSync(resolve(path), MAX_CONFIG_BYTES);
@@ -95,8 +100,9 @@ export function issueAt(
   { file }: LastmileConfig,
   { key, yaml }: ConfiguredPath,
   message: string,
+  candidate: string,
 ): SourceIssue {
-  return parse(readBytes(file), file, file).source.issue(yaml, `${key}: ${message}`);
+  return parse(readBytes(candidate), file, candidate).source.issue(yaml, `${key}: ${message}`);
 }
 
 function remedyFor(cause: unknown): string {

@@ -73,3 +73,14 @@ it.each(Object.keys(FILES).filter((name) => name !== 'pin'))(
     await expect(warnings()).rejects.toThrow(/is larger than \d+ bytes/);
   },
 );
+
+it('checks a file in another directory against the files at its destination, which need not exist', async () => {
+  const destination = join(directory, 'lastmile.yaml');
+  const candidate = join(mkdtempSync(join(directory, 'staged-')), 'source');
+  writeFileSync(candidate, FILES['lastmile.yaml']);
+  rmSync(destination);
+  await expect(checkConfig(candidate)).rejects.toThrow();
+  await expect(checkConfig(candidate, destination)).resolves.toHaveProperty('sha256');
+  put('ca.pem', 'no certificate');
+  await expect(checkConfig(candidate, destination)).rejects.toThrow(/source:\d+:.*has no PEM certificate/);
+});

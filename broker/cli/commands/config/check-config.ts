@@ -10,7 +10,7 @@ import { readBytes, readText } from '../../../common/text/read-file.ts';
 import { messageOf } from '../../../common/unknown.ts';
 import { MAX_JWKS_BYTES, readJwks, type SkippedKey } from '../../../identity/jwt/jwks.ts';
 import { readServerCertificate } from '../../../identity/x509/server-certificate.ts';
-import { ConfigError, issueAt, type LastmileConfig, loadConfig } from '../../../server/config/config.ts';
+import { ConfigError, issueAt, type LastmileConfig, loadCandidateConfig } from '../../../server/config/config.ts';
 import { readPolicyFile } from '../../../server/policy/history.ts';
 import { dataIdMismatch, mayBeJoining } from '../../../server/recovery/data-id.ts';
 import {
@@ -25,9 +25,12 @@ import { TlsReloader } from '../../../server/reload/tls-reloader.ts';
 import { sealedPinWarnings } from '../../../server/status/sealed-pins.ts';
 import { checkStartup } from './check-startup.ts';
 
-/** @throws ConfigError, TlsError */
-export async function checkConfig(file: string): Promise<{ sha256: string; warnings: readonly string[] }> {
-  const config = loadConfig(file);
+/**
+ * @param destination where the broker will read the file, which decides what its relative paths mean
+ * @throws ConfigError, TlsError
+ */
+export async function checkConfig(file: string, destination: string = file): Promise<{ sha256: string; warnings: readonly string[] }> {
+  const config = loadCandidateConfig(file, destination);
   const tls = await TlsReloader.open({ config, isOffline: true, log: () => undefined });
   const warnings = [
     ...tls.warnings(),
@@ -43,7 +46,7 @@ export async function checkConfig(file: string): Promise<{ sha256: string; warni
       warnings.push(...(await checkFile(place, config)).map((warning) => `${place.key}: ${warning}`));
     } catch (error) {
       if (error instanceof PolicyError) issues.push(...error.issues);
-      else issues.push(issueAt(config, place, (error as Error).message));
+      else issues.push(issueAt(config, place, (error as Error).message, file));
     }
   }
   if (issues.length > 0) throw new ConfigError(issues);

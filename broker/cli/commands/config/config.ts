@@ -1,6 +1,7 @@
 /** Defines `lastmile config`, which validates, compares and reloads lastmile.yaml. */
 
-import { resolve } from 'node:path';
+import { existsSync } from 'node:fs';
+import { join, resolve } from 'node:path';
 import type { Command } from 'commander';
 import { commandName, lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
@@ -29,17 +30,19 @@ export function addConfig(program: Command, context: CliContext): void {
       "Validate a configuration file with the same checks as startup. Covers its content, the owners and modes of the files it refers to, the certificates, the trust bundle and the user's privileges. Needs no running broker, but run it on the broker's machine as the broker's user, or as root if `isolation.uid` is set.",
     )
     .addOption(instanceOption(context))
+    .option('--destination <file>', 'check the file as if it had been moved to this path')
     .addOption(jsonOption())
     .addHelpText('after', '\nExample:\n  lastmile config check\n')
     .action(
       async (
         given: string | undefined,
-        flags: Pick<ConnectionFlags, 'instance' | 'json'>,
+        flags: Pick<ConnectionFlags, 'instance' | 'json'> & { readonly destination?: string },
         asGiven: Command,
       ) => {
         if (given !== undefined) rejectUnusedOptions(asGiven, ['instance'], 'a file was specified');
         const file = resolve(context.cwd, given ?? `${flags.instance}/lastmile.yaml`);
-        const { sha256, warnings } = await checkConfig(file);
+        const destination = configFileAt(resolve(context.cwd, flags.destination ?? file));
+        const { sha256, warnings } = await checkConfig(file, destination);
         const text = `${fields([
           ['valid', file],
           ['SHA-256', sha256],
@@ -97,6 +100,11 @@ export function addConfig(program: Command, context: CliContext): void {
     });
   // Use a longer timeout, because workers may have to start and self-test their keys.
   withConnection(reload, context, 30);
+}
+
+/** A directory stands for its lastmile.yaml. Otherwise, relative paths would be checked in its parent. */
+function configFileAt(path: string): string {
+  return existsSync(`${path}/.`) ? join(path, 'lastmile.yaml') : path;
 }
 
 function changeTable(changes: readonly ConfigurationChange__Output[]): string {

@@ -1,5 +1,6 @@
 /** Defines `lastmile policy`, and its `check`, `explain` and `reload` commands. */
 
+import { resolve } from 'node:path';
 import { type Command, Option } from 'commander';
 import {
   buildExplainQuery,
@@ -7,7 +8,7 @@ import {
   ExplainQueryError,
 } from '../../../../policy/decide/explain-query.ts';
 import { checkPolicy, type PolicyCheck } from '../../../../policy/load/check.ts';
-import { MAX_POLICY_BYTES } from '../../../../policy/load/load.ts';
+import { MAX_POLICY_BYTES, type PolicyOptions } from '../../../../policy/load/load.ts';
 import { contextEntries, contextOf } from '../../../../policy/names/request-context.ts';
 import { OPERATIONS, type Operation } from '../../../../policy/operations.ts';
 import { type ExplainedRequest, explainRequest, explainText } from '../../../../policy/replay/explain.ts';
@@ -36,6 +37,7 @@ import { addPolicyVersions } from './policy-versions.ts';
 
 interface CheckFlags extends ConnectionFlags {
   readonly online?: boolean;
+  readonly config?: string;
 }
 
 interface ExplainFlags extends ConnectionFlags {
@@ -82,6 +84,9 @@ function addCheck(policy: Command, context: CliContext): void {
       '--online',
       'validate on the broker, which also checks against its keys and the workloads it has seen',
     )
+    .addOption(
+      new Option('--config <file>', "also check against this lastmile.yaml's trust domain and administrators").conflicts('online'),
+    )
     .addHelpText(
       'after',
       '\nExamples:\n  lastmile policy check .lastmile/policy.yaml\n  lastmile policy check --online .lastmile/policy.yaml\n',
@@ -93,7 +98,7 @@ function addCheck(policy: Command, context: CliContext): void {
       const { issues, warnings, summary } =
         flags.online === true
           ? await checkOnline(context, flags, bytes, file)
-          : await checkOffline(bytes, file);
+          : await checkOffline(bytes, file, await configuredOptions(context, flags.config));
       if (flags.json === true) {
         await write(context.stdout, json({ issues, warnings, summary: summary ?? null }));
       } else {
@@ -117,8 +122,17 @@ function addCheck(policy: Command, context: CliContext): void {
   withConnection(command, context);
 }
 
-async function checkOffline(bytes: Buffer, file: string): Promise<PolicyCheck> {
-  const check = checkPolicy(bytes, { file, now: Date.now() });
+/** Reads none of the files that the configuration names, because the policy may not be in place yet. */
+async function configuredOptions(context: CliContext, file: string | undefined): Promise<PolicyOptions> {
+  if (file === undefined) return {};
+  const { MAX_CONFIG_BYTES, parseConfig } = await import('../../../server/config/config.ts');
+  const bytes = await readFileBytes(context, file, MAX_CONFIG_BYTES);
+  const { administrators, trustDomain, peopleCa } = parseConfig(bytes, { file: resolve(context.cwd, file) });
+  return { administrators, trustDomain, peoplePrefix: peopleCa?.prefix };
+}
+
+async function checkOffline(bytes: Buffer, file: string, options: PolicyOptions): Promise<PolicyCheck> {
+  const check = checkPolicy(bytes, { ...options, file, now: Date.now() });
   if (check.issues.length > 0) return check;
   const { issues, warnings } = await tasks.profileFindings(bytes, file, Date.now());
   return {
