@@ -114,7 +114,7 @@ export class CommandLine {
       },
       initProduction: async (given) => {
         this.calls.push({ initProduction: given });
-        return 'the next steps\n';
+        return { steps: 'the next steps\n', changed: true };
       },
       demo: async (given) => void this.calls.push({ demo: given }),
       doctor: async (given) => {

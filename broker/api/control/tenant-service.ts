@@ -96,7 +96,7 @@ export function serveTenants({ serve, change, position }: OperatorMethods, servi
     file: TenantFile,
     permission: Permission,
     why: string,
-  ): Promise<{ readonly policyHash: string; readonly gains: PolicyGains }> {
+  ): Promise<{ readonly policyHash: string; readonly gains: PolicyGains; readonly unchanged: boolean }> {
     const by = operatorOf(permission);
     const recent = (changes.get(file.tenant) ?? []).filter((at) => performance.now() - at < HOUR_MS);
     if (permission.decision.tenant !== undefined && recent.length >= MAX_CHANGES_AN_HOUR) {
@@ -124,7 +124,7 @@ export function serveTenants({ serve, change, position }: OperatorMethods, servi
         policies().amend(edit, by, recheck));
       changes.set(file.tenant, [...recent, performance.now()]);
       const gains = reportedGains(policies(), { before, after: next.hash }, reader);
-      return { policyHash: next.hash, gains };
+      return { policyHash: next.hash, gains, unchanged: next.hash === before };
     } catch (cause) {
       throw cause instanceof PolicyError ? new Failure('CONFLICT', CONFLICTS_WITH_POLICY, { cause }) : cause;
     }

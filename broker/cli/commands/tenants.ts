@@ -154,7 +154,9 @@ function addApply(tenants: Command, context: CliContext): void {
         ['log entry', answer.log?.leafIndex],
         gainsFieldIfAny(answer.gains),
       ]);
-      await write(context.stdout, flags.json === true ? json(answer) : text);
+      const { tenant, policyHash, warnings, log, isStaged, gains, unchanged } = answer;
+      const result = { tenant, policyHash, warnings, log, isStaged, gains, changed: !unchanged };
+      await write(context.stdout, flags.json === true ? json(result) : text);
     });
   withConnection(command, context);
 }

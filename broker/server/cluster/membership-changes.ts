@@ -75,6 +75,7 @@ export class MembershipChanges implements MembershipControl {
   ): ReturnType<MembershipControl['add']> {
     await this.#requireSwitchedOver();
     const replaces = replaced === undefined ? undefined : this.#removalOf(replaced);
+    const before = this.#rows.changedAt();
     await this.#change({ action: 'add', origin, publicKey, replaces }, request);
     return {
       members: presentMembers(this.#rows.all()).map((row) => ({
@@ -82,6 +83,7 @@ export class MembershipChanges implements MembershipControl {
         publicKey: row.publicKey,
       })),
       addedAt: this.#rows.changedAt(),
+      unchanged: this.#rows.changedAt() === before,
       removed: replaced === undefined ? undefined : this.#describeRemoved(replaced),
     };
   }

@@ -19,10 +19,12 @@ import type { ReplaceFlags } from './replacement.ts';
 const replaceCa = lazy(async () => (await import('./replacement.ts')).replaceCa);
 const renewInstance = lazy(async () => (await import('./renewal.ts')).renewInstance);
 const signExported = lazy(async () => (await import('./renewal.ts')).signExported);
+const requireIssued = lazy(async () => (await import('./issued-before.ts')).requireIssued);
 const writeFiles = lazy(async () => (await import('../../shared/write-files.ts')).writeFiles);
 
 interface Flags extends CaFlags {
   readonly out: string;
+  readonly ifAbsent?: boolean;
   readonly csr?: string;
   readonly dns?: readonly string[];
   readonly days?: number;
@@ -47,6 +49,10 @@ export function addCa(program: Command, context: CliContext): void {
     if (file !== undefined && existsSync(resolve(context.cwd, file)))
       throw new CliError(EXIT.usage, `${file} already exists: choose another --out`);
   };
+  const report = (flags: Flags, key: string | undefined, changed: boolean): Promise<void> => {
+    const files = { certificate: flags.out, ...(key && { key }) };
+    return write(context.stdout, flags.json ? json({ ...files, changed }) : fields(Object.entries(files)));
+  };
   const save = async (flags: Flags, pem: string, key?: string, keyPem?: string): Promise<void> => {
     if (flags.out === '-') return write(context.stdout, pem);
     const out = resolve(context.cwd, flags.out);
@@ -56,8 +62,7 @@ export function addCa(program: Command, context: CliContext): void {
     ]).catch((cause) => {
       throw new CliError(EXIT.failed, `cannot write ${flags.out}: ${cause.code ?? cause.message}`, { cause });
     });
-    const files = { certificate: flags.out, ...(key && { key }) };
-    await write(context.stdout, flags.json ? json(files) : fields(Object.entries(files)));
+    await report(flags, key, true);
   };
 
   command(
@@ -71,12 +76,18 @@ export function addCa(program: Command, context: CliContext): void {
       'certificate file; without --csr, the key of NAME.pem goes to NAME_key.pem',
     )
     .option('--csr <file>', "certify this CSR's public key; its names are ignored")
+    .option('--if-absent', 'succeed if --out has an unexpired certificate for this identity and key')
     .option('--dns <name>', "DNS name, for a broker's certificate only (repeatable)", collect, [])
     .addOption(jsonOption())
     .action(async (spiffeId: string, flags: Flags) => {
       const csr = flags.csr === undefined ? undefined : await readInput(context, flags.csr, 65_536);
       if (!csr && flags.out === '-') throw new CliError(EXIT.usage, 'without --csr, --out must be a file');
       const keyFile = csr ? undefined : `${flags.out.replace(/\.(pem|crt)$/, '')}_key.pem`;
+      const at = (file: string): string => resolve(context.cwd, file);
+      if (flags.ifAbsent && existsSync(at(flags.out))) {
+        await requireIssued(at(flags.out), { spiffeId, csr, dnsNames: flags.dns ?? [], keyFile: keyFile && at(keyFile) });
+        return report(flags, keyFile, false);
+      }
       [flags.out, keyFile].forEach(requireNew);
       const ca = await openCa(context, flags);
       const { certificate, key } = await ca.issue({ spiffeId, csr, dnsNames: flags.dns, days: flags.days });

@@ -16,7 +16,7 @@ import { requireDelivered, stepsText } from '../../site/remaining-steps.ts';
 import { readSite } from '../../site/site.ts';
 import { withAdministrator } from '../ca/ca-connection.ts';
 import { isIdentityFrozen } from '../ca/eligibility.ts';
-import { clientIdentityFiles } from '../ca/identity-files.ts';
+import { clientIdentityFiles, readCertificate, spiffeIdIn } from '../ca/identity-files.ts';
 import { proposalText } from '../policy/policy-versions.ts';
 import {
   fileStep,
@@ -83,7 +83,8 @@ async function addPlannedClient(
       `${spiffeId} is frozen. Unfreezing it also readmits its earlier certificates, so give a different person another name`,
     );
   const manualStep = grant?.manualStep;
-  const result = { name, spiffeId, certificate, profile, role, otherRoles, manualStep, gains, dryRun };
+  const changed = files.isNew || grant?.isNew === true;
+  const result = { name, spiffeId, certificate, profile, role, otherRoles, manualStep, gains, changed, dryRun };
   if (dryRun) return write(context.stdout, flags.json ? json(result) : '\nDry run: nothing was changed.\n');
 
   await files.create();
@@ -163,10 +164,12 @@ async function addLocalClient(
   flags: ClientFlags,
 ): Promise<void> {
   const directory = resolve(context.cwd, flags.instance);
-  const files = existsSync(join(directory, BOOTSTRAP_BUNDLE))
-    ? await addBootstrapClient(context, flags, { directory, name, spiffeId })
-    : await addClientTo({ directory, name, spiffeId });
-  if (flags.json) return write(context.stdout, json({ name, spiffeId, ...files }));
+  const client = { directory, name, spiffeId };
+  const hasBootstrapCa = existsSync(join(directory, BOOTSTRAP_BUNDLE));
+  const create = () => (hasBootstrapCa ? addBootstrapClient(context, flags, client) : addClientTo(client));
+  const existing = existingFiles(client);
+  const files = existing ?? (await create());
+  if (flags.json) return write(context.stdout, json({ name, spiffeId, ...files, changed: !existing }));
   const text = fields([
     ['name', name],
     ['SPIFFE ID', spiffeId],
@@ -176,8 +179,21 @@ async function addLocalClient(
   ]);
   await write(
     context.stdout,
-    `${text}\n${NO_PERMISSIONS} To list its keys: ${lastmileLine`keys mine --as ${name}`}\n`,
+    `${text}\n${existing ? 'It exists already, and is unchanged.' : NO_PERMISSIONS} To list its keys: ${lastmileLine`keys mine --as ${name}`}\n`,
   );
+}
+
+/** Returns the files of an earlier run for the same identity, so that a repeated one needs no CA. */
+function existingFiles({
+  directory,
+  name,
+  spiffeId,
+}: Record<'directory' | 'name' | 'spiffeId', string>): Record<'certificate' | 'key' | 'profile', string> | undefined {
+  if (!profileNames(directory).includes(name)) return undefined;
+  const { certificate = '', key = '' } = findProfile({ config: { directory } }, name) ?? {};
+  if (!existsSync(certificate) || !existsSync(key)) return undefined;
+  if (spiffeIdIn(readCertificate(certificate)) !== spiffeId) return undefined;
+  return { certificate, key, profile: join(directory, 'client', `${name}.json`) };
 }
 
 async function addBootstrapClient(

@@ -21,6 +21,8 @@ import {
 
 interface RoleGrant {
   readonly plan: readonly string[];
+  /** True if `apply` adds the member. */
+  readonly isNew?: true;
   /** Undefined unless the grant edits the policy. */
   readonly gains?: PolicyGains;
   /** What the user must still do, if the command cannot grant the role. */
@@ -86,6 +88,7 @@ export async function planRoleGrant(instance: Instance, id: string, spiffeId: st
   );
   return {
     plan: [policyStep(instance), ...formatYaml([role]).trimEnd().split('\n')],
+    isNew: true,
     gains: change.gains,
     apply: () => change.apply(reason),
   };
@@ -109,7 +112,7 @@ async function planAdministrator(instance: Instance, spiffeId: string): Promise<
   // A broker does not start if a rule lets one of its administrators use keys.
   loadedPolicy(instance.policy, { file: config.policy, administrators, trustDomain, isInForce: true });
   const plan = [configHeading(instance), formatYaml({ administrators }).trimEnd()];
-  if (!isConfigManual(instance)) return { plan, apply };
+  if (!isConfigManual(instance)) return { plan, isNew: true, apply };
   const own = remote ? `${remote.config} on the broker's host` : file;
   const where = instance.isCluster ? "each broker's lastmile.yaml in turn" : own;
   const activate = instance.platform.governance ? 'restart the broker' : `run ${lastmile`config reload`}`;

@@ -1,5 +1,6 @@
 /** Defines `lastmile cluster`, which creates member keys, changes the members and runs manual recovery steps. */
 
+import { existsSync } from 'node:fs';
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
 import { lastmile } from '../../../common/command-hint.ts';
@@ -57,8 +58,10 @@ function addKey(cluster: Command, context: CliContext): void {
     )
     .action(async (file: string, flags: { readonly origin: string; readonly json?: boolean }) => {
       const { origin } = flags;
-      const publicKey = await tasks.memberKey(resolve(context.cwd, file));
-      if (flags.json === true) return await write(context.stdout, json({ origin, publicKey }));
+      const path = resolve(context.cwd, file);
+      const changed = !existsSync(path);
+      const publicKey = await tasks.memberKey(path);
+      if (flags.json === true) return await write(context.stdout, json({ origin, publicKey, changed }));
       await write(context.stdout, memberEntry({ origin, publicKey }));
       // A YAML comment, so that a script which merges both streams can still parse them.
       const add = lastmile`cluster add --origin ${origin} --public-key ${publicKey} --reason '…'`;

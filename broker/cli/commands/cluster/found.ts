@@ -30,10 +30,11 @@ export function addFound(cluster: Command, context: CliContext): void {
       const { foundInOverlay } = await import('./pods.ts');
       const directory = resolve(context.cwd, flags.instance);
       const next = await foundInOverlay(context, directory, flags);
+      const changed = next.length > 0;
       const text = fields([
-        ['edited', directory],
+        [changed ? 'edited' : 'unchanged', directory],
         ['next', next],
       ]);
-      await write(context.stdout, flags.json === true ? json({ directory, next }) : text);
+      await write(context.stdout, flags.json === true ? json({ directory, next, changed }) : text);
     });
 }

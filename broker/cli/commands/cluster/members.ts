@@ -1,7 +1,7 @@
 /** Defines `lastmile cluster add` and `lastmile cluster remove`. */
 
 import { resolve } from 'node:path';
-import type { Command } from 'commander';
+import { type Command, Option } from 'commander';
 import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { AddClusterMemberResponse__Output } from '../../../proto/gen/lastmile/v1/AddClusterMemberResponse.ts';
@@ -20,6 +20,7 @@ interface AddFlags extends RemoveFlags {
   readonly origin?: string;
   readonly publicKey?: string;
   readonly pod?: string;
+  readonly ifAbsent?: boolean;
   readonly replaces?: string;
 }
 
@@ -47,6 +48,7 @@ export function addAddMember(cluster: Command, context: CliContext): void {
       '--pod <name>',
       'instead of those two, create an origin and a key for this pod, and edit the Kubernetes overlay in --instance',
     )
+    .addOption(new Option('--if-absent', 'succeed if --pod already has a member').conflicts(['replaces', 'origin']))
     .option('--replaces <origin>', 'also remove this member, as `cluster remove` does')
     .requiredOption('--reason <text>', 'reason to record in the audit log')
     .addHelpText(
@@ -85,14 +87,19 @@ function addMember(
 }
 
 async function addPodMember(context: CliContext, flags: AddFlags, pod: string): Promise<void> {
-  const { addPod } = await import('./pods.ts');
+  const { addPod, memberOfPod } = await import('./pods.ts');
+  const present = flags.ifAbsent ? memberOfPod(resolve(context.cwd, flags.instance), pod) : undefined;
+  if (present !== undefined) {
+    const result = { origin: present, next: [], changed: false };
+    return write(context.stdout, flags.json === true ? json(result) : fields([['unchanged', present]]));
+  }
   const { origin, response, next } = await addPod(
     resolve(context.cwd, flags.instance),
     { pod, replaces: flags.replaces },
     (origin, publicKey) => addMember(context, flags, origin, publicKey),
   );
   const text = fields([...addedFields(origin, response), ['to start it', next]]);
-  await write(context.stdout, flags.json === true ? json({ ...addedJson(response), origin, next }) : text);
+  await write(context.stdout, flags.json === true ? json({ ...addedJson(response), origin, next, changed: true }) : text);
 }
 
 export function addRemoveMember(cluster: Command, context: CliContext): void {
@@ -142,8 +149,8 @@ export function confirming(
   };
 }
 
-function addedJson({ members, addedAt, removed, log }: AddClusterMemberResponse__Output): object {
-  return { members, addedAt, ...(removed && { removed: removalJson(removed) }), log };
+function addedJson({ members, addedAt, removed, log, unchanged }: AddClusterMemberResponse__Output): object {
+  return { members, addedAt, ...(removed && { removed: removalJson(removed) }), log, changed: !unchanged };
 }
 
 function addedFields(

@@ -1,5 +1,7 @@
 /** Applies `cluster found`, `cluster add --pod` and `cluster remove` to a Kubernetes overlay. */
 
+import { isDeepStrictEqual } from 'node:util';
+import { parseYamlSource } from '../../../../policy/source/source.ts';
 import { randomBytes } from 'node:crypto';
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -11,6 +13,7 @@ import { readOverlay } from '../../site/overlay.ts';
 import { KUBECTL, POD } from '../init/kubernetes.ts';
 import type { DatabaseFlags } from '../init/kubernetes-flags.ts';
 import {
+  DEFAULT_REPLICAS,
   foundCluster,
   keyFile,
   newMemberKey,
@@ -20,14 +23,15 @@ import {
   setMembers,
   setReplicas,
 } from '../init/overlay-cluster.ts';
-import { OverlayEditor } from '../init/overlay-editor.ts';
+import { CONFIG, OverlayEditor } from '../init/overlay-editor.ts';
 
 const ORDINALS = Array.from({ length: 32 }, (_, ordinal) => ordinal);
 const ROLLOUT = `${KUBECTL} rollout status statefulset/${POD.statefulSet}`;
 
+const pendingOriginFile = (pod: string): string => `secrets/pending/${pod}.origin`;
 const apply = (directory: string): string => `kubectl apply --kustomize ${shellWord(directory)}`;
 
-/** Returns the next commands. */
+/** Returns the next commands, or none if the overlay already describes this cluster. */
 export async function foundInOverlay(
   context: CliContext,
   directory: string,
@@ -40,6 +44,7 @@ export async function foundInOverlay(
   }
   const overlay = new OverlayEditor(directory);
   if (overlay.config().cluster !== undefined) {
+    if (isFoundedWith(overlay, flags)) return [];
     throw new CliError(EXIT.usage, `${directory} already describes a cluster`, {
       advice: `add a broker with ${lastmile`cluster add --pod POD --reason '…'`}`,
     });
@@ -48,6 +53,21 @@ export async function foundInOverlay(
   await overlay.save();
   // The StatefulSet updates the founder only after the new pods are ready, and they wait for the founder.
   return [apply(directory), `${KUBECTL} delete pod ${podName(0)}`, ROLLOUT];
+}
+
+/** The cluster may have grown since. */
+function isFoundedWith(overlay: OverlayEditor, { replicas = DEFAULT_REPLICAS, database }: DatabaseFlags): boolean {
+  if (originsOf(overlay).size < replicas) return false;
+  const parsed = parseYamlSource(overlay.read(CONFIG));
+  return parsed.ok && isDeepStrictEqual(parsed.source.valueAt(['cluster', 'database', 'hosts']), database);
+}
+
+/** Returns the origin of the pod's member, unless it has none or its addition is unfinished. */
+export function memberOfPod(directory: string, pod: string): string | undefined {
+  const overlay = new OverlayEditor(directory);
+  const origins = originsOf(overlay);
+  const origin = origins.get(ordinalToAdd(directory, pod, origins));
+  return overlay.has(pendingOriginFile(pod)) ? undefined : origin;
 }
 
 /** Returns the origin of each pod that has one, by ordinal. */
@@ -70,7 +90,7 @@ export async function addPod(
   const ordinal = ordinalToAdd(directory, pod, origins);
   const pending = new OverlayEditor(directory);
   const pendingKey = `secrets/pending/${pod}.key`;
-  const pendingOrigin = `secrets/pending/${pod}.origin`;
+  const pendingOrigin = pendingOriginFile(pod);
   const isInterrupted =
     pending.has(pendingOrigin) && pending.read(pendingOrigin).trim() === origins.get(ordinal);
   if (!isInterrupted) requireReplaced(pod, origins.get(ordinal), replaces);

@@ -82,11 +82,14 @@ test('keeps private keys in ignored directories, and the CA’s key out of the o
   expect(files['.gitignore']).toBe('secrets/\nclient/\n');
 });
 
-test('completes an interrupted run with the same keys, and refuses other options', async () => {
+test('completes an interrupted run with the same keys, and applies no other options', async () => {
   await run(`${INIT} ${DATABASE}`);
   const first = contents();
   rmSync(cli.path('overlay/lastmile.yaml'));
   expect(await run(`${INIT} ${DATABASE}`)).toMatchObject({ code: 0 });
+  const repeated = await run(`${INIT} ${DATABASE} --json`);
+  expect(JSON.parse(repeated.out).changed).toBe(false);
+  expect(repeated.err).not.toContain('differ');
   expect((await run(`${INIT} ${DATABASE} --replicas 4`)).err).toContain('cluster add');
   expect(contents()).toEqual(first);
 });
@@ -104,7 +107,10 @@ test('`cluster found` keeps the broker’s origin and the user’s comments, and
     { ports: [{ protocol: 'TCP', port: 5432 }] },
     { to: [{ ipBlock: { cidr: '192.0.2.20/32' } }], ports: [{ protocol: 'TCP', port: 5433 }] },
   ]);
-  expect((await run(found)).err).toContain('already describes a cluster');
+  expect(JSON.parse((await run(`${found} --json`)).out).changed).toBe(false);
+  for (const other of ['--replicas 3', '--database other.example.org']) {
+    expect((await run(`${found} ${other}`)).err).toContain('already describes a cluster');
+  }
 });
 
 describe('the members of an overlay', () => {
@@ -124,6 +130,11 @@ describe('the members of an overlay', () => {
     const before = contents();
     expect((await run(`cluster add ${flags} ${CONNECTION}`)).err).toContain(message);
     expect(contents()).toEqual(before);
+  });
+
+  test('`cluster add --if-absent` keeps the member that a pod has', async () => {
+    const { out } = await run(`cluster add --pod lastmile-2 --if-absent --json ${CONNECTION}`);
+    expect(JSON.parse(out)).toMatchObject({ origin: 'example.org/lastmile/3', changed: false });
   });
 
   test('a repeated `cluster add` asks for the same member, and edits the overlay only on success', async () => {

@@ -1,6 +1,8 @@
 /** Completes the overlay of `lastmile init --for kubernetes` with its certificates, Secrets, issuer and database. */
 
-import { existsSync, readdirSync, statSync } from 'node:fs';
+import { alreadySetUp, differenceWarnings, existingConfig, type InitOutcome } from './repeated-init.ts';
+import type { LastmileConfig } from '../../../server/config/config.ts';
+import { readdirSync, statSync } from 'node:fs';
 import { join, relative, resolve } from 'node:path';
 import { commandName, lastmileLine, shellWord } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
@@ -14,7 +16,7 @@ import { caFiles, openCa, parsed } from '../ca/own-ca.ts';
 import type { ProductionFlags } from './init-production.ts';
 import { KUBECTL, POD } from './kubernetes.ts';
 import { DEFAULT_ISSUER } from './kubernetes-flags.ts';
-import { foundCluster, limitToOnePod, readCertificates, requireFile } from './overlay-cluster.ts';
+import { DEFAULT_REPLICAS, foundCluster, limitToOnePod, readCertificates, requireFile } from './overlay-cluster.ts';
 import { CONFIG, OverlayEditor } from './overlay-editor.ts';
 import { type ProductionOptions, type ProductionPlan, planProduction } from './production-configuration.ts';
 import { administratorFiles, indented, newKeyCommand, pinStep } from './production-files.ts';
@@ -23,12 +25,12 @@ const TRUST_BUNDLE = POD.identityFiles.trustBundle;
 const JWKS = 'kubernetes.jwks';
 const OBJECT_NAME = /^[a-z0-9]([a-z0-9.-]{0,251}[a-z0-9])?$/;
 
-/** Returns the remaining steps. A repeated run completes an interrupted one, and overwrites nothing. */
+/** A repeated run completes an interrupted one, and overwrites nothing. */
 export async function initOverlay(
   context: CliContext,
   flags: ProductionFlags,
   options: ProductionOptions,
-): Promise<string> {
+): Promise<InitOutcome> {
   const { directory, pinFile } = options;
   const secret = certificateSecretOf(flags);
   const plan = planProduction(options, {
@@ -36,6 +38,13 @@ export async function initOverlay(
     ...(flags.ownCa && { dnsName: POD.dnsName }),
     isCertificateInSecret: secret !== undefined,
   });
+  const steps = nextSteps(context, flags, plan);
+  // lastmile.yaml is written last, so its presence marks a finished run.
+  const existing = existingConfig(plan.config);
+  if (existing !== undefined) {
+    const warnings = [...differenceWarnings(existing, plan.config), ...replicaWarnings(existing, flags)];
+    return { steps: printable(`${alreadySetUp(directory)}\n\n${steps}`, '\n'), changed: false, warnings };
+  }
   const overlay = new OverlayEditor(directory);
   for (const [file, text] of plan.files) overlay.set(relative(directory, file), text);
   overlay.set(CONFIG, plan.yaml);
@@ -56,14 +65,14 @@ export async function initOverlay(
   if (wantsCluster(flags)) await foundCluster(context, overlay, flags);
   else limitToOnePod(overlay);
   overlay.config();
-  requireSameConfig(overlay);
   if (flags.ownCa) await issueCertificates(context, flags, overlay, plan);
   overlay.listSecrets();
 
   const files = missingFiles(overlay.changes());
   await overlay.copySecrets();
   await writeFiles(files);
-  return printable(nextSteps(context, flags, plan), '\n');
+  const written = `Wrote the overlay in ${directory}. The token was not tested: if a pod does not become ready, read its log.`;
+  return { steps: printable(`${written}\n\n${steps}`, '\n'), changed: true };
 }
 
 /** Returns undefined if the pod uses the Workload API. */
@@ -91,12 +100,13 @@ function wantsCluster({
   return replicas > 1 || database.length > 0 || (databasePasswordFile ?? databaseCa) !== undefined;
 }
 
-function requireSameConfig(overlay: OverlayEditor): void {
-  const file = join(overlay.directory, CONFIG);
-  if (!existsSync(file) || new OverlayEditor(overlay.directory).read(CONFIG) === overlay.read(CONFIG)) return;
-  throw new CliError(EXIT.usage, `${file} already exists with other content, so nothing was written`, {
-    advice: `choose another directory, or add brokers to this one with ${commandName('cluster found')} or ${commandName('cluster add')}`,
-  });
+function replicaWarnings({ cluster }: LastmileConfig, flags: ProductionFlags): string[] {
+  const wanted = flags.replicas ?? (wantsCluster(flags) ? DEFAULT_REPLICAS : 1);
+  const present = cluster?.members.length ?? 1;
+  if (wanted <= present) return [];
+  return [
+    `the overlay has only ${present} of ${wanted} brokers: add the others with ${commandName('cluster found')} or ${commandName('cluster add')}`,
+  ];
 }
 
 function addHsmClient(overlay: OverlayEditor, directory: string): void {
@@ -188,9 +198,7 @@ function nextSteps(context: CliContext, flags: ProductionFlags, plan: Production
   const ca = flags.ownCa
     ? `The CA's key is ${shellWord(caFiles(context, flags).keyFile)}: keep it out of the cluster. Certificates last 90 days.\n`
     : '';
-  return `Wrote the overlay in ${directory}. The token was not tested: if a pod does not become ready, read its log.
-
-${steps.map((lines, i) => `${i + 1}. ${indented(lines)}\n\n`).join('')}${ca}Protect secrets/ and client/, and do not commit them. For more information, see ${platform.guide}
+  return `${steps.map((lines, i) => `${i + 1}. ${indented(lines)}\n\n`).join('')}${ca}Protect secrets/ and client/, and do not commit them. For more information, see ${platform.guide}
 `;
 }
 

@@ -1,8 +1,8 @@
 /** Implements `lastmile init --production --own-ca`: tests the token, then writes the certificates and configuration. */
 
+import { alreadySetUp, differenceWarnings, existingConfig, type InitOutcome } from './repeated-init.ts';
 import { existsSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { isDeepStrictEqual } from 'node:util';
 import { parseYamlSource } from '../../../../policy/source/source.ts';
 import { lastmileLine, shellWord } from '../../../common/command-hint.ts';
 import {
@@ -17,7 +17,7 @@ import { type LastmileConfig, loadConfig } from '../../../server/config/config.t
 import { BROKER_DNS_NAME } from '../../../server/dev/demo-identities.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { printable } from '../../shared/output.ts';
-import { missingFiles, nameTaken, writeFiles } from '../../shared/write-files.ts';
+import { missingFiles, writeFiles } from '../../shared/write-files.ts';
 import { identityFiles } from '../ca/identity-files.ts';
 import { requireOutside } from '../ca/location.ts';
 import { type CaFlags, caFiles, openCa } from '../ca/own-ca.ts';
@@ -34,13 +34,13 @@ import {
 import { administratorFiles, closingNotes, indented, newKeyCommand } from './production-files.ts';
 import { moduleDirectories } from './templates.ts';
 
-/** Returns the remaining steps. Writes lastmile.yaml last, so that its presence marks a finished run. */
+/** Writes lastmile.yaml last, so that its presence marks a finished run. */
 export async function initWithOwnCa(
   context: CliContext,
   flags: CaFlags,
   given: ProductionOptions,
   isProfileGiven: boolean,
-): Promise<string> {
+): Promise<InitOutcome> {
   const { directory, pinFile } = given;
   if (pinFile === undefined && given.login !== 'none') {
     throw new CliError(EXIT.usage, '--own-ca needs --pin-file to test the token');
@@ -68,9 +68,12 @@ export async function initWithOwnCa(
   const draft = planWith(given);
   requireOutsideBroker([keyFile, passphraseFile ?? keyFile], draft);
   const { file } = draft.config;
-  if (existsSync(file)) {
-    if (!isDeepStrictEqual(choicesOf(loadConfig(file)), choicesOf(draft.config))) throw nameTaken(file);
-    return `${directory} is already set up, so nothing was changed.\n\n${nextSteps(context, flags, draft)}`;
+  const existing = existingConfig(draft.config);
+  if (existing !== undefined) {
+    // Reports the missing files of a configuration that was written without --own-ca.
+    if (!existsSync(draft.texts.certificate)) loadConfig(file);
+    const steps = `${alreadySetUp(directory)}\n\n${nextSteps(context, flags, draft)}`;
+    return { steps, changed: false, warnings: differenceWarnings(existing, draft.config) };
   }
   missingFiles(draft.files.filter(([path]) => /(policy\.yaml|\.json)$/.test(path)));
   requireSafeFiles(planProduction({ ...given, platform: undefined }).config);
@@ -88,33 +91,11 @@ export async function initWithOwnCa(
   ]);
   if (pinFile !== undefined && pinCopy !== undefined) await copyPin(pinFile, pinCopy);
   await writeFiles([...files, [file, await pinnedYaml(given, plan)]]);
-  return `The token works, with the HSM profile ${texts.token.profile}.
+  const steps = `The token works, with the HSM profile ${texts.token.profile}.
 Wrote the configuration, the policy and the certificates of the broker and the administrator in ${directory}.
 ${pinCopy === undefined ? '' : `Copied the PIN to ${pinCopy}. The broker does not need ${pinFile}.\n`}
 ${nextSteps(context, flags, plan)}`;
-}
-
-/** The settings that a repeated run must agree with. */
-function choicesOf({
-  administrators,
-  broker,
-  state,
-  listen,
-  isolation,
-  tokens: [token],
-}: LastmileConfig): unknown {
-  return [
-    administrators[0],
-    broker,
-    state,
-    listen,
-    isolation.user,
-    token?.module,
-    token?.label,
-    token?.serial,
-    token?.pin,
-    token?.role,
-  ];
+  return { steps, changed: true };
 }
 
 function requireOutsideBroker(secrets: readonly string[], { config, texts }: ProductionPlan): void {

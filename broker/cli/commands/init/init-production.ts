@@ -1,5 +1,6 @@
 /** Defines and validates the options of `lastmile init --production`. */
 
+import type { InitOutcome } from './repeated-init.ts';
 import { existsSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { type Command, Option } from 'commander';
@@ -282,9 +283,10 @@ export async function initProduction(
     moduleDirectory: maybeAt(flags.moduleDirectory),
   };
   const options = flags.image === undefined ? await withTokenAccess(context, asked) : asked;
-  const steps = await writeInstance(context, asGiven, options);
-  await write(context.stdout, flags.json === true ? json({ directory, steps }) : steps);
-  if (lacksCredentials && flags.pinFile === undefined) {
+  const { steps, changed, warnings = [] } = await writeInstance(context, asGiven, options);
+  await write(context.stdout, flags.json === true ? json({ directory, steps, changed }) : steps);
+  for (const warning of warnings) context.warn?.(warning);
+  if (changed && lacksCredentials && flags.pinFile === undefined) {
     context.warn?.(
       `this machine has no systemd-creds, so the broker will read the PIN from ${options.pinFile}; an encrypted credential needs systemd 250 and --for systemd`,
     );
@@ -292,8 +294,7 @@ export async function initProduction(
   warnOfOtherInstance(context, directory);
 }
 
-/** Returns the remaining steps. */
-function writeInstance(context: CliContext, asGiven: Command, options: ProductionOptions): Promise<string> {
+function writeInstance(context: CliContext, asGiven: Command, options: ProductionOptions): Promise<InitOutcome> {
   const flags = asGiven.opts<ProductionFlags>();
   const isGiven = (name: string): boolean => asGiven.getOptionValueSource(name) === 'cli';
   if (flags.for === 'kubernetes' && ['ownCa', 'pinFile', ...OVERLAY_NAMES].some(isGiven)) {

@@ -1,6 +1,7 @@
 /** Defines `lastmile init`, for both development and production. */
 
-import { resolve } from 'node:path';
+import { existsSync } from 'node:fs';
+import { join, resolve } from 'node:path';
 import type { Command } from 'commander';
 import { developmentInstance } from '../../../client/default-instance.ts';
 import { lastmileLine, shellWord } from '../../../common/command-hint.ts';
@@ -24,6 +25,10 @@ interface Flags extends ProductionFlags {
 
 const WORKLOADS_PORT = 7443;
 const CONTROL_PORT = 7444;
+
+function isDevelopmentInstance(directory: string): boolean {
+  return ['lastmile.yaml', 'pki/DEVELOPMENT'].every((name) => existsSync(join(directory, name)));
+}
 
 export function addInit(program: Command, context: CliContext): void {
   const command = program
@@ -60,7 +65,12 @@ export function addInit(program: Command, context: CliContext): void {
       refuseProductionOptions(asGiven);
       const given = flags.directory ?? flags.instance;
       const directory = resolve(context.cwd, given);
-      await initTasks.init({ directory, workloadsPort: flags.workloadsPort, controlPort: flags.controlPort });
+      const changed = !isDevelopmentInstance(directory);
+      if (changed) {
+        await initTasks.init({ directory, workloadsPort: flags.workloadsPort, controlPort: flags.controlPort });
+      } else {
+        context.warn?.(`${directory} already holds an instance, which keeps its keys, ports and policy`);
+      }
       const instance =
         given === asGiven.options.find(({ long }) => long === '--instance')?.defaultValue
           ? ''
@@ -75,7 +85,7 @@ ${next
 `,
   )
   .join('')}`;
-      await write(context.stdout, flags.json === true ? json({ directory, next }) : text);
+      await write(context.stdout, flags.json === true ? json({ directory, next, changed }) : text);
     });
   withProduction(command);
 }

@@ -23,6 +23,7 @@ interface Member {
   readonly publicKey: string;
 }
 
+export const DEFAULT_REPLICAS = 3;
 const PATCH = 'members.yaml';
 const OPERATOR = 'client/operator.json';
 
@@ -69,7 +70,7 @@ fi`;
 export async function foundCluster(
   context: CliContext,
   overlay: OverlayEditor,
-  { replicas = 3, database: hosts, databasePasswordFile, databaseCa }: DatabaseFlags,
+  { replicas = DEFAULT_REPLICAS, database: hosts, databasePasswordFile, databaseCa }: DatabaseFlags,
 ): Promise<void> {
   if (hosts.length === 0 || databasePasswordFile === undefined) {
     throw new CliError(EXIT.usage, 'a cluster needs --database and --database-password-file', {

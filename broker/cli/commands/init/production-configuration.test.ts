@@ -15,7 +15,7 @@ beforeEach(() => {
 });
 afterEach(() => rmSync(directory, { recursive: true }));
 
-const make = (options: Partial<ProductionOptions> = {}): Promise<string> =>
+const init = (options: Partial<ProductionOptions> = {}) =>
   createProductionConfiguration({
     platform: undefined,
     directory,
@@ -36,6 +36,7 @@ const make = (options: Partial<ProductionOptions> = {}): Promise<string> =>
     environment: {},
     ...options,
   });
+const make = async (options?: Partial<ProductionOptions>): Promise<string> => (await init(options)).steps;
 const read = (name: string): Buffer => readFileSync(join(directory, name));
 const config = () => parseConfig(read('lastmile.yaml'), { file: join(directory, 'lastmile.yaml') });
 
@@ -295,4 +296,26 @@ describe('platform-specific configuration', () => {
     await expect(make(options)).rejects.toMatchObject({ reason });
     expect(readdirSync(directory)).toEqual([]);
   });
+});
+
+test('a repeated run completes an interrupted one, and keeps every edit', async () => {
+  expect(await init()).toMatchObject({ changed: true });
+  rmSync(join(directory, 'client/operator.json'));
+  writeFileSync(join(directory, 'policy.yaml'), 'version: 1\n');
+  expect(await init()).toMatchObject({ changed: true, warnings: [] });
+  expect(await init()).toMatchObject({ changed: false, warnings: [] });
+  expect(read('policy.yaml').toString()).toBe('version: 1\n');
+
+  const edited = read('lastmile.yaml').toString().replace(':7443', ':8443');
+  writeFileSync(join(directory, 'lastmile.yaml'), edited);
+  rmSync(join(directory, 'policy.yaml'));
+  expect(await init()).toMatchObject({ changed: false, warnings: [expect.stringContaining('`listen`')] });
+  expect(read('lastmile.yaml').toString()).toBe(edited);
+});
+
+test('a repeated run does not accept a development configuration', async () => {
+  await init();
+  const edited = read('lastmile.yaml').toString().replace(/^profile: .*/m, 'profile: development');
+  writeFileSync(join(directory, 'lastmile.yaml'), edited);
+  await expect(init()).rejects.toThrow('it is a development instance');
 });

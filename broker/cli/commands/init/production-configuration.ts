@@ -1,5 +1,7 @@
 /** Implements `lastmile init --production`, which applies defaults, validates the configuration and writes it. */
 
+import { readTextSync } from '../../../common/text/read-file.ts';
+import { alreadySetUp, differenceWarnings, existingConfig, type InitOutcome } from './repeated-init.ts';
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import type { LOGINS } from '../../../../hsm-adapters/adapter.ts';
@@ -23,8 +25,7 @@ import { containerPlatform } from './container.ts';
 import { kubernetesPlatform, POD } from './kubernetes.ts';
 import { pinData } from './pin-data.ts';
 import type { Platform } from './platform.ts';
-import { type LogKey, manualPlatform, nextSteps, productionFiles } from './production-files.ts';
-import type { SharedUser } from './shared-user.ts';
+import { type LogKey, manualPlatform, nextSteps, productionFiles, writtenText } from './production-files.ts';
 import { systemdPlatform } from './systemd.ts';
 import { moduleDirectories, type ProductionSettings, productionYaml } from './templates.ts';
 
@@ -78,14 +79,27 @@ const CONTAINER_ADDRESSES = {
   metrics: '0.0.0.0:9464',
 } as const;
 
-/** Returns the remaining setup steps. @throws InitError for a bad option or an existing file, or ConfigError */
-export async function createProductionConfiguration(options: ProductionOptions): Promise<string> {
+/** @throws InitError for a bad option or an existing file, or ConfigError */
+export async function createProductionConfiguration(options: ProductionOptions): Promise<InitOutcome> {
   const plan = planProduction(options);
   const { config, files, texts, logKey, platform } = plan;
-  // Fail before the data directory is created.
-  if (!existsSync(config.file)) missingFiles(files);
-  await writeFiles([[config.file, await pinnedYaml(options, plan)], ...files]);
-  return nextSteps(options.directory, texts, logKey, platform);
+  const { directory } = options;
+  const steps = nextSteps(directory, texts, logKey, platform);
+  const written = `${writtenText(directory, platform)}\n\n${steps}`;
+  const existing = existingConfig(config);
+  if (existing === undefined) {
+    // Fail before the data directory is created.
+    missingFiles(files);
+    await writeFiles([[config.file, await pinnedYaml(options, plan)], ...files]);
+    return { steps: written, changed: true };
+  }
+  // Complete an interrupted run. After an edit, a missing file may have been moved on purpose.
+  const isUnedited = readTextSync(config.file) === (await pinnedYaml(options, plan));
+  const missing = isUnedited ? files.filter(([file]) => !existsSync(file)) : [];
+  await writeFiles(missing);
+  const warnings = differenceWarnings(existing, config, files);
+  if (missing.length > 0) return { steps: written, changed: true, warnings };
+  return { steps: `${alreadySetUp(directory)}\n\n${steps}`, changed: false, warnings };
 }
 
 /** Creates the state directory if it can, and returns lastmile.yaml with its ID. */

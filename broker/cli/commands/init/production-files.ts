@@ -105,6 +105,11 @@ export function pinStep({ token }: ProductionSettings, platform: Platform): read
   return [`${advice} Then create the empty Secret that the pod mounts:`, ...platform.placePin];
 }
 
+export function writtenText(directory: string, platform: Platform): string {
+  const written = new Set(Object.keys(platform.files).map((name) => name.replace(/^base\/.*/, 'base/')));
+  return `Wrote ${['lastmile.yaml', 'policy.yaml', ...written].join(', ')} and client/${OPERATOR}.json in ${directory}. Review the first two files, then:`;
+}
+
 export function nextSteps(
   directory: string,
   texts: ProductionSettings,
@@ -113,7 +118,6 @@ export function nextSteps(
 ): string {
   const { certificate, key } = administratorFiles(directory);
   const file = (name: string): string => join(directory, name);
-  const written = new Set(Object.keys(platform.files).map((name) => name.replace(/^base\/.*/, 'base/')));
   const identity =
     texts.workloadApi === undefined
       ? [
@@ -124,9 +128,7 @@ export function nextSteps(
       : [
           `Register the pod with your SPIFFE issuer as ${texts.brokerId}. Configure the agent on this machine to write the trust bundle:`,
         ];
-  return `Wrote ${['lastmile.yaml', 'policy.yaml', ...written].join(', ')} and client/${OPERATOR}.json in ${directory}. Review the first two files, then:
-
-1. ${indented([...identity, texts.trustBundle])}
+  return `1. ${indented([...identity, texts.trustBundle])}
    and the X.509-SVID of the administrator (${texts.administrator}):
      ${certificate}
      ${key}

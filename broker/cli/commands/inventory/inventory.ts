@@ -152,7 +152,7 @@ async function adopt(
       if (!isJson) await write(context.stderr, `${key}: ${formatReport(report)}`);
     }
   }
-  if (isJson) await write(context.stdout, json({ ...plan, results }));
+  if (isJson) await write(context.stdout, json({ ...plan, results, changed: failed < pending.length }));
   if (failed > 0)
     throw new CliError(EXIT.failed, `${failed} of ${pending.length} keys were not adopted`, {
       advice: 'fix the causes and repeat the command; it leaves adopted keys alone',

@@ -1,5 +1,6 @@
-/** Creates a key unless an equal one exists, so that set-up scripts are idempotent. */
+/** Creates or imports a key unless an equal one exists, so that set-up scripts are idempotent. */
 
+import type { ImportKeyRequest } from '../../../proto/gen/lastmile/v1/ImportKeyRequest.ts';
 import { createPublicKey } from 'node:crypto';
 import { canonicalAlgorithmName } from '../../../../hsm-adapters/algorithms.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
@@ -11,6 +12,7 @@ import type { KeyVersion__Output } from '../../../proto/gen/lastmile/v1/KeyVersi
 
 type Client = Pick<ControlClient, 'admin'>;
 type WantedKey = CreateKeyRequest & Required<Pick<CreateKeyRequest, 'key' | 'purpose' | 'algorithms'>>;
+type WantedImport = ImportKeyRequest & Pick<WantedKey, 'key' | 'purpose' | 'algorithms'>;
 
 /** @throws CliError if the key exists with other settings, or has no active version */
 export async function createKeyIfAbsent(
@@ -34,28 +36,79 @@ export async function createKeyIfAbsent(
 
 /** Compares the active version. Tokens are not compared, because replicas move during a key's life. */
 async function findEqualKey(client: Client, wanted: WantedKey): Promise<KeyVersion__Output | undefined> {
-  const { versions } = await client.admin('GetKey', { key: wanted.key }).catch((error) => {
-    if (error.reason !== 'REQUEST_INVALID') throw error;
-    return { versions: [] as KeyVersion__Output[] };
-  });
+  const versions = await versionsOf(client, wanted.key);
   if (versions.length === 0) return undefined;
-  const conflict = (why: string): CliError =>
-    new CliError(EXIT.failed, `key ${wanted.key} exists already, but ${why}`, {
-      advice: `see ${lastmile`keys show ${wanted.key}`}, or choose another name`,
-    });
   const active = versions.findLast(({ state }) => state === 'active');
-  if (active === undefined) throw conflict('it has no active version');
+  if (active === undefined) throw conflict(wanted.key, 'it has no active version');
   const bits = /^[RP]S/.test(active.algorithms[0]!)
     ? createPublicKey(active.publicKeyPem).asymmetricKeyDetails?.modulusLength
     : undefined;
+  requireSettings(active, wanted, [['RSA size', bits, wanted.modulusBits || (bits && 2048)]]);
+  return active;
+}
+
+/** Returns the version that an equal import created, which may have been rotated since. @throws CliError */
+export async function findImported(client: Client, wanted: WantedImport): Promise<KeyVersion__Output | undefined> {
+  const { key, wrapped } = wanted;
+  if (wrapped && !wrapped.publicKeyPem) {
+    throw new CliError(EXIT.usage, '--if-absent needs --public-key to recognise a wrapped key');
+  }
+  const versions = await versionsOf(client, key);
+  if (versions.length === 0) return undefined;
+  const number = wrapped?.publicKeyPem
+    ? versionWithPublicKey(versions, wrapped.publicKeyPem)
+    : await versionOfObject(client, wanted);
+  const imported = versions.find(({ version }) => version === number);
+  if (imported === undefined && wanted.next) return undefined;
+  if (imported === undefined) throw conflict(key, 'none of its versions is the key to import');
+  requireSettings(imported, wanted);
+  return imported;
+}
+
+function versionWithPublicKey(versions: readonly KeyVersion__Output[], pem: string): number | undefined {
+  const compact = (text: string): string => text.replace(/\s/g, '');
+  return versions.find(({ publicKeyPem }) => publicKeyPem !== '' && compact(pem).includes(compact(publicKeyPem)))?.version;
+}
+
+async function versionOfObject(client: Client, { key, token = '', label, ckaId }: WantedImport): Promise<number | undefined> {
+  let cursor = '';
+  do {
+    const page = await client.admin('ListTokenObjects', { token, cursor });
+    const found = page.objects
+      .filter((object) => object.key === key)
+      .find((object) => object.label === label || object.ckaId === ckaId?.toLowerCase());
+    if (found !== undefined) return found.version;
+    cursor = page.cursor;
+  } while (cursor !== '');
+  return undefined;
+}
+
+async function versionsOf(client: Client, key: string): Promise<readonly KeyVersion__Output[]> {
+  const { versions } = await client.admin('GetKey', { key }).catch((error) => {
+    if (error.reason !== 'REQUEST_INVALID') throw error;
+    return { versions: [] as KeyVersion__Output[] };
+  });
+  return versions;
+}
+
+function conflict(key: string, why: string): CliError {
+  return new CliError(EXIT.failed, `key ${key} exists already, but ${why}`, {
+    advice: `see ${lastmile`keys show ${key}`}, or choose another name`,
+  });
+}
+
+function requireSettings(
+  version: KeyVersion__Output,
+  wanted: WantedKey,
+  more: readonly [name: string, has: unknown, wants: unknown][] = [],
+): void {
   const sorted = (names: readonly string[]): string => names.map(canonicalAlgorithmName).sort().join(', ');
   const differences = [
-    ['purpose', active.purpose, wanted.purpose],
-    ['algorithm', sorted(active.algorithms), sorted(wanted.algorithms)],
-    ['RSA size', bits, wanted.modulusBits || (bits && 2048)],
-    ['verify mode', active.verify, wanted.verify || active.verify],
-    ['raw signing setting', active.rawSigning, wanted.rawSigning || active.rawSigning],
+    ['purpose', version.purpose, wanted.purpose],
+    ['algorithm', sorted(version.algorithms), sorted(wanted.algorithms)],
+    ...more,
+    ['verify mode', version.verify, wanted.verify || version.verify],
+    ['raw signing setting', version.rawSigning, wanted.rawSigning || version.rawSigning],
   ].flatMap(([name, has, wants]) => (has === wants ? [] : `its ${name} is ${has ?? 'none'}, not ${wants}`));
-  if (differences.length > 0) throw conflict(differences.join('; '));
-  return active;
+  if (differences.length > 0) throw conflict(wanted.key, differences.join('; '));
 }

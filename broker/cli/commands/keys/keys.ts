@@ -20,7 +20,7 @@ import { groupCommands, type HelpGroups } from '../../shared/help-groups.ts';
 import { warnAboutImport } from '../../shared/import-warnings.ts';
 import { fields, json, printable, table, write } from '../../shared/output.ts';
 import { rejectUnusedOptions } from '../../shared/unused-options.ts';
-import { createKeyIfAbsent } from './create-if-absent.ts';
+import { createKeyIfAbsent, findImported } from './create-if-absent.ts';
 import { addKeyBind } from './key-bind.ts';
 import { addKeyConsumers } from './key-consumers.ts';
 import { addKeyCsr } from './key-csr.ts';
@@ -57,6 +57,7 @@ interface ImportFlags extends ConnectionFlags {
   readonly narrow?: boolean;
   readonly dryRun?: boolean;
   readonly asIs?: boolean;
+  readonly ifAbsent?: boolean;
   readonly next?: boolean;
   readonly verify?: string;
   readonly rawSigning?: boolean;
@@ -216,7 +217,7 @@ function addCreate(keys: Command, context: CliContext): void {
         await write(context.stderr, `note: ${printable(key)} exists already, and is unchanged\n`);
       await write(
         context.stdout,
-        flags.json === true ? json({ ...result, versions, log }) : versions.map(keyText).join('\n'),
+        flags.json === true ? json({ ...result, versions, log, changed: log !== null }) : versions.map(keyText).join('\n'),
       );
       const [created] = versions;
       if (created !== undefined && created.publicKeys > 1)
@@ -269,6 +270,7 @@ function addImport(keys: Command, context: CliContext): void {
       '--next',
       'import as the next version of an existing key; it is self-tested, but unused until activated',
     )
+    .addOption(new Option('--if-absent', 'succeed if this object was already imported under this name').conflicts('dryRun'))
     .addOption(verifyOption())
     .addOption(rawSigningOption())
     .addHelpText(
@@ -277,8 +279,7 @@ function addImport(keys: Command, context: CliContext): void {
     )
     .action(async (key: string, flags: ImportFlags, asGiven: Command) => {
       const source = await importSource(context, flags, asGiven);
-      const { version, wouldNarrow, log } = await withControlClient(context, flags, (client) =>
-        client.admin('ImportKey', {
+      const request = {
           key,
           purpose: flags.purpose,
           algorithms: [...flags.algorithm],
@@ -288,14 +289,18 @@ function addImport(keys: Command, context: CliContext): void {
           next: flags.next === true,
           asIs: flags.asIs === true,
           ...source,
-        }),
-      );
+      };
+      const { version, wouldNarrow, log } = await withControlClient(context, flags, async (client) => {
+        const imported = flags.ifAbsent === true ? await findImported(client, request) : undefined;
+        if (imported === undefined) return client.admin('ImportKey', request);
+        return { version: imported, wouldNarrow: [], log: null };
+      });
       if (flags.dryRun === true)
         return write(
           context.stdout,
           flags.json === true ? json({ wouldNarrow, log }) : dryRunText(wouldNarrow),
         );
-      await write(context.stdout, flags.json === true ? json({ version, log }) : keyText(version));
+      await write(context.stdout, flags.json === true ? json({ version, log, changed: log !== null }) : keyText(version));
       await warnAboutImport(context, version);
     });
   withConnection(command, context, KEY_GENERATION_SECONDS);

@@ -142,6 +142,7 @@ export async function addWorkload(
     audience: jwt?.audience,
     configChanges,
     gains: change.gains,
+    changed: [files.isNew, newKey, added.length, configChanges.length].some(Boolean),
     dryRun,
   };
   const isOwn = ({ path }: { path: string }): boolean => path.startsWith(`rules[${at[1]}]`);

@@ -34,10 +34,14 @@ interface ClientFiles {
   readonly certificate: string | undefined;
   /** What the user must do with the files. */
   readonly steps?: readonly string[];
+  /** True if `create` has a file to write. */
+  readonly isNew: boolean;
   create(): Promise<unknown>;
 }
 
-const clientFile = ({ config }: Instance, name: string): string => join(config.directory, 'client', name);
+type InstanceDirectory = { readonly config: { readonly directory: string } };
+
+const clientFile = ({ config }: InstanceDirectory, name: string): string => join(config.directory, 'client', name);
 
 /** Describes a file's step in a plan. */
 export const fileStep = (file: string | undefined): string | undefined =>
@@ -59,7 +63,7 @@ export function bundleField(directory: string, bundle: string): string {
   return isPemText(bundle) ? withoutPrivateKeys(bundle) : withinInstance(directory, bundle);
 }
 
-export function findProfile(instance: Instance, name: string): Profile | undefined {
+export function findProfile(instance: InstanceDirectory, name: string): Profile | undefined {
   const file = clientFile(instance, `${name}.json`);
   if (!existsSync(file)) return undefined;
   const content: unknown = parsed(`cannot read ${file} as JSON`, () => parseSecretJson(readTextSync(file)));
@@ -120,7 +124,8 @@ export async function planWorkloadFiles(
   }
   const files = await planClientFiles(context, instance, name, spiffeId, { ...flags, target }, jwt.profile);
   const create = (): Promise<void> => files.create().then(() => writeFiles(forPod));
-  return { ...files, steps: podSteps(overlay, name), create };
+  const isNew = files.isNew || forPod.some(([file]) => !existsSync(file));
+  return { ...files, isNew, steps: podSteps(overlay, name), create };
 }
 
 /**
@@ -177,7 +182,7 @@ export async function planClientFiles(
       );
     }
     requireCreatable(existing, Boolean(needsCertificate));
-    return { profile, certificate: reportedFile(existing.certificate), create };
+    return { profile, certificate: reportedFile(existing.certificate), isNew: Boolean(needsCertificate), create };
   }
   if (
     instance.config.profile === 'development' &&
@@ -186,6 +191,7 @@ export async function planClientFiles(
     return {
       profile,
       certificate: join(directory, 'pki', `${name}.crt`),
+      isNew: true,
       create: () => addClientTo({ directory, name, spiffeId }),
     };
   }
@@ -211,6 +217,7 @@ export async function planClientFiles(
   return {
     profile,
     certificate: external ? undefined : certificate,
+    isNew: true,
     create: () => create([profile, content]),
   };
 }
@@ -245,7 +252,7 @@ async function developmentFiles(
   ];
 }
 
-function certifies(certificate: string, csr: Buffer): boolean {
+export function certifies(certificate: string, csr: Buffer): boolean {
   if (!pemSourceExists(certificate)) return false;
   const spki = readCertificate(certificate).publicKey.export({ type: 'spki', format: 'der' });
   return derItems(csr, 'the CSR').some(({ der }) => Buffer.from(der).includes(spki));

@@ -60,6 +60,7 @@ export async function removeWorkload(
           denyRules,
           rawSigningKeys,
           gains,
+          changed: rules.length > 0,
           dryRun,
           proposal,
           nextSteps: [...steps],

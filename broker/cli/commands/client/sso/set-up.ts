@@ -1,5 +1,6 @@
 /** Implements `lastmile client sso`. Each step is idempotent, and the policy that grants access comes last. */
 
+import { existsSync } from 'node:fs';
 import { basename } from 'node:path';
 import { formatYaml } from '../../../../../policy/source/edit.ts';
 import type { ControlClient } from '../../../../client/control-client.ts';
@@ -71,6 +72,8 @@ export async function setUpSso(context: CliContext, client: ControlClient, flags
   if (local)
     context.warn?.(`${local} works only on this host: give --target and --control that people can reach`);
   warnOfAdvised(context, trust);
+  const writesFiles = !existsSync(trust.caFile) || profiles.some(({ step }) => step !== 'keep');
+  const editsSettings = trust.changes.length > 0 || Object.keys(policyChanges).length > 0;
   const result = {
     key: PEOPLE_KEY,
     isNewKey: ca.isNewKey,
@@ -79,6 +82,7 @@ export async function setUpSso(context: CliContext, client: ControlClient, flags
     configChanges: trust.changes,
     policyChanges,
     gains: preview.gains,
+    changed: ca.isNewKey || writesFiles || editsSettings,
     dryRun,
   };
   if (dryRun) return write(context.stdout, flags.json ? json(result) : '\nDry run: nothing was changed.\n');
