@@ -152,6 +152,7 @@ dpkg-dev /usr/bin/dpkg-buildpackage
 devscripts /usr/bin/debsign
 aptly /usr/bin/aptly
 jq /usr/bin/jq
+ansible-core /usr/bin/ansible-playbook
 END
 }
 

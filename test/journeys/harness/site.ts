@@ -212,7 +212,7 @@ export class Site {
   }
 
   /** Resolves once the broker listens, regardless of the state of its tokens. */
-  async start(): Promise<void> {
+  async start(args: string[] = this.#serveArguments()): Promise<void> {
     this.broker = await serveInstance({
       parent: this.directory,
       directory: this.path(this.instance),
@@ -220,7 +220,7 @@ export class Site {
       // Only guards against hangs. Several brokers and a database may share a loaded machine.
       startLimitMs: 240_000,
       program: scriptOf(this.#bin, 'lastmile'),
-      args: this.#host ? ['serve'] : this.printedStep('serve').split(' ').slice(1),
+      args,
     });
   }
 
@@ -250,6 +250,10 @@ export class Site {
     await this.#host?.remove();
     await this.#overlay?.remove();
     rmSync(this.directory, { recursive: true, force: true });
+  }
+
+  #serveArguments(): string[] {
+    return this.#host ? ['serve'] : this.printedStep('serve').split(' ').slice(1);
   }
 
   #enter(cwd = this.directory): string[] {
