@@ -181,7 +181,9 @@ export function parseYamlSource(input: Uint8Array | string, options: YamlSourceO
 
   const parsed = parseDocument(text, file);
   if (parsed.ok) return parsed;
-  const errorLines = parsed.issues.filter(({ message }) => message.startsWith(NOT_YAML)).map(({ line }) => line);
+  const errorLines = parsed.issues
+    .filter(({ message }) => message.startsWith(NOT_YAML))
+    .map(({ line }) => line);
   const tab = tabIndent(text, errorLines);
   // The parser's own errors follow from the tab, and most do not mention it.
   if (tab) return refuse(tab.line, tab.column, `${NOT_YAML}the line is indented with a tab: use spaces`);

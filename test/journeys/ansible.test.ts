@@ -44,15 +44,20 @@ const files = (): Promise<string> => site.run("find .lastmile -type f -printf '%
 beforeAll(async () => {
   site = await Site.create();
   Object.assign(site.env, { LC_ALL: 'C.UTF-8', ANSIBLE_REMOTE_TEMP: site.path('staging') });
-  cpSync(new URL('../../deploy/examples/ansible', import.meta.url), site.path('example'), { recursive: true });
-  site.write('inventory', '[lastmile]\nlocalhost ansible_connection=local ansible_become=false ansible_python_interpreter=/usr/bin/python3\n');
+  cpSync(new URL('../../deploy/examples/ansible', import.meta.url), site.path('example'), {
+    recursive: true,
+  });
+  site.write(
+    'inventory',
+    '[lastmile]\nlocalhost ansible_connection=local ansible_become=false ansible_python_interpreter=/usr/bin/python3\n',
+  );
   site.write('passphrase', 'a long passphrase');
   port = await freePorts();
   init =
     `init --production --own-ca ${CA} --directory .lastmile --data data --administrator ${ALICE} ` +
     `--listen 127.0.0.1 --workloads-port ${port} --control-port ${port + 1} ${tokenOptions(softHsmToken(site, 'a', 0))}`;
   expect(await changed(init)).toBe(true);
-  await site.start(['serve', '--config', '.lastmile/lastmile.yaml']);
+  await site.start(['serve', '--config', site.path('.lastmile/lastmile.yaml')]);
   await eventually(() => site.run('lastmile audit verifier-key'));
 });
 afterAll(() => site?.remove());
@@ -74,7 +79,9 @@ it('the second run changes nothing, and needs no CA', async () => {
 it('an invalid policy never reaches its place', async () => {
   const before = await files();
   const workloads = [{ name: 'orders', uses: ['orders/jwt'], operations: ['sing'] }];
-  expect(await play({ lastmile_keys: [], lastmile_workloads: workloads })).toMatch(/failed to validate.*sing/s);
+  expect(await play({ lastmile_keys: [], lastmile_workloads: workloads })).toMatch(
+    /failed to validate.*sing/s,
+  );
   expect(await files()).toBe(before);
 });
 
@@ -88,7 +95,9 @@ it("a policy is checked against the configuration's administrators without the b
 it('only a valid configuration reaches its place, and `init` keeps it', async () => {
   const file = site.path('.lastmile/lastmile.yaml');
   const append = (line: string): Promise<string> =>
-    ansible(`ansible lastmile -m lineinfile -a "path=${file} line='${line}' validate='lastmile config check %s --destination ${file}'"`);
+    ansible(
+      `ansible lastmile -m lineinfile -a "path=${file} line='${line}' validate='lastmile config check %s --destination ${file}'"`,
+    );
   expect(await append('lisen: 1')).toMatch(/failed to validate.*lisen/s);
   expect(await append('# Reviewed')).toContain('CHANGED');
   const before = await files();

@@ -55,6 +55,12 @@ describe('SetTenantPolicy', () => {
     expect([again.current.ruleCount, again.refusal]).toEqual([1, '']);
   });
 
+  it('reports a repeated file as unchanged', async () => {
+    await open({});
+    expect(await apply()).not.toMatchObject({ unchanged: true });
+    expect(await apply()).toMatchObject({ unchanged: true });
+  });
+
   it('reports the gains of a change, and none when it is repeated', async () => {
     const raw = ruleOf('shop', { operations: ['sign'] });
     await open({ shop: { rules: [raw, { ...raw, id: 'shop.mints', operations: ['sign-jwt'] }] } });

@@ -47,7 +47,13 @@ describe('keys import --if-absent', () => {
   beforeEach(() => {
     writeFileSync(cli.path('same.pub'), 'SAME\r\n');
     writeFileSync(cli.path('other.pub'), 'OTHER\n');
-    const version = { key: 'a/b', version: 1, purpose: 'sign', algorithms: ['ES256'], publicKeyPem: 'SAME\n' };
+    const version = {
+      key: 'a/b',
+      version: 1,
+      purpose: 'sign',
+      algorithms: ['ES256'],
+      publicKeyPem: 'SAME\n',
+    };
     const objects = [
       { label: 'old', ckaId: '0a', key: 'a/b', version: 1 },
       { label: 'other', ckaId: '0b', key: 'c/d', version: 1 },
@@ -84,7 +90,9 @@ describe('ca issue --if-absent', async () => {
   for (const [name, svid] of Object.entries({ bob, expired, mixed: { ...bob, key: expired.key } })) {
     writeFileSync(cli.path(`${name}.pem`), svid.certificate);
     writeFileSync(cli.path(`${name}_key.pem`), svid.key);
-    execFileSync('openssl', `req -new -subj /CN=x -key ${name}_key.pem -out ${name}.csr`.split(' '), { cwd: cli.cwd });
+    execFileSync('openssl', `req -new -subj /CN=x -key ${name}_key.pem -out ${name}.csr`.split(' '), {
+      cwd: cli.cwd,
+    });
   }
 
   it.each(['--out bob.pem', '--out bob.pem --csr bob.csr'])('keeps %s without the CA', async (flags) => {
@@ -98,6 +106,9 @@ describe('ca issue --if-absent', async () => {
     [`${ID} --out expired.pem`, 'has expired'],
     [`${ID} --out mixed.pem`, 'does not certify'],
   ])('refuses %s', async (words, message) => {
-    expect(await run(`ca issue --if-absent ${words}`)).toMatchObject({ code: 1, err: expect.stringContaining(message) });
+    expect(await run(`ca issue --if-absent ${words}`)).toMatchObject({
+      code: 1,
+      err: expect.stringContaining(message),
+    });
   });
 });

@@ -119,7 +119,8 @@ describe('without governance', () => {
       by: '',
       since: '',
     });
-    expect(await at(a).add(entryOf('d'), undefined, REQUEST)).toEqual(added);
+    expect(await at(a).add(entryOf('d'), undefined, REQUEST)).toEqual({ ...added, unchanged: true });
+    expect(added.unchanged).toBe(false);
     expect(added.members).toEqual(['a', 'b', 'c', 'd'].map(entryOf));
     expect(added.addedAt).toBe(a.member.cluster.version - 1);
     const members = new Map(added.members.map(({ origin, publicKey }) => [origin, publicKeyOf(publicKey)]));

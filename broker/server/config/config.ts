@@ -59,7 +59,11 @@ export const MAX_CONFIG_BYTES: number = 1024 * 1024;
  * Also checks the named files: missing ones, secrets that other users can read, and development keys in production.
  * A missing PIN file affects only its token, whose worker reports it. @throws ConfigError
  */
-export function loadConfig(path: string, bytes: Uint8Array = readBytes(path), shown: string = path): LastmileConfig {
+export function loadConfig(
+  path: string,
+  bytes: Uint8Array = readBytes(path),
+  shown: string = path,
+): LastmileConfig {
   const { config, source, document } = parse(bytes, resolve(path), shown, readOrigin, true);
   const findings = new Issues(source);
   checkConfiguredPaths(config.places, config, findings);

@@ -79,7 +79,7 @@ describe('workload commands', () => {
   });
 });
 
-it('`client add` creates a usable workload while the broker runs, and rejects a duplicate', async () => {
+it('`client add` creates a usable workload while the broker runs, and rejects its name for another identity', async () => {
   const id = 'spiffe://example.org/ns/billing/sa/reminders';
   await lastmile('client', 'add', 'reminders', '--spiffe-id', id);
   expect(await lastmile('keys', 'mine', '--as', 'reminders')).toContain('billing/invoices');
@@ -92,7 +92,8 @@ it('`client add` creates a usable workload while the broker runs, and rejects a 
     '--out',
     path('sig'),
   );
-  await expect(lastmile('client', 'add', 'reminders', '--spiffe-id', id)).rejects.toThrow(
+  expect(await lastmile('client', 'add', 'reminders', '--spiffe-id', id)).toContain('is unchanged');
+  await expect(lastmile('client', 'add', 'reminders', '--spiffe-id', `${id}-2`)).rejects.toThrow(
     /ended with 1:[\s\S]*choose another name/,
   );
 });

@@ -101,6 +101,7 @@ it('resumes, lets a member log in, and changes nothing when it is repeated', asy
   const files = ['policy.yaml', 'lastmile.yaml', 'people-ca.pem', 'client/sso-auditor.json'];
   const first = files.map(read);
   expect(await output(setUp())).not.toMatch(/create|update|add to|set in/);
+  expect(JSON.parse(await output(setUp('--json'))).changed).toBe(false);
   expect(files.map(read)).toEqual(first);
   expect(await output(logIn('auditor', ['audit']))).toContain('/sso/auditor/okta_7ca_5f1 ');
   expect(await output(run('audit query --key people/ca --json --as sso-auditor'))).toContain('a@example.org');

@@ -33,6 +33,7 @@ export interface MembershipControl {
   ): Promise<{
     readonly members: readonly ListedMember[];
     readonly addedAt: number;
+    readonly unchanged: boolean;
     readonly removed: RemovedMember | undefined;
   }>;
   remove(origin: string, request: MembershipRequest): Promise<RemovedMember>;

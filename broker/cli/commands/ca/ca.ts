@@ -85,7 +85,12 @@ export function addCa(program: Command, context: CliContext): void {
       const keyFile = csr ? undefined : `${flags.out.replace(/\.(pem|crt)$/, '')}_key.pem`;
       const at = (file: string): string => resolve(context.cwd, file);
       if (flags.ifAbsent && existsSync(at(flags.out))) {
-        await requireIssued(at(flags.out), { spiffeId, csr, dnsNames: flags.dns ?? [], keyFile: keyFile && at(keyFile) });
+        await requireIssued(at(flags.out), {
+          spiffeId,
+          csr,
+          dnsNames: flags.dns ?? [],
+          keyFile: keyFile && at(keyFile),
+        });
         return report(flags, keyFile, false);
       }
       [flags.out, keyFile].forEach(requireNew);

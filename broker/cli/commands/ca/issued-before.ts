@@ -25,6 +25,8 @@ export function requireIssued(file: string, { spiffeId, dnsNames, csr, keyFile }
   if (certificate.validToDate.getTime() <= Date.now()) throw conflict('it has expired');
   if (csr !== undefined && !certifies(file, csr)) throw conflict("it does not certify the CSR's key");
   if (keyFile === undefined) return;
-  const key = parsed(`cannot read a private key from ${keyFile}`, () => createPrivateKey(readTextSync(keyFile)));
+  const key = parsed(`cannot read a private key from ${keyFile}`, () =>
+    createPrivateKey(readTextSync(keyFile)),
+  );
   if (!certificate.checkPrivateKey(key)) throw conflict(`it does not certify ${keyFile}`);
 }

@@ -84,7 +84,18 @@ async function addPlannedClient(
     );
   const manualStep = grant?.manualStep;
   const changed = files.isNew || grant?.isNew === true;
-  const result = { name, spiffeId, certificate, profile, role, otherRoles, manualStep, gains, changed, dryRun };
+  const result = {
+    name,
+    spiffeId,
+    certificate,
+    profile,
+    role,
+    otherRoles,
+    manualStep,
+    gains,
+    changed,
+    dryRun,
+  };
   if (dryRun) return write(context.stdout, flags.json ? json(result) : '\nDry run: nothing was changed.\n');
 
   await files.create();
@@ -188,7 +199,9 @@ function existingFiles({
   directory,
   name,
   spiffeId,
-}: Record<'directory' | 'name' | 'spiffeId', string>): Record<'certificate' | 'key' | 'profile', string> | undefined {
+}: Record<'directory' | 'name' | 'spiffeId', string>):
+  | Record<'certificate' | 'key' | 'profile', string>
+  | undefined {
   if (!profileNames(directory).includes(name)) return undefined;
   const { certificate = '', key = '' } = findProfile({ config: { directory } }, name) ?? {};
   if (!existsSync(certificate) || !existsSync(key)) return undefined;

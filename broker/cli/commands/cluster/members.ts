@@ -48,7 +48,9 @@ export function addAddMember(cluster: Command, context: CliContext): void {
       '--pod <name>',
       'instead of those two, create an origin and a key for this pod, and edit the Kubernetes overlay in --instance',
     )
-    .addOption(new Option('--if-absent', 'succeed if --pod already has a member').conflicts(['replaces', 'origin']))
+    .addOption(
+      new Option('--if-absent', 'succeed if --pod already has a member').conflicts(['replaces', 'origin']),
+    )
     .option('--replaces <origin>', 'also remove this member, as `cluster remove` does')
     .requiredOption('--reason <text>', 'reason to record in the audit log')
     .addHelpText(
@@ -99,7 +101,10 @@ async function addPodMember(context: CliContext, flags: AddFlags, pod: string): 
     (origin, publicKey) => addMember(context, flags, origin, publicKey),
   );
   const text = fields([...addedFields(origin, response), ['to start it', next]]);
-  await write(context.stdout, flags.json === true ? json({ ...addedJson(response), origin, next, changed: true }) : text);
+  await write(
+    context.stdout,
+    flags.json === true ? json({ ...addedJson(response), origin, next, changed: true }) : text,
+  );
 }
 
 export function addRemoveMember(cluster: Command, context: CliContext): void {

@@ -1,10 +1,10 @@
 /** Applies `cluster found`, `cluster add --pod` and `cluster remove` to a Kubernetes overlay. */
 
-import { isDeepStrictEqual } from 'node:util';
-import { parseYamlSource } from '../../../../policy/source/source.ts';
 import { randomBytes } from 'node:crypto';
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
+import { isDeepStrictEqual } from 'node:util';
+import { parseYamlSource } from '../../../../policy/source/source.ts';
 import { lastmile, shellWord } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { AddClusterMemberResponse__Output } from '../../../proto/gen/lastmile/v1/AddClusterMemberResponse.ts';
@@ -56,7 +56,10 @@ export async function foundInOverlay(
 }
 
 /** The cluster may have grown since. */
-function isFoundedWith(overlay: OverlayEditor, { replicas = DEFAULT_REPLICAS, database }: DatabaseFlags): boolean {
+function isFoundedWith(
+  overlay: OverlayEditor,
+  { replicas = DEFAULT_REPLICAS, database }: DatabaseFlags,
+): boolean {
   if (originsOf(overlay).size < replicas) return false;
   const parsed = parseYamlSource(overlay.read(CONFIG));
   return parsed.ok && isDeepStrictEqual(parsed.source.valueAt(['cluster', 'database', 'hosts']), database);

@@ -10,7 +10,12 @@ import { readBytes, readText } from '../../../common/text/read-file.ts';
 import { messageOf } from '../../../common/unknown.ts';
 import { MAX_JWKS_BYTES, readJwks, type SkippedKey } from '../../../identity/jwt/jwks.ts';
 import { readServerCertificate } from '../../../identity/x509/server-certificate.ts';
-import { ConfigError, issueAt, type LastmileConfig, loadCandidateConfig } from '../../../server/config/config.ts';
+import {
+  ConfigError,
+  issueAt,
+  type LastmileConfig,
+  loadCandidateConfig,
+} from '../../../server/config/config.ts';
 import { readPolicyFile } from '../../../server/policy/history.ts';
 import { dataIdMismatch, mayBeJoining } from '../../../server/recovery/data-id.ts';
 import {
@@ -29,7 +34,10 @@ import { checkStartup } from './check-startup.ts';
  * @param destination where the broker will read the file, which decides what its relative paths mean
  * @throws ConfigError, TlsError
  */
-export async function checkConfig(file: string, destination: string = file): Promise<{ sha256: string; warnings: readonly string[] }> {
+export async function checkConfig(
+  file: string,
+  destination: string = file,
+): Promise<{ sha256: string; warnings: readonly string[] }> {
   const config = loadCandidateConfig(file, destination);
   const tls = await TlsReloader.open({ config, isOffline: true, log: () => undefined });
   const warnings = [

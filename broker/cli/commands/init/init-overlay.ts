@@ -1,11 +1,10 @@
 /** Completes the overlay of `lastmile init --for kubernetes` with its certificates, Secrets, issuer and database. */
 
-import { alreadySetUp, differenceWarnings, existingConfig, type InitOutcome } from './repeated-init.ts';
-import type { LastmileConfig } from '../../../server/config/config.ts';
 import { readdirSync, statSync } from 'node:fs';
 import { join, relative, resolve } from 'node:path';
 import { commandName, lastmileLine, shellWord } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import type { LastmileConfig } from '../../../server/config/config.ts';
 import { readTextFile } from '../../input/files.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { printable } from '../../shared/output.ts';
@@ -16,10 +15,17 @@ import { caFiles, openCa, parsed } from '../ca/own-ca.ts';
 import type { ProductionFlags } from './init-production.ts';
 import { KUBECTL, POD } from './kubernetes.ts';
 import { DEFAULT_ISSUER } from './kubernetes-flags.ts';
-import { DEFAULT_REPLICAS, foundCluster, limitToOnePod, readCertificates, requireFile } from './overlay-cluster.ts';
+import {
+  DEFAULT_REPLICAS,
+  foundCluster,
+  limitToOnePod,
+  readCertificates,
+  requireFile,
+} from './overlay-cluster.ts';
 import { CONFIG, OverlayEditor } from './overlay-editor.ts';
 import { type ProductionOptions, type ProductionPlan, planProduction } from './production-configuration.ts';
 import { administratorFiles, indented, newKeyCommand, pinStep } from './production-files.ts';
+import { alreadySetUp, differenceWarnings, existingConfig, type InitOutcome } from './repeated-init.ts';
 
 const TRUST_BUNDLE = POD.identityFiles.trustBundle;
 const JWKS = 'kubernetes.jwks';

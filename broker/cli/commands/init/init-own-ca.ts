@@ -1,6 +1,5 @@
 /** Implements `lastmile init --production --own-ca`: tests the token, then writes the certificates and configuration. */
 
-import { alreadySetUp, differenceWarnings, existingConfig, type InitOutcome } from './repeated-init.ts';
 import { existsSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { parseYamlSource } from '../../../../policy/source/source.ts';
@@ -32,6 +31,7 @@ import {
   planProduction,
 } from './production-configuration.ts';
 import { administratorFiles, closingNotes, indented, newKeyCommand } from './production-files.ts';
+import { alreadySetUp, differenceWarnings, existingConfig, type InitOutcome } from './repeated-init.ts';
 import { moduleDirectories } from './templates.ts';
 
 /** Writes lastmile.yaml last, so that its presence marks a finished run. */

@@ -1,6 +1,5 @@
 /** Defines and validates the options of `lastmile init --production`. */
 
-import type { InitOutcome } from './repeated-init.ts';
 import { existsSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { type Command, Option } from 'commander';
@@ -16,6 +15,7 @@ import { type CaFlags, withCaOptions } from '../ca/own-ca.ts';
 import { parseEnvOptions } from '../doctor/doctor.ts';
 import { OVERLAY_OPTIONS, type OverlayFlags } from './kubernetes-flags.ts';
 import type { ProductionOptions, TokenAdvice } from './production-configuration.ts';
+import type { InitOutcome } from './repeated-init.ts';
 import { initTasks } from './tasks.ts';
 
 const initOwnCa = lazy(async () => (await import('./init-own-ca.ts')).initWithOwnCa);
@@ -294,7 +294,11 @@ export async function initProduction(
   warnOfOtherInstance(context, directory);
 }
 
-function writeInstance(context: CliContext, asGiven: Command, options: ProductionOptions): Promise<InitOutcome> {
+function writeInstance(
+  context: CliContext,
+  asGiven: Command,
+  options: ProductionOptions,
+): Promise<InitOutcome> {
   const flags = asGiven.opts<ProductionFlags>();
   const isGiven = (name: string): boolean => asGiven.getOptionValueSource(name) === 'cli';
   if (flags.for === 'kubernetes' && ['ownCa', 'pinFile', ...OVERLAY_NAMES].some(isGiven)) {

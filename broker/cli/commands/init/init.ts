@@ -67,7 +67,11 @@ export function addInit(program: Command, context: CliContext): void {
       const directory = resolve(context.cwd, given);
       const changed = !isDevelopmentInstance(directory);
       if (changed) {
-        await initTasks.init({ directory, workloadsPort: flags.workloadsPort, controlPort: flags.controlPort });
+        await initTasks.init({
+          directory,
+          workloadsPort: flags.workloadsPort,
+          controlPort: flags.controlPort,
+        });
       } else {
         context.warn?.(`${directory} already holds an instance, which keeps its keys, ports and policy`);
       }

@@ -314,8 +314,10 @@ test('a repeated run completes an interrupted one, and keeps every edit', async 
 });
 
 test('a repeated run does not accept a development configuration', async () => {
-  await init();
-  const edited = read('lastmile.yaml').toString().replace(/^profile: .*/m, 'profile: development');
+  await init({ host: '127.0.0.1' });
+  const edited = read('lastmile.yaml')
+    .toString()
+    .replace(/^profile: .*/m, 'profile: development');
   writeFileSync(join(directory, 'lastmile.yaml'), edited);
   await expect(init()).rejects.toThrow('it is a development instance');
 });

@@ -1,7 +1,5 @@
 /** Implements `lastmile init --production`, which applies defaults, validates the configuration and writes it. */
 
-import { readTextSync } from '../../../common/text/read-file.ts';
-import { alreadySetUp, differenceWarnings, existingConfig, type InitOutcome } from './repeated-init.ts';
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import type { LOGINS } from '../../../../hsm-adapters/adapter.ts';
@@ -12,6 +10,7 @@ import { profileOf } from '../../../../hsm-adapters/profiles/token-profile.ts';
 import { spiffeIdOrUndefined } from '../../../../policy/rule/scope.ts';
 import { parseYamlSource } from '../../../../policy/source/source.ts';
 import { formatAddress, type ListenAddress, listenAddress } from '../../../common/config/values.ts';
+import { readTextSync } from '../../../common/text/read-file.ts';
 import {
   ConfigError,
   type LastmileConfig,
@@ -26,6 +25,7 @@ import { kubernetesPlatform, POD } from './kubernetes.ts';
 import { pinData } from './pin-data.ts';
 import type { Platform } from './platform.ts';
 import { type LogKey, manualPlatform, nextSteps, productionFiles, writtenText } from './production-files.ts';
+import { alreadySetUp, differenceWarnings, existingConfig, type InitOutcome } from './repeated-init.ts';
 import { systemdPlatform } from './systemd.ts';
 import { moduleDirectories, type ProductionSettings, productionYaml } from './templates.ts';
 

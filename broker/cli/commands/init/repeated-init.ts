@@ -3,7 +3,12 @@
 import { existsSync } from 'node:fs';
 import { isDeepStrictEqual } from 'node:util';
 import { readBytesSync, readTextSync } from '../../../common/text/read-file.ts';
-import { ConfigError, type LastmileConfig, MAX_CONFIG_BYTES, parseConfig } from '../../../server/config/config.ts';
+import {
+  ConfigError,
+  type LastmileConfig,
+  MAX_CONFIG_BYTES,
+  parseConfig,
+} from '../../../server/config/config.ts';
 import { InitError } from '../../../server/dev/init-error.ts';
 import type { Files } from '../../shared/write-files.ts';
 
@@ -27,10 +32,14 @@ const CHOICES: Readonly<Record<string, (config: LastmileConfig) => unknown>> = {
 export function existingConfig({ file, administrators }: LastmileConfig): LastmileConfig | undefined {
   if (!existsSync(file)) return undefined;
   const existing = parseExisting(file);
-  if (existing.profile !== 'production') throw taken(file, 'it is a development instance; choose another directory');
+  if (existing.profile !== 'production')
+    throw taken(file, 'it is a development instance; choose another directory');
   // An administrator's ID includes the trust domain.
   if (!administrators.every((id) => existing.administrators.includes(id))) {
-    throw taken(file, `its administrators are ${existing.administrators.join(', ')}; name one of them, or choose another directory`);
+    throw taken(
+      file,
+      `its administrators are ${existing.administrators.join(', ')}; name one of them, or choose another directory`,
+    );
   }
   return existing;
 }
@@ -45,11 +54,18 @@ function parseExisting(file: string): LastmileConfig {
 }
 
 function taken(file: string, why: string): InitError {
-  return new InitError('NAME_TAKEN', `${file} already exists with other content, so nothing was written: ${why}`);
+  return new InitError(
+    'NAME_TAKEN',
+    `${file} already exists with other content, so nothing was written: ${why}`,
+  );
 }
 
 /** An edit and a changed option look the same, so the files win, and a warning names what differs. */
-export function differenceWarnings(existing: LastmileConfig, planned: LastmileConfig, files: Files = []): string[] {
+export function differenceWarnings(
+  existing: LastmileConfig,
+  planned: LastmileConfig,
+  files: Files = [],
+): string[] {
   const settings = Object.entries(CHOICES)
     .filter(([, choice]) => !isDeepStrictEqual(choice(existing), choice(planned)))
     .map(([name]) => `\`${name}\` in ${existing.file}`);
@@ -59,7 +75,9 @@ export function differenceWarnings(existing: LastmileConfig, planned: LastmileCo
     .map(([file]) => file);
   const differences = [...settings, ...edited];
   if (differences.length === 0) return [];
-  return [`these differ from the options, and stay as they are unless you edit them: ${differences.join(', ')}`];
+  return [
+    `these differ from the options, and stay as they are unless you edit them: ${differences.join(', ')}`,
+  ];
 }
 
 export function alreadySetUp(directory: string): string {

@@ -1,6 +1,5 @@
 /** Creates or imports a key unless an equal one exists, so that set-up scripts are idempotent. */
 
-import type { ImportKeyRequest } from '../../../proto/gen/lastmile/v1/ImportKeyRequest.ts';
 import { createPublicKey } from 'node:crypto';
 import { canonicalAlgorithmName } from '../../../../hsm-adapters/algorithms.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
@@ -8,6 +7,7 @@ import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { CreateKeyRequest } from '../../../proto/gen/lastmile/v1/CreateKeyRequest.ts';
 import type { CreateKeyResponse__Output } from '../../../proto/gen/lastmile/v1/CreateKeyResponse.ts';
+import type { ImportKeyRequest } from '../../../proto/gen/lastmile/v1/ImportKeyRequest.ts';
 import type { KeyVersion__Output } from '../../../proto/gen/lastmile/v1/KeyVersion.ts';
 
 type Client = Pick<ControlClient, 'admin'>;
@@ -48,7 +48,10 @@ async function findEqualKey(client: Client, wanted: WantedKey): Promise<KeyVersi
 }
 
 /** Returns the version that an equal import created, which may have been rotated since. @throws CliError */
-export async function findImported(client: Client, wanted: WantedImport): Promise<KeyVersion__Output | undefined> {
+export async function findImported(
+  client: Client,
+  wanted: WantedImport,
+): Promise<KeyVersion__Output | undefined> {
   const { key, wrapped } = wanted;
   if (wrapped && !wrapped.publicKeyPem) {
     throw new CliError(EXIT.usage, '--if-absent needs --public-key to recognise a wrapped key');
@@ -67,10 +70,15 @@ export async function findImported(client: Client, wanted: WantedImport): Promis
 
 function versionWithPublicKey(versions: readonly KeyVersion__Output[], pem: string): number | undefined {
   const compact = (text: string): string => text.replace(/\s/g, '');
-  return versions.find(({ publicKeyPem }) => publicKeyPem !== '' && compact(pem).includes(compact(publicKeyPem)))?.version;
+  return versions.find(
+    ({ publicKeyPem }) => publicKeyPem !== '' && compact(pem).includes(compact(publicKeyPem)),
+  )?.version;
 }
 
-async function versionOfObject(client: Client, { key, token = '', label, ckaId }: WantedImport): Promise<number | undefined> {
+async function versionOfObject(
+  client: Client,
+  { key, token = '', label, ckaId }: WantedImport,
+): Promise<number | undefined> {
   let cursor = '';
   do {
     const page = await client.admin('ListTokenObjects', { token, cursor });

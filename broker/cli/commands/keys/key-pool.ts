@@ -69,7 +69,10 @@ function addFill(parent: Command, context: CliContext): void {
       const result = await withControlClient(context, flags, (client) => fill(client, wanted, onKey));
       const changed = result.created.length > 0;
       const text = `${wanted.pool} has ${result.unused} unused ${wanted.type} keys (${result.created.length} new)\n`;
-      await write(context.stdout, flags.json === true ? json({ pool: wanted.pool, ...result, changed }) : text);
+      await write(
+        context.stdout,
+        flags.json === true ? json({ pool: wanted.pool, ...result, changed }) : text,
+      );
     });
   withConnection(command, context, KEY_GENERATION_SECONDS);
 }
@@ -96,7 +99,11 @@ function wantedBy(given: string, flags: FillFlags): Wanted {
 }
 
 /** Names are consecutive, so a run that follows an approval, or runs beside another, asks for the same key. */
-async function fill(client: ControlClient, wanted: Wanted, onKey: (position: string) => Promise<void>): Promise<{ unused: number; created: string[] }> {
+async function fill(
+  client: ControlClient,
+  wanted: Wanted,
+  onKey: (position: string) => Promise<void>,
+): Promise<{ unused: number; created: string[] }> {
   const { pool, type, size, algorithms, modulusBits, tokens } = wanted;
   const { keys, poolKeys } = await client.admin('ListKeyVersions', {});
   const suitable = new Set(

@@ -217,7 +217,9 @@ function addCreate(keys: Command, context: CliContext): void {
         await write(context.stderr, `note: ${printable(key)} exists already, and is unchanged\n`);
       await write(
         context.stdout,
-        flags.json === true ? json({ ...result, versions, log, changed: log !== null }) : versions.map(keyText).join('\n'),
+        flags.json === true
+          ? json({ ...result, versions, log, changed: log !== null })
+          : versions.map(keyText).join('\n'),
       );
       const [created] = versions;
       if (created !== undefined && created.publicKeys > 1)
@@ -270,7 +272,11 @@ function addImport(keys: Command, context: CliContext): void {
       '--next',
       'import as the next version of an existing key; it is self-tested, but unused until activated',
     )
-    .addOption(new Option('--if-absent', 'succeed if this object was already imported under this name').conflicts('dryRun'))
+    .addOption(
+      new Option('--if-absent', 'succeed if this object was already imported under this name').conflicts(
+        'dryRun',
+      ),
+    )
     .addOption(verifyOption())
     .addOption(rawSigningOption())
     .addHelpText(
@@ -280,15 +286,15 @@ function addImport(keys: Command, context: CliContext): void {
     .action(async (key: string, flags: ImportFlags, asGiven: Command) => {
       const source = await importSource(context, flags, asGiven);
       const request = {
-          key,
-          purpose: flags.purpose,
-          algorithms: [...flags.algorithm],
-          token: flags.token,
-          verify: flags.verify ?? '',
-          rawSigning: flags.rawSigning === true,
-          next: flags.next === true,
-          asIs: flags.asIs === true,
-          ...source,
+        key,
+        purpose: flags.purpose,
+        algorithms: [...flags.algorithm],
+        token: flags.token,
+        verify: flags.verify ?? '',
+        rawSigning: flags.rawSigning === true,
+        next: flags.next === true,
+        asIs: flags.asIs === true,
+        ...source,
       };
       const { version, wouldNarrow, log } = await withControlClient(context, flags, async (client) => {
         const imported = flags.ifAbsent === true ? await findImported(client, request) : undefined;
@@ -300,7 +306,10 @@ function addImport(keys: Command, context: CliContext): void {
           context.stdout,
           flags.json === true ? json({ wouldNarrow, log }) : dryRunText(wouldNarrow),
         );
-      await write(context.stdout, flags.json === true ? json({ version, log, changed: log !== null }) : keyText(version));
+      await write(
+        context.stdout,
+        flags.json === true ? json({ version, log, changed: log !== null }) : keyText(version),
+      );
       await warnAboutImport(context, version);
     });
   withConnection(command, context, KEY_GENERATION_SECONDS);

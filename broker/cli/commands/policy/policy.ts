@@ -85,7 +85,10 @@ function addCheck(policy: Command, context: CliContext): void {
       'validate on the broker, which also checks against its keys and the workloads it has seen',
     )
     .addOption(
-      new Option('--config <file>', "also check against this lastmile.yaml's trust domain and administrators").conflicts('online'),
+      new Option(
+        '--config <file>',
+        "also check against this lastmile.yaml's trust domain and administrators",
+      ).conflicts('online'),
     )
     .addHelpText(
       'after',

@@ -200,7 +200,9 @@ it("derives a record's request id from its ciphertext, and not from its associat
 });
 
 it('converts a JSON array on one line, and names the record that fails', async () => {
-  const { code, out, err } = await run('[{"id":9007199254740993,"ciphertext":null},{"id":2},{"id":3,"ciphertext":null}]');
+  const { code, out, err } = await run(
+    '[{"id":9007199254740993,"ciphertext":null},{"id":2},{"id":3,"ciphertext":null}]',
+  );
   expect(out).toBe('{"id":9007199254740993,"ciphertext":null}\n{"id":3,"ciphertext":null}\n');
   expect(err).toContain('line 1, record 2: ');
   expect(code).toBe(1);

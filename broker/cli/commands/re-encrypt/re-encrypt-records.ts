@@ -24,7 +24,15 @@ import {
   looksLikeHex,
   type OutputEncoding,
 } from './record-encodings.ts';
-import { contextOfRow, ESCAPED_TWICE, formatRow, invalidRecord, parseLine, type Row, rowOf } from './record-lines.ts';
+import {
+  contextOfRow,
+  ESCAPED_TWICE,
+  formatRow,
+  invalidRecord,
+  parseLine,
+  type Row,
+  rowOf,
+} from './record-lines.ts';
 
 export interface RecordFlags extends ReEncryptFlags {
   readonly inputEncoding?: InputEncoding;
@@ -63,7 +71,10 @@ export async function reEncryptRecords(run: ReEncryptRun<RecordFlags>, concurren
     if (report === undefined) throw error;
     counts.failed++;
     const isHex = row !== undefined && isRejection(report.reason) && isHexReadAsBase64(row, flags);
-    await write(context.stderr, `${where}: ${formatReport(isHex ? { ...report, advice: HEX_ADVICE } : report)}`);
+    await write(
+      context.stderr,
+      `${where}: ${formatReport(isHex ? { ...report, advice: HEX_ADVICE } : report)}`,
+    );
   };
   const convertRecord = async ({ where, record, error }: InputRecord): Promise<string> => {
     let row: Row | undefined;

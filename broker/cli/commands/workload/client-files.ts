@@ -41,7 +41,8 @@ interface ClientFiles {
 
 type InstanceDirectory = { readonly config: { readonly directory: string } };
 
-const clientFile = ({ config }: InstanceDirectory, name: string): string => join(config.directory, 'client', name);
+const clientFile = ({ config }: InstanceDirectory, name: string): string =>
+  join(config.directory, 'client', name);
 
 /** Describes a file's step in a plan. */
 export const fileStep = (file: string | undefined): string | undefined =>
@@ -182,7 +183,12 @@ export async function planClientFiles(
       );
     }
     requireCreatable(existing, Boolean(needsCertificate));
-    return { profile, certificate: reportedFile(existing.certificate), isNew: Boolean(needsCertificate), create };
+    return {
+      profile,
+      certificate: reportedFile(existing.certificate),
+      isNew: Boolean(needsCertificate),
+      create,
+    };
   }
   if (
     instance.config.profile === 'development' &&

@@ -10,6 +10,7 @@ export interface AddClusterMemberResponse {
   'addedAt'?: (number | string | Long);
   'removed'?: (_lastmile_v1_RemovedClusterMember | null);
   'log'?: (_lastmile_v1_LogPosition | null);
+  'unchanged'?: (boolean);
 }
 
 export interface AddClusterMemberResponse__Output {
@@ -17,4 +18,5 @@ export interface AddClusterMemberResponse__Output {
   'addedAt': (number);
   'removed': (_lastmile_v1_RemovedClusterMember__Output | null);
   'log': (_lastmile_v1_LogPosition__Output | null);
+  'unchanged': (boolean);
 }

@@ -11,6 +11,7 @@ export interface SetTenantPolicyResponse {
   'log'?: (_lastmile_v1_LogPosition | null);
   'isStaged'?: (boolean);
   'gains'?: (_lastmile_v1_PolicyGains | null);
+  'unchanged'?: (boolean);
 }
 
 export interface SetTenantPolicyResponse__Output {
@@ -20,4 +21,5 @@ export interface SetTenantPolicyResponse__Output {
   'log': (_lastmile_v1_LogPosition__Output | null);
   'isStaged': (boolean);
   'gains': (_lastmile_v1_PolicyGains__Output | null);
+  'unchanged': (boolean);
 }
