@@ -84,10 +84,12 @@ export class ProgressLine {
     this.#drawAt = this.#startedAt + QUIET_MS;
     this.#draw = stderr.write.bind(stderr);
     this.#beforeWrite(stderr, this.#makeRoom);
-    if (stdout.isTTY === true && Object.hasOwn(AFTER_PLAN, command))
+    if (stdout.isTTY === true && Object.hasOwn(AFTER_PLAN, command)) {
       this.#beforeWrite(stdout, this.#makeRoom);
-    // The result is on the screen from now on, perhaps through a pager, unless it goes to a file.
-    else if (!isFile(stdout)) this.#beforeWrite(stdout, () => this.stop());
+    } else if (!isFile(stdout)) {
+      // The result is on the screen from now on, perhaps through a pager.
+      this.#beforeWrite(stdout, () => this.stop());
+    }
     this.#undo.adopt(setInterval(() => this.update(this.#detail), REDRAW_MS).unref(), clearInterval);
   }
 

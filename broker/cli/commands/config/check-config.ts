@@ -45,7 +45,7 @@ export async function checkConfig(
     ...config.tokens.flatMap(missingFilesOf),
     ...config.tokens.flatMap(sealedPinWarnings),
     ...dataWarnings(config),
-    ...checkStartup(config),
+    ...checkStartup(config, file),
   ];
   const checked = new Set(tls.files().map(({ place }) => place.key));
   const issues: SourceIssue[] = [];

@@ -20,7 +20,7 @@ const UNCHECKED: readonly ConfiguredPathKind[] = [
 ];
 
 /** Checks for this process's user, or as root for the one in `isolation.uid`. Returns warnings. @throws CliError, ConfigError */
-export function checkStartup(config: LastmileConfig): readonly string[] {
+export function checkStartup(config: LastmileConfig, candidate: string): readonly string[] {
   const user = serviceUserFor(config);
   if (user === undefined) requireStartable(config);
   if (config.isolation.mode !== 'shared') return [];
@@ -32,6 +32,7 @@ export function checkStartup(config: LastmileConfig): readonly string[] {
       config,
       place,
       `user id ${uid} cannot ${denied}: make that user its owner, and let it enter the parent directories`,
+      candidate,
     );
   });
   if (issues.length > 0) throw new ConfigError(issues);

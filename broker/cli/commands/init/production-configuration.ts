@@ -26,6 +26,7 @@ import { pinData } from './pin-data.ts';
 import type { Platform } from './platform.ts';
 import { type LogKey, manualPlatform, nextSteps, productionFiles, writtenText } from './production-files.ts';
 import { alreadySetUp, differenceWarnings, existingConfig, type InitOutcome } from './repeated-init.ts';
+import type { SharedUser } from './shared-user.ts';
 import { systemdPlatform } from './systemd.ts';
 import { moduleDirectories, type ProductionSettings, productionYaml } from './templates.ts';
 

@@ -32,8 +32,9 @@ const CHOICES: Readonly<Record<string, (config: LastmileConfig) => unknown>> = {
 export function existingConfig({ file, administrators }: LastmileConfig): LastmileConfig | undefined {
   if (!existsSync(file)) return undefined;
   const existing = parseExisting(file);
-  if (existing.profile !== 'production')
+  if (existing.profile !== 'production') {
     throw taken(file, 'it is a development instance; choose another directory');
+  }
   // An administrator's ID includes the trust domain.
   if (!administrators.every((id) => existing.administrators.includes(id))) {
     throw taken(

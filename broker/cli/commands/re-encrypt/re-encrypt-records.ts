@@ -91,8 +91,9 @@ export async function reEncryptRecords(run: ReEncryptRun<RecordFlags>, concurren
   // Latin-1 keeps every byte, so that `parseLine` can refuse the lines that are not UTF-8.
   const input = Readable.from(context.stdin, { objectMode: false }).setEncoding('latin1');
   const lines = splitLines(input, 'standard input', Number.POSITIVE_INFINITY);
-  for await (const text of Readable.from(recordsIn(lines)).map(convertRecord, { concurrency }))
+  for await (const text of Readable.from(recordsIn(lines)).map(convertRecord, { concurrency })) {
     await write(context.stdout, text);
+  }
   if (hasChangedAlphabet) await write(context.stderr, BASE64URL_WARNING);
   const { done, nulls, failed } = counts;
   await write(context.stderr, `${done} re-encrypted${nulls > 0 ? `, ${nulls} null` : ''}\n`);

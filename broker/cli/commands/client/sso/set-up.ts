@@ -72,8 +72,6 @@ export async function setUpSso(context: CliContext, client: ControlClient, flags
   if (local)
     context.warn?.(`${local} works only on this host: give --target and --control that people can reach`);
   warnOfAdvised(context, trust);
-  const writesFiles = !existsSync(trust.caFile) || profiles.some(({ step }) => step !== 'keep');
-  const editsSettings = trust.changes.length > 0 || Object.keys(policyChanges).length > 0;
   const result = {
     key: PEOPLE_KEY,
     isNewKey: ca.isNewKey,
@@ -82,7 +80,7 @@ export async function setUpSso(context: CliContext, client: ControlClient, flags
     configChanges: trust.changes,
     policyChanges,
     gains: preview.gains,
-    changed: ca.isNewKey || writesFiles || editsSettings,
+    changed: hasChanges(trust, profiles, policyChanges),
     dryRun,
   };
   if (dryRun) return write(context.stdout, flags.json ? json(result) : '\nDry run: nothing was changed.\n');
@@ -102,6 +100,13 @@ export async function setUpSso(context: CliContext, client: ControlClient, flags
   const text = `\n${proposal ? proposalText(proposal) : stepsText(steps) || 'Done.\n'}${next.join('')}`;
   await write(context.stdout, flags.json ? json({ ...result, proposal, nextSteps: [...steps] }) : text);
   requireDelivered(instance, steps);
+}
+
+function hasChanges(trust: Trust, profiles: readonly LoginProfile[], policyChanges: object): boolean {
+  // A new key always comes with a new certificate.
+  if (!existsSync(trust.caFile)) return true;
+  if (profiles.some(({ step }) => step !== 'keep')) return true;
+  return trust.changes.length > 0 || Object.keys(policyChanges).length > 0;
 }
 
 function warnOfAdvised(context: CliContext, { advised }: Trust): void {
