@@ -23,6 +23,7 @@ const KEYS = {
   ps256: ['PS256', ONE],
   blind: ['RS512', `${ONE}, blind: true`],
   either: ['ES256', 'wait: 1s, any: [{ approvals: 2, of: treasury }, { approvals: 1, of: ciso }]'],
+  hotfix: ['ES256', ONE],
   grant: ['ES256', `${ONE}, covers: rule`],
   emergency: ['ES256', `${ONE}, emergency: true`],
 };
@@ -64,6 +65,7 @@ beforeAll(async () => {
   treasury = await startTreasury();
   const policy = parse(read('policy.yaml'));
   policy.rules.push(...parse(rules.join('')));
+  policy.rules.find(({ id }) => id === 'hotfix').emergency = true;
   policy.groups.ciso = ['bob'];
   save('policy.yaml', stringify(policy));
   await succeeds('policy reload');
@@ -112,6 +114,14 @@ describe('a proof', () => {
     });
     appendFileSync(path('F'), 'x');
     expect(await run(gate)).toMatchObject({ code: 4, out: expect.stringContaining('"valid": false') });
+  });
+
+  it('passes for an emergency rule with a quorum, if the trust file names the rule', async () => {
+    const signing = 'sign release/hotfix app.tar --emergency --reason outage --out H.sig --proof H.proof';
+    await approved(succeeds(`${signing} ${WAIT}`), 'bob');
+    await succeeds(`${trustCommand('hotfix')} --rule hotfix --out H.yaml`);
+    const gate = 'verify release/hotfix app.tar --trust H.yaml --signature H.sig --proof H.proof';
+    expect((await succeeds(gate)).out).toContain('under the rule hotfix');
   });
 
   it('never passes for a standing grant or a use without votes, and the signer is warned', async () => {

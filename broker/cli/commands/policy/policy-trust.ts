@@ -147,13 +147,19 @@ function excerpt(
   workload: string | undefined,
 ): PolicyPart {
   const ids = new Set(rules.map(({ id }) => id));
+  // A rule's own `emergency` makes its quorum an emergency quorum, and the trust file has only the quorum.
+  const emergencies = new Set(rules.filter(({ dynamic }) => dynamic?.isEmergency).map(({ id }) => id));
   const names = new Set(rules.flatMap(({ dynamic }) => dynamic?.quorum?.groups ?? []));
   const groups = Object.entries(written.groups).filter(([name]) => names.has(name));
   const members = new Set(groups.flatMap(([, people]) => people));
   return {
     rules: written.rules
       .filter(({ id }) => ids.has(id))
-      .map(({ id, workloads, quorum }) => ({ id, workloads: workload ? [workload] : workloads, quorum })),
+      .map(({ id, workloads, quorum }) => ({
+        id,
+        workloads: workload ? [workload] : workloads,
+        quorum: emergencies.has(id) ? { ...quorum, emergency: true } : quorum,
+      })),
     groups: Object.fromEntries(groups),
     approvers: written.approvers.filter(({ id }) => members.has(id)),
   };
