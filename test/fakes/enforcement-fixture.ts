@@ -22,6 +22,8 @@ import { callerOf, callFor } from './key-use-fixture.ts';
 import type { MemoryMember } from './memory-cluster.ts';
 
 interface Asked {
+  /** A second matching rule. */
+  readonly next?: Partial<Allowance>;
   readonly content?: string;
   /** The request id. Empty if there is none. */
   readonly id?: Uint8Array;
@@ -92,13 +94,14 @@ export class Consuming {
   async sign(costs: Partial<Allowance>, asked: Asked = {}): Promise<string> {
     const { content = 'a', id = Buffer.alloc(0), isBuilt = false, token = () => 'yes' } = asked;
     const allowance = { rule: 'r', limits: [], guards: [], isOpenAt: () => true, ...costs };
+    const next = asked.next ? [{ ...allowance, rule: 'next', limits: [], ...asked.next }] : [];
     const { enforcer } = this.#open;
     const caller = callerOf();
     const call = callFor();
     const run = async () => {
       const { request } = call;
       const consumed = await enforcer.take({
-        decision: { effect: 'allow', rule: 'r', policyHash: '', alternatives: [allowance] },
+        decision: { effect: 'allow', rule: 'r', policyHash: '', alternatives: [allowance, ...next] },
         identity: caller.identity,
         key: 'app/k',
         bytes: content.length,

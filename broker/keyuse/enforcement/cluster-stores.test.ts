@@ -84,6 +84,16 @@ describe('usage budgets and replay guards in a cluster', () => {
     expect(await a.sign({}, { id: ID })).toBe('a');
     expect([await b.sign(budget(1)), await b.sign(ONCE, { content: 'b' })]).toEqual(['a', 'b']);
   });
+
+  test('during a database outage, only an emergency rule that needs no database replaces a rule with a budget', async () => {
+    await cut(a);
+    for (const asked of [{}, { id: ID }]) {
+      const signWith = (next) => a.sign(budget(1), { ...asked, next });
+      expect(await signWith({})).toBe('STATE_UNAVAILABLE');
+      expect(await signWith({ isBreakGlass: true, ...budget(1) })).toBe('STATE_UNAVAILABLE');
+      expect(await signWith({ isBreakGlass: true })).toBe('a');
+    }
+  });
 });
 
 describe('a retry at another broker', () => {

@@ -204,8 +204,39 @@ export class Enforcer {
     const { id: spiffeId } = costs.identity.spiffeId;
     const now = this.#options.now();
     this.#refuseProbing(spiffeId, now);
+    const suited = suitedToList(alternatives, costs);
+    try {
+      return await this.#tryRules(suited, costs, now);
+    } catch (error) {
+      if (!(error instanceof Failure) || error.reason !== 'STATE_UNAVAILABLE') throw error;
+      return this.#breakGlassInOutage(suited, costs, error);
+    }
+  }
+
+  /** An ordinary rule that needs the cluster's database must not block an emergency rule that does not. */
+  async #breakGlassInOutage(
+    alternatives: readonly Allowance[],
+    costs: ReservationRequest,
+    outage: Failure,
+  ): Promise<NewReservation> {
+    for (const allowance of alternatives) {
+      if (!allowance.isBreakGlass || allowance.limits.some(this.#isDurable)) continue;
+      // The ordinary rule's record was not acknowledged. If it was written, its charge stays spent.
+      costs.request?.forget();
+      const outcome = await this.#tryRule(allowance, costs, this.#options.now(), true);
+      if (outcome.kind === 'reserved') return outcome.reservation;
+    }
+    throw outage;
+  }
+
+  async #tryRules(
+    alternatives: readonly Allowance[],
+    costs: ReservationRequest,
+    now: number,
+  ): Promise<NewReservation> {
+    const { id: spiffeId } = costs.identity.spiffeId;
     const refusals = new RuleRefusals();
-    for (const allowance of suitedToList(alternatives, costs)) {
+    for (const allowance of alternatives) {
       const outcome = await this.#tryRule(allowance, costs, now, refusals.hasAskedApprovers);
       if (outcome.kind === 'reserved') return outcome.reservation;
       refusals.add(outcome);
