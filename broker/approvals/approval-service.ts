@@ -148,6 +148,7 @@ export class ApprovalService implements Approvals, ChangeApprovals {
         ? await checkState(store, log, clock.now(), this.#lostVotes.told)
         : { problem: undefined, unfounded: 0 };
     this.#stopped = check.problem;
+    await this.#votes.waits.interrupted.load();
     this.#progress = await store.progress();
     await (others === undefined ? this.#load() : others.start(log));
     this.#timer = setInterval(() => void this.tick(), TICK_MS).unref();
@@ -330,10 +331,23 @@ export class ApprovalService implements Approvals, ChangeApprovals {
     return this.#ticking;
   }
 
+  /** A failed write must not hold up expiry or notifications. The next tick retries it. */
+  async #saveInterruptedVotes(): Promise<void> {
+    const waiting = [...this.#open.values()].filter(({ act }) => act.waitSeconds !== undefined);
+    try {
+      await this.#votes.waits.interrupted.save(waiting.flatMap(({ votes }) => votes));
+    } catch (error) {
+      this.#options.log('warn', 'could not save which waiting periods started again', {
+        error: String(error),
+      });
+    }
+  }
+
   async #run(): Promise<void> {
     const { others } = this.#options;
     try {
       this.#waits.wakeCallers();
+      await this.#saveInterruptedVotes();
       if (others !== undefined) {
         await this.#closer.followPolicy();
         if (others.isAway) return;

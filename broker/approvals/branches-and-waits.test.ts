@@ -1,3 +1,5 @@
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { startApprovalCluster } from '../../test/fakes/approval-cluster.ts';
 import {
@@ -144,6 +146,30 @@ describe('the waiting period', () => {
     await expectUsableAfter(WAIT);
   });
 
+  it('is not shortened by a restart with a fast clock', async () => {
+    await voted();
+    fixture.now += MINUTE + WAIT;
+    fixture.stoppedMs = WAIT;
+    await fixture.restart();
+    await expectUsableAfter(WAIT - MINUTE);
+  });
+
+  it("counts a member's downtime only while another member confirms the time", async () => {
+    await using cluster = await startApprovalCluster();
+    const [a, b] = cluster.brokers;
+    const id = await a.ask(DELAYED);
+    for (const person of [ALICE, BOB]) await a.approve(id, person);
+    cluster.fixture.now += WAIT;
+    cluster.fixture.stoppedMs = WAIT;
+    const peers = b.member.cluster.peers();
+    let isLive = false;
+    b.member.cluster.peers = () => peers.map((peer) => ({ ...peer, isLive }));
+    await b.start();
+    expect(await b.ask(DELAYED)).toBe(id);
+    isLive = true;
+    expect((await b.service.take(DELAYED)).id).toBe(id);
+  });
+
   it('refuses a vote that comes too late, and tells the requester', async () => {
     const id = await voted(DELAYED, [ALICE]);
     fixture.now += 10 * MINUTE;
@@ -170,6 +196,30 @@ describe('the waiting period', () => {
     fixture.now += WAIT;
     await fixture.service.tick();
     fixture.frozen.clear();
+    await expectUsableAfter(WAIT);
+  });
+
+  it.each([0, MINUTE])('remembers an unfreeze through a restart %i ms later', async (afterMs) => {
+    const id = await voted(DELAYED, [BOB]);
+    fixture.frozen.add('bob');
+    await fixture.approve(id, ALICE);
+    await fixture.service.tick();
+    fixture.now += WAIT;
+    await fixture.service.tick();
+    fixture.frozen.clear();
+    fixture.now += afterMs;
+    if (afterMs > 0) await fixture.service.tick();
+    await fixture.restart();
+    await refusal();
+    await expectUsableAfter(WAIT - afterMs);
+  });
+
+  it('starts again if the record of interrupted votes is damaged', async () => {
+    await voted();
+    fixture.now += WAIT;
+    writeFileSync(join(fixture.directory, 'interrupted-votes.json'), '{');
+    await fixture.restart();
+    await refusal();
     await expectUsableAfter(WAIT);
   });
 

@@ -9,6 +9,8 @@ export interface ScheduleClock {
   unseenMs(): number;
   /** The time that has certainly been reached, or -Infinity if the clock is unsynchronised or outvoted. */
   earliestNow(): number;
+  /** The downtime since a time that was too short to count in `unseenMs`. */
+  stoppedMs?(since: number): number;
   /** While a majority of the cluster disagrees with the clock, how far `now` is ahead of it. */
   outvotedByMs?(): number | undefined;
 }

@@ -50,6 +50,7 @@ export class ApprovingBroker {
           () => fixture.now + this.aheadMs,
           () => (this.isOutvoted ? Number.POSITIVE_INFINITY : 0),
         ),
+        stoppedMs: () => fixture.stoppedMs,
         outvotedByMs: () => (this.isOutvoted ? this.aheadMs : undefined),
       },
       notify: async (notice) => void this.told.push(notice),

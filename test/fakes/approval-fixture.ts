@@ -81,6 +81,7 @@ export class ApprovalFixture {
   ];
   log = new FakeLog();
   now: number = START;
+  stoppedMs = 0;
   uncertaintyMs = 0;
   unseenMs = 0;
   /** The total across all starts. */
@@ -169,7 +170,9 @@ export class ApprovalFixture {
 
   async open(): Promise<void> {
     this.#store = new StateStore(this.stateFile);
-    this.service = await this.another();
+    this.service = await this.another({
+      interruptedVotesFile: join(this.directory, 'interrupted-votes.json'),
+    });
   }
 
   /** One more service over the same state and log. */
@@ -181,11 +184,14 @@ export class ApprovalFixture {
       audit: this.log,
       evidence: { keep: async (_workload, _kind, bytes) => void this.lists.add(String(bytes)) },
       policy: () => this.#policy,
-      clock: scheduleClock(
-        () => this.now,
-        () => this.uncertaintyMs,
-        () => this.unseenMs,
-      ),
+      clock: {
+        ...scheduleClock(
+          () => this.now,
+          () => this.uncertaintyMs,
+          () => this.unseenMs,
+        ),
+        stoppedMs: () => this.stoppedMs,
+      },
       isFrozen: ({ id, spiffeId = '' }) => this.frozen.has(id) || this.frozen.has(spiffeId),
       isWorkloadFrozen: (spiffeId) => this.frozen.has(spiffeId),
       isTokenKey: (spki) => this.tokenKeys.some((key) => Buffer.compare(key, spki) === 0),

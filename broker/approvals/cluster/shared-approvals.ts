@@ -163,12 +163,13 @@ export class SharedApprovals implements ClusterApprovals {
     return Math.max(0, skewMs < MIN_SKEW_MS ? 0 : skewMs, startsInMs);
   }
 
-  clockSpread(): { readonly aheadMs: number; readonly behindMs: number } {
+  clockSpread(): { readonly aheadMs: number; readonly behindMs: number; readonly hasLivePeer: boolean } {
     const peers = this.#cluster.peers();
     const differing = peers.filter(({ skewMs }) => Math.abs(skewMs) >= MIN_SKEW_MS);
     // A member that has stopped or been outvoted may have dated a vote before that, so `aheadMs` includes it.
     const trusted = differing.filter(({ isLive, skewMs }) => isLive && !isOutvotedPeer(skewMs, peers));
     return {
+      hasLivePeer: peers.some(({ isLive }) => isLive),
       aheadMs: Math.max(0, ...differing.map(({ skewMs }) => -skewMs)),
       behindMs: Math.max(0, ...trusted.map(({ skewMs }) => skewMs)),
     };

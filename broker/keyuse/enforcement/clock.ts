@@ -48,6 +48,8 @@ export interface ClockRecord {
   readonly unseenMs: number;
   /** When that time went unseen. Releases before 0.6.0 omit it, and the time then counts as just before `seenAt`. */
   readonly unseenSpans?: readonly TimeSpan[] | undefined;
+  /** The downtime that was too short to count as unseen. */
+  readonly stoppedSpans?: readonly TimeSpan[] | undefined;
   /** The sum of the steps adopted since the last `accept`. */
   readonly adoptedMs: number;
   /** A forward step that was not adopted. The next process starts with it. */
@@ -93,6 +95,7 @@ const BOOT_CORRECTION_MS = 3_600_000;
  *     rate limit windows        `steadyNow`
  *     calendar limits           `now` with `uncertaintyMs` and `unseenMs`
  *     evidence and credentials  `identityNow`
+ *     waiting periods           `earliestNow` with `stoppedMs`
  *     irreversible work         `earliestNow`
  *
  * `uncertaintyMs` reports the uncertainty, which has four sources:
@@ -127,6 +130,7 @@ export class BrokerClock {
   /** The monotonic time of the last jump. */
   #jumpedAt = 0;
   readonly #unseen: UnseenTime;
+  readonly #stopped: UnseenTime;
   readonly #maxAdoptedMs: number;
   #adoptedMs = 0;
   /** The part of `#adoptedMs` that this process adopted. Agreement does not end it, because adoption caused that. */
@@ -165,6 +169,7 @@ export class BrokerClock {
     this.#steadyOffsetMs = Math.max(wall, lastSeenEntryMs) - monotonic;
     this.#maxAdoptedMs = options.isDevelopment === true ? Number.POSITIVE_INFINITY : MAX_ADOPTED_MS;
     this.#unseen = new UnseenTime(record?.unseenSpans);
+    this.#stopped = new UnseenTime(record?.stoppedSpans);
     if (record !== undefined) this.#resume(record, wall);
     if (record?.outvotedByMs !== undefined) this.#outvoted = { byMs: record.outvotedByMs, isProven: true };
     this.#agreesSince = monotonic;
@@ -182,6 +187,7 @@ export class BrokerClock {
     // A negative gap takes back unseen time: the date that was ahead has been corrected.
     const byMs = gapMs > MAX_DOWNTIME_MS ? gapMs : Math.min(gapMs, pendingMs);
     this.#unseen.add(byMs, seenAt + byMs);
+    this.#stopped.add(gapMs - byMs, seenAt + gapMs);
     this.#adoptedMs = adoptedMs;
     this.#downtimeMs = Math.max(0, gapMs);
     if (byMs > 0) this.#onEvent({ kind: 'unseen', byMs });
@@ -194,6 +200,7 @@ export class BrokerClock {
       steadyAt: Math.floor(this.steadyNow()),
       unseenMs: this.unseenMs(),
       unseenSpans: this.#unseen.spans,
+      stoppedSpans: this.#stopped.spans,
       adoptedMs: this.#adoptedMs,
       pendingMs,
       outvotedByMs: this.#outvoted?.isProven === true ? this.#outvoted.byMs : undefined,
@@ -229,6 +236,11 @@ export class BrokerClock {
    */
   unseenMs(since?: TimeSpan): number {
     return since === undefined ? totalMs(this.#unseen.spans) : this.#unseen.since(since);
+  }
+
+  /** Returns the downtime since a time that `unseenMs` omits. A start with a fast clock looks the same. */
+  stoppedMs(since: number): number {
+    return this.#stopped.within({ startsAt: since, endsAt: this.now() });
   }
 
   /** Returns the time that irreversible work must use, or -Infinity if the clock is unsynchronised or outvoted. */
@@ -339,6 +351,7 @@ export class BrokerClock {
     this.observe();
     this.#trustWallClock();
     this.#unseen.limitTo(0);
+    this.#stopped.limitTo(0);
     this.#onEvent({ kind: 'doubt-over', because: 'operator' });
     this.compare();
   }

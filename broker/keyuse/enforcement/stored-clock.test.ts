@@ -67,6 +67,19 @@ function pass(ms: number): Promise<void> {
 
 const recovery = () => clock.datingFailure()?.metadata['clock'];
 
+it('remembers short downtime across restarts, until the operator accepts the clock', async () => {
+  await startAfter(5 * HOUR);
+  await pass(HOUR);
+  await startAfter(MINUTE);
+  expect(clock.unseenMs()).toBe(0);
+  expect(clock.stoppedMs(START)).toBe(5 * HOUR + MINUTE);
+  expect(clock.stoppedMs(START + 5.5 * HOUR)).toBe(MINUTE);
+  clock.accept();
+  await tick();
+  await startAfter(0);
+  expect(clock.stoppedMs(START)).toBe(0);
+});
+
 describe('a step of the system clock', () => {
   it.each([1, -1])('stops dated signatures only beyond a minute (direction %i)', async (sign) => {
     await step(sign * MINUTE);

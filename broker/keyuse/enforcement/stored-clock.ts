@@ -27,6 +27,7 @@ const recordSchema = z.object({
   steadyAt: milliseconds.exactOptional(),
   unseenMs: milliseconds,
   unseenSpans: z.array(span).optional(),
+  stoppedSpans: z.array(span).optional(),
   adoptedMs: milliseconds,
   pendingMs: milliseconds,
   outvotedByMs: z.int().optional(),
@@ -94,6 +95,7 @@ function steadyStepMs({ seenAt, steadyAt = seenAt, pendingMs }: ClockRecord, clo
 
 function isOutdated(stored: ClockRecord, current: ClockRecord): boolean {
   if (stored.unseenMs !== current.unseenMs) return true;
+  if (stored.stoppedSpans?.length !== current.stoppedSpans?.length) return true;
   if (stored.adoptedMs !== current.adoptedMs) return true;
   if (stored.pendingMs !== current.pendingMs) return true;
   if ((stored.outvotedByMs === undefined) !== (current.outvotedByMs === undefined)) return true;

@@ -50,6 +50,14 @@ export class UnseenTime {
     this.#spans = kept;
   }
 
+  /** Returns how much of the recorded time lies inside a period. */
+  within({ startsAt, endsAt }: TimeSpan): number {
+    const parts = this.#spans.map(
+      (span) => Math.min(span.endsAt, endsAt) - Math.max(span.startsAt, startsAt),
+    );
+    return parts.reduce((sum, partMs) => sum + Math.max(0, partMs), 0);
+  }
+
   /** Returns the time that went unseen since a period began. */
   since(period: TimeSpan): number {
     return this.#spans.reduce((sum, span) => sum + partSince(period, span), 0);

@@ -1,6 +1,8 @@
 /** Builds the approval service from its dependencies. */
 
+import { join } from 'node:path';
 import { ApprovalService } from '../../approvals/approval-service.ts';
+import { INTERRUPTED_VOTES_FILE } from '../../approvals/interrupted-votes.ts';
 import type { Sequencer } from '../../audit/sequencer.ts';
 import type { Log } from '../../common/telemetry/log.ts';
 import type { KeyCatalog } from '../../keys/key-catalog.ts';
@@ -16,6 +18,7 @@ type Options = ConstructorParameters<typeof ApprovalService>[0];
 
 interface ApprovalParts {
   readonly store: StateStore;
+  readonly stateDirectory: string;
   /** The approvals of the cluster's other brokers. */
   readonly others: Options['others'];
   readonly audit: Sequencer;
@@ -35,6 +38,7 @@ export function approvalService(parts: ApprovalParts): ApprovalService {
     store: portOf(ApprovalRows, store),
     writer: new SqliteWriter(store),
     state: store,
+    interruptedVotesFile: join(parts.stateDirectory, INTERRUPTED_VOTES_FILE),
     others,
     audit,
     evidence: parts.evidence,

@@ -357,7 +357,13 @@ async function openServices(storage: Storage) {
   opened.defer(() => evidence.close());
   const { clusterCode } = storage;
   const others = cluster && clusterCode && new clusterCode.SharedApprovals(cluster, store);
-  approvals = approvalService({ ...deciding, others, evidence, pagesAndEgress });
+  approvals = approvalService({
+    ...deciding,
+    others,
+    evidence,
+    pagesAndEgress,
+    stateDirectory: config.state,
+  });
   if (control) {
     control.storedData = {
       store,

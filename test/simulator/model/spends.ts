@@ -173,7 +173,9 @@ export class Spends {
     const early = granted.filter((request) => !hasWaited(request, use.at));
     const usable = granted.length - early.length;
     const votedAt = early.flatMap(({ voters }) => [...voters.values()]);
-    if (signed.length > usable && votedAt.some((at) => at <= this.wrongClockUntil)) {
+    // Two members with the same wrong time confirm each other.
+    const mayBeConfirmed = this.wrongDates > 1 && votedAt.some((at) => at <= this.wrongClockUntil);
+    if (signed.length > usable && mayBeConfirmed) {
       this.#verdicts.excuse('wrongClock');
       return;
     }
