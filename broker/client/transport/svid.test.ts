@@ -10,9 +10,10 @@ import {
 } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest';
+import { afterEach, beforeAll, beforeEach, describe, expect, it, vi } from 'vitest';
 import { SvidIssuer, writeSvidFiles } from '../../../test/fakes/svid-files.ts';
 import { textForms } from '../../../test/fakes/text-forms.ts';
+import * as sources from '../../common/text/secret-path.ts';
 import { loadSvid, type SvidFiles, SvidSource } from './svid.ts';
 
 const PAYMENTS = 'spiffe://example.org/ns/payments/sa/api';
@@ -49,6 +50,13 @@ describe('loadSvid', () => {
     const other = await SvidIssuer.create();
     writeFileSync(files.trustBundleFile, `# ${other.certificate}\n${issuer.certificate}`);
     expect((await loadSvid(files)).trustBundle).toHaveLength(1);
+  });
+
+  it('reads again if a renewal switched the files after the certificate was read', async () => {
+    const { certificate } = await issuer.issue(PAYMENTS);
+    using _read = vi.spyOn(sources, 'readPemSource').mockResolvedValueOnce(certificate);
+    const { chain, privateKey } = await (await SvidSource.open(files)).current();
+    expect(chain[0].checkPrivateKey(privateKey)).toBe(true);
   });
 
   it('refuses a file above the size limit', async () => {

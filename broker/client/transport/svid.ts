@@ -161,7 +161,9 @@ function secureContextOf(contents: Contents, files: SvidFiles): SecureContext {
 /** @throws LastmileError SVID_MISSING or SVID_INVALID, naming the file */
 export async function loadSvid(from: SvidFiles | SvidOrigin): Promise<Svid> {
   const origin = originOf(from);
-  return parse(await readAll(origin), origin.names);
+  const load = async (): Promise<Svid> => parse(await readAll(origin), origin.names);
+  // A renewal can switch both files between the reads of the certificate and the key.
+  return 'read' in from ? await load() : await load().catch(load);
 }
 
 export interface SvidClocks {
@@ -197,7 +199,7 @@ export class SvidSource {
   static async open(from: SvidFiles | SvidOrigin, clocks: Partial<SvidClocks> = {}): Promise<SvidSource> {
     const origin = originOf(from);
     try {
-      return new SvidSource(origin, { ...CLOCKS, ...clocks }, await loadSvid(origin));
+      return new SvidSource(origin, { ...CLOCKS, ...clocks }, await loadSvid(from));
     } catch (error) {
       origin.close?.();
       throw error;

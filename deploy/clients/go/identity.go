@@ -36,7 +36,12 @@ func lastGood[T any](read func() (*T, error)) func() (*T, error) {
 	return func() (*T, error) {
 		mu.Lock()
 		defer mu.Unlock()
-		if next, err := read(); err == nil {
+		next, err := read()
+		if err != nil {
+			// A renewal can switch both files between the reads of the certificate and the key.
+			next, err = read()
+		}
+		if err == nil {
 			last = next
 		} else if last == nil {
 			return nil, err

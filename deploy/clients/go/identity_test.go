@@ -150,3 +150,16 @@ func TestBundleIsReplacedOnlyByACompleteOne(t *testing.T) {
 	want = roots
 	check("concatenated with byte-order marks")
 }
+
+func TestFirstReadIsRepeatedDuringARenewal(t *testing.T) {
+	reads := 0
+	read := lastGood(func() (*int, error) {
+		if reads++; reads == 1 {
+			return nil, os.ErrNotExist
+		}
+		return &reads, nil
+	})
+	if _, err := read(); err != nil {
+		t.Fatal(err)
+	}
+}

@@ -7,7 +7,7 @@ from support import InstanceTest
 
 import lastmile
 from lastmile._attestation import _read_token
-from lastmile._identity import _kept_key
+from lastmile._identity import _kept_key, _Reloaded
 from lastmile._location import pem_location
 from lastmile._profile import read_profile
 
@@ -19,6 +19,10 @@ class ProfileTest(InstanceTest):
     def open(self, source=None, **fields):
         self.write_profile(**{"target": "127.0.0.1:7443"} | fields)
         lastmile.connect("app", instance=self.instance, x509_source=source).close()
+
+    def test_repeats_the_first_read_during_a_renewal(self):
+        switched = mock.Mock(**{"read.side_effect": [FileNotFoundError(), b"new"]})
+        self.assertEqual(_Reloaded(bytes, switched).read(), b"new")
 
     def test_refuses_by_name_what_it_lacks(self):
         for text, fields in [

@@ -57,13 +57,19 @@ class _Reloaded(Generic[_T]):
         self._paths = paths
         self._last: tuple[list[bytes], _T] | None = None
 
+    def _load(self) -> _T:
+        contents = [path.read() for path in self._paths]
+        with CRYPTO_LOCK:
+            if self._last is None or self._last[0] != contents:
+                self._last = (contents, self._parse(*contents))
+            return self._last[1]
+
     def read(self) -> _T:
+        # A renewal can switch both files between the reads of the certificate and the key.
+        with contextlib.suppress(*_UNUSABLE):
+            return self._load()
         try:
-            contents = [path.read() for path in self._paths]
-            with CRYPTO_LOCK:
-                if self._last is None or self._last[0] != contents:
-                    self._last = (contents, self._parse(*contents))
-                return self._last[1]
+            return self._load()
         except _UNUSABLE as error:
             if self._last is not None:
                 return self._last[1]

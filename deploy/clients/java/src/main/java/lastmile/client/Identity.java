@@ -30,7 +30,16 @@ record Identity(Supplier<Svid> svid, Supplier<List<X509Certificate>> roots) {
     return () -> selfSigned;
   }
 
+  /** A renewal can switch both files between the reads of the certificate and the key. */
   private static Svid readPair(Location certificate, Location key) {
+    try {
+      return readPairOnce(certificate, key);
+    } catch (LastmileException unusable) {
+      return readPairOnce(certificate, key);
+    }
+  }
+
+  private static Svid readPairOnce(Location certificate, Location key) {
     Svid svid = new Svid(Pem.certificates(certificate), Pem.privateKey(key));
     if (!svid.isKeyPair()) {
       throw LastmileException.unsent(
