@@ -85,7 +85,7 @@ export const TOP_LEVEL_COMMANDS: readonly TopLevelCommand[] = [
   ),
   workloads(
     'identity',
-    'show how the broker identifies you',
+    'show your identity, or renew your certificate',
     async () => (await import('./commands/identity/identity.ts')).addIdentity,
   ),
   workloads(

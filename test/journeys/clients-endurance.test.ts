@@ -2,11 +2,10 @@
 
 /** The long round of clients.test.ts: credentials expire, connections are forgotten and brokers die. */
 
-import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { NetworkPath } from '../fakes/network-path.ts';
 import { CREDENTIAL_LIFETIME_MS, certificateOf, POD, targetOf } from './clients/deployment.ts';
-import type { Client } from './clients/driver.ts';
+import { keepSigning } from './clients/load.ts';
 import {
   clients,
   connect,
@@ -22,32 +21,6 @@ import {
   writeToken,
 } from './clients/set-up.ts';
 import { eventually } from './harness/site.ts';
-
-/** Signs with several callers at once, until `stop` returns their errors. */
-function keepSigning(client: Client) {
-  const errors: unknown[] = [];
-  let calls = 0;
-  let isStopped = false;
-  const callers = Array.from({ length: 2 }, async () => {
-    while (!isStopped) {
-      const { error } = await client.attempt('sign', SIGN);
-      if (error !== undefined) errors.push(error);
-      calls += 1;
-      await sleep(200);
-    }
-  });
-  return {
-    async more() {
-      const wanted = calls + 6;
-      await eventually(() => expect(calls).toBeGreaterThan(wanted));
-    },
-    async stop() {
-      isStopped = true;
-      await Promise.all(callers);
-      return errors;
-    },
-  };
-}
 
 const until = (time: number) => eventually(() => expect(Date.now()).toBeGreaterThan(time));
 

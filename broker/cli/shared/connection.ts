@@ -188,7 +188,26 @@ export function flagsForOtherBroker(flags: ConnectionFlags, name: string): Conne
 }
 
 /** Merges the flags over the client profile. Reads no profile if the flags are complete and `--as` is absent. */
-function connectOptions(
+export function selectedProfile(
+  context: CliContext,
+  flags: ConnectionFlags,
+  listener: 'target' | 'control',
+): Profile {
+  const given = {
+    [listener]: flags[listener],
+    brokerId: flags.brokerId,
+    certificate: fromCwd(context, flags.certificate),
+    key: fromCwd(context, flags.privateKey),
+    trustBundle: fromCwd(context, flags.trustBundle),
+  };
+  const isComplete = flags.as === undefined && Object.values(given).every((value) => value !== undefined);
+  return {
+    ...(isComplete ? { file: 'the command line' } : readProfile(context, flags, listener)),
+    ...Object.fromEntries(Object.entries(given).filter(([, value]) => value !== undefined)),
+  };
+}
+
+export function connectOptions(
   context: CliContext,
   flags: ConnectionFlags,
   listener: 'target' | 'control',
@@ -199,18 +218,7 @@ function connectOptions(
       listener === 'target' ? 'workloads, at --target' : 'operators, auditors and approvers, at --control';
     context.warn?.(`ignoring --${other}: this command is for ${whose}`);
   }
-  const given = {
-    [listener]: flags[listener],
-    brokerId: flags.brokerId,
-    certificate: fromCwd(context, flags.certificate),
-    key: fromCwd(context, flags.privateKey),
-    trustBundle: fromCwd(context, flags.trustBundle),
-  };
-  const isComplete = flags.as === undefined && Object.values(given).every((value) => value !== undefined);
-  const profile: Profile = {
-    ...(isComplete ? { file: 'the command line' } : readProfile(context, flags, listener)),
-    ...Object.fromEntries(Object.entries(given).filter(([, value]) => value !== undefined)),
-  };
+  const profile = selectedProfile(context, flags, listener);
   if (profile.login !== undefined && flags.certificate === undefined) checkLogin(profile, listener);
   if (listener === 'control' && (profile.evidence ?? profile.onBehalfOf) !== undefined) {
     throw new CliError(EXIT.usage, `${profile.file}: \`evidence\` and \`onBehalfOf\` are for workloads`, {

@@ -132,6 +132,14 @@ function exitCodeOf(reason: LastmileReason): ExitCode {
   }
 }
 
+const commandAdvice = new WeakMap<LastmileError, string | undefined>();
+
+/** Replaces the usual hint for an error's reason, where that would mislead the user of one command. */
+export function adviseOn(error: LastmileError, advice: string | undefined): LastmileError {
+  commandAdvice.set(error, advice);
+  return error;
+}
+
 /** Builds the report for an expected failure. Returns undefined for any other error, which indicates a bug. */
 export function failureReportOf(error: unknown): FailureReport | undefined {
   if (error instanceof CliError) {
@@ -157,7 +165,7 @@ export function failureReportOf(error: unknown): FailureReport | undefined {
     ...(requestId === undefined ? {} : { requestId }),
     ...(Object.keys(error.metadata).length === 0 ? {} : { metadata: error.metadata }),
     explain: callerType === 'workload' ? explainCommand(error) : undefined,
-    advice: adviceFor(error, callerType),
+    advice: commandAdvice.get(error) ?? adviceFor(error, callerType),
   };
 }
 

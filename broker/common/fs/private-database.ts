@@ -31,11 +31,16 @@ export function openPrivateDatabase(path: string, own: DatabaseIdentity): Databa
 const SQLITE_BUSY = 5;
 const SQLITE_FULL = 13;
 
+/** True for the error of a database or file that another process has locked. */
+export function isLockHeld(cause: unknown): boolean {
+  return cause instanceof Error && 'errcode' in cause && (Number(cause.errcode) & 0xff) === SQLITE_BUSY;
+}
+
 /** Explains an open or write failure to an operator. Suggests another broker only for a lock conflict. */
 export function describeDatabaseError(cause: unknown): string {
   if (!(cause instanceof Error)) return String(cause);
   const { code, errcode = 0 } = cause as { readonly code?: string; readonly errcode?: number };
-  if ((errcode & 0xff) === SQLITE_BUSY) return 'is another broker running on it?';
+  if (isLockHeld(cause)) return 'is another broker running on it?';
   if ((errcode & 0xff) === SQLITE_FULL || code === 'ENOSPC' || code === 'EDQUOT')
     return 'its disk is full: free some space and start again (docs/runbooks/disk-full.md)';
   return cause.message;

@@ -44,6 +44,7 @@ export interface SvidRequest {
   readonly dnsNames?: readonly string[] | undefined;
   readonly ipAddresses?: readonly string[] | undefined;
   readonly lifeMs?: number;
+  readonly earliest?: Reissue['earliest'];
 }
 
 export function createDevelopmentCa(trustDomain: string, now: number): Promise<PemPair> {
@@ -124,6 +125,7 @@ export async function certifyKey(
   const certificate = await X509CertificateGenerator.create(
     {
       ...(await issuanceParameters(ca, issuer, now, request.lifeMs)),
+      notBefore: wholeSeconds(Math.max(now - BACKDATED_MS, request.earliest ?? 0)),
       subject: [{ O: [trustDomain] }, { CN: [spiffeId.segments.at(-1) ?? trustDomain] }],
       publicKey,
       extensions,

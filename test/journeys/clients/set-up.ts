@@ -6,7 +6,7 @@ import { eventually } from '../harness/site.ts';
 import { certificateOf, Deployment, POD } from './deployment.ts';
 import { type Client, Driver, hex } from './driver.ts';
 
-const INSTALLERS = {
+export const INSTALLERS = {
   typescript: () => import('./typescript/install.ts'),
   go: () => import('./go/install.ts'),
   java: () => import('./java/install.ts'),

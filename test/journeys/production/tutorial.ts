@@ -8,6 +8,8 @@ import { Site } from '../harness/site.ts';
 import type { Token } from '../harness/tokens.ts';
 
 export const TUTORIAL = 'docs/tutorials/go-to-production.md';
+/** The section that needs a second host. renewal-year.test.ts follows it. */
+export const SELF_RENEWAL = 'Let a service renew itself';
 export const DOMAIN = { 'spiffe://example.org': 'spiffe://prod.example' };
 
 export async function createHost(bin: string): Promise<Site> {
@@ -33,7 +35,10 @@ export async function openTutorial(site: Site, { module, label, pin, environment
     '/media/offline': site.path('offline'),
   };
   const instead = { 'install -D': () => undefined, 'systemctl enable': () => site.start() };
-  return site.guide(TUTORIAL, { cwd: site.path('root'), fill, instead }).without('1.');
+  return site
+    .guide(TUTORIAL, { cwd: site.path('root'), fill, instead })
+    .without('1.')
+    .without(SELF_RENEWAL);
 }
 
 export async function followTutorial(site: Site, token: Token): Promise<void> {

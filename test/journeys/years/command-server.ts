@@ -13,7 +13,9 @@ import { PassThrough, Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
 
 const [program = '', socket = ''] = process.argv.slice(2);
-const [chunk] = globSync(join(dirname(realpathSync(program)), '../broker/bundle/program-*.js'));
+const [chunk] = globSync(
+  join(dirname(realpathSync(program)), '../broker/{bundle/program-*.js,cli/program.ts}'),
+);
 if (chunk === undefined) throw new Error(`${program} has no chunk named after broker/cli/program.ts`);
 const { runCli }: typeof import('../../../broker/cli/program.ts') = await import(chunk);
 

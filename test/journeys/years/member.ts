@@ -59,10 +59,15 @@ export class Member {
         key: 'keys.key',
       };
     });
-    const server = join(import.meta.dirname, 'command-server.ts');
-    await site.spawn(`node '${server}' "$(command -v lastmile)" ${SOCKET}`).says(/listening/);
+    await this.serveCommands();
     for (const name of ['orders', 'lead'])
       await this.local(`client add ${name} --spiffe-id ${spiffeId(name)}`);
+  }
+
+  /** Starts the process that runs this host's commands. `init` does so too. */
+  async serveCommands(): Promise<void> {
+    const server = join(import.meta.dirname, 'command-server.ts');
+    await this.site.spawn(`node '${server}' "$(command -v lastmile)" ${SOCKET}`).says(/listening/);
   }
 
   /** Runs a `lastmile` command that may fail. */

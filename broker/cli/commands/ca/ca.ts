@@ -7,15 +7,17 @@ import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { collect, positiveInteger } from '../../input/arguments.ts';
 import { readInput } from '../../input/files.ts';
 import { jsonOption } from '../../shared/common-options.ts';
-import { withConnection } from '../../shared/connection.ts';
+import { withConnection, withControlClient } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { lazy } from '../../shared/lazy.ts';
 import { fields, json, write } from '../../shared/output.ts';
+import type { AutoRenewFlags } from './auto-renew.ts';
 import { type CaFlags, caFiles, openCa, withCaOptions } from './own-ca.ts';
 import { readPassphrase } from './passphrase.ts';
 import type { RenewFlags } from './renewal.ts';
 import type { ReplaceFlags } from './replacement.ts';
 
+const setAutoRenewal = lazy(async () => (await import('./auto-renew.ts')).setAutoRenewal);
 const replaceCa = lazy(async () => (await import('./replacement.ts')).replaceCa);
 const renewInstance = lazy(async () => (await import('./renewal.ts')).renewInstance);
 const signExported = lazy(async () => (await import('./renewal.ts')).signExported);
@@ -101,7 +103,7 @@ export function addCa(program: Command, context: CliContext): void {
 
   withConnection(command('renew', '\nExample:\n  lastmile ca renew\n'), context)
     .description(
-      "Renew the instance's certificates without downtime. Covers the broker and every client profile. Skips identities that are frozen or have no access, and certificates from other CAs.",
+      "Renew the instance's certificates without downtime. Covers the broker and every client profile. Skips identities that are frozen, have no access or renew themselves, and certificates from other CAs.",
     )
     .addOption(
       new Option(
@@ -126,6 +128,18 @@ export function addCa(program: Command, context: CliContext): void {
     )
     .argument('[name...]', 'client profiles, SPIFFE IDs or `broker` (default: all)')
     .action((names: string[], flags: RenewFlags) => renewInstance(context, names, flags));
+
+  withConnection(group.command('auto-renew'), context, 30)
+    .description(
+      'Let workloads renew their own certificates. Creates the renewal CA in the HSM unless it exists, and adds them to `renewal.workloads`. Their hosts then run `identity renew` every day. Needs no bootstrap CA; under `governance`, needs a restart.',
+    )
+    .argument('<workload...>', 'names or SPIFFE IDs')
+    .option('--off', 'turn renewal off for these workloads, whose renewed certificates stop working at once')
+    .option('--dry-run', 'print the plan and change nothing')
+    .addHelpText('after', '\nExample:\n  lastmile ca auto-renew orders\n')
+    .action((names: string[], flags: AutoRenewFlags) =>
+      withControlClient(context, flags, (client) => setAutoRenewal(context, client, names, flags)),
+    );
 
   command('sign', '\nExample:\n  lastmile ca sign due.pem --out renewed.pem\n')
     .description(

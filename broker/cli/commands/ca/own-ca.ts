@@ -33,6 +33,7 @@ export interface OwnCa {
     readonly spki?: Uint8Array | undefined;
     readonly dnsNames?: readonly string[] | undefined;
     readonly days?: number | undefined;
+    readonly earliest?: Changes['earliest'];
   }): Promise<{ readonly certificate: string; readonly key?: string }>;
   /** Keeps the key and names, and by default the lifetime. Returns undefined if this CA did not issue `old`. */
   renew(old: X509Certificate, days?: number, changes?: Changes): Promise<string | undefined>;
@@ -134,7 +135,7 @@ export async function openCa(
   return {
     certificate: ca.certificatePem,
     trustDomain,
-    async issue({ spiffeId, csr, spki, dnsNames, days = DEFAULT_DAYS }) {
+    async issue({ spiffeId, csr, spki, dnsNames, earliest, days = DEFAULT_DAYS }) {
       const id = spiffeIdOrUndefined(spiffeId);
       if (id?.trustDomain !== trustDomain || id.segments.length === 0)
         throw new CliError(
@@ -142,7 +143,7 @@ export async function openCa(
           `the CA in ${dirname(keyFile)} issues IDs of the form spiffe://${trustDomain}/PATH, not ${JSON.stringify(spiffeId)}`,
         );
       dnsNames?.forEach(requireDnsName);
-      const request = { spiffeId, dnsNames, lifeMs: days * DAY_MS };
+      const request = { spiffeId, dnsNames, earliest, lifeMs: days * DAY_MS };
       const publicKey = csr === undefined ? spki : await publicKeyOf(csr);
       if (publicKey !== undefined)
         return { certificate: await pki.certifyKey(ca, request, publicKey, Date.now()) };

@@ -39,6 +39,7 @@ import {
   publicKeyOf,
 } from './own-ca.ts';
 import { abridged, readSightings, unreachable } from './remote-holders.ts';
+import { isSelfRenewing, renewalCaKeys } from './self-renewing.ts';
 import { isInProfile, readStoredPem } from './stored-pem.ts';
 
 export interface RenewFlags extends ConnectionFlags, CaFlags {
@@ -123,16 +124,23 @@ export async function renewInstance(
   const inventory = readInventory(context, config);
   const holders = select(inventory.holders, names, flags);
   const ca = (flags.export ?? flags.import) === undefined ? await openCa(context, flags) : undefined;
+  const changesKey = flags.newKey === true || flags.csr !== undefined;
+  const isRecovery = changesKey && names.length > 0;
   let elsewhere: string[] = [];
+  let renewalKeys: KeyObject[] = [];
   async function readAccess(client: ControlClient): Promise<Eligibility> {
     const eligibility = await readEligibility(client, config);
+    const isForeign = ({ old }: Holder): boolean => ca !== undefined && !isIssuedBy(old, ca.certificate);
+    if (isRecovery && holders.some(isForeign)) renewalKeys = await renewalCaKeys(client);
     if (names.length > 0) return eligibility;
     const sightings = await readSightings(context, client).catch((error: unknown) => {
       context.warn?.(`cannot search the audit log for certificates on other hosts: ${messageOf(error)}`);
       return [];
     });
     const roots = ca ? [new X509Certificate(ca.certificate)] : bootstrapRoots(config);
-    elsewhere = unreachable({ config, inventory, eligibility, sightings }, roots);
+    elsewhere = unreachable({ config, inventory, eligibility, sightings }, roots).filter(
+      (id) => !isSelfRenewing(config, id),
+    );
     return eligibility;
   }
   const answer = await askBroker(context, flags, config, ca, (client) => readAccess(client)).catch(
@@ -145,16 +153,13 @@ export async function renewInstance(
   const exported: Buffer[] = [];
   let renew = exporter(config, exported);
   if (flags.import !== undefined) renew = await importer(context, flags.import, config, inventory.bundles);
-  if (ca) renew = await issuer(context, flags, config, ca, inventory.holders, eligibility);
+  if (ca) renew = await issuer(context, flags, config, ca, inventory.holders, eligibility, renewalKeys);
 
-  const changesKey = flags.newKey === true || flags.csr !== undefined;
   const certificates = [];
   const remote: string[] = [];
   for (const holder of holders) {
     const { file, old } = holder;
-    const refusal = eligibility
-      ? refusalOf(eligibility, holder, changesKey && names.length > 0)
-      : offlineRefusal(config, holder);
+    const refusal = skipReason(config, eligibility, holder, isRecovery);
     const { pem, key, skipped }: Outcome = refusal ? { skipped: refusal } : await renew(holder);
     if (pem) await install(holder, pem, key);
     if (key && !changesKey)
@@ -267,6 +272,19 @@ async function askBroker<T>(
   }
 }
 
+function skipReason(
+  config: LastmileConfig,
+  eligibility: Eligibility | undefined,
+  holder: Holder,
+  isRecovery: boolean,
+): string | undefined {
+  // Its host has moved on from this key, so another certificate for it would look like a thief's copy.
+  if (!isRecovery && !holder.isBroker && isSelfRenewing(config, spiffeIdIn(holder.old))) {
+    return 'it renews itself; to start again, name it with --new-key';
+  }
+  return eligibility ? refusalOf(eligibility, holder, isRecovery) : offlineRefusal(config, holder);
+}
+
 /** Without the broker's answer, renews only what is needed to ask it. */
 function offlineRefusal({ administrators }: LastmileConfig, { old, isBroker }: Holder): string | undefined {
   if (isBroker) return undefined;
@@ -280,10 +298,15 @@ async function issuer(
   ca: OwnCa,
   all: readonly Holder[],
   eligibility: Eligibility | undefined,
+  renewalKeys: readonly KeyObject[],
 ): Promise<Renewer> {
   async function certify(holder: Holder, publicKey?: KeyObject, key?: string): Promise<Outcome> {
     const spki = publicKey?.export({ type: 'spki', format: 'der' });
-    const earliest = await awaitEarliestStart(eligibility?.freezes ?? [], spiffeIdIn(holder.old));
+    const spiffeId = spiffeIdIn(holder.old);
+    const earliest = await awaitEarliestStart(eligibility?.freezes ?? [], spiffeId);
+    if (spki && isSelfRenewing(config, spiffeId) && renewalKeys.some((one) => holder.old.verify(one))) {
+      return { pem: (await ca.issue({ spiffeId, spki, days: flags.days, earliest })).certificate, key };
+    }
     const dnsName = missingDnsName(config, holder);
     const pem = await ca.renew(holder.old, flags.days, { spki, dnsName, earliest });
     return pem === undefined ? { skipped: 'this CA did not issue it' } : { pem, key };

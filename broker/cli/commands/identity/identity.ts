@@ -1,4 +1,4 @@
-/** Defines `lastmile identity show`, which shows how the broker identifies the caller. */
+/** Defines `lastmile identity`, which shows how the broker identifies the caller, and renews its certificate. */
 
 import type { Command } from 'commander';
 import type { AppraisedEvidence, ConnectOptions, Identity } from '../../../client/client.ts';
@@ -10,7 +10,10 @@ import {
   withWorkloadClient,
 } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
+import { lazy } from '../../shared/lazy.ts';
 import { fields, json, table, write } from '../../shared/output.ts';
+
+const renewOwnCertificate = lazy(async () => (await import('./renew.ts')).renewOwnCertificate);
 
 /** Other commands add a proof on demand, so send one unless the profile forbids it, or it would show as missing. */
 export function withProof({ proof }: ConnectOptions): Partial<ConnectOptions> {
@@ -18,8 +21,16 @@ export function withProof({ proof }: ConnectOptions): Partial<ConnectOptions> {
 }
 
 export function addIdentity(program: Command, context: CliContext): void {
-  const identity = program.command('identity').description('Show how the broker identifies you.');
+  const identity = program.command('identity').description('Show your identity, or renew your certificate.');
   defineShow(identity.command('show'), context, 'identity show');
+  const renew = identity
+    .command('renew')
+    .description(
+      "Renew your certificate, with a new key. Replaces the profile's files without failing a running client's call, and is safe to repeat. Run it every day on the service's host, after an operator has run `ca auto-renew`.",
+    )
+    .addHelpText('after', '\nExample:\n  lastmile identity renew --as orders\n')
+    .action((flags: ConnectionFlags) => renewOwnCertificate(context, flags));
+  withConnection(renew, context, 30);
 }
 
 export function defineShow(command: Command, context: CliContext, path: string): void {

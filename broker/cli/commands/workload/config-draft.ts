@@ -1,7 +1,7 @@
 /** Collects additions to the active lastmile.yaml, and recognises those of an interrupted run. */
 
 import { existsSync } from 'node:fs';
-import { setYamlValue, type YamlPath } from '../../../../policy/source/edit.ts';
+import { replaceYamlValue, setYamlValue, type YamlPath } from '../../../../policy/source/edit.ts';
 import { splitPolicy } from '../../../../policy/tenants/parts.ts';
 import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
@@ -11,9 +11,11 @@ import { type Instance, previousConfigFile } from './instance.ts';
 interface ConfigDraft {
   /** The content of lastmile.yaml without the changes. */
   readonly active: Buffer;
-  /** One line for each call of `set`. */
+  /** One line for each call of `set` or `replace`. */
   readonly changes: readonly string[];
   set(path: YamlPath, value: unknown): void;
+  /** Unlike `set`, this can replace a list, but may reformat the file. */
+  replace(path: YamlPath, value: unknown): void;
   /** Returns the content with the changes. @throws CliError if the file has other edits */
   finish(): Buffer;
 }
@@ -53,6 +55,10 @@ export async function draftConfig(instance: Instance): Promise<ConfigDraft> {
     set(path, value) {
       text = setYamlValue(text, path, value);
       changes.push(`${path.join('.').replace(/\.(\d+)/g, '[$1]')}: ${JSON.stringify(value)}`);
+    },
+    replace(path, value) {
+      text = replaceYamlValue(text, path, value);
+      changes.push(`${path.join('.')}: ${JSON.stringify(value)}`);
     },
     finish() {
       const content = Buffer.from(text);

@@ -338,7 +338,7 @@ function restoring(file: string, content: Buffer, active: Buffer): (error: Lastm
   };
 }
 
-async function replaceUnchanged(file: string, expected: Buffer, content: Buffer): Promise<void> {
+export async function replaceUnchanged(file: string, expected: Buffer, content: Buffer): Promise<void> {
   if (!(await replaceFile(file, content, { expected })))
     throw new CliError(EXIT.failed, `${file} changed while this command ran: repeat the command`);
 }

@@ -5,14 +5,17 @@ import { formatYaml, removeYamlItem } from '../../../../policy/source/edit.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
 import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import { messageOf } from '../../../common/unknown.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { fields, json, write } from '../../shared/output.ts';
 import { gainsField } from '../../shared/policy-gains.ts';
 import { requireDelivered, stepsText } from '../../site/remaining-steps.ts';
+import { isSelfRenewing } from '../ca/self-renewing.ts';
 import { type Proposal, proposalText } from '../policy/policy-versions.ts';
 import { profileIdentity } from './client-files.ts';
 import type { RemoveFlags } from './flags.ts';
-import { openInstance, planPolicy, rulePrefix } from './instance.ts';
+import { type Instance, openInstance, planPolicy, rulePrefix } from './instance.ts';
+import { planRenewal } from './renewal-setting.ts';
 
 export async function removeWorkload(
   context: CliContext,
@@ -38,6 +41,9 @@ export async function removeWorkload(
   const proposal = dryRun ? undefined : await change.apply(`remove the workload ${name}`);
   const { steps } = instance;
   const isPending = proposal !== undefined || steps.size > 0;
+  const renews = isSelfRenewing(instance.config, spiffeId);
+  // Ending the renewal takes effect at once, so it must not precede the approval of a proposal.
+  if (renews && !dryRun && !proposal) await endRenewal(instance, spiffeId);
   const rules = own.map(({ id }) => id);
   const { gains, denyRules, rawSigningKeys } = change;
   const denial = ['stays off, by', ...formatYaml(denyRules).trimEnd().split('\n')];
@@ -47,6 +53,7 @@ export async function removeWorkload(
     ['raw signing', denyRules.length > 0 ? denial : undefined],
     ['not denied', rawSigningKeys.map((key) => `sign with ${key}, which already allows raw signing`)],
     gainsField(gains),
+    ['renewal', renews ? renewalText(proposal) : undefined],
     ['kept', `its keys and credentials; if you add ${name} again, its old credentials work again`],
   ]);
   await write(
@@ -72,6 +79,22 @@ export async function removeWorkload(
     context.warn?.(`other rules still grant ${name} access: ${remainingRules.join(', ')}; ${freeze}`);
   if (isPending) context.warn?.(`${name} keeps its access until ${pendingEvent(proposal)}; ${freeze}`);
   requireDelivered(instance, steps);
+}
+
+async function endRenewal(instance: Instance, spiffeId: string): Promise<void> {
+  try {
+    await (await planRenewal(instance, [spiffeId], 'off')).apply();
+  } catch (cause) {
+    const problem = `the policy was edited, but \`renewal.workloads\` still lists ${spiffeId}`;
+    throw new CliError(EXIT.failed, `${problem}: ${messageOf(cause)}`, {
+      advice: `fix that, and run ${lastmile`ca auto-renew ${spiffeId} --off`}`,
+      cause,
+    });
+  }
+}
+
+function renewalText(proposal: Proposal | undefined): string {
+  return proposal ? 'to turn it off, repeat this command after the activation' : 'turn off';
 }
 
 function pendingEvent(proposal: Proposal | undefined): string {

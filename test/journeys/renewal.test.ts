@@ -1,0 +1,173 @@
+/**
+ * The commands of automatic renewal, and running clients in four languages while their files change.
+ * LASTMILE_TEST_CLIENTS=go,python selects languages. The simulated year is renewal-year.test.ts.
+ */
+
+import { hash, X509Certificate } from 'node:crypto';
+import { existsSync, mkdirSync, statSync } from 'node:fs';
+import { afterAll, beforeAll, expect, it } from 'vitest';
+import { Driver } from './clients/driver.ts';
+import { keepSigning } from './clients/load.ts';
+import { INSTALLERS, inEach, LANGUAGES, SIGN } from './clients/set-up.ts';
+import { eventually, spiffeId } from './harness/site.ts';
+import { Deployment, timerCommand } from './renewal/deployment.ts';
+import type { Member } from './years/member.ts';
+
+const opened = new AsyncDisposableStack();
+let deployment: Deployment;
+let broker: Member;
+let host: Member;
+
+const renewal = (name: string) => `${timerCommand(name)} --instance ${name}`;
+const signing = (name: string) => `sign ${SIGN.key} /etc/os-release --encoding base64 --as ${name}`;
+
+/** Adds a workload, whose instance on the service's host is the directory `name`. */
+async function add(name: string): Promise<void> {
+  await broker.run(`workload add ${name} --key ${SIGN.key} --allow sign`);
+  await deployment.deliver(name, name);
+}
+
+async function addRenewing(name: string): Promise<void> {
+  await add(name);
+  await broker.run(`ca auto-renew ${name}`);
+}
+
+beforeAll(async () => {
+  deployment = await Deployment.create(opened);
+  ({ broker, host } = deployment);
+});
+afterAll(() => opened.disposeAsync());
+
+it('renews only between turning it on and off, and each command can be repeated', async () => {
+  await add('shop');
+  expect(await broker.json('ca auto-renew shop --dry-run')).toMatchObject({ isNewKey: true });
+  expect((await host.attempt(renewal('shop'))).err).toMatch(/POLICY_DENIED.*ca auto-renew/s);
+  expect(await broker.json('ca auto-renew shop')).toMatchObject({
+    isNewKey: true,
+    changed: true,
+    nextSteps: [],
+  });
+  expect(await broker.json(`ca auto-renew ${spiffeId('workload/shop')}`)).toMatchObject({ changed: false });
+  expect(await host.json(renewal('shop'))).toMatchObject({ changed: true });
+  await host.run(`${signing('shop')} --instance shop`);
+
+  expect(await broker.json('ca auto-renew shop --off')).toMatchObject({ changed: true });
+  expect(await broker.json('ca auto-renew shop --off')).toMatchObject({ changed: false });
+  expect(await host.attempt(`${signing('shop')} --instance shop`)).toMatchObject({ code: 1 });
+});
+
+it.each([
+  ['operator', 'uses the control listener'],
+  ['nobody', 'no workload is named'],
+  [spiffeId('workload/*'), 'without a wildcard'],
+])('does not turn renewal on for %s', async (name, why) => {
+  expect(await broker.attempt(`ca auto-renew ${name}`)).toMatchObject({
+    code: 2,
+    err: expect.stringContaining(why),
+  });
+});
+
+it('refuses a key that is PEM text, without printing it', async () => {
+  await add('inline');
+  const key = host.site.read('inline/client/inline_key.pem').toString();
+  const file = 'inline/client/inline.json';
+  host.site.write(file, JSON.stringify({ ...JSON.parse(host.site.read(file).toString()), key }));
+  const { code, err } = await host.attempt(renewal('inline'));
+  expect([code, err]).toEqual([2, expect.stringContaining('do not reload PEM text')]);
+  expect(err).not.toContain(key.split('\n')[1]);
+});
+
+it('raises no finding if two processes renew at once, and keeps the owner', async () => {
+  await addRenewing('twice');
+  await host.site.run('chown 4711:4712 twice/client/twice_key.pem');
+  await Promise.all([1, 2].map(() => host.site.run(`lastmile ${renewal('twice')}`)));
+  await host.run(`${signing('twice')} --instance twice`);
+  expect(statSync(host.site.path('twice/client/twice_key.pem'))).toMatchObject({ uid: 4711, gid: 4712 });
+  expect(await deployment.findings()).toEqual([]);
+});
+
+it("does not lend root's access to the user who owns a profile", async () => {
+  await addRenewing('owned');
+  await host.site.run('chmod -R go+rX owned; chown 4711 owned/client/owned.json');
+  expect((await host.attempt(renewal('owned'))).err).toContain('belongs to neither root nor the owner');
+  await host.site.run('chown 4711 owned/client/owned_key.pem');
+  expect((await host.attempt(renewal('owned'))).err).toContain('EACCES');
+  expect(existsSync(host.site.path('owned/client/owned_key.pem.d'))).toBe(false);
+  await host.site.run('chown -R 4711:4711 owned');
+  await host.run(renewal('owned'));
+});
+
+it("gives a new key to a service that renews on the broker's own host", async () => {
+  await addRenewing('local');
+  await broker.run(timerCommand('local'));
+  expect((await broker.attempt('ca renew local')).out).toContain('renews itself');
+  await broker.run(`freeze workload ${spiffeId('workload/local')} --reason leaked`);
+  await broker.run(`unfreeze workload ${spiffeId('workload/local')} --new-credentials --reason leaked`);
+  await broker.run('ca renew local --new-key');
+  await broker.run(timerCommand('local'));
+  await broker.run(signing('local'));
+  expect(await deployment.findings()).toEqual([]);
+});
+
+it('fails no call of a running client in any language, and moves each to its new certificate', async () => {
+  for (const language of LANGUAGES) await addRenewing(language);
+  // Go, Java and Python reread their files when the broker ends the connection, which it does within this period.
+  broker.site.editConfig((config) => {
+    config.renewal.grace = '1m';
+  });
+  await broker.run('config reload');
+  await inEach(async (language) => {
+    const directory = host.site.path(`${language}-service`);
+    mkdirSync(directory);
+    const { install } = await INSTALLERS[language]();
+    const driver = opened.adopt(new Driver(await install(directory)), (one) => one.kill());
+    const client = await driver.connect({ instance: host.site.path(language), profile: language });
+    // A JVM loads its classes during the first call, which can miss its deadline on a busy machine.
+    await eventually(() => client.call('sign', SIGN));
+    const load = keepSigning(client);
+    // The first renewal also turns the files into links.
+    for (let round = 0; round < 2; round += 1) {
+      await host.run(renewal(language));
+      await load.more();
+    }
+    const { raw } = new X509Certificate(host.site.read(`${language}/client/${language}.pem`));
+    await eventually(async () => {
+      await load.more();
+      const uses = await broker.json(`audit query --credential ${hash('sha256', raw)} --operation sign`);
+      expect(uses.entries, language).not.toEqual([]);
+    });
+    expect(await load.stop(), language).toEqual([]);
+    expect(await driver.end()).toBe(0);
+  });
+  expect(await deployment.findings()).toEqual([]);
+});
+
+it('needs one restart under governance, and ends a renewal only once the removal is approved', async () => {
+  await add('first');
+  await add('second');
+  await broker.site.run("ssh-keygen -q -t ed25519 -N '' -f lead");
+  const keys = [{ method: 'sshsig', publicKey: broker.site.read('lead.pub').toString().trim() }];
+  broker.site.editPolicy((policy) => {
+    policy.approvers = [{ id: 'lead', spiffeId: spiffeId('lead'), keys }];
+    policy.groups = { leads: ['lead'] };
+    policy.governance = { approvals: 1, of: 'leads', within: '1h' };
+  });
+  await broker.run('policy reload');
+  for (const name of ['first', 'first', 'second']) {
+    expect(await broker.run(`ca auto-renew ${name}`)).toContain('systemctl restart lastmile');
+  }
+  expect((await host.attempt(renewal('first'))).err).toContain('POLICY_DENIED');
+  await broker.site.stop();
+  await deployment.start();
+  expect(await broker.json('ca auto-renew first second')).toMatchObject({ changed: false, nextSteps: [] });
+
+  const proposed = await broker.run('workload remove first');
+  await host.run(renewal('first'));
+  await broker.run(
+    `approvals approve ${/^approval: +(\S+)/m.exec(proposed)[1]} --ssh-key lead --yes --as lead`,
+  );
+  await broker.run(`policy activate --hash ${/--hash (\S+)/.exec(proposed)[1]} --reason approved`);
+  await broker.run('workload remove first');
+  expect(await broker.json('ca auto-renew first --off')).toMatchObject({ changed: false });
+  await host.run(renewal('second'));
+});
