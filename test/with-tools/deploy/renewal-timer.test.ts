@@ -55,6 +55,7 @@ describe.runIf(IS_ROOT)('the renewal timer under real systemd (needs root)', () 
 
   test('is scheduled once it is enabled', async () => {
     const timers = await machine.run(`systemctl enable --now ${UNIT}.timer; systemctl list-timers`);
+    await machine.run(`systemctl stop ${UNIT}.timer`);
     expect(timers).toContain(`${UNIT}.service`);
   });
 

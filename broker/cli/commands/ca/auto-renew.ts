@@ -52,8 +52,9 @@ export async function setAutoRenewal(
   const result = { key: RENEWAL_CA_KEY, isNewKey, workloads, changed, dryRun };
   if (dryRun) return write(context.stdout, flags.json ? json(result) : '\nDry run: nothing was changed.\n');
 
-  if (isNewKey)
+  if (isNewKey) {
     await createKeyIfAbsent(client, { key: RENEWAL_CA_KEY, purpose: 'sign', algorithms: ['ES256'] });
+  }
   await setting.apply();
   const { steps } = instance;
   const backup = isNewKey ? 'Create a backup now, because earlier ones lack the renewal CA.\n' : '';
@@ -83,7 +84,7 @@ function requireWorkloads(context: CliContext, { config, policy }: Instance, ids
   const { policy: file, administrators, trustDomain } = config;
   const { loaded } = loadedPolicy(policy, { file, administrators, trustDomain, isInForce: true });
   const compiled = compileLoadedPolicy(loaded, '');
-  const people = [...administrators, ...compiled.approvers.values().map(({ spiffeId }) => spiffeId)];
+  const people = [...administrators, ...Array.from(compiled.approvers.values(), ({ spiffeId }) => spiffeId)];
   for (const spiffeId of ids) {
     const { effect, isMember } = compiled.decideMethod({ spiffeId, method: 'Admin.GetStatus' });
     if (people.includes(spiffeId) || effect === 'allow' || isMember) {
