@@ -15,7 +15,7 @@ interface Privileges {
 const CAPABILITIES = { KILL: 5n, SETGID: 6n, SETUID: 7n } as const;
 const STATUS = '/proc/self/status';
 
-export function ownPrivileges(): Privileges {
+function ownPrivileges(): Privileges {
   const [, hex] = /^CapEff:\s*(\w+)$/m.exec(existsSync(STATUS) ? readFileSync(STATUS, 'utf8') : '') ?? [];
   return { uid: process.getuid?.(), capabilities: hex === undefined ? undefined : BigInt(`0x${hex}`) };
 }
@@ -77,7 +77,7 @@ export function requirePrivileges(
 }
 
 /** Also accepts a directory that can be created. `key` names it in lastmile.yaml. @throws CliError */
-export function requireWritable(key: string, directory: string): void {
+function requireWritable(key: string, directory: string): void {
   let nearest = directory;
   while (!existsSync(nearest)) nearest = dirname(nearest);
   try {

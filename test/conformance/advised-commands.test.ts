@@ -20,14 +20,15 @@ const OF_PLATFORMS: Readonly<Record<string, RegExp>> = {
     /^--(mono|page|card|line|text|muted|link|bar|good|warning|bad|pin|tone)$/,
   'broker/cli/input/file-attributes.ts': /^--(attributes-only|(no-)?preserve)$/,
   'broker/cli/commands/init/container.ts':
-    /^--(detach|restart|stop-timeout|read-only|tmpfs|mount|ulimit|security-opt|cap-(add|drop)|volume|publish|device)$/,
+    /^--(detach|restart|stop-timeout|read-only|tmpfs|mount|ulimit|security-opt|cap-(add|drop)|volume|publish|device|group-add)$/,
+  'broker/cli/commands/init/production-files.ts': /^--(reuid|regid|groups|no-new-privs)$/,
   'broker/cli/commands/init/kubernetes.ts': /^--(namespace|kustomize|from-file)$/,
   'broker/cli/commands/init/init-overlay.ts': /^--(kustomize|raw)$/,
   'broker/cli/commands/init/kubernetes-flags.ts': /^--raw$/,
   'broker/cli/commands/cluster/pods.ts': /^--kustomize$/,
   'broker/cli/site/overlay.ts': /^--(namespace|kustomize|server-side|field-manager)$/,
   'broker/cli/commands/workload/jwt-identity.ts': /^--raw$/,
-  'broker/cli/commands/init/systemd.ts': /^--now$/,
+  'broker/cli/commands/init/systemd.ts': /^--(now|inline)$/,
   // apksigner and rpmkeys.
   'broker/cli/investigation/find/signed-files/signed-file.ts': /^--(print-certs|checksig|verbose)$/,
   // pkcs11-tool.

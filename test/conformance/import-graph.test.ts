@@ -51,6 +51,8 @@ describe('the import graph', () => {
       'broker/cli/commands/audit/review/linters.ts',
       // Runs as a workload, to verify the result with openssl.
       'broker/cli/commands/demo/demo-client.ts',
+      // `init --user` runs getent.
+      'broker/cli/commands/init/shared-user.ts',
       // Opens the user's browser.
       'broker/cli/commands/login/provider.ts',
       // A command runs cp on two of the user's own files.
@@ -65,6 +67,8 @@ describe('the import graph', () => {
       'broker/client/identity/tpm2-tools.ts',
       // Runs git for `lastmile version`, never in a broker.
       'broker/common/telemetry/version.ts',
+      // Root's commands run test(1) as the broker's user. A broker never does.
+      'broker/server/config/service-user.ts',
       // A type-only import.
       'hsm-adapters/processes/child-process.ts',
       'hsm-adapters/processes/start-process.ts',
