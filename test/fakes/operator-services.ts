@@ -27,6 +27,14 @@ const NO_ROTATIONS: OperatorServices['rotations'] = {
   begin: () => Promise.reject(new Error('not asked here')),
   pause: () => Promise.reject(new Error('not asked here')),
   rollBack: () => Promise.reject(new Error('not asked here')),
+  scheduleOf: () => ({
+    policyEntry: '',
+    every: '',
+    afterUses: 0,
+    windows: '',
+    dueAt: '',
+    awaitsRotation: false,
+  }),
   replaceLost: async () => undefined,
 };
 

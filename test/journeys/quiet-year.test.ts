@@ -40,6 +40,8 @@ async function endMonth(month: number, ...advice: string[]): Promise<void> {
   await deployment.passUntilDay(month * MONTH_DAYS);
   await deployment.work();
   expect.soft(await jobs.run(NIGHTLY, MONTHLY), `the advice in month ${month}`).toEqual(advice);
+  // This operator fetches the CA every month. The one in certificate-expiry.test.ts waits for the nightly job.
+  await deployment.run('ca renew');
 }
 
 async function endDay(...advice: string[]): Promise<void> {

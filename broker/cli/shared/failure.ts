@@ -34,7 +34,7 @@ export const REASON_HINTS: Readonly<Record<LastmileReason, string>> = {
     'check the paths in the client profile, or in --certificate, --private-key and --trust-bundle; with `workloadApi`, check that the agent is running and has an entry for this process',
   SVID_INVALID:
     'check that the certificate is a valid X.509-SVID: it needs exactly one URI SAN and must not be a CA; the broker has logged the rejection',
-  SVID_EXPIRED: `renew the X.509-SVID: with the bootstrap CA, run ${lastmile`ca renew`}; in a development instance ${lastmile`init`} renews it`,
+  SVID_EXPIRED: `replace the file that the profile's \`certificate\` names with a new X.509-SVID. With the bootstrap CA, an operator runs ${lastmile`ca renew NAME --new-key`} on the broker's host, and copies client/NAME.pem and client/NAME_key.pem from there to this host; in a development instance ${lastmile`init`} renews it`,
   SVID_NOT_YET_VALID: "correct this machine's clock, then try again",
   SVID_UNTRUSTED: "use an X.509-SVID from a CA in the broker's trust bundle",
   SVID_FOREIGN_TRUST_DOMAIN: "use an X.509-SVID of the broker's trust domain",

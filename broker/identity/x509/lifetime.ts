@@ -6,6 +6,20 @@ export interface Lifetime {
   readonly notAfter: number;
 }
 
+/** The threshold of LastmileCertificateExpiring. cert-manager and `ca renew --if-due` renew with a third left. */
+export const OVERDUE_FRACTION = 0.25;
+const SHORT_LIVED_MS = 8 * 86_400_000;
+
+/** True if a routine renewal should have replaced the certificate by now. */
+export function isOverdue({ notBefore, notAfter }: Lifetime, now: number): boolean {
+  return notAfter - now < (notAfter - notBefore) * OVERDUE_FRACTION;
+}
+
+/** A short-lived certificate is renewed by software, such as SPIRE. */
+export function isShortLived({ notBefore, notAfter }: Lifetime): boolean {
+  return notAfter - notBefore <= SHORT_LIVED_MS;
+}
+
 /** `ending` means that at most a third of the lifetime remains. */
 type LifeStage = 'not-yet' | 'good' | 'ending' | 'ended';
 

@@ -1,6 +1,7 @@
 /** Starts automatic key rotations when the policy's age or use limit is reached, within its rotation windows. */
 
 import { formatDuration } from '../../../policy/names/duration.ts';
+import type { RotationSchedule__Output as RotationSchedule } from '../../proto/gen/lastmile/v1/RotationSchedule.ts';
 import { isSupersedable, type RotationRow } from '../../state/tables/rotation-rows.ts';
 import type { Rotations, RotationsOptions } from './key-rotation.ts';
 import { AUTOMATIC } from './plan-rotation.ts';
@@ -19,6 +20,35 @@ const MAX_AHEAD_MS = 86_400_000;
 /** A `keep` period must finish. If each new rotation superseded it, no version would ever be deactivated. */
 export function isInTheWay(rotation: RotationRow): boolean {
   return !isSupersedable(rotation) || rotation.keepMs !== undefined;
+}
+
+/** Returns the time before which a restore keeps a version from rotating, or 0. */
+function heldUntil(createdAt: number, restoredAt: number | undefined): number {
+  return restoredAt !== undefined && createdAt < restoredAt ? restoredAt + AFTER_RESTORE_MS : 0;
+}
+
+/** Describes when `startDueRotations` will rotate a key. */
+export function rotationSchedule(
+  key: string,
+  current: RotationRow | undefined,
+  { catalog, terms, restoredAt }: Pick<RotationStepOptions, 'catalog' | 'terms' | 'restoredAt'>,
+): RotationSchedule {
+  const entry = terms(key);
+  const { everyMs, afterUses = 0, windows } = entry?.rotation ?? {};
+  const schedule = {
+    policyEntry: entry?.id ?? '',
+    every: everyMs === undefined ? '' : formatDuration(everyMs),
+    afterUses,
+    windows: windows?.text ?? '',
+    dueAt: '',
+    awaitsRotation: current !== undefined && isInTheWay(current),
+  };
+  const inUse = catalog.find(key, 0);
+  if (everyMs === undefined || inUse === undefined) return schedule;
+  const createdAt = Date.parse(inUse.createdAt);
+  const dueAt = new Date(Math.max(createdAt + everyMs, heldUntil(createdAt, restoredAt)));
+  // `toJSON` returns null for a period that ends beyond the range of dates.
+  return { ...schedule, dueAt: dueAt.toJSON() ?? '' };
 }
 
 /** Starts the due rotations while `shouldContinue` returns true. Never rejects: the next check retries failures. */
@@ -62,12 +92,7 @@ async function rotationReason(
   const inUse = catalog.find(key, 0);
   const [now, uncertaintyMs] = [clock.now(), clock.uncertaintyMs()];
   if (inUse === undefined || windows?.isOpen(now, uncertaintyMs) === false) return undefined;
-  if (
-    restoredAt !== undefined &&
-    Date.parse(inUse.createdAt) < restoredAt &&
-    now < restoredAt + AFTER_RESTORE_MS
-  )
-    return undefined;
+  if (now < heldUntil(Date.parse(inUse.createdAt), restoredAt)) return undefined;
   if (everyMs !== undefined && Number.isFinite(uncertaintyMs) && now >= Date.parse(inUse.createdAt) + everyMs)
     return `older than ${formatDuration(everyMs)}`;
   // The system clock dates the successor, which must not be in the future too.

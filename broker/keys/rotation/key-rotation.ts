@@ -12,7 +12,7 @@ import type { Log } from '../../common/telemetry/log.ts';
 import type { Cluster } from '../../state/cluster/cluster.ts';
 import { RestrictionWrites } from '../../state/restriction-writes.ts';
 import { isSupersedable, type RotationRow, type RotationStore } from '../../state/tables/rotation-rows.ts';
-import { startDueRotations } from './automatic-rotation.ts';
+import { rotationSchedule, startDueRotations } from './automatic-rotation.ts';
 import { awaitedConsumers, Unaware } from './consumer-wait.ts';
 import { type LostVersion, planRotation, type RotationRequest, restarted, URGENT } from './plan-rotation.ts';
 import { awaitedConfirmation, confirmed, isConfirmed, withPause, withWaitLimit } from './rollout-wait.ts';
@@ -107,6 +107,10 @@ export class Rotations {
       else if (row !== undefined && row.version > 0) rotations.#wake(key, 0);
     });
     return rotations;
+  }
+
+  scheduleOf(key: string): ReturnType<typeof rotationSchedule> {
+    return rotationSchedule(key, this.of(key), this.#options);
   }
 
   /** Call when any rotation's conditions may have changed, such as under a new policy. */

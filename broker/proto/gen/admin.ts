@@ -35,6 +35,7 @@ import type { BudgetCounter as _lastmile_v1_BudgetCounter, BudgetCounter__Output
 import type { CancelRotationPlanRequest as _lastmile_v1_CancelRotationPlanRequest, CancelRotationPlanRequest__Output as _lastmile_v1_CancelRotationPlanRequest__Output } from './lastmile/v1/CancelRotationPlanRequest.ts';
 import type { CancelRotationPlanResponse as _lastmile_v1_CancelRotationPlanResponse, CancelRotationPlanResponse__Output as _lastmile_v1_CancelRotationPlanResponse__Output } from './lastmile/v1/CancelRotationPlanResponse.ts';
 import type { CertificateSelection as _lastmile_v1_CertificateSelection, CertificateSelection__Output as _lastmile_v1_CertificateSelection__Output } from './lastmile/v1/CertificateSelection.ts';
+import type { CertificateStatus as _lastmile_v1_CertificateStatus, CertificateStatus__Output as _lastmile_v1_CertificateStatus__Output } from './lastmile/v1/CertificateStatus.ts';
 import type { ChangePinRequest as _lastmile_v1_ChangePinRequest, ChangePinRequest__Output as _lastmile_v1_ChangePinRequest__Output } from './lastmile/v1/ChangePinRequest.ts';
 import type { ChangePinResponse as _lastmile_v1_ChangePinResponse, ChangePinResponse__Output as _lastmile_v1_ChangePinResponse__Output } from './lastmile/v1/ChangePinResponse.ts';
 import type { CheckPolicyRequest as _lastmile_v1_CheckPolicyRequest, CheckPolicyRequest__Output as _lastmile_v1_CheckPolicyRequest__Output } from './lastmile/v1/CheckPolicyRequest.ts';
@@ -69,6 +70,7 @@ import type { DrainBrokerRequest as _lastmile_v1_DrainBrokerRequest, DrainBroker
 import type { DrainBrokerResponse as _lastmile_v1_DrainBrokerResponse, DrainBrokerResponse__Output as _lastmile_v1_DrainBrokerResponse__Output } from './lastmile/v1/DrainBrokerResponse.ts';
 import type { DrainTokenRequest as _lastmile_v1_DrainTokenRequest, DrainTokenRequest__Output as _lastmile_v1_DrainTokenRequest__Output } from './lastmile/v1/DrainTokenRequest.ts';
 import type { DrainTokenResponse as _lastmile_v1_DrainTokenResponse, DrainTokenResponse__Output as _lastmile_v1_DrainTokenResponse__Output } from './lastmile/v1/DrainTokenResponse.ts';
+import type { DueCertificate as _lastmile_v1_DueCertificate, DueCertificate__Output as _lastmile_v1_DueCertificate__Output } from './lastmile/v1/DueCertificate.ts';
 import type { EntryCondition as _lastmile_v1_EntryCondition, EntryCondition__Output as _lastmile_v1_EntryCondition__Output } from './lastmile/v1/EntryCondition.ts';
 import type { EntryExplanation as _lastmile_v1_EntryExplanation, EntryExplanation__Output as _lastmile_v1_EntryExplanation__Output } from './lastmile/v1/EntryExplanation.ts';
 import type { EntryFilter as _lastmile_v1_EntryFilter, EntryFilter__Output as _lastmile_v1_EntryFilter__Output } from './lastmile/v1/EntryFilter.ts';
@@ -243,6 +245,7 @@ import type { Rotation as _lastmile_v1_Rotation, Rotation__Output as _lastmile_v
 import type { RotationForecast as _lastmile_v1_RotationForecast, RotationForecast__Output as _lastmile_v1_RotationForecast__Output } from './lastmile/v1/RotationForecast.ts';
 import type { RotationPlan as _lastmile_v1_RotationPlan, RotationPlan__Output as _lastmile_v1_RotationPlan__Output } from './lastmile/v1/RotationPlan.ts';
 import type { RotationPlanSettings as _lastmile_v1_RotationPlanSettings, RotationPlanSettings__Output as _lastmile_v1_RotationPlanSettings__Output } from './lastmile/v1/RotationPlanSettings.ts';
+import type { RotationSchedule as _lastmile_v1_RotationSchedule, RotationSchedule__Output as _lastmile_v1_RotationSchedule__Output } from './lastmile/v1/RotationSchedule.ts';
 import type { RuleExplanation as _lastmile_v1_RuleExplanation, RuleExplanation__Output as _lastmile_v1_RuleExplanation__Output } from './lastmile/v1/RuleExplanation.ts';
 import type { SetTenantPolicyRequest as _lastmile_v1_SetTenantPolicyRequest, SetTenantPolicyRequest__Output as _lastmile_v1_SetTenantPolicyRequest__Output } from './lastmile/v1/SetTenantPolicyRequest.ts';
 import type { SetTenantPolicyResponse as _lastmile_v1_SetTenantPolicyResponse, SetTenantPolicyResponse__Output as _lastmile_v1_SetTenantPolicyResponse__Output } from './lastmile/v1/SetTenantPolicyResponse.ts';
@@ -326,6 +329,7 @@ export interface ProtoGrpcType {
       CancelRotationPlanRequest: MessageTypeDefinition<_lastmile_v1_CancelRotationPlanRequest, _lastmile_v1_CancelRotationPlanRequest__Output>
       CancelRotationPlanResponse: MessageTypeDefinition<_lastmile_v1_CancelRotationPlanResponse, _lastmile_v1_CancelRotationPlanResponse__Output>
       CertificateSelection: MessageTypeDefinition<_lastmile_v1_CertificateSelection, _lastmile_v1_CertificateSelection__Output>
+      CertificateStatus: MessageTypeDefinition<_lastmile_v1_CertificateStatus, _lastmile_v1_CertificateStatus__Output>
       ChangePinRequest: MessageTypeDefinition<_lastmile_v1_ChangePinRequest, _lastmile_v1_ChangePinRequest__Output>
       ChangePinResponse: MessageTypeDefinition<_lastmile_v1_ChangePinResponse, _lastmile_v1_ChangePinResponse__Output>
       CheckPolicyRequest: MessageTypeDefinition<_lastmile_v1_CheckPolicyRequest, _lastmile_v1_CheckPolicyRequest__Output>
@@ -360,6 +364,7 @@ export interface ProtoGrpcType {
       DrainBrokerResponse: MessageTypeDefinition<_lastmile_v1_DrainBrokerResponse, _lastmile_v1_DrainBrokerResponse__Output>
       DrainTokenRequest: MessageTypeDefinition<_lastmile_v1_DrainTokenRequest, _lastmile_v1_DrainTokenRequest__Output>
       DrainTokenResponse: MessageTypeDefinition<_lastmile_v1_DrainTokenResponse, _lastmile_v1_DrainTokenResponse__Output>
+      DueCertificate: MessageTypeDefinition<_lastmile_v1_DueCertificate, _lastmile_v1_DueCertificate__Output>
       EntryCondition: MessageTypeDefinition<_lastmile_v1_EntryCondition, _lastmile_v1_EntryCondition__Output>
       EntryExplanation: MessageTypeDefinition<_lastmile_v1_EntryExplanation, _lastmile_v1_EntryExplanation__Output>
       EntryFilter: MessageTypeDefinition<_lastmile_v1_EntryFilter, _lastmile_v1_EntryFilter__Output>
@@ -534,6 +539,7 @@ export interface ProtoGrpcType {
       RotationForecast: MessageTypeDefinition<_lastmile_v1_RotationForecast, _lastmile_v1_RotationForecast__Output>
       RotationPlan: MessageTypeDefinition<_lastmile_v1_RotationPlan, _lastmile_v1_RotationPlan__Output>
       RotationPlanSettings: MessageTypeDefinition<_lastmile_v1_RotationPlanSettings, _lastmile_v1_RotationPlanSettings__Output>
+      RotationSchedule: MessageTypeDefinition<_lastmile_v1_RotationSchedule, _lastmile_v1_RotationSchedule__Output>
       RuleExplanation: MessageTypeDefinition<_lastmile_v1_RuleExplanation, _lastmile_v1_RuleExplanation__Output>
       SetTenantPolicyRequest: MessageTypeDefinition<_lastmile_v1_SetTenantPolicyRequest, _lastmile_v1_SetTenantPolicyRequest__Output>
       SetTenantPolicyResponse: MessageTypeDefinition<_lastmile_v1_SetTenantPolicyResponse, _lastmile_v1_SetTenantPolicyResponse__Output>

@@ -51,6 +51,17 @@ it('warns of expiry for a day if one instance of a workload still connects with 
   expect(clients.due()).toEqual([]);
 });
 
+it('keeps warning about one instance while the others use short-lived certificates', async () => {
+  await using clients = await open();
+  for (const lifetime of [days(0, 100), days(79, 86), days(0, 100), days(80, 87)]) {
+    clients.connected('orders', lifetime);
+  }
+  expect(clients.due()).toMatchObject([days(0, 100)]);
+  today += 1;
+  clients.connected('orders', days(81, 88));
+  expect(clients.due()).toEqual([]);
+});
+
 it('logs a corrupt client-certificates.json and starts with an empty list', async () => {
   writeFileSync(join(directory, 'client-certificates.json'), '[["a",null]]');
   expect((await open()).due()).toEqual([]);

@@ -6,14 +6,10 @@ import { lastmile } from '../../common/command-hint.ts';
 import { isFileMissing, replaceFile } from '../../common/fs/replace-file.ts';
 import { SerialWork } from '../../common/serial-work.ts';
 import type { Log } from '../../common/telemetry/log.ts';
-import { fromNow, type Lifetime } from '../../identity/x509/lifetime.ts';
+import { fromNow, isOverdue, isShortLived, type Lifetime } from '../../identity/x509/lifetime.ts';
 
 const DAY_MS = 86_400_000;
-/** A certificate that lasts no longer than this is renewed by software, such as SPIRE. */
-const SHORT_LIVED_MS = 8 * DAY_MS;
 const FORGET_AFTER_EXPIRY_MS = 7 * DAY_MS;
-/** The threshold of LastmileCertificateExpiring. cert-manager renews earlier, with a third left. */
-const WARN_FRACTION = 0.25;
 const MAX_CLIENTS = 10_000;
 const SHOWN = 5;
 
@@ -34,6 +30,8 @@ export class ClientCertificates {
   readonly #options: ClientCertificatesOptions;
   readonly #file: string;
   readonly #newest = new Map<string, Seen>();
+  /** The IDs that moved to short-lived certificates, and when another instance last connected with a long-lived one. */
+  readonly #moved = new Map<string, number>();
   readonly #saving = new SerialWork();
   #isSaveQueued = false;
   #isClosed = false;
@@ -57,14 +55,18 @@ export class ClientCertificates {
   /** Call with the verified chain's lifetime for each new connection. */
   connected(id: string, { notBefore, notAfter }: Lifetime): void {
     const known = this.#newest.get(id);
-    const isShortLived = notAfter - notBefore <= SHORT_LIVED_MS;
-    if (known === undefined && (isShortLived || this.#newest.size >= MAX_CLIENTS)) return;
+    const isShort = isShortLived({ notBefore, notAfter });
+    if (known === undefined && (isShort || this.#newest.size >= MAX_CLIENTS)) return;
+    const now = this.#options.now();
+    if (isShort && now < (this.#moved.get(id) ?? 0) + DAY_MS) return;
+    this.#noteMove(id, isShort, now);
     if (known === undefined || (notBefore - known.notBefore || notAfter - known.notAfter) > 0) {
-      if (isShortLived) this.#newest.delete(id);
+      if (isShort) this.#newest.delete(id);
       else this.#newest.set(id, { notBefore, notAfter });
       this.#save();
-    } else if (!isShortLived && notAfter <= this.#inUse(known).notAfter && notAfter < known.notAfter)
-      known.older = { notBefore, notAfter, seenAt: this.#options.now() };
+    } else if (!isShort && notAfter <= this.#inUse(known).notAfter && notAfter < known.notAfter) {
+      known.older = { notBefore, notAfter, seenAt: now };
+    }
   }
 
   /** Returns the certificates that are due for renewal, the most urgent first. */
@@ -75,7 +77,7 @@ export class ClientCertificates {
       if (now > notAfter + FORGET_AFTER_EXPIRY_MS) this.#newest.delete(id);
     return [...this.#newest]
       .map(([id, seen]) => ({ id, ...this.#inUse(seen) }))
-      .filter((one) => left(one) < WARN_FRACTION && this.#options.hasAccess(one.id))
+      .filter((one) => isOverdue(one, now) && this.#options.hasAccess(one.id))
       .sort((a, b) => left(a) - left(b));
   }
 
@@ -85,7 +87,7 @@ export class ClientCertificates {
       .slice(0, SHOWN)
       .map(
         ({ id, notAfter }) =>
-          `the certificate of ${id} ${notAfter < now ? 'expired' : 'expires'} ${new Date(notAfter).toISOString()}, ${fromNow(notAfter, now)}: renew it (with the bootstrap CA, ${lastmile`ca renew`}); this warning ends when the client connects with the new one`,
+          `the certificate of ${id} ${notAfter < now ? 'expired' : 'expires'} ${new Date(notAfter).toISOString()}, ${fromNow(notAfter, now)}: renew it (${lastmile`status --certificates`} says which files go where); this warning ends when the client connects with the new one`,
       );
     return due.length > SHOWN ? [...lines, `client certificates to renew: ${due.length} in all`] : lines;
   }
@@ -93,6 +95,11 @@ export class ClientCertificates {
   [Symbol.asyncDispose](): Promise<void> {
     this.#isClosed = true;
     return this.#saving.settled();
+  }
+
+  #noteMove(id: string, isShort: boolean, now: number): void {
+    if (!isShort && this.#moved.has(id)) this.#moved.set(id, now);
+    if (isShort && this.#moved.size < MAX_CLIENTS) this.#moved.set(id, 0);
   }
 
   #inUse(seen: Seen): Lifetime {

@@ -9,6 +9,7 @@ import { callerFields } from '../../identity/caller-facts.ts';
 import { COPIED_CREDENTIAL } from '../../incident/anomaly/signals.ts';
 import type { Copy } from '../../keyuse/renewal/lines.ts';
 import { Renewals } from '../../keyuse/renewal/renewals.ts';
+import type { DueCertificate__Output as DueCertificate } from '../../proto/gen/lastmile/v1/DueCertificate.ts';
 import { hasRole } from './attestation.ts';
 import type { BrokerComponents } from './parts.ts';
 
@@ -82,28 +83,29 @@ async function raiseAlert({ anomalies, signedLog }: BrokerComponents, copy: Copy
   );
 }
 
-export function renewalWarnings({
-  renewal,
-  configuration,
-  catalog,
-  policy,
-  enforcement,
-}: BrokerComponents): string[] {
+export function stoppedRenewals({ renewal, policy, enforcement }: BrokerComponents): DueCertificate[] {
+  const overdue = renewal.lines
+    .overdue()
+    .filter(({ workload }) => hasPolicyAccess(policy.current, workload, enforcement.clock.now()));
+  return overdue.map(({ workload, firstKey, notAfter }) => ({
+    kind: 'renewal',
+    name: workload,
+    file: '',
+    notAfterMs: notAfter,
+    advice: `a host of ${workload} has stopped renewing, and its certificate expires ${new Date(notAfter).toISOString()}: check its timer; if the host is gone, run ${lastmile`freeze credential ${firstKey} --reason '…'`}`,
+  }));
+}
+
+export function renewalWarnings(parts: BrokerComponents): string[] {
+  const { configuration, catalog } = parts;
   if (configuration.current.renewal.workloads.length === 0) return [];
   if (catalog.versions(RENEWAL_CA_KEY).length === 0) {
     return [
       `no certificate can be renewed without the renewal CA: run ${lastmile`keys create ${RENEWAL_CA_KEY} --purpose sign --algorithm ES256`}`,
     ];
   }
-  const overdue = renewal.lines
-    .overdue()
-    .filter(({ workload }) => hasPolicyAccess(policy.current, workload, enforcement.clock.now()));
-  const warnings = overdue
-    .slice(0, SHOWN)
-    .map(
-      ({ workload, firstKey, notAfter }) =>
-        `a host of ${workload} has stopped renewing, and its certificate expires ${new Date(notAfter).toISOString()}: check its timer; if the host is gone, run ${lastmile`freeze credential ${firstKey} --reason '…'`}`,
-    );
+  const overdue = stoppedRenewals(parts);
+  const warnings = overdue.slice(0, SHOWN).map(({ advice }) => advice);
   if (overdue.length > SHOWN) warnings.push(`hosts that have stopped renewing: ${overdue.length} in all`);
   return warnings;
 }

@@ -18,6 +18,7 @@ import { dataIdAdvice } from '../recovery/data-id.ts';
 import { readOnlyPathWarnings } from '../reload/read-only-paths.ts';
 import type { ClusterStatus } from '../status/cluster-status.ts';
 import { diskWarnings } from '../status/disks.ts';
+import { dueCertificates } from '../status/due-certificates.ts';
 import { logKeyWarnings } from '../status/log-key.ts';
 import { lowBudgetWarnings } from '../status/low-budgets.ts';
 import { lowKeyPools, lowKeyPoolWarnings } from '../status/low-key-pools.ts';
@@ -235,6 +236,7 @@ export class StatusReport {
         ),
       ),
       trustDomains: this.#parts.tls.trustDomains(),
+      certificates: { due: dueCertificates(this.#parts) },
       softwareGeneration: manifest.current,
       publication: this.#parts.publication.status(),
     });

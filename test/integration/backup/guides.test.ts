@@ -68,9 +68,12 @@ const runbook = new Guide('docs/runbooks/machine-lost.md', {
   cwd: work,
   env: { LASTMILE_INSTANCE: machine },
   fill,
-  instead: { 'systemctl start': start },
-});
-const page = new Guide('docs/guides/backup-restore.md', { cwd: work, fill }).without('Back up every night');
+  // A development instance has no bootstrap CA. test/journeys/host-loss.test.ts runs those steps.
+  instead: { 'systemctl enable': start, 'lastmile ca renew': () => undefined },
+}).without('Prepare the host');
+const page = new Guide('docs/guides/backup-restore.md', { cwd: work, fill })
+  .without('Back up every night')
+  .without("Keep the host's");
 
 const sign = (key: string) => client.sign({ key, algorithm: 'ES256', message });
 const settle = (seq: number) => client.signJwt({ key: 'settle/key', claims: { seq }, lifetimeSeconds: 60 });

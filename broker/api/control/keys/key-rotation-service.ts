@@ -15,7 +15,15 @@ export interface RotationServices extends KeyApprovalServices {
   readonly consumers: KeyConsumers;
   readonly rotations: Pick<
     Rotations,
-    'begin' | 'blockingConsumers' | 'confirm' | 'list' | 'of' | 'pause' | 'rollBack' | 'replaceLost'
+    | 'scheduleOf'
+    | 'begin'
+    | 'blockingConsumers'
+    | 'confirm'
+    | 'list'
+    | 'of'
+    | 'pause'
+    | 'rollBack'
+    | 'replaceLost'
   >;
 }
 

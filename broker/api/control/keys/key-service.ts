@@ -47,7 +47,10 @@ export function serveKeys({ serve, change, position }: OperatorMethods, services
   });
   serve('Admin', 'GetKey', async ({ key }) => {
     await testAdopted(versionsOf(key), services);
-    return { versions: await describeAll(versionsOf(key), services) };
+    return {
+      versions: await describeAll(versionsOf(key), services),
+      rotationSchedule: services.rotations.scheduleOf(key),
+    };
   });
   serve('Admin', 'ListKeyConsumers', ({ key }) => {
     const next = versionsOf(key).findLast(({ state }) => state === 'pre-activation');

@@ -75,7 +75,7 @@ describe('ConnectionLifetimes', () => {
   );
 
   it('handles a validity beyond the range of a timer', () => {
-    const { advance } = open(400 * DAY);
+    const { advance } = open(400 * DAY, 'control');
     expect(advance(399 * DAY)).toEqual([]);
     expect(advance(DAY - MINUTE)).toEqual(['GOAWAY']);
   });
@@ -110,6 +110,16 @@ describe('ConnectionLifetimes', () => {
     const { connection, advance } = open(undefined);
     connection.refusal = BUSY;
     expect(advance(0)).toEqual(['GOAWAY']);
+  });
+
+  it('makes a workload reconnect before its long-lived certificate is overdue, and then twice a day', () => {
+    const first = open(100 * DAY);
+    expect(first.advance(74 * DAY)).toEqual([]);
+    expect(first.advance(12 * HOUR)).toEqual(['GOAWAY']);
+    const second = open(25 * DAY);
+    Object.assign(second.connection, { validity: first.connection.validity });
+    expect(second.advance(11 * HOUR)).toEqual([]);
+    expect(second.advance(HOUR)).toEqual(['GOAWAY']);
   });
 
   it('applies a new maximum age to open connections of workloads only', () => {

@@ -1,6 +1,7 @@
 /** Ends each connection gracefully before its client certificate expires, so that a stock client dials with a new one. */
 
 import type { Http2Session } from 'node:http2';
+import { isOverdue, isShortLived } from '../../../identity/x509/lifetime.ts';
 import type { GatewayConfiguration } from '../protocol.ts';
 import type { Connection, Validity } from './listener.ts';
 import { REJECTED_CERTIFICATE_MS } from './local-failures.ts';
@@ -12,6 +13,8 @@ const MAX_EARLY_MS = 10 * 60_000;
 const LATE_MS = 3_000;
 /** A connection ends within the last tenth of `limits.max_connection_age`. */
 const AGE_JITTER = 1 / 10;
+/** Half of the day for which `ClientCertificates` remembers an older certificate. */
+const OVERDUE_MAX_AGE_MS = 12 * 3_600_000;
 /** Added to the maximum deadline, after which a retired connection has no call left. */
 const CLOSE_MARGIN_MS = 2_000;
 
@@ -81,6 +84,7 @@ export class ConnectionLifetimes {
 
   #isDue(connection: Connection, lifetime: Lifetime, now: number, wall: number): boolean {
     if (wall >= lifetime.goAwayAt || now >= lifetime.goAwayAtMonotonic) return true;
+    if (this.#limits.role === 'workload' && mustShowCertificate(connection, lifetime, now, wall)) return true;
     if (connection.refusal !== undefined) return true;
     const ageMs = now - connection.openedAt;
     if (connection.isCertificateRejected && ageMs >= REJECTED_CERTIFICATE_MS) return true;
@@ -99,6 +103,19 @@ export class ConnectionLifetimes {
     // GOAWAY names the last accepted stream. gRPC clients resend later calls on a new connection by themselves.
     lifetime.session.close();
   }
+}
+
+/** Only a new connection shows whether a client has received the successor of an overdue certificate. */
+function mustShowCertificate(
+  { validity, openedAt }: Connection,
+  { jitter }: Lifetime,
+  now: number,
+  wall: number,
+): boolean {
+  if (validity === undefined || isShortLived(validity)) return false;
+  if (now - openedAt < OVERDUE_MAX_AGE_MS * (1 - jitter * AGE_JITTER)) return false;
+  // Starting early lets a client that has its new files show them before any alarm.
+  return isOverdue(validity, wall + OVERDUE_MAX_AGE_MS * (1 + jitter));
 }
 
 /** Node fails a ping on a closing session, and grpc-js's keepalive would then destroy it with its running calls. */

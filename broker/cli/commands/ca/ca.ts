@@ -126,6 +126,12 @@ export function addCa(program: Command, context: CliContext): void {
         'import',
       ]),
     )
+    .addOption(
+      new Option(
+        '--if-due',
+        'renew only certificates in the last third of their lifetime; if there are none, succeed without the CA',
+      ).conflicts(['import', 'csr']),
+    )
     .argument('[name...]', 'client profiles, SPIFFE IDs or `broker` (default: all)')
     .action((names: string[], flags: RenewFlags) => renewInstance(context, names, flags));
 

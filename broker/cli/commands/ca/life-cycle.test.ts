@@ -142,6 +142,48 @@ beforeEach(async () => {
   });
 });
 
+describe('ca renew --if-due', () => {
+  it('changes nothing and needs no CA while no certificate is due', async () => {
+    expect(await ca('renew --if-due --ca-dir absent --json')).toMatch(/"changed": ?false/);
+  });
+
+  it('renews only the certificate that is due, once', async () => {
+    await issue('orders', Date.now() - 150 * DAY);
+    const before = NAMES.map((name) => read(`${name}.pem`));
+    expect(await ca('renew --if-due --json')).toMatch(/"changed": ?true/);
+    expect(NAMES.filter((name) => !before.includes(read(`${name}.pem`)))).toEqual(['orders']);
+    expect(await ca('renew --if-due --json')).toMatch(/"changed": ?false/);
+  });
+
+  it('needs no CA for a frozen certificate, but fails if that one is named', async () => {
+    await issue('orders', Date.now() - 150 * DAY);
+    freezeKey('orders');
+    expect(await ca('renew --if-due --ca-dir absent')).toContain('No certificate');
+    await expect(ca('renew orders --if-due')).rejects.toThrow('no certificate was renewed');
+  });
+
+  it("needs no CA for another issuer's certificate", async () => {
+    await issue(
+      'orders',
+      Date.now() - 150 * DAY,
+      await createCa('Other', 'example.org', Date.now() - 200 * DAY),
+    );
+    expect(await ca('renew --if-due --ca-dir absent')).toContain('No certificate');
+  });
+
+  it('ignores the stale copy of a workload that renews itself', async () => {
+    await issue('orders', Date.now() - 150 * DAY);
+    put('lastmile.yaml', `${read('lastmile.yaml')}renewal: { workloads: [${IDS.orders}] }\n`);
+    expect(await ca('renew --if-due --ca-dir absent')).toContain('No certificate');
+  });
+
+  it("replaces the broker's missing key", async () => {
+    rmSync(at('broker.key'));
+    await ca('renew --if-due');
+    expect(works('broker')).toBe(true);
+  });
+});
+
 describe('ca renew', () => {
   it.each(NAMES)('never renews the frozen key of %s, and replaces it only by name', async (name) => {
     const before = certificate(name);

@@ -8,7 +8,6 @@ import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { alternativeNamesOf } from '../../../common/text/alternative-names.ts';
 import { pemCertificates } from '../../../common/text/pem.ts';
-import { readTextSync } from '../../../common/text/read-file.ts';
 import { messageOf } from '../../../common/unknown.ts';
 import { credentialKeyOf } from '../../../identity/credential-key.ts';
 import type { LastmileConfig } from '../../../server/config/config.ts';
@@ -20,6 +19,7 @@ import { applyCommand } from '../../site/overlay.ts';
 import { stepsText } from '../../site/remaining-steps.ts';
 import type { Site } from '../../site/site.ts';
 import { findSite, hasIdentity, selectsIdentity, withCaClient } from './ca-connection.ts';
+import { bootstrapRoots, hasOtherIssuer, isDue, withAccess } from './due.ts';
 import {
   awaitEarliestStart,
   type Eligibility,
@@ -29,15 +29,7 @@ import {
 } from './eligibility.ts';
 import { type Holder, install, isValidNow, missingDnsName, readInventory } from './holders.ts';
 import { spiffeIdIn } from './identity-files.ts';
-import {
-  type CaFlags,
-  isBootstrapRoot,
-  isIssuedBy,
-  type OwnCa,
-  openCa,
-  parsed,
-  publicKeyOf,
-} from './own-ca.ts';
+import { type CaFlags, isIssuedBy, type OwnCa, openCa, parsed, publicKeyOf } from './own-ca.ts';
 import { abridged, readSightings, unreachable } from './remote-holders.ts';
 import { isSelfRenewing, renewalCaKeys } from './self-renewing.ts';
 import { isInProfile, readStoredPem } from './stored-pem.ts';
@@ -46,6 +38,7 @@ export interface RenewFlags extends ConnectionFlags, CaFlags {
   readonly days?: number;
   readonly export?: string;
   readonly import?: string;
+  readonly ifDue?: boolean;
   readonly newKey?: boolean;
   readonly csr?: string;
 }
@@ -122,7 +115,9 @@ export async function renewInstance(
   const { config } = site;
   noteBrokersCertificate(context, site, names);
   const inventory = readInventory(context, config);
-  const holders = select(inventory.holders, names, flags);
+  const selected = select(inventory.holders, names, flags);
+  const holders = flags.ifDue ? await selectDue(context, flags, config, selected, names) : selected;
+  if (flags.ifDue && holders.length === 0) return reportNothingDue(context, flags);
   const ca = (flags.export ?? flags.import) === undefined ? await openCa(context, flags) : undefined;
   const changesKey = flags.newKey === true || flags.csr !== undefined;
   const isRecovery = changesKey && names.length > 0;
@@ -183,6 +178,7 @@ export async function renewInstance(
     );
   const done = flags.export === undefined ? `renewed${changesKey ? ' with a new key' : ''}` : 'exported';
   const steps = deploymentSteps(site, certificates);
+  const changed = certificates.some(({ renewed }) => renewed);
   const rows = certificates.map(({ file, expires, skipped }) => [
     file,
     expires.slice(0, 10),
@@ -191,9 +187,17 @@ export async function renewInstance(
   await write(
     flags.export === '-' ? context.stderr : context.stdout,
     flags.json
-      ? json({ certificates, unreachable: elsewhere, nextSteps: [...steps] })
+      ? json({ changed, certificates, unreachable: elsewhere, nextSteps: [...steps] })
       : table(['CERTIFICATE', 'EXPIRES', 'RESULT'], rows) + stepsText(steps),
   );
+  requireRenewed(certificates, names, answer);
+}
+
+function requireRenewed(
+  certificates: readonly { readonly skipped: string | undefined }[],
+  names: readonly string[],
+  answer: Eligibility | LastmileError,
+): void {
   if (answer instanceof LastmileError && certificates.some(({ skipped }) => skipped === UNCHECKED))
     throw new CliError(
       EXIT.failed,
@@ -235,9 +239,31 @@ function deploymentSteps(
   return new Set(overlay && isRenewed ? [applyCommand(overlay)] : []);
 }
 
-function bootstrapRoots({ trustBundle }: LastmileConfig): X509Certificate[] {
-  const { blocks } = pemCertificates(trustBundle === undefined ? [] : [readTextSync(trustBundle)]);
-  return blocks.map((block) => new X509Certificate(block)).filter(isBootstrapRoot);
+/** A named certificate that is due is never dropped, so the command fails if it cannot renew that one. */
+async function selectDue(
+  context: CliContext,
+  flags: RenewFlags,
+  config: LastmileConfig,
+  holders: readonly Holder[],
+  names: readonly string[],
+): Promise<readonly Holder[]> {
+  const due = holders.filter((holder) => isDue(config, holder));
+  if (names.length > 0) return due;
+  return withAccess(
+    context,
+    flags,
+    config,
+    due.filter((holder) => !hasOtherIssuer(config, holder)),
+  );
+}
+
+function reportNothingDue(context: CliContext, flags: RenewFlags): Promise<void> {
+  return write(
+    flags.export === '-' ? context.stderr : context.stdout,
+    flags.json
+      ? json({ changed: false, certificates: [], unreachable: [], nextSteps: [] })
+      : 'No certificate on this host is due for renewal.\n',
+  );
 }
 
 function select(all: readonly Holder[], names: readonly string[], flags: RenewFlags): readonly Holder[] {

@@ -33,6 +33,7 @@ import { addKeyRotation } from './key-rotation.ts';
 import { addKeyUnknown } from './key-unknown.ts';
 import { addKeyWatch } from './key-watch.ts';
 import { addMinDecryptVersion } from './min-decrypt-version.ts';
+import { scheduleText } from './rotation-schedule.ts';
 
 interface CreateFlags extends ConnectionFlags {
   readonly purpose: string;
@@ -146,14 +147,22 @@ function addMine(keys: Command, context: CliContext): void {
 function addShow(keys: Command, context: CliContext): void {
   const command = keys
     .command('show')
-    .description('Show a key and all its versions. For operators.')
+    .description('Show a key, its versions and its rotation schedule. For operators.')
     .argument('<key>', 'key name')
     .addHelpText('after', '\nExample:\n  lastmile keys show payments/jwt\n')
     .action(async (key: string, flags: ConnectionFlags) => {
-      const { versions } = await withControlClient(context, flags, (client) =>
+      const { versions, rotationSchedule } = await withControlClient(context, flags, (client) =>
         client.admin('GetKey', { key }),
       );
-      await write(context.stdout, flags.json === true ? json(versions) : versions.map(keyText).join('\n'));
+      if (flags.json === true) {
+        return await write(
+          context.stdout,
+          json(versions.map((version) => ({ ...version, rotationSchedule }))),
+        );
+      }
+      const sections = versions.map(keyText);
+      if (rotationSchedule) sections.push(scheduleText(key, rotationSchedule));
+      await write(context.stdout, sections.join('\n'));
     });
   withConnection(command, context);
 }

@@ -1,17 +1,20 @@
 /** Defines `lastmile status`, which shows the broker's health. */
 
-import type { Command } from 'commander';
+import { type Command, Option } from 'commander';
 import { formatDuration } from '../../../../policy/names/duration.ts';
 import { inPlainWords } from '../../../audit/tlog/reconciled/record.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { GetStatusResponse__Output } from '../../../proto/gen/lastmile/v1/GetStatusResponse.ts';
 import { type ConnectionFlags, withConnection, withControlClient } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
+import { lazy } from '../../shared/lazy.ts';
 import { fields, json, printable, table, write } from '../../shared/output.ts';
 import { clockUncertaintyText, unseenTimeText } from '../clock.ts';
 import { freezeTable } from '../freezes.ts';
 import { tokenTable } from '../tokens/tokens.ts';
 import { clusterText, showAllBrokers } from './brokers.ts';
+
+const checkCertificates = lazy(async () => (await import('./certificates.ts')).checkCertificates);
 
 export function addStatus(program: Command, context: CliContext): void {
   const command = program
@@ -23,8 +26,15 @@ export function addStatus(program: Command, context: CliContext): void {
       '--all',
       'show every broker in the cluster as of its last heartbeat; exit with code 1 if any is not serving',
     )
+    .addOption(
+      new Option(
+        '--certificates',
+        'list the certificates in use that expire soon, and which files go where; exit with code 1 if there are any',
+      ).conflicts('all'),
+    )
     .addHelpText('after', '\nExample:\n  lastmile status\n')
-    .action(async (flags: ConnectionFlags & { readonly all?: boolean }) => {
+    .action(async (flags: ConnectionFlags & { readonly all?: boolean; readonly certificates?: boolean }) => {
+      if (flags.certificates === true) return await checkCertificates(context, flags);
       const status = await withControlClient(context, flags, (client) => client.admin('GetStatus', {}));
       if (flags.all === true && status.brokers.length > 0)
         return await showAllBrokers(context, status, flags.json === true);

@@ -10,6 +10,7 @@ import type { TrustDomainStatus as _lastmile_v1_TrustDomainStatus, TrustDomainSt
 import type { SinkStatus as _lastmile_v1_SinkStatus, SinkStatus__Output as _lastmile_v1_SinkStatus__Output } from '../../lastmile/v1/SinkStatus.ts';
 import type { BrokerStatus as _lastmile_v1_BrokerStatus, BrokerStatus__Output as _lastmile_v1_BrokerStatus__Output } from '../../lastmile/v1/BrokerStatus.ts';
 import type { NodeStatus as _lastmile_v1_NodeStatus, NodeStatus__Output as _lastmile_v1_NodeStatus__Output } from '../../lastmile/v1/NodeStatus.ts';
+import type { CertificateStatus as _lastmile_v1_CertificateStatus, CertificateStatus__Output as _lastmile_v1_CertificateStatus__Output } from '../../lastmile/v1/CertificateStatus.ts';
 import type { Long } from '@grpc/proto-loader';
 
 export interface GetStatusResponse {
@@ -41,6 +42,7 @@ export interface GetStatusResponse {
   'durability'?: (string);
   'canSwitchOver'?: (boolean);
   'node'?: (_lastmile_v1_NodeStatus | null);
+  'certificates'?: (_lastmile_v1_CertificateStatus | null);
 }
 
 export interface GetStatusResponse__Output {
@@ -72,4 +74,5 @@ export interface GetStatusResponse__Output {
   'durability': (string);
   'canSwitchOver': (boolean);
   'node': (_lastmile_v1_NodeStatus__Output | null);
+  'certificates': (_lastmile_v1_CertificateStatus__Output | null);
 }

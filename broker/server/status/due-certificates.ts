@@ -1,0 +1,56 @@
+/** Lists the certificates that this broker depends on or has seen in use, and that someone must replace soon. */
+
+import { lastmile } from '../../common/command-hint.ts';
+import { isOverdue, isShortLived, OVERDUE_FRACTION } from '../../identity/x509/lifetime.ts';
+import type { DueCertificate__Output as DueCertificate } from '../../proto/gen/lastmile/v1/DueCertificate.ts';
+import { issuerRemainingRatio, issuerValidityPeriods, issuerWarnings } from '../policy/issuer-validity.ts';
+import type { BrokerComponents } from '../wiring/parts.ts';
+import { stoppedRenewals } from '../wiring/renewal.ts';
+
+export function dueCertificates(parts: BrokerComponents): DueCertificate[] {
+  return [...dueFiles(parts), ...dueClients(parts), ...dueIssuers(parts), ...stoppedRenewals(parts)];
+}
+
+function dueFiles({ tls }: BrokerComponents): DueCertificate[] {
+  const now = Date.now();
+  return (
+    tls
+      .expiries()
+      .filter((one) => isOverdue(one, now))
+      // SPIRE uses each root until shortly before it expires.
+      .filter((one) => !isShortLived(one) || one.notAfter < now)
+      .map(({ key, path, what, consequence, notAfter }) => ({
+        kind: 'file',
+        name: key,
+        file: path,
+        notAfterMs: notAfter,
+        advice: `replace ${what} in ${path} on the broker's host: ${consequence}`,
+      }))
+  );
+}
+
+function dueClients({ clientCertificates, freezes }: BrokerComponents): DueCertificate[] {
+  return clientCertificates
+    .due()
+    .filter(({ id }) => !freezes.isFrozen('workload', id))
+    .map(({ id, notAfter }) => ({
+      kind: 'client',
+      name: id,
+      file: '',
+      notAfterMs: notAfter,
+      advice: `get a new certificate from its issuer (with the bootstrap CA, ${lastmile`ca issue ${id} --out NEW.pem`}), and install it and its key on the client's host, as the \`certificate\` and \`key\` of its profile`,
+    }));
+}
+
+function dueIssuers({ policy, catalog, config, enforcement }: BrokerComponents): DueCertificate[] {
+  const now = enforcement.clock.now();
+  return policy.current.certificateProfiles
+    .filter((profile) => (issuerRemainingRatio(profile, catalog, now) ?? 1) < OVERDUE_FRACTION)
+    .map((profile) => ({
+      kind: 'issuer',
+      name: `certificateProfiles[${profile.id}].issuer`,
+      file: config.policy,
+      notAfterMs: Math.max(0, ...issuerValidityPeriods(profile, now).map(({ notAfter }) => notAfter)),
+      advice: `${config.policy}: ${issuerWarnings(profile, now).join('; ')}`,
+    }));
+}
