@@ -67,7 +67,7 @@ export async function removeWorkload(
           denyRules,
           rawSigningKeys,
           gains,
-          changed: rules.length > 0,
+          changed: rules.length > 0 || renews,
           dryRun,
           proposal,
           nextSteps: [...steps],
