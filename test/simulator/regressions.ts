@@ -2,7 +2,8 @@
 
 /** Each of these once failed. */
 export const REGRESSIONS: Readonly<Record<string, string>> = {
-  'a start with a fast clock does not end a waiting period': '1 approve-firmware wrong-clock sign-firmware',
+  'a start with a fast clock does not end a waiting period':
+    '1 approve-firmware:0:2 wrong-clock:0:9 sign-firmware',
   'the advice after a second restore enables encryption again':
     '1 backup restore repair backup restore repair',
   'the advice after a restore resumes the rotation that blocks encryption':
