@@ -29,7 +29,7 @@ const SAFE_TO_LOWER = keys(`
   jwks_refresh jwks_max_age (issuers|hardware).0.require strength max_lifetime rebind rebinds_per_hour ek_certificate
   tcb_statuses measures_workload .*interval public_tiles refusal_.* first_entry max_lag tokens.0.groups delay
   learning_period acknowledge_pinned signals..* tls never_promoted grace accept isolation.mode
-  max_connections_per_address max_requests_per_workload pin.sealed`);
+  max_connections_per_address max_requests_per_workload pin.sealed chat.context renewal.(lifetime|move_from|move_to)`);
 const SAFE_TO_RAISE = keys(`
   ^profile min_tcb..* crls keep timeout mandatory events give_up_after enabled otlp.metrics pin.sealed`);
 const SAFE_TO_REMOVE = keys(`
