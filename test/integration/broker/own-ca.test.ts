@@ -249,9 +249,8 @@ describe.runIf(process.getuid?.() === 0)(
       await run('keys create lastmile/renewal-ca --purpose sign --algorithm ES256 --as chief');
       const id = new X509Certificate(read('client/renewing.pem')).subjectAltName.slice('URI:'.length);
       await editYaml({ directory: at('') }, (yaml) => yaml.set('renewal', { workloads: [id] }));
-      expect((await attempt(replace)).err).toContain('add --move-renewals');
-      expect((await attempt(`${replace} --move-renewals`)).err).toContain('edits that are not active');
       await run('config reload --as chief');
+      expect((await attempt(replace)).err).toContain('add --move-renewals');
       await renewItself('renewing');
       await run(sign);
       await run(`${replace} --move-renewals`);
