@@ -69,7 +69,10 @@ export interface Quorum {
 }
 
 /** The quorum that must approve policy changes. */
-export type Governance = Pick<Quorum, 'approvals' | 'groups' | 'all' | 'any' | 'waitMs' | 'withinMs' | 'methods'>;
+export type Governance = Pick<
+  Quorum,
+  'approvals' | 'groups' | 'all' | 'any' | 'waitMs' | 'withinMs' | 'methods'
+>;
 
 export interface ApprovalPolicy {
   /** `sha256:<hex>` of the file. */

@@ -29,6 +29,7 @@ const OF_PLATFORMS: Readonly<Record<string, RegExp>> = {
   'broker/cli/site/overlay.ts': /^--(namespace|kustomize|server-side|field-manager)$/,
   'broker/cli/commands/workload/jwt-identity.ts': /^--raw$/,
   'broker/cli/commands/init/systemd.ts': /^--(now|inline)$/,
+  'broker/cli/commands/ca/auto-renew.ts': /^--now$/,
   // apksigner and rpmkeys.
   'broker/cli/investigation/find/signed-files/signed-file.ts': /^--(print-certs|checksig|verbose)$/,
   // pkcs11-tool.

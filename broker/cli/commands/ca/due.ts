@@ -12,8 +12,8 @@ import type { CliContext } from '../../shared/context.ts';
 import { hasIdentity } from './ca-connection.ts';
 import { readEligibility, refusalOf } from './eligibility.ts';
 import { type Holder, missingDnsName } from './holders.ts';
-import { isBootstrapRoot, isIssuedBy } from './own-ca.ts';
 import { spiffeIdIn } from './identity-files.ts';
+import { isBootstrapRoot, isIssuedBy } from './own-ca.ts';
 import { isSelfRenewing } from './self-renewing.ts';
 
 export function lifetimeOf({ old }: Holder): Lifetime {

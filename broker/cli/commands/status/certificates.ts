@@ -77,8 +77,10 @@ function dueFile(holder: Holder): DueCertificate {
 
 function stepsFor(due: DueCertificate, config: LastmileConfig, all: readonly Holder[]): string[] {
   if (due.kind === 'client' && isSelfRenewing(config, due.name)) {
-return ['a host has not started to renew itself: enable its timer, as in docs/guides/renew-automatically.md'];
-}
+    return [
+      'a host has not started to renew itself: enable its timer, as in docs/guides/renew-automatically.md',
+    ];
+  }
   const holders = all.filter((holder) => isHeldBy(due, holder) && !hasOtherIssuer(config, holder));
   if (holders.length === 0) return [due.advice];
   const renewals = holders
