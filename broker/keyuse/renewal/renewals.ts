@@ -40,7 +40,7 @@ interface RenewalsOptions {
   readonly successors: Successors;
   readonly callerValidator: Pick<CallerValidator, 'rejectionReason'>;
   readonly freezes: IdentityFreezes;
-  readonly catalog: Pick<KeyCatalog, 'find'>;
+  readonly catalog: Pick<KeyCatalog, 'find' | 'withKeyDigest'>;
   readonly signing: Pick<IssuerSigning, 'sign'>;
   readonly audit: Pick<AuditLog, 'append'>;
   readonly tls: { readonly brokerId: string; readonly chain: readonly X509Certificate[] };
@@ -178,7 +178,10 @@ export class Renewals {
     );
     if (version === undefined) throw failure;
     const spiffeId = identity.spiffeId.id;
-    const versions = [...new Set([...line.versions, version.version])];
+    // A forger writes `line.versions` too, so add the version that really signed the presented certificate.
+    const [issuerKey = ''] = identity.credential.authorityKeys ?? [];
+    const signers = catalog.withKeyDigest(issuerKey).map((signer) => signer.version);
+    const versions = [...new Set([...line.versions, ...signers, version.version])];
     const plan = {
       spiffeId,
       key,
