@@ -196,8 +196,9 @@ function nextSteps(plan: Plan, caDir: string, done: Step): string {
   const members = config.cluster ? 'Repeat this command on every member of the cluster.\n' : '';
   if (done === 'trust')
     return `The trust bundle has both CAs.\n${members}Copy ${bundle} to every client that has its own copy.\nThen run ${lastmile`ca replace ${caDir} --until move`}.`;
-  if (done === 'move')
+  if (done === 'move') {
     return `The certificates are from the new CA.\n${members}Copy each one to its holder, if that runs elsewhere and does not renew itself.\nThen run ${lastmile`ca replace ${caDir} --until retire`}.`;
+  }
   return `This broker no longer trusts the old CA.\n${members}Copy ${bundle} to every client that has its own copy, and create a new backup.\nFrom now on, give ${caDir} as --ca-dir. Keep it off this host.`;
 }
 

@@ -53,7 +53,7 @@ export async function removeWorkload(
     ['raw signing', denyRules.length > 0 ? denial : undefined],
     ['not denied', rawSigningKeys.map((key) => `sign with ${key}, which already allows raw signing`)],
     gainsField(gains),
-    ['renewal', renews ? renewalText(proposal) : undefined],
+    ['renewal', renewalText(renews, proposal)],
     ['kept', `its keys and credentials; if you add ${name} again, its old credentials work again`],
   ]);
   await write(
@@ -93,7 +93,8 @@ async function endRenewal(instance: Instance, spiffeId: string): Promise<void> {
   }
 }
 
-function renewalText(proposal: Proposal | undefined): string {
+function renewalText(renews: boolean, proposal: Proposal | undefined): string | undefined {
+  if (!renews) return undefined;
   return proposal ? 'to turn it off, repeat this command after the activation' : 'turn off';
 }
 
