@@ -1,8 +1,11 @@
 /** Builds and runs the `lastmile` command, and maps failures to messages and exit codes. */
 
+import { resolve } from 'node:path';
 import { Command, CommanderError } from 'commander';
 import { OPERATIONS } from '../../policy/operations.ts';
+import { defaultInstance } from '../client/default-instance.ts';
 import { EXIT } from '../common/errors/cli-error.ts';
+import { selectBrokerDirectory } from '../common/fs/replace-file.ts';
 import { withPriority } from '../common/telemetry/journal.ts';
 import { VERSION } from '../common/telemetry/version.ts';
 import { withoutSecretArguments } from '../common/text/secret-path.ts';
@@ -140,6 +143,8 @@ export async function runCli(context: CliContext, argv: readonly string[]): Prom
     program.hook('preAction', (_, command) => {
       invoked = command;
       checkPathOptions(context.cwd, command);
+      const { instance = defaultInstance(context.env, context.cwd) } = command.opts<{ instance?: string }>();
+      selectBrokerDirectory(resolve(context.cwd, instance));
       // The progress line would overwrite input that is typed for `-`.
       if (context.stdin.isTTY === true && argv.includes('-')) return;
       progress.start(wordsOf(command).join(' '));

@@ -1,9 +1,9 @@
 /** Creates files durably and replaces them atomically. Callers must first check that the file is their own. */
 
 import { randomBytes } from 'node:crypto';
+import { existsSync, mkdirSync } from 'node:fs';
 import {
   type FileHandle,
-  lchown,
   link,
   lstat,
   mkdir,
@@ -24,6 +24,7 @@ export interface Owner {
 
 /** The files that mark an instance directory and a state directory. */
 const BROKER_FILES = ['lastmile.yaml', 'state.db'];
+const selectedDirectories = new Set<string>();
 
 interface ReplaceOptions {
   /** The mode of a new file; defaults to 0600. An existing file keeps its mode and owner. */
@@ -99,17 +100,41 @@ export async function createFileAtomically(file: string, content: string): Promi
 
 /** Creates a directory and its missing parents, with mode 0700. */
 export async function createPrivateDirectory(directory: string): Promise<void> {
-  const path = resolve(directory);
-  const first = await mkdir(path, { recursive: true, mode: 0o700 });
-  if (first === undefined) return;
-  const owner = await serviceUserOf(dirname(first));
-  if (owner === undefined) return;
-  for (let at = path; at !== dirname(first); at = dirname(at)) await lchown(at, owner.uid, owner.gid);
+  const options = { recursive: true, mode: 0o700 };
+  let nearest = resolve(directory);
+  while (!existsSync(nearest)) nearest = dirname(nearest);
+  const owner = await serviceUserOf(nearest);
+  if (owner === undefined) {
+    await mkdir(directory, options);
+    return;
+  }
+  // A later chown by path could be redirected, because the owner can replace a parent with a link.
+  const ownGroup = process.getegid?.() ?? 0;
+  try {
+    process.setegid?.(owner.gid);
+    process.seteuid?.(owner.uid);
+    mkdirSync(directory, options);
+  } finally {
+    process.seteuid?.(0);
+    process.setegid?.(ownGroup);
+  }
+}
+
+/** Records an instance or state directory that the operator chose. Only its owner can receive root's new files. */
+export function selectBrokerDirectory(directory: string): void {
+  selectedDirectories.add(directory);
+}
+
+async function isSelectedBrokerDirectory(real: string): Promise<boolean> {
+  if (!BROKER_FILES.some((name) => existsSync(join(real, name)))) return false;
+  // Any user can create such a file in a directory of their own.
+  const selected = await Promise.all([...selectedDirectories].map(targetOf));
+  return selected.includes(real);
 }
 
 /**
- * Returns the user who must own what root creates in `directory`, if it lies in the instance or state directory of an
- * unprivileged broker. That broker could not read root's private files.
+ * Returns the user who must own the files that root creates in `directory`, if it lies in the instance or state
+ * directory of an unprivileged broker. That broker could not read root's private files.
  */
 async function serviceUserOf(directory: string): Promise<Owner | undefined> {
   if (process.geteuid?.() !== 0) return undefined;
@@ -117,9 +142,7 @@ async function serviceUserOf(directory: string): Promise<Owner | undefined> {
   if (owner.uid === 0) return undefined;
   for (let at = await realpath(directory); at !== '/'; at = dirname(at)) {
     if ((await stat(at)).uid !== owner.uid) return undefined;
-    for (const name of BROKER_FILES) {
-      if ((await lstatIfPresent(join(at, name))) !== undefined) return owner;
-    }
+    if (await isSelectedBrokerDirectory(at)) return owner;
   }
   return undefined;
 }
