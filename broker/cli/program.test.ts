@@ -95,6 +95,7 @@ describe('help', async () => {
       'receipt',
       'attest',
       'identity show',
+      'identity renew',
       'whoami',
       'login',
       'status',
@@ -228,6 +229,7 @@ describe('help', async () => {
       'init',
       'ca issue',
       'ca renew',
+      'ca auto-renew',
       'ca sign',
       'ca replace',
       'ca passphrase',
@@ -328,7 +330,7 @@ describe('help', async () => {
         public-key            print a public key
         receipt               get proof that your key use is in the audit log
         attest                test a client profile's evidence
-        identity              show how the broker identifies you
+        identity              show your identity, or renew your certificate
         whoami                show your identity (same as identity show)
 
       Operators and auditors:

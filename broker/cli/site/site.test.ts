@@ -8,7 +8,7 @@ import { SMALLEST_CONFIG } from '../../../test/fakes/smallest-config.ts';
 import { defaultInstance } from '../../client/default-instance.ts';
 import { fileStamp } from '../../common/fs/file-stamp.ts';
 import type { BrokerFiles__Output } from '../../proto/gen/lastmile/v1/BrokerFiles.ts';
-import { findSite } from '../commands/ca/ca-connection.ts';
+import { findSite } from '../commands/ca/authority/ca-connection.ts';
 import type { CliContext } from '../shared/context.ts';
 import { locateSite } from './site.ts';
 

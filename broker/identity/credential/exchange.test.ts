@@ -56,7 +56,9 @@ it('after the clock is set back, attests only tokens that had not expired', asyn
 
 describe('a self-signed connection', () => {
   it('can call only GetChallenge and Attest without a credential', async () => {
-    for (const { name } of METHODS.filter(({ name }) => name !== 'GetChallenge' && name !== 'Attest'))
+    // RenewCertificate takes no credential, and refuses a self-signed certificate itself.
+    const exempt = ['GetChallenge', 'Attest', 'RenewCertificate'];
+    for (const { name } of METHODS.filter(({ name }) => !exempt.includes(name)))
       expect([name, (await broker.call(job, name)).reason]).toEqual([name, 'CREDENTIAL_MISSING']);
     expect(await sign(job, { provenWith: job.key })).toBe('CREDENTIAL_MISSING');
     expect(await attest(job, [])).toBe('EVIDENCE_INVALID');

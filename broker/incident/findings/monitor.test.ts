@@ -120,6 +120,7 @@ test("signed build provenance in a workload's evidence is not flagged as an unfa
     },
     signedLog: { audit },
     policy: { current: policy },
+    renewal: { lines: { isOptedIn: () => false } },
     pagesAndEgress: { enqueueNotification: () => undefined },
     log: () => undefined,
   });

@@ -40,7 +40,7 @@ export const renewalSchema = group({
     reload: LIVE,
     security: rules.ADDING_WEAKENS,
   }),
-}).prefault({});
+}).prefault({}).describe('Lets workloads renew their own bootstrap certificates.');
 
 export function toRenewal({ renewal }: ConfigDocument): RenewalSettings {
   return {

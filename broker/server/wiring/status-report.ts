@@ -18,7 +18,7 @@ import { dataIdAdvice } from '../recovery/data-id.ts';
 import { readOnlyPathWarnings } from '../reload/read-only-paths.ts';
 import type { ClusterStatus } from '../status/cluster-status.ts';
 import { diskWarnings } from '../status/disks.ts';
-import { dueCertificates } from '../status/due-certificates.ts';
+import { dueCertificates } from './due-certificates.ts';
 import { logKeyWarnings } from '../status/log-key.ts';
 import { lowBudgetWarnings } from '../status/low-budgets.ts';
 import { lowKeyPools, lowKeyPoolWarnings } from '../status/low-key-pools.ts';

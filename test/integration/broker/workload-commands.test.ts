@@ -5,7 +5,7 @@ import { appendFileSync, existsSync, readFileSync, rmSync, writeFileSync } from 
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { parse } from 'yaml';
-import { openCa } from '../../../broker/cli/commands/ca/own-ca.ts';
+import { openCa } from '../../../broker/cli/commands/ca/authority/own-ca.ts';
 import type { CliContext } from '../../../broker/cli/shared/context.ts';
 import { ControlClient } from '../../../broker/client/control-client.ts';
 import { setYamlValue } from '../../../policy/source/edit.ts';

@@ -1,7 +1,7 @@
 /** Sets up two production brokers, with a bootstrap CA, that accept every kind of credential. */
 
 import { expect } from 'vitest';
-import { openCa } from '../../../broker/cli/commands/ca/own-ca.ts';
+import { openCa } from '../../../broker/cli/commands/ca/authority/own-ca.ts';
 import { freePort } from '../../fakes/free-port.ts';
 import { createTestPki } from '../../fakes/pki.ts';
 import { typeIn } from '../../fakes/terminal.ts';

@@ -14,7 +14,7 @@ import { createKeyIfAbsent } from '../keys/create-if-absent.ts';
 import { findProfile, profileIdentity } from '../workload/client-files.ts';
 import { type Instance, openInstance, rulePrefix } from '../workload/instance.ts';
 import { planRenewal } from '../workload/renewal-setting.ts';
-import { renewalCaKeys } from './self-renewing.ts';
+import { renewalCaKeys } from './authority/self-renewing.ts';
 
 export interface AutoRenewFlags extends ConnectionFlags {
   readonly off?: boolean;

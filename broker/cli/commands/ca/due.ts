@@ -9,12 +9,12 @@ import { type Lifetime, validityStage } from '../../../identity/x509/lifetime.ts
 import type { LastmileConfig } from '../../../server/config/config.ts';
 import { type ConnectionFlags, withControlClient } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
-import { hasIdentity } from './ca-connection.ts';
-import { readEligibility, refusalOf } from './eligibility.ts';
+import { hasIdentity } from './authority/ca-connection.ts';
+import { readEligibility, refusalOf } from './authority/eligibility.ts';
 import { type Holder, missingDnsName } from './holders.ts';
-import { spiffeIdIn } from './identity-files.ts';
-import { isBootstrapRoot, isIssuedBy } from './own-ca.ts';
-import { isSelfRenewing } from './self-renewing.ts';
+import { spiffeIdIn } from './authority/identity-files.ts';
+import { isBootstrapRoot, isIssuedBy } from './authority/own-ca.ts';
+import { isSelfRenewing } from './authority/self-renewing.ts';
 
 export function lifetimeOf({ old }: Holder): Lifetime {
   return { notBefore: old.validFromDate.getTime(), notAfter: old.validToDate.getTime() };

@@ -15,8 +15,8 @@ import {
 import { messageOf } from '../../../common/unknown.ts';
 import type { LastmileConfig } from '../../../server/config/config.ts';
 import type { CliContext } from '../../shared/context.ts';
-import { spiffeIdIn } from './identity-files.ts';
-import { parsed } from './own-ca.ts';
+import { spiffeIdIn } from './authority/identity-files.ts';
+import { parsed } from './authority/own-ca.ts';
 import { isInProfile, type PemField, placeInProfile, readStoredPem, replaceStoredPem } from './stored-pem.ts';
 
 export interface Holder {

@@ -4,8 +4,8 @@ import { createPrivateKey } from 'node:crypto';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { readTextSync } from '../../../common/text/read-file.ts';
 import { certifies } from '../workload/client-files.ts';
-import { readCertificate, spiffeIdIn } from './identity-files.ts';
-import { parsed } from './own-ca.ts';
+import { readCertificate, spiffeIdIn } from './authority/identity-files.ts';
+import { parsed } from './authority/own-ca.ts';
 
 interface Wanted {
   readonly spiffeId: string;

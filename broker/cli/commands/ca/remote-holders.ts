@@ -10,7 +10,7 @@ import { commandName } from '../../../common/command-hint.ts';
 import type { LastmileConfig } from '../../../server/config/config.ts';
 import { brokerQueries } from '../../investigation/query/broker-queries.ts';
 import type { CliContext } from '../../shared/context.ts';
-import { type Eligibility, isIdentityFrozen, refusalOf } from './eligibility.ts';
+import { type Eligibility, isIdentityFrozen, refusalOf } from './authority/eligibility.ts';
 import type { Inventory } from './holders.ts';
 import { isInProfile } from './stored-pem.ts';
 

@@ -18,7 +18,7 @@ import { json, table, write } from '../../shared/output.ts';
 import { applyCommand } from '../../site/overlay.ts';
 import { stepsText } from '../../site/remaining-steps.ts';
 import type { Site } from '../../site/site.ts';
-import { findSite, hasIdentity, selectsIdentity, withCaClient } from './ca-connection.ts';
+import { findSite, hasIdentity, selectsIdentity, withCaClient } from './authority/ca-connection.ts';
 import { bootstrapRoots, hasOtherIssuer, isDue, withAccess } from './due.ts';
 import {
   awaitEarliestStart,
@@ -26,12 +26,12 @@ import {
   isKeyFrozen,
   readEligibility,
   refusalOf,
-} from './eligibility.ts';
+} from './authority/eligibility.ts';
 import { type Holder, install, isValidNow, missingDnsName, readInventory } from './holders.ts';
-import { spiffeIdIn } from './identity-files.ts';
-import { type CaFlags, isIssuedBy, type OwnCa, openCa, parsed, publicKeyOf } from './own-ca.ts';
+import { spiffeIdIn } from './authority/identity-files.ts';
+import { type CaFlags, isIssuedBy, type OwnCa, openCa, parsed, publicKeyOf } from './authority/own-ca.ts';
 import { abridged, readSightings, unreachable } from './remote-holders.ts';
-import { isSelfRenewing, renewalCaKeys } from './self-renewing.ts';
+import { isSelfRenewing, renewalCaKeys } from './authority/self-renewing.ts';
 import { isInProfile, readStoredPem } from './stored-pem.ts';
 
 export interface RenewFlags extends ConnectionFlags, CaFlags {

@@ -23,8 +23,8 @@ import { json, printable, table, write } from '../../shared/output.ts';
 import { applyCommand, applyPodFilesCommand, type Overlay } from '../../site/overlay.ts';
 import { stepsText } from '../../site/remaining-steps.ts';
 import type { Site } from '../../site/site.ts';
-import { controlAddress, findSite, hasIdentity, withCaClient } from './ca-connection.ts';
-import { readEligibility, refusalOf } from './eligibility.ts';
+import { controlAddress, findSite, hasIdentity, withCaClient } from './authority/ca-connection.ts';
+import { readEligibility, refusalOf } from './authority/eligibility.ts';
 import {
   type Holder,
   type Inventory,
@@ -34,10 +34,10 @@ import {
   placesOf,
   readInventory,
 } from './holders.ts';
-import { readCertificate, spiffeIdIn } from './identity-files.ts';
-import { requireOutside } from './location.ts';
+import { readCertificate, spiffeIdIn } from './authority/identity-files.ts';
+import { requireOutside } from './authority/location.ts';
 import { moveRenewals, requireMovedLines } from './move-renewals.ts';
-import { caFiles, isBootstrapRoot, isIssuedBy, type OwnCa, openCa } from './own-ca.ts';
+import { caFiles, isBootstrapRoot, isIssuedBy, type OwnCa, openCa } from './authority/own-ca.ts';
 import {
   abridged,
   authorityOf,

@@ -17,7 +17,7 @@ import { CommandLine } from '../../../../test/fakes/command-line.ts';
 import { SMALLEST_CONFIG } from '../../../../test/fakes/smallest-config.ts';
 import { policyHash } from '../../../server/policy/history.ts';
 import type { CliContext } from '../../shared/context.ts';
-import { openCa } from '../ca/own-ca.ts';
+import { openCa } from '../ca/authority/own-ca.ts';
 
 const cli = await CommandLine.start();
 afterAll(() => cli.stop());

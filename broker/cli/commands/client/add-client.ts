@@ -14,9 +14,9 @@ import { writeFiles } from '../../shared/write-files.ts';
 import { readOverlay } from '../../site/overlay.ts';
 import { requireDelivered, stepsText } from '../../site/remaining-steps.ts';
 import { readSite } from '../../site/site.ts';
-import { withAdministrator } from '../ca/ca-connection.ts';
-import { isIdentityFrozen } from '../ca/eligibility.ts';
-import { clientIdentityFiles, readCertificate, spiffeIdIn } from '../ca/identity-files.ts';
+import { withAdministrator } from '../ca/authority/ca-connection.ts';
+import { isIdentityFrozen } from '../ca/authority/eligibility.ts';
+import { clientIdentityFiles, readCertificate, spiffeIdIn } from '../ca/authority/identity-files.ts';
 import { proposalText } from '../policy/policy-versions.ts';
 import {
   fileStep,

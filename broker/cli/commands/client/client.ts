@@ -4,7 +4,7 @@ import type { Command } from 'commander';
 import { withConnection } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { lazy } from '../../shared/lazy.ts';
-import { withCaOptions } from '../ca/own-ca.ts';
+import { withCaOptions } from '../ca/authority/own-ca.ts';
 import type { ClientFlags } from '../workload/flags.ts';
 import { addSsoCommand } from './sso/command.ts';
 

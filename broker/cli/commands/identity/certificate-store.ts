@@ -27,7 +27,7 @@ type Part = 'certificate' | 'key';
 export type PairPaths = Readonly<Record<Part, string>>;
 
 /** Returns the PEM chain for `next`. Asking again for the same key must succeed. */
-export type Certify = (next: KeyObject) => Promise<string>;
+type Certify = (next: KeyObject) => Promise<string>;
 
 const LINK_INTO_STORE = /\.d\/current\/(certificate|key)\.pem$/;
 /** Pairs, pending keys, and the temporary files of pending keys. */

@@ -17,7 +17,7 @@ import { type ConnectionFlags, connectOptions, selectedProfile } from '../../sha
 import type { CliContext } from '../../shared/context.ts';
 import { adviseOn } from '../../shared/failure.ts';
 import { fields, json, write } from '../../shared/output.ts';
-import { readCertificate, spiffeIdIn } from '../ca/identity-files.ts';
+import { readCertificate, spiffeIdIn } from '../ca/authority/identity-files.ts';
 import { CertificateStore } from './certificate-store.ts';
 import { actAsOwner } from './file-owner.ts';
 import { updateBundle } from './trust-bundle.ts';

@@ -6,8 +6,8 @@ import { replaceFile } from '../../../common/fs/replace-file.ts';
 import { isPemText, readPemSourceSync } from '../../../common/text/secret-path.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { readSite } from '../../site/site.ts';
-import { spiffeIdIn } from '../ca/identity-files.ts';
-import { isBootstrapRoot } from '../ca/own-ca.ts';
+import { spiffeIdIn } from '../ca/authority/identity-files.ts';
+import { isBootstrapRoot } from '../ca/authority/own-ca.ts';
 
 const CERTIFICATE = /^-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----\n?/gm;
 

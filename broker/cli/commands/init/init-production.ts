@@ -11,7 +11,7 @@ import type { CliContext } from '../../shared/context.ts';
 import { lazy } from '../../shared/lazy.ts';
 import { json, write } from '../../shared/output.ts';
 import { rejectUnusedOptions } from '../../shared/unused-options.ts';
-import { type CaFlags, withCaOptions } from '../ca/own-ca.ts';
+import { type CaFlags, withCaOptions } from '../ca/authority/own-ca.ts';
 import { parseEnvOptions } from '../doctor/doctor.ts';
 import { OVERLAY_OPTIONS, type OverlayFlags } from './kubernetes-flags.ts';
 import type { ProductionOptions, TokenAdvice } from './production-configuration.ts';

@@ -10,8 +10,8 @@ import type { LastmileConfig } from '../../../server/config/config.ts';
 import type { CliContext } from '../../shared/context.ts';
 import type { Profile } from '../../shared/profile.ts';
 import { isContainer, type Site } from '../../site/site.ts';
-import { readCertificate, spiffeIdIn } from '../ca/identity-files.ts';
-import { parsed } from '../ca/own-ca.ts';
+import { readCertificate, spiffeIdIn } from '../ca/authority/identity-files.ts';
+import { parsed } from '../ca/authority/own-ca.ts';
 import { dialAddress } from '../init/production-files.ts';
 import type { ClientFlags } from './flags.ts';
 

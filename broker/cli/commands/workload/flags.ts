@@ -2,7 +2,7 @@
 
 import type { Algorithm } from '../../../../hsm-adapters/algorithms.ts';
 import type { ConnectionFlags } from '../../shared/connection.ts';
-import type { CaFlags } from '../ca/own-ca.ts';
+import type { CaFlags } from '../ca/authority/own-ca.ts';
 
 export interface RemoveFlags extends ConnectionFlags {
   readonly dryRun?: boolean;

@@ -6,8 +6,8 @@ import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { readTextSync } from '../../../common/text/read-file.ts';
 import { messageOf } from '../../../common/unknown.ts';
 import type { CliContext } from '../../shared/context.ts';
-import { type Eligibility, isKeyFrozen } from '../ca/eligibility.ts';
-import { parsed, publicKeyOf } from '../ca/own-ca.ts';
+import { type Eligibility, isKeyFrozen } from '../ca/authority/eligibility.ts';
+import { parsed, publicKeyOf } from '../ca/authority/own-ca.ts';
 
 export interface SuppliedKey {
   readonly publicKey: KeyObject;

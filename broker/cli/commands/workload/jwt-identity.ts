@@ -13,7 +13,7 @@ import { loadConfig, parseConfig } from '../../../server/config/config.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { member } from '../../shared/suggested-rule.ts';
 import { type BrokerInput, brokerInput } from '../../site/broker-inputs.ts';
-import { parsed } from '../ca/own-ca.ts';
+import { parsed } from '../ca/authority/own-ca.ts';
 import { draftConfig } from './config-draft.ts';
 import type { AddFlags } from './flags.ts';
 import type { CallerTerms, ConfigChange, Instance } from './instance.ts';

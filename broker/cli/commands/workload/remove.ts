@@ -10,7 +10,7 @@ import type { CliContext } from '../../shared/context.ts';
 import { fields, json, write } from '../../shared/output.ts';
 import { gainsField } from '../../shared/policy-gains.ts';
 import { requireDelivered, stepsText } from '../../site/remaining-steps.ts';
-import { isSelfRenewing } from '../ca/self-renewing.ts';
+import { isSelfRenewing } from '../ca/authority/self-renewing.ts';
 import { type Proposal, proposalText } from '../policy/policy-versions.ts';
 import { profileIdentity } from './client-files.ts';
 import type { RemoveFlags } from './flags.ts';

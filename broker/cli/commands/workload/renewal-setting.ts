@@ -8,7 +8,7 @@ import { activationStep, changeConfig, type Instance, replaceUnchanged } from '.
 
 const PATH = ['renewal', 'workloads'];
 
-export interface RenewalChange {
+interface RenewalChange {
   /** The IDs that are added or removed. */
   readonly changed: readonly string[];
   /** Adds what the user must still do to the instance's `steps`. */

@@ -6,7 +6,7 @@ import { withConnection, withControlClient } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { lazy } from '../../shared/lazy.ts';
 import { rejectUnusedOptions } from '../../shared/unused-options.ts';
-import { withCaOptions } from '../ca/own-ca.ts';
+import { withCaOptions } from '../ca/authority/own-ca.ts';
 import type { AddFlags, RemoveFlags } from './flags.ts';
 
 const addWorkload = lazy(async () => (await import('./add.ts')).addWorkload);
@@ -108,7 +108,7 @@ export function addWorkloadCommands(program: Command, context: CliContext): void
           rejectUnusedOptions(asGiven, ['issuer', 'jwksFile'], 'no CI or Kubernetes identity is set');
       }
       const { target: _, ...control } = flags;
-      const { withAdministrator } = await import('../ca/ca-connection.ts');
+      const { withAdministrator } = await import('../ca/authority/ca-connection.ts');
       await withAdministrator(context, control, (client) => addWorkload(context, client, name, flags));
     });
   const remove = workload

@@ -9,7 +9,7 @@ import type { KeyVersion__Output } from '../../../../proto/gen/lastmile/v1/KeyVe
 import { createTrustAnchor } from '../../../../server/dev/trust-anchor.ts';
 import { derItems } from '../../../input/der-items.ts';
 import { writeFiles } from '../../../shared/write-files.ts';
-import { parsed } from '../../ca/own-ca.ts';
+import { parsed } from '../../ca/authority/own-ca.ts';
 import { createKeyIfAbsent } from '../../keys/create-if-absent.ts';
 import { PEOPLE_KEY } from './flags.ts';
 

@@ -9,7 +9,7 @@ import { withinInstance } from '../../../../server/dev/client-files.ts';
 import type { CliContext } from '../../../shared/context.ts';
 import { member } from '../../../shared/suggested-rule.ts';
 import { brokerInput } from '../../../site/broker-inputs.ts';
-import { readCertificate } from '../../ca/identity-files.ts';
+import { readCertificate } from '../../ca/authority/identity-files.ts';
 import { draftConfig } from '../../workload/config-draft.ts';
 import type { ConfigChange, Instance } from '../../workload/instance.ts';
 import type { SsoFlags } from './flags.ts';

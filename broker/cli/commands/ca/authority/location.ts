@@ -2,8 +2,8 @@
 
 import { existsSync, realpathSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
-import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
-import { MANIFEST } from '../../../server/backup/manifest.ts';
+import { CliError, EXIT } from '../../../../common/errors/cli-error.ts';
+import { MANIFEST } from '../../../../server/backup/manifest.ts';
 
 /** Resolves symbolic links in a path whose last components may not exist yet. */
 const realPath = (path: string): string =>

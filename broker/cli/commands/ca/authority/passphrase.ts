@@ -2,9 +2,9 @@
 
 import { createCipheriv, createPrivateKey, pbkdf2Sync, randomBytes } from 'node:crypto';
 import { createInterface } from 'node:readline';
-import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
-import { readTextFile } from '../../input/files.ts';
-import type { CliContext } from '../../shared/context.ts';
+import { CliError, EXIT } from '../../../../common/errors/cli-error.ts';
+import { readTextFile } from '../../../input/files.ts';
+import type { CliContext } from '../../../shared/context.ts';
 
 const MIN_LENGTH = 12;
 /** OpenSSL cannot decrypt with a passphrase of more than 1024 bytes. */

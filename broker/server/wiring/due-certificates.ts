@@ -4,8 +4,8 @@ import { lastmile } from '../../common/command-hint.ts';
 import { isOverdue, isShortLived, OVERDUE_FRACTION } from '../../identity/x509/lifetime.ts';
 import type { DueCertificate__Output as DueCertificate } from '../../proto/gen/lastmile/v1/DueCertificate.ts';
 import { issuerRemainingRatio, issuerValidityPeriods, issuerWarnings } from '../policy/issuer-validity.ts';
-import type { BrokerComponents } from '../wiring/parts.ts';
-import { stoppedRenewals } from '../wiring/renewal.ts';
+import type { BrokerComponents } from './parts.ts';
+import { stoppedRenewals } from './renewal.ts';
 
 export function dueCertificates(parts: BrokerComponents): DueCertificate[] {
   return [...dueFiles(parts), ...dueClients(parts), ...dueIssuers(parts), ...stoppedRenewals(parts)];

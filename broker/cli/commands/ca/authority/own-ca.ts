@@ -6,15 +6,15 @@ import { mkdir } from 'node:fs/promises';
 import { homedir } from 'node:os';
 import { dirname, join, resolve } from 'node:path';
 import type { Command } from 'commander';
-import { spiffeIdOrUndefined } from '../../../../policy/rule/scope.ts';
-import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
-import { createFileAtomically, replaceFile } from '../../../common/fs/replace-file.ts';
-import { messageOf } from '../../../common/unknown.ts';
-import { BOOTSTRAP_CA_NAME } from '../../../identity/x509/bootstrap-root.ts';
-import { derItems } from '../../input/der-items.ts';
-import { readTextFile } from '../../input/files.ts';
-import type { CliContext } from '../../shared/context.ts';
-import { requirePath } from '../../shared/secret-options.ts';
+import { spiffeIdOrUndefined } from '../../../../../policy/rule/scope.ts';
+import { CliError, EXIT } from '../../../../common/errors/cli-error.ts';
+import { createFileAtomically, replaceFile } from '../../../../common/fs/replace-file.ts';
+import { messageOf } from '../../../../common/unknown.ts';
+import { BOOTSTRAP_CA_NAME } from '../../../../identity/x509/bootstrap-root.ts';
+import { derItems } from '../../../input/der-items.ts';
+import { readTextFile } from '../../../input/files.ts';
+import type { CliContext } from '../../../shared/context.ts';
+import { requirePath } from '../../../shared/secret-options.ts';
 import { encryptKey, readPassphrase } from './passphrase.ts';
 
 export interface CaFlags {
@@ -107,7 +107,7 @@ export async function openCa(
     });
   const passphrase =
     known ?? typed.get(context)?.get(keyFile) ?? (await readPassphrase(context, passphraseFile, isNew));
-  const pki = await import('../../../server/dev/pki.ts');
+  const pki = await import('../../../../server/dev/pki.ts');
   if (isNew) {
     // Some TLS libraries try only the first root with the issuer's name, and a successor shares a bundle with this CA.
     const name = `${BOOTSTRAP_CA_NAME} ${randomBytes(4).toString('hex')}`;
@@ -188,7 +188,7 @@ export function parsed<T>(problem: string, parse: () => T): T {
 
 /** Verifies a CSR (PEM or DER), and returns its SubjectPublicKeyInfo. */
 export async function publicKeyOf(csr: string | Uint8Array): Promise<Uint8Array> {
-  const { parseCsr } = await import('../../../keyuse/certificates/issuance/csr.ts');
+  const { parseCsr } = await import('../../../../keyuse/certificates/issuance/csr.ts');
   const items = derItems(Buffer.from(csr), 'the CSR').filter(
     ({ label }) => label?.endsWith('REQUEST') ?? true,
   );

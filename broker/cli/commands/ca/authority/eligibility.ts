@@ -2,14 +2,14 @@
 
 import type { KeyObject, X509Certificate } from 'node:crypto';
 import { setTimeout as pause } from 'node:timers/promises';
-import { compileLoadedPolicy } from '../../../../policy/decide/compile.ts';
-import { hasPolicyAccess } from '../../../../policy/decide/has-access.ts';
-import type { ControlClient } from '../../../client/control-client.ts';
-import { credentialKeyOf } from '../../../identity/credential-key.ts';
-import { suspectsIn } from '../../../incident/impact/certificate-names.ts';
-import type { LastmileConfig } from '../../../server/config/config.ts';
-import { cutOffsIn, isCutOff } from '../../../state/cut-offs.ts';
-import { loadedPolicy } from '../../input/policy-file.ts';
+import { compileLoadedPolicy } from '../../../../../policy/decide/compile.ts';
+import { hasPolicyAccess } from '../../../../../policy/decide/has-access.ts';
+import type { ControlClient } from '../../../../client/control-client.ts';
+import { credentialKeyOf } from '../../../../identity/credential-key.ts';
+import { suspectsIn } from '../../../../incident/impact/certificate-names.ts';
+import type { LastmileConfig } from '../../../../server/config/config.ts';
+import { cutOffsIn, isCutOff } from '../../../../state/cut-offs.ts';
+import { loadedPolicy } from '../../../input/policy-file.ts';
 import { spiffeIdIn } from './identity-files.ts';
 
 type Freezes = readonly {

@@ -1,9 +1,9 @@
 /** Recognises the workloads that renew their own certificates, and the certificates of the renewal CA. */
 
 import { createPublicKey, type KeyObject } from 'node:crypto';
-import { RENEWAL_CA_KEY } from '../../../../policy/names/key-name.ts';
-import type { ControlClient } from '../../../client/control-client.ts';
-import type { LastmileConfig } from '../../../server/config/config.ts';
+import { RENEWAL_CA_KEY } from '../../../../../policy/names/key-name.ts';
+import type { ControlClient } from '../../../../client/control-client.ts';
+import type { LastmileConfig } from '../../../../server/config/config.ts';
 
 /** If such a workload runs elsewhere, this host's copy of its certificate is superseded. */
 export function isSelfRenewing({ renewal }: LastmileConfig, spiffeId: string): boolean {

@@ -2,11 +2,11 @@
 
 import { createPublicKey, X509Certificate } from 'node:crypto';
 import { existsSync } from 'node:fs';
-import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
-import { alternativeNamesOf } from '../../../common/text/alternative-names.ts';
-import { pemSourceExists, readPemSourceSync, shownPath } from '../../../common/text/secret-path.ts';
-import type { CliContext } from '../../shared/context.ts';
-import { type Files, nameTaken } from '../../shared/write-files.ts';
+import { CliError, EXIT } from '../../../../common/errors/cli-error.ts';
+import { alternativeNamesOf } from '../../../../common/text/alternative-names.ts';
+import { pemSourceExists, readPemSourceSync, shownPath } from '../../../../common/text/secret-path.ts';
+import type { CliContext } from '../../../shared/context.ts';
+import { type Files, nameTaken } from '../../../shared/write-files.ts';
 import { type CaFlags, isIssuedBy, type OwnCa, openCa, parsed } from './own-ca.ts';
 
 type Paths = { readonly certificate: string; readonly key: string };
