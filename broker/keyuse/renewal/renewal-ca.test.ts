@@ -2,12 +2,13 @@
 
 import { createPublicKey, sign, X509Certificate } from 'node:crypto';
 import { expect, it } from 'vitest';
-import { newKeyPem } from '../../../test/fakes/renewal-request.ts';
+import { keyDigest, newKeyPem, renewalRequest } from '../../../test/fakes/renewal-request.ts';
 import { checkCutOffs } from '../../identity/cut-off-check.ts';
 import { verifyX509Svid } from '../../identity/x509/x509-svid.ts';
 import { signed } from '../certificates/issuance/der.ts';
 import { subjectKey } from '../certificates/issuance/subject-key.ts';
 import { encodeRenewal, renewalAnchors } from './renewal-ca.ts';
+import { Renewals } from './renewals.ts';
 
 const APP = 'spiffe://example.org/app';
 const OTHER = 'spiffe://example.org/other';
@@ -18,16 +19,20 @@ const version = { state: 'active', objects: [{ publicKey: spkiOf(caKey) }], take
 const anchors = renewalAnchors({ versions: () => [version] });
 const bundle = { trustDomain: 'example.org', roots: [], renewal: { ...anchors, workloads: new Set([APP]) } };
 
-function verify(spiffeId: string, first: object = {}, trusted = bundle) {
+const signAsCa = (tbs: Uint8Array) => sign('sha256', tbs, { key: caKey, dsaEncoding: 'ieee-p1363' });
+
+function forge(spiffeId: string, first: object, keyPem = newKeyPem()) {
   const line = { root: 'ab', issuedAt: 0, versions: [1] };
   const origin = JSON.stringify([
     { id: spiffeId, key: 'cd', digests: ['ef'], evidence: [], certificates: [], line, ...first },
   ]);
-  const key = subjectKey(spkiOf(newKeyPem()));
+  const key = subjectKey(spkiOf(keyPem));
   const tbs = encodeRenewal(spkiOf(caKey), { spiffeId, key, origin, notBefore: NOW, notAfter: NOW + 1000 });
-  const signature = sign('sha256', tbs, { key: caKey, dsaEncoding: 'ieee-p1363' });
-  return verifyX509Svid([signed(tbs, 'ES256', signature)], trusted, NOW, () => true);
+  return signed(tbs, 'ES256', signAsCa(tbs));
 }
+
+const identityOf = (der: Uint8Array, trusted = bundle) => verifyX509Svid([der], trusted, NOW, () => true);
+const verify = (spiffeId: string, first: object = {}, trusted = bundle) => identityOf(forge(spiffeId, first), trusted);
 
 it("accepts an opted-in workload, and lists its line's root as an authority", () => {
   expect(verify(APP).credential).toMatchObject({
@@ -55,4 +60,37 @@ it('refuses its key as a part of the ordinary trust bundle', () => {
 it('dates a line by its first certificate, so that a renewal at a stale member escapes no cut-off', () => {
   const cutOff = { workload: APP, time: new Date(NOW - 1000).toISOString(), admitted: [] };
   expect(checkCutOffs({ cutOffsOf: () => [cutOff] }, verify(APP))?.reason).toBe('CREDENTIAL_FROZEN');
+});
+
+const renewals = new Renewals({
+  settings: () => ({ workloads: [APP], lifetimeMs: 60_000 }),
+  lines: { bootstrapRoots: () => [] },
+  successors: { historyOf: () => new Map(), bind: () => ({}) },
+  callerValidator: { rejectionReason: () => undefined },
+  freezes: { isFrozen: () => false, cutOffsOf: () => [] },
+  catalog: {
+    find: () => ({ ...version, version: 2 }),
+    withKeyDigest: (digest) => (digest === keyDigest(caKey) ? [{ version: 1 }] : []),
+  },
+  signing: { sign: ({ message }) => signAsCa(message) },
+  audit: { append: () => undefined },
+  tls: { chain: [] },
+  hasAccess: () => true,
+  generation: () => '',
+  now: () => NOW,
+});
+
+it('records the version that signed a certificate, even if its line omits that version', async () => {
+  const keyPem = newKeyPem();
+  const der = forge(APP, { line: { root: 'ab', issuedAt: 0, versions: [] } }, keyPem);
+  const { certificate } = await renewals.renew(
+    { identity: identityOf(der), certificate: der, peer: '' },
+    renewalRequest({ certificatePem: String(new X509Certificate(der)), keyPem }, newKeyPem()),
+  );
+  const { lineage } = identityOf(new X509Certificate(certificate).raw).credential;
+  expect(lineage.origin[0].line.versions).toEqual([1, 2]);
+});
+
+it('renews nothing for a self-signed connection', async () => {
+  await expect(renewals.renew({ peer: '' }, {})).rejects.toMatchObject({ reason: 'POLICY_DENIED' });
 });

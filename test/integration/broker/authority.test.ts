@@ -125,6 +125,7 @@ describe('every method, called with a workload’s SVID', () => {
     expected['workloads /lastmile.v1.KeyUse/ClaimKey'] = `${PERMISSION_DENIED} POLICY_DENIED`;
     expected['workloads /lastmile.v1.KeyUse/WithdrawOwnApproval'] = `${PERMISSION_DENIED} POLICY_DENIED`;
     expected['workloads /lastmile.v1.Attestation/Attest'] = '16 EVIDENCE_CHALLENGE_INVALID';
+    expected['workloads /lastmile.v1.Attestation/RenewCertificate'] = `${PERMISSION_DENIED} POLICY_DENIED`;
     expect(outcomes).toEqual(expected);
     // The API only grows, so a lower count means that methods were skipped.
     expect(Object.keys(outcomes).length).toBeGreaterThanOrEqual(2 * (15 + 15 + 5));

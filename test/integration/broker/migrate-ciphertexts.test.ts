@@ -141,7 +141,7 @@ it("`re-encrypt --records` keeps row order, binds each row's encryption context,
   );
   const { out, err } = await run(
     step('re-encrypt --records'),
-    ['{', '{"id":1,"ciphertext":"!"}', ...rows].join('\n'),
+    ['{id', '{"id":1,"ciphertext":"!"}', ...rows].join('\n'),
     1,
   );
   expect(err).toMatch(/line 1: .*not JSON\nline 2: .*ciphertext.*\n40 re-encrypted/);
