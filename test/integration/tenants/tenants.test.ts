@@ -128,7 +128,9 @@ it("no control method reveals or changes another tenant's resources", async () =
         Buffer.from(bytes),
         30_000,
       );
-      expect(`${details} ${ok?.toString('latin1')}`, method).not.toMatch(
+      // ListBudgets repeats the caller's own filter once.
+      const echo = name === 'ListBudgets' ? about : '';
+      expect(`${details} ${ok?.toString('latin1').replace(echo, '')}`, method).not.toMatch(
         /rival[/.](?!sa)|payments|billing|lastmile\/log/,
       );
       if (reason === '') served.add(method);
