@@ -8,6 +8,8 @@ const WINDOW_HOURS = 8;
 export function tourPolicy(approverKeys: ReadonlyMap<string, object>, now: number): string {
   const hour = (offset: number): string =>
     `${new Date(now + (HOURS_UNTIL_OPEN + offset) * HOUR_MS).toISOString().slice(11, 13)}:00`;
+  // A window that ends at midnight must say 24:00.
+  const closesAt = hour(WINDOW_HOURS / 2).replace('00:00', '24:00');
   const groups = APPROVERS.map(({ name, team }) => `  ${team}: [${name}]\n`);
   const approvers = APPROVERS.map(
     ({ name, spiffeId }) => `  - id: ${name}
@@ -35,7 +37,7 @@ ${rule('two-teams', KEYS.approved)}
 
   # The demo chooses hours that are closed while it runs.
 ${rule('office-hours', KEYS.scheduled)}
-    windows: [{ from: "${hour(-WINDOW_HOURS / 2)}", to: "${hour(WINDOW_HOURS / 2)}", zone: UTC }]
+    windows: [{ from: "${hour(-WINDOW_HOURS / 2)}", to: "${closesAt}", zone: UTC }]
 
 ${rule('hourly-limit', KEYS.limited)}
     limits: [{ max: ${BURST_LIMIT}, per: 1h, by: workload }]
