@@ -62,7 +62,8 @@ export const RARE_PATHS: Readonly<Record<string, string>> = {
   'renewal goes on after a restore has lost a rotation of its CA':
     '1 renew backup rotate-renewal-ca repair renew restore repair renew',
   'a restored state still notices a copied certificate':
-    '1 renew backup renew restore-state repair renew-copy',
+    '1 renew backup renew restore-state repair renew-copy repair',
+  'an unknown version can be dismissed, and a next version confirmed': '1 dismiss import fetch-keys',
   'approvals work after the state is restored':
     '1 release approve:0:1 backup release restore-state repair release withdraw',
   'a waiting period lasts through a restart and a failover, and a veto ends it':

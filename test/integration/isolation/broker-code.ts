@@ -20,6 +20,11 @@ export const ALWAYS: BrokerCode = {
     ...under('broker/api/egress/', 'notification protocol parent/'),
     ...under('broker/api/gateway/', 'protocol refusal parent/'),
     ...under('broker/', 'approvals/ audit/ common/ identity/ keys/ keyuse/ proto/ state/'),
+    // The workload listener derives the renewal CA's roots from the key catalog, without waiting.
+    ...under(
+      'broker/keyuse/certificates/issuance/',
+      'certificate-lint certificate-names certificate-profile der issuer subject-key tbs-certificate x509-algorithms',
+    ),
     ...under('broker/cli/', 'command-list program commands/serve'),
     ...under('broker/cli/shared/', 'caveats common-options confirmations denied-request lazy local-tasks'),
     ...under('broker/cli/shared/', 'output progress secret-options unused-options'),
