@@ -10,8 +10,10 @@ const DESCRIPTIONS = {
 
 /** Counts since startup. The request counters stay exact even when the audit log only summarises a flood. */
 export function wrongHolders(requests: RequestCounter): Readonly<Record<string, number>> {
+  // A copied certificate raises its own finding, which an operator can acknowledge.
+  const counts = [...requests.all()].filter(({ method }) => method !== 'Attestation.RenewCertificate');
   const timesOf = (reason: string): number =>
-    [...requests.all()].reduce((sum, { outcome, count }) => sum + (outcome === reason ? count : 0), 0);
+    counts.reduce((sum, { outcome, count }) => sum + (outcome === reason ? count : 0), 0);
   return Object.fromEntries(Object.keys(DESCRIPTIONS).map((reason) => [reason, timesOf(reason)]));
 }
 
