@@ -32,7 +32,8 @@ function forge(spiffeId: string, first: object, keyPem = newKeyPem()) {
 }
 
 const identityOf = (der: Uint8Array, trusted = bundle) => verifyX509Svid([der], trusted, NOW, () => true);
-const verify = (spiffeId: string, first: object = {}, trusted = bundle) => identityOf(forge(spiffeId, first), trusted);
+const verify = (spiffeId: string, first: object = {}, trusted = bundle) =>
+  identityOf(forge(spiffeId, first), trusted);
 
 it("accepts an opted-in workload, and lists its line's root as an authority", () => {
   expect(verify(APP).credential).toMatchObject({

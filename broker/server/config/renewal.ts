@@ -40,7 +40,9 @@ export const renewalSchema = group({
     reload: LIVE,
     security: rules.ADDING_WEAKENS,
   }),
-}).prefault({}).describe('Lets workloads renew their own bootstrap certificates.');
+})
+  .prefault({})
+  .describe('Lets workloads renew their own bootstrap certificates.');
 
 export function toRenewal({ renewal }: ConfigDocument): RenewalSettings {
   return {

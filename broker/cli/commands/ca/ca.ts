@@ -11,9 +11,9 @@ import { withConnection, withControlClient } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { lazy } from '../../shared/lazy.ts';
 import { fields, json, write } from '../../shared/output.ts';
-import type { AutoRenewFlags } from './auto-renew.ts';
 import { type CaFlags, caFiles, openCa, withCaOptions } from './authority/own-ca.ts';
 import { readPassphrase } from './authority/passphrase.ts';
+import type { AutoRenewFlags } from './auto-renew.ts';
 import type { RenewFlags } from './renewal.ts';
 import type { ReplaceFlags } from './replacement.ts';
 

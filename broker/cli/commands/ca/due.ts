@@ -11,10 +11,10 @@ import { type ConnectionFlags, withControlClient } from '../../shared/connection
 import type { CliContext } from '../../shared/context.ts';
 import { hasIdentity } from './authority/ca-connection.ts';
 import { readEligibility, refusalOf } from './authority/eligibility.ts';
-import { type Holder, missingDnsName } from './holders.ts';
 import { spiffeIdIn } from './authority/identity-files.ts';
 import { isBootstrapRoot, isIssuedBy } from './authority/own-ca.ts';
 import { isSelfRenewing } from './authority/self-renewing.ts';
+import { type Holder, missingDnsName } from './holders.ts';
 
 export function lifetimeOf({ old }: Holder): Lifetime {
   return { notBefore: old.validFromDate.getTime(), notAfter: old.validToDate.getTime() };

@@ -17,9 +17,9 @@ import { pemCertificates } from '../../../common/text/pem.ts';
 import { credentialKeyOf } from '../../../identity/credential-key.ts';
 import { createCa, issueX509Svid } from '../../../server/dev/pki.ts';
 import * as connection from '../../shared/connection.ts';
-import { addCa } from './ca.ts';
 import { spiffeIdIn } from './authority/identity-files.ts';
 import { isIssuedBy } from './authority/own-ca.ts';
+import { addCa } from './ca.ts';
 import * as remote from './remote-holders.ts';
 
 const DAY = 86_400_000;

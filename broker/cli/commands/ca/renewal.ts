@@ -19,7 +19,6 @@ import { applyCommand } from '../../site/overlay.ts';
 import { stepsText } from '../../site/remaining-steps.ts';
 import type { Site } from '../../site/site.ts';
 import { findSite, hasIdentity, selectsIdentity, withCaClient } from './authority/ca-connection.ts';
-import { bootstrapRoots, hasOtherIssuer, isDue, withAccess } from './due.ts';
 import {
   awaitEarliestStart,
   type Eligibility,
@@ -27,11 +26,12 @@ import {
   readEligibility,
   refusalOf,
 } from './authority/eligibility.ts';
-import { type Holder, install, isValidNow, missingDnsName, readInventory } from './holders.ts';
 import { spiffeIdIn } from './authority/identity-files.ts';
 import { type CaFlags, isIssuedBy, type OwnCa, openCa, parsed, publicKeyOf } from './authority/own-ca.ts';
-import { abridged, readSightings, unreachable } from './remote-holders.ts';
 import { isSelfRenewing, renewalCaKeys } from './authority/self-renewing.ts';
+import { bootstrapRoots, hasOtherIssuer, isDue, withAccess } from './due.ts';
+import { type Holder, install, isValidNow, missingDnsName, readInventory } from './holders.ts';
+import { abridged, readSightings, unreachable } from './remote-holders.ts';
 import { isInProfile, readStoredPem } from './stored-pem.ts';
 
 export interface RenewFlags extends ConnectionFlags, CaFlags {

@@ -25,6 +25,9 @@ import { stepsText } from '../../site/remaining-steps.ts';
 import type { Site } from '../../site/site.ts';
 import { controlAddress, findSite, hasIdentity, withCaClient } from './authority/ca-connection.ts';
 import { readEligibility, refusalOf } from './authority/eligibility.ts';
+import { readCertificate, spiffeIdIn } from './authority/identity-files.ts';
+import { requireOutside } from './authority/location.ts';
+import { caFiles, isBootstrapRoot, isIssuedBy, type OwnCa, openCa } from './authority/own-ca.ts';
 import {
   type Holder,
   type Inventory,
@@ -34,10 +37,7 @@ import {
   placesOf,
   readInventory,
 } from './holders.ts';
-import { readCertificate, spiffeIdIn } from './authority/identity-files.ts';
-import { requireOutside } from './authority/location.ts';
 import { moveRenewals, requireMovedLines } from './move-renewals.ts';
-import { caFiles, isBootstrapRoot, isIssuedBy, type OwnCa, openCa } from './authority/own-ca.ts';
 import {
   abridged,
   authorityOf,

@@ -10,11 +10,11 @@ import { type ConnectionFlags, withControlClient } from '../../shared/connection
 import type { CliContext } from '../../shared/context.ts';
 import { fields, json, write } from '../../shared/output.ts';
 import { findSite } from '../ca/authority/ca-connection.ts';
+import { spiffeIdIn } from '../ca/authority/identity-files.ts';
+import { isSelfRenewing } from '../ca/authority/self-renewing.ts';
 import { hasOtherIssuer, isDue, lifetimeOf, withAccess } from '../ca/due.ts';
 import { type Holder, readInventory } from '../ca/holders.ts';
-import { spiffeIdIn } from '../ca/authority/identity-files.ts';
 import { abridged } from '../ca/remote-holders.ts';
-import { isSelfRenewing } from '../ca/authority/self-renewing.ts';
 
 export async function checkCertificates(context: CliContext, flags: ConnectionFlags): Promise<void> {
   const { certificates, version } = await withControlClient(context, flags, (client) =>
