@@ -64,7 +64,7 @@ export const RARE_PATHS: Readonly<Record<string, string>> = {
   'a restored state still notices a copied certificate':
     '1 renew backup renew restore-state repair renew-copy repair',
   'an unknown version can be dismissed, and a next version confirmed':
-    '1 dismiss prepare:0:0 prepare:0:1 prepare:0:2 prepare:0:3 prepare:0:7 fetch-keys',
+    '1 dismiss rotate:0:11 hours-pass fetch-keys',
   'approvals work after the state is restored':
     '1 release approve:0:1 backup release restore-state repair release withdraw',
   'a waiting period lasts through a restart and a failover, and a veto ends it':
