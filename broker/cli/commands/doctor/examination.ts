@@ -134,16 +134,15 @@ async function qualifyAfter(
   const opened = findings.find((finding) => finding.kind === 'sessions')?.opened ?? 0;
   const { require, hangLimitMs = advised.hangLimitMs } = target;
   const failed = failedUses(findings).map(({ algorithm }) => algorithm);
-  // A token that cannot destroy keys gets no more. The ones that remain serve instead.
-  const mayCreate = !isReadOnly && left.length === 0;
   return await qualify({
     workers: new TrialWorkers(
       { ...advised, require, hangLimitMs, sessions: Math.max(1, opened) },
       target.user,
     ),
     profile: findProfile(profile.name, target.overrides) ?? profile,
-    create: mayCreate ? ALGORITHMS.filter((algorithm) => !failed.includes(algorithm)) : [],
-    existing: [...(options.keys ?? []), ...left.map((ckaId) => ({ ckaId }))],
+    create: isReadOnly ? [] : ALGORITHMS.filter((algorithm) => !failed.includes(algorithm)),
+    existing: options.keys ?? [],
+    unconfirmed: left,
     remove: (keys) => removeTestKeys(target, options, { ...accessTo(subject), part: 'removal', keys }),
     measureMs: options.measureMs,
     onProgress: options.onProgress,

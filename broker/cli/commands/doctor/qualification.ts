@@ -32,6 +32,8 @@ interface Plan extends Pick<DoctorOptions, 'measureMs' | 'onProgress' | 'warn'> 
   readonly create: readonly Algorithm[];
   /** These keys are only used, never changed. */
   readonly existing: readonly ExistingKeyName[];
+  /** The CKA_IDs of earlier test keys whose removal is not confirmed. */
+  readonly unconfirmed: readonly string[];
   /** Destroys test keys while no worker runs. Returns those that may remain. */
   remove(keys: readonly TrialKey[]): Promise<readonly TrialKey[]>;
 }
@@ -80,8 +82,11 @@ class Qualification {
   }
 
   async #testAll(): Promise<void> {
-    await this.#begin('starting a token worker');
-    await this.#testExisting();
+    const token = await this.#begin('starting a token worker');
+    const leftovers = await presentKeys(token, this.#plan.unconfirmed);
+    await this.#testExisting([...this.#plan.existing, ...leftovers]);
+    // A token that cannot destroy keys gets no more. The ones that remain serve instead.
+    if (leftovers.length > 0) return;
     let waiting = await this.#testNew(this.#plan.create);
     while (waiting.length > 0) {
       await this.#cleanUp();
@@ -104,9 +109,9 @@ class Qualification {
     return await this.#plan.workers.serving();
   }
 
-  async #testExisting(): Promise<void> {
+  async #testExisting(names: readonly ExistingKeyName[]): Promise<void> {
     const trials: KeyTrial[] = [];
-    for (const name of this.#plan.existing) {
+    for (const name of names) {
       const token = await this.#begin('finding an existing key');
       const key = `the key ${JSON.stringify(name.label ?? name.ckaId)}`;
       const attributes = await findNamedKey(token, name).catch((cause: unknown) => {
@@ -231,6 +236,20 @@ class Qualification {
 }
 
 const NOT_OFFERED = 'the token does not list its mechanism, or the profile excludes it';
+
+/** A token that refused a key's name may also refuse the search that would confirm its removal. */
+async function presentKeys(token: TokenAdapter, ckaIds: readonly string[]): Promise<ExistingKeyName[]> {
+  const present: ExistingKeyName[] = [];
+  for (const ckaId of ckaIds) {
+    try {
+      await findNamedKey(token, { ckaId });
+    } catch (error) {
+      if (error instanceof AdapterError && error.reason === 'KEY_MISSING_ON_TOKEN') continue;
+    }
+    present.push({ ckaId });
+  }
+  return present;
+}
 
 function keyKind(algorithm: Algorithm) {
   return { spec: specFor(algorithm, 2048), purpose: purposeOf(algorithm) };
