@@ -15,7 +15,9 @@ const CODE_BLOCK = /^```\w*\n([\s\S]*?)^```/gm;
 
 /** Returns the `lastmile` command lines in code blocks, with or without a `$ npx` prompt. */
 function commandsIn(markdown: string): readonly string[] {
-  const blocks = [...markdown.matchAll(CODE_BLOCK)].map((match) => match[1] ?? '');
+  const blocks = [...markdown.matchAll(CODE_BLOCK)]
+    .filter(([block]) => !block.startsWith('```mermaid'))
+    .map((match) => match[1] ?? '');
   return blocks
     .flatMap((block) => block.replaceAll('\\\n', ' ').split('\n'))
     .map((line) => line.replace(/^\$ npx /, ''))

@@ -34,6 +34,12 @@ test("selects a guide's code blocks by heading, including blocks inside lists, a
   expect([guide.take('Two'), await guide.next(), guide.left()]).toEqual(['a: 1', 'one\n', []]);
 });
 
+test('ignores diagrams', async () => {
+  const diagram = block('mermaid', 'flowchart LR\n  a --> b');
+  const guide = guideOf(diagram + block('sh', 'echo one') + diagram + block('sh', 'echo two'));
+  expect([await guide.follow(), guide.left()]).toEqual(['one\ntwo\n', []]);
+});
+
 test.each([
   ['false\ntrue', '', 'ended with 1'],
   ['false | true', '', 'ended with 1'],

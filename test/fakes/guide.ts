@@ -5,6 +5,7 @@
  * the working directory. Each must exit with 0.
  * - A `text` block directly below quotes their stdout or stderr: see {@link missingFrom}. A last line such as `[exit
  * code 3]` sets the last command's expected exit code.
+ * - A `mermaid` block is a diagram, and is ignored.
  * - The test consumes other blocks with {@link Guide.take} or {@link Guide.shows}.
  * - An instance in the reader's `.lastmile` replaces `/etc/lastmile`, as docs/guides/client-profiles.md says.
  *
@@ -71,6 +72,7 @@ function blocksOf(markdown: string): Block[] {
       headings = [...headings.slice(0, level.length - 1), heading];
       continue;
     }
+    if (language === 'mermaid') continue;
     const text = body.replaceAll(new RegExp(`^${indent}`, 'gm'), '');
     const above = markdown.slice(end, match.index).trim() === '' ? blocks.at(-1) : undefined;
     if (language === 'text' && above?.language === 'sh' && above.quote === undefined) above.quote = text;

@@ -23,7 +23,7 @@ import { writeProfiles } from '../approvals/treasury.ts';
 
 const ROOT = fileURLToPath(new URL('../../../', import.meta.url));
 const guide = readFileSync(join(ROOT, 'docs/guides/workload-identity.md'), 'utf8');
-const blocks = [...guide.matchAll(/^```\w+\n(.*?)\n```/gms)].map(([, block]) => block!);
+const blocks = [...guide.matchAll(/^```(?!mermaid)\w+\n(.*?)\n```/gms)].map(([, block]) => block!);
 const exec = promisify(execFile);
 const github = new FakeIssuer('github');
 const gitlab = new FakeIssuer('gitlab');
