@@ -3,16 +3,7 @@
  * tools that the provenance names, and not on the directory, user, umask or clock.
  */
 
-import {
-  cpSync,
-  existsSync,
-  mkdirSync,
-  mkdtempSync,
-  readFileSync,
-  renameSync,
-  rmSync,
-  writeFileSync,
-} from 'node:fs';
+import { cpSync, existsSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { delimiter, dirname, join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { NATIVE_PACKAGE } from '../../hsm-adapters/processes/role-code.ts';
@@ -24,6 +15,7 @@ import { ReleaseError } from './release-error.ts';
 import { clearToolSettings, requireTools, run, together } from './run.ts';
 import { addRuntime, fetchNode } from './runtime.ts';
 import { sbomOf, writeSbom } from './sbom.ts';
+import { createScratch, removeAbandonedScratch } from './scratch.ts';
 import { COMPILER, installToolchain, toolchainDigests } from './toolchain.ts';
 
 const ROOT = fileURLToPath(new URL('../../', import.meta.url));
@@ -53,6 +45,7 @@ export async function makeRelease(
       'DIRECTORY_TAKEN',
       `${directory} already exists: move it, or name another directory`,
     );
+  removeAbandonedScratch(dirname(directory));
   clearToolSettings();
   requireTools({
     git: 'install git',
@@ -70,8 +63,7 @@ export async function makeRelease(
   const platform = `linux-${process.arch}`;
   const formats: Format[] = ['tar.gz', ...extras];
 
-  mkdirSync(dirname(directory), { recursive: true });
-  const scratch = mkdtempSync(`${directory}.`);
+  const scratch = createScratch(dirname(directory));
   try {
     const source = join(scratch, 'source');
     const tree = join(scratch, 'tree');
