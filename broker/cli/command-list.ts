@@ -80,7 +80,7 @@ export const TOP_LEVEL_COMMANDS: readonly TopLevelCommand[] = [
   ),
   workloads(
     'attest',
-    "test a client profile's evidence",
+    "test a client profile's attestation evidence",
     async () => (await import('./commands/attest.ts')).addAttest,
   ),
   workloads(
@@ -228,7 +228,7 @@ export const TOP_LEVEL_COMMANDS: readonly TopLevelCommand[] = [
   ),
   broker(
     'cluster',
-    'create a member key, or repair or leave a cluster',
+    'add and remove cluster members, or repair a cluster',
     async () => (await import('./commands/cluster/cluster.ts')).addCluster,
   ),
   broker(

@@ -329,7 +329,7 @@ describe('help', async () => {
         random                generate random bytes on a token
         public-key            print a public key
         receipt               get proof that your key use is in the audit log
-        attest                test a client profile's evidence
+        attest                test a client profile's attestation evidence
         identity              show your identity, or renew your certificate
         whoami                show your identity (same as identity show)
 
@@ -367,7 +367,7 @@ describe('help', async () => {
         drain                 shut down the broker gracefully
         backup                back up the state and audit log, or verify a backup
         restore               restore a broker from a backup
-        cluster               create a member key, or repair or leave a cluster
+        cluster               add and remove cluster members, or repair a cluster
         demo                  run a demonstration on a development instance
         doctor                test a PKCS#11 module and recommend a configuration
         version               print the version and the commit
