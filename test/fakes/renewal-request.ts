@@ -20,5 +20,7 @@ export function renewalRequest(old: PemPair, keyPem: string) {
     publicKey: spkiOf(keyPem),
     oldKeySignature: signature(old.keyPem),
     newKeySignature: signature(keyPem),
+    clientTimeMs: 0,
+    trustedRoots: [],
   };
 }

@@ -124,8 +124,22 @@ it('goes on after a restore that loses three days of renewals', async () => {
 it('follows a planned replacement of the bootstrap CA', async () => {
   const bundle = '/etc/lastmile/svid/svid_bundle.pem';
   const oldRoot = host.site.read(bundle).toString();
-  for (const step of ['trust', 'move', 'retire']) {
-    await broker.run(`ca replace next-ca --until ${step} --move-renewals --yes`);
+  const replacing = (step: string) => `ca replace next-ca --until ${step} --move-renewals --yes`;
+
+  // A host that cannot store the new root still renews, and holds the replacement up.
+  await broker.run(replacing('trust'));
+  await host.site.run(
+    'chown root /etc/lastmile/svid /etc/lastmile/svid/*; chmod go+rX /etc/lastmile/svid /etc/lastmile/svid/*',
+  );
+  expect(await host.attempt(TIMER)).toMatchObject({ code: 5 });
+  await host.run(SIGN);
+  expect((await broker.attempt(replacing('move'))).err).toContain('still depend on the old CA');
+  await host.site.run(`chown -R ${SERVICE_USER} /etc/lastmile/svid`);
+  await runUntil(day + 1);
+  await host.run(SIGN);
+
+  for (const step of ['move', 'retire']) {
+    await broker.run(replacing(step));
     await runUntil(day + 2);
   }
   await broker.site.run('mv next-ca/ca.key lastmile-ca/');
@@ -162,7 +176,10 @@ it.each(['first', 'second', 'never'])(
     if (turn === 'first') {
       expect(await thief(TIMER)).toMatchObject({ code: 0 });
       expect((await host.attempt(TIMER)).err).toMatch(/EVIDENCE_REPLAYED.*a copy of these files/s);
-    } else await host.run(TIMER);
+    } else {
+      await host.run(TIMER);
+      await host.run(SIGN);
+    }
     if (turn === 'second') expect((await thief(TIMER)).err).toContain('EVIDENCE_REPLAYED');
     deployment.pass(DAY / 2);
     await deployment.ready();

@@ -11,6 +11,7 @@ import { keepSigning } from './clients/load.ts';
 import { INSTALLERS, inEach, LANGUAGES, SIGN } from './clients/set-up.ts';
 import { eventually, spiffeId } from './harness/site.ts';
 import { Deployment, timerCommand } from './renewal/deployment.ts';
+import { HOUR } from './years/host-clock.ts';
 import type { Member } from './years/member.ts';
 
 const opened = new AsyncDisposableStack();
@@ -139,6 +140,42 @@ it('fails no call of a running client in any language, and moves each to its new
     expect(await load.stop(), language).toEqual([]);
     expect(await driver.end()).toBe(0);
   });
+  expect(await deployment.findings()).toEqual([]);
+});
+
+it('renews on a host whose clock is hours slow', async () => {
+  await addRenewing('slow');
+  // The broker's own certificate must have begun on the slow clock too.
+  broker.clock.pass(3 * HOUR);
+  await deployment.ready();
+  await host.run(renewal('slow'));
+  await host.run(`${signing('slow')} --instance slow`);
+  host.clock.pass(3 * HOUR);
+  expect(await deployment.findings()).toEqual([]);
+});
+
+it('raises no alert for a host that missed its response and retries after a long outage', async () => {
+  await addRenewing('late');
+  broker.site.editConfig((config) => {
+    config.renewal.grace = '6h';
+  });
+  // As after a crash, the host keeps the old pair and the pending key, which are also in this copy.
+  await host.site.run('cp -a late before');
+  await host.run(renewal('late'));
+  const { publicKey } = new X509Certificate(host.site.read('before/client/late.pem'));
+  const pending = `after-${hash('sha256', publicKey.export({ type: 'spki', format: 'der' }))}.key`;
+  await host.site.run(`mkdir before/client/late_key.pem.d
+    cp late/client/late_key.pem before/client/late_key.pem.d/${pending}
+    rm -r late; mv before late`);
+  await broker.site.stop('SIGKILL');
+  deployment.pass(12 * HOUR);
+  await deployment.start();
+
+  await host.run(`${signing('late')} --instance late`);
+  await host.run(renewal('late'));
+  deployment.pass(2 * HOUR);
+  await deployment.ready();
+  await host.run(`${signing('late')} --instance late`);
   expect(await deployment.findings()).toEqual([]);
 });
 

@@ -2,6 +2,8 @@
 
 /** Each of these once failed. */
 export const REGRESSIONS: Readonly<Record<string, string>> = {
+  'a host that retries an unanswered renewal after the grace period raises no alert':
+    '1 renew renew:0:1 hours-pass:0:1 restart renew hours-pass:0:2 renew repair',
   'a start with a fast clock does not end a waiting period':
     '1 approve-firmware:0:2 wrong-clock:0:9 sign-firmware',
   'the advice after a second restore enables encryption again':
@@ -58,7 +60,7 @@ export const RARE_PATHS: Readonly<Record<string, string>> = {
   'a cluster clones an HSM and retires it without an alarm':
     '2 encrypt clone-hsm repair rotate:0:7 encrypt:1 retire-hsm:1 restart repair',
   'a line of renewals crosses members, a rotation and a failover, and any member notices its copy':
-    '3 renew renew:1:1 rotate-renewal-ca renew:2 failover repair renew-copy:1 renew',
+    '3 renew renew:1:4 rotate-renewal-ca renew:2 failover repair renew-copy:1 renew',
   'renewal goes on after a restore has lost a rotation of its CA':
     '1 renew backup rotate-renewal-ca repair renew restore repair renew',
   'a restored state still notices a copied certificate':

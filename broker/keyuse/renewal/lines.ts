@@ -11,6 +11,7 @@ import { isCreatedByInit } from '../../identity/x509/bootstrap-root.ts';
 import type { TrustBundle } from '../../identity/x509/trust-bundle.ts';
 import type { KeyCatalog } from '../../keys/key-catalog.ts';
 import type { LineHistory, LineId, Successors } from './successors.ts';
+import { SupersededUses } from './superseded-uses.ts';
 
 const REREAD_MS = 60_000;
 const MAX_CACHED_KEYS = 10_000;
@@ -40,15 +41,21 @@ interface LinesOptions {
   readonly clock: { now(): number };
 }
 
-export class RenewalLines {
+export class RenewalLines implements Disposable {
   /** Called about once a minute while a copy is in use. It must not throw. */
   onCopy: (copy: Copy) => void = () => undefined;
   readonly #options: LinesOptions;
   readonly #recent = new BoundedMap<string, { history: LineHistory; readAt: number }>(MAX_CACHED_KEYS);
   readonly #roots = new WeakMap<TrustBundle, ReadonlyMap<string, { readonly notAfter: number }>>();
+  readonly #superseded: SupersededUses;
 
   constructor(options: LinesOptions) {
     this.#options = options;
+    this.#superseded = new SupersededUses(options.clock);
+  }
+
+  [Symbol.dispose](): void {
+    this.#superseded[Symbol.dispose]();
   }
 
   /** False for every workload until the renewal CA exists. */
@@ -103,7 +110,7 @@ export class RenewalLines {
     const { graceMs } = settings();
     const now = clock.now();
     const line = lineIdOf(caller.identity, key);
-    const name = `${line.workload} ${line.firstKey} ${key}`;
+    const name = nameOf(line, key);
     const recent = this.#recent.get(name);
     const isFresh = recent !== undefined && Math.abs(now - recent.readAt) < Math.min(REREAD_MS, graceMs / 2);
     const history = isFresh ? recent.history : successors.historyOf(line);
@@ -117,10 +124,22 @@ export class RenewalLines {
         'a key in your line of renewals is frozen: ask your security team',
       );
     }
-    if (!isJudged) return undefined;
-    const supersededAt = history.get(key)?.at ?? now;
-    if (now - supersededAt > graceMs) this.onCopy({ ...line, caller, sign: 'superseded' });
+    const renewal = history.get(key);
+    if (!isJudged || renewal === undefined) return undefined;
+    const isSuccessorUsed = history.has(renewal.holder) || this.#hasMadeRequest(line, renewal.holder);
+    this.#superseded.judge({ name, supersededAt: renewal.at, graceMs, isSuccessorUsed }, () =>
+      this.onCopy({ ...line, caller, sign: 'superseded' }),
+    );
     return undefined;
+  }
+
+  #hasMadeRequest(line: LineId, key: string): boolean {
+    return this.#recent.has(nameOf(line, key));
+  }
+
+  /** Records that the holder of both keys has repeated a renewal. One who already uses `newKey` gains no time by that. */
+  recordRetry(line: LineId, oldKey: string, newKey: string): void {
+    if (!this.#hasMadeRequest(line, newKey)) this.#superseded.recordRetry(nameOf(line, oldKey));
   }
 
   #hasFrozenKey(history: LineHistory): boolean {
@@ -154,6 +173,10 @@ export function lineIdOf({ spiffeId, credential }: WorkloadIdentity, ownKey: str
     return { workload: spiffeId.id, firstKey: ownKey };
   }
   return { workload: first.id, firstKey: first.key };
+}
+
+function nameOf({ workload, firstKey }: LineId, key: string): string {
+  return `${workload} ${firstKey} ${key}`;
 }
 
 function keyDigestOf({ publicKey }: X509Certificate): string {

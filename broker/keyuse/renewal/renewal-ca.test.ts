@@ -64,8 +64,8 @@ it('dates a line by its first certificate, so that a renewal at a stale member e
 });
 
 const renewals = new Renewals({
-  settings: () => ({ workloads: [APP], lifetimeMs: 60_000 }),
-  lines: { bootstrapRoots: () => [] },
+  settings: () => ({ workloads: [APP], lifetimeMs: 60_000, moveFrom: 'ab', moveTo: 'cd' }),
+  lines: { bootstrapRoots: () => [], isRootTrusted: () => true },
   successors: { historyOf: () => new Map(), bind: () => ({}) },
   callerValidator: { rejectionReason: () => undefined },
   freezes: { isFrozen: () => false, cutOffsOf: () => [] },
@@ -81,15 +81,26 @@ const renewals = new Renewals({
   now: () => NOW,
 });
 
-it('records the version that signed a certificate, even if its line omits that version', async () => {
+async function renewedLine(changes = {}) {
   const keyPem = newKeyPem();
   const der = forge(APP, { line: { root: 'ab', issuedAt: 0, versions: [] } }, keyPem);
   const { certificate } = await renewals.renew(
     { identity: identityOf(der), certificate: der, peer: '' },
-    renewalRequest({ certificatePem: String(new X509Certificate(der)), keyPem }, newKeyPem()),
+    {
+      ...renewalRequest({ certificatePem: String(new X509Certificate(der)), keyPem }, newKeyPem()),
+      ...changes,
+    },
   );
   const { lineage } = identityOf(new X509Certificate(certificate).raw).credential;
-  expect(lineage.origin[0].line.versions).toEqual([1, 2]);
+  return lineage.origin[0].line;
+}
+
+it('records the version that signed a certificate, even if its line omits that version', async () => {
+  expect((await renewedLine()).versions).toEqual([1, 2]);
+});
+
+it("moves the line of a host without the new root, if the broker's certificate is from another CA", async () => {
+  expect((await renewedLine({ trustedRoots: ['ef'] })).root).toBe('cd');
 });
 
 it('renews nothing for a self-signed connection', async () => {

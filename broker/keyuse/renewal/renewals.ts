@@ -30,6 +30,8 @@ import type { LineId, Successors } from './successors.ts';
 
 const DAY_MS = 86_400_000;
 const BACKDATED_MS = 5 * 60_000;
+/** Covers a clock that is set to any local time in place of UTC. */
+const MAX_SLOW_CLOCK_MS = DAY_MS;
 /** These bound a line's rows in the state, and its signatures. */
 const RENEWALS_PER_DAY = 48;
 const TRIES_PER_MINUTE = 10;
@@ -69,7 +71,7 @@ export class Renewals {
     const { successors, audit, generation } = this.#options;
     if (caller.identity === undefined) throw denied('a self-signed certificate cannot be renewed');
     this.#admit(caller);
-    const line = this.#moved(this.#lineOf(caller));
+    const line = this.#moved(this.#lineOf(caller), request.trustedRoots);
     const key = provenKey(caller, request);
     const oldKey = credentialKeyOf(clientCertificateOf(caller).publicKey);
     const newKey = credentialKeyOf(key.key);
@@ -78,7 +80,7 @@ export class Renewals {
     const waitMs = await this.#chargeTry(oldKey);
     if (waitMs > 0) throw tooOften(waitMs);
 
-    const certificate = await this.#sign(caller, line, key);
+    const certificate = await this.#sign(caller, line, key, request.clientTimeMs);
     this.#admit(caller);
     const row = await successors.bind(id, oldKey, newKey, caller.identity.credential.notAfter);
     if (row === undefined) throw this.#reportCopy({ ...id, caller, sign: 'second-key' });
@@ -135,20 +137,25 @@ export class Renewals {
     return { root, issuedAt: credential.leafNotBefore ?? 0, versions: [] };
   }
 
-  #moved(line: RenewalLine): RenewalLine {
+  #moved(line: RenewalLine, hostsRoots: readonly string[]): RenewalLine {
     const { moveFrom, moveTo } = this.#options.settings();
     if (line.root !== moveFrom || moveTo === undefined) return line;
-    return this.#options.lines.isRootTrusted(moveTo) ? { ...line, root: moveTo } : line;
+    if (!this.#options.lines.isRootTrusted(moveTo)) return line;
+    // `ca replace` takes a moved line for a host that will accept the broker's next certificate.
+    const lacksNewRoot = hostsRoots.length > 0 && !hostsRoots.includes(moveTo);
+    if (lacksNewRoot && this.#trustBundle() !== '') return line;
+    return { ...line, root: moveTo };
   }
 
   /** Reads the local replica, to spare the HSM. `Successors.bind` decides a race. */
   #checkSuccession(caller: Caller, id: LineId, oldKey: string, newKey: string): void {
-    const { successors, freezes, now } = this.#options;
+    const { successors, lines, freezes, now } = this.#options;
     const history = successors.historyOf(id);
     const successor = history.get(oldKey)?.holder;
     if (successor !== undefined) {
       if (successor !== newKey) throw this.#reportCopy({ ...id, caller, sign: 'second-key' });
       if (history.has(newKey)) throw this.#reportCopy({ ...id, caller, sign: 'superseded' });
+      lines.recordRetry(id, oldKey, newKey);
       return;
     }
     if ([oldKey, id.firstKey, ...history.keys()].includes(newKey)) {
@@ -169,7 +176,12 @@ export class Renewals {
     );
   }
 
-  async #sign({ identity }: Caller, line: RenewalLine, key: SubjectKey): Promise<X509Certificate> {
+  async #sign(
+    { identity }: Caller,
+    line: RenewalLine,
+    key: SubjectKey,
+    hostTime: number,
+  ): Promise<X509Certificate> {
     const { catalog, signing } = this.#options;
     const version = catalog.find(RENEWAL_CA_KEY, 0);
     let failure: unknown = new Failure(
@@ -186,7 +198,7 @@ export class Renewals {
       spiffeId,
       key,
       origin: originText(identity, { ...line, versions }),
-      ...this.#validity(spiffeId),
+      ...this.#validity(spiffeId, hostTime),
     };
     // A version can have a different key on each token.
     for (const publicKey of distinct(version.objects)) {
@@ -209,12 +221,14 @@ export class Renewals {
     throw failure;
   }
 
-  /** Backdating must not take the certificate behind a cut-off that its predecessor passed. */
-  #validity(spiffeId: string): Pick<RenewalPlan, 'notBefore' | 'notAfter'> {
+  /** Backdates for a host's slow clock, but not behind a cut-off that the predecessor passed. `hostTime` may be 0. */
+  #validity(spiffeId: string, hostTime: number): Pick<RenewalPlan, 'notBefore' | 'notAfter'> {
     const { freezes, settings } = this.#options;
     const now = this.#options.now();
+    const slowByMs = hostTime === 0 ? 0 : Math.max(0, now - hostTime);
+    const start = now - Math.min(slowByMs, MAX_SLOW_CLOCK_MS) - BACKDATED_MS;
     const afterCutOffs = freezes.cutOffsOf(spiffeId).map(({ time }) => Date.parse(time) + 1000);
-    const notBefore = wholeSeconds(Math.max(now - BACKDATED_MS, ...afterCutOffs));
+    const notBefore = wholeSeconds(Math.max(start, ...afterCutOffs));
     if (notBefore > now) {
       throw new Failure('BUSY', `the cut-off of ${spiffeId} has not passed yet: retry later`);
     }

@@ -429,12 +429,14 @@ async function openKeyUse(
   const minDecrypt = await MinDecryptVersions.open(portOf(MinDecryptRows, store), catalog, cluster, writes);
   const certificateStatus = opened.use(new CertificateStatus({ store, cluster, catalog }));
   const successors = new Successors(store, enforcement.clock);
-  const lines = new RenewalLines({
-    ...services.deciding,
-    settings: () => configuration.current.renewal,
-    tls,
-    successors,
-  });
+  const lines = opened.use(
+    new RenewalLines({
+      ...services.deciding,
+      settings: () => configuration.current.renewal,
+      tls,
+      successors,
+    }),
+  );
   const keyUse: KeyUse = new KeyUse({
     renewalLines: lines,
     certificateStatus,

@@ -80,8 +80,8 @@ async function ask(old: PemPair, keyPem = newKeyPem(), changes = {}) {
   return await send(client, 'Attestation.RenewCertificate', { ...renewalRequest(old, keyPem), ...changes });
 }
 
-async function renew(old: PemPair, keyPem = newKeyPem()): Promise<PemPair> {
-  const { outcome, details, response } = await ask(old, keyPem);
+async function renew(old: PemPair, keyPem = newKeyPem(), changes = {}): Promise<PemPair> {
+  const { outcome, details, response } = await ask(old, keyPem, changes);
   expect(outcome, details).toBe('ok');
   return { certificatePem: response.certificate, keyPem };
 }
@@ -137,6 +137,17 @@ describe('a renewal', () => {
     expect(compareSettings(settings, (await admin.audit('GetAccess', {})).settings)).toEqual([]);
     const logged = await entries(admin, { workload: idOf('quiet') });
     expect(logged.map(({ detail }) => detail?.newKey)).toContain(keyDigest(third.keyPem));
+  });
+
+  it.each([
+    [-2, 0],
+    [9, 9],
+    [100, 24],
+  ])('starts earlier for a clock that is %d hours slow, by %d hours', async (slowHours, backdatedHours) => {
+    const clientTimeMs = Date.now() - slowHours * 3_600_000;
+    const { certificatePem } = await renew(await issue(), newKeyPem(), { clientTimeMs });
+    const { validFromDate, validToDate } = new X509Certificate(certificatePem);
+    expect(Math.round((validToDate - validFromDate) / 3_600_000)).toBe(7 * 24 + backdatedHours);
   });
 
   it('returns only the bootstrap roots', async () => {
@@ -306,7 +317,8 @@ describe('a line of renewals', () => {
     expect((await ask(old)).outcome).toBe('CREDENTIAL_FROZEN');
     const key = newKeyPem();
     await expect.poll(async () => (await ask(fresh, key)).outcome, PATIENCE).toBe('ok');
-    expect(await use(await renew(await renew(fresh, key)))).toBe('ok');
+    const slowClock = { clientTimeMs: Date.now() - 3_600_000 };
+    expect(await use(await renew(await renew(fresh, key), newKeyPem(), slowClock))).toBe('ok');
   });
 
   it('ends when its workload opts out, even on an open connection', async () => {
@@ -321,7 +333,12 @@ describe('a line of renewals', () => {
     const stayed = await renew(await issue(idOf('app'), retiring));
     await configure(move);
     const moved = await renew(await issue(idOf('app'), retiring));
+    const renewTrusting = async (...trustedRoots: string[]) =>
+      renew(await issue(idOf('app'), retiring), newKeyPem(), { trustedRoots });
+    const withoutNewRoot = await renewTrusting(move.move_from);
+    const withNewRoot = await renewTrusting(move.move_from, move.move_to);
     await configure(move, [bootstrap]);
+    expect([await use(withoutNewRoot), await use(withNewRoot)]).toEqual(['SVID_UNTRUSTED', 'ok']);
     expect([await use(stayed), (await ask(stayed)).outcome]).toEqual(['SVID_UNTRUSTED', 'SVID_UNTRUSTED']);
     expect(await use(await renew(moved))).toBe('ok');
   });

@@ -75,8 +75,13 @@ export const RENEWAL: Actions = {
     }
     const line = liveLine(world) ?? startLine(world);
     if (line === undefined) return false;
+    // The service goes on using its certificate, which an unanswered renewal may have superseded days ago.
+    const caller = new X509Certificate(line.current.certificatePem);
+    await world.deployment.network.call(host, caller, 'Attestation.GetIdentity', {});
     const isResponseLost = pick([false, true]);
     if (isResponseLost) await ask(world, host, line.current, line.pendingKey);
+    const retriesLater = isResponseLost && pick([false, true]);
+    if (retriesLater) return false;
     const { response, refusal } = await ask(world, host, line.current, line.pendingKey);
     // A backup from before the CA's creation does not know its first version.
     const [oldest] = await world.versions(host, RENEWAL_CA_KEY);

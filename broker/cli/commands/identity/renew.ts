@@ -20,7 +20,7 @@ import { fields, json, write } from '../../shared/output.ts';
 import { readCertificate, spiffeIdIn } from '../ca/authority/identity-files.ts';
 import { CertificateStore } from './certificate-store.ts';
 import { actAsOwner } from './file-owner.ts';
-import { updateBundle } from './trust-bundle.ts';
+import { trustedRoots, updateBundle } from './trust-bundle.ts';
 
 const RENEW = {
   ...unaryMethod<RenewCertificateRequest, Renewal>('Attestation', 'RenewCertificate'),
@@ -49,12 +49,16 @@ export async function renewOwnCertificate(context: CliContext, flags: Connection
   async function certify(next: KeyObject): Promise<string> {
     const { certificate, trustBundle } = await requestRenewal(options, files, next);
     // The old certificate is superseded now, so the new one is installed even if this fails.
-    await updateBundle(context, flags.instance, files.trustBundleFile, trustBundle).catch(
+    const hasNewRoots = await updateBundle(context, flags.instance, files.trustBundleFile, trustBundle).catch(
       (error: unknown) => {
         bundleProblem = messageOf(error);
+        return false;
       },
     );
-    return certificate;
+    if (!hasNewRoots) return certificate;
+    // The broker moves the line once this host has the new root. If this request fails, the next renewal moves it.
+    const moved = await requestRenewal(options, files, next).catch(() => undefined);
+    return moved?.certificate ?? certificate;
   }
   const changed = await new CertificateStore(paths).renew(certify, flags.timeout).catch(explain);
 
@@ -87,6 +91,8 @@ async function requestRenewal(options: ConnectOptions, svid: SvidFiles, next: Ke
     publicKey,
     oldKeySignature: signWithKey(privateKey, signed),
     newKeySignature: signWithKey(next, signed),
+    clientTimeMs: Date.now(),
+    trustedRoots: trustedRoots(svid.trustBundleFile),
   };
   const { evidence: _evidence, onBehalfOf: _subject, statements: _statements, ...plain } = options;
   const transport = await openTransport({ ...plain, statementSubject: undefined, proof: 'never' });

@@ -8,6 +8,7 @@ import type { CliContext } from '../../shared/context.ts';
 import { readSite } from '../../site/site.ts';
 import { spiffeIdIn } from '../ca/authority/identity-files.ts';
 import { isBootstrapRoot } from '../ca/authority/own-ca.ts';
+import { authorityOf } from '../ca/remote-holders.ts';
 
 const CERTIFICATE = /^-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----\n?/gm;
 
@@ -40,17 +41,24 @@ async function isBrokersInstance(context: CliContext, instance: string): Promise
   return site !== undefined && existsSync(site.config.state);
 }
 
+/** Returns the digests by which a renewal tells the broker which roots this host trusts. */
+export function trustedRoots(bundle: string): string[] {
+  return rootsIn(readPemSourceSync(bundle)).map(authorityOf);
+}
+
+/** Returns true if it changed the file. */
 export async function updateBundle(
   context: CliContext,
   instance: string,
   bundle: string,
   offered: string,
-): Promise<void> {
+): Promise<boolean> {
   const text = readPemSourceSync(bundle);
   const merged = mergeRoots(text, offered);
-  if (merged === text) return;
+  if (merged === text) return false;
   // There the file decides whom the broker trusts, and only `ca replace` may change that.
-  if (await isBrokersInstance(context, instance)) return;
+  if (await isBrokersInstance(context, instance)) return false;
   if (isPemText(bundle)) throw new Error('the profile has PEM text in place of a file');
   await replaceFile(bundle, merged);
+  return true;
 }

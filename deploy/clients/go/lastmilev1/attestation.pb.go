@@ -765,8 +765,15 @@ type RenewCertificateRequest struct {
 	OldKeySignature []byte `protobuf:"bytes,2,opt,name=old_key_signature,json=oldKeySignature,proto3" json:"old_key_signature,omitempty"`
 	// A signature by the new key over the same lines.
 	NewKeySignature []byte `protobuf:"bytes,3,opt,name=new_key_signature,json=newKeySignature,proto3" json:"new_key_signature,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Optional. The client's clock, in milliseconds since the epoch. If it is slow, the certificate starts earlier by as
+	// much, up to a day, so that the client accepts it.
+	ClientTimeMs uint64 `protobuf:"varint,4,opt,name=client_time_ms,json=clientTimeMs,proto3" json:"client_time_ms,omitempty"`
+	// Optional. The hex SHA-256 of the SubjectPublicKeyInfo of each root in the client's trust bundle. If given,
+	// `ca replace` counts the client as moved only once this list has the new root. After storing a changed
+	// `trust_bundle`, repeat the request with the same key and the new list.
+	TrustedRoots  []string `protobuf:"bytes,5,rep,name=trusted_roots,json=trustedRoots,proto3" json:"trusted_roots,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RenewCertificateRequest) Reset() {
@@ -816,6 +823,20 @@ func (x *RenewCertificateRequest) GetOldKeySignature() []byte {
 func (x *RenewCertificateRequest) GetNewKeySignature() []byte {
 	if x != nil {
 		return x.NewKeySignature
+	}
+	return nil
+}
+
+func (x *RenewCertificateRequest) GetClientTimeMs() uint64 {
+	if x != nil {
+		return x.ClientTimeMs
+	}
+	return 0
+}
+
+func (x *RenewCertificateRequest) GetTrustedRoots() []string {
+	if x != nil {
+		return x.TrustedRoots
 	}
 	return nil
 }
@@ -948,12 +969,14 @@ const file_lastmile_v1_attestation_proto_rawDesc = "" +
 	"\bidentity\x18\x01 \x01(\v2\x15.lastmile.v1.IdentityR\bidentity\x12\x16\n" +
 	"\x06proven\x18\x02 \x01(\bR\x06proven\x12*\n" +
 	"\x05rules\x18\x03 \x03(\v2\x14.lastmile.v1.OwnRuleR\x05rules\x12\x14\n" +
-	"\x05roles\x18\x04 \x03(\tR\x05roles\"\x90\x01\n" +
+	"\x05roles\x18\x04 \x03(\tR\x05roles\"\xdb\x01\n" +
 	"\x17RenewCertificateRequest\x12\x1d\n" +
 	"\n" +
 	"public_key\x18\x01 \x01(\fR\tpublicKey\x12*\n" +
 	"\x11old_key_signature\x18\x02 \x01(\fR\x0foldKeySignature\x12*\n" +
-	"\x11new_key_signature\x18\x03 \x01(\fR\x0fnewKeySignature\"\x81\x01\n" +
+	"\x11new_key_signature\x18\x03 \x01(\fR\x0fnewKeySignature\x12$\n" +
+	"\x0eclient_time_ms\x18\x04 \x01(\x04R\fclientTimeMs\x12#\n" +
+	"\rtrusted_roots\x18\x05 \x03(\tR\ftrustedRoots\"\x81\x01\n" +
 	"\x18RenewCertificateResponse\x12 \n" +
 	"\vcertificate\x18\x01 \x01(\tR\vcertificate\x12 \n" +
 	"\fnot_after_ms\x18\x02 \x01(\x04R\n" +
