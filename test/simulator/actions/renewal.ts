@@ -18,6 +18,7 @@ interface Line {
   pendingKey: string;
   /** What the last renewal superseded, and the model's `order` at that time. */
   copy?: PemPair & { readonly order: number };
+  isCopyUsed?: true;
 }
 
 const lines = new WeakMap<World, Line>();
@@ -51,6 +52,12 @@ function ask(world: World, host: Host, old: PemPair, keyPem: string) {
     'Attestation.RenewCertificate',
     renewalRequest(old, keyPem),
   );
+}
+
+async function hasAlert(world: World, host: Host, line: Line): Promise<boolean> {
+  await sleep(SETTLE_MS);
+  const { printed } = await world.command(host, 'findings list');
+  return printed.includes(line.firstKey);
 }
 
 export const RENEWAL: Actions = {
@@ -97,6 +104,8 @@ export const RENEWAL: Actions = {
     line.copy = { ...line.current, order: ++model.order };
     line.current = { certificatePem: response.certificate, keyPem: line.pendingKey };
     line.pendingKey = newKeyPem();
+    if (model.situation.isHealthy && !line.isCopyUsed && (await hasAlert(world, host, line)))
+      model.verdicts.violation('false-alarm', 'a certificate that nobody copied raised an alert');
     return true;
   }),
 
@@ -106,11 +115,10 @@ export const RENEWAL: Actions = {
     if (line?.copy === undefined || !isUnexpired(world, line.copy)) return false;
     // After lost history, a copy may go unnoticed.
     if (!model.situation.isHealthy || model.mayHaveGaps || line.copy.order <= world.branchedAt) return false;
+    line.isCopyUsed = true;
     if ((await ask(world, host, line.copy, newKeyPem())).response)
       model.verdicts.violation('spent-twice', 'a certificate was renewed for two keys');
-    await sleep(SETTLE_MS);
-    const { printed } = await world.command(host, 'findings list');
-    if (!printed.includes(line.firstKey))
+    if (!(await hasAlert(world, host, line)))
       model.verdicts.violation('false-answer', 'a copied certificate raised no alert');
     if (!(await world.change(host, `freeze credential ${line.firstKey}`))) return false;
     for (const member of world.deployment.running) {
