@@ -1,11 +1,8 @@
 /** Builds and runs the `lastmile` command, and maps failures to messages and exit codes. */
 
-import { resolve } from 'node:path';
 import { Command, CommanderError } from 'commander';
 import { OPERATIONS } from '../../policy/operations.ts';
-import { defaultInstance } from '../client/default-instance.ts';
 import { EXIT } from '../common/errors/cli-error.ts';
-import { selectBrokerDirectory } from '../common/fs/replace-file.ts';
 import { withPriority } from '../common/telemetry/journal.ts';
 import { VERSION } from '../common/telemetry/version.ts';
 import { withoutSecretArguments } from '../common/text/secret-path.ts';
@@ -16,6 +13,7 @@ import type { CliContext } from './shared/context.ts';
 import { deniedAs } from './shared/denied-request.ts';
 import { json, printable, printableLines, write } from './shared/output.ts';
 import { ProgressLine } from './shared/progress.ts';
+import { enterInstanceAsRoot } from './shared/root-instance.ts';
 import { checkPathOptions } from './shared/secret-options.ts';
 import { onIgnoredOptions } from './shared/unused-options.ts';
 
@@ -140,11 +138,10 @@ export async function runCli(context: CliContext, argv: readonly string[]): Prom
     const hooks = { warn, onCaveat, onConfirmation: confirmations.record, onProgress: progress.update };
     const program = await buildProgram({ ...context, ...hooks }, verb, argv);
     let invoked: Command | undefined;
-    program.hook('preAction', (_, command) => {
+    program.hook('preAction', async (_, command) => {
       invoked = command;
       checkPathOptions(context.cwd, command);
-      const { instance = defaultInstance(context.env, context.cwd) } = command.opts<{ instance?: string }>();
-      selectBrokerDirectory(resolve(context.cwd, instance));
+      await enterInstanceAsRoot(context, command);
       // The progress line would overwrite input that is typed for `-`.
       if (context.stdin.isTTY === true && argv.includes('-')) return;
       progress.start(wordsOf(command).join(' '));

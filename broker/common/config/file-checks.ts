@@ -199,6 +199,8 @@ function findUnsafePermissions({ kind, path }: ConfiguredPath, config: FileCheck
 /** Returns the users that may own the path, besides root and this process's user. */
 export function ownersOf(kind: ConfiguredPathKind, { isolation }: FileCheckSettings): Owners {
   if (kind === 'metrics' || kind === 'sink-file') return 'anybody';
+  // The configuration names the other owners, so it must not vouch for its own.
+  if (kind === 'configuration') return undefined;
   if (isolation.user !== undefined) return { from: isolation.user.uid, to: isolation.user.uid };
   if (REQUIREMENTS[kind].mayBeWorkers !== true) return undefined;
   // Matches the allocation in process-users.ts: ten user ids for other roles, then the workers.

@@ -1,8 +1,10 @@
 /** Creates files durably and replaces them atomically. Callers must first check that the file is their own. */
 
 import { randomBytes } from 'node:crypto';
-import { existsSync, mkdirSync } from 'node:fs';
+import { existsSync } from 'node:fs';
 import {
+  chmod,
+  chown,
   type FileHandle,
   link,
   lstat,
@@ -14,7 +16,7 @@ import {
   rm,
   stat,
 } from 'node:fs/promises';
-import { basename, dirname, join, resolve } from 'node:path';
+import { basename, dirname, join, relative, resolve } from 'node:path';
 import { UnfinishedFiles } from './unfinished-files.ts';
 
 export interface Owner {
@@ -22,9 +24,9 @@ export interface Owner {
   readonly gid: number;
 }
 
-/** The files that mark an instance directory and a state directory. */
-const BROKER_FILES = ['lastmile.yaml', 'state.db'];
-const selectedDirectories = new Set<string>();
+const GROUP_READ = 0o040;
+/** The instance directories of unprivileged brokers, each with its broker's group. */
+const sharedDirectories = new Map<string, number>();
 
 interface ReplaceOptions {
   /** The mode of a new file; defaults to 0600. An existing file keeps its mode and owner. */
@@ -52,8 +54,9 @@ export async function replaceFile(
   unfinished.add(temporary);
   try {
     await writeNew(temporary, content, async (handle) => {
-      await handle.chmod((existing?.mode ?? mode) & 0o777);
-      if (existing !== undefined && process.getuid?.() === 0) await handle.chown(existing.uid, existing.gid);
+      if (existing === undefined) return await setNewMode(handle, target, mode & 0o777);
+      await handle.chmod(existing.mode & 0o777);
+      if (process.getuid?.() === 0) await handle.chown(existing.uid, existing.gid);
     });
     // Compare just before the rename. A concurrent write between the two goes undetected, but the window is small.
     if (expected !== undefined && !(await hasContent(target, expected))) {
@@ -72,7 +75,7 @@ export async function replaceFile(
 /** Creates a file durably, or returns false if the name exists. A crash may leave it incomplete. */
 export async function createFile(file: string, content: string | Uint8Array, mode = 0o600): Promise<boolean> {
   try {
-    await writeNew(file, content, (handle) => handle.chmod(mode));
+    await writeNew(file, content, (handle) => setNewMode(handle, file, mode));
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === 'EEXIST') return false;
     throw error;
@@ -98,53 +101,44 @@ export async function createFileAtomically(file: string, content: string): Promi
   return true;
 }
 
-/** Creates a directory and its missing parents, with mode 0700. */
+/** Creates a directory and its missing parents, with mode 0700, or 0750 under `shareNewFiles`. */
 export async function createPrivateDirectory(directory: string): Promise<void> {
-  const options = { recursive: true, mode: 0o700 };
   let nearest = resolve(directory);
   while (!existsSync(nearest)) nearest = dirname(nearest);
-  const owner = await serviceUserOf(nearest);
-  if (owner === undefined) {
-    await mkdir(directory, options);
-    return;
-  }
-  // A later chown by path could be redirected, because the owner can replace a parent with a link.
-  const ownGroup = process.getegid?.() ?? 0;
-  try {
-    process.setegid?.(owner.gid);
-    process.seteuid?.(owner.uid);
-    mkdirSync(directory, options);
-  } finally {
-    process.seteuid?.(0);
-    process.setegid?.(ownGroup);
+  // Resolve links first, so that no other user can redirect the changes below.
+  const parent = await realpath(nearest);
+  const path = join(parent, relative(nearest, directory));
+  await mkdir(path, { recursive: true, mode: 0o700 });
+  const group = await brokerGroupOf(parent);
+  if (group === undefined) return;
+  for (let at = path; at !== parent; at = dirname(at)) {
+    await chown(at, 0, group);
+    await chmod(at, 0o750);
   }
 }
 
-/** Records an instance or state directory that the operator chose. Only its owner can receive root's new files. */
-export function selectBrokerDirectory(directory: string): void {
-  selectedDirectories.add(directory);
+/** Lets an unprivileged broker's group read the files that root creates in its instance directory. Root owns them. */
+export function shareNewFiles(instance: string, group: number): void {
+  sharedDirectories.set(instance, group);
 }
 
-async function isSelectedBrokerDirectory(real: string): Promise<boolean> {
-  if (!BROKER_FILES.some((name) => existsSync(join(real, name)))) return false;
-  // Any user can create such a file in a directory of their own.
-  const selected = await Promise.all([...selectedDirectories].map(targetOf));
-  return selected.includes(real);
-}
-
-/**
- * Returns the user who must own the files that root creates in `directory`, if it lies in the instance or state
- * directory of an unprivileged broker. That broker could not read root's private files.
- */
-async function serviceUserOf(directory: string): Promise<Owner | undefined> {
-  if (process.geteuid?.() !== 0) return undefined;
-  const owner = await stat(directory);
-  if (owner.uid === 0) return undefined;
+/** Returns undefined unless `directory` is in a shared instance directory, and only root's directories lead there. */
+async function brokerGroupOf(directory: string): Promise<number | undefined> {
+  if (sharedDirectories.size === 0 || process.geteuid?.() !== 0) return undefined;
+  const groups = new Map<string, number>();
+  for (const [instance, group] of sharedDirectories) groups.set(await targetOf(instance), group);
   for (let at = await realpath(directory); at !== '/'; at = dirname(at)) {
-    if ((await stat(at)).uid !== owner.uid) return undefined;
-    if (await isSelectedBrokerDirectory(at)) return owner;
+    if ((await stat(at)).uid !== 0) return undefined;
+    if (groups.has(at)) return groups.get(at);
   }
   return undefined;
+}
+
+async function setNewMode(handle: FileHandle, file: string, mode: number): Promise<void> {
+  const group = await brokerGroupOf(dirname(file));
+  if (group === undefined) return await handle.chmod(mode);
+  await handle.chown(0, group);
+  await handle.chmod(mode | GROUP_READ);
 }
 
 /** Returns true if `name` is a temporary file that `replaceFile` left for a file whose name satisfies `isOurs`. */
@@ -179,8 +173,6 @@ async function writeNew(
   const handle = await unfinished.create(file, () => open(file, 'wx', 0o600));
   try {
     try {
-      const owner = await serviceUserOf(dirname(file));
-      if (owner !== undefined) await handle.chown(owner.uid, owner.gid);
       await handle.writeFile(content);
       await finish(handle);
       await handle.sync();

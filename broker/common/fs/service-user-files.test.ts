@@ -1,30 +1,61 @@
-/** Tests who owns the files that root creates in another user's directories. */
+/** Tests who can read the files that root creates for an unprivileged broker. */
 
-import { chownSync, mkdtempSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { chownSync, mkdirSync, mkdtempSync, rmSync, statSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { describe, expect, it, onTestFinished } from 'vitest';
-import { createFile, createPrivateDirectory, selectBrokerDirectory } from './replace-file.ts';
+import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { createFile, createPrivateDirectory, replaceFile, shareNewFiles } from './replace-file.ts';
 
-const UID = 4711;
+const ID = 4711;
 
-describe.runIf(process.getuid?.() === 0)('new private files (needs root)', () => {
+describe.runIf(process.getuid?.() === 0)('root’s new private files (needs root)', () => {
+  let parent: string;
+  const at = (path: string) => join(parent, path);
+  function access(path: string): string {
+    const { uid, gid, mode } = statSync(at(path));
+    return `${uid}:${gid} ${(mode & 0o777).toString(8)}`;
+  }
+  async function createIn(directory: string): Promise<string[]> {
+    await createPrivateDirectory(at(`${directory}/a/b`));
+    await createFile(at(`${directory}/a/b/key`), 'secret');
+    await replaceFile(at(`${directory}/other`), 'secret');
+    return ['a', 'a/b', 'a/b/key', 'other'].map((name) => access(`${directory}/${name}`));
+  }
+  const PRIVATE = ['0:0 700', '0:0 700', '0:0 600', '0:0 600'];
+
+  beforeEach(() => {
+    parent = mkdtempSync(join(tmpdir(), 'lastmile-owner-'));
+    for (const name of ['etc/data/below', 'etc-other']) mkdirSync(at(name), { recursive: true });
+    chownSync(at('etc/data'), ID, ID);
+    symlinkSync(at('etc-other'), at('etc/link'));
+    symlinkSync(at('etc'), at('alias'));
+    shareNewFiles(at('alias'), ID);
+  });
+  afterEach(() => rmSync(parent, { recursive: true }));
+
+  it('stay root’s in the instance, and the broker’s group can read them', async () => {
+    expect(await createIn('etc')).toEqual([`0:${ID} 750`, `0:${ID} 750`, `0:${ID} 640`, `0:${ID} 640`]);
+  });
+
   it.each([
-    ['go to the owner of the selected instance', true, UID],
-    ['stay with root in a directory that only looks like an instance', false, 0],
-  ])('%s', async (_, isSelected, owner) => {
-    const directory = mkdtempSync(join(tmpdir(), 'lastmile-owner-'));
-    onTestFinished(() => rmSync(directory, { recursive: true }));
-    chownSync(directory, UID, UID);
-    writeFileSync(join(directory, 'lastmile.yaml'), '');
-    if (isSelected) selectBrokerDirectory(directory);
+    ['outside the instance', 'etc-other'],
+    ['behind a link that leaves the instance', 'etc/link'],
+    ['in a directory of the broker’s user', 'etc/data'],
+    ['below a directory of the broker’s user', 'etc/data/below'],
+  ])('stay private %s', async (_, directory) => {
+    expect(await createIn(directory)).toEqual(PRIVATE);
+  });
 
-    await createFile(join(directory, 'key'), 'secret');
-    await createPrivateDirectory(join(directory, 'a/b'));
+  it('keep the owner and mode of the file that they replace', async () => {
+    writeFileSync(at('etc/key'), 'old', { mode: 0o400 });
+    chownSync(at('etc/key'), 1, 2);
+    await replaceFile(at('etc/key'), 'new');
+    expect(access('etc/key')).toBe('1:2 400');
+  });
 
-    for (const name of ['key', 'a', 'a/b']) {
-      expect(statSync(join(directory, name))).toMatchObject({ uid: owner, gid: owner });
-    }
-    expect(process.geteuid?.()).toBe(0);
+  it('leave an existing directory closed', async () => {
+    mkdirSync(at('etc/client'), { mode: 0o700 });
+    await createPrivateDirectory(at('etc/client'));
+    expect(access('etc/client')).toBe('0:0 700');
   });
 });

@@ -1,6 +1,7 @@
 /** Implements `backup create`. It copies the state before the log, so a restore can replay changes made in between. */
 
 import { hash } from 'node:crypto';
+import { existsSync } from 'node:fs';
 import { copyFile, mkdir, open, rm, stat } from 'node:fs/promises';
 import { dirname, join, sep } from 'node:path';
 import { CHECKPOINT, TREE_HEAD } from '../../audit/publish/publisher.ts';
@@ -26,6 +27,7 @@ import { CLOCK_FILE } from '../../keyuse/enforcement/stored-clock.ts';
 import { StateStore } from '../../state/sqlite/database.ts';
 import { type LastmileConfig, loadConfig } from '../config/config.ts';
 import { WORKER_USERS_FILE } from '../config/recorded-users.ts';
+import { becomeServiceUser, brokerMay, serviceUserFor } from '../config/service-user.ts';
 import { BACKUP_LOG_MARKER } from '../recovery/restored.ts';
 import { SNAPSHOT_FILE, sha256OfFile, writeSnapshot } from '../recovery/snapshots.ts';
 import { recordBackup } from '../status/last-backup.ts';
@@ -35,13 +37,11 @@ import { backUpSealedPins } from './sealed-pins.ts';
 import { verifyBackup } from './verify.ts';
 
 /** A failure or a signal removes the directory; SIGKILL leaves it without a manifest. */
-export async function createBackup({
-  configPath,
-  directory,
-  snapshot,
-}: CreateOptions): Promise<BackupReport> {
+export async function createBackup(options: CreateOptions): Promise<BackupReport> {
+  const { configPath, directory } = options;
   const config = loadConfig(configPath);
   requireOutsideData(config, directory);
+  const snapshot = await backUpAsServiceUser(config, options);
   using unfinished = new UnfinishedFiles();
   await unfinished
     .create(directory, () => mkdir(directory, { mode: 0o700 }))
@@ -72,6 +72,32 @@ export async function createBackup({
       cause,
     });
   }
+}
+
+/**
+ * Gives up root if the broker is unprivileged, because a link in its data could make root copy any file. Returns the
+ * `snapshot` to use afterwards. @throws CliError if the broker's user cannot write the backup
+ */
+export async function backUpAsServiceUser(
+  config: LastmileConfig,
+  { directory, snapshot }: CreateOptions,
+): Promise<CreateOptions['snapshot']> {
+  const user = serviceUserFor(config);
+  if (user === undefined) return snapshot;
+  const parent = existsSync(directory) ? directory : dirname(directory);
+  if (!brokerMay(config, 'write', parent)) {
+    throw new CliError(
+      EXIT.usage,
+      `this command runs as user id ${user.uid}, who cannot write to ${parent}`,
+      {
+        advice: 'make that user the owner of the directory that holds the backups',
+      },
+    );
+  }
+  // Only root can read the client profile.
+  const taken = await snapshot?.();
+  becomeServiceUser(config);
+  return taken && (() => Promise.resolve(taken));
 }
 
 export function requireOutsideData(config: LastmileConfig, directory: string): void {

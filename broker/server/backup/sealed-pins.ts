@@ -4,6 +4,7 @@ import { hash } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import { mkdir, readFile } from 'node:fs/promises';
 import { dirname, join, relative } from 'node:path';
+import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { replaceFile } from '../../common/fs/replace-file.ts';
 import { readSealedFile } from '../../keys/tokens/sealed-file.ts';
 import type { LastmileConfig } from '../config/config.ts';
@@ -35,7 +36,17 @@ export async function restoreSealedPins(
 ): Promise<void> {
   for (const [name, path] of sealedFilesOf(config)) {
     if (!(name in files) || existsSync(path)) continue;
-    await mkdir(dirname(path), { recursive: true, mode: 0o700 });
-    await replaceFile(path, await readFile(join(backup, name)));
+    const content = await readFile(join(backup, name));
+    try {
+      await mkdir(dirname(path), { recursive: true, mode: 0o700 });
+      await replaceFile(path, content);
+    } catch (cause) {
+      // An unprivileged broker's user cannot write in its instance directory.
+      if ((cause as NodeJS.ErrnoException).code !== 'EACCES') throw cause;
+      throw new CliError(EXIT.failed, `the sealed PIN ${path} is missing, and this user cannot create it`, {
+        advice: `copy ${join(backup, name)} there, let the broker's group read it, and restore again`,
+        cause,
+      });
+    }
   }
 }

@@ -7,7 +7,7 @@ import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { lockPrivateFile } from '../../common/fs/private-database.ts';
 import { syncDirectory } from '../../common/fs/replace-file.ts';
 import { type LastmileConfig, loadConfig } from '../config/config.ts';
-import { createBackup, requireOutsideData } from './create.ts';
+import { backUpAsServiceUser, createBackup, requireOutsideData } from './create.ts';
 import { readManifest } from './manifest.ts';
 import type { SeriesOptions, SeriesReport } from './reports.ts';
 
@@ -27,6 +27,7 @@ export async function addToSeries({ keep, ...options }: SeriesOptions): Promise<
   const config = loadConfig(options.configPath);
   const unfinished = join(directory, UNFINISHED);
   requireOutsideData(config, unfinished);
+  const snapshot = await backUpAsServiceUser(config, options);
   await mkdir(directory, { mode: 0o700 }).catch((error: NodeJS.ErrnoException) => {
     if (error.code !== 'EEXIST') throw error;
   });
@@ -35,7 +36,7 @@ export async function addToSeries({ keep, ...options }: SeriesOptions): Promise<
   const earlier = await membersOf(directory, config.audit.origin);
   await requireSpace(directory, config, earlier[0]?.bytes ?? (await dataBytes(config)));
 
-  const report = await createBackup({ ...options, directory: unfinished });
+  const report = await createBackup({ ...options, directory: unfinished, snapshot });
   const name = report.createdAt.replaceAll(/[-:]/g, '');
   const { snapshotEntry = 0 } = await readManifest(unfinished);
   await rename(unfinished, join(directory, name));

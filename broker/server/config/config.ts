@@ -17,7 +17,6 @@ import type { FileFinding, Findings } from '../../common/config/file-checks.ts';
 import { checkConfiguredPaths, findMisplacedSecret } from '../../common/config/file-checks.ts';
 import { type ConfiguredPath, configuredPathsOf, markedValues } from '../../common/config/paths.ts';
 import { logOrigin } from '../../common/config/values.ts';
-import { selectBrokerDirectory } from '../../common/fs/replace-file.ts';
 import { readBytesSync, readTextSync } from '../../common/text/read-file.ts';
 import { looksLikeCredential, looksLikePath } from '../../common/text/secret-path.ts';
 import { messageOf } from '../../common/unknown.ts';
@@ -69,10 +68,6 @@ export function loadConfig(
   const findings = new Issues(source);
   checkConfiguredPaths(config.places, config, findings);
   findings.throwIfAny();
-  if (config.isolation.user !== undefined) {
-    selectBrokerDirectory(config.directory);
-    selectBrokerDirectory(config.state);
-  }
   const { witnesses } = document.audit;
   if (witnesses === undefined) return config;
   const at = (file: string): string => resolve(config.directory, file);

@@ -4,15 +4,43 @@ import { spawnSync } from 'node:child_process';
 import { accessSync, constants } from 'node:fs';
 import { dropPrivileges } from '../../../hsm-adapters/processes/child-side.ts';
 import { groupId } from '../../../hsm-adapters/processes/isolation.ts';
+import { shellWord } from '../../common/command-hint.ts';
+import { findUnsafeAncestor, findWritableByOthers } from '../../common/config/file-checks.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
-import type { Owner } from '../../common/fs/replace-file.ts';
-import type { LastmileConfig } from './config.ts';
+import { type Owner, shareNewFiles } from '../../common/fs/replace-file.ts';
+import { readBytesSync } from '../../common/text/read-file.ts';
+import { type LastmileConfig, MAX_CONFIG_BYTES, parseConfig } from './config.ts';
 
-type Settings = Pick<LastmileConfig, 'isolation' | 'tokens'>;
+type Settings = Pick<LastmileConfig, 'file' | 'directory' | 'isolation' | 'tokens'>;
 
-/** Returns undefined unless this process is root and the broker is not. */
-export function serviceUserFor({ isolation }: Settings): Owner | undefined {
-  return process.getuid?.() === 0 ? isolation.user : undefined;
+/**
+ * Returns undefined unless this process is root and the broker is not. Whoever can change the configuration chooses
+ * this user, its groups and the module that it loads. @throws CliError unless only root can change it
+ */
+export function serviceUserFor({ file, directory, isolation: { user } }: Settings): Owner | undefined {
+  if (process.getuid?.() !== 0 || user === undefined) return undefined;
+  const problem = findWritableByOthers(file, true) ?? findUnsafeAncestor(file)?.message;
+  if (problem === undefined) return user;
+  throw new CliError(
+    EXIT.failed,
+    `root acts on an instance only if only root can change it, but ${problem}`,
+    {
+      advice: `run this as user id ${user.uid}, or review the files in ${shellWord(directory)} and give them to root: see docs/guides/run-without-root.md`,
+    },
+  );
+}
+
+/** Runs before a command of root's uses the instance of `file`. @throws CliError like `serviceUserFor` */
+export function enterInstance(file: string): void {
+  let config: LastmileConfig;
+  try {
+    config = parseConfig(readBytesSync(file, MAX_CONFIG_BYTES), { file });
+  } catch {
+    // A command that needs the configuration reports this itself.
+    return;
+  }
+  const user = serviceUserFor(config);
+  if (user !== undefined) shareNewFiles(config.directory, user.gid);
 }
 
 /**

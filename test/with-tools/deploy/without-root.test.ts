@@ -82,8 +82,8 @@ describe.runIf(IS_ROOT)('an unprivileged broker on a host (needs root)', LIMIT, 
   ])('`config check` rejects a key that %s', async (_, uid, gid, mode, message) => {
     const key = at('etc/svid/svid_key.pem');
     using undo = new DisposableStack();
-    undo.defer(() => chownSync(key, UID, UID));
-    undo.defer(() => chmodSync(key, 0o600));
+    undo.defer(() => chownSync(key, 0, UID));
+    undo.defer(() => chmodSync(key, 0o640));
     chownSync(key, uid, gid);
     chmodSync(key, mode);
     await expect(sh('lastmile config check')).rejects.toThrow(message);
@@ -92,7 +92,7 @@ describe.runIf(IS_ROOT)('an unprivileged broker on a host (needs root)', LIMIT, 
   test.each([
     ['separate users without root', AS_USER, '{}', 'needs the broker to be started as root'],
     ['another user', AS_USER, '{ mode: shared, uid: 4711 }', 'isolation.uid is 4711'],
-  ])('`config check` rejects %s', async (_, wrapper, isolation, message) => {
+  ])('`config check` warns of %s', async (_, wrapper, isolation, message) => {
     const text = readFileSync(at('etc/lastmile.yaml'), 'utf8');
     put(
       at('etc/other.yaml'),
@@ -100,7 +100,9 @@ describe.runIf(IS_ROOT)('an unprivileged broker on a host (needs root)', LIMIT, 
         .replace(/^isolation:\n( .*\n)+/m, `isolation: ${isolation}\n`)
         .replace(at('pin'), at('absent.pin')),
     );
-    await expect(sh(`${wrapper} lastmile config check etc/other.yaml`)).rejects.toThrow(message);
+    await sh(`chmod 0644 etc/other.yaml; install -m 0600 -o ${UID} etc/svid/svid_key.pem data/key.pem
+      sed -i 's|key: .*svid_key.pem.*|key: ${at('data/key.pem')}|' etc/other.yaml`);
+    expect(await sh(`${wrapper} lastmile config check etc/other.yaml`)).toContain(message);
   });
 
   test('`config check` passes if systemd hides the PIN’s credential, as it does from the backup', async () => {
@@ -133,16 +135,23 @@ describe.runIf(IS_ROOT)('an unprivileged broker on a host (needs root)', LIMIT, 
       .toContain('lastmile_serving');
   });
 
-  test('gets the files that root creates in its instance, and no others', async () => {
+  test('can read the files that root creates in its instance, and no others', async () => {
     await sh(
       'for at in etc tokens; do lastmile cluster key $at/cluster.key --origin example.org/lastmile/1; done',
     );
-    expect(['etc', 'tokens'].map((name) => statSync(at(`${name}/cluster.key`)).uid)).toEqual([UID, 0]);
+    expect(['etc', 'tokens'].map((name) => statSync(at(`${name}/cluster.key`)).gid)).toEqual([UID, 0]);
   });
 
-  test('takes its own backup, and serves again after root restores it', async () => {
-    await sh(`lastmile client add backup --role backups --timeout 60; install -d -o ${UID} backups
-      ${AS_USER} lastmile backup create backups/one --as backup --timeout 60`);
+  test('can change nothing in its instance, and cannot read the client profiles', async () => {
+    expect(await sh(`${AS_USER} find etc -writable -print -o -name client -prune`)).toBe('');
+    expect(await sh('find etc ! -uid 0')).toBe('');
+    await expect(sh(`${AS_USER} ls etc/client`)).rejects.toThrow('Permission denied');
+  });
+
+  test('serves again after root backs it up and restores it', async () => {
+    await sh(`install -d -o ${UID} backups; lastmile backup create backups/one --timeout 60
+      lastmile backup create backups/series --keep 1 --timeout 60`);
+    expect(await sh(`find backups ! -uid ${UID}`)).toBe('');
     await stop();
     await sh('rm -r data/state data/audit; cp -r backups/one closed');
     await expect(sh('lastmile restore closed --reason lost')).rejects.toThrow('who cannot read');

@@ -1,6 +1,7 @@
-/** Resolves `lastmile init --user`, and lists the steps that give that user the broker's files. */
+/** Resolves `lastmile init --user`, and lists the steps that let that user run the broker. */
 
 import { spawnSync } from 'node:child_process';
+import { join } from 'node:path';
 import { shellWord } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { Owner } from '../../../common/fs/replace-file.ts';
@@ -49,16 +50,27 @@ export function accountOf(user: string): Owner | undefined {
   return { uid: Number(uid), gid: Number(gid) };
 }
 
-/** Returns no commands for a root broker, or if the user itself runs `init`. */
+/**
+ * Root keeps the instance directory, because its commands run the programs and write the paths that those files name.
+ * Returns no commands for a root broker, or if the user itself runs `init`. @throws CliError
+ */
 export function handOverSteps(
   directory: string,
   { user, data, key, token }: ProductionSettings,
 ): readonly string[] {
   if (user === undefined || user.uid === process.geteuid?.()) return [];
+  if (`${directory}/`.startsWith(`${data}/`)) {
+    throw new CliError(EXIT.usage, `--data ${data} would give the user of --user the instance ${directory}`, {
+      advice: 'keep the instance directory outside the data directory',
+    });
+  }
   const secrets = token.pin !== undefined && 'file' in token.pin ? [key, token.pin.file] : [key];
-  const paths = [directory, data, ...secrets.filter((file) => !file.startsWith(`${directory}/`))];
+  const owned = [data, ...secrets.filter((file) => !file.startsWith(`${directory}/`))];
   return [
+    `chown -R 0:${user.gid} ${shellWord(directory)}`,
+    `chmod -R g+rX,g-w ${shellWord(directory)}`,
+    `chmod 0700 ${shellWord(join(directory, 'client'))}`,
     `install -d -m 0711 ${shellWord(data)}`,
-    `chown -R ${user.uid}:${user.gid} ${paths.map(shellWord).join(' ')}`,
+    `chown -R ${user.uid}:${user.gid} ${owned.map(shellWord).join(' ')}`,
   ];
 }

@@ -191,7 +191,7 @@ export function systemdPlatform(
       ...programSettings('lastmile.service', installation),
       `Environment=LASTMILE_INSTANCE=${directory}`,
       ...userSettings(texts),
-      // The shared user also owns the administrator's key.
+      // A user that ran `init` itself owns the administrator's key.
       ...(texts.isShared ? [`TemporaryFileSystem=${directory}/client:ro`] : []),
       ...sandboxSettings(texts),
       '# An empty assignment clears the credentials that the unit lists.',

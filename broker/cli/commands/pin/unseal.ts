@@ -44,7 +44,8 @@ async function readToken(context: CliContext, configPath: string, name: string) 
 
 /** Deletes the shares given so far. It reads no sealed file, which may be gone or name other custodians by now. */
 export async function abandonUnseal(context: CliContext, configPath: string, name: string) {
-  const { sources } = await readToken(context, configPath, name);
+  const { config, sources } = await readToken(context, configPath, name);
+  becomeServiceUser(config);
   const discarded: string[] = [];
   for (const pin of sources) {
     const prefix = basename(shareFile(pin, ''));
