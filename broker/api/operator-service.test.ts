@@ -224,6 +224,22 @@ describe('auditing of admin changes', () => {
   );
 });
 
+it('says whether a reload or an activation kept the active policy', async () => {
+  const policyHash = `sha256:${'a'.repeat(64)}`;
+  const activate = () => admin('ActivatePolicy', { policyHash, reason: 'again' });
+  const use = (more: object) => {
+    services = { ...services, policies: () => ({ ...policies, ...more }) };
+  };
+  expect(await admin('ReloadPolicy', {})).toMatchObject({ unchanged: false });
+  expect(await activate()).toMatchObject({ unchanged: false });
+  const same = { current: { hash: policyHash }, reload: async () => ({ hash: policyHash }) };
+  use(same);
+  expect(await admin('ReloadPolicy', {})).toMatchObject({ unchanged: true });
+  expect(await activate()).toMatchObject({ unchanged: true });
+  use({ ...same, isHeld: true });
+  expect(await activate()).toMatchObject({ unchanged: false });
+});
+
 describe('role denials', () => {
   it.each([
     [

@@ -143,6 +143,7 @@ export function servePolicies(
   });
 
   serve('Admin', 'ReloadPolicy', async (_request, permission) => {
+    const before = policies().current.hash;
     const { value, leafIndex } = await change(permission, {}, () => policies().reload());
     // The file watcher may have activated the policy already.
     const gains = policies().gainsOf(value.hash)?.operator;
@@ -150,6 +151,7 @@ export function servePolicies(
       policyHash: value.hash,
       warning: policies().voidWarning,
       gains: gains && firstGains(gains),
+      unchanged: value.hash === before,
       log: position(leafIndex),
     };
   });
@@ -208,6 +210,7 @@ export function servePolicies(
       throw new Failure('REQUEST_INVALID', NOT_CLUSTERED);
     const by = permission.caller.identity.spiffeId.id;
     const before = policies().current.hash;
+    const wasHeld = policies().isHeld === true;
     const { value, leafIndex } = await change<Awaited<ReturnType<ClusterPolicyControl['activate']>>>(
       permission,
       { policy: policyHash, why: reason },
@@ -216,7 +219,8 @@ export function servePolicies(
         policies().activate(policyHash, by, permission.recheck),
     );
     const gains = reportedGains(policies(), { before, after: value.hash }, 'operator');
-    return { policyHash: value.hash, stage: value.stage, gains, log: position(leafIndex) };
+    const unchanged = value.hash === before && value.stage === undefined && !wasHeld;
+    return { policyHash: value.hash, stage: value.stage, gains, unchanged, log: position(leafIndex) };
   });
 
   serve('Admin', 'GetPolicyStage', () => {

@@ -24,6 +24,7 @@ it('`init` keeps a development instance', async () => {
   for (const name of ['lastmile.yaml', 'pki/DEVELOPMENT']) writeFileSync(cli.path(`dev/${name}`), '');
   expect(await changed('init --directory dev')).toBe(false);
   expect(cli.calls).toHaveLength(1);
+  expect((await run('init --directory dev --control-port 1')).err).toContain('not applied: --control-port');
 });
 
 it('`cluster key` creates its key once', async () => {
@@ -80,6 +81,28 @@ describe('keys import --if-absent', () => {
   ])('refuses %s', async (flags, message) => {
     expect((await run(`${IMPORT} ${flags}`)).err).toContain(message);
   });
+
+  describe('of a wrapped secret key', () => {
+    const SECRET = `keys import a/b --if-absent --purpose mac --algorithm HS256 --token a ${WRAPPED}`;
+    const version = { key: 'a/b', version: 1, purpose: 'mac', algorithms: ['HS256'], provenance: 'imported' };
+
+    it('imports it once, and says that it compared no key material', async () => {
+      cli.answers('GetKey', {});
+      expect(await changed(SECRET)).toBe(true);
+      cli.answers('GetKey', { versions: [version, { ...version, version: 2, provenance: 'created' }] });
+      expect(await changed(SECRET)).toBe(false);
+      expect((await run(SECRET)).err).toContain('cannot be compared');
+    });
+
+    it.each([
+      ['a generated key', { provenance: 'created' }, '', 'none of its versions'],
+      ['another algorithm', { algorithms: ['HS512'] }, '', 'its algorithm is HS512'],
+      ['--next', {}, ' --next', 'cannot recognise'],
+    ])('refuses %s', async (_, other, flags, message) => {
+      cli.answers('GetKey', { versions: [{ ...version, ...other }] });
+      expect((await run(SECRET + flags)).err).toContain(message);
+    });
+  });
 });
 
 describe('ca issue --if-absent', async () => {
@@ -111,4 +134,41 @@ describe('ca issue --if-absent', async () => {
       err: expect.stringContaining(message),
     });
   });
+});
+
+it.each([
+  ['policy reload', 'ReloadPolicy', { unchanged: true }, false],
+  ['policy reload', 'ReloadPolicy', {}, true],
+  ['policy activate --hash h --reason r', 'ActivatePolicy', { unchanged: true }, false],
+  ['policy activate --hash h --reason r', 'ActivatePolicy', {}, true],
+  ['policy activate --hash h --reason r', 'ActivatePolicy', { stage: { state: 'completed' } }, true],
+  ['policy propose --reason r', 'ProposePolicy', {}, true],
+  ['policy abort --reason r', 'AbortPolicyStage', { stage: {} }, true],
+])('`%s` turns %s %j into changed: %s', async (line, method, answer, expected) => {
+  cli.answers('GetPolicy', {});
+  cli.answers(method, answer);
+  expect(await changed(line)).toBe(expected);
+});
+
+it.each([true, false])('`tenants apply` and `cluster add` report unchanged: %s', async (unchanged) => {
+  writeFileSync(cli.path('tenant.yaml'), 'version: 1\n');
+  for (const method of ['SetTenantPolicy', 'AddClusterMember']) cli.answers(method, { unchanged });
+  expect(await changed('tenants apply tenant.yaml --reason r')).toBe(!unchanged);
+  expect(await changed('cluster add --origin a --public-key k --reason r')).toBe(!unchanged);
+});
+
+it('`keys create --if-absent` and `keys pool fill` report whether they created a key', async () => {
+  const create = 'keys create a/b --if-absent --purpose sign --algorithm ES256';
+  const fill = 'keys pool fill dns/keys --algorithm ES256 --size 1';
+  const version = { version: 1, state: 'active', purpose: 'sign', algorithms: ['ES256'], verify: 'always' };
+  for (const method of ['ListKeyVersions', 'GetKey']) cli.answers(method, {});
+  cli.answers('CreateKey', { versions: [version], log: {} });
+  expect(await changed(create)).toBe(true);
+  expect(await changed(fill)).toBe(true);
+
+  const { key } = cli.seen as { key: string };
+  cli.answers('GetKey', { versions: [version] });
+  cli.answers('ListKeyVersions', { keys: [{ ...version, key }], poolKeys: [{ key, state: 'unclaimed' }] });
+  expect(await changed(create)).toBe(false);
+  expect(await changed(fill)).toBe(false);
 });

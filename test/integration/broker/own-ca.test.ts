@@ -124,7 +124,7 @@ describe.runIf(process.getuid?.() === 0)(
       await run(init);
       doctor.mockClear();
       expect(await run(init)).toContain('already set up');
-      expect((await attempt(`${init} --label other`)).err).toContain('nothing was written');
+      expect((await attempt(`${init} --label other`)).err).toMatch(/not applied: .*--label/);
       expect(doctor).not.toHaveBeenCalled();
       expect(kept()).toEqual(before);
     });

@@ -89,7 +89,8 @@ test('completes an interrupted run with the same keys, and applies no other opti
   expect(await run(`${INIT} ${DATABASE}`)).toMatchObject({ code: 0 });
   const repeated = await run(`${INIT} ${DATABASE} --json`);
   expect(JSON.parse(repeated.out).changed).toBe(false);
-  expect(repeated.err).not.toContain('differ');
+  expect(repeated.err).toMatch(/not applied: .*--database/);
+  expect(repeated.err).not.toMatch(/--(image|module|label)/);
   expect((await run(`${INIT} ${DATABASE} --replicas 4`)).err).toContain('cluster add');
   expect(contents()).toEqual(first);
 });

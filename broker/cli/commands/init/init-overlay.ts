@@ -25,7 +25,7 @@ import {
 import { CONFIG, OverlayEditor } from './overlay-editor.ts';
 import { type ProductionOptions, type ProductionPlan, planProduction } from './production-configuration.ts';
 import { administratorFiles, indented, newKeyCommand, pinStep } from './production-files.ts';
-import { alreadySetUp, differenceWarnings, existingConfig, type InitOutcome } from './repeated-init.ts';
+import { alreadySetUp, appliedOptions, existingConfig, type InitOutcome } from './repeated-init.ts';
 
 const TRUST_BUNDLE = POD.identityFiles.trustBundle;
 const JWKS = 'kubernetes.jwks';
@@ -48,8 +48,12 @@ export async function initOverlay(
   // lastmile.yaml is written last, so its presence marks a finished run.
   const existing = existingConfig(plan.config);
   if (existing !== undefined) {
-    const warnings = [...differenceWarnings(existing, plan.config), ...replicaWarnings(existing, flags)];
-    return { steps: printable(`${alreadySetUp(directory)}\n\n${steps}`, '\n'), changed: false, warnings };
+    const repeated = {
+      changed: false,
+      warnings: replicaWarnings(existing, flags),
+      applied: appliedOptions(existing, plan),
+    };
+    return { steps: printable(`${alreadySetUp(directory)}\n\n${steps}`, '\n'), ...repeated };
   }
   const overlay = new OverlayEditor(directory);
   for (const [file, text] of plan.files) overlay.set(relative(directory, file), text);

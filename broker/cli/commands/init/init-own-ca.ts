@@ -31,7 +31,7 @@ import {
   planProduction,
 } from './production-configuration.ts';
 import { administratorFiles, closingNotes, indented, newKeyCommand } from './production-files.ts';
-import { alreadySetUp, differenceWarnings, existingConfig, type InitOutcome } from './repeated-init.ts';
+import { alreadySetUp, appliedOptions, existingConfig, type InitOutcome } from './repeated-init.ts';
 import { moduleDirectories } from './templates.ts';
 
 /** Writes lastmile.yaml last, so that its presence marks a finished run. */
@@ -73,7 +73,7 @@ export async function initWithOwnCa(
     // Reports the missing files of a configuration that was written without --own-ca.
     if (!existsSync(draft.texts.certificate)) loadConfig(file);
     const steps = `${alreadySetUp(directory)}\n\n${nextSteps(context, flags, draft)}`;
-    return { steps, changed: false, warnings: differenceWarnings(existing, draft.config) };
+    return { steps, changed: false, applied: appliedOptions(existing, draft) };
   }
   missingFiles(draft.files.filter(([path]) => /(policy\.yaml|\.json)$/.test(path)));
   requireSafeFiles(planProduction({ ...given, platform: undefined }).config);
@@ -105,13 +105,14 @@ function requireOutsideBroker(secrets: readonly string[], { config, texts }: Pro
 
 /** Applies the broker's file checks before the module sees the PIN. */
 function requireSafeFiles(config: LastmileConfig): void {
+  const stateOwners = ownersOf('state-directory', config);
   const problems = [
     ...missingFilesOf({ ...config.tokens[0]!, directory: '/' }),
     ...config.places.flatMap(
       (place) => (existsSync(place.path) ? configuredPathProblem(place, config) : undefined) ?? [],
     ),
-    ...[config.file, config.state].flatMap(
-      (path) => findUnsafeAncestor(path, ownersOf('configuration', config))?.message ?? [],
+    ...[findUnsafeAncestor(config.file), findUnsafeAncestor(config.state, stateOwners)].flatMap(
+      (found) => found?.message ?? [],
     ),
   ];
   if (problems.length > 0) throw new CliError(EXIT.usage, problems.join('; '));

@@ -224,6 +224,21 @@ function warnOfOtherInstance(context: CliContext, directory: string): void {
   );
 }
 
+/** For a repeated `init`: names each given option that is not in `applied`, a list of attribute names. */
+export function warnOfUnappliedOptions(
+  context: CliContext,
+  asGiven: Command,
+  applied: readonly string[],
+): void {
+  const fine = ['production', 'instance', 'directory', 'json', ...applied];
+  const ignored = asGiven.options
+    .filter((option) => asGiven.getOptionValueSource(option.attributeName()) === 'cli')
+    .filter((option) => !fine.includes(option.attributeName()));
+  if (ignored.length === 0) return;
+  const names = ignored.map(({ long }) => long).join(', ');
+  context.warn?.(`the instance keeps its files, so these options were not applied: ${names}`);
+}
+
 export async function initProduction(
   context: CliContext,
   asGiven: Command,
@@ -283,8 +298,9 @@ export async function initProduction(
     moduleDirectory: maybeAt(flags.moduleDirectory),
   };
   const options = flags.image === undefined ? await withTokenAccess(context, asked) : asked;
-  const { steps, changed, warnings = [] } = await writeInstance(context, asGiven, options);
+  const { steps, changed, applied, warnings = [] } = await writeInstance(context, asGiven, options);
   await write(context.stdout, flags.json === true ? json({ directory, steps, changed }) : steps);
+  if (applied !== undefined) warnOfUnappliedOptions(context, asGiven, applied);
   for (const warning of warnings) context.warn?.(warning);
   if (changed && lacksCredentials && flags.pinFile === undefined) {
     context.warn?.(

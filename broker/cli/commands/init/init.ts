@@ -14,6 +14,7 @@ import {
   initProduction,
   type ProductionFlags,
   refuseProductionOptions,
+  warnOfUnappliedOptions,
   withProduction,
 } from './init-production.ts';
 import { initTasks } from './tasks.ts';
@@ -74,6 +75,7 @@ export function addInit(program: Command, context: CliContext): void {
         });
       } else {
         context.warn?.(`${directory} already holds an instance, which keeps its keys, ports and policy`);
+        warnOfUnappliedOptions(context, asGiven, []);
       }
       const instance =
         given === asGiven.options.find(({ long }) => long === '--instance')?.defaultValue

@@ -302,14 +302,17 @@ test('a repeated run completes an interrupted one, and keeps every edit', async 
   expect(await init()).toMatchObject({ changed: true });
   rmSync(join(directory, 'client/operator.json'));
   writeFileSync(join(directory, 'policy.yaml'), 'version: 1\n');
-  expect(await init()).toMatchObject({ changed: true, warnings: [] });
-  expect(await init()).toMatchObject({ changed: false, warnings: [] });
+  expect(await init()).toMatchObject({ changed: true });
+  expect(await init()).toMatchObject({ changed: false, applied: expect.arrayContaining(['workloadsPort']) });
   expect(read('policy.yaml').toString()).toBe('version: 1\n');
 
   const edited = read('lastmile.yaml').toString().replace(':7443', ':8443');
   writeFileSync(join(directory, 'lastmile.yaml'), edited);
   rmSync(join(directory, 'policy.yaml'));
-  expect(await init()).toMatchObject({ changed: false, warnings: [expect.stringContaining('`listen`')] });
+  expect(await init()).toMatchObject({
+    changed: false,
+    applied: expect.not.arrayContaining(['workloadsPort']),
+  });
   expect(read('lastmile.yaml').toString()).toBe(edited);
 });
 

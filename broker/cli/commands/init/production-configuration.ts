@@ -25,7 +25,7 @@ import { kubernetesPlatform, POD } from './kubernetes.ts';
 import { pinData } from './pin-data.ts';
 import type { Platform } from './platform.ts';
 import { type LogKey, manualPlatform, nextSteps, productionFiles, writtenText } from './production-files.ts';
-import { alreadySetUp, differenceWarnings, existingConfig, type InitOutcome } from './repeated-init.ts';
+import { alreadySetUp, appliedOptions, existingConfig, type InitOutcome } from './repeated-init.ts';
 import type { SharedUser } from './shared-user.ts';
 import { systemdPlatform } from './systemd.ts';
 import { moduleDirectories, type ProductionSettings, productionYaml } from './templates.ts';
@@ -98,9 +98,9 @@ export async function createProductionConfiguration(options: ProductionOptions):
   const isUnedited = readTextSync(config.file) === (await pinnedYaml(options, plan));
   const missing = isUnedited ? files.filter(([file]) => !existsSync(file)) : [];
   await writeFiles(missing);
-  const warnings = differenceWarnings(existing, config, files);
-  if (missing.length > 0) return { steps: written, changed: true, warnings };
-  return { steps: `${alreadySetUp(directory)}\n\n${steps}`, changed: false, warnings };
+  const applied = appliedOptions(existing, plan);
+  if (missing.length > 0) return { steps: written, changed: true, applied };
+  return { steps: `${alreadySetUp(directory)}\n\n${steps}`, changed: false, applied };
 }
 
 /** Creates the state directory if it can, and returns lastmile.yaml with its ID. */

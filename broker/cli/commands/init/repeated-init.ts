@@ -1,7 +1,9 @@
 /** Handles `lastmile init --production` in a directory that is already set up, and may have been edited since. */
 
 import { existsSync } from 'node:fs';
+import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
+import type { TokenConfig } from '../../../../hsm-adapters/adapter.ts';
 import { readBytesSync, readTextSync } from '../../../common/text/read-file.ts';
 import {
   ConfigError,
@@ -11,22 +13,99 @@ import {
 } from '../../../server/config/config.ts';
 import { InitError } from '../../../server/dev/init-error.ts';
 import type { Files } from '../../shared/write-files.ts';
+import type { Platform } from './platform.ts';
 
 export interface InitOutcome {
   /** What the user does next. */
   readonly steps: string;
   readonly changed: boolean;
   readonly warnings?: readonly string[];
+  /** Set by a repeated run: the attribute names of the options that the instance already matches. */
+  readonly applied?: readonly string[];
 }
 
-/** The settings that the options choose. The others may come from the test of the token. */
-const CHOICES: Readonly<Record<string, (config: LastmileConfig) => unknown>> = {
-  broker: ({ broker }) => broker,
-  state: ({ state }) => state,
-  listen: ({ listen }) => listen,
-  isolation: ({ isolation }) => isolation,
-  tokens: ({ tokens: [token] }) => token && [token.module, token.label, token.serial, token.pin, token.role],
+interface Plan {
+  readonly config: LastmileConfig;
+  readonly files: Files;
+  readonly platform: Platform;
+}
+
+type Check = (existing: LastmileConfig, plan: Plan) => boolean;
+
+function same(choice: (config: LastmileConfig) => unknown): Check {
+  return (existing, { config }) => isDeepStrictEqual(choice(existing), choice(config));
+}
+
+function sameInToken(setting: keyof TokenConfig): Check {
+  return same(({ tokens: [token] }) => token?.[setting]);
+}
+
+/** The test of the token may have added items. */
+function keptInToken(items: (token: TokenConfig) => readonly string[]): Check {
+  return (existing, { config }) => {
+    const present = existing.tokens.slice(0, 1).flatMap(items);
+    return config.tokens.flatMap(items).every((item) => present.includes(item));
+  };
+}
+
+/** For settings in the platform's files: each planned line that matches must be in its file. */
+function sameLines(pattern: RegExp): Check {
+  return (_, { files }) =>
+    files.every(([file, text]) => {
+      const wanted = text.split('\n').filter((line) => pattern.test(line));
+      if (wanted.length === 0) return true;
+      const present = existsSync(file) ? readTextSync(file).split('\n') : [];
+      return wanted.every((line) => present.includes(line));
+    });
+}
+
+/** A container's own addresses are fixed, and its script publishes them. */
+function sameListener(name: 'workloads' | 'control' | 'metrics'): Check {
+  return (...both) => same(({ listen }) => listen[name])(...both) && sameLines(/--publish /)(...both);
+}
+
+/** Tells whether the instance already has what an option asks for. An option without a check counts as not applied. */
+const CHECKS: Readonly<Record<string, Check>> = {
+  // `existingConfig` has checked it.
+  administrator: () => true,
+  for: hasPlatform,
+  ownCa: same(({ broker }) => broker),
+  image: sameLines(/^\s*"\$@" |\b(image|newName|newTag|digest):/),
+  device: sameLines(/^DeviceAllow=/),
+  user: (...both) => same(({ isolation }) => isolation)(...both) && sameLines(/runAsUser/)(...both),
+  brokerId: sameLines(/"brokerId"/),
+  certificate: same(({ broker }) => broker.certificate),
+  privateKey: same(({ broker }) => broker.key),
+  trustBundle: (...both) => !isOverlay(both[1]) && same(({ trustBundle }) => trustBundle)(...both),
+  data: same(({ state }) => state),
+  listen: sameListener('workloads'),
+  workloadsPort: sameListener('workloads'),
+  controlPort: sameListener('control'),
+  metricsPort: sameListener('metrics'),
+  module: sameInToken('module'),
+  profile: sameInToken('profile'),
+  label: sameInToken('label'),
+  serial: sameInToken('serial'),
+  identity: sameInToken('identity'),
+  sessions: sameInToken('sessions'),
+  overrides: sameInToken('overrides'),
+  moduleDirectory: sameInToken('directory'),
+  login: same(({ tokens: [token] }) => [token?.role, token?.pin.kind === 'none']),
+  pinFile: (...both) => !isOverlay(both[1]) && sameInToken('pin')(...both),
+  env: keptInToken(({ environment }) => Object.entries(environment).map((pair) => pair.join('='))),
+  group: keptInToken(({ groups }) => groups),
 };
+
+/** A run without --for also writes the systemd drop-in, but no metrics listener. */
+function hasPlatform({ listen }: LastmileConfig, { config, platform }: Plan): boolean {
+  if (config.listen.metrics !== undefined && listen.metrics === undefined) return false;
+  return Object.keys(platform.files).every((name) => existsSync(join(config.directory, name)));
+}
+
+/** An overlay holds copies of the files that the options name, under fixed paths. */
+function isOverlay({ platform }: Plan): boolean {
+  return 'kustomization.yaml' in platform.files;
+}
 
 /** Returns undefined if there is no lastmile.yaml yet. @throws InitError if it belongs to another installation */
 export function existingConfig({ file, administrators }: LastmileConfig): LastmileConfig | undefined {
@@ -61,24 +140,11 @@ function taken(file: string, why: string): InitError {
   );
 }
 
-/** An edit and a changed option look the same, so the files win, and a warning names what differs. */
-export function differenceWarnings(
-  existing: LastmileConfig,
-  planned: LastmileConfig,
-  files: Files = [],
-): string[] {
-  const settings = Object.entries(CHOICES)
-    .filter(([, choice]) => !isDeepStrictEqual(choice(existing), choice(planned)))
-    .map(([name]) => `\`${name}\` in ${existing.file}`);
-  const edited = files
-    .filter(([file]) => file !== planned.policy)
-    .filter(([file, text]) => !existsSync(file) || readTextSync(file) !== text)
-    .map(([file]) => file);
-  const differences = [...settings, ...edited];
-  if (differences.length === 0) return [];
-  return [
-    `these differ from the options, and stay as they are unless you edit them: ${differences.join(', ')}`,
-  ];
+/** An edit and a changed option look the same, so the files win, and the caller names the other options. */
+export function appliedOptions(existing: LastmileConfig, plan: Plan): string[] {
+  return Object.entries(CHECKS)
+    .filter(([, check]) => check(existing, plan))
+    .map(([name]) => name);
 }
 
 export function alreadySetUp(directory: string): string {

@@ -1,7 +1,12 @@
 /** Creates or imports a key unless an equal one exists, so that set-up scripts are idempotent. */
 
 import { createPublicKey } from 'node:crypto';
-import { canonicalAlgorithmName } from '../../../../hsm-adapters/algorithms.ts';
+import {
+  canonicalAlgorithmName,
+  parseAlgorithm,
+  purposeOf,
+  specFor,
+} from '../../../../hsm-adapters/algorithms.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
 import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
@@ -53,13 +58,11 @@ export async function findImported(
   wanted: WantedImport,
 ): Promise<KeyVersion__Output | undefined> {
   const { key, wrapped } = wanted;
-  if (wrapped && !wrapped.publicKeyPem) {
-    throw new CliError(EXIT.usage, '--if-absent needs --public-key to recognise a wrapped key');
-  }
+  if (wrapped && !wrapped.publicKeyPem) requireSecretKey(wanted);
   const versions = await versionsOf(client, key);
   if (versions.length === 0) return undefined;
-  const number = wrapped?.publicKeyPem
-    ? versionWithPublicKey(versions, wrapped.publicKeyPem)
+  const number = wrapped
+    ? versionOfWrapped(versions, wrapped.publicKeyPem)
     : await versionOfObject(client, wanted);
   const imported = versions.find(({ version }) => version === number);
   if (imported === undefined && wanted.next) return undefined;
@@ -68,7 +71,26 @@ export async function findImported(
   return imported;
 }
 
-function versionWithPublicKey(versions: readonly KeyVersion__Output[], pem: string): number | undefined {
+function isKeyPairAlgorithm(name: string): boolean {
+  const algorithm = parseAlgorithm(name);
+  if (algorithm === undefined) return false;
+  return purposeOf(algorithm) === 'sign' || specFor(algorithm, 2048).type === 'rsa';
+}
+
+function requireSecretKey({ algorithms, next }: WantedImport): void {
+  if (algorithms.some(isKeyPairAlgorithm)) {
+    throw new CliError(EXIT.usage, '--if-absent needs --public-key to recognise a wrapped key pair');
+  }
+  if (next) {
+    throw new CliError(EXIT.usage, '--if-absent cannot recognise a wrapped secret key among later versions', {
+      advice: 'remove --next or --if-absent',
+    });
+  }
+}
+
+/** A secret key has nothing to compare, so it matches a key whose first version was unwrapped. */
+function versionOfWrapped(versions: readonly KeyVersion__Output[], pem = ''): number | undefined {
+  if (pem === '') return versions.find((one) => one.version === 1 && one.provenance === 'imported')?.version;
   const compact = (text: string): string => text.replace(/\s/g, '');
   return versions.find(
     ({ publicKeyPem }) => publicKeyPem !== '' && compact(pem).includes(compact(publicKeyPem)),

@@ -308,6 +308,9 @@ function addImport(keys: Command, context: CliContext): void {
       const { version, wouldNarrow, log } = await withControlClient(context, flags, async (client) => {
         const imported = flags.ifAbsent === true ? await findImported(client, request) : undefined;
         if (imported === undefined) return client.admin('ImportKey', request);
+        if (flags.wrapped !== undefined && imported.publicKeyPem === '') {
+          context.warn?.(`keeping ${key}: a secret key cannot be compared with ${flags.wrapped}`);
+        }
         return { version: imported, wouldNarrow: [], log: null };
       });
       if (flags.dryRun === true)

@@ -293,3 +293,24 @@ it('does not seal into a directory that has other files', async () => {
   expect(err).toContain('is not empty');
   expect(existsSync(at('c0.age'))).toBe(false);
 });
+
+it('`pin seal --if-absent` keeps an equal seal, even after its shares were handed out', async () => {
+  const repeat = (flags) => run(`pin seal --if-absent --generate --json ${flags}`);
+  const before = readFileSync(at('one/pin.sealed'), 'utf8');
+  rmSync(at('one/c0.age'));
+  expect(JSON.parse((await repeat(`--threshold 2 ${CUSTODIANS} --out one`)).out)).toEqual({
+    sealed: 'one/pin.sealed',
+    shares: ['one/c1.age', 'one/c2.age'],
+    threshold: 2,
+    changed: false,
+  });
+  for (const other of [`--threshold 3 ${CUSTODIANS}`, `--threshold 2 ${CUSTODIANS.replace('c2=', 'c3=')}`]) {
+    expect(await repeat(`${other} --out one`)).toMatchObject({
+      code: 1,
+      err: expect.stringContaining('2 of'),
+    });
+  }
+  expect((await run(`pin seal --generate --threshold 2 ${CUSTODIANS} --out one`)).code).toBe(2);
+  expect(readFileSync(at('one/pin.sealed'), 'utf8')).toBe(before);
+  expect(JSON.parse((await repeat(`--threshold 2 ${CUSTODIANS} --out two`)).out).changed).toBe(true);
+});

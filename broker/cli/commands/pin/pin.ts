@@ -40,6 +40,10 @@ export function addPin(program: Command, context: CliContext): void {
       (one: string, earlier: string[] = []) => [...earlier, one],
     )
     .requiredOption('--out <dir>', 'new directory for pin.sealed and the shares')
+    .option(
+      '--if-absent',
+      'succeed if --out has a PIN with this threshold and these custodian IDs; the PIN is not compared',
+    )
     .option('--generate', 'seal a new random PIN, which is never shown')
     .addOption(
       new Option('--profile <name>', 'HSM profile, which sets the PIN format')
@@ -53,8 +57,10 @@ export function addPin(program: Command, context: CliContext): void {
       '\nExample:\n  lastmile pin seal --generate --threshold 2 --custodian c1=age1… --custodian c2=age1… --custodian c3=age1… --out sealed\n',
     )
     .action(async (flags: SealFlags & { readonly json?: boolean }) => {
-      const report = await seal(context, flags);
-      await write(context.stdout, flags.json ? json(report) : fields(Object.entries(report)));
+      const { changed, ...report } = await seal(context, flags);
+      const text =
+        fields(Object.entries(report)) + (changed ? '' : 'It existed already, so nothing was changed.\n');
+      await write(context.stdout, flags.json ? json({ ...report, changed }) : text);
     });
   pin
     .command('unseal')

@@ -1,12 +1,13 @@
 /** Implements `lastmile pin seal`, which writes a sealed PIN and an age-encrypted share for each custodian. */
 
+import { existsSync } from 'node:fs';
 import { readdir } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { armor, Encrypter } from 'age-encryption';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { createFile, createPrivateDirectory } from '../../../common/fs/replace-file.ts';
 import { UnfinishedFiles } from '../../../common/fs/unfinished-files.ts';
-import { CUSTODIAN_ID, MAX_CUSTODIANS } from '../../../keys/tokens/sealed-file.ts';
+import { CUSTODIAN_ID, MAX_CUSTODIANS, readSealedFile } from '../../../keys/tokens/sealed-file.ts';
 import { readInput } from '../../input/files.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { generatePin, requirePinFormat } from './pin-format.ts';
@@ -19,10 +20,12 @@ export interface SealFlags {
   readonly generate?: boolean;
   readonly profile: string;
   readonly user?: string;
+  readonly ifAbsent?: boolean;
 }
 
 /** The most that a token worker reads. */
 const MAX_PIN_BYTES = 1024;
+const SEALED = 'pin.sealed';
 const usage = (message: string): CliError => new CliError(EXIT.usage, message);
 
 export async function seal(context: CliContext, flags: SealFlags) {
@@ -36,15 +39,13 @@ export async function seal(context: CliContext, flags: SealFlags) {
   if (!Number.isInteger(threshold) || threshold < 2 || threshold > ids.length)
     throw usage(`--threshold must be from 2 to the number of custodians, ${ids.length}`);
   if (!flags.generate && flags.user !== undefined) throw usage('--user needs --generate');
-  if (!flags.generate && context.stdin.isTTY)
-    throw usage('pipe the PIN to standard input, or add --generate');
-  const pin = flags.generate
-    ? generatePin(flags.profile, flags.user)
-    : await readInput(context, '-', MAX_PIN_BYTES);
-  requirePinFormat(flags.profile, pin);
+  const pin = await pinToSeal(context, flags);
+  const directory = resolve(context.cwd, flags.out);
+  if (flags.ifAbsent && existsSync(join(directory, SEALED))) {
+    return await existingSeal(directory, flags.out, threshold, ids);
+  }
 
   const { sealed, shares } = await splitPin(pin, threshold, ids);
-  const directory = resolve(context.cwd, flags.out);
   const occupied = usage(`${flags.out} is not empty: name a new directory, so that no share is overwritten`);
   await createPrivateDirectory(directory);
   if ((await readdir(directory)).length > 0) throw occupied;
@@ -60,9 +61,39 @@ export async function seal(context: CliContext, flags: SealFlags) {
     files.push(await create(`${id}.age`, armor.encode(await encrypter.encrypt(shares[i]!))));
   if (threshold === ids.length) context.warn?.('every share is needed, so losing one loses the PIN');
   return {
-    sealed: await create('pin.sealed', `${JSON.stringify(sealed, null, 2)}\n`),
+    sealed: await create(SEALED, `${JSON.stringify(sealed, null, 2)}\n`),
     shares: files,
     threshold,
+    changed: true,
+  };
+}
+
+async function pinToSeal(context: CliContext, flags: SealFlags) {
+  if (!flags.generate && context.stdin.isTTY)
+    throw usage('pipe the PIN to standard input, or add --generate');
+  const pin = flags.generate
+    ? generatePin(flags.profile, flags.user)
+    : await readInput(context, '-', MAX_PIN_BYTES);
+  requirePinFormat(flags.profile, pin);
+  return pin;
+}
+
+/** A sealed file lets nobody test a guess at the PIN, and names no age keys, so neither is compared. */
+async function existingSeal(directory: string, shown: string, threshold: number, ids: readonly string[]) {
+  const sealed = await readSealedFile(join(directory, SEALED));
+  const holders = sealed.custodians.map(({ id }) => id);
+  if (sealed.threshold !== threshold || holders.toSorted().join() !== ids.toSorted().join()) {
+    throw new CliError(EXIT.failed, `${shown} holds a PIN for ${sealed.threshold} of ${holders.join(', ')}`, {
+      advice: 'to change the custodians or the threshold, seal the PIN into a new directory',
+    });
+  }
+  // The custodians may have taken their shares.
+  const shares = ids.map((id) => `${id}.age`).filter((name) => existsSync(join(directory, name)));
+  return {
+    sealed: join(shown, SEALED),
+    shares: shares.map((name) => join(shown, name)),
+    threshold,
+    changed: false,
   };
 }
 

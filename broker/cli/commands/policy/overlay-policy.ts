@@ -54,6 +54,7 @@ export async function restoreInOverlay(
   overlay: OverlayPolicy,
 ): Promise<void> {
   const { file } = overlay;
+  const changed = policyHash(overlay.content) !== flags.hash;
   await withControlClient(context, flags, async (client) => {
     const { content } = await client.admin('GetPolicy', { policyHash: flags.hash });
     if (!(await isStoredPolicy(client, overlay.content))) {
@@ -65,7 +66,7 @@ export async function restoreInOverlay(
   });
   const nextSteps = [overlay.apply];
   const text = `Wrote the policy to ${printable(file)}.\n${stepsText(new Set(nextSteps))}`;
-  await write(context.stdout, flags.json ? json({ policyHash: flags.hash, nextSteps }) : text);
+  await write(context.stdout, flags.json ? json({ policyHash: flags.hash, nextSteps, changed }) : text);
 }
 
 export async function recordActivation(

@@ -104,7 +104,10 @@ export function addPolicyStages(policy: Command, context: CliContext): void {
       const { stage, log } = await withControlClient(context, flags, (client) =>
         client.admin('AbortPolicyStage', { reason: flags.reason }),
       );
-      await write(context.stdout, flags.json === true ? json({ stage, log }) : stageText(stage!));
+      await write(
+        context.stdout,
+        flags.json === true ? json({ stage, log, changed: true }) : stageText(stage!),
+      );
     });
   withConnection(abort, context);
 }
@@ -115,11 +118,11 @@ export async function followStage(
   flags: ConnectionFlags,
   first: PolicyStage__Output,
   isWatching: boolean,
-  gains?: PolicyGains,
+  { gains, changed }: { readonly gains?: PolicyGains | undefined; readonly changed?: true } = {},
 ): Promise<void> {
   if (flags.json !== true) await write(context.stdout, fields([gainsFieldIfAny(gains)]));
   const stage = isWatching ? await waitForRollout(context, flags, first) : first;
-  await write(context.stdout, flags.json === true ? json({ stage, gains }) : stageText(stage));
+  await write(context.stdout, flags.json === true ? json({ stage, gains, changed }) : stageText(stage));
   if (isWatching && stage.state !== 'completed')
     throw new CliError(EXIT.failed, `the policy was not activated: ${stage.state}, ${stage.finding}`);
 }

@@ -136,6 +136,7 @@ function addPropose(policy: Command, context: CliContext): void {
             differences,
             ...(possibleGain ? { possibleGain } : {}),
             log,
+            changed: true,
           }),
         );
         return;
@@ -202,16 +203,23 @@ function addActivate(policy: Command, context: CliContext): void {
       }
       // Starting a rollout does not activate the policy, so do not report cluster confirmations for it.
       const callContext = request.stages ? { ...context, onConfirmation: () => undefined } : context;
-      const { policyHash, stage, gains, log } = await withControlClient(callContext, flags, (client) =>
-        client.admin('ActivatePolicy', request),
+      const { policyHash, stage, gains, unchanged, log } = await withControlClient(
+        callContext,
+        flags,
+        (client) => client.admin('ActivatePolicy', request),
       );
-      if (stage) await followStage(context, flags, stage, flags.detach !== true, gains ?? undefined);
+      if (stage) {
+        await followStage(context, flags, stage, flags.detach !== true, {
+          gains: gains ?? undefined,
+          changed: true,
+        });
+      }
       if (overlay) await recordActivation(context, flags, overlay);
       if (stage) return;
       const text = fields([['policy', policyHash], ['log entry', log?.leafIndex], gainsFieldIfAny(gains)]);
       await write(
         context.stdout,
-        flags.json === true ? json({ policyHash, log, ...(gains && { gains }) }) : text,
+        flags.json === true ? json({ policyHash, log, ...(gains && { gains }), changed: !unchanged }) : text,
       );
     });
   withConnection(withRollout(command), context);

@@ -303,8 +303,10 @@ function addReload(policy: Command, context: CliContext): void {
     )
     .addHelpText('after', '\nExample:\n  lastmile policy reload\n')
     .action(async (flags: ConnectionFlags) => {
-      const { policyHash, warning, gains, log } = await withControlClient(context, flags, (client) =>
-        client.admin('ReloadPolicy', {}),
+      const { policyHash, warning, gains, unchanged, log } = await withControlClient(
+        context,
+        flags,
+        (client) => client.admin('ReloadPolicy', {}),
       );
       const { checkReloaded } = await import('./overlay-policy.ts');
       await checkReloaded(context, flags, policyHash);
@@ -317,7 +319,13 @@ function addReload(policy: Command, context: CliContext): void {
       await write(
         context.stdout,
         flags.json === true
-          ? json({ policyHash, log, ...(warning && { warning }), ...(gains && { gains }) })
+          ? json({
+              policyHash,
+              log,
+              ...(warning && { warning }),
+              ...(gains && { gains }),
+              changed: !unchanged,
+            })
           : text,
       );
     });

@@ -9,6 +9,7 @@ export interface ActivatePolicyResponse {
   'log'?: (_lastmile_v1_LogPosition | null);
   'stage'?: (_lastmile_v1_PolicyStage | null);
   'gains'?: (_lastmile_v1_PolicyGains | null);
+  'unchanged'?: (boolean);
 }
 
 export interface ActivatePolicyResponse__Output {
@@ -16,4 +17,5 @@ export interface ActivatePolicyResponse__Output {
   'log': (_lastmile_v1_LogPosition__Output | null);
   'stage': (_lastmile_v1_PolicyStage__Output | null);
   'gains': (_lastmile_v1_PolicyGains__Output | null);
+  'unchanged': (boolean);
 }

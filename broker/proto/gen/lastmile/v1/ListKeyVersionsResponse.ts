@@ -6,9 +6,11 @@ import type { PoolKeyStatus as _lastmile_v1_PoolKeyStatus, PoolKeyStatus__Output
 export interface ListKeyVersionsResponse {
   'keys'?: (_lastmile_v1_KeyVersion)[];
   'poolKeys'?: (_lastmile_v1_PoolKeyStatus)[];
+  'logKey'?: (string);
 }
 
 export interface ListKeyVersionsResponse__Output {
   'keys': (_lastmile_v1_KeyVersion__Output)[];
   'poolKeys': (_lastmile_v1_PoolKeyStatus__Output)[];
+  'logKey': (string);
 }

@@ -8,6 +8,7 @@ export interface ReloadPolicyResponse {
   'log'?: (_lastmile_v1_LogPosition | null);
   'warning'?: (string);
   'gains'?: (_lastmile_v1_PolicyGains | null);
+  'unchanged'?: (boolean);
 }
 
 export interface ReloadPolicyResponse__Output {
@@ -15,4 +16,5 @@ export interface ReloadPolicyResponse__Output {
   'log': (_lastmile_v1_LogPosition__Output | null);
   'warning': (string);
   'gains': (_lastmile_v1_PolicyGains__Output | null);
+  'unchanged': (boolean);
 }
