@@ -2,7 +2,7 @@ import { generateKeyPairSync } from 'node:crypto';
 import { mkdtempSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterAll, beforeEach, expect, it } from 'vitest';
+import { afterAll, beforeEach, expect, it, onTestFinished, vi } from 'vitest';
 import { createTestPki } from '../../../../test/fakes/pki.ts';
 import { SMALLEST_CONFIG } from '../../../../test/fakes/smallest-config.ts';
 import { textForms } from '../../../../test/fakes/text-forms.ts';
@@ -84,3 +84,22 @@ it('checks a file in another directory against the files at its destination, whi
   put('ca.pem', 'no certificate');
   await expect(checkConfig(candidate, destination)).rejects.toThrow(/source:\d+:.*has no PEM certificate/);
 });
+
+it.each([
+  ['{ mode: users }', 'needs the broker to be started as root'],
+  ['{ mode: shared, uid: 4712 }', 'isolation.uid is 4712'],
+])('only warns a user who could not start a broker with isolation %s', async (isolation, message) => {
+  put('lastmile.yaml', `${FILES['lastmile.yaml']}\nisolation: ${isolation}`);
+  // The files of root or of the real user pass the owner checks.
+  const getuid = vi.spyOn(process, 'getuid').mockReturnValue(process.geteuid!() || 4711);
+  onTestFinished(() => getuid.mockRestore());
+  expect(await warnings()).toEqual([expect.stringContaining(message)]);
+});
+
+it.runIf(process.getuid?.() === 0)(
+  'fails if the user in `isolation.uid` cannot read a file (needs root)',
+  async () => {
+    put('lastmile.yaml', `${FILES['lastmile.yaml']}\nisolation: { mode: shared, uid: 4712 }`);
+    await expect(warnings()).rejects.toThrow('user id 4712 cannot read');
+  },
+);

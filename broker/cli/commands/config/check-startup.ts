@@ -3,6 +3,7 @@
 import { existsSync } from 'node:fs';
 import { dirname } from 'node:path';
 import type { ConfiguredPath, ConfiguredPathKind } from '../../../common/config/paths.ts';
+import { CliError } from '../../../common/errors/cli-error.ts';
 import { ConfigError, issueAt, type LastmileConfig } from '../../../server/config/config.ts';
 import { brokerMay, serviceUserFor } from '../../../server/config/service-user.ts';
 import { requireStartable } from '../../../server/preconditions.ts';
@@ -19,8 +20,24 @@ const UNCHECKED: readonly ConfiguredPathKind[] = [
   'pin-command',
 ];
 
-/** Checks for this process's user, or as root for the one in `isolation.uid`. Returns warnings. @throws CliError, ConfigError */
+/**
+ * Fails only if it can check for the user in `isolation.uid`. Otherwise this process may not be the broker's user, as
+ * in a CI job, so the problems are warnings. Returns the warnings. @throws CliError, ConfigError
+ */
 export function checkStartup(config: LastmileConfig, candidate: string): readonly string[] {
+  const uid = process.getuid?.();
+  const user = config.isolation.user?.uid;
+  if (user !== undefined && (uid === 0 || uid === user)) return requireAccess(config, candidate);
+  try {
+    return requireAccess(config, candidate);
+  } catch (error) {
+    if (!(error instanceof CliError || error instanceof ConfigError)) throw error;
+    const advice = error instanceof CliError && error.advice !== undefined ? `; ${error.advice}` : '';
+    return [`user id ${uid} could not start this broker: ${error.message}${advice}`];
+  }
+}
+
+function requireAccess(config: LastmileConfig, candidate: string): readonly string[] {
   const user = serviceUserFor(config);
   if (user === undefined) requireStartable(config);
   if (config.isolation.mode !== 'shared') return [];
@@ -31,7 +48,7 @@ export function checkStartup(config: LastmileConfig, candidate: string): readonl
     return issueAt(
       config,
       place,
-      `user id ${uid} cannot ${denied}: make that user its owner, and let it enter the parent directories`,
+      `user id ${uid} cannot ${denied}: give that user or its group access, also to the parent directories`,
       candidate,
     );
   });

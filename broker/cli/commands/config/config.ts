@@ -27,7 +27,7 @@ export function addConfig(program: Command, context: CliContext): void {
     .command('check')
     .argument('[file]', "configuration file (default: the instance's lastmile.yaml)")
     .description(
-      "Validate a configuration file with the same checks as startup. Covers its content, the owners and modes of the files it refers to, the certificates, the trust bundle and the user's privileges. Needs no running broker, but run it on the broker's machine as the broker's user, or as root if `isolation.uid` is set.",
+      "Validate a configuration file with the same checks as startup. Covers its content, the owners and modes of the files it refers to, the certificates, the trust bundle and the user's privileges. Needs no running broker, but run it on the broker's machine as the broker's user, or as root if `isolation.uid` is set. Missing privileges are an error for the user in `isolation.uid`, and otherwise a warning.",
     )
     .addOption(instanceOption(context))
     .option('--destination <file>', 'check the file as if it had been moved to this path')
