@@ -379,7 +379,7 @@ export class KeyAdministration {
     readonly given: Uint8Array | undefined;
   } {
     const { source } = options;
-    refuseRenewalCaImport(options.key);
+    refuseRenewalCaImport(options.key, this.#place.logKey);
     const check = options.isNext === true ? checkImportedNext : checkNewKey;
     const [token] = tokensFor(options.key, this.#keys, [options.token]) as [TokenAdapter];
     const { publicKeyPem = '' } = source;

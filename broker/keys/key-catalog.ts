@@ -67,6 +67,8 @@ export interface KeyVersion {
 /** Reads come from memory, so key use never waits for the store. `KeyAdministration` serializes changes. */
 export class KeyCatalog {
   readonly compromised: CompromisedKeys = new CompromisedKeys();
+  /** The broker's `audit.key`, for `isLogKeyName`. Offline commands omit it. */
+  readonly logKey: string | undefined;
   readonly #store: KeyStore;
   readonly #byName = new Map<string, readonly KeyVersion[]>();
   readonly #namesByPrefix = new Map<string, string[]>();
@@ -83,13 +85,14 @@ export class KeyCatalog {
   #writes = new RestrictionWrites();
   #cluster: Cluster | undefined;
 
-  constructor(store: KeyStore, rows: readonly KeyVersionRow[]) {
+  constructor(store: KeyStore, rows: readonly KeyVersionRow[], logKey?: string) {
+    this.logKey = logKey;
     this.#store = store;
     for (const row of rows) this.#remember(fromRow(row));
   }
 
-  static async open(store: KeyStore): Promise<KeyCatalog> {
-    return new KeyCatalog(store, await store.all());
+  static async open(store: KeyStore, logKey?: string): Promise<KeyCatalog> {
+    return new KeyCatalog(store, await store.all(), logKey);
   }
 
   retryWith(writes: RestrictionWrites): void {

@@ -97,7 +97,7 @@ export class LoginKeys {
   /** Starts with the log key, and continues with the versions that requests use by default. */
   testInBackground(versions: readonly KeyVersion[] = this.#versions()): void {
     const rank = (version: KeyVersion): number => {
-      if (isLogKeyName(version.name)) return 0;
+      if (isLogKeyName(version.name, this.#options.catalog.logKey)) return 0;
       return this.#options.catalog.find(version.name, 0) === version ? 1 : 2;
     };
     const ranked = Map.groupBy(versions, rank);
@@ -169,7 +169,7 @@ export class LoginKeys {
     const object = this.#testableObject(version);
     if (object === undefined) return;
     // A round may list the whole token, which neither a request nor the broker's start must wait for.
-    const isAwaited = isDemanded || isLogKeyName(version.name);
+    const isAwaited = isDemanded || isLogKeyName(version.name, this.#options.catalog.logKey);
     await this.test(version, object, isAwaited ? undefined : this.#round);
   }
 

@@ -9,7 +9,7 @@ import {
   parseAlgorithm,
   specFor,
 } from '../../hsm-adapters/algorithms.ts';
-import { isKeyName, isLogKeyName, RENEWAL_CA_KEY } from '../../policy/names/key-name.ts';
+import { isKeyName, isLogKeyName, isRenewalCaName, RENEWAL_CA_KEY } from '../../policy/names/key-name.ts';
 import { isPoolKeyName, parsePoolKeyName, poolKeyType } from '../../policy/names/pool-key-name.ts';
 import { lastmile } from '../common/command-hint.ts';
 import { Failure } from '../common/errors/failure.ts';
@@ -74,7 +74,7 @@ export interface NewKeyRequest {
 const invalid = (text: string): Failure => new Failure('REQUEST_INVALID', text);
 
 export interface NewKeyContext {
-  readonly catalog: Pick<KeyCatalog, 'versions'>;
+  readonly catalog: Pick<KeyCatalog, 'versions' | 'logKey'>;
   /** The name of the key that signs checkpoints. */
   readonly logKey: string;
   /** True if the log key exists but is permanently lost, which allows replacing it. */
@@ -104,7 +104,7 @@ export function checkNewKey(
     );
   const request = { name: options.key, ...settingsFrom(options, modulusBits) };
   if (options.key === logKey) checkLogKeySettings(request);
-  checkRenewalCaAlgorithm(options.key, request.algorithms.join());
+  else checkRenewalCaAlgorithm(options.key, request.algorithms.join());
   return request;
 }
 
@@ -114,8 +114,8 @@ export function checkRenewalCaAlgorithm(name: string, algorithm: string): void {
 }
 
 /** @throws Failure REQUEST_INVALID */
-export function refuseRenewalCaImport(name: string): void {
-  if (name !== RENEWAL_CA_KEY) return;
+export function refuseRenewalCaImport(name: string, logKey: string): void {
+  if (!isRenewalCaName(name, logKey)) return;
   throw invalid(`${name} cannot be imported: anyone with a copy of it could impersonate workloads`);
 }
 
@@ -136,12 +136,14 @@ export function refusePoolKeyRotation(name: string): void {
 
 /** Returns `templateVersion`. @throws Failure REQUEST_INVALID (unknown or reserved key); CONFLICT (next version exists) */
 export function requireRotatable(
-  catalog: Pick<KeyCatalog, 'versions'>,
+  catalog: Pick<KeyCatalog, 'versions' | 'logKey'>,
   name: string,
   algorithm = '',
 ): KeyVersion {
   const newest = templateVersion(catalog.versions(name), algorithm);
-  if (newest === undefined || isLogKeyName(name)) throw invalid('there is no such workload key');
+  if (newest === undefined || isLogKeyName(name, catalog.logKey)) {
+    throw invalid('there is no such workload key');
+  }
   refusePoolKeyRotation(name);
   if (algorithm !== '') checkRenewalCaAlgorithm(name, algorithm);
   if (newest.state === 'pre-activation')

@@ -85,7 +85,7 @@ export async function openStandby(
     const { requireOwnKey } = await loadClusterCode();
     await requireOwnKey(config.cluster, config.audit.origin);
   }
-  const catalog = await KeyCatalog.open(portOf(KeyRows, store));
+  const catalog = await KeyCatalog.open(portOf(KeyRows, store), config.audit.key);
   await readLog(config, store, catalog);
   const policy = await compilePolicy(config, store, offer);
   // Now, and not while requests are held.

@@ -20,7 +20,12 @@ export function isReservedKeyName(name: string): boolean {
   return name === 'lastmile' || name.startsWith(RESERVED_KEY_PREFIX);
 }
 
+/** `logKey` is the broker's `audit.key`. If that has the renewal CA's name, the broker has no renewal CA. */
+export function isRenewalCaName(name: string, logKey: string | undefined): boolean {
+  return name === RENEWAL_CA_KEY && name !== logKey;
+}
+
 /** True for the reserved keys that can sign the audit log, and therefore have their own lifecycle. */
-export function isLogKeyName(name: string): boolean {
-  return isReservedKeyName(name) && name !== RENEWAL_CA_KEY;
+export function isLogKeyName(name: string, logKey?: string): boolean {
+  return isReservedKeyName(name) && !isRenewalCaName(name, logKey);
 }

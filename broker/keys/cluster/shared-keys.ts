@@ -2,7 +2,7 @@
 
 import { z } from 'zod';
 import { AdapterError } from '../../../hsm-adapters/adapter.ts';
-import { isLogKeyName, RENEWAL_CA_KEY } from '../../../policy/names/key-name.ts';
+import { isLogKeyName, isRenewalCaName } from '../../../policy/names/key-name.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import { membersWithout, requireCapability } from '../../state/capabilities/members.ts';
 import type { CallOf } from '../../state/cluster/call.ts';
@@ -97,8 +97,12 @@ export class SharedKeys implements OtherBrokers, Disposable {
   }
 
   async #requireCapabilities({ name, spec, algorithms }: KeyVersion): Promise<void> {
-    if (isLogKeyName(name) && spec.type === 'ec') await this.requireEcdsaLogKey();
-    if (name === RENEWAL_CA_KEY) requireCapability(this.#options.cluster, 'renewal');
+    if (isLogKeyName(name, this.#options.catalog.logKey) && spec.type === 'ec') {
+      await this.requireEcdsaLogKey();
+    }
+    if (isRenewalCaName(name, this.#options.catalog.logKey)) {
+      requireCapability(this.#options.cluster, 'renewal');
+    }
     if (algorithms.includes('ES256K')) requireCapability(this.#options.cluster, 'ES256K');
   }
 

@@ -171,7 +171,7 @@ export class KeyLifecycle {
     const current = version === 0 ? undefined : this.#catalog.find(name, version);
     if (current === undefined)
       throw new Failure('REQUEST_INVALID', `there is no version ${version} of such a key`);
-    if (isLogKeyName(name) && isInService(current.state)) {
+    if (isLogKeyName(name, this.#catalog.logKey) && isInService(current.state)) {
       throw new Failure(
         'REQUEST_INVALID',
         `${name} is reserved for the broker, and this version signs the log until ${lastmile`audit rotate-key --reason '…'`} retires it`,

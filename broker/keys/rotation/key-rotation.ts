@@ -313,7 +313,8 @@ export class Rotations {
       const isPlanned = await this.#work.inTurn(key, async () => {
         recheck?.();
         const planned = this.#rows.get(key);
-        const isUrgent = wasActive && catalog.find(key, 0) === undefined && !isLogKeyName(key);
+        const isUrgent =
+          wasActive && catalog.find(key, 0) === undefined && !isLogKeyName(key, catalog.logKey);
         if (!isUrgent && planned?.version !== version) return false;
         // Use the lost version's algorithm, even if a newer version with another was rolled back.
         const algorithm = catalog.find(key, version)?.algorithms[0] ?? '';
@@ -400,7 +401,7 @@ export class Rotations {
   /** A rotation without `keep` can end at the activation. It can be undone while both versions are active. */
   #finished(request: Pick<RotationRow, 'key' | 'by' | 'reason'>): RotationRow | undefined {
     const { catalog, clock } = this.#options;
-    if (this.#rows.has(request.key) || isLogKeyName(request.key)) return undefined;
+    if (this.#rows.has(request.key) || isLogKeyName(request.key, catalog.logKey)) return undefined;
     const [newest, ...earlier] = catalog.versions(request.key).toReversed();
     if (newest?.state !== 'active' || !earlier.some(({ state }) => state === 'active')) return undefined;
     return { ...request, ...URGENT, version: newest.version, step: 'deactivate', since: clock.now() };

@@ -2,7 +2,7 @@
 
 import type { KeyPolicy } from '../../../policy/decision.ts';
 import { formatDuration } from '../../../policy/names/duration.ts';
-import { isLogKeyName, RENEWAL_CA_KEY } from '../../../policy/names/key-name.ts';
+import { isLogKeyName, isRenewalCaName } from '../../../policy/names/key-name.ts';
 import { defaultMs } from '../../../policy/schema/defaults.ts';
 import { lastmile } from '../../common/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
@@ -40,7 +40,7 @@ export interface RotationRequest
 }
 
 interface PlanOptions {
-  readonly catalog: Pick<KeyCatalog, 'find' | 'versions'>;
+  readonly catalog: Pick<KeyCatalog, 'find' | 'versions' | 'logKey'>;
   readonly terms: (key: string) => KeyPolicy | undefined;
 }
 
@@ -57,7 +57,7 @@ export function planRotation(
   const { key, by, reason, algorithm = '', isUrgent = false } = request;
   const { keepMs, waitLimitMs = WAIT_LIMIT_MS } = options.terms(key)?.rotation ?? {};
   // The certificates of the renewal CA's deactivated versions stay valid.
-  const defaultKeepMs = key === RENEWAL_CA_KEY ? 0 : undefined;
+  const defaultKeepMs = isRenewalCaName(key, options.catalog.logKey) ? 0 : undefined;
   return {
     key,
     by,
@@ -98,7 +98,7 @@ function overlapOf({ key, overlapMs }: RotationRequest, { catalog, terms }: Plan
   const versions = catalog.versions(key);
   const newest = versions.at(-1);
   if (newest === undefined) throw new Failure('REQUEST_INVALID', 'there is no such workload key');
-  if (isLogKeyName(key)) {
+  if (isLogKeyName(key, catalog.logKey)) {
     throw new Failure(
       'REQUEST_INVALID',
       `the log's key is replaced by ${lastmile`audit rotate-key --reason '…'`}`,

@@ -27,7 +27,7 @@ import { dueAt, replacedBy, type Step } from './rotation-state.ts';
 import { outputOfVersion } from './version-output.ts';
 
 export interface RotationStepOptions {
-  readonly catalog: Pick<KeyCatalog, 'find' | 'versions' | 'names' | 'follow'>;
+  readonly catalog: Pick<KeyCatalog, 'find' | 'versions' | 'names' | 'follow' | 'logKey'>;
   readonly terms: (key: string) => KeyPolicy | undefined;
   readonly consumers: Pick<KeyConsumers, 'unawareOf' | 'verifiersOf' | 'signersOf' | 'follow'>;
   readonly administration: Pick<KeyAdministration, 'checkNext' | 'prepareNext'>;

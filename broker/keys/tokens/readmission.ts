@@ -45,7 +45,7 @@ export function remedyFor(
   key: string,
   rotation: Rotation | undefined,
 ): 'begin' | 'redo' | 'hurry' | 'wait' | 'none' {
-  if (isLogKeyName(key)) return 'none';
+  if (isLogKeyName(key, catalog.logKey)) return 'none';
   if (isPoolKeyName(key)) return 'none';
   const lacksReplica = (version: KeyVersion | undefined): boolean =>
     version !== undefined && tokensMissingVersion(version, keys).length > 0;

@@ -16,7 +16,7 @@ interface Loss {
 }
 
 export interface LossSources {
-  readonly catalog: Pick<KeyCatalog, 'all'>;
+  readonly catalog: Pick<KeyCatalog, 'all' | 'logKey'>;
   readonly keys: Pick<
     TokenKeys,
     'tokens' | 'tokenOf' | 'bindings' | 'report' | 'isRefuted' | 'isUntested' | 'test' | 'regions'
@@ -64,7 +64,7 @@ export function tokenLossImpact({
   const isLastCapable = lastCapableCheck(keys.tokens, tokenLoad);
   for (const version of catalog.all()) {
     // Skip the log key, because a drained token still signs checkpoints.
-    if (isLogKeyName(version.name) || !needsToken(version)) continue;
+    if (isLogKeyName(version.name, catalog.logKey) || !needsToken(version)) continue;
     const holders = replicasOf(version, keys).filter(
       ({ token }) => token !== undefined && keys.regions.admits(version.name, token),
     );

@@ -44,7 +44,7 @@ export async function planAdoption(
   const [claim] = objects;
   if (claim === undefined) throw new Error('a version needs an object');
   const { key, version, ckaId, kind } = claim;
-  if (isLogKeyName(key)) {
+  if (isLogKeyName(key, catalog.logKey)) {
     throw new Failure(
       'REQUEST_INVALID',
       `this audit log was never handed over to that version, so it cannot be adopted: run ${lastmile`keys unknown ${key} --dismiss --reason '…'`}`,

@@ -34,8 +34,10 @@ it.each([
   expect(() => parse(renewal)).toThrow(message);
 });
 
-it("rejects the renewal CA's key as the log key", () => {
-  expect(() => parse({}, { key: 'lastmile/renewal-ca' })).toThrow('renewal CA');
+it("accepts the renewal CA's name for the log key, and then refuses to turn renewal on", () => {
+  const audit = { key: 'lastmile/renewal-ca' };
+  expect(parse({}, audit).audit.key).toBe(audit.key);
+  expect(() => parse({ workloads: [idOf('a')] }, audit)).toThrow('signs the audit log');
 });
 
 it('under governance, needs a restart to add a workload but not to remove one', () => {

@@ -69,7 +69,12 @@ export function checkRenewal(document: ConfigDocument, findings: Findings): void
   if ((renewal.move_from === undefined) !== (renewal.move_to === undefined)) {
     findings.add(['renewal'], 'needs both `move_from` and `move_to`, or neither');
   }
-  if (audit.key === RENEWAL_CA_KEY) findings.add(['audit', 'key'], 'is the name of the renewal CA’s key');
+  if (audit.key === RENEWAL_CA_KEY && renewal.workloads.length > 0) {
+    findings.add(
+      ['renewal', 'workloads'],
+      `must be empty, because the renewal CA needs the key ${RENEWAL_CA_KEY}, which signs the audit log here (\`audit.key\`)`,
+    );
+  }
 }
 
 function workloadProblem(document: ConfigDocument, id: string): string | undefined {

@@ -154,7 +154,8 @@ export class TlsReloader {
   }
 
   /** Takes the renewal CA from the catalog, now and after each change. Call it before the gateways start. */
-  followRenewalCa(catalog: Pick<KeyCatalog, 'versions' | 'follow'>): void {
+  followRenewalCa(catalog: Pick<KeyCatalog, 'versions' | 'follow' | 'logKey'>): void {
+    if (catalog.logKey === RENEWAL_CA_KEY) return;
     const update = (key?: string): void => {
       if (key !== undefined && key !== RENEWAL_CA_KEY) return;
       if (catalog.versions(RENEWAL_CA_KEY).length + this.#renewalAnchors.keys.length === 0) return;

@@ -13,7 +13,7 @@ type Tokens = Pick<TokenKeys, 'tokens' | 'regions' | 'tokenOf'>;
 
 /** Considers only default versions, since no rotation helps earlier ones. `spreadOf` returns `rotation.spread`. */
 export function singleTokenWarnings(
-  catalog: Pick<KeyCatalog, 'names' | 'find'>,
+  catalog: Pick<KeyCatalog, 'names' | 'find' | 'logKey'>,
   keys: Tokens,
   spreadOf: (key: string) => boolean | undefined,
 ): readonly string[] {
@@ -21,7 +21,7 @@ export function singleTokenWarnings(
   const replicable: string[] = [];
   const perToken: string[] = [];
   // No `keys rotate` could end the warning for the log key or a pool key.
-  const names = catalog.names().filter((name) => !isLogKeyName(name) && !isPoolKeyName(name));
+  const names = catalog.names().filter((name) => !isLogKeyName(name, catalog.logKey) && !isPoolKeyName(name));
   for (const name of names) {
     const version = catalog.find(name, 0);
     if (version === undefined) continue;

@@ -234,7 +234,7 @@ async function openStorage(startup: Startup) {
   await claimLogFormat(config.audit.directory);
   const verifier = prepared?.verifier ?? platform.verifier ?? new SignatureVerifier({ isIdleInline: true });
   workers.defer(() => verifier.close());
-  const catalog = prepared?.catalog ?? (await KeyCatalog.open(portOf(KeyRows, store)));
+  const catalog = prepared?.catalog ?? (await KeyCatalog.open(portOf(KeyRows, store), config.audit.key));
   const signedLog = opened.adopt(
     await openSignedLog({ ...prepared, config, store, catalog, platform, log }),
     (open) => open.close(),

@@ -20,7 +20,7 @@ interface StoredVersion extends Pick<KeyVersionRow, 'name' | 'version' | 'purpos
 export interface StoredData {
   readonly store: StateStore;
   readonly freezes: Pick<Freezes, 'cutOffWorkloads' | 'list'>;
-  readonly catalog: { all(): readonly StoredVersion[] };
+  readonly catalog: { all(): readonly StoredVersion[]; readonly logKey?: string | undefined };
   /** Parses the policy, which can take seconds. Undefined if its text is missing. */
   activePolicy(): Promise<LoadedPolicy | undefined>;
   isLogCompressed(): Promise<boolean>;

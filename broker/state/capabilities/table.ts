@@ -9,7 +9,7 @@
 import { quorumsOf } from '../../../policy/decide/rule-quorum.ts';
 import type { Limit } from '../../../policy/decision.ts';
 import type { LoadedPolicy } from '../../../policy/load/load.ts';
-import { isLogKeyName, RENEWAL_CA_KEY } from '../../../policy/names/key-name.ts';
+import { isLogKeyName, isRenewalCaName } from '../../../policy/names/key-name.ts';
 import { isPoolKeyName } from '../../../policy/names/pool-key-name.ts';
 import { lastmile } from '../../common/command-hint.ts';
 import { ApprovalRows } from '../tables/approval-rows.ts';
@@ -27,7 +27,7 @@ const TABLE = {
     neededBy: 'running members',
     inPolicy: 'never',
     rollback: unreadable('ends', 'the log, which has an ES256 key', ({ catalog }) =>
-      catalog.all().some(({ name, spec }) => isLogKeyName(name) && spec.type === 'ec'),
+      catalog.all().some(({ name, spec }) => isLogKeyName(name, catalog.logKey) && spec.type === 'ec'),
     ),
   },
   ES256K: {
@@ -167,7 +167,7 @@ const TABLE = {
     inPolicy: 'never',
     rollback: warning(
       'refuses renewed certificates: give their hosts certificates from the bootstrap CA',
-      ({ catalog }) => catalog.all().some(({ name }) => name === RENEWAL_CA_KEY),
+      ({ catalog }) => catalog.all().some(({ name }) => isRenewalCaName(name, catalog.logKey)),
     ),
   },
   'clock-votes': {

@@ -43,7 +43,7 @@ export function serveKeys({ serve, change, position }: OperatorMethods, services
       : undefined;
     const keys = await describeAll(services.catalog.all(), services, history);
     const poolKeys = services.keyUse.pools.summaries().flatMap((pool) => pool.keys.map(poolKeyStatus));
-    return { keys, poolKeys };
+    return { keys, poolKeys, logKey: services.catalog.logKey };
   });
   serve('Admin', 'GetKey', async ({ key }) => {
     await testAdopted(versionsOf(key), services);

@@ -163,7 +163,7 @@ async function adopt(
   flags: UnknownFlags,
   isNamed: boolean,
 ) {
-  const skipped = new Set(isNamed ? [] : all.map(({ key }) => key).filter(isLogKeyName));
+  const skipped = new Set(isNamed ? [] : all.map(({ key }) => key).filter((key) => isLogKeyName(key)));
   for (const key of skipped)
     await write(
       context.stderr,

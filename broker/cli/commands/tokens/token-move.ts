@@ -82,7 +82,7 @@ async function moveKeys(move: Move): Promise<Outcome> {
   const before = await readKeys(move);
   for (const [key, versions] of Map.groupBy(before.versions, (version) => version.key)) {
     try {
-      if (await rotateIfNeeded(move, versions, before.rotations.get(key))) rotated.push(key);
+      if (await rotateIfNeeded(move, versions, before.logKey, before.rotations.get(key))) rotated.push(key);
     } catch (error) {
       if (!(error instanceof LastmileError || error instanceof CliError)) throw error;
       failed.push({ key, why: error.message });
@@ -116,14 +116,15 @@ async function requireKnownTokens({ client, from, to }: Move): Promise<void> {
 async function readKeys({ client }: Move) {
   // List rotations first. Otherwise one that ends between the two calls would be started again.
   const { rotations } = await client.admin('ListRotations', {});
-  const { keys } = await client.admin('ListKeyVersions', {});
-  return { versions: keys, rotations: new Map(rotations.map((one) => [one.key, one])) };
+  const { keys, logKey } = await client.admin('ListKeyVersions', {});
+  return { versions: keys, logKey, rotations: new Map(rotations.map((one) => [one.key, one])) };
 }
 
 /** Returns true if it started a rotation. The broker applies the roles and approvals of each step. */
 async function rotateIfNeeded(
   move: Move,
   versions: readonly Version[],
+  logKey: string,
   rotation?: Rotation,
 ): Promise<boolean> {
   const { client, from, to, reason, overlap, keep } = move;
@@ -140,7 +141,8 @@ async function rotateIfNeeded(
   }
   if (prepared !== undefined && prepared.version === rotation?.version) return false;
   const terms = { reason, noWait: !move.wait, ...(overlap !== undefined && { overlapSeconds: overlap }) };
-  if (isLogKeyName(key)) {
+  // A broker that names no log key has no renewal CA.
+  if (isLogKeyName(key, logKey || key)) {
     await client.admin('RotateLogKey', { ...terms, token: to }, GENERATING);
     return true;
   }

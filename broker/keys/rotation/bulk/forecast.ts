@@ -107,7 +107,7 @@ function* forecastKey(
   const exclusionReason = (version: KeyVersion, isSure: boolean): string | undefined => {
     const rotation = known.rotations().of(key);
     const next = newestOwn(catalog.versions(key))!;
-    if (isLogKeyName(key)) {
+    if (isLogKeyName(key, catalog.logKey)) {
       return `the log's key, which has its own command: ${lastmile`audit rotate-key --reason '…'`}`;
     }
     if (version.state === 'suspended' || isRolledBack(version))

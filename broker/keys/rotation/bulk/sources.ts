@@ -16,7 +16,7 @@ import type { Rotations } from '../key-rotation.ts';
 import type { affectedToken } from './selectors.ts';
 
 export interface PlanSources {
-  readonly catalog: Pick<KeyCatalog, 'find' | 'versions' | 'names'>;
+  readonly catalog: Pick<KeyCatalog, 'find' | 'versions' | 'names' | 'logKey'>;
   readonly keys: Pick<TokenKeys, 'tokens' | 'tokenOf' | 'bindings' | 'report' | 'isUntested'>;
   readonly administration: Pick<KeyAdministration, 'checkNext'>;
   readonly rotations: () => Pick<Rotations, 'of' | 'list' | 'release' | 'withStepsSuspended'>;
