@@ -2,6 +2,7 @@
 
 import { readFileSync } from 'node:fs';
 import { defineConfig } from 'vitepress';
+import { drawDiagrams } from './diagrams.ts';
 import { sidebarOf } from './navigation.ts';
 
 const index = readFileSync(new URL('../README.md', import.meta.url), 'utf8');
@@ -26,6 +27,7 @@ export default defineConfig({
     attrs: { disable: true },
     config(md) {
       md.disable('emoji');
+      md.use(drawDiagrams);
       const render = md.renderer.renderInline.bind(md.renderer);
       md.renderer.renderInline = (...args) => render(...args).replaceAll('{{', '&#123;&#123;');
     },
