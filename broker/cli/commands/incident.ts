@@ -28,7 +28,7 @@ export function addIncident(program: Command, context: CliContext): void {
     .argument('<reference>', 'the reference in the --reason of the commands, such as INC-12', reference)
     .option(
       '--since <time>',
-      'start of the compromise, for the impact: RFC 3339, or a time ago; default: the first related finding, or 7d before the first action',
+      'start of the compromise, for the impact: RFC 3339, or a time ago; default: 7d before the first related finding or action',
       timeOrAgo,
     )
     .option(

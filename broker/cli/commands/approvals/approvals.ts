@@ -73,7 +73,10 @@ function addList(approvals: Command, context: CliContext): void {
       "List the approval requests that are waiting for you. A workload sees its own, and an administrator sees everyone's.",
     )
     .option('--own', OWN_HELP)
-    .option('--all', 'include used, rejected, withdrawn and expired requests')
+    .option(
+      '--all',
+      "include used, rejected, withdrawn and expired requests; for an operator, also other people's",
+    )
     .addHelpText('after', '\nExample:\n  lastmile approvals list --as alice\n')
     .action(async (flags: ListFlags) => {
       if (flags.own === true || attests(context, flags)) return await listOwnApprovals(context, flags);
