@@ -16,7 +16,7 @@ const MUTATIONS_OF_A_FILE = Number(process.env['MUTATIONS'] ?? 12);
 
 /**
  * For each file: the text that a failure must contain, and whether `audit verify` may ignore a change.
- * docs/guides/verify-audit-log.md explains why.
+ * docs/reference/audit-file-checks.md explains why.
  */
 const PARTS: readonly { file: RegExp; named: RegExp; mayPass?: true }[] = [
   { file: /^tile\/entries\//, named: /entry|entries|pruned/ },
