@@ -1,12 +1,13 @@
 /** Builds signed files around given signature bytes. test/counterparts/ covers the files of the real tools. */
 
-import { createZipArchiveSync, ZipEntry } from 'node:zlib';
+import { crc32, deflateRawSync } from 'node:zlib';
 import { writePackets } from '../../broker/client/agent/openpgp/packets.ts';
 import { encodeDer } from '../../broker/common/text/der.ts';
 import { mpi, uint } from '../../broker/proto/openpgp-format.ts';
 import { windowsExecutable } from '../counterparts/unsigned-files.ts';
 
 const hex = (text: string) => Buffer.from(text, 'hex');
+const u16 = (value: number) => uint(2, value).reverse();
 const u32 = (value: number) => uint(4, value).reverse();
 const u64 = (value: number) => Buffer.concat([u32(value), u32(0)]);
 const prefixed = (...parts: Buffer[]) => Buffer.concat([u32(Buffer.concat(parts).length), ...parts]);
@@ -34,12 +35,30 @@ export function signedData(signers: Buffer[], encode = encodeDer, ...pieces: Buf
   return encode(0x30, hex('06092a864886f70d010702'), encode(0xa0, body));
 }
 
+/** Node's own ZIP writer is experimental, and prints a warning. */
 export function zip(files: Record<string, Buffer>, method: 'store' | 'deflate' = 'deflate'): Buffer {
-  const modified = new Date(2020, 0);
-  const entries = Object.entries(files).map(([name, bytes]) =>
-    ZipEntry.createSync(name, bytes, { method, modified }),
-  );
-  return Buffer.concat([...createZipArchiveSync(entries)]);
+  const version = u16(20);
+  const utf8Names = u16(0x800);
+  const startOf2020 = hex('00002150');
+  const members: Buffer[] = [];
+  const records: Buffer[] = [];
+  let offset = 0;
+  for (const [path, bytes] of Object.entries(files)) {
+    const name = Buffer.from(path);
+    const data = method === 'store' ? bytes : deflateRawSync(bytes);
+    const header = Buffer.concat([
+      ...[version, utf8Names, u16(method === 'store' ? 0 : 8), startOf2020],
+      ...[u32(crc32(bytes)), u32(data.length), u32(bytes.length), u16(name.length), u16(0)],
+    ]);
+    const member = Buffer.concat([hex('504b0304'), header, name, data]);
+    members.push(member);
+    records.push(Buffer.concat([hex('504b0102'), version, header, Buffer.alloc(10), u32(offset), name]));
+    offset += member.length;
+  }
+  const directory = Buffer.concat(records);
+  const count = u16(records.length);
+  const end = [hex('504b0506'), u32(0), count, count, u32(directory.length), u32(offset), u16(0)];
+  return Buffer.concat([...members, directory, ...end]);
 }
 
 export function jar(block: Buffer, method?: 'store'): Buffer {
