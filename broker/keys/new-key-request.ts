@@ -9,7 +9,13 @@ import {
   parseAlgorithm,
   specFor,
 } from '../../hsm-adapters/algorithms.ts';
-import { isKeyName, isLogKeyName, isRenewalCaName, RENEWAL_CA_KEY } from '../../policy/names/key-name.ts';
+import {
+  isKeyName,
+  isLogKeyName,
+  isRenewalCaName,
+  isReservedKeyName,
+  RENEWAL_CA_KEY,
+} from '../../policy/names/key-name.ts';
 import { isPoolKeyName, parsePoolKeyName, poolKeyType } from '../../policy/names/pool-key-name.ts';
 import { lastmile } from '../common/command-hint.ts';
 import { Failure } from '../common/errors/failure.ts';
@@ -91,7 +97,7 @@ export function checkNewKey(
     throw invalid(
       'key name must be segments of a-z, A-Z, 0-9, dot, dash and underscore, with slashes between',
     );
-  if (isLogKeyName(options.key) && options.key !== logKey) {
+  if (isLogKeyName(options.key, logKey) && options.key !== logKey) {
     throw invalid(
       `names under \`lastmile\` are reserved for the broker, and no rule can name them: only ${logKey}, the log key, can be created, apart from ${RENEWAL_CA_KEY}`,
     );
@@ -275,7 +281,9 @@ export function requireAlgorithmSupport(
 ): void {
   for (const { name, info } of tokens) {
     const lacking = algorithms.find((algorithm) => !info!.algorithms.includes(algorithm));
-    const hint = isLogKeyName(key) && lacking === 'Ed25519' ? '; use --algorithm ES256 for the log key' : '';
+    // The renewal CA is never Ed25519, so only the log key gets this hint.
+    const hint =
+      isReservedKeyName(key) && lacking === 'Ed25519' ? '; use --algorithm ES256 for the log key' : '';
     if (lacking !== undefined)
       throw new Failure(
         'OPERATION_UNSUPPORTED',

@@ -26,6 +26,6 @@ export function isRenewalCaName(name: string, logKey: string | undefined): boole
 }
 
 /** True for the reserved keys that can sign the audit log, and therefore have their own lifecycle. */
-export function isLogKeyName(name: string, logKey?: string): boolean {
+export function isLogKeyName(name: string, logKey: string | undefined): boolean {
   return isReservedKeyName(name) && !isRenewalCaName(name, logKey);
 }

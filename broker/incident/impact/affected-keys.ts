@@ -1,5 +1,6 @@
 /** Finds the key versions that a compromise affected, their users, and whether they have been replaced. */
 
+import { isLogKeyName, RENEWAL_CA_KEY } from '../../../policy/names/key-name.ts';
 import { ENCRYPTING, operationsIssuing, operationsReturning } from '../../../policy/operations.ts';
 import { isWithdrawn, type KeyState } from '../../keys/key-state.ts';
 import { type Tally, tally } from './activity.ts';
@@ -45,6 +46,9 @@ export async function affectedKeys(
   const byKey = Map.groupBy(groups, ({ values }) => values[2]);
   const wallets = await snapshot.count([{ key: names, algorithm: 'ES256K' }, RELEASED], ['key']);
   const states = await statesOf(snapshot, names);
+  // The log key has no uses, so a key with the renewal CA's name that has some is the renewal CA.
+  const isAmbiguous = names.includes(RENEWAL_CA_KEY) && !byKey.has(RENEWAL_CA_KEY);
+  const logKey = isAmbiguous ? await logKeyOf(snapshot) : undefined;
   return harmed.map(({ key, version, harm }) => {
     const uses = byVersion.get(`${key}@${version}`) ?? [];
     const state = states.get(key)?.get(version);
@@ -60,12 +64,20 @@ export async function affectedKeys(
       successor: next && { version: next[0], ...cite(next[1], next[1].origin) },
       operations: [...new Set(byKey.get(key)?.map(({ values }) => values[1]!))].sort(),
       ...(wallets.groups.some(({ values }) => values[0] === key) && { isSecp256k1: true as const }),
+      ...(isLogKeyName(key, logKey) && { isLogKey: true as const }),
       dependents: regroup(uses, (values) => values.slice(3))
         .map((group) => ({ workload: group.values[0]!, ...spanOf(group) }))
         .sort((one, other) => other.lastLeaf - one.lastLeaf),
       ciphertexts: sumOf(uses.filter(({ values }) => ENCRYPTING.has(values[1]!))),
     };
   });
+}
+
+/** No entry records `audit.key`, but the log key is self-tested like any key. The renewal CA never exists without it. */
+async function logKeyOf(snapshot: LogSnapshot): Promise<string> {
+  const { groups } = await snapshot.count([{ kind: 'key-proof' }], ['key']);
+  const names = groups.flatMap(({ values }) => values);
+  return names.find((name) => isLogKeyName(name, undefined)) ?? RENEWAL_CA_KEY;
 }
 
 export async function harmedVersions(

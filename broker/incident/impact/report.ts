@@ -159,6 +159,8 @@ export interface AffectedKey {
   readonly operations: readonly string[];
   /** Set if the key has signed with ES256K, so that it may control funds. */
   readonly isSecp256k1?: true;
+  /** Set if the key signs the audit log. */
+  readonly isLogKey?: true;
   /** Workloads that have ever used it, most recent first. */
   readonly dependents: readonly (Span & { readonly workload: string })[];
   /** Data keys and ciphertexts that it ever produced or re-encrypted. An attacker with the key can decrypt them all. */

@@ -54,3 +54,14 @@ it('exits 1 if a version is refused or the selection matches nothing', async () 
 it.each([[['--adopt']], [[...ADOPT, '--dismiss']], [['app/k@0']]])('rejects %j', async (words) => {
   expect((await run(...words)).code).toBe(2);
 });
+
+it.each([
+  ['lastmile/renewal-ca', []],
+  ['', []],
+  ['lastmile/log', [3]],
+])('skips lastmile/renewal-ca only if it is the log key, which is %j', async (logKey, adopted) => {
+  shell.answers('ListKeyVersions', { logKey });
+  shell.answers('ListUnknownVersions', { objects: replicas(2, 'lastmile/renewal-ca') });
+  await run(...ADOPT);
+  expect(sizes).toEqual(adopted);
+});

@@ -16,6 +16,7 @@ import {
   withControlClient,
 } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
+import { logKeyFor } from '../../shared/log-key-name.ts';
 import { json, printable, table, write } from '../../shared/output.ts';
 import { parseKeyVersionArgument } from './key-lifecycle.ts';
 
@@ -163,7 +164,9 @@ async function adopt(
   flags: UnknownFlags,
   isNamed: boolean,
 ) {
-  const skipped = new Set(isNamed ? [] : all.map(({ key }) => key).filter((key) => isLogKeyName(key)));
+  const unnamed = isNamed ? [] : all;
+  const logKey = await logKeyFor(client, unnamed);
+  const skipped = new Set(unnamed.map(({ key }) => key).filter((key) => isLogKeyName(key, logKey)));
   for (const key of skipped)
     await write(
       context.stderr,

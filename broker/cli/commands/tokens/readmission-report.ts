@@ -25,31 +25,34 @@ const MAX_LISTED = 16;
 export const REPLACE_POOL_KEYS = `pool keys are never rotated: run ${commandName('keys deactivate')} for the unclaimed ones and then ${commandName('keys pool fill')}; deactivate a claimed one after its program has switched to a new key`;
 
 /** Returns the active versions that the token lacks and that no running or queued rotation will replace. */
-export function unreplacedKeys({ missing, rotations, toReplace }: Outcome): readonly Missing[] {
+export function unreplacedKeys(
+  { missing, rotations, toReplace }: Outcome,
+  logKey: string | undefined,
+): readonly Missing[] {
   const isBeingRotated = ({ key, version }: Missing): boolean =>
     !toReplace.includes(key) &&
     rotations.some(
       (one) => one.key === key && (one.version > version || one.step === 'queued') && !one.paused,
     );
-  return missing.filter((one) => one.inUse && !isBeingRotated(one) && !staysElsewhere(one));
+  return missing.filter((one) => one.inUse && !isBeingRotated(one) && !staysElsewhere(one, logKey));
 }
 
 /** A readmission rotates neither pool keys nor the log key, so it has not failed while another token serves them. */
-function staysElsewhere({ key, leftOn }: Missing): boolean {
-  return leftOn.length > 0 && (isPoolKeyName(key) || isLogKeyName(key));
+function staysElsewhere({ key, leftOn }: Missing, logKey: string | undefined): boolean {
+  return leftOn.length > 0 && (isPoolKeyName(key) || isLogKeyName(key, logKey));
 }
 
-function groupOfActive(one: Missing, short: readonly Missing[]) {
-  if (isPoolKeyName(one.key)) return staysElsewhere(one) ? 'pool' : 'lostPool';
-  if (isLogKeyName(one.key)) return staysElsewhere(one) ? 'logElsewhere' : 'log';
+function groupOfActive(one: Missing, short: readonly Missing[], logKey: string | undefined) {
+  if (isPoolKeyName(one.key)) return staysElsewhere(one, logKey) ? 'pool' : 'lostPool';
+  if (isLogKeyName(one.key, logKey)) return staysElsewhere(one, logKey) ? 'logElsewhere' : 'log';
   return short.includes(one) ? 'short' : 'rotating';
 }
 
-export function outcomeLines(outcome: Outcome): readonly string[] {
+export function outcomeLines(outcome: Outcome, logKey: string | undefined): readonly string[] {
   const { token, state, found, proven, missing, rotations } = outcome;
-  const short = unreplacedKeys(outcome);
+  const short = unreplacedKeys(outcome, logKey);
   const groups = Object.groupBy(missing, (one) => {
-    if (one.inUse) return groupOfActive(one, short);
+    if (one.inUse) return groupOfActive(one, short, logKey);
     if (!stateNeedsToken(one.state as KeyState, one.purpose)) return 'unneeded';
     return one.leftOn.length === 0 ? 'lost' : one.purpose === 'encrypt' ? 'decrypting' : 'other';
   });

@@ -13,6 +13,7 @@ import { delay } from '../../input/arguments.ts';
 import { confirm } from '../../shared/confirm.ts';
 import { type ConnectionFlags, withConnection, withControlClient } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
+import { logKeyFor } from '../../shared/log-key-name.ts';
 import { json, printable, write } from '../../shared/output.ts';
 import { type Outcome, outcomeLines, unreplacedKeys } from './readmission-report.ts';
 
@@ -63,15 +64,17 @@ export function addReadmit(tokens: Command, context: CliContext): void {
       "\nExample:\n  lastmile tokens readmit b --overlap 1h --reason 'firmware updated, ticket 4711'\n",
     )
     .action(async (token: string, flags: ReadmitFlags) => {
-      const outcome = await withControlClient(context, flags, (client) =>
-        readmit({ context, client, token, flags }),
-      );
-      const lines = outcomeLines(outcome).map((line) => `${printable(line)}\n`);
+      const { outcome, logKey } = await withControlClient(context, flags, async (client) => {
+        const outcome = await readmit({ context, client, token, flags });
+        return { outcome, logKey: await logKeyFor(client, outcome.missing) };
+      });
+      const lines = outcomeLines(outcome, logKey).map((line) => `${printable(line)}\n`);
       await write(context.stdout, flags.json === true ? json(outcome) : lines.join(''));
-      if (outcome.failed.length > 0 || (flags.replace && unreplacedKeys(outcome).length > 0))
+      if (outcome.failed.length > 0 || (flags.replace && unreplacedKeys(outcome, logKey).length > 0)) {
         throw new CliError(EXIT.failed, `not all keys of token ${printable(token)} were restored`, {
           advice: 'fix the problems listed above, then run the same command again',
         });
+      }
     });
   withConnection(command, context);
 }

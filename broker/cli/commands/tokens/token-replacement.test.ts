@@ -99,3 +99,19 @@ it.each([
   });
   expect(await readmit()).toMatchObject({ code, out: expect.stringContaining('keys pool fill') });
 });
+
+it.each([
+  ['lastmile/renewal-ca', ['a'], 0, 'signs the log on its other token'],
+  ['', [], 1, 'the log key is LOST'],
+  ['lastmile/log', ['a'], 1, 'not being rotated'],
+])(
+  '`tokens readmit` without lastmile/renewal-ca, if the log key is %j',
+  async (logKey, leftOn, code, text) => {
+    shell.answers('ListKeyVersions', { logKey });
+    shell.answers('GetReadmission', {
+      state: 'ready',
+      missing: [{ key: 'lastmile/renewal-ca', version: 1, inUse: true, leftOn }],
+    });
+    expect(await readmit()).toMatchObject({ code, out: expect.stringContaining(text) });
+  },
+);

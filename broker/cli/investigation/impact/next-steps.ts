@@ -1,6 +1,5 @@
 /** Lists the remediation steps that the audit log does not show as done, most urgent first. */
 
-import { isLogKeyName } from '../../../../policy/names/key-name.ts';
 import { commandName, lastmile } from '../../../common/command-hint.ts';
 import type { Assessment } from '../../../incident/impact/assessment.ts';
 import { holdsCredentials } from '../../../incident/impact/recovery.ts';
@@ -174,9 +173,10 @@ function containment(suspect: SuspectReport): string | undefined {
   }
 }
 
-function replacement({ key, version, standing, successor, ciphertexts, isSecp256k1 }: AffectedKey): string[] {
+function replacement(affected: AffectedKey): string[] {
+  const { key, version, standing, successor, ciphertexts, isSecp256k1, isLogKey } = affected;
   const id = `${key}@${version}`;
-  if (isLogKeyName(key)) {
+  if (isLogKey) {
     return standing === 'in-use'
       ? [
           `Replace the log's key immediately, on an unaffected token (docs/runbooks/log-key-lost.md): ${lastmile`audit rotate-key --token OTHER --overlap 0 --no-wait --reason '…'`}`,

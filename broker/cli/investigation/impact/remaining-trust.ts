@@ -1,6 +1,6 @@
 /** Names who still trusts a key after the broker withdraws it. The audit log cannot confirm these steps, so they stay listed. */
 
-import { isLogKeyName, RENEWAL_CA_KEY } from '../../../../policy/names/key-name.ts';
+import { RENEWAL_CA_KEY } from '../../../../policy/names/key-name.ts';
 import type { Operation } from '../../../../policy/operations.ts';
 import { commandName } from '../../../common/command-hint.ts';
 import type { AffectedKey } from '../../../incident/impact/report.ts';
@@ -45,19 +45,19 @@ const STEPS: Readonly<Record<Operation, Step | undefined>> = {
 /** Returns one step for each kind of output. */
 export function trustSteps(keys: readonly AffectedKey[]): string[] {
   const versions = new Map<Step, Set<string>>();
-  for (const { key, version, harm, standing } of keys) {
+  for (const { key, version, harm, standing, isLogKey } of keys) {
     if (harm === 'data-lost' || (harm === 'issued' && standing !== 'withdrawn')) continue;
     const operations = keys.flatMap((one) => (one.key === key ? one.operations : []));
     const known = Object.entries(STEPS).flatMap(([name, step]) => (operations.includes(name) && step) || []);
-    for (const step of stepsOf(key, known)) {
+    for (const step of stepsOf(key, isLogKey === true, known)) {
       versions.set(step, (versions.get(step) ?? new Set<string>()).add(`${key}@${version}`));
     }
   }
   return [...versions].map(([step, ids]) => step([...ids].join(', ')));
 }
 
-function stepsOf(key: string, known: readonly Step[]): readonly Step[] {
+function stepsOf(key: string, isLogKey: boolean, known: readonly Step[]): readonly Step[] {
+  if (isLogKey) return [checkpoints];
   if (key === RENEWAL_CA_KEY) return [renewals];
-  if (isLogKeyName(key)) return [checkpoints];
   return known.length > 0 ? known : [unknown];
 }
