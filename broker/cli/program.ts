@@ -141,7 +141,7 @@ export async function runCli(context: CliContext, argv: readonly string[]): Prom
     program.hook('preAction', async (_, command) => {
       invoked = command;
       checkPathOptions(context.cwd, command);
-      await enterInstanceAsRoot(context, command);
+      await enterInstanceAsRoot({ ...context, warn }, command);
       // The progress line would overwrite input that is typed for `-`.
       if (context.stdin.isTTY === true && argv.includes('-')) return;
       progress.start(wordsOf(command).join(' '));

@@ -2,11 +2,12 @@
 
 import { join, resolve } from 'node:path';
 import type { Command } from 'commander';
+import type { ControlClient } from '../../client/control-client.ts';
 import type { BackupReport } from '../../server/backup/reports.ts';
 import { positiveInteger } from '../input/arguments.ts';
 import { readVerifierKeys, verifierKeyOption } from '../input/verifier-key.ts';
 import { jsonOption } from '../shared/common-options.ts';
-import { type ConnectionFlags, withConnection, withControlClient } from '../shared/connection.ts';
+import { asOperator, type ConnectionFlags, openControlClient, withConnection } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
 import { tasks } from '../shared/local-tasks.ts';
 import { fields, json, write } from '../shared/output.ts';
@@ -25,6 +26,22 @@ interface CreateFlags extends ConnectionFlags {
   readonly config?: string;
   readonly stopped?: boolean;
   readonly keep?: number;
+}
+
+/** Reads the client profile at the first use, and keeps its credentials for a process that then gives up root. */
+function snapshotClient(context: CliContext, flags: ConnectionFlags) {
+  const opened = new AsyncDisposableStack();
+  let client: ControlClient | undefined;
+  const open = async (): Promise<ControlClient> => {
+    client ??= opened.use(await asOperator(() => openControlClient(context, flags)));
+    return client;
+  };
+  const snapshot = async () => {
+    await using _closing = opened;
+    const { file, log } = await asOperator(async () => (await open()).admin('SnapshotState', {}));
+    return { file, leafIndex: log?.leafIndex ?? 0 };
+  };
+  return { open, snapshot, [Symbol.asyncDispose]: () => opened.disposeAsync() };
 }
 
 export function addBackup(program: Command, context: CliContext): void {
@@ -58,16 +75,12 @@ export function addBackup(program: Command, context: CliContext): void {
         );
         rejectUnusedOptions(asGiven, ['keep'], 'a series holds only backups of a running broker');
       }
-      const snapshot = async () => {
-        const { file, log } = await withControlClient(context, flags, (client) =>
-          client.admin('SnapshotState', {}),
-        );
-        return { file, leafIndex: log?.leafIndex ?? 0 };
-      };
+      await using broker = snapshotClient(context, flags);
       const options = {
         configPath: resolve(context.cwd, flags.config ?? `${flags.instance}/lastmile.yaml`),
         directory: resolve(context.cwd, directory),
-        snapshot: flags.stopped === true ? undefined : snapshot,
+        snapshot: flags.stopped === true ? undefined : broker.snapshot,
+        loadCredentials: flags.stopped === true ? undefined : broker.open,
       };
       if (flags.keep !== undefined) {
         const added = await tasks.addBackupToSeries({ ...options, keep: flags.keep });

@@ -26,7 +26,8 @@ export interface Owner {
 
 const GROUP_READ = 0o040;
 /** The instance directories of unprivileged brokers, each with its broker's group. */
-const sharedDirectories = new Map<string, number>();
+const brokerGroups = new Map<string, number>();
+const sharedPaths = new Set<string>();
 
 interface ReplaceOptions {
   /** The mode of a new file; defaults to 0600. An existing file keeps its mode and owner. */
@@ -89,7 +90,7 @@ export async function createFileAtomically(file: string, content: string): Promi
   const temporary = temporaryFor(file);
   using unfinished = new UnfinishedFiles();
   unfinished.add(temporary);
-  await createFile(temporary, content);
+  await writeNew(temporary, content, (handle) => setNewMode(handle, file, 0o600));
   try {
     await link(temporary, file);
   } catch {
@@ -101,32 +102,51 @@ export async function createFileAtomically(file: string, content: string): Promi
   return true;
 }
 
-/** Creates a directory and its missing parents, with mode 0700, or 0750 under `shareNewFiles`. */
+/** Creates a directory and its missing parents, with mode 0700, or 0750 if they lead to a path of `shareWithBroker`. */
 export async function createPrivateDirectory(directory: string): Promise<void> {
-  let nearest = resolve(directory);
-  while (!existsSync(nearest)) nearest = dirname(nearest);
   // Resolve links first, so that no other user can redirect the changes below.
-  const parent = await realpath(nearest);
-  const path = join(parent, relative(nearest, directory));
+  const { parent, path } = await resolveExistingPart(directory);
   await mkdir(path, { recursive: true, mode: 0o700 });
   const group = await brokerGroupOf(parent);
   if (group === undefined) return;
+  const shared = await resolveSharedPaths();
   for (let at = path; at !== parent; at = dirname(at)) {
+    if (!shared.some((one) => `${one}/`.startsWith(`${at}/`))) continue;
     await chown(at, 0, group);
     await chmod(at, 0o750);
   }
 }
 
-/** Lets an unprivileged broker's group read the files that root creates in its instance directory. Root owns them. */
+/** Makes `shareWithBroker` take effect in an unprivileged broker's instance directory, for that broker's group. */
 export function shareNewFiles(instance: string, group: number): void {
-  sharedDirectories.set(instance, group);
+  brokerGroups.set(instance, group);
 }
 
-/** Returns undefined unless `directory` is in a shared instance directory, and only root's directories lead there. */
+/**
+ * Lets an unprivileged broker's group read `path`, if root later creates it in that broker's instance directory. Root
+ * owns it. Every other new file stays private, because it may hold a secret of someone else's.
+ */
+export function shareWithBroker(path: string): void {
+  sharedPaths.add(path);
+}
+
+/** Returns the nearest existing `parent` of `given`, or `given` itself, and the whole `path`. Neither has links. */
+async function resolveExistingPart(given: string): Promise<{ parent: string; path: string }> {
+  let nearest = resolve(given);
+  while (!existsSync(nearest)) nearest = dirname(nearest);
+  const parent = await realpath(nearest);
+  return { parent, path: join(parent, relative(nearest, given)) };
+}
+
+function resolveSharedPaths(): Promise<string[]> {
+  return Promise.all([...sharedPaths].map(async (one) => (await resolveExistingPart(one)).path));
+}
+
+/** Returns undefined unless `directory` is in one of `brokerGroups`, and only root's directories lead there. */
 async function brokerGroupOf(directory: string): Promise<number | undefined> {
-  if (sharedDirectories.size === 0 || process.geteuid?.() !== 0) return undefined;
+  if (brokerGroups.size === 0 || process.geteuid?.() !== 0) return undefined;
   const groups = new Map<string, number>();
-  for (const [instance, group] of sharedDirectories) groups.set(await targetOf(instance), group);
+  for (const [instance, group] of brokerGroups) groups.set(await targetOf(instance), group);
   for (let at = await realpath(directory); at !== '/'; at = dirname(at)) {
     if ((await stat(at)).uid !== 0) return undefined;
     if (groups.has(at)) return groups.get(at);
@@ -137,6 +157,8 @@ async function brokerGroupOf(directory: string): Promise<number | undefined> {
 async function setNewMode(handle: FileHandle, file: string, mode: number): Promise<void> {
   const group = await brokerGroupOf(dirname(file));
   if (group === undefined) return await handle.chmod(mode);
+  const path = join(await realpath(dirname(file)), basename(file));
+  if (!(await resolveSharedPaths()).includes(path)) return await handle.chmod(mode);
   await handle.chown(0, group);
   await handle.chmod(mode | GROUP_READ);
 }

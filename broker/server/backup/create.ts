@@ -38,10 +38,10 @@ import { verifyBackup } from './verify.ts';
 
 /** A failure or a signal removes the directory; SIGKILL leaves it without a manifest. */
 export async function createBackup(options: CreateOptions): Promise<BackupReport> {
-  const { configPath, directory } = options;
+  const { configPath, directory, snapshot } = options;
   const config = loadConfig(configPath);
   requireOutsideData(config, directory);
-  const snapshot = await backUpAsServiceUser(config, options);
+  await backUpAsServiceUser(config, options);
   using unfinished = new UnfinishedFiles();
   await unfinished
     .create(directory, () => mkdir(directory, { mode: 0o700 }))
@@ -75,15 +75,15 @@ export async function createBackup(options: CreateOptions): Promise<BackupReport
 }
 
 /**
- * Gives up root if the broker is unprivileged, because a link in its data could make root copy any file. Returns the
- * `snapshot` to use afterwards. @throws CliError if the broker's user cannot write the backup
+ * Gives up root if the broker is unprivileged, because a link in its data could make root copy any file.
+ * @throws CliError if the broker's user cannot write the backup
  */
 export async function backUpAsServiceUser(
   config: LastmileConfig,
-  { directory, snapshot }: CreateOptions,
-): Promise<CreateOptions['snapshot']> {
+  { directory, loadCredentials }: CreateOptions,
+): Promise<void> {
   const user = serviceUserFor(config);
-  if (user === undefined) return snapshot;
+  if (user === undefined) return;
   const parent = existsSync(directory) ? directory : dirname(directory);
   if (!brokerMay(config, 'write', parent)) {
     throw new CliError(
@@ -95,9 +95,8 @@ export async function backUpAsServiceUser(
     );
   }
   // Only root can read the client profile.
-  const taken = await snapshot?.();
+  await loadCredentials?.();
   becomeServiceUser(config);
-  return taken && (() => Promise.resolve(taken));
 }
 
 export function requireOutsideData(config: LastmileConfig, directory: string): void {

@@ -31,6 +31,8 @@ export interface CreateOptions {
   readonly directory: string;
   /** Calls Admin.SnapshotState. Undefined if the broker is stopped. */
   readonly snapshot: (() => Promise<{ readonly file: string; readonly leafIndex: number }>) | undefined;
+  /** Reads the credentials that `snapshot` needs. Called before the command gives up root, if it does. */
+  readonly loadCredentials?: (() => Promise<unknown>) | undefined;
 }
 
 /** `directory` holds the series of backups, and may exist. */

@@ -27,7 +27,7 @@ export async function addToSeries({ keep, ...options }: SeriesOptions): Promise<
   const config = loadConfig(options.configPath);
   const unfinished = join(directory, UNFINISHED);
   requireOutsideData(config, unfinished);
-  const snapshot = await backUpAsServiceUser(config, options);
+  await backUpAsServiceUser(config, options);
   await mkdir(directory, { mode: 0o700 }).catch((error: NodeJS.ErrnoException) => {
     if (error.code !== 'EEXIST') throw error;
   });
@@ -36,7 +36,7 @@ export async function addToSeries({ keep, ...options }: SeriesOptions): Promise<
   const earlier = await membersOf(directory, config.audit.origin);
   await requireSpace(directory, config, earlier[0]?.bytes ?? (await dataBytes(config)));
 
-  const report = await createBackup({ ...options, directory: unfinished, snapshot });
+  const report = await createBackup({ ...options, directory: unfinished });
   const name = report.createdAt.replaceAll(/[-:]/g, '');
   const { snapshotEntry = 0 } = await readManifest(unfinished);
   await rename(unfinished, join(directory, name));

@@ -1,13 +1,14 @@
 /** Creates and reads `cluster.key`, with which a broker signs its messages to the other brokers. */
 
 import { createPrivateKey, generateKeyPairSync, type KeyObject } from 'node:crypto';
-import { createFile } from '../../common/fs/replace-file.ts';
+import { createFile, shareWithBroker } from '../../common/fs/replace-file.ts';
 import { readText } from '../../common/text/read-file.ts';
 import { StateError } from '../../state/sqlite/database.ts';
 
 /** Generates the key unless the file exists, and returns its `public_key`. @throws StateError */
 export async function ensureMemberKey(file: string): Promise<string> {
   const pem = generateKeyPairSync('ed25519').privateKey.export({ type: 'pkcs8', format: 'pem' });
+  shareWithBroker(file);
   await createFile(file, pem).catch((cause: Error) => {
     throw new StateError(`the key cannot be written: ${cause.message}`, { cause });
   });

@@ -4,14 +4,16 @@
 import { chmodSync, chownSync, mkdirSync, mkdtempSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { generateIdentity, identityToRecipient } from 'age-encryption';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { dropPrivileges } from '../../../hsm-adapters/processes/child-side.ts';
 import { SMALLEST_CONFIG } from '../../../test/fakes/smallest-config.ts';
 import { typeIn } from '../../../test/fakes/terminal.ts';
+import { writeFiles } from '../../cli/shared/write-files.ts';
 import { createBackup } from '../backup/create.ts';
 import { addToSeries } from '../backup/series.ts';
 import { loadConfig, parseConfig } from './config.ts';
-import { becomeServiceUser } from './service-user.ts';
+import { becomeServiceUser, enterInstance } from './service-user.ts';
 
 vi.mock('../../../hsm-adapters/processes/child-side.ts', async (original) => ({
   ...(await original<object>()),
@@ -89,26 +91,75 @@ describe.runIf(process.getuid?.() === 0)('root’s commands for an unprivileged 
     expect(statSync(at('etc/member.key'))).toMatchObject({ uid: 0, gid });
   });
 
+  it('share the new files that the configuration names, and no other identity’s key', async () => {
+    enterInstance(at('etc/lastmile.yaml'));
+    const shared = ['broker.key', 'broker.pem', 'bundle.pem', 'policy.yaml', 'pin.sealed', 'run/a'];
+    const closed = ['bob_key.pem', 'second/client/invoices_key.pem'];
+    for (const name of shared) rmSync(at(`etc/${name}`), { force: true });
+    await writeFiles([...shared, ...closed].map((name) => [at(`etc/${name}`), 'secret']));
+    const isReadable = (name: string) => {
+      const { gid, mode } = statSync(at(`etc/${name}`));
+      return gid === ID && (mode & 0o040) !== 0;
+    };
+    expect([...shared, 'run', ...closed, 'second'].filter(isReadable)).toEqual([...shared, 'run']);
+  });
+
+  it('share a sealed PIN, and none of its shares', async () => {
+    const custodians: string[] = [];
+    for (const id of ['a', 'b']) {
+      custodians.push('--custodian', `${id}=${await identityToRecipient(await generateIdentity())}`);
+    }
+    const words = ['pin', 'seal', '--generate', '--threshold', '2', '--out', 'etc/next', ...custodians];
+    expect(await typeIn(parent, words, '', { LASTMILE_INSTANCE: 'etc' })).toMatchObject({ code: 0 });
+    const groups = ['', 'pin.sealed', 'a.age'].map((name) => statSync(at(`etc/next/${name}`)).gid);
+    expect(groups).toEqual([ID, ID, 0]);
+  });
+
+  describe.each(['etc', 'etc/lastmile.yaml'])('if another user owns %s', (path) => {
+    const WARNING = `${path} belongs to user ${ID}`;
+    const status = (env = {}) => typeIn(parent, ['status', '--instance', 'etc'], '', env);
+    beforeEach(() => chownSync(at(path), ID, ID));
+
+    it.each([
+      ['names no user', SMALLEST_CONFIG + TOKENS],
+      ['is not YAML', '{'],
+    ])('warn although the configuration %s', async (_, text) => {
+      writeFileSync(at('etc/lastmile.yaml'), text);
+      expect((await status()).err).toContain(WARNING);
+      expect((await status({ SUDO_UID: '1000' })).err).toContain(WARNING);
+      expect((await status({ SUDO_UID: String(ID) })).err).not.toContain('warning');
+    });
+  });
+
+  it('warn of another user’s instance that has no configuration, but not of root’s', async () => {
+    expect((await run('status --instance etc')).err).not.toContain('warning');
+    rmSync(at('etc/lastmile.yaml'));
+    chownSync(at('etc'), ID, ID);
+    expect((await run('status --instance etc')).err).toContain(`etc belongs to user ${ID}`);
+  });
+
   it('give up root before they delete shares', async () => {
     await expect(run('pin unseal --abandon --token a --instance etc')).rejects.toThrow('gave up root');
   });
 
   it.each([createBackup, addToSeries])(
-    'give up root before a backup reads the user’s data',
+    'give up root before a backup reads the user’s data or takes a snapshot',
     async (backUp) => {
       const snapshot = vi.fn(async () => ({ file: '', leafIndex: 0 }));
+      const loadCredentials = vi.fn(async () => undefined);
       const options = {
         configPath: at('etc/lastmile.yaml'),
         directory: at('backups/one'),
         keep: 1,
         snapshot,
+        loadCredentials,
       };
       mkdirSync(at('backups'));
       await expect(backUp(options)).rejects.toThrow('who cannot write');
-      expect(snapshot).not.toHaveBeenCalled();
       chownSync(at('backups'), ID, ID);
       await expect(backUp(options)).rejects.toThrow('gave up root');
-      expect(snapshot).toHaveBeenCalledOnce();
+      expect(snapshot).not.toHaveBeenCalled();
+      expect(loadCredentials).toHaveBeenCalledOnce();
     },
   );
 });

@@ -7,7 +7,7 @@ import { groupId } from '../../../hsm-adapters/processes/isolation.ts';
 import { shellWord } from '../../common/command-hint.ts';
 import { findUnsafeAncestor, findWritableByOthers } from '../../common/config/file-checks.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
-import { type Owner, shareNewFiles } from '../../common/fs/replace-file.ts';
+import { type Owner, shareNewFiles, shareWithBroker } from '../../common/fs/replace-file.ts';
 import { readBytesSync } from '../../common/text/read-file.ts';
 import { type LastmileConfig, MAX_CONFIG_BYTES, parseConfig } from './config.ts';
 
@@ -40,7 +40,9 @@ export function enterInstance(file: string): void {
     return;
   }
   const user = serviceUserFor(config);
-  if (user !== undefined) shareNewFiles(config.directory, user.gid);
+  if (user === undefined) return;
+  shareNewFiles(config.directory, user.gid);
+  for (const { path } of config.places) shareWithBroker(path);
 }
 
 /**

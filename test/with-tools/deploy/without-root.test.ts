@@ -135,11 +135,13 @@ describe.runIf(IS_ROOT)('an unprivileged broker on a host (needs root)', LIMIT, 
       .toContain('lastmile_serving');
   });
 
-  test('can read the files that root creates in its instance, and no others', async () => {
+  test('can read the cluster key that root creates in its instance, and no other key', async () => {
     await sh(
       'for at in etc tokens; do lastmile cluster key $at/cluster.key --origin example.org/lastmile/1; done',
     );
     expect(['etc', 'tokens'].map((name) => statSync(at(`${name}/cluster.key`)).gid)).toEqual([UID, 0]);
+    await sh('lastmile ca issue spiffe://example.org/human/bob --out etc/bob.pem');
+    expect(await sh(`${AS_USER} find etc -maxdepth 1 -name 'bob*' -readable`)).toBe('');
   });
 
   test('can change nothing in its instance, and cannot read the client profiles', async () => {

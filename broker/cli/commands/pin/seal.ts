@@ -5,7 +5,7 @@ import { readdir } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { armor, Encrypter } from 'age-encryption';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
-import { createFile, createPrivateDirectory } from '../../../common/fs/replace-file.ts';
+import { createFile, createPrivateDirectory, shareWithBroker } from '../../../common/fs/replace-file.ts';
 import { UnfinishedFiles } from '../../../common/fs/unfinished-files.ts';
 import { CUSTODIAN_ID, MAX_CUSTODIANS, readSealedFile } from '../../../keys/tokens/sealed-file.ts';
 import { readInput } from '../../input/files.ts';
@@ -47,6 +47,7 @@ export async function seal(context: CliContext, flags: SealFlags) {
 
   const { sealed, shares } = await splitPin(pin, threshold, ids);
   const occupied = usage(`${flags.out} is not empty: name a new directory, so that no share is overwritten`);
+  shareWithBroker(join(directory, SEALED));
   await createPrivateDirectory(directory);
   if ((await readdir(directory)).length > 0) throw occupied;
   // An incomplete set of shares is useless, and would block the next run.
