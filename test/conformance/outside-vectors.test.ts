@@ -1,4 +1,4 @@
-// Tests skip themselves when their outside vectors are absent. This test reports that, and fails under .ci/run.
+// Tests skip themselves when their outside vectors are absent. So does this one, but it fails under .ci/run.
 
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
@@ -41,21 +41,14 @@ const PATHS = {
   ].map((name) => `wycheproof/${name}_test.json`),
 };
 
-test.for(Object.entries(PATHS))(
-  'the third-party test vectors for %s are present',
-  ([subject, paths], { skip }) => {
-    const missing = paths.filter((path) => !existsSync(join(VECTORS, path)));
-    const problem = `${VECTORS} lacks ${missing.join(', ')}`;
-    if (missing.length > 0 && (process.env['LASTMILE_TEST_VECTORS'] ?? 'optional') === 'optional') {
-      // Not `console`, whose output some reporters show only for failed tests.
-      process.stderr.write(
-        `Skipped vector tests for ${subject}: ${problem}. See docs/contributing/testing.md.\n`,
-      );
-      skip();
-    }
-    expect(
-      missing,
-      `see docs/contributing/testing.md, or set LASTMILE_TEST_VECTORS=optional: ${problem}`,
-    ).toEqual([]);
-  },
-);
+test.for(Object.entries(PATHS))('the third-party test vectors for %s are present', ([, paths], { skip }) => {
+  const missing = paths.filter((path) => !existsSync(join(VECTORS, path)));
+  const problem = `${VECTORS} lacks ${missing.join(', ')}`;
+  if (missing.length > 0 && (process.env['LASTMILE_TEST_VECTORS'] ?? 'optional') === 'optional') {
+    skip(`${problem}; see docs/contributing/testing.md`);
+  }
+  expect(
+    missing,
+    `see docs/contributing/testing.md, or set LASTMILE_TEST_VECTORS=optional: ${problem}`,
+  ).toEqual([]);
+});

@@ -17,7 +17,7 @@ describe('PIN', () => {
   function read(content: string | Buffer): Pin {
     const file = path.join(directory, 'pin');
     fs.writeFileSync(file, content);
-    return Pin.read({ file });
+    return Pin.read({ file }, () => undefined);
   }
 
   it.each([
