@@ -13,6 +13,7 @@ export const tasks = {
   verifyBackup: lazy(async () => (await backups()).verify),
   restore: lazy(async () => (await backups()).restore),
   discardHistory: lazy(async () => (await backups()).discardHistory),
+  enterInstance: lazy(async () => (await import('../../server/config/service-user.ts')).enterInstance),
   memberKey: lazy(async () => (await import('../../server/cluster/member-key.ts')).ensureMemberKey),
   leaveCluster: lazy(async () => (await import('../../server/backup/leave-cluster.ts')).leaveCluster),
 };
