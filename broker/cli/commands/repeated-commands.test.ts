@@ -96,6 +96,7 @@ describe('keys import --if-absent', () => {
 
     it.each([
       ['a generated key', { provenance: 'created' }, '', 'none of its versions'],
+      ['a later imported version', { version: 2 }, '', 'none of its versions'],
       ['another algorithm', { algorithms: ['HS512'] }, '', 'its algorithm is HS512'],
       ['--next', {}, ' --next', 'cannot recognise'],
     ])('refuses %s', async (_, other, flags, message) => {

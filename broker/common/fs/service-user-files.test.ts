@@ -3,7 +3,7 @@
 import { chownSync, mkdirSync, mkdtempSync, rmSync, statSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { createFile, createPrivateDirectory, replaceFile, shareNewFiles } from './replace-file.ts';
 
 const ID = 4711;
@@ -44,6 +44,12 @@ describe.runIf(process.getuid?.() === 0)('root’s new private files (needs root
     ['below a directory of the broker’s user', 'etc/data/below'],
   ])('stay private %s', async (_, directory) => {
     expect(await createIn(directory)).toEqual(PRIVATE);
+  });
+
+  it('stay private once the command has given up root', async () => {
+    const geteuid = vi.spyOn(process, 'geteuid').mockReturnValue(ID);
+    onTestFinished(() => geteuid.mockRestore());
+    expect(await createIn('etc')).toEqual(PRIVATE);
   });
 
   it('keep the owner and mode of the file that they replace', async () => {

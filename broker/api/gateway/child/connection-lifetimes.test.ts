@@ -112,6 +112,10 @@ describe('ConnectionLifetimes', () => {
     expect(advance(0)).toEqual(['GOAWAY']);
   });
 
+  it('leaves a workload with a short-lived certificate connected while that is overdue', () => {
+    expect(open(8 * DAY).advance(7 * DAY)).toEqual([]);
+  });
+
   it('makes a workload reconnect before its long-lived certificate is overdue, and then twice a day', () => {
     const first = open(100 * DAY);
     expect(first.advance(74 * DAY)).toEqual([]);

@@ -177,6 +177,12 @@ describe('ca renew --if-due', () => {
     expect(await ca('renew --if-due --ca-dir absent')).toContain('No certificate');
   });
 
+  it("renews the broker's certificate if it lacks the configured name", async () => {
+    put('lastmile.yaml', CONFIG.replace('broker.key', 'broker.key, dns_name: new.example.org'));
+    await ca('renew --if-due');
+    expect(certificate('broker').checkHost('new.example.org')).toBeDefined();
+  });
+
   it("replaces the broker's missing key", async () => {
     rmSync(at('broker.key'));
     await ca('renew --if-due');

@@ -75,6 +75,24 @@ it('adds a member to a role, and changes nothing when repeated', async () => {
   expect((await add(`${flags} --spiffe-id ${ERIN}-3`)).err).toContain(`belongs to ${ERIN}`);
 });
 
+it('reports a change for new files or a new member, and none otherwise', async () => {
+  const changed = async (flags = '') => JSON.parse((await add(`--role viewers --json${flags}`)).out).changed;
+  expect(await changed()).toBe(true);
+  const policy = JSON.parse(read('policy.yaml'));
+  activate();
+  expect(await changed(' --dry-run')).toBe(true);
+  activate(policy);
+  expect(await changed()).toBe(false);
+  for (const file of globSync(at('client/erin*'))) rmSync(file);
+  expect(await changed(` --dry-run --spiffe-id ${ERIN}`)).toBe(true);
+});
+
+it('keeps a client without a role and needs no CA, unless the name has another identity', async () => {
+  expect(JSON.parse((await add(`--spiffe-id ${ERIN} --json`)).out).changed).toBe(true);
+  expect(JSON.parse((await add(`--spiffe-id ${ERIN} --json --ca-dir absent`)).out).changed).toBe(false);
+  expect((await add(`--spiffe-id ${ERIN}-3`)).code).not.toBe(0);
+});
+
 it('a dry run writes nothing', async () => {
   expect((await add('--role auditors --dry-run')).out).toContain('id: auditors');
   expect(globSync(at('client/erin*'))).toEqual([]);

@@ -138,6 +138,12 @@ describe('the members of an overlay', () => {
     expect(JSON.parse(out)).toMatchObject({ origin: 'example.org/lastmile/3', changed: false });
   });
 
+  test('`cluster add --if-absent` does not skip a pod whose replacement is unfinished', async () => {
+    cli.broker.answers.delete('AddClusterMember');
+    await run(`cluster add --pod lastmile-2 --replaces example.org/lastmile/3 ${CONNECTION}`);
+    expect((await run(`cluster add --pod lastmile-2 --if-absent ${CONNECTION}`)).code).not.toBe(0);
+  });
+
   test('a repeated `cluster add` asks for the same member, and edits the overlay only on success', async () => {
     const requests: Record<string, unknown>[] = [];
     cli.broker.answers.set('AddClusterMember', (request) => {

@@ -324,3 +324,10 @@ test('a repeated run does not accept a development configuration', async () => {
   writeFileSync(join(directory, 'lastmile.yaml'), edited);
   await expect(init()).rejects.toThrow('it is a development instance');
 });
+
+test('a repeated run does not accept another administrator', async () => {
+  await init();
+  await expect(init({ administrator: 'spiffe://example.org/human/mallory' })).rejects.toThrow(
+    'its administrators are',
+  );
+});

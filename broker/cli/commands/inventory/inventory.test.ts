@@ -120,6 +120,15 @@ describe('lastmile inventory', () => {
     );
   });
 
+  it('reports a change only if it adopted a key', async () => {
+    const changed = async (flag: string) =>
+      JSON.parse((await shell.run(['inventory', '--adopt', flag, '--json'])).out).changed;
+    shell.answers('ListKeyVersions', {});
+    shell.answers('ImportKey', {});
+    expect(await changed('--dry-run')).toBe(false);
+    expect(await changed('--yes')).toBe(true);
+  });
+
   it('reads every page, and counts a key pair once', async () => {
     const { code, out } = await shell.run(['inventory']);
     expect(out).toContain('not post-quantum: 1 of 3 keys, and 1 could not be classified');

@@ -4,6 +4,7 @@ import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { afterAll, beforeEach, expect, it, onTestFinished } from 'vitest';
 import { CommandLine } from '../../../../test/fakes/command-line.ts';
 import { SMALLEST_CONFIG } from '../../../../test/fakes/smallest-config.ts';
+import { SvidIssuer } from '../../../../test/fakes/svid-files.ts';
 
 const cli = await CommandLine.start();
 afterAll(() => cli.stop());
@@ -185,4 +186,35 @@ it('does not overwrite a policy that is edited while the command runs', async ()
   expect((await run('workload add app --key a/b --allow sign')).err).toContain(
     'changed while this command ran',
   );
+});
+
+it('reports a change for a new key, rule or profile, and none otherwise', async () => {
+  const changed = async () => JSON.parse((await plan()).out).changed;
+  const key = { key: 'a/b', state: 'active', purpose: 'sign', algorithms: ['ES256'] };
+  const files = ['app.json', 'app.pem'].map((name) => cli.path(`.lastmile/client/${name}`));
+  onTestFinished(() => {
+    for (const file of files) rmSync(file, { force: true });
+  });
+  const { rule } = JSON.parse((await plan()).out);
+  activate(rule);
+  cli.answers('ListKeyVersions', { keys: [key] });
+  expect(await changed()).toBe(true);
+
+  const svid = await (await SvidIssuer.create()).issue(APP);
+  writeFileSync(files[1], svid.certificate);
+  writeFileSync(files[0], JSON.stringify({ certificate: 'client/app.pem', key: 'pki/payments.key' }));
+  expect(await changed()).toBe(false);
+  activate();
+  expect(await changed()).toBe(true);
+  activate(rule);
+  cli.answers('ListKeyVersions', {});
+  expect(await changed()).toBe(true);
+});
+
+it('removal reports a change only while the workload has a rule', async () => {
+  const changed = async () =>
+    JSON.parse((await run('workload remove payments --dry-run --json')).out).changed;
+  expect(await changed()).toBe(false);
+  activate({ ...RULE, id: 'workload.payments.a.b' });
+  expect(await changed()).toBe(true);
 });

@@ -7,6 +7,7 @@ import { stringify } from 'yaml';
 import { CommandLine } from '../../../../../test/fakes/command-line.ts';
 import { SMALLEST_CONFIG } from '../../../../../test/fakes/smallest-config.ts';
 import { createTrustAnchor } from '../../../../server/dev/trust-anchor.ts';
+import { policyHash } from '../../../../server/policy/history.ts';
 
 const cli = await CommandLine.start();
 afterAll(() => cli.stop());
@@ -156,6 +157,28 @@ it('refuses a key that signs raw digests', async () => {
 it("does not replace another identity's profile", async () => {
   writeFileSync(at('client/sso-auditor.json'), '{}');
   expect(await refusal()).toContain('belongs to another identity');
+});
+
+it('reports a change for a missing CA file, profile, issuer or role, and none otherwise', async () => {
+  hasKey({ publicKeyPem: publicKey() });
+  cli.answers('ReloadConfiguration', {});
+  cli.broker.answers.set('ReloadPolicy', () => ({ policyHash: policyHash(readFileSync(at('policy.yaml'))) }));
+  expect(JSON.parse((await run()).out).changed).toBe(true);
+  cli.answers('GetPolicy', { content: readFileSync(at('policy.yaml')) });
+  expect((await plan()).changed).toBe(false);
+
+  for (const file of ['people-ca.pem', 'client/sso-auditor.json']) {
+    const content = readFileSync(at(file));
+    rmSync(at(file));
+    expect((await plan()).changed, file).toBe(true);
+    writeFileSync(at(file), content);
+  }
+  const config = readFileSync(at('lastmile.yaml'));
+  configure();
+  expect((await plan()).changed).toBe(true);
+  writeFileSync(at('lastmile.yaml'), config);
+  activate({});
+  expect((await plan()).changed).toBe(true);
 });
 
 it("certifies each token's own key pair", async () => {

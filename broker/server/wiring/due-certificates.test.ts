@@ -1,0 +1,50 @@
+// @module-tag isolated
+
+import { expect, it, vi } from 'vitest';
+import { dueCertificates } from './due-certificates.ts';
+
+const { stopped } = vi.hoisted(() => ({ stopped: vi.fn(() => [] as object[]) }));
+vi.mock('./renewal.ts', () => ({ stoppedRenewals: stopped }));
+vi.mock('../policy/issuer-validity.ts', () => ({
+  issuerRemainingRatio: ({ left }) => left,
+  issuerValidityPeriods: () => [{ notAfter: 1 }],
+  issuerWarnings: () => [],
+}));
+
+const DAY = 86_400_000;
+const file = (key: string, from: number, to: number) => ({
+  key,
+  notBefore: Date.now() + from * DAY,
+  notAfter: Date.now() + to * DAY,
+});
+
+function due({ files = [], clients = [], profiles = [] }: Record<string, object[]>): string[] {
+  const parts = {
+    tls: { expiries: () => files },
+    clientCertificates: { due: () => clients },
+    freezes: { isFrozen: (_, id) => id === 'frozen' },
+    policy: { current: { certificateProfiles: profiles } },
+    config: { policy: 'policy.yaml' },
+    enforcement: { clock: { now: Date.now } },
+  };
+  return dueCertificates(parts as never).map(({ name }) => name);
+}
+
+it('lists the broker’s files in the last quarter of their lifetime, and short-lived ones only after expiry', () => {
+  const files = [file('good', -74, 26), file('due', -76, 24), file('spire', -6, 1), file('expired', -8, -1)];
+  expect(due({ files })).toEqual(['due', 'expired']);
+});
+
+it('lists the clients that are not frozen', () => {
+  expect(due({ clients: [{ id: 'orders' }, { id: 'frozen' }] })).toEqual(['orders']);
+});
+
+it('lists the issuers in the last quarter of their lifetime', () => {
+  const profiles = [{ id: 'good', left: 0.26 }, { id: 'due', left: 0.24 }, { id: 'unused' }];
+  expect(due({ profiles })).toEqual(['certificateProfiles[due].issuer']);
+});
+
+it('lists the hosts that have stopped renewing', () => {
+  stopped.mockReturnValueOnce([{ name: 'orders' }]);
+  expect(due({})).toEqual(['orders']);
+});
