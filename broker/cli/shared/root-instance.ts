@@ -7,6 +7,11 @@ import { defaultInstance } from '../../client/default-instance.ts';
 import type { CliContext } from './context.ts';
 import { tasks } from './local-tasks.ts';
 
+/** The packaged timer runs `identity renew` as root on a service's own files, and the command switches to their owner. */
+function actsAsOwner(command: Command): boolean {
+  return command.parent?.name() === 'identity' && command.name() === 'renew';
+}
+
 /**
  * Warns if another user owns the instance, because that user can avoid the refusal by editing lastmile.yaml.
  * @throws CliError if the instance has `isolation.uid`, and another user than root can change it
@@ -20,7 +25,7 @@ export async function enterInstanceAsRoot({ env, cwd, warn }: CliContext, comman
   const isForeign = (uid = 0): boolean => uid !== 0 && String(uid) !== env['SUDO_UID'];
   const [ofDirectory, ofFile] = found;
   const [path, owner] = isForeign(ofDirectory?.uid) ? [directory, ofDirectory?.uid] : [file, ofFile?.uid];
-  if (isForeign(owner)) {
+  if (isForeign(owner) && !actsAsOwner(command)) {
     warn?.(
       `${path} belongs to user ${owner}, who can choose the programs and paths that root's commands use: run this as that user, or review the instance and give it to root`,
     );

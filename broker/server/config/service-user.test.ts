@@ -138,6 +138,12 @@ describe.runIf(process.getuid?.() === 0)('root’s commands for an unprivileged 
     expect((await run('status --instance etc')).err).toContain(`etc belongs to user ${ID}`);
   });
 
+  it('do not warn in the daily renewal, which acts as the owner', async () => {
+    rmSync(at('etc/lastmile.yaml'));
+    chownSync(at('etc'), ID, ID);
+    expect((await run('identity renew --instance etc')).err).not.toContain('warning');
+  });
+
   it('give up root before they delete shares', async () => {
     await expect(run('pin unseal --abandon --token a --instance etc')).rejects.toThrow('gave up root');
   });
