@@ -12,7 +12,7 @@ import { BoundedMap } from '../../../policy/names/bounded-map.ts';
 const RETRY_WAIT_MS = 75 * 60_000;
 const MAX_KEYS = 10_000;
 
-export interface SupersededUse {
+interface SupersededUse {
   /** Identifies the line and the superseded key. */
   readonly name: string;
   readonly supersededAt: number;
