@@ -10,12 +10,12 @@ interface Item {
   items?: Item[];
 }
 
-/** Makes each `##` section a group, and each of its table rows a subgroup. Links to anchors are left out. */
+/** Makes each `##` section a group, and each of its table rows a subgroup. Only the first group starts open. Links to anchors are left out. */
 export function sidebarOf(index: string): Item[] {
   const sections = index.split(/^## /m).slice(1);
-  return sections.map((section) => {
+  return sections.map((section, position) => {
     const [text = '', ...lines] = section.split('\n');
-    return { text, collapsed: true, items: lines.flatMap(itemsOf) };
+    return { text, collapsed: position > 0, items: lines.flatMap(itemsOf) };
   });
 }
 
