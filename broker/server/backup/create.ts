@@ -41,6 +41,7 @@ export async function createBackup(options: CreateOptions): Promise<BackupReport
   const { configPath, directory, snapshot } = options;
   const config = loadConfig(configPath);
   requireOutsideData(config, directory);
+  requireParent(directory);
   await backUpAsServiceUser(config, options);
   using unfinished = new UnfinishedFiles();
   await unfinished
@@ -97,6 +98,15 @@ export async function backUpAsServiceUser(
   // Only root can read the client profile.
   await loadCredentials?.();
   becomeServiceUser(config);
+}
+
+/** The parent is never created, because a backup under an unmounted path would stay on the host that it protects. */
+export function requireParent(directory: string): void {
+  const parent = dirname(directory);
+  if (existsSync(parent)) return;
+  throw new CliError(EXIT.failed, `${parent} does not exist, or this user cannot reach it`, {
+    advice: 'mount or create the directory that holds the backups',
+  });
 }
 
 export function requireOutsideData(config: LastmileConfig, directory: string): void {

@@ -7,7 +7,7 @@ import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { lockPrivateFile } from '../../common/fs/private-database.ts';
 import { syncDirectory } from '../../common/fs/replace-file.ts';
 import { type LastmileConfig, loadConfig } from '../config/config.ts';
-import { backUpAsServiceUser, createBackup, requireOutsideData } from './create.ts';
+import { backUpAsServiceUser, createBackup, requireOutsideData, requireParent } from './create.ts';
 import { readManifest } from './manifest.ts';
 import type { SeriesOptions, SeriesReport } from './reports.ts';
 
@@ -27,6 +27,7 @@ export async function addToSeries({ keep, ...options }: SeriesOptions): Promise<
   const config = loadConfig(options.configPath);
   const unfinished = join(directory, UNFINISHED);
   requireOutsideData(config, unfinished);
+  requireParent(directory);
   await backUpAsServiceUser(config, options);
   await mkdir(directory, { mode: 0o700 }).catch((error: NodeJS.ErrnoException) => {
     if (error.code !== 'EEXIST') throw error;

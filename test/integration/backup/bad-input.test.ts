@@ -116,7 +116,8 @@ it('`backup create` refuses an existing destination or --stopped while the broke
     refused(2, 'a backup never overwrites anything'),
   );
   expect(await lastmile('backup create state/inside')).toMatchObject(refused(2, 'would be lost with it'));
-  expect(await lastmile('backup create no/parent')).toMatchObject(refused(1, 'ENOENT'));
+  for (const line of ['backup create no/parent', 'backup create no/parent --keep 2'])
+    expect(await lastmile(line)).toMatchObject(refused(1, 'mount or create the directory'));
   expect(await lastmile('backup create failed --stopped')).toMatchObject(refused(1, 'another broker writes'));
   expect(await lastmile(`backup create failed ${await machine('elsewhere')}`)).toMatchObject(
     refused(1, 'the broker uses a different state directory'),
