@@ -26,6 +26,7 @@ const useOf = (name: string): string => `sign ${name}/jwt claims.json --out ${na
 const opened = new AsyncDisposableStack();
 let deployment: Deployment;
 let jobs: Jobs;
+const idleClients = ['lead'];
 
 beforeAll(async () => {
   deployment = await Deployment.create(opened);
@@ -42,6 +43,8 @@ async function endMonth(month: number, ...advice: string[]): Promise<void> {
   expect.soft(await jobs.run(NIGHTLY, MONTHLY), `the advice in month ${month}`).toEqual(advice);
   // This operator fetches the CA every month. The one in certificate-expiry.test.ts waits for the nightly job.
   await deployment.run('ca renew');
+  // As the page says, an idle client shows the broker that its new certificate has arrived.
+  for (const name of idleClients) await deployment.run(`identity show --as ${name}`);
 }
 
 async function endDay(...advice: string[]): Promise<void> {
@@ -90,6 +93,7 @@ describe('ordinary months', () => {
   it('month 3: holidays, a second sink and a rotation in progress leave the jobs green', async () => {
     // Its team is away, so its rule goes unused for more than 90 days.
     deployment.uses.delete(useOf('billing'));
+    idleClients.push('billing');
     await deployment.changePolicy(({ calendars }) => calendars.holidays.push('05-01', '08-15'));
     await deployment.changeConfig(({ audit }) =>
       audit.sinks.push({ name: 'second', format: 'jsonl', file: `${EXPORTS}/second.jsonl` }),

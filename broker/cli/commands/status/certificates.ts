@@ -50,8 +50,7 @@ export async function checkCertificates(context: CliContext, flags: ConnectionFl
   await write(context.stdout, flags.json ? json({ due }) : text);
   if (due.length === 0) return;
   throw new CliError(EXIT.failed, `certificates to replace: ${abridged(due.map(({ name }) => name))}`, {
-    advice:
-      'follow the printed steps; a client stays listed until it connects to this broker with its new certificate, and for a day after it last connected with the old one',
+    advice: `follow the printed steps; a client stays listed until it connects to this broker with its new certificate, and for a day after it last connected with the old one; if it is idle, run ${lastmile`identity show --as PROFILE`} on its host`,
   });
 }
 
