@@ -57,6 +57,16 @@ async function startAgain(): Promise<void> {
   await runUntil(day + 2);
 }
 
+/** The restore has left a gap that may hide one of the workload's keys, so the operator must accept it first. */
+async function endAllCertificates(): Promise<void> {
+  const workload = `workload ${spiffeId('workload/invoices')}`;
+  await broker.run(`freeze ${workload} --reason INC-12`);
+  const { err } = await broker.attempt(`unfreeze ${workload} --new-credentials --reason INC-12`);
+  const acceptance = commandsIn(err).find((line) => line.startsWith('audit accept-gap'));
+  expect(await broker.attempt(wordsOf(acceptance))).toMatchObject({ code: 0 });
+  await follow('If the files were copied');
+}
+
 beforeAll(async () => {
   deployment = await Deployment.create(opened);
   ({ broker, host } = deployment);
@@ -192,7 +202,7 @@ it.each(['first', 'second', 'never'])(
 
     const findings = await deployment.findings();
     const printed = commandsIn(JSON.stringify(findings)).find((line) => line.startsWith('freeze credential'));
-    if (turn === 'second') await follow('If the files were copied');
+    if (turn === 'second') await endAllCertificates();
     else expect(await broker.attempt(wordsOf(printed))).toMatchObject({ code: 0 });
     for (const { id } of findings) {
       await broker.run(`findings acknowledge ${id} --reason INC-12`);
