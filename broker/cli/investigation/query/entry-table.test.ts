@@ -41,7 +41,7 @@ describe('entryTable', () => {
     expect(
       rowsOf(
         [2, { ...refusals, operation: 'sign', key: 'a/b', reason: 'POLICY_DENIED', detail: { count: 250 } }],
-        [1, { ...refusals, operation: '*', detail: { count: 3 } }],
+        [1, { ...refusals, operation: '*', detail: { count: 1 } }],
         [
           0,
           {
@@ -51,7 +51,7 @@ describe('entryTable', () => {
           },
         ],
       ).map((row) => row.at(-1)),
-    ).toEqual(['POLICY_DENIED, 250 times more', '3 times more', 'expired 4, untrusted 1']);
+    ).toEqual(['POLICY_DENIED, 250 times more', 'once more', 'expired 4, untrusted 1']);
   });
 
   test('shows an approver under one name regardless of how the vote was submitted', () => {

@@ -104,7 +104,7 @@ function whyOf(entry: Entry): string {
   const { count, reasons } = detailOf(entry);
   if (entry['kind'] !== 'refusals' || typeof count !== 'number') return why;
   const each = typeof reasons === 'object' && reasons !== null ? Object.entries(reasons) : [];
-  return each.length === 0
-    ? `${why === '-' ? '' : `${why}, `}${count} times more`
-    : each.map(([reason, times]) => `${reason} ${times}`).join(', ');
+  if (each.length > 0) return each.map(([reason, times]) => `${reason} ${times}`).join(', ');
+  const repeats = count === 1 ? 'once more' : `${count} times more`;
+  return why === '-' ? repeats : `${why}, ${repeats}`;
 }
