@@ -60,7 +60,7 @@ async function renewItself(name: string) {
   const { certificate, key } = JSON.parse(read(`client/${name}.json`));
   const keyPem = newKeyPem();
   const { path, request, response } = unaryMethod('Attestation', 'RenewCertificate');
-  const client = rawClient({ directory: at('') }, name, 'target', { dnsName: 'localhost' });
+  const client = rawClient({ directory: at('') }, name, 'target', { dnsName: 'lastmile.internal' });
   const payload = request.encode(
     renewalRequest({ certificatePem: read(certificate), keyPem: read(key) }, keyPem),
   );
