@@ -4,7 +4,13 @@ import { chownSync, mkdirSync, mkdtempSync, rmSync, statSync, symlinkSync, write
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
-import { createFile, createPrivateDirectory, replaceFile, shareNewFiles } from './replace-file.ts';
+import {
+  createFile,
+  createPrivateDirectory,
+  replaceFile,
+  shareNewFiles,
+  shareWithBroker,
+} from './replace-file.ts';
 
 const ID = 4711;
 
@@ -15,7 +21,8 @@ describe.runIf(process.getuid?.() === 0)('root’s new private files (needs root
     const { uid, gid, mode } = statSync(at(path));
     return `${uid}:${gid} ${(mode & 0o777).toString(8)}`;
   }
-  async function createIn(directory: string): Promise<string[]> {
+  async function createIn(directory: string, forBroker = ['a/b/key', 'other']): Promise<string[]> {
+    for (const name of forBroker) shareWithBroker(at(`${directory}/${name}`));
     await createPrivateDirectory(at(`${directory}/a/b`));
     await createFile(at(`${directory}/a/b/key`), 'secret');
     await replaceFile(at(`${directory}/other`), 'secret');
@@ -35,6 +42,10 @@ describe.runIf(process.getuid?.() === 0)('root’s new private files (needs root
 
   it('stay root’s in the instance, and the broker’s group can read them', async () => {
     expect(await createIn('etc')).toEqual([`0:${ID} 750`, `0:${ID} 750`, `0:${ID} 640`, `0:${ID} 640`]);
+  });
+
+  it('stay private in the instance unless the broker needs them', async () => {
+    expect(await createIn('etc', [])).toEqual(PRIVATE);
   });
 
   it.each([
