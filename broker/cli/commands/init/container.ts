@@ -7,6 +7,9 @@ import { type Platform, placePin, requireSafePaths } from './platform.ts';
 import { handOverSteps } from './shared-user.ts';
 import { moduleDirectories, type ProductionSettings } from './templates.ts';
 
+/** Matches a line of the start script that publishes a port. */
+export const PUBLISHED_PORT = /--publish /;
+
 interface ContainerOptions {
   readonly image: string;
   readonly pinFile: string;

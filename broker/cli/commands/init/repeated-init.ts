@@ -13,6 +13,7 @@ import {
 } from '../../../server/config/config.ts';
 import { InitError } from '../../../server/dev/init-error.ts';
 import type { Files } from '../../shared/write-files.ts';
+import { PUBLISHED_PORT } from './container.ts';
 import type { Platform } from './platform.ts';
 
 export interface InitOutcome {
@@ -61,7 +62,7 @@ function sameLines(pattern: RegExp): Check {
 
 /** A container's own addresses are fixed, and its script publishes them. */
 function sameListener(name: 'workloads' | 'control' | 'metrics'): Check {
-  return (...both) => same(({ listen }) => listen[name])(...both) && sameLines(/--publish /)(...both);
+  return (...both) => same(({ listen }) => listen[name])(...both) && sameLines(PUBLISHED_PORT)(...both);
 }
 
 /** Tells whether the instance already has what an option asks for. An option without a check counts as not applied. */
