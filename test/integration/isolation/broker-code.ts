@@ -27,7 +27,7 @@ export const ALWAYS: BrokerCode = {
     ),
     ...under('broker/cli/', 'command-list program commands/serve'),
     ...under('broker/cli/shared/', 'caveats common-options confirmations denied-request lazy local-tasks'),
-    ...under('broker/cli/shared/', 'output progress secret-options unused-options'),
+    ...under('broker/cli/shared/', 'output progress root-instance secret-options unused-options'),
     'broker/client/default-instance',
     ...under('broker/incident/', 'anomaly/ findings/ reconciliation/'),
     ...under(
