@@ -14,7 +14,13 @@ import {
   type Page,
 } from '../../../../audit/query/queries.ts';
 import { countRequests, GroupSums } from '../../../../audit/query/request-counts.ts';
-import { countsText, denialsNote, namedRows, rowsOf } from '../../../investigation/query/counts.ts';
+import {
+  countsText,
+  denialsNote,
+  namedRows,
+  repeatsNote,
+  rowsOf,
+} from '../../../investigation/query/counts.ts';
 import { CSV_HEADER, type EntryFormat, entryRecords } from '../../../investigation/query/entry-records.ts';
 import { entryTable } from '../../../investigation/query/entry-table.ts';
 import { spellingHint } from '../../../investigation/query/filter-options.ts';
@@ -178,7 +184,7 @@ export async function printCounts(
     await write(stdout, json({ groups: namedRows(rows, by), ...summary.fields, gaps }));
   } else {
     await write(stdout, countsText(rows, by, { format, total, hasLeaves }));
-    await write(stderr, summary.text + denialsNote(rows));
+    await write(stderr, summary.text + denialsNote(rows) + repeatsNote(rows, filter));
   }
   requireCompleteListing({ stderr }, gaps, total);
 }

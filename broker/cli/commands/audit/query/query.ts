@@ -26,7 +26,7 @@ interface Flags extends QueryFlags {
 const EXAMPLES = `
 Examples:
   lastmile audit query --key payments/jwt --decision deny --since 2h
-  lastmile audit query --kind key-use --since 30d --count-by workload,key,rule
+  lastmile audit query --kind key-use --decision allow --since 30d --count-by workload,key,rule
   lastmile audit query --key 'payments/*' --users --since 30d
   lastmile audit query --key payments/jwt --all --format csv
   lastmile audit query --since 1d --all --oldest-first --format ocsf
