@@ -47,7 +47,6 @@ export function nextSteps(assessment: Assessment): string[] {
     ...addressSteps(assessment),
     ...logins.map(loginStep),
     ...suspects.flatMap(credentialSteps),
-    ...suspects.map(unfreezeStep),
     changesIn(assessment).length > 0 &&
       'Review and undo each change. This report omits operations that the changes enabled for other callers. --entries FILE has the details.',
     isPruned && gaps.length > 0 && `For pruned entries: ${ARCHIVE_HINT}`,
@@ -66,6 +65,7 @@ export function nextSteps(assessment: Assessment): string[] {
       'Notify the data owners: plaintexts or data keys are exposed, which no rotation undoes.',
     uses > 0 &&
       `Preserve the evidence: --entries FILE writes every affected entry, and ${commandName('audit show')} proves one.`,
+    ...suspects.map(unfreezeStep),
   ];
   return [...new Set(steps.filter((step) => typeof step === 'string'))];
 }

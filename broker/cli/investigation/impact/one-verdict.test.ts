@@ -333,3 +333,9 @@ it('counts an unfrozen rule as contained only for a window that ends by its unfr
   ]);
   expect(await gatherIncident(one.logs, { reference: 'INC-1' }, one.now)).toMatchObject({ containment });
 });
+
+it('lists the unfreeze after the steps that undo the harm and preserve the evidence', async () => {
+  const steps = (await impact([use('a', 'sign'), FREEZE])).steps.split('\n');
+  expect(steps[0]).toContain('keys rotate');
+  expect(steps.at(-1)).toContain(`unfreeze workload ${API}`);
+});
