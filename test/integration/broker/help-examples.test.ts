@@ -38,6 +38,7 @@ const ELSEWHERE: Readonly<Record<string, string>> = {
   'tenants check': 'needs a tenant',
   'tenants apply': 'needs a tenant',
   'tenants compose': 'needs a tenant',
+  'identity renew': 'needs a certificate from a bootstrap CA',
   'ca issue': 'needs a bootstrap CA',
   'ca replace': 'needs a bootstrap CA',
   'ca passphrase': 'needs a bootstrap CA',
@@ -256,6 +257,11 @@ const BEFORE: Readonly<Record<string, () => Promise<void> | void>> = {
     const { out } = await runPatiently(['policy', 'history', '--json']);
     const { activations } = JSON.parse(out) as { activations: { policyHash: string }[] };
     here.set('sha256:HEX', activations[0]!.policyHash);
+  },
+  // The example of `tokens move` is already rotating the log key.
+  'lastmile audit rotate-key': async () => {
+    const rollBack = 'keys rotation roll-back lastmile/log --reason test';
+    expect(await runPatiently(words(rollBack))).toMatchObject({ code: 0 });
   },
   'lastmile audit verify': async () => {
     expect(await runPatiently(['audit', 'verifier-key', '--out', 'log.vkey'])).toMatchObject({ code: 0 });
