@@ -54,6 +54,12 @@ describe('a test key that `doctor` creates', () => {
     expect(key).toMatchObject({ why: expect.stringContaining('CKR_MECHANISM_INVALID') });
     expect(asked).toHaveLength(1);
   });
+
+  test('is not requested twice after a generic error, because a refusal can use up a handle of the module', async () => {
+    const { key, asked } = await tokenThat(() => 'CKR_GENERAL_ERROR');
+    expect(key).toMatchObject({ cause: 'template' });
+    expect(asked).toHaveLength(1);
+  });
 });
 
 test('removing test keys spares other keys if the PKCS#11 module ignores the search template', () => {

@@ -81,7 +81,8 @@ export class ProbeKeys {
     tell: (finding: DoctorFinding) => void,
     session = openForObjects(token.cryptoki, token.slot),
   ) {
-    this.#token = token;
+    // The search expects refusals and repeats its own trials. The TPM module loses handles with each refusal.
+    this.#token = { ...token, repeatsGeneration: false };
     this.#cryptoki = token.cryptoki;
     this.session = session;
     this.#tell = tell;

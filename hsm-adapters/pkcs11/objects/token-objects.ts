@@ -42,6 +42,8 @@ export interface TokenCalls {
   readonly cryptoki: Cryptoki;
   readonly calls: AsyncCryptoki;
   readonly slot: SlotHandle;
+  /** Whether to repeat a key generation that an overloaded device may have refused. The default is true. */
+  readonly repeatsGeneration?: boolean;
 }
 
 /**
@@ -55,9 +57,12 @@ export class TokenObjects {
   readonly #module: Cryptoki;
   readonly #pool: SessionPool<unknown> | undefined;
   readonly #hiddenLength: HiddenLength | undefined;
+  readonly #repeatsGeneration: boolean;
 
   /** @param pool closes one of its sessions if the token has none left */
-  constructor({ cryptoki, calls, slot }: TokenCalls, profile: Profile, pool?: SessionPool<unknown>) {
+  constructor(token: TokenCalls, profile: Profile, pool?: SessionPool<unknown>) {
+    const { cryptoki, calls, slot, repeatsGeneration = true } = token;
+    this.#repeatsGeneration = repeatsGeneration;
     this.#pool = pool;
     this.cryptoki = calls;
     this.#module = cryptoki;
@@ -152,6 +157,7 @@ export class TokenObjects {
       try {
         return await make(one);
       } catch (error) {
+        if (!this.#repeatsGeneration) throw error;
         if (!shouldRepeat(error, attempts)) throw error;
         if (performance.now() - began > PROMPT_REFUSAL_MS) throw error;
         if (await wasCreated()) throw error;
