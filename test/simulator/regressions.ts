@@ -44,6 +44,10 @@ export const REGRESSIONS: Readonly<Record<string, string>> = {
     '2 hours-pass drain leave repair undrain repair add-member:0:31 status',
   'a rotation and its rollback fail neither a pinned signer nor a local verifier':
     '3 sign-jwt sign-through-rotation:2 sign-jwt verify-locally:1 steer-rotation:0:1 verify-locally repair',
+  'a rollback never selects a version below the minimum':
+    '1 rotate:0:34 suspend:0:85 set-minimum:0:58 resume:0:80 steer-rotation encrypt',
+  'suspending the only version at or above the minimum stops encryption':
+    '1 rotate:0:34 suspend:0:85 set-minimum:0:58 resume:0:80 suspend:0:40 encrypt',
   'VACUUM FULL stops no majority': '3 stop:2 vacuum hours-pass:0:2 repair',
 };
 

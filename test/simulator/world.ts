@@ -38,6 +38,7 @@ export interface KeyVersion {
   readonly name: string;
   readonly state: string;
   readonly decryptOnly: boolean;
+  readonly minDecryptVersion: number;
 }
 
 /** A backup or disk snapshot, with the model's `order` when it was taken. */
@@ -109,8 +110,7 @@ export class World implements AsyncDisposable {
     const versions = ['KEY_UNUSABLE', 'BUSY'].includes(outcome.refusal?.reason)
       ? await this.versions(host, key)
       : undefined;
-    const lacksActiveVersion =
-      versions !== undefined && (versions.findLast(({ state }) => state === 'active')?.decryptOnly ?? true);
+    const lacksActiveVersion = versions !== undefined && !hasUsableDefault(versions);
     return { ...request, ...outcome, host: host.name, lacksActiveVersion };
   }
 
@@ -130,8 +130,9 @@ export class World implements AsyncDisposable {
   /** Lists the versions that a broker shows, oldest first. */
   async versions(host: Host, key: string): Promise<KeyVersion[]> {
     const { response } = await this.deployment.network.call(host, 'operator', 'Admin.GetKey', { key });
-    const versions = (response?.versions ?? []).map(({ version, state, decryptOnly }) => ({
+    const versions = (response?.versions ?? []).map(({ version, state, decryptOnly, minDecryptVersion }) => ({
       decryptOnly,
+      minDecryptVersion,
       key,
       version,
       name: `${key}@${version}`,
@@ -214,4 +215,10 @@ export class World implements AsyncDisposable {
   [Symbol.asyncDispose](): Promise<void> {
     return this.deployment[Symbol.asyncDispose]();
   }
+}
+
+function hasUsableDefault(versions): boolean {
+  const newest = versions.findLast(({ state }) => state === 'active');
+  if (newest === undefined || newest.decryptOnly) return false;
+  return newest.version >= newest.minDecryptVersion;
 }

@@ -89,7 +89,6 @@ export class MinDecryptVersions {
           : `${lastmile`keys min-decrypt-version ${id} --reason '…'`} raises`;
       throw new Failure('CONFLICT', `min_decrypt_version of ${key} is ${now}: ${other} it`);
     }
-    // This also prevents a rotation from rolling back to an unusable version.
     const active = versions.find(({ version, state }) => version < to && state === 'active');
     if (way === 'raise' && active !== undefined) {
       const id = `${key}@${active.version}`;

@@ -12,6 +12,7 @@ import type { Log } from '../../common/telemetry/log.ts';
 import type { Cluster } from '../../state/cluster/cluster.ts';
 import { RestrictionWrites } from '../../state/restriction-writes.ts';
 import { isSupersedable, type RotationRow, type RotationStore } from '../../state/tables/rotation-rows.ts';
+import type { MinDecryptVersions } from '../lifecycle/min-decrypt-versions.ts';
 import { rotationSchedule, startDueRotations } from './automatic-rotation.ts';
 import { awaitedConsumers, Unaware } from './consumer-wait.ts';
 import { type LostVersion, planRotation, type RotationRequest, restarted, URGENT } from './plan-rotation.ts';
@@ -33,6 +34,7 @@ export interface RotationsOptions extends RotationStepOptions {
   /** Retries a pause that could not be stored. */
   readonly writes?: RestrictionWrites | undefined;
   readonly logKey?: LogKeySteps | undefined;
+  readonly minDecrypt?: Pick<MinDecryptVersions, 'rejectionReason'>;
   /** Called when a key's rotation, or its reason for waiting, may have changed. */
   readonly onChange?: ((key: string) => void) | undefined;
   /** Called once when a rotation stops to wait for an operator, and again after a restart. */
@@ -369,7 +371,7 @@ export class Rotations {
 
   /**
    * Ends the rotation, and makes the previous version the default if the new one is active. With `requester`, also
-   * undoes a finished rotation. @throws Failure CONFLICT without a rotation or earlier active version
+   * undoes a finished rotation. @throws Failure CONFLICT without a rotation or earlier usable version
    */
   rollBack(key: string, requester?: Pick<RotationRow, 'by' | 'reason'>): Promise<Rotation> {
     return this.#work.inTurn(key, async () => {
@@ -387,6 +389,11 @@ export class Rotations {
             'CONFLICT',
             `no earlier version of ${key} is active, so the rotation cannot be rolled back`,
           );
+        // A version that was suspended when the minimum rose can be active again, but cannot encrypt.
+        const tooOld = this.#options.minDecrypt?.rejectionReason(before);
+        if (tooOld !== undefined) {
+          throw new Failure('CONFLICT', `the rotation of ${key} cannot be rolled back: ${tooOld.message}`);
+        }
         await applyTransition('roll-back', next, { ...row, ...requester }, this.#options, before.version);
       }
       // In a cluster, the leader may have ended it on seeing the new state.

@@ -156,6 +156,7 @@ export async function openCore(
       ...onTokens,
       ...deciding,
       signers: signedLog.signers,
+      minDecrypt: uses.minDecrypt,
       writes,
       sharedUses,
       consumers,

@@ -24,6 +24,7 @@ type RotationDependencies = Pick<
   | 'administration'
   | 'unknownVersions'
   | 'lifecycle'
+  | 'minDecrypt'
   | 'audit'
   | 'clock'
   | 'onChange'

@@ -123,7 +123,8 @@ export const ROTATIONS: Actions = {
   'steer-rotation': action(4, async ({ world, host, pick }) => {
     const { answer = [] } = await world.command(host, 'keys rotation list');
     const rotation = pick(answer.filter(({ key }) => ROTATED_KEYS.includes(key)));
-    if (rotation === undefined) return false;
+    // A finished rotation can be rolled back too.
+    if (rotation === undefined) return await world.change(host, `keys rotation roll-back ${KEYS.data}`);
     return await world.change(
       host,
       `keys rotation ${pick([rotation.paused ? 'resume' : 'pause', 'roll-back'])} ${rotation.key}`,

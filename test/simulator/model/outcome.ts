@@ -47,7 +47,7 @@ export interface Use extends Outcome {
   readonly content?: string;
   /** The first request with the same `request_id`, if this is a retry. */
   readonly retryOf?: Use;
-  /** True if the broker that refused it shows no active version of the key, or one that only decrypts. */
+  /** True if the broker that refused it shows no active version, or one that only decrypts or is below the minimum. */
   readonly lacksActiveVersion?: boolean;
   lostBy?: Loss;
   /** The documented limit under which its audit entry may have vanished without a gap. */
