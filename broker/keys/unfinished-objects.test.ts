@@ -96,3 +96,26 @@ it('in a cluster, warns about but keeps a leftover token object, because another
   await started.removeLeftovers();
   expect([objects(), started.warnings()]).toEqual([[2, 2], []]);
 });
+
+it('is silent about a leftover object on a device that no token has, and deletes it if the device returns', async () => {
+  await killWhilePreparing('before');
+  const { serial } = fixture.token.info;
+  fixture.token.knownSerial = 'successor';
+  const started = await start();
+  expect([objects(), started.warnings()]).toEqual([[2, 1], []]);
+  fixture.token.knownSerial = serial;
+  await started.removeLeftovers();
+  expect([objects(), readdirSync(directory)]).toEqual([[1, 1], []]);
+});
+
+it("does not hide a clone's copy of a leftover object from the search for unknown versions", async () => {
+  await killWhilePreparing('before');
+  const ckaId = fixture.token.objects[1]!;
+  const { catalog, keys, log: audit } = fixture;
+  const unfinished = new UnfinishedObjects({ directory, catalog, keys, audit, isCluster: false });
+  fixture.token.setState('down');
+  await unfinished.sweep();
+  expect(unfinished.has(ckaId, 2)).toBe(true);
+  fixture.token.knownSerial = 'clone';
+  expect(unfinished.has(ckaId, 2)).toBe(false);
+});

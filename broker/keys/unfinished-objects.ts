@@ -62,9 +62,10 @@ export class UnfinishedObjects {
     return this.#objects?.length !== 0;
   }
 
-  /** True if this broker is creating the object, or has yet to remove it. */
+  /** True if this broker is creating the object, or has yet to remove it from one of its tokens. */
   has(ckaId: string, version: number): boolean {
-    return this.#objects?.some((one) => one.ckaId === ckaId && one.version === version) === true;
+    const matching = this.#objects?.filter((one) => one.ckaId === ckaId && one.version === version) ?? [];
+    return matching.some((one) => this.#isOnConfiguredToken(one));
   }
 
   /** One line for each object that the last `sweep` had to leave, unless a key has adopted it since. */
@@ -109,6 +110,7 @@ export class UnfinishedObjects {
         const obstacle = await this.#remove(object).catch(String);
         if (obstacle === undefined) continue;
         left.push(object);
+        if (!this.#isOnConfiguredToken(object)) continue;
         const { key, version, serial, ckaId } = object;
         warnings.push({
           ckaId,
@@ -122,6 +124,11 @@ export class UnfinishedObjects {
       });
     }
     this.#warnings = warnings;
+  }
+
+  /** False once its device is replaced or retired. Nobody can remove the object then, but the device may return. */
+  #isOnConfiguredToken({ serial }: Unfinished): boolean {
+    return this.#options.keys.tokenOf(serial) !== undefined;
   }
 
   /** @returns why the object has to stay on the list; undefined when it is gone or belongs to a key */

@@ -2,22 +2,11 @@
 
 import { sleep } from '../deployment/virtual-time.ts';
 import { DAY, HOUR, MINUTE } from '../model/terms.ts';
-import { ACCESS } from './access.ts';
 import { type Action, type Actions, action, type Turn } from './action.ts';
-import { DATA, signJwt } from './data.ts';
-import { LIFECYCLE, RETIREMENT } from './keys.ts';
-import { APPROVALS, BUDGETS } from './spending.ts';
+import { signJwt } from './data.ts';
+import { INTERRUPTIBLE, INTERRUPTION_DELAYS_MS } from './interruptible.ts';
+import { BUDGETS } from './spending.ts';
 
-const INTERRUPTIBLE = Object.values({
-  ...DATA,
-  ...BUDGETS,
-  ...APPROVALS,
-  ...RETIREMENT,
-  ...LIFECYCLE,
-  ...ACCESS,
-});
-/** A commit takes 2 ms and a call to an HSM 10 ms, so these fall between the steps of most operations. */
-const CRASH_DELAYS_MS = [0, 1, 3, 8, 10, 12, 20, 31, 45, 62];
 /** The size of a bundle, which is the unit of pruning. */
 const BUNDLE_ENTRIES = 256;
 
@@ -80,7 +69,7 @@ export const RESTARTS: Actions = {
   crash: action(2, async (turn) => {
     const { world, host, pick } = turn;
     if (host.broker === undefined) return false;
-    const delayMs = pick(CRASH_DELAYS_MS);
+    const delayMs = pick(INTERRUPTION_DELAYS_MS);
     const staysDown = pick([false, false, true]) && world.deployment.running.length > 1;
     const interrupted = pick(INTERRUPTIBLE).run(turn);
     if (delayMs > 0) await sleep(delayMs);

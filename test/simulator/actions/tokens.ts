@@ -6,6 +6,7 @@ import { SETTLE_MS } from '../world.ts';
 import { type Action, type Actions, action } from './action.ts';
 import { produce } from './data.ts';
 import { EXTRA_HSMS } from './extra-hsms.ts';
+import { INTERRUPTIBLE, INTERRUPTION_DELAYS_MS } from './interruptible.ts';
 
 const NAMES = ['a', 'b'];
 
@@ -21,6 +22,19 @@ function becoming(condition: 'busy' | 'unreachable'): Action {
 export const TOKENS: Actions = {
   'busy-hsm': becoming('busy'),
   'unreachable-hsm': becoming('unreachable'),
+
+  /** An HSM becomes unreachable in the middle of another action. */
+  'hsm-drops-out': action(1, async (turn) => {
+    const { world, pick } = turn;
+    const name = pick(NAMES);
+    const delayMs = pick(INTERRUPTION_DELAYS_MS);
+    world.model.situation.begin('unreachable-hsm', name);
+    const interrupted = pick(INTERRUPTIBLE).run(turn);
+    await sleep(delayMs);
+    world.deployment.hsms[name].condition = 'unreachable';
+    await interrupted;
+    return true;
+  }),
 
   /** An HSM returns one wrong signature, and is quarantined until an operator unblocks it. */
   'faulty-hsm': action(0.5, async ({ world, host }) => {
