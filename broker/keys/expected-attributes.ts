@@ -7,6 +7,7 @@ import { excessUsages, isRecorded, missingUsages } from '../../hsm-adapters/usag
 import { rsaProblem } from '../../policy/names/rsa-limits.ts';
 import { sameBytes } from '../common/crypto/same-bytes.ts';
 import type { KeyVersion, TokenObject } from './key-catalog.ts';
+import { isImported } from './provenance.ts';
 
 export function kindOf({ purpose, spec }: Pick<KeyVersion, 'purpose' | 'spec'>): 'private' | 'secret' {
   return purpose === 'sign' || spec.type === 'rsa' ? 'private' : 'secret';
@@ -64,10 +65,7 @@ export function attributeProblem(
 
 /** True if an imported key may have a copy elsewhere. The broker's own replicas lack these flags by design. */
 export function wasExtractable({ provenance }: KeyVersion, found: ObjectAttributes): boolean {
-  return (
-    (provenance === 'bound' || provenance === 'imported') &&
-    !(found.neverExtractable && found.alwaysSensitive)
-  );
+  return isImported({ provenance }) && !(found.neverExtractable && found.alwaysSensitive);
 }
 
 /** Returns the usages that narrowing must clear, then the attributes that it changes to make the key unreadable. */

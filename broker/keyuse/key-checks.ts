@@ -9,6 +9,7 @@ import type { Caller } from '../identity/caller.ts';
 import { actsFor } from '../identity/caller-facts.ts';
 import type { KeyCatalog, KeyVersion } from '../keys/key-catalog.ts';
 import { isCompromised, type KeyState, STATE_USES } from '../keys/key-state.ts';
+import { isImported } from '../keys/provenance.ts';
 import type { Reason } from '../proto/reasons.ts';
 import { isRolledBack } from '../state/tables/key-rows.ts';
 import {
@@ -99,10 +100,9 @@ export function canPerform(version: KeyVersion, operation: Operation): boolean {
  * Raw AES would let a caller rebuild Lastmile's associated data and so hide the context from rules. `decryptOnly` is not
  * enough, because a restore sets it on generated versions too.
  */
-function readsRaw({ spec, provenance, decryptOnly }: KeyVersion): boolean {
-  if (spec.type !== 'aes') return true;
-  if (!decryptOnly) return false;
-  return provenance === 'bound' || provenance === 'imported';
+function readsRaw(version: KeyVersion): boolean {
+  if (version.spec.type !== 'aes') return true;
+  return version.decryptOnly && isImported(version);
 }
 
 function onlyDecrypts({ decryptOnly }: KeyVersion, step: Step): boolean {

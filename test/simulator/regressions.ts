@@ -46,6 +46,8 @@ export const REGRESSIONS: Readonly<Record<string, string>> = {
     '3 sign-jwt sign-through-rotation:2 sign-jwt verify-locally:1 steer-rotation:0:1 verify-locally repair',
   'a rollback never selects a version below the minimum':
     '1 rotate:0:34 suspend:0:85 set-minimum:0:58 resume:0:80 steer-rotation encrypt',
+  'a rollback never selects a version that a restore limited to decryption':
+    '1 backup restore repair steer-rotation encrypt',
   'suspending the only version at or above the minimum stops encryption':
     '1 rotate:0:34 suspend:0:85 set-minimum:0:58 resume:0:80 suspend:0:40 encrypt',
   'a rotation that failed on a replaced HSM leaves no warning': '1 hsm-drops-out:0:20 replace-hsm repair',

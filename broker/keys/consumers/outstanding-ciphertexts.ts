@@ -4,6 +4,7 @@ import { ENCRYPTING } from '../../../policy/operations.ts';
 import { isSharedDataKey } from '../../audit/entry/entry-details.ts';
 import type { Entry } from '../../audit/entry/entry-format.ts';
 import type { KeyVersion } from '../key-catalog.ts';
+import { isImported } from '../provenance.ts';
 
 /** Reads the audit log, newest entry first. */
 export interface LoggedUses {
@@ -317,5 +318,5 @@ export function undercountReason({
   if (purpose !== 'encrypt') return '';
   if (spec.type === 'rsa') return `anyone with the public key of ${name} can encrypt without the broker`;
   if (provenance === 'adopted') return `this version of ${name} was adopted, and its earlier use is unknown`;
-  return provenance === 'bound' || provenance === 'imported' ? `${name} was used elsewhere before` : '';
+  return isImported({ provenance }) ? `${name} was used elsewhere before` : '';
 }

@@ -16,6 +16,7 @@ import type { MinDecryptVersions } from '../lifecycle/min-decrypt-versions.ts';
 import { rotationSchedule, startDueRotations } from './automatic-rotation.ts';
 import { awaitedConsumers, Unaware } from './consumer-wait.ts';
 import { type LostVersion, planRotation, type RotationRequest, restarted, URGENT } from './plan-rotation.ts';
+import { rollbackTarget } from './rollback-target.ts';
 import { awaitedConfirmation, confirmed, isConfirmed, withPause, withWaitLimit } from './rollout-wait.ts';
 import { alreadyRotating, dueAt, type Rotation, type Step } from './rotation-state.ts';
 import {
@@ -381,19 +382,7 @@ export class Rotations {
       const next = catalog.find(key, row.version);
       if (key === logKey?.key) await logKey.rollBack(row);
       else if (row.version > 0 && next?.state === 'active') {
-        const before = catalog
-          .versions(key)
-          .findLast(({ version, state }) => version < row.version && state === 'active');
-        if (before === undefined)
-          throw new Failure(
-            'CONFLICT',
-            `no earlier version of ${key} is active, so the rotation cannot be rolled back`,
-          );
-        // A version that was suspended when the minimum rose can be active again, but cannot encrypt.
-        const tooOld = this.#options.minDecrypt?.rejectionReason(before);
-        if (tooOld !== undefined) {
-          throw new Failure('CONFLICT', `the rotation of ${key} cannot be rolled back: ${tooOld.message}`);
-        }
+        const before = rollbackTarget(next, this.#options);
         await applyTransition('roll-back', next, { ...row, ...requester }, this.#options, before.version);
       }
       // In a cluster, the leader may have ended it on seeing the new state.

@@ -18,6 +18,7 @@ import { type KeyCatalog, type KeyVersion, settingsOf } from '../key-catalog.ts'
 import { type KeyLifecycle, TRANSITIONS, type Transition } from '../lifecycle/key-lifecycle.ts';
 import { newestOwn } from '../new-key-request.ts';
 import { requireCreatingRole } from '../new-object.ts';
+import { isImported } from '../provenance.ts';
 import type { UnknownVersions } from '../unknown/unknown-versions.ts';
 import { requireAccepted, switchesTo } from './algorithm-switch.ts';
 import { waitForConsumers } from './consumer-wait.ts';
@@ -114,7 +115,7 @@ export const ROTATION_STEPS: Record<
         );
       }
       // Approving a rotation, or a policy that rotates, does not approve an imported key.
-      if (['bound', 'imported'].includes(next.provenance) && options.isImportUnchecked(row.key))
+      if (isImported(next) && options.isImportUnchecked(row.key))
         throw new Failure(
           'CONFLICT',
           `its next version was imported and needs its own approval: ${lastmile`keys activate ${row.key}@${row.version} --reason '…'`}`,

@@ -7,6 +7,7 @@ import type { KeyAdministration } from '../../../keys/key-administration.ts';
 import type { KeyVersion } from '../../../keys/key-catalog.ts';
 import type { ImportKeyOptions } from '../../../keys/new-key-request.ts';
 import type { PoolSummary } from '../../../keys/pools/key-pools.ts';
+import { isImported } from '../../../keys/provenance.ts';
 import { FirmwareHistory } from '../../../keys/tokens/firmware-history.ts';
 import type { ImportKeyRequest__Output } from '../../../proto/gen/lastmile/v1/ImportKeyRequest.ts';
 import type { PoolKeyStatus } from '../../../proto/gen/lastmile/v1/PoolKeyStatus.ts';
@@ -166,7 +167,7 @@ const SELF_TEST_WAIT_MS = 2_000;
 
 /** Only a self-test reveals whether an imported or bound key was once extractable. A hung token delays it only briefly. */
 async function testAdopted(versions: readonly KeyVersion[], { keys }: KeyServices): Promise<void> {
-  const adopted = versions.filter(({ provenance }) => provenance === 'imported' || provenance === 'bound');
+  const adopted = versions.filter(isImported);
   const timeout = Promise.withResolvers<void>();
   const timer = setTimeout(timeout.resolve, SELF_TEST_WAIT_MS);
   await Promise.race([Promise.allSettled(adopted.map((version) => keys.test(version))), timeout.promise]);
