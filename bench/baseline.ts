@@ -43,9 +43,11 @@ async function compare(own: FullPath, other: FullPath, load: Load, options: Base
     const { load: _generator, ...roles } = cpuUsPerOperation;
     return Object.values(roles).reduce((sum, micros) => sum + micros, 0);
   };
-  for (const path of [own, other]) {
-    const until = path.checkedResults + WARM_UP_OPERATIONS;
-    while (path.checkedResults < until) await microsOf(path);
+  // They warm up in turns too. V8 may shrink an idle process's heap, which makes its next rounds cost more.
+  const warmAt = new Map([own, other].map((path) => [path, path.checkedResults + WARM_UP_OPERATIONS]));
+  while ([...warmAt].some(([path, operations]) => path.checkedResults < operations)) {
+    await microsOf(own);
+    await microsOf(other);
   }
   const micros: number[] = [];
   const ratios: number[] = [];
