@@ -10,6 +10,12 @@ export const MALLOC_THRESHOLDS = {
 } as const;
 
 /**
+ * V8's memory reducer runs two full collections and shrinks the young generation whenever the load pauses for a few
+ * seconds. That costs up to 10% more CPU time under bursts of requests, for memory that the next burst takes back.
+ */
+export const KEEP_HEAP_WHEN_IDLE = '--no-memory-reducer';
+
+/**
  * Frees startup garbage, including 4 MiB of the type stripper that V8 would keep for several full GCs. Pauses for about
  * 40 ms, so call it before the first request. Does nothing without `--expose-gc`.
  */

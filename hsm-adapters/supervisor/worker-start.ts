@@ -4,12 +4,17 @@ import type { TokenConfig } from '../adapter.ts';
 import type { ChildSpec } from '../processes/child-process.ts';
 import type { ChildUser } from '../processes/child-side.ts';
 import { entryUrl, treeRoot, workerFlags } from '../processes/isolation.ts';
-import { MALLOC_THRESHOLDS } from '../processes/memory-tuning.ts';
+import { KEEP_HEAP_WHEN_IDLE, MALLOC_THRESHOLDS } from '../processes/memory-tuning.ts';
 import type { WorkerStart } from '../protocol/worker-frames.ts';
 import type { PinSource } from './pin-source.ts';
 
 /** A worker has little live data. By default V8 would let its old generation grow fourfold between collections. */
-const HEAP_FLAGS = ['--max-semi-space-size=2', '--initial-old-space-size=12', '--heap-growing-percent=60'];
+const HEAP_FLAGS = [
+  '--max-semi-space-size=2',
+  '--initial-old-space-size=12',
+  '--heap-growing-percent=60',
+  KEEP_HEAP_WHEN_IDLE,
+];
 
 export interface PinChangeOptions {
   readonly next: PinSource;

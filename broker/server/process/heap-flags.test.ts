@@ -69,6 +69,7 @@ describe('reexecWithHeapFlags', () => {
       '--max_semi_space_size=64',
       '--no-parallel-scavenge',
       '--no-allocation-site-pretenuring',
+      '--no-memory-reducer',
       ...FOR_SOURCES,
       'main.js',
       'serve',

@@ -18,13 +18,14 @@
  * (hsm-adapters/processes/isolation.ts).
  */
 
-import { MALLOC_THRESHOLDS } from '../../../hsm-adapters/processes/memory-tuning.ts';
+import { KEEP_HEAP_WHEN_IDLE, MALLOC_THRESHOLDS } from '../../../hsm-adapters/processes/memory-tuning.ts';
 
 export const HEAP_FLAGS: readonly string[] = [
   '--max-semi-space-size=16',
   '--no-parallel-scavenge',
   '--no-allocation-site-pretenuring',
   '--heap-growing-percent=50',
+  KEEP_HEAP_WHEN_IDLE,
 ];
 
 /** From source, every thread loads Node's type stripper. These flags skip optimising it and let it be collected. */

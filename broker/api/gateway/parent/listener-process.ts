@@ -8,7 +8,7 @@ import {
 } from '../../../../hsm-adapters/processes/child-process.ts';
 import type { FrameChannel } from '../../../../hsm-adapters/processes/frame-channel.ts';
 import { entryUrl } from '../../../../hsm-adapters/processes/isolation.ts';
-import { MALLOC_THRESHOLDS } from '../../../../hsm-adapters/processes/memory-tuning.ts';
+import { KEEP_HEAP_WHEN_IDLE, MALLOC_THRESHOLDS } from '../../../../hsm-adapters/processes/memory-tuning.ts';
 import type { Log, LogLevel } from '../../../common/telemetry/log.ts';
 import {
   GatewayFrame,
@@ -32,7 +32,12 @@ export class ProtocolError extends Error {
  * up to four times the live size.
  */
 const LOW_MEMORY = {
-  flags: ['--max-semi-space-size=4', '--initial-old-space-size=32', '--heap-growing-percent=60'],
+  flags: [
+    '--max-semi-space-size=4',
+    '--initial-old-space-size=32',
+    '--heap-growing-percent=60',
+    KEEP_HEAP_WHEN_IDLE,
+  ],
   env: { MALLOC_ARENA_MAX: '1', ...MALLOC_THRESHOLDS, UV_THREADPOOL_SIZE: '1' },
 } as const;
 
