@@ -51,6 +51,8 @@ export const REGRESSIONS: Readonly<Record<string, string>> = {
   'suspending the only version at or above the minimum stops encryption':
     '1 rotate:0:34 suspend:0:85 set-minimum:0:58 resume:0:80 suspend:0:40 encrypt',
   'a rotation that failed on a replaced HSM leaves no warning': '1 hsm-drops-out:0:20 replace-hsm repair',
+  'the advice restores the replicas that a retired clone stood in for':
+    '1 clone-hsm replace-hsm:0:1 repair retire-hsm status repair',
   'VACUUM FULL stops no majority': '3 stop:2 vacuum hours-pass:0:2 repair',
 };
 

@@ -41,6 +41,8 @@ export const EXTRA_HSMS: Actions = {
       await reloadAll(world);
       return false;
     }
+    // The replacement's missing replicas show only now.
+    if (hsm.isStandIn) world.model.situation.begin('replaced-hsm');
     // `status` lists only the configured tokens.
     world.model.restrictions.set(`drain ${hsm.name}`, 'lifted', {
       isCertain: true,

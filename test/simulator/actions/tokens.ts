@@ -69,7 +69,8 @@ export const REPLACEMENTS: Actions = {
 
   /** The second HSM fails permanently. Its successor is empty, or restored from the vendor's backup. */
   'replace-hsm': action(0.6, async ({ world, pick }) => {
-    const { a, b } = world.deployment.hsms;
+    const { a, b, ...clones } = world.deployment.hsms;
+    for (const clone of Object.values(clones)) clone.isStandIn = true;
     const old = b.device;
     const isRedundant = old.objects.every((id) => a.device.objects.includes(id));
     b.replace();
