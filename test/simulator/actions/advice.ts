@@ -30,6 +30,7 @@ const PROCEDURES: [RegExp, Procedure][] = [
     /^the broker does not start: .*`lastmile cluster remove/,
     (world, host) => removeMember(world, host, false),
   ],
+  [/^the broker does not start: .*`lastmile cluster go-on/, goOnWithoutIt],
   [/^no token can use: ([^;]*).*`lastmile keys destroy/, destroyAgain],
   [/^token (\S+) cannot use: ([^;]*).*`lastmile tokens readmit.*`lastmile keys destroy/, readmitAndDestroy],
   [
@@ -88,6 +89,11 @@ async function goOn(world: World, host: Host, awaited: string): Promise<void> {
   const origins = awaited.split(', ');
   if (world.deployment.hosts.some(({ origin }) => origins.includes(origin))) return;
   await world.change(host, `cluster go-on ${origins.map((origin) => `--without ${origin}`).join(' ')}`);
+}
+
+async function goOnWithoutIt(world: World, host: Host): Promise<void> {
+  const [other] = world.deployment.running;
+  if (other !== undefined) await world.change(other, `cluster go-on --without ${host.origin}`);
 }
 
 async function takeOutOfPlan(world: World, host: Host, plan: string): Promise<void> {

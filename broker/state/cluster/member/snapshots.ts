@@ -127,12 +127,27 @@ async function waitForSnapshot(
     if (typeof found !== 'string') return found;
     if (peers.list().some(({ isLive, reports }) => isLive && reports[PUBLISHING_REPORT] === true)) continue;
     if (waitedMs >= snapshotWaitMs) {
+      const { origin } = statements;
+      const hint = isRecovering(peers) ? recoveryHint(origin) : missingSnapshotHint(roster, origin, poll);
       throw new StateError(
-        `the shared database has no current snapshot after ${snapshotWaitMs / 1000} s (it ${found}): ${missingSnapshotHint(roster, statements.origin, poll)}`,
+        `the shared database has no current snapshot after ${snapshotWaitMs / 1000} s (it ${found}): ${hint}`,
       );
     }
     waitedMs += POLL_MS;
   }
+}
+
+/** True if a running member is in rollback recovery, during which no member publishes a snapshot. */
+function isRecovering(peers: Peers): boolean {
+  return peers.heartbeats.some(
+    ({ origin, asks, hasParted }) => asks !== undefined && !hasParted && peers.isLive(origin),
+  );
+}
+
+/** A broker that needs a snapshot cannot answer the members, so they may be waiting for each other. */
+function recoveryHint(origin: string): string {
+  const goOn = lastmile`cluster go-on --without ${origin} --reason '…'`;
+  return `the other members create none until they have recovered from a database rollback; if their status says that they wait for this broker, run ${goOn} at one of them (docs/runbooks/database-restored.md), then start this broker again`;
 }
 
 function missingSnapshotHint(roster: Roster, origin: string, { snapshot }: JournalPoll): string {
