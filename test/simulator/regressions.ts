@@ -53,6 +53,9 @@ export const REGRESSIONS: Readonly<Record<string, string>> = {
   'a rotation that failed on a replaced HSM leaves no warning': '1 hsm-drops-out:0:20 replace-hsm repair',
   'the advice restores the replicas that a retired clone stood in for':
     '1 clone-hsm replace-hsm:0:1 repair retire-hsm status repair',
+  'a reverted member that needs a snapshot during a database recovery says how to go on':
+    '2 snapshot:1 freeze hours-pass restart hours-pass stop:1 restore-database:0:1 revert repair',
+  "a clone's copy of a dismissed object can be dismissed too": '1 dismiss clone-hsm:0:2 hours-pass status',
   'VACUUM FULL stops no majority': '3 stop:2 vacuum hours-pass:0:2 repair',
 };
 

@@ -25,7 +25,10 @@ export const EXTRA_HSMS: Actions = {
     const clone = new Hsm(world.uniqueName('c'));
     clone.device.restore(pick([hsms.a, hsms.b]).device);
     hsms[clone.name] = clone;
-    return (await reloadAll(world)) && (await world.change(host, `tokens readmit ${clone.name}`));
+    if (!(await reloadAll(world))) return false;
+    const isReadmitted = await world.change(host, `tokens readmit ${clone.name}`);
+    await world.change(host, 'keys unknown --dismiss');
+    return isReadmitted;
   }),
 
   'retire-hsm': action(1, async ({ world, host }) => {
