@@ -56,6 +56,8 @@ export const REGRESSIONS: Readonly<Record<string, string>> = {
   'a reverted member that needs a snapshot during a database recovery says how to go on':
     '2 snapshot:1 freeze hours-pass restart hours-pass stop:1 restore-database:0:1 revert repair',
   "a clone's copy of a dismissed object can be dismissed too": '1 dismiss clone-hsm:0:2 hours-pass status',
+  "a cluster's only member recovers from a revert during a database outage":
+    '2 remove-member:1 repair snapshot partition freeze revert repair ask-freezes',
   'VACUUM FULL stops no majority': '3 stop:2 vacuum hours-pass:0:2 repair',
 };
 

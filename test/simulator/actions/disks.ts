@@ -95,10 +95,13 @@ export const SNAPSHOTS: Actions = {
     const isLost = (use) => use.order > order && use.host === host.name;
     if (deployment.isCluster) {
       model.lose('reverted-member', isLost);
-      model.overlook(
-        'sinceLastHeartbeat',
-        (use) => isLost(use) && use.order > (world.heardUntil.get(host) ?? 0),
-      );
+      const heardUntil = world.heardUntil.get(host) ?? 0;
+      model.overlook('sinceLastHeartbeat', (use) => isLost(use) && use.order > heardUntil);
+      // A cluster's only member confirms a restriction even without the database, so its disk may have had the only copy.
+      if (deployment.hosts.length === 1) {
+        model.verdicts.excuse('sinceLastHeartbeat');
+        model.restrictions.doubtSince(Math.max(order, heardUntil));
+      }
     } else {
       model.lose('reverted-broker', isLost);
       model.overlook('revertedBroker', isLost);
