@@ -111,7 +111,7 @@ export const ROTATION_STEPS: Record<
         const end = lastmile`keys rotation roll-back ${row.key} --reason '…'`;
         throw new Failure(
           'CONFLICT',
-          `${next.id} is deactivated: end the rotation with ${end}, and start another`,
+          `${next.id} is deactivated: end the rotation with ${end}, and start another with ${lastmile`keys rotate ${row.key} --reason '…'`}`,
         );
       }
       // Approving a rotation, or a policy that rotates, does not approve an imported key.

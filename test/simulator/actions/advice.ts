@@ -15,6 +15,10 @@ const PROCEDURES: [RegExp, Procedure][] = [
   [/^the policy file differs.*replace it with the output of `lastmile policy show`/, replacePolicyFile],
   [/was restored, and (.*) has not reported its records yet: see docs\/runbooks\/database-restored/, goOn],
   [/^rotation plan (\w+) waits.*`lastmile keys rotation roll-back KEY /, takeOutOfPlan],
+  [
+    /^the rotation of (\S+) waits: .*roll-back.*and start another with `lastmile keys rotate /,
+    restartRotation,
+  ],
   [/^replaced versions stay active/, deactivateReplaced],
   [
     /restart the broker to (end the warning|load the snapshot)$/,
@@ -101,6 +105,11 @@ async function takeOutOfPlan(world: World, host: Host, plan: string): Promise<vo
   for (const key of ROTATED_KEYS.filter((one) => printed.includes(one))) {
     await world.change(host, `keys rotation roll-back ${key}`);
   }
+}
+
+async function restartRotation(world: World, host: Host, key: string): Promise<void> {
+  await world.change(host, `keys rotation roll-back ${key}`);
+  await world.change(host, `keys rotate ${key}`);
 }
 
 async function readmitAndDestroy(world: World, host: Host, token: string, versions: string): Promise<void> {
