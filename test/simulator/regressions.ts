@@ -58,6 +58,8 @@ export const REGRESSIONS: Readonly<Record<string, string>> = {
   "a clone's copy of a dismissed object can be dismissed too": '1 dismiss clone-hsm:0:2 hours-pass status',
   "a cluster's only member recovers from a revert during a database outage":
     '2 remove-member:1 repair snapshot partition freeze revert repair ask-freezes',
+  'the advice restarts a rotation that a restored state brought back':
+    '1 months-pass:1:3 prune:1:9 backup:0:74 months-pass:0:55 hours-pass months-pass:1:22 months-pass:1:95 prune:2:86 restore-state repair',
   'VACUUM FULL stops no majority': '3 stop:2 vacuum hours-pass:0:2 repair',
 };
 
