@@ -6,8 +6,9 @@ import { EXIT } from '../common/errors/cli-error.ts';
 import { withPriority } from '../common/telemetry/journal.ts';
 import { VERSION } from '../common/telemetry/version.ts';
 import { withoutSecretArguments } from '../common/text/secret-path.ts';
+import { OUT_OF_TOUCH } from '../proto/caveats.ts';
 import { TOP_LEVEL_COMMANDS } from './command-list.ts';
-import { failIfListing } from './shared/caveats.ts';
+import { failIfListing, isListing } from './shared/caveats.ts';
 import { Confirmations } from './shared/confirmations.ts';
 import type { CliContext } from './shared/context.ts';
 import { deniedAs } from './shared/denied-request.ts';
@@ -116,8 +117,13 @@ export async function runCli(context: CliContext, argv: readonly string[]): Prom
     }
     warnings.add(warning);
   };
+  let invoked: Command | undefined;
   let hasCaveat = false;
   const onCaveat = (caveat: string): void => {
+    if (caveat === OUT_OF_TOUCH) {
+      if (isListing(invoked)) warn(caveat);
+      return;
+    }
     hasCaveat = true;
     warn(caveat);
   };
@@ -137,7 +143,6 @@ export async function runCli(context: CliContext, argv: readonly string[]): Prom
     const verb = argv.find((word) => word !== 'help' && !word.startsWith('-')) ?? '';
     const hooks = { warn, onCaveat, onConfirmation: confirmations.record, onProgress: progress.update };
     const program = await buildProgram({ ...context, ...hooks }, verb, argv);
-    let invoked: Command | undefined;
     program.hook('preAction', async (_, command) => {
       invoked = command;
       checkPathOptions(context.cwd, command);

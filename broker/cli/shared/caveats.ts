@@ -12,6 +12,7 @@ const LISTINGS: ReadonlySet<string> = new Set([
   'freezes',
   'keys consumers',
   'keys list',
+  'keys pool list',
   'keys show',
   'policy history',
   'policy limits',
@@ -22,9 +23,13 @@ function pathOf(command: Command | null | undefined): string[] {
   return command?.parent ? [...pathOf(command.parent), command.name()] : [];
 }
 
+export function isListing(command: Command | undefined): boolean {
+  return LISTINGS.has(pathOf(command).join(' '));
+}
+
 /** Call it after a command that got a response with a caveat. @throws CliError */
 export function failIfListing(command: Command | undefined): void {
-  if (!LISTINGS.has(pathOf(command).join(' '))) return;
+  if (!isListing(command)) return;
   throw new CliError(EXIT.incomplete, 'the answer may be incomplete', {
     advice: `query another broker with --control; ${lastmile`status`} shows what this one waits for`,
   });

@@ -77,6 +77,7 @@ export class Answer {
   }
 
   checkPool(): void {
+    if (this.#result.printed.includes('may lack recent changes at other members')) return;
     const unclaimed = this.#result.answer.filter(({ state }) => state === 'unclaimed').map(({ key }) => key);
     // After a restore, a new key can get the name of a lost one.
     const claims = this.#model.uses.filter(

@@ -123,3 +123,13 @@ test('a broker with stale cluster state rejects and audits calls such as Unfreez
     'Admin.ActivatePolicy',
   ]);
 });
+
+test('a listing has a caveat only if its broker cannot write and has stopped following the database', async () => {
+  const caveatWhen = async (writeBlockedReason, ageMs) => {
+    Object.assign(state, { writeBlockedReason, ageMs });
+    return confirmed.decode(await ask('ListKeyVersions')).caveat;
+  };
+  expect(await caveatWhen(AWAY, 2000)).toContain('may lack recent changes');
+  expect(await caveatWhen('the standby is away', 400)).toBe('');
+  expect(await caveatWhen(undefined, 2000)).toBe('');
+});

@@ -4,6 +4,7 @@ import { Failure } from '../../../common/errors/failure.ts';
 import type { Caller } from '../../../identity/caller.ts';
 import type { CallerValidator } from '../../../identity/caller-validator.ts';
 import type { Call } from '../../../keyuse/idempotency/call.ts';
+import { OUT_OF_TOUCH } from '../../../proto/caveats.ts';
 import { codec } from '../../../proto/codec.ts';
 import type { Confirmed } from '../../../proto/gen/lastmile/v1/Confirmed.ts';
 import type { UnconfirmedBroker } from '../../../proto/gen/lastmile/v1/UnconfirmedBroker.ts';
@@ -27,6 +28,8 @@ interface ClusterMiddlewareOptions {
 
 /** How long to wait for a running but unresponsive broker. A healthy broker confirms in milliseconds. */
 const CONFIRM_MS = 3000;
+/** A replica is no older than this while its broker follows the database, even if it cannot write. */
+const FOLLOWING_MS = 500;
 
 const confirmedCodec = codec<Confirmed, object>('lastmile.v1.Confirmed');
 
@@ -65,6 +68,13 @@ export function clusterMiddleware(
     return callerValidator.rejectionReason(caller) === undefined;
   }
 
+  function caveatOf(method: Method): string | undefined {
+    if (!takesCaveat(method)) return undefined;
+    if (cluster.isUncompared) return UNCOMPARED;
+    const isOutOfTouch = cluster.writeBlockedReason !== undefined && freshness.ageMs() > FOLLOWING_MS;
+    return isOutOfTouch ? OUT_OF_TOUCH : undefined;
+  }
+
   async function handle(
     method: Method,
     handler: Handler,
@@ -80,13 +90,13 @@ export function clusterMiddleware(
         staleReplicaFailure(),
       );
     }
-    const hasCaveat = cluster.isUncompared && takesCaveat(method);
+    const caveat = caveatOf(method);
     const answer = await handler(...request);
     // Concatenated protobuf messages decode as one message with the fields of both.
     if (isShared) {
       return Buffer.concat([answer, await confirmation(call, takesAway, isOperator(caller, method))]);
     }
-    return hasCaveat ? Buffer.concat([answer, confirmedCodec.encode({ caveat: UNCOMPARED })]) : answer;
+    return caveat === undefined ? answer : Buffer.concat([answer, confirmedCodec.encode({ caveat })]);
   }
 
   return (method, handler) => async (caller: Caller, call, payload) => {
