@@ -89,6 +89,17 @@ test('a broker cut off from the database refuses requests that need current stat
   await soon(async () => (await a.type('status --all')).err).toContain(`${b.origin} is silent`);
 });
 
+test("a cut-off broker's listings warn that they may lack changes, and still exit 0", async () => {
+  const warned = { code: 0, err: expect.stringContaining('may lack recent changes at other members') };
+  expect(await b.type('freezes')).toMatchObject({
+    ...warned,
+    out: expect.not.stringContaining('payments/data'),
+  });
+  expect(await b.type('keys pool list --json')).toMatchObject(warned);
+  expect(await b.type('tokens list')).toMatchObject({ code: 0, err: '' });
+  expect(await a.type('freezes')).toMatchObject({ code: 0, err: '' });
+});
+
 test('a broker partitioned beyond its grace period rejects signing and `unfreeze`, but accepts and persists a new freeze', async () => {
   await editYaml(b, (yaml) => yaml.setIn(['cluster', 'grace'], '2s'));
   {
