@@ -62,6 +62,8 @@ export const REGRESSIONS: Readonly<Record<string, string>> = {
     '1 months-pass:1:3 prune:1:9 backup:0:74 months-pass:0:55 hours-pass months-pass:1:22 months-pass:1:95 prune:2:86 restore-state repair',
   "a member without the database does not vouch for a pool's unclaimed keys":
     '3 partition:1:29 claim-key ask-pool',
+  "the advice binds a clone's replica that a restore forgot":
+    '1 clone-hsm rotate:0:39 hours-pass:0:1 retire-hsm backup clone-hsm restore rotate:0:39 repair',
   'VACUUM FULL stops no majority': '3 stop:2 vacuum hours-pass:0:2 repair',
 };
 

@@ -147,10 +147,14 @@ async function deactivateReplaced(world: World, host: Host): Promise<void> {
   }
 }
 
-/** The vendor's backup turns up after the replacement has been readmitted. */
+/** The vendor's backup turns up after the replacement has been readmitted. A clone may lack the replica instead. */
 async function restoreHsm(world: World, host: Host, versions: string): Promise<void> {
-  const { b } = world.deployment.hsms;
+  const { a, b, ...clones } = world.deployment.hsms;
   for (const former of b.formerDevices.splice(0)) b.device.restore(former);
-  for (const version of versions.match(/\S+#\d+/g))
-    await world.change(host, `keys bind ${version.replace('#', '@')} --token b`);
+  for (const clone of Object.values(clones)) clone.device.restore(a.device);
+  for (const version of versions.match(/\S+#\d+/g)) {
+    for (const token of ['b', ...Object.keys(clones)]) {
+      await world.change(host, `keys bind ${version.replace('#', '@')} --token ${token}`);
+    }
+  }
 }
