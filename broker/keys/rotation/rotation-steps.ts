@@ -115,11 +115,12 @@ export const ROTATION_STEPS: Record<
         );
       }
       // Approving a rotation, or a policy that rotates, does not approve an imported key.
-      if (isImported(next) && options.isImportUnchecked(row.key))
+      if (isImported(next) && options.isImportUnchecked(row.key)) {
         throw new Failure(
           'CONFLICT',
           `its next version was imported and needs its own approval: ${lastmile`keys activate ${row.key}@${row.version} --reason '…'`}`,
         );
+      }
       const missing = awaitedConfirmation(row, options);
       if (missing !== '') throw new Failure('CONFLICT', missing);
       await waitForConsumers(row, options);
