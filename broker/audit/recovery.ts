@@ -144,12 +144,17 @@ async function readCheckpoint(
     const trusted = new TrustedKeys(verifierKeys.map(parseVerifierKey));
     // State from before a key rotation does not know the current key. Follow the later key lists to reach it.
     const isKnown = (): boolean => verifierKeys.length === 0 || hasSignatureLineFor(text, trusted.current);
-    for (let at = Math.floor(knownSize / TILE_WIDTH); at * TILE_WIDTH < head.treeSize && !isKnown(); at++) {
-      const entries =
-        retainedEntriesOf(pruned, at)?.filter((entry) => entry !== undefined) ??
-        splitBundle(await readTileOf(storage, head.treeSize, 'entries', at));
-      for (const list of entries.flatMap((entry) => keyListIn(entry) ?? [])) trusted.follow(list);
-    }
+    const followListsFrom = async (size: number): Promise<void> => {
+      for (let at = Math.floor(size / TILE_WIDTH); at * TILE_WIDTH < head.treeSize && !isKnown(); at++) {
+        const entries =
+          retainedEntriesOf(pruned, at)?.filter((entry) => entry !== undefined) ??
+          splitBundle(await readTileOf(storage, head.treeSize, 'entries', at));
+        for (const list of entries.flatMap((entry) => keyListIn(entry) ?? [])) trusted.follow(list);
+      }
+    };
+    await followListsFrom(knownSize);
+    // The known tree can be newer than the known keys, as in a backup that was taken after `restore --keep-log`.
+    if (knownSize >= TILE_WIDTH) await followListsFrom(0);
     verifyCheckpoint(text, trusted.current);
   } catch (cause) {
     if (!(cause instanceof TlogError)) throw cause;

@@ -64,6 +64,8 @@ export const REGRESSIONS: Readonly<Record<string, string>> = {
     '3 partition:1:29 claim-key ask-pool',
   "the advice binds a clone's replica that a restore forgot":
     '1 clone-hsm rotate:0:39 hours-pass:0:1 retire-hsm backup clone-hsm restore rotate:0:39 repair',
+  'a backup restores although its state is older than the rotation of the log key':
+    '1 backup rotate-log-key hours-pass:0:1 prune restore-state backup restore repair',
   'VACUUM FULL stops no majority': '3 stop:2 vacuum hours-pass:0:2 repair',
 };
 
