@@ -43,9 +43,16 @@ export class NetworkPath {
     for (const socket of this.#sockets) this.#forgotten.add(socket);
   }
 
-  /** Silently drops only what the ports send on existing connections. */
-  loseResponses(): void {
+  /**
+   * Silently drops only what the ports send on existing connections. Returns a function that closes those connections,
+   * and keeps any that the client has opened since.
+   */
+  loseResponses(): () => void {
     for (const socket of this.#sockets) if (this.#far.has(socket)) this.#forgotten.add(socket);
+    const lossy = [...this.#sockets];
+    return () => {
+      for (const socket of lossy) socket.destroy();
+    };
   }
 
   /** Closes connections that may have lost bytes, and accepts new ones. */

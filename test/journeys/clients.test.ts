@@ -411,12 +411,11 @@ describe('limits, freezes and approvals', () => {
       await using network = await NetworkPath.to([deployment.ports[0]]);
       const client = await connectApp(language, { target: targetOf(network.ports) });
       await client.call('sign', SIGN);
-      network.loseResponses();
+      const closeLossyConnection = network.loseResponses();
       const signing = client.attempt('sign', { key: 'budget', message });
       const filter = `--key budget --workload ${spiffeId(`app/${language}`)}`;
       await eventually(async () => expect(await deployment.uses(filter)).not.toEqual([]));
-      network.cut();
-      network.mend();
+      closeLossyConnection();
       expect(await signing).toMatchObject({ result: { version: 1 } });
       const exhausted = await client.refusal('sign', { key: 'budget', message });
       expect(exhausted).toMatchObject({ reason: 'RATE_LIMITED', performed: 'no' });
