@@ -6,7 +6,6 @@ import { EXIT } from '../common/errors/cli-error.ts';
 import { withPriority } from '../common/telemetry/journal.ts';
 import { VERSION } from '../common/telemetry/version.ts';
 import { withoutSecretArguments } from '../common/text/secret-path.ts';
-import { OUT_OF_TOUCH } from '../proto/caveats.ts';
 import { TOP_LEVEL_COMMANDS } from './command-list.ts';
 import { failIfListing, isListing } from './shared/caveats.ts';
 import { Confirmations } from './shared/confirmations.ts';
@@ -120,12 +119,12 @@ export async function runCli(context: CliContext, argv: readonly string[]): Prom
   let invoked: Command | undefined;
   let hasCaveat = false;
   const onCaveat = (caveat: string): void => {
-    if (caveat === OUT_OF_TOUCH) {
-      if (isListing(invoked)) warn(caveat);
-      return;
-    }
     hasCaveat = true;
     warn(caveat);
+  };
+  // Scripts for outages rely on exit code 0.
+  const onStaleness = (warning: string): void => {
+    if (isListing(invoked)) warn(warning);
   };
   // Report on standard error, so that standard output has the same format with and without a cluster.
   const end = async (failure?: { readonly json: object; readonly text: string }): Promise<void> => {
@@ -141,7 +140,13 @@ export async function runCli(context: CliContext, argv: readonly string[]): Prom
   const progress = new ProgressLine(context);
   try {
     const verb = argv.find((word) => word !== 'help' && !word.startsWith('-')) ?? '';
-    const hooks = { warn, onCaveat, onConfirmation: confirmations.record, onProgress: progress.update };
+    const hooks = {
+      warn,
+      onCaveat,
+      onStaleness,
+      onConfirmation: confirmations.record,
+      onProgress: progress.update,
+    };
     const program = await buildProgram({ ...context, ...hooks }, verb, argv);
     program.hook('preAction', async (_, command) => {
       invoked = command;

@@ -46,6 +46,8 @@ export class ControlClient implements AsyncDisposable {
   onConfirmation: ((confirmation: Confirmation__Output) => void) | undefined;
   /** In a cluster, reports why a response may be incomplete, before the call resolves. Must not throw. */
   onCaveat: ((caveat: string) => void) | undefined;
+  /** In a cluster, reports that a response is from a broker without its database, before the call resolves. Must not throw. */
+  onStaleness: ((warning: string) => void) | undefined;
   /** The DER certificate that the broker presented on the latest connection. */
   brokerCertificate: Buffer | undefined;
 
@@ -87,10 +89,11 @@ export class ControlClient implements AsyncDisposable {
     const method = unaryMethod<In & object, Out & object>(service, name, messages);
     const decode = (bytes: Uint8Array): Out & object => {
       const answer = method.response.decode(bytes);
-      if (this.onConfirmation === undefined && this.onCaveat === undefined) return answer;
-      const { confirmation, caveat } = confirmed.decode(bytes);
+      if (!this.onConfirmation && !this.onCaveat && !this.onStaleness) return answer;
+      const { confirmation, caveat, staleness } = confirmed.decode(bytes);
       if (confirmation) this.onConfirmation?.(confirmation);
       if (caveat) this.onCaveat?.(caveat);
+      if (staleness) this.onStaleness?.(staleness);
       return answer;
     };
     const response = { ...method.response, decode };

@@ -22,7 +22,7 @@ export function addConsole(program: Command, context: CliContext): void {
       const { onProgress: _onProgress, ...quiet } = context;
       const backend: Backend = {
         withClient: (use, onCaveat) =>
-          withHistory({ ...quiet, onCaveat }, flags, undefined, (opened) =>
+          withHistory({ ...quiet, onCaveat, onStaleness: onCaveat }, flags, undefined, (opened) =>
             use(clientOf(opened), opened.history),
           ),
         commandOptions: commandOptions(command),

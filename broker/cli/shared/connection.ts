@@ -162,6 +162,7 @@ export async function openControlClient(context: CliContext, flags: ConnectionFl
   const client = await connect(connectOptions(context, flags, 'control'));
   client.onConfirmation = context.onConfirmation;
   client.onCaveat = context.onCaveat;
+  client.onStaleness = context.onStaleness;
   return client;
 }
 

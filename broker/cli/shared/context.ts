@@ -18,6 +18,8 @@ export interface CliContext {
   readonly onConfirmation?: (confirmation: Confirmation__Output) => void;
   /** Set by `runCli`. Receives the reason why a broker's response may be incomplete. */
   readonly onCaveat?: (caveat: string) => void;
+  /** Receives the warning of a broker that answers without its cluster's database. */
+  readonly onStaleness?: (warning: string) => void;
   /** Set by `runCli`. Prints a warning on standard error, once; with `--json`, under `warnings` when the command ends. */
   readonly warn?: (warning: string) => void;
   /** Set by `runCli`. Tells a terminal how far a long command is; progress.ts lists those commands. */

@@ -124,12 +124,15 @@ test('a broker with stale cluster state rejects and audits calls such as Unfreez
   ]);
 });
 
-test('a listing has a caveat only if its broker cannot write and has stopped following the database', async () => {
-  const caveatWhen = async (writeBlockedReason, ageMs) => {
+test('a listing is marked as stale only if its broker cannot write and has stopped following the database', async () => {
+  const stalenessWhen = async (writeBlockedReason, ageMs) => {
     Object.assign(state, { writeBlockedReason, ageMs });
-    return confirmed.decode(await ask('ListKeyVersions')).caveat;
+    const { caveat, staleness } = confirmed.decode(await ask('ListKeyVersions'));
+    // Every CLI that knows `caveat` exits 5 for it.
+    expect(caveat).toBe('');
+    return staleness;
   };
-  expect(await caveatWhen(AWAY, 2000)).toContain('may lack recent changes');
-  expect(await caveatWhen('the standby is away', 400)).toBe('');
-  expect(await caveatWhen(undefined, 2000)).toBe('');
+  expect(await stalenessWhen(AWAY, 2000)).toContain('may lack recent changes');
+  expect(await stalenessWhen('the standby is away', 400)).toBe('');
+  expect(await stalenessWhen(undefined, 2000)).toBe('');
 });

@@ -4,7 +4,6 @@ import { Failure } from '../../../common/errors/failure.ts';
 import type { Caller } from '../../../identity/caller.ts';
 import type { CallerValidator } from '../../../identity/caller-validator.ts';
 import type { Call } from '../../../keyuse/idempotency/call.ts';
-import { OUT_OF_TOUCH } from '../../../proto/caveats.ts';
 import { codec } from '../../../proto/codec.ts';
 import type { Confirmed } from '../../../proto/gen/lastmile/v1/Confirmed.ts';
 import type { UnconfirmedBroker } from '../../../proto/gen/lastmile/v1/UnconfirmedBroker.ts';
@@ -30,6 +29,8 @@ interface ClusterMiddlewareOptions {
 const CONFIRM_MS = 3000;
 /** A replica is no older than this while its broker follows the database, even if it cannot write. */
 const FOLLOWING_MS = 500;
+const OUT_OF_TOUCH =
+  'this broker cannot synchronise with its cluster, so its answer may lack recent changes at other members';
 
 const confirmedCodec = codec<Confirmed, object>('lastmile.v1.Confirmed');
 
@@ -68,11 +69,11 @@ export function clusterMiddleware(
     return callerValidator.rejectionReason(caller) === undefined;
   }
 
-  function caveatOf(method: Method): string | undefined {
+  function caveatOf(method: Method): Confirmed | undefined {
     if (!takesCaveat(method)) return undefined;
-    if (cluster.isUncompared) return UNCOMPARED;
+    if (cluster.isUncompared) return { caveat: UNCOMPARED };
     const isOutOfTouch = cluster.writeBlockedReason !== undefined && freshness.ageMs() > FOLLOWING_MS;
-    return isOutOfTouch ? OUT_OF_TOUCH : undefined;
+    return isOutOfTouch ? { staleness: OUT_OF_TOUCH } : undefined;
   }
 
   async function handle(
@@ -96,7 +97,7 @@ export function clusterMiddleware(
     if (isShared) {
       return Buffer.concat([answer, await confirmation(call, takesAway, isOperator(caller, method))]);
     }
-    return caveat === undefined ? answer : Buffer.concat([answer, confirmedCodec.encode({ caveat })]);
+    return caveat === undefined ? answer : Buffer.concat([answer, confirmedCodec.encode(caveat)]);
   }
 
   return (method, handler) => async (caller: Caller, call, payload) => {

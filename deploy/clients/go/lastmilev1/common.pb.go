@@ -246,7 +246,9 @@ type Confirmed struct {
 	state        protoimpl.MessageState `protogen:"open.v1"`
 	Confirmation *Confirmation          `protobuf:"bytes,2047,opt,name=confirmation,proto3" json:"confirmation,omitempty"`
 	// Appended instead to the response of a method that reads replicated state, if that may be incomplete. It says why.
-	Caveat        string `protobuf:"bytes,2046,opt,name=caveat,proto3" json:"caveat,omitempty"`
+	Caveat string `protobuf:"bytes,2046,opt,name=caveat,proto3" json:"caveat,omitempty"`
+	// Appended instead of `caveat` if the state was complete until the broker lost its database. It says what may be missing.
+	Staleness     string `protobuf:"bytes,2045,opt,name=staleness,proto3" json:"staleness,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -291,6 +293,13 @@ func (x *Confirmed) GetConfirmation() *Confirmation {
 func (x *Confirmed) GetCaveat() string {
 	if x != nil {
 		return x.Caveat
+	}
+	return ""
+}
+
+func (x *Confirmed) GetStaleness() string {
+	if x != nil {
+		return x.Staleness
 	}
 	return ""
 }
@@ -450,10 +459,11 @@ const file_lastmile_v1_common_proto_rawDesc = "" +
 	"\x05token\x18\x02 \x01(\tR\x05token\x12\x10\n" +
 	"\x03key\x18\x03 \x01(\tR\x03key\x12\x14\n" +
 	"\x05count\x18\x04 \x01(\x04R\x05count\x12\x12\n" +
-	"\x04text\x18\x05 \x01(\tR\x04text\"d\n" +
+	"\x04text\x18\x05 \x01(\tR\x04text\"\x83\x01\n" +
 	"\tConfirmed\x12>\n" +
 	"\fconfirmation\x18\xff\x0f \x01(\v2\x19.lastmile.v1.ConfirmationR\fconfirmation\x12\x17\n" +
-	"\x06caveat\x18\xfe\x0f \x01(\tR\x06caveat\"\xa5\x01\n" +
+	"\x06caveat\x18\xfe\x0f \x01(\tR\x06caveat\x12\x1d\n" +
+	"\tstaleness\x18\xfd\x0f \x01(\tR\tstaleness\"\xa5\x01\n" +
 	"\fConfirmation\x12\x1c\n" +
 	"\tconfirmed\x18\x01 \x03(\tR\tconfirmed\x12@\n" +
 	"\vunconfirmed\x18\x02 \x03(\v2\x1e.lastmile.v1.UnconfirmedBrokerR\vunconfirmed\x12\x1d\n" +

@@ -14,7 +14,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x18lastmile/v1/common.proto\x12\x0blastmile.v1\"1\n\x0bLogPosition\x12\x0e\n\x06origin\x18\x01 \x01(\t\x12\x12\n\nleaf_index\x18\x02 \x01(\x04\"i\n\x0eRequestContext\x12\x0c\n\x04tool\x18\x01 \x01(\t\x12\x10\n\x08\x61rtefact\x18\x02 \x01(\t\x12\x0e\n\x06reason\x18\x03 \x01(\t\x12\x0e\n\x06ticket\x18\x04 \x01(\t\x12\x17\n\x0ftool_is_default\x18\x05 \x01(\x08\"^\n\x15ReconciliationFinding\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\r\n\x05token\x18\x02 \x01(\t\x12\x0b\n\x03key\x18\x03 \x01(\t\x12\r\n\x05\x63ount\x18\x04 \x01(\x04\x12\x0c\n\x04text\x18\x05 \x01(\t\"N\n\tConfirmed\x12\x30\n\x0c\x63onfirmation\x18\xff\x0f \x01(\x0b\x32\x19.lastmile.v1.Confirmation\x12\x0f\n\x06\x63\x61veat\x18\xfe\x0f \x01(\t\"z\n\x0c\x43onfirmation\x12\x11\n\tconfirmed\x18\x01 \x03(\t\x12\x33\n\x0bunconfirmed\x18\x02 \x03(\x0b\x32\x1e.lastmile.v1.UnconfirmedBroker\x12\x12\n\ntakes_away\x18\x03 \x01(\x08\x12\x0e\n\x06unsent\x18\x04 \x01(\t\"h\n\x11UnconfirmedBroker\x12\x0e\n\x06origin\x18\x01 \x01(\t\x12\r\n\x05state\x18\x02 \x01(\t\x12\x1e\n\x11may_go_on_seconds\x18\x03 \x01(\x04H\x00\x88\x01\x01\x42\x14\n\x12_may_go_on_secondsBB\n\x0blastmile.v1B\x0b\x43ommonProtoP\x01Z\x16lastmile/v1;lastmilev1\xaa\x02\x0bLastmile.V1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x18lastmile/v1/common.proto\x12\x0blastmile.v1\"1\n\x0bLogPosition\x12\x0e\n\x06origin\x18\x01 \x01(\t\x12\x12\n\nleaf_index\x18\x02 \x01(\x04\"i\n\x0eRequestContext\x12\x0c\n\x04tool\x18\x01 \x01(\t\x12\x10\n\x08\x61rtefact\x18\x02 \x01(\t\x12\x0e\n\x06reason\x18\x03 \x01(\t\x12\x0e\n\x06ticket\x18\x04 \x01(\t\x12\x17\n\x0ftool_is_default\x18\x05 \x01(\x08\"^\n\x15ReconciliationFinding\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\r\n\x05token\x18\x02 \x01(\t\x12\x0b\n\x03key\x18\x03 \x01(\t\x12\r\n\x05\x63ount\x18\x04 \x01(\x04\x12\x0c\n\x04text\x18\x05 \x01(\t\"b\n\tConfirmed\x12\x30\n\x0c\x63onfirmation\x18\xff\x0f \x01(\x0b\x32\x19.lastmile.v1.Confirmation\x12\x0f\n\x06\x63\x61veat\x18\xfe\x0f \x01(\t\x12\x12\n\tstaleness\x18\xfd\x0f \x01(\t\"z\n\x0c\x43onfirmation\x12\x11\n\tconfirmed\x18\x01 \x03(\t\x12\x33\n\x0bunconfirmed\x18\x02 \x03(\x0b\x32\x1e.lastmile.v1.UnconfirmedBroker\x12\x12\n\ntakes_away\x18\x03 \x01(\x08\x12\x0e\n\x06unsent\x18\x04 \x01(\t\"h\n\x11UnconfirmedBroker\x12\x0e\n\x06origin\x18\x01 \x01(\t\x12\r\n\x05state\x18\x02 \x01(\t\x12\x1e\n\x11may_go_on_seconds\x18\x03 \x01(\x04H\x00\x88\x01\x01\x42\x14\n\x12_may_go_on_secondsBB\n\x0blastmile.v1B\x0b\x43ommonProtoP\x01Z\x16lastmile/v1;lastmilev1\xaa\x02\x0bLastmile.V1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -29,9 +29,9 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_RECONCILIATIONFINDING']._serialized_start=199
   _globals['_RECONCILIATIONFINDING']._serialized_end=293
   _globals['_CONFIRMED']._serialized_start=295
-  _globals['_CONFIRMED']._serialized_end=373
-  _globals['_CONFIRMATION']._serialized_start=375
-  _globals['_CONFIRMATION']._serialized_end=497
-  _globals['_UNCONFIRMEDBROKER']._serialized_start=499
-  _globals['_UNCONFIRMEDBROKER']._serialized_end=603
+  _globals['_CONFIRMED']._serialized_end=393
+  _globals['_CONFIRMATION']._serialized_start=395
+  _globals['_CONFIRMATION']._serialized_end=517
+  _globals['_UNCONFIRMEDBROKER']._serialized_start=519
+  _globals['_UNCONFIRMEDBROKER']._serialized_end=623
 # @@protoc_insertion_point(module_scope)

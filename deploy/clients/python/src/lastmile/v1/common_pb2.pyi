@@ -42,12 +42,14 @@ class ReconciliationFinding(_message.Message):
     def __init__(self, kind: _Optional[str] = ..., token: _Optional[str] = ..., key: _Optional[str] = ..., count: _Optional[int] = ..., text: _Optional[str] = ...) -> None: ...
 
 class Confirmed(_message.Message):
-    __slots__ = ("confirmation", "caveat")
+    __slots__ = ("confirmation", "caveat", "staleness")
     CONFIRMATION_FIELD_NUMBER: _ClassVar[int]
     CAVEAT_FIELD_NUMBER: _ClassVar[int]
+    STALENESS_FIELD_NUMBER: _ClassVar[int]
     confirmation: Confirmation
     caveat: str
-    def __init__(self, confirmation: _Optional[_Union[Confirmation, _Mapping]] = ..., caveat: _Optional[str] = ...) -> None: ...
+    staleness: str
+    def __init__(self, confirmation: _Optional[_Union[Confirmation, _Mapping]] = ..., caveat: _Optional[str] = ..., staleness: _Optional[str] = ...) -> None: ...
 
 class Confirmation(_message.Message):
     __slots__ = ("confirmed", "unconfirmed", "takes_away", "unsent")
