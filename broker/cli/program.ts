@@ -161,6 +161,7 @@ export async function runCli(context: CliContext, argv: readonly string[]): Prom
       .finally(() => progress.stop())
       .catch((error: unknown) => deniedAs(requestOf(invoked))(error));
     confirmations.requireAll();
+    confirmations.warnIfOnlyCopy(warn);
     if (hasCaveat) failIfListing(invoked);
     await end();
     return EXIT.ok;

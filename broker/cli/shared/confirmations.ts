@@ -14,6 +14,8 @@ const STATES: Readonly<Record<string, string>> = {
   'not-told': 'it has not been notified',
 };
 
+const NOT_REPLICATED = 'the change is applied and stored on this broker, but not replicated yet';
+
 export class Confirmations {
   #last: Confirmation__Output | undefined;
 
@@ -48,20 +50,27 @@ export class Confirmations {
     };
   }
 
+  /** A cluster's only member has no peer that could still allow the access, but its disk has the only copy of the change. */
+  warnIfOnlyCopy(warn: (warning: string) => void): void {
+    if (this.#last === undefined) return;
+    const { unconfirmed, unsent } = this.#last;
+    if (unsent === '' || unconfirmed.length > 0) return;
+    warn(
+      `${NOT_REPLICATED}: ${unsent}; repeat the command if this broker's disk is lost or reverted before the database is available`,
+    );
+  }
+
   /** @throws CliError if a broker has not confirmed a restrictive change, and so may still allow the access */
   requireAll(): void {
     if (this.#last?.takesAway !== true || this.#last.unconfirmed.length === 0) return;
     const { confirmed, unconfirmed, unsent } = this.#last;
     const all = confirmed.length + unconfirmed.length;
-    if (unsent !== '')
-      throw new CliError(
-        EXIT.incomplete,
-        `the change is applied and stored on this broker, but not replicated yet: ${unsent}`,
-        {
-          advice:
-            'it will replicate when the database is available; until then, run the same command against each other broker directly, with --control',
-        },
-      );
+    if (unsent !== '') {
+      throw new CliError(EXIT.incomplete, `${NOT_REPLICATED}: ${unsent}`, {
+        advice:
+          'it will replicate when the database is available; until then, run the same command against each other broker directly, with --control',
+      });
+    }
     throw new CliError(
       EXIT.incomplete,
       `the change is applied, but ${unconfirmed.length} of ${all} brokers did not confirm it`,

@@ -97,11 +97,6 @@ export const SNAPSHOTS: Actions = {
       model.lose('reverted-member', isLost);
       const heardUntil = world.heardUntil.get(host) ?? 0;
       model.overlook('sinceLastHeartbeat', (use) => isLost(use) && use.order > heardUntil);
-      // A cluster's only member confirms a restriction even without the database, so its disk may have had the only copy.
-      if (deployment.hosts.length === 1) {
-        model.verdicts.excuse('sinceLastHeartbeat');
-        model.restrictions.doubtSince(Math.max(order, heardUntil));
-      }
     } else {
       model.lose('reverted-broker', isLost);
       model.overlook('revertedBroker', isLost);

@@ -76,7 +76,9 @@ export class Network {
     this.#deployment.trace(
       `  ${person} at ${host.name}: lastmile ${args.join(' ')}: exit ${code} ${printed}`,
     );
-    return { line: args.join(' '), code, printed, answer: parsed(out), refusal: parsed(err)?.error };
+    const { error: refusal, cluster } = parsed(err) ?? {};
+    const isUnsent = Boolean(cluster?.unsent);
+    return { line: args.join(' '), code, printed, answer: parsed(out), refusal, isUnsent };
   }
 
   #controlClient({ target, svid, deadlineMs }: ConnectOptions): ControlClient {

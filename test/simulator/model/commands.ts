@@ -44,10 +44,10 @@ const EFFECTS: [RegExp, (change: Change, ...words: string[]) => void][] = [
 ];
 
 export function recordCommand(model: Model, person: string, result: CommandResult): void {
-  const { line, code, refusal, answer } = result;
+  const { line, code, refusal, answer, isUnsent } = result;
   const isRefused = code !== 5 && refusal?.performed === 'no' && refusal.metadata?.applied === undefined;
   if (code === 2 || isRefused) return;
-  const change = changeBy(model, person, code === 0 && !line.includes('--stage'));
+  const change = changeBy(model, person, code === 0 && !isUnsent && !line.includes('--stage'));
   for (const [pattern, apply] of EFFECTS) {
     const match = pattern.exec(line);
     if (match !== null) apply(change, ...match.slice(1));

@@ -24,6 +24,8 @@ export interface CommandResult {
   /** The JSON on standard output. */
   readonly answer: unknown;
   readonly refusal: Refusal | undefined;
+  /** True if the command says that its change has not reached the cluster's database. */
+  readonly isUnsent: boolean;
 }
 
 /** The ways in which a deployment can lose the audit entry of a use. */

@@ -28,11 +28,18 @@ let state: {
   writeBlockedReason: string | undefined;
   unsentCount: number;
   ageMs: number;
+  confirmed: Peer[];
   unconfirmed: Peer[];
 };
 let refused: string[];
 beforeEach(() => {
-  state = { writeBlockedReason: undefined, unsentCount: 0, ageMs: 0, unconfirmed: [] };
+  state = {
+    writeBlockedReason: undefined,
+    unsentCount: 0,
+    ageMs: 0,
+    confirmed: [peer('b')],
+    unconfirmed: [],
+  };
   refused = [];
 });
 
@@ -41,7 +48,7 @@ function ask(name: string, who = OPERATOR, failure?: Failure): Promise<Uint8Arra
     cluster: {
       ...state,
       origin: 'a',
-      confirmed: async () => ({ confirmed: [peer('b')], unconfirmed: state.unconfirmed }),
+      confirmed: async () => ({ confirmed: state.confirmed, unconfirmed: state.unconfirmed }),
     },
     freshness: freshnessOf({ viewAgeMs: () => state.ageMs }, () => 60_000),
     graceOf: () => 60_000,
@@ -92,6 +99,16 @@ test('responses report replication status for cluster-wide changes, but not for 
   const names = ['ActivatePolicy', 'Withdraw', 'Unfreeze', 'GetStatus', 'Query', 'ReloadConfiguration'];
   const found = await Promise.all(names.map(async (name) => (await confirmationOf(name))?.takesAway));
   expect(found).toEqual([true, true, false, undefined, undefined, undefined]);
+});
+
+test("a cluster's only member says that it has not replicated a freeze", async () => {
+  state = { ...state, writeBlockedReason: AWAY, unsentCount: 1, confirmed: [] };
+  expect(await confirmationOf('Freeze')).toMatchObject({ confirmed: ['a'], unconfirmed: [], unsent: AWAY });
+});
+
+test('a freeze that every peer confirmed counts as replicated, although a later one is pending', async () => {
+  state = { ...state, writeBlockedReason: AWAY, unsentCount: 1 };
+  expect(await confirmationOf('Freeze')).toMatchObject({ unsent: '' });
 });
 
 test('reveals database errors only to callers with a role', async () => {

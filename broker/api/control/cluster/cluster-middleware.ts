@@ -42,8 +42,9 @@ export function clusterMiddleware(
   async function confirmation(call: Call, takesAway: boolean, showsCause: boolean): Promise<Uint8Array> {
     const withinMs = Math.max(0, Math.min(CONFIRM_MS, call.answerBy - performance.now()));
     const { confirmed, unconfirmed } = await cluster.confirmed(withinMs);
+    const isConfirmedByPeers = confirmed.length > 0 && unconfirmed.length === 0;
     const isUnsent =
-      unconfirmed.length > 0 && cluster.unsentCount > 0 && cluster.writeBlockedReason !== undefined;
+      !isConfirmedByPeers && cluster.unsentCount > 0 && cluster.writeBlockedReason !== undefined;
     const why = showsCause ? cluster.writeBlockedReason : 'this broker cannot synchronise with the cluster';
     return confirmedCodec.encode({
       confirmation: {
