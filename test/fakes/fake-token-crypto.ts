@@ -4,6 +4,7 @@ import {
   createDecipheriv,
   createHmac,
   createPrivateKey,
+  createPublicKey,
   generateKeyPairSync,
   hash,
   type KeyObject,
@@ -54,6 +55,14 @@ export function makeMaterial(spec: KeySpec): Material {
     default:
       return spec satisfies never;
   }
+}
+
+const spkis = new WeakMap<KeyObject, Buffer>();
+
+/** Cached because OpenSSL takes longer to encode a key than to sign with it. */
+export function spkiOf(key: KeyObject): Buffer {
+  const encode = () => createPublicKey(key).export({ type: 'spki', format: 'der' });
+  return Buffer.from(spkis.getOrInsertComputed(key, encode));
 }
 
 /** The mechanism's digest length in bytes, or undefined if it takes a message. */

@@ -1,6 +1,6 @@
 // This file is long because the token is one class, and its misuse checks span every method.
 
-import { createPublicKey, randomBytes } from 'node:crypto';
+import { randomBytes } from 'node:crypto';
 import {
   AdapterError,
   type AdapterReason,
@@ -31,6 +31,7 @@ import {
   openWith,
   sealWith,
   signWith,
+  spkiOf,
   transportPublicKey,
   unwrapReplica,
   wrapReplica,
@@ -558,9 +559,7 @@ function attributesOf({ material, object, altered, origin }: StoredObject): Obje
     modifiable: false,
     copyable: false,
     alwaysAuthenticate: false,
-    publicKey: Buffer.isBuffer(material)
-      ? new Uint8Array()
-      : createPublicKey(material).export({ type: 'spki', format: 'der' }),
+    publicKey: Buffer.isBuffer(material) ? new Uint8Array() : spkiOf(material),
     publicKeyFrom: Buffer.isBuffer(material) ? 'none' : 'object',
     permitted: undefined,
     ...altered,

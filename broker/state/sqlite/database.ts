@@ -66,6 +66,8 @@ export class StateStore {
   sharing: ReplicatedCalls | undefined;
   #db!: DatabaseSync;
   #isApplying = false;
+  /** Cached because every poll of a cluster asks several times, and SQLite compiles a pragma each time. */
+  #hasCommittedSwitchOver = false;
   readonly #statements = new Map<string, StatementSync>();
 
   /**
@@ -129,8 +131,11 @@ export class StateStore {
 
   /** True once the state's cluster has switched over. It stays true after the broker leaves. */
   get isSwitchedOver(): boolean {
+    if (this.#hasCommittedSwitchOver) return true;
     // `main` excludes an attached snapshot. Unlike a query of sqlite_schema, the pragma scans nothing.
-    return this.sql(`PRAGMA main.table_info(${SWITCH_OVER_MARKER})`).get() !== undefined;
+    const hasMarker = this.sql(`PRAGMA main.table_info(${SWITCH_OVER_MARKER})`).get() !== undefined;
+    this.#hasCommittedSwitchOver = hasMarker && !this.#db.isTransaction;
+    return hasMarker;
   }
 
   /** Adds `SWITCHED_TABLES`, after which no release before 0.5.0 opens the state. Idempotent. */
