@@ -101,6 +101,9 @@ it('is healthy after the printed advice, and the copy decrypts', async () => {
 
 it('refuses to destroy the version after a restore, even if the gap is accepted', async () => {
   await operator.run('backup create backup');
+  await operator.run(`keys prepare ${KEY} --reason yearly`);
+  await operator.run(`keys activate ${KEY}@3 --reason yearly`);
+  await orders.run(`encrypt ${KEY} plain --out after-backup`);
   await site.stop();
   await site.run('mv data lost');
   const restored = await site.run('lastmile restore backup --verifier-key @log.vkey --reason journey');
@@ -114,6 +117,16 @@ it('refuses to destroy the version after a restore, even if the gap is accepted'
     code: 1,
     err: expect.stringMatching(/was restored.*--despite-gaps/),
   });
+});
+
+it('refuses to destroy an adopted version, whose ciphertexts the restore hides', async () => {
+  await operator.run('keys unknown --adopt --reason restored');
+  expect(await operator.attempt(`keys outstanding ${KEY}@3`)).toMatchObject({ code: 5 });
+  expect(await operator.attempt(`keys destroy ${KEY}@3 --reason yearly`)).toMatchObject({
+    code: 1,
+    err: expect.stringMatching(/was restored.*--despite-gaps/),
+  });
+  expect(await orders.run(`decrypt ${KEY} after-backup`)).toBe('a card');
 });
 
 it('destroys the version once both approvers have signed both overrides', async () => {

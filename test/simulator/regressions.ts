@@ -28,6 +28,8 @@ export const REGRESSIONS: Readonly<Record<string, string>> = {
   "a broker that leaves remembers the other members' ciphertexts":
     '2 encrypt:1 leave ask-outstanding repair ask-outstanding',
   'a restore stops a destruction': '1 backup encrypt restore repair destroy:0:4 days-pass',
+  'a restore stops the destruction of a version that was adopted after it':
+    '1 backup rotate:0:7 hours-pass encrypt restore repair destroy days-pass days-pass repair',
   'a version that is still read is not destroyed':
     '1 encrypt:1:16 copy:0:53 rotate:2:52 hours-pass:1:31 rewrap:1:33 destroy:1:55 read:0:68 days-pass:1:16 repair',
   'a reverted member rejoins with a gap':

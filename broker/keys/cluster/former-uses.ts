@@ -3,7 +3,6 @@
 import type { FormerLog } from '../../audit/query/queries.ts';
 import { lastmile } from '../../common/command-hint.ts';
 import type { UncountedMember } from '../consumers/outstanding-ciphertexts.ts';
-import type { KeyVersion } from '../key-catalog.ts';
 
 export interface FormerUses {
   list(): Promise<readonly FormerLog[]>;
@@ -11,15 +10,12 @@ export interface FormerUses {
   totals(key: string, version: number): readonly string[];
 }
 
-/** A member that left before the version existed cannot have used it. */
-export function uncountedMembers(
-  former: readonly FormerLog[],
-  { createdAt }: Pick<KeyVersion, 'createdAt'>,
-): UncountedMember[] {
+/** Returns the members that may have uncounted uses from `since` on. An empty string stands for all time. */
+export function uncountedMembers(former: readonly FormerLog[], since: string): UncountedMember[] {
   return former.flatMap(({ origin, leftAt, hasNeverRun, finalRoot, completeSince = '', isLost }) => {
     if (hasNeverRun) return [];
-    if (leftAt !== '' && leftAt < createdAt) return [];
-    if (finalRoot && completeSince <= createdAt) return [];
+    if (leftAt !== '' && leftAt < since) return [];
+    if (finalRoot && completeSince <= since) return [];
     return { origin, isAwaited: !finalRoot && !isLost };
   });
 }

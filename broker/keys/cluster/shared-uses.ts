@@ -17,6 +17,7 @@ import {
   withSharedAsRow,
 } from '../consumers/outstanding-ciphertexts.ts';
 import type { KeyVersion } from '../key-catalog.ts';
+import { earliestUse } from '../provenance.ts';
 import { type FormerUses, uncountedMembers, uncountedReason } from './former-uses.ts';
 import type { PeerQueries } from './peer-queries.ts';
 import {
@@ -113,13 +114,16 @@ export class SharedUses {
   }
 
   /** Returns the former members that may have used the version, and whose uses no count includes. */
-  async uncounted(version: Pick<KeyVersion, 'createdAt'>): Promise<readonly UncountedMember[]> {
-    return uncountedMembers(await this.#former.list(), version);
+  async uncounted(
+    version: Pick<KeyVersion, 'createdAt' | 'provenance'>,
+  ): Promise<readonly UncountedMember[]> {
+    return uncountedMembers(await this.#former.list(), earliestUse(version));
   }
 
   /** Returns why a step that relies on all of the version's uses must wait for a former member's log, if it must. */
   async awaitedLog(version: Pick<KeyVersion, 'createdAt'>): Promise<string | undefined> {
-    const awaited = (await this.uncounted(version)).find(({ isAwaited }) => isAwaited);
+    const uncounted = uncountedMembers(await this.#former.list(), version.createdAt);
+    const awaited = uncounted.find(({ isAwaited }) => isAwaited);
     return awaited && uncountedReason(awaited);
   }
 

@@ -509,6 +509,18 @@ describe('a gap in the count', () => {
     expect(await destructions.check(asked, signal)).toEqual([]);
   });
 
+  it.each([
+    ['a restore', { restoredAt: '2002', knownUntil: '2001' }, 1],
+    ['a loss', { losses: [{ leaf: 9, since: '2001', until: '2002' }] }, 1],
+    ['a complete log', {}, 0],
+  ])('counts from the start of the log only for an adopted version: %s', async (_, start, count) => {
+    options.reader.history = { start: async () => start, gaps: async (period) => gapsIn(start, period, '') };
+    const gapsOf = (provenance) =>
+      options.logEvidence.ownGaps({ ...fixture.catalog.find(KEY, 1), provenance });
+    expect(await gapsOf('adopted')).toHaveLength(count);
+    for (const other of ['created', 'imported', 'bound']) expect(await gapsOf(other)).toEqual([]);
+  });
+
   it('includes a member that is removed after its count, before it reports its gaps', async () => {
     options.sharedUses = {
       usesAtPeers: async () => [],

@@ -9,6 +9,7 @@ import type { Cluster } from '../../state/cluster/cluster.ts';
 import { REFUSED_DECRYPTION } from '../../state/tables/destruction-marks.ts';
 import type { PeerQueries } from '../cluster/peer-queries.ts';
 import type { KeyCatalog, KeyVersion } from '../key-catalog.ts';
+import { earliestUse } from '../provenance.ts';
 import type { RefusedDecryptions } from './refused-decryptions.ts';
 
 /** `id` is the same at every broker, so that approvers can sign it and the leader can recognise it. */
@@ -81,7 +82,8 @@ export class LogEvidence {
   /** Asks no peer, and so is cheap enough for every poll. */
   async ownGaps(version: KeyVersion): Promise<CountGap[]> {
     const { reader } = this.#options;
-    const since = isMisdatedAfter(version.createdAt, await reader.history.start()) ? '' : version.createdAt;
+    const earliest = earliestUse(version);
+    const since = isMisdatedAfter(earliest, await reader.history.start()) ? '' : earliest;
     const { blocking } = verdictOf(await reader.history.gaps({ since }), 'absence');
     // Pruning hides no ciphertext, because it keeps the totals.
     const hiding = blocking.filter(({ cause }) => cause !== 'pruned');

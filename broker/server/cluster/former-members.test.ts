@@ -112,6 +112,15 @@ describe.each([
     expect(await a.sharedUses.uncounted(createdAt(leftAt))).toEqual([{ origin: 'b', isAwaited: true }]);
     expect(await a.sharedUses.uncounted(createdAt(leftAt + 1))).toEqual([]);
   });
+
+  it('may have used a version that was adopted later, but does not delay its retirement', async () => {
+    await start(options);
+    const leftAt = Date.now() + DAY;
+    await leave(leftAt);
+    const adopted = { provenance: 'adopted', createdAt: new Date(leftAt + 1).toISOString() };
+    expect(await a.sharedUses.uncounted(adopted)).toEqual([{ origin: 'b', isAwaited: true }]);
+    expect(await a.sharedUses.awaitedLog(adopted)).toBeUndefined();
+  });
 });
 
 it('a scheduled destruction waits for the log of a member that left, and then counts it', async () => {

@@ -98,14 +98,18 @@ it('GetOutstanding counts the ciphertexts of a key version and audits the call',
 });
 
 it.each([
-  ['2000-01-01T00:00:00.000Z', ''],
-  ['9000-01-01T00:00:00.000Z', expect.stringContaining('pruned')],
+  ['2000-01-01T00:00:00.000Z', 'created', ''],
+  ['2000-01-01T00:00:00.000Z', 'adopted', expect.stringContaining('pruned')],
+  ['9000-01-01T00:00:00.000Z', 'created', expect.stringContaining('pruned')],
 ])(
-  'GetOutstanding says whether rewraps from a compromised version may be missing, in a log kept since %s',
-  async (retainedSince, unseen) => {
+  'GetOutstanding says whether rewraps from a compromised version may be missing, in a log kept since %s, if the next version was %s',
+  async (retainedSince, provenance, unseen) => {
     await encrypted(BOX, 'A256GCM', 1);
     const version = { ...fixture.catalog.find(BOX, 1), compromisedAt: '2026-01-01T00:00:00.000Z' };
-    const catalog = { find: () => version, versions: () => [version, { ...version, version: 2 }] };
+    const catalog = {
+      find: () => version,
+      versions: () => [version, { ...version, version: 2, provenance }],
+    };
     const queries = reader.queries({});
     const page = async (...asked) => ({
       ...(await queries.page(...asked)),

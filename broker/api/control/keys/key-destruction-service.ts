@@ -13,6 +13,7 @@ import {
 } from '../../../keys/destruction/data-loss.ts';
 import type { Destructions } from '../../../keys/destruction/destructions.ts';
 import type { KeyCatalog, KeyVersion } from '../../../keys/key-catalog.ts';
+import { earliestUse } from '../../../keys/provenance.ts';
 import { withCallSignal } from '../../wire/call-signal.ts';
 import { type OperatorMethods, operatorOf, requireReason, truncateForAudit } from '../operator-methods.ts';
 import { type KeyApprovalServices, versionWithKeyApproval } from './key-approval.ts';
@@ -125,7 +126,7 @@ async function exposureOf(
   }
   // Nothing can have been rewrapped before the next version existed.
   const next = catalog.versions(name).find((one) => one.version > version);
-  const gaps = next === undefined ? [] : await reader.history.gaps({ since: next.createdAt });
+  const gaps = next === undefined ? [] : await reader.history.gaps({ since: earliestUse(next) });
   const isPruned = gaps.some(({ cause }) => cause === 'pruned');
   const unseen = isPruned
     ? 'data keys that were only rewrapped are not counted once their entries are pruned'

@@ -228,6 +228,18 @@ it.each([
   },
 );
 
+it.each([
+  ['created', 0],
+  ['adopted', 5],
+])(
+  '`keys uses` of a version that was %s after a member left exits %i without its log',
+  async (provenance, code) => {
+    report({ leftAt: '2020-01-01T00:00:00.000Z' });
+    cli.answers('GetKey', { versions: [{ version: 1, provenance, createdAt: '2021-01-01T00:00:00.000Z' }] });
+    expect(await run('keys uses box@1')).toMatchObject({ code });
+  },
+);
+
 it('`keys outstanding` exits 5 with a count that lacks a former member', async () => {
   cli.answers('GetOutstanding', {
     total: 3,

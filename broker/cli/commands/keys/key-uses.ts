@@ -12,6 +12,7 @@ import { useTotals } from '../../../audit/reader/use-totals.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
 import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import { earliestUse } from '../../../keys/provenance.ts';
 import type { UseTotal__Output } from '../../../proto/gen/lastmile/v1/UseTotal.ts';
 import { timeOrAgo } from '../../input/time.ts';
 import { omittedLogsText } from '../../investigation/query/gap-output.ts';
@@ -62,9 +63,9 @@ export async function fetchKeyUses(
   let { gaps } = answer;
   // A member that left before the version existed cannot have used it.
   const isUnread = ({ cause }: Gap) => cause === 'unread';
-  const createdAt = gaps.some(isUnread) ? await creationTime(parts[0]?.source.client, of) : '';
-  if (createdAt > query.since) {
-    const later = await history.gaps({ ...questionOf(parts), since: createdAt });
+  const earliest = gaps.some(isUnread) ? await earliestUseOf(parts[0]?.source.client, of) : '';
+  if (earliest > query.since) {
+    const later = await history.gaps({ ...questionOf(parts), since: earliest });
     gaps = [...gaps.filter((gap) => !isUnread(gap)), ...later.filter(isUnread)];
   }
   const otherOrigins = history.isMerged ? [] : unqueriedOrigins([], parts);
@@ -134,14 +135,15 @@ function joinTotals(totals: readonly UseTotal__Output[]): UseTotal__Output[] {
 }
 
 /** Returns an empty string if the role may not read the key. */
-async function creationTime(
+async function earliestUseOf(
   client: ControlClient | undefined,
   { key, version }: Pick<Uses, 'key' | 'version'>,
 ): Promise<string> {
   const listed = await client
     ?.admin('GetKey', { key })
     .catch((error: unknown) => (isDenial(error) ? undefined : Promise.reject(error)));
-  return listed?.versions.find((one) => one.version === version)?.createdAt ?? '';
+  const found = listed?.versions.find((one) => one.version === version);
+  return found === undefined ? '' : earliestUse(found);
 }
 
 function parseSince(text: string): string {
