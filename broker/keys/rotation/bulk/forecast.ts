@@ -9,6 +9,7 @@ import type { PlanRow } from '../../../state/tables/plan-rows.ts';
 import { isSupersedable, type RotationRow } from '../../../state/tables/rotation-rows.ts';
 import type { KeyVersion } from '../../key-catalog.ts';
 import { newestOwn } from '../../new-key-request.ts';
+import { earliestUse } from '../../provenance.ts';
 import { mayServe, replicasOf } from '../../replicas.ts';
 import type { FirmwareHistory } from '../../tokens/firmware-history.ts';
 import { LOOKBACK_MS } from '../consumer-wait.ts';
@@ -100,8 +101,9 @@ function* forecastKey(
     const usedOn = uses.flatMap((use) =>
       use.version === version.version ? history.usedOn(use.token, use.generation) : [],
     );
-    const hasUnseenUses =
-      version.state !== 'pre-activation' && Date.parse(version.createdAt) < known.allUsesSince;
+    const earliest = earliestUse(version);
+    const predatesLog = earliest === '' || Date.parse(earliest) < known.allUsesSince;
+    const hasUnseenUses = version.state !== 'pre-activation' && predatesLog;
     return selection.holds({ version, usedOn, hasUnseenUses, bornOn: history.bornOn(version) });
   };
   const exclusionReason = (version: KeyVersion, isSure: boolean): string | undefined => {

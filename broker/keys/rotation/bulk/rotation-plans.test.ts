@@ -58,6 +58,15 @@ describe('key selectors for bulk rotation', () => {
     expect((await evaluate('used-on:serial=other')).groups).toEqual([]);
   });
 
+  it('lists a suspended version for `used-on:` if it was adopted, because no log has its earlier uses', async () => {
+    const { catalog } = broker.keys;
+    Object.assign(catalog.find('app/a', 1), { state: 'suspended', provenance: 'adopted' });
+    Object.assign(catalog.find('app/b', 1), { state: 'suspended' });
+    expect((await evaluate('used-on:firmware<7.8.4')).groups).toMatchObject([
+      saying('left-out', 'suspended', 'app/a@1'),
+    ]);
+  });
+
   it('selects keys by name, algorithm, age, token, or the HSM on which they were created or used', async () => {
     broker.used('app/b');
     await broker.pass(10 * MINUTE);
