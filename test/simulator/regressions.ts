@@ -41,6 +41,8 @@ export const REGRESSIONS: Readonly<Record<string, string>> = {
   'a destruction that a restore stops says so at once':
     '1 rotate:0:7 destroy:0:4 backup days-pass:0:0 restore repair',
   'a majority outvotes a wrong clock': '3 wrong-clock:2:9 repair',
+  'no member takes votes on a request that a corrected clock had dated in the future':
+    '3 stop:1 wrong-clock:0:46 release:2:99 repair approve:1:58 release:2:41',
   'old downtime delays no budget': '1 downtime days-pass spend-daily:0:9 restart hours-pass:0:1 spend-daily',
   'a drain that ended after leaving a cluster stays ended in the next one':
     '2 hours-pass drain leave repair undrain repair add-member:0:31 status',

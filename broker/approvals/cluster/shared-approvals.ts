@@ -1,6 +1,6 @@
 /** Runs approvals in a cluster: follows other brokers' changes and, on the leader, performs the scheduled work. */
 
-import { isOutvotedPeer } from '../../common/clock-majority.ts';
+import { isOutvotedPeer, MAX_CLOCK_OFFSET_MS } from '../../common/clock-majority.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import { pruningTime } from '../../common/schedule-clock.ts';
 import { membersWithout } from '../../state/capabilities/members.ts';
@@ -31,6 +31,7 @@ import { SharedUses } from './shared-uses.ts';
 const PRUNE_INTERVAL_RUNS = 600;
 /** Smaller skews are noise in the heartbeat measurement. */
 const MIN_SKEW_MS = 1000;
+const THIS_BROKER = { skewMs: 0, isLive: true } as const;
 
 export class SharedApprovals implements ClusterApprovals {
   readonly #cluster: Cluster;
@@ -155,12 +156,16 @@ export class SharedApprovals implements ClusterApprovals {
 
   lagMs({ origin, notBefore }: Pick<ApprovalRequest, 'origin' | 'notBefore'>): number {
     const { audit, clock } = this.#parts;
-    if (origin === audit.origin) return 0;
-    const skewMs = this.#cluster.peers().find((peer) => peer.origin === origin)?.skewMs ?? 0;
+    const opener =
+      origin === audit.origin ? THIS_BROKER : this.#cluster.peers().find((peer) => peer.origin === origin);
+    const skewMs = opener?.skewMs ?? 0;
     const startsInMs = Date.parse(notBefore) - clock.now();
     // A clock that has gone wrong since must not expire the approvals that its broker dated correctly.
     if (startsInMs <= 0 && this.#hasStoppedDating(origin, skewMs)) return 0;
-    return Math.max(0, skewMs < MIN_SKEW_MS ? 0 : skewMs, startsInMs);
+    const measuredMs = skewMs < MIN_SKEW_MS ? 0 : skewMs;
+    // The date is in the opening broker's future too, so its clock was wrong then, and the local one does not lag.
+    if (opener?.isLive === true && startsInMs > measuredMs + MAX_CLOCK_OFFSET_MS) return measuredMs;
+    return Math.max(measuredMs, startsInMs);
   }
 
   clockSpread(): { readonly aheadMs: number; readonly behindMs: number; readonly hasLivePeer: boolean } {

@@ -42,6 +42,13 @@ async function approved(asked = ONCE): Promise<string> {
   return id;
 }
 
+/** Waits for every peer's heartbeat, and then overrides what the broker concludes from them. */
+async function hearPeers({ member }: ApprovingBroker, override = {}): Promise<void> {
+  await once(member, () => member.cluster.peers().every(({ isLive }) => isLive));
+  const peers = member.cluster.peers.bind(member.cluster);
+  member.cluster.peers = () => peers().map((peer) => ({ ...peer, ...override }));
+}
+
 /** Verifies a use as `audit show` does, using only that broker's audit log. */
 function check(broker: ApprovingBroker, record: EntryValue, edit = (entry: LoggedValue) => entry) {
   const { fixture } = all;
@@ -256,6 +263,7 @@ describe('the audit entry of an approved key use in a cluster', () => {
 
   test('passes verification at a broker whose clock is 90 s behind, and records 90 s of clock uncertainty', async () => {
     b.aheadMs = -90_000;
+    await hearPeers(b, { skewMs: 90_000 });
     await approved();
     const { record } = await b.service.take(ONCE);
     expect(record).toMatchObject({ doubt: 90_000 });
@@ -277,6 +285,32 @@ test('an approval outlives the outvoted clock of the broker that opened it', asy
     ofC,
   ];
   expect(await check(b, (await b.service.take(ONCE)).record)).toMatchObject(HOLDS);
+});
+
+describe('a request that a fast clock dated in the future', () => {
+  async function askedAhead(aheadMs: number): Promise<string> {
+    a.aheadMs = aheadMs;
+    const id = await a.ask(ONCE);
+    a.aheadMs = 0;
+    return id;
+  }
+
+  test.each([
+    [61_000, 'expired'],
+    [59_000, 'open'],
+  ])('has one state at every member once the clock is set back by %i ms: %s', async (aheadMs, state) => {
+    const id = await askedAhead(aheadMs);
+    for (const broker of [b, c, a]) {
+      await hearPeers(broker);
+      expect((await broker.seen(id)).state).toBe(state);
+    }
+  });
+
+  test('stays open at a member that cannot compare its clock with the opening one', async () => {
+    const id = await askedAhead(90_000);
+    await hearPeers(b, { isLive: false });
+    expect((await b.seen(id)).state).toBe('open');
+  });
 });
 
 test('an approval expires by the fast clock of an older broker, which may have dated it', async () => {
