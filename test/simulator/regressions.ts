@@ -55,6 +55,8 @@ export const REGRESSIONS: Readonly<Record<string, string>> = {
   'suspending the only version at or above the minimum stops encryption':
     '1 rotate:0:34 suspend:0:85 set-minimum:0:58 resume:0:80 suspend:0:40 encrypt',
   'a rotation that failed on a replaced HSM leaves no warning': '1 hsm-drops-out:0:20 replace-hsm repair',
+  'the advice restores a replica that was lost while its version awaited destruction':
+    '1 rotate:0:7 destroy:0:4 replace-hsm:0:1 repair resume status repair',
   'the advice restores the replicas that a retired clone stood in for':
     '1 clone-hsm replace-hsm:0:1 repair retire-hsm status repair',
   'a reverted member that needs a snapshot during a database recovery says how to go on':

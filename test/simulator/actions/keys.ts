@@ -63,7 +63,17 @@ export const LIFECYCLE: Actions = {
   prepare: action(1, (turn) => turn.world.change(turn.host, `keys prepare ${pickKey(turn)}`)),
   activate: transition(1, 'activate', ['pre-activation']),
   suspend: transition(1, 'suspend', ['active']),
-  resume: transition(2, 'resume', ['suspended', 'destroy-scheduled']),
+
+  resume: action(2, async (turn) => {
+    const { world, host } = turn;
+    const version = await pickVersion(turn, ['suspended', 'destroy-scheduled']);
+    if (version === undefined) return false;
+    // No warning asks for the lost replica of a version that is to be destroyed, so the loss shows only now.
+    const mayLackReplica = version.state === 'destroy-scheduled' && world.deployment.hsms.b.wasReplaced;
+    if (mayLackReplica) world.model.situation.begin('replaced-hsm');
+    return await world.change(host, `keys resume ${version.name}`);
+  }),
+
   deactivate: transition(1, 'deactivate', ['active', 'suspended']),
   compromise: transition(1, 'compromise', ['active', 'deactivated', 'suspended']),
 

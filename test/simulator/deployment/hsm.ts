@@ -37,6 +37,10 @@ export class Hsm {
     });
   }
 
+  get wasReplaced(): boolean {
+    return this.#devices > 1;
+  }
+
   refusesCall(): boolean {
     if (this.condition !== 'busy') return false;
     this.#busyCalls++;
