@@ -11,6 +11,8 @@ export const REGRESSIONS: Readonly<Record<string, string>> = {
   'the advice after a restore resumes the rotation that blocks encryption':
     '1 rotate:0:22 backup restore repair',
   'a rotation that a restore holds can be started': '1 backup months-pass:0:4 restore repair',
+  'the warning about a rotation that a restore holds names the restore':
+    '1 backup months-pass:0:4 restore repair steer-rotation:2:53 status',
   'a version that was destroyed after the backup can be destroyed again':
     '1 rotate:0:7 backup destroy:0:4 days-pass:0:0 restore repair',
   'no member advises deleting a leftover object that was just adopted':

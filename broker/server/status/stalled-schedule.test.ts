@@ -16,19 +16,23 @@ const step = {
 interface Situation {
   readonly ageDays?: number;
   readonly keys?: number;
+  readonly heldUntil?: number;
   readonly windows?: object;
   readonly rotation?: object;
   readonly destruction?: object;
 }
 
 /** Every key rotates after 30 days. */
-function sourcesOf({ ageDays = 1, keys = 1, windows, rotation, destruction }: Situation) {
+function sourcesOf({ ageDays = 1, keys = 1, heldUntil = 0, windows, rotation, destruction }: Situation) {
   return {
     catalog: {
       names: () => Array.from({ length: keys }, (_, i) => `app/${i}`),
       find: () => ({ createdAt: new Date(NOW - ageDays * DAY).toISOString() }),
     },
-    rotations: { of: () => rotation && { ...step, ...rotation } },
+    rotations: {
+      of: () => rotation && { ...step, ...rotation },
+      scheduleOf: () => ({ dueAt: new Date(heldUntil).toISOString() }),
+    },
     destructions: { list: () => (destruction ? [{ key: 'app/0', version: 1, ...destruction }] : []) },
     policy: { current: { keyTerms: () => ({ rotation: { everyMs: 30 * DAY, windows } }) } },
     enforcement: { clock: { now: () => NOW } },
@@ -56,6 +60,13 @@ it.each<[string, Situation]>([
   ['a destruction from the future', { destruction: { dueAt: NOW + 365 * DAY, isFutureDated: true } }],
 ])('reports %s once', (_, situation) => {
   expect(stalledSchedule(sourcesOf(situation))).toEqual([expect.stringContaining('app/0')]);
+});
+
+it('names the restore only while it postpones an overdue rotation', () => {
+  const [held] = stalledSchedule(sourcesOf({ ageDays: 31, heldUntil: NOW + DAY }));
+  expect(held).toContain(`a restore postpones it until ${new Date(NOW + DAY).toISOString()}`);
+  const [released] = stalledSchedule(sourcesOf({ ageDays: 31, heldUntil: NOW }));
+  expect(released).not.toContain('restore');
 });
 
 it('names only the first of many keys', () => {

@@ -16,7 +16,7 @@ const MAX_LISTED = 5;
 
 interface ScheduleSources {
   readonly catalog: Pick<KeyCatalog, 'names' | 'find'>;
-  readonly rotations: Pick<Rotations, 'of'>;
+  readonly rotations: Pick<Rotations, 'of' | 'scheduleOf'>;
   readonly destructions: Pick<Destructions, 'list'>;
   readonly policy: { readonly current: { keyTerms(key: string): KeyPolicy | undefined } };
   readonly enforcement: { readonly clock: { now(): number } };
@@ -89,9 +89,15 @@ function stalledStart(key: string, sources: ScheduleSources): string | undefined
   // Windows repeat every week, so after that one has been missed.
   if (windows !== undefined && lateMs <= 7 * 86_400_000 + GRACE_MS) return undefined;
   const late = `was due at ${format(dueAt)}`;
-  // The schedule itself holds a rotation for a week after a restore.
-  if (rotation === undefined) return `${late} (${lastmile`keys rotate ${key} --reason '…'`} starts it)`;
+  if (rotation === undefined) return `${late}${howToStart(key, sources)}`;
   return rotation.isPaused ? `${late}, but ${pausedHint(rotation)}` : late;
+}
+
+function howToStart(key: string, { rotations, enforcement: { clock } }: ScheduleSources): string {
+  const advice = ` (${lastmile`keys rotate ${key} --reason '…'`} starts it)`;
+  // Only a restore moves the schedule's date past the policy's.
+  const { dueAt } = rotations.scheduleOf(key);
+  return Date.parse(dueAt) > clock.now() ? `, but a restore postpones it until ${dueAt}${advice}` : advice;
 }
 
 const format = (time: number): string => new Date(time).toISOString();

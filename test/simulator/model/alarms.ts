@@ -30,7 +30,7 @@ export function warningsOf({ warnings, policyRefusal }): string[] {
 const LATE = /^the schedule is stalled|is not destroyed yet/;
 /** The reasons for late work that operators cause, or that the manual states. */
 const DELAYS =
-  /is paused|is frozen|is draining|is suspended|has not seen that much time pass|former member|would be lost|is still read|--despite-gaps/;
+  /is paused|is frozen|is draining|is suspended|has not seen that much time pass|a restore postpones|former member|would be lost|is still read|--despite-gaps/;
 
 /** A member that crashed while it created a key cannot tell whether a peer uses the object. */
 const AFTER_A_CRASH = /^an interrupted operation .*another broker may have imported it/;
