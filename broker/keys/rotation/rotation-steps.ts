@@ -107,11 +107,12 @@ export const ROTATION_STEPS: Record<
     const { catalog, clock, terms } = options;
     const next = catalog.find(row.key, row.version);
     if (next !== undefined && next.state !== 'active') {
-      if (next.state === 'deactivated') {
+      // A restored state can bring back a rotation whose next version has since been taken out of use.
+      if (next.state !== 'pre-activation') {
         const end = lastmile`keys rotation roll-back ${row.key} --reason '…'`;
         throw new Failure(
           'CONFLICT',
-          `${next.id} is deactivated: end the rotation with ${end}, and start another with ${lastmile`keys rotate ${row.key} --reason '…'`}`,
+          `${next.id} is ${next.state}: end the rotation with ${end}, and start another with ${lastmile`keys rotate ${row.key} --reason '…'`}`,
         );
       }
       // Approving a rotation, or a policy that rotates, does not approve an imported key.
