@@ -10,6 +10,7 @@ const INTERRUPTED = 130;
 
 enableCompileCache();
 installVirtualTime();
+const { DENSE, STANDARD } = await import('./mixes.ts');
 const { formatFailure, Report } = await import('./report.ts');
 const { run, shrink, signatureOf } = await import('./run.ts');
 const { parseScenario, scenarioOf } = await import('./scenario.ts');
@@ -48,6 +49,9 @@ const program = new Command('npm run simulate --')
       .argParser(scenarioList)
       .conflicts(['minutes', 'seeds']),
   )
+  .addOption(
+    new Option('--dense', 'draw shorter runs with more accidents and fewer queries').conflicts('replay'),
+  )
   .option('--shrink', 'shrink the failure of a replay too')
   .option('--no-shrink', 'print failures at their full length')
   .option('--trace', "print every request, command and line of the brokers' operational logs")
@@ -59,8 +63,9 @@ if (process.getuid() !== 0) program.error('the production profile needs root: ru
 const print = (line: string) => void (options.json ? process.stderr : process.stdout).write(`${line}\n`);
 
 function* work() {
+  const mix = options.dense ? DENSE : STANDARD;
   if (options.replay !== undefined) yield* options.replay.map((scenario, i) => [`replay ${i + 1}`, scenario]);
-  else for (const seed of options.seeds ?? newSeeds()) yield [`seed ${seed}`, scenarioOf(seed)];
+  else for (const seed of options.seeds ?? newSeeds()) yield [`seed ${seed}`, scenarioOf(seed, mix)];
 }
 
 function* newSeeds() {

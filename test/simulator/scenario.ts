@@ -2,6 +2,7 @@
 
 import fc from 'fast-check';
 import { ACTIONS, GROUPS } from './actions/groups.ts';
+import { type Mix, STANDARD } from './mixes.ts';
 
 export interface Step {
   readonly action: string;
@@ -16,8 +17,6 @@ export interface Scenario {
   readonly steps: readonly Step[];
 }
 
-const STEPS = 150;
-const BROKERS = [1, 1, 2, 3, 3, 3];
 const LAST_STEP: Step = { action: 'repair', member: 0, choice: 0 };
 
 /** For example, `2 encrypt:1:17 leave:0:4`: the number of brokers, and then the steps. */
@@ -42,21 +41,32 @@ export function parseScenario(text: string): Scenario {
 
 /** fast-check's own array shrinker needs thousands of runs for a list of this length, and a run takes seconds. */
 class Scenarios extends fc.Arbitrary<Scenario> {
+  readonly #mix: Mix;
+
+  constructor(mix: Mix) {
+    super();
+    this.#mix = mix;
+  }
+
   generate(random: fc.Random): fc.Value<Scenario> {
-    const brokers = BROKERS[random.nextInt(0, BROKERS.length - 1)];
+    const mix = this.#mix;
+    const brokers = mix.brokers[random.nextInt(0, mix.brokers.length - 1)];
     const choices = [];
     for (const [share, groups] of GROUPS) {
       for (const group of Object.values(groups)) {
-        if (random.nextDouble() >= share) continue;
+        if (random.nextDouble() >= mix.share(share)) continue;
         const emphasis = share < 1 && random.nextDouble() < 0.3 ? 30 : 10;
         for (const [name, { weight }] of Object.entries(group)) {
-          choices.push({ arbitrary: fc.constant(name), weight: Math.round(weight * emphasis) });
+          choices.push({
+            arbitrary: fc.constant(name),
+            weight: Math.round(mix.weight(name, weight) * emphasis),
+          });
         }
       }
     }
     const step = fc.record({ action: fc.oneof(...choices), member: fc.nat(2), choice: fc.nat(99) });
     const steps = fc
-      .array(step, { minLength: STEPS - 1, maxLength: STEPS - 1 })
+      .array(step, { minLength: mix.steps - 1, maxLength: mix.steps - 1 })
       .map((some) => [...some, LAST_STEP]);
     return new fc.Value({ brokers, steps: steps.generate(random, undefined).value }, undefined);
   }
@@ -95,9 +105,9 @@ function cutsOf({ steps }: Scenario): Cut[] {
   return [...fewerBrokers, ...parts.map(without)];
 }
 
-export const scenarios = new Scenarios();
+export const scenarios = new Scenarios(STANDARD);
 
-export function scenarioOf(seed: number): Scenario {
+export function scenarioOf(seed: number, mix: Mix = STANDARD): Scenario {
   // Neighbouring seeds give fast-check's generator similar first values.
-  return fc.sample(scenarios, { seed: Math.imul(seed, 0x9e3779b1), numRuns: 2 })[1];
+  return fc.sample(new Scenarios(mix), { seed: Math.imul(seed, 0x9e3779b1), numRuns: 2 })[1];
 }
