@@ -44,7 +44,7 @@ export class NetworkPath {
   }
 
   /**
-   * Silently drops only what the ports send on existing connections. Returns a function that closes those connections,
+   * Silently drops only the responses on existing connections. Returns a function that closes those connections,
    * and keeps any that the client has opened since.
    */
   loseResponses(): () => void {

@@ -42,7 +42,7 @@ async function approved(asked = ONCE): Promise<string> {
   return id;
 }
 
-/** Waits for every peer's heartbeat, and then overrides what the broker concludes from them. */
+/** Waits for every peer's heartbeat, and then overrides fields in the broker's list of peers. */
 async function hearPeers({ member }: ApprovingBroker, override = {}): Promise<void> {
   await once(member, () => member.cluster.peers().every(({ isLive }) => isLive));
   const peers = member.cluster.peers.bind(member.cluster);
@@ -306,7 +306,7 @@ describe('a request that a fast clock dated in the future', () => {
     }
   });
 
-  test('stays open at a member that cannot compare its clock with the opening one', async () => {
+  test('stays open at a member that cannot compare clocks with the opening member', async () => {
     const id = await askedAhead(90_000);
     await hearPeers(b, { isLive: false });
     expect((await b.seen(id)).state).toBe('open');
