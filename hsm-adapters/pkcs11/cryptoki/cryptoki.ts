@@ -182,7 +182,7 @@ export class Cryptoki {
   }
 
   /** Loads the module. Load only one per process, because C_Initialize is process-wide. */
-  static load(path: string, profile?: Pick<Profile, 'deepBind' | 'transport'>): Cryptoki {
+  static load(path: string, profile?: Pick<Profile, 'deepBind' | 'sessions' | 'transport'>): Cryptoki {
     const native = new pkcs11js.PKCS11();
     try {
       const startCall = loadModule(path, profile);

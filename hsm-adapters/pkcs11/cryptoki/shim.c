@@ -1,11 +1,13 @@
 /*
- * A Node-API add-on for the two things that pkcs11js cannot do: load a module with RTLD_DEEPBIND, and make any
- * call on a pool thread. hsm-adapters/pkcs11/cryptoki/shim.ts describes its interface and is its only caller.
+ * A Node-API add-on for the things that pkcs11js cannot do: load a module with RTLD_DEEPBIND, make any call on a pool
+ * thread, and lock the module's session table.
+ * hsm-adapters/pkcs11/cryptoki/shim.ts describes its interface and is its only caller.
  */
 
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <node_api.h>
+#include <pthread.h>
 #include <stddef.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -226,6 +228,37 @@ static napi_value address_of(napi_env env, napi_callback_info info) {
   return address;
 }
 
+static pthread_mutex_t session_table = PTHREAD_MUTEX_INITIALIZER;
+static CK_FUNCTION_LIST_PTR unlocked;
+
+static CK_RV open_locked(CK_SLOT_ID slot, CK_FLAGS flags, CK_VOID_PTR application, CK_NOTIFY notify,
+                         CK_SESSION_HANDLE_PTR session) {
+  pthread_mutex_lock(&session_table);
+  CK_RV result = unlocked->C_OpenSession(slot, flags, application, notify, session);
+  pthread_mutex_unlock(&session_table);
+  return result;
+}
+
+static CK_RV close_locked(CK_SESSION_HANDLE session) {
+  pthread_mutex_lock(&session_table);
+  CK_RV result = unlocked->C_CloseSession(session);
+  pthread_mutex_unlock(&session_table);
+  return result;
+}
+
+/*
+ * Returns functions that open and close one session at a time, for at most one module per process. tpm2-pkcs11 1.9
+ * takes no lock in these two calls, so two threads can get the same handle.
+ */
+static CK_FUNCTION_LIST_PTR with_session_lock(CK_FUNCTION_LIST_PTR module) {
+  static CK_FUNCTION_LIST locked;
+  unlocked = module;
+  locked = *module;
+  locked.C_OpenSession = open_locked;
+  locked.C_CloseSession = close_locked;
+  return &locked;
+}
+
 static CK_FUNCTION_LIST_PTR loaded;
 
 /* pkcs11js gets the module's functions from here. Asking the module twice gives two instances with p11-kit-client. */
@@ -235,13 +268,14 @@ CK_RV C_GetFunctionList(CK_FUNCTION_LIST_PTR_PTR list) {
 }
 
 static napi_value load(napi_env env, napi_callback_info info) {
-  napi_value args[2], function = NULL;
-  size_t count = 2;
+  napi_value args[3], function = NULL;
+  size_t count = 3;
   char path[4097] = "";
-  bool deep = false;
+  bool deep = false, locks_sessions = false;
   napi_get_cb_info(env, info, &count, args, NULL, NULL);
   napi_get_value_string_utf8(env, args[0], path, sizeof path, NULL);
   napi_get_value_bool(env, args[1], &deep);
+  napi_get_value_bool(env, args[2], &locks_sessions);
   void *library = dlopen(path, RTLD_LAZY | RTLD_LOCAL | (deep ? deep_bind_flag() : 0));
   CK_C_GetFunctionList get = library == NULL ? NULL : (CK_C_GetFunctionList)dlsym(library, "C_GetFunctionList");
   CK_FUNCTION_LIST_PTR module = NULL;
@@ -249,7 +283,10 @@ static napi_value load(napi_env env, napi_callback_info info) {
     const char *why = dlerror();
     napi_throw_error(env, NULL, why == NULL ? "C_GetFunctionList is missing" : why);
   } else if (get(&module) != CKR_OK || module == NULL) napi_throw_error(env, NULL, "C_GetFunctionList failed");
-  else napi_create_function(env, "start", NAPI_AUTO_LENGTH, start, module, &function);
+  else {
+    if (locks_sessions) module = with_session_lock(module);
+    napi_create_function(env, "start", NAPI_AUTO_LENGTH, start, module, &function);
+  }
   loaded = module;
   return function;
 }

@@ -68,7 +68,10 @@ export const SHIM_PATH: string = fileURLToPath(new URL('../../../native/shim.nod
 
 // Loaded on import, because a worker drops the permission to load add-ons before it loads the module.
 const shim = {
-  exports: {} as { load(path: string, deepBind: boolean): StartCall; addressOf(bytes: Uint8Array): bigint },
+  exports: {} as {
+    load(path: string, deepBind: boolean, locksSessions: boolean): StartCall;
+    addressOf(bytes: Uint8Array): bigint;
+  },
 };
 process.dlopen(shim, SHIM_PATH);
 
@@ -77,8 +80,13 @@ process.dlopen(shim, SHIM_PATH);
  * Node's executable. The first load decides that. Call this before graphene's `Module.load(path)`, which then gets the
  * same library. `Cryptoki.load` calls it itself.
  */
-export function loadModule(path: string, profile?: Pick<Profile, 'deepBind'>): StartCall {
-  return shim.exports.load(path, profile?.deepBind !== false);
+export function loadModule(
+  path: string,
+  profile?: Partial<Pick<Profile, 'deepBind' | 'sessions'>>,
+): StartCall {
+  // Other modules open sessions concurrently, because each call can take a round trip to the HSM.
+  const locksSessions = profile?.sessions?.threads === 'serialised';
+  return shim.exports.load(path, profile?.deepBind !== false, locksSessions);
 }
 
 /** Lays out a C structure of `words` words. Its `fields` keep alive the buffers that it points to. */
