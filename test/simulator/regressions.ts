@@ -97,6 +97,8 @@ export const RARE_PATHS: Readonly<Record<string, string>> = {
     '1 renew backup rotate-renewal-ca repair renew restore repair renew',
   'a restored state still notices a copied certificate':
     '1 renew backup renew restore-state repair renew-copy repair',
+  "a member names a peer's crash as a possible cause of an unknown version":
+    '2 crash:0:40 crash:1:44 hours-pass status repair',
   'an unknown version can be dismissed, and a next version confirmed':
     '1 dismiss rotate:0:11 hours-pass fetch-keys',
   'approvals work after the state is restored':

@@ -92,7 +92,7 @@ export class StatusReport {
       const isReported = tokens.some(({ name, state }) => name === settings.name && state === 'sealed');
       if (!isReported) found.push(...sealedPinWarnings(settings));
     }
-    found.push(...unknownVersionWarnings(this.#parts.unknownVersions));
+    found.push(...unknownVersionWarnings(this.#parts.unknownVersions, clusterPolicy !== undefined));
     found.push(...markWarnings(tokens, this.#parts.pool.marks));
     found.push(...residencyWarnings(catalog, keys), ...this.#parts.administration.warnings());
     found.push(...singleTokenWarnings(catalog, keys, (key) => policy.current.keyTerms(key)?.rotation.spread));

@@ -132,12 +132,16 @@ export const QUESTIONS: Actions = {
     if (!situation.isHealthy) return false;
     // Scheduled work needs a moment to catch up after a jump in time.
     await world.pass(2 * MINUTE);
-    return await askEveryBroker(world, 'status', (answer, status) => {
+    const statuses = [];
+    const isAnswered = await askEveryBroker(world, 'status', (answer, status) => {
       answer.checkListing(
         'drain',
         status.tokens.filter(({ state }) => state === 'draining').map(({ name }) => name),
       );
-      for (const alarm of alarmsOf(status, situation.hasCrashed)) verdicts.violation('false-alarm', alarm);
+      statuses.push(status);
     });
+    const alarms = statuses.flatMap((status) => alarmsOf(status, statuses, situation.hasCrashed));
+    for (const alarm of alarms) verdicts.violation('false-alarm', alarm);
+    return isAnswered;
   }),
 };

@@ -34,9 +34,20 @@ const DELAYS =
 
 /** A member that crashed while it created a key cannot tell whether a peer uses the object. */
 const AFTER_A_CRASH = /^an interrupted operation .*another broker may have imported it/;
+/** Its peers find the object on the shared token, and must name the crash as a possible cause. */
+const SEEN_BY_A_PEER = /^the tokens have unknown versions of (.*?): .*reports an interrupted operation/;
 
-export function alarmsOf(status, hasCrashed: boolean): string[] {
-  const warnings = warningsOf(status).filter((text) => !(hasCrashed && AFTER_A_CRASH.test(text)));
+function isAboutLeftover(text: string, statuses): boolean {
+  if (AFTER_A_CRASH.test(text)) return true;
+  const keys = SEEN_BY_A_PEER.exec(text)?.[1].split(', ');
+  if (keys === undefined) return false;
+  const leftovers = statuses.flatMap(warningsOf).filter((warning) => AFTER_A_CRASH.test(warning));
+  return keys.every((key) => leftovers.some((leftover) => leftover.includes(` ${key}#`)));
+}
+
+/** `statuses` has the status of every member. */
+export function alarmsOf(status, statuses, hasCrashed: boolean): string[] {
+  const warnings = warningsOf(status).filter((text) => !(hasCrashed && isAboutLeftover(text, statuses)));
   const keysIn = (text: string) => text.match(/app\/\w+/g) ?? [];
   const delayed = warnings.filter((text) => DELAYS.test(text)).flatMap(keysIn);
   const isExplained = (text: string) => LATE.test(text) && keysIn(text).every((key) => delayed.includes(key));
