@@ -167,6 +167,17 @@ describe('deactivating the old version after a rotation', () => {
     expect(warnings()).toContain('web/tls#1 is kept in use');
   });
 
+  it('says how to start again if the new version is compromised and was not replaced', async () => {
+    await rotateAndConfirm();
+    vi.spyOn(broker.rotating.rotations, 'replaceLost').mockResolvedValue();
+    await admin('CompromiseKeyVersion', { version: 2 });
+    await broker.pass(2 * MINUTE);
+    expect(warnings()).toMatch(/web\/tls#2 is compromised: .*keys rotation roll-back .*keys rotate /);
+    await admin('RollBackRotation');
+    await admin('RotateKey');
+    expect(broker.states(key)).toEqual(['active', 'compromised', 'pre-activation']);
+  });
+
   it('stops the rotation if the old version is still in use when the wait times out, and deactivates it when an operator resumes', async () => {
     await rotateAndConfirm();
     await keepSigning(12);

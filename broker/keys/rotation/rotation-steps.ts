@@ -15,6 +15,7 @@ import type { SharedUses } from '../cluster/shared-uses.ts';
 import type { KeyConsumers } from '../consumers/key-consumers.ts';
 import type { KeyAdministration } from '../key-administration.ts';
 import { type KeyCatalog, type KeyVersion, settingsOf } from '../key-catalog.ts';
+import { isInService } from '../key-state.ts';
 import { type KeyLifecycle, TRANSITIONS, type Transition } from '../lifecycle/key-lifecycle.ts';
 import { newestOwn } from '../new-key-request.ts';
 import { requireCreatingRole } from '../new-object.ts';
@@ -107,14 +108,7 @@ export const ROTATION_STEPS: Record<
     const { catalog, clock, terms } = options;
     const next = catalog.find(row.key, row.version);
     if (next !== undefined && next.state !== 'active') {
-      // A restored state can bring back a rotation whose next version has since been taken out of use.
-      if (next.state !== 'pre-activation') {
-        const end = lastmile`keys rotation roll-back ${row.key} --reason '…'`;
-        throw new Failure(
-          'CONFLICT',
-          `${next.id} is ${next.state}: end the rotation with ${end}, and start another with ${lastmile`keys rotate ${row.key} --reason '…'`}`,
-        );
-      }
+      requireUsable(next);
       // Approving a rotation, or a policy that rotates, does not approve an imported key.
       if (isImported(next) && options.isImportUnchecked(row.key)) {
         throw new Failure(
@@ -148,6 +142,7 @@ export const ROTATION_STEPS: Record<
       // A workload that goes on signing postpones the last expiry for ever, so it is named before that.
       if (isDue || made.pinnedAt > dueAt(row)) {
         // Without an active successor, nobody must be told to leave this version.
+        requireUsable(catalog.find(row.key, row.version));
         options.lifecycle.check('deactivate', row.key, earlier.version, row.version);
         await waitForSigners(row, earlier, options);
       }
@@ -163,6 +158,21 @@ export const ROTATION_STEPS: Record<
     return first ?? 'over';
   },
 };
+
+/**
+ * A rotation can outlive its next version: after a restore, or if the replacement of a compromised version needed an
+ * approval or could not be stored. @throws Failure CONFLICT if the version is permanently out of use
+ */
+function requireUsable(next: KeyVersion | undefined): void {
+  if (next === undefined) return;
+  if (isInService(next.state) || next.state === 'suspended') return;
+  const end = lastmile`keys rotation roll-back ${next.name} --reason '…'`;
+  const start = lastmile`keys rotate ${next.name} --reason '…'`;
+  throw new Failure(
+    'CONFLICT',
+    `${next.id} is ${next.state}: end the rotation with ${end}, and start another with ${start}`,
+  );
+}
 
 /** @throws Failure CONFLICT if the step depends on when output expires, and a former member's log is awaited */
 async function usesOfReplaced(
