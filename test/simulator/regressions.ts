@@ -70,6 +70,8 @@ export const REGRESSIONS: Readonly<Record<string, string>> = {
     '1 months-pass:1:3 prune:1:9 backup:0:74 months-pass:0:55 hours-pass months-pass:1:22 months-pass:1:95 prune:2:86 restore-state repair',
   'the advice restarts a restored rotation whose next version is compromised':
     '1 rotate:0:22 backup activate:1:14 compromise restore-state hours-pass:2:94 repair',
+  'the advice restarts a rotation whose active version was compromised during a partition':
+    '2 sign-through-rotation:2:92 partition:1 compromise:1:26 repair hours-pass repair',
   "a member without the database does not vouch for a pool's unclaimed keys":
     '3 partition:1:29 claim-key ask-pool',
   "the advice binds a clone's replica that a restore forgot":
