@@ -63,6 +63,8 @@ export const REGRESSIONS: Readonly<Record<string, string>> = {
     '1 clone-hsm replace-hsm:0:1 repair retire-hsm status repair',
   'a reverted member that needs a snapshot during a database recovery says how to go on':
     '2 snapshot:1 freeze hours-pass restart hours-pass stop:1 restore-database:0:1 revert repair',
+  'reverted members say how to go on, although they do not know the member that waits for them':
+    '2 snapshot snapshot:1 add-member freeze hours-pass restart hours-pass revert revert restore-database:0:1 repair',
   "a clone's copy of a dismissed object can be dismissed too": '1 dismiss clone-hsm:0:2 hours-pass status',
   "a cluster's only member recovers from a revert during a database outage":
     '2 remove-member:1 repair snapshot partition freeze revert repair ask-freezes',

@@ -97,7 +97,12 @@ async function goOn(world: World, host: Host, awaited: string): Promise<void> {
 
 async function goOnWithoutIt(world: World, host: Host): Promise<void> {
   const [other] = world.deployment.running;
-  if (other !== undefined) await world.change(other, `cluster go-on --without ${host.origin}`);
+  if (other === undefined) return;
+  const line = `cluster go-on --without ${host.origin}`;
+  const { printed } = await world.command(other, `${line} --reason simulated`);
+  // The repair has already tried to start the other awaited members.
+  const awaited = /is also waiting for (.*?): start .*--without/.exec(printed)?.[1].split(', ');
+  if (awaited !== undefined) await world.change(other, [line, ...awaited].join(' --without '));
 }
 
 async function takeOutOfPlan(world: World, host: Host, plan: string): Promise<void> {

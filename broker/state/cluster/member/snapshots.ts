@@ -144,17 +144,28 @@ function isRecovering(peers: Peers): boolean {
   );
 }
 
-/** A broker that needs a snapshot cannot answer the members, so they may be waiting for each other. */
 function recoveryHint(origin: string): string {
-  const goOn = lastmile`cluster go-on --without ${origin} --reason '…'`;
-  return `the other members create none until they have recovered from a database rollback; if their status says that they wait for this broker, run ${goOn} at one of them (docs/runbooks/database-restored.md), then start this broker again`;
+  return `the other members create none until they have recovered from a database rollback; ${goOnHint(origin)}`;
 }
 
-function missingSnapshotHint(roster: Roster, origin: string, { snapshot }: JournalPoll): string {
+/** A broker that needs a snapshot cannot answer the members, so they may be waiting for each other. */
+function goOnHint(origin: string): string {
+  const goOn = lastmile`cluster go-on --without ${origin} --reason '…'`;
+  return `if their status says that they wait for this broker, run ${goOn} at one of them (docs/runbooks/database-restored.md), then start this broker again`;
+}
+
+function missingSnapshotHint(roster: Roster, origin: string, { snapshot, heartbeats }: JournalPoll): string {
   const retry = 'start an existing member, which creates one, then start this broker again';
-  if (snapshot === undefined || !roster.isRecorded) return retry;
-  if (roster.members().has(snapshot.statement.origin)) return retry;
-  return `${retry}; if its signer is a member that was added while this broker was away, this broker cannot verify it: run ${lastmile`cluster remove ${origin} --reason '…'`} at another member, and add a new broker (docs/runbooks/broker-lost.md)`;
+  if (!roster.isRecorded) return retry;
+  const isUnknown = (signed: Signed): boolean => !roster.members().has(signed.origin);
+  if (snapshot !== undefined && isUnknown(snapshot.statement)) {
+    return `${retry}; if its signer is a member that was added while this broker was away, this broker cannot verify it: run ${lastmile`cluster remove ${origin} --reason '…'`} at another member, and add a new broker (docs/runbooks/broker-lost.md)`;
+  }
+  // This broker cannot verify an unknown member's heartbeat, so it cannot tell whether that member is recovering.
+  if (heartbeats.some(isUnknown)) {
+    return `${retry}; members that were added while this broker was away may already be running; ${goOnHint(origin)}`;
+  }
+  return retry;
 }
 
 /** Adds the checks of a broker that installs the snapshot. Its own list of members may predate a removal. */
