@@ -483,7 +483,7 @@ describe('replacing a compromised version', () => {
     await options.lifecycle.change('compromise', KEY, 2);
     await pass(2 * HOUR);
     expect([states(), current()]).toEqual([['active', 'compromised'], 1]);
-    expect(rotations.list()).toMatchObject([{ problem: expect.stringContaining('not active') }]);
+    expect(rotations.list()).toMatchObject([{ problem: expect.stringContaining('#2 is compromised') }]);
   });
 });
 
