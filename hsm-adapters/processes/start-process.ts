@@ -3,13 +3,16 @@
 import { spawn } from 'node:child_process';
 import { closeSync, existsSync, readdirSync, readFileSync } from 'node:fs';
 
+let hasClosedInherited = false;
+
 /**
  * Always use this instead of `spawn`, or a compromised child could use a descriptor leaked by a shell or service
- * manager. Node sets close-on-exec on the first sixteen and on all that it opens; the rest are unused and are closed
- * here.
+ * manager. Node sets close-on-exec only on the first sixteen inherited descriptors. The rest are unused and are closed
+ * here, once: a descriptor that appears later belongs to one of this process's threads.
  */
 export const startProcess: typeof spawn = ((...how: Parameters<typeof spawn>) => {
-  closeInherited();
+  if (!hasClosedInherited) closeInherited();
+  hasClosedInherited = true;
   return spawn(...how);
 }) as typeof spawn;
 
@@ -18,9 +21,23 @@ const CLOSE_ON_EXEC = 0o2000000;
 function closeInherited(): void {
   // Only Linux exposes descriptor flags this way. Other systems are supported only for evaluation.
   if (!existsSync('/proc/self/fdinfo')) return;
-  for (const descriptor of readdirSync('/proc/self/fdinfo').map(Number)) {
-    if (descriptor > 2 && !isCloseOnExec(descriptor)) closeSync(descriptor);
-  }
+  if (inheritableDescriptors().length === 0) return;
+  waitForCaCertificates();
+  for (const descriptor of inheritableDescriptors()) closeSync(descriptor);
+}
+
+/**
+ * Node reads CA files on a background thread, without close-on-exec. If such a descriptor were closed here, that thread
+ * would read from, and then close, the next file that gets the same number.
+ */
+function waitForCaCertificates(): void {
+  process.getBuiltinModule('node:tls').getCACertificates('default');
+}
+
+function inheritableDescriptors(): number[] {
+  return readdirSync('/proc/self/fdinfo')
+    .map(Number)
+    .filter((descriptor) => descriptor > 2 && !isCloseOnExec(descriptor));
 }
 
 function isCloseOnExec(descriptor: number): boolean {
