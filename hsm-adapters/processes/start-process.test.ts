@@ -7,10 +7,12 @@ import { rootCertificates } from 'node:tls';
 import { promisify } from 'node:util';
 import { expect, test } from 'vitest';
 
+const MODULE = JSON.stringify(new URL('./start-process.ts', import.meta.url));
+
 /** Loading `node:tls` starts the thread that reads the certificates. The program goes on when its input ends. */
 const PROGRAM = `
   import { text } from 'node:stream/consumers';
-  import { startProcess } from ${JSON.stringify(new URL('./start-process.ts', import.meta.url))};
+  import { startProcess } from ${MODULE};
 
   const { getCACertificates } = await import('node:tls');
   await text(process.stdin);
@@ -36,4 +38,22 @@ test('does not close the file from which Node is still reading NODE_EXTRA_CA_CER
   await pipe.close();
 
   expect(await running).toEqual({ stdout: `starting\n${4 * rootCertificates.length}\n`, stderr: '' });
+});
+
+test('looks for inherited descriptors only before the first child', async () => {
+  const program = `
+    import fs from 'node:fs';
+    import { syncBuiltinESMExports } from 'node:module';
+    import { startProcess } from ${MODULE};
+
+    startProcess('true', { stdio: 'ignore' });
+    const descriptor = fs.openSync('/dev/null');
+    // Only native code can open a file without close-on-exec, so report that for every descriptor.
+    fs.readFileSync = () => 'flags: 0';
+    syncBuiltinESMExports();
+    startProcess('true', { stdio: 'ignore' });
+    console.log(fs.readlinkSync('/proc/self/fd/' + descriptor));
+  `;
+  const { stdout } = await promisify(execFile)(process.execPath, ['--input-type=module', '--eval', program]);
+  expect(stdout).toBe('/dev/null\n');
 });
