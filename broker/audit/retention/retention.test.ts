@@ -231,6 +231,25 @@ it.each<[string, (log: Sequencer) => unknown, RegExp]>([
   expect([log.reader.prunedBefore, aged.storage.files().has('tile/entries/000')]).toEqual([0, true]);
 });
 
+it.each([
+  ['warns if a later entry is due', [-10, 2, -10], /entry \d+ is dated .* blocks archiving/],
+  ['is silent if only earlier entries are due', [-10, 2, 0], /^$/],
+  ['is silent if misdated entries end the bundle', [-10, 2, 2], /^$/],
+])('with an entry dated two days ahead, %s', async (_, daysFromNow, obstacle) => {
+  const now = aged.clock.now() + 10 * DAY_MS;
+  const setClock = (days: number) => aged.clock.jump(now + days * DAY_MS - aged.clock.now());
+  const log = await aged.reopen();
+  for (const days of daysFromNow) {
+    setClock(days);
+    await Promise.all(Array.from({ length: 100 }, () => log.append(draftOf('app'))));
+  }
+  setClock(0);
+  await log.publish();
+  await log.retention.run();
+  expect(log.retention.blockedReason ?? '').toMatch(obstacle);
+  expect(log.reader.prunedBefore).toBe(0);
+});
+
 it('stops pruning if a previously used archive directory is empty, because its volume may not be mounted', async () => {
   const log = await withoutArchive(await pruned());
   await aged.age(log);

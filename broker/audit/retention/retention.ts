@@ -281,16 +281,21 @@ export class Retention {
   }
 }
 
-/** Reports an entry from the future once it holds back a due one, or if it will for longer than the retention period. */
+/**
+ * Reports an entry from the future if a later entry is due, or if it is ahead by more than the retention period.
+ * Earlier entries that are due prove no delay: they wait for the rest of their bundle even if every date is right.
+ */
 function futureDateObstacle(
   entries: readonly Pick<Entry, 'leaf' | 'time'>[],
   firstDay: string,
   now: number,
 ): string | undefined {
-  const isAnyDue = entries.some(({ time }) => time < firstDay);
-  const toleranceMs = isAnyDue
-    ? CLOCK_TOLERANCE_MS
-    : Math.max(CLOCK_TOLERANCE_MS, now - Date.parse(firstDay));
-  const ahead = entries.find(({ time }) => Date.parse(time) > now + toleranceMs);
+  const lastDue = entries.findLastIndex(({ time }) => time < firstDay);
+  const retentionMs = now - Date.parse(firstDay);
+  const ahead = entries.find(({ time }, index) => {
+    const aheadMs = Date.parse(time) - now;
+    if (aheadMs <= CLOCK_TOLERANCE_MS) return false;
+    return index < lastDue || aheadMs > retentionMs;
+  });
   return ahead && `entry ${ahead.leaf} is dated ${ahead.time}, which blocks archiving of all later entries`;
 }
