@@ -224,6 +224,20 @@ describe('a rotation', () => {
     expect(states()).toEqual(['deactivated', 'active']);
   });
 
+  it('stops reporting a postponement once a fast clock is corrected', async () => {
+    const { dueAt } = await rotations.begin(asked);
+    now += YEAR;
+    unseenMs = YEAR;
+    await pass(60_000);
+    expect(rotations.of(KEY)?.problem).toMatch(/postponed until/);
+    now -= YEAR;
+    unseenMs = 0;
+    await pass(60_000);
+    expect(rotations.of(KEY)).toMatchObject({ step: 'activate', dueAt, problem: '' });
+    await pass(HOUR);
+    expect(current()).toBe(2);
+  });
+
   it('is not prolonged by downtime before it began', async () => {
     unseenMs = YEAR;
     await rotations.begin(asked);

@@ -476,6 +476,7 @@ export class Rotations {
           case 'idle':
             return;
           case 'early':
+            this.#clearProblem(key);
             return this.#wake(key, outcome.waitMs);
           case 'waiting':
             return this.#wait(row, outcome.wait);
@@ -552,6 +553,11 @@ export class Rotations {
     this.#wake(key, RETRY_MS);
   }
 
+  #clearProblem(key: string): void {
+    const wasBlocked = this.#problems.delete(key);
+    if (wasBlocked) this.#options.onChange?.(key);
+  }
+
   #announce(row: RotationRow): void {
     const todo = awaitedConfirmation(row, this.#options);
     if (todo === '' || this.#announced.get(row.key) === row.version) return;
@@ -560,8 +566,8 @@ export class Rotations {
   }
 
   #wait(row: RotationRow, wait: Wait): void {
-    this.#problems.delete(row.key);
     this.#waits.set(row, wait);
+    this.#clearProblem(row.key);
     const leftMs = (wait.until ?? 0) - this.#options.clock.now();
     this.#wake(row.key, leftMs > 0 ? leftMs : RETRY_MS);
   }
