@@ -1,7 +1,7 @@
 /** Ends every accident, follows the advice that the brokers print, and checks that all is well again. */
 
 import type { Host } from '../deployment/host.ts';
-import { warningsOf } from '../model/alarms.ts';
+import { isPostponement, warningsOf } from '../model/alarms.ts';
 import { DAY, HOUR, KEYS, MINUTE } from '../model/terms.ts';
 import type { World } from '../world.ts';
 import { type Actions, action } from './action.ts';
@@ -66,6 +66,7 @@ async function complaintsOf(world: World, host: Host): Promise<string[]> {
 /** Returns the warnings that remain. */
 async function followAdvice(world: World): Promise<string[]> {
   let remaining: string[] = [];
+  let advisedHoursAgo: string[] = [];
   for (const patienceMs of PATIENCE_MS) {
     await world.restartExcluded();
     await settleFormerMembers(world, world.deployment.hosts[0]);
@@ -77,6 +78,10 @@ async function followAdvice(world: World): Promise<string[]> {
       remaining.push(...complaints);
     }
     if (remaining.length === 0) break;
+    // More waiting would end a postponement too, and hide that its advice did nothing.
+    const stale = remaining.filter((text) => isPostponement(text) && advisedHoursAgo.includes(text));
+    if (stale.length > 0) return stale;
+    if (patienceMs >= HOUR) advisedHoursAgo = remaining;
     await world.pass(patienceMs);
   }
   return remaining;

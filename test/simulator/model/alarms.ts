@@ -32,6 +32,11 @@ const LATE = /^the schedule is stalled|is not destroyed yet/;
 const DELAYS =
   /is paused|is frozen|is draining|is suspended|has not seen that much time pass|a restore postpones|former member|would be lost|is still read|--despite-gaps/;
 
+/** True for work that waits for unseen time, which `clock accept` ends. */
+export function isPostponement(text: string): boolean {
+  return text.includes('has not seen that much time pass');
+}
+
 /** A member that crashed while it created a key cannot tell whether a peer uses the object. */
 const AFTER_A_CRASH = /^an interrupted operation .*another broker may have imported it/;
 /** Its peers find the object on the shared token, and must name the crash as a possible cause. */
