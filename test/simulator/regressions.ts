@@ -80,6 +80,9 @@ export const REGRESSIONS: Readonly<Record<string, string>> = {
     '1 clone-hsm rotate:0:39 hours-pass:0:1 retire-hsm backup clone-hsm restore rotate:0:39 repair',
   'a backup restores although its state is older than the rotation of the log key':
     '1 backup rotate-log-key hours-pass:0:1 prune restore-state backup restore repair',
+  'a corrected clock no longer postpones a rotation': '1 months-pass:0:80 wrong-clock:0:28 restart repair',
+  'an entry that is dated two days ahead raises no retention alarm on a quiet broker':
+    '1 months-pass:0:80 days-pass:0:5 days-pass:0:5 wrong-clock:0:28 repair restart restart restart restart restart restart restart status',
   'VACUUM FULL stops no majority': '3 stop:2 vacuum hours-pass:0:2 repair',
 };
 
