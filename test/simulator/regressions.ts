@@ -108,6 +108,7 @@ export const RARE_PATHS: Readonly<Record<string, string>> = {
     '2 crash:0:40 crash:1:44 hours-pass status repair',
   'an unknown version can be dismissed, and a next version confirmed':
     '1 dismiss rotate:0:11 hours-pass fetch-keys',
+  'a retry gets no cached signature of a compromised version': '1 spend-daily:0:28 compromise:0:60 retry',
   'approvals work after the state is restored':
     '1 release approve:0:1 backup release restore-state repair release withdraw',
   'a waiting period lasts through a restart and a failover, and a veto ends it':

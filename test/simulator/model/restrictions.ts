@@ -97,9 +97,11 @@ function restrictionsOn({ workload, key, operation, input, response, retryOf }: 
   if (input !== undefined)
     names.push(...onVersion(input.version, ['suspend', 'compromise', 'destroy', 'below-minimum']));
   const produces = input === undefined || operation === 're-encrypt';
-  if (!produces || response === undefined) return names;
-  names.push(...onVersion(response.version, ['suspend', 'compromise', 'destroy']));
+  // A refused retry asked for the cached response of its first request.
+  const result = response ?? retryOf?.response;
+  if (!produces || result === undefined) return names;
+  names.push(...onVersion(result.version, ['suspend', 'compromise', 'destroy']));
   // A retry may get the response that the version produced while it was active.
-  if (retryOf === undefined) names.push(...onVersion(response.version, ['deactivate']));
+  if (retryOf === undefined) names.push(...onVersion(result.version, ['deactivate']));
   return names;
 }
