@@ -109,6 +109,8 @@ export const RARE_PATHS: Readonly<Record<string, string>> = {
   'an unknown version can be dismissed, and a next version confirmed':
     '1 dismiss rotate:0:11 hours-pass fetch-keys',
   'a retry gets no cached signature of a compromised version': '1 spend-daily:0:28 compromise:0:60 retry',
+  'a crash during a second freeze does not look like a reverted state':
+    '3 freeze:1:96 repair crash:0:13 status',
   'approvals work after the state is restored':
     '1 release approve:0:1 backup release restore-state repair release withdraw',
   'a waiting period lasts through a restart and a failover, and a veto ends it':

@@ -40,8 +40,9 @@ export class FreezeReplay implements Replayer {
       this.#rows.put(value);
       differences.add('freeze', about, place);
     }
-    for (const { about, ...place } of this.#frozen.lifted())
-      if (there.has(about)) differences.add('lifted', `freeze of ${about}`, place);
+    for (const { about, ...place } of this.#frozen.revived((frozen) => there.get(frozen)?.since)) {
+      differences.add('lifted', `freeze of ${about}`, place);
+    }
   }
 }
 

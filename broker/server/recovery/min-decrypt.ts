@@ -36,10 +36,18 @@ export class MinDecryptReplay implements Replayer {
   settle(differences: StateDifferences): void {
     for (const { key, version, isRaise, ...place } of this.#held.values()) {
       const stored = this.#rows.of(key);
-      if (stored > version && !isRaise) differences.add('lifted', `min_decrypt_version of ${key}`, place);
+      if (!isRaise && stored > this.#highestOf(key)) {
+        differences.add('lifted', `min_decrypt_version of ${key}`, place);
+      }
       if (stored >= version) continue;
       this.#rows.change(key, stored, version);
       differences.add('key-settings', `min_decrypt_version of ${key}`, place);
     }
+  }
+
+  /** Includes unfinished raises, because a crash may have come after the row was written. */
+  #highestOf(key: string): number {
+    const changes = [...this.#held.values()].filter((change) => change.key === key);
+    return Math.max(...changes.map(({ version }) => version));
   }
 }

@@ -27,6 +27,10 @@ interface ActiveRestriction<T> extends EntryPosition {
   readonly value: T;
 }
 
+interface LiftedRestriction extends EntryPosition {
+  readonly about: string;
+}
+
 interface Subject<T> {
   held: ActiveRestriction<T> | undefined;
   lifted?: EntryPosition | undefined;
@@ -69,9 +73,21 @@ export class Restrictions<T> {
   }
 
   /** Yields the subjects whose latest change lifted a restriction. */
-  *lifted(): Generator<EntryPosition & { readonly about: string }> {
+  *lifted(): Generator<LiftedRestriction> {
     for (const [about, { held, lifted }] of this.#subjects)
       if (held === undefined && lifted !== undefined) yield { about, ...lifted };
+  }
+
+  /**
+   * Yields the lifted restrictions that the state still has, for kinds that have no start entry. A row that is newer
+   * than the lifting is a new restriction, whose entry a crash kept out of the log.
+   * @param storedAt returns the time of the subject's row, if there is one
+   */
+  *revived(storedAt: (about: string) => string | undefined): Generator<LiftedRestriction> {
+    for (const lifted of this.lifted()) {
+      const time = storedAt(lifted.about);
+      if (time !== undefined && time < lifted.time) yield lifted;
+    }
   }
 
   #of(about: string): Subject<T> {

@@ -204,6 +204,35 @@ describe('recovery of a state database that is older than the audit log', () => 
     );
   });
 
+  it('reports nothing if a crash kept a second freeze out of the log', async () => {
+    await freeze('workload', 'a');
+    await operatorChange('Admin.Unfreeze', { what: 'workload', whom: 'a' }, { kind: 'unfreeze' });
+    new FreezeRows(store).put({ kind: 'workload', subject: 'a', reason: '', by: OPERATOR, since: '2999' });
+    expect((await replay()).warnings()).toEqual([]);
+    expect(new FreezeRows(store).all()).toMatchObject([{ since: '2999' }]);
+  });
+
+  it.each([
+    ['before', '2000', ['lifted']],
+    ['after', '2999', []],
+  ])('reports a finding only if it is older than the unblocking: stored %s', async (_, at, reported) => {
+    await token('quarantine-cleared', 'aa');
+    new TokenRows(store).putFinding('aa', 'wrong result');
+    store.sql('UPDATE token_finding SET at = ?').run(at);
+    expect(Object.keys((await replay()).detail())).toEqual(reported);
+  });
+
+  it('reports nothing if a crash interrupted a raise of min_decrypt_version that followed a lowering', async () => {
+    await operatorChange('Admin.LowerMinDecryptVersion', { minDecryptVersion: 1 }, { key: 'k' });
+    await operatorChange(
+      'Admin.RaiseMinDecryptVersion',
+      { minDecryptVersion: 3, stage: 'begun' },
+      { key: 'k', performed: 'unknown' },
+    );
+    new MinDecryptRows(store).change('k', 1, 3);
+    expect((await replay()).warnings()).toEqual([]);
+  });
+
   it.each([
     ['keeps the author of a freeze that a restore repeated, and reports nothing', 'lastmile', TENANT, true],
     ["takes a freeze's author only from the broker's own entry", OPERATOR, OPERATOR, false],
@@ -866,6 +895,8 @@ describe('recovery after random operations and backup times', () => {
           } else if (what === 'find' || what === 'clear') {
             if (what === 'find') new TokenRows(store).putFinding(whom, 'x');
             else new TokenRows(store).clearFinding(whom);
+            // The row has the real date, which is later than that of the log's fake clock.
+            store.sql("UPDATE token_finding SET at = '2000'").run();
             await log.append({
               kind: 'token',
               subject: 'lastmile',

@@ -58,9 +58,9 @@ export class TokenReplay implements Replayer {
       this.#rows.putFinding(about, value);
       differences.add('quarantine', about, place);
     }
-    for (const { about, ...place } of this.#findings.lifted())
-      if (this.#rows.finding(about) !== undefined)
-        differences.add('lifted', `finding against ${about}`, place);
+    for (const { about, ...place } of this.#findings.revived((serial) => this.#rows.findingTime(serial))) {
+      differences.add('lifted', `finding against ${about}`, place);
+    }
   }
 }
 

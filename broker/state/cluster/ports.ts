@@ -259,6 +259,7 @@ export const SHARED_PORTS: Readonly<Record<string, SharedPort>> = {
   tokens: port(TokenRows, {
     lastLogin: 'local',
     finding: 'local',
+    findingTime: 'local',
     drains: 'local',
     beginLogin: 'local',
     putLoginOutcome: 'local',

@@ -88,6 +88,11 @@ export class TokenRows {
     return row === undefined ? undefined : (row as { finding: string }).finding;
   }
 
+  findingTime(tokenSerial: string): string | undefined {
+    const row = this.#store.sql('SELECT at FROM token_finding WHERE token_serial = ?').get(tokenSerial);
+    return (row as { at: string } | undefined)?.at;
+  }
+
   clearFinding(tokenSerial: string): void {
     this.#store.sql('DELETE FROM token_finding WHERE token_serial = ?').run(tokenSerial);
   }

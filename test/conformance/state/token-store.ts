@@ -51,7 +51,9 @@ export function describeTokenStore(name: string, make: () => TokenStore): void {
       await store.putFinding('a', 'wrong bytes');
       await store.putFinding('a', 'a consequence');
       expect([await store.finding('a'), await store.finding('b')]).toEqual(['wrong bytes', undefined]);
+      expect(await store.findingTime('a')).toMatch(/^\d{4}-.+Z$/);
       for (let i = 0; i < 2; i++) await store.clearFinding('a');
+      expect(await store.findingTime('a')).toBeUndefined();
       expect(await store.finding('a')).toBeUndefined();
     });
 
