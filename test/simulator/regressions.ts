@@ -111,6 +111,8 @@ export const RARE_PATHS: Readonly<Record<string, string>> = {
   'a retry gets no cached signature of a compromised version': '1 spend-daily:0:28 compromise:0:60 retry',
   'a crash during a second freeze does not look like a reverted state':
     '3 freeze:1:96 repair crash:0:13 status',
+  'two foreign objects with one number can be dismissed again after a restore':
+    '1 backup dismiss dismiss restore-state repair hours-pass:0:73 repair',
   'approvals work after the state is restored':
     '1 release approve:0:1 backup release restore-state repair release withdraw',
   'a waiting period lasts through a restart and a failover, and a veto ends it':

@@ -3,6 +3,7 @@
 import { writeFileSync } from 'node:fs';
 import type { Host } from '../deployment/host.ts';
 import { adviceIn } from '../model/alarms.ts';
+import { KEYS } from '../model/terms.ts';
 import type { World } from '../world.ts';
 import { ROTATED_KEYS } from './keys.ts';
 import { removeMember } from './members.ts';
@@ -82,6 +83,11 @@ async function replacePolicyFile(world: World, host: Host): Promise<void> {
 /** Adopted versions only decrypt and verify, so the runbook says to rotate. That is urgent if no version is active. */
 async function adoptUnknown(world: World, host: Host): Promise<void> {
   const { answer = [] } = await world.command(host, 'keys unknown --adopt --reason simulated');
+  // The action `dismiss` may have placed two foreign objects under one number. The runbook says to dismiss those.
+  for (const { version, why } of answer.find(({ key }) => key === KEYS.jwt)?.refused ?? []) {
+    if (!why.includes('different CKA_IDs')) continue;
+    await world.change(host, `keys unknown ${KEYS.jwt}@${version} --dismiss`);
+  }
   for (const key of ROTATED_KEYS.filter((one) => answer.some((adopted) => adopted.key === one))) {
     const versions = await world.versions(host, key);
     if (!versions.some(({ state }) => state === 'active')) await world.change(host, `keys rotate ${key}`);
