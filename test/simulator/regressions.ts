@@ -113,6 +113,8 @@ export const RARE_PATHS: Readonly<Record<string, string>> = {
     '3 freeze:1:96 repair crash:0:13 status',
   'two foreign objects with one number can be dismissed again after a restore':
     '1 backup dismiss dismiss restore-state repair hours-pass:0:73 repair',
+  'a use verifies although a revert has lost the request for its approval':
+    '2 snapshot sign-firmware hours-pass revert repair approve-firmware await-firmware read-trail',
   'approvals work after the state is restored':
     '1 release approve:0:1 backup release restore-state repair release withdraw',
   'a waiting period lasts through a restart and a failover, and a veto ends it':

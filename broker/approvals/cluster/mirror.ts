@@ -7,7 +7,7 @@ import type { ApprovalRow, ApprovalRows } from '../../state/tables/approval-rows
 import type { ApprovalRequestsOptions } from '../approval-requests.ts';
 import { type ApprovalOutcome, approvalOf, OPEN_STATES, type OpenApproval } from '../open-approvals.ts';
 import { type ApprovalRequest, parseApprovalRequest } from '../request/approval-request.ts';
-import { voteKeyOf } from '../signatures/tally.ts';
+import { voteIdentityOf } from '../signatures/tally.ts';
 
 type Options = Pick<
   ApprovalRequestsOptions,
@@ -86,8 +86,8 @@ export class ApprovalMirror {
       approvals.add(read);
     } else {
       // Keep the existing vote objects: signature verification is cached by object identity.
-      const here = new Set(known.votes.map(voteKeyOf));
-      known.votes = [...known.votes, ...read.votes.filter((vote) => !here.has(voteKeyOf(vote)))];
+      const here = new Set(known.votes.map(voteIdentityOf));
+      known.votes = [...known.votes, ...read.votes.filter((vote) => !here.has(voteIdentityOf(vote)))];
       known.isApproved = read.isApproved;
       approvals.reopenApproval(known);
     }

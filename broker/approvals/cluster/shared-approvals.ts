@@ -62,6 +62,7 @@ export class SharedApprovals implements ClusterApprovals {
   async start(log: ApprovalLog): Promise<void> {
     const { store, approvals, notifier } = this.#parts;
     const cluster = this.#cluster;
+    this.#copies.start(log);
     this.#loggedActions = await readLoggedActions(log, await store.progress());
     await this.#mirror.load();
     const refresh = () => this.refresh();

@@ -232,6 +232,22 @@ describe('the audit entry of an approved key use in a cluster', () => {
     expect([a, c].map(({ service }) => service.neededFrom())).toEqual([0, Number.POSITIVE_INFINITY]);
   });
 
+  test.each([
+    ['the request and a vote', 0, 0],
+    ['the request, whose place another request took', 0, 1],
+    ['a vote, whose place the next vote took', 1, 0],
+    ['a vote, whose place another request took', 1, 1],
+  ])('passes verification after a revert of the log has lost %s', async (_, keptEntries, otherRequests) => {
+    const id = await a.ask(ONCE);
+    await a.approve(id, 0);
+    a.log.entries.length = keptEntries;
+    await a.start();
+    if (otherRequests > 0) await a.ask(approvalRequirement('another message'));
+    await a.approve(id, 1);
+    const { record } = await a.service.take(ONCE);
+    expect(await check(a, record)).toMatchObject(HOLDS);
+  });
+
   test('fails verification if a request or vote copied from another broker has the wrong origin or signature', async () => {
     await approved();
     const { record } = await b.service.take(ONCE);

@@ -37,6 +37,11 @@ export function voteKeyOf({ origin = '', leafIndex }: Pick<CastVote, 'origin' | 
   return `${origin} ${leafIndex}`;
 }
 
+/** Also tells two approvers' votes apart if a reverted log gave both the same leaf index. */
+export function voteIdentityOf(vote: CastVote): string {
+  return `${voteKeyOf(vote)} ${vote.approver}`;
+}
+
 /** `claimSets` has the claims of the request that opened the approval and, at a use, of the request that uses it. */
 export type Requesters = RequesterChain & { readonly claimSets?: readonly ClaimSet[] };
 
