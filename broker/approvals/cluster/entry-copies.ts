@@ -67,8 +67,9 @@ export class EntryCopies {
     const isOurs = act.origin === audit.origin && vote.origin === undefined;
     // Verifiers require the request to precede its votes, so a copied request needs copies of local votes too.
     if (isOurs && leafIndex > opened) {
-      if (await this.#isInLog(leafIndex, OPERATIONS.approve, { approval: row.id, signature }))
+      if (await this.#isInLog(leafIndex, OPERATIONS.approve, { approval: row.id, signature })) {
         return leafIndex;
+      }
     }
     return await appendApprovalEntry(audit, voteCopyDraft(row.id, act, vote));
   }
