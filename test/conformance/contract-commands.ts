@@ -27,6 +27,17 @@ ${(await makePerson(directory, 'alice')).block}`,
   );
 }
 
+async function writeTrustFile(directory: string): Promise<void> {
+  for (const line of [
+    'public-key billing/invoices --out invoices.pem --as billing',
+    'audit verifier-key --out log.vkey --as auditor',
+    'policy trust policy.yaml --key billing/invoices --public-key invoices.pem --verifier-key @log.vkey --out trust.yaml',
+  ]) {
+    const { code, err } = await typeIn(directory, line.split(' '), '', { LASTMILE_INSTANCE: directory });
+    if (code !== 0) throw new Error(`${line}: ${err}`);
+  }
+}
+
 export async function currentCommandResults(): Promise<readonly string[]> {
   await using cleanup = new AsyncDisposableStack();
   const instance = cleanup.adopt(await startInstance({ prepare }), async (open) => void (await open.stop()));
@@ -79,6 +90,16 @@ export async function currentCommandResults(): Promise<readonly string[]> {
   await run(
     'approvals approve',
     `approvals approve ${approvals?.[0]?.id} --jws-key approvers/alice.pem --yes --as alice`,
+  );
+  await run(
+    'sign, with a proof',
+    'sign billing/invoices message --out message.sig --proof message.proof --as payments',
+  );
+  await writeTrustFile(directory);
+  await run('verify, at a gate', 'verify billing/invoices message --trust trust.yaml');
+  await run(
+    'verify, refused at a gate',
+    'verify billing/invoices claims --trust trust.yaml --signature message.sig --proof message.proof',
   );
   await run('freeze', `freeze workload ${BILLING} --reason test --as operator`);
   await run('unfreeze', `unfreeze workload ${BILLING} --reason test --as operator`);
@@ -134,6 +155,8 @@ export async function currentCommandResults(): Promise<readonly string[]> {
     `unfreeze workload ${BILLING} --new-credentials --reason test --as operator`,
   );
   await run('freezes', 'freezes --as operator');
+  await run('ca auto-renew', `ca auto-renew ${PAYMENTS} --as operator`);
+  await run('identity renew', 'identity renew --as payments');
 
   await instance.end();
   const { code } = await lastmile(instance, ['status', '--as', 'operator', '--timeout', '1']);

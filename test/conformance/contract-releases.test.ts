@@ -83,6 +83,19 @@ describe('the public interface', () => {
     const remaining = current.filter((item) => item !== removed);
     expect(missingItems(releasedItems('0.5.0').surface, remaining)).toEqual([removed]);
   });
+
+  test.each([
+    'usage lastmile identity: renew',
+    'usage lastmile verify: --trust=',
+    'keys lastmile.yaml .renewal: grace',
+    'keys policy .rules[].quorum: any',
+    'sdk LastmileClient: rewrap',
+    'go lastmile.Client: Seal',
+    'python Client.seal: key',
+  ])('the compatibility check against 0.6.0 reports the removal of "%s"', (removed) => {
+    const remaining = current.filter((item) => item !== removed);
+    expect(missingItems(releasedItems('0.6.0').surface, remaining)).toEqual([removed]);
+  });
 });
 
 describe('the compatibility check', () => {
