@@ -29,7 +29,7 @@ export function addUpgrade(program: Command, context: CliContext): void {
     .option('--back', 'roll back to the build that served before the last upgrade')
     .addHelpText(
       'after',
-      '\nExamples:\n  lastmile upgrade --reason "0.6.0, CHG-1234"\n  lastmile upgrade --back --reason "slower, INC-77"\n',
+      '\nExamples:\n  lastmile upgrade --reason "0.7.0, CHG-1234"\n  lastmile upgrade --back --reason "slower, INC-77"\n',
     )
     .action((flags: Flags) => withControlClient(context, flags, (client) => replace(context, client, flags)));
   withConnection(upgrade, context);
