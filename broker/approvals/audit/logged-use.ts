@@ -111,6 +111,26 @@ export interface CheckedUse {
   readonly bound?: ApprovalRequest['bound'];
 }
 
+interface ValidVote {
+  readonly vote: CastVote;
+  readonly verification: VerifiedVote;
+}
+
+interface CheckedVotes {
+  readonly votes: readonly CheckedVote[];
+  readonly cast: readonly ValidVote[];
+  /** The request that the valid votes sign. Undefined if there are none. */
+  readonly act: ApprovalRequest | undefined;
+}
+
+/** The lists of `CheckedUse`, while the checks add to them. */
+interface Findings {
+  readonly problems: string[];
+  readonly untold: string[];
+  /** Undefined unless the use has a legacy record. */
+  readonly unrecorded: string[] | undefined;
+}
+
 /** From reservation to audit entry: the longest deadline (10 minutes) plus a margin for a hung token. */
 const MAX_USE_MS = 15 * 60_000;
 /** A retry with the same idempotency key can run again for a day, under the first try's use of the approval. */
@@ -120,52 +140,27 @@ const MAX_LISTED = 8;
 
 /** @param evidence for an entry in which `citedApproval` finds an approval */
 export async function verifyApprovalUse(evidence: UseEvidence): Promise<CheckedUse> {
-  const { use, votes: entries } = evidence;
-  const recorded = citedApproval(use.entry) ?? { id: '', votes: [] };
-  const isLegacy = isLegacyRecord(recorded);
-  const cited = { ...recorded, policy: countingPolicy(recorded, use.entry) };
-  const unrecorded: string[] = [];
-  const problems: string[] = [];
-  const untold: string[] = [];
-  const votes: CheckedVote[] = [];
-  const cast: { readonly vote: CastVote; readonly verification: VerifiedVote }[] = [];
-  let act: ApprovalRequest | undefined;
-  for (const [i, entry] of entries.entries()) {
-    const checked = await checkVote(entry, cited, i, use);
-    votes.push(checked.checked);
-    if (checked.cast !== undefined) cast.push(checked.cast);
-    act ??= checked.act;
+  try {
+    return await checkUse(evidence);
+  } catch (error) {
+    // A forger with the log key chooses the type and the encoding of every member.
+    if (!(error instanceof TypeError || error instanceof SyntaxError)) throw error;
+    return { votes: [], problems: ['its entry, its request or one of its votes is malformed'], untold: [] };
   }
-  if (entries.length === 0) problems.push('it cites no votes');
-  if (cited.votes.join() !== entries.map(({ leafIndex }) => leafIndex).join())
-    problems.push('the votes it cites differ from those supplied');
-  problems.push(...duplicateProblems(votes));
-  if (cited.signatures === undefined && cited.signatureDigests === undefined)
+}
+
+async function checkUse(evidence: UseEvidence): Promise<CheckedUse> {
+  const recorded = citedApproval(evidence.use.entry) ?? { id: '', votes: [] };
+  const cited = { ...recorded, policy: countingPolicy(recorded, evidence.use.entry) };
+  const { votes, cast, act } = await checkVotes(evidence, cited);
+  const problems = citationProblems(votes, cast, cited);
+  const untold: string[] = [];
+  const unrecorded = isLegacyRecord(recorded) ? [] : undefined;
+  if (cited.signatures === undefined && cited.signatureDigests === undefined) {
     untold.push('which signatures were counted');
-  else if (
-    cited.signatures !== undefined &&
-    cast.length === entries.length &&
-    cited.signatures !== signaturesDigest(cast.map(({ vote }) => vote.signature))
-  )
-    problems.push('the signatures of its votes differ from those that were counted');
+  }
   if (act !== undefined) {
-    const report = reportOf(evidence, cited, act);
-    const difference = findCoverageGap(act, isLegacy ? withoutUnrecorded(report, act, unrecorded) : report);
-    if (difference?.finding === 'other') problems.push(`the approval request differs in: ${difference.part}`);
-    if (difference?.finding === 'untold') untold.push(`${difference.part} of the use`);
-    problems.push(...timeProblems(act, cited, use.entry));
-    problems.push(...waitProblems(act, cast, cited));
-    problems.push(...openProblems(act, evidence));
-    problems.push(...seatProblems(act, cited, votes, evidence.policy?.policy));
-    // Every release records the policy of a key use, so a key use without one gets no legacy exemption.
-    const isAsLogged = cited.policy !== undefined || use.entry['kind'] !== 'key-use';
-    if (isLegacy && isAsLogged && evidence.policy === undefined)
-      unrecorded.push(
-        cited.policy === undefined
-          ? 'the policy that enrolled the approvers and set the quorum'
-          : 'the enrolled approvers and the quorum, which need the text of the policy that the entry names',
-      );
-    else tally(act, cast, evidence, cited, problems, untold);
+    checkCoverage({ act, votes, cast }, evidence, cited, { problems, untold, unrecorded });
   }
   const askedAt = copiedFrom(evidence.opened?.entry, OPERATIONS.copyRequest)?.origin;
   return {
@@ -174,8 +169,71 @@ export async function verifyApprovalUse(evidence: UseEvidence): Promise<CheckedU
     untold,
     askedAt,
     ...(act?.bound && { bound: act.bound }),
-    ...(isLegacy && { unrecorded }),
+    ...(unrecorded && { unrecorded }),
   };
+}
+
+async function checkVotes(evidence: UseEvidence, cited: CitedApproval): Promise<CheckedVotes> {
+  const votes: CheckedVote[] = [];
+  const cast: ValidVote[] = [];
+  let requested = openedDocument(evidence.opened, cited);
+  let act: ApprovalRequest | undefined;
+  for (const [i, entry] of evidence.votes.entries()) {
+    const checked = await checkVote(entry, cited, i, evidence.use, requested);
+    votes.push(checked.checked);
+    if (checked.cast !== undefined) cast.push(checked.cast);
+    act ??= checked.act;
+    requested ??= act && approvalDocument(act);
+  }
+  return { votes, cast, act };
+}
+
+/** Compares the supplied votes with those that the use's entry cites. */
+function citationProblems(
+  votes: readonly CheckedVote[],
+  cast: readonly ValidVote[],
+  cited: CitedApproval,
+): string[] {
+  const problems: string[] = [];
+  if (votes.length === 0) problems.push('it cites no votes');
+  if (cited.votes.join() !== votes.map(({ leafIndex }) => leafIndex).join()) {
+    problems.push('the votes it cites differ from those supplied');
+  }
+  problems.push(...duplicateProblems(votes));
+  if (cited.signatures === undefined || cast.length < votes.length) return problems;
+  if (cited.signatures !== signaturesDigest(cast.map(({ vote }) => vote.signature))) {
+    problems.push('the signatures of its votes differ from those that were counted');
+  }
+  return problems;
+}
+
+/** Compares the signed request with the use and with the policy. */
+function checkCoverage(
+  { act, votes, cast }: CheckedVotes & { readonly act: ApprovalRequest },
+  evidence: UseEvidence,
+  cited: CitedApproval,
+  { problems, untold, unrecorded }: Findings,
+): void {
+  const { entry } = evidence.use;
+  const report = reportOf(evidence, cited, act);
+  const difference = findCoverageGap(act, unrecorded ? withoutUnrecorded(report, act, unrecorded) : report);
+  if (difference?.finding === 'other') problems.push(`the approval request differs in: ${difference.part}`);
+  if (difference?.finding === 'untold') untold.push(`${difference.part} of the use`);
+  problems.push(...timeProblems(act, cited, entry));
+  problems.push(...waitProblems(act, cast, cited));
+  problems.push(...openProblems(act, evidence));
+  problems.push(...seatProblems(act, cited, votes, evidence.policy?.policy));
+  // Every release records the policy of a key use, so a key use without one gets no legacy exemption.
+  const isAsLogged = cited.policy !== undefined || entry['kind'] !== 'key-use';
+  if (unrecorded === undefined || !isAsLogged || evidence.policy !== undefined) {
+    tally(act, cast, evidence, cited, problems, untold);
+    return;
+  }
+  unrecorded.push(
+    cited.policy === undefined
+      ? 'the policy that enrolled the approvers and set the quorum'
+      : 'the enrolled approvers and the quorum, which need the text of the policy that the entry names',
+  );
 }
 
 /** Fills a legacy record's missing fields from the request, and lists them in `unrecorded`. */
@@ -191,15 +249,27 @@ function withoutUnrecorded(report: UseReport, act: ApprovalRequest, unrecorded: 
   return { ...filled, content: { ...report.content, shownSha256: content.sha256 } };
 }
 
+/** Returns undefined unless the entry holds a request with the cited ID. `openProblems` reports any other entry. */
+function openedDocument(opened: ProvenEntry | undefined, { id }: CitedApproval): string | undefined {
+  try {
+    const document = approvalDocument(asApprovalRequest(asObject(opened?.entry['detail'])['act']));
+    return approvalId(document) === id ? document : undefined;
+  } catch (error) {
+    if (error instanceof ActError) return undefined;
+    throw error;
+  }
+}
+
 /** Checks that an entry is a validly signed vote for the cited approval and precedes the use. */
 async function checkVote(
   { leafIndex, entry }: ProvenEntry,
   cited: CitedApproval,
   at: number,
   use: ProvenEntry,
+  requested: string | undefined,
 ): Promise<{
   readonly checked: CheckedVote;
-  readonly cast?: { readonly vote: CastVote; readonly verification: VerifiedVote };
+  readonly cast?: ValidVote;
   readonly act?: ApprovalRequest;
 }> {
   const detail = asObject(entry['detail']);
@@ -223,11 +293,9 @@ async function checkVote(
     throw error;
   }
   const document = approvalDocument(act);
-  if (approvalId(document) !== cited.id) return bad('is for a different approval request');
-  const given = Date.parse(String(entry['time']));
-  if (leafIndex >= use.leafIndex) return bad('was given after the use');
-  if (about.copiedFrom === undefined && (Number.isNaN(given) || !isWithin(act, given, 0)))
-    return bad("was given outside the approval request's validity period");
+  const problem =
+    documentProblem(document, cited, requested) ?? timingProblem({ leafIndex, entry }, act, use);
+  if (problem !== undefined) return bad(problem);
   const digest = cited.signatureDigests?.[at];
   if (digest !== undefined && digest !== signatureDigest(signature))
     return bad('has a different signature from the one that was counted');
@@ -242,6 +310,32 @@ async function checkVote(
     if (error instanceof VoteFormatError) return bad(`has a signature that ${error.message}`);
     throw error;
   }
+}
+
+/**
+ * An ID has only 128 bits, and whoever opens requests chooses their nonces, so they can find two requests with one ID.
+ * @param requested the whole document that every vote must sign, once it is known
+ */
+function documentProblem(
+  document: string,
+  { id }: CitedApproval,
+  requested: string | undefined,
+): string | undefined {
+  if (approvalId(document) !== id) return 'is for a different approval request';
+  if (requested === undefined || document === requested) return undefined;
+  return 'is for a different approval request with the same ID';
+}
+
+function timingProblem(
+  { leafIndex, entry }: ProvenEntry,
+  act: ApprovalRequest,
+  use: ProvenEntry,
+): string | undefined {
+  if (leafIndex >= use.leafIndex) return 'was given after the use';
+  if (copiedFrom(entry, OPERATIONS.copyVote) !== undefined) return undefined;
+  const given = timeOf(entry);
+  if (given !== undefined && isWithin(act, given, 0)) return undefined;
+  return "was given outside the approval request's validity period";
 }
 
 function duplicateProblems(votes: readonly CheckedVote[]): string[] {
@@ -415,7 +509,7 @@ function isSameAct(value: unknown, act: ApprovalRequest): boolean {
 /** Repeats the broker's tally under the policy that was active at the time of use. */
 function tally(
   act: ApprovalRequest,
-  cast: readonly { readonly vote: CastVote; readonly verification: VerifiedVote }[],
+  cast: readonly ValidVote[],
   { use, opened, policy }: UseEvidence,
   cited: CitedApproval,
   problems: string[],
@@ -511,7 +605,7 @@ function asString(value: unknown): string | undefined {
 }
 
 function timeOf(entry: LoggedValue): number | undefined {
-  const at = Date.parse(String(entry['time']));
+  const at = Date.parse(asString(entry['time']) ?? '');
   return Number.isNaN(at) ? undefined : at;
 }
 
