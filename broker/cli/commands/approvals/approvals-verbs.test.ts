@@ -5,6 +5,7 @@ import { approvalRequirement } from '../../../../test/fakes/approval-fixture.ts'
 import { CommandLine } from '../../../../test/fakes/command-line.ts';
 import {
   type ApprovalRequest,
+  approvalDigest,
   approvalDocument,
   approvalId,
   contentProof,
@@ -58,6 +59,27 @@ describe('approvals', () => {
     expect(out).toContain('1 of 2');
     expect(out).toMatch(/^justification: +month end$/m);
     expect((await shell.run(['approvals', 'show', ID, '--signing-input'])).out).toBe(DOCUMENT);
+  });
+
+  it('show prints the full ID, which binds the whole document', async () => {
+    const fullId = approvalDigest(DOCUMENT).toString('hex');
+    shell.answers('Get', approval());
+    expect((await shell.run(['approvals', 'show', ID])).out).toMatch(
+      new RegExp(`^full ID: +${fullId}$`, 'm'),
+    );
+    expect(JSON.parse((await shell.run(['approvals', 'show', fullId, '--json'])).out)).toMatchObject({
+      fullId,
+    });
+    for (const verb of [
+      ['show', '--signing-input'],
+      ['approve', '--yes'],
+    ]) {
+      expect(await shell.run(['approvals', ...verb, ID.padEnd(64, '0')])).toMatchObject({
+        code: 4,
+        out: '',
+        err: expect.stringContaining('does not match this ID'),
+      });
+    }
   });
 
   it.each([
@@ -195,6 +217,30 @@ it('approve does not show or sign a list of files other than the one in the requ
     'approvals',
     'approve',
     approvalId(act),
+    '--yes',
+    '--jws-key',
+    'key',
+  ]);
+  expect([code, err]).toEqual([4, expect.stringContaining('attachment that does not match')]);
+  expect(err).not.toContain('doc.tar');
+});
+
+it('approve does not show the list of another request that the broker names as this one', async () => {
+  const lists = ['app', 'doc'].map((name) => `${'a'.repeat(64)}  ${name}.tar\n`);
+  const [signed, other] = lists.map((list) =>
+    approvalDocument({
+      ...ACT,
+      content: { kind: 'manifest', sha256: sha256(list), bytes: list.length, files: 1 },
+    }),
+  );
+  shell.broker.answers.set('Get', ({ id }) =>
+    approval({ act: id === approvalId(signed) ? signed : other, id: approvalId(other) }),
+  );
+  shell.answers('GetAttachment', { content: Buffer.from(lists[1]) });
+  const { code, err } = await shell.run([
+    'approvals',
+    'approve',
+    approvalId(signed),
     '--yes',
     '--jws-key',
     'key',

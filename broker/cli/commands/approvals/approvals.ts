@@ -9,7 +9,6 @@ import { describeBranches, formatBranches, stillNeeded } from '../../../../polic
 import {
   ActError,
   type ApprovalRequest,
-  approvalId,
   contentProof,
   describeRequester,
   hasAttachment,
@@ -29,6 +28,7 @@ import { failureReportOf } from '../../shared/failure.ts';
 import { fields, json, printable, table, write } from '../../shared/output.ts';
 import { rejectUnusedOptions } from '../../shared/unused-options.ts';
 import { approverSignature, type SignatureFlags } from './approver-signature.ts';
+import { brokersId, fullIdOf, isIdOf } from './full-id.ts';
 import { listOwnApprovals, withdrawOwnApproval } from './own-approvals.ts';
 
 interface ListFlags extends ConnectionFlags {
@@ -151,7 +151,7 @@ function addShow(approvals: Command, context: CliContext): void {
     .command('show')
     .summary('show an approval request and its votes')
     .description('Show an approval request in readable form, with the votes that it has received.')
-    .argument('<id>', 'ID of the approval request')
+    .argument('<id>', 'ID or full ID of the approval request')
     .option('--signing-input', 'print the exact bytes that an SSH or JWS signature must cover')
     .option(
       '--attachment <file>',
@@ -174,19 +174,18 @@ Example:
           ['signingInput', 'json'],
           '--attachment writes only the attached content',
         );
-        const content = await fetchAttachment(context, flags, id);
+        const content = await fetchAttachment(context, flags, await get(context, flags, id));
         await writeOutput(context, flags.attachment, [content], 0o600);
         return;
       }
       const approval = await get(context, flags, id);
-      if (flags.signingInput === true) await write(context.stdout, Buffer.from(approval.act));
-      else
-        await write(
-          context.stdout,
-          flags.json === true
-            ? json(approval)
-            : listText(await fetchList(context, flags, approval)) + approvalText(approval),
-        );
+      if (flags.signingInput === true) return await write(context.stdout, Buffer.from(approval.act));
+      const fullId = fullIdOf(approval.act);
+      if (flags.json === true) return await write(context.stdout, json({ ...approval, fullId }));
+      await write(
+        context.stdout,
+        listText(await fetchList(context, flags, approval)) + approvalText(approval),
+      );
     });
   withConnection(command, context);
 }
@@ -201,6 +200,7 @@ function approvalText(approval: Approval__Output): string {
     ),
   );
   const rest = fields([
+    ['full ID', fullIdOf(approval.act)],
     ['justification', wrapForTerminal(approval.why, LABEL_COLUMNS)],
     ['state', stateOf(approval)],
     ['why', wrapForTerminal(reasonText(approval.reason), LABEL_COLUMNS)],
@@ -235,7 +235,7 @@ function addApprove(approvals: Command, context: CliContext): void {
     .description(
       'Show an approval request, ask for confirmation, and sign exactly that document with your key.',
     )
-    .argument('<id>', 'ID of the approval request')
+    .argument('<id>', 'ID or full ID of the approval request')
     .option(
       '--ssh-key <file>',
       'sign with ssh-keygen, using a private key or the public key of a key in an SSH agent',
@@ -247,7 +247,7 @@ function addApprove(approvals: Command, context: CliContext): void {
       '--attachment <file>',
       'the content that you reviewed; required if the request contains only its digest',
     )
-    .option('--yes', 'skip the confirmation prompt')
+    .option('--yes', 'skip the confirmation prompt; give the full ID that `approvals show` printed')
     .addHelpText(
       'after',
       `
@@ -266,7 +266,7 @@ Example:
       const list = await fetchList(context, flags, approval);
       const proof =
         list && flags.attachment === undefined
-          ? contentProof(id, list)
+          ? contentProof(brokersId(id), list)
           : await requireAttachment(context, id, act, flags.attachment);
       await write(context.stderr, listText(list));
       if (flags.signature === undefined) {
@@ -281,7 +281,7 @@ Example:
       const signature = await approverSignature(context, flags, approval.act);
       const done = await withControlClient(context, flags, (client) =>
         client.approvals('Approve', {
-          id,
+          id: brokersId(id),
           approver: flags.approver ?? '',
           contentProof: proof,
           ...signature,
@@ -317,7 +317,7 @@ async function requireAttachment(
       EXIT.unverified,
       `\`${file}\` is not the attachment of this request: its digest does not match`,
     );
-  return contentProof(id, bytes);
+  return contentProof(brokersId(id), bytes);
 }
 
 function addReject(approvals: Command, context: CliContext): void {
@@ -325,7 +325,7 @@ function addReject(approvals: Command, context: CliContext): void {
     .command('reject')
     .summary('reject a request')
     .description('Reject a request permanently. No other approver can approve it afterwards.')
-    .argument('<id>', 'ID of the approval request')
+    .argument('<id>', 'ID or full ID of the approval request')
     .requiredOption('--reason <text>', 'reason, recorded in the audit log and shown to the requester')
     .addHelpText(
       'after',
@@ -333,7 +333,7 @@ function addReject(approvals: Command, context: CliContext): void {
     )
     .action(async (id: string, flags: ConnectionFlags & { readonly reason: string }) => {
       const { approval } = await withControlClient(context, flags, (client) =>
-        client.approvals('Reject', { id, reason: flags.reason }),
+        client.approvals('Reject', { id: brokersId(id), reason: flags.reason }),
       );
       await write(context.stdout, flags.json === true ? json(approval) : `rejected\n`);
     });
@@ -391,7 +391,7 @@ function addWait(approvals: Command, context: CliContext): void {
     .description(
       'Wait until a request is approved (exit code 0) or can no longer be approved (exit code 1). For the requester and approvers.',
     )
-    .argument('<id>', 'ID of the approval request')
+    .argument('<id>', 'ID or full ID of the approval request')
     .option('--for <duration>', 'maximum time to wait, such as 15m', seconds)
     .addHelpText(
       'after',
@@ -401,7 +401,7 @@ function addWait(approvals: Command, context: CliContext): void {
       await withControlClient(context, flags, async (client) => {
         const until = performance.now() + (flags.for ?? Number.POSITIVE_INFINITY) * 1000;
         for (;;) {
-          const { approval } = await client.approvals('Get', { id });
+          const { approval } = await client.approvals('Get', { id: brokersId(id) });
           const current = verifiedApproval(id, approval);
           const { state, reason } = current;
           if (state === 'approved' || state === 'used') {
@@ -429,15 +429,17 @@ function addWithdraw(approvals: Command, context: CliContext): void {
       'Withdraw an approval request that you created. An administrator can withdraw any request to use a key.',
     )
     .option('--own', OWN_HELP)
-    .argument('<id>', 'ID of the approval request')
+    .argument('<id>', 'ID or full ID of the approval request')
     .addHelpText(
       'after',
       '\nExample:\n  lastmile approvals withdraw 1f0c5a0ec3b1d96bd2f1c7e5a4c3b2a1 --as payments\n',
     )
     .action(async (id: string, flags: ConnectionFlags & { readonly own?: boolean }) => {
-      if (flags.own === true || attests(context, flags)) return await withdrawOwnApproval(context, flags, id);
+      if (flags.own === true || attests(context, flags)) {
+        return await withdrawOwnApproval(context, flags, brokersId(id));
+      }
       const { approval } = await withControlClient(context, flags, (client) =>
-        client.approvals('Withdraw', { id }),
+        client.approvals('Withdraw', { id: brokersId(id) }),
       );
       await write(context.stdout, flags.json === true ? json(approval) : 'withdrawn\n');
     });
@@ -467,15 +469,18 @@ function addAcceptState(approvals: Command, context: CliContext): void {
 }
 
 async function get(context: CliContext, flags: ConnectionFlags, id: string): Promise<Approval__Output> {
-  const { approval } = await withControlClient(context, flags, (client) => client.approvals('Get', { id }));
+  const { approval } = await withControlClient(context, flags, (client) =>
+    client.approvals('Get', { id: brokersId(id) }),
+  );
   return verifiedApproval(id, approval);
 }
 
 /** Verifies that the document hashes to `id`, so that a broker cannot substitute another. @throws CliError */
 function verifiedApproval(id: string, approval: Approval__Output | null): Approval__Output {
   if (approval === null) throw new CliError(EXIT.failed, 'the broker sent no approval');
-  if (approvalId(approval.act) !== id)
+  if (!isIdOf(id, approval.act)) {
     throw new CliError(EXIT.unverified, 'the broker sent an approval request that does not match this ID');
+  }
   // Rendering checks the unsigned digest against the signed hash.
   if (approval.digest) requestText(approval);
   return approval;
@@ -488,7 +493,7 @@ async function fetchList(
   approval: Approval__Output,
 ): Promise<Uint8Array | undefined> {
   if (parseDocument(approval).content.kind !== 'manifest') return undefined;
-  return await fetchAttachment(context, flags, approval.id).catch((error: unknown) => {
+  return await fetchAttachment(context, flags, approval).catch((error: unknown) => {
     const { reason } = failureReportOf(error) ?? {};
     if (reason === 'POLICY_DENIED' || reason === 'REQUEST_INVALID') return undefined;
     throw error;
@@ -502,12 +507,17 @@ function listText(list: Uint8Array | undefined): string {
   return `files (the names are the requester's own claim):\n${lines.join('\n')}\n`;
 }
 
-async function fetchAttachment(context: CliContext, flags: ConnectionFlags, id: string): Promise<Uint8Array> {
-  const { content: expected } = parseDocument(await get(context, flags, id));
+/** Compares the content with the given document. A second look-up by its ID could return another document. */
+async function fetchAttachment(
+  context: CliContext,
+  flags: ConnectionFlags,
+  approval: Approval__Output,
+): Promise<Uint8Array> {
+  const { content: expected } = parseDocument(approval);
   if (!hasAttachment(expected))
     throw new CliError(EXIT.usage, 'the request has no attachment: its content is inline');
   const { content } = await withControlClient(context, flags, (client) =>
-    client.approvals('GetAttachment', { id }),
+    client.approvals('GetAttachment', { id: approval.id }),
   );
   if (createHash('sha256').update(content).digest('base64url') !== expected.sha256)
     throw new CliError(
