@@ -14,6 +14,21 @@ function refusal(input: string | Uint8Array): string {
   return formatSourceIssue(parsed.issues[0]!);
 }
 
+describe('the limits on items', () => {
+  const problemOf = (text: string) =>
+    parseYamlSource(text, { maxItems: { inFile: 12, inCollection: 4 } }).issues?.[0].message;
+
+  it.each([
+    ['a: [1, 2, 3, 4]\nb:\n  - 1\n  - 2\n', undefined],
+    ['a: [1, 2, 3, 4, 5]', 'a list or mapping has more than 4 items'],
+    ['- 1\n'.repeat(6), 'a list or mapping has more than 4 items'],
+    ['a: [1, 2, 3]\n'.repeat(4), 'the file has more than 12 items'],
+    [`a: 1${'\n'.repeat(13)}`, 'the file has more than 12 lines'],
+  ])('judge %j', (text, problem) => {
+    expect(problemOf(text)).toBe(problem);
+  });
+});
+
 describe('parsed YAML values', () => {
   it('parses scalars as YAML 1.2, not 1.1', () => {
     expect(

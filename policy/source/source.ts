@@ -5,8 +5,21 @@
  * rejected, which prevents billion laughs attacks and custom types. Mapping keys must be unique strings.
  */
 
-import { Composer, CST, isMap, isNode, isScalar, isSeq, Lexer, LineCounter, type Node, Parser } from 'yaml';
+import {
+  Composer,
+  CST,
+  type Document,
+  isMap,
+  isNode,
+  isScalar,
+  isSeq,
+  Lexer,
+  LineCounter,
+  type Node,
+  Parser,
+} from 'yaml';
 import { decodeText, InputFileError } from '../../broker/common/text/decode.ts';
+import { ItemCounter, type ItemLimits, type LexemeType } from './item-counter.ts';
 import { mayHaveNearMiss, specialIndent, tabIndent, valueNearMiss, withCause } from './near-misses.ts';
 import { quoteSource, type SourceIssue } from './source-issue.ts';
 
@@ -14,6 +27,8 @@ interface YamlSourceOptions {
   readonly file?: string | undefined;
   /** Defaults to 1 MiB. */
   readonly maxBytes?: number | undefined;
+  /** By default, only the size limits the items. */
+  readonly maxItems?: ItemLimits | undefined;
 }
 
 /** The position of a value and its children, as offsets in code units. */
@@ -40,6 +55,16 @@ const NOT_YAML = 'not YAML: ';
 // Control characters (except tab, LF and CR) and bidirectional controls, which can make text display misleadingly.
 // biome-ignore lint/suspicious/noControlCharactersInRegex: refusing them is the point
 const FORBIDDEN = /[\u0000-\u0008\u000b\u000c\u000e-\u001f\u007f-\u009f\u202a-\u202e\u2066-\u2069\ufeff]/;
+
+const TOO_DEEP = `nested deeper than ${MAX_YAML_DEPTH} levels`;
+const NO_ANCHORS =
+  'anchors (`&`) and aliases (`*`) are not allowed; put text that starts with them in quotes';
+const FORBIDDEN_SYNTAX: ReadonlyMap<LexemeType, string> = new Map([
+  ['anchor', NO_ANCHORS],
+  ['alias', NO_ANCHORS],
+  ['tag', 'tags (`!`) are not allowed; put text that starts with `!` in quotes'],
+  ['directive-line', 'directives (`%`) are not allowed'],
+]);
 
 export class YamlSource {
   readonly file: string | undefined;
@@ -179,7 +204,7 @@ export function parseYamlSource(input: Uint8Array | string, options: YamlSourceO
     );
   }
 
-  const parsed = parseDocument(text, file);
+  const parsed = parseDocument(text, options);
   if (parsed.ok) return parsed;
   const errorLines = parsed.issues
     .filter(({ message }) => message.startsWith(NOT_YAML))
@@ -206,7 +231,7 @@ function notYaml(message: string): string {
 }
 
 /** Parses text with the `yaml` package. The caller must have checked its size and rejected forbidden characters. */
-function parseDocument(text: string, file: string | undefined): ParsedYaml {
+function parseDocument(text: string, { file, maxItems }: YamlSourceOptions): ParsedYaml {
   const refuse = refusing(file);
   const lines = new LineCounter();
   const at = (offset: number, message: string): ParsedYaml => {
@@ -214,49 +239,9 @@ function parseDocument(text: string, file: string | undefined): ParsedYaml {
     return refuse(Math.max(line, 1), Math.max(col, 1), withCause(message, text, offset));
   };
 
-  // Feed one lexeme at a time, to bound the depth before any recursion and to locate forbidden syntax.
-  const parser = new Parser(lines.addNewLine);
-  lines.addNewLine(0);
-  const tokens: CST.Token[] = [];
-  let isScalarNext = false;
-  for (const lexeme of new Lexer().lex(text)) {
-    const type = isScalarNext ? 'scalar' : CST.tokenType(lexeme);
-    isScalarNext = !isScalarNext && lexeme === CST.SCALAR;
-    const offset = parser.offset;
-    switch (type) {
-      case 'anchor':
-      case 'alias':
-        return at(
-          offset,
-          'anchors (`&`) and aliases (`*`) are not allowed; put text that starts with them in quotes',
-        );
-      case 'tag':
-        return at(offset, 'tags (`!`) are not allowed; put text that starts with `!` in quotes');
-      case 'directive-line':
-        return at(offset, 'directives (`%`) are not allowed');
-      default:
-        break;
-    }
-    for (const token of parser.next(lexeme)) {
-      // Stop at the first error, because text that is not YAML can have one per character.
-      if (token.type === 'error') return at(token.offset, notYaml(token.message));
-      tokens.push(token);
-    }
-    if (parser.stack.length > 2 * MAX_YAML_DEPTH)
-      return at(offset, `nested deeper than ${MAX_YAML_DEPTH} levels`);
-  }
-  for (const token of parser.end()) tokens.push(token);
-
-  const composer = new Composer({
-    version: '1.2',
-    schema: 'core',
-    prettyErrors: false,
-    // The library's check is quadratic. `toPlain` finds duplicate keys in linear time.
-    uniqueKeys: false,
-    stringKeys: false,
-    logLevel: 'silent',
-  });
-  const documents = [...composer.compose(tokens, true, text.length)];
+  const tokens = tokenise(text, lines, maxItems);
+  if (!Array.isArray(tokens)) return at(tokens.offset, tokens.problem);
+  const documents = composeDocuments(tokens, text.length);
   const findings = documents.flatMap((document) => [...document.errors, ...document.warnings]);
   if (findings.length > 0) {
     return {
@@ -293,6 +278,56 @@ function parseDocument(text: string, file: string | undefined): ParsedYaml {
   return issues.length > 0
     ? { ok: false, issues }
     : { ok: true, source: new YamlSource(file, value, placeOf(root), text, lines) };
+}
+
+/** Feeds the parser one lexeme at a time, to bound the depth before any recursion and to locate forbidden syntax. */
+function tokenise(
+  text: string,
+  lines: LineCounter,
+  maxItems: ItemLimits | undefined,
+): CST.Token[] | { readonly offset: number; readonly problem: string } {
+  const parser = new Parser(lines.addNewLine);
+  lines.addNewLine(0);
+  const tokens: CST.Token[] = [];
+  const counter = maxItems && new ItemCounter(maxItems);
+  let previous: LexemeType = null;
+  for (const lexeme of new Lexer().lex(text)) {
+    // The lexer announces a plain scalar, whose text could look like any other lexeme.
+    const type: LexemeType = previous === 'scalar' ? 'text' : CST.tokenType(lexeme);
+    previous = type;
+    const { offset } = parser;
+    const problem = FORBIDDEN_SYNTAX.get(type) ?? counter?.add(type, parser.stack.at(-1));
+    if (problem !== undefined) return { offset, problem };
+    for (const token of parser.next(lexeme)) {
+      // Stop at the first error, because text that is not YAML can have one per character.
+      if (token.type === 'error') return { offset: token.offset, problem: notYaml(token.message) };
+      tokens.push(token);
+    }
+    if (parser.stack.length > 2 * MAX_YAML_DEPTH) return { offset, problem: TOO_DEEP };
+  }
+  return [...tokens, ...parser.end()];
+}
+
+/** Returns the first two documents, with their first errors. */
+function composeDocuments(tokens: readonly CST.Token[], length: number): Document.Parsed[] {
+  const composer = new Composer({
+    version: '1.2',
+    schema: 'core',
+    prettyErrors: false,
+    // The library's check is quadratic. `toPlain` finds duplicate keys in linear time.
+    uniqueKeys: false,
+    stringKeys: false,
+    logLevel: 'silent',
+  });
+  // Text can have an error at every character, and the library has no option to stop collecting them.
+  const internals = composer as unknown as { onError(...finding: unknown[]): void };
+  const collect = internals.onError;
+  let count = 0;
+  internals.onError = (...finding) => {
+    if (count++ < MAX_ISSUES) collect(...finding);
+  };
+  const [first, second] = composer.compose(tokens, true, length);
+  return [first, second].filter((document) => document !== undefined);
 }
 
 // The document must be validated, so that its depth is bounded and its keys are strings.

@@ -5,7 +5,14 @@
 
 import { parseTreeHead, type TreeHead } from './checkpoint.ts';
 import { decodeBase64, encodeBase64, equalHashes, parseCount, TlogError } from './hash.ts';
-import { formatVerifierKey, parseNote, parseVerifierKey, type VerifierKey, verifyNote } from './note.ts';
+import {
+  formatVerifierKey,
+  MAX_NOTE_BYTES,
+  parseNote,
+  parseVerifierKey,
+  type VerifierKey,
+  verifyNote,
+} from './note.ts';
 
 export interface KeyList extends Pick<TreeHead, 'treeSize' | 'rootHash'> {
   /** The verifier key from this tree onwards. If another key signs, the list is a handover and must retire it. */
@@ -21,6 +28,9 @@ export const KEY_LIST_OPERATION = 'log.key-list';
 const MARK = Buffer.from(`"operation":"${KEY_LIST_OPERATION}"`);
 // The second line is not a number, so a list can never be parsed as a checkpoint, whatever the origin.
 const TEXT = /^lastmile-log-keys-v1\ntree (\S+) (\S+)\nkey (\S+)\n(?:next (\S+)\n)?((?:retired \S+\n)*)$/;
+const LIST_START = /^(?=lastmile-log-keys-v1\n)/m;
+// A line must match in only one way, or a malformed list takes exponential time.
+const SIGNED_LIST = /^lastmile-log-keys-v1\n(?:\S+ .+\n)+\n(?:\u2014 .+\n)+/u;
 
 export function formatKeyList({ treeSize, rootHash, key, next, retired }: KeyList): string {
   const lines = [`key ${key}\n`, next ? `next ${next}\n` : '', ...retired.map((vkey) => `retired ${vkey}\n`)];
@@ -61,17 +71,16 @@ export function keyListIn(entry: Uint8Array): string | undefined {
 
 /** Splits the concatenated key lists in a receipt's `extra` field. */
 export function splitKeyLists(extra: Uint8Array = new Uint8Array()): readonly string[] {
-  return (
-    Buffer.from(extra)
-      .toString()
-      .match(/^lastmile-log-keys-v1\n(?:.+ .+\n)+\n(?:\u2014 .+\n)+/gmu) ?? []
-  );
+  const pieces = Buffer.from(extra).toString().split(LIST_START);
+  return pieces.flatMap((piece) => SIGNED_LIST.exec(piece.slice(0, MAX_NOTE_BYTES))?.[0] ?? []);
 }
 
 /** The keys that a verifier trusts: its pinned keys, updated by the key lists that it has followed. */
 export class TrustedKeys {
   /** The largest tree that each key may sign: Infinity until it is retired, or -1 if it was never trusted. */
   readonly #limits = new Map<string, number>();
+  /** The keys whose limit is Infinity. */
+  readonly #current = new Map<string, VerifierKey>();
 
   /** `lists` are oldest first. @throws TlogError like `follow` */
   constructor(pinned: readonly VerifierKey[], lists: readonly string[] = []) {
@@ -80,7 +89,7 @@ export class TrustedKeys {
   }
 
   get current(): readonly VerifierKey[] {
-    return [...this.#limits].flatMap(([vkey, limit]) => (limit === Infinity ? parseVerifierKey(vkey) : []));
+    return [...this.#current.values()];
   }
 
   /**
@@ -91,9 +100,12 @@ export class TrustedKeys {
    * without retiring its signer
    */
   follow(note: string): KeyList | undefined {
-    const list = parseKeyList(note);
+    const parsed = parseNote(note);
+    if (!TEXT.test(parsed.text)) throw new TlogError('not a key list');
     if (!hasSignatureLineFor(note, this.current)) return undefined;
-    const signers = verifyNote(parseNote(note), this.current);
+    const signers = verifyNote(parsed, this.current);
+    // Parse the keys only now, because anyone can write a list with thousands of them.
+    const list = parseKeyList(note);
     const named = [list.key, ...list.retired];
     if (named.some((vkey) => parseVerifierKey(vkey).name !== signers[0]?.name))
       throw new TlogError('the key list names a key of another log');
@@ -130,7 +142,10 @@ export class TrustedKeys {
   }
 
   #limit(vkey: string, treeSize: number): void {
-    this.#limits.set(vkey, Math.min(treeSize, this.#limits.get(vkey) ?? Infinity));
+    const limit = Math.min(treeSize, this.#limits.get(vkey) ?? Infinity);
+    this.#limits.set(vkey, limit);
+    if (limit === Infinity) this.#current.set(vkey, parseVerifierKey(vkey));
+    else this.#current.delete(vkey);
   }
 }
 

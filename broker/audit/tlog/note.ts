@@ -30,7 +30,7 @@ const ED25519 = 0x01;
 const ECDSA = 0x02;
 export const ED25519_COSIGNATURE = 0x04;
 type SignatureType = typeof ED25519 | typeof ECDSA | typeof ED25519_COSIGNATURE;
-const MAX_NOTE_BYTES = 1024 * 1024;
+export const MAX_NOTE_BYTES = 1024 * 1024;
 const MAX_SIGNATURES = 100;
 const SPKI_ED25519 = Buffer.from('302a300506032b6570032100', 'hex');
 // Only the uncompressed form is accepted: key lists retire keys by vkey, so a key must have exactly one.

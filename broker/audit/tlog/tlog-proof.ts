@@ -17,6 +17,8 @@ interface TlogProof {
 
 const HEADER = 'c2sp.org/tlog-proof@v1';
 const MAX_HASHES = 64;
+/** The header, `extra`, `index` and the hashes. */
+const MAX_LINES = 3 + MAX_HASHES;
 
 export function formatTlogProof(proof: TlogProof): string {
   const extra = proof.extra === undefined ? '' : `extra ${encodeBase64(proof.extra)}\n`;
@@ -27,7 +29,7 @@ export function formatTlogProof(proof: TlogProof): string {
 export function parseTlogProof(text: string): TlogProof {
   const split = text.indexOf('\n\n');
   if (split < 0) throw new TlogError('proof has no checkpoint');
-  const lines = text.slice(0, split).split('\n');
+  const lines = text.slice(0, split).split('\n', MAX_LINES + 1);
   if (lines.shift() !== HEADER) throw new TlogError(`proof does not begin with ${HEADER}`);
   const extra =
     lines[0]?.startsWith('extra ') === true ? decodeBase64(lines.shift()!.slice('extra '.length)) : undefined;

@@ -14,6 +14,11 @@ import { parseVerifierKey, type VerifierKey } from '../../audit/tlog/note.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 
 export const MAX_TRUST_BYTES = 1024 * 1024;
+/**
+ * In a file that `policy trust` writes, the shortest line is a group's member, with 8 bytes. The longest list is
+ * `logKeys`, whose items have more than 50 bytes.
+ */
+const MAX_TRUST_ITEMS = { inFile: MAX_TRUST_BYTES / 8, inCollection: 20_000 };
 
 const trustSchema = z.strictObject({
   version: z.literal(1),
@@ -44,7 +49,7 @@ export interface Trust {
 
 /** @throws CliError with the position of each error */
 export function parseTrust(bytes: Uint8Array, file: string): Trust {
-  const parsed = parseYamlSource(bytes, { file, maxBytes: MAX_TRUST_BYTES });
+  const parsed = parseYamlSource(bytes, { file, maxBytes: MAX_TRUST_BYTES, maxItems: MAX_TRUST_ITEMS });
   if (!parsed.ok) throw invalid(parsed.issues);
   const { source } = parsed;
   const read = readSource(source, trustSchema);

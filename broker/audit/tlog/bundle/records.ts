@@ -62,6 +62,8 @@ type RecordType = keyof typeof FIELDS;
 
 /** Fits the largest policy, 8 MiB, in base64. */
 const MAX_LINE_BYTES = 12 << 20;
+/** A consistency proof has at most two hashes for each level of a tree with 2^53 leaves. */
+const MAX_HASHES = 106;
 const NEWLINE = 0x0a;
 const SPACE = 0x20;
 
@@ -78,6 +80,9 @@ export function parseHashes(field: string): Uint8Array[] {
   if (field === '-') return [];
   const bytes = decodeBase64(field);
   if (bytes.length === 0 || bytes.length % HASH_BYTES !== 0) throw new TlogError('a hash must be 32 bytes');
+  if (bytes.length > MAX_HASHES * HASH_BYTES) {
+    throw new TlogError(`a proof has more than ${MAX_HASHES} hashes`);
+  }
   const hashes: Uint8Array[] = [];
   for (let at = 0; at < bytes.length; at += HASH_BYTES) hashes.push(bytes.subarray(at, at + HASH_BYTES));
   return hashes;

@@ -5,6 +5,7 @@ import { decodeBase64, HASH_BYTES, leafHash, parseCount } from '../hash.ts';
 import { commitmentOf } from '../heads/commitment.ts';
 import { type HeadProof, verifyHeadProof } from '../heads/heads-map.ts';
 import { isLastUse } from '../heads/last-use.ts';
+import { exceededEntryLimit, exceededJsonLimit } from '../json-limits.ts';
 import { Attachments } from './attachments.ts';
 import {
   BundleError,
@@ -74,6 +75,15 @@ export interface SectionReport extends Readonly<SectionCounts> {
 
 type Head = NonNullable<HeadProof['head']>;
 const NO_HEAD: Head = { seq: -1, head: '', leaf: -1 };
+/** A map proof has at most 256 siblings. */
+const MAP_PROOF_LIMITS = { items: 512, depth: 4 };
+
+function parseMapProof(field: string): unknown {
+  const text = decodeText(field);
+  const exceeded = exceededJsonLimit(text, MAP_PROOF_LIMITS);
+  if (exceeded !== undefined) throw new BundleError('map-proof', `the map proof ${exceeded}`);
+  return JSON.parse(text);
+}
 
 export class Section {
   readonly #records: RecordReader;
@@ -148,7 +158,7 @@ export class Section {
       const commitment = commitmentOf(entry);
       if (commitment === undefined)
         throw new BundleError('map-proof', `entry ${leafIndex} is not a \`log.heads\` entry`);
-      const head = verifyHeadProof(commitment.root, this.#claim.subject, JSON.parse(decodeText(mapProof)));
+      const head = verifyHeadProof(commitment.root, this.#claim.subject, parseMapProof(mapProof));
       return { bound: { leafIndex, time: commitment.time }, head: head ?? NO_HEAD };
     });
   }
@@ -220,6 +230,8 @@ export class Section {
   #proveEntry([leaf = '', proof = '', text = '']: readonly string[]) {
     const hash = leafHash(Buffer.from(text));
     const leafIndex = this.#prove(leaf, proof, hash);
+    const exceeded = exceededEntryLimit(text);
+    if (exceeded !== undefined) throw new BundleError('chain', `entry ${leafIndex} ${exceeded}`);
     const entry = membersOf(checkBundlePart('chain', () => JSON.parse(text)));
     if (entry['v'] !== 1 || entry['leaf'] !== leafIndex || typeof entry['time'] !== 'string')
       throw new BundleError('chain', `leaf ${leafIndex} is not a version 1 entry with that leaf index`);
