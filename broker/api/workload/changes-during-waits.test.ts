@@ -376,6 +376,16 @@ describe.each(CASES)('%s, while it waits for %s,', (_, wait, row) => {
     });
   }
 
+  if (method === 'ClaimKey' && row.variant === undefined && wait !== 'other claims') {
+    it('leaves the key in the pool if a new policy also allows the claim', async () => {
+      const request = await prepare(row, { limits: [{ max: 9, per: '1h', by: 'workload' }] });
+      WAITS[wait](() => allow([operation], limitOf(1)));
+      expect(await outcomeOf(method, request)).toBe('BUSY');
+      const another = { ...request, requestId: Buffer.alloc(16, 2) };
+      expect(await send(method, another)).toMatchObject({ key: POOL_KEY });
+    });
+  }
+
   if (wait === 'its reservation' && method !== 'ClaimKey') {
     it("is charged to a new policy's limit", async () => {
       const request = await prepare(row, { limits: [{ max: 9, per: '1h', by: 'workload' }] });
