@@ -21,6 +21,7 @@ export function renewalRequest(old: PemPair, keyPem: string) {
     oldKeySignature: signature(old.keyPem),
     newKeySignature: signature(keyPem),
     clientTimeMs: 0,
+    requireValidAtClientTime: false,
     trustedRoots: [],
   };
 }

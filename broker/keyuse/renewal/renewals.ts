@@ -52,6 +52,8 @@ interface RenewalsOptions {
   readonly now: () => number;
 }
 
+type Validity = Pick<RenewalPlan, 'notBefore' | 'notAfter'>;
+
 const denied = (why: string): Failure => new Failure('POLICY_DENIED', why);
 const wholeSeconds = (ms: number): number => Math.floor(ms / 1000) * 1000;
 
@@ -80,7 +82,9 @@ export class Renewals {
     const waitMs = await this.#chargeTry(oldKey);
     if (waitMs > 0) throw tooOften(waitMs);
 
-    const certificate = await this.#sign(caller, line, key, request.clientTimeMs);
+    const validity = this.#validity(caller.identity.spiffeId.id, request.clientTimeMs);
+    if (request.requireValidAtClientTime) requireValidAt(request.clientTimeMs, validity);
+    const certificate = await this.#sign(caller, line, key, validity);
     this.#admit(caller);
     const row = await successors.bind(id, oldKey, newKey, caller.identity.credential.notAfter);
     if (row === undefined) throw this.#reportCopy({ ...id, caller, sign: 'second-key' });
@@ -180,7 +184,7 @@ export class Renewals {
     { identity }: Caller,
     line: RenewalLine,
     key: SubjectKey,
-    hostTime: number,
+    validity: Validity,
   ): Promise<X509Certificate> {
     const { catalog, signing } = this.#options;
     const version = catalog.find(RENEWAL_CA_KEY, 0);
@@ -198,7 +202,7 @@ export class Renewals {
       spiffeId,
       key,
       origin: originText(identity, { ...line, versions }),
-      ...this.#validity(spiffeId, hostTime),
+      ...validity,
     };
     // A version can have a different key on each token.
     for (const publicKey of distinct(version.objects)) {
@@ -222,7 +226,7 @@ export class Renewals {
   }
 
   /** Backdates for a host's slow clock, but not behind a cut-off that the predecessor passed. `hostTime` may be 0. */
-  #validity(spiffeId: string, hostTime: number): Pick<RenewalPlan, 'notBefore' | 'notAfter'> {
+  #validity(spiffeId: string, hostTime: number): Validity {
     const { freezes, settings } = this.#options;
     const now = this.#options.now();
     const slowByMs = hostTime === 0 ? 0 : Math.max(0, now - hostTime);
@@ -261,6 +265,16 @@ function provenKey(caller: Caller, request: RenewCertificateRequest__Output): Su
     );
   }
   return key;
+}
+
+/** A host that discarded its new certificate would go on with the superseded one, like a thief. @throws Failure */
+function requireValidAt(hostTime: number, { notBefore, notAfter }: Validity): void {
+  if (notBefore <= hostTime && hostTime < notAfter) return;
+  const period = `from ${new Date(notBefore).toISOString()} to ${new Date(notAfter).toISOString()}`;
+  throw new Failure(
+    'REQUEST_INVALID',
+    `the new certificate would be valid only ${period}, which is not now on the host's clock, so the old one stays: correct that clock or the broker's, and renew again`,
+  );
 }
 
 function tooOften(waitMs: number): Failure {

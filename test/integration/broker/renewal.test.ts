@@ -1,14 +1,16 @@
 /** Renews certificates at a real broker, with a stock gRPC client. */
 
+import { execFile } from 'node:child_process';
 import { X509Certificate } from 'node:crypto';
-import { readFileSync } from 'node:fs';
+import { mkdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { promisify } from 'node:util';
 import { type Client, connectivityState } from '@grpc/grpc-js';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { unaryMethod } from '../../../broker/client/unary-method.ts';
 import { compareSettings } from '../../../broker/server/config/security-drift.ts';
 import { createCa, issueX509Svid, type PemPair, reissueCertificate } from '../../../broker/server/dev/pki.ts';
-import { startInstance } from '../../fakes/instance.ts';
+import { MAIN, startInstance } from '../../fakes/instance.ts';
 import {
   entries,
   type Listener,
@@ -18,6 +20,7 @@ import {
   readProfile,
 } from '../../fakes/instance-clients.ts';
 import { editYaml, putFile, reload } from '../../fakes/instance-config.ts';
+import { canMount } from '../../fakes/mounting.ts';
 import { keyDigest, newKeyPem, renewalRequest } from '../../fakes/renewal-request.ts';
 import { runCommand } from '../../fakes/run-command.ts';
 
@@ -149,6 +152,57 @@ describe('a renewal', () => {
     const { validFromDate, validToDate } = new X509Certificate(certificatePem);
     expect(Math.round((validToDate - validFromDate) / 3_600_000)).toBe(7 * 24 + backdatedHours);
   });
+
+  it.each([-100, 8 * 24])(
+    'supersedes nothing for a host that would discard the result, with a clock %d hours off',
+    async (hours) => {
+      const old = await issue();
+      const clock = { clientTimeMs: Date.now() + hours * 3_600_000, requireValidAtClientTime: true };
+      expect(await ask(old, newKeyPem(), clock)).toMatchObject({
+        outcome: 'REQUEST_INVALID',
+        details: expect.stringContaining("the host's clock"),
+      });
+      expect((await ask(old, newKeyPem(), { ...clock, clientTimeMs: Date.now() })).outcome).toBe('ok');
+    },
+  );
+
+  it.runIf(canMount())(
+    'is not superseded by `identity renew` in a container with single-file mounts',
+    async () => {
+      const { certificatePem, keyPem } = await issue();
+      const profile = {
+        ...readProfile(instance, 'payments'),
+        certificate: 'pki/own.crt',
+        key: 'pki/own.key',
+      };
+      for (const root of ['host', 'container']) {
+        for (const folder of ['client', 'pki'])
+          mkdirSync(join(instance.directory, root, folder), { recursive: true });
+        await putFile(instance, `${root}/client/own.json`, JSON.stringify(profile));
+        await putFile(instance, `${root}/${bundleFile}`, read(bundleFile));
+        await putFile(instance, `${root}/pki/own.crt`, certificatePem);
+        await putFile(instance, `${root}/pki/own.key`, keyPem);
+      }
+      const renewIn = (root) => `identity renew --as own --timeout 60 --instance ${root}`;
+      const mount =
+        'for f in own.crt own.key; do mount --bind host/pki/$f container/pki/$f || exit 77; done; exec "$@"';
+      const words = [
+        '--mount',
+        'sh',
+        '-c',
+        mount,
+        '-',
+        process.execPath,
+        MAIN,
+        ...renewIn('container').split(' '),
+      ];
+      await expect(promisify(execFile)('unshare', words, { cwd: instance.directory })).rejects.toMatchObject({
+        code: 1,
+        stderr: expect.stringContaining('is mounted as a single file'),
+      });
+      await run(renewIn('host'));
+    },
+  );
 
   it('returns only the bootstrap roots', async () => {
     expect((await ask(await issue())).response.trustBundle).toBe(

@@ -105,6 +105,38 @@ it('leaves plain files after a lost response, and then offers the same key', asy
   expect(asked[1]).toBe(asked[0]);
 });
 
+function failing(call: 'rename' | 'symlink', name: string, code: string): void {
+  const real = promises[call];
+  vi.spyOn(promises, call).mockImplementation(async (from, to) => {
+    if (String(to).endsWith(name)) throw Object.assign(new Error(code), { code });
+    return await real(from, to);
+  });
+  syncBuiltinESMExports();
+}
+
+it.each([
+  ['a mounted key', 'rename', 'a.key', 'EBUSY', 'a.key is mounted as a single file'],
+  ['a mounted certificate', 'rename', 'a.pem', 'EBUSY', 'a.pem is mounted as a single file'],
+  ['an immutable certificate', 'rename', 'a.pem', 'EPERM', 'EPERM'],
+  ['a certificate on a file system without links', 'symlink', '.a.pem.link', 'EPERM', 'EPERM'],
+])('asks for nothing with %s, and leaves the files as they are', async (_name, call, name, code, message) => {
+  failing(call, name, code);
+  await expect(renew()).rejects.toThrow(message);
+  const files = fs.readdirSync(at('host'), { withFileTypes: true }).filter((one) => !one.isDirectory());
+  expect(files.map((one) => [one.name, one.isFile()]).sort()).toEqual([
+    ['a.key', true],
+    ['a.pem', true],
+  ]);
+  expect([asked, isPair(), stored()]).toEqual([[], true, ['lock']]);
+});
+
+it('asks for nothing if the link to the current pair cannot be replaced', async () => {
+  await renew();
+  failing('rename', 'current', 'EPERM');
+  await expect(renew()).rejects.toThrow('EPERM');
+  expect([asked.length, isPair()]).toEqual([1, true]);
+});
+
 it('asks once if two renewals run at once', async () => {
   expect((await Promise.all([renew(), renew()])).sort()).toEqual([false, true]);
   expect([asked.length, isPair()]).toEqual([1, true]);

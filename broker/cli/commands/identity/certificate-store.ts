@@ -51,8 +51,10 @@ export function replacedName(path: string): string {
   return replacedName(target);
 }
 
+const temporaryFor = (path: string): string => join(dirname(path), `.${basename(path)}.link`);
+
 async function replaceWithLink(path: string, target: string): Promise<void> {
-  const temporary = join(dirname(path), `.${basename(path)}.link`);
+  const temporary = temporaryFor(path);
   await rm(temporary, { force: true });
   await symlink(relative(dirname(path), target), temporary);
   await rename(temporary, path);
@@ -65,6 +67,25 @@ async function copyWithAttributes(from: string, to: string): Promise<void> {
   await copy.writeFile(await source.readFile());
   await copyAttributes(source, copy, (await source.stat()).mode & 0o777);
   await copy.sync();
+}
+
+/** Does what `replaceWithLink` will do, but puts a copy of the file in its place, so that no reader notices. */
+async function checkReplaceable(path: string): Promise<void> {
+  const temporary = temporaryFor(path);
+  await rm(temporary, { force: true });
+  try {
+    await symlink(basename(path), temporary);
+    await rm(temporary);
+    await copyWithAttributes(path, temporary);
+    await rename(temporary, path);
+  } catch (cause) {
+    await rm(temporary, { force: true });
+    if ((cause as NodeJS.ErrnoException).code !== 'EBUSY') throw cause;
+    throw new CliError(EXIT.failed, `${path} is mounted as a single file, so it cannot be renewed here`, {
+      advice: 'mount its directory instead; the certificate is unchanged, and the broker was not asked',
+      cause,
+    });
+  }
 }
 
 /** Rewrites a file that nobody reads yet, in place, which keeps its attributes. Its mode may be read-only. */
@@ -100,13 +121,15 @@ export class CertificateStore {
     using _lock = await this.#lock(waitMs);
     if (!before.equals(this.#content())) return false;
     try {
-      // A full disk or a missing permission should show before the broker supersedes the certificate.
+      // Whatever can fail must do so before the broker supersedes the certificate. Otherwise the host keeps using a
+      // superseded certificate, or renews it elsewhere with another key, and both look like a theft.
+      await this.#rehearseSwitch();
       const staged = await this.#copyPair();
       const key = await this.#pendingKey();
       await this.#fill(staged, pemOf(key), await certify(key));
       // An operator may have installed new credentials during the request.
       if (!before.equals(this.#content())) return false;
-      await this.#linkPaths();
+      for (const part of this.#plainParts()) await replaceWithLink(this.#paths[part], this.#stored(part));
       await replaceWithLink(this.#current, staged);
       return true;
     } finally {
@@ -170,16 +193,22 @@ export class CertificateStore {
     await overwrite(join(pair, 'certificate.pem'), chain);
   }
 
-  /** Turns plain files into links to the same content. */
-  async #linkPaths(): Promise<void> {
-    const stored = (part: Part): string => join(this.#current, `${part}.pem`);
-    const plain = this.#parts.filter((part) => linkTarget(this.#paths[part]) !== stored(part));
-    if (plain.length === 0) return;
+  #stored(part: Part): string {
+    return join(this.#current, `${part}.pem`);
+  }
+
+  #plainParts(): Part[] {
+    return this.#parts.filter((part) => linkTarget(this.#paths[part]) !== this.#stored(part));
+  }
+
+  /** Replaces every name that the switch will replace, with the same content. Plain files can then become links. */
+  async #rehearseSwitch(): Promise<void> {
+    const plain = this.#plainParts();
+    for (const part of plain) await checkReplaceable(this.#paths[part]);
     const pair = await this.#copyPair();
     // A copy that followed links, as `scp -r` does, has left a directory in the link's place.
     if (plain.length === this.#parts.length) await rm(this.#current, { recursive: true, force: true });
     await replaceWithLink(this.#current, pair);
-    for (const part of plain) await replaceWithLink(this.#paths[part], stored(part));
   }
 
   async #removeUnused(): Promise<void> {

@@ -92,6 +92,7 @@ async function requestRenewal(options: ConnectOptions, svid: SvidFiles, next: Ke
     oldKeySignature: signWithKey(privateKey, signed),
     newKeySignature: signWithKey(next, signed),
     clientTimeMs: Date.now(),
+    requireValidAtClientTime: true,
     trustedRoots: trustedRoots(svid.trustBundleFile),
   };
   const { evidence: _evidence, onBehalfOf: _subject, statements: _statements, ...plain } = options;

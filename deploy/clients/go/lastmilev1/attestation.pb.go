@@ -771,9 +771,12 @@ type RenewCertificateRequest struct {
 	// Optional. The hex SHA-256 of the SubjectPublicKeyInfo of each root in the client's trust bundle. If given,
 	// `ca replace` counts the client as moved only once this list has the new root. After storing a changed
 	// `trust_bundle`, repeat the request with the same key and the new list.
-	TrustedRoots  []string `protobuf:"bytes,5,rep,name=trusted_roots,json=trustedRoots,proto3" json:"trusted_roots,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	TrustedRoots []string `protobuf:"bytes,5,rep,name=trusted_roots,json=trustedRoots,proto3" json:"trusted_roots,omitempty"`
+	// Optional. Set it if the client would discard a certificate that is not valid at `client_time_ms`. The broker then
+	// refuses with REQUEST_INVALID instead, and the current certificate is not superseded. Brokers before 0.7.0 ignore it.
+	RequireValidAtClientTime bool `protobuf:"varint,6,opt,name=require_valid_at_client_time,json=requireValidAtClientTime,proto3" json:"require_valid_at_client_time,omitempty"`
+	unknownFields            protoimpl.UnknownFields
+	sizeCache                protoimpl.SizeCache
 }
 
 func (x *RenewCertificateRequest) Reset() {
@@ -839,6 +842,13 @@ func (x *RenewCertificateRequest) GetTrustedRoots() []string {
 		return x.TrustedRoots
 	}
 	return nil
+}
+
+func (x *RenewCertificateRequest) GetRequireValidAtClientTime() bool {
+	if x != nil {
+		return x.RequireValidAtClientTime
+	}
+	return false
 }
 
 type RenewCertificateResponse struct {
@@ -969,14 +979,15 @@ const file_lastmile_v1_attestation_proto_rawDesc = "" +
 	"\bidentity\x18\x01 \x01(\v2\x15.lastmile.v1.IdentityR\bidentity\x12\x16\n" +
 	"\x06proven\x18\x02 \x01(\bR\x06proven\x12*\n" +
 	"\x05rules\x18\x03 \x03(\v2\x14.lastmile.v1.OwnRuleR\x05rules\x12\x14\n" +
-	"\x05roles\x18\x04 \x03(\tR\x05roles\"\xdb\x01\n" +
+	"\x05roles\x18\x04 \x03(\tR\x05roles\"\x9b\x02\n" +
 	"\x17RenewCertificateRequest\x12\x1d\n" +
 	"\n" +
 	"public_key\x18\x01 \x01(\fR\tpublicKey\x12*\n" +
 	"\x11old_key_signature\x18\x02 \x01(\fR\x0foldKeySignature\x12*\n" +
 	"\x11new_key_signature\x18\x03 \x01(\fR\x0fnewKeySignature\x12$\n" +
 	"\x0eclient_time_ms\x18\x04 \x01(\x04R\fclientTimeMs\x12#\n" +
-	"\rtrusted_roots\x18\x05 \x03(\tR\ftrustedRoots\"\x81\x01\n" +
+	"\rtrusted_roots\x18\x05 \x03(\tR\ftrustedRoots\x12>\n" +
+	"\x1crequire_valid_at_client_time\x18\x06 \x01(\bR\x18requireValidAtClientTime\"\x81\x01\n" +
 	"\x18RenewCertificateResponse\x12 \n" +
 	"\vcertificate\x18\x01 \x01(\tR\vcertificate\x12 \n" +
 	"\fnot_after_ms\x18\x02 \x01(\x04R\n" +

@@ -8,6 +8,7 @@ export interface RenewCertificateRequest {
   'newKeySignature'?: (Buffer | Uint8Array | string);
   'clientTimeMs'?: (number | string | Long);
   'trustedRoots'?: (string)[];
+  'requireValidAtClientTime'?: (boolean);
 }
 
 export interface RenewCertificateRequest__Output {
@@ -16,4 +17,5 @@ export interface RenewCertificateRequest__Output {
   'newKeySignature': (Buffer);
   'clientTimeMs': (number);
   'trustedRoots': (string)[];
+  'requireValidAtClientTime': (boolean);
 }

@@ -135,18 +135,20 @@ class GetIdentityResponse(_message.Message):
     def __init__(self, identity: _Optional[_Union[Identity, _Mapping]] = ..., proven: bool = ..., rules: _Optional[_Iterable[_Union[OwnRule, _Mapping]]] = ..., roles: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class RenewCertificateRequest(_message.Message):
-    __slots__ = ("public_key", "old_key_signature", "new_key_signature", "client_time_ms", "trusted_roots")
+    __slots__ = ("public_key", "old_key_signature", "new_key_signature", "client_time_ms", "trusted_roots", "require_valid_at_client_time")
     PUBLIC_KEY_FIELD_NUMBER: _ClassVar[int]
     OLD_KEY_SIGNATURE_FIELD_NUMBER: _ClassVar[int]
     NEW_KEY_SIGNATURE_FIELD_NUMBER: _ClassVar[int]
     CLIENT_TIME_MS_FIELD_NUMBER: _ClassVar[int]
     TRUSTED_ROOTS_FIELD_NUMBER: _ClassVar[int]
+    REQUIRE_VALID_AT_CLIENT_TIME_FIELD_NUMBER: _ClassVar[int]
     public_key: bytes
     old_key_signature: bytes
     new_key_signature: bytes
     client_time_ms: int
     trusted_roots: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, public_key: _Optional[bytes] = ..., old_key_signature: _Optional[bytes] = ..., new_key_signature: _Optional[bytes] = ..., client_time_ms: _Optional[int] = ..., trusted_roots: _Optional[_Iterable[str]] = ...) -> None: ...
+    require_valid_at_client_time: bool
+    def __init__(self, public_key: _Optional[bytes] = ..., old_key_signature: _Optional[bytes] = ..., new_key_signature: _Optional[bytes] = ..., client_time_ms: _Optional[int] = ..., trusted_roots: _Optional[_Iterable[str]] = ..., require_valid_at_client_time: bool = ...) -> None: ...
 
 class RenewCertificateResponse(_message.Message):
     __slots__ = ("certificate", "not_after_ms", "trust_bundle")
