@@ -90,6 +90,8 @@ export async function copyFounder(founder: At, name: MemberName): Promise<At> {
   const member = { directory: join(founder.directory, '..', name) };
   await cp(founder.directory, member.directory, {
     recursive: true,
+    // A renewed profile's links must lead to the copy's own files.
+    verbatimSymlinks: true,
     filter: (path) => !/\/instance\/(state|audit|tokens|secrets\/cluster\.key)$/.test(path),
   });
   await editYaml(member, (yaml) => {

@@ -1,12 +1,12 @@
 /**
  * Creates the stored-data fixtures of a release: `node test/integration/old-instances/make.ts COMMIT [CHECKOUT]`.
  * CHECKOUT is a copy of COMMIT with its node_modules; without it, the script exports and installs one. Needs root,
- * SoftHSM2, OpenSSL, a C compiler and PostgreSQL.
+ * SoftHSM2, OpenSSL, OpenSSH, a C compiler and PostgreSQL.
  *
- * - `COMMIT.tar.gz`: an instance whose broker was killed, with its archive, an envelope, an audit bundle, a backup,
- *   the agent's settings and Transit ciphertext, a sealed PIN, a posture baseline and a bootstrap CA.
- * - `COMMIT-cluster.tar.gz`: the founder of a cluster, a dump of its PostgreSQL journal, an envelope, a removed member,
- *   and the key of an added one.
+ * - `COMMIT.tar.gz`: an instance whose broker was killed, with its archive, envelopes, an audit bundle, a backup,
+ *   the agent's settings and Transit ciphertext, a sealed PIN, a posture baseline, a bootstrap CA and a deploy gate's files.
+ * - `COMMIT-cluster.tar.gz`: the founder of a cluster, a dump of its PostgreSQL journal, envelopes, a deploy gate's files,
+ *   a removed member, and the key of an added one.
  * - `COMMIT-rsa.tar.gz`: an instance with fields sealed under RSA keys, which need another PKCS#11 module.
  *
  * The release's own `lastmile` and SDK write the stored data; this tree only edits YAML files and sends requests.
@@ -39,7 +39,6 @@ import { findSoftHsm2 } from '../../../broker/server/dev/module-path.ts';
 import { type RunningInstance, runLastmile, serveInstance, startInstance } from '../../fakes/instance.ts';
 import {
   BILLING,
-  connectOptions,
   entries,
   issueSvid,
   operator,
@@ -76,7 +75,18 @@ import {
   RULES_SINCE_0_5_0,
   type SealedField,
 } from './data-since-0-5-0.ts';
+import {
+  DOOMED_KEYS,
+  GROUPS_SINCE_0_6_0,
+  KEYS_SINCE_0_6_0,
+  LONG_CALENDAR_KEYS,
+  RULES_SINCE_0_6_0,
+} from './data-since-0-6-0.ts';
 import { ALICES_RUN, LOGIN_ACTORS, listFreezesAs, PEOPLE_PREFIX, svidOptions } from './logins.ts';
+import { holdDestruction, leaveVersion4Envelopes, scheduleDestructions } from './record-encrypted-data.ts';
+import { addApprovers, approve, leaveProofs, leaveWaitingApprovals } from './record-quorums.ts';
+import { addHosts, leaveRenewalLines, turnRenewalOn } from './record-renewals.ts';
+import { Release } from './release.ts';
 import { LEDGER, LEDGER_KEYS, LEDGER_RULES, RETRY_CASES, type RecordedRequest, send } from './retries.ts';
 import {
   BACKDATED_SIGNATURES,
@@ -125,11 +135,11 @@ const RULES = `
     workloads: ["${JOB}"]
     keys: [job/data, job/recovery]
     operations: [encrypt, decrypt]
-    limits: [{ max: 600, per: 1m, by: workload }]${LEDGER_RULES}${RULES_SINCE_0_5_0}
+    limits: [{ max: 600, per: 1m, by: workload }]${LEDGER_RULES}${RULES_SINCE_0_5_0}${RULES_SINCE_0_6_0}
 ${NAMED_LIMITS}keys:
   - { id: recovery, keys: [job/recovery], maxDecryptions: 3 }
   - { id: decoys, keys: [decoy/*], canary: true }
-`;
+${KEYS_SINCE_0_6_0}`;
 
 const AGENT_SETTINGS =
   'instance: instance\nas: payments\nreason: nightly job\ntimeout: 60s\nmax_connections: 8\n';
@@ -141,7 +151,9 @@ using scratch = mkdtempDisposableSync(join(tmpdir(), 'lastmile-release-'));
 const checkout = resolve(givenCheckout ?? scratch.path);
 if (givenCheckout === undefined)
   shell('git archive "$1" | tar -xC "$2" && cd "$2" && bash deploy/bootstrap.sh', commit, checkout);
-const program = join(checkout, 'broker/main.ts');
+const release = new Release(checkout);
+const { program } = release;
+const lastmile = release.lastmile.bind(release);
 await makeRsa();
 await makeCluster();
 await makeStandalone();
@@ -172,7 +184,8 @@ async function makeStandalone(): Promise<void> {
   await instance.end();
   await backdateClockRecord(instance);
   instance = await serveInstance({ parent, directory, program });
-  const record = { ...(await useInstance(instance)), cutOffAt, pool };
+  const begun = await beginWithAllMembers(instance);
+  const record = { ...(await useInstance(instance, begun)), cutOffAt, pool };
 
   await writeEnvelope(instance);
   await lastmile(
@@ -243,6 +256,7 @@ async function makeCluster(): Promise<void> {
   const cutOffAt = await leaveCutOff(instance);
   const pool = await leavePoolClaims(instance);
   await leaveFormerMembers(instance);
+  const begun = await beginWithAllMembers(instance);
   // Each change of members causes a snapshot. All that follows the last one is stored as records.
   const joiner = await addMember(instance, 'joiner');
   const snapshot = `SELECT FROM lastmile.snapshot WHERE version >= ${joiner.added_at}`;
@@ -251,11 +265,19 @@ async function makeCluster(): Promise<void> {
   await lastmile(instance, `cluster final-log ${retiredLog} --reason retired --as operator`);
   await lastmile(instance, `cluster final-log --lost ${originOf('lost')} --reason fire --as operator`);
   await acceptGap(instance, originOf('lost'));
-  const record = { ...(await useInstance(instance)), cutOffAt, pool, joiner };
+  const record = { ...(await useInstance(instance, begun)), cutOffAt, pool, joiner };
   await writeEnvelope(instance);
   await instance.end();
   copyFileSync(await postgres.backup(), join(instance.directory, '../journal.dump'));
   pack(instance, record, `${commit}-cluster`);
+}
+
+/** Takes the steps that a member that has never run would block. `useInstance` continues from them. */
+async function beginWithAllMembers(instance: RunningInstance) {
+  return {
+    renewalCaId: await turnRenewalOn(release, instance),
+    doomed: await scheduleDestructions(release, instance, MESSAGE),
+  };
 }
 
 /** Writes `NAME.key` beside the instance, and returns the member's settings for `cluster`. */
@@ -334,14 +356,13 @@ async function leavePoolClaims(instance: RunningInstance): Promise<ReleaseRecord
 async function chargeCalendarLimits(instance: RunningInstance): Promise<void> {
   await using admin = await operator(instance);
   await using ledger = await workload(instance, 'ledger');
-  for (const key of CALENDAR_KEYS) {
+  for (const key of [...CALENDAR_KEYS, ...LONG_CALENDAR_KEYS]) {
     await admin.admin('CreateKey', { key, purpose: 'sign', algorithms: ['ES256'] });
     await ledger.sign({ key, message: MESSAGE });
   }
 }
 
 async function sealFields(instance: RunningInstance, algorithm: string): Promise<SealedField[]> {
-  const { connect } = await import(join(checkout, 'broker/client/client.ts'));
   const fields: SealedField[] = [];
   for (const { key, isCached } of FIELD_KEYS) {
     await lastmile(
@@ -349,7 +370,7 @@ async function sealFields(instance: RunningInstance, algorithm: string): Promise
       `keys create ${key} --purpose encrypt --algorithm ${algorithm} --token a --as operator`,
     );
     const dataKeyCache = isCached ? DATA_KEY_CACHE : undefined;
-    await using ledger = await connect({ ...connectOptions(instance, 'ledger', 'target'), dataKeyCache });
+    await using ledger = await release.connectLedger(instance, { dataKeyCache });
     // An RSA key cannot bind a context.
     const encryptionContext = algorithm === 'A256GCM' ? ENCRYPTION_CONTEXT : {};
     for (const row of [1, 2]) {
@@ -369,7 +390,9 @@ async function prepare(directory: string): Promise<void> {
   const { block } = await makePerson(directory, 'alice');
   const account = `alsoActsAs: [{ issuer: github, claim: actor_id, value: "${ALICES_RUN.actor_id}" }]`;
   const alice = block.replace('keys:', `${account}, keys:`);
-  await endPolicyWith(directory, `${RULES}approvers:\n${alice}groups:\n  treasury: [alice]\n`);
+  const approvers = `approvers:\n${alice}${await addApprovers(directory)}`;
+  await endPolicyWith(directory, `${RULES}${approvers}groups:\n  treasury: [alice]\n${GROUPS_SINCE_0_6_0}`);
+  await addHosts(directory);
   const reach = loopbackConnectionSettings({ workloadsPort: 0, controlPort: 0 });
   await addClient(directory, { name: 'ledger', spiffeId: LEDGER }, reach);
 }
@@ -463,7 +486,10 @@ async function archiveOldEntries(instance: RunningInstance): Promise<void> {
 }
 
 /** Leaves used limits and guards, a used and a pending approval, two policy versions, freezes and a drained token. */
-async function useInstance(instance: RunningInstance): Promise<ReleaseRecord> {
+async function useInstance(
+  instance: RunningInstance,
+  { renewalCaId, doomed }: Awaited<ReturnType<typeof beginWithAllMembers>>,
+): Promise<ReleaseRecord> {
   await using admin = await operator(instance);
   await using payments = await workload(instance, 'payments');
   for (const key of ['treasury/settlement', 'mint/tokens', 'mint/few'])
@@ -490,7 +516,7 @@ async function useInstance(instance: RunningInstance): Promise<ReleaseRecord> {
   const settle = (text: string) => sign('treasury/settlement', Buffer.from(text));
   const requestApproval = async (text: string) => (await refusal(settle(text))).metadata['approval']!;
   const usedApproval = await requestApproval('pay 100');
-  await approve(instance, usedApproval);
+  await approve(release, instance, usedApproval, 'alice');
   const approved = await settle('pay 100');
 
   const { policyHash: policyBefore } = await admin.admin('ReloadPolicy', {});
@@ -510,6 +536,15 @@ async function useInstance(instance: RunningInstance): Promise<ReleaseRecord> {
   const retries = await leaveRetryRecords(instance);
   await leaveLogins(instance);
   const leaked = await freezeLeakedKey(instance);
+  await leaveRenewalLines(release, instance);
+  await holdDestruction(instance, doomed);
+  const since060 = {
+    renewalCaId,
+    heldCiphertext: Buffer.from(doomed.get(DOOMED_KEYS.held)!).toString('base64'),
+    v4Fields: await leaveVersion4Envelopes(release, instance),
+    gatedUses: await leaveProofs(release, instance),
+    waiting: await leaveWaitingApprovals(release, instance),
+  };
   const underWay = await leaveWorkUnderWay(instance);
   await admin.admin('Freeze', { kind: 'workload', subject: BILLING, reason: 'a laptop' });
   await admin.admin('DrainToken', { token: 'b', reason: 'decommissioning' });
@@ -533,14 +568,10 @@ async function useInstance(instance: RunningInstance): Promise<ReleaseRecord> {
     retries,
     leaked,
     fields,
+    since060,
     from,
     to: new Date().toISOString(),
   };
-}
-
-async function approve(instance: RunningInstance, id: string): Promise<void> {
-  const jwsKey = join(instance.directory, 'approvers/alice.pem');
-  await lastmile(instance, `approvals approve ${id} --as alice --jws-key ${jwsKey} --yes`);
 }
 
 /** Leaves a bound approval and a list approval half used, a ciphertext with a context, a wrong guess and a run's actor. */
@@ -556,7 +587,7 @@ async function runJob(instance: RunningInstance): Promise<JobRecord> {
     const refused = await refusal(sign());
     const id = refused.metadata['approval'];
     if (id === undefined) throw refused;
-    await approve(instance, id);
+    await approve(release, instance, id, 'alice');
     return { id, leaf: (await sign()).log.leafIndex };
   };
   const bound = await approveAndUse(() => signBound(job));
@@ -588,7 +619,7 @@ async function leaveRetryRecords(instance: RunningInstance): Promise<RecordedReq
     if (cost === 'approval') {
       const refused = await refusal(send(ledger, request));
       if (refused.metadata['approval'] === undefined) throw refused;
-      await approve(instance, refused.metadata['approval']);
+      await approve(release, instance, refused.metadata['approval'], 'alice');
     }
     recorded.push({ ...request, leaf: (await send(ledger, request)).log.leafIndex });
   }
@@ -716,16 +747,6 @@ function pack({ directory }: RunningInstance, record: Partial<ReleaseRecord>, na
   const file = join(import.meta.dirname, `${name}.tar.gz`);
   shell('cd "$1" && tar --numeric-owner -cf - * | gzip -9n > "$2"', parent, file);
   process.stdout.write(`${file}\n`);
-}
-
-async function lastmile({ directory }: RunningInstance, line: string): Promise<string> {
-  try {
-    return await runLastmile([...line.split(' '), '--instance', directory, '--timeout', '60'], program);
-  } catch (error) {
-    // The change is applied. The member that has never run cannot confirm it.
-    if (/ended with 5:.*^not confirmed by \S+\/joiner: it has never sent/ms.test(error.message)) return '';
-    throw error;
-  }
 }
 
 function shell(script: string, ...args: readonly string[]): string {

@@ -16,9 +16,9 @@ import {
   unpackInstance,
 } from './stored-instance.ts';
 
-it('finds the fixtures of releases 0.1.0 to 0.5.0', () => {
+it('finds the fixtures of releases 0.1.0 to 0.6.0', () => {
   expect(RELEASES).toEqual(
-    expect.arrayContaining(['11ca0926', '143a45c1', 'b3b1e193', '94853043', 'dfc593d1']),
+    expect.arrayContaining(['11ca0926', '143a45c1', 'b3b1e193', '94853043', 'dfc593d1', '272d8b9d']),
   );
 });
 
@@ -115,6 +115,7 @@ describe.each(RELEASES)('an instance whose data was written by the earlier build
         'three-in-a-life',
         ...(stored.made.retries ? ['ledger-budget'] : []),
         ...(stored.made.pool ? ['daily', 'weekly', 'limit:monthly'] : []),
+        ...(stored.made.since060 ? ['quarterly', 'yearly'] : []),
         ...(stored.made.job ? ['maxDecryptions of recovery'] : []),
       ],
       frozenRules: ['rising'],

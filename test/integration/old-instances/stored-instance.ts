@@ -11,6 +11,7 @@ import { json } from 'node:stream/consumers';
 import { findSoftHsm2 } from '../../../broker/server/dev/module-path.ts';
 import { AGENT, startAgent } from '../../fakes/agent.ts';
 import type { SealedField } from './data-since-0-5-0.ts';
+import type { RecordSince060 } from './data-since-0-6-0.ts';
 import type { RecordedRequest } from './retries.ts';
 
 /** The commits with a full set of fixtures. bb7a259 predates the first release and has only an instance. */
@@ -23,6 +24,8 @@ export const SINCE_0_4_0 = RELEASES.filter(
 );
 
 export const SINCE_0_5_0 = SINCE_0_4_0.filter((commit) => commit !== '94853043');
+
+export const SINCE_0_6_0 = SINCE_0_5_0.filter((commit) => commit !== 'dfc593d1');
 
 /** The downtime that the standalone broker had not accepted, at least. */
 export const DOWNTIME_MS = 2 * 86_400_000;
@@ -79,6 +82,8 @@ export interface UsedApproval {
 }
 
 export interface ReleaseRecord extends InstanceRecord {
+  /** Absent before release 0.6.0. */
+  readonly since060?: RecordSince060;
   /** Absent before release 0.5.0. */
   readonly fields?: readonly SealedField[];
   /** Two of the pool's three keys. Absent before release 0.5.0. */

@@ -14,12 +14,16 @@ import { Postgres } from '../../fakes/postgres.ts';
 import { expectAuditTrail, expectFreezes, lastmileIn } from '../../integration/old-instances/audit-checks.ts';
 import { CHECKS } from '../../integration/old-instances/checks-since-0-4-0.ts';
 import { CHECKS_SINCE_0_5_0, expectAcceptedGap } from '../../integration/old-instances/checks-since-0-5-0.ts';
+import { CHECKS_SINCE_0_6_0 } from '../../integration/old-instances/checks-since-0-6-0.ts';
 import { connectJob, ESCROW, trustJobIssuer } from '../../integration/old-instances/ci-job.ts';
 import { copyFounder, originOf } from '../../integration/old-instances/data-since-0-5-0.ts';
+import { redateRenewal } from '../../integration/old-instances/redate-renewal.ts';
+import { RENEWAL_CHECKS } from '../../integration/old-instances/renewal-checks.ts';
 import {
   RELEASES,
   SINCE_0_4_0,
   SINCE_0_5_0,
+  SINCE_0_6_0,
   type StoredInstance,
   unpackInstance,
 } from '../../integration/old-instances/stored-instance.ts';
@@ -39,6 +43,7 @@ async function prepareCluster(commit: string, cleanup: AsyncDisposableStack) {
   const hosts = [`127.0.0.1:${postgres.primary.port}`];
   await editYaml(founder, (yaml) => yaml.setIn(['cluster', 'database', 'hosts'], hosts));
   if (made.job !== undefined) await trustJobIssuer(founder);
+  if (made.since060 !== undefined) redateRenewal(founder);
 
   // The new member shares the founder's tokens and has no state: it can learn only from the journal.
   const joiner = { parent, made, ...(await copyFounder(founder, 'joiner')) };
@@ -55,6 +60,20 @@ async function prepareCluster(commit: string, cleanup: AsyncDisposableStack) {
     });
   }
   return { founder, joiner };
+}
+
+/** Starts both members, and returns the new one once it can spend. */
+async function serveCluster(commit: string, cleanup: AsyncDisposableStack, program?: string) {
+  const { founder, joiner } = await prepareCluster(commit, cleanup);
+  for (const broker of [joiner, founder]) {
+    cleanup.adopt(await serveInstance({ ...broker, program }), async (open) => void (await open.end()));
+    await vi.waitFor(() => expectFreezes(broker), EVENTUALLY);
+  }
+  // After a database restore, brokers refuse to spend until they have heard from each other.
+  await using payments = await workload(joiner, 'payments', { deadlineMs: 28_000 });
+  const sign = () => payments.sign({ key: 'mint/few', algorithm: 'ES256', message: 'm' });
+  await vi.waitFor(sign, EVENTUALLY);
+  return joiner;
 }
 
 it.each(RELEASES)(
@@ -116,16 +135,7 @@ describe.each(SINCE_0_4_0)('a new member, an hour after release %s wrote the jou
   let member: StoredInstance;
 
   beforeAll(async () => {
-    const { founder, joiner } = await prepareCluster(commit, cleanup);
-    member = joiner;
-    for (const broker of [joiner, founder]) {
-      cleanup.adopt(await serveInstance({ ...broker, program }), async (open) => void (await open.end()));
-      await vi.waitFor(() => expectFreezes(broker), EVENTUALLY);
-    }
-    // After a database restore, brokers refuse to spend until they have heard from each other.
-    await using payments = await workload(joiner, 'payments', { deadlineMs: 28_000 });
-    const sign = () => payments.sign({ key: 'mint/few', algorithm: 'ES256', message: 'm' });
-    await vi.waitFor(sign, EVENTUALLY);
+    member = await serveCluster(commit, cleanup, program);
   });
   afterAll(() => cleanup.disposeAsync());
 
@@ -166,4 +176,20 @@ describe.each(SINCE_0_4_0)('a new member, an hour after release %s wrote the jou
       err: expect.stringContaining('is final'),
     });
   });
+
+  if (!SINCE_0_6_0.includes(commit)) return;
+
+  it.each(Object.entries(CHECKS_SINCE_0_6_0))('%s', (_, check) => check(member));
+});
+
+describe.each(SINCE_0_6_0)('a new member, with the renewal lines in the journal of release %s', (commit) => {
+  const cleanup = new AsyncDisposableStack();
+  let member: StoredInstance;
+
+  beforeAll(async () => {
+    member = await serveCluster(commit, cleanup);
+  });
+  afterAll(() => cleanup.disposeAsync());
+
+  it.each(Object.entries(RENEWAL_CHECKS))('%s', (_, check) => check(member));
 });
