@@ -9,6 +9,7 @@ import {
   nextRoot,
   type Page,
   type Position,
+  type Replication,
   recordId,
   type Signed,
   type SnapshotDescriptor,
@@ -54,6 +55,9 @@ export class MemoryDatabase {
   #file = 1;
   #rewrites = 0;
   durability: Durability = 'single';
+  unpromotableQuorum: Replication['unpromotableQuorum'];
+  /** While this is set, every upload of a snapshot fails with it. */
+  snapshotRefusal: string | undefined;
   readonly #listeners = new Map<Line, () => void>();
 
   get head(): Position {
@@ -150,6 +154,7 @@ export class MemoryDatabase {
         reach(() => ({
           ...this.#page(from),
           durability: this.durability,
+          unpromotableQuorum: this.unpromotableQuorum,
           heartbeats: [...this.content.heartbeats.values()].map(({ at, ...signed }) => ({
             ...signed,
             ageMs: performance.now() - at,
@@ -196,6 +201,7 @@ export class MemoryDatabase {
       putSnapshot: async ({ version, statement, content: pieces, replaces }) => {
         const content = await buffer(pieces);
         await reach(() => {
+          if (this.snapshotRefusal !== undefined) throw new JournalError('away', this.snapshotRefusal);
           const isNewer = version >= (this.content.snapshot?.version ?? 0);
           if (isNewer || this.#storedAs(replaces)) this.content.snapshot = { version, statement, content };
         });

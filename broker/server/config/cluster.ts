@@ -100,7 +100,7 @@ const database = group({
   }),
   never_promoted: setting(z.array(z.string().min(1).max(63)).max(64).default([]), {
     description:
-      'Application names or replication slots of WAL receivers that never become the primary, such as read replicas. They do not count as asynchronous standbys.',
+      'Application names or replication slots of WAL receivers that never become the primary, such as read replicas. They do not count as [standbys](../reference/cluster-operations.md#database-standbys).',
     reload: LIVE,
     security: rules.MORE_WEAKENS,
   }),
@@ -152,7 +152,7 @@ const cluster = group({
   }),
   accept: setting(z.array(acceptedRisk).max(1).default([]), {
     description:
-      '`fail-over-may-lose-spends` lets a production broker enforce limits, guards and approvals on a database whose standbys are all asynchronous. A failover can then lose recorded uses.',
+      '`fail-over-may-lose-spends` lets a production broker enforce limits, guards and approvals on a database that [counts as asynchronous](../reference/cluster-operations.md#database-standbys). A failover can then lose recorded uses.',
     reload: LIVE,
     security: rules.MORE_WEAKENS,
   }),

@@ -76,7 +76,7 @@ test.each<[string, Parameters<typeof warnings>, RegExp[]]>([
     [{ writeBlockedReason: 'it is away', unsentCount: 2 }],
     [/cannot be changed.*cannot be used: it is away/, /only on this broker.*: 2/],
   ],
-  ['asynchronous replication', [{ durability: 'asynchronous' }], [/failover may lose recorded uses/]],
+  ['asynchronous replication', [{ lossRisk: 'a failover may lose uses' }], [/failover may lose uses/]],
   ['a silent broker', [{}, 0, [{ isLive: false, silentMs: 7000 }]], [/b has been silent for 7 s/]],
   [
     'clock skew at a peer',
@@ -90,6 +90,23 @@ test.each<[string, Parameters<typeof warnings>, RegExp[]]>([
   ],
 ])('the cluster status lists exactly the warnings that apply to %s', (_, seen, expected) => {
   expect(warnings(...seen)).toEqual(expected.map((text) => expect.stringMatching(text)));
+});
+
+test("every member reports the leader's failed snapshots, until one succeeds", async () => {
+  const failures = ({ cluster }: MemoryMember) => {
+    using status = statusOf(cluster);
+    return status.warnings().filter((warning) => warning.includes('snapshot'));
+  };
+  all.database.snapshotRefusal = 'no DDL during the upgrade';
+  all.database.content.snapshot = undefined;
+  for (const one of [a, b]) {
+    await once(one, () => failures(one).length > 0);
+    expect(failures(one)).toEqual([expect.stringMatching(/: a cannot .*no DDL during the upgrade.*retries/)]);
+  }
+  await expect(all.start('c', { snapshotWaitMs: 0 })).rejects.toThrow(/a cannot .*no DDL during the upgrade/);
+  all.database.snapshotRefusal = undefined;
+  for (const one of [a, b]) await once(one, () => failures(one).length === 0);
+  expect(all.database.content.snapshot).toBeDefined();
 });
 
 test('warns in advance which policy rules would stop working during a database outage', () => {

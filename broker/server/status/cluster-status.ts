@@ -8,7 +8,7 @@ import type { ClusterMetrics } from '../../common/telemetry/metric-table.ts';
 import { VERSION } from '../../common/telemetry/version.ts';
 import type { BrokerStatus } from '../../proto/gen/lastmile/v1/BrokerStatus.ts';
 import { howToRemove, membersWithout } from '../../state/capabilities/members.ts';
-import { ASYNCHRONOUS_STANDBY, type Cluster, type Peer, UNCOMPARED } from '../../state/cluster/cluster.ts';
+import { type Cluster, compactionFailuresOf, type Peer, UNCOMPARED } from '../../state/cluster/cluster.ts';
 import type { Freshness } from '../../state/cluster/freshness.ts';
 import { absenceWarnings, absentOrigins } from './absence-status.ts';
 
@@ -85,7 +85,7 @@ export class ClusterStatus implements Disposable {
 
   warnings(): readonly string[] {
     const { cluster, freshness } = this.#options;
-    const { writeBlockedReason, durability, unsentCount } = cluster;
+    const { writeBlockedReason, lossRisk, compactionFailure, unsentCount } = cluster;
     const [ageMs, graceMs] = [freshness.ageMs(), freshness.graceMs()];
     const found: string[] = [];
     if (writeBlockedReason !== undefined)
@@ -103,11 +103,13 @@ export class ClusterStatus implements Disposable {
       found.push(
         `freezes and other restrictions that apply only on this broker until they can be replicated: ${unsentCount}`,
       );
-    if (durability === 'asynchronous' && writeBlockedReason === undefined) found.push(ASYNCHRONOUS_STANDBY);
+    if (lossRisk !== undefined && writeBlockedReason === undefined) found.push(lossRisk);
+    if (compactionFailure !== undefined) found.push(compactionFailure);
     found.push(...databaseRuleWarnings(this.#options.policy().allowRules, graceMs));
     // Heartbeats travel through the database, so a broker with a stale replica cannot tell whether its peers are down.
     if (ageMs < STALE_REPLICA_MS) {
       found.push(...cluster.peers().flatMap((peer) => peerWarnings(peer, cluster)));
+      found.push(...compactionFailuresOf(cluster.peers()));
     }
     found.push(...membershipWarnings(cluster));
     return [...found, ...clockWarnings(cluster.peers())].map((warning) => `cluster: ${warning}`);

@@ -7,9 +7,6 @@ import type { LastHeartbeat } from '../tables/member-rows.ts';
 import type { Call, CallOf } from './call.ts';
 import type { Durability } from './journal.ts';
 
-export const ASYNCHRONOUS_STANDBY =
-  'a failover may lose recorded uses: the shared database has only asynchronous standbys; make one synchronous, or list it in cluster.database.never_promoted if it is never promoted';
-
 export const UNCOMPARED =
   "this broker's answers may be incomplete until it has synchronised with its cluster: since its start, it could not check for missed changes or a reverted disk";
 
@@ -75,6 +72,10 @@ export interface Cluster {
   absences(): readonly Absence[];
   /** Undefined until the database has been reached. */
   readonly durability: Durability | undefined;
+  /** Why a failover may lose recorded uses, and the remedy. Undefined unless `durability` is `asynchronous`. */
+  readonly lossRisk: string | undefined;
+  /** Why this broker's snapshots or its pruning of the journal fail, and the remedy. Undefined if they do not. */
+  readonly compactionFailure: string | undefined;
   /**
    * True on the leader, which runs scheduled work: the first listed broker that is live and can write to the database.
    * This is not a lock. There can briefly be no leader or two, so the leader's work must use conditional writes.
@@ -156,3 +157,14 @@ export type Arrival = 'founds' | 'joins' | 'returns' | 'reuses';
 
 /** A broker that reports `true` under this name cannot create keys, so it leads only if no other broker can. */
 export const LEADS_LAST_REPORT = 'leads-last';
+
+/** A broker reports its `Cluster.compactionFailure` under this name. */
+export const COMPACTION_REPORT = 'compactionFailure';
+
+/** Returns the `Cluster.compactionFailure` of each live peer that has one. */
+export function compactionFailuresOf(peers: readonly Peer[]): readonly string[] {
+  return peers
+    .filter(({ isLive }) => isLive)
+    .map(({ reports }) => reports[COMPACTION_REPORT])
+    .filter((failure) => typeof failure === 'string');
+}

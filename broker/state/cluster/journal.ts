@@ -50,11 +50,24 @@ export function isTableMove(before: string, after: string): boolean {
  * Whether a commit survives a database failover.
  *
  * - `single`: there is no standby.
- * - `synchronous`: a standby has each commit before it is acknowledged.
- * - `asynchronous`: there is a standby, but it may lack recent commits.
+ * - `synchronous`: a standby that can be promoted has each commit before it is acknowledged.
+ * - `asynchronous`: a commit can be acknowledged before any standby that can be promoted has it.
  * - `standby-away`: commits would block on a synchronous standby that is disconnected.
  */
 export type Durability = 'single' | 'synchronous' | 'asynchronous' | 'standby-away';
+
+export interface Replication {
+  readonly durability: Durability;
+  /** Set if the database is `asynchronous` because receivers that cannot be promoted can confirm a commit alone. */
+  readonly unpromotableQuorum?:
+    | {
+        /** Names those receivers and the remedy, for operators. */
+        readonly message: string;
+        /** True if a standby that can be promoted is connected and counts towards the quorum too. */
+        readonly hasStandby: boolean;
+      }
+    | undefined;
+}
 
 /** A consistent read of the journal, starting after a given version. */
 export interface Page {
@@ -71,8 +84,12 @@ export interface Page {
   readonly records: readonly StoredRecord[];
 }
 
-export interface JournalPoll extends Page {
-  readonly durability: Durability;
+export interface AppendResult extends Page {
+  /** The replication just after a commit that waited for a standby. A receiver may have connected since the last poll. */
+  readonly replication?: Replication;
+}
+
+export interface JournalPoll extends Page, Replication {
   /** Each broker's latest heartbeat, with its age on the database's clock. */
   readonly heartbeats: readonly (Signed & { readonly ageMs: number })[];
   readonly snapshot: SnapshotDescriptor | undefined;
@@ -141,7 +158,7 @@ export class JournalError extends Error {
 export interface Journal {
   poll(fromVersion: number): Promise<JournalPoll>;
   /** Returns the page after `from`, read after the append. It, or a later page, shows what was appended. */
-  append(appending: AppendRequest): Promise<Page>;
+  append(appending: AppendRequest): Promise<AppendResult>;
   /** Replaces the broker's previous heartbeat, without waiting for a standby. `isUrgent` notifies listeners. */
   beat(heartbeat: Signed, isUrgent: boolean): Promise<void>;
   /** Deletes all records, heartbeats and the snapshot, and starts an epoch at `base`. Waits for no standby. */

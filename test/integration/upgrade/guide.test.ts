@@ -166,5 +166,7 @@ it('a draining broker still signs while it reports `not-serving`, then exits wit
   expect(await instance.ended).toBe(0);
   // The offline host's journey follows that section.
   guide.without('Move from npm to the package');
+  // test/with-tools/cluster/replication.test.ts runs that query.
+  guide.without('From 0.6.0 to 0.7.0');
   expect([processes.filter(isRunning), guide.left()]).toEqual([[], []]);
 });

@@ -84,7 +84,7 @@ beforeAll(async () => {
   );
   await page.next('1.');
   await page.run('export PGUSER=postgres');
-  await page.follow('1.');
+  await page.follow('1.', { db2: 'walreceiver' });
   await postgres.primary.until("SELECT FROM pg_stat_replication WHERE sync_state = 'quorum'");
   const { cluster: written } = parse(page.take('3.'));
   const configure = (yaml: Document): void => {

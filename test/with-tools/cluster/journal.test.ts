@@ -5,11 +5,11 @@ import { hash, randomBytes } from 'node:crypto';
 import { chownSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import pg from 'pg';
-import { afterAll, beforeAll, beforeEach, describe, expect, onTestFinished, test } from 'vitest';
+import { afterAll, beforeAll, beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { JournalError, PIECE_BYTES } from '../../../broker/state/cluster/journal.ts';
 import { PostgresJournal } from '../../../broker/state/cluster/postgres/postgres-journal.ts';
 import { MIGRATIONS } from '../../../broker/state/cluster/postgres/schema.ts';
-import type { DatabaseSettings } from '../../../broker/state/cluster/postgres/session.ts';
+import { type DatabaseSettings, Session } from '../../../broker/state/cluster/postgres/session.ts';
 import { portOf } from '../../../broker/state/sqlite/port.ts';
 import { FreezeRows } from '../../../broker/state/tables/freeze-rows.ts';
 import { append, describeJournal, download, found, signed, upload } from '../../conformance/state/journal.ts';
@@ -61,16 +61,6 @@ describe('a stored snapshot', () => {
     await expectOneValue();
   });
 
-  test('is stored before the switch-over by a role that may not create temporary tables', async () => {
-    const { name, user } = postgres.settings;
-    await postgres.primary.query(`REVOKE TEMPORARY ON DATABASE ${name} FROM PUBLIC, ${user}`);
-    onTestFinished(async () => {
-      await postgres.primary.query(`GRANT TEMPORARY ON DATABASE ${name} TO PUBLIC, ${user}`);
-    });
-    await journalOn(postgres).putSnapshot(upload(1, content, false));
-    await expectOneValue();
-  });
-
   test('keeps only the pieces of the newest of several concurrent uploads', async () => {
     const journal = journalOn(postgres);
     const newest = upload(3, content);
@@ -83,6 +73,34 @@ describe('a stored snapshot', () => {
 
 describe('the schema', () => {
   const adding = { sql: 'CREATE TABLE lastmile.more (one int);', serves: 1 };
+
+  test.each([
+    ['before', false],
+    ['after', true],
+  ])('needs no DDL once it exists, %s the switch-over', async (_, isSwitchedOver) => {
+    const content = randomBytes(2 * PIECE_BYTES);
+    await journalOn(postgres).putSnapshot(upload(0, content, isSwitchedOver));
+    await postgres.primary.query(`
+      CREATE FUNCTION public.no_ddl() RETURNS event_trigger LANGUAGE plpgsql AS $$ BEGIN RAISE 'no DDL'; END $$;
+      CREATE EVENT TRIGGER no_ddl ON ddl_command_start WHEN TAG IN ('CREATE TABLE') EXECUTE FUNCTION public.no_ddl()`);
+    const run = vi.spyOn(Session.prototype, 'run');
+    onTestFinished(async () => {
+      run.mockRestore();
+      await postgres.primary.query('DROP FUNCTION public.no_ddl CASCADE');
+    });
+
+    const journal = journalOn(postgres);
+    await found(journal);
+    await append(journal, [signed('one')]);
+    await journal.beat(signed('beat'), true);
+    const next = upload(1, content, isSwitchedOver);
+    await journal.putSnapshot(next);
+    await journal.prune(1);
+    expect((await download(journal, next.statement)).equals(content)).toBe(true);
+    const sent = run.mock.calls.map(([, { text }]) => text);
+    expect(sent).not.toEqual([]);
+    expect(sent.filter((text) => /\b(CREATE|ALTER|DROP|TRUNCATE|GRANT)\b/i.test(text))).toEqual([]);
+  });
 
   test('keeps its records through a migration, and rejects older brokers only after an incompatible one', async () => {
     const older = journalOn(postgres);

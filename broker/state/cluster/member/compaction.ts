@@ -4,7 +4,7 @@ import type { Log } from '../../../common/telemetry/log.ts';
 import { AbsenceRows } from '../../tables/absence-rows.ts';
 import { MemberRows } from '../../tables/member-rows.ts';
 import { RequestRows } from '../../tables/request-rows.ts';
-import type { JournalPoll, Signed } from '../journal.ts';
+import { JournalError, type JournalPoll, type Signed } from '../journal.ts';
 import type { Peers } from './peers.ts';
 import { publishSnapshot } from './snapshots.ts';
 import { StoredSnapshot, type StoredSnapshotOptions } from './stored-snapshot.ts';
@@ -30,7 +30,8 @@ export class JournalCompactor {
   isPublishing = false;
   #replacedAt = Number.NEGATIVE_INFINITY;
   #notBefore = Number.NEGATIVE_INFINITY;
-  #hasFailed = false;
+  /** Describes the last failure, until an attempt succeeds or none is due any more. */
+  failure: string | undefined;
   /** `#basis` at the last snapshot. */
   #published: string | undefined;
 
@@ -43,14 +44,26 @@ export class JournalCompactor {
   after(poll: JournalPoll, cluster: string, isLeader: boolean): void {
     const snapshotVersion = this.#stored.validVersion(poll, cluster);
     if (this.#work !== undefined) return;
-    const { snapshotEvery, now } = this.#options;
-    const isPausing = now() < this.#notBefore;
-    if (isPausing && this.#hasFailed) return;
+    if (this.#isPausing && this.failure !== undefined) return;
+    this.#startDueWork(poll, cluster, isLeader, snapshotVersion);
+    if (this.#work === undefined) this.failure = undefined;
+  }
+
+  get #isPausing(): boolean {
+    return this.#options.now() < this.#notBefore;
+  }
+
+  #startDueWork(
+    poll: JournalPoll,
+    cluster: string,
+    isLeader: boolean,
+    snapshotVersion: number | undefined,
+  ): void {
     if (snapshotVersion === undefined) {
       if (isLeader) this.#replace(cluster, poll.snapshot?.statement);
       return;
     }
-    const isDue = !isPausing && poll.head.version - snapshotVersion >= snapshotEvery;
+    const isDue = !this.#isPausing && poll.head.version - snapshotVersion >= this.#options.snapshotEvery;
     if (isLeader && this.#basis() !== this.#published) this.#publish(cluster);
     else if (isLeader && isDue) this.#publish(cluster, { pauseMs: PAUSE_MS });
     else this.#prune(poll, snapshotVersion, isLeader);
@@ -72,7 +85,7 @@ export class JournalCompactor {
   ): void {
     const basis = this.#basis();
     this.isPublishing = true;
-    this.#start(async () => {
+    this.#start('store a snapshot, so the database grows and new members may be unable to join', async () => {
       await publishSnapshot(this.#options, cluster, replaces);
       this.#published = basis;
       if (pauseMs !== undefined) this.#notBefore = this.#options.now() + pauseMs;
@@ -87,7 +100,9 @@ export class JournalCompactor {
     );
     const floor = Math.min(snapshotVersion, ...needed);
     if (floor > replica.base.version) replica.prune(floor);
-    if (isLeader && floor > poll.base) this.#start(() => journal.prune(floor));
+    if (isLeader && floor > poll.base) {
+      this.#start('prune the journal after its snapshot, so the database grows', () => journal.prune(floor));
+    }
   }
 
   /**
@@ -103,11 +118,14 @@ export class JournalCompactor {
     return JSON.stringify([members, former, absences, replica.store.isSwitchedOver, secret.toString('hex')]);
   }
 
-  #start(work: () => Promise<void>): void {
-    this.#hasFailed = false;
+  /** @param task what `work` does and why it matters, to follow "cannot" */
+  #start(task: string, work: () => Promise<void>): void {
     this.#work = work()
+      .then(() => {
+        this.failure = undefined;
+      })
       .catch((error) => {
-        this.#hasFailed = true;
+        this.failure = `${this.#options.statements.origin} cannot ${task}: ${causeAndRemedy(error)}; it retries every ${RETRY_MS / 1000} s, and needs no restart`;
         this.#notBefore = this.#options.now() + RETRY_MS;
         this.#options.log('warn', 'the shared journal could not be compacted', { error: String(error) });
       })
@@ -120,4 +138,11 @@ export class JournalCompactor {
   async settled(): Promise<void> {
     await this.#work;
   }
+}
+
+function causeAndRemedy(error: unknown): string {
+  if (error instanceof JournalError) {
+    return `${error.message}; correct that in PostgreSQL, or raise cluster.database.timeout if it timed out`;
+  }
+  return `${error}; check that its state directory is writable and has space for two copies of state.db`;
 }

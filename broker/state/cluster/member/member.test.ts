@@ -40,6 +40,7 @@ const inTouch = (member: MemoryMember) => once(member, () => member.cluster.writ
 const refusing = (member: MemoryMember, why: RegExp) =>
   once(member, () => why.test(member.cluster.writeBlockedReason ?? ''));
 const UNAVAILABLE = { reason: 'STATE_UNAVAILABLE', performed: 'no' };
+const SUBSCRIBER_ONLY = { message: 'a subscriber confirms commits', hasStandby: false };
 
 /** Whether it got one of `max` units. */
 async function spend({ store }: MemoryMember, max = 1): Promise<boolean> {
@@ -193,6 +194,28 @@ describe('a database outage', () => {
       await freezes(a).put(row('k'));
     },
   );
+
+  test('refuses a spend that lost its response, if the database has become asynchronous meanwhile', async () => {
+    await inTouch(a);
+    const { append } = a.line;
+    a.line.append = (request) => {
+      a.line.mishap = request.waitsForStandby ? 'answer lost' : undefined;
+      if (request.waitsForStandby) all.database.durability = 'asynchronous';
+      return append(request);
+    };
+    await expect(spend(a)).rejects.toMatchObject(UNAVAILABLE);
+  });
+
+  test('a broker that accepts loss spends although only a subscriber confirms commits', async () => {
+    all.database.durability = 'asynchronous';
+    all.database.unpromotableQuorum = SUBSCRIBER_ONLY;
+    await refusing(a, /^a subscriber confirms commits.*fail-over-may-lose-spends/);
+    await all.stop(a);
+    a = await all.start('a', { store: a.store, acceptsLoss: () => true });
+    await inTouch(a);
+    expect(await spend(a)).toBe(true);
+    expect(a.cluster.lossRisk).toBe(SUBSCRIBER_ONLY.message);
+  });
 });
 
 test('a broker stops treating its local replica as up to date while it sees no live peer and the database has no standby', async () => {
@@ -209,6 +232,10 @@ test('a broker stops treating its local replica as up to date while it sees no l
   await c.cluster.catchUp();
   await once(c, () => c.cluster.viewAgeMs() > 200);
   const alone = performance.now();
+  expect(await freshAt()).toBeLessThan(alone);
+  // A subscriber that confirms commits is no sign that this is still the primary.
+  all.database.durability = 'asynchronous';
+  all.database.unpromotableQuorum = SUBSCRIBER_ONLY;
   expect(await freshAt()).toBeLessThan(alone);
   b.line.isCut = false;
   await once(c, () => c.cluster.peers().some(({ isLive }) => isLive));

@@ -188,6 +188,14 @@ export class Member implements Cluster, ClusterRepair, ReplicatedCalls {
     return this.#syncLoop.durability;
   }
 
+  get lossRisk(): string | undefined {
+    return this.#syncLoop.lossRisk;
+  }
+
+  get compactionFailure(): string | undefined {
+    return this.#syncLoop.compactionFailure;
+  }
+
   get isLeader(): boolean {
     return this.#syncLoop.isLeader;
   }

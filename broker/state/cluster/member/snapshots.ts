@@ -3,6 +3,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { lastmile } from '../../../common/command-hint.ts';
 import { StateError } from '../../sqlite/database.ts';
+import { compactionFailuresOf } from '../cluster.ts';
 import type { Journal, JournalPoll, Signed } from '../journal.ts';
 import type { Replica } from '../replica.ts';
 import { type ForkReplacement, installSnapshot, SnapshotContent, takeSnapshot } from '../snapshot-file.ts';
@@ -128,13 +129,20 @@ async function waitForSnapshot(
     if (peers.list().some(({ isLive, reports }) => isLive && reports[PUBLISHING_REPORT] === true)) continue;
     if (waitedMs >= snapshotWaitMs) {
       const { origin } = statements;
-      const hint = isRecovering(peers) ? recoveryHint(origin) : missingSnapshotHint(roster, origin, poll);
+      const hint = peersHint(peers, origin) ?? missingSnapshotHint(roster, origin, poll);
       throw new StateError(
         `the shared database has no current snapshot after ${snapshotWaitMs / 1000} s (it ${found}): ${hint}`,
       );
     }
     waitedMs += POLL_MS;
   }
+}
+
+/** Returns undefined unless a running member reports why it publishes no snapshot. */
+function peersHint(peers: Peers, origin: string): string | undefined {
+  if (isRecovering(peers)) return recoveryHint(origin);
+  const [failure] = compactionFailuresOf(peers.list());
+  return failure && `${failure}; then start this broker again`;
 }
 
 /** True if a running member is in rollback recovery, during which no member publishes a snapshot. */

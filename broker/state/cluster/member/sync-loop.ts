@@ -5,8 +5,8 @@ import { Failure } from '../../../common/errors/failure.ts';
 import type { Log } from '../../../common/telemetry/log.ts';
 import { AbsenceRows } from '../../tables/absence-rows.ts';
 import { type Call, callOf, encodeCall } from '../call.ts';
-import { ASYNCHRONOUS_STANDBY, type Exclusion, LEADS_LAST_REPORT } from '../cluster.ts';
-import { type Durability, JournalError, type JournalPoll } from '../journal.ts';
+import { COMPACTION_REPORT, type Exclusion, LEADS_LAST_REPORT } from '../cluster.ts';
+import { type Durability, JournalError, type JournalPoll, type Replication } from '../journal.ts';
 import { stepOf } from '../ports.ts';
 import type { ReplicaMetadata } from '../replica.ts';
 import { CleanStops } from './clean-stops.ts';
@@ -48,7 +48,20 @@ const DUPLICATE_BROKER_MS = 5000;
 const START_MS = 10_000;
 const START_POLL_MS = 20;
 
+const ASYNCHRONOUS_STANDBY =
+  'a failover may lose recorded uses: the shared database has only asynchronous standbys; make one synchronous, or list it in cluster.database.never_promoted if it is never promoted';
+
 const now = (): number => performance.now();
+
+function lossRiskOf({ durability, unpromotableQuorum }: Replication): string | undefined {
+  if (durability !== 'asynchronous') return undefined;
+  return unpromotableQuorum?.message ?? ASYNCHRONOUS_STANDBY;
+}
+
+/** True if commits need a standby's confirmation, but the standby is not there to give it. */
+function lacksStandby({ durability, unpromotableQuorum }: Replication): boolean {
+  return durability === 'standby-away' || unpromotableQuorum?.hasStandby === false;
+}
 
 export class SyncLoop {
   readonly #options: ExchangeOptions;
@@ -69,7 +82,7 @@ export class SyncLoop {
   /** When this run first saw the database's present epoch, on the monotonic clock. */
   #epochSince = now();
   readonly watchers = new Set<() => void>();
-  durability: Durability | undefined;
+  #replication: Replication | undefined;
   declinesLeadership = false;
   /** On the monotonic clock, in milliseconds. */
   freshAt: number;
@@ -110,6 +123,7 @@ export class SyncLoop {
       now,
     });
     this.heartbeatSender.reports.set(PUBLISHING_REPORT, () => this.compactor.isPublishing || undefined);
+    this.heartbeatSender.reports.set(COMPACTION_REPORT, () => this.compactionFailure);
     options.logComparison?.addReports(this.heartbeatSender.reports, this.peers);
     this.replicator = new Replicator({
       ...options,
@@ -157,12 +171,40 @@ export class SyncLoop {
     return this.#connectionProblem === undefined;
   }
 
+  get durability(): Durability | undefined {
+    return this.#replication?.durability;
+  }
+
+  get lossRisk(): string | undefined {
+    return this.#replication && lossRiskOf(this.#replication);
+  }
+
+  /** Undefined while this broker is cut off, because it then tries no compaction. */
+  get compactionFailure(): string | undefined {
+    return this.cutOff === undefined ? this.compactor.failure : undefined;
+  }
+
   get writeBlockedReason(): string | undefined {
     if (this.cutOff !== undefined) return this.cutOff;
-    if (this.durability === 'standby-away')
+    return this.#replication && this.#obstacleIn(this.#replication);
+  }
+
+  #obstacleIn(replication: Replication): string | undefined {
+    if (replication.durability === 'standby-away') {
       return 'the shared database waits for a synchronous standby that is not connected';
-    if (this.durability === 'asynchronous' && !this.#options.acceptsLoss()) return ASYNCHRONOUS_STANDBY;
-    return undefined;
+    }
+    const risk = lossRiskOf(replication);
+    if (risk === undefined || this.#options.acceptsLoss()) return undefined;
+    return `${risk}; to accept the risk instead, list fail-over-may-lose-spends in cluster.accept`;
+  }
+
+  /** Call it before applying the page that came with `replication`, because applying a record releases its callers. */
+  #abandonUnconfirmed(replication: Replication): void {
+    if (this.sender.outgoing?.waitsForStandby !== true) return;
+    const obstacle = this.#obstacleIn(replication);
+    if (obstacle === undefined) return;
+    this.#replication = replication;
+    this.sender.giveUp(obstacle);
   }
 
   get isLeader(): boolean {
@@ -281,6 +323,7 @@ export class SyncLoop {
       [replicator.isBehindLog, replicator.asks, ...replicator.answers].join();
     const stateBefore = recoveryState();
     const poll = await replicator.poll(async (seen) => {
+      this.#abandonUnconfirmed(seen);
       await this.#compareLog(seen);
       const own = this.heartbeatSender.readBack(replicator.cluster, seen);
       if (own === 'lost') replicator.beginRollbackRecovery('it has lost a heartbeat that it acknowledged');
@@ -291,7 +334,7 @@ export class SyncLoop {
     if (this.#connectionProblem !== undefined && this.durability !== undefined)
       this.#options.log('info', 'the shared database is available again');
     this.#connectionProblem = undefined;
-    this.durability = poll.durability;
+    this.#replication = poll;
     this.#updateInconsistency();
     this.removedSenders.hearHeartbeats(poll.heartbeats);
     if (this.#options.declareLoss()) this.sender.noteUnsent();
@@ -304,7 +347,7 @@ export class SyncLoop {
       ({ awaits = 0 }) => awaits > this.#reportedVersion && awaits <= replicator.version,
     );
     // This primary's standby may have been promoted, and the other brokers may have moved to it.
-    const mayBeStalePrimary = poll.durability === 'standby-away' && !this.peers.isMajority;
+    const mayBeStalePrimary = lacksStandby(poll) && !this.peers.isMajority;
     const isFollowing = this.#inconsistency === undefined && this.exclusion === undefined;
     this.#notifyListeners(isFollowing && !mayBeStalePrimary ? began : undefined);
     if (this.#isLeftBehind()) this.freshAt = Number.NEGATIVE_INFINITY;
@@ -449,7 +492,6 @@ export class SyncLoop {
     }
     if (writeBlockedReason !== undefined) {
       sender.refuseWaiting(writeBlockedReason, (step) => step !== 'restrict');
-      if (sender.outgoing?.waitsForStandby === true) sender.giveUp(writeBlockedReason);
     }
     if (sender.hasWork) await this.#append(sender.next(this.replicator.cluster, now()));
   }
@@ -464,6 +506,7 @@ export class SyncLoop {
       if (error instanceof JournalError && error.kind !== 'unknown') outgoing.wasSent = wasSent;
       throw error;
     });
+    if (page.replication !== undefined) this.#abandonUnconfirmed(page.replication);
     if (replicator.continues(page)) await replicator.take(page);
     // Stop at once if the page had this broker's removal.
     if (this.#options.roster.removed(this.#options.statements.origin) !== undefined) this.#due.poll = 0;

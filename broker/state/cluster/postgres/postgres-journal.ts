@@ -2,21 +2,17 @@
 
 import { z } from 'zod';
 import {
+  type AppendResult,
   type Journal,
   JournalError,
   type JournalPoll,
   type Page,
+  type Replication,
   type Signed,
   type SnapshotUpload,
 } from '../journal.ts';
-import {
-  HAS_FAILOVER_CANDIDATE,
-  MIGRATIONS,
-  type Migration,
-  migrationSql,
-  requireCompatibleSchema,
-  WAL_ARCHIVERS,
-} from './schema.ts';
+import { assessReplication, REPLICATION_FACTS, REPLICATION_SQL } from './replication.ts';
+import { ensureSchema, MIGRATIONS, type Migration, requireCompatibleSchema } from './schema.ts';
 import { type DatabaseSettings, Session } from './session.ts';
 import { downloadSnapshot, uploadSnapshot } from './snapshot-transfer.ts';
 
@@ -41,12 +37,13 @@ const POLL_SCHEMA = z.object({
 });
 const POLL_ROW = z.object({
   answer: POLL_SCHEMA,
+  replication: REPLICATION_FACTS,
   // Any version is accepted here, so that the leader can replace a snapshot with a nonsensical one.
   snapshot: orNone(z.object({ version: z.number(), statement: z.object(signed) })),
 });
 
 /** One statement, so that the snapshot's descriptor is of the same moment as the page. */
-const LOOK = `SELECT lastmile.look($1) AS answer, (
+const LOOK = `SELECT lastmile.look($1) AS answer, ${REPLICATION_SQL} AS replication, (
   SELECT json_build_object('version', version, 'statement', json_build_object('origin', origin,
     'body', encode(body, 'base64'), 'signature', encode(signature, 'base64'))) FROM lastmile.snapshot) AS snapshot`;
 
@@ -64,6 +61,8 @@ export class PostgresJournal implements Journal {
   #nextProbeAt = 0;
   /** A session whose server has been superseded by a newer primary. */
   #superseded: Session | undefined;
+  /** True if the last poll found no standby and no setting that would make a commit wait. */
+  #isSingle = false;
 
   /** Connects on first use. Reconnects after a failure, and whenever `settings` returns a different object. */
   constructor(settings: () => DatabaseSettings, migrations: readonly Migration[] = MIGRATIONS) {
@@ -73,19 +72,27 @@ export class PostgresJournal implements Journal {
 
   async poll(fromVersion: number): Promise<JournalPoll> {
     const row = await this.#run('reads', 'look', LOOK, [fromVersion]);
-    const { answer, snapshot } = read(POLL_ROW, row);
-    const { page, ...more } = answer;
-    if (more.durability === 'asynchronous' && !(await this.#hasFailoverCandidate()))
-      more.durability = 'single';
-    if (more.durability !== 'synchronous') this.#probeForNewPrimary();
-    return { ...this.#checkSchema(page), ...more, snapshot };
+    const { answer, snapshot, replication: facts } = read(POLL_ROW, row);
+    // `lastmile.durability()` counts every receiver as a standby, so only its finding that commits hang is used.
+    const replication = this.#assess(facts, answer.durability === 'standby-away');
+    this.#isSingle = replication.durability === 'single';
+    if (replication.durability !== 'synchronous') this.#probeForNewPrimary();
+    return { ...this.#checkSchema(answer.page), ...replication, heartbeats: answer.heartbeats, snapshot };
   }
 
-  async #hasFailoverCandidate(): Promise<boolean> {
-    const { session, settings } = this.#open!;
-    const values = [[...WAL_ARCHIVERS, ...(settings.neverPromoted ?? [])]];
-    const row = await session.run('reads', { name: 'candidate', text: HAS_FAILOVER_CANDIDATE, values });
-    return row?.['answer'] !== false;
+  #assess(facts: z.infer<typeof REPLICATION_FACTS>, isBlocked: boolean): Replication {
+    return assessReplication(facts, this.#settings().neverPromoted ?? [], isBlocked);
+  }
+
+  /** A separate statement, because a receiver can connect while the commit waits, and confirm it. */
+  async #replicationAfterCommit(): Promise<Replication> {
+    try {
+      const row = await this.#run('reads', 'replication', `SELECT ${REPLICATION_SQL} AS answer`, []);
+      return this.#assess(read(REPLICATION_FACTS, row?.['answer']), false);
+    } catch (cause) {
+      if (!(cause instanceof JournalError)) throw cause;
+      throw new JournalError('unknown', cause.message, { cause });
+    }
   }
 
   /**
@@ -105,7 +112,7 @@ export class PostgresJournal implements Journal {
     });
   }
 
-  async append(appending: Parameters<Journal['append']>[0]): Promise<Page> {
+  async append(appending: Parameters<Journal['append']>[0]): Promise<AppendResult> {
     const { epoch, from, records, isAtHead, isUrgent, waitsForStandby } = appending;
     const answer = await this.#call('append', [
       epoch,
@@ -120,7 +127,8 @@ export class PostgresJournal implements Journal {
     ]);
     // Leave the schema check to the next poll. Failing it here would wrongly report that the append had no effect.
     const { serves: _, ...page } = read(PAGE, answer, 'unknown');
-    return page;
+    if (!waitsForStandby || this.#isSingle) return page;
+    return { ...page, replication: await this.#replicationAfterCommit() };
   }
 
   async beat({ origin, body, signature }: Signed, isUrgent: boolean): Promise<void> {
@@ -199,14 +207,11 @@ export class PostgresJournal implements Journal {
     return this.#connect(settings, settings.timeoutMs * BULK_TIMEOUT_FACTOR);
   }
 
-  /** Migrates and checks the schema on every connection, because the database may be new or restored from a backup. */
+  /** Checks the schema on every connection, because the database may be new or restored from a backup. */
   async #connect(settings: DatabaseSettings, limitMs: number): Promise<Session> {
     const session = await Session.open(settings, limitMs);
     try {
-      // Counts as a read: if the migration fails, the caller's operation has had no effect.
-      await session.run('reads', { text: migrationSql(this.#migrations) });
-      const row = await session.run('reads', { text: 'SELECT serves FROM lastmile.schema' });
-      requireCompatibleSchema(row?.['serves'], this.#migrations);
+      await ensureSchema(session, this.#migrations);
       return session;
     } catch (error) {
       session.close();

@@ -1,6 +1,12 @@
-/** Defines the journal's PostgreSQL tables and functions, and migrates a database to them. */
+/**
+ * Defines the journal's PostgreSQL tables and functions, and migrates a database to them.
+ *
+ * All DDL is in this file, and is sent only after a query has shown that its object is missing. Even `IF NOT EXISTS` or
+ * a temporary table fires event triggers, and ends a blue/green upgrade on Amazon RDS.
+ */
 
 import { JournalError } from '../journal.ts';
+import type { Session } from './session.ts';
 
 export interface Migration {
   readonly sql: string;
@@ -166,25 +172,6 @@ CREATE FUNCTION lastmile.prune(new_base bigint) RETURNS void LANGUAGE plpgsql AS
   IF FOUND THEN DELETE FROM lastmile.record WHERE version <= new_base; END IF;
 END $$;`;
 
-/** Default application names of backup tools that stream WAL. */
-export const WAL_ARCHIVERS = [
-  'pg_basebackup',
-  'pg_receivewal',
-  'barman_receive_wal',
-  'barman_streaming_backup',
-];
-
-/**
- * Tests whether any WAL receiver or physical slot belongs to a server that could be promoted. `$1` lists the names that
- * cannot. This refines `lastmile.durability()`, which also counts those names and logical consumers (senders attached
- * to a database). Every column used here is visible without pg_read_all_stats.
- */
-export const HAS_FAILOVER_CANDIDATE = `
-SELECT EXISTS (
-  SELECT FROM (SELECT pid, r.application_name, datid FROM pg_stat_replication r LEFT JOIN pg_stat_activity USING (pid)) sender
-    FULL JOIN (SELECT * FROM pg_replication_slots WHERE slot_type = 'physical' AND NOT temporary) slot ON active_pid = pid
-  WHERE datid IS NULL AND NOT ARRAY[application_name, slot_name::text] && $1::text[]) AS answer`;
-
 /** Append only. A database's schema version is the number of migrations applied to it. */
 export const MIGRATIONS: readonly Migration[] = [{ sql: FIRST, serves: 1 }];
 
@@ -192,20 +179,42 @@ export const MIGRATIONS: readonly Migration[] = [{ sql: FIRST, serves: 1 }];
 const MIGRATION_LOCK = 0x4c4d7374;
 
 /** `upload` tells a snapshot's pieces from those of the one that it replaces. */
-export const PIECE_COLUMNS =
-  '(number int, upload uuid, content bytea NOT NULL, PRIMARY KEY (number, upload))';
-
-/** Not a migration, because a cluster gains no table before it has switched over. */
-export const CREATE_PIECE_TABLE: string = `DO $$ BEGIN
+const CREATE_PIECE_TABLE = `DO $$ BEGIN
   PERFORM pg_advisory_xact_lock(${MIGRATION_LOCK});
-  CREATE TABLE IF NOT EXISTS lastmile.snapshot_piece ${PIECE_COLUMNS};
+  CREATE TABLE IF NOT EXISTS lastmile.snapshot_piece (number int, upload uuid, content bytea NOT NULL, PRIMARY KEY (number, upload));
 END $$`;
+
+/** Not a migration, because a cluster gains no table before it has switched over. @throws JournalError */
+export async function ensurePieceTable(session: Session): Promise<void> {
+  if (await hasTable(session, 'lastmile.snapshot_piece')) return;
+  await session.run('writes', { text: CREATE_PIECE_TABLE });
+}
+
+/** Applies any missing migrations, and checks that this broker can use the schema. @throws JournalError */
+export async function ensureSchema(session: Session, migrations: readonly Migration[]): Promise<void> {
+  const readSchema = () => session.run('reads', { text: 'SELECT version, serves FROM lastmile.schema' });
+  let schema = (await hasTable(session, 'lastmile.schema')) ? await readSchema() : { version: 0 };
+  if (Number(schema?.['version']) < migrations.length) {
+    // Counts as a read: if the migration fails, the caller's operation has had no effect.
+    await session.run('reads', { text: migrationSql(migrations) });
+    schema = await readSchema();
+  }
+  requireCompatibleSchema(schema?.['serves'], migrations);
+}
+
+async function hasTable(session: Session, name: string): Promise<boolean> {
+  const row = await session.run('reads', {
+    text: 'SELECT to_regclass($1) IS NOT NULL AS found',
+    values: [name],
+  });
+  return row?.['found'] === true;
+}
 
 /**
  * Builds one atomic statement that applies any missing migrations. It creates the schema only if it is missing, so a
  * role with an existing schema needs no CREATE privilege on the database.
  */
-export function migrationSql(migrations: readonly Migration[]): string {
+function migrationSql(migrations: readonly Migration[]): string {
   const steps = migrations.map(
     ({ sql, serves }, had) => `IF (SELECT version FROM lastmile.schema) = ${had} THEN
       EXECUTE $migration$${sql}$migration$;

@@ -227,10 +227,12 @@ async function readTls(tls: TlsSettings): Promise<(host: string) => ConnectionOp
   }
 }
 
-/** Truncates and sanitises an error message. The server controls the text, and it reaches terminals and logs. */
 function sanitizedMessage(error: unknown): string {
   const { message, code } = error as NodeJS.ErrnoException;
-  return String(message || code)
-    .slice(0, 300)
-    .replaceAll(/\p{C}/gu, ' ');
+  return sanitized(String(message || code));
+}
+
+/** Truncates and sanitises text that the server controls, because it reaches terminals and logs. */
+export function sanitized(text: string): string {
+  return text.slice(0, 300).replaceAll(/\p{C}/gu, ' ');
 }

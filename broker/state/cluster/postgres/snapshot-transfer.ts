@@ -7,15 +7,18 @@
  */
 
 import { randomUUID } from 'node:crypto';
-import { buffer } from 'node:stream/consumers';
 import { PIECE_BYTES, type Signed, type SnapshotUpload } from '../journal.ts';
-import { CREATE_PIECE_TABLE, PIECE_COLUMNS } from './schema.ts';
+import { ensurePieceTable } from './schema.ts';
 import type { Session } from './session.ts';
 
 const PIECE_ROW = 'SELECT content FROM lastmile.snapshot_piece WHERE number = $1';
 const PIECE_OF_VALUE = `SELECT substring(content FROM $1::int * ${PIECE_BYTES} + 1 FOR ${PIECE_BYTES}) AS content
   FROM lastmile.snapshot`;
-const JOINED_PIECES = "(SELECT string_agg(content, '' ORDER BY number) FROM pg_temp.snapshot_piece)";
+const INSERT_PIECE = 'INSERT INTO lastmile.snapshot_piece (number, content, upload) VALUES ($1, $2, $3)';
+const KEEP_PIECE = "SELECT set_config('lastmile.piece_' || $1, encode($2, 'base64'), false) IS NULL";
+/** `$6` is the number of pieces. */
+const KEPT_PIECES = `(SELECT string_agg(decode(current_setting('lastmile.piece_' || number), 'base64'), '' ORDER BY number)
+  FROM generate_series(0, $6::int - 1) number)`;
 
 /** @throws JournalError */
 export async function* downloadSnapshot(session: Session, { signature }: Signed): AsyncIterable<Uint8Array> {
@@ -40,9 +43,10 @@ export function uploadSnapshot(session: Session, upload: SnapshotUpload): Promis
 }
 
 async function uploadAsRows(session: Session, upload: SnapshotUpload): Promise<void> {
-  await session.run('writes', { text: CREATE_PIECE_TABLE });
+  await ensurePieceTable(session);
   await session.run('writes', { text: 'BEGIN' });
-  const id = await sendPieces(session, 'lastmile.snapshot_piece', upload);
+  const id = randomUUID();
+  await sendPieces(session, upload, INSERT_PIECE, id);
   // This locks the descriptor, so the deletion sees the pieces of every upload that has committed before.
   if (!(await putDescriptor(session, upload, "''"))) {
     await session.run('writes', { text: 'ROLLBACK' });
@@ -55,30 +59,24 @@ async function uploadAsRows(session: Session, upload: SnapshotUpload): Promise<v
   await session.run('writes', { text: 'COMMIT' });
 }
 
-/** Collects the pieces in a temporary table, which no other session sees and which ends with this one. */
+/** Collects the pieces in settings of this session, which end with it. A temporary table would need DDL. */
 async function uploadAsValue(session: Session, upload: SnapshotUpload): Promise<void> {
-  const role = await session.run('reads', {
-    text: "SELECT has_database_privilege(current_database(), 'TEMPORARY') AS may_collect",
-  });
-  // Releases before 0.5.0 did not need that privilege.
-  if (role?.['may_collect'] !== true) {
-    await putDescriptor(session, upload, '$6', await buffer(upload.content));
-    return;
-  }
-  await session.run('writes', { text: `CREATE TEMPORARY TABLE snapshot_piece ${PIECE_COLUMNS}` });
-  await sendPieces(session, 'pg_temp.snapshot_piece', upload);
-  await putDescriptor(session, upload, JOINED_PIECES);
+  const count = await sendPieces(session, upload, KEEP_PIECE);
+  await putDescriptor(session, upload, KEPT_PIECES, count);
 }
 
-/** Returns the id of the upload. */
-async function sendPieces(session: Session, table: string, { content }: SnapshotUpload): Promise<string> {
-  const id = randomUUID();
-  const text = `INSERT INTO ${table} VALUES ($1, $2, $3)`;
-  let number = 0;
+/** Runs `text` with each piece's number, its content and `more`. Returns the number of pieces. */
+async function sendPieces(
+  session: Session,
+  { content }: SnapshotUpload,
+  text: string,
+  ...more: readonly string[]
+): Promise<number> {
+  let count = 0;
   for await (const piece of content) {
-    await session.run('writes', { text, values: [number++, id, piece] });
+    await session.run('writes', { text, values: [count++, piece, ...more] });
   }
-  return id;
+  return count;
 }
 
 /** Returns false if the stored snapshot stays. @param contentSql an expression, which may refer to `more` from `$6` */
@@ -86,7 +84,7 @@ async function putDescriptor(
   session: Session,
   { version, statement, replaces }: SnapshotUpload,
   contentSql: string,
-  ...more: readonly Uint8Array[]
+  ...more: readonly number[]
 ): Promise<boolean> {
   const row = await session.run('writes', {
     text: `INSERT INTO lastmile.snapshot VALUES (true, $1, $2, $3, $4, ${contentSql}) ON CONFLICT (one) DO UPDATE
