@@ -96,6 +96,8 @@ export const RARE_PATHS: Readonly<Record<string, string>> = {
     '3 spend-lifetime:2 remove-member:2:2 add-member repair add-member partition:2:6 failover remove-member:2:2 repair rewrite-journal',
   'a replacement HSM can be accepted, and a quarantined one unblocked':
     '1 hold-logins faulty-hsm repair replace-hsm accept-hsm repair',
+  'every member reports refused snapshots and a subscriber in the quorum, and recovers by itself':
+    '2 refuse-snapshots spend-daily subscribe:1 spend-daily status',
   'a cluster clones an HSM and retires it without an alarm':
     '2 encrypt clone-hsm repair rotate:0:7 encrypt:1 retire-hsm:1 restart repair',
   'a line of renewals crosses members, a rotation and a failover, and any member notices its copy':

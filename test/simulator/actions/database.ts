@@ -1,13 +1,20 @@
 /** What happens to a cluster's database, and to the brokers' links to it. */
 
 import { sleep } from '../deployment/virtual-time.ts';
+import { warningsOf } from '../model/alarms.ts';
+import { hasSucceeded } from '../model/outcome.ts';
 import type { Trouble } from '../model/situation.ts';
 import { MINUTE, SECOND } from '../model/terms.ts';
 import { SETTLE_MS } from '../world.ts';
 import { type Action, type Actions, action, type Turn } from './action.ts';
+import { signing } from './spending.ts';
 
 /** The manual gives a majority ten seconds to go on after a failover. */
 const FAILOVER_MS = 10 * SECOND;
+/** Long enough for the leader's next snapshot and its next heartbeat. */
+const REPORT_MS = 10 * SECOND;
+const SUBSCRIBER = 'a subscriber can confirm commits';
+const REFUSAL = 'the database refuses snapshots';
 
 /** While every member is in touch, the cluster must recover from these by itself. */
 function databaseEvent(weight: number, trouble: Trouble, happen: (turn: Turn) => void): Action {
@@ -23,6 +30,34 @@ function databaseEvent(weight: number, trouble: Trouble, happen: (turn: Turn) =>
   });
 }
 
+/** Every member's `status` must show `text` while the fault lasts, and none may show it afterwards. */
+function reportedFault(
+  text: string,
+  set: (turn: Turn, isOn: boolean) => void,
+  during?: (turn: Turn) => Promise<void>,
+): Action {
+  // Each ends within its step, so it meets few other actions. Only dense runs and kept scenarios have them.
+  return action(0.01, async (turn) => {
+    const { world } = turn;
+    const { deployment, model } = world;
+    if (!deployment.isCluster || !model.situation.isHealthy) return false;
+    for (const isOn of [true, false]) {
+      set(turn, isOn);
+      await sleep(REPORT_MS);
+      for (const host of deployment.running) {
+        const { response } = await deployment.network.call(host, 'operator', 'Admin.GetStatus', {});
+        if (warningsOf(response).some((warning) => warning.includes(text)) === isOn) continue;
+        model.verdicts.violation(
+          isOn ? 'false-answer' : 'alarm-stays',
+          `the status of ${host.name} is wrong about: ${text}`,
+        );
+      }
+      if (isOn) await during?.(turn);
+    }
+    return true;
+  });
+}
+
 export const DATABASE: Actions = {
   /** The promoted standby lacks the records of up to three steps. */
   failover: databaseEvent(2, 'failover', ({ world: { deployment }, pick }) =>
@@ -32,6 +67,26 @@ export const DATABASE: Actions = {
     deployment.database.restore(pick(deployment.pastDatabases.splice(0))),
   ),
   vacuum: databaseEvent(1.5, 'vacuum', ({ world }) => world.deployment.database.vacuum()),
+
+  'refuse-snapshots': reportedFault(REFUSAL, ({ world: { deployment } }, isOn) => {
+    deployment.database.snapshotRefusal = isOn ? REFUSAL : undefined;
+    if (isOn) deployment.database.content.snapshot = undefined;
+  }),
+  subscribe: reportedFault(
+    SUBSCRIBER,
+    ({ world: { deployment } }, isOn) => {
+      deployment.database.durability = isOn ? 'asynchronous' : 'single';
+      deployment.database.unpromotableQuorum = isOn ? { message: SUBSCRIBER, hasStandby: true } : undefined;
+    },
+    async ({ world, host }) => {
+      const { situation, verdicts } = world.model;
+      situation.begin('asynchronous-database');
+      const uses = await world.requestAtOnce([[host, signing('nightly')]]);
+      situation.end('asynchronous-database');
+      if (uses.some(hasSucceeded))
+        verdicts.violation('spent-twice', 'a failover could lose a released spend');
+    },
+  ),
 
   'rewrite-journal': action(0.3, async ({ world, host }) => {
     if (!world.deployment.isCluster || !world.model.situation.isHealthy) return false;

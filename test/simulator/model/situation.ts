@@ -9,6 +9,7 @@ const TEMPORARY = [
   'failover',
   'vacuum',
   'restored-database',
+  'asynchronous-database',
 ] as const;
 /** These may need the commands that `status` prints. The temporary ones must end without an operator. */
 type Lasting = 'wrong-clock' | 'faulty-hsm' | 'replaced-hsm' | 'recovery' | 'membership';
