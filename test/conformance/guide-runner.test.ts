@@ -61,6 +61,24 @@ test('accepts a documented exit code, and passes a stubbed command to its stub',
   expect(await guide.next()).toBe('systemctl stop x');
 });
 
+test('runs each line of a chain as a command, and a continued pipeline as one', async () => {
+  const guide = guideOf(block('sh', 'systemctl stop x &&\necho a |\n  tr a b ||\n{ echo FAILED; false; }'), {
+    instead: { systemctl: (command) => `${command}\n` },
+  });
+  expect(await guide.next()).toBe('systemctl stop x\nb\n');
+});
+
+test('pastes the end of a block into an interactive shell that goes on after a failure', async () => {
+  const guide = guideOf(
+    block('sh', 'echo skipped\nfalse\nfalse | true && [[ $- = *i* ]] && echo on >&2\n(exit 3)'),
+  );
+  expect(await guide.paste('false')).toEqual({ code: 3, printed: 'on\n' });
+});
+
+test('refuses a pasted block that closes the shell', async () => {
+  await expect(guideOf(block('sh', 'set -e\nfalse')).paste('set')).rejects.toThrow('ended the shell');
+});
+
 test.each([
   ['a  b\nc 2026-01-01T00:00:00Z 0123456789abcdef', 'a\nb\n… 2027-02-02T10:00:00.5Z ffffffffffff', undefined],
   ['a\nb', 'b\na', 'a'],

@@ -2,7 +2,7 @@
  * Runs the code blocks of a Markdown document, and tracks those that are unused.
  *
  * - An `sh` or unlabelled block holds commands. Bash runs them in turn with `lastmile` available, keeping variables and
- * the working directory. Each must exit with 0.
+ * the working directory. Each must exit with 0. A line that ends with `&&` is a command of its own.
  * - A `text` block directly below quotes their stdout or stderr: see {@link missingFrom}. A last line such as `[exit
  * code 3]` sets the last command's expected exit code.
  * - A `mermaid` block is a diagram, and is ignored.
@@ -52,8 +52,8 @@ interface Ended {
 }
 
 const HEADING_OR_BLOCK = /^(#+) ([^\n]+)$|^( *)```(\w*)\n(.*?)\n\3```$/gms;
-/** Matches one command, including backslash continuations and a here-document. */
-const COMMAND = /^(?:.*\\\n)*.*<<'?(\w+)'?.*\n[\s\S]*?^\1$|^(?:.*\\\n)*.+$/gm;
+/** Matches one command, including a here-document and the lines that follow a final `\`, `|` or `||`. */
+const COMMAND = /^(?:.*\\\n)*.*<<'?(\w+)'?.*\n[\s\S]*?^\1$|^(?:.*[\\|]\n)*.+$/gm;
 const QUOTED = /'[^']*'/g;
 /** Commands that test/fakes/terminal.ts cannot run in-process. */
 const NEEDS_A_PROCESS = /^lastmile (serve|init|demo|doctor|audit accept)\b/;
@@ -62,7 +62,11 @@ const HEX = /\b[0-9a-f]{12,}\b/;
 
 const literal = (text: string): string => text.replaceAll(/[$()*+.?[\\\]^{|}]/g, '\\$&');
 
-function blocksOf(markdown: string): Block[] {
+/** Splits a block into its commands, without comments. */
+export const commandsOf = (text: string): string[] =>
+  (text.match(COMMAND) ?? []).filter((line) => line[0] !== '#');
+
+export function blocksOf(markdown: string): Block[] {
   const blocks: Block[] = [];
   let headings: readonly string[] = [];
   let end = 0;
@@ -109,6 +113,7 @@ export function missingFrom(printed: string, quote: string): string | undefined 
 export class Guide {
   readonly #path: string;
   readonly #reader: Reader;
+  readonly #blocks: readonly Block[];
   readonly #left: Block[];
   #cwd: string;
   #env: Record<string, string>;
@@ -117,7 +122,8 @@ export class Guide {
   constructor(path: string, reader: Reader) {
     this.#path = path;
     this.#reader = reader;
-    this.#left = blocksOf(readFileSync(new URL(path, new URL('../../', import.meta.url)), 'utf8'));
+    this.#blocks = blocksOf(readFileSync(new URL(path, new URL('../../', import.meta.url)), 'utf8'));
+    this.#left = [...this.#blocks];
     this.#cwd = reader.cwd;
     const { PATH = '', NODE_COMPILE_CACHE = '' } = process.env;
     this.#env = { PATH, NODE_COMPILE_CACHE, ...reader.env };
@@ -133,7 +139,7 @@ export class Guide {
     if (block.language !== 'sh') throw new Error(`${where} is ${block.language}, not commands`);
     const [, quote = '', exitCode = '0'] =
       /^(.*?)(?:\[exit code (\d+)\])?$/s.exec(this.#filled(block.quote ?? '', fill)) ?? [];
-    const commands = (this.#filled(block.text, fill).match(COMMAND) ?? []).filter((line) => line[0] !== '#');
+    const commands = commandsOf(this.#filled(block.text, fill)).map((line) => line.replace(/ &&$/, ''));
     let all = '';
     for (const [index, command] of commands.entries()) {
       const { code, printed } = await this.run(command);
@@ -191,15 +197,43 @@ export class Guide {
       return { code: 0, printed: typeof printed === 'string' ? printed : '' };
     }
     const isAlone = command.startsWith('lastmile ') && !/[|&;<>(`]/.test(command.replaceAll(QUOTED, ''));
-    if (!isAlone || program !== undefined || NEEDS_A_PROCESS.test(command)) {
-      const words = [process.execPath, program ?? MAIN].map((word) => `'${word}'`).join(' ');
-      return await this.#inBash(`lastmile() { ${words} "$@"; }`, command);
-    }
+    if (!isAlone || program !== undefined || NEEDS_A_PROCESS.test(command))
+      return await this.#inBash(this.#lastmileAsProcess(), command);
     // Run in-process, because a process takes a second to start. Bash still expands the arguments.
     const words = await this.#inBash(`lastmile() { printf '%s\\0' "$@"; }`, command);
     if (words.code !== 0) return words;
     const { code, out, err } = await typeIn(this.#cwd, words.printed.split('\0').slice(0, -1), '', this.#env);
     return { code, printed: Buffer.from(out + err, 'latin1').toString('utf8') };
+  }
+
+  /**
+   * Pastes a block into an interactive bash without `errexit` or `pipefail`, from the first line that has `start` to the
+   * block's end. The block may have been used. Stubs do not apply, and the variables that it sets are not kept.
+   * @throws Error if the commands close the shell or read its input
+   */
+  async paste(start: string, fill: Filling = {}): Promise<Ended> {
+    const block = this.#blocks.find(({ language, text }) => language === 'sh' && text.includes(start));
+    if (block === undefined) throw new Error(`${this.#path} has no command with "${start}"`);
+    const text = block.text.slice(block.text.lastIndexOf('\n', block.text.indexOf(start)) + 1);
+    const bash = ['bash', '--norc', '--noediting', '-i'];
+    const [shell, ...words] = [...(this.#reader.wrapper?.(this.#cwd) ?? []), ...bash];
+    // In its own session, the shell cannot take over the terminal that runs the tests.
+    const child = spawn(shell!, words, {
+      cwd: this.#cwd,
+      env: this.#env,
+      detached: true,
+      stdio: ['pipe', 'pipe', 'ignore'],
+    });
+    const setUp = `PS1= PS2=; unset HISTFILE; ${this.#lastmileAsProcess()}; exec 2>&1`;
+    child.stdin.end(`${setUp}\n${this.#filled(text, fill)}\necho "[status $?]"\n`);
+    const [output] = await Promise.all([textOf(child.stdout), once(child, 'close')]);
+    const [, printed = '', code] = /^(.*)\[status (\d+)\]\n/s.exec(output) ?? [];
+    if (code === undefined) throw new Error(`${this.#path}:${block.line} ended the shell:\n${output}`);
+    return { code: Number(code), printed };
+  }
+
+  #lastmileAsProcess(): string {
+    return `lastmile() { '${process.execPath}' '${this.#reader.program ?? MAIN}' "$@"; }`;
   }
 
   async #inBash(lastmile: string, command: string): Promise<Ended> {
