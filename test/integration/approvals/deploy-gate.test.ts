@@ -8,6 +8,7 @@ import { formatVerifierKey, verifierKeyFromSpki } from '../../../broker/audit/tl
 import { proofOf, proofOfSignature } from '../../../broker/cli/proof/fetch-proof.ts';
 import { jwsVoter, passkeyVoter } from '../../fakes/bundle-voters.ts';
 import { citeVotes, describeUse, forgeProof, openProof } from '../../fakes/forged-proof.ts';
+import { expectRefusals } from '../../fakes/forgeries.ts';
 import { Guide } from '../../fakes/guide.ts';
 import { operator, PAYMENTS, workload } from '../../fakes/instance-clients.ts';
 import { typeIn } from '../../fakes/terminal.ts';
@@ -94,6 +95,28 @@ describe('a proof', () => {
   it('passes the gate and plain ssh-keygen, as the guide shows', async () => {
     await guide.follow();
     expect(guide.left()).toEqual([]);
+  });
+
+  it('fails the pasted ssh-keygen commands if it is forged, or its vote is for something else', async () => {
+    const edit = (filter) => `jq ${filter} app.tar.proof > edited && mv edited app.tar.proof`;
+    const request = (filter) => edit(`'.request.entry |= (fromjson | .detail.act |= (${filter}) | tojson)'`);
+    const voteBy = (key) =>
+      `jq -cj '.request.entry | fromjson | .detail.act' app.tar.proof | ssh-keygen -Y sign -n lastmile-approval@v1 -f ${key} > vote
+      ${edit(`--rawfile vote vote '.votes[].entry |= (fromjson | .detail.signature.signature = $vote | tojson)'`)}`;
+    const file = 'echo malware > app.tar';
+    const list = `${file}; sha256sum app.tar > list; ${edit(`--rawfile list list '.manifest = $list'`)}`;
+    const digest = hash('sha256', `${hash('sha256', 'malware\n')}  app.tar\n`, 'base64url');
+    await expectRefusals(guide, '> allowed_signers', 'app.tar app.tar.proof', [
+      file,
+      list,
+      `${list}; ${request(`.content.sha256 = "${digest}"`)}`,
+      edit(`'.votes = []'`),
+      `${file}; rm app.tar.proof`,
+      `ssh-keygen -q -t ed25519 -N '' -f mallory; ${voteBy('mallory')}`,
+      ...['.key = "test/files"', '.operation = "mac"', '.content.kind = "message"'].map(
+        (other) => `${request(other)}; ${voteBy('approvers/alice')}`,
+      ),
+    ]);
   });
 
   it.each([
