@@ -4,6 +4,7 @@ import { appendFileSync, copyFileSync, readFileSync, symlinkSync, writeFileSync 
 import { dirname, join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { pathWithAgent, startAgent } from '../fakes/agent.ts';
+import { detachedForgeries, expectRefusals } from '../fakes/forgeries.ts';
 import { Guide } from '../fakes/guide.ts';
 import { type RunningInstance, startInstance } from '../fakes/instance.ts';
 import { entries, operator, PAYMENTS, refusal, workload } from '../fakes/instance-clients.ts';
@@ -46,6 +47,8 @@ counterpart(
       writeFileSync(join(cwd, 'sign.py'), guide.take());
       await guide.follow();
       expect(guide.left()).toEqual([]);
+      const forgeries = detachedForgeries('payout.txt', 'payout.sig');
+      await expectRefusals(guide, 'dgst -sha256 -verify', 'payout.txt payout.sig', forgeries);
       await using auditor = await operator(instance, 'auditor');
       expect(await entries(auditor, { key: 'payments/payouts' })).toContainEqual(
         expect.objectContaining({ callerContext: { tool: 'python3', reason: 'daily payout' } }),

@@ -8,6 +8,7 @@ import { AGENT_OPTIONS, Agent, type AgentClient } from '../../broker/client/agen
 import { readSettings } from '../../broker/client/agent/core/settings.ts';
 import { OPENPGP } from '../../broker/client/agent/openpgp/command.ts';
 import { pathWithAgent } from '../fakes/agent.ts';
+import { expectRefusals } from '../fakes/forgeries.ts';
 import { Guide } from '../fakes/guide.ts';
 import { PAYMENTS, workload } from '../fakes/instance-clients.ts';
 import { startTreasury, type Treasury } from '../integration/approvals/treasury.ts';
@@ -85,7 +86,7 @@ counterpart('OpenPGP signing with the `lastmile-agent openpgp` commands', NEEDS,
     guide = new Guide('docs/integrations/openpgp.md', {
       cwd,
       env: { PATH: pathWithAgent(), HOME: cwd, GNUPGHOME: join(cwd, 'gnupg') },
-      fill: { '--overlap 30d': '--overlap 1s' },
+      fill: { '--overlap 30d': '--overlap 1s', 'mktemp -d': `mktemp -d -p ${cwd}` },
       instead: {
         'lastmile-agent exec --as billing -- mvn': () => shell(`LASTMILE_AS=billing lastmile-gpg ${MAVEN}`),
         'lastmile keys rotate': async (command) => {
@@ -101,6 +102,10 @@ counterpart('OpenPGP signing with the `lastmile-agent openpgp` commands', NEEDS,
     write('gnupg/gpg.conf', 'no-autostart\ndisable-dirmngr\n');
     write('app.spec', SPEC);
     await guide.follow('Create a certificate');
+    // Another key, which the reader has imported for some other purpose.
+    await create('billing/other', 'RS256');
+    await openpgp('certificate --key billing/other --user-id other --output ./other.asc');
+    await shell('gpg --import other.asc');
   });
   afterAll(() => treasury?.instance.stop());
 
@@ -108,6 +113,11 @@ counterpart('OpenPGP signing with the `lastmile-agent openpgp` commands', NEEDS,
     await shell('mkdir -p repo apt/etc/apt apt/var/{lib/apt/lists,cache/apt} && touch repo/Packages');
     await shell('apt-ftparchive release repo > Release && mv Release repo');
     await guide.follow('Sign an apt repository');
+    await expectRefusals(guide, 'gpgv', 'repo', [
+      'echo Label: x >> repo/Release',
+      'cp repo/Release repo/InRelease',
+      'lastmile-agent openpgp sign --public-key other.asc --clearsign repo/Release --output repo/InRelease --as billing',
+    ]);
     write('apt.conf', `Dir "${cwd}/apt"; Dir::State::status "/dev/null"; APT::Sandbox::User "root";`);
     write('apt/etc/apt/sources.list', `deb [signed-by=${cwd}/release.asc] file:${cwd}/served ./\n`);
     const update = 'rm -rf apt/var/lib/apt/lists/* && APT_CONFIG=$PWD/apt.conf apt-get update --error-on=any';
@@ -123,10 +133,23 @@ counterpart('OpenPGP signing with the `lastmile-agent openpgp` commands', NEEDS,
 
   it('signs for rpmsign, git and Maven, and finds the signatures in the audit log', async () => {
     await shell('rpmbuild --dbpath "$PWD/rpmdb" -bb app.spec && mv rpmbuild/RPMS/noarch/*.rpm app.rpm');
+    await shell('cp app.rpm unsigned.rpm');
     await guide.follow('Sign an rpm');
+    await expectRefusals(guide, 'KEYS=', 'app.rpm', [
+      'echo forged >> app.rpm',
+      'cp unsigned.rpm app.rpm',
+      'cp unsigned.rpm app.rpm && LASTMILE_AS=billing rpmsign --addsign --define "__gpg $(command -v lastmile-gpg)" --define "_gpg_name $PWD/other.asc" app.rpm',
+    ]);
     write('.gitconfig', '[user]\nname = Release job\nemail = release@example.org\n');
     await shell('git init -q && git commit --allow-empty -m first');
     expect(await guide.follow('Sign a git tag')).toContain('Good signature');
+    const tagWith = 'LASTMILE_AS=billing git -c gpg.program=lastmile-gpg tag -f -m other -u';
+    await expectRefusals(guide, 'gpg --homedir', '.git', [
+      'git cat-file tag v1.0 | sed s/Release/Forged/ | git mktag | xargs git update-ref refs/tags/v1.0',
+      'git tag -f -m unsigned v1.0',
+      `${tagWith} "$PWD/other.asc" v1.0`,
+      `${tagWith} "$PWD/release.asc" v0.9 && git update-ref refs/tags/v1.0 v0.9`,
+    ]);
     expect(await shell('lastmile-gpg --version')).toMatch(/^gpg \([^)\d]+\) 2\.2\.0$/m);
     expect(await guide.follow('Sign with Maven')).toMatch(/SIG_CREATED D 1 8 00 \d+ [0-9A-F]{40}/);
     await shell('sqv --keyring release.asc app.spec.asc app.spec');

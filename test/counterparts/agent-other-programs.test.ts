@@ -9,6 +9,7 @@ import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
 import { pathWithAgent } from '../fakes/agent.ts';
+import { expectRefusals, OTHER_SIGNER } from '../fakes/forgeries.ts';
 import { freePort, freePorts } from '../fakes/free-port.ts';
 import { Guide, type Reader } from '../fakes/guide.ts';
 import { type RunningInstance, startInstance } from '../fakes/instance.ts';
@@ -145,8 +146,16 @@ counterpart('Vault, OpenTofu and jsign through lastmile-agent', [MICROMAMBA, MAV
     await sh(new Guide('docs/integrations/code-signing.md', { cwd }).take('jarsigner').split('\n')[0]);
     symlinkSync(join(place, 'jsign-7.1.jar'), join(cwd, 'jsign.jar'));
     writeFileSync(join(cwd, 'app.exe'), windowsExecutable());
-    const printed = await new Guide('docs/integrations/code-signing.md', { cwd, env }).follow('jsign');
-    expect(printed).toContain('Signature verification: ok');
+    writeFileSync(join(cwd, 'unsigned.exe'), windowsExecutable());
+    const signing = new Guide('docs/integrations/code-signing.md', { cwd, env });
+    expect(await signing.follow('jsign')).toContain('Signature verification: ok');
+    await sh(OTHER_SIGNER);
+    const forgeries = [
+      'printf X | dd of=app.exe bs=1 seek=520 conv=notrunc',
+      'cp unsigned.exe app.exe',
+      'rm app.exe && osslsigncode sign -certs other.pem -key other.key -in unsigned.exe -out app.exe',
+    ];
+    await expectRefusals(signing, 'osslsigncode verify', 'app.exe', forgeries);
   });
 
   it('a key for attestation stays on one token across a rotation', async () => {

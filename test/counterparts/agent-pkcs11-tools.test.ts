@@ -11,6 +11,7 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { pathWithAgent } from '../fakes/agent.ts';
+import { detachedForgeries, expectRefusals, OTHER_SIGNER } from '../fakes/forgeries.ts';
 import { freePort } from '../fakes/free-port.ts';
 import { Guide, type Reader } from '../fakes/guide.ts';
 import { type RunningInstance, startInstance } from '../fakes/instance.ts';
@@ -34,6 +35,9 @@ const SECTIONS = {
   osslsigncode: ['code-signing', 'osslsigncode'],
   nginx: ['web-servers', 'Get a certificate', 'nginx'],
 } as const;
+
+const CHANGED_REQUEST =
+  'openssl req -in request.pem -outform DER | LC_ALL=C sed s/billing/forgery/ | openssl req -inform DER -out changed.pem && mv changed.pem request.pem';
 
 vi.setConfig({ testTimeout: 180_000 });
 
@@ -69,6 +73,7 @@ counterpart('PKCS#11 tools through lastmile-agent', NEEDS, () => {
       fill: { '[billing/release-ec]': '[billing/release-ec, billing/release-p384]' },
     });
     await setup.only('1.', '2.', '3.').follow();
+    expect(await setup.run(OTHER_SIGNER)).toMatchObject({ code: 0 });
     const module = (await setup.run('printf %s "$PKCS11_MODULE_PATH"')).printed;
     env = { PATH: pathWithAgent(), HOME: home, PKCS11_MODULE_PATH: module };
     await setup.run('lastmile keys create billing/release-p384 --purpose sign --algorithm ES384');
@@ -87,13 +92,14 @@ counterpart('PKCS#11 tools through lastmile-agent', NEEDS, () => {
   /** Opens a guide in a folder of its own, with `key` in place of the EC key. */
   function open(name: keyof typeof SECTIONS, key: string, reader: Partial<Reader> = {}) {
     const cwd = mkdtempSync(join(home, `${name}-`));
-    for (const shared of ['.lastmile', 'certs', 'ca.key']) symlinkSync(join(home, shared), join(cwd, shared));
+    for (const shared of ['.lastmile', 'certs', 'ca.key', 'other.key', 'other.pem', 'other.p12'])
+      symlinkSync(join(home, shared), join(cwd, shared));
     const [page, ...sections] = SECTIONS[name];
     const guide = new Guide(`docs/integrations/${page}.md`, {
       ...reader,
       cwd,
       env: { ...env, ...reader.env },
-      fill: { 'release-ec': key, ...reader.fill },
+      fill: { 'release-ec': key, 'mktemp -d': `mktemp -d -p ${cwd}`, ...reader.fill },
     });
     // Debian 12 has no pkcs11-provider.
     guide.only(...sections).without('pkcs11-provider');
@@ -109,9 +115,15 @@ counterpart('PKCS#11 tools through lastmile-agent', NEEDS, () => {
     new X509Certificate(readFileSync(join(home, `certs/${key}.pem`))).publicKey;
 
   test.each(['release-ec', 'release-rsa', 'release-p384'])('openssl signs with %s', async (key) => {
-    const { followAll, read } = open('openssl', key);
+    const { guide, followAll, read } = open('openssl', key);
     expect(await followAll()).toContain('made here');
     expect(verify('sha256', read('notes.txt'), publicKey(key), read('notes.sig'))).toBe(true);
+    await expectRefusals(guide, '-verify -noout', 'request.pem', [CHANGED_REQUEST]);
+    await expectRefusals(guide, '--p7-verify', 'notes.txt notes.p7s', [
+      'echo forged >> notes.txt',
+      `openssl crl2pkcs7 -nocrl -certfile certs/${key}.pem -out notes.p7s`,
+      'openssl cms -sign -signer other.pem -inkey other.key -binary -in notes.txt -outform PEM -out notes.p7s',
+    ]);
   });
 
   test('openssl signs with RSA-PSS only if the salt is as long as the hash', async () => {
@@ -129,9 +141,15 @@ counterpart('PKCS#11 tools through lastmile-agent', NEEDS, () => {
   });
 
   test.each(['release-ec', 'release-rsa', 'release-p384'])('osslsigncode signs with %s', async (key) => {
-    const { cwd, followAll } = open('osslsigncode', key);
+    const { guide, cwd, followAll } = open('osslsigncode', key);
     writeFileSync(join(cwd, 'app.exe'), windowsExecutable());
     await followAll();
+    if (key !== 'release-ec') return;
+    await expectRefusals(guide, 'sbverify', 'signed.exe', [
+      'printf X | dd of=signed.exe bs=1 seek=520 conv=notrunc',
+      'cp app.exe signed.exe',
+      'rm signed.exe && osslsigncode sign -certs other.pem -key other.key -in app.exe -out signed.exe',
+    ]);
   });
 
   /** Runs commands in a new folder, and `audit find` on their results. */
@@ -197,31 +215,58 @@ counterpart('PKCS#11 tools through lastmile-agent', NEEDS, () => {
 
       test('pkcs11-tool lists the key and signs', async () => {
         const fill = { 'ECDSA --input-file notes.sha256': 'SHA256-RSA-PKCS --input-file notes.txt' };
-        expect(await open('pkcs11-tool', key, isRsa ? { fill } : {}).followAll()).not.toContain('payments/');
+        const { guide, followAll } = open('pkcs11-tool', key, isRsa ? { fill } : {});
+        expect(await followAll()).not.toContain('payments/');
+        if (isRsa) return;
+        const forgeries = detachedForgeries('notes.txt', 'notes.sig');
+        await expectRefusals(guide, '-verify public.pem', 'notes.txt notes.sig', forgeries);
       });
 
       test("GnuTLS's p11tool and certtool sign through the agent as the guide describes", async () => {
-        await open('p11tool', key).followAll();
+        const { guide, followAll } = open('p11tool', key);
+        await followAll();
+        await expectRefusals(guide, '-verify -noout', 'request.pem', [CHANGED_REQUEST]);
       });
 
       test.each([17, 25])('jarsigner and keytool of JDK %i sign', async (version) => {
         // The audit query must find this run's entry, not that of the other JDK.
         const fill = { 'app.jar': `app-${version}.jar` };
-        const { followAll, read } = open('jarsigner', key, {
+        const { guide, followAll, read } = open('jarsigner', key, {
           env: { PATH: pathWithAgent(jdks[version]!) },
           fill,
         });
         await followAll();
+        const jar = fill['app.jar'];
+        expect(
+          await guide.run(`jar --extract --file ${jar} META-INF
+            openssl cms -verify -binary -inform DER -in META-INF/BILLING_.[ER]* -content META-INF/BILLING_.SF -CAfile certs/ca.pem`),
+        ).toMatchObject({ code: 0 });
         const signatureFile = read('META-INF/BILLING_.SF').toString();
         expect(signatureFile).toContain(`Created-By: ${version}`);
         expect(read(`META-INF/BILLING_.${isRsa ? 'RSA' : 'EC'}`).includes(caCertificate())).toBe(true);
+        if (isRsa || version !== 17) return;
+        await expectRefusals(guide, 'CHECK=', jar, [
+          `echo forged > hello.txt && jar --update --file ${jar} hello.txt`,
+          `jar --create --no-manifest --file ${jar} hello.txt`,
+          `jar --create --file ${jar} hello.txt && jarsigner -keystore other.p12 -storepass unused ${jar} other`,
+        ]);
+        await expectRefusals(guide, '-verify -noout', 'request.pem', [
+          CHANGED_REQUEST.replace('billing', 'release'),
+        ]);
       });
 
       test("apksigner signs an Android package through the agent's PKCS#11 interface", async () => {
-        const { cwd, followAll } = open('apksigner', key, { env: { PATH: pathWithAgent(jdks[17]!) } });
+        const { guide, cwd, followAll } = open('apksigner', key, { env: { PATH: pathWithAgent(jdks[17]!) } });
         writeFileSync(join(cwd, 'AndroidManifest.xml'), androidManifest());
         await must('python3', ['-m', 'zipfile', '--create', 'app.apk', 'AndroidManifest.xml'], { cwd });
         await followAll();
+        expect((await guide.run('jarsigner -verify app.apk')).printed).toContain('jar verified.');
+        if (isRsa) return;
+        await expectRefusals(guide, 'SIGNER=', 'app.apk', [
+          'printf X | dd of=app.apk bs=1 seek=60 conv=notrunc',
+          'python3 -m zipfile --create app.apk AndroidManifest.xml',
+          'apksigner sign --ks other.p12 --ks-pass pass:unused app.apk',
+        ]);
       });
 
       test('ssh-keygen signs a certificate', async () => {

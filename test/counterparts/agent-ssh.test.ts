@@ -7,13 +7,14 @@ import { userInfo } from 'node:os';
 import { dirname, join } from 'node:path';
 import { afterAll, beforeAll, expect, it, onTestFinished, vi } from 'vitest';
 import { pathWithAgent, startAgent } from '../fakes/agent.ts';
+import { expectRefusals } from '../fakes/forgeries.ts';
 import { Guide } from '../fakes/guide.ts';
 import { type RunningInstance, startInstance } from '../fakes/instance.ts';
 import { SERVER_ENV, SSHD } from './debian-tools.ts';
 import { configureSshd, SERVER } from './sshd.ts';
 import { counterpart } from './support.ts';
 
-const NEEDS = [SSHD, 'ssh', 'git'].map((what) => ({ what, from: 'bash deploy/bootstrap.sh --tools' }));
+const NEEDS = [SSHD, 'ssh', 'git', 'gpg'].map((what) => ({ what, from: 'bash deploy/bootstrap.sh --tools' }));
 
 counterpart('OpenSSH and git through the agent', NEEDS, () => {
   const { username } = userInfo();
@@ -72,6 +73,18 @@ counterpart('OpenSSH and git through the agent', NEEDS, () => {
       await guide.follow();
       expect(guide.left()).toEqual([]);
       expect(await shell(`lastmile audit query --key ${key} --json --as auditor`)).toContain(artefact);
+      if (use !== 'a commit') return;
+      const amend = 'commit --amend --allow-empty -m forged';
+      await expectRefusals(guide, '> allowed_signers', 'release', [
+        'git -C release cat-file commit HEAD | sed s/1\\.0$/6.6/ | git -C release hash-object -w -t commit --stdin | xargs git -C release update-ref HEAD',
+        `git -C release ${amend}`,
+        `ssh-keygen -q -t ed25519 -N '' -f other && git -C release -c user.signingKey="$PWD/other" ${amend} -S`,
+        // An OpenPGP key that the reader has imported.
+        `export LASTMILE_AS=billing LASTMILE_INSTANCE="$PWD/.lastmile"
+        lastmile-agent openpgp certificate --key billing/commits --user-id other > other.asc
+        gpg --no-autostart --import other.asc
+        git -C release -c gpg.format=openpgp -c gpg.program=lastmile-gpg ${amend} -S"$PWD/other.asc"`,
+      ]);
     },
   );
 

@@ -3,6 +3,7 @@ import { mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { pathWithAgent, startAgent } from '../fakes/agent.ts';
+import { expectRefusals } from '../fakes/forgeries.ts';
 import { freePort } from '../fakes/free-port.ts';
 import { Guide } from '../fakes/guide.ts';
 import { type RunningInstance, startInstance } from '../fakes/instance.ts';
@@ -66,6 +67,11 @@ counterpart("the agent's Vault Transit API", [MICROMAMBA, CURL], () => {
     expect(await guide.follow()).not.toMatch(/(?<![\w+/])TUF(?![\w+/])/);
     expect(guide.left()).toEqual([]);
     await sh(`lastmile-agent exec --as billing -- ${SIGN_BLOB} --bundle new.json`);
+    await expectRefusals(guide, 'trusted-root create', 'app.txt app.sigstore.json', [
+      'echo forged >> app.txt',
+      'echo {} > app.sigstore.json',
+      'cp new.json app.sigstore.json',
+    ]);
     const v2 = read('v2.pub');
     const verifies = (bundle: string, pem: string) =>
       verify(
@@ -115,6 +121,18 @@ counterpart("the agent's Vault Transit API", [MICROMAMBA, CURL], () => {
       Number(await sh('vault read -field=latest_version transit/keys/payments/data'));
     const before = await latest();
     await guide.only('Vault CLI').next('Vault CLI');
+    await guide.next('Vault CLI');
+    expect(await guide.paste('transit/verify')).toMatchObject({ code: 0 });
+    for (const forged of [
+      { '"$INPUT" signature': 'b3RoZXI= signature' },
+      { '"$INPUT" hmac': 'b3RoZXI= hmac' },
+      { $SIGNATURE: '' },
+    ]) {
+      expect(await guide.paste('transit/verify', forged)).toEqual({
+        code: 1,
+        printed: expect.stringContaining('FAILED'),
+      });
+    }
     await guide.next('Rotate');
     await expect.poll(latest, { interval: 500 }).toBe(before + 1);
     await guide.next('Rotate');

@@ -12,8 +12,8 @@ const KEY = 'release/packages';
 const ROTATION = 'The packages key';
 /** The files of a user who trusts only one version. */
 const ONLY = {
-  1: { cosign: 'ci/packages.pem', openpgp: 'first.asc' },
-  2: { cosign: 'ci/packages-2.pem', openpgp: 'next.asc' },
+  1: { cosign: 'ci/packages.pem', java: 'ci/certs/packages.pem', openpgp: 'first.asc' },
+  2: { cosign: 'ci/packages-2.pem', java: 'ci/certs/packages-2.pem', openpgp: 'next.asc' },
 };
 
 const opened = new AsyncDisposableStack();
@@ -43,7 +43,9 @@ async function verify({ run, version }, certificates = 'ci/release.asc') {
   await run.download('packages');
   await openTutorial(team.home).next('Packages', {
     'ci/packages.pem': ONLY[version].cosign,
+    'ci/certs/packages.pem': ONLY[version].java,
     'ci/release.asc': certificates,
+    'mktemp -d': 'mkdir check && realpath check',
   });
 }
 

@@ -4,12 +4,23 @@
 
 import { createPublicKey, hash, verify } from 'node:crypto';
 import { afterAll, beforeAll, expect, it } from 'vitest';
+import { detachedForgeries, expectRefusals } from '../fakes/forgeries.ts';
 import { runsOf } from '../fakes/property-runs.ts';
 import { overflowing } from '../with-tools/console/request-page.ts';
 import { eventually } from './harness/site.ts';
 import { type Job, Run } from './release/ci.ts';
 import { CREDENTIAL_SECONDS, openTutorial, setUp, type Team } from './release/set-up.ts';
 import { approve, certify, openOnPhone, startRotation, untilDefault } from './release/steps.ts';
+
+/** One forgery for each tool's check. */
+const FORGED_PACKAGES = [
+  'jar --create --no-manifest --file packages/app.jar ci/release.asc',
+  'echo {} > packages/app.sigstore.json',
+  'rm packages/app.tar.sig',
+  'rm packages/apt/InRelease',
+  'printf X | dd of=packages/apt/app.deb bs=1 seek=200 conv=notrunc',
+  'rpmsign --delsign packages/app.rpm',
+];
 
 const opened = new AsyncDisposableStack();
 let team: Team;
@@ -42,7 +53,7 @@ async function expectFirstScreen(page, name, run, content) {
 async function expectSignedFiles(run, count, key = 'files.pem') {
   await run.download('files');
   const printed = await openTutorial(team.home).next('Files', { 'files.pem': key });
-  expect(printed).toBe('Verified OK\n'.repeat(count));
+  expect(printed.match(/^Verified OK$/gm)).toHaveLength(count);
 }
 
 async function expectRefusal(run, options, message) {
@@ -78,6 +89,11 @@ it('signs twenty release files after two approvals, and rejects a vote by the pe
   });
   await job.succeeds();
   await expectSignedFiles(first, 20);
+  await expectRefusals(openTutorial(team.home), 'ls dist/', 'dist', [
+    ...detachedForgeries('dist/app-1.bin', 'dist/app-1.bin.sig'),
+    'echo malware > dist/.extra',
+    'rm dist/*',
+  ]);
   expect(team.phone.complaints).toEqual([]);
   approved.push({ id: request.id, run: first, uses: 20 });
 });
@@ -115,7 +131,10 @@ it.each(['github', 'gitlab'])(
     await approve(team, request, (page) => expectFirstScreen(page, `packages-${service}`, run, /not shown/));
     await job.succeeds();
     await run.download('packages');
-    await openTutorial(team.home).next('Packages');
+    const tutorial = openTutorial(team.home);
+    const fill = { 'mktemp -d': 'mktemp -d -p "$PWD"' };
+    await tutorial.next('Packages', fill);
+    if (service === 'github') await expectRefusals(tutorial, 'CHECK=', 'packages', FORGED_PACKAGES, fill);
     expect(await show(request.id)).toMatchObject({ state: 'approved', used: 5 });
     if (service === 'github') approved.push({ id: request.id, run, uses: 5 });
   },

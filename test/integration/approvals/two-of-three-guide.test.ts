@@ -4,6 +4,7 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
+import { detachedForgeries, expectRefusals } from '../../fakes/forgeries.ts';
 import { Guide } from '../../fakes/guide.ts';
 import { MAIN, serveInstance } from '../../fakes/instance.ts';
 
@@ -25,6 +26,8 @@ it('the 2-of-3 approval guide leads from an empty directory to a verified signat
 
   for (let step = 1; step <= 7; step++) await guide.follow(`${step}.`);
   expect(await guide.follow('8.')).toContain('Verified OK');
+  const forgeries = detachedForgeries('payment.txt', 'payment.sig');
+  await expectRefusals(guide, 'dgst -sha256 -verify', 'payment.txt payment.sig', forgeries);
   const entry = /^entry: +(\d+)/m.exec(await guide.next('9.'))?.[1];
   await guide.next('9.', { 'show 66': `show ${entry}` });
 

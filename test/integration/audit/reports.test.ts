@@ -65,6 +65,7 @@ it(
   async () => {
     const env = { LASTMILE_INSTANCE: instance.directory };
     const guide = new Guide('docs/guides/reports.md', { cwd: instance.directory, env });
+    await guide.run('lastmile audit verifier-key --out log.vkey');
     await guide.without('Check the posture').without('Review access').follow();
     expect(guide.left()).toEqual([]);
     expect(readFileSync(path('month.html'), 'utf8')).toMatch(/^<!doctype html>.*<svg/s);

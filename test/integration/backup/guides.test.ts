@@ -282,6 +282,9 @@ it("the runbook's last steps change the token PINs, verify the old and new audit
   });
   await reload(admin);
   for (const step of ['6.', '7.', '8.']) await runbook.next(step);
+  // The query that follows must not hide that the old log has another key.
+  const forged = await runbook.paste('audit verify --directory', { '@log.vkey': '@new.vkey' });
+  expect(forged.code, forged.printed).toBe(4);
   expect(runbook.left()).toEqual([]);
 });
 

@@ -94,4 +94,6 @@ it('issues a certificate that OpenSSL verifies', async () => {
   openssl(request!);
   expect(await lastmile(sign!)).toMatchObject(succeeded);
   expect(openssl(verify!)).toBe('api.pem: OK\n');
+  openssl('openssl req -x509 -key api.key -subj /CN=api.example.org -out api.pem');
+  expect(() => openssl(verify!)).toThrow('verification failed');
 });

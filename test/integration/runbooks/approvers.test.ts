@@ -84,6 +84,9 @@ it(
     await writeProfiles(at.instance);
     expect(await at.types('freezes')).toContain('bob');
     await runbook.follow('Quorum lost');
+    // The old log is checked first, and the valid new log must not hide its failure.
+    const forged = await runbook.paste('--verifier-key @old.vkey', { '@old.vkey': '@new.vkey' });
+    expect(forged.code, forged.printed).toBe(4);
     await runbook.follow('Verify recovery');
 
     await signWith('bob', 'carol');

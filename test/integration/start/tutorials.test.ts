@@ -3,6 +3,7 @@
 import { readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
+import { expectRefusals } from '../../fakes/forgeries.ts';
 import { Guide } from '../../fakes/guide.ts';
 import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
 
@@ -34,6 +35,7 @@ it('the quickstart signs a file, is denied another key, and finds both in the au
   guide.without('1.');
   await guide.follow('2.');
   await guide.follow('3.');
+  await expectRefusals(guide, 'lastmile verify', 'message.txt', ['echo forged > message.txt']);
   expect(await guide.follow('4.')).toContain('policy explain');
   await guide.follow('5.', anyLeaf(60, 59));
   expect(guide.left()).toEqual([]);

@@ -6,6 +6,7 @@ import { dirname, join } from 'node:path';
 import { secp256k1 } from '@noble/curves/secp256k1.js';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import type { LastmileClient } from '../../../broker/client/client.ts';
+import { expectRefusals } from '../../fakes/forgeries.ts';
 import { Guide } from '../../fakes/guide.ts';
 import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
 import { PAYMENTS, workload } from '../../fakes/instance-clients.ts';
@@ -51,6 +52,9 @@ afterAll(async () => {
 
 it('a secp256k1 signature created with the documented commands verifies in OpenSSL and can be found in the audit log', async () => {
   await guide.next('Sign a digest');
+  await expectRefusals(guide, 'pkeyutl -verify', 'tx.digest', [
+    'echo other | openssl dgst -sha256 -binary > tx.digest',
+  ]);
   expect(await guide.next('Find a signature')).toContain('wallet/hot');
 });
 

@@ -56,6 +56,11 @@ describe('the package', () => {
     await guide.next('Reproduce the build', {
       'npm run package -- ../again': `(cd '${other}' && umask 022 && ${PACKAGE} ${clone}/../again)`,
     });
+    // The first run's provenance must not pass for that of a build that failed.
+    expect(await guide.paste('../again', { 'npm run package --': PACKAGE })).toEqual({
+      code: 1,
+      printed: expect.stringMatching(/^DIRECTORY_TAKEN/),
+    });
   }, 900_000);
 
   test('names every missing tool', async () => {
@@ -177,7 +182,7 @@ describe('the provenance', () => {
 
   test('reports a changed package and an invalid key file', async () => {
     appendFileSync(fileOf('.tar.gz'), '\0');
-    expect(await guide.run(VERIFY)).toEqual({
+    expect(await guide.paste('package:verify', WITHOUT_NPM)).toEqual({
       code: 1,
       printed: expect.stringMatching(/^DIGEST_MISMATCH: lastmile-/),
     });
