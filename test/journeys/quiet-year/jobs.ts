@@ -14,7 +14,7 @@ const NEW_BASELINE = 'audit posture --out';
 
 function jobsUnder(heading: string): string[] {
   const section = PAGE.split(/^## /m).find((text) => text.startsWith(heading)) ?? '';
-  const jobs = section.match(/(?<=^lastmile ).+/gm);
+  const jobs = section.replaceAll(/ &&$/gm, '').match(/(?<=^lastmile ).+/gm);
   return jobs ?? expect.unreachable(`no commands under "${heading}"`);
 }
 
