@@ -96,6 +96,37 @@ test('a cluster with a certificate Secret passes the API schemas, needs no SPIRE
   expect(volumes.filter(({ csi }) => csi !== undefined)).toEqual([]);
 });
 
+test('the overlay for OpenShift reaches its resolver, and its steps admit the SPIFFE CSI driver', async () => {
+  const { printed } = await new Guide('docs/guides/install-kubernetes.md', { cwd: parent }).run(
+    'lastmile init --production --for kubernetes --user auto --directory openshift --administrator spiffe://example.org/human/alice --module /hsm.so --label a --image hsm:1',
+  );
+  expect(printed).toContain(
+    'kubectl label csidriver csi.spiffe.io security.openshift.io/csi-ephemeral-volume-profile=restricted',
+  );
+  const policies = built('openshift').filter(({ kind }) => kind === 'NetworkPolicy');
+  expect(violations('kubernetes.json', policies)).toEqual([]);
+  const resolver = {
+    namespaceSelector: { matchLabels: { 'kubernetes.io/metadata.name': 'openshift-dns' } },
+    podSelector: { matchLabels: { 'dns.operator.openshift.io/daemonset-dns': 'default' } },
+  };
+  const ports = ['UDP', 'TCP'].map((protocol) => ({ protocol, port: 5353 }));
+  expect(policies.find(({ metadata }) => metadata.name === 'lastmile')?.spec).toMatchObject({
+    egress: expect.arrayContaining([{ to: [resolver], ports }]),
+  });
+});
+
+test.each([
+  ['needs', '--pin-file openshift.pin', true],
+  ['does not need', '--certificate-secret svid --trust-bundle openshift.pem', false],
+])('a complete overlay for OpenShift says if it %s the CSI driver’s label', async (_, options, isNeeded) => {
+  writeFileSync(join(parent, 'openshift.pin'), '1234');
+  writeFileSync(join(parent, 'openshift.pem'), (await SvidIssuer.create()).certificate);
+  const { code, printed } = await new Guide('docs/guides/install-kubernetes.md', { cwd: parent }).run(
+    `lastmile init --production --for kubernetes --user auto --directory label-${isNeeded} --administrator spiffe://example.org/human/alice --module /hsm.so --label a --image hsm:1 ${options}`,
+  );
+  expect([code, printed.includes('csi-ephemeral-volume-profile')]).toEqual([0, isNeeded]);
+});
+
 test('the cluster manifests give three brokers the same settings but for the log name, separate nodes, and one eviction at a time', () => {
   const manifests = built(join(SHIPPED, 'cluster'));
   const ofKind = (wanted: string) => manifests.find(({ kind }) => kind === wanted)!;

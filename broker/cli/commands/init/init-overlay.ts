@@ -13,7 +13,7 @@ import { identityFiles } from '../ca/authority/identity-files.ts';
 import { requireOutside } from '../ca/authority/location.ts';
 import { caFiles, openCa, parsed } from '../ca/authority/own-ca.ts';
 import type { ProductionFlags } from './init-production.ts';
-import { KUBECTL, POD } from './kubernetes.ts';
+import { admitCsiDriver, KUBECTL, POD } from './kubernetes.ts';
 import { DEFAULT_ISSUER } from './kubernetes-flags.ts';
 import {
   DEFAULT_REPLICAS,
@@ -191,6 +191,7 @@ function nextSteps(context: CliContext, flags: ProductionFlags, plan: Production
     ...identitySteps(flags, plan),
     [
       'Start the deployment, and forward the ports of its first pod:',
+      ...(certificateSecretOf(flags) === undefined ? admitCsiDriver(plan.texts) : []),
       `kubectl apply --kustomize ${directory}`,
       `${KUBECTL} rollout status statefulset/${POD.statefulSet}`,
       `${KUBECTL} port-forward ${POD.statefulSet}-0 7443 7444 &`,

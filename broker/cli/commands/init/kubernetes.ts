@@ -26,6 +26,14 @@ export const POD = {
 
 export const KUBECTL = `kubectl --namespace ${POD.namespace}`;
 
+/** OpenShift refuses a CSI volume in a restricted namespace unless its driver has this label. */
+export function admitCsiDriver({ isShared, user }: SharedUser): readonly string[] {
+  if (isShared !== true || user !== undefined) return [];
+  return [
+    'kubectl label csidriver csi.spiffe.io security.openshift.io/csi-ephemeral-volume-profile=restricted',
+  ];
+}
+
 interface OverlayOptions extends SharedUser {
   /** The path of deploy/kubernetes/base in this build. */
   readonly base: string;
@@ -65,6 +73,7 @@ ${egressPolicy('lastmile-hsm', hsms)}`,
     start: [
       `Add the module's client files, if any (they appear in ${POD.tokenDirectory}), start the broker, and forward its ports:`,
       `${KUBECTL} create secret generic lastmile-hsm-client --from-file=HSM-CLIENT-DIRECTORY`,
+      ...admitCsiDriver({ isShared, user }),
       apply,
       `${KUBECTL} rollout status statefulset/${POD.statefulSet}`,
       `${KUBECTL} port-forward ${POD.statefulSet}-0 7443 7444 &`,
