@@ -185,6 +185,7 @@ describe('help', async () => {
       'tenants apply',
       'tenants compose',
       'config check',
+      'config share',
       'config diff',
       'config reload',
       'clock show',

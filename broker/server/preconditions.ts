@@ -25,6 +25,11 @@ export function requireStartable(config: LastmileConfig): void {
   const privileges = ownPrivileges();
   requirePrivileges(config.isolation, privileges);
   requireSharedUser(config, privileges.uid);
+  requireWritableData(config);
+}
+
+/** @throws CliError if this process could not write the state or the audit log */
+export function requireWritableData(config: LastmileConfig): void {
   requireWritable('state', config.state);
   requireWritable('audit.directory', config.audit.directory);
 }

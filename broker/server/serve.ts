@@ -6,7 +6,7 @@ import { formatAddress } from '../common/config/values.ts';
 import { CliError, EXIT } from '../common/errors/cli-error.ts';
 import { createLog, type Log, withMinimumLevel } from '../common/telemetry/log.ts';
 import { messageOf } from '../common/unknown.ts';
-import { type LastmileConfig, loadConfig } from './config/config.ts';
+import { type LastmileConfig, loadOwnConfig } from './config/config.ts';
 import { MetricsListener } from './metrics-listener.ts';
 import { takeOver } from './new-broker.ts';
 import { handOver } from './old-broker.ts';
@@ -82,7 +82,7 @@ export async function startService(configPath: string, log: Log): Promise<Servic
 }
 
 async function configure(configPath: string, log: Log): Promise<LastmileConfig> {
-  const config = loadConfig(configPath);
+  const config = loadOwnConfig(configPath);
   requireStartable(config);
   await loadConfiguredCode(config);
   if (config.profile === 'development') {

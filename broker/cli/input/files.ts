@@ -6,6 +6,7 @@ import { type FileHandle, open, realpath, rename, rm, stat } from 'node:fs/promi
 import { dirname, join, resolve } from 'node:path';
 import { ByteSource } from '../../client/envelope/byte-source.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
+import { shareIfNeeded } from '../../common/fs/broker-files.ts';
 import { syncDirectory } from '../../common/fs/replace-file.ts';
 import { UnfinishedFiles, uninterrupted } from '../../common/fs/unfinished-files.ts';
 import { decodeText, InputFileError } from '../../common/text/decode.ts';
@@ -133,6 +134,7 @@ async function writeRegular(
       if (isLossy && (await uninterrupted(() => overwrite(path, old, staged, size)))) return size;
       if (isLossy) await staged.chmod(old.mode & 0o777);
     }
+    await shareIfNeeded(staged, path);
     // The old content is gone after the rename, so the new content must be durable first.
     await staged.sync();
     await rename(temporary, path);

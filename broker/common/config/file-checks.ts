@@ -5,11 +5,12 @@ import { existsSync, type Stats, statSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import type { PinReference, TokenConfig } from '../../../hsm-adapters/adapter.ts';
 import type { YamlPath } from '../../../policy/source/source.ts';
+import { deniedMessage, problemOf } from '../fs/file-content.ts';
 import { resolvePathStepsSync } from '../fs/path-resolution.ts';
 import type { Owner } from '../fs/replace-file.ts';
 import { InputFileError } from '../text/decode.ts';
 import { pemCertificates, unusedSuffix } from '../text/pem.ts';
-import { readTextSync } from '../text/read-file.ts';
+import { isDenied, readTextSync } from '../text/read-file.ts';
 import {
   isDocument,
   isMisplacedSecret,
@@ -43,6 +44,8 @@ interface PathRequirements {
   readonly isDirectory?: true;
   /** A token worker may own it and its parent directories, because it already controls that token. */
   readonly mayBeWorkers?: true;
+  /** The broker's user need not be able to read it: it is an output or a directory, or a token's own concern. */
+  readonly mayBeUnreadable?: true;
 }
 
 /** Access to these paths would let another user control the broker or learn its secrets. */
@@ -68,20 +71,22 @@ const REQUIREMENTS: Readonly<Record<ConfiguredPathKind, PathRequirements>> = {
   'webhook-credential': { isSecret: true, isNeeded: true, isAlways: true },
   password: { isSecret: true, isNeeded: true, isAlways: true },
   'password-credential': { isSecret: true, isNeeded: true, isAlways: true },
-  'pin-command': {},
+  'pin-command': { mayBeUnreadable: true },
   hook: { isNeeded: true, isAlways: true },
-  module: {},
-  'module-variable': { isDirectory: true, mayBeWorkers: true },
-  'token-directory': { isDirectory: true, mayBeWorkers: true },
-  'token-log': {},
-  'state-directory': { isDirectory: true },
-  'log-directory': { isDirectory: true },
+  module: { mayBeUnreadable: true },
+  'module-variable': { mayBeUnreadable: true, isDirectory: true, mayBeWorkers: true },
+  'token-directory': { mayBeUnreadable: true, isDirectory: true, mayBeWorkers: true },
+  'token-log': { mayBeUnreadable: true },
+  'state-directory': { mayBeUnreadable: true, isDirectory: true },
+  'log-directory': { mayBeUnreadable: true, isDirectory: true },
   // Never read back, and written so that the directory's owner cannot exploit the write: see telemetry/metrics-file.ts.
-  metrics: { isDirectory: true },
-  'sink-file': {},
+  metrics: { mayBeUnreadable: true, isDirectory: true },
+  'sink-file': { mayBeUnreadable: true },
 };
 
 export interface FileCheckSettings {
+  /** The path of lastmile.yaml. */
+  readonly file?: string;
   readonly profile: 'development' | 'production';
   readonly isolation: { readonly uidBase: number; readonly mode?: string; readonly user?: Owner };
 }
@@ -143,7 +148,18 @@ export function checkConfiguredPaths(
 
 /** Returns the reason why the file at this path must not be used, or undefined if it passes. */
 export function configuredPathProblem(place: ConfiguredPath, config: FileCheckSettings): FileFinding {
-  return findingsAt(place, config)[0]?.message;
+  return findingsAt(place, config)[0]?.message ?? findUnreadable(place, config);
+}
+
+export function mustBeReadable({ kind }: ConfiguredPath): boolean {
+  return REQUIREMENTS[kind].mayBeUnreadable !== true;
+}
+
+/** Checks this process's access without opening the file, which may be a PIN. A missing file passes. */
+export function findUnreadable(place: ConfiguredPath, { file }: FileCheckSettings): FileFinding {
+  if (!mustBeReadable(place)) return undefined;
+  if (!existsSync(place.path)) return undefined;
+  return isDenied(place.path) ? deniedMessage(place.path, file) : undefined;
 }
 
 interface PathFinding {
@@ -152,7 +168,17 @@ interface PathFinding {
   readonly about?: string;
 }
 
+/** A path that this user cannot examine is a finding too. */
 function findingsAt(place: ConfiguredPath, config: FileCheckSettings): readonly PathFinding[] {
+  try {
+    return examine(place, config);
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).syscall === undefined) throw error;
+    return [{ message: problemOf(place.path, error, config.file) }];
+  }
+}
+
+function examine(place: ConfiguredPath, config: FileCheckSettings): readonly PathFinding[] {
   const { kind, path } = place;
   const { isNeeded, isAlways, isMarked, isDirectory } = REQUIREMENTS[kind];
   // systemd hides a unit's credentials from other units, such as the backup's.
@@ -218,7 +244,12 @@ function secretReadersOf({ isolation }: FileCheckSettings): readonly number[] {
 }
 
 function findMissing(path: string, shown = path): FileFinding {
-  const found = status(path);
+  let found: Stats | undefined;
+  try {
+    found = status(path);
+  } catch (error) {
+    return problemOf(shown, error);
+  }
   if (found === undefined) return `there is no file ${shown}`;
   return found.isFile() ? undefined : `${path} is not a file`;
 }
@@ -235,7 +266,7 @@ export function missingFilesOf({ name, module, pin, directory }: TokenConfig): r
   return [
     findMissing(module),
     findMissingPin(pin),
-    status(directory) === undefined ? `there is no directory ${directory}` : undefined,
+    existsSync(directory) ? undefined : `there is no directory ${directory}`,
   ].flatMap((finding) => (finding === undefined ? [] : [`tokens[${name}]: ${finding}`]));
 }
 

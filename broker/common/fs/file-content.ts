@@ -3,6 +3,7 @@
 import { createHash } from 'node:crypto';
 import { constants, statSync } from 'node:fs';
 import { open } from 'node:fs/promises';
+import { lastmile } from '../command-hint.ts';
 import { InputFileError } from '../text/decode.ts';
 import { readOpenFile } from '../text/read-file.ts';
 
@@ -38,7 +39,14 @@ export function fileChangeStamp(path: string): string {
   }
 }
 
-function problemOf(path: string, error: unknown): string {
+/** @param configFile the configuration that names `path` */
+export function deniedMessage(path: string, configFile?: string, uid = process.getuid?.()): string {
+  const share = configFile === undefined ? lastmile`config share` : lastmile`config share ${configFile}`;
+  return `user id ${uid} cannot read ${path}: run ${share} as root, or give that user access to the file and its directories`;
+}
+
+/** Describes an error from examining or reading `path`. */
+export function problemOf(path: string, error: unknown, configFile?: string): string {
   if (error instanceof InputFileError) return error.message;
   const { code = '', message } = error as NodeJS.ErrnoException;
   switch (code) {
@@ -47,7 +55,7 @@ function problemOf(path: string, error: unknown): string {
       return `there is no file ${path}`;
     case 'EACCES':
     case 'EPERM':
-      return `${path} cannot be read: permission denied (${code})`;
+      return deniedMessage(path, configFile);
     case 'ELOOP':
       return `${path} is a loop of symbolic links`;
     default:

@@ -1,33 +1,15 @@
 /** Creates files durably and replaces them atomically. Callers must first check that the file is their own. */
 
 import { randomBytes } from 'node:crypto';
-import { existsSync } from 'node:fs';
-import {
-  chmod,
-  chown,
-  type FileHandle,
-  link,
-  lstat,
-  mkdir,
-  open,
-  readFile,
-  realpath,
-  rename,
-  rm,
-  stat,
-} from 'node:fs/promises';
-import { basename, dirname, join, relative, resolve } from 'node:path';
+import { type FileHandle, link, lstat, mkdir, open, readFile, realpath, rename, rm } from 'node:fs/promises';
+import { basename, dirname, join } from 'node:path';
+import { shareIfNeeded } from './broker-files.ts';
 import { UnfinishedFiles } from './unfinished-files.ts';
 
 export interface Owner {
   readonly uid: number;
   readonly gid: number;
 }
-
-const GROUP_READ = 0o040;
-/** The instance directories of unprivileged brokers, each with its broker's group. */
-const brokerGroups = new Map<string, number>();
-const sharedPaths = new Set<string>();
 
 interface ReplaceOptions {
   /** The mode of a new file; defaults to 0600. An existing file keeps its mode and owner. */
@@ -102,65 +84,14 @@ export async function createFileAtomically(file: string, content: string): Promi
   return true;
 }
 
-/** Creates a directory and its missing parents, with mode 0700, or 0750 if they lead to a path of `shareWithBroker`. */
+/** Creates a directory and its missing parents, with mode 0700. */
 export async function createPrivateDirectory(directory: string): Promise<void> {
-  // Resolve links first, so that no other user can redirect the changes below.
-  const { parent, path } = await resolveExistingPart(directory);
-  await mkdir(path, { recursive: true, mode: 0o700 });
-  const group = await brokerGroupOf(parent);
-  if (group === undefined) return;
-  const shared = await resolveSharedPaths();
-  for (let at = path; at !== parent; at = dirname(at)) {
-    if (!shared.some((one) => `${one}/`.startsWith(`${at}/`))) continue;
-    await chown(at, 0, group);
-    await chmod(at, 0o750);
-  }
-}
-
-/** Makes `shareWithBroker` take effect in an unprivileged broker's instance directory, for that broker's group. */
-export function shareNewFiles(instance: string, group: number): void {
-  brokerGroups.set(instance, group);
-}
-
-/**
- * Lets an unprivileged broker's group read `path`, if root later creates it in that broker's instance directory. Root
- * owns it. Every other new file stays private, because it may hold a secret of someone else's.
- */
-export function shareWithBroker(path: string): void {
-  sharedPaths.add(path);
-}
-
-/** Returns the nearest existing `parent` of `given`, or `given` itself, and the whole `path`. Neither has links. */
-async function resolveExistingPart(given: string): Promise<{ parent: string; path: string }> {
-  let nearest = resolve(given);
-  while (!existsSync(nearest)) nearest = dirname(nearest);
-  const parent = await realpath(nearest);
-  return { parent, path: join(parent, relative(nearest, given)) };
-}
-
-function resolveSharedPaths(): Promise<string[]> {
-  return Promise.all([...sharedPaths].map(async (one) => (await resolveExistingPart(one)).path));
-}
-
-/** Returns undefined unless `directory` is in one of `brokerGroups`, and only root's directories lead there. */
-async function brokerGroupOf(directory: string): Promise<number | undefined> {
-  if (brokerGroups.size === 0 || process.geteuid?.() !== 0) return undefined;
-  const groups = new Map<string, number>();
-  for (const [instance, group] of brokerGroups) groups.set(await targetOf(instance), group);
-  for (let at = await realpath(directory); at !== '/'; at = dirname(at)) {
-    if ((await stat(at)).uid !== 0) return undefined;
-    if (groups.has(at)) return groups.get(at);
-  }
-  return undefined;
+  await mkdir(directory, { recursive: true, mode: 0o700 });
 }
 
 async function setNewMode(handle: FileHandle, file: string, mode: number): Promise<void> {
-  const group = await brokerGroupOf(dirname(file));
-  if (group === undefined) return await handle.chmod(mode);
-  const path = join(await realpath(dirname(file)), basename(file));
-  if (!(await resolveSharedPaths()).includes(path)) return await handle.chmod(mode);
-  await handle.chown(0, group);
-  await handle.chmod(mode | GROUP_READ);
+  await handle.chmod(mode);
+  await shareIfNeeded(handle, file);
 }
 
 /** Returns true if `name` is a temporary file that `replaceFile` left for a file whose name satisfies `isOurs`. */

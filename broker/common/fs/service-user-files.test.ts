@@ -4,13 +4,8 @@ import { chownSync, mkdirSync, mkdtempSync, rmSync, statSync, symlinkSync, write
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
-import {
-  createFile,
-  createPrivateDirectory,
-  replaceFile,
-  shareNewFiles,
-  shareWithBroker,
-} from './replace-file.ts';
+import { shareNewFiles, shareWithBroker } from './broker-files.ts';
+import { createFile, createPrivateDirectory, replaceFile } from './replace-file.ts';
 
 const ID = 4711;
 
@@ -46,6 +41,16 @@ describe.runIf(process.getuid?.() === 0)('root’s new private files (needs root
 
   it('stay private in the instance unless the broker needs them', async () => {
     expect(await createIn('etc', [])).toEqual(PRIVATE);
+  });
+
+  it('include the backup job’s profile, but not its directory or another profile', async () => {
+    await createPrivateDirectory(at('etc/client'));
+    const files = ['backup.json', 'backup.pem', 'backup_key.pem', 'bob_key.pem'].map(
+      (name) => `etc/client/${name}`,
+    );
+    for (const file of files) await createFile(at(file), 'secret');
+    const shared = `0:${ID} 640`;
+    expect(['etc/client', ...files].map(access)).toEqual(['0:0 700', shared, shared, shared, '0:0 600']);
   });
 
   it.each([

@@ -20,6 +20,7 @@ import { MemberLog } from '../cluster/member-log.ts';
 import { type LastmileConfig, loadConfig } from '../config/config.ts';
 import { becomeServiceUser } from '../config/service-user.ts';
 import { describePolicyMismatch, scanLastActivation } from '../policy/activations.ts';
+import { requireWritableData } from '../preconditions.ts';
 import { holdSupersededPolicies, LoggedPolicies } from '../recovery/policies.ts';
 import { requireWritableLog } from '../recovery/restored.ts';
 import { checkLogFormat } from '../upgrade/log-format.ts';
@@ -58,6 +59,7 @@ export async function acceptLog(configPath: string, why: string, now: Date = new
     throw new AcceptError(`give a reason of at most ${MAX_REASON_BYTES} bytes`);
   const config = loadConfig(configPath);
   becomeServiceUser(config);
+  requireWritableData(config);
   requireState(config);
   const { origin, directory } = config.audit;
   const store = await openState(config.state);

@@ -13,6 +13,7 @@ import { numberFloorAt, RestoreRows } from '../../state/tables/restore-rows.ts';
 import { type LastmileConfig, loadConfig } from '../config/config.ts';
 import { becomeServiceUser } from '../config/service-user.ts';
 import { readPolicyFile } from '../policy/history.ts';
+import { requireWritableData } from '../preconditions.ts';
 import { assignDataId, dataIdMismatch, hasState } from '../recovery/data-id.ts';
 import { loadValidPolicy } from '../recovery/exhaust.ts';
 import { appendHistory, epochsOf, readHistory } from '../recovery/missing-history.ts';
@@ -34,6 +35,7 @@ export async function discardHistory({
     throw new CliError(EXIT.usage, `--reason must give a reason of at most ${MAX_REASON_BYTES} bytes`);
   const config = loadConfig(configPath);
   becomeServiceUser(config);
+  requireWritableData(config);
   if (isNothingLost) requireOwnData(config);
   requireState(config);
   const { keys } = loadValidPolicy(await readPolicyFile(config.policy), config.policy);

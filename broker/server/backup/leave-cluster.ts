@@ -21,6 +21,7 @@ import { MemberLog } from '../cluster/member-log.ts';
 import { type LastmileConfig, loadConfig } from '../config/config.ts';
 import { becomeServiceUser } from '../config/service-user.ts';
 import { PolicyHistory, readPolicyFile } from '../policy/history.ts';
+import { requireWritableData } from '../preconditions.ts';
 import { lifetimeAllowancesOf, loadValidPolicy, planExhaustion } from '../recovery/exhaust.ts';
 import { clusterPolicyIn, holdSupersededPolicies, LoggedPolicies } from '../recovery/policies.ts';
 import { checkLogFormat } from '../upgrade/log-format.ts';
@@ -38,6 +39,7 @@ export async function leaveCluster(
     throw new CliError(EXIT.usage, `--reason must give a reason of at most ${MAX_REASON_BYTES} bytes`);
   const config = loadConfig(configPath);
   becomeServiceUser(config);
+  requireWritableData(config);
   const file = join(config.state, 'state.db');
   // Check first, because opening would create the database.
   if (!existsSync(file)) throw new CliError(EXIT.usage, `there is no state in ${config.state}`);

@@ -31,6 +31,7 @@ import { LogRows } from '../../state/tables/log-rows.ts';
 import { RestoreRows } from '../../state/tables/restore-rows.ts';
 import { type LastmileConfig, loadConfig } from '../config/config.ts';
 import { becomeServiceUser } from '../config/service-user.ts';
+import { requireWritableData } from '../preconditions.ts';
 import { holdSupersededPolicies, LoggedPolicies } from '../recovery/policies.ts';
 import { RESTORE_ENTRY, requireOwnLog } from '../recovery/restored.ts';
 import { sha256OfFile } from '../recovery/snapshots.ts';
@@ -69,6 +70,7 @@ export async function restore(options: RestoreOptions): Promise<RestoreReport> {
     throw new CliError(EXIT.usage, `--reason must give a reason of at most ${MAX_REASON_BYTES} bytes`);
   const config = loadConfig(options.configPath);
   becomeServiceUser(config, [backup]);
+  requireWritableData(config);
   const { manifest, report } = await verifyBackup(backup, options.verifierKeys);
   if (report.signed === 'log' && options.state === undefined)
     throw new CliError(EXIT.unverified, 'the given key signed the log of this backup, but not its state', {

@@ -1,7 +1,8 @@
 /** Creates and reads `cluster.key`, with which a broker signs its messages to the other brokers. */
 
 import { createPrivateKey, generateKeyPairSync, type KeyObject } from 'node:crypto';
-import { createFile, shareWithBroker } from '../../common/fs/replace-file.ts';
+import { shareWithBroker } from '../../common/fs/broker-files.ts';
+import { createFile } from '../../common/fs/replace-file.ts';
 import { readText } from '../../common/text/read-file.ts';
 import { StateError } from '../../state/sqlite/database.ts';
 

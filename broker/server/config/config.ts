@@ -12,12 +12,17 @@ import {
 import { formatSourceIssue, type SourceIssue } from '../../../policy/source/source-issue.ts';
 import { readSource } from '../../../policy/source/source-schema.ts';
 import { readWitnessPolicyFile, type WitnessPolicyFile } from '../../audit/witness/policy-file.ts';
-import { commandName } from '../../common/command-hint.ts';
+import { commandName, lastmile } from '../../common/command-hint.ts';
 import type { FileFinding, Findings } from '../../common/config/file-checks.ts';
-import { checkConfiguredPaths, findMisplacedSecret } from '../../common/config/file-checks.ts';
+import {
+  checkConfiguredPaths,
+  findMisplacedSecret,
+  findUnreadable,
+} from '../../common/config/file-checks.ts';
 import { type ConfiguredPath, configuredPathsOf, markedValues } from '../../common/config/paths.ts';
 import { logOrigin } from '../../common/config/values.ts';
-import { readBytesSync, readTextSync } from '../../common/text/read-file.ts';
+import { deniedMessage } from '../../common/fs/file-content.ts';
+import { isDenied, readBytesSync, readTextSync } from '../../common/text/read-file.ts';
 import { looksLikeCredential, looksLikePath } from '../../common/text/secret-path.ts';
 import { messageOf } from '../../common/unknown.ts';
 import { toReconciliation } from '../../incident/reconciliation/config.ts';
@@ -61,7 +66,7 @@ export const MAX_CONFIG_BYTES: number = 1024 * 1024;
  */
 export function loadConfig(
   path: string,
-  bytes: Uint8Array = readBytes(path),
+  bytes: Uint8Array = readConfigBytes(path),
   shown: string = path,
 ): LastmileConfig {
   const { config, source, document } = parse(bytes, resolve(path), shown, readOrigin, true);
@@ -78,23 +83,49 @@ export function loadConfig(
       witnesses: { policy, caFile: witnesses.ca && at(witnesses.ca), timeoutMs: witnesses.timeout },
     };
   } catch (cause) {
-    const message = `${witnesses.policy}: ${(cause as Error).message}`;
+    const file = at(witnesses.policy);
+    const message = isDenied(file)
+      ? deniedMessage(file, config.file)
+      : `${witnesses.policy}: ${messageOf(cause)}`;
     throw new ConfigError([source.issue(['audit', 'witnesses', 'policy'], message)], cause);
   }
 }
 
-/** Loads `candidate` as if it had been moved to `destination`. Messages name the candidate. @throws ConfigError */
-export function loadCandidateConfig(candidate: string, destination: string): LastmileConfig {
-  return loadConfig(destination, readBytes(candidate), candidate);
+/**
+ * Like `loadConfig`, for the broker itself, which must be able to read every input. Other commands need fewer files:
+ * the backup's unit hides the secrets. @throws ConfigError
+ */
+export function loadOwnConfig(path: string, bytes: Uint8Array = readConfigBytes(path)): LastmileConfig {
+  const config = loadConfig(path, bytes);
+  const issues = config.places.flatMap((place) => {
+    const problem = findUnreadable(place, config);
+    return problem === undefined ? [] : [parse(bytes, config.file, path).source.issue(place.yaml, problem)];
+  });
+  if (issues.length > 0) throw new ConfigError(issues);
+  return config;
 }
 
-function readBytes(path: string): Uint8Array {
+/** Loads `candidate` as if it had been moved to `destination`. Messages name the candidate. @throws ConfigError */
+export function loadCandidateConfig(candidate: string, destination: string): LastmileConfig {
+  return loadConfig(destination, readConfigBytes(candidate), candidate);
+}
+
+/** @throws ConfigError */
+export function readConfigBytes(path: string): Uint8Array {
   try {
     return readBytesSync(resolve(path), MAX_CONFIG_BYTES);
   } catch (cause) {
     const why = messageOf(cause);
     throw new ConfigError(
-      [{ file: path, line: 1, column: 1, path: '', message: `cannot be read: ${why}${remedyFor(cause)}` }],
+      [
+        {
+          file: path,
+          line: 1,
+          column: 1,
+          path: '',
+          message: `cannot be read: ${why}${remedyFor(path, cause)}`,
+        },
+      ],
       cause,
     );
   }
@@ -106,13 +137,14 @@ export function issueAt(
   message: string,
   candidate: string,
 ): SourceIssue {
-  return parse(readBytes(candidate), file, candidate).source.issue(yaml, `${key}: ${message}`);
+  return parse(readConfigBytes(candidate), file, candidate).source.issue(yaml, `${key}: ${message}`);
 }
 
-function remedyFor(cause: unknown): string {
+function remedyFor(path: string, cause: unknown): string {
   const { code } = cause as NodeJS.ErrnoException;
-  if (code === 'EACCES')
-    return `; this is user id ${process.getuid?.()}: run the command as the file's owner, or as root`;
+  if (code === 'EACCES') {
+    return `; this is user id ${process.getuid?.()}: run the command as the file's owner, or as root. For a broker without root, run ${lastmile`config share ${path}`} as root`;
+  }
   if (code !== 'ENOENT') return '';
   return `; put it there (in a container, mount its directory), or create one with ${commandName('init')} (add --production for a production instance)`;
 }
@@ -129,6 +161,7 @@ export function parseConfig(
 }
 
 function readOrigin(file: string): string {
+  if (isDenied(file)) throw new Error(deniedMessage(file));
   const origin = readTextSync(file).trim();
   if (logOrigin().safeParse(origin).success) return origin;
   throw new Error(`${file} must contain only the origin: 1 to 255 characters without spaces and plus signs`);

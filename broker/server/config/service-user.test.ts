@@ -1,14 +1,26 @@
 // @module-tag heavy
 // @module-tag isolated
 
-import { chmodSync, chownSync, mkdirSync, mkdtempSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import {
+  chmodSync,
+  chownSync,
+  mkdirSync,
+  mkdtempSync,
+  rmSync,
+  statSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { generateIdentity, identityToRecipient } from 'age-encryption';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { dropPrivileges } from '../../../hsm-adapters/processes/child-side.ts';
 import { SMALLEST_CONFIG } from '../../../test/fakes/smallest-config.ts';
 import { typeIn } from '../../../test/fakes/terminal.ts';
+import { backupProfileWarnings } from '../../cli/commands/config/check-startup.ts';
+import { writeOutput } from '../../cli/input/files.ts';
+import type { CliContext } from '../../cli/shared/context.ts';
 import { writeFiles } from '../../cli/shared/write-files.ts';
 import { createBackup } from '../backup/create.ts';
 import { addToSeries } from '../backup/series.ts';
@@ -48,6 +60,98 @@ describe.runIf(process.getuid?.() === 0)('root’s commands for an unprivileged 
   it('switch to the user that root’s configuration names', () => {
     expect(() => becomeServiceUser(loadConfig(at('etc/lastmile.yaml')))).toThrow('gave up root');
     expect(dropPrivileges).toHaveBeenCalledWith({ uid: ID, gid: ID, groups: [] });
+  });
+
+  describe('share files with the broker', () => {
+    const SHARED = `0:${ID} 640`;
+    const PRIVATE = '0:0 600';
+    function access(path: string): string {
+      const { uid, gid, mode } = statSync(at(`etc/${path}`));
+      return `${uid}:${gid} ${(mode & 0o777).toString(8)}`;
+    }
+    function create(path: string, mode = 0o600): void {
+      mkdirSync(dirname(at(`etc/${path}`)), { recursive: true, mode: 0o700 });
+      writeFileSync(at(`etc/${path}`), 'secret');
+      chmodSync(at(`etc/${path}`), mode);
+    }
+    const namePin = (path: string) => writeFileSync(at('etc/lastmile.yaml'), CONFIG.replace('run/a', path));
+    const share = () => run('config share --instance etc --json');
+
+    it('open the named files and their directories once, and no others', async () => {
+      for (const name of ['run/a', 'run/other', 'bob_key.pem']) create(name);
+      create('pin.sealed', 0o660);
+      const { code, out } = await share();
+      expect(code).toBe(0);
+      expect(JSON.parse(out)).toMatchObject({
+        changed: true,
+        shared: expect.arrayContaining([at('etc/run')]),
+      });
+      expect(['run/a', 'policy.yaml', 'pin.sealed'].map(access)).toEqual([SHARED, SHARED, SHARED]);
+      expect(['run', 'run/other', 'bob_key.pem'].map(access)).toEqual([`0:${ID} 750`, PRIVATE, PRIVATE]);
+      expect(JSON.parse((await share()).out)).toEqual({ changed: false, shared: [] });
+    });
+
+    it('open the backup job’s profile, which `config check` asks for, and keep `client/` closed', async () => {
+      const own = ['client/backup.json', 'client/backup.pem', 'client/backup_key.pem'];
+      for (const name of [...own, 'client/operator_key.pem']) create(name);
+      expect(backupProfileWarnings(parsed()).join()).toMatch(/backup_key\.pem.*config share/);
+      await share();
+      expect(own.map(access)).toEqual([SHARED, SHARED, SHARED]);
+      expect(['client', 'client/operator_key.pem'].map(access)).toEqual(['0:0 700', PRIVATE]);
+      expect(backupProfileWarnings(parsed())).toEqual([]);
+    });
+
+    it('keep another client’s key private, even if a setting or the backup’s link names it', async () => {
+      create('client/operator_key.pem');
+      symlinkSync('operator_key.pem', at('etc/client/backup_key.pem'));
+      namePin('client/operator_key.pem');
+      expect(await share()).toMatchObject({ code: 1, err: expect.stringContaining('operator_key.pem') });
+      expect(access('client/operator_key.pem')).toBe(PRIVATE);
+    });
+
+    it('follow no link in a directory of the broker’s user', async () => {
+      create('bob_key.pem');
+      mkdirSync(at('data'));
+      chownSync(at('data'), ID, ID);
+      symlinkSync(at('etc/bob_key.pem'), at('data/a.pin'));
+      namePin(at('data/a.pin'));
+      expect((await share()).code).toBe(1);
+      expect(access('bob_key.pem')).toBe(PRIVATE);
+    });
+
+    it('change nothing in a directory that others can write', async () => {
+      create('run/a');
+      chmodSync(at('etc/run'), 0o777);
+      await share();
+      expect(access('run/a')).toBe(PRIVATE);
+    });
+
+    it('leave a file to its other group', async () => {
+      create('run/a', 0o640);
+      chownSync(at('etc/run/a'), 0, 4712);
+      expect((await share()).code).toBe(1);
+      expect(access('run/a')).toBe('0:4712 640');
+    });
+
+    it('change nothing in a directory that was not given to the broker’s group', async () => {
+      chownSync(at('etc'), 0, 0);
+      expect(await share()).toMatchObject({ code: 1, err: expect.stringContaining(`chgrp ${ID}`) });
+      expect(access('policy.yaml')).toBe(PRIVATE);
+    });
+
+    it('change nothing for a broker that runs as root', async () => {
+      writeFileSync(at('etc/lastmile.yaml'), SMALLEST_CONFIG + TOKENS);
+      expect(JSON.parse((await share()).out)).toEqual({ changed: false, shared: [] });
+    });
+
+    it('let it read a named file that `--out` writes', async () => {
+      namePin('a.pin');
+      enterInstance(at('etc/lastmile.yaml'));
+      for (const name of ['a.pin', 'other']) {
+        await writeOutput({ cwd: at('etc') } as CliContext, name, [Buffer.from('secret')], 0o600);
+      }
+      expect(['a.pin', 'other'].map(access)).toEqual([SHARED, PRIVATE]);
+    });
   });
 
   describe.each([

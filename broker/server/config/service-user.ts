@@ -7,7 +7,8 @@ import { groupId } from '../../../hsm-adapters/processes/isolation.ts';
 import { shellWord } from '../../common/command-hint.ts';
 import { findUnsafeAncestor, findWritableByOthers } from '../../common/config/file-checks.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
-import { type Owner, shareNewFiles, shareWithBroker } from '../../common/fs/replace-file.ts';
+import { shareNewFiles, shareWithBroker } from '../../common/fs/broker-files.ts';
+import type { Owner } from '../../common/fs/replace-file.ts';
 import { readBytesSync } from '../../common/text/read-file.ts';
 import { type LastmileConfig, MAX_CONFIG_BYTES, parseConfig } from './config.ts';
 

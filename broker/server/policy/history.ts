@@ -6,6 +6,7 @@ import { dirname, join } from 'node:path';
 import { MAX_POLICY_BYTES } from '../../../policy/load/load.ts';
 import { PolicyError } from '../../../policy/source/source-issue.ts';
 import { Failure } from '../../common/errors/failure.ts';
+import { deniedMessage } from '../../common/fs/file-content.ts';
 import { isLeftover, replaceFile, syncDirectory } from '../../common/fs/replace-file.ts';
 import { InputFileError } from '../../common/text/decode.ts';
 import { readBytes } from '../../common/text/read-file.ts';
@@ -115,13 +116,14 @@ function isOurs(name: string): boolean {
   return /^[0-9a-f]{64}(\.proposed)?\.yaml$/.test(name);
 }
 
-/** Returns the exact bytes, which the policy hash covers. @throws PolicyError if the file is too large */
+/** Returns the exact bytes, which the policy hash covers. @throws PolicyError if the file is too large or closed */
 export async function readPolicyFile(file: string): Promise<Buffer> {
   try {
     return await readBytes(file, MAX_POLICY_BYTES);
   } catch (error) {
-    if (!(error instanceof InputFileError)) throw error;
-    const message = `the file is larger than ${MAX_POLICY_BYTES} bytes`;
+    const isClosed = (error as NodeJS.ErrnoException).code === 'EACCES';
+    if (!isClosed && !(error instanceof InputFileError)) throw error;
+    const message = isClosed ? deniedMessage(file) : `the file is larger than ${MAX_POLICY_BYTES} bytes`;
     throw new PolicyError([{ file, line: 1, column: 1, path: '', message }]);
   }
 }

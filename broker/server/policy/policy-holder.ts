@@ -721,7 +721,7 @@ export class PolicyHolder {
   async #reloadQuietly(): Promise<void> {
     try {
       const hash = await readPolicyFile(this.#options.file).then(policyHash, (error: unknown) => {
-        // `reload` audits the rejection of an oversized file.
+        // `reload` audits the rejection of an oversized or unreadable file.
         if (!(error instanceof PolicyError)) throw error;
       });
       if (hash !== this.#seenHash) await this.reload();

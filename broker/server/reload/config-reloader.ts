@@ -14,7 +14,7 @@ import { type ConfigChange, changesBetween } from '../config/changes.ts';
 import {
   ConfigError,
   type LastmileConfig,
-  loadConfig,
+  loadOwnConfig,
   MAX_CONFIG_BYTES,
   parseConfig,
 } from '../config/config.ts';
@@ -194,7 +194,7 @@ export class ConfigReloader {
     const prepared: PreparedReload[] = [];
     try {
       if (bytes === undefined) throw new Error(problem);
-      const next = loadConfig(before.file, bytes);
+      const next = loadOwnConfig(before.file, bytes);
       const { changes, objections, warnings } = await this.#compare(next);
       note({
         changes: truncate(changes.map(({ key, change }) => `${key}: ${change}`).join('; '), MAX_RECORDED),

@@ -4,13 +4,14 @@ import { cpSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { Guide } from '../../fakes/guide.ts';
-import { SvidIssuer } from '../../fakes/svid-files.ts';
 import { BootedSystemd } from './booted-systemd.ts';
 import { IS_ROOT, put } from './own-root.ts';
 import { commandsOf, FIRST, withFirstRule } from './printed-steps.ts';
 import { sharedRelease } from './releases.ts';
 
 const SOFTHSM = '/var/lib/lastmile/softhsm2.conf';
+const ALICE = 'spiffe://example.org/human/alice';
+const CA = 'LASTMILE_CA_DIR=/root/ca LASTMILE_CA_PASSPHRASE_FILE=/root/passphrase';
 
 test.runIf(IS_ROOT)(
   'a service user signs with the PIN from a credential, and takes the nightly backup (needs root)',
@@ -35,19 +36,16 @@ test.runIf(IS_ROOT)(
       '/opt/hsm/lib/libpkcs11.so': `/usr/lib/softhsm/libsofthsm2.so --profile softhsm2 --env SOFTHSM2_CONF=${SOFTHSM}`,
     });
 
-    const issuer = await SvidIssuer.create();
-    put(inside('/etc/lastmile/svid/svid_bundle.pem'), issuer.certificate);
-    for (const [id, stem, keySuffix] of [
-      ['spiffe://example.org/lastmile/broker', '/etc/lastmile/svid/svid', '_key'],
-      ['spiffe://example.org/human/alice', '/etc/lastmile/client/operator', '_key'],
-      ['spiffe://example.org/human/alice', '/etc/lastmile/client/backup', '_key'],
-      [FIRST, '/root/SVID', '-KEY'],
-    ] as const) {
-      const { certificate, key } = await issuer.issue(id);
-      put(inside(`${stem}.pem`), certificate);
-      put(inside(`${stem}${keySuffix}.pem`), key, 0o600);
-    }
-    await run('cd /etc/lastmile/client; sed s/operator/backup/ operator.json >backup.json');
+    // The issuer is the bootstrap CA of an unused overlay, because `--own-ca` would take the PIN from a file.
+    await run(`(umask 077; echo 'the passphrase of the test' >/root/passphrase)
+    export ${CA}
+    lastmile init --production --own-ca --for kubernetes --directory /root/unused --image none --module /none.so \
+      --label none --pin-file PIN-FILE --administrator ${ALICE}
+    install -D -m 0644 /root/unused/trust-bundle.pem /etc/lastmile/svid/svid_bundle.pem
+    lastmile ca issue spiffe://example.org/lastmile/broker --out /etc/lastmile/svid/svid.pem
+    lastmile ca issue ${ALICE} --out /etc/lastmile/client/operator.pem
+    lastmile ca issue ${FIRST} --out /root/SVID.pem
+    mv /root/SVID_key.pem /root/SVID-KEY.pem`);
     put(
       inside('/etc/lastmile/policy.yaml'),
       withFirstRule(await run('cat /etc/lastmile/policy.yaml')),
@@ -66,7 +64,9 @@ test.runIf(IS_ROOT)(
     expect(await run('ls /proc/$(systemctl show --value -p MainPID lastmile)/root/etc/lastmile/client')).toBe(
       '',
     );
-    await run('systemctl start lastmile-backup');
+    const withCa = { cwd: '/', instead: { '': (line: string) => run(`${CA} ${line}`) } };
+    await new Guide('docs/guides/backup-restore.md', withCa).next('Back up every night');
     expect(await run('stat -c %u /var/lib/lastmile-backups/*/manifest.json')).toBe('10001\n');
+    await run(`${CA} lastmile ca renew backup --new-key; systemctl start lastmile-backup`);
   },
 );

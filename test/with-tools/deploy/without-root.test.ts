@@ -144,6 +144,36 @@ describe.runIf(IS_ROOT)('an unprivileged broker on a host (needs root)', LIMIT, 
     expect(await sh(`${AS_USER} find etc -maxdepth 1 -name 'bob*' -readable`)).toBe('');
   });
 
+  test('rejects a reload of what it cannot read, until root runs the fix', async () => {
+    const refusal = (file: string): string => `cannot read ${at(file)}: run \`lastmile config share`;
+    await sh(`umask 077; cd etc; cp policy.yaml new; mv new policy.yaml; echo 654321 >next.pin
+      sed -i 's|^    pin: .*|&\\n    next_pin: { file: next.pin }|' lastmile.yaml`);
+    await expect(sh('lastmile policy reload --timeout 60')).rejects.toThrow(refusal('etc/policy.yaml'));
+    await expect(sh('lastmile config reload --timeout 60')).rejects.toThrow(refusal('etc/next.pin'));
+    await sh('lastmile config share; lastmile config reload --timeout 60; chmod g= etc/svid/svid.pem');
+    await expect(sh('lastmile config reload --timeout 60')).rejects.toThrow(refusal('etc/svid/svid.pem'));
+    await sh('chmod g= etc/next.pin');
+    await expect(sh('lastmile tokens swap-module a --reason test --timeout 60')).rejects.toThrow(
+      refusal('etc/next.pin'),
+    );
+    await expect(sh(`${AS_USER} lastmile config share`)).rejects.toThrow('only root');
+    await sh('lastmile config share; lastmile policy reload --timeout 60');
+  });
+
+  test.each([
+    ['lastmile.yaml', 'lastmile.yaml'],
+    ['svid/svid_bundle.pem', 'svid/svid_bundle.pem'],
+    ['svid', 'svid/svid_key.pem'],
+    ['next.pin', 'next.pin'],
+  ])('does not start if %s is closed to it, and names the file and the fix', async (closed, named) => {
+    await sh(`chmod g= etc/${closed}`);
+    const printed = await sh(`${serveLine} 2>&1 || true`);
+    await sh('lastmile config share');
+    expect(printed).toContain(at(`etc/${named}`));
+    expect(printed).toMatch(/user id \d+.* run `lastmile config share/);
+    expect(printed).not.toMatch(/^\s+at /m);
+  });
+
   test('can change nothing in its instance, and cannot read the client profiles', async () => {
     expect(await sh(`${AS_USER} find etc -writable -print -o -name client -prune`)).toBe('');
     expect(await sh('find etc ! -uid 0')).toBe('');
@@ -157,6 +187,11 @@ describe.runIf(IS_ROOT)('an unprivileged broker on a host (needs root)', LIMIT, 
     await stop();
     await sh('rm -r data/state data/audit; cp -r backups/one closed');
     await expect(sh('lastmile restore closed --reason lost')).rejects.toThrow('who cannot read');
+    await sh('mkdir -m 0700 data/audit');
+    for (const words of ['restore backups/one', 'audit accept', 'cluster leave']) {
+      await expect(sh(`lastmile ${words} --reason lost`)).rejects.toThrow(`install -d -m 0700 -o ${UID}`);
+    }
+    await sh('rmdir data/audit');
     const restored = await sh('lastmile restore backups/one --reason lost');
     const [origin] = /example\.org\S+restored-\w+/.exec(restored) ?? [];
     await sh(`sed -i 's|  origin: .*|  origin: ${origin}|' etc/lastmile.yaml`);

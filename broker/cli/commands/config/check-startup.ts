@@ -1,24 +1,17 @@
 /** Checks that the broker's user has the privileges and the file access that a configuration needs. */
 
-import { existsSync } from 'node:fs';
-import { dirname } from 'node:path';
-import type { ConfiguredPath, ConfiguredPathKind } from '../../../common/config/paths.ts';
+import { existsSync, type Stats, statSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { mustBeReadable } from '../../../common/config/file-checks.ts';
+import type { ConfiguredPath } from '../../../common/config/paths.ts';
 import { CliError } from '../../../common/errors/cli-error.ts';
+import { BACKUP_PROFILE } from '../../../common/fs/broker-files.ts';
+import { deniedMessage } from '../../../common/fs/file-content.ts';
+import type { Owner } from '../../../common/fs/replace-file.ts';
 import { ConfigError, issueAt, type LastmileConfig } from '../../../server/config/config.ts';
 import { brokerMay, serviceUserFor } from '../../../server/config/service-user.ts';
 import { requireStartable } from '../../../server/preconditions.ts';
 import { metricsFileWarnings } from '../../../server/status/shared-user.ts';
-
-/** The broker starts without access to these, and a token may reach them through its `groups`. */
-const UNCHECKED: readonly ConfiguredPathKind[] = [
-  'metrics',
-  'sink-file',
-  'module',
-  'module-variable',
-  'token-directory',
-  'token-log',
-  'pin-command',
-];
 
 /**
  * Fails only if it can check for the user in `isolation.uid`. Otherwise this process may not be the broker's user, as
@@ -42,26 +35,48 @@ function requireAccess(config: LastmileConfig, candidate: string): readonly stri
   if (user === undefined) requireStartable(config);
   if (config.isolation.mode !== 'shared') return [];
   const uid = user?.uid ?? process.getuid?.();
-  const issues = config.places.flatMap((place) => {
-    const denied = deniedAccess(config, place);
-    if (denied === undefined) return [];
-    return issueAt(
-      config,
-      place,
-      `user id ${uid} cannot ${denied}: give that user or its group access, also to the parent directories`,
-      candidate,
-    );
-  });
+  const unreadable = unreadablePlaces(config).map((place) =>
+    issueAt(config, place, deniedMessage(place.path, config.file, uid), candidate),
+  );
+  const unwritable = config.places
+    .filter((place) => isUnwritableData(config, place))
+    .map((place) => {
+      const message = `user id ${uid} cannot write to ${place.path}: give that user or its group access, also to the parent directories`;
+      return issueAt(config, place, message, candidate);
+    });
+  const issues = [...unreadable, ...unwritable];
   if (issues.length > 0) throw new ConfigError(issues);
-  return metricsFileWarnings(config, (directory) => !brokerMay(config, 'write', directory));
+  return [
+    ...metricsFileWarnings(config, (directory) => !brokerMay(config, 'write', directory)),
+    ...backupProfileWarnings(config),
+  ];
 }
 
-function deniedAccess(config: LastmileConfig, { kind, path }: ConfiguredPath): string | undefined {
-  if (kind === 'state-directory' || kind === 'log-directory') {
-    let nearest = path;
-    while (!existsSync(nearest)) nearest = dirname(nearest);
-    return brokerMay(config, 'write', nearest) ? undefined : `write to ${path}`;
-  }
-  if (UNCHECKED.includes(kind) || !existsSync(path)) return undefined;
-  return brokerMay(config, 'read', path) ? undefined : `read ${path}`;
+/** Returns the existing inputs that the broker's user cannot read. */
+export function unreadablePlaces(config: LastmileConfig): readonly ConfiguredPath[] {
+  const inputs = config.places.filter((place) => mustBeReadable(place) && existsSync(place.path));
+  return inputs.filter(({ path }) => !brokerMay(config, 'read', path));
+}
+
+function isUnwritableData(config: LastmileConfig, { kind, path }: ConfiguredPath): boolean {
+  if (kind !== 'state-directory' && kind !== 'log-directory') return false;
+  let nearest = path;
+  while (!existsSync(nearest)) nearest = dirname(nearest);
+  return !brokerMay(config, 'write', nearest);
+}
+
+/** The backup's unit mounts these files past their closed directory, so only their own modes count. */
+export function backupProfileWarnings(config: LastmileConfig): readonly string[] {
+  const user = serviceUserFor(config);
+  if (user === undefined) return [];
+  const files = BACKUP_PROFILE.map((name) => join(config.directory, name)).filter(existsSync);
+  const closed = files.filter((file) => !modeLetsRead(statSync(file), user));
+  if (closed.length === 0) return [];
+  return [`the nightly backup fails: ${deniedMessage(closed.join(', '), config.file, user.uid)}`];
+}
+
+function modeLetsRead({ uid, gid, mode }: Stats, user: Owner): boolean {
+  if (uid === user.uid) return (mode & 0o400) !== 0;
+  if (gid === user.gid) return (mode & 0o040) !== 0;
+  return (mode & 0o004) !== 0;
 }

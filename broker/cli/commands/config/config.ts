@@ -16,6 +16,7 @@ import { whileSelfTestsProgress } from '../../shared/self-test-progress.ts';
 import { rejectUnusedOptions } from '../../shared/unused-options.ts';
 
 const checkConfig = lazy(async () => (await import('./check-config.ts')).checkConfig);
+const shareFiles = lazy(async () => (await import('./share-files.ts')).shareFiles);
 
 const MAX_CONFIG_BYTES = 1 << 20;
 
@@ -50,6 +51,7 @@ export function addConfig(program: Command, context: CliContext): void {
         await write(context.stdout, flags.json === true ? json({ file, sha256, warnings }) : text);
       },
     );
+  addShare(config, context);
   const diff = config
     .command('diff')
     .argument('[file]', 'configuration file (default: the broker’s own file)')
@@ -100,6 +102,33 @@ export function addConfig(program: Command, context: CliContext): void {
     });
   // Use a longer timeout, because workers may have to start and self-test their keys.
   withConnection(reload, context, 30);
+}
+
+function addShare(config: Command, context: CliContext): void {
+  config
+    .command('share')
+    .argument('[file]', "configuration file (default: the instance's lastmile.yaml)")
+    .description(
+      'Let a broker without root read the files that it needs. Gives its group read access to the configuration file, the files that it names in the instance directory, and the client profile `backup`. Run it as root after you create or replace one of them. Changes nothing unless `isolation.uid` is set.',
+    )
+    .addOption(instanceOption(context))
+    .addOption(jsonOption())
+    .addHelpText('after', '\nExample:\n  lastmile config share\n')
+    .action(
+      async (
+        given: string | undefined,
+        flags: Pick<ConnectionFlags, 'instance' | 'json'>,
+        asGiven: Command,
+      ) => {
+        if (given !== undefined) rejectUnusedOptions(asGiven, ['instance'], 'a file was specified');
+        const shared = await shareFiles(
+          configFileAt(resolve(context.cwd, given ?? `${flags.instance}/lastmile.yaml`)),
+        );
+        const changed = shared.length > 0;
+        const text = changed ? fields(shared.map((path) => ['shared', path])) : 'Nothing to change.\n';
+        await write(context.stdout, flags.json === true ? json({ changed, shared }) : text);
+      },
+    );
 }
 
 /** A directory stands for its lastmile.yaml. Otherwise, relative paths would be checked in its parent. */

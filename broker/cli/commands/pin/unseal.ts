@@ -11,9 +11,12 @@ import {
   type SealedPinReference,
   sealId,
 } from '../../../../hsm-adapters/supervisor/pin-custody.ts';
+import { shellWord } from '../../../common/command-hint.ts';
 import { configuredPathProblem } from '../../../common/config/file-checks.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import { deniedMessage } from '../../../common/fs/file-content.ts';
 import { isFileMissing, replaceFile } from '../../../common/fs/replace-file.ts';
+import { isDenied } from '../../../common/text/read-file.ts';
 import { readSealedFile, type SealedFile, sealedFileError } from '../../../keys/tokens/sealed-file.ts';
 import { parseConfig } from '../../../server/config/config.ts';
 import { becomeServiceUser } from '../../../server/config/service-user.ts';
@@ -132,6 +135,7 @@ async function findSource(sources: readonly SealedPinReference[], share: Uint8Ar
   let failure: unknown;
   for (const pin of sources) {
     try {
+      if (isDenied(pin.sealed)) throw new CliError(EXIT.failed, deniedMessage(pin.sealed));
       const sealed = await readSealedFile(pin.sealed);
       const id = custodianOf(sealed, share);
       if (id !== undefined) return { pin, sealed, id };
@@ -156,7 +160,13 @@ async function prepareDirectory(context: CliContext, directory: string): Promise
     });
   if (type === TMPFS && existsSync('/proc/swaps') && /\n\S/.test(readFileSync('/proc/swaps', 'utf8')))
     context.warn?.('swap is on, so the PIN may reach a disk: turn swap off, encrypt it, or use ramfs');
-  await mkdir(directory, { recursive: true, mode: 0o700 });
+  await mkdir(directory, { recursive: true, mode: 0o700 }).catch((cause: NodeJS.ErrnoException) => {
+    const uid = process.getuid?.();
+    throw new CliError(EXIT.failed, `user id ${uid} cannot create ${directory}: ${cause.code}`, {
+      advice: `as root, run \`install -d -m 0700 -o ${uid} ${shellWord(directory)}\``,
+      cause,
+    });
+  });
 }
 
 /** Returns the stored shares by custodian. Deletes those that have expired or belong to an earlier sealed file. */

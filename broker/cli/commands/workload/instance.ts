@@ -14,6 +14,7 @@ import type { ControlClient } from '../../../client/control-client.ts';
 import type { LastmileError } from '../../../client/transport/errors.ts';
 import { lastmile, lastmileLine } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import { shareExistingFiles, shareWithBroker } from '../../../common/fs/broker-files.ts';
 import { replaceFile } from '../../../common/fs/replace-file.ts';
 import type { ProposePolicyResponse__Output } from '../../../proto/gen/lastmile/v1/ProposePolicyResponse.ts';
 import type { LastmileConfig } from '../../../server/config/config.ts';
@@ -275,6 +276,8 @@ export async function changeConfig(instance: Instance, change: ConfigChange): Pr
   const { overlay, remote, config, steps } = instance;
   const copies = change.inputs.filter(({ text }) => text !== undefined);
   for (const { file, text = '' } of copies) await replaceFile(file, text, { mode: 0o644 });
+  for (const { file } of change.inputs) shareWithBroker(file);
+  await shareExistingFiles();
   if (overlay) return changeOverlay(instance, change, copies);
   for (const { file } of remote ? copies : []) {
     steps.add(`copy ${file} to ${join(dirname(remote?.config ?? ''), basename(file))} on the broker's host`);

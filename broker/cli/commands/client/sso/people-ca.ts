@@ -4,7 +4,7 @@ import { createPublicKey, generateKeyPairSync, X509Certificate } from 'node:cryp
 import { existsSync } from 'node:fs';
 import type { ControlClient } from '../../../../client/control-client.ts';
 import { CliError, EXIT } from '../../../../common/errors/cli-error.ts';
-import { shareWithBroker } from '../../../../common/fs/replace-file.ts';
+import { shareWithBroker } from '../../../../common/fs/broker-files.ts';
 import { readTextSync } from '../../../../common/text/read-file.ts';
 import type { KeyVersion__Output } from '../../../../proto/gen/lastmile/v1/KeyVersion.ts';
 import { createTrustAnchor } from '../../../../server/dev/trust-anchor.ts';
