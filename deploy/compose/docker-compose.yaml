@@ -12,6 +12,8 @@ services:
   lastmile:
     <<: *confined
     image: "${LASTMILE_IMAGE:?name the image that has the module of your HSM}"
+    # After `init --user`, set LASTMILE_USER to UID:GID. Docker gives the capabilities only to root.
+    user: "${LASTMILE_USER:-0:0}"
     cap_add: [CHOWN, DAC_OVERRIDE, KILL, SETGID, SETUID]
     tmpfs: [/tmp]
     ulimits: { core: 0 }

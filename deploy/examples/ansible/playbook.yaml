@@ -42,7 +42,8 @@
       ansible.builtin.template:
         src: policy.yaml.j2
         dest: "{{ lastmile_instance }}/policy.yaml"
-        mode: "0600"
+        # The file keeps its group, through which a broker without root reads it.
+        mode: "0640"
         validate: lastmile policy check --online %s
       notify: Reload the policy
 

@@ -2,7 +2,7 @@
 
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { Guide } from '../../fakes/guide.ts';
+import { type Filling, Guide } from '../../fakes/guide.ts';
 import { SvidIssuer, writeSvidFiles } from '../../fakes/svid-files.ts';
 import type { Engine } from './engine.ts';
 import { REPOSITORY } from './isolated-host.ts';
@@ -23,8 +23,8 @@ export function readmeOn(engine: Engine, instead: Record<string, (command: strin
  * Follows "Configure" and writes the X.509-SVIDs to the documented paths. The files for {@link WORKLOAD_ID} go to
  * `workload/` in the engine's directory, named by `writeSvidFiles`.
  */
-export async function configure(engine: Engine, readme: Guide): Promise<void> {
-  await readme.follow('Configure');
+export async function configure(engine: Engine, readme: Guide, fill: Filling = {}): Promise<string> {
+  const printed = await readme.follow('Configure', fill);
   const issuer = await SvidIssuer.create();
   const [broker, alice] = [
     await issuer.issue(BROKER_ID),
@@ -43,4 +43,5 @@ export async function configure(engine: Engine, readme: Guide): Promise<void> {
   }
   mkdirSync(join(engine.directory, 'workload'));
   writeSvidFiles(join(engine.directory, 'workload'), await issuer.issue(WORKLOAD_ID), issuer.certificate);
+  return printed;
 }

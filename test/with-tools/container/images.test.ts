@@ -411,3 +411,24 @@ test("stopping the test's Docker engine leaves no files, processes, mounts or cg
 test("after the test's Docker engine stops, guide commands fail instead of running on the real host", async () => {
   expect(await readme.run('echo ran')).toEqual({ code: 1, printed: expect.stringContaining('has ended') });
 });
+
+test('follows the guide with `--user`, as docs/guides/run-without-root.md adapts it', async () => {
+  await engine.sh(`docker ps --all --quiet | xargs -r docker rm --force
+    rm -r /etc/lastmile/* /var/lib/lastmile/* ${engine.directory}/workload`);
+  const guide = readmeOn(engine);
+  const steps = await configure(engine, guide, {
+    '--for container': '--for container --user 10001',
+    64010: '10001',
+  });
+  await engine.sh(steps.match(/^ +(chown|chmod) .*$/gm)?.join('\n') ?? 'false');
+  await guide.follow('Run');
+  await engine.sh(`install -d -o 10001 /var/lib/lastmile/backups
+    docker exec --user 0 --privileged lastmile lastmile backup create /var/lib/lastmile/backups/one`);
+  await guide.follow('Stop');
+  await guide.run('export LASTMILE_USER=10001:10001');
+  await guide.next('Compose');
+  const privileges = await guide.run(
+    "docker-compose exec -T lastmile grep -E '^(Uid|CapEff)' /proc/1/status",
+  );
+  expect(privileges.printed).toMatch(/^Uid:\s+10001\s.*\nCapEff:\s+0+$/m);
+});
