@@ -70,7 +70,12 @@ export function brokerMay(config: Settings, access: 'read' | 'write', path: stri
       ...user,
       env: {},
     });
-    if (error !== undefined) throw error;
+    if (error !== undefined) {
+      throw new CliError(EXIT.failed, `cannot act as user id ${user.uid}: ${error.message}`, {
+        advice: 'run this with the capabilities SETUID and SETGID: see docs/guides/run-without-root.md',
+        cause: error,
+      });
+    }
     return status === 0;
   }
   try {

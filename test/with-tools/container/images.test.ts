@@ -12,7 +12,7 @@ import { dirname, join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
 import { parse } from 'yaml';
 import { HEAP_FLAGS } from '../../../broker/server/process/heap-flags.ts';
-import type { Guide } from '../../fakes/guide.ts';
+import { Guide } from '../../fakes/guide.ts';
 import { BROKER_ID, configure, readmeOn, WORKLOAD_ID } from './deployment.ts';
 import { BASE, Engine } from './engine.ts';
 import { REPOSITORY } from './isolated-host.ts';
@@ -422,8 +422,15 @@ test('follows the guide with `--user`, as docs/guides/run-without-root.md adapts
   });
   await engine.sh(steps.match(/^ +(chown|chmod) .*$/gm)?.join('\n') ?? 'false');
   await guide.follow('Run');
-  await engine.sh(`install -d -o 10001 /var/lib/lastmile/backups
-    docker exec --user 0 --privileged lastmile lastmile backup create /var/lib/lastmile/backups/one`);
+  const withoutCapabilities = await engine.attempt('docker exec --user 0 lastmile lastmile config check');
+  expect(withoutCapabilities.printed).toContain('SETUID and SETGID');
+  await new Guide('docs/guides/run-without-root.md', { cwd: REPOSITORY, env: engine.env }).next(
+    'Containers',
+    {
+      '/var/backups/lastmile': join(engine.directory, 'backups'),
+    },
+  );
+  expect(existsSync(join(engine.directory, 'backups/sunday/manifest.json'))).toBe(true);
   await guide.follow('Stop');
   await guide.run('export LASTMILE_USER=10001:10001');
   await guide.next('Compose');
