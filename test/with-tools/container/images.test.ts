@@ -408,13 +408,9 @@ test("stopping the test's Docker engine leaves no files, processes, mounts or cg
   ).not.toContain(name);
 });
 
-test("after the test's Docker engine stops, guide commands fail instead of running on the real host", async () => {
-  expect(await readme.run('echo ran')).toEqual({ code: 1, printed: expect.stringContaining('has ended') });
-});
-
 test('follows the guide with `--user`, as docs/guides/run-without-root.md adapts it', async () => {
   await engine.sh(`docker ps --all --quiet | xargs -r docker rm --force
-    rm -r /etc/lastmile/* /var/lib/lastmile/* ${engine.directory}/workload`);
+    rm -rf /etc/lastmile/* /var/lib/lastmile/* ${engine.directory}/workload`);
   const guide = readmeOn(engine);
   const steps = await configure(engine, guide, {
     '--for container': '--for container --user 10001',
@@ -438,4 +434,8 @@ test('follows the guide with `--user`, as docs/guides/run-without-root.md adapts
     "docker-compose exec -T lastmile grep -E '^(Uid|CapEff)' /proc/1/status",
   );
   expect(privileges.printed).toMatch(/^Uid:\s+10001\s.*\nCapEff:\s+0+$/m);
+});
+
+test("after the test's Docker engine stops, guide commands fail instead of running on the real host", async () => {
+  expect(await readme.run('echo ran')).toEqual({ code: 1, printed: expect.stringContaining('has ended') });
 });

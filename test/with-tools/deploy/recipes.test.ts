@@ -9,7 +9,7 @@ import { generateKeyPairSync } from 'node:crypto';
 import { appendFileSync, chmodSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import { freePort } from '../../fakes/free-port.ts';
 import { type Filling, Guide } from '../../fakes/guide.ts';
 import { MAIN } from '../../fakes/instance.ts';
@@ -143,6 +143,31 @@ describe.runIf(IS_ROOT).each([
     await sh('cp etc/secrets/token-a.pin a.pin; cp a.pin b.pin; lastmile tokens hold a --reason test');
     await page('runbooks/pin-changed').next('3. Install');
     expect(await sh('lastmile tokens release a --use pin --reason test')).toContain('is correct');
+  });
+
+  test('unseals a PIN that was sealed elsewhere', async () => {
+    const memory = mkdtempSync('/dev/shm/lastmile-recipes-');
+    onTestFinished(() => rmSync(memory, { recursive: true }));
+    chmodSync(memory, 0o755);
+    const fill: Record<string, string> = { '/run/lastmile-pins': join(memory, 'pins') };
+    for (const n of [1, 2, 3]) {
+      fill[`AGE_KEY_${n}`] = (
+        await sh(`age-keygen -o c${n}.key 2>/dev/null; age-keygen -y c${n}.key`)
+      ).trim();
+    }
+    const guide = page('guides/pin-custody', fill);
+    await guide.next('Seal a new PIN');
+    await sh('mkdir etc/sealed-1; cp sealed-1/pin.sealed etc/sealed-1');
+    editConfig(/^ {4}pin: .*$/m, `$&\n    ${guide.take('Seal a new PIN')}`);
+    if (option !== '') {
+      const unseal = () => page('guides/pin-custody', fill).next('Unseal');
+      await expect(unseal()).rejects.toThrow('pin.sealed: run `lastmile config share`');
+      await sh('lastmile config share');
+      const refusal = await unseal().catch(String);
+      await sh(/`(install -d .*?)`/.exec(refusal)?.[1] ?? 'false');
+    }
+    await guide.next('Unseal');
+    expect(await sh('lastmile config reload')).toContain('next_pin');
   });
 
   test('starts a new log in a new directory', async () => {
