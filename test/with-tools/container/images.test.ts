@@ -395,19 +395,6 @@ describe('bad input', () => {
   });
 });
 
-test("stopping the test's Docker engine leaves no files, processes, mounts or cgroups, even with a container running", async () => {
-  expect(await engine.sh('docker ps --quiet')).not.toBe('');
-  await engine[Symbol.asyncDispose]();
-  const name = engine.directory.split('/').at(-1)!;
-  const found = (command: string): string => spawnSync('sh', ['-c', command], { encoding: 'utf8' }).stdout;
-  expect(existsSync(engine.directory)).toBe(false);
-  expect(
-    found(
-      'cat /proc/[0-9]*/cgroup /proc/[0-9]*/cmdline /proc/self/mountinfo; find /sys/fs/cgroup -maxdepth 2',
-    ),
-  ).not.toContain(name);
-});
-
 test('follows the guide with `--user`, as docs/guides/run-without-root.md adapts it', async () => {
   await engine.sh(`docker ps --all --quiet | xargs -r docker rm --force
     rm -rf /etc/lastmile/* /var/lib/lastmile/* ${engine.directory}/workload`);
@@ -434,6 +421,19 @@ test('follows the guide with `--user`, as docs/guides/run-without-root.md adapts
     "docker-compose exec -T lastmile grep -E '^(Uid|CapEff)' /proc/1/status",
   );
   expect(privileges.printed).toMatch(/^Uid:\s+10001\s.*\nCapEff:\s+0+$/m);
+});
+
+test("stopping the test's Docker engine leaves no files, processes, mounts or cgroups, even with a container running", async () => {
+  expect(await engine.sh('docker ps --quiet')).not.toBe('');
+  await engine[Symbol.asyncDispose]();
+  const name = engine.directory.split('/').at(-1)!;
+  const found = (command: string): string => spawnSync('sh', ['-c', command], { encoding: 'utf8' }).stdout;
+  expect(existsSync(engine.directory)).toBe(false);
+  expect(
+    found(
+      'cat /proc/[0-9]*/cgroup /proc/[0-9]*/cmdline /proc/self/mountinfo; find /sys/fs/cgroup -maxdepth 2',
+    ),
+  ).not.toContain(name);
 });
 
 test("after the test's Docker engine stops, guide commands fail instead of running on the real host", async () => {
