@@ -415,7 +415,7 @@ test('follows the guide with `--user`, as docs/guides/run-without-root.md adapts
   );
   expect(existsSync(join(engine.directory, 'backups/sunday/manifest.json'))).toBe(true);
   await guide.follow('Stop');
-  await guide.run('export LASTMILE_USER=10001:10001');
+  await guide.run('export DOCKER_BUILDKIT=1 LASTMILE_USER=10001:10001');
   await guide.next('Compose');
   const privileges = await guide.run(
     "docker-compose exec -T lastmile grep -E '^(Uid|CapEff)' /proc/1/status",
