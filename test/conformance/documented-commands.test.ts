@@ -13,14 +13,14 @@ const DOCUMENTS = globSync('**/*.md', { cwd: ROOT, exclude: ['**/node_modules', 
 
 const CODE_BLOCK = /^```\w*\n([\s\S]*?)^```/gm;
 
-/** Returns the `lastmile` command lines in code blocks, with or without a `$ npx` prompt. */
+/** Returns the `lastmile` command lines in code blocks, with or without a `$` prompt. */
 function commandsIn(markdown: string): readonly string[] {
   const blocks = [...markdown.matchAll(CODE_BLOCK)]
     .filter(([block]) => !block.startsWith('```mermaid'))
     .map((match) => match[1] ?? '');
   return blocks
     .flatMap((block) => block.replaceAll('\\\n', ' ').split('\n'))
-    .map((line) => line.replace(/^\$ npx /, ''))
+    .map((line) => line.replace(/^\$ /, ''))
     .filter((line) => line.startsWith('lastmile '));
 }
 

@@ -21,7 +21,7 @@ const run = (line, stdin = 'hello') =>
 
 test("the README's JWT example works", async () => {
   const readme = readFileSync(new URL('../../../README.md', import.meta.url), 'utf8');
-  const [, claims, line] = /^\$ echo '(.*)' \| npx lastmile (sign-jwt .*)$/m.exec(readme);
+  const [, claims, line] = /^\$ echo '(.*)' \| lastmile (sign-jwt .*)$/m.exec(readme);
   expect(await run(line, claims)).toMatchObject({ code: 0, err: '' });
   const [, payload] = readFileSync(`${instance.directory}/token.jwt`, 'utf8').split('.');
   expect(JSON.parse(Buffer.from(payload, 'base64url'))).toMatchObject(JSON.parse(claims));

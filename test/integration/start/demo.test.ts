@@ -66,9 +66,10 @@ test('shows each promise, prints commands that approve a request, and leaves the
   guide.take('1.');
   guide.shows('1.', output);
 
-  const typed = (line: string) => guide.run(`npx() { "$@" --timeout 60; }; ${line}`);
+  // In braces, Guide starts a process, whose two output streams keep their order.
+  const typed = (line: string) => guide.run(`{ ${line.replaceAll(' --as ', ' --timeout 60 --as ')}; }`);
   const commands = output
-    .match(/(?<=^ {2})(TOUR=|ID=|echo |npx ).*/gm)
+    .match(/(?<=^ {2})(TOUR=|ID=|echo |lastmile ).*/gm)
     .filter((line) => !/ console\b/.test(line));
   const results = [];
   for (const command of commands) results.push(await typed(command));

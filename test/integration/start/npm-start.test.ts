@@ -102,7 +102,8 @@ describe('npm start', () => {
     expect(Math.min(...kept)).toBeGreaterThan(7443);
     expect(configured()).toContain(`workloads: 127.0.0.1:${kept[0]}\n  control: 127.0.0.1:${kept[1]}\n`);
     const said = await says('docs/guides/approvals.md');
-    expect(said).toContain('  npx lastmile console --instance ');
+    expect(said).toMatch(/^ {2}export PATH=.*\/bin'?:"\$PATH"$/m);
+    expect(said).toContain('  lastmile console --instance ');
     const pages = Number(/Approvers' page: https:\/\/localhost:(\d+)\n/.exec(said)?.[1]);
     expect([7443, 7445, ...kept, Number.NaN]).not.toContain(pages);
     expect(configured()).toContain(`pages: { address: "127.0.0.1:${pages}", name: localhost`);

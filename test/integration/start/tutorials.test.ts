@@ -18,7 +18,7 @@ beforeAll(async () => {
   instance = await startInstance();
   cwd = dirname(instance.directory);
   symlinkSync(instance.directory, join(cwd, '.lastmile'));
-  for (const name of ['broker', 'node_modules']) symlinkSync(join(ROOT, name), join(cwd, name));
+  for (const name of ['bin', 'broker', 'node_modules']) symlinkSync(join(ROOT, name), join(cwd, name));
 });
 afterAll(() => instance?.stop());
 
@@ -41,13 +41,19 @@ it('the quickstart signs a file, is denied another key, and finds both in the au
   expect(guide.left()).toEqual([]);
 });
 
-it("the quickstart's alias runs the CLI", async () => {
-  // Guide supplies its own `lastmile`, and an alias does not outlast its command.
-  const guide = tutorial('quickstart');
-  const [alias] = guide.take('2.').split('\n');
-  const script = `unset -f lastmile; shopt -s expand_aliases; ${alias}; eval lastmile whoami --as payments --timeout 60`;
-  expect(await guide.run(script)).toEqual({ code: 0, printed: expect.stringContaining('payments-signs') });
-});
+it.each(['README.md', 'docs/tutorials/quickstart.md'])(
+  'one line of %s gives pipes, substitutions and scripts the command',
+  async (page) => {
+    const [line] = /export PATH=.*/.exec(readFileSync(join(ROOT, page), 'utf8'));
+    const whoami = 'lastmile whoami --as payments --timeout 60';
+    // Guide supplies its own `lastmile`, as a function.
+    const script = `unset -f lastmile\n${line}\necho "$(sh -c '${whoami}' | cat)"`;
+    expect(await tutorial('quickstart').run(script)).toEqual({
+      code: 0,
+      printed: expect.stringContaining('payments-signs'),
+    });
+  },
+);
 
 it("the first-policy tutorial writes the README's rule, and each of its terms refuses a request", async () => {
   const guide = tutorial('first-policy');

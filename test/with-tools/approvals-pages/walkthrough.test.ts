@@ -32,7 +32,7 @@ beforeAll(async () => {
   guide = new Guide('docs/guides/approvals.md', {
     cwd,
     env: { TMPDIR: cwd },
-    fill: { 'https://localhost:7445': origin, 'npx lastmile': 'lastmile' },
+    fill: { 'https://localhost:7445': origin },
     instead: {
       // A virtual authenticator needs DevTools, so Playwright starts Chromium, with the same trust option.
       'chromium ': async (command) => {

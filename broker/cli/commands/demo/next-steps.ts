@@ -4,12 +4,13 @@ import { join } from 'node:path';
 import { httpsOrigin } from '../../../api/gateway/protocol.ts';
 import { commandName, lastmileLine, shellWord } from '../../../common/command-hint.ts';
 import { loadConfig } from '../../../server/config/config.ts';
+import { commandSetup } from './command-setup.ts';
 import { APPROVERS, KEYS, privateKeyFile, WORKLOAD } from './tour/cast.ts';
 
 /** @param shown the instance's directory as the user would type it */
 export function nextSteps(directory: string, shown: string, tourDirectory: string): string {
   const instance = shown === '.lastmile' ? '' : ` --instance ${shellWord(shown)}`;
-  const run = (command: string): string => `  npx lastmile ${command}${instance}\n`;
+  const run = (command: string): string => `  lastmile ${command}${instance}\n`;
   return [
     '\nServing until Ctrl-C. In a second terminal, in this directory, approve a request of your own.\n',
     'It gets APPROVAL_REQUIRED at first, and a signature after both votes:\n\n',
@@ -25,14 +26,15 @@ export function nextSteps(directory: string, shown: string, tourDirectory: strin
 
 function approvalCommands(directory: string): string {
   const as = (name: string): string => `--as ${name} --instance "$TOUR"`;
-  const sign = `echo 'my release' | npx ${lastmileLine`sign ${KEYS.approved} --encoding base64`} ${as(WORKLOAD.name)}`;
+  const sign = `echo 'my release' | ${lastmileLine`sign ${KEYS.approved} --encoding base64`} ${as(WORKLOAD.name)}`;
   const lines = [
+    ...commandSetup(process.env),
     `TOUR=${shellWord(directory)}`,
     sign,
-    `ID=$(npx ${lastmileLine`approvals list`} ${as(APPROVERS[0].name)} | awk 'NR == 2 { print $1 }')`,
+    `ID=$(${lastmileLine`approvals list`} ${as(APPROVERS[0].name)} | awk 'NR == 2 { print $1 }')`,
     ...APPROVERS.map(
       ({ name }) =>
-        `npx ${lastmileLine`approvals approve "$ID" --yes`} --jws-key "${privateKeyFile('$TOUR', name)}" ${as(name)}`,
+        `${lastmileLine`approvals approve "$ID" --yes`} --jws-key "${privateKeyFile('$TOUR', name)}" ${as(name)}`,
     ),
     sign,
   ];
