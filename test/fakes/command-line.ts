@@ -105,7 +105,6 @@ export class CommandLine {
       cwd: this.cwd,
     };
     const fakes = {
-      profileFindings: async () => ({ issues: [], warnings: [] }),
       serve: async (config) => void this.calls.push({ serve: config }),
       init: async (given) => void this.calls.push({ init: given }),
       acceptLog: async (config, reason) => {

@@ -7,8 +7,8 @@ import {
   type DescribedRequest,
   ExplainQueryError,
 } from '../../../../policy/decide/explain-query.ts';
-import { checkPolicy, type PolicyCheck } from '../../../../policy/load/check.ts';
-import { MAX_POLICY_BYTES, type PolicyOptions } from '../../../../policy/load/load.ts';
+import { describeCheck, type PolicyCheck } from '../../../../policy/load/check.ts';
+import { loadPolicy, MAX_POLICY_BYTES, type PolicyOptions } from '../../../../policy/load/load.ts';
 import { contextEntries, contextOf } from '../../../../policy/names/request-context.ts';
 import { OPERATIONS, type Operation } from '../../../../policy/operations.ts';
 import { type ExplainedRequest, explainRequest, explainText } from '../../../../policy/replay/explain.ts';
@@ -23,7 +23,7 @@ import { policyOf } from '../../input/policy-file.ts';
 import { absoluteTime } from '../../input/time.ts';
 import { type ConnectionFlags, withConnection, withControlClient } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
-import { tasks } from '../../shared/local-tasks.ts';
+import { lazy } from '../../shared/lazy.ts';
 import { fields, json, printable, write } from '../../shared/output.ts';
 import { gainsFieldIfAny } from '../../shared/policy-gains.ts';
 import { rejectConnectionOptions } from '../../shared/unused-options.ts';
@@ -61,6 +61,10 @@ interface ExplainFlags extends ConnectionFlags {
 }
 
 const MAX_FACTS_BYTES = 64 * 1024;
+
+const profileFindings = lazy(
+  async () => (await import('../../../server/policy/profile-check.ts')).profileFindings,
+);
 
 export function addPolicy(program: Command, context: CliContext): void {
   const policy = program.command('policy').description('Check, test and activate the policy.');
@@ -135,9 +139,11 @@ async function configuredOptions(context: CliContext, file: string | undefined):
 }
 
 async function checkOffline(bytes: Buffer, file: string, options: PolicyOptions): Promise<PolicyCheck> {
-  const check = checkPolicy(bytes, { ...options, file, now: Date.now() });
+  const loaded = loadPolicy(bytes, { ...options, file, now: Date.now() });
+  const check = describeCheck(loaded, options);
   if (check.issues.length > 0) return check;
-  const { issues, warnings } = await tasks.profileFindings(bytes, file, Date.now());
+  if (loaded.certificateProfiles.length === 0) return check;
+  const { issues, warnings } = await profileFindings(bytes, file, loaded, Date.now());
   return {
     issues,
     warnings: [...check.warnings, ...warnings],
