@@ -40,6 +40,7 @@ const SELDOM = [
   'broker/keys/tokens/workers/swapping-token.ts',
   'hsm-adapters/supervisor/token-supervisor.ts',
   'policy/decide/compile.ts',
+  'policy/source/source.ts',
 ];
 
 test.each([
