@@ -1,4 +1,4 @@
-/** Runs bin/lastmile in a clone whose program and launcher only print how they were started. */
+/** Runs deploy/bin/lastmile in a clone whose program and launcher only print how they were started. */
 
 import { spawnSync } from 'node:child_process';
 import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
@@ -16,14 +16,14 @@ let parent: string;
 const at = (path: string) => join(parent, 'my clone', path);
 
 function bash(line: string, env = {}) {
-  const PATH = `${at('bin')}:${dirname(process.execPath)}:/usr/bin:/bin`;
+  const PATH = `${at('deploy/bin')}:${dirname(process.execPath)}:/usr/bin:/bin`;
   return spawnSync('bash', ['-c', line], { cwd: parent, env: { PATH, ...env }, encoding: 'utf8' });
 }
 const started = (line: string, env = {}) => JSON.parse(bash(line, env).stdout);
 
 beforeEach(() => {
   parent = mkdtempSync(join(tmpdir(), 'lastmile-clone-'));
-  cpSync(join(ROOT, 'bin'), at('bin'), { recursive: true });
+  cpSync(join(ROOT, 'deploy/bin'), at('deploy/bin'), { recursive: true });
   for (const folder of ['node_modules/.bin', 'broker', 'deploy/launcher'])
     mkdirSync(at(folder), { recursive: true });
   symlinkSync(process.execPath, at('node_modules/.bin/node'));
@@ -54,8 +54,8 @@ test.each(NEED_ADDON)('leaves `%s` to the launcher, which builds the add-ons', (
 
 test.each([
   ['without arguments', 'lastmile'],
-  ['by a relative path', 'cd my*/bin && CDPATH=/ ./lastmile'],
-  ['through a symbolic link', 'ln -s my*/bin/lastmile lm && ./lm'],
+  ['by a relative path', 'cd my*/deploy/bin && CDPATH=/ ./lastmile'],
+  ['through a symbolic link', 'ln -s my*/deploy/bin/lastmile lm && ./lm'],
 ])('finds its clone %s', (_, line) => {
   expect(started(line)).toMatchObject({ file: 'broker/main.ts', args: [] });
 });

@@ -18,7 +18,7 @@ beforeAll(async () => {
   instance = await startInstance();
   cwd = dirname(instance.directory);
   symlinkSync(instance.directory, join(cwd, '.lastmile'));
-  for (const name of ['bin', 'broker', 'node_modules']) symlinkSync(join(ROOT, name), join(cwd, name));
+  for (const name of ['deploy', 'broker', 'node_modules']) symlinkSync(join(ROOT, name), join(cwd, name));
 });
 afterAll(() => instance?.stop());
 

@@ -11,7 +11,9 @@ test("a clone's demo names the directory that holds the command", () => {
 
 test("a space in the clone's path is quoted", () => {
   const module = 'file:///my%20clone/broker/cli/commands/demo/command-setup.ts';
-  expect(commandSetup({ npm_command: 'start' }, module)).toEqual([`export PATH='/my clone/bin':"$PATH"`]);
+  expect(commandSetup({ npm_command: 'start' }, module)).toEqual([
+    `export PATH='/my clone/deploy/bin':"$PATH"`,
+  ]);
 });
 
 test("an installation that npx started names the project's commands", () => {

@@ -9,7 +9,7 @@ import { shellWord } from '../../../common/command-hint.ts';
  */
 export function commandSetup(env: NodeJS.ProcessEnv, module: string = import.meta.url): string[] {
   if (module.endsWith('.ts')) {
-    const directory = fileURLToPath(new URL('../../../../bin', module));
+    const directory = fileURLToPath(new URL('../../../../deploy/bin', module));
     return [`export PATH=${shellWord(directory)}:"$PATH"`];
   }
   const isRunByNpm = env['npm_command'] !== undefined;
