@@ -1,7 +1,7 @@
 // @module-tag long
 
 /** Runs .ci/run with stub commands. Its last lines matter, because long output is truncated to them. */
-import { spawn } from 'node:child_process';
+import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -102,6 +102,20 @@ function scripts(): string[] {
   return calls.map((call) => call.replace(/ --( --reporter.*)?$/, ''));
 }
 
+/** Makes `vitest list` print eight files for each slow suite. Returns them as `SCRIPT FILE`. */
+function listSlowFiles(): string[] {
+  const files = [...SLOW, 'test:counterparts'].flatMap((script) =>
+    Array.from({ length: 8 }, (_, index) => ({ script, file: `${script.slice(5)}-${index}.test.ts` })),
+  );
+  for (const { file } of files) writeFileSync(join(clone, file), '');
+  const listed = files.map(({ script, file }) => ({
+    file: join(clone, file),
+    projectName: `${script.slice(5)}:unit`,
+  }));
+  program('bin/vitest', `echo '${JSON.stringify(listed)}'`);
+  return files.map(({ script, file }) => `${script} ${file}`);
+}
+
 describe('.ci/run', () => {
   test.each([
     [['--basic'], BASIC],
@@ -124,6 +138,54 @@ describe('.ci/run', () => {
       expect(await run({}, args)).toEqual({ code: 2, last: [''] });
     },
   );
+
+  test.each([
+    ['--slow --shard', 'needs K/N'],
+    ['--slow --shard 2', 'needs K/N'],
+    ['--slow --shard 0/6', 'needs K/N'],
+    ['--slow --shard 1/0', 'needs K/N'],
+    ['--slow --shard=a/b', 'needs K/N'],
+    ['--slow --shard 1/99999999999999999999', 'needs K/N'],
+    ['--slow --shard 7/6', 'choose from 1/6 to 6/6'],
+    ['--shard 1/6', 'only the slow tier'],
+    ['--full --shard 1/6', 'only the slow tier'],
+    ['--slow long --shard 1/6', 'directly follow --slow'],
+  ])('explains why it rejects `%s`', (line, reason) => {
+    expect(spawnSync(join(clone, '.ci/run'), line.split(' '), { encoding: 'utf8' })).toMatchObject({
+      status: 2,
+      stdout: '',
+      stderr: expect.stringContaining(reason),
+    });
+  });
+
+  test('the shards together run each step and file of the slow tier once', async () => {
+    const files = listSlowFiles();
+    const output = [];
+    for (const shard of ['1/3', '2/3', '3/3']) {
+      const { code, last } = await run({}, ['--slow', '--shard', shard]);
+      expect([code, last[0]]).toEqual([0, expect.stringContaining(`shard ${shard}`)]);
+      output.push(...last);
+    }
+    expect(output.filter((line) => line === 'ci: lint')).toHaveLength(1);
+    const ran = scripts().flatMap((call) => {
+      const [script, ...words] = call.replace(/ --reporter.*/, '').split(' ');
+      if (words.length === 0) return script;
+      return words.slice(1).map((file) => `${script} ${file}`);
+    });
+    expect(ran.sort()).toEqual(['site', 'test:fresh', ...files].sort());
+  });
+
+  test('an empty shard runs nothing', async () => {
+    listSlowFiles();
+    const { code, last } = await run({}, ['--slow', '--shard=1/999']);
+    expect([code, last.at(-1)]).toEqual([0, '0 passed, 0 failed']);
+  });
+
+  test('a shard fails if the test files cannot be listed', async () => {
+    program('bin/vitest', 'exit 1');
+    const { code, last } = await run({}, ['--slow', '--shard', '1/2']);
+    expect([code, last.at(-1)]).toEqual([1, '0 passed, 1 failed']);
+  });
 
   test.each([
     ['lint', 'deploy/biome.sh'],

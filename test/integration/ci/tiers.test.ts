@@ -39,3 +39,16 @@ test('each test file except the slow counterparts is in either the default or th
 test('the full run has each test file once', () => {
   expect(suitesOf('--full').flatMap(filesOf).sort()).toEqual(everyFile);
 });
+
+test('the shards of the slow tier select each of its steps and files once', () => {
+  const lines = ['1/2', '2/2'].flatMap((shard) =>
+    output('.ci/run', '--slow', '--shard', shard, '--list').split('\n'),
+  );
+  const work = lines.flatMap((line) => {
+    const [suite, ...filters] = line.split(' ');
+    if (filters.length === 0) return suite;
+    // Vitest runs every file whose path contains a filter.
+    return filesOf(suite).filter((file) => filters.some((filter) => file.includes(filter)));
+  });
+  expect(work.sort()).toEqual(['checks', 'site', 'fresh', ...suitesOf('--slow').flatMap(filesOf)].sort());
+});
