@@ -1,5 +1,6 @@
 // Summarises vitest's JSON report for .ci/run. Prints "passed failed skipped", then one line per test area with its own
-// time budget ("part SECONDS NAME"), per file ("file SECONDS NAME") and per failure ("failed NAME: ERROR").
+// time budget ("part SECONDS NAME"), per file ("file SECONDS NAME"), per skipped group of tests that needs the outside
+// vectors ("vectors NAME") and per failure ("failed NAME: ERROR").
 // Arguments: the report's path and vitest's exit code.
 import { readFileSync } from 'node:fs';
 import { relative } from 'node:path';
@@ -43,7 +44,21 @@ for (const [part, where] of Object.entries(PARTS)) {
 }
 for (const { name, startTime, endTime } of report.testResults)
   process.stdout.write(`file ${Math.ceil((endTime - startTime) / 1000)} ${relative(process.cwd(), name)}\n`);
+for (const name of new Set(report.testResults.flatMap(skippedWithoutVectors))) {
+  process.stdout.write(`vectors ${name}\n`);
+}
 for (const failure of failures) process.stdout.write(`failed ${failure}\n`);
+
+/** Returns a file's skipped tests, or their `describe` blocks, whose titles name the outside vectors. */
+function skippedWithoutVectors({ name, assertionResults }) {
+  const skippedTests = assertionResults.filter(({ status }) => status === 'skipped');
+  return skippedTests.flatMap(({ ancestorTitles, title }) => {
+    const titles = [...ancestorTitles, title];
+    const last = titles.findIndex((each) => each.includes('shared/vectors'));
+    if (last < 0) return [];
+    return oneLine([relative(process.cwd(), name), ...titles.slice(0, last + 1)].join(' > '));
+  });
+}
 
 /** Appends the error and its first stack frame in the project, because a CI service may keep only the end of the log. */
 function withError(name, error) {

@@ -52,9 +52,6 @@ jobs:
     defaults:
       run:
         shell: bash
-    env:
-      # The outside test vectors are not in the repository.
-      LASTMILE_TEST_VECTORS: optional
     steps:
       - uses: actions/checkout@v7
         with:

@@ -190,7 +190,7 @@ describe('Wycheproof over digests', () => {
   ] as const) {
     const file = new URL(name, folder);
     it.skipIf(!existsSync(file))(
-      `gives the expected result for every vector in ${name} (skipped if the file is absent)`,
+      `gives the expected result for every vector in ${name} (needs ../shared/vectors)`,
       () => {
         const { testGroups } = JSON.parse(readFileSync(file, 'utf8')) as VectorFile;
         let count = 0;

@@ -158,7 +158,7 @@ describe('Wycheproof', () => {
   ] as const) {
     const file = new URL(name, folder);
     it.skipIf(!existsSync(file))(
-      `gives the expected result for every vector in ${name}, as message and as digest (skipped if the file is absent)`,
+      `gives the expected result for every vector in ${name}, as message and as digest (needs ../shared/vectors)`,
       async () => {
         const { testGroups } = JSON.parse(readFileSync(file, 'utf8')) as VectorFile;
         let count = 0;

@@ -158,7 +158,7 @@ describe('the SEV-SNP verifier, under a test root,', () => {
 const VECTORS = new URL('../../../../shared/vectors/sev-snp/', import.meta.url);
 
 describe.skipIf(!existsSync(VECTORS))(
-  "the SEV-SNP verifier, with a recorded attestation report and AMD's real root certificates,",
+  "the SEV-SNP verifier, with a recorded attestation report and AMD's real root certificates from ../shared/vectors,",
   () => {
     const read = (name) => readFileSync(new URL(name, VECTORS));
     const chain = (...names) => names.map((name) => new X509Certificate(read(name)).raw.toString('base64'));

@@ -5,7 +5,7 @@ import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 
@@ -15,7 +15,7 @@ const SLOW = ['test:demos', 'test:drills', 'test:sweeps', 'test:containers', 'te
 
 let clone: string;
 beforeEach(() => {
-  clone = mkdtempSync(join(tmpdir(), 'lastmile-ci-'));
+  clone = join(mkdtempSync(join(tmpdir(), 'lastmile-ci-')), 'clone');
   cpSync(fileURLToPath(new URL('../../../.ci', import.meta.url)), join(clone, '.ci'), { recursive: true });
   for (const directory of ['bin', 'deploy', 'reports']) mkdirSync(join(clone, directory));
   writeFileSync(join(clone, 'calls'), '');
@@ -34,7 +34,7 @@ beforeEach(() => {
   mkdirSync(join(clone, 'test/conformance/reference'), { recursive: true });
   writeFileSync(join(clone, 'test/conformance/reference/main.ts'), '');
 });
-afterEach(() => rmSync(clone, { recursive: true }));
+afterEach(() => rmSync(dirname(clone), { recursive: true }));
 
 function program(path: string, line: string): void {
   writeFileSync(join(clone, path), `#!/bin/sh\n${line}\n`, { mode: 0o755 });
@@ -44,13 +44,14 @@ interface File {
   readonly file: string;
   readonly seconds?: number;
   readonly passed?: readonly string[];
+  readonly skipped?: readonly string[];
   readonly failed?: readonly string[];
   /** The error of each failed test, or of the file if no test failed. */
   readonly error?: string;
 }
 
 function report(script: string, files: readonly File[]): void {
-  const results = files.map(({ file, seconds = 1, passed = [], failed = [], error }) => ({
+  const results = files.map(({ file, seconds = 1, passed = [], skipped = [], failed = [], error }) => ({
     name: join(clone, file),
     status: failed.length > 0 || error ? 'failed' : 'passed',
     message: error,
@@ -58,6 +59,7 @@ function report(script: string, files: readonly File[]): void {
     endTime: seconds * 1000,
     assertionResults: [
       ...passed.map((title) => ({ title, ancestorTitles: [], status: 'passed' })),
+      ...skipped.map((title) => ({ title: 'a case', ancestorTitles: [title], status: 'skipped' })),
       ...failed.map((title) => ({
         title,
         ancestorTitles: ['a subject'],
@@ -266,6 +268,33 @@ describe('.ci/run', () => {
     ]);
     expect(code).toBe(0);
   });
+
+  test('in a plain clone, passes and names the tests that lacked the outside vectors', async () => {
+    const title = 'real quotes (needs ../shared/vectors)';
+    report('test', [{ file: 'a.test.ts', skipped: [title, title, 'needs root'] }]);
+    const { code, last } = await run({ LASTMILE_TEST_VECTORS: '' }, ['unit']);
+    expect(last.slice(-3)).toEqual([
+      expect.stringContaining('skipped for lack of ../shared/vectors'),
+      `  a.test.ts > ${title}`,
+      '0 passed, 0 failed',
+    ]);
+    expect(code).toBe(0);
+  });
+
+  test.each([
+    ['optional', false, ''],
+    ['required', true, ''],
+    ['optional', true, 'optional'],
+    ['required', false, 'required'],
+  ])(
+    'the outside vectors are %s (folder: %s, LASTMILE_TEST_VECTORS=%j)',
+    async (expected, hasFolder, set) => {
+      if (hasFolder) mkdirSync(join(clone, '../shared/vectors'), { recursive: true });
+      program('bin/npm', 'echo "vectors: $LASTMILE_TEST_VECTORS"');
+      const { last } = await run({ LASTMILE_TEST_VECTORS: set }, ['--slow', 'fresh']);
+      expect(last).toContain(`vectors: ${expected}`);
+    },
+  );
 
   test('lists the 20 slowest files of all suites', async () => {
     const files = Array.from({ length: 24 }, (_, index) => ({ file: `f${index + 1}`, seconds: index + 1 }));

@@ -82,7 +82,7 @@ export const snp: Feature = {
         },
       ],
       [
-        "a recorded Milan report verifies under AMD's pinned root, but is rejected as a replay",
+        "a recorded Milan report verifies under AMD's pinned root, but is rejected as a replay (needs ../shared/vectors)",
         async ({ home }, { skip }) => {
           // outside-vectors.test.ts reports missing vectors.
           skip(!existsSync(VECTORS));
