@@ -18,7 +18,7 @@ import { dirname, join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import type protobuf from 'protobufjs';
 import { loadDefinitions as loadWorkloadApi } from '../broker/client/workload-api/definitions.ts';
-import { loadDefinitions } from '../broker/proto/definitions.ts';
+import { loadProtoFiles, typeTable } from './build/type-table.ts';
 import { writeSbom } from './release/sbom.ts';
 
 const ROOT = fileURLToPath(new URL('../', import.meta.url));
@@ -50,7 +50,8 @@ try {
     indentWithTabs(join(stage, file));
   }
   writeFileSync(join(stage, AGENT, 'package.json'), '{ "type": "module" }\n');
-  embed('proto/definitions.js', loadDefinitions(OMITTED_PROTOS));
+  const table = JSON.stringify(typeTable(loadProtoFiles(OMITTED_PROTOS)));
+  writeFileSync(join(stage, 'proto/gen/type-table.js'), `exports.TYPE_TABLE = ${table};\n`);
   embed('client/workload-api/definitions.js', loadWorkloadApi());
   for (const folder of ['lastmile', 'third-party']) {
     cpSync(join(ROOT, 'broker/proto', folder), join(stage, 'proto', folder), { recursive: true });

@@ -1,7 +1,7 @@
 /** Builds the descriptors of unary RPCs from their names. */
 
 import type { MethodDefinition } from '@grpc/proto-loader';
-import { codec, messageType } from '../proto/codec.ts';
+import { codec, declaredFields, messageType } from '../proto/codec.ts';
 import { GENERATES_SECRET } from '../proto/generated-secrets.ts';
 import { checkedMessage } from './transport/arguments.ts';
 import type { UnaryMethod } from './transport/transport.ts';
@@ -27,16 +27,21 @@ export function unaryMethod<In extends object, Out extends object>(
   name: string,
   messages: string = name,
 ): UnaryMethod<In, Out> {
-  const type = messageType(`lastmile.v1.${messages}Request`);
+  const type = `lastmile.v1.${messages}Request`;
+  let built: ReturnType<typeof messageType> | undefined;
+  const check = (request: In): In => {
+    built ??= messageType(type);
+    return checkedMessage(built, request);
+  };
   return {
     path: `/lastmile.v1.${service}/${name}`,
-    hasRequestId: 'requestId' in type.fields,
+    hasRequestId: 'requestId' in declaredFields(type),
     generatesSecret: service === 'KeyUse' && GENERATES_SECRET.has(name),
     isReadOnly: service === 'KeyUse' && READ_METHOD.test(name),
     isLongPoll: LONG_POLLS.has(name),
     // Only KeyUse requests come from SDK users, so only they need run-time checks.
-    ...(service === 'KeyUse' ? { check: (request: In) => checkedMessage(type, request) } : {}),
-    request: codec<In, never>(`lastmile.v1.${messages}Request`),
+    ...(service === 'KeyUse' ? { check } : {}),
+    request: codec<In, never>(type),
     response: codec<never, Out>(`lastmile.v1.${messages}Response`),
   };
 }

@@ -1,7 +1,7 @@
 /** Encodes and decodes the messages that the .proto files declare. */
 
 import protobuf from 'protobufjs';
-import { loadDefinitions } from './definitions.ts';
+import { addWithUses, definitionOf } from './definitions.ts';
 
 // The client is a library, so protobufjs may be shared with the host application. This file therefore never changes its
 // global configuration. It customises only this reader and the defaults of Lastmile's own types.
@@ -44,33 +44,42 @@ export interface Codec<In, Out> {
   decode(bytes: Uint8Array): Out;
 }
 
-const root = loadDefinitions();
+/** Holds the types that have been used so far. */
+const root = new protobuf.Root();
 
 /** Makes an unset uint64 decode as 0 instead of a Long, and unset `bytes` as a Uint8Array instead of an array. */
-function setDefaults(namespace: protobuf.NamespaceBase): void {
-  for (const nested of namespace.nestedArray) {
-    if (nested instanceof protobuf.Type) {
-      for (const field of nested.fieldsArray) {
-        const value = field.type === 'bytes' ? EMPTY : field.long ? 0 : undefined;
-        field.long = false;
-        field.resolve();
-        if (value === undefined || field.repeated || field.map) continue;
-        field.typeDefault = value;
-        field.defaultValue = value;
-        (nested.ctor.prototype as Record<string, unknown>)[field.name] = value;
-      }
-    }
-    if (nested instanceof protobuf.Namespace) setDefaults(nested);
+function setDefaults(object: protobuf.ReflectionObject): void {
+  if (!(object instanceof protobuf.Type)) return;
+  for (const field of object.fieldsArray) {
+    const value = defaultOf(field);
+    field.long = false;
+    field.resolve();
+    if (value === undefined || field.repeated || field.map) continue;
+    field.typeDefault = value;
+    field.defaultValue = value;
+    (object.ctor.prototype as Record<string, unknown>)[field.name] = value;
   }
+  for (const nested of object.nestedArray) setDefaults(nested);
 }
-setDefaults(root);
+
+function defaultOf(field: protobuf.Field): unknown {
+  if (field.type === 'bytes') return EMPTY;
+  return field.long ? 0 : undefined;
+}
 
 /** Returns the codec for a fully qualified message name, such as `lastmile.v1.SignRequest`. */
 export function codec<In extends object, Out extends object>(fullName: string): Codec<In, Out> {
-  const type = root.lookupType(fullName);
+  let built: protobuf.Type | undefined;
+  const type = (): protobuf.Type => {
+    built ??= messageType(fullName);
+    return built;
+  };
   return {
-    encode: (value) => type.encode(value as { [k: string]: unknown }).finish() as Buffer,
-    decode: (bytes) => type.decode(new WireReader(asBuffer(bytes))) as unknown as Out,
+    encode: (value) =>
+      type()
+        .encode(value as { [k: string]: unknown })
+        .finish() as Buffer,
+    decode: (bytes) => type().decode(new WireReader(asBuffer(bytes))) as unknown as Out,
   };
 }
 
@@ -78,8 +87,19 @@ function asBuffer(bytes: Uint8Array): Buffer {
   return Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
 }
 
+/** Builds a top-level message's type on first use. */
 export function messageType(fullName: string): protobuf.Type {
+  const added = addWithUses(root, fullName);
+  if (added.length > 0) root.resolveAll();
+  for (const object of added) setDefaults(object);
   return root.lookupType(fullName);
+}
+
+/** Returns a message's fields by name, without building its type. */
+export function declaredFields(
+  fullName: string,
+): Readonly<Record<string, protobuf.IField | protobuf.IMapField>> {
+  return definitionOf(fullName).json.fields ?? {};
 }
 
 /** Lists the methods of public services, in .proto order. The client package lacks Admin and Audit. */
@@ -88,10 +108,12 @@ export function declaredMethods(
 ): readonly DeclaredMethod[] {
   const methods: DeclaredMethod[] = [];
   for (const name of services) {
-    for (const method of root.lookupService(`lastmile.v1.${name}`).methodsArray) {
+    for (const [methodName, method] of Object.entries(
+      definitionOf(`lastmile.v1.${name}`).json.methods ?? {},
+    )) {
       methods.push({
         service: name,
-        name: method.name,
+        name: methodName,
         requestType: `lastmile.v1.${method.requestType}`,
         responseType: `lastmile.v1.${method.responseType}`,
         streaming: method.requestStream === true,

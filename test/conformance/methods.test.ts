@@ -1,11 +1,19 @@
 import { execFileSync } from 'node:child_process';
-import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
+import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { basename, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { afterAll, describe, expect, test } from 'vitest';
 import { declaredMethods } from '../../broker/proto/codec.ts';
+import { allDefinitions } from '../../broker/proto/definitions.ts';
 import { METHODS, methodByNumber } from '../../broker/proto/methods.ts';
+import { describeFiles } from '../../broker/proto/reflection/descriptors.ts';
+import {
+  loadProtoFiles,
+  TYPE_TABLE_FILE,
+  typeTable,
+  typeTableSource,
+} from '../../deploy/build/type-table.ts';
 
 const root = fileURLToPath(new URL('../../', import.meta.url));
 
@@ -31,6 +39,17 @@ describe('the generated message types', () => {
   const fresh = mkdtempSync(join(tmpdir(), 'lastmile-types-'));
   afterAll(() => rmSync(fresh, { recursive: true }));
 
+  test('the type table describes the same files as the .proto files do', () => {
+    expect(describeFiles(allDefinitions())).toEqual(describeFiles(loadProtoFiles()));
+  });
+
+  test("the client's type table has every type that its messages use", () => {
+    const table = typeTable(loadProtoFiles(['admin.proto', 'audit.proto']));
+    const used = Object.values(table).flatMap((json) => JSON.parse(json).uses);
+    expect(Object.keys(table)).toEqual(expect.arrayContaining(used));
+    expect(Object.keys(table)).not.toContain('lastmile.v1.Admin');
+  });
+
   test('the committed files match the output of `npm run types`', () => {
     const { scripts } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as {
       scripts: Record<string, string>;
@@ -42,6 +61,7 @@ describe('the generated message types', () => {
     expect(words[output]).toBe('broker/proto/gen');
     const script = join(root, 'node_modules/@grpc/proto-loader/build/bin/proto-loader-gen-types.js');
     execFileSync(process.execPath, [script, ...words.with(output, fresh)], { cwd: root });
+    writeFileSync(join(fresh, basename(TYPE_TABLE_FILE)), typeTableSource());
 
     const files = readdirSync(fresh, { recursive: true, encoding: 'utf8' }).filter((file) =>
       file.endsWith('.ts'),

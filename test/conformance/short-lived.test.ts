@@ -33,7 +33,6 @@ const SELDOM = [
   'broker/client/workload-api/until-closed.ts',
   'broker/state/cluster/member/sync-loop.ts',
   'broker/api/egress/child/dispatcher.ts',
-  'broker/proto/definitions.ts',
   'broker/incident/findings/monitor.ts',
   'broker/keys/tokens/cluster/share.ts',
   'broker/keys/tokens/token-audit.ts',

@@ -3,7 +3,7 @@
 import { contextOf, type RequestContext } from '../../../policy/names/request-context.ts';
 import type { Caller } from '../../identity/caller.ts';
 import type { Call } from '../../keyuse/idempotency/call.ts';
-import { exceedsFields, messageType } from '../../proto/codec.ts';
+import { declaredFields, exceedsFields } from '../../proto/codec.ts';
 import { contextProblem, type EncryptionContext, nonEmptyContext } from '../../proto/context-limits.ts';
 import type { MethodOf, OnlyFieldsOf, RequestOf, ResponseOf } from '../../proto/message-types.ts';
 import type { Handler } from '../wire/handler.ts';
@@ -63,7 +63,9 @@ export function operationHandler<
 ): Handler {
   const { decode, encodeUnchecked } = methodCodec('KeyUse', method);
   const perform = idempotentOperation<RequestOf<'KeyUse', M> & OperationRequest, Result>(keyUse, method, run);
-  const hasMap = messageType(`lastmile.v1.${method}Request`).fieldsArray.some(({ map }) => map);
+  const hasMap = Object.values(declaredFields(`lastmile.v1.${method}Request`)).some(
+    (field) => 'keyType' in field,
+  );
   return async (caller, call, payload) => {
     if (hasMap && exceedsFields(payload, MAX_FIELDS)) throw new Unreadable(undefined);
     const request = decode(payload) as RequestOf<'KeyUse', M> & OperationRequest;

@@ -1,7 +1,7 @@
 /** Implements gRPC server reflection, which describes a listener's own services to tools such as grpcurl. */
 
 import protobuf from 'protobufjs';
-import { messageType } from '../codec.ts';
+import { allDefinitions } from '../definitions.ts';
 import { type ListenerRole, methodsOf } from '../methods.ts';
 import { describeFiles, type ProtoFile } from './descriptors.ts';
 
@@ -61,7 +61,7 @@ class Reflection {
     this.#response = root.lookupType('Response');
     const methods = methodsOf(role).filter(({ service }) => service !== 'Reflection');
     this.#services = [...new Set(methods.map(({ path }) => path.slice(1, path.lastIndexOf('/'))))];
-    const all = describeFiles(messageType(ERROR_DETAIL).root);
+    const all = describeFiles(allDefinitions());
     const own = [...this.#services, ERROR_DETAIL].flatMap((symbol) =>
       withImports(all, fileWith(all, symbol)),
     );
