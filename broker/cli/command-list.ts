@@ -1,7 +1,7 @@
 /** Lists the top-level commands. Each loads on demand, because together they import about 900 modules. */
 
 import type { Command } from 'commander';
-import type { CliContext } from './shared/context.ts';
+import type { CliContext, Invocation } from './shared/context.ts';
 
 interface TopLevelCommand {
   readonly group: string;
@@ -9,7 +9,7 @@ interface TopLevelCommand {
   /** The command's line in `lastmile --help`. */
   readonly summary: string;
   readonly load: () => Promise<
-    (program: Command, context: CliContext, wholeProgram: () => Promise<Command>) => void
+    (program: Command, context: CliContext, invocation: Invocation) => void | Promise<void>
   >;
 }
 

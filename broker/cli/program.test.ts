@@ -39,6 +39,21 @@ it.each(TOP_LEVEL_COMMANDS)('running $name defines no other command', async ({ n
   expect(await loadedFor(name)).toEqual([name]);
 });
 
+it.each(['audit', 'keys'])('running a subcommand of %s defines it and few others', async (verb) => {
+  const namesFor = async (typed) => {
+    const program = await buildProgram({ env: {}, cwd: '/' }, verb, [verb, typed]);
+    return program.commands
+      .find((one) => one.name() === verb)
+      .commands.flatMap((one) => [one.name(), ...one.aliases()]);
+  };
+  const all = await namesFor('--help');
+  for (const name of all) {
+    const defined = await namesFor(name);
+    expect(defined).toContain(name);
+    expect(defined.length, name).toBeLessThan(all.length / 2);
+  }
+});
+
 it("`lastmile --help` lists every command without loading any command's code", async () => {
   expect(await loadedFor('')).toEqual([]);
   const { out } = await shell.run(['--help']);

@@ -52,9 +52,11 @@ export async function buildProgram(
     })
     .addHelpText('after', EXIT_CODES);
   if (context.warn !== undefined) onIgnoredOptions(program, context.warn);
+  const typed = verb === undefined ? undefined : argv[argv.indexOf(verb) + 1];
+  const invocation = { typed, wholeProgram: () => buildProgram(context) };
   for (const { group, name, summary, load } of TOP_LEVEL_COMMANDS) {
     program.commandsGroup(group);
-    if (verb === undefined || verb === name) (await load())(program, context, () => buildProgram(context));
+    if (verb === undefined || verb === name) await (await load())(program, context, invocation);
     else program.command(name);
     program.commands.find((command) => command.name() === name)?.summary(summary);
   }

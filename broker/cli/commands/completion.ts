@@ -2,7 +2,7 @@
 
 import { Argument, type Command } from 'commander';
 import { jsonOption } from '../shared/common-options.ts';
-import type { CliContext } from '../shared/context.ts';
+import type { CliContext, Invocation } from '../shared/context.ts';
 import { json, write } from '../shared/output.ts';
 
 /** Maps a command line, such as `lastmile keys create`, to the words that may follow it. */
@@ -57,11 +57,7 @@ const SCRIPTS = {
   fish,
 };
 
-export function addCompletion(
-  program: Command,
-  context: CliContext,
-  wholeProgram: () => Promise<Command>,
-): void {
+export function addCompletion(program: Command, context: CliContext, { wholeProgram }: Invocation): void {
   program
     .command('completion')
     .description(

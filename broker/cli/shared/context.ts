@@ -1,6 +1,7 @@
 /** The process environment of a `lastmile` command. */
 
 import type { Readable, Writable } from 'node:stream';
+import type { Command } from 'commander';
 import type { connectControl } from '../../client/control-client.ts';
 import type { Confirmation__Output } from '../../proto/gen/lastmile/v1/Confirmation.ts';
 
@@ -24,4 +25,11 @@ export interface CliContext {
   readonly warn?: (warning: string) => void;
   /** Set by `runCli`. Tells a terminal how far a long command is; progress.ts lists those commands. */
   readonly onProgress?: (detail: string) => void;
+}
+
+/** What a top-level command may need in order to define itself. */
+export interface Invocation {
+  /** The word after the command's name. Undefined if the whole program is built. */
+  readonly typed: string | undefined;
+  readonly wholeProgram: () => Promise<Command>;
 }

@@ -15,24 +15,13 @@ import {
   withControlClient,
   withWorkloadClient,
 } from '../../shared/connection.ts';
-import type { CliContext } from '../../shared/context.ts';
+import type { CliContext, Invocation } from '../../shared/context.ts';
 import { groupCommands, type HelpGroups } from '../../shared/help-groups.ts';
 import { warnAboutImport } from '../../shared/import-warnings.ts';
 import { fields, json, printable, table, write } from '../../shared/output.ts';
+import { addSubcommands, type Subcommands } from '../../shared/subcommands.ts';
 import { rejectUnusedOptions } from '../../shared/unused-options.ts';
 import { createKeyIfAbsent, findImported } from './create-if-absent.ts';
-import { addKeyBind } from './key-bind.ts';
-import { addKeyConsumers } from './key-consumers.ts';
-import { addKeyCsr } from './key-csr.ts';
-import { addKeyDestruction } from './key-destruction.ts';
-import { addKeyDossier } from './key-dossier.ts';
-import { addKeyLifecycle } from './key-lifecycle.ts';
-import { addKeyPool } from './key-pool.ts';
-import { addKeyRetirement } from './key-retirement.ts';
-import { addKeyRotation } from './key-rotation.ts';
-import { addKeyUnknown } from './key-unknown.ts';
-import { addKeyWatch } from './key-watch.ts';
-import { addMinDecryptVersion } from './min-decrypt-version.ts';
 import { scheduleText } from './rotation-schedule.ts';
 
 interface CreateFlags extends ConnectionFlags {
@@ -84,26 +73,33 @@ When to use each rotation command:
   lastmile rotate              An incident or advisory affects many keys, such as all on one token.
 `;
 
-export function addKeys(program: Command, context: CliContext): void {
+const SUBCOMMANDS: readonly Subcommands[] = [
+  [['list'], async () => addList],
+  [['mine', 'usable'], async () => addMine],
+  [['watch'], async () => (await import('./key-watch.ts')).addKeyWatch],
+  [['show'], async () => addShow],
+  [['consumers'], async () => (await import('./key-consumers.ts')).addKeyConsumers],
+  [['dossier'], async () => (await import('./key-dossier.ts')).addKeyDossier],
+  [['create'], async () => addCreate],
+  [['import'], async () => addImport],
+  [['pool'], async () => (await import('./key-pool.ts')).addKeyPool],
+  [['rotate', 'rotation'], async () => (await import('./key-rotation.ts')).addKeyRotation],
+  [
+    ['prepare', 'confirm', 'activate', 'suspend', 'resume', 'deactivate', 'compromise', 'uses'],
+    async () => (await import('./key-lifecycle.ts')).addKeyLifecycle,
+  ],
+  [['retire'], async () => (await import('./key-retirement.ts')).addKeyRetirement],
+  [['outstanding', 'destroy'], async () => (await import('./key-destruction.ts')).addKeyDestruction],
+  [['min-decrypt-version'], async () => (await import('./min-decrypt-version.ts')).addMinDecryptVersion],
+  [['csr'], async () => (await import('./key-csr.ts')).addKeyCsr],
+  [['bind'], async () => (await import('./key-bind.ts')).addKeyBind],
+  [['unknown'], async () => (await import('./key-unknown.ts')).addKeyUnknown],
+  [['take-off'], async () => addTakeOff],
+];
+
+export async function addKeys(program: Command, context: CliContext, { typed }: Invocation): Promise<void> {
   const keys = program.command('keys').description('Manage keys and their versions.');
-  addList(keys, context);
-  addMine(keys, context);
-  addKeyWatch(keys, context);
-  addShow(keys, context);
-  addKeyConsumers(keys, context);
-  addKeyDossier(keys, context);
-  addCreate(keys, context);
-  addImport(keys, context);
-  addKeyPool(keys, context);
-  addKeyRotation(keys, context);
-  addKeyLifecycle(keys, context);
-  addKeyRetirement(keys, context);
-  addKeyDestruction(keys, context);
-  addMinDecryptVersion(keys, context);
-  addKeyCsr(keys, context);
-  addKeyBind(keys, context);
-  addKeyUnknown(keys, context);
-  addTakeOff(keys, context);
+  await addSubcommands(keys, context, SUBCOMMANDS, typed);
   groupCommands(keys, HELP_GROUPS);
   keys.addHelpText('after', ROTATION_HELP);
 }
