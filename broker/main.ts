@@ -2,6 +2,7 @@
 /** The entry point of the `lastmile` command. */
 
 import { inspect } from 'node:util';
+import type { runCli } from './cli/program.ts';
 import type { CliContext } from './cli/shared/context.ts';
 import { isStderrJournal, withPriority } from './common/telemetry/journal.ts';
 
@@ -18,9 +19,8 @@ if (isJournal) {
 if (process.argv[2] === 'serve') {
   await serve();
 } else {
-  const { removeUnfinishedFilesOnSignal } = await import('./common/fs/unfinished-files.ts');
-  removeUnfinishedFilesOnSignal();
-  await runCommand();
+  const { loadCommands } = await import('./cli/code-cache/load-commands.ts');
+  await runCommand(await loadCommands(process.argv.slice(2)));
 }
 
 async function serve(): Promise<void> {
@@ -28,16 +28,20 @@ async function serve(): Promise<void> {
   const { START_VARIABLE } = await import('./server/upgrade/messages.ts');
   const { reexecWithHeapFlags } = await import('./server/process/heap-flags.ts');
   if (process.env[START_VARIABLE] === undefined) reexecWithHeapFlags(process);
-  if (process.argv.includes('--help') || process.argv.includes('-h')) return runCommand();
+  if (process.argv.includes('--help') || process.argv.includes('-h')) return runServe();
   const { prepareAddons } = await import('./server/process/addons.ts');
   const copy = prepareAddons();
-  if (copy === undefined) await runCommand();
-  else await import(copy.href);
+  if (copy !== undefined) return import(copy.href);
+  // Start hashing before the broker's code is loaded. The runtime manifest waits for the result.
+  void (await import('./server/process/running-program.ts')).describeProgram();
+  await runServe();
 }
 
-async function runCommand(): Promise<void> {
-  const { runCli } = await import('./cli/program.ts');
+async function runServe(): Promise<void> {
+  await runCommand((await import('./cli/program.ts')).runCli);
+}
 
+async function runCommand(run: typeof runCli): Promise<void> {
   // Set by deploy/launcher/lastmile.cjs, which cannot forward SIGKILL: a broker must not outlive it and keep its ports.
   const launcher = process.env['LASTMILE_LAUNCHER_PID'];
   delete process.env['LASTMILE_LAUNCHER_PID'];
@@ -67,5 +71,5 @@ async function runCommand(): Promise<void> {
     });
   }
 
-  process.exitCode = await runCli(context, process.argv.slice(2));
+  process.exitCode = await run(context, process.argv.slice(2));
 }

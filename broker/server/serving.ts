@@ -5,6 +5,7 @@ import type { Log, LogLevel } from '../common/telemetry/log.ts';
 import type { LastmileConfig } from './config/config.ts';
 import type { MetricsListener } from './metrics-listener.ts';
 import { closeSockets, type Sockets } from './process/sockets.ts';
+import { TlsReloader } from './reload/tls-reloader.ts';
 import type { UpgradeControl } from './upgrade/control.ts';
 import type { SupervisorLink } from './upgrade/link.ts';
 import { openCore } from './wiring/broker.ts';
@@ -49,12 +50,17 @@ export async function startServing(
   await using opened = new AsyncDisposableStack();
   // Start this first, so that probes do not mistake a slow start for a dead broker.
   context.metricsListener?.starting({ isWaiting: false });
-  const core = opened.adopt(await openCore(config, log, { control }), (open) => open.close());
-  await core.announce();
-  const gateways = opened.adopt(
-    await Gateways.start({ config, tls: core.tls, sockets, isWaiting: false, log }),
-    (open) => open.stop(),
-  );
+  const tls = await TlsReloader.open({ config, log });
+  const announce = async (core: Core): Promise<Core> => {
+    await opened.adopt(core, (open) => open.close()).announce();
+    return core;
+  };
+  // The gateways load their code meanwhile, but do not listen before the runtime manifest is in the log.
+  const ready = openCore(config, log, { control, tls }).then(announce);
+  const listening = Gateways.start({ config, tls, sockets, isWaiting: false, ready, log });
+  await Promise.allSettled([ready, listening]);
+  const core = await ready;
+  const gateways = opened.adopt(await listening, (open) => open.stop());
   gateways.answer('workload', core);
   const serving = await beginServing(core, gateways, context, isListening);
   await unpublished;

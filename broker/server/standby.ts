@@ -31,6 +31,7 @@ import { sharedText } from './policy/cluster/policy-compression.ts';
 import { PolicyHistory, policyHash } from './policy/history.ts';
 import { type CompiledPolicy, compileActivePolicy, fileUnlessHeld } from './policy/policy-holder.ts';
 import { RecoveryHold } from './policy/recovery-hold.ts';
+import { describeProgram } from './process/running-program.ts';
 import { IssuerReloader } from './reload/issuer-reloader.ts';
 import { TlsReloader } from './reload/tls-reloader.ts';
 import type { ProcessContext } from './serving.ts';
@@ -43,7 +44,6 @@ import { preMigrationStatePath } from './upgrade/rollback.ts';
 import { createSelfTestedKeys } from './wiring/keys-on-tokens.ts';
 import { loadClusterCode } from './wiring/optional-features.ts';
 import type { PreopenedComponents } from './wiring/parts.ts';
-import { describeProgram } from './wiring/runtime-manifest.ts';
 import { verifierKeysIn } from './wiring/signed-log.ts';
 
 /** The writer deletes segments and partial tiles concurrently, so only a persistent failure indicates damage. */

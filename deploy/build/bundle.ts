@@ -2,6 +2,7 @@
 
 import { dirname, join, relative } from 'node:path';
 import { build, type OutputOptions, type Plugin } from 'rolldown';
+import { CACHED_BUNDLE } from '../../broker/cli/code-cache/cached-bundle.ts';
 import { NATIVE_PACKAGE, ROLES } from '../../hsm-adapters/processes/role-code.ts';
 
 /**
@@ -14,8 +15,10 @@ export const COMMAND_DIRECTORY = 'broker/bundle';
 const SINGLE_FILES = [
   ...ROLES.map(({ program }) => program),
   'broker/server/policy/reader-thread',
+  'broker/server/process/digest-thread',
   'broker/common/crypto/verifier-thread',
   'broker/state/cluster/vacuum-thread',
+  'broker/cli/code-cache/fill-cache',
   'broker/cli/commands/demo/demo-client',
   'broker/cli/commands/demo/tour/tour-client',
   'hsm-adapters/pkcs11/doctor/token-init',
@@ -29,6 +32,15 @@ export async function bundle(source: string, out: string, hasAgent: boolean): Pr
   const one = bundleProgram.bind(undefined, source, out);
   const modules = await Promise.all([
     one('broker/main', COMMAND_DIRECTORY, {}),
+    // The commands again, as CommonJS, because Node gives access to the cached code only of scripts.
+    one('broker/cli/command-process', CACHED_BUNDLE, {
+      format: 'cjs',
+      entryFileNames: '[name].cjs',
+      chunkFileNames: '[name]-[hash].cjs',
+      dynamicImportInCjs: false,
+      strict: true,
+      comments: false,
+    }),
     ...SINGLE_FILES.map((entry) => one(entry, dirname(entry), { codeSplitting: false })),
     // The SDK, for `lastmile/client`. CommonJS, so that deploy/launcher/client.cjs can load it on every supported Node.
     one('broker/client/client', 'broker/client', {

@@ -4,6 +4,7 @@ import { chmodSync, cpSync, mkdirSync, mkdtempSync, realpathSync, rmSync, symlin
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { CACHED_BUNDLE } from '../../broker/cli/code-cache/cached-bundle.ts';
 import { sourceCommit } from '../../broker/common/telemetry/version.ts';
 import { buildTree } from '../../deploy/build/build.ts';
 import { bundleProgram, COMMAND_DIRECTORY } from '../../deploy/build/bundle.ts';
@@ -51,6 +52,8 @@ export async function bundled(entry: string): Promise<string> {
   const out = mkdtempSync(join(cache, 'program-'));
   chmodSync(out, 0o755);
   cpSync(join(cache, 'build'), out, { recursive: true });
+  // Otherwise its commands would not run the entry point's modules.
+  rmSync(join(out, CACHED_BUNDLE), { recursive: true });
   await bundleProgram(ROOT, out, entry, COMMAND_DIRECTORY, { entryFileNames: 'main.js' });
   return join(out, 'broker/main.js');
 }

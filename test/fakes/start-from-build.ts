@@ -23,7 +23,7 @@ function startingFromBuild(modules: RegExp, condition = 'true'): Plugin {
 }
 
 export const THREADS = startingFromBuild(
-  /\/broker\/(server\/policy\/reader|common\/crypto\/verifier-thread-handle)\.ts$/,
+  /\/broker\/(server\/(policy\/reader|process\/running-program)|common\/crypto\/verifier-thread-handle)\.ts$/,
 );
 /** A project opts in through its environment. With its own plugins, it would transform every source again. */
 export const CHILDREN = startingFromBuild(

@@ -59,9 +59,10 @@ export function builtCli(): typeof runCli | undefined {
 }
 
 function loadCli(cache: string): typeof runCli {
-  const [chunk, ...others] = globSync(join(cache, 'build/broker/bundle/program-*.js'));
-  if (chunk === undefined || others.length > 0)
-    throw new Error('the build must have exactly one chunk named after broker/cli/program.ts');
   // `require` bypasses vitest's transforms.
-  return createRequire(import.meta.url)(chunk).runCli;
+  const require = createRequire(import.meta.url);
+  const chunks = globSync(join(cache, 'build/broker/bundle/program-*.js')).map((chunk) => require(chunk));
+  const program = chunks.find((chunk) => 'runCli' in chunk);
+  if (program === undefined) throw new Error('the build has no chunk that exports `runCli`');
+  return program.runCli;
 }

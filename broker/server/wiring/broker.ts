@@ -50,6 +50,7 @@ import type { LastmileConfig } from '../config/config.ts';
 import { processUsers } from '../config/process-users.ts';
 import { DormantRules } from '../policy/dormant-rules.ts';
 import { readPolicy } from '../policy/reader.ts';
+import { describeProgram } from '../process/running-program.ts';
 import { waitAtMost } from '../process/timeout.ts';
 import { mayBeJoining } from '../recovery/data-id.ts';
 import { IssuerReloader } from '../reload/issuer-reloader.ts';
@@ -85,7 +86,7 @@ import { alertOnCopies } from './renewal.ts';
 import { startRetention } from './retention.ts';
 import { openRetirement } from './retirement.ts';
 import { openRotationComponents } from './rotation.ts';
-import { describeProgram, openRuntimeManifest } from './runtime-manifest.ts';
+import { openRuntimeManifest } from './runtime-manifest.ts';
 import { openSignedLog } from './signed-log.ts';
 import { openSinks, SINKS_LIMIT_MS } from './sinks.ts';
 import { StateRecovery } from './state-recovery.ts';
@@ -96,6 +97,8 @@ import { LogWitnesses } from './witnesses.ts';
 interface CoreOptions {
   readonly control?: BrokerComponents['control'];
   readonly prepared?: PreopenedComponents;
+  /** The core takes it over. By default, the core opens its own. */
+  readonly tls?: TlsReloader;
   readonly platform?: Platform;
 }
 
@@ -117,10 +120,10 @@ type KeyUseParts = Awaited<ReturnType<typeof openKeyUse>>;
 export async function openCore(
   config: LastmileConfig,
   log: Log,
-  { control, prepared, platform = {} }: CoreOptions = {},
+  { control, prepared, platform = {}, tls: given = prepared?.tls }: CoreOptions = {},
 ): Promise<Core> {
   // Load TLS first, so that a certificate without its key fails immediately.
-  const tls = prepared?.tls ?? (await TlsReloader.open({ config, log }));
+  const tls = given ?? (await TlsReloader.open({ config, log }));
   if (!mayBeJoining(config)) requirePinnedData(config);
   requireState(config);
   // Tokens open after the log but also close after it, because one of them signs the last checkpoint.
@@ -496,7 +499,7 @@ async function startLogSigning(services: Services) {
   const { tokens, adopted, onTokens, counting, manifest } = services;
   const { keys, pool } = onTokens;
   tokens.watch((token) => manifest.tokenChanged(token));
-  // Hash the program while the workers start. An upgrade does not wait: requests are held, and tokens were retried.
+  // The program is hashed while the workers start. An upgrade does not wait: requests are held, and tokens were retried.
   if (adopted === undefined || prepared?.handedOverSize === undefined)
     await Promise.all([tokens.settled(), describeProgram()]);
   opened.defer(() => tokens.workers.close());

@@ -2,7 +2,7 @@
 
 import { treeRoot } from '../../../hsm-adapters/processes/isolation.ts';
 import { type Gateway, startGateway } from '../../api/gateway/parent/gateway-supervisor.ts';
-import type { GatewayConfiguration, Refusal, RefusedPeer } from '../../api/gateway/protocol.ts';
+import type { GatewayConfiguration, Refusal, RefusedPeer, TlsMaterial } from '../../api/gateway/protocol.ts';
 import { refusalOfIdentity } from '../../api/gateway/refusal.ts';
 import { HeldRequests, type Routing } from '../../api/wire/held-requests.ts';
 import { type Router, refuse } from '../../api/wire/router.ts';
@@ -54,6 +54,8 @@ interface GatewaysOptions {
   readonly sockets: Sockets;
   /** If true, the gateways accept no connections until `accept` is called. */
   readonly isWaiting: boolean;
+  /** Until it resolves, the gateways only load their code, and connections are refused. A rejection stops them. */
+  readonly ready?: Promise<unknown>;
   readonly log: Log;
 }
 
@@ -129,7 +131,7 @@ export function tokenLimitMs({ tokens }: LastmileConfig): number {
 /** Starts one listener's gateways. The broker revalidates every connection that they accept. */
 async function startGroup(
   role: Role,
-  { config, tls, sockets, isWaiting, log }: GatewaysOptions,
+  { config, tls, sockets, isWaiting, ready, log }: GatewaysOptions,
 ): Promise<Group> {
   const users = configuredUsers(config.isolation);
   const listener = role === 'workload' ? 'workloads' : 'control';
@@ -141,7 +143,11 @@ async function startGroup(
     void answering.promise.then(({ core }) => core.refused(reason, count));
   const connections = new TrustedConnections(() => tls.bundlesFor(role));
   tls.countConnectionsBy((authority) => connections.countDependingOn(authority));
-  const atStart = tls.followed();
+  let atStart = tls.followed();
+  const latestMaterial = (): TlsMaterial => {
+    atStart = tls.followed();
+    return tls.material(role);
+  };
   const gateway: Gateway = await startGateway({
     configuration: {
       role,
@@ -163,6 +169,7 @@ async function startGroup(
     socket: sockets.get(listener),
     pagesSocket: pages && sockets.get('pages'),
     isWaiting,
+    ready: ready?.then(latestMaterial),
     count: role === 'workload' ? config.listen.gateways : 1,
     user: role === 'workload' ? users.gateway : users.controlGateway,
     root: treeRoot(),

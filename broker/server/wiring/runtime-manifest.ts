@@ -1,24 +1,17 @@
 /** Audits the runtime manifest, which identifies the software and configuration behind each decision. */
 
-import { createHash } from 'node:crypto';
-import { existsSync, readdirSync, readFileSync } from 'node:fs';
-import { open } from 'node:fs/promises';
-import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import type { TokenAdapter } from '../../../hsm-adapters/adapter.ts';
-import { treeRoot } from '../../../hsm-adapters/processes/isolation.ts';
 import { describeOverrides } from '../../../hsm-adapters/profiles/token-profile.ts';
 import type { AuditLog, EntryDraft } from '../../audit/entry/entry.ts';
 import type { Log } from '../../common/telemetry/log.ts';
-import { VERSION } from '../../common/telemetry/version.ts';
 import type { Cluster } from '../../state/cluster/cluster.ts';
 import type { LastmileConfig } from '../config/config.ts';
+import { describeProgram } from '../process/running-program.ts';
 import { ConfigReloader } from '../reload/config-reloader.ts';
 import type { IssuerReloader } from '../reload/issuer-reloader.ts';
 import type { TlsReloader } from '../reload/tls-reloader.ts';
 import { trustFileDigests, watchTrustFiles } from '../reload/trust-files.ts';
-
-const SOURCES = ['broker', 'policy', 'hsm-adapters'];
 
 interface RuntimeManifestOptions {
   readonly audit: Pick<AuditLog, 'append'>;
@@ -147,25 +140,6 @@ export class RuntimeManifest {
   }
 }
 
-let thisProgram: Record<string, string> | undefined;
-
-/** Describes the running program. The first call hashes every build file and the Node binary. */
-export async function describeProgram(): Promise<Record<string, string>> {
-  const root = treeRoot();
-  thisProgram ??= {
-    version: VERSION,
-    build: buildDigest(root),
-    lockfile: digestIfPresent(join(root, 'package-lock.json')),
-    // Not part of `build`, which a cluster compares: each host may compile its own add-ons.
-    shimAddon: digestIfPresent(join(root, 'native/shim.node')),
-    ecdsaAddon: digestIfPresent(join(root, 'native/ecdsa.node')),
-    notifyAddon: digestIfPresent(join(root, 'native/notify.node')),
-    node: process.version,
-    nodeBinary: await fileDigest(process.execPath),
-  };
-  return thisProgram;
-}
-
 function softwareGeneration(options: {
   readonly program: Record<string, string>;
   readonly configSha256: string;
@@ -215,48 +189,4 @@ function describeToken(token: TokenAdapter): Record<string, string | boolean> {
     module: info.moduleSha256,
     ...profile,
   };
-}
-
-/** SHA-256 over the sorted list of every program file and its digest. */
-function buildDigest(root: string): string {
-  const digest = createHash('sha256');
-  // A build has no `policy/`: that code is in the bundles.
-  for (const directory of SOURCES.filter((name) => existsSync(join(root, name)))) {
-    const files = readdirSync(join(root, directory), { recursive: true, encoding: 'utf8' })
-      .filter((file) => /\.(ts|js|proto)$/.test(file) && !file.includes('.test.'))
-      .sort();
-    for (const file of files) {
-      digest.update(`${directory}/${file}\0`);
-      digest.update(
-        createHash('sha256')
-          .update(readFileSync(join(root, directory, file)))
-          .digest(),
-      );
-    }
-  }
-  return digest.digest('hex');
-}
-
-function digestIfPresent(file: string): string {
-  try {
-    return createHash('sha256').update(readFileSync(file)).digest('hex');
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return 'absent';
-    throw error;
-  }
-}
-
-/**
- * Hashes through one reusable buffer. Reading the 100 MB Node binary at once would hold that memory until the next
- * garbage collection.
- */
-async function fileDigest(file: string): Promise<string> {
-  const digest = createHash('sha256');
-  const buffer = Buffer.allocUnsafe(1 << 20);
-  await using handle = await open(file);
-  for (;;) {
-    const { bytesRead } = await handle.read(buffer, 0, buffer.length);
-    if (bytesRead === 0) return digest.digest('hex');
-    digest.update(buffer.subarray(0, bytesRead));
-  }
 }

@@ -43,6 +43,7 @@ export interface SharedListenerState {
   tls: TlsMaterial;
   readonly socket: ListeningSocket;
   readonly pagesSocket: ListeningSocket | undefined;
+  readonly mayListen?: Promise<unknown> | undefined;
 }
 
 export class GatewayProcess {
@@ -88,6 +89,7 @@ export class GatewayProcess {
       configure: () => this.#configuration(shared.tls),
       sockets: [shared.socket, ...(shared.pagesSocket === undefined ? [] : [shared.pagesSocket])],
       isWaiting: this.#options.isWaiting,
+      mayListen: shared.mayListen,
       onRefused,
       onFrame: (type, id, payload) => this.#frame(type, id, payload),
       onListening: ({ pagesPort }) => {

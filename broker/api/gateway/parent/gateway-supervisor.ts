@@ -64,6 +64,8 @@ export interface GatewayOptions extends GatewayEvents {
   readonly pagesSocket?: ListeningSocket | undefined;
   /** The processes accept no connection until `accept` is called. */
   readonly isWaiting?: boolean | undefined;
+  /** The processes load their code at once, but listen only when this resolves, with its certificates. */
+  readonly ready?: Promise<TlsMaterial> | undefined;
   /** The number of processes that share the port. */
   readonly count: number;
   readonly user: ChildUser | undefined;
@@ -116,9 +118,12 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
   try {
     const { socket = bind(configuration), pagesSocket = configuration.pages && bind(configuration.pages) } =
       options;
-    const shared: SharedListenerState = { options, tls: configuration.tls, socket, pagesSocket };
+    const mayListen = options.ready?.then((tls) => {
+      shared.tls = tls;
+    });
+    const shared: SharedListenerState = { options, tls: configuration.tls, socket, pagesSocket, mayListen };
     for (let i = 0; i < options.count; i++) processes.push(new GatewayProcess(shared, i));
-    await Promise.all(processes.map((process) => process.start()));
+    await Promise.all([mayListen, ...processes.map((process) => process.start())]);
     return {
       address: socket.host,
       port: socket.port,

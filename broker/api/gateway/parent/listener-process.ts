@@ -93,6 +93,8 @@ interface ListenerProcessOptions {
   /** The main socket, then the pages' socket. They must stay open while the process can be restarted. */
   readonly sockets: readonly ListeningSocket[];
   readonly isWaiting?: boolean | undefined;
+  /** Until it resolves, a process only loads its code: it gets no configuration, and does not listen. */
+  readonly mayListen?: Promise<unknown> | undefined;
   /** Reports refusals since the last report. If absent, a Refused frame is a protocol error. */
   readonly onRefused?: (reason: Refusal, count: number) => void;
   /** Handles all other frames once the process is listening. @throws ProtocolError, which kills the process */
@@ -132,7 +134,7 @@ export class ListenerProcess {
         user,
       },
       {
-        started: (channel) => this.#configure(channel),
+        started: (channel) => this.#configureWhenAllowed(channel),
         frame: (type, id, payload) => this.#guardedFrame(type, id, payload),
         exited: (exit) => this.#exited(exit),
         log: (line) => this.#log('warn', line),
@@ -218,6 +220,19 @@ export class ListenerProcess {
     if (channel === undefined) return;
     if (channel.pendingBytes > MAX_PENDING_BYTES) this.kill(new Error('is not reading its pipe'));
     else channel.send(type, id, ...parts);
+  }
+
+  #configureWhenAllowed(channel: FrameChannel): void {
+    const { mayListen } = this.#options;
+    if (mayListen === undefined) {
+      this.#configure(channel);
+      return;
+    }
+    const configure = (): void => {
+      if (this.#child.channel === channel) this.#configure(channel);
+    };
+    // After a rejection, the owner stops the process.
+    mayListen.then(configure, () => undefined);
   }
 
   #configure(channel: FrameChannel): void {
