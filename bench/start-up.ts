@@ -1,58 +1,61 @@
 /**
- * Processor time of start-up, as ratios within one run. Linux only.
+ * The cost of starting a command, a broker and the TypeScript client, as ratios within one run. Linux only.
  *
- * Usage: node bench/start-up.ts INSTALLED BASELINE [NODE]
- *   INSTALLED  the `lastmile` command of an npm install
- *   BASELINE   a bootstrapped clone of the commit to compare with; its sources run on this Node
- *   NODE       the machine's own Node, which starts the launcher; default /usr/bin/node
+ * Usage: node bench/start-up.ts INSTALLED BASELINE
+ *   INSTALLED  the build that this commit's .deb installed, such as /opt/lastmile
+ *   BASELINE   a clone of the commit to compare with, after `npm run build`; it runs on the Node of INSTALLED
  */
 
-import { spawn, spawnSync } from 'node:child_process';
+import { execFileSync, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { mkdirSync, mkdtempDisposableSync, symlinkSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { join, resolve } from 'node:path';
 import { createInterface } from 'node:readline';
+import { connect } from '../broker/client/client.ts';
 import { median } from './statistics.ts';
 
-type Command = readonly string[];
+type Command = readonly [string, ...string[]];
+type Measure = () => number | Promise<number>;
 
-const ROUNDS = 9;
-const [installedPath, baselinePath, node = '/usr/bin/node'] = process.argv.slice(2);
-if (installedPath === undefined || baselinePath === undefined)
-  throw new Error('usage: node bench/start-up.ts INSTALLED BASELINE [NODE]');
-const clone = [node, join(import.meta.dirname, '../deploy/launcher/lastmile.cjs')];
-const installed = [node, installedPath];
-const baseline = [process.execPath, join(baselinePath, 'broker/main.ts')];
+const ROUNDS = 11;
+const ROOT = join(import.meta.dirname, '..');
+const SIGN = { key: 'payments/jwt', algorithm: 'ES256', message: 'a message' } as const;
+
+const [installed, baseline] = process.argv.slice(2).map((path) => resolve(path));
+if (installed === undefined || baseline === undefined) {
+  throw new Error('usage: node bench/start-up.ts INSTALLED BASELINE');
+}
+const node = join(installed, 'runtime/bin/node');
+const lastmile = join(installed, 'bin/lastmile');
+using scratch = mkdtempDisposableSync(join(tmpdir(), 'lastmile-start-up-'));
 
 /** Returns user and system CPU seconds, including child processes. */
-function cpuSeconds(command: Command): number {
+function cpuSeconds(...command: Command): number {
   const script = 'TIMEFORMAT="%3U %3S"; time "$@" >/dev/null';
   const { status, stderr } = spawnSync('bash', ['-c', script, 'bash', ...command], { encoding: 'utf8' });
   if (status !== 0) throw new Error(`${command.join(' ')} failed:\n${stderr}`);
-  const [user, system] = stderr.trim().split(/\s/).slice(-2).map(Number);
-  return user! + system!;
+  const [user = Number.NaN, system = Number.NaN] = stderr.trim().split(/\s/).slice(-2).map(Number);
+  return user + system;
 }
 
-/** Returns the CPU seconds of a running process and all its descendants, including those that have exited. */
-function treeSeconds(pid: string): number {
-  const ticks = readFileSync(`/proc/${pid}/stat`, 'utf8').split(') ')[1]!.split(' ').slice(11, 15);
-  const children = readFileSync(`/proc/${pid}/task/${pid}/children`, 'utf8').match(/\d+/g) ?? [];
-  return [...ticks.map((n) => Number(n) / 100), ...children.map(treeSeconds)].reduce((a, b) => a + b);
+/** Each side has its own instance, because a newer version may migrate the state. */
+function createInstance(program: Command, name: string): string {
+  const instance = join(scratch.path, name);
+  cpuSeconds(...program, 'init', '--directory', instance, '--workloads-port', '0', '--control-port', '0');
+  return instance;
 }
 
-async function whileServing<T>(
-  program: Command,
-  instance: string,
-  use: (pid: string) => T | Promise<T>,
-): Promise<T> {
-  const broker = spawn(program[0]!, [...program.slice(1), 'serve', '--instance', instance], {
+async function whileServing<T>(program: Command, instance: string, use: () => Promise<T>): Promise<T> {
+  const [file, ...words] = program;
+  const broker = spawn(file, [...words, 'serve', '--instance', instance], {
     stdio: ['ignore', 'pipe', 'ignore'],
   });
   const closed = once(broker, 'close');
   try {
-    for await (const line of createInterface({ input: broker.stdout }))
-      if (line.startsWith('{"serving":')) return await use(String(broker.pid));
+    for await (const line of createInterface({ input: broker.stdout })) {
+      if (line.startsWith('{"serving":')) return await use();
+    }
     throw new Error('the broker exited before it started serving');
   } finally {
     broker.kill();
@@ -60,45 +63,81 @@ async function whileServing<T>(
   }
 }
 
-async function compare(
-  name: string,
-  target: number,
-  ...sides: (() => number | Promise<number>)[]
-): Promise<void> {
-  const rounds: number[][] = [];
-  while (rounds.length < ROUNDS) rounds.push([await sides[0]!(), await sides[1]!()]);
-  const [ours, theirs] = [0, 1].map((side) => median(rounds.map((round) => round[side]!)).toFixed(3));
-  const ratio = median(rounds.map(([a, b]) => a! / b!)).toFixed(2);
-  process.stdout.write(`${name}: ${ours} s / ${theirs} s = ${ratio} (target: at most ${target})\n`);
+/** Returns elapsed seconds, because the broker's processes start side by side. */
+function secondsToFirstSignature(program: Command, instance: string): Promise<number> {
+  const started = performance.now();
+  return whileServing(program, instance, async () => {
+    await using client = await connect({ profile: 'payments', instance });
+    await client.sign(SIGN);
+    return (performance.now() - started) / 1000;
+  });
 }
 
-const timed =
-  (...command: string[]) =>
-  (): number =>
-    cpuSeconds(command);
+/** Packs a checkout's client. The measure is the elapsed time of a new process from the import to its first signature. */
+function firstCallOf(checkout: string, name: string, instance: string): Measure {
+  const directory = join(scratch.path, name);
+  mkdirSync(directory);
+  const packed = execFileSync(node, [join(checkout, 'deploy/pack-client.ts'), directory], {
+    encoding: 'utf8',
+  });
+  execFileSync('tar', ['-xzf', packed.trim(), '-C', directory]);
+  symlinkSync(join(checkout, 'node_modules'), join(directory, 'node_modules'));
+  const program = `const started = performance.now();
+    require('./package').connect(${JSON.stringify({ profile: 'payments', instance })}).then(async (client) => {
+      await client.sign(${JSON.stringify(SIGN)});
+      console.log((performance.now() - started) / 1000);
+      await client.close();
+    });`;
+  return () => Number(execFileSync(node, ['-e', program], { cwd: directory }));
+}
 
-for (const [name, program] of Object.entries({ baseline, clone, installed }))
-  for (const option of ['--help', '--version'])
-    await compare(`${name} ${option} / node -e 0`, 6, timed(...program, option), timed(node, '-e', '0'));
+/** Alternates the two sides, after one round that fills the caches. */
+async function compare(name: string, target: number, ours: Measure, theirs: Measure): Promise<void> {
+  const rounds: (readonly [number, number])[] = [];
+  while (rounds.length <= ROUNDS) rounds.push([await ours(), await theirs()]);
+  const measured = rounds.slice(1);
+  const first = median(measured.map(([seconds]) => seconds)).toFixed(3);
+  const second = median(measured.map(([, seconds]) => seconds)).toFixed(3);
+  const ratio = median(measured.map(([a, b]) => a / b)).toFixed(2);
+  process.stdout.write(`${name}: ${first} s / ${second} s = ${ratio} (target: at most ${target})\n`);
+}
 
-const parent = mkdtempSync(join(tmpdir(), 'lastmile-start-up-'));
-try {
-  // One instance for each side, because a newer version may migrate the state.
-  const [ours, theirs] = [installed, baseline].map((program, index) => {
-    const instance = join(parent, String(index));
-    cpuSeconds([...program, 'init', '--directory', instance, '--workloads-port', '0', '--control-port', '0']);
-    return instance;
-  }) as [string, string];
+const earlier: Command = [node, join(baseline, 'dist/broker/main.js')];
+const instance = createInstance([lastmile], 'ours');
+const earlierInstance = createInstance(earlier, 'theirs');
+await compare(
+  'from serve to the first signature / baseline',
+  0.75,
+  () => secondsToFirstSignature([lastmile], instance),
+  () => secondsToFirstSignature(earlier, earlierInstance),
+);
+
+const signature = join(scratch.path, 'signature');
+const COMMANDS = {
+  sign: ['sign', SIGN.key, import.meta.filename, '--out', signature, '--as', 'payments'],
+  verify: ['verify', SIGN.key, import.meta.filename, '--signature', signature, '--as', 'payments'],
+  status: ['status'],
+  'keys list': ['keys', 'list'],
+  'audit query': ['audit', 'query', '--as', 'auditor'],
+};
+const timed = (file: string, words: readonly string[]) => () =>
+  cpuSeconds(file, ...words, '--instance', instance);
+const bareNode = () => cpuSeconds(node, '-e', '0');
+
+await whileServing([lastmile], instance, async () => {
+  for (const [name, words] of Object.entries(COMMANDS)) {
+    await compare(`${name} / node -e 0`, 6, timed(lastmile, words), bareNode);
+  }
   await compare(
-    'installed serve / baseline',
+    'sign in a clone / node -e 0',
+    14,
+    timed(join(ROOT, 'deploy/bin/lastmile'), COMMANDS.sign),
+    bareNode,
+  );
+  await compare(
+    "the client's import and first call / baseline",
     0.7,
-    () => whileServing(installed, ours, treeSeconds),
-    () => whileServing(baseline, theirs, treeSeconds),
+    firstCallOf(ROOT, 'our-client', instance),
+    firstCallOf(baseline, 'their-client', instance),
   );
-  const sign = ['sign', 'payments/jwt', import.meta.filename, '--as', 'payments', '--instance', ours];
-  await whileServing(installed, ours, () =>
-    compare('installed sign / baseline', 0.5, timed(...installed, ...sign), timed(...baseline, ...sign)),
-  );
-} finally {
-  rmSync(parent, { recursive: true });
-}
+});
