@@ -23,7 +23,7 @@ export function describeProgram(): Promise<Record<string, string>> {
 }
 
 async function describe(): Promise<Record<string, string>> {
-  const thread = new Worker(THREAD, { workerData: treeRoot(), execArgv: [] });
+  const thread = new Worker(THREAD, { name: 'digests', env: {}, execArgv: [], workerData: treeRoot() });
   const [[digests]] = await Promise.all([once(thread, 'message'), once(thread, 'exit')]);
   return { version: VERSION, node: process.version, ...digests };
 }
