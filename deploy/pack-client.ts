@@ -17,8 +17,9 @@ import { tmpdir } from 'node:os';
 import { dirname, join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import type protobuf from 'protobufjs';
+import { build, type OutputChunk } from 'rolldown';
 import { loadDefinitions as loadWorkloadApi } from '../broker/client/workload-api/definitions.ts';
-import { loadProtoFiles, typeTable } from './build/type-table.ts';
+import { loadProtoFiles, tableLiteral, typeTable } from './build/type-table.ts';
 import { writeSbom } from './release/sbom.ts';
 
 const ROOT = fileURLToPath(new URL('../', import.meta.url));
@@ -33,26 +34,26 @@ const AGENT = 'client/agent/';
 /** No workload can call these services, and they would be a fifth of the package. */
 const OMITTED_PROTOS = ['admin.proto', 'audit.proto'];
 const JAVASCRIPT = ['--declaration', 'false', '--removeComments', '--noCheck'];
-const COMMONJS = ['--module', 'commonjs', '--moduleResolution', 'bundler', '--verbatimModuleSyntax', 'false'];
 
 const destination = resolve(process.argv[2] ?? ROOT);
 const stage = mkdtempSync(join(tmpdir(), 'lastmile-client-'));
-const commonJs = mkdtempSync(join(tmpdir(), 'lastmile-client-'));
 try {
   // Keep comments in the declarations, where editors show them, and strip them from the JavaScript.
   compile(stage, ['--emitDeclarationOnly']);
   compile(stage, JAVASCRIPT);
-  compile(commonJs, [...JAVASCRIPT, ...COMMONJS]);
-  const files = reachable(Object.values(ENTRY));
-  keepOnly(files);
-  for (const file of files) {
-    if (file.endsWith('.js') && !file.startsWith(AGENT)) cpSync(join(commonJs, file), join(stage, file));
-    indentWithTabs(join(stage, file));
+  const table = tableLiteral(typeTable(loadProtoFiles(OMITTED_PROTOS)));
+  writeFileSync(join(stage, 'proto/gen/type-table.js'), `export const TYPE_TABLE = ${table};\n`);
+  embed('client/workload-api/definitions.js', loadWorkloadApi());
+  const files = [...reachable(Object.values(ENTRY))];
+  const sdk = await bundleSdk(files.filter((file) => file.startsWith(AGENT)));
+  const kept = files.filter((file) => file.endsWith('.d.ts') || file.startsWith(AGENT));
+  keepOnly(new Set(kept));
+  for (const file of kept) indentWithTabs(join(stage, file));
+  for (const { fileName, code } of sdk) {
+    mkdirSync(dirname(join(stage, fileName)), { recursive: true });
+    writeFileSync(join(stage, fileName), code);
   }
   writeFileSync(join(stage, AGENT, 'package.json'), '{ "type": "module" }\n');
-  const table = JSON.stringify(typeTable(loadProtoFiles(OMITTED_PROTOS)));
-  writeFileSync(join(stage, 'proto/gen/type-table.js'), `exports.TYPE_TABLE = ${table};\n`);
-  embed('client/workload-api/definitions.js', loadWorkloadApi());
   for (const folder of ['lastmile', 'third-party']) {
     cpSync(join(ROOT, 'broker/proto', folder), join(stage, 'proto', folder), { recursive: true });
   }
@@ -80,7 +81,7 @@ try {
   });
   process.stdout.write(`${join(destination, packed.trim())}\n`);
 } finally {
-  for (const directory of [stage, commonJs]) rmSync(directory, { recursive: true });
+  rmSync(stage, { recursive: true });
 }
 
 function compile(outDir: string, options: readonly string[]): void {
@@ -89,9 +90,34 @@ function compile(outDir: string, options: readonly string[]): void {
   execFileSync(process.execPath, [compiler, ...project, ...options], { stdio: ['ignore', 2, 2] });
 }
 
+/**
+ * Joins the SDK's modules into a few CommonJS files, because finding and reading a hundred took a fifth of a first call.
+ * The modules that the agent imports keep their paths and exports. Libraries stay outside.
+ */
+async function bundleSdk(agentFiles: readonly string[]): Promise<OutputChunk[]> {
+  const shared = agentFiles.flatMap(importsOf).filter((file) => !file.startsWith(AGENT));
+  const { output } = await build({
+    cwd: stage,
+    input: Object.fromEntries([ENTRY.code, ...shared].map((file) => [file.replace(/\.js$/, ''), file])),
+    platform: 'node',
+    external: (id, importer, isResolved) => importer !== undefined && !isResolved && !id.startsWith('.'),
+    preserveEntrySignatures: 'allow-extension',
+    logLevel: 'warn',
+    write: false,
+    output: {
+      format: 'cjs',
+      exports: 'named',
+      esModule: true,
+      strict: true,
+      chunkFileNames: 'client/[name]-[hash].js',
+    },
+  });
+  return output.filter((file) => file.type === 'chunk');
+}
+
 /** Replaces a module that reads .proto files, which a bundler would leave behind. */
 function embed(file: string, root: protobuf.Root): void {
-  const source = `exports.loadDefinitions = () => require('protobufjs').Root.fromJSON(${JSON.stringify(root)});\n`;
+  const source = `import protobuf from 'protobufjs';\nexport const loadDefinitions = () => protobuf.Root.fromJSON(${JSON.stringify(root)});\n`;
   writeFileSync(join(stage, file), source);
 }
 
@@ -103,15 +129,19 @@ function reachable(entries: readonly string[]): ReadonlySet<string> {
   const visit = (file: string): void => {
     if (found.has(file)) return;
     found.add(file);
-    const text = readFileSync(join(stage, file), 'utf8');
-    for (const [, specifier = ''] of text.matchAll(/(?:from|import)\s*\(?\s*['"](\.[^'"]+)['"]/g)) {
-      const path = join(dirname(file), specifier);
-      // Declarations keep the source's import specifiers.
-      visit(file.endsWith('.d.ts') ? path.replace(/\.(ts|js)$/, '.d.ts') : path);
-    }
+    for (const imported of importsOf(file)) visit(imported);
   };
   for (const entry of entries) visit(entry);
   return found;
+}
+
+function importsOf(file: string): string[] {
+  const text = readFileSync(join(stage, file), 'utf8');
+  return [...text.matchAll(/(?:from|import)\s*\(?\s*['"](\.[^'"]+)['"]/g)].map(([, specifier = '']) => {
+    const path = join(dirname(file), specifier);
+    // Declarations keep the source's import specifiers.
+    return file.endsWith('.d.ts') ? path.replace(/\.(ts|js)$/, '.d.ts') : path;
+  });
 }
 
 /** tsc indents by four spaces, which is nearly a tenth of the package. */

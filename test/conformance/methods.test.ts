@@ -3,6 +3,7 @@ import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'n
 import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { runInNewContext } from 'node:vm';
 import { afterAll, describe, expect, test } from 'vitest';
 import { declaredMethods } from '../../broker/proto/codec.ts';
 import { allDefinitions } from '../../broker/proto/definitions.ts';
@@ -11,6 +12,7 @@ import { describeFiles } from '../../broker/proto/reflection/descriptors.ts';
 import {
   loadProtoFiles,
   TYPE_TABLE_FILE,
+  tableLiteral,
   typeTable,
   typeTableSource,
 } from '../../deploy/build/type-table.ts';
@@ -48,6 +50,11 @@ describe('the generated message types', () => {
     const used = Object.values(table).flatMap((json) => JSON.parse(json).uses);
     expect(Object.keys(table)).toEqual(expect.arrayContaining(used));
     expect(Object.keys(table)).not.toContain('lastmile.v1.Admin');
+  });
+
+  test('a table keeps characters that are special in a template literal', () => {
+    const table = { 'a.B': JSON.stringify({ option: ['`', '$', '{x}', '\\', '"'].join('') }) };
+    expect({ ...runInNewContext(`(${tableLiteral(table)})`) }).toEqual(table);
   });
 
   test('the committed files match the output of `npm run types`', () => {
