@@ -6,7 +6,6 @@ const backups = async () => (await import('../../server/backup/backups.ts')).BAC
 
 export const tasks = {
   serve: lazy(async () => (await import('../../server/serve.ts')).serve),
-  profileFindings: lazy(async () => (await import('../../server/policy/profile-check.ts')).profileFindingsOf),
   acceptLog: lazy(async () => (await import('../../server/backup/accept-log.ts')).acceptLog),
   createBackup: lazy(async () => (await backups()).create),
   addBackupToSeries: lazy(async () => (await backups()).addToSeries),

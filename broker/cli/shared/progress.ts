@@ -140,5 +140,10 @@ function isFile(stream: Writable): boolean {
 }
 
 export function positionText(leaf: number, logSize: number): string {
-  return `entry ${leaf.toLocaleString('en-US')}${logSize > 0 ? ` of ${logSize.toLocaleString('en-US')}` : ''}`;
+  return `entry ${grouped(leaf)}${logSize > 0 ? ` of ${grouped(logSize)}` : ''}`;
+}
+
+/** The first call of `toLocaleString` loads locale data, which takes a fifth of a short query's time. */
+function grouped(count: number): string {
+  return String(count).replace(/\B(?=(\d{3})+$)/g, ',');
 }
