@@ -1,6 +1,6 @@
 /** Loads a policy together with its document as written, for comparing policies. */
 
-import { composePolicy } from '../tenants/compose.ts';
+import { type ComposedPolicy, composePolicy } from '../tenants/compose.ts';
 import { type LoadedPolicy, loadComposed, MAX_POLICY_BYTES, type PolicyOptions } from './load.ts';
 
 /** The parsed YAML of a policy, without defaults. */
@@ -14,7 +14,11 @@ export interface PolicyText {
 
 /** Never throws for bad input; errors are in `loaded.issues`. */
 export function readPolicyText(bytes: Uint8Array, options: PolicyOptions = {}): PolicyText {
-  const composed = composePolicy(bytes, options, MAX_POLICY_BYTES);
+  return policyTextOf(composePolicy(bytes, options, MAX_POLICY_BYTES), options);
+}
+
+/** For a caller that also needs the positions in `composed`. */
+export function policyTextOf(composed: ComposedPolicy, options: PolicyOptions): PolicyText {
   return { loaded: loadComposed(composed, options), document: composed.ok ? composed.written : {} };
 }
 

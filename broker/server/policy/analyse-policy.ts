@@ -5,7 +5,9 @@ import { diffPolicyTexts } from '../../../policy/diff/diff.ts';
 import { diffLines, voidWarning } from '../../../policy/diff/format-diff.ts';
 import { anonymousGainsOf, gainsOf } from '../../../policy/diff/gains.ts';
 import { isWithinOneTenant } from '../../../policy/diff/tenant-diff.ts';
-import { type PolicyText, readPolicyText } from '../../../policy/load/policy-text.ts';
+import { MAX_POLICY_BYTES } from '../../../policy/load/load.ts';
+import { type PolicyText, policyTextOf, readPolicyText } from '../../../policy/load/policy-text.ts';
+import { composePolicy } from '../../../policy/tenants/compose.ts';
 import { passkeyFingerprint } from '../../common/text/passkey-fingerprint.ts';
 import { introducedTerms } from '../../state/capabilities/members.ts';
 import { profileFindings } from './profile-check.ts';
@@ -13,12 +15,13 @@ import type { PolicyReadResult, PolicyToRead } from './reader.ts';
 
 export async function analysePolicy(policy: PolicyToRead): Promise<PolicyReadResult> {
   const { bytes, options, before, several, asksForGain = false } = policy;
-  const text = readPolicyText(bytes, options);
+  const composed = composePolicy(bytes, options, MAX_POLICY_BYTES);
+  const text = policyTextOf(composed, options);
   const { loaded } = text;
   const profiles =
     loaded.issues.length > 0
       ? { issues: [], warnings: [] }
-      : await profileFindings(bytes, options.file, loaded, options.now, several);
+      : await profileFindings(composed, loaded, options.now, several);
   const issues = [...loaded.issues, ...profiles.issues];
   const checked = { ...loaded, issues, warnings: [...loaded.warnings, ...profiles.warnings] };
   if (issues.length > 0 || before === undefined) {

@@ -8,8 +8,9 @@ import type { PolicySet } from '../../../policy/decision.ts';
 import type { GainsByReader } from '../../../policy/diff/gains.ts';
 import { describeCheck, type PolicyCheck } from '../../../policy/load/check.ts';
 import type { KnownNames } from '../../../policy/load/lint-rules.ts';
-import { type LoadedPolicy, loadPolicy, MAX_POLICY_BYTES } from '../../../policy/load/load.ts';
+import { type LoadedPolicy, loadComposed, loadPolicy, MAX_POLICY_BYTES } from '../../../policy/load/load.ts';
 import { formatSourceIssue, PolicyError, type SourceIssue } from '../../../policy/source/source-issue.ts';
+import { composePolicy } from '../../../policy/tenants/compose.ts';
 import type { PolicyProposal } from '../../api/control/policy-service.ts';
 import { loadPolicyCode } from '../../api/wire/certificate-code.ts';
 import type { ChangeApprovals, Clearance } from '../../approvals/governed-change.ts';
@@ -175,13 +176,14 @@ export class PolicyHolder {
         return holder;
       }
       // A previously active policy may stay, but a new one must pass the full checks as of now.
-      const { issues } = loadPolicy(bytes, {
+      const composed = composePolicy(bytes, { file }, MAX_POLICY_BYTES);
+      const { issues } = loadComposed(composed, {
         ...names,
         evidenceSources: options.evidenceSources,
         peoplePrefix: options.names?.().peoplePrefix,
         now: Date.now(),
       });
-      const profiles = await profileFindings(bytes, file, loaded, undefined);
+      const profiles = await profileFindings(composed, loaded, undefined);
       const all = [...issues, ...profiles.issues];
       if (all.length > 0) throw new PolicyError(all);
       const differences = before === '' ? [] : (await holder.#read(bytes, before)).differences;

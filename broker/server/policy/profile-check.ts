@@ -1,10 +1,9 @@
 /** Checks a policy's certificate profiles for errors and upcoming problems before the policy is activated. */
 
-import { type LoadedPolicy, MAX_POLICY_BYTES } from '../../../policy/load/load.ts';
-import { readPolicyText } from '../../../policy/load/policy-text.ts';
+import { type LoadedPolicy, loadComposed, MAX_POLICY_BYTES } from '../../../policy/load/load.ts';
 import type { YamlPath } from '../../../policy/source/source.ts';
 import type { SourceIssue } from '../../../policy/source/source-issue.ts';
-import { composePolicy } from '../../../policy/tenants/compose.ts';
+import { type ComposedPolicy, composePolicy } from '../../../policy/tenants/compose.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { PerTokenKeys } from '../../keys/public-keys.ts';
 import { issuerKeyWarnings, issuerWarnings } from './issuer-validity.ts';
@@ -22,10 +21,12 @@ interface Finding {
 
 const NO_FINDINGS: ProfileFindings = { issues: [], warnings: [] };
 
-/** Checks expiry only if `now` (epoch milliseconds) is given. `several` lists keys whose material differs per token. */
+/**
+ * Checks expiry only if `now` (epoch milliseconds) is given. `several` lists keys whose material differs per token.
+ * @param parsed the file from which the profiles were loaded, to locate the findings
+ */
 export async function profileFindings(
-  bytes: Uint8Array,
-  file: string | undefined,
+  parsed: ComposedPolicy,
   { certificateProfiles }: Pick<LoadedPolicy, 'certificateProfiles'>,
   now: number | undefined,
   several: readonly PerTokenKeys[] = [],
@@ -66,7 +67,6 @@ export async function profileFindings(
     for (const message of notes) warnings.push({ path: [...path, 'issuer'], message });
   }
   if (issues.length === 0 && warnings.length === 0) return NO_FINDINGS;
-  const parsed = composePolicy(bytes, { file }, MAX_POLICY_BYTES);
   if (!parsed.ok) return { issues: parsed.issues, warnings: [] };
   const placed = ({ path, message }: Finding): SourceIssue => parsed.places.issue(path, message);
   return { issues: issues.map(placed), warnings: warnings.map(placed) };
@@ -78,6 +78,7 @@ export async function profileFindingsOf(
   file: string,
   now: number,
 ): Promise<ProfileFindings> {
-  const { loaded } = readPolicyText(bytes, { file });
-  return loaded.issues.length > 0 ? NO_FINDINGS : profileFindings(bytes, file, loaded, now);
+  const composed = composePolicy(bytes, { file }, MAX_POLICY_BYTES);
+  const loaded = loadComposed(composed, { file });
+  return loaded.issues.length > 0 ? NO_FINDINGS : profileFindings(composed, loaded, now);
 }

@@ -57,4 +57,5 @@ it('`policy check` still rejects a certificate profile that cannot issue', async
     code: 1,
     err: expect.stringMatching(/^p\.yaml:\d+:\d+: .*issuer/),
   });
+  expect(parsedFiles()).toEqual(['p.yaml']);
 });

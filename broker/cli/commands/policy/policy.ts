@@ -8,11 +8,12 @@ import {
   ExplainQueryError,
 } from '../../../../policy/decide/explain-query.ts';
 import { describeCheck, type PolicyCheck } from '../../../../policy/load/check.ts';
-import { loadPolicy, MAX_POLICY_BYTES, type PolicyOptions } from '../../../../policy/load/load.ts';
+import { loadComposed, MAX_POLICY_BYTES, type PolicyOptions } from '../../../../policy/load/load.ts';
 import { contextEntries, contextOf } from '../../../../policy/names/request-context.ts';
 import { OPERATIONS, type Operation } from '../../../../policy/operations.ts';
 import { type ExplainedRequest, explainRequest, explainText } from '../../../../policy/replay/explain.ts';
 import { formatSourceIssue, type SourceIssue } from '../../../../policy/source/source-issue.ts';
+import { composePolicy } from '../../../../policy/tenants/compose.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { PolicyFinding__Output } from '../../../proto/gen/lastmile/v1/PolicyFinding.ts';
 import { collect, count } from '../../input/arguments.ts';
@@ -139,11 +140,12 @@ async function configuredOptions(context: CliContext, file: string | undefined):
 }
 
 async function checkOffline(bytes: Buffer, file: string, options: PolicyOptions): Promise<PolicyCheck> {
-  const loaded = loadPolicy(bytes, { ...options, file, now: Date.now() });
+  const composed = composePolicy(bytes, { file }, MAX_POLICY_BYTES);
+  const loaded = loadComposed(composed, { ...options, file, now: Date.now() });
   const check = describeCheck(loaded, options);
   if (check.issues.length > 0) return check;
   if (loaded.certificateProfiles.length === 0) return check;
-  const { issues, warnings } = await profileFindings(bytes, file, loaded, Date.now());
+  const { issues, warnings } = await profileFindings(composed, loaded, Date.now());
   return {
     issues,
     warnings: [...check.warnings, ...warnings],
