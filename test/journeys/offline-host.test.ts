@@ -117,6 +117,15 @@ describe.runIf(IS_ROOT)('an offline HSM host (needs root)', { timeout: 600_000 }
       expect(await shown('UnitFileState', 'lastmile-backup.timer')).toBe('disabled');
     });
 
+    it("has a code cache that only root can write, and still matches the package's digests", async () => {
+      const count = async (directory: string) => Number(await run(`ls /opt/lastmile/${directory} | wc -l`));
+      expect(await count('code-cache')).toBe(await count('broker/commands'));
+      expect(await run('find /opt/lastmile/code-cache ! -user root -o -perm /022')).toBe('');
+      expect(
+        await run('cd /opt/lastmile; sha256sum --check --quiet SHA256SUMS; dpkg --verify lastmile'),
+      ).toBe('');
+    });
+
     it('upgrades twice and rolls back under load, with no restart and no failed request', async () => {
       const pid = await shown('MainPID');
       const original = await installed();

@@ -9,6 +9,7 @@ import {
 import {
   type Gateway,
   type GatewayEvents,
+  type GatewayOptions,
   type Peer,
   type Responder,
   startGateway,
@@ -53,6 +54,7 @@ export async function startFakeBroker(
   count = 1,
   pki?: TestPki,
   pages: Pick<GatewayEvents, 'onPage' | 'onPagesGone'> = {},
+  start: Pick<GatewayOptions, 'ready' | 'socket'> = {},
 ): Promise<FakeBroker> {
   const authority = pki ?? (await createTestPki({ trustDomain: 'example.org' }));
   const server = await brokerSvid(authority);
@@ -88,6 +90,7 @@ export async function startFakeBroker(
       ...overrides,
     },
     count,
+    ...start,
     onPage:
       pages.onPage &&
       ((call) => {

@@ -1,7 +1,19 @@
+import { once } from 'node:events';
+import { createConnection } from 'node:net';
 import { afterEach, describe, expect, it, vi } from 'vitest';
+import { bindSocket } from '../../../broker/api/gateway/parent/listening-sockets.ts';
 import { systemTimers } from '../../../hsm-adapters/processes/child-process.ts';
 import { createTestPki } from '../../fakes/pki.ts';
-import { call, connect, type FakeBroker, method, openStream, startFakeBroker, workloadSvid } from './edge.ts';
+import {
+  brokerSvid,
+  call,
+  connect,
+  type FakeBroker,
+  method,
+  openStream,
+  startFakeBroker,
+  workloadSvid,
+} from './edge.ts';
 
 const running: FakeBroker[] = [];
 afterEach(async () => {
@@ -38,6 +50,24 @@ describe('a gateway process', () => {
     expect(broker.gateway.processes()[0]).toMatchObject({ restarts: 1, isListening: true });
     client.close();
     second.close();
+  });
+
+  it('refuses connections until the broker is ready, and then uses the certificates of that moment', async () => {
+    const socket = bindSocket({ host: '127.0.0.1', port: 0 });
+    const ready = Promise.withResolvers();
+    const starting = start({}, 1, undefined, {}, { socket, ready: ready.promise });
+    // Two gateways start in turn meanwhile, so the first has had time to listen.
+    await start();
+    const { pki } = await start();
+    const early = createConnection(socket.port, socket.host);
+    await expect(once(early, 'connect')).rejects.toMatchObject({ code: 'ECONNREFUSED' });
+
+    const { certificatePem, keyPem } = await brokerSvid(pki);
+    ready.resolve({ certificate: certificatePem, key: keyPem, trustBundle: [pki.rootPem] });
+    const client = connect(await starting, await workloadSvid(pki), pki.rootPem);
+    expect(await call(client, method('Sign').path, Buffer.from('x'))).toEqual({ ok: Buffer.from('x') });
+    client.close();
+    socket.close();
   });
 
   it('queues new connections while the gateway restarts', async () => {
