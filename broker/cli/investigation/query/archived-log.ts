@@ -3,8 +3,6 @@
 import { resolve } from 'node:path';
 import { requireBundleOf } from '../../../audit/publish/pruned-prefix.ts';
 import type { Filter } from '../../../audit/query/filter.ts';
-import { openCopy } from '../../../audit/query/index/copy.ts';
-import { Search } from '../../../audit/query/index/search.ts';
 import { logStartOf } from '../../../audit/query/log-start.ts';
 import type { Coverage, LeafRange, LogQueries } from '../../../audit/query/queries.ts';
 import { Archive, archivePath } from '../../../audit/retention/archive.ts';
@@ -125,6 +123,9 @@ async function withArchive(
     requireBundleOf(hashes, bytes, name);
     return bytes;
   };
+  // Loaded here, because most queries read no archive.
+  const { openCopy } = await import('../../../audit/query/index/copy.ts');
+  const { Search } = await import('../../../audit/query/index/search.ts');
   const copy = opened.use(await openCopy({ read }, end, undefined, (message) => context.warn?.(message)));
   const log = await joined(new Search(copy.index, copy.source), source.log, end);
   return { ...source, archivedBefore: end, log };

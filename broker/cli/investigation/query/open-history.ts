@@ -3,7 +3,6 @@
 import { type Command, Option } from 'commander';
 import { History } from '../../../audit/history/history.ts';
 import { recordedMembers } from '../../../audit/query/cluster-members.ts';
-import { Search } from '../../../audit/query/index/search.ts';
 import { intercepted, withOrigin } from '../../../audit/query/multi-log.ts';
 import { LastmileError } from '../../../client/transport/errors.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
@@ -22,7 +21,6 @@ import { type ArchiveFlags, withArchives } from './archived-log.ts';
 import { brokerQueries } from './broker-queries.ts';
 import { type Cluster, withCluster } from './cluster.ts';
 import { type Broker, type ClusterClient, clusterClient } from './cluster-client.ts';
-import { BACKUP_MARKER, logWithUnpublished, originIn, verifiedRoots, withIndexedCopy } from './log-copy.ts';
 import type { OpenLog } from './open-log.ts';
 
 export interface HistoryFlags extends ArchiveFlags {
@@ -163,6 +161,9 @@ async function withLog<T>(
       );
     });
   }
+  // Loaded here, because a query of a broker needs no index of its own.
+  const { Search } = await import('../../../audit/query/index/search.ts');
+  const { withIndexedCopy } = await import('./log-copy.ts');
   const copy = await copyIn(context, flags.directory, earlier);
   return await withIndexedCopy(context, copy.files, flags.index, ({ index, source }, omitted) => {
     const log = Object.assign(new Search(index, source), { origin: copy.origin });
@@ -172,6 +173,7 @@ async function withLog<T>(
 
 /** A former member's final log includes the entries that it had not published when it crashed. */
 async function copyIn(context: CliContext, directory: string, earlier: readonly OpenLog[]) {
+  const { BACKUP_MARKER, logWithUnpublished, originIn, verifiedRoots } = await import('./log-copy.ts');
   const published = logFromDirectory(context, directory);
   try {
     const origin = (await originIn(context, directory)) ?? '';
