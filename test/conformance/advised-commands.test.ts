@@ -18,6 +18,8 @@ const OF_PLATFORMS: Readonly<Record<string, RegExp>> = {
   // CSS custom properties.
   'broker/cli/document/stylesheet.ts':
     /^--(mono|page|card|line|text|muted|link|bar|good|warning|bad|pin|tone)$/,
+  // V8's flags.
+  'broker/cli/code-cache/cached-bundle.ts': /^--(no-)?lazy$/,
   'broker/cli/input/file-attributes.ts': /^--(attributes-only|(no-)?preserve)$/,
   'broker/cli/commands/init/container.ts':
     /^--(detach|restart|stop-timeout|read-only|tmpfs|mount|ulimit|security-opt|cap-(add|drop)|volume|publish|device|group-add)$/,
