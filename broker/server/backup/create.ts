@@ -25,7 +25,7 @@ import { UnfinishedFiles } from '../../common/fs/unfinished-files.ts';
 import { VERSION } from '../../common/telemetry/version.ts';
 import { CLOCK_FILE } from '../../keyuse/enforcement/stored-clock.ts';
 import { StateStore } from '../../state/sqlite/database.ts';
-import { type LastmileConfig, loadConfig } from '../config/config.ts';
+import { type LastmileConfig, loadBackupConfig } from '../config/config.ts';
 import { WORKER_USERS_FILE } from '../config/recorded-users.ts';
 import { becomeServiceUser, brokerMay, serviceUserFor } from '../config/service-user.ts';
 import { BACKUP_LOG_MARKER } from '../recovery/restored.ts';
@@ -39,7 +39,7 @@ import { verifyBackup } from './verify.ts';
 /** A failure or a signal removes the directory; SIGKILL leaves it without a manifest. */
 export async function createBackup(options: CreateOptions): Promise<BackupReport> {
   const { configPath, directory, snapshot } = options;
-  const config = loadConfig(configPath);
+  const config = loadBackupConfig(configPath);
   requireOutsideData(config, directory);
   requireParent(directory);
   await backUpAsServiceUser(config, options);

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { lockPrivateFile } from '../../common/fs/private-database.ts';
 import { syncDirectory } from '../../common/fs/replace-file.ts';
-import { type LastmileConfig, loadConfig } from '../config/config.ts';
+import { type LastmileConfig, loadBackupConfig } from '../config/config.ts';
 import { backUpAsServiceUser, createBackup, requireOutsideData, requireParent } from './create.ts';
 import { readManifest } from './manifest.ts';
 import type { SeriesOptions, SeriesReport } from './reports.ts';
@@ -24,7 +24,7 @@ interface Member {
 
 export async function addToSeries({ keep, ...options }: SeriesOptions): Promise<SeriesReport> {
   const { directory } = options;
-  const config = loadConfig(options.configPath);
+  const config = loadBackupConfig(options.configPath);
   const unfinished = join(directory, UNFINISHED);
   requireOutsideData(config, unfinished);
   requireParent(directory);

@@ -69,9 +69,22 @@ export function loadConfig(
   bytes: Uint8Array = readConfigBytes(path),
   shown: string = path,
 ): LastmileConfig {
-  const { config, source, document } = parse(bytes, resolve(path), shown, readOrigin, true);
+  return checkFiles(parse(bytes, resolve(path), shown, readOrigin, true), []);
+}
+
+/** Like `loadConfig`, but ignores the secrets that no backup needs, because the backup's unit hides them. @throws ConfigError */
+export function loadBackupConfig(path: string): LastmileConfig {
+  const hidden = ['webhook-secret', 'webhook-credential', 'password', 'password-credential'] as const;
+  return checkFiles(parse(readConfigBytes(path), resolve(path), path, readOrigin, true), hidden);
+}
+
+function checkFiles(
+  { config, source, document }: ReturnType<typeof parse>,
+  ignored: readonly ConfiguredPath['kind'][],
+): LastmileConfig {
   const findings = new Issues(source);
-  checkConfiguredPaths(config.places, config, findings);
+  const places = config.places.filter(({ kind }) => !ignored.includes(kind));
+  checkConfiguredPaths(places, config, findings);
   findings.throwIfAny();
   const { witnesses } = document.audit;
   if (witnesses === undefined) return config;

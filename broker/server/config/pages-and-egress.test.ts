@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { SMALLEST_CONFIG } from '../../../test/fakes/smallest-config.ts';
-import { ConfigError, type LastmileConfig, loadConfig, parseConfig } from './config.ts';
+import { ConfigError, type LastmileConfig, loadBackupConfig, loadConfig, parseConfig } from './config.ts';
 
 const BASE = `${SMALLEST_CONFIG}tokens:
   - { name: first, module: /usr/lib/softhsm/libsofthsm2.so, label: first, pin: { file: pin } }
@@ -170,6 +170,18 @@ describe('checks on referenced files', () => {
       file === 'secret' ? 'secret.file` names no file' : `there is no file ${join(directory, file)}`,
     );
   });
+
+  it.each(['file: secrets/chat', 'credential: chat'])(
+    'lets a backup run although its unit hides `%s`',
+    (secret) => {
+      const file = join(directory, 'lastmile.yaml');
+      writeFileSync(file, BASE + PAGES + WEBHOOK.replace('file: secret', secret));
+      expect(load()).toContain('there is no file');
+      expect(refusals(() => loadBackupConfig(file))).toBe('');
+      rmSync(join(directory, 'pages.pem'));
+      expect(refusals(() => loadBackupConfig(file))).toContain('there is no file');
+    },
+  );
 
   it('rejects a group-writable hook program', () => {
     const program = join(directory, 'hook');
