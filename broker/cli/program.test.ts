@@ -54,6 +54,10 @@ it.each(['audit', 'keys'])('running a subcommand of %s defines it and few others
   }
 });
 
+it('`lastmile help keys list` lists every subcommand of keys', async () => {
+  expect((await shell.run(['help', 'keys', 'list'])).out).toBe((await shell.run(['keys', '--help'])).out);
+});
+
 it("`lastmile --help` lists every command without loading any command's code", async () => {
   expect(await loadedFor('')).toEqual([]);
   const { out } = await shell.run(['--help']);

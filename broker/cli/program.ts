@@ -52,7 +52,8 @@ export async function buildProgram(
     })
     .addHelpText('after', EXIT_CODES);
   if (context.warn !== undefined) onIgnoredOptions(program, context.warn);
-  const typed = verb === undefined ? undefined : argv[argv.indexOf(verb) + 1];
+  // `help keys list` prints the help of `keys`, which lists every subcommand.
+  const typed = verb === undefined || argv[0] === 'help' ? undefined : argv[argv.indexOf(verb) + 1];
   const invocation = { typed, wholeProgram: () => buildProgram(context) };
   for (const { group, name, summary, load } of TOP_LEVEL_COMMANDS) {
     program.commandsGroup(group);
