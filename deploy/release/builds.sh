@@ -143,6 +143,8 @@ install_build() {
   "$build/runtime/bin/node" --version >/dev/null ||
     fail "the build's Node does not run, so $link is unchanged. It needs glibc 2.28, and $opt mounted without noexec."
   # Not in the package, because its bytes depend on the host. Without it, commands only start more slowly.
+  # No digest covers it, so a reinstall replaces it.
+  rm -rf "$build/code-cache"
   "$build/runtime/bin/node" "$build/broker/cli/code-cache/fill-cache.js" >/dev/null 2>&1 || :
 
   next='to set up a broker, follow /opt/lastmile/docs/tutorials/go-to-production.md.'

@@ -1,6 +1,6 @@
 /** Loads the CLI from V8's code cache where that is safe. */
 
-import { chmodSync, existsSync, statSync } from 'node:fs';
+import { existsSync, statSync } from 'node:fs';
 import { enableCompileCache } from 'node:module';
 import { join } from 'node:path';
 import type * as Commands from '../command-process.ts';
@@ -26,7 +26,8 @@ export async function loadCommands(args: readonly string[]): Promise<typeof Comm
 function cacheSources(): void {
   const cache = CacheDirectory.open(join(ROOT, 'node_modules/.lastmile-code-cache'), statSync(ROOT).uid);
   if (cache?.isWritable !== true) return;
-  // Node creates a directory and files in it with the modes that the umask leaves.
-  chmodSync(cache.path, 0o700);
+  // Node creates a subdirectory now. Nobody else may write it, and an upgrade's check of the tree must be able to list it.
+  const umask = process.umask(0o022);
   enableCompileCache(cache.path);
+  process.umask(umask);
 }

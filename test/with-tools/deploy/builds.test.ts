@@ -185,6 +185,11 @@ describe.skipIf(!IS_ROOT)('the package (needs root)', () => {
     expect(target()).toBe('lastmile-1.0.0.2');
   });
 
+  test('keeps a build with a code cache on a reinstall, but not that cache', async () => {
+    await sh('put 1; mkdir opt/lastmile/code-cache; echo planted >opt/lastmile/code-cache/a; put 1');
+    expect([builds(), await sh('find opt/lastmile/ -name a')]).toEqual([['lastmile-1.0.0'], '']);
+  });
+
   test('keeps the data and the configuration on removal, and the builds while one runs', async () => {
     for (const file of ['etc/lastmile/lastmile.yaml', 'var/lib/lastmile/state.db']) put(join(root, file), '');
     expect(await sh('put 1; hold opt/lastmile/name; put 2; manage --remove lastmile')).toContain('stays');
