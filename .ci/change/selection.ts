@@ -15,6 +15,8 @@ const BASIC_SUITES = [...UNIT_SUITES, 'smoke', 'integration', 'acceptance'];
 const PRODUCT_SOURCE = /^(broker|policy|hsm-adapters)\/.*(?<!\.test)\.ts$/;
 /** These read every source file, and import none. */
 const SOURCE_RULES = /^test\/conformance\/(layout|import-graph|needless-exports)\.test\.ts$/;
+/** These compare the files that are generated from the .proto files. */
+const PROTO_OUTPUTS = /\/(methods|client-stubs)\.test\.ts$/;
 
 /** True if the test imports the file, has it as a helper, or names it. */
 function uses(test: TestSource, path: string): boolean {
@@ -30,6 +32,7 @@ function isBeside(test: TestSource, path: string): boolean {
 
 function readsAllOfKind(test: TestSource, path: string): boolean {
   if (PRODUCT_SOURCE.test(path)) return SOURCE_RULES.test(test.path);
+  if (path.endsWith('.proto')) return PROTO_OUTPUTS.test(test.path);
   return path.endsWith('.md') && test.text.includes('*.md');
 }
 

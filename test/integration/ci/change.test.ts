@@ -17,6 +17,7 @@ const TESTS = [
   ['unit', 'broker/keys/direct.test.ts', "import '../audit/write/writer.ts';"],
   ['unit', 'broker/keys/indirect.test.ts', "import './catalog.ts';"],
   ['unit', 'test/conformance/pages.test.ts', "globSync('*.md');"],
+  ['unit', 'test/conformance/methods.test.ts', ''],
   ['smoke', SMOKE, ''],
   ['integration', 'test/integration/audit/a.test.ts', ''],
   ['integration', 'test/integration/audit/b.test.ts', ''],
@@ -104,6 +105,11 @@ test('finds the tests that name a changed page, in full or through a template', 
     'test/integration/identity/guide.test.ts',
     'test/journeys/zones.test.ts',
   ]);
+});
+
+test('checks the generated types after a change to a .proto file', () => {
+  write('broker/proto/lastmile/v1/admin.proto', '');
+  expect(check().tests).toEqual(['test/conformance/methods.test.ts', SMOKE]);
 });
 
 test('runs a changed integration test, and only names a changed journey', () => {
