@@ -6,7 +6,7 @@ import { APPROVAL_METHODS } from '../quorum.ts';
 import { duration, id, keyPatterns, workloadPatterns } from './schema-parts.ts';
 
 export const MAX_APPROVERS = 1024;
-export const MAX_GROUPS = 256;
+const MAX_GROUPS = 256;
 /** The most votes that an audit entry can cite. An approval that cannot be audited would stop the broker's startup. */
 export const MAX_APPROVALS = 64;
 /** The most group names in one quorum. They must fit in the approval request and its audit entries. */
@@ -77,10 +77,9 @@ export const approver = z.strictObject({
   description: z.string().max(1024).optional().describe('A free-text description.'),
 });
 
-export const groups = z.record(
-  id,
-  z.array(id).min(1).max(MAX_APPROVERS).describe('The ids of the members, from `approvers`.'),
-);
+export const groups = z
+  .record(id, z.array(id).min(1).max(MAX_APPROVERS).describe('The ids of the members, from `approvers`.'))
+  .refine((named) => Object.keys(named).length <= MAX_GROUPS, `has more than ${MAX_GROUPS} entries`);
 
 const approvalCount = z
   .number()

@@ -4,7 +4,7 @@ import { z } from 'zod';
 import { DEFAULT_DURATIONS } from './defaults.ts';
 import { keyTerms, MAX_KEY_TERMS } from './key-schema.ts';
 import { certificateProfile } from './profile-schema.ts';
-import { approver, governance, groups, lifecycleRule, MAX_APPROVERS, MAX_GROUPS } from './quorum-schema.ts';
+import { approver, governance, groups, lifecycleRule, MAX_APPROVERS } from './quorum-schema.ts';
 import { dates, limit, rule } from './rule-schema.ts';
 import { duration, id, keyPatterns, workloadPatterns } from './schema-parts.ts';
 import { MAX_TENANTS, tenant } from './tenant-schema.ts';
@@ -79,10 +79,7 @@ export const policySchema = z.strictObject({
     .max(MAX_APPROVERS)
     .default([])
     .describe('The people who can approve requests.'),
-  groups: groups
-    .refine((named) => Object.keys(named).length <= MAX_GROUPS, `has more than ${MAX_GROUPS} entries`)
-    .default({})
-    .describe('Named groups of `approvers`, for use in quorums.'),
+  groups: groups.default({}).describe('Named groups of `approvers`, for use in quorums.'),
   governance: governance.optional(),
   lifecycle: z
     .array(lifecycleRule)

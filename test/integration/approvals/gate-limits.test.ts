@@ -55,6 +55,7 @@ it.each([
   ['a key list without an end', () => ({ proof: withKeyLists(`lastmile-log-keys-v1\n${'a b c d\n'.repeat(7e5)}`) }), 4, 'the receipt of the key use is invalid'],
   ['a wide trust file', () => ({ trust: `publicKeys: [${'1,'.repeat(5e5)}1]` }), 2, 'a list or mapping has more than 20000 items'],
   ['a trust file with many lists', () => ({ trust: `- [${'1,'.repeat(1000)}1]\n`.repeat(500) }), 2, 'the file has more than 131072 items'],
+  ['a trust file with too many groups', () => ({ trust: stringify({ ...TRUST, groups: Object.fromEntries(Array.from({ length: 257 }, (_, n) => [`g${n}`, ['a']])) }) }), 2, 'has more than 256 entries'],
   ['a trust file with an error at every character', () => ({ trust: `key: "${'\\q'.repeat(5e5)}"` }), 2, 'not YAML: Invalid escape sequence'],
 ])('refuses %s with a heap of 256 MB', async (_name, files, code, message) => {
   expect(await gate(files())).toEqual({ code, err: expect.stringContaining(message) });
