@@ -34,6 +34,8 @@ FIELDS = {
     **dict.fromkeys(["from", "to"], 4),
 }
 MAX_LINE_BYTES = 12 << 20
+MAX_JSON_BYTES = 65535
+MAX_HASHES = 106
 REMEMBERED = {"policy": 8, "evidence": 512, "cited": 512}
 CLOCK_SKEW_SECONDS = 300
 LOG_KEY, ECDSA_LOG_KEY, WITNESS_KEY = 1, 2, 4
@@ -91,7 +93,13 @@ def hash_of(text):
 def hashes_of(field):
     data = b"" if field == "-" else from64(field)
     need(field and len(data) % 32 == 0, "a hash has 32 bytes")
+    need(len(data) <= 32 * MAX_HASHES, f"a proof has more than {MAX_HASHES} hashes")
     return [data[at : at + 32] for at in range(0, len(data), 32)]
+
+
+def json_of(data):
+    need(len(data) <= MAX_JSON_BYTES, f"it is longer than {MAX_JSON_BYTES} bytes")
+    return json.loads(data.decode())
 
 
 def is_count(value):
@@ -326,7 +334,7 @@ class Tree:
         with part("inclusion"):
             leaf = self.prove(leaf, proof, digest)
         with part("chain"):
-            entry = json.loads(text)
+            entry = json_of(text.encode())
             need((entry["v"], entry["leaf"], type(entry["time"])) == (1, leaf, str), f"{leaf} is no entry of version 1")
         self.proven_since = min(self.proven_since or entry["time"], entry["time"])
         return entry, digest
@@ -655,7 +663,7 @@ class Section:
         entry, _ = self.tree.entry(*fields)
         self.report[kind] = {"leafIndex": entry["leaf"], "time": entry["time"]}
         with part("map-proof"):
-            return proven_head(entry, self.claim["subject"], json.loads(from64(proof).decode()))
+            return proven_head(entry, self.claim["subject"], json_of(from64(proof)))
 
     def read_record(self, kind):
         if kind in ("policy", "evidence"):

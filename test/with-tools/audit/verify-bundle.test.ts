@@ -64,6 +64,16 @@ it('verify_bundle.py prints the verdict on an audit bundle and its caveats, with
     /^5 .*lacks: +the evidence of 1 /s,
   );
   const without = (type: string) => sealed(linesOf(bytes).filter((line) => !line.startsWith(type)));
+  const withField = (type: string, field: number, length: number) =>
+    sealed(
+      linesOf(bytes).map((line) =>
+        line.startsWith(type)
+          ? line.split(' ').with(field, Buffer.alloc(length).toString('base64')).join(' ')
+          : line,
+      ),
+    );
+  expect(run(withField('to ', 1, 65_536))).toMatch(/^4 .*it is longer than 65535 bytes/s);
+  expect(run(withField('entry ', 2, 32 * 107))).toMatch(/^4 .*a proof has more than 106 hashes/s);
   const accepted = run(without('evidence '), ['--origins-key', 'key', '--accept-withheld']);
   expect(accepted).toMatch(/^0 .*result: +valid.*notes: +accepted without the evidence of 1 /s);
   expect(accepted).not.toContain('is included, unchanged');
