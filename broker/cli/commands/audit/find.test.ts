@@ -128,7 +128,7 @@ describe('a signed file', () => {
     expect(findings).toMatchObject([
       {
         verdict: 'made',
-        uncheckedContent: { verifyWith: 'rpmkeys --checksig --verbose app' },
+        uncheckedContent: { verifyWith: "rpmkeys --checksig --verbose --define '_pkgverify_level all' app" },
         attributions: [{ approvers: ['alice', 'bob'], commits: [{ commit: COMMIT, issuer: 'github' }] }],
       },
     ]);

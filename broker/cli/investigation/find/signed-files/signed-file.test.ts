@@ -171,5 +171,7 @@ it.each([
   ['%(a)', 'FILE'],
   ['-', 'FILE'],
 ])('writes the file %j into a verify command as %s', (name, word) => {
-  expect(verifyCommand(read(rpm(A)).signatures[0], name)).toBe(`rpmkeys --checksig --verbose ${word}`);
+  expect(verifyCommand(read(rpm(A)).signatures[0], name)).toBe(
+    `rpmkeys --checksig --verbose --define '_pkgverify_level all' ${word}`,
+  );
 });

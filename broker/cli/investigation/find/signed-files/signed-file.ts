@@ -98,10 +98,12 @@ function readAs({ name: format, read }: Format, file: FileBytes): SignedFile {
 /** Returns the format's own command that checks the content. Words in capitals are for the user to fill in. */
 export function verifyCommand({ verifier, isDetached }: SignerSignature, path: string): string {
   const file = shellWord(filePath(path));
-  if (verifier === 'jar') return `jarsigner -verify -strict -keystore TRUSTSTORE ${file}`;
+  // Without their last parts, the commands for a JAR and an rpm accept a file that they consider unsigned.
+  if (verifier === 'jar')
+    return `jarsigner -verify -strict -keystore TRUSTSTORE ${file} | grep -Fx 'jar verified.'`;
   if (verifier === 'apk') return `apksigner verify --print-certs ${file}`;
   if (verifier === 'authenticode') return `osslsigncode verify -CAfile CA -in ${file}`;
-  if (verifier === 'rpm') return `rpmkeys --checksig --verbose ${file}`;
+  if (verifier === 'rpm') return `rpmkeys --checksig --verbose --define '_pkgverify_level all' ${file}`;
   const form = verifier.slice('cms '.length);
   const binary = form === 'SMIME' ? '' : ' -binary';
   const content = isDetached ? ' -content CONTENT' : '';
