@@ -13,7 +13,7 @@ const DURABILITY: Readonly<Record<string, string>> = {
   '': 'unreachable',
   single: 'without a standby',
   synchronous: 'with a synchronous standby',
-  asynchronous: 'with an asynchronous standby',
+  asynchronous: 'counts as asynchronous',
   'standby-away': 'waiting for its standby',
 };
 
