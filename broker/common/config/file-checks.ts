@@ -174,7 +174,7 @@ function findingsAt(place: ConfiguredPath, config: FileCheckSettings): readonly 
     return examine(place, config);
   } catch (error) {
     if ((error as NodeJS.ErrnoException).syscall === undefined) throw error;
-    return [{ message: problemOf(place.path, error, config.file) }];
+    return [withoutMissingPin(place, { message: problemOf(place.path, error, config.file) })];
   }
 }
 
