@@ -93,6 +93,7 @@ describe.skipIf(!canMount())(
       await runbook.follow('3.');
       await at.configures(runbook.take('3.'));
       await runbook.follow('3.');
+      await at.types('audit verifier-key --out log.vkey');
       expect(await runbook.follow('Verify recovery')).not.toContain('the disk of the log');
       await at.signs();
       expect(runbook.left()).toEqual([]);
