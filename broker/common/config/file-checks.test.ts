@@ -219,3 +219,9 @@ function giveAway(path: string, uid = 4711): () => void {
   const spy = vi.spyOn(process, 'getuid').mockReturnValue(uid === 4711 ? 4712 : 4711);
   return () => spy.mockRestore();
 }
+
+test('does not quote the name of a PIN file that cannot be examined, because it may be the PIN', () => {
+  symlinkSync('loop', at('loop'));
+  const place = { kind: 'pin', key: 'tokens[0].pin.file', yaml: [], path: at('loop', '739104') } as const;
+  expect(configuredPathProblem(place, config)).toBe('the PIN file is a loop of symbolic links');
+});

@@ -99,8 +99,9 @@ function readAs({ name: format, read }: Format, file: FileBytes): SignedFile {
 export function verifyCommand({ verifier, isDetached }: SignerSignature, path: string): string {
   const file = shellWord(filePath(path));
   // Without their last parts, the commands for a JAR and an rpm accept a file that they consider unsigned.
-  if (verifier === 'jar')
+  if (verifier === 'jar') {
     return `jarsigner -verify -strict -keystore TRUSTSTORE ${file} | grep -Fx 'jar verified.'`;
+  }
   if (verifier === 'apk') return `apksigner verify --print-certs ${file}`;
   if (verifier === 'authenticode') return `osslsigncode verify -CAfile CA -in ${file}`;
   if (verifier === 'rpm') return `rpmkeys --checksig --verbose --define '_pkgverify_level all' ${file}`;
