@@ -91,7 +91,7 @@ function compile(outDir: string, options: readonly string[]): void {
 }
 
 /**
- * Joins the SDK's modules into a few CommonJS files, because finding and reading a hundred took a fifth of a first call.
+ * Joins the SDK's modules into a few CommonJS files, which load sooner and are smaller than a hundred.
  * The modules that the agent imports keep their paths and exports. Libraries stay outside.
  */
 async function bundleSdk(agentFiles: readonly string[]): Promise<OutputChunk[]> {
