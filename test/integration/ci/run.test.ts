@@ -227,7 +227,7 @@ describe('.ci/run', () => {
     const times = last.slice(last.indexOf('ci: it took') + 1, -1).join('\n');
     expect(times).toMatch(/ s {2}test:with-tools, of 11 min\n/);
     expect(times).toMatch(/^ +7 s {2}audit, of 4 min$/m);
-    expect(times).toMatch(/ s {2}everything, of 75 min$/);
+    expect(times).toMatch(/ s {2}everything, of 70 min$/);
   });
 
   test('ends its output with the failures of every CI step, followed by the pass and fail totals', async () => {
