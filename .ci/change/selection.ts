@@ -13,8 +13,8 @@ const UNIT_SUITES = ['unit', 'heavy'];
 /** A changed test of these suites runs at once. The others take minutes, or need root or more tools. */
 const BASIC_SUITES = [...UNIT_SUITES, 'smoke', 'integration', 'acceptance'];
 const PRODUCT_SOURCE = /^(broker|policy|hsm-adapters)\/.*(?<!\.test)\.ts$/;
-/** These read every source file, and import none. */
-const SOURCE_RULES = /^test\/conformance\/(layout|import-graph|needless-exports)\.test\.ts$/;
+/** These read every source file. */
+const SOURCE_RULES = /^test\/conformance\/(layout|import-graph|needless-exports|advised-commands)\.test\.ts$/;
 /** These compare the files that are generated from the .proto files. */
 const PROTO_OUTPUTS = /\/(methods|client-stubs)\.test\.ts$/;
 

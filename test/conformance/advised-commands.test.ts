@@ -33,7 +33,7 @@ const OF_PLATFORMS: Readonly<Record<string, RegExp>> = {
   'broker/cli/commands/init/systemd.ts': /^--(now|inline)$/,
   'broker/cli/commands/ca/auto-renew.ts': /^--now$/,
   // apksigner and rpmkeys.
-  'broker/cli/investigation/find/signed-files/signed-file.ts': /^--(print-certs|checksig|verbose)$/,
+  'broker/cli/investigation/find/signed-files/signed-file.ts': /^--(print-certs|checksig|verbose|define)$/,
   // pkcs11-tool.
   'broker/keys/existing-object.ts': /^--set-id$/,
   'broker/client/agent/main.ts': /^--semi-space-growth-factor$/,
