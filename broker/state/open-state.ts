@@ -4,6 +4,7 @@ import { open, rename } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { describeDatabaseError } from '../common/fs/private-database.ts';
 import { removeStateCopy, STATE_SCHEMA, StateError, StateStore } from './sqlite/database.ts';
+import { splitSchema } from './sqlite/schema-number.ts';
 
 /** The path of the copy made before migrating from `schema`. The earlier release can run on that copy. */
 export function stateCopyPath(directory: string, schema: number): string {
@@ -15,7 +16,7 @@ export async function openState(directory: string, onCopy?: (copy: string) => vo
   const file = join(directory, 'state.db');
   const store = new StateStore(file, 'as it is');
   try {
-    const schema = Number(store.sql('PRAGMA user_version').get()?.['user_version']);
+    const schema = splitSchema(Number(store.sql('PRAGMA user_version').get()?.['user_version'])).base;
     // Schema 0 is a new, empty database.
     if (schema > 0 && schema < STATE_SCHEMA) {
       const copy = stateCopyPath(directory, schema);

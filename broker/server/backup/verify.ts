@@ -9,7 +9,7 @@ import { filesIn } from '../../audit/write/storage.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { headerOf } from '../../common/fs/database-identity.ts';
 import { isFileMissing } from '../../common/fs/replace-file.ts';
-import { MAX_STATE_SCHEMA, STATE_IDS } from '../../state/sqlite/database.ts';
+import { isNewerSchema, STATE_IDS } from '../../state/sqlite/database.ts';
 import { sha256OfFile } from '../recovery/snapshots.ts';
 import { checkLogFormat } from '../upgrade/log-format.ts';
 import {
@@ -33,7 +33,7 @@ export async function verifyBackup(
   const header = headerOf(join(directory, STATE_FILE));
   if (header?.applicationId !== STATE_IDS.backup)
     throw damagedBackupError(`${STATE_FILE} is not the state of a backup`);
-  if (header.userVersion > MAX_STATE_SCHEMA) {
+  if (isNewerSchema(header.userVersion)) {
     throw newerVersionError(manifest.lastmile, `its state has schema ${header.userVersion}`);
   }
   await checkLogFormat(join(directory, 'log'));

@@ -40,7 +40,7 @@ export class RollbackTarget {
       .filter((rule) => rule.effect === effect);
     const uses = await Promise.all(rules.map((rule) => rule.uses(data)));
     if (effect === 'blocks') uses.push(await this.#unknownTerms(data));
-    return uses.flat().map((use) => `the previous build ${use}`);
+    return [...new Set(uses.flat())].map((use) => `the previous build ${use}`);
   }
 
   async #unknownTerms(data: StoredData): Promise<string[]> {

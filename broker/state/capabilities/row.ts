@@ -42,3 +42,9 @@ export interface CapabilityRow {
   readonly inPolicy: 'never' | ((policy: LoadedPolicy) => boolean);
   readonly rollback: 'stores nothing' | RollbackRule;
 }
+
+/** The row of a capability that has a first-use table. An older build cannot open a state with that table. */
+export interface RowWithTable extends CapabilityRow {
+  readonly neededBy: 'every member';
+  readonly rollback: RollbackRule & { readonly effect: 'ends' | 'blocks' };
+}

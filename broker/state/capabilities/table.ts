@@ -12,11 +12,13 @@ import type { LoadedPolicy } from '../../../policy/load/load.ts';
 import { isLogKeyName, isRenewalCaName } from '../../../policy/names/key-name.ts';
 import { isPoolKeyName } from '../../../policy/names/pool-key-name.ts';
 import { lastmile } from '../../common/command-hint.ts';
+import type { CapabilityWithTable } from '../sqlite/first-use-tables.ts';
+import { AcceptedReadRows, type VersionName } from '../tables/accepted-read-rows.ts';
 import { ApprovalRows } from '../tables/approval-rows.ts';
-import { refusalOf } from '../tables/destruction-marks.ts';
+import { overridesOf, refusalOf } from '../tables/destruction-marks.ts';
 import { type DestructionRow, DestructionRows } from '../tables/destruction-rows.ts';
 import { isRetired } from '../tables/key-rows.ts';
-import type { Announcement, CapabilityRow, RollbackRule, StoredData } from './row.ts';
+import type { Announcement, CapabilityRow, RollbackRule, RowWithTable, StoredData } from './row.ts';
 
 const REQUESTS = 'the stored approval requests, which are kept for 30 days after they close and use';
 
@@ -158,7 +160,7 @@ const TABLE = {
     offer: 'listed',
     neededBy: 'every member',
     inPolicy: 'never',
-    rollback: { effect: 'blocks', uses: (data) => heldDestructions(data).map(ignoredHold) },
+    rollback: { effect: 'blocks', uses: (data) => scheduledDestructions(data).filter(mayBeHeld).map(ignoredHold) },
   },
   renewal: {
     heartbeat: 'listed',
@@ -177,7 +179,20 @@ const TABLE = {
     inPolicy: 'never',
     rollback: 'stores nothing',
   },
-} satisfies Record<string, CapabilityRow>;
+  'accept-reads': {
+    heartbeat: 'listed',
+    offer: 'listed',
+    neededBy: 'every member',
+    inPolicy: 'never',
+    rollback: {
+      effect: 'blocks',
+      uses: (data) => [
+        ...new AcceptedReadRows(data.store).versions().map(unreadableAcceptance),
+        ...scheduledDestructions(data).filter(mayBeHeldByRead).map(ignoredHold),
+      ],
+    },
+  },
+} satisfies Record<string, CapabilityRow> & Record<CapabilityWithTable, RowWithTable>;
 
 export type Capability = keyof typeof TABLE;
 export const CAPABILITIES: Readonly<Record<Capability, CapabilityRow>> = TABLE;
@@ -257,19 +272,39 @@ function ignoredCutOff(workload: string): string {
   return `ignores the cut-off of ${workload}, and accepts its unexpired certificates and JWTs from before the freeze: to refuse them, run ${lastmile`freeze workload ${workload} --reason '…'`}`;
 }
 
-/** Includes every overdue destruction of an encryption version, because a gap that holds one leaves no mark. */
-function heldDestructions({ store, catalog }: StoredData): DestructionRow[] {
+interface ScheduledDestruction extends DestructionRow {
+  readonly isOverdue: boolean;
+  readonly hasRefusal: boolean;
+}
+
+/** Leaves out signing versions, whose destruction no use holds. */
+function scheduledDestructions({ store, catalog }: StoredData): ScheduledDestruction[] {
   const scheduled = catalog
     .all()
-    .filter(({ state, purpose }) => state === 'destroy-scheduled' && purpose === 'encrypt');
+    .filter(({ state, purpose }) => state === 'destroy-scheduled' && purpose !== 'sign');
   return scheduled.flatMap(({ name, version, stateSince }) => {
     const row = new DestructionRows(store).find(name, version);
     if (row === undefined) return [];
-    if (row.dueAt <= Date.now()) return row;
-    return refusalOf(row, stateSince) === undefined ? [] : row;
+    return { ...row, isOverdue: row.dueAt <= Date.now(), hasRefusal: refusalOf(row, stateSince) !== undefined };
   });
+}
+
+/** True for every overdue destruction, because a gap that holds one leaves no mark. */
+function mayBeHeld({ isOverdue, hasRefusal }: ScheduledDestruction): boolean {
+  return isOverdue || hasRefusal;
+}
+
+/** A recent read leaves no mark either. A build with `destruction-holds` obeys the mark of a refusal. */
+function mayBeHeldByRead(destruction: ScheduledDestruction): boolean {
+  if (destruction.hasRefusal) return false;
+  if (overridesOf(destruction).despiteReads) return false;
+  return destruction.isOverdue;
 }
 
 function ignoredHold({ key, version }: DestructionRow): string {
   return `would destroy ${key}@${version}, which data may still need: first run ${lastmile`keys resume ${key}@${version} --reason '…'`}`;
+}
+
+function unreadableAcceptance({ key, version }: VersionName): string {
+  return `cannot read the state while ${key}@${version} awaits destruction with accepted reads: wait until it is destroyed, or run ${lastmile`keys resume ${key}@${version} --reason '…'`}`;
 }

@@ -13,7 +13,9 @@
  */
 
 import type { RowsClass } from '../sqlite/database.ts';
+import type { FirstUseTable } from '../sqlite/first-use-tables.ts';
 import { AbsenceRows } from '../tables/absence-rows.ts';
+import { AcceptedReadRows } from '../tables/accepted-read-rows.ts';
 import { ActivationRows } from '../tables/activation-rows.ts';
 import { ApprovalRows } from '../tables/approval-rows.ts';
 import { BearerRows } from '../tables/bearer-rows.ts';
@@ -58,6 +60,8 @@ export type Step = 'local' | 'fresh' | 'spend' | 'change' | 'restrict';
 interface SharedPort {
   readonly Rows: RowsClass;
   readonly steps: Readonly<Record<string, Step>>;
+  /** The table that its writes create. They are refused until every member has announced the table's capability. */
+  readonly firstUseTable?: FirstUseTable;
 }
 
 function port<T extends object>(Rows: RowsClass<T>, steps: NoInfer<Record<keyof T, Step>>): SharedPort {
@@ -79,6 +83,10 @@ export const SHARED_PORTS: Readonly<Record<string, SharedPort>> = {
     markLost: 'restrict',
     skip: 'change',
   }),
+  acceptedReads: {
+    ...port(AcceptedReadRows, { versions: 'local', of: 'local', put: 'change' }),
+    firstUseTable: 'key_accepted_read',
+  },
   approvals: port(ApprovalRows, {
     inStates: 'local',
     find: 'local',

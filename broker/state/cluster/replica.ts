@@ -2,6 +2,7 @@
 
 import { randomBytes } from 'node:crypto';
 import { StateError, type StateStore } from '../sqlite/database.ts';
+import { createTriggers, dropTriggers } from '../sqlite/shared-triggers.ts';
 import { CertificateRows } from '../tables/certificate-rows.ts';
 import { FormatRows } from '../tables/format-rows.ts';
 import { RequestRows, SPARE_SECRET_BYTES } from '../tables/request-rows.ts';
@@ -43,7 +44,6 @@ export interface Abandonment {
 /** Values of `cluster_copy.in_doubt`, beside 0 and 1. Release 0.5.0 reads 3 as 1. */
 const AFTER_FAILOVER = 2;
 const AFTER_VACUUM = 3;
-const EVENTS = ['INSERT', 'UPDATE', 'DELETE'] as const;
 /**
  * A standalone broker updates only its local drains, holds and login ledger, so these would be stale in a later cluster.
  * Without them, it publishes the local ones to that cluster.
@@ -116,14 +116,7 @@ export class Replica {
   /** Installs triggers so that only journal records can change shared tables, not log recovery or external tools. */
   protect(): void {
     this.store.transaction(() => {
-      for (const table of this.sharedTables())
-        for (const event of EVENTS)
-          this.store
-            .sql(
-              `CREATE TRIGGER IF NOT EXISTS shared_${event}_${table} AFTER ${event} ON ${table} WHEN NOT is_applying()
-               BEGIN SELECT raise(ABORT, '${table} is shared with other brokers: only their journal changes it'); END`,
-            )
-            .run();
+      for (const sql of this.sharedTables().flatMap(createTriggers)) this.store.sql(sql).run();
     });
   }
 
@@ -133,8 +126,7 @@ export class Replica {
    */
   leave(): void {
     this.store.transaction(() => {
-      for (const table of this.sharedTables())
-        for (const event of EVENTS) this.store.sql(`DROP TRIGGER IF EXISTS shared_${event}_${table}`).run();
+      for (const sql of this.sharedTables().flatMap(dropTriggers)) this.store.sql(sql).run();
       // Add the certificates first, because a pending call may revoke them.
       const issued = new UnsentCertificateRows(this.store);
       new CertificateRows(this.store).add(

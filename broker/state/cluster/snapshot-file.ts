@@ -146,12 +146,14 @@ export async function installSnapshot(
     requireKnownMembers(store, copy);
   }
   const resent = replacesFork?.(new Replica(copy));
+  const firstUseTables = copy.firstUseTables();
   copy.close();
   store.sql('ATTACH ? AS snapshot').run(file);
   cleanup.defer(() => void store.sql('DETACH snapshot').run());
   store.transaction(() =>
     store.applying(() => {
       if (isSwitchedOver) store.switchOver();
+      store.setFirstUseTables(firstUseTables);
       if (resent !== undefined) replica.abandonHistory(resent);
       for (const table of [...replica.sharedTables(), 'sqlite_sequence']) {
         store.sql(`DELETE FROM main.${table}`).run();

@@ -11,8 +11,10 @@ import { commandName } from '../../common/command-hint.ts';
 import { type DatabaseIdentity, ForeignDatabaseError, headerOf } from '../../common/fs/database-identity.ts';
 import { describeDatabaseError, openPrivateDatabase } from '../../common/fs/private-database.ts';
 import { VERSION } from '../../common/telemetry/version.ts';
+import { FIRST_USE_TABLE_NAMES, FIRST_USE_TABLES, type FirstUseTable } from './first-use-tables.ts';
 import { MIGRATIONS } from './migrations.ts';
-import { appliedMigrations, schemaNumber } from './schema-number.ts';
+import { appliedMigrations, joinSchema, schemaNumber, splitSchema } from './schema-number.ts';
+import { createTriggers, FIND_TRIGGERS } from './shared-triggers.ts';
 import { SWITCH_OVER_MARKER, SWITCHED_TABLES } from './switched-schema.ts';
 
 export class StateError extends Error {
@@ -22,8 +24,14 @@ export class StateError extends Error {
 /** The schema version to which opening migrates a state that has not switched over. */
 export const STATE_SCHEMA: number = schemaNumber(MIGRATIONS.length, { isSwitchedOver: false });
 
-/** The highest schema version that this build opens. */
+/** The highest schema version that this build opens, apart from first-use tables. */
 export const MAX_STATE_SCHEMA: number = schemaNumber(MIGRATIONS.length, { isSwitchedOver: true });
+
+/** True if a state with this number has a migration or a first-use table that this build does not know. */
+export function isNewerSchema(schema: number): boolean {
+  const { base, newestTable } = splitSchema(schema);
+  return base > MAX_STATE_SCHEMA || newestTable > FIRST_USE_TABLE_NAMES.length;
+}
 
 /**
  * Removes the arguments that earlier versions included in a PIN command's name. During an upgrade, an older broker can
@@ -98,7 +106,7 @@ export class StateStore {
 
   #migrate(): void {
     const { user_version: found } = this.#db.prepare('PRAGMA user_version').get() as { user_version: number };
-    if (found > MAX_STATE_SCHEMA) {
+    if (isNewerSchema(found)) {
       const [writer] =
         this.#db.prepare("SELECT 1 FROM sqlite_schema WHERE name = 'written_by'").get() === undefined
           ? []
@@ -107,7 +115,7 @@ export class StateStore {
         `the state was written by a newer version of Lastmile (${writer?.['version'] ?? 'version unknown'}, schema ${found}; ${VERSION} supports schema ${MAX_STATE_SCHEMA}): run that version, or restore the copy of state.db from before the upgrade; later restrictions are recovered from the audit log`,
       );
     }
-    const pending = MIGRATIONS.slice(appliedMigrations(found));
+    const pending = MIGRATIONS.slice(appliedMigrations(splitSchema(found).base));
     // Migrate atomically, so that the previous version can still open the file after a failure.
     if (pending.length > 0) {
       this.transaction(() => {
@@ -125,15 +133,16 @@ export class StateStore {
 
   #recordSchema(): void {
     const { isSwitchedOver } = this;
-    this.#db.exec(`PRAGMA user_version = ${schemaNumber(MIGRATIONS.length, { isSwitchedOver })}`);
+    const base = schemaNumber(MIGRATIONS.length, { isSwitchedOver });
+    const newestTable = FIRST_USE_TABLE_NAMES.findLastIndex((table) => this.hasTable(table)) + 1;
+    this.#db.exec(`PRAGMA user_version = ${joinSchema({ base, newestTable })}`);
     this.sql('REPLACE INTO written_by VALUES (1, ?)').run(VERSION);
   }
 
   /** True once the state's cluster has switched over. It stays true after the broker leaves. */
   get isSwitchedOver(): boolean {
     if (this.#hasCommittedSwitchOver) return true;
-    // `main` excludes an attached snapshot. Unlike a query of sqlite_schema, the pragma scans nothing.
-    const hasMarker = this.sql(`PRAGMA main.table_info(${SWITCH_OVER_MARKER})`).get() !== undefined;
+    const hasMarker = this.hasTable(SWITCH_OVER_MARKER);
     this.#hasCommittedSwitchOver = hasMarker && !this.#db.isTransaction;
     return hasMarker;
   }
@@ -148,6 +157,48 @@ export class StateStore {
       }
       this.#recordSchema();
     });
+  }
+
+  hasTable(table: FirstUseTable | typeof SWITCH_OVER_MARKER): boolean {
+    // `main` excludes an attached snapshot. Unlike a query of sqlite_schema, the pragma scans nothing.
+    return this.sql(`PRAGMA main.table_info(${table})`).get() !== undefined;
+  }
+
+  /** Returns the first-use tables that exist now. */
+  firstUseTables(): readonly FirstUseTable[] {
+    return FIRST_USE_TABLE_NAMES.filter((table) => this.hasTable(table));
+  }
+
+  /** In one transaction, creates the table if it is missing, runs `write`, and drops the table if it is then empty. */
+  changeTable<T>(table: FirstUseTable, write: () => T): T {
+    return this.transaction(() => {
+      if (!this.hasTable(table)) this.#createTable(table);
+      const result = write();
+      if (this.sql(`SELECT 1 FROM main.${table} LIMIT 1`).get() === undefined) this.#dropTable(table);
+      return result;
+    });
+  }
+
+  /** Leaves exactly these first-use tables. The caller fills the new ones in the same transaction. */
+  setFirstUseTables(tables: readonly FirstUseTable[]): void {
+    for (const table of this.firstUseTables()) {
+      if (!tables.includes(table)) this.#dropTable(table);
+    }
+    for (const table of tables) {
+      if (!this.hasTable(table)) this.#createTable(table);
+    }
+  }
+
+  #createTable(table: FirstUseTable): void {
+    this.#db.exec(FIRST_USE_TABLES[table].sql);
+    this.#recordSchema();
+    if (this.sql(FIND_TRIGGERS).get() === undefined) return;
+    for (const trigger of createTriggers(table)) this.#db.exec(trigger);
+  }
+
+  #dropTable(table: FirstUseTable): void {
+    this.#db.exec(`DROP TABLE main.${table}`);
+    this.#recordSchema();
   }
 
   /** A nested call uses a savepoint: it commits with the outer one, but an error undoes only its own changes. */

@@ -3,11 +3,29 @@
  *
  * Release 0.5.0 has 40 migrations, and takes a state for switched over exactly if its number is 41, which earlier
  * releases refuse. That number is therefore reserved: the 41st migration leads to schema 42, which 0.5.0 refuses.
+ *
+ * While a state has first-use tables, its number is higher by 10,000 times the position of the newest one.
  */
 
 const SWITCHED_IN_0_5_0 = 41;
+const PER_TABLE_POSITION = 10_000;
 
-/** Returns the number of a state to which that many migrations were applied. */
+interface SchemaParts {
+  /** The number that the state would have without first-use tables. */
+  readonly base: number;
+  /** The position of its newest table in `FIRST_USE_TABLES`, counted from 1, or 0 if it has none. */
+  readonly newestTable: number;
+}
+
+export function joinSchema({ base, newestTable }: SchemaParts): number {
+  return base + newestTable * PER_TABLE_POSITION;
+}
+
+export function splitSchema(schema: number): SchemaParts {
+  return { base: schema % PER_TABLE_POSITION, newestTable: Math.floor(schema / PER_TABLE_POSITION) };
+}
+
+/** Returns the base number of a state to which that many migrations were applied. */
 export function schemaNumber(
   migrations: number,
   { isSwitchedOver }: { readonly isSwitchedOver: boolean },
@@ -16,7 +34,7 @@ export function schemaNumber(
   return isSwitchedOver ? SWITCHED_IN_0_5_0 : migrations;
 }
 
-/** Returns how many migrations were applied to a state with that number. */
+/** Returns how many migrations were applied to a state with that base number. */
 export function appliedMigrations(schema: number): number {
   return schema >= SWITCHED_IN_0_5_0 ? schema - 1 : schema;
 }

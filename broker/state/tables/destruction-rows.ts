@@ -2,6 +2,7 @@
 
 import type { StateStore } from '../sqlite/database.ts';
 import type { Port } from '../sqlite/port.ts';
+import { forgetAcceptedReads } from './accepted-read-rows.ts';
 
 export interface DestructionRow {
   readonly key: string;
@@ -63,7 +64,9 @@ export class DestructionRows {
       .run(key, version, tokenSerial);
   }
 
+  /** Also forgets the accepted reads, so that a plan which recovery has dropped leaves none of its overrides. */
   end(key: string, version: number): void {
+    forgetAcceptedReads(this.#store, key, version);
     this.#store.sql('DELETE FROM key_destruction WHERE key = ? AND version = ?').run(key, version);
   }
 

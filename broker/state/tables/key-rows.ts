@@ -2,6 +2,7 @@
 
 import type { StateStore } from '../sqlite/database.ts';
 import type { Port } from '../sqlite/port.ts';
+import { forgetAcceptedReads } from './accepted-read-rows.ts';
 
 export interface TokenObjectRow {
   readonly tokenSerial: string;
@@ -197,6 +198,7 @@ export class KeyRows {
         this.#store
           .sql('UPDATE key_version SET state = ?, state_since = ? WHERE name = ? AND version = ?')
           .run(to, at, name, version);
+        forgetAcceptedReads(this.#store, name, version);
         if (to.startsWith('compromised')) this.putCompromised(name, version, at);
         if (to === 'destroy-scheduled') this.#deleteDestructionPlan(name, version);
       }
@@ -305,8 +307,10 @@ export class KeyRows {
     { name, version, state, verify, decryptOnly, rawSigning }: KeySettingsRow,
     since: string,
   ): void {
-    if (state === 'destroy-scheduled' && this.settings(name, version)?.state !== state)
-      this.#deleteDestructionPlan(name, version);
+    if (this.settings(name, version)?.state !== state) {
+      forgetAcceptedReads(this.#store, name, version);
+      if (state === 'destroy-scheduled') this.#deleteDestructionPlan(name, version);
+    }
     this.#store
       .sql(
         `UPDATE key_version SET state_since = CASE state WHEN ? THEN state_since ELSE ? END,

@@ -107,7 +107,7 @@ export class JournalCompactor {
 
   /**
    * A change needs a new snapshot: a joiner cannot verify a removed member, an absent member rejoins from one that
-   * names it, and an erased secret must not stay.
+   * names it, an erased secret must not stay, and an older build can join only after the records of a first-use table.
    */
   #basis(): string {
     const { replica, statements } = this.#options;
@@ -115,7 +115,8 @@ export class JournalCompactor {
     const absences = new AbsenceRows(replica.store).all().length;
     const members = [...statements.members().keys()];
     const former = [this.#options.roster.former().length, new MemberRows(replica.store).changedAt()];
-    return JSON.stringify([members, former, absences, replica.store.isSwitchedOver, secret.toString('hex')]);
+    const format = [replica.store.isSwitchedOver, replica.store.firstUseTables()];
+    return JSON.stringify([members, former, absences, format, secret.toString('hex')]);
   }
 
   /** @param task what `work` does and why it matters, to follow "cannot" */

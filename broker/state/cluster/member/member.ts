@@ -3,7 +3,9 @@
 import type { KeyObject } from 'node:crypto';
 import { Failure } from '../../../common/errors/failure.ts';
 import type { Log } from '../../../common/telemetry/log.ts';
+import { requireCapability } from '../../capabilities/members.ts';
 import { type ReplicatedCalls, type RowsClass, StateError, type StateStore } from '../../sqlite/database.ts';
+import { FIRST_USE_TABLES } from '../../sqlite/first-use-tables.ts';
 import { type Absence, AbsenceRows, holdFailure, type UsedWindow } from '../../tables/absence-rows.ts';
 import type { LastHeartbeat } from '../../tables/member-rows.ts';
 import { type Call, type CallOf, callOf, decodeCall, encodeCall } from '../call.ts';
@@ -11,7 +13,7 @@ import type { Cluster, ClusterRepair, Exclusion, FormerMember, Peer, RejectedCha
 import { heldCallFailure } from '../holds.ts';
 import { type Durability, type Journal, JournalError } from '../journal.ts';
 import type { OwnLog } from '../log-marks.ts';
-import { nameOfPort, stepOf } from '../ports.ts';
+import { nameOfPort, SHARED_PORTS, stepOf } from '../ports.ts';
 import { Replica } from '../replica.ts';
 import { recordedExclusion } from './exclusion.ts';
 import { foundOrJoin, type JoinOptions, lossDeclaration } from './joining.ts';
@@ -134,6 +136,7 @@ export class Member implements Cluster, ClusterRepair, ReplicatedCalls {
     if (step === undefined) throw new Error(`${call.port}.${method} is not among the shared steps`);
     if (step === 'fresh') await this.#read();
     if (step === 'fresh' || step === 'local') return this.#replica.run(call);
+    this.#requireTableSupport(call);
     const syncLoop = this.#syncLoop;
     // Encode only once, because a parameter may be an iterator.
     const text = encodeCall(call);
@@ -145,6 +148,14 @@ export class Member implements Cluster, ClusterRepair, ReplicatedCalls {
     const outcome = syncLoop.sender.add(text, step);
     syncLoop.wake();
     return outcome;
+  }
+
+  /** An older member would stop at the record that creates a table. Once the table exists, no such member can follow. */
+  #requireTableSupport({ port }: Call): void {
+    const table = SHARED_PORTS[port]?.firstUseTable;
+    if (table === undefined) return;
+    if (this.#replica.store.hasTable(table)) return;
+    requireCapability(this, FIRST_USE_TABLES[table].capability);
   }
 
   #read(): Promise<void> {

@@ -1,0 +1,21 @@
+/**
+ * The tables that a capability creates at first use, instead of in a migration. Each exists only while it has rows, and
+ * raises the schema number for that time. An older build therefore opens a state, a snapshot or a backup exactly if it
+ * would miss no row.
+ */
+
+/** A table's position is a part of the schema number. Append new ones, and never edit, move or remove a released one. */
+export const FIRST_USE_TABLES = {
+  key_accepted_read: {
+    capability: 'accept-reads',
+    sql: `CREATE TABLE key_accepted_read (
+      key TEXT NOT NULL, version INTEGER NOT NULL, scheduled_at TEXT NOT NULL, origin TEXT NOT NULL,
+      leaf INTEGER NOT NULL, PRIMARY KEY (key, version, origin)
+    ) STRICT;`,
+  },
+} as const;
+
+export type FirstUseTable = keyof typeof FIRST_USE_TABLES;
+export type CapabilityWithTable = (typeof FIRST_USE_TABLES)[FirstUseTable]['capability'];
+
+export const FIRST_USE_TABLE_NAMES = Object.keys(FIRST_USE_TABLES) as readonly FirstUseTable[];
