@@ -23,6 +23,7 @@ import { SharedApprovalRows } from '../tables/shared-approval-rows.ts';
 import { type Claim, WriteRows } from '../tables/writes.ts';
 import { type Call, callOf } from './call.ts';
 import { heldCallFailure } from './holds.ts';
+import { holdOf, SHARED_PORTS } from './ports.ts';
 
 let store: StateStore;
 beforeEach(() => {
@@ -52,6 +53,12 @@ const use = (approval: string) =>
     writes: [],
     notice: undefined,
   });
+const uses = (...approvals: string[]) =>
+  callOf(
+    ApprovalRows,
+    'takeUses',
+    approvals.map((approval) => ({ approval }) as never),
+  );
 const change = (from: string, to: string) =>
   callOf(KeyRows, 'changeStates', 'k', [{ version: 1, from, to }], '');
 
@@ -63,10 +70,75 @@ function staging(outcome: Stage['outcome']): Call {
   return callOf(ActivationRows, 'change', { number: 2, inForce, stage });
 }
 
+/** A changed answer would fork a cluster of two releases. Add each new write, and never move a released one. */
+const ALWAYS_WAIT = ['budgets.take', 'guards.take', 'keys.insert', 'poolClaims.take'];
+const SOMETIMES_WAIT = [
+  'approvals.takeUses',
+  'keys.changeStates',
+  'policy.change',
+  'sharedApprovals.takeUse',
+  'writes.reserve',
+  'writes.write',
+];
+const NEVER_WAIT = Object.entries({
+  absences: 'begin age end markLost skip',
+  acceptedReads: 'put',
+  approvals: 'insert open close addVote countVote recount remove prune putNotices removeNotice',
+  bearers: 'bind put',
+  budgets: 'giveBack spend raise',
+  certificates: 'add revoke prune',
+  consumers: 'put forget',
+  crls: 'put removeBelow',
+  destructions: 'put add putDone end endUnlessWanted',
+  encryptions: 'reserve addUsed putCount',
+  finalLogs: 'addTotals finish',
+  format: 'switchOver',
+  freezes: 'put putClaim remove',
+  gaps: 'accept',
+  guards: 'keep add giveBack',
+  keys: 'restrict putCompromised addReplica takeOff putLostVersion putSettings',
+  keySetAges: 'handOut',
+  members: 'change',
+  minDecrypt: 'change',
+  plans: 'add pause cancel',
+  policy: 'dropTexts putText propose changeAfter found',
+  poolClaims: 'release keep spend spendUnclaimed',
+  requests: 'replaceSecret put remove prune',
+  rotations: 'begin change end',
+  serials:
+    'takeTurn endTurn putRefusal unblock putDrain removeDrain putHold beginPlan beginChange endPlan release',
+  sharedApprovals: 'publish tally forget',
+  tokens: 'putFinding clearFinding',
+  windows: 'take giveBack lease prune',
+  writes: 'within',
+}).flatMap(([port, methods]) => methods.split(' ').map((method) => `${port}.${method}`));
+
+test('every replicated write keeps its answer to whether it waits for an absent member', () => {
+  beginAbsence(store);
+  const answers = { always: new Set(), sometimes: new Set(), never: new Set() };
+  const answerOf = (port: string, method: string) => {
+    if (typeof holdOf(port, method) === 'function') return 'sometimes';
+    return heldCallFailure(store, { port, method, parameters: [] }) === undefined ? 'never' : 'always';
+  };
+  for (const [port, { methods }] of Object.entries(SHARED_PORTS)) {
+    for (const [method, declaration] of Object.entries(methods)) {
+      if (declaration === 'local' || declaration === 'fresh') continue;
+      answers[answerOf(port, method)].add(`${port}.${method}`);
+    }
+  }
+  expect(answers).toEqual({
+    always: new Set(ALWAYS_WAIT),
+    sometimes: new Set(SOMETIMES_WAIT),
+    never: new Set(NEVER_WAIT),
+  });
+});
+
 test.each<[string, Call]>([
   ['a budget', reserve(WINDOW, BUDGET)],
   ['a guard', reserve(GUARD)],
   ['an earlier approval', use('earlier')],
+  ['a batch with an earlier approval', uses('later', 'earlier')],
+  ['destroying a version at once', change('pre-activation', 'destroyed')],
   ['a new key', callOf(KeyRows, 'insert', keyRow('k', 'active'))],
   ['scheduling a destruction', change('deactivated', 'destroy-scheduled')],
   ['beginning a destruction', change('destroy-scheduled', 'destroying')],
@@ -92,6 +164,9 @@ test.each<[string, Call]>([
 test.each<[string, Call]>([
   ['a rate limit', reserve(WINDOW)],
   ['a new approval', use('later')],
+  ['a batch of new approvals', uses('later')],
+  ['a write without a retry', callOf(WriteRows, 'write', [])],
+  ['a precondition on a scheduled destruction', change('destroy-scheduled', 'destroy-scheduled')],
   ['cancelling a destruction', change('destroy-scheduled', 'deactivated')],
   ['finishing a destruction', change('destroying', 'destroyed')],
   ['a narrower policy', callOf(ActivationRows, 'change', activation(2, 'narrower'))],
@@ -129,8 +204,10 @@ test.each([
   );
   beginAbsence(store);
   const by = { writer: 'retry', found: '' };
-  const call = callOf(WriteRows, 'write', [{ kind: 'own-request', subject: 's', id: request.id, by }]);
-  expect(heldCallFailure(store, call) !== undefined).toBe(isHeld);
+  const writes = [{ kind: 'own-request', subject: 's', id: request.id, by }] as const;
+  for (const call of [callOf(WriteRows, 'write', writes), callOf(WriteRows, 'reserve', [WINDOW], writes)]) {
+    expect(heldCallFailure(store, call) !== undefined).toBe(isHeld);
+  }
 });
 
 test('only an older bearer token that would be bound or rebound waits, and fails no other in its batch', async () => {

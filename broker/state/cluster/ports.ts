@@ -9,10 +9,10 @@
  * Give every `LIMIT` a total order, check and write in one method, and write no record when idle. Use a new method for
  * a new kind of parameter: an older broker stops at an unknown method, but would ignore an unknown kind.
  *
- * For each new write, decide whether it waits for an absent member (holds.ts), and how it is resent (lost-calls.ts).
+ * Each write declares its `Step` and its `Hold`. For a new one, also decide how it is resent (lost-calls.ts).
  */
 
-import type { RowsClass } from '../sqlite/database.ts';
+import type { RowsClass, StateStore } from '../sqlite/database.ts';
 import type { FirstUseTable } from '../sqlite/first-use-tables.ts';
 import { AbsenceRows } from '../tables/absence-rows.ts';
 import { AcceptedReadRows } from '../tables/accepted-read-rows.ts';
@@ -44,6 +44,14 @@ import { SharedApprovalRows } from '../tables/shared-approval-rows.ts';
 import { TokenRows } from '../tables/token-rows.ts';
 import { WindowRows } from '../tables/window-rows.ts';
 import { WriteRows } from '../tables/writes.ts';
+import {
+  destroysKey,
+  reusesReservation,
+  spendsPermanently,
+  usesAnyEarlierApproval,
+  usesEarlierApproval,
+  widensPolicy,
+} from './hold-conditions.ts';
 
 /**
  * How a method is executed.
@@ -57,15 +65,38 @@ import { WriteRows } from '../tables/writes.ts';
  */
 export type Step = 'local' | 'fresh' | 'spend' | 'change' | 'restrict';
 
+/**
+ * What a write does while a member is absent after a database failover. Every broker decides that when it applies the
+ * write, so changing a released answer would fork a cluster of two releases.
+ *
+ * - `waits`: it is refused, because the member may have spent or changed the same thing in lost records.
+ * - `proceeds`: it runs as usual.
+ * - `limits itself`: it runs, and the method reads the absences to refuse a part of the call.
+ * - a function: it waits if that returns true for its parameters.
+ */
+type Hold<P extends readonly unknown[] = readonly unknown[]> =
+  'waits' | 'proceeds' | 'limits itself' | ((store: StateStore, ...parameters: P) => boolean);
+
+/** A restriction takes effect at once, so it cannot wait. */
+type Declaration<P extends readonly unknown[] = readonly unknown[]> =
+  | 'local'
+  | 'fresh'
+  | readonly [step: 'spend' | 'change', hold: Hold<P>]
+  | readonly [step: 'restrict', hold: 'proceeds'];
+
+type Declarations<T> = {
+  readonly [K in keyof T]: T[K] extends (...parameters: infer P) => unknown ? Declaration<P> : never;
+};
+
 interface SharedPort {
   readonly Rows: RowsClass;
-  readonly steps: Readonly<Record<string, Step>>;
+  readonly methods: Readonly<Record<string, Declaration>>;
   /** The table that its writes create. They are refused until every member has announced the table's capability. */
   readonly firstUseTable?: FirstUseTable;
 }
 
-function port<T extends object>(Rows: RowsClass<T>, steps: NoInfer<Record<keyof T, Step>>): SharedPort {
-  return { Rows, steps };
+function port<T extends object>(Rows: RowsClass<T>, methods: NoInfer<Declarations<T>>): SharedPort {
+  return { Rows, methods: methods as SharedPort['methods'] };
 }
 
 /** The keys are the port names in journal records. */
@@ -77,14 +108,14 @@ export const SHARED_PORTS: Readonly<Record<string, SharedPort>> = {
     earlierApprovals: 'local',
     countAfter: 'local',
     windowHolds: 'local',
-    begin: 'change',
-    age: 'spend',
-    end: 'restrict',
-    markLost: 'restrict',
-    skip: 'change',
+    begin: ['change', 'proceeds'],
+    age: ['spend', 'proceeds'],
+    end: ['restrict', 'proceeds'],
+    markLost: ['restrict', 'proceeds'],
+    skip: ['change', 'proceeds'],
   }),
   acceptedReads: {
-    ...port(AcceptedReadRows, { versions: 'local', of: 'local', put: 'change' }),
+    ...port(AcceptedReadRows, { versions: 'local', of: 'local', put: ['change', 'proceeds'] }),
     firstUseTable: 'key_accepted_read',
   },
   approvals: port(ApprovalRows, {
@@ -103,32 +134,32 @@ export const SHARED_PORTS: Readonly<Record<string, SharedPort>> = {
     notices: 'local',
     progress: 'local',
     putProgress: 'local',
-    insert: 'change',
-    open: 'change',
-    close: 'change',
-    addVote: 'change',
-    countVote: 'change',
-    recount: 'change',
-    takeUses: 'spend',
-    remove: 'change',
-    prune: 'spend',
-    putNotices: 'spend',
-    removeNotice: 'spend',
+    insert: ['change', 'proceeds'],
+    open: ['change', 'proceeds'],
+    close: ['change', 'proceeds'],
+    addVote: ['change', 'proceeds'],
+    countVote: ['change', 'proceeds'],
+    recount: ['change', 'proceeds'],
+    takeUses: ['spend', usesAnyEarlierApproval],
+    remove: ['change', 'proceeds'],
+    prune: ['spend', 'proceeds'],
+    putNotices: ['spend', 'proceeds'],
+    removeNotice: ['spend', 'proceeds'],
   }),
   bearers: port(BearerRows, {
     last: 'local',
     under: 'local',
     moved: 'local',
-    bind: 'spend',
-    put: 'restrict',
+    bind: ['spend', 'limits itself'],
+    put: ['restrict', 'proceeds'],
   }),
   budgets: port(BudgetRows, {
     used: 'local',
     all: 'local',
-    take: 'spend',
-    giveBack: 'spend',
-    spend: 'change',
-    raise: 'restrict',
+    take: ['spend', 'waits'],
+    giveBack: ['spend', 'proceeds'],
+    spend: ['change', 'proceeds'],
+    raise: ['restrict', 'proceeds'],
   }),
   certificates: port(CertificateRows, {
     select: 'local',
@@ -138,32 +169,46 @@ export const SHARED_PORTS: Readonly<Record<string, SharedPort>> = {
     lastRevocation: 'local',
     lastExpiry: 'local',
     hasExpired: 'local',
-    add: 'spend',
-    revoke: 'restrict',
-    prune: 'spend',
+    add: ['spend', 'proceeds'],
+    revoke: ['restrict', 'proceeds'],
+    prune: ['spend', 'proceeds'],
   }),
-  consumers: port(ConsumerRows, { latest: 'local', put: 'spend', forget: 'spend' }),
-  crls: port(CrlRows, { all: 'local', put: 'change', removeBelow: 'change' }),
+  consumers: port(ConsumerRows, {
+    latest: 'local',
+    put: ['spend', 'proceeds'],
+    forget: ['spend', 'proceeds'],
+  }),
+  crls: port(CrlRows, { all: 'local', put: ['change', 'proceeds'], removeBelow: ['change', 'proceeds'] }),
   destructions: port(DestructionRows, {
     all: 'local',
     find: 'local',
-    put: 'change',
-    add: 'change',
-    putDone: 'change',
-    end: 'change',
-    endUnlessWanted: 'change',
+    put: ['change', 'proceeds'],
+    add: ['change', 'proceeds'],
+    putDone: ['change', 'proceeds'],
+    end: ['change', 'proceeds'],
+    endUnlessWanted: ['change', 'proceeds'],
   }),
   encryptions: port(EncryptionRows, {
     reserved: 'local',
     count: 'local',
-    reserve: 'spend',
-    addUsed: 'spend',
-    putCount: 'spend',
+    reserve: ['spend', 'limits itself'],
+    addUsed: ['spend', 'proceeds'],
+    putCount: ['spend', 'proceeds'],
   }),
-  finalLogs: port(FinalLogRows, { find: 'local', totals: 'local', addTotals: 'spend', finish: 'change' }),
-  format: port(FormatRows, { switchOver: 'change' }),
-  freezes: port(FreezeRows, { all: 'local', put: 'restrict', putClaim: 'restrict', remove: 'change' }),
-  gaps: port(GapRows, { all: 'local', accept: 'change' }),
+  finalLogs: port(FinalLogRows, {
+    find: 'local',
+    totals: 'local',
+    addTotals: ['spend', 'proceeds'],
+    finish: ['change', 'proceeds'],
+  }),
+  format: port(FormatRows, { switchOver: ['change', 'proceeds'] }),
+  freezes: port(FreezeRows, {
+    all: 'local',
+    put: ['restrict', 'proceeds'],
+    putClaim: ['restrict', 'proceeds'],
+    remove: ['change', 'proceeds'],
+  }),
+  gaps: port(GapRows, { all: 'local', accept: ['change', 'proceeds'] }),
   guards: port(GuardRows, {
     progress: 'local',
     heads: 'local',
@@ -171,10 +216,10 @@ export const SHARED_PORTS: Readonly<Record<string, SharedPort>> = {
     absorb: 'local',
     lacking: 'local',
     has: 'local',
-    keep: 'restrict',
-    add: 'restrict',
-    take: 'spend',
-    giveBack: 'spend',
+    keep: ['restrict', 'proceeds'],
+    add: ['restrict', 'proceeds'],
+    take: ['spend', 'waits'],
+    giveBack: ['spend', 'proceeds'],
   }),
   keys: port(KeyRows, {
     all: 'local',
@@ -182,20 +227,26 @@ export const SHARED_PORTS: Readonly<Record<string, SharedPort>> = {
     settings: 'local',
     isSymmetric: 'local',
     replicasOn: 'local',
-    insert: 'change',
-    changeStates: 'change',
-    restrict: 'restrict',
-    putCompromised: 'change',
-    addReplica: 'change',
-    takeOff: 'change',
-    putLostVersion: 'change',
-    putSettings: 'change',
+    // The absent member may have used the version's number.
+    insert: ['change', 'waits'],
+    changeStates: ['change', destroysKey],
+    restrict: ['restrict', 'proceeds'],
+    putCompromised: ['change', 'proceeds'],
+    addReplica: ['change', 'proceeds'],
+    takeOff: ['change', 'proceeds'],
+    putLostVersion: ['change', 'proceeds'],
+    putSettings: ['change', 'proceeds'],
   }),
-  keySetAges: port(KeySetAgeRows, { handOut: 'spend' }),
-  members: port(MemberRows, { all: 'local', changedAt: 'local', change: 'change' }),
-  minDecrypt: port(MinDecryptRows, { all: 'local', of: 'local', change: 'change' }),
+  keySetAges: port(KeySetAgeRows, { handOut: ['spend', 'proceeds'] }),
+  members: port(MemberRows, { all: 'local', changedAt: 'local', change: ['change', 'proceeds'] }),
+  minDecrypt: port(MinDecryptRows, { all: 'local', of: 'local', change: ['change', 'proceeds'] }),
   pins: port(PinRows, { all: 'local', put: 'local' }),
-  plans: port(PlanRows, { all: 'local', add: 'change', pause: 'change', cancel: 'change' }),
+  plans: port(PlanRows, {
+    all: 'local',
+    add: ['change', 'proceeds'],
+    pause: ['change', 'proceeds'],
+    cancel: ['change', 'proceeds'],
+  }),
   policy: port(ActivationRows, {
     number: 'local',
     freshNumber: 'fresh',
@@ -206,13 +257,13 @@ export const SHARED_PORTS: Readonly<Record<string, SharedPort>> = {
     activatedTexts: 'local',
     textsBefore: 'local',
     // Older releases do not know these two steps, so they are sent only after the switch-over.
-    dropTexts: 'spend',
-    putText: 'change',
-    change: 'change',
-    propose: 'change',
-    changeAfter: 'change',
+    dropTexts: ['spend', 'proceeds'],
+    putText: ['change', 'proceeds'],
+    change: ['change', widensPolicy],
+    propose: ['change', 'proceeds'],
+    changeAfter: ['change', 'proceeds'],
     // It is idempotent, and founding a cluster must work while the database's standby is missing.
-    found: 'restrict',
+    found: ['restrict', 'proceeds'],
   }),
   // Older releases do not know this port, so it is written only once every member is upgraded.
   poolClaims: port(PoolClaimRows, {
@@ -220,49 +271,54 @@ export const SHARED_PORTS: Readonly<Record<string, SharedPort>> = {
     ofRequest: 'local',
     names: 'local',
     unclaimed: 'local',
-    take: 'change',
-    release: 'change',
-    keep: 'restrict',
-    spend: 'restrict',
-    spendUnclaimed: 'change',
+    take: ['change', 'waits'],
+    release: ['change', 'proceeds'],
+    keep: ['restrict', 'proceeds'],
+    spend: ['restrict', 'proceeds'],
+    spendUnclaimed: ['change', 'proceeds'],
   }),
   requests: port(RequestRows, {
     secret: 'local',
     hasKeyedDigests: 'local',
     // Older releases do not know this step, so it is sent only once every member is upgraded.
-    replaceSecret: 'change',
+    replaceSecret: ['change', 'proceeds'],
     // A stale read is safe, because later writes are conditional on the row being unchanged.
     find: 'local',
     isOvertaken: 'local',
     hasSurplus: 'local',
-    put: 'spend',
-    remove: 'spend',
-    prune: 'spend',
+    put: ['spend', 'proceeds'],
+    remove: ['spend', 'proceeds'],
+    prune: ['spend', 'proceeds'],
   }),
-  rotations: port(RotationRows, { all: 'local', begin: 'change', change: 'change', end: 'change' }),
+  rotations: port(RotationRows, {
+    all: 'local',
+    begin: ['change', 'proceeds'],
+    change: ['change', 'proceeds'],
+    end: ['change', 'proceeds'],
+  }),
   serials: port(SerialRows, {
     turn: 'local',
     isDrained: 'local',
     plan: 'local',
-    takeTurn: 'change',
-    endTurn: 'change',
-    putRefusal: 'restrict',
-    unblock: 'change',
-    putDrain: 'restrict',
-    removeDrain: 'change',
-    putHold: 'restrict',
-    beginPlan: 'change',
-    beginChange: 'change',
-    endPlan: 'change',
-    release: 'change',
+    takeTurn: ['change', 'proceeds'],
+    endTurn: ['change', 'proceeds'],
+    putRefusal: ['restrict', 'proceeds'],
+    unblock: ['change', 'proceeds'],
+    putDrain: ['restrict', 'proceeds'],
+    removeDrain: ['change', 'proceeds'],
+    putHold: ['restrict', 'proceeds'],
+    beginPlan: ['change', 'proceeds'],
+    beginChange: ['change', 'proceeds'],
+    endPlan: ['change', 'proceeds'],
+    release: ['change', 'proceeds'],
   }),
   sharedApprovals: port(SharedApprovalRows, {
     lostVotes: 'local',
     forgettable: 'local',
-    publish: 'change',
-    tally: 'change',
-    takeUse: 'spend',
-    forget: 'spend',
+    publish: ['change', 'proceeds'],
+    tally: ['change', 'proceeds'],
+    takeUse: ['spend', usesEarlierApproval],
+    forget: ['spend', 'proceeds'],
   }),
   tokens: port(TokenRows, {
     lastLogin: 'local',
@@ -275,8 +331,8 @@ export const SHARED_PORTS: Readonly<Record<string, SharedPort>> = {
     clearLogins: 'local',
     putDrain: 'local',
     removeDrain: 'local',
-    putFinding: 'restrict',
-    clearFinding: 'change',
+    putFinding: ['restrict', 'proceeds'],
+    clearFinding: ['change', 'proceeds'],
   }),
   windows: port(WindowRows, {
     rows: 'local',
@@ -284,12 +340,17 @@ export const SHARED_PORTS: Readonly<Record<string, SharedPort>> = {
     oldest: 'local',
     withheld: 'local',
     counters: 'local',
-    take: 'spend',
-    giveBack: 'spend',
-    lease: 'spend',
-    prune: 'spend',
+    take: ['spend', 'limits itself'],
+    giveBack: ['spend', 'proceeds'],
+    lease: ['spend', 'limits itself'],
+    prune: ['spend', 'proceeds'],
   }),
-  writes: port(WriteRows, { refusal: 'local', within: 'spend', write: 'spend', reserve: 'spend' }),
+  writes: port(WriteRows, {
+    refusal: 'local',
+    within: ['spend', 'proceeds'],
+    write: ['spend', reusesReservation],
+    reserve: ['spend', spendsPermanently],
+  }),
 };
 
 /** The tables that are local to one broker, each with the reason. All other tables are replicated. */
@@ -328,6 +389,17 @@ export function nameOfPort(Rows: RowsClass): string {
 
 /** Returns undefined for a method that this version does not know. */
 export function stepOf(name: string, method: string): Step | undefined {
-  const steps = Object.hasOwn(SHARED_PORTS, name) ? SHARED_PORTS[name]?.steps : undefined;
-  return steps !== undefined && Object.hasOwn(steps, method) ? steps[method] : undefined;
+  const declaration = declarationOf(name, method);
+  return typeof declaration === 'object' ? declaration[0] : declaration;
+}
+
+/** Returns undefined unless the method is a write that this version knows. */
+export function holdOf(name: string, method: string): Hold | undefined {
+  const declaration = declarationOf(name, method);
+  return typeof declaration === 'object' ? declaration[1] : undefined;
+}
+
+function declarationOf(name: string, method: string): Declaration | undefined {
+  const methods = Object.hasOwn(SHARED_PORTS, name) ? SHARED_PORTS[name]?.methods : undefined;
+  return methods !== undefined && Object.hasOwn(methods, method) ? methods[method] : undefined;
 }

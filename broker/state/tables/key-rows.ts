@@ -50,7 +50,7 @@ export interface KeySettingsRow {
   readonly rawSigning: boolean;
 }
 
-interface StateChange {
+export interface StateChange {
   readonly version: number;
   readonly from: string;
   /** If set, `stateSince` must also equal this. */
