@@ -18,6 +18,7 @@ import type { Sequencer } from '../../audit/sequencer.ts';
 import { TokenAuditor } from '../../keys/tokens/token-audit.ts';
 import { RestrictionWrites } from '../../state/restriction-writes.ts';
 import { StateStore } from '../../state/sqlite/database.ts';
+import { AcceptedReadRows } from '../../state/tables/accepted-read-rows.ts';
 import { DestructionRows } from '../../state/tables/destruction-rows.ts';
 import { EncryptionRows } from '../../state/tables/encryption-rows.ts';
 import { FreezeRows } from '../../state/tables/freeze-rows.ts';
@@ -591,6 +592,9 @@ describe('recovery of a state database that is older than the audit log', () => 
     // Cancelled, but its schedule has not been removed yet.
     addKey('back', 'ec', { state: 'deactivated', stateSince });
     for (const key of ['again', 'back', 'kept', 'refused']) plan(key);
+    for (const key of ['again', 'kept']) {
+      new AcceptedReadRows(store).put(key, 1, stateSince, [{ origin: 'a', leaf: 1 }]);
+    }
     await copyState();
     fixture.clock.advance(1000);
     await operatorChange('Admin.ResumeKeyVersion', settings('deactivated'), { key: 'again' });
@@ -599,6 +603,7 @@ describe('recovery of a state database that is older than the audit log', () => 
     await destroy('refused', 'no');
     const differences = await putBackTheCopy();
     expect(planned()).toEqual(['kept', 'refused']);
+    expect(new AcceptedReadRows(store).versions()).toEqual([{ key: 'kept', version: 1 }]);
     expect(new KeyRows(store).all().map(({ state }) => state)).toEqual(Array(4).fill('destroy-scheduled'));
     expect(differences.detail()).toMatchObject({ destruction: { names: ['again#1'] } });
     // A broker killed just after scheduling already has the current schedule in its state.

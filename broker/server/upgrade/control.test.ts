@@ -1,8 +1,11 @@
 import { afterEach, expect, it, vi } from 'vitest';
 import { loadPolicy } from '../../../policy/load/load.ts';
+import { acceptReads, schedule } from '../../../test/fakes/accepted-reads.ts';
 import type { StoredData } from '../../state/capabilities/row.ts';
 import { StateStore } from '../../state/sqlite/database.ts';
 import { ApprovalRows } from '../../state/tables/approval-rows.ts';
+import { overrideMarks, refusalMark } from '../../state/tables/destruction-marks.ts';
+import { DestructionRows } from '../../state/tables/destruction-rows.ts';
 import { FormatRows } from '../../state/tables/format-rows.ts';
 import { UpgradeControl } from './control.ts';
 import { OFFERED_CAPABILITIES } from './rollback.ts';
@@ -41,7 +44,7 @@ async function rollBack(offer: object, use: Use) {
     activePolicy: async () => undefined,
     isLogCompressed: async () => false,
   };
-  use(control.storedData);
+  await use(control.storedData);
   const { noWayBack, rollbackWarnings } = await control.describe();
   const blocks = await control.replace('previous').catch(String);
   store.close();
@@ -140,6 +143,44 @@ it.each<[string, 'ends' | 'blocks' | 'warns', number, Use]>([
 it('warns that 0.4.0 logs digests of plaintexts, and of nothing in a plain rollback to 0.5.0', async () => {
   expect((await rollBack(OFFERS[3], key({}))).warns).toContain('guesses at plaintexts');
   expect((await rollBack(OFFERS[4], key({}))).warns).toBe('');
+});
+
+const OFFER_OF_0_6 = { indexFormat: 8, ...FLAGS, features: ['destruction-holds'] };
+const REFUSED = [refusalMark({ workload: 'w', at: '', scheduledAt: '' })];
+
+function destruction(purpose: string, dueAt: number, done: string[] = []): Use {
+  return (data) => {
+    key({ version: 1, purpose, state: 'destroy-scheduled' })(data);
+    new DestructionRows(data.store).put({
+      key: 'k',
+      version: 1,
+      dueAt,
+      abandoned: 0,
+      done,
+      by: '',
+      reason: '',
+    });
+  };
+}
+
+it.each<[string, Use]>([
+  ['accepted reads', ({ store }) => schedule(store).then(() => acceptReads(store))],
+  ['an overdue encryption version', destruction('encrypt', 0)],
+  ['an overdue MAC version', destruction('mac', 0)],
+])('refuses a rollback to 0.6.0 or earlier with %s, and names the remedy once', async (_, use) => {
+  for (const offer of [OFFER_OF_0_6, OFFERS[4]]) {
+    expect((await rollBack(offer, use)).blocks.match(/keys resume k@1/g)).toHaveLength(1);
+  }
+  expect((await rollBack(OFFERED_CAPABILITIES, use)).blocks).toContain(PERMITTED);
+});
+
+it.each<[string, Use]>([
+  ['is not due', destruction('mac', Number.MAX_SAFE_INTEGER)],
+  ['is of a signing version', destruction('sign', 0)],
+  ['a refused read holds', destruction('mac', 0, REFUSED)],
+  ['ignores reads', destruction('mac', 0, overrideMarks({ without: [], despiteReads: true }))],
+])('allows a rollback to 0.6.0 with a destruction that %s', async (_, use) => {
+  expect((await rollBack(OFFER_OF_0_6, use)).blocks).toContain(PERMITTED);
 });
 
 it('offers the flags that release 0.5.0 reads', () => {

@@ -160,7 +160,10 @@ const TABLE = {
     offer: 'listed',
     neededBy: 'every member',
     inPolicy: 'never',
-    rollback: { effect: 'blocks', uses: (data) => scheduledDestructions(data).filter(mayBeHeld).map(ignoredHold) },
+    rollback: {
+      effect: 'blocks',
+      uses: (data) => scheduledDestructions(data).filter(mayBeHeld).map(ignoredHold),
+    },
   },
   renewal: {
     heartbeat: 'listed',
@@ -285,7 +288,11 @@ function scheduledDestructions({ store, catalog }: StoredData): ScheduledDestruc
   return scheduled.flatMap(({ name, version, stateSince }) => {
     const row = new DestructionRows(store).find(name, version);
     if (row === undefined) return [];
-    return { ...row, isOverdue: row.dueAt <= Date.now(), hasRefusal: refusalOf(row, stateSince) !== undefined };
+    return {
+      ...row,
+      isOverdue: row.dueAt <= Date.now(),
+      hasRefusal: refusalOf(row, stateSince) !== undefined,
+    };
   });
 }
 

@@ -2,6 +2,7 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { StateStore } from '../../../broker/state/sqlite/database.ts';
+import { FIRST_USE_TABLE_NAMES } from '../../../broker/state/sqlite/first-use-tables.ts';
 import { type HeldBy, STATE_TABLES } from './state-tables.ts';
 
 const BROKER = join(import.meta.dirname, '../../../broker');
@@ -29,6 +30,7 @@ const HOLDERS: Readonly<Record<HeldBy, { readonly file: string; readonly says: s
 
 test('STATE_TABLES, which says how each column is handled when an older database is restored, lists every state database column', () => {
   const store = new StateStore(':memory:');
+  store.setFirstUseTables(FIRST_USE_TABLE_NAMES);
   const tables = store
     .sql("SELECT name FROM sqlite_master WHERE type = 'table' AND name NOT LIKE 'sqlite_%' ORDER BY name")
     .all() as { name: string }[];

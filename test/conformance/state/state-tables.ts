@@ -133,6 +133,13 @@ export const STATE_TABLES: Readonly<Record<string, Readonly<Record<string, Colum
     by: harmless('informational'),
     reason: harmless('informational'),
   },
+  key_accepted_read: {
+    key,
+    version: key,
+    origin: key,
+    scheduled_at: held('destructions'),
+    leaf: held('destructions'),
+  },
   key_consumer: {
     key,
     workload: key,

@@ -2,6 +2,7 @@
 
 import type { StateStore } from '../../../broker/state/sqlite/database.ts';
 import { asPort, type Port, portOf } from '../../../broker/state/sqlite/port.ts';
+import { AcceptedReadRows } from '../../../broker/state/tables/accepted-read-rows.ts';
 import { ActivationRows } from '../../../broker/state/tables/activation-rows.ts';
 import { ApprovalRows } from '../../../broker/state/tables/approval-rows.ts';
 import { BearerRows } from '../../../broker/state/tables/bearer-rows.ts';
@@ -26,6 +27,7 @@ import { SharedApprovalRows } from '../../../broker/state/tables/shared-approval
 import { TokenRows } from '../../../broker/state/tables/token-rows.ts';
 import { WindowRows } from '../../../broker/state/tables/window-rows.ts';
 import { SqliteWriter } from '../../../broker/state/tables/writes.ts';
+import { describeAcceptedReadStore } from './accepted-read-store.ts';
 import { describeApprovalStore, describeSharedApprovalStore } from './approval-store.ts';
 import { describeBearerStore } from './bearer-store.ts';
 import { describeBudgetStore, type TakenStore } from './budget-store.ts';
@@ -101,6 +103,15 @@ holdTaken(BudgetRows, describeBudgetStore);
 holdTaken(GuardRows, describeGuardStore);
 holdTaken(RequestRows, describeRequestStore);
 holdTaken(WindowRows, describeWindowStore);
+
+// Its suite also changes the key versions that the rows belong to.
+behindPorts.push(String(AcceptedReadRows));
+suites.push(({ name, open, reach }) =>
+  describeAcceptedReadStore(name, () => {
+    const store = open();
+    return { store, rows: reach(portOf(AcceptedReadRows, store)) };
+  }),
+);
 
 export function describeSharedStores(way: Way): void {
   for (const describeOne of suites) describeOne(way);

@@ -5,6 +5,7 @@
 import { expect, test } from 'vitest';
 import { LOCAL_TABLES } from '../../../broker/state/cluster/ports.ts';
 import { StateStore } from '../../../broker/state/sqlite/database.ts';
+import { FIRST_USE_TABLE_NAMES } from '../../../broker/state/sqlite/first-use-tables.ts';
 import { awkward } from '../../fakes/awkward-store.ts';
 import { MemoryDatabase } from '../../fakes/memory-journal.ts';
 import { behindPorts, describeOwnStores, describeSharedStores, type Way } from './suites.ts';
@@ -23,7 +24,9 @@ for (const way of OWN_FILE) {
 describeSharedStores(throughJournal('a journal in memory', async () => new MemoryDatabase().connect()));
 
 test('every state database table is either covered by a storage conformance test suite or listed as local to one broker', () => {
-  const tables = new StateStore(':memory:')
+  const store = open();
+  store.setFirstUseTables(FIRST_USE_TABLE_NAMES);
+  const tables = store
     .sql("SELECT name FROM sqlite_master WHERE type = 'table' AND name NOT LIKE 'sqlite_%'")
     .all()
     .map(({ name }) => String(name));

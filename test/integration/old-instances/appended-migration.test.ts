@@ -15,6 +15,7 @@ import {
 } from '../../../broker/state/cluster/snapshot-file.ts';
 import { openState } from '../../../broker/state/open-state.ts';
 import { STATE_SCHEMA, StateStore } from '../../../broker/state/sqlite/database.ts';
+import { FIRST_USE_TABLES } from '../../../broker/state/sqlite/first-use-tables.ts';
 import { MIGRATIONS } from '../../../broker/state/sqlite/migrations.ts';
 import { MemberRows } from '../../../broker/state/tables/member-rows.ts';
 import { useSources } from '../../fakes/test-build.ts';
@@ -84,6 +85,19 @@ it.each([
     store.close();
   }
   expect(copies.map((copy) => headerOf(copy).userVersion)).toEqual([schema]);
+});
+
+it('migrates a state that has a first-use table, and keeps a copy', async () => {
+  const { state, file } = await unpack('dfc593d1');
+  const earlier = closedLater(new StateStore(file, 'as it is'));
+  earlier.sql(FIRST_USE_TABLES.key_accepted_read.sql).run();
+  earlier.sql('PRAGMA user_version = 10040').run();
+  earlier.close();
+  expect(summary(closedLater(await openState(state)))).toEqual({
+    ...UNSWITCHED,
+    schema: 10_000 + UNSWITCHED.schema,
+  });
+  expect(headerOf(join(state, 'state.schema-40.db')).userVersion).toBe(10_040);
 });
 
 it('switches a migrated state over, to the tables of one that switched over first', async () => {

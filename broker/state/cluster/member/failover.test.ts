@@ -7,8 +7,10 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { activation } from '../../../../test/fakes/absences.ts';
+import { acceptReads, schedule, schemaOf } from '../../../../test/fakes/accepted-reads.ts';
 import { MemoryCluster, type MemoryMember, once } from '../../../../test/fakes/memory-cluster.ts';
 import { MemoryDatabase } from '../../../../test/fakes/memory-journal.ts';
+import { announceCapabilities, membersWithout } from '../../capabilities/members.ts';
 import { portOf } from '../../sqlite/port.ts';
 import { AbsenceRows } from '../../tables/absence-rows.ts';
 import { ActivationRows } from '../../tables/activation-rows.ts';
@@ -121,6 +123,21 @@ describe('a majority after a failover', () => {
     c = await all.start('c', { store: c.store, seenVersion });
     await inTouch(c);
     expect(frozen(c)).toEqual(frozen(a));
+  });
+
+  test('drops and reports a table that only the lost records created', async () => {
+    for (const { cluster } of [a, b]) announceCapabilities(cluster);
+    await schedule(c.store);
+    await once(c, () => membersWithout(c.cluster, 'accept-reads').length === 0);
+    await loseZone(() => acceptReads(c.store));
+    const seenVersion = c.cluster.version;
+    c.line.isCut = false;
+    await c.cluster.excluded;
+    await all.stop(c);
+    c = await all.start('c', { store: c.store, seenVersion });
+    await reaches(a, 'c resent');
+    expect(schemaOf(c.store)).toEqual(schemaOf(a.store));
+    expect(a.cluster.absences()).toMatchObject([{ dropped: ['acceptedReads.put'] }]);
   });
 
   test('rewinds the local tables of a member that rejoins, and ends its absence after all resent calls', async () => {
