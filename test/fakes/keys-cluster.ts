@@ -94,6 +94,9 @@ async function openKeys(member: MemoryMember, all: Pick<KeysCluster, 'token' | '
   };
   const reader = {
     origin: cluster.origin,
+    get size() {
+      return ownLog.entries.length;
+    },
     history: { start: async () => ({}), gaps: async () => ownLog.gaps },
     versionUses: async () => ownLog.uses,
     queryPage: async ({ kind, reason }: { readonly kind?: string; readonly reason?: string }) => ({

@@ -22,6 +22,8 @@ interface Topic<Q, A> {
 interface QueryOptions {
   /** The brokers that must respond. Use `listed` if the result would be wrong without the brokers that are down. */
   readonly of: 'listed' | 'live';
+  /** Ignores the brokers with other origins. They still see the query. */
+  readonly only?: readonly string[];
   readonly limitMs: number;
   readonly signal?: AbortSignal | undefined;
 }
@@ -71,7 +73,10 @@ export class PeerQueries implements Disposable {
     const answerOf = (peer: Peer) => this.#reportOf(peer)?.answers[ask.id];
     // Skip a live peer that has no report yet. It is still starting, and catches up before it serves requests.
     const asked = () =>
-      cluster.peers().filter((peer) => queryOptions.of === 'listed' || (peer.isLive && this.#reportOf(peer)));
+      cluster
+        .peers()
+        .filter(({ origin }) => queryOptions.only?.includes(origin) ?? true)
+        .filter((peer) => queryOptions.of === 'listed' || (peer.isLive && this.#reportOf(peer)));
     const isOver = (): boolean => {
       const awaited = asked().filter((peer) => answerOf(peer) === undefined);
       return (

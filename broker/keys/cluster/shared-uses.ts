@@ -3,8 +3,12 @@
  * of a former member's final log stand in for its answers.
  */
 
+import { randomUUID } from 'node:crypto';
 import { z } from 'zod';
 import type { VersionUse, VersionUses } from '../../audit/entry/version-use.ts';
+import { Failure } from '../../common/errors/failure.ts';
+import { type CountedLog, outstandingAcross } from '../consumers/digest-matching.ts';
+import { DIGEST_PAGE, type DigestPage, DigestPages, PAGE_QUERY } from '../consumers/digest-pages.ts';
 import { type ExposureSubject, exposedDataKeysOf } from '../consumers/exposed-data-keys.ts';
 import type { KeyConsumers } from '../consumers/key-consumers.ts';
 import {
@@ -57,7 +61,15 @@ const OUTSTANDING = {
     exposure: z.object({ isRsa: z.boolean() }).optional(),
     readsShared: z.boolean().optional(),
   }),
-  answer: OUTSTANDING_PART.extend({ exposed: z.number().optional() }),
+  // Brokers up to 0.6.0 omit `logSize`, and do not answer `DIGESTS`.
+  answer: OUTSTANDING_PART.extend({ exposed: z.number().optional(), logSize: z.number().optional() }),
+};
+const DIGESTS = {
+  name: 'digests',
+  words: OUTSTANDING.words,
+  query: PAGE_QUERY.extend({ origin: z.string() }),
+  // Null from the brokers with another origin.
+  answer: DIGEST_PAGE.nullable(),
 };
 
 const ANSWER_MS = 8000;
@@ -65,24 +77,27 @@ const ANSWER_MS = 8000;
 const COUNT_MS = 3_600_000;
 
 type Peers = Pick<PeerQueries, 'answer' | 'query'>;
+type OwnLog = LoggedUses & VersionUses & { readonly origin: string; readonly size: number };
 
 /** For a standalone broker, which may still have former members. */
 export const NO_PEERS: Peers = { answer: () => undefined, query: async () => new Map<string, never>() };
 
 export class SharedUses {
   readonly #peerQueries: Peers;
-  readonly #reader: LoggedUses;
+  readonly #reader: OwnLog;
+  readonly #pages: DigestPages;
   readonly #former: FormerUses;
 
   constructor(
     peerQueries: Peers,
     consumers: Pick<KeyConsumers, 'unawareOf' | 'signersOf'>,
-    reader: LoggedUses & VersionUses,
+    reader: OwnLog,
     former: FormerUses,
   ) {
     this.#former = former;
     this.#peerQueries = peerQueries;
     this.#reader = reader;
+    this.#pages = new DigestPages(reader);
     peerQueries.answer(UNAWARE, ({ key, version, since }) => {
       const { workloads, hasOthers } = consumers.unawareOf(key, version, since);
       return { workloads: workloads.slice(0, MAX_WORKLOADS), hasOthers };
@@ -94,12 +109,17 @@ export class SharedUses {
       summed((await reader.versionUses(key)).filter(({ version }) => versions.includes(version))),
     );
     peerQueries.answer(OUTSTANDING, async ({ exposure, readsShared, ...version }, signal) => {
+      const logSize = reader.size;
       const part = await partOfOutstanding(reader, version, signal, MAX_WORKLOADS);
       return {
         ...(readsShared === true ? part : withSharedAsRow(part)),
         ...(exposure && { exposed: await exposedDataKeysOf(reader, { ...version, ...exposure }, signal) }),
+        logSize,
       };
     });
+    peerQueries.answer(DIGESTS, (query, signal) =>
+      query.origin === reader.origin ? this.#pages.page(query, signal) : null,
+    );
   }
 
   /** Queries live peers only. A stopped broker has no connections, and its consumers are in the replicated state. */
@@ -148,12 +168,20 @@ export class SharedUses {
     const others = await this.#countAtPeers({ name, version, readsShared: true }, signal);
     // Ask after the query, which skips a member that is removed meanwhile.
     const uncounted = await this.uncounted(subject);
-    const former = this.#finalTotals(subject).map(({ outstanding }) => outstanding);
+    const former = this.#finalTotals(subject).map(({ outstanding }) => ({ part: outstanding }));
     // The count of a single log is more exact, because it can also subtract from pruned entries.
     const isOnlyLog = this.#peerQueries === NO_PEERS && former.length + uncounted.length === 0;
     if (isOnlyLog) return await outstandingOf(this.#reader, subject, signal);
-    const own = await partOfOutstanding(this.#reader, { name, version }, signal);
-    const counted = combineOutstanding([own, ...others.values(), ...former]);
+    const query = { countId: randomUUID(), name, version, logSize: this.#reader.size };
+    const own: CountedLog = {
+      part: await partOfOutstanding(this.#reader, { name, version }, signal),
+      readPage: (from) => this.#pages.page({ ...query, from }, signal),
+    };
+    const peers = [...others].map(([origin, { logSize, ...part }]): CountedLog => {
+      if (logSize === undefined) return { part };
+      return { part, readPage: (from) => this.#pageAtPeer({ ...query, origin, logSize, from }, signal) };
+    });
+    const counted = await outstandingAcross([own, ...peers, ...former]);
     return uncounted.length === 0 ? counted : { ...counted, uncounted };
   }
 
@@ -173,6 +201,14 @@ export class SharedUses {
 
   #countAtPeers(query: z.infer<typeof OUTSTANDING.query>, signal: AbortSignal) {
     return this.#peerQueries.query(OUTSTANDING, query, { of: 'listed', limitMs: COUNT_MS, signal });
+  }
+
+  async #pageAtPeer(query: z.infer<typeof DIGESTS.query>, signal: AbortSignal): Promise<DigestPage> {
+    const { origin } = query;
+    const asking = { of: 'listed', only: [origin], limitMs: COUNT_MS, signal } as const;
+    const page = (await this.#peerQueries.query(DIGESTS, query, asking)).get(origin);
+    if (!page) throw new Failure('CONFLICT', `broker ${origin} left the cluster during the count: try again`);
+    return page;
   }
 
   #finalTotals({ name, version }: Pick<KeyVersion, 'name' | 'version'>): FinalTotals[] {

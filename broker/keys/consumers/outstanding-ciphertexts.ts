@@ -5,6 +5,7 @@ import { isSharedDataKey } from '../../audit/entry/entry-details.ts';
 import type { Entry } from '../../audit/entry/entry-format.ts';
 import type { KeyVersion } from '../key-catalog.ts';
 import { isImported } from '../provenance.ts';
+import { digestAsNumber, hasSubset, sumOf } from './digest-sums.ts';
 
 /** Reads the audit log, newest entry first. */
 export interface LoggedUses {
@@ -34,7 +35,7 @@ export interface Outstanding {
   readonly total: number;
   /** Highest count first. */
   readonly byWorkload: readonly OutstandingOfWorkload[];
-  /** The number re-encrypted at a broker other than the one that created them. `total` includes them. */
+  /** The re-encryptions that could not be matched with a creation. `total` may be too high by this number. */
   readonly movedElsewhere?: number;
   /** The number of shared data keys, if there are any. `total` is never lower. */
   readonly shared?: number;
@@ -54,7 +55,7 @@ interface SharedKeys {
 }
 
 /** One broker's share of a cluster-wide count. A set of digests is represented by its sum modulo 2^256, in hex. */
-interface OutstandingPart {
+export interface OutstandingPart {
   readonly byWorkload: OutstandingOfWorkload[];
   readonly digests: string;
   /** Ciphertexts created elsewhere and re-encrypted here. */
@@ -121,13 +122,7 @@ export async function partOfOutstanding(
     count.addShared(pruned.shared ?? 0, pruned.lastAt);
   }
   const rows = count.result().byWorkload.map((row, i) => (i < named ? row : { ...row, workload: '' }));
-  return {
-    byWorkload: [...joined(rows).byWorkload],
-    digests: sumOf([count.digests]),
-    moved: count.movedOfUnknownMaking,
-    movedDigests: sumOf([count.movedDigests]),
-    shared: count.shared,
-  };
+  return { ...count.asPart(), byWorkload: [...joined(rows).byWorkload] };
 }
 
 /** Lists a part's shared data keys as ciphertexts, for a broker before 0.5.0, which would otherwise count zero. */
@@ -150,26 +145,23 @@ function sharedRow(ciphertexts: number, lastAt: string): OutstandingOfWorkload {
 }
 
 /**
- * One broker may have re-encrypted another's ciphertexts. If the two digest sets match exactly, none are outstanding.
- * Otherwise nothing is subtracted, because one re-encrypted at two brokers would hide an outstanding one.
+ * One broker may have re-encrypted another's ciphertexts. None are outstanding if the re-encrypted digests add up to
+ * the created ones, plus some of `possibleRepeats`. Otherwise nothing is subtracted, because one re-encrypted at two
+ * brokers would hide an outstanding one.
  */
-export function combineOutstanding(parts: readonly OutstandingPart[]): Outstanding {
+export function combineOutstanding(
+  parts: readonly OutstandingPart[],
+  possibleRepeats: readonly bigint[] = [],
+): Outstanding {
   const all = joined(parts.flatMap(({ byWorkload }) => byWorkload));
   const moved = parts.reduce((sum, part) => sum + part.moved, 0);
   const sum = (of: 'digests' | 'movedDigests') => sumOf(parts.map((part) => BigInt(`0x${part[of]}`)));
-  const isAllMoved = all.total === moved && sum('digests') === sum('movedDigests');
+  const isAllMoved = hasSubset(possibleRepeats, moved - all.total, sum('movedDigests') - sum('digests'));
   const counted =
     isAllMoved || all.total === 0 ? { total: 0, byWorkload: [] } : { ...all, movedElsewhere: moved };
   const count = new Count();
   for (const { shared } of parts) if (shared !== undefined) count.addShared(shared.count, shared.lastAt);
   return withSharedKeys(counted, count.shared);
-}
-
-function sumOf(numbers: readonly bigint[]): string {
-  return BigInt.asUintN(
-    256,
-    numbers.reduce((sum, one) => sum + one, 0n),
-  ).toString(16);
 }
 
 function joined(rows: readonly OutstandingOfWorkload[]): Outstanding {
@@ -221,7 +213,7 @@ async function countPartition(
 }
 
 /** Returns the digest of the version's ciphertext that the entry re-encrypted or discarded, if any. */
-function replacedBy(entry: Entry, version: number): string | undefined {
+export function replacedBy(entry: Entry, version: number): string | undefined {
   if (entry.operation !== 're-encrypt' || entry.inputs?.['pinned'] !== version) return undefined;
   return entry.output?.sha256 !== undefined || isDiscard(entry) ? entry.input?.sha256 : undefined;
 }
@@ -230,14 +222,15 @@ export function isDiscard({ detail }: Entry): boolean {
   return detail?.['discarded'] === true;
 }
 
-/** Yields the key's allowed encryptions, data keys and re-encryptions, newest first. */
+/** Yields the key's allowed encryptions, data keys and re-encryptions, newest first, among the first `logSize` entries. */
 export async function* encryptionsOf(
   log: LoggedUses,
   key: string,
   signal: AbortSignal,
+  logSize?: number,
 ): AsyncGenerator<Entry> {
   const isVisible = ({ operation }: Entry): boolean => ENCRYPTING.has(operation);
-  let before: number | undefined;
+  let before = logSize;
   do {
     const page = await log.queryPage(
       { key, kind: 'key-use', decision: 'allow', limit: PAGE, before, isVisible },
@@ -248,7 +241,7 @@ export async function* encryptionsOf(
   } while (before !== undefined);
 }
 
-class Count {
+export class Count {
   movedOfUnknownMaking = 0;
   digests = 0n;
   movedDigests = 0n;
@@ -268,18 +261,22 @@ class Count {
     this.shared = { count: count + more, lastAt: time > lastAt ? time : lastAt };
   }
 
-  add({ subject, time }: Entry, digest: string): void {
+  add({ subject, time }: Pick<Entry, 'subject' | 'time'>, digest: string): void {
     this.addMany(subject, 1, time);
-    this.digests += asNumber(digest);
+    this.digests += digestAsNumber(digest);
   }
 
   addMoved(digest: string): void {
     this.movedOfUnknownMaking++;
-    this.movedDigests += asNumber(digest);
+    this.movedDigests += digestAsNumber(digest);
   }
 
   addMany(subject: string, more: number, time: string): void {
     const workload = this.#byWorkload.has(subject) || this.#byWorkload.size < MAX_WORKLOADS ? subject : '';
+    this.#addToRow(workload, more, time);
+  }
+
+  #addToRow(workload: string, more: number, time: string): void {
     const { ciphertexts, lastAt } = this.#byWorkload.get(workload) ?? { ciphertexts: 0, lastAt: '' };
     this.#byWorkload.set(workload, {
       ciphertexts: ciphertexts + more,
@@ -288,7 +285,17 @@ class Count {
   }
 
   addPruned(ciphertexts: number, lastAt: string): void {
-    if (ciphertexts > 0) this.#byWorkload.set('(pruned entries)', { ciphertexts, lastAt });
+    if (ciphertexts > 0) this.#addToRow('(pruned entries)', ciphertexts, lastAt);
+  }
+
+  asPart(): OutstandingPart {
+    return {
+      byWorkload: [...this.result().byWorkload],
+      digests: sumOf([this.digests]).toString(16),
+      moved: this.movedOfUnknownMaking,
+      movedDigests: sumOf([this.movedDigests]).toString(16),
+      shared: this.shared,
+    };
   }
 
   result(): Outstanding {
@@ -299,8 +306,6 @@ class Count {
     };
   }
 }
-
-const asNumber = (digest: string): bigint => BigInt(`0x${Buffer.from(digest, 'base64url').toString('hex')}`);
 
 /** Explains why the count cannot reach zero. Empty if the version has no shared data key. */
 export function sharingReason({ shared }: Outstanding): string {

@@ -101,6 +101,33 @@ test(
 );
 
 test(
+  'the count of outstanding ciphertexts is exact at both brokers, although both rewrap the same one',
+  async () => {
+    const key = 'payments/data';
+    await using first = await one.workload();
+    await using second = await two.workload();
+    const clients = [first, second];
+    const records = await Array.fromAsync({ length: 5 }, () =>
+      first.encrypt({ key, plaintext: Buffer.of(1) }),
+    );
+    const [last, ...others] = records.map(({ ciphertext }) => ({ key, ciphertext }));
+    await run(one, `keys rotate ${key} --overlap 0 --reason test`);
+    await until('it is rotated', async () => (await states(two, key)).endsWith(',active'), PATIENCE_MS);
+    const totals = () =>
+      Array.fromAsync([one, two], async (broker) => {
+        await using admin = await broker.operator();
+        return (await admin.admin('GetOutstanding', { key, version: 1 })).total;
+      });
+    for (const record of others) await second.reEncrypt(record);
+    await first.reEncrypt(others[0]);
+    expect(await totals()).toEqual([1, 1]);
+    for (const client of clients) await client.reEncrypt(last);
+    expect(await totals()).toEqual([0, 0]);
+  },
+  TEST_MS,
+);
+
+test(
   'a broker cut off from the database still encrypts, issues certificates and suspends keys, and replicates this later',
   async () => {
     await using client = await two.workload();
