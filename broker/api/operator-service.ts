@@ -66,8 +66,7 @@ export interface OperatorServices
   readonly formerMembers?: FormerMemberServices['formerMembers'];
   readonly destructions: DestructionServices['destructions'];
   readonly retirement: RetirementServices['retirement'];
-  readonly logEvidence: DestructionServices['logEvidence'];
-  readonly sharedUses?: DestructionServices['sharedUses'];
+  readonly sharedUses: DestructionServices['sharedUses'];
   readonly certificates: CertificateServices['certificates'];
   /** Returns a GetStatusResponse without `clock`, `tokens` and `freezes`, which are added here. */
   readonly status: () => Promise<ResponseOf<'Admin', 'GetStatus'>>;

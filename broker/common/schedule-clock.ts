@@ -16,7 +16,7 @@ export interface ScheduleClock {
 }
 
 /** Smaller differences between clocks are ordinary, and are not reported. */
-const CLOCK_SLACK_MS = 60_000;
+export const CLOCK_SLACK_MS = 60_000;
 
 /** Like `now`, but never ahead of a majority that has outvoted the clock, so that nothing counts as expired early. */
 export function expiryTime(clock: Pick<ScheduleClock, 'now' | 'outvotedByMs'>): number {

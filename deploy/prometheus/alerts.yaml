@@ -251,7 +251,7 @@ groups:
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "A workload cannot decrypt, because its key version is scheduled for destruction"
+          summary: "A workload cannot decrypt or verify a MAC, because its key version is scheduled for destruction"
           runbook: docs/runbooks/alerts.md#lastmileversionstillread
       - alert: LastmileHistoryMissing
         expr: lastmile_history_missing > 0

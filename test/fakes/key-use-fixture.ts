@@ -198,13 +198,17 @@ export class KeyUseFixture {
       rotationOf: (key) => this.rotations.find((one) => one.key === key),
       confirmations: () => this.confirmations,
       keyPools: new KeyPools({
+        cluster: undefined,
         store: this.store,
         keys: this.keys,
         catalog: this.catalog,
         freezes: this.freezes,
       }),
       minDecrypt: this.minDecrypt,
-      refusedDecryptions: { notice: (draft) => this.refusedDecryptions?.notice(draft) },
+      refusedDecryptions: {
+        notice: (draft) => this.refusedDecryptions?.notice(draft),
+        noticeMismatch: (key, workload) => this.refusedDecryptions?.noticeMismatch(key, workload),
+      },
       consumers: this.consumers,
       isSampled: () => this.isSampled,
       log,

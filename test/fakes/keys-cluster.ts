@@ -17,6 +17,7 @@ import { FormerMembers } from '../../broker/server/cluster/former-members.ts';
 import { openRotationComponents } from '../../broker/server/wiring/rotation.ts';
 import type { StateStore } from '../../broker/state/sqlite/database.ts';
 import { portOf } from '../../broker/state/sqlite/port.ts';
+import { AcceptedReadRows } from '../../broker/state/tables/accepted-read-rows.ts';
 import { ConsumerRows } from '../../broker/state/tables/consumer-rows.ts';
 import { DestructionRows } from '../../broker/state/tables/destruction-rows.ts';
 import { EncryptionRows } from '../../broker/state/tables/encryption-rows.ts';
@@ -98,6 +99,7 @@ async function openKeys(member: MemoryMember, all: Pick<KeysCluster, 'token' | '
       return ownLog.entries.length;
     },
     history: { start: async () => ({}), gaps: async () => ownLog.gaps },
+    queries: () => ({ page: async () => ({ entries: [] }) }),
     versionUses: async () => ownLog.uses,
     queryPage: async ({ kind, reason }: { readonly kind?: string; readonly reason?: string }) => ({
       entries: (kind === 'key-use' ? ownLog.entries : [])
@@ -158,6 +160,7 @@ async function openKeys(member: MemoryMember, all: Pick<KeysCluster, 'token' | '
   const destructions = await Destructions.open({
     ...parts,
     store: portOf(DestructionRows, store),
+    acceptedReads: portOf(AcceptedReadRows, store),
     terms: () => undefined,
   });
   opened.defer(() => destructions.close());

@@ -1,12 +1,13 @@
 import { type OperatorServices, operatorHandlers } from '../../broker/api/operator-service.ts';
 import type { Caller } from '../../broker/identity/caller.ts';
+import { outstandingIn } from '../../broker/keys/destruction/data-loss.ts';
 import { KeyLifecycle } from '../../broker/keys/lifecycle/key-lifecycle.ts';
 import { Retirement } from '../../broker/keys/retirement/retirement.ts';
 import { acceptToken } from '../../broker/keys/tokens/accept-token.ts';
 import type { Call } from '../../broker/keyuse/idempotency/call.ts';
 import { codec } from '../../broker/proto/codec.ts';
 import { callerOf, callFor, type KeyUseFixture } from './key-use-fixture.ts';
-import { logEvidenceOf } from './log-evidence.ts';
+import { logEvidenceOf, standaloneUses } from './log-evidence.ts';
 import { scheduleClock } from './schedule-clock.ts';
 
 /** The operator that policies of these tests name. */
@@ -38,7 +39,7 @@ const NO_ROTATIONS: OperatorServices['rotations'] = {
   replaceLost: async () => undefined,
 };
 
-const NO_DESTRUCTIONS: OperatorServices['destructions'] = {
+const NO_DESTRUCTIONS: Omit<OperatorServices['destructions'], 'dependentsOf'> = {
   list: () => [],
   check: () => Promise.reject(new Error('not asked here')),
   begin: () => Promise.reject(new Error('not asked here')),
@@ -51,6 +52,7 @@ export function operatorServicesOf(
 ): OperatorServices {
   const { log: audit, ...parts } = fixture;
   const named = (name: string) => fixture.tokens.find((token) => token.name === name)!;
+  const sources = { ...logEvidenceOf({ catalog: fixture.catalog, reader: audit, ...others }), ...others };
   return {
     ...parts,
     keyUse: fixture.keyUse,
@@ -73,10 +75,14 @@ export function operatorServicesOf(
     ],
     evidence: { read: () => Promise.reject(new Error('not asked here')) },
     publishedAt: () => '',
-    destructions: NO_DESTRUCTIONS,
-    ...logEvidenceOf({ catalog: fixture.catalog, reader: audit, ...others }),
+    destructions: {
+      ...NO_DESTRUCTIONS,
+      dependentsOf: (version, signal) => outstandingIn(sources, version, [], signal),
+    },
+    sharedUses: sources.sharedUses,
     retirement: new Retirement({
       ...parts,
+      sharedUses: standaloneUses(),
       reader: { versionUses: async () => [] },
       lastCertificateExpiry: () => 0,
       clock: { now: Date.now, earliestNow: Date.now },

@@ -14,6 +14,7 @@ import { asPort } from '../../broker/state/sqlite/port.ts';
 import { KeySetAgeRows } from '../../broker/state/tables/key-set-age-rows.ts';
 import { People } from './approvers.ts';
 import { KeyUseFixture, policyOf } from './key-use-fixture.ts';
+import { standaloneUses } from './log-evidence.ts';
 import { callAdmin, OPERATORS_POLICY, operatorServicesOf } from './operator-services.ts';
 import { scheduleClock } from './schedule-clock.ts';
 
@@ -21,6 +22,7 @@ import { scheduleClock } from './schedule-clock.ts';
 export function withoutUses({ store, freezes }: KeyUseFixture) {
   return {
     freezes,
+    sharedUses: standaloneUses(),
     isImportUnchecked: () => false,
     keySetAges: asPort(new KeySetAgeRows(store)),
     reader: { versionUses: async () => [] },
@@ -117,6 +119,7 @@ export class RotatingFixture {
       lifecycle: new KeyLifecycle(keys.catalog, keys.keys),
       audit: keys.log,
       reader: this.reader,
+      sharedUses: standaloneUses(this.reader),
       generation: () => this.generation,
       clock: scheduleClock(),
       enqueueNotification: (type, data) => void this.notices.push({ type, ...data }),

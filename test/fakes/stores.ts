@@ -34,6 +34,7 @@ export function minDecryptIn(store: StateStore, catalog: KeyCatalog): MinDecrypt
 export function consumersIn(store: StateStore): KeyConsumers {
   const after = () => () => undefined;
   return new KeyConsumers({
+    cluster: undefined,
     store: asPort(new ConsumerRows(store)),
     now: Date.now,
     after,

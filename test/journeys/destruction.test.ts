@@ -78,14 +78,33 @@ it('schedules the destruction once the only known ciphertext is re-encrypted', a
   await operator.run(`keys prepare ${KEY} --reason yearly`);
   await operator.run(`keys activate ${KEY}@2 --reason yearly`);
   await operator.run(`keys deactivate ${KEY}@1 --reason yearly`);
+  await orders.run(`decrypt ${KEY} card`);
   await orders.run('re-encrypt card');
-  expect(await operator.run(DESTROY)).toContain('will be destroyed');
+  expect(await operator.attempt(DESTROY)).toMatchObject({
+    code: 0,
+    out: expect.stringContaining('will be destroyed'),
+    err: expect.stringContaining(`warning: ${spiffeId('orders')} read ${KEY}@1`),
+  });
   await expectStillRead(0);
 });
 
-it('holds the destruction when a second copy is read, and still does after a restart', async () => {
+it('refuses once a second copy has been read after the rewrap, until the printed command accepts that', async () => {
+  await operator.run(`keys resume ${KEY}@1 --reason unsure`);
+  await orders.run(`decrypt ${KEY} copy`);
+  const { code, err } = await operator.attempt(DESTROY);
+  expect(code).toBe(1);
+  const { total, lastRead } = await operator.json(`keys outstanding ${KEY}@1`);
+  expect([total, lastRead.workload]).toEqual(['0', spiffeId('orders')]);
+  expect(err).toContain(`CONFLICT: ${KEY}@1 is still read: ${lastRead.workload} read it at ${lastRead.at}`);
+  expect(await operator.run(advised('keys destroy', err))).toContain('will be destroyed');
+});
+
+it('holds the destruction when that copy is read again, and still does after a restart', async () => {
   expect((await orders.attempt(`decrypt ${KEY} copy`)).err).toContain('destroy-scheduled');
   await expectHeld();
+  expect(await operator.run(`keys show ${KEY}`)).toMatch(
+    /destruction held: .*refused a decryption.*keys resume/,
+  );
   await site.stop();
   await start();
   await expectStillRead(1);

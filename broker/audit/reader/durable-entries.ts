@@ -12,6 +12,7 @@ import { TILE_WIDTH } from '../tlog/tile.ts';
 export interface EntryFilter extends Filter {
   /** 1 to 1000. Defaults to 50. */
   readonly limit?: number | undefined;
+  readonly from?: number | undefined;
   readonly before?: number | undefined;
   readonly isVisible?: ((entry: Entry) => boolean) | undefined;
 }

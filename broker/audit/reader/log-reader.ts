@@ -181,11 +181,11 @@ export class LogReader implements VersionUses {
 
   /** Like `query`, but stops after `maxBundles` entry bundles and returns where to continue. */
   async queryPage(
-    { limit, before, isVisible, ...filter }: EntryFilter,
+    { limit, from, before, isVisible, ...filter }: EntryFilter,
     signal: AbortSignal | undefined,
     maxBundles: number = MAX_BUNDLES_PER_PAGE,
   ): Promise<EntryPage> {
-    const request = { limit, before, isVisible, maxBundles, maxBytes: Number.POSITIVE_INFINITY };
+    const request = { limit, from, before, isVisible, maxBundles, maxBytes: Number.POSITIVE_INFINITY };
     const { entries, rest } = await mapMissingError(this.#search({ signal }).page(filter, request));
     return { entries, continueBefore: rest?.before };
   }

@@ -9,8 +9,8 @@ export function pagesOf(
   range: LeafRange = {},
 ): { queryPage(filter: EntryFilter): Promise<EntryPage> } {
   return {
-    async queryPage({ limit, before = range.before, isVisible = () => true, ...filter }) {
-      const { entries, rest } = await log.page(filter, { from: range.from, before, limit });
+    async queryPage({ limit, from = range.from, before = range.before, isVisible = () => true, ...filter }) {
+      const { entries, rest } = await log.page(filter, { from, before, limit });
       return { entries: entries.filter(({ entry }) => isVisible(entry)), continueBefore: rest?.before };
     },
   };

@@ -418,7 +418,7 @@ export function metricTable(sources: MetricSources): readonly Metric[] {
   );
   gauge(
     'lastmile.destructions.still.read',
-    'Scheduled destructions that wait because a permitted caller was refused a decryption',
+    'Scheduled destructions that wait because a permitted caller was refused a decryption or a MAC check',
     () => [{ value: sources.destructionsStillRead() }],
   );
   gauge(

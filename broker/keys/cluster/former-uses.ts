@@ -3,11 +3,41 @@
 import type { FormerLog } from '../../audit/query/queries.ts';
 import { lastmile } from '../../common/command-hint.ts';
 import type { UncountedMember } from '../consumers/outstanding-ciphertexts.ts';
+import { READ_OPERATIONS } from '../destruction/read-search.ts';
+import type { ReadGap } from '../destruction/recent-reads.ts';
+import type { KeyVersion } from '../key-catalog.ts';
+import { parseFinalTotals } from './usage-format.ts';
 
 export interface FormerUses {
   list(): Promise<readonly FormerLog[]>;
-  /** Returns the version's totals in each final log that has any, as JSON. */
-  totals(key: string, version: number): readonly string[];
+  /** Returns the version's totals in each final log that has any, as JSON. `origin` selects one log. */
+  totals(key: string, version: number, origin?: string): readonly string[];
+}
+
+/** For a broker that is in no cluster and was never restored. */
+export const NO_FORMER_MEMBERS: FormerUses = { list: async () => [], totals: () => [] };
+
+/** A final log's totals name no reader, but they show until when the version can have been read. */
+export async function formerReadGaps(former: FormerUses, { name, version }: KeyVersion): Promise<ReadGap[]> {
+  const members = (await former.list()).filter(({ hasNeverRun }) => !hasNeverRun);
+  return members.flatMap((member) => readGapsOf(member, former.totals(name, version, member.origin)));
+}
+
+function readGapsOf(
+  { origin, leftAt, finalRoot, completeSince, isLost }: FormerLog,
+  totals: readonly string[],
+): ReadGap[] {
+  const unread = { id: origin, reason: uncountedReason({ origin, isAwaited: !finalRoot && !isLost }) };
+  if (!finalRoot) return [{ ...unread, until: leftAt }];
+  const uses = totals.flatMap((text) => parseFinalTotals(text).uses);
+  const reads = uses.filter(({ operation }) => READ_OPERATIONS.includes(operation));
+  const gaps = reads.map(({ operation, pinnedAt }) => {
+    // A ciphertext always names its version, but a MAC need not.
+    const until = operation === 'verify-mac' ? leftAt : pinnedAt || leftAt;
+    const reason = `the former member ${origin} served reads of it, possibly until ${until || 'now'}`;
+    return { id: origin, reason, until };
+  });
+  return completeSince ? [...gaps, { ...unread, until: completeSince }] : gaps;
 }
 
 /** Returns the members that may have uncounted uses from `since` on. An empty string stands for all time. */

@@ -20,9 +20,10 @@ import {
   type UncountedMember,
   withSharedAsRow,
 } from '../consumers/outstanding-ciphertexts.ts';
+import type { ReadGap } from '../destruction/recent-reads.ts';
 import type { KeyVersion } from '../key-catalog.ts';
 import { earliestUse } from '../provenance.ts';
-import { type FormerUses, uncountedMembers, uncountedReason } from './former-uses.ts';
+import { type FormerUses, formerReadGaps, uncountedMembers, uncountedReason } from './former-uses.ts';
 import type { PeerQueries } from './peer-queries.ts';
 import {
   type FinalTotals,
@@ -76,7 +77,7 @@ const ANSWER_MS = 8000;
 /** Long enough for a peer to scan its entire audit log. */
 const COUNT_MS = 3_600_000;
 
-type Peers = Pick<PeerQueries, 'answer' | 'query'>;
+export type Peers = Pick<PeerQueries, 'answer' | 'query'>;
 type OwnLog = LoggedUses & VersionUses & { readonly origin: string; readonly size: number };
 
 /** For a standalone broker, which may still have former members. */
@@ -138,6 +139,11 @@ export class SharedUses {
     version: Pick<KeyVersion, 'createdAt' | 'provenance'>,
   ): Promise<readonly UncountedMember[]> {
     return uncountedMembers(await this.#former.list(), earliestUse(version));
+  }
+
+  /** Returns the periods in which former members may have served reads of the version. */
+  readGaps(version: KeyVersion): Promise<ReadGap[]> {
+    return formerReadGaps(this.#former, version);
   }
 
   /** Returns why a step that relies on all of the version's uses must wait for a former member's log, if it must. */

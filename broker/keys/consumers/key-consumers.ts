@@ -68,7 +68,7 @@ interface KeyConsumer {
 
 interface ConsumersOptions {
   readonly store: ConsumerStore;
-  readonly cluster?: Cluster | undefined;
+  readonly cluster: Cluster | undefined;
   readonly now: () => number;
   /** The time by which old consumers are forgotten. Defaults to `now`. */
   readonly pruningTime?: () => number;

@@ -4,55 +4,61 @@ import type { VersionUses } from '../../audit/entry/version-use.ts';
 import { lastmile } from '../../common/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import { expiryTime, type ScheduleClock } from '../../common/schedule-clock.ts';
+import type { AcceptedRead } from '../../state/tables/accepted-read-rows.ts';
 import { overridesOf, type RefusedDecryption } from '../../state/tables/destruction-marks.ts';
 import type { DestructionRow } from '../../state/tables/destruction-rows.ts';
 import { uncountedReason } from '../cluster/former-uses.ts';
 import type { SharedUses } from '../cluster/shared-uses.ts';
 import {
-  type LoggedUses,
   type Outstanding,
-  outstandingOf,
   sharingReason,
   type UncountedMember,
 } from '../consumers/outstanding-ciphertexts.ts';
 import type { KeyVersion } from '../key-catalog.ts';
 import { outputOfVersion } from '../rotation/version-output.ts';
+import { type AcceptedLoss, destroyCommand } from './destroy-command.ts';
 import type { CountGap, Evidence, LogEvidence } from './log-evidence.ts';
+import { isSecret, type Read } from './read-search.ts';
+import { isRecent, judgeReads, type ReadGap, type RecentReads } from './recent-reads.ts';
 
-export interface CountSources {
+export interface DataLossSources {
   readonly logEvidence: Pick<LogEvidence, 'of' | 'ownGaps'>;
-  readonly reader: LoggedUses;
-  readonly sharedUses?: Pick<SharedUses, 'usesAtPeers' | 'outstanding' | 'uncounted'> | undefined;
+  readonly reader: VersionUses;
+  readonly sharedUses: Pick<SharedUses, 'usesAtPeers' | 'outstanding' | 'uncounted' | 'readGaps'>;
+  readonly clock: ScheduleClock;
 }
 
-export interface DataLossSources extends CountSources {
-  readonly reader: LoggedUses & VersionUses;
-  readonly clock: Pick<ScheduleClock, 'now' | 'outvotedByMs'>;
+/** Everything that shows whether data still needs a version. */
+export interface Dependents extends Outstanding, Omit<Evidence, 'readHistory'> {
+  readonly reads: RecentReads;
 }
 
-/** The losses that a requester accepts. */
-export interface AcceptedLoss {
-  readonly abandoned: number;
-  /** The former members whose uncounted ciphertexts may be lost too. */
-  readonly without?: readonly string[];
-  /** Accepts every gap that the count has now. */
-  readonly despiteGaps?: boolean;
+/** The gaps and reads that a request's options accept. */
+export interface CheckedLoss {
+  readonly gaps: readonly CountGap[];
+  readonly reads: readonly Read[];
+  /** Names the last read if it is recent. Otherwise empty. */
+  readonly readWarning: string;
 }
 
 /** `gaps` includes the uncounted members. @throws errors from the audit log; Failure if a peer does not respond */
 export async function outstandingIn(
-  { reader, sharedUses, logEvidence }: CountSources,
+  { sharedUses, logEvidence, clock }: DataLossSources,
   version: KeyVersion,
+  acceptedReads: readonly AcceptedRead[],
   signal: AbortSignal,
-): Promise<Outstanding & Evidence> {
-  const counted = await (sharedUses?.outstanding(version, signal) ?? outstandingOf(reader, version, signal));
+): Promise<Dependents> {
+  const counted = await sharedUses.outstanding(version, signal);
   // Ask after the count, which can take long.
-  const evidence = await logEvidence.of(version, signal);
+  const { readHistory, ...evidence } = await logEvidence.of(version, signal);
   // A member that was removed since the count has given no evidence.
-  const former = version.purpose === 'encrypt' ? await sharedUses?.uncounted(version) : [];
+  const former = version.purpose === 'encrypt' ? await sharedUses.uncounted(version) : [];
   const members = [...memberGaps(counted.uncounted), ...memberGaps(former)];
   const byOrigin = new Map(members.map((gap) => [gap.id, gap]));
-  return { ...counted, ...evidence, gaps: [...byOrigin.values(), ...evidence.gaps] };
+  const formerReads = isSecret(version) ? await sharedUses.readGaps(version) : [];
+  const history = { ...readHistory, gaps: [...readHistory.gaps, ...formerReads] };
+  const reads = judgeReads(version, history, acceptedReads, clock);
+  return { ...counted, ...evidence, reads, gaps: [...byOrigin.values(), ...evidence.gaps] };
 }
 
 export function memberGaps(uncounted: readonly UncountedMember[] = []): CountGap[] {
@@ -77,20 +83,18 @@ export function requireComplete(
   );
 }
 
-/**
- * Returns the gaps that the request accepts.
- * @throws Failure CONFLICT unless exactly the accepted ciphertexts, and no valid JWT or certificate, would be lost
- */
+/** @throws Failure CONFLICT unless exactly the accepted data, and no valid JWT or certificate, would be lost */
 export async function checkDataLoss(
   current: KeyVersion,
-  { abandoned, without = [], despiteGaps = false }: AcceptedLoss,
+  accepted: AcceptedLoss,
   sources: DataLossSources,
   signal: AbortSignal,
-): Promise<CountGap[]> {
+): Promise<CheckedLoss> {
+  const { abandoned, without = [], despiteGaps = false } = accepted;
   const { reader, sharedUses, clock } = sources;
   const id = `${current.name}@${current.version}`;
   const isTrusted = current.compromisedAt === '';
-  const elsewhere = isTrusted && sharedUses ? await sharedUses.usesAtPeers([current], 'listed') : [];
+  const elsewhere = isTrusted ? await sharedUses.usesAtPeers([current], 'listed') : [];
   // The public key is withdrawn from verifiers as soon as destruction is scheduled.
   const { expiresAt } = outputOfVersion(current, [...(await reader.versionUses(current.name)), ...elsewhere]);
   if (isTrusted && expiresAt > expiryTime(clock)) {
@@ -99,14 +103,23 @@ export async function checkDataLoss(
       `a JWT or certificate of ${id} is valid until ${new Date(expiresAt).toISOString()}: wait until then, or revoke the version with ${lastmile`keys compromise ${id} --reason '…'`}`,
     );
   }
-  const outstanding = await outstandingIn(sources, current, signal);
-  const { total, movedElsewhere = 0, uncounted = [], gaps } = outstanding;
-  if (!despiteGaps) requireComplete(current, gaps, without);
-  const needless = without.find((named) => !uncounted.some(({ origin }) => origin === named));
+  const outstanding = await outstandingIn(sources, current, [], signal);
+  const { reads } = outstanding;
+  if (!despiteGaps) requireComplete(current, outstanding.gaps, without);
+  const countGaps = outstanding.gaps.map((gap) => gap.id);
+  const gaps = [...outstanding.gaps, ...gapsBeyond(reads, countGaps)];
+  const needless = without.find((named) => !gaps.some((gap) => gap.id === named));
   if (needless !== undefined) {
     throw new Failure('CONFLICT', `the count for ${id} does not lack ${needless}: omit --without`);
   }
-  if (total === abandoned) return gaps;
+  requireAbandoned(id, outstanding, abandoned);
+  requireUnread(id, reads, accepted);
+  return { gaps, reads: reads.stopping, readWarning: readWarning(id, reads, clock) };
+}
+
+function requireAbandoned(id: string, outstanding: Outstanding, abandoned: number): void {
+  const { total, movedElsewhere = 0 } = outstanding;
+  if (total === abandoned) return;
   const sharing = sharingReason(outstanding);
   if (sharing !== '') {
     throw new Failure('CONFLICT', `${id} counts ${total} ciphertexts, and there may be more: ${sharing}`);
@@ -121,25 +134,79 @@ export async function checkDataLoss(
   );
 }
 
-/** The last check, after the waiting period. @throws Failure CONFLICT if more may be lost than the row accepts */
-export function requireAcceptedLoss(
-  version: KeyVersion,
-  row: DestructionRow,
-  { total, gaps, refused, tooOld }: Outstanding & Evidence,
-): void {
-  const { without, despiteReads } = overridesOf(row);
-  if (tooOld.length > 0) throw new Failure('CONFLICT', upgradeAdvice(tooOld));
-  if (refused !== undefined && !despiteReads) throw stillRead(refused);
-  requireComplete(version, gaps, without);
-  if (total <= row.abandoned) return;
-  const text = `${total} ciphertexts would be lost, but only ${row.abandoned} are abandoned: resume the version`;
-  throw new Failure('CONFLICT', text);
+/** Reports reads and gaps together, so that the advised command accepts nothing that the message omits. */
+function requireUnread(id: string, reads: RecentReads, accepted: AcceptedLoss): void {
+  const read = accepted.acceptReads ? undefined : reads.stopping[0];
+  const gaps = accepted.despiteGaps ? [] : gapsBeyond(reads, accepted.without ?? []);
+  if (read === undefined && gaps.length === 0) return;
+  const command = destroyCommand(id, {
+    ...accepted,
+    ...(read !== undefined && { acceptReads: true }),
+    ...(gaps.length > 0 && { despiteGaps: true }),
+  });
+  throw new Failure(
+    'CONFLICT',
+    `${id} ${readProblem(read, gaps)}. Move the remaining data to the active version, or wait until it has been unread for 30 days. To accept its loss, run ${command}`,
+  );
 }
 
-export function stillRead({ workload, at }: RefusedDecryption): Failure {
+function gapsBeyond({ gaps }: RecentReads, known: readonly string[]): ReadGap[] {
+  return gaps.filter(({ id }) => !known.includes(id));
+}
+
+function readProblem(read: Read | undefined, gaps: readonly ReadGap[]): string {
+  if (read === undefined) return `may still be read, because ${reasonsOf(gaps)}`;
+  const problem = `is still read: ${read.workload} read it at ${read.at}, after its replacement and any rewrap`;
+  return gaps.length === 0 ? problem : `${problem}. There may be more reads, because ${reasonsOf(gaps)}`;
+}
+
+function readWarning(id: string, { last }: RecentReads, clock: ScheduleClock): string {
+  if (last === undefined || !isRecent(last, clock)) return '';
+  return `${last.workload} read ${id} at ${last.at}. If it still needs that version, run ${lastmile`keys resume ${id} --reason '…'`}`;
+}
+
+/** The last check, after the waiting period. @throws Failure CONFLICT if more may be lost than the row accepts */
+export function requireAcceptedLoss(version: KeyVersion, row: DestructionRow, dependents: Dependents): void {
+  const { total, gaps, refused, tooOld } = dependents;
+  const { without, despiteReads } = overridesOf(row);
+  if (tooOld.length > 0) throw new Failure('CONFLICT', upgradeAdvice(tooOld));
+  if (refused !== undefined && !despiteReads) throw stillRead(version, refused);
+  requireComplete(version, gaps, without);
+  if (total > row.abandoned) {
+    const text = `${total} ciphertexts would be lost, but only ${row.abandoned} are abandoned: resume the version`;
+    throw new Failure('CONFLICT', text);
+  }
+  if (!despiteReads) requireStillUnread(`${row.key}@${row.version}`, dependents, without);
+}
+
+/** Finds the reads that were in flight at the first check, or that an older release did not look for. */
+function requireStillUnread(
+  id: string,
+  { total, gaps, reads }: Dependents,
+  without: readonly string[],
+): void {
+  const [read] = reads.stopping;
+  const open = gapsBeyond(reads, without);
+  if (read === undefined && open.length === 0) return;
+  const despiteGaps = gaps.length + reads.gaps.length > 0;
+  // Cancelling also drops the reads that were accepted.
+  const command = destroyCommand(id, {
+    abandoned: total,
+    despiteGaps,
+    acceptReads: reads.last !== undefined,
+  });
+  throw new Failure(
+    'CONFLICT',
+    `it ${readProblem(read, open)}. The destruction continues once it is known to be unread for 30 days. To accept the loss sooner, resume the version and run ${command}`,
+  );
+}
+
+export function stillRead({ purpose }: KeyVersion, { workload, at }: RefusedDecryption): Failure {
+  const problem = purpose === 'mac' ? 'could not verify a MAC' : 'was refused a decryption';
+  const remedy = purpose === 'mac' ? 'replace its MACs' : 're-encrypt that data';
   return new Failure(
     'CONFLICT',
-    `it is still read: ${workload} was refused a decryption at ${at}. Resume the version and re-encrypt that data, or resume it and destroy it again with --despite-reads`,
+    `it is still read: ${workload} ${problem} at ${at}. Resume the version and ${remedy}, or resume it and destroy it again with --despite-reads`,
   );
 }
 

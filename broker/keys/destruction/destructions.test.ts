@@ -9,6 +9,7 @@ import type { Entry } from '../../audit/entry/entry-format.ts';
 import { gapsIn } from '../../audit/history/log-gaps.ts';
 import { CAPABILITIES } from '../../state/capabilities/table.ts';
 import { asPort } from '../../state/sqlite/port.ts';
+import { AcceptedReadRows } from '../../state/tables/accepted-read-rows.ts';
 import { refusalMark } from '../../state/tables/destruction-marks.ts';
 import { DestructionRows } from '../../state/tables/destruction-rows.ts';
 import { KeyLifecycle } from '../lifecycle/key-lifecycle.ts';
@@ -51,6 +52,7 @@ beforeEach(async () => {
     }) as Entry;
   options = {
     store: asPort(new DestructionRows(store)),
+    acceptedReads: asPort(new AcceptedReadRows(store)),
     catalog,
     keys,
     freezes,
@@ -61,12 +63,15 @@ beforeEach(async () => {
     reader: {
       versionUses: async () => [],
       origin: 'here',
+      queries: () => ({ page: async () => ({ entries: [] }) }),
       history: { start: async () => ({}), gaps: async () => gaps },
-      queryPage: async ({ reason, isVisible }) => {
+      queryPage: async ({ reason, isVisible, operation }) => {
         const entries = [
           ...Array.from({ length: encrypted }, (_, i) => made(i)),
           ...audit.uses.filter((use) => use.reason),
         ];
+        if (operation === 'verify-mac')
+          entries.push(...audit.uses.map((use) => ({ ...use, reason: use.reason ?? '' })));
         const found = entries.filter((entry) => entry.reason === reason && isVisible(entry));
         return {
           entries: found.map((entry) => ({ entry: { time: '', ...entry } })),
@@ -346,7 +351,7 @@ describe('scheduled destruction of a key version', () => {
     expect([stateOf(), held()]).toEqual(['destroy-scheduled', [true, true]]);
     expect(problem()).toContain('4 ciphertexts would be lost');
     // The check scans the entire audit log, so it is retried rarely.
-    const read = vi.spyOn(options.reader, 'queryPage');
+    const read = vi.spyOn(options.sharedUses, 'outstanding');
     for (let looks = 0; looks < 20; looks++) await pass(15_000);
     expect(read.mock.calls.length).toBeLessThan(5);
     expect(problem()).toContain('4 ciphertexts would be lost');
@@ -489,7 +494,7 @@ describe('a gap in the count', () => {
   it.each(['lost', 'restored', 'unread'])('stops the command although it is accepted: %s', async (cause) => {
     gaps = [gap(cause)];
     await expect(destructions.check(asked, signal)).rejects.toThrow('--despite-gaps');
-    expect(await destructions.check({ ...asked, despiteGaps: true }, signal)).toMatchObject([
+    expect((await destructions.check({ ...asked, despiteGaps: true }, signal)).gaps).toMatchObject([
       { id: 'here before 2027' },
     ]);
     encrypted = 1;
@@ -506,7 +511,7 @@ describe('a gap in the count', () => {
     options.reader.history = { start: async () => start, gaps: async (period) => gapsIn(start, period, '') };
     await expect(destructions.check(asked, signal)).rejects.toThrow('--despite-gaps');
     start = startAfter('2002');
-    expect(await destructions.check(asked, signal)).toEqual([]);
+    expect(await destructions.check(asked, signal)).toMatchObject({ gaps: [] });
   });
 
   it.each([
@@ -524,6 +529,7 @@ describe('a gap in the count', () => {
   it('includes a member that is removed after its count, before it reports its gaps', async () => {
     options.sharedUses = {
       usesAtPeers: async () => [],
+      readGaps: async () => [],
       outstanding: async () => ({ total: 0, byWorkload: [] }),
       uncounted: async () => [{ origin: 'b', isAwaited: true }],
     };
@@ -539,10 +545,10 @@ describe('a gap in the count', () => {
 
   it('does not come from pruning, and does not stop a signing version', async () => {
     gaps = [gap('pruned')];
-    expect(await destructions.check(asked, signal)).toEqual([]);
+    expect(await destructions.check(asked, signal)).toMatchObject({ gaps: [] });
     gaps = [gap('lost')];
     await bring('deactivated', 'app/other');
-    expect(await destructions.check({ ...asked, key: 'app/other' }, signal)).toEqual([]);
+    expect(await destructions.check({ ...asked, key: 'app/other' }, signal)).toMatchObject({ gaps: [] });
   });
 
   it.each([
@@ -666,5 +672,46 @@ describe('a decryption that is refused during the waiting period', () => {
     await destructions.begin(asked);
     await pass(WEEK);
     expect(stateOf()).toBe('destroyed');
+  });
+});
+
+describe('a MAC check during the waiting period', () => {
+  const request = { key: 'app/mac', version: 0, algorithm: '', message: Buffer.of(1) };
+  const compute = () => fixture.keyUse.macs.compute(callerOf(), callFor(), request);
+  const verify = ({ mac }, version: number) =>
+    fixture.keyUse.macs.verify(callerOf(), callFor(), { ...request, mac, version }).catch(String);
+  let old: { mac: Uint8Array };
+
+  beforeEach(async () => {
+    await fixture.create(request.key, 'HS256');
+    old = await compute();
+    await fixture.administration.prepareNext(request.key, []);
+    await options.lifecycle.change('activate', request.key, 2);
+    await bring('deactivated', request.key);
+    await destructions.begin({ ...asked, key: request.key });
+  });
+
+  describe.each([false, true])('holds the destruction (only the audit log has it: %s)', (isRestarted) => {
+    it.each([
+      ['if it names the version', 1, true],
+      ['if it names no version and matches none', 0, true],
+      ['if it names no version and none is active', 0, false],
+    ])('%s', async (_, version, hasActive) => {
+      await pass(HOUR);
+      if (!hasActive) await options.lifecycle.change('deactivate', request.key, 2);
+      if (isRestarted) await destructions.close();
+      await verify(old, version);
+      if (isRestarted) await restart();
+      await pass(WEEK);
+      expect(stateOf(request.key)).toBe('destroy-scheduled');
+      expect(problem()).toContain(`${API} could not verify a MAC`);
+    });
+  });
+
+  it('does not hold the destruction if it matches or names another version', async () => {
+    await verify(await compute(), 0);
+    await verify(old, 2);
+    await pass(WEEK);
+    expect(stateOf(request.key)).toBe('destroyed');
   });
 });

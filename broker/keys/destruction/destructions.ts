@@ -16,8 +16,10 @@ import { Failure } from '../../common/errors/failure.ts';
 import { isFutureDated, postponement, type ScheduleClock } from '../../common/schedule-clock.ts';
 import { SerialWork } from '../../common/serial-work.ts';
 import type { Log } from '../../common/telemetry/log.ts';
+import { requireCapability } from '../../state/capabilities/members.ts';
 import type { Cluster } from '../../state/cluster/cluster.ts';
 import type { Freezes } from '../../state/freezes.ts';
+import type { AcceptedRead, AcceptedReadStore } from '../../state/tables/accepted-read-rows.ts';
 import {
   type Overrides,
   overrideMarks,
@@ -38,21 +40,23 @@ import { isDestroyedOrDestroying, type KeyState } from '../key-state.ts';
 import type { KeyLifecycle } from '../lifecycle/key-lifecycle.ts';
 import type { TokenKeys } from '../token-keys.ts';
 import {
-  type AcceptedLoss,
+  type CheckedLoss,
   checkDataLoss,
   type DataLossSources,
+  type Dependents,
   memberGaps,
   outstandingIn,
   requireAcceptedLoss,
   requireComplete,
   stillRead,
 } from './data-loss.ts';
+import type { AcceptedLoss } from './destroy-command.ts';
 import { destroyObject, type VersionObject } from './destroy-object.ts';
-import type { CountGap } from './log-evidence.ts';
 import type { RefusedDecryptions } from './refused-decryptions.ts';
 
 export interface DestructionsOptions extends DataLossSources {
   readonly store: DestructionStore;
+  readonly acceptedReads: AcceptedReadStore;
   readonly refusedDecryptions: RefusedDecryptions;
   readonly catalog: KeyCatalog;
   readonly keys: Pick<TokenKeys, 'tokens' | 'tokenOf' | 'report' | 'forget'>;
@@ -61,13 +65,16 @@ export interface DestructionsOptions extends DataLossSources {
   readonly encryptions: EncryptionCounter;
   readonly terms: (key: string) => KeyPolicy | undefined;
   readonly audit: Pick<AuditLog, 'append' | 'origin'>;
-  readonly cluster?: Cluster | undefined;
+  readonly cluster: Cluster | undefined;
   /** The broker's clock, which ignores changes to the system time. */
   readonly clock: ScheduleClock & { steadyNow(): number };
   readonly log: Log;
 }
 
-type DestructionRequest = Omit<DestructionRow, 'dueAt' | 'done'> & Partial<Overrides>;
+interface DestructionRequest extends Omit<DestructionRow, 'dueAt' | 'done'>, Partial<Overrides> {
+  /** The reads that the requester accepts, from `check`. */
+  readonly reads?: readonly AcceptedRead[];
+}
 
 interface Destruction extends DestructionRow {
   /** Why it is blocked, apart from the waiting period. Empty if it is not. */
@@ -127,14 +134,14 @@ export class Destructions {
     const isOwn = this.#options.cluster?.isLeader !== false;
     const problemOf = (id: string) =>
       (isOwn ? this.#problems.get(id) : this.#notes?.about(id)?.problem) ?? '';
-    // The row of a cancelled destruction remains until the next poll.
-    const { catalog } = this.#options;
-    const pending = this.#rows.filter(({ key, version }) => isPendingDestruction(catalog.find(key, version)));
-    return pending.map((row) => {
+    return this.#rows.flatMap((row) => {
+      const version = this.#options.catalog.find(row.key, row.version);
+      // The row of a cancelled destruction remains until the next poll.
+      if (!isPendingDestruction(version)) return [];
       const refused = this.#refusalOf(row);
       return {
         ...row,
-        problem: refused === undefined ? problemOf(idOf(row)) : stillRead(refused).message,
+        problem: refused === undefined ? problemOf(idOf(row)) : stillRead(version, refused).message,
         isStillRead: refused !== undefined,
         postponed: this.#postponement(row.dueAt),
         isFutureDated: isFutureDated(row.dueAt - this.#waitMs(row.key), this.#options.clock),
@@ -142,23 +149,32 @@ export class Destructions {
     });
   }
 
-  /** Returns the gaps that the request accepts. @throws Failure see `checkDataLoss` and `KeyLifecycle.check` */
+  /** Reads that a scheduled destruction has accepted do not count as stopping it. @throws see `outstandingIn` */
+  async dependentsOf(version: KeyVersion, signal: AbortSignal): Promise<Dependents> {
+    const accepted = await this.#options.acceptedReads.of(version.name, version.version, version.stateSince);
+    return outstandingIn(this.#options, version, accepted, signal);
+  }
+
+  /** @throws Failure see `checkDataLoss` and `KeyLifecycle.check` */
   async check(
     request: Pick<DestructionRow, 'key' | 'version'> & AcceptedLoss,
     signal: AbortSignal,
-  ): Promise<CountGap[]> {
+  ): Promise<CheckedLoss> {
     const current = this.#options.lifecycle.check('destroy', request.key, request.version);
-    return checkDataLoss(current, request, this.#options, signal);
+    const loss = await checkDataLoss(current, request, this.#options, signal);
+    if (loss.reads.length > 0) requireCapability(this.#options.cluster, 'accept-reads');
+    return loss;
   }
 
   /** Durably disables the version and starts the cancellation period. @throws Failure see `KeyLifecycle.check` */
   async begin(
-    { without = [], despiteReads = false, ...request }: DestructionRequest,
+    { without = [], despiteReads = false, reads = [], ...request }: DestructionRequest,
     recheck?: () => void,
   ): Promise<KeyVersion> {
     const { lifecycle, store } = this.#options;
     // Change the state first. A row without the state has no effect, whereas a missing row is recreated.
     const scheduled = await lifecycle.change('destroy', request.key, request.version, 0, undefined, recheck);
+    await this.#accept(scheduled, reads);
     const done = overrideMarks({ without, despiteReads });
     await store.put({ ...request, dueAt: this.#dueAt(request.key), done });
     this.#failed.delete(scheduled.id);
@@ -166,6 +182,16 @@ export class Destructions {
     this.#rows = await store.all();
     this.#scheduleNextPoll();
     return scheduled;
+  }
+
+  /** If this write is lost, the reads hold the destruction. */
+  async #accept(
+    { name: key, version, stateSince }: KeyVersion,
+    accepted: readonly AcceptedRead[],
+  ): Promise<void> {
+    if (accepted.length === 0) return;
+    const reads = accepted.map(({ origin, leaf }) => ({ origin, leaf }));
+    await this.#options.acceptedReads.put(key, version, stateSince, reads);
   }
 
   /** Waits for any token operation in progress. */
@@ -340,7 +366,7 @@ export class Destructions {
     const { sharedUses, logEvidence } = this.#options;
     if (version.purpose !== 'encrypt') return;
     const gaps = [
-      ...memberGaps(await sharedUses?.uncounted(version)),
+      ...memberGaps(await sharedUses.uncounted(version)),
       ...(await logEvidence.ownGaps(version)),
     ];
     requireComplete(version, gaps, overridesOf(row).without);
@@ -352,7 +378,7 @@ export class Destructions {
    */
   async #recount(version: KeyVersion, row: DestructionRow): Promise<void> {
     this.#checkBackoff(version.id);
-    const outstanding = await outstandingIn(this.#options, version, this.#closing.signal);
+    const outstanding = await this.dependentsOf(version, this.#closing.signal);
     await this.#mark(row, outstanding.refused);
     try {
       requireAcceptedLoss(version, row, outstanding);
@@ -370,7 +396,7 @@ export class Destructions {
     const now = catalog.find(name, version);
     if (now?.state !== state || now.stateSince !== stateSince) return false;
     const refused = this.#refusalOf(row) ?? refusedDecryptions.known(now);
-    if (refused !== undefined && !overridesOf(row).despiteReads) throw stillRead(refused);
+    if (refused !== undefined && !overridesOf(row).despiteReads) throw stillRead(now, refused);
     if (clock.now() < dueAt) return false;
     if (clock.earliestNow() < dueAt) {
       const why = this.#postponement(dueAt);

@@ -1,4 +1,4 @@
-/** Asks every broker what a count of ciphertexts cannot show: the gaps in its audit log, and refused decryptions. */
+/** Asks every broker what a count of ciphertexts cannot show: the gaps in its audit log, and reads, served or refused. */
 
 import { z } from 'zod';
 import { type Gap, verdictOf } from '../../audit/history/verdict.ts';
@@ -7,19 +7,27 @@ import type { LogReader } from '../../audit/reader/log-reader.ts';
 import { membersWithout } from '../../state/capabilities/members.ts';
 import type { Cluster } from '../../state/cluster/cluster.ts';
 import { REFUSED_DECRYPTION } from '../../state/tables/destruction-marks.ts';
-import type { PeerQueries } from '../cluster/peer-queries.ts';
+import type { Peers } from '../cluster/shared-uses.ts';
 import type { KeyCatalog, KeyVersion } from '../key-catalog.ts';
 import { earliestUse } from '../provenance.ts';
+import { isSecret, LOGGED_READS, type ReadSources, searchReads } from './read-search.ts';
+import { READ_GAP, type ReadGap, type ReadHistory, successorOf } from './recent-reads.ts';
 import type { RefusedDecryptions } from './refused-decryptions.ts';
 
 /** `id` is the same at every broker, so that approvers can sign it and the leader can recognise it. */
 const COUNT_GAP = z.object({ id: z.string(), reason: z.string() });
 export type CountGap = z.infer<typeof COUNT_GAP>;
 
-const EVIDENCE = z.object({ gaps: z.array(COUNT_GAP), refused: REFUSED_DECRYPTION.optional() });
+const EVIDENCE = z.object({
+  gaps: z.array(COUNT_GAP),
+  refused: REFUSED_DECRYPTION.optional(),
+  // Release 0.6.0 omits it.
+  reads: LOGGED_READS.extend({ gaps: z.array(READ_GAP) }).optional(),
+});
 type OwnEvidence = z.infer<typeof EVIDENCE>;
 
-export interface Evidence extends OwnEvidence {
+export interface Evidence extends Omit<OwnEvidence, 'reads'> {
+  readonly readHistory: ReadHistory;
   /** The members of older releases, which cannot answer. While there are any, no peer is asked. */
   readonly tooOld: readonly string[];
 }
@@ -33,12 +41,12 @@ const TOPIC = {
 /** Long enough for a peer to scan its entire audit log. */
 const ANSWER_MS = 3_600_000;
 
-interface LogEvidenceOptions {
-  readonly catalog: Pick<KeyCatalog, 'find'>;
-  readonly reader: Pick<LogReader, 'history' | 'origin'>;
+interface LogEvidenceOptions extends ReadSources {
+  readonly catalog: Pick<KeyCatalog, 'find' | 'versions'>;
+  readonly reader: ReadSources['reader'] & Pick<LogReader, 'history'>;
   readonly refusedDecryptions: Pick<RefusedDecryptions, 'of'>;
-  readonly cluster?: Cluster | undefined;
-  readonly peerQueries?: PeerQueries | undefined;
+  readonly cluster: Cluster | undefined;
+  readonly peerQueries: Peers;
 }
 
 export class LogEvidence {
@@ -46,7 +54,7 @@ export class LogEvidence {
 
   constructor(options: LogEvidenceOptions) {
     this.#options = options;
-    options.peerQueries?.answer(TOPIC, ({ name, version }, signal) => {
+    options.peerQueries.answer(TOPIC, ({ name, version }, signal) => {
       const found = options.catalog.find(name, version);
       if (found === undefined) throw new Error(`it does not know ${name}@${version}`);
       return this.#own(found, signal);
@@ -55,40 +63,82 @@ export class LogEvidence {
 
   /** @throws errors from the audit log; see also `PeerQueries.query` */
   async of(version: KeyVersion, signal: AbortSignal): Promise<Evidence> {
-    if (version.purpose !== 'encrypt') return { gaps: [], tooOld: [] };
-    const tooOld = membersWithout(this.#options.cluster, 'destruction-holds');
-    const atPeers = tooOld.length === 0 ? await this.#atPeers(version, signal) : [];
-    const all = [...atPeers, await this.#own(version, signal)];
+    const { catalog, cluster, reader } = this.#options;
+    const successor = successorOf(catalog, version);
+    if (!isSecret(version)) return { gaps: [], tooOld: [], readHistory: { successor, logs: [], gaps: [] } };
+    const tooOld = membersWithout(cluster, 'destruction-holds');
+    const answers = new Map(tooOld.length === 0 ? await this.#atPeers(version, signal) : []);
+    answers.set(reader.origin, await this.#own(version, signal));
+    const all = [...answers.values()];
     const refusals = all.map(({ refused }) => refused);
+    const readGaps = [...answers].flatMap(([origin, { reads }]) => reads?.gaps ?? oldReleaseGap(origin));
     return {
-      gaps: all.flatMap(({ gaps }) => gaps),
+      // Only ciphertexts are counted.
+      gaps: version.purpose === 'encrypt' ? all.flatMap(({ gaps }) => gaps) : [],
       refused: refusals.find((refused) => refused?.scheduledAt === version.stateSince),
       tooOld,
+      readHistory: {
+        successor,
+        logs: all.flatMap(({ reads }) => reads ?? []),
+        gaps: [...readGaps, ...tooOld.map(oldReleaseGap)],
+      },
     };
   }
 
-  async #atPeers({ name, version }: KeyVersion, signal: AbortSignal): Promise<Iterable<OwnEvidence>> {
-    const { peerQueries } = this.#options;
-    if (peerQueries === undefined) return [];
+  #atPeers({ name, version }: KeyVersion, signal: AbortSignal): Promise<ReadonlyMap<string, OwnEvidence>> {
     const asking = { of: 'listed', limitMs: ANSWER_MS, signal } as const;
-    return (await peerQueries.query(TOPIC, { name, version }, asking)).values();
+    return this.#options.peerQueries.query(TOPIC, { name, version }, asking);
   }
 
   async #own(version: KeyVersion, signal: AbortSignal): Promise<OwnEvidence> {
+    const { catalog, refusedDecryptions } = this.#options;
+    const logged = await searchReads(this.#options, version, successorOf(catalog, version), signal);
+    // Look for gaps after the search, because retention may prune meanwhile.
+    const reads = { ...logged, gaps: await this.#ownReadGaps(version) };
     const gaps = await this.ownGaps(version);
-    return { gaps, refused: await this.#options.refusedDecryptions.of(version, signal) };
+    return { gaps, reads, refused: await refusedDecryptions.of(version, signal) };
+  }
+
+  async #ownReadGaps(version: KeyVersion): Promise<ReadGap[]> {
+    const { origin, history } = this.#options.reader;
+    const start = await history.start();
+    return (await this.#lifetimeGaps(version)).map((gap) => describeReadGap(origin, gap, start));
   }
 
   /** Asks no peer, and so is cheap enough for every poll. */
   async ownGaps(version: KeyVersion): Promise<CountGap[]> {
+    // Pruning hides no ciphertext, because it keeps the totals.
+    const hiding = (await this.#lifetimeGaps(version)).filter(({ cause }) => cause !== 'pruned');
+    return hiding.map((gap) => describeGap(this.#options.reader.origin, gap));
+  }
+
+  async #lifetimeGaps(version: KeyVersion): Promise<readonly Gap[]> {
     const { reader } = this.#options;
     const earliest = earliestUse(version);
     const since = isMisdatedAfter(earliest, await reader.history.start()) ? '' : earliest;
-    const { blocking } = verdictOf(await reader.history.gaps({ since }), 'absence');
-    // Pruning hides no ciphertext, because it keeps the totals.
-    const hiding = blocking.filter(({ cause }) => cause !== 'pruned');
-    return hiding.map((gap) => describeGap(reader.origin, gap));
+    return verdictOf(await reader.history.gaps({ since }), 'absence').blocking;
   }
+}
+
+function oldReleaseGap(origin: string): ReadGap {
+  return { id: `${origin} reads`, reason: `broker ${origin} cannot report its reads until it is upgraded` };
+}
+
+function describeReadGap(origin: string, gap: Gap, { restoredAt = '', knownUntil = '' }: LogStart): ReadGap {
+  const until = gap.interval?.until;
+  if (gap.cause === 'pruned') {
+    const reason = `the audit log ${origin} is pruned up to ${until ?? 'now'}`;
+    // The ID has no date, because each round of pruning would void its approval.
+    return { id: `${origin} pruned`, reason, until, isPruned: true };
+  }
+  const { id, reason } = describeGap(origin, gap);
+  if (gap.cause !== 'restored') return { id, reason, until };
+  return {
+    id,
+    reason: `broker ${origin} was restored, and lacks the reads from before the restore`,
+    // A slow clock may have dated the restore.
+    until: knownUntil > restoredAt ? knownUntil : restoredAt,
+  };
 }
 
 /** True if a gap follows entries from `time` or later, but a slow clock gave it an earlier date. */

@@ -1,18 +1,19 @@
-/** Finds the decryptions that this broker refused to permitted callers while their key version awaited destruction. */
+/** Finds the decryptions and MAC checks that permitted callers lost because their key version awaited destruction. */
 
 import type { EntryDraft } from '../../audit/entry/entry.ts';
 import type { Entry } from '../../audit/entry/entry-format.ts';
 import type { LogReader } from '../../audit/reader/log-reader.ts';
 import type { RefusedDecryption } from '../../state/tables/destruction-marks.ts';
 import type { KeyCatalog, KeyVersion } from '../key-catalog.ts';
+import { isSecret, lastEntry, READ_OPERATIONS } from './read-search.ts';
 
 interface RefusedDecryptionsOptions {
-  readonly catalog: Pick<KeyCatalog, 'find'>;
+  readonly catalog: Pick<KeyCatalog, 'find' | 'versions'>;
   readonly reader: Pick<LogReader, 'queryPage'>;
   readonly clock: { readonly now: () => number };
 }
 
-const OPERATIONS = ['decrypt', 'decrypt-raw', 're-encrypt'];
+const OPERATIONS = [...READ_OPERATIONS, 're-encrypt'];
 /** The policy is checked before the key, so only a permitted caller gets this reason. */
 const REASON = 'KEY_UNUSABLE';
 
@@ -33,22 +34,45 @@ export class RefusedDecryptions {
    * not be counted with earlier refusals, because a count names no version.
    */
   notice(draft: EntryDraft): EntryDraft | undefined {
-    const { catalog, clock } = this.#options;
     if (draft.reason !== REASON) return undefined;
     if (!OPERATIONS.includes(draft.operation)) return undefined;
-    const version = catalog.find(draft.key ?? '', Number(draft.inputs?.['pinned'] ?? 0));
-    if (version?.state !== 'destroy-scheduled') return undefined;
-    if (this.#first.get(periodOf(version)) !== undefined) return undefined;
-    const scheduledAt = version.stateSince;
-    const at = new Date(clock.now()).toISOString();
-    this.#first.set(periodOf(version), { workload: draft.subject, at, scheduledAt });
-    this.onFirst();
+    const scheduledAt = this.#record(this.#wantedBy(draft), draft.subject);
+    if (scheduledAt === undefined) return undefined;
     return { ...draft, detail: { ...draft.detail, destructionScheduledAt: scheduledAt } };
+  }
+
+  /**
+   * Takes every MAC that named no version and matched none. It may belong to a version that awaits destruction, which
+   * was not tried. For the first of a waiting period, returns what to add to the entry's `detail`.
+   */
+  noticeMismatch(key: string, workload: string): EntryDraft['detail'] {
+    const scheduledAt = this.#record(this.#options.catalog.versions(key).filter(isTriedUnnamed), workload);
+    return scheduledAt === undefined ? undefined : { destructionScheduledAt: scheduledAt };
+  }
+
+  #wantedBy({ key = '', operation, inputs }: EntryDraft): readonly KeyVersion[] {
+    const { catalog } = this.#options;
+    const selected = catalog.find(key, Number(inputs?.['pinned'] ?? 0));
+    if (selected !== undefined) return [selected];
+    // The key has no active version.
+    return operation === 'verify-mac' ? catalog.versions(key).filter(isTriedUnnamed) : [];
+  }
+
+  /** Returns the start of a waiting period in which this refusal is the first, if there is one. */
+  #record(wanted: readonly KeyVersion[], workload: string): string | undefined {
+    const waiting = wanted.filter(({ state }) => state === 'destroy-scheduled');
+    const unheld = waiting.filter((version) => this.#first.get(periodOf(version)) === undefined);
+    for (const version of unheld) {
+      const at = new Date(this.#options.clock.now()).toISOString();
+      this.#first.set(periodOf(version), { workload, at, scheduledAt: version.stateSince });
+      this.onFirst();
+    }
+    return unheld[0]?.stateSince;
   }
 
   /** Returns a refusal of the version's current waiting period, if there was one. @throws errors from the audit log */
   async of(version: KeyVersion, signal: AbortSignal): Promise<RefusedDecryption | undefined> {
-    if (version.purpose !== 'encrypt') return undefined;
+    if (!isSecret(version)) return undefined;
     if (version.state !== 'destroy-scheduled') return undefined;
     const period = periodOf(version);
     if (!this.#first.has(period)) {
@@ -60,31 +84,40 @@ export class RefusedDecryptions {
 
   /** Like `of`, but does not search the audit log, so that the caller need not wait. */
   known(version: KeyVersion): RefusedDecryption | undefined {
-    return version.purpose === 'encrypt' ? this.#first.get(periodOf(version)) : undefined;
+    return isSecret(version) ? this.#first.get(periodOf(version)) : undefined;
   }
 
   async #search(version: KeyVersion, signal: AbortSignal): Promise<RefusedDecryption | undefined> {
-    const filter = { kind: 'key-use', key: version.name, operation: OPERATIONS, reason: REASON, limit: 1 };
-    const isVisible = (entry: Entry): boolean => isInWaitingPeriod(entry, version);
-    let before: number | undefined;
-    do {
-      const page = await this.#options.reader.queryPage({ ...filter, isVisible, before }, signal);
-      const found = page.entries[0]?.entry;
-      if (found !== undefined) {
-        return { workload: found.subject, at: found.time, scheduledAt: version.stateSince };
-      }
-      before = page.continueBefore;
-    } while (before !== undefined);
-    return undefined;
+    const { reader } = this.#options;
+    const { name: key, stateSince: scheduledAt } = version;
+    const uses = { kind: 'key-use', key, isVisible: (entry: Entry) => isInWaitingPeriod(entry, version) };
+    let found = await lastEntry(reader, { ...uses, operation: OPERATIONS, reason: REASON }, signal);
+    if (isTriedUnnamed(version)) {
+      // The index does not tell a mismatch from a match, so this reads the waiting period's checks.
+      const checks = { ...uses, operation: 'verify-mac', reason: '', since: scheduledAt };
+      found ??= await lastEntry(reader, checks, signal);
+    }
+    return found && { workload: found.subject, at: found.time, scheduledAt };
   }
+}
+
+/** True if, but for its destruction, the version would be tried for a MAC that names no version. */
+function isTriedUnnamed({ purpose, compromisedAt }: KeyVersion): boolean {
+  return purpose === 'mac' && compromisedAt === '';
 }
 
 function periodOf({ id, stateSince }: KeyVersion): string {
   return `${id} ${stateSince}`;
 }
 
-function isInWaitingPeriod({ inputs, detail, time }: Entry, { version, stateSince }: KeyVersion): boolean {
-  if (inputs?.['pinned'] !== version) return false;
+function isInWaitingPeriod(entry: Entry, version: KeyVersion): boolean {
+  if (!isRefusalOf(entry, version)) return false;
   // The mark does not depend on clocks. Entries of releases before 0.6.0 have only their time.
-  return detail?.['destructionScheduledAt'] === stateSince || time >= stateSince;
+  return entry.detail?.['destructionScheduledAt'] === version.stateSince || entry.time >= version.stateSince;
+}
+
+function isRefusalOf({ inputs, detail, reason }: Entry, version: KeyVersion): boolean {
+  if (inputs?.['pinned']) return reason === REASON && inputs['pinned'] === version.version;
+  if (!isTriedUnnamed(version)) return false;
+  return detail?.['valid'] === false || detail?.['destructionScheduledAt'] !== undefined;
 }

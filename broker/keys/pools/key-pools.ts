@@ -36,7 +36,7 @@ interface KeyPoolsOptions {
   readonly catalog: Pick<KeyCatalog, 'find' | 'versions' | 'names' | 'namesWithin'>;
   readonly keys: TokenKeys;
   readonly freezes: Pick<Freezes, 'isFrozen'>;
-  readonly cluster?: Pick<Cluster, 'peers' | 'isSwitchedOver' | 'confirmed'> | undefined;
+  readonly cluster: Pick<Cluster, 'peers' | 'isSwitchedOver' | 'confirmed'> | undefined;
 }
 
 /** Reads come from the local state by primary key, and only for pool keys. */

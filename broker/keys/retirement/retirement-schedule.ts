@@ -33,7 +33,7 @@ interface ScheduleOptions extends Pick<RetirementOptions, 'catalog' | 'clock'> {
   /** Starts the cancellation period. Throws while a check or an approval is missing. */
   readonly destroy: (due: DueDestruction) => Promise<void>;
   readonly audit: Pick<AuditLog, 'append'>;
-  readonly cluster?: Cluster | undefined;
+  readonly cluster: Cluster | undefined;
   readonly log: Log;
 }
 

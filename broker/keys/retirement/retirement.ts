@@ -19,7 +19,7 @@ export interface RetirementOptions {
   readonly freezes: Pick<Freezes, 'isFrozen'>;
   /** Its totals include pruned entries and the logs that a restore replaced. */
   readonly reader: VersionUses;
-  readonly sharedUses?: Pick<SharedUses, 'usesAtPeers' | 'awaitedLog'> | undefined;
+  readonly sharedUses: Pick<SharedUses, 'usesAtPeers' | 'awaitedLog'>;
   /** When the version's last stored certificate expires, or 0. This covers brokers that have left the cluster. */
   readonly lastCertificateExpiry: (version: KeyVersion) => number;
   readonly clock: { readonly now: () => number; readonly earliestNow: () => number };
@@ -53,7 +53,7 @@ export class Retirement {
 
   /** Returns why the version must wait for a former member's log, which may have a JWT that is still valid. */
   async awaitedLog(version: KeyVersion): Promise<string | undefined> {
-    return await this.#options.sharedUses?.awaitedLog(version);
+    return await this.#options.sharedUses.awaitedLog(version);
   }
 
   /**
@@ -64,7 +64,7 @@ export class Retirement {
     const { reader, sharedUses, lastCertificateExpiry } = this.#options;
     const [first] = versions;
     if (first === undefined) return new Map();
-    const elsewhere = (await sharedUses?.usesAtPeers(versions, 'listed')) ?? [];
+    const elsewhere = await sharedUses.usesAtPeers(versions, 'listed');
     const uses = [...(await reader.versionUses(first.name)), ...elsewhere];
     const sinceOf = (version: KeyVersion): number =>
       Math.max(

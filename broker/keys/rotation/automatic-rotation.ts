@@ -100,7 +100,7 @@ async function rotationReason(
   if (everyMs !== undefined && aheadMs > uncertaintyMs + MAX_AHEAD_MS)
     return `created at ${inUse.createdAt}, which is in the future`;
   if (afterUses === undefined) return undefined;
-  const elsewhere = (await sharedUses?.usesAtPeers([inUse], 'live')) ?? [];
+  const elsewhere = await sharedUses.usesAtPeers([inUse], 'live');
   const { count } = outputOfVersion(inUse, [...(await reader.versionUses(key)), ...elsewhere]);
   return count >= afterUses ? `used ${count} times, and the policy says ${afterUses}` : undefined;
 }

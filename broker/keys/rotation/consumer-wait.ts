@@ -18,7 +18,7 @@ const MAX_NAMED = 3;
 interface AwarenessOptions {
   readonly catalog: Pick<KeyCatalog, 'find'>;
   readonly consumers: Pick<KeyConsumers, 'unawareOf'>;
-  readonly sharedUses?: Pick<SharedUses, 'unawareOf'> | undefined;
+  readonly sharedUses: Pick<SharedUses, 'unawareOf'>;
   readonly terms: (key: string) => KeyPolicy | undefined;
   readonly clock: ScheduleClock;
 }
@@ -39,7 +39,7 @@ export async function waitForConsumers(row: RotationRow, options: AwarenessOptio
   const since = lookbackStart(row, options);
   if (since === undefined) return;
   const { sharedUses } = options;
-  const elsewhere = sharedUses === undefined ? [] : await sharedUses.unawareOf(row.key, row.version, since);
+  const elsewhere = await sharedUses.unawareOf(row.key, row.version, since);
   const awaited = awaitedConsumers(row, options, elsewhere);
   if (awaited !== '') throw new Unaware(awaited, isPastWaitLimit(row, options.clock.now()));
 }

@@ -31,7 +31,7 @@ import { SharedRotations } from './shared-rotations.ts';
 
 export interface RotationsOptions extends RotationStepOptions {
   readonly store: RotationStore;
-  readonly cluster?: Cluster | undefined;
+  readonly cluster: Cluster | undefined;
   /** Retries a pause that could not be stored. */
   readonly writes?: RestrictionWrites | undefined;
   readonly logKey?: LogKeySteps | undefined;

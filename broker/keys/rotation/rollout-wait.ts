@@ -83,7 +83,7 @@ export async function waitForSigners(
   if (waitMs === undefined) return;
   if (afterLimit === 'activate' && isPastWaitLimit(row, pruningTime(clock))) return;
   const since = pruningTime(clock) - Math.max(MIN_QUIET_MS, Math.min(keepMs, waitMs));
-  const elsewhere = (await sharedUses?.signersOf(key, old.version, since)) ?? [];
+  const elsewhere = await sharedUses.signersOf(key, old.version, since);
   const signers = [...new Set([...consumers.signersOf(key, old.version, since), ...elsewhere])]
     .filter((workload) => !freezes.isWorkloadFrozen(workload))
     .sort();

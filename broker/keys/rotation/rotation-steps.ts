@@ -41,12 +41,10 @@ export interface RotationStepOptions {
   /** Says what to do if `next` belongs to an issuer and has no certificate in the policy. */
   readonly missingIssuerCertificate?: (next: KeyVersion) => string | undefined;
   readonly keySetAges: KeySetAgeStore;
-  readonly cluster?: Pick<Cluster, 'hold'> | undefined;
+  readonly cluster: Pick<Cluster, 'hold'> | undefined;
   readonly audit: Pick<AuditLog, 'append'>;
   readonly reader: VersionUses;
-  readonly sharedUses?:
-    | Pick<SharedUses, 'unawareOf' | 'signersOf' | 'usesAtPeers' | 'awaitedLog'>
-    | undefined;
+  readonly sharedUses: Pick<SharedUses, 'unawareOf' | 'signersOf' | 'usesAtPeers' | 'awaitedLog'>;
   /** When a backup was last restored as a new log, in Unix milliseconds. */
   readonly restoredAt?: number | undefined;
   /** The broker's clock, which ignores changes to the system time. */
@@ -180,13 +178,13 @@ async function usesOfReplaced(
   { catalog, reader, sharedUses }: RotationStepOptions,
 ): Promise<readonly VersionUse[]> {
   const replaced = replacedBy(row.version, catalog.versions(row.key));
-  const elsewhere = (await sharedUses?.usesAtPeers(replaced, 'listed')) ?? [];
+  const elsewhere = await sharedUses.usesAtPeers(replaced, 'listed');
   const uses = [...(await reader.versionUses(row.key)), ...elsewhere];
   for (const earlier of replaced) {
     const signsCrls = uses.some((use) => use.version === earlier.version && use.operation === 'sign-crl');
     const waitsForExpiry =
       row.keepMs === undefined ? outputOfVersion(earlier, uses).isAllExpiring : signsCrls;
-    const awaited = waitsForExpiry ? await sharedUses?.awaitedLog(earlier) : undefined;
+    const awaited = waitsForExpiry ? await sharedUses.awaitedLog(earlier) : undefined;
     if (awaited !== undefined) throw new Failure('CONFLICT', awaited);
   }
   return uses;

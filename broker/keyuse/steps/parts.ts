@@ -27,7 +27,7 @@ export interface StepOptions {
   readonly callerValidator: CallerValidator;
   readonly catalog: KeyCatalog;
   readonly minDecrypt: Pick<MinDecryptVersions, 'rejectionReason'>;
-  readonly refusedDecryptions?: Pick<RefusedDecryptions, 'notice'>;
+  readonly refusedDecryptions?: Pick<RefusedDecryptions, 'notice' | 'noticeMismatch'>;
   readonly keyPools: KeyPools;
   readonly keys: TokenKeys;
   readonly pool: TokenPool;

@@ -37,8 +37,14 @@ export async function verifyOnToken(
     if (change instanceof Failure) throw await reserved.failed(change);
   }
   const verdict = search.verdict(first, matched);
-  const leafIndex = await conclude(parts, reserved, { detail: { valid: verdict.valid, tries } });
+  const holding = verdict.valid ? undefined : noticeMismatch(parts, use);
+  const leafIndex = await conclude(parts, reserved, { detail: { valid: verdict.valid, tries, ...holding } });
   return { ...verdict, leafIndex };
+}
+
+function noticeMismatch({ refusedDecryptions }: StepParts, { key, caller, decisionInputs }: Use) {
+  if (decisionInputs.version !== 0) return undefined;
+  return refusedDecryptions?.noticeMismatch(key, caller.identity.spiffeId.id);
 }
 
 export async function verifyInBroker(

@@ -124,6 +124,7 @@ import type { ImportKeyResponse as _lastmile_v1_ImportKeyResponse, ImportKeyResp
 import type { IssuedCertificate as _lastmile_v1_IssuedCertificate, IssuedCertificate__Output as _lastmile_v1_IssuedCertificate__Output } from './lastmile/v1/IssuedCertificate.ts';
 import type { KeyConsumer as _lastmile_v1_KeyConsumer, KeyConsumer__Output as _lastmile_v1_KeyConsumer__Output } from './lastmile/v1/KeyConsumer.ts';
 import type { KeyVersion as _lastmile_v1_KeyVersion, KeyVersion__Output as _lastmile_v1_KeyVersion__Output } from './lastmile/v1/KeyVersion.ts';
+import type { LastRead as _lastmile_v1_LastRead, LastRead__Output as _lastmile_v1_LastRead__Output } from './lastmile/v1/LastRead.ts';
 import type { ListBudgetsRequest as _lastmile_v1_ListBudgetsRequest, ListBudgetsRequest__Output as _lastmile_v1_ListBudgetsRequest__Output } from './lastmile/v1/ListBudgetsRequest.ts';
 import type { ListBudgetsResponse as _lastmile_v1_ListBudgetsResponse, ListBudgetsResponse__Output as _lastmile_v1_ListBudgetsResponse__Output } from './lastmile/v1/ListBudgetsResponse.ts';
 import type { ListCertificatesRequest as _lastmile_v1_ListCertificatesRequest, ListCertificatesRequest__Output as _lastmile_v1_ListCertificatesRequest__Output } from './lastmile/v1/ListCertificatesRequest.ts';
@@ -418,6 +419,7 @@ export interface ProtoGrpcType {
       IssuedCertificate: MessageTypeDefinition<_lastmile_v1_IssuedCertificate, _lastmile_v1_IssuedCertificate__Output>
       KeyConsumer: MessageTypeDefinition<_lastmile_v1_KeyConsumer, _lastmile_v1_KeyConsumer__Output>
       KeyVersion: MessageTypeDefinition<_lastmile_v1_KeyVersion, _lastmile_v1_KeyVersion__Output>
+      LastRead: MessageTypeDefinition<_lastmile_v1_LastRead, _lastmile_v1_LastRead__Output>
       ListBudgetsRequest: MessageTypeDefinition<_lastmile_v1_ListBudgetsRequest, _lastmile_v1_ListBudgetsRequest__Output>
       ListBudgetsResponse: MessageTypeDefinition<_lastmile_v1_ListBudgetsResponse, _lastmile_v1_ListBudgetsResponse__Output>
       ListCertificatesRequest: MessageTypeDefinition<_lastmile_v1_ListCertificatesRequest, _lastmile_v1_ListCertificatesRequest__Output>

@@ -64,8 +64,9 @@ export class FormerMembers implements FormerUses, Disposable {
     return this.#members().map((member) => this.#describe(member, named));
   }
 
-  totals(key: string, version: number): readonly string[] {
+  totals(key: string, version: number, only?: string): readonly string[] {
     return this.#members().flatMap(({ origin }) => {
+      if (only !== undefined && origin !== only) return [];
       const final = this.#rows.find(origin);
       return (final && this.#rows.totals(final, key, version)) ?? [];
     });

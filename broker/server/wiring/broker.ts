@@ -14,6 +14,7 @@ import { pruningTime } from '../../common/schedule-clock.ts';
 import type { Log } from '../../common/telemetry/log.ts';
 import { RequestCounter } from '../../common/telemetry/request-counter.ts';
 import { needsOrigin } from '../../identity/x509/needs-origin.ts';
+import { NO_FORMER_MEMBERS } from '../../keys/cluster/former-uses.ts';
 import { NO_PEERS, SharedUses } from '../../keys/cluster/shared-uses.ts';
 import { KeyConsumers } from '../../keys/consumers/key-consumers.ts';
 import { Destructions } from '../../keys/destruction/destructions.ts';
@@ -34,6 +35,7 @@ import { freshnessOf } from '../../state/cluster/freshness.ts';
 import { openState } from '../../state/open-state.ts';
 import { RestrictionWrites } from '../../state/restriction-writes.ts';
 import { portOf } from '../../state/sqlite/port.ts';
+import { AcceptedReadRows } from '../../state/tables/accepted-read-rows.ts';
 import { ApprovalRows } from '../../state/tables/approval-rows.ts';
 import { BudgetUsage } from '../../state/tables/budget-usage.ts';
 import { ConsumerRows } from '../../state/tables/consumer-rows.ts';
@@ -176,6 +178,7 @@ export async function openCore(
     logEvidence: uses.logEvidence,
     refusedDecryptions: uses.refusedDecryptions,
     store: portOf(DestructionRows, store),
+    acceptedReads: portOf(AcceptedReadRows, store),
     terms: (key) => policy.current.keyTerms(key),
   });
   opened.defer(() => destructions.close());
@@ -425,11 +428,11 @@ async function openKeyUse(
     cluster &&
     clusterCode &&
     opened.use(new clusterCode.SharedGaps({ cluster, store, audit, votes: portOf(ApprovalRows, store) }));
-  const sharedUses =
-    formerMembers && new SharedUses(sharedKeys?.peerQueries ?? NO_PEERS, consumers, reader, formerMembers);
-  const refusedDecryptions = new RefusedDecryptions({ catalog, reader, clock: enforcement.clock });
-  const peerQueries = sharedKeys?.peerQueries;
-  const logEvidence = new LogEvidence({ catalog, reader, refusedDecryptions, cluster, peerQueries });
+  const peerQueries = sharedKeys === undefined ? NO_PEERS : sharedKeys.peerQueries;
+  const sharedUses = new SharedUses(peerQueries, consumers, reader, formerMembers ?? NO_FORMER_MEMBERS);
+  const { clock } = enforcement;
+  const refusedDecryptions = new RefusedDecryptions({ catalog, reader, clock });
+  const logEvidence = new LogEvidence({ catalog, reader, clock, refusedDecryptions, cluster, peerQueries });
   const minDecrypt = await MinDecryptVersions.open(portOf(MinDecryptRows, store), catalog, cluster, writes);
   const certificateStatus = opened.use(new CertificateStatus({ store, cluster, catalog }));
   const successors = new Successors(store, enforcement.clock);

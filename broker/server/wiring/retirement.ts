@@ -17,7 +17,7 @@ type RetirementDependencies = Omit<RetirementOptions, 'lastCertificateExpiry'> &
   Omit<AutomaticDestructionOptions, 'policy'> & {
     readonly store: StateStore;
     readonly policy: Pick<PolicyHolder, 'current'>;
-    readonly cluster?: Cluster | undefined;
+    readonly cluster: Cluster | undefined;
     readonly clusterPolicy?: Pick<ClusterPolicy, 'enforcesActivePolicy'> | undefined;
     readonly log: Log;
   };

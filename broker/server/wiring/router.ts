@@ -80,7 +80,6 @@ export function createRouter(
         rotations: parts.rotations,
         plans: () => parts.plans,
         destructions: parts.destructions,
-        logEvidence: parts.logEvidence,
         retirement: parts.retiring.retirement,
         sharedUses: parts.sharedUses,
         formerMembers: parts.formerMembers,

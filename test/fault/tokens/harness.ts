@@ -136,7 +136,13 @@ export class KeyUseUnderLoad {
       generation: () => 0,
       rotationOf: () => undefined,
       consumers: consumersIn(store),
-      keyPools: new KeyPools({ store, keys: this.keys, catalog: this.#catalog, freezes: freezesIn(store) }),
+      keyPools: new KeyPools({
+        cluster: undefined,
+        store,
+        keys: this.keys,
+        catalog: this.#catalog,
+        freezes: freezesIn(store),
+      }),
       minDecrypt: minDecryptIn(store, this.#catalog),
       log,
     });

@@ -53,7 +53,8 @@ test('destroys a key version only once its ciphertexts are re-encrypted or aband
   await admin.admin('ResumeKeyVersion', of);
   expect(Buffer.from((await opened()).plaintext).toString()).toBe('a card number');
 
-  await admin.admin('DestroyKeyVersion', { ...of, abandon: 1 });
+  await expect(admin.admin('DestroyKeyVersion', { ...of, abandon: 1 })).rejects.toThrow('is still read');
+  await admin.admin('DestroyKeyVersion', { ...of, abandon: 1, acceptReads: true });
   await until('it is destroyed', async () => (await versionOne())?.state === 'destroyed');
   expect(await refusal(admin.admin('ResumeKeyVersion', of))).toMatchObject({ reason: 'CONFLICT' });
   expect(Buffer.from((await client.decrypt({ key: KEY, ciphertext })).plaintext).toString()).toBe(

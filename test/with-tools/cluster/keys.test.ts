@@ -204,3 +204,29 @@ test(
   },
   TEST_MS,
 );
+
+test(
+  'a read at one broker, after a rewrap at the other, stops a destruction until it is accepted',
+  async () => {
+    const key = 'payments/data';
+    await using atOne = await one.workload();
+    await using atTwo = await two.workload();
+    const { ciphertext, version } = await atOne.encrypt({ key, plaintext: 'a keyset' });
+    for (const step of [`prepare ${key}`, `activate ${key}@${version + 1}`, `deactivate ${key}@${version}`]) {
+      await run(one, `keys ${step} --reason test`, [0, 5]);
+    }
+    await atOne.reEncrypt({ key, ciphertext });
+    const { log } = await atTwo.decrypt({ key, ciphertext });
+    const outstanding = async (at) => JSON.parse(await run(at, `keys outstanding ${key}@${version} --json`));
+    const { total, lastRead } = await outstanding(one);
+    expect(lastRead).toMatchObject({ origin: log.origin, stopsDestruction: true });
+    const refusal = await run(one, `keys destroy ${key}@${version} --abandon ${total} --reason test`, [1]);
+    await run(one, `${/keys destroy .*--accept-reads --reason/.exec(refusal)[0]} test`);
+    await until(
+      'it is accepted',
+      async () => !(await outstanding(two)).lastRead.stopsDestruction,
+      PATIENCE_MS,
+    );
+  },
+  TEST_MS,
+);

@@ -22,16 +22,19 @@ export interface KeyDescriptionServices {
   readonly destructions: Pick<Destructions, 'list'>;
 }
 
-/** Returns scheduled destruction times by version id. Call it once when describing many versions. */
+/** Returns scheduled destruction times and obstacles by version id. Call it once when describing many versions. */
 export function destructionTimes({
   destructions,
-}: KeyDescriptionServices): ReadonlyMap<string, { readonly at: string; readonly postponed: string }> {
+}: KeyDescriptionServices): ReadonlyMap<
+  string,
+  { readonly at: string; readonly postponed: string; readonly problem: string }
+> {
   return new Map(
     destructions
       .list()
-      .map(({ key, version, dueAt, postponed }) => [
+      .map(({ key, version, dueAt, postponed, problem }) => [
         `${key}#${version}`,
-        { at: new Date(dueAt).toISOString(), postponed },
+        { at: new Date(dueAt).toISOString(), postponed, problem },
       ]),
   );
 }
@@ -92,6 +95,7 @@ export async function describeVersion(
     publishedAt: isRetired(version) ? '' : services.publishedAt(version.name),
     destroyAt: destruction?.at ?? '',
     destroyPostponed: destruction?.postponed ?? '',
+    destroyHeld: destroyAt.get(version.id)?.problem ?? '',
   };
 }
 

@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, expect, it } from 'vitest';
-import { AuditLogFixture } from '../../../../test/fakes/audit-log-fixture.ts';
+import { AuditLogFixture, draftOf } from '../../../../test/fakes/audit-log-fixture.ts';
 import {
   API,
   callerOf,
@@ -19,6 +19,7 @@ import { checkDataLoss } from '../../../keys/destruction/data-loss.ts';
 import { Destructions } from '../../../keys/destruction/destructions.ts';
 import { KeyLifecycle } from '../../../keys/lifecycle/key-lifecycle.ts';
 import { asPort } from '../../../state/sqlite/port.ts';
+import { AcceptedReadRows } from '../../../state/tables/accepted-read-rows.ts';
 import { DestructionRows } from '../../../state/tables/destruction-rows.ts';
 
 const WITH_PEOPLE = `
@@ -70,6 +71,7 @@ async function deactivated(more = {}) {
     ...logEvidenceOf({ catalog, reader }),
     lifecycle: new KeyLifecycle(catalog, keys),
     store: asPort(new DestructionRows(store)),
+    acceptedReads: asPort(new AcceptedReadRows(store)),
     terms: () => undefined,
     clock: scheduleClock(Date.now),
     log: () => undefined,
@@ -84,6 +86,7 @@ it('GetOutstanding counts the ciphertexts of a key version and audits the call',
   expect(await admin('GetOutstanding', { key: BOX, version: 1 })).toEqual({
     total: 3,
     uncountedMembers: [],
+    readGaps: [],
     workloads: [{ workload: API, ciphertexts: 3, lastAt: expect.stringMatching(/^2026-/) }],
     unseen: '',
     exposedDataKeys: 0,
@@ -116,6 +119,7 @@ it.each([
       start: { prunedBefore: 1, retainedSince },
     });
     const pruned = {
+      queries: () => queries,
       queryPage: reader.queryPage.bind(reader),
       history: new OwnHistory({ origin: '', queries: () => ({ ...queries, page }) }),
     };
@@ -197,7 +201,7 @@ it('counts a shared data key after its rewrap, and destroys its version only if 
     checkDataLoss(
       fixture.catalog.find(BOX, 1),
       { abandoned },
-      { reader, clock: Date, ...logEvidenceOf({ reader }) },
+      { reader, ...logEvidenceOf({ reader, catalog: fixture.catalog }) },
       new AbortController().signal,
     );
   expect(await failureOf(check(0))).toMatchObject({ reason: 'CONFLICT', message: reason });
@@ -232,8 +236,30 @@ it('DestroyKeyVersion needs `despite_gaps` after a restore, and has approvers si
 
 it('GetOutstanding says that a member of an older release reports no gaps', async () => {
   await encrypted(BOX, 'A256GCM', 0);
-  const logEvidence = { of: async () => ({ gaps: [], tooOld: ['b'] }) };
+  const logEvidence = { of: async () => ({ gaps: [], tooOld: ['b'], readHistory: { logs: [], gaps: [] } }) };
   const services = operatorServicesOf(fixture, { reader, logEvidence });
   const { unseen } = await callAdmin(services, 'GetOutstanding', { key: BOX, version: 1 });
   expect(unseen).toMatch(/^upgrade b/);
+});
+
+it('DestroyKeyVersion has approvers sign the last read, so that a later one needs a new approval', async () => {
+  logged.clock.jump(Date.now() + 30_000 - logged.clock.now());
+  await fixture.create(BOX, 'RSA-OAEP-256');
+  const log = await logged.open();
+  reader = log.reader;
+  const take = ({ content }) => Promise.reject(new Failure('APPROVAL_REQUIRED', content.text));
+  const { ask, destructions } = await deactivated({ approvals: () => ({ take }) });
+  fixture.policy = policyOf(`${OPERATORS_POLICY}${WITH_PEOPLE}`);
+  const asked = { key: BOX, version: 1, reason: 'test data' };
+  for (const workload of ['first', 'second']) {
+    const read = draftOf(workload, { key: BOX, version: 1, operation: 'decrypt', performed: 'yes' });
+    const { leafIndex } = await log.append(read);
+    await expect(ask('DestroyKeyVersion', asked)).rejects.toThrow(`${workload} read it`);
+    const { message } = await failureOf(ask('DestroyKeyVersion', { ...asked, acceptReads: true }));
+    expect(JSON.parse(message)).toMatchObject({
+      acceptReads: true,
+      reads: [expect.stringMatching(`${workload} at .*${leafIndex}@`)],
+    });
+  }
+  await destructions.close();
 });

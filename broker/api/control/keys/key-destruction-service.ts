@@ -4,14 +4,15 @@ import type { LogReader } from '../../../audit/reader/log-reader.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import type { SharedUses } from '../../../keys/cluster/shared-uses.ts';
 import { exposedDataKeysOf } from '../../../keys/consumers/exposed-data-keys.ts';
-import { sharingReason, undercountReason } from '../../../keys/consumers/outstanding-ciphertexts.ts';
 import {
-  type CountSources,
-  outstandingIn,
-  reasonsOf,
-  upgradeAdvice,
-} from '../../../keys/destruction/data-loss.ts';
+  type LoggedUses,
+  sharingReason,
+  undercountReason,
+} from '../../../keys/consumers/outstanding-ciphertexts.ts';
+import { reasonsOf, upgradeAdvice } from '../../../keys/destruction/data-loss.ts';
 import type { Destructions } from '../../../keys/destruction/destructions.ts';
+import type { Read } from '../../../keys/destruction/read-search.ts';
+import type { RecentReads } from '../../../keys/destruction/recent-reads.ts';
 import type { KeyCatalog, KeyVersion } from '../../../keys/key-catalog.ts';
 import { earliestUse } from '../../../keys/provenance.ts';
 import { withCallSignal } from '../../wire/call-signal.ts';
@@ -21,11 +22,9 @@ import { describeVersion, type KeyDescriptionServices } from './key-description.
 
 export interface DestructionServices extends KeyApprovalServices, KeyDescriptionServices {
   readonly catalog: Pick<KeyCatalog, 'find' | 'versions'>;
-  readonly destructions: Pick<Destructions, 'list' | 'check' | 'begin'>;
-  readonly logEvidence: CountSources['logEvidence'];
-  readonly reader: CountSources['reader'] & Pick<LogReader, 'history'>;
-  /** Undefined on a standalone broker. */
-  readonly sharedUses?: SharedUses | undefined;
+  readonly destructions: Pick<Destructions, 'list' | 'check' | 'begin' | 'dependentsOf'>;
+  readonly reader: LoggedUses & Pick<LogReader, 'history'>;
+  readonly sharedUses: Pick<SharedUses, 'exposedAtPeers'>;
 }
 
 export function serveKeyDestruction(
@@ -40,11 +39,16 @@ export function serveKeyDestruction(
     if (version === undefined)
       throw new Failure('REQUEST_INVALID', `the key does not exist or has no version ${number}`);
     await auditRead(permission, { key: truncateForAudit(key), version: number });
-    const counted = await withCallSignal(call, (signal) => outstandingIn(services, version, signal));
+    const counted = await withCallSignal(call, (signal) => destructions.dependentsOf(version, signal));
     const { exposedDataKeys, unseen } = await withCallSignal(call, (signal) =>
       exposureOf(version, services, signal),
     );
-    const counts = { total: counted.total, workloads: counted.byWorkload, exposedDataKeys };
+    const counts = {
+      total: counted.total,
+      workloads: counted.byWorkload,
+      exposedDataKeys,
+      ...describeReads(counted.reads),
+    };
     const { uncounted = [], gaps, tooOld } = counted;
     if (gaps.length > 0) {
       const uncountedMembers = uncounted.map(({ origin }) => origin);
@@ -56,7 +60,7 @@ export function serveKeyDestruction(
   });
 
   serve('Admin', 'DestroyKeyVersion', async (request, permission, call) => {
-    const { key, version, reason, abandon, despiteGaps, despiteReads } = request;
+    const { key, version, reason, abandon, despiteGaps, despiteReads, acceptReads } = request;
     requireReason(reason);
     const asked = {
       key,
@@ -66,7 +70,11 @@ export function serveKeyDestruction(
       reason: truncateForAudit(reason),
     };
     // Include these only when set, so that approvals given before the fields existed still match.
-    const overrides = { ...(despiteGaps && { despiteGaps }), ...(despiteReads && { despiteReads }) };
+    const overrides = {
+      ...(despiteGaps && { despiteGaps }),
+      ...(despiteReads && { despiteReads }),
+      ...(acceptReads && { acceptReads }),
+    };
     // The entry omits the target state, so a crash during the count does not count as a started destruction.
     const { value, leafIndex } = await change(
       permission,
@@ -79,21 +87,27 @@ export function serveKeyDestruction(
       },
       async (note) => {
         // Check first, so that approvers are not asked to approve an impossible destruction.
-        const gaps = await withCallSignal(call, (signal) =>
-          destructions.check({ ...asked, without: request.without, despiteGaps }, signal),
+        const { gaps, reads, readWarning } = await withCallSignal(call, (signal) =>
+          destructions.check({ ...asked, without: request.without, ...overrides }, signal),
         );
-        // Approvers sign each gap, so their approval does not cover one that appears later.
-        const without = gaps.map(({ id }) => id).sort();
-        note(withoutDetail(without));
-        const wanted = { version, abandon, ...(without.length > 0 && { without }), ...overrides };
+        // Approvers sign each gap and read, so their approval does not cover one that appears later.
+        const without = [...new Set(gaps.map(({ id }) => id))].sort();
+        note({ ...withoutDetail(without), ...readsDetail(reads) });
+        const wanted = {
+          version,
+          abandon,
+          ...(without.length > 0 && { without }),
+          ...(reads.length > 0 && { reads: reads.map(signedRead).sort() }),
+          ...overrides,
+        };
         const scheduled = await versionWithKeyApproval(
           services,
           permission,
           { method: 'Admin.DestroyKeyVersion', key, wanted },
           note,
-          ({ recheck }) => destructions.begin({ ...asked, without, despiteReads }, recheck),
+          ({ recheck }) => destructions.begin({ ...asked, without, despiteReads, reads }, recheck),
         );
-        return { scheduled, gaps };
+        return { scheduled, gaps, readWarning };
       },
       { key: truncateForAudit(key) },
     );
@@ -101,8 +115,25 @@ export function serveKeyDestruction(
       version: await describeVersion(value.scheduled, services),
       log: position(leafIndex),
       unseen: reasonsOf(value.gaps) || undercountReason(value.scheduled),
+      readWarning: value.readWarning,
     };
   });
+}
+
+function describeReads({ last, stopping, gaps }: RecentReads) {
+  const readGaps = [...new Set(gaps.map(({ reason }) => reason))];
+  if (last === undefined) return { readGaps };
+  const { at, workload, operation, origin } = last;
+  return { readGaps, lastRead: { at, workload, operation, origin, stopsDestruction: stopping.length > 0 } };
+}
+
+function signedRead({ workload, at, leaf, origin }: Read): string {
+  return `${workload} at ${at} (${leaf}@${origin})`;
+}
+
+function readsDetail(reads: readonly Read[]): { readonly reads?: string } {
+  if (reads.length === 0) return {};
+  return { reads: truncateForAudit(reads.map(({ leaf, origin }) => `${leaf}@${origin}`).join(' ')) };
 }
 
 function withoutDetail(ids: readonly string[]): { readonly without?: string } {
@@ -117,7 +148,7 @@ async function exposureOf(
   if (purpose !== 'encrypt' || !compromisedAt) return { exposedDataKeys: 0, unseen: '' };
   const subject = { name, version, isRsa: spec.type === 'rsa' };
   const here = await exposedDataKeysOf(reader, subject, signal);
-  const elsewhere = sharedUses === undefined ? 0 : await sharedUses.exposedAtPeers(subject, signal);
+  const elsewhere = await sharedUses.exposedAtPeers(subject, signal);
   if (elsewhere === undefined) {
     return {
       exposedDataKeys: here,

@@ -45,3 +45,15 @@ it.each(['bound', 'created'])(
     expect(out.includes('Other applications may still use it')).toBe(provenance === 'bound');
   },
 );
+
+it('`keys outstanding` shows the last read, and exits 5 if a gap can hide a later one', async () => {
+  const lastRead = { at: '2026-12-01T00:00:00.000Z', workload: 'api', stopsDestruction: true };
+  shell.answers('GetOutstanding', { total: 2, lastRead, readGaps: ['pruned'] });
+  expect(await shell.run(['keys', 'outstanding', 'app/box@1'])).toMatchObject({
+    code: 5,
+    out: expect.stringContaining(`Last read at ${lastRead.at} by api, after`),
+    err: expect.stringContaining(
+      "keys destroy app/box@1 --abandon 2 --despite-gaps --accept-reads --reason '…'",
+    ),
+  });
+});

@@ -3,6 +3,7 @@
 import type { Command } from 'commander';
 import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import { destroyCommand } from '../../../keys/destruction/destroy-command.ts';
 import type { GetOutstandingResponse__Output } from '../../../proto/gen/lastmile/v1/GetOutstandingResponse.ts';
 import { collect, positiveInteger } from '../../input/arguments.ts';
 import { applyToEach } from '../../shared/apply-to-each.ts';
@@ -20,6 +21,7 @@ interface DestroyFlags extends ConnectionFlags {
   readonly without: string[];
   readonly despiteGaps?: boolean;
   readonly despiteReads?: boolean;
+  readonly acceptReads?: boolean;
 }
 
 export function addKeyDestruction(keys: Command, context: CliContext): void {
@@ -31,7 +33,7 @@ function addOutstanding(keys: Command, context: CliContext): void {
   const outstanding = keys
     .command('outstanding')
     .description(
-      'Count the ciphertexts that still depend on a key version. They have not been re-encrypted, and would be lost if the version were destroyed. Counts come from the audit log and are grouped by workload. For a compromised version, it also counts the data keys that were only rewrapped. Exit code 5 if a gap in the audit log can hide ciphertexts. For operators.',
+      'Count the ciphertexts that still depend on a key version. They have not been re-encrypted, and would be lost if the version were destroyed. Counts come from the audit log and are grouped by workload. For a compromised version, it also counts the data keys that were only rewrapped. For an encryption or MAC version, it shows the last read. Exit code 5 if a gap in the audit log can hide ciphertexts, or a read that would stop a destruction. For operators.',
     )
     .argument('<key@version>', 'key version, such as payments/data@1')
     .addHelpText(
@@ -47,15 +49,40 @@ function addOutstanding(keys: Command, context: CliContext): void {
         context.stdout,
         flags.json === true
           ? json(found)
-          : outstandingText(wanted.key, found) + exposureText(wanted.key, found),
+          : outstandingText(wanted.key, found) + exposureText(wanted.key, found) + lastReadText(id, found),
       );
-      // The count claims that there are no more ciphertexts, so an accepted gap fails it too.
-      if (!found.historyIncomplete) return;
-      throw new CliError(EXIT.incomplete, `the count is incomplete: ${found.unseen}`, {
-        advice: `if the entries are permanently gone, re-encrypt all your data, and only then run ${lastmile`keys destroy ${id} --despite-gaps --reason '…'`}`,
-      });
+      requireComplete(id, found);
     });
   withConnection(outstanding, context);
+}
+
+/** The answer claims that there are no more ciphertexts or reads, so an accepted gap fails it too. */
+function requireComplete(id: string, found: GetOutstandingResponse__Output): void {
+  if (found.historyIncomplete) {
+    throw new CliError(EXIT.incomplete, `the count is incomplete: ${found.unseen}`, {
+      advice: `if the entries are permanently gone, re-encrypt all your data, and only then run ${lastmile`keys destroy ${id} --despite-gaps --reason '…'`}`,
+    });
+  }
+  if (found.readGaps.length === 0) return;
+  throw new CliError(EXIT.incomplete, `the search for reads is incomplete: ${found.readGaps.join('; ')}`, {
+    advice: `if no data needs the version, run ${acceptingCommand(id, found)}`,
+  });
+}
+
+function acceptingCommand(id: string, found: GetOutstandingResponse__Output): string {
+  return destroyCommand(id, {
+    abandoned: found.total,
+    despiteGaps: found.historyIncomplete || found.readGaps.length > 0,
+    acceptReads: found.lastRead?.stopsDestruction === true,
+  });
+}
+
+function lastReadText(id: string, found: GetOutstandingResponse__Output): string {
+  if (!found.lastRead) return '';
+  const { at, workload, stopsDestruction } = found.lastRead;
+  const line = printable(`Last read at ${at} by ${workload}`);
+  if (!stopsDestruction) return `${line}\n`;
+  return `${line}, after the version's replacement and any rewrap.\nThat stops its destruction for 30 days. To accept the loss of that data, run ${acceptingCommand(id, found)}\n`;
 }
 
 function outstandingText(key: string, { total, workloads, unseen }: GetOutstandingResponse__Output): string {
@@ -75,7 +102,7 @@ function addDestroy(keys: Command, context: CliContext): void {
   const destroy = keys
     .command('destroy')
     .description(
-      'Schedule a deactivated or compromised key version for destruction. The version is disabled immediately, and destroyed on all its tokens after a week, or after the delay that the policy sets. Fails if ciphertexts still depend on it, or if a gap in the audit history may hide some. For operators.',
+      'Schedule a deactivated or compromised key version for destruction. The version is disabled immediately, and destroyed on all its tokens after a week, or after the delay that the policy sets. Fails if ciphertexts still depend on it, if it was read in the last 30 days and after its replacement and last rewrap, or if a gap in the audit history may hide either. For operators.',
     )
     .argument('<key@version...>', 'key versions, such as payments/jwt@1')
     .requiredOption('--reason <text>', 'reason to record in the audit log')
@@ -92,24 +119,26 @@ function addDestroy(keys: Command, context: CliContext): void {
     )
     .option(
       '--despite-gaps',
-      'accept the loss of ciphertexts that lost audit entries, a restore or former members may hide',
+      'accept the loss of data whose ciphertexts or reads a gap in the audit history may hide',
     )
+    .option('--accept-reads', 'accept the loss of the data that was read with the version so far')
     .option(
       '--despite-reads',
-      'destroy the version even if callers try to decrypt with it during the waiting period',
+      'destroy the version even if callers try to decrypt or verify a MAC with it during the waiting period',
     )
     .addHelpText(
       'after',
       `\nExamples:\n  lastmile keys destroy payments/jwt@1 --reason 'replaced a year ago'\n  lastmile keys destroy payments/data@1 --abandon 12 --reason 'test data'\n`,
     )
     .action(async (ids: readonly string[], flags: DestroyFlags) => {
-      const { reason, abandon = 0, without, despiteGaps, despiteReads } = flags;
+      const { reason, abandon = 0, without, despiteGaps, despiteReads, acceptReads } = flags;
       const accepted = {
         reason,
         abandon,
         without,
         ...(despiteGaps && { despiteGaps }),
         ...(despiteReads && { despiteReads }),
+        ...(acceptReads && { acceptReads }),
       };
       const wanted = new Map(ids.map((id) => [id, parseKeyVersionArgument(id)]));
       if (abandon > 0 && wanted.size > 1)
@@ -122,6 +151,11 @@ function addDestroy(keys: Command, context: CliContext): void {
           (id) => client.admin('DestroyKeyVersion', { ...parseKeyVersionArgument(id), ...accepted }),
           ({ version, unseen }, id) =>
             `${printable(id)} is disabled, and will be destroyed on its tokens after ${version?.destroyAt}${version?.destroyPostponed ? ` (${printable(version.destroyPostponed)})` : ''}; to cancel before then, run ${lastmile`keys resume ${id} --reason '…'`}${unseen === '' ? '' : `. The count of lost ciphertexts may be incomplete: ${printable(unseen)}`}${version?.provenance === 'bound' ? SHARED_OBJECT : ''}`,
+          async (scheduled) => {
+            for (const { readWarning } of scheduled) {
+              if (readWarning) await write(context.stderr, `warning: ${printable(readWarning)}\n`);
+            }
+          },
         ),
       );
     });

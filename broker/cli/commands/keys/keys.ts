@@ -442,6 +442,12 @@ function replicaText({ token, serial, state, why }: Replica__Output): string {
   return `${name}: ${state}${why === '' ? '' : `, ${why}`}`;
 }
 
+function holdText({ key, version, destroyAt, destroyHeld }: KeyVersion__Output): string {
+  if (!destroyHeld) return '';
+  if (destroyAt === '') return destroyHeld;
+  return `${destroyHeld}; ${lastmile`keys resume ${key}@${version} --reason '…'`} cancels the destruction`;
+}
+
 function keyText(v: KeyVersion__Output | null | undefined): string {
   if (!v) return '';
   const live = v.replicas.filter(({ state }) => state === 'live').length;
@@ -473,6 +479,7 @@ function keyText(v: KeyVersion__Output | null | undefined): string {
     ['kid', v.kid],
     ['published at', v.publishedAt],
     ['destroy after', v.destroyPostponed ? `${v.destroyAt} (${v.destroyPostponed})` : v.destroyAt],
+    ['destruction held', holdText(v)],
     ['encryptions', v.encryptionsReserved === 0 ? '' : `${v.encryptionsReserved} of 4294967296 reserved`],
     [
       'min decrypt version',

@@ -27,7 +27,7 @@ import { type PlanSources, rotationBlocker } from './sources.ts';
 export interface RotationPlansOptions extends PlanSources {
   readonly store: PlanStore;
   /** Every broker checks what blocks each key, but only the leader starts rotations. */
-  readonly cluster?: Cluster | undefined;
+  readonly cluster: Cluster | undefined;
   /** The time of the last restore, in Unix milliseconds. */
   readonly restoredAt?: number | undefined;
   /** Retries a pause that could not be stored. */

@@ -10,6 +10,7 @@ export interface DestroyKeyVersionRequest {
   'without'?: (string)[];
   'despiteGaps'?: (boolean);
   'despiteReads'?: (boolean);
+  'acceptReads'?: (boolean);
 }
 
 export interface DestroyKeyVersionRequest__Output {
@@ -20,4 +21,5 @@ export interface DestroyKeyVersionRequest__Output {
   'without': (string)[];
   'despiteGaps': (boolean);
   'despiteReads': (boolean);
+  'acceptReads': (boolean);
 }

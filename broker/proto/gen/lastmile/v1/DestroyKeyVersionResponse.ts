@@ -7,10 +7,12 @@ export interface DestroyKeyVersionResponse {
   'version'?: (_lastmile_v1_KeyVersion | null);
   'log'?: (_lastmile_v1_LogPosition | null);
   'unseen'?: (string);
+  'readWarning'?: (string);
 }
 
 export interface DestroyKeyVersionResponse__Output {
   'version': (_lastmile_v1_KeyVersion__Output | null);
   'log': (_lastmile_v1_LogPosition__Output | null);
   'unseen': (string);
+  'readWarning': (string);
 }

@@ -1,6 +1,7 @@
 // Original file: broker/proto/lastmile/v1/admin.proto
 
 import type { Outstanding as _lastmile_v1_Outstanding, Outstanding__Output as _lastmile_v1_Outstanding__Output } from '../../lastmile/v1/Outstanding.ts';
+import type { LastRead as _lastmile_v1_LastRead, LastRead__Output as _lastmile_v1_LastRead__Output } from '../../lastmile/v1/LastRead.ts';
 import type { Long } from '@grpc/proto-loader';
 
 export interface GetOutstandingResponse {
@@ -10,6 +11,8 @@ export interface GetOutstandingResponse {
   'historyIncomplete'?: (boolean);
   'exposedDataKeys'?: (number | string | Long);
   'uncountedMembers'?: (string)[];
+  'lastRead'?: (_lastmile_v1_LastRead | null);
+  'readGaps'?: (string)[];
 }
 
 export interface GetOutstandingResponse__Output {
@@ -19,4 +22,6 @@ export interface GetOutstandingResponse__Output {
   'historyIncomplete': (boolean);
   'exposedDataKeys': (number);
   'uncountedMembers': (string)[];
+  'lastRead': (_lastmile_v1_LastRead__Output | null);
+  'readGaps': (string)[];
 }

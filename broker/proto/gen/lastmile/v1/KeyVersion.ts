@@ -31,6 +31,7 @@ export interface KeyVersion {
   'rolledBack'?: (boolean);
   'retired'?: (boolean);
   'destroyPostponed'?: (string);
+  'destroyHeld'?: (string);
 }
 
 export interface KeyVersion__Output {
@@ -61,4 +62,5 @@ export interface KeyVersion__Output {
   'rolledBack': (boolean);
   'retired': (boolean);
   'destroyPostponed': (string);
+  'destroyHeld': (string);
 }
