@@ -14,11 +14,11 @@ import type { Reason } from '../proto/reasons.ts';
 import { isRolledBack } from '../state/tables/key-rows.ts';
 import {
   type KeyPermitted,
-  type Permitted,
   type RefusalHandler,
   Refused,
   throwRefusal,
   type Use,
+  type VersionedUse,
 } from './use.ts';
 
 /** Operations that only check existing output, and so still work with a version that may no longer produce any. */
@@ -114,7 +114,7 @@ export type UseStage = 'before' | 'used' | 'released';
 
 /** Returns an error if the version's state now forbids a permitted use. */
 export function checkKeyState(
-  permitted: Permitted,
+  permitted: VersionedUse,
   catalog: Pick<KeyCatalog, 'find' | 'versions' | 'isNextAwaited'>,
   stage: UseStage,
   policy: PolicySet,
@@ -137,7 +137,7 @@ export function checkKeyState(
 
 /** A caller that named no version can retry and get the successor, unless its request is bound to this version. */
 function versionLost(
-  permitted: Permitted,
+  permitted: VersionedUse,
   key: string,
   state: KeyState | undefined,
   catalog: Pick<KeyCatalog, 'versions' | 'isNextAwaited'>,
@@ -180,7 +180,10 @@ export function noActiveVersion(
     : unusable(state);
 }
 
-function expectsSuccessor(key: string, catalog: Pick<KeyCatalog, 'versions' | 'isNextAwaited'>): boolean {
+export function expectsSuccessor(
+  key: string,
+  catalog: Pick<KeyCatalog, 'versions' | 'isNextAwaited'>,
+): boolean {
   const versions = catalog.versions(key);
   if (catalog.isNextAwaited(key)) return true;
   if (versions.some(({ state }) => state === 'active')) return true;

@@ -68,6 +68,9 @@ export interface Permitted extends Use {
   readonly triedBefore?: readonly number[] | undefined;
 }
 
+/** The part of a permitted use that does not depend on a rule. */
+export type VersionedUse = Omit<Permitted, 'decision'>;
+
 export interface KeyPermitted extends Permitted {
   readonly version: KeyVersion;
   readonly jose: Algorithm;

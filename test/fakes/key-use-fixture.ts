@@ -107,6 +107,7 @@ export class KeyUseFixture {
   isSampled = false;
   /** Whether a mandatory sink is too far behind. */
   readonly sinks = { isStoppingKeyUse: false };
+  readonly brokerClock = { now: () => Date.now(), uncertaintyMs: () => 0 };
   /** Staleness of the local replica. The grace period is an hour. */
   viewAgeMs = 0;
   /** Planned key rotations. */
@@ -193,7 +194,7 @@ export class KeyUseFixture {
         },
       }),
       requests: requestsIn(this.store),
-      clock: { now: () => Date.now(), uncertaintyMs: () => 0 },
+      clock: this.brokerClock,
       generation: () => 7,
       rotationOf: (key) => this.rotations.find((one) => one.key === key),
       confirmations: () => this.confirmations,

@@ -56,7 +56,7 @@ export function serveCertificates(
       { version },
       () =>
         issuerCsrs(
-          keyUse.ownSigning,
+          { sign: (csr) => keyUse.ownSigning.sign(csr, permission.recheck) },
           policy().certificateProfiles,
           catalog.versions(key),
           version,

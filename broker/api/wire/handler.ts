@@ -46,4 +46,8 @@ export interface AttestationHandlers {
 }
 
 /** Handles RenewCertificate, which takes the connection's own certificate and ignores credentials. */
-export type RenewalHandler = (connected: ConnectedPeer, payload: Uint8Array) => Promise<Uint8Array>;
+export type RenewalHandler = (
+  connected: ConnectedPeer,
+  call: Call,
+  payload: Uint8Array,
+) => Promise<Uint8Array>;

@@ -355,7 +355,7 @@ export class Router {
     const notServed = (): Failure => new Failure('OPERATION_UNSUPPORTED', 'method is not served here');
     if (method.name === 'RenewCertificate') {
       if (renewCertificate === undefined) throw notServed();
-      return renewCertificate(connected, request.payload);
+      return renewCertificate(connected, this.#newCall(own), request.payload);
     }
     if (attestation === undefined) throw notServed();
     if (caller !== undefined) return attestation.GetIdentity(caller, this.#newCall(own), request.payload);

@@ -48,7 +48,7 @@ function logsOf(records: number[][]) {
 }
 
 /** Counts at the first member. The `old` ones answer as release 0.6.0 does, and `former` ones have final logs. */
-async function count([own, ...others], { old = '', former = '', beforePage = (_peers) => {} } = {}) {
+async function count([own, ...others], { old = '', former = '', beforePage = (_peers) => undefined } = {}) {
   const peers = new Map();
   const totals = [];
   for (const log of others) {
@@ -76,7 +76,7 @@ async function count([own, ...others], { old = '', former = '', beforePage = (_p
     }
     return answers;
   }
-  const uses = new SharedUses({ answer() {}, query }, {}, own, {
+  const uses = new SharedUses({ answer: () => undefined, query }, {}, own, {
     list: async () => [],
     totals: () => totals,
   });

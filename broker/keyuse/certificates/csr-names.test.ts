@@ -1,6 +1,6 @@
 import { execFileSync } from 'node:child_process';
 import { X509Certificate } from 'node:crypto';
-import { afterAll, afterEach, beforeEach, expect, it } from 'vitest';
+import { afterAll, afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { ROOT } from '../../../test/fakes/certificate-fixture.ts';
 import { ParentCa } from '../../../test/fakes/parent-ca.ts';
 import { RotatingFixture } from '../../../test/fakes/rotating-fixture.ts';
@@ -36,6 +36,20 @@ async function like(names) {
     await ca.openssl`x509 -new -subj /DC=org/CN=web/emailAddress=web@example.org -key root.key -extfile ${extensions}`;
   return { like: new X509Certificate(pem).raw };
 }
+
+it('signs no CSR for an operator who is frozen while it waits for a token', async () => {
+  const { pool, freezes, log } = broker.keys;
+  broker.policyIs(`keys: [{ id: tls, keys: [${key}], rotation: { needs: certificate } }]`);
+  const choose = pool.choose.bind(pool);
+  vi.spyOn(pool, 'choose').mockImplementation(async (...all) => {
+    vi.spyOn(freezes, 'isFrozen').mockImplementation((kind) => kind === 'workload');
+    return await choose(...all);
+  });
+  await expect(broker.admin('CreateCsr', { key, dnsNames: ['web'] })).rejects.toMatchObject({
+    reason: 'CREDENTIAL_FROZEN',
+  });
+  expect(log.uses.filter(({ operation }) => operation === 'sign-csr')).toEqual([]);
+});
 
 it('a CSR based on an existing certificate copies only its subject and SANs, and the SANs are audited', async () => {
   const text = await printed(

@@ -73,7 +73,12 @@ const renewals = new Renewals({
     find: () => ({ ...version, version: 2 }),
     withKeyDigest: (digest) => (digest === keyDigest(caKey) ? [{ version: 1 }] : []),
   },
-  signing: { sign: ({ message }) => signAsCa(message) },
+  signing: {
+    signRenewal(_caller, _call, { build }) {
+      const message = build(spkiOf(caKey));
+      return { message, signature: signAsCa(message), recheck: () => undefined };
+    },
+  },
   audit: { append: () => undefined },
   tls: { chain: [] },
   hasAccess: () => true,

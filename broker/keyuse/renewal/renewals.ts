@@ -16,14 +16,15 @@ import { clientCertificateOf } from '../../identity/credential/holder.ts';
 import { credentialKeyOf } from '../../identity/credential-key.ts';
 import type { RenewalLine } from '../../identity/identity.ts';
 import { type IdentityFreezes, originText } from '../../identity/origin.ts';
-import type { KeyCatalog } from '../../keys/key-catalog.ts';
-import { distinct } from '../../keys/public-keys.ts';
+import type { KeyCatalog, KeyVersion } from '../../keys/key-catalog.ts';
 import type { RenewCertificateRequest__Output } from '../../proto/gen/lastmile/v1/RenewCertificateRequest.ts';
 import { renewalSigningInput, verifyWithKey } from '../../proto/key-signature.ts';
 import { signed } from '../certificates/issuance/der.ts';
 import { type SubjectKey, subjectKey } from '../certificates/issuance/subject-key.ts';
-import type { IssuerSigning } from '../certificates/issuer-signing.ts';
+import type { IssuerSigning, SignedRenewal } from '../certificates/issuer-signing.ts';
 import { throttle } from '../enforcement/rate-limits/throttle.ts';
+import type { Call } from '../idempotency/call.ts';
+import { expectsSuccessor, noActiveVersion } from '../key-checks.ts';
 import { type Copy, lineIdOf, type RenewalLines, type RenewalSettings } from './lines.ts';
 import { encodeRenewal, type RenewalPlan } from './renewal-ca.ts';
 import type { LineId, Successors } from './successors.ts';
@@ -42,8 +43,8 @@ interface RenewalsOptions {
   readonly successors: Successors;
   readonly callerValidator: Pick<CallerValidator, 'rejectionReason'>;
   readonly freezes: IdentityFreezes;
-  readonly catalog: Pick<KeyCatalog, 'find' | 'withKeyDigest'>;
-  readonly signing: Pick<IssuerSigning, 'sign'>;
+  readonly catalog: Pick<KeyCatalog, 'find' | 'withKeyDigest' | 'versions' | 'isNextAwaited'>;
+  readonly signing: Pick<IssuerSigning, 'signRenewal'>;
   readonly audit: Pick<AuditLog, 'append'>;
   readonly tls: { readonly brokerId: string; readonly chain: readonly X509Certificate[] };
   readonly hasAccess: (spiffeId: string) => boolean;
@@ -69,10 +70,13 @@ export class Renewals {
   async renew(
     caller: ConnectedPeer,
     request: RenewCertificateRequest__Output,
+    call: Call,
   ): Promise<{ certificate: string; notAfterMs: number; trustBundle: string }> {
-    const { successors, audit, generation } = this.#options;
+    const { callerValidator, successors, audit, generation } = this.#options;
     if (caller.identity === undefined) throw denied('a self-signed certificate cannot be renewed');
-    this.#admit(caller);
+    const rejection = callerValidator.rejectionReason({ ...caller, isRenewing: true });
+    if (rejection !== undefined) throw rejection;
+    this.#requireEligible(caller.identity.spiffeId.id);
     const line = this.#moved(this.#lineOf(caller), request.trustedRoots);
     const key = provenKey(caller, request);
     const oldKey = credentialKeyOf(clientCertificateOf(caller).publicKey);
@@ -84,8 +88,9 @@ export class Renewals {
 
     const validity = this.#validity(caller.identity.spiffeId.id, request.clientTimeMs);
     if (request.requireValidAtClientTime) requireValidAt(request.clientTimeMs, validity);
-    const certificate = await this.#sign(caller, line, key, validity);
-    this.#admit(caller);
+    const { message, signature, recheck } = await this.#sign(caller, call, line, key, validity);
+    const certificate = new X509Certificate(signed(message, 'ES256', signature));
+    recheck();
     const row = await successors.bind(id, oldKey, newKey, caller.identity.credential.notAfter);
     if (row === undefined) throw this.#reportCopy({ ...id, caller, sign: 'second-key' });
     await audit.append({
@@ -103,7 +108,7 @@ export class Renewals {
         bound: [{ ...row }],
       },
     });
-    this.#admit(caller);
+    recheck();
     return {
       certificate: certificate.toString(),
       notAfterMs: certificate.validToDate.getTime(),
@@ -111,12 +116,8 @@ export class Renewals {
     };
   }
 
-  /** Runs again after each wait. */
-  #admit(caller: Caller): void {
-    const { callerValidator, settings, hasAccess, tls } = this.#options;
-    const { id } = caller.identity.spiffeId;
-    const failure = callerValidator.rejectionReason({ ...caller, isRenewing: true });
-    if (failure !== undefined) throw failure;
+  #requireEligible(id: string): void {
+    const { settings, hasAccess, tls } = this.#options;
     if (!settings().workloads.includes(id)) {
       throw denied(`${id} has not opted in to renewal: ask an operator to add it to \`renewal.workloads\``);
     }
@@ -180,19 +181,27 @@ export class Renewals {
     );
   }
 
-  async #sign(
-    { identity }: Caller,
-    line: RenewalLine,
-    key: SubjectKey,
-    validity: Validity,
-  ): Promise<X509Certificate> {
-    const { catalog, signing } = this.#options;
+  #activeVersion(): KeyVersion {
+    const { catalog } = this.#options;
     const version = catalog.find(RENEWAL_CA_KEY, 0);
-    let failure: unknown = new Failure(
+    if (version !== undefined) return version;
+    if (expectsSuccessor(RENEWAL_CA_KEY, catalog)) throw noActiveVersion(RENEWAL_CA_KEY, catalog);
+    throw new Failure(
       'KEY_UNUSABLE',
       `${RENEWAL_CA_KEY} has no active version: ask an operator to create or rotate it`,
     );
-    if (version === undefined) throw failure;
+  }
+
+  #sign(
+    caller: Caller,
+    call: Call,
+    line: RenewalLine,
+    key: SubjectKey,
+    validity: Validity,
+  ): Promise<SignedRenewal> {
+    const { catalog, signing } = this.#options;
+    const { identity } = caller;
+    const version = this.#activeVersion();
     const spiffeId = identity.spiffeId.id;
     // A forger writes `line.versions` too, so add the version that really signed the presented certificate.
     const [issuerKey = ''] = identity.credential.authorityKeys ?? [];
@@ -204,25 +213,14 @@ export class Renewals {
       origin: originText(identity, { ...line, versions }),
       ...validity,
     };
-    // A version can have a different key on each token.
-    for (const publicKey of distinct(version.objects)) {
-      const message = encodeRenewal(publicKey, plan);
-      const detail = { workload: spiffeId, newKey: credentialKeyOf(key.key) };
-      try {
-        const signature = await signing.sign({
-          operation: 'sign-renewal',
-          version,
-          jose: 'ES256',
-          publicKey,
-          message,
-          detail,
-        });
-        return new X509Certificate(signed(message, 'ES256', signature));
-      } catch (error) {
-        failure = error;
-      }
-    }
-    throw failure;
+    return signing.signRenewal(caller, call, {
+      version,
+      jose: 'ES256',
+      expiresAt: validity.notAfter,
+      detail: { workload: spiffeId, newKey: credentialKeyOf(key.key) },
+      build: (publicKey) => encodeRenewal(publicKey, plan),
+      requireEligible: () => this.#requireEligible(spiffeId),
+    });
   }
 
   /** Backdates for a host's slow clock, but not behind a cut-off that the predecessor passed. `hostTime` may be 0. */

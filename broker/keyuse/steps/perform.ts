@@ -10,7 +10,7 @@ import { performedOf, versionsOfAttempts } from '../use-entry.ts';
 import { type AttemptedUse, attemptOnTokens, PolicyChanged } from './attempt.ts';
 import { failed } from './conclude.ts';
 import type { StepParts } from './parts.ts';
-import { recheck } from './recheck.ts';
+import { checkSinks, recheck } from './recheck.ts';
 import { reserve } from './reserve.ts';
 
 type Work = Pick<TokenWork<unknown>, 'input' | 'shown' | 'recorded' | 'rejection'>;
@@ -74,9 +74,8 @@ class WorkloadUse implements AttemptedUse, ReservedUse {
       return;
     }
     if (change !== undefined) throw new PolicyChanged(this.#reserveAgain.bind(this, change));
-    if (this.#parts.sinks?.isStoppingKeyUse === true) {
-      throw new Failure('AUDIT_UNAVAILABLE', 'a mandatory sink of the audit log is behind');
-    }
+    const lagging = checkSinks(this.#parts);
+    if (lagging !== undefined) throw lagging;
   }
 
   failed(failure: Failure): Promise<Failure> {

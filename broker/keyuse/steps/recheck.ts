@@ -8,7 +8,7 @@ import { staleReplicaFailure } from '../../state/cluster/freshness.ts';
 import type { UseReservation } from '../enforcement/reservation.ts';
 import type { Call } from '../idempotency/call.ts';
 import { checkKeyState, keyFrozen, type UseStage } from '../key-checks.ts';
-import type { Permitted } from '../use.ts';
+import type { Permitted, Use, VersionedUse } from '../use.ts';
 import { decisionIfFresh, evaluate } from './decide.ts';
 import type { StepParts } from './parts.ts';
 import { isForbiddenRawSigning } from './permit.ts';
@@ -21,21 +21,51 @@ export function recheck(
   reservation: UseReservation,
   stage: UseStage = 'before',
 ): Failure | Decision | undefined {
-  const { callerValidator, catalog, minDecrypt, policy } = parts;
+  const { policy } = parts;
   const failure =
-    checkCall(permitted.call) ??
-    checkAuditLog(parts) ??
-    callerValidator.rejectionReason(permitted.caller) ??
-    checkFreezes(parts, permitted, reservation) ??
-    checkReplicaAge(parts, permitted, reservation) ??
-    checkKeyState(permitted, catalog, stage, policy()) ??
-    minDecrypt.rejectionReason(permitted.version) ??
-    minDecrypt.rejectionReason(permitted.opened) ??
-    checkPoolClaim(parts, permitted) ??
-    checkDates(parts, permitted, stage === 'released');
+    checkRequest(parts, permitted) ??
+    checkRuleFreezes(parts, permitted, reservation) ??
+    checkRuleFreshness(parts, permitted, reservation) ??
+    checkVersion(parts, permitted, stage);
   if (failure !== undefined) return failure;
   if (policy().hash !== permitted.decision.policyHash) return decideAgain(parts, permitted);
   return checkTimeWindow(parts, permitted, reservation) ?? reservation.approval?.rejectionReason();
+}
+
+/** `recheck` for a use to which no rule applies. Add a check that needs no rule to one of these two functions. */
+export function recheckWithoutRule(
+  parts: StepParts,
+  use: VersionedUse,
+  stage: UseStage,
+): Failure | undefined {
+  return checkRequest(parts, use) ?? checkVersion(parts, use, stage);
+}
+
+/** Applies only before a request first uses its key. */
+export function checkSinks({ sinks }: StepParts): Failure | undefined {
+  if (sinks?.isStoppingKeyUse !== true) return undefined;
+  return new Failure('AUDIT_UNAVAILABLE', 'a mandatory sink of the audit log is behind');
+}
+
+function checkRequest(parts: StepParts, use: Use): Failure | undefined {
+  return (
+    checkCall(use.call) ??
+    checkAuditLog(parts) ??
+    parts.callerValidator.rejectionReason(use.caller) ??
+    checkKeyFreeze(parts, use) ??
+    checkReplicaAge(parts)
+  );
+}
+
+function checkVersion(parts: StepParts, use: VersionedUse, stage: UseStage): Failure | undefined {
+  const { catalog, minDecrypt, policy } = parts;
+  return (
+    checkKeyState(use, catalog, stage, policy()) ??
+    minDecrypt.rejectionReason(use.version) ??
+    minDecrypt.rejectionReason(use.opened) ??
+    checkPoolClaim(parts, use) ??
+    checkDates(parts, use, stage === 'released')
+  );
 }
 
 function checkCall(call: Call): Failure | undefined {
@@ -46,33 +76,39 @@ function checkCall(call: Call): Failure | undefined {
 
 function checkPoolClaim(
   { keyPools }: StepParts,
-  { caller, operation, version }: Permitted,
+  { caller, operation, version }: VersionedUse,
 ): Failure | undefined {
   return keyPools.rejectionReason(caller.identity.spiffeId.id, operation, version);
 }
 
-function checkAuditLog({ audit }: StepParts): Failure | undefined {
+export function checkAuditLog({ audit }: StepParts): Failure | undefined {
   return audit.failure === undefined ? undefined : auditFailure(audit.failure, 'no');
 }
 
-function checkFreezes(
+export function checkReplicaAge({ freshness }: StepParts): Failure | undefined {
+  return freshness?.isBeyondGrace() === true ? staleReplicaFailure() : undefined;
+}
+
+function checkKeyFreeze({ freezes }: StepParts, { key }: Use): Failure | undefined {
+  return key !== '' && freezes.isFrozen('key', key) ? keyFrozen() : undefined;
+}
+
+function checkRuleFreezes(
   { freezes }: StepParts,
   permitted: Permitted,
   reservation: UseReservation,
 ): Failure | undefined {
-  if (permitted.key !== '' && freezes.isFrozen('key', permitted.key)) return keyFrozen();
   if (freezes.rules.size === 0) return undefined;
   return rulesOf(permitted, reservation).some((rule) => freezes.rules.has(rule)) ? denied() : undefined;
 }
 
-/** The local replica's age may exceed neither the grace period nor the `freshness` of one of the use's rules. */
-function checkReplicaAge(
+/** The local replica's age may not exceed the `freshness` of any of the use's rules. */
+function checkRuleFreshness(
   { freshness, policy }: StepParts,
   permitted: Permitted,
   reservation: UseReservation,
 ): Failure | undefined {
   if (freshness === undefined) return undefined;
-  if (freshness.isBeyondGrace()) return staleReplicaFailure();
   const ageMs = freshness.ageMs();
   if (ageMs <= MIN_FRESHNESS_MS) return undefined;
   const { allowRules } = policy();

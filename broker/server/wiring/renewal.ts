@@ -37,7 +37,8 @@ export function renewalHandler(parts: BrokerComponents): RenewalHandler {
     now,
   });
   const codec = methodCodec('Attestation', 'RenewCertificate');
-  return async (connected, payload) => codec.encode(await renewals.renew(connected, codec.decode(payload)));
+  return async (connected, call, payload) =>
+    codec.encode(await renewals.renew(connected, codec.decode(payload), call));
 }
 
 /** Keeps one alert open for each copied line. If it cannot be recorded, the copy's next use tries again. */
