@@ -28,7 +28,7 @@ import { type CertificateServices, serveCertificates } from './control/certifica
 import { describeClock, type OperatorClock, serveClock } from './control/clock-service.ts';
 import { type MembershipControl, serveMembership } from './control/cluster/membership-service.ts';
 import { type OperatorConfiguration, serveConfiguration } from './control/config-service.ts';
-import { type FormerMemberServices, serveFinalLogs } from './control/final-log-service.ts';
+import { serveFinalLogs } from './control/final-log-service.ts';
 import { describeFreezes, type FreezeServices, serveFreezes } from './control/freeze-service.ts';
 import { serveInventory } from './control/inventory-service.ts';
 import { type DestructionServices, serveKeyDestruction } from './control/keys/key-destruction-service.ts';
@@ -62,8 +62,6 @@ export interface OperatorServices
   readonly reader: AuditServices['reader'] & QueryableLog;
   readonly catalog: KeyServices['catalog'];
   readonly freezes: FreezeServices['freezes'];
-  readonly otherOrigins?: () => readonly string[];
-  readonly formerMembers?: FormerMemberServices['formerMembers'];
   readonly destructions: DestructionServices['destructions'];
   readonly retirement: RetirementServices['retirement'];
   readonly sharedUses: DestructionServices['sharedUses'];
@@ -130,15 +128,7 @@ export function operatorHandlers(services: OperatorServices): ReadonlyMap<string
   serveClock(methods, services.clock);
   if (services.control !== undefined) serveBroker(methods, services.control);
   if (services.snapshots !== undefined) serveSnapshots(methods, services.snapshots);
-  serveAuditQueries(
-    methods,
-    services.reader,
-    services.audit.origin,
-    services.otherOrigins,
-    services.storedPolicy,
-    services.otherAddresses,
-    services,
-  );
+  serveAuditQueries(methods, services);
   serveRepairs(methods, services.repairs);
   serveMembership(methods, services.membership);
   serveFinalLogs(methods, services);

@@ -30,13 +30,16 @@ export async function spread(
   history: readonly EntryDraft[],
   origins: readonly string[],
   logOf: (i: number) => number,
+  journalVersionOf?: (i: number) => number,
 ) {
   const { clock } = new AuditLogFixture();
   const writers = await Promise.all(origins.map(() => new AuditLogFixture().open({ clock })));
   for (const [i, log] of writers.entries()) await log.append(manifestWith(origins.toSpliced(i, 1)));
   for (const [i, draft] of history.entries()) {
     clock.advance(1);
-    await writers[logOf(i)]!.append(draft);
+    const writer = writers[logOf(i)]!;
+    writer.view = journalVersionOf && (() => ({ version: journalVersionOf(i), ageMs: 0 }));
+    await writer.append(draft);
   }
   const logs = origins.map((origin, i): NamedLog => {
     const whole = writers[i]!.reader.queries();

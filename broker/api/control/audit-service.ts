@@ -15,10 +15,9 @@ import { UnreadableError } from '../../audit/tlog/published.ts';
 import { EVIDENCE_ENTRY, type EvidenceStore } from '../../audit/write/evidence-store.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { KeyCatalog } from '../../keys/key-catalog.ts';
-import type { MemberAddress__Output } from '../../proto/gen/lastmile/v1/MemberAddress.ts';
 import { withCallSignal } from '../wire/call-signal.ts';
 import { normalizeTimestamp } from './filter-values.ts';
-import { type FormerMemberServices, formerMembersOf } from './final-log-service.ts';
+import { formerMembersOf, type OtherMemberServices } from './final-log-service.ts';
 import { type OperatorMethods, truncateForAudit } from './operator-methods.ts';
 
 interface PublishedLog extends Pick<LogReader, 'history'> {
@@ -36,15 +35,13 @@ interface PublishedLog extends Pick<LogReader, 'history'> {
   readPublished(path: string): Promise<Uint8Array | undefined>;
 }
 
-export interface AuditServices extends FormerMemberServices {
+export interface AuditServices extends OtherMemberServices {
   readonly reader: PublishedLog;
   readonly heads: { commit(): Promise<unknown>; readonly history: Pick<HeadsHistory, 'readSnapshot'> };
   readonly evidence: Pick<EvidenceStore, 'read'>;
   readonly catalog: KeyCatalog;
   /** Returns the C2SP vkeys of the current signing keys. */
   readonly verifierKeys: () => readonly string[];
-  readonly otherOrigins?: () => readonly string[];
-  readonly otherAddresses?: () => readonly MemberAddress__Output[];
 }
 
 /** Entries are limited to the scope of the caller's role, and each read of entries is audited first. */
@@ -76,7 +73,7 @@ export function serveAudit({ serve, auditRead }: OperatorMethods, services: Audi
     } = await withCallSignal(call, (signal) => useTotals(services.reader, query, halfTime, signal));
     const start =
       continueBefore > 0 ? undefined : startFrom(await services.reader.history.start(), creationLeaf);
-    const otherOrigins = services.otherOrigins?.() ?? [];
+    const otherOrigins = services.otherOrigins();
     const formerMembers = await formerMembersOf(services);
     return { totals, continueBefore, scoped: scope !== undefined, start, otherOrigins, formerMembers };
   });

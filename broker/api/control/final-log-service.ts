@@ -3,18 +3,26 @@
 import type { FormerLog } from '../../audit/query/queries.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import { parseFinalTotals } from '../../keys/cluster/usage-format.ts';
+import type { MemberAddress__Output } from '../../proto/gen/lastmile/v1/MemberAddress.ts';
 import type { RecordFinalLogRequest__Output } from '../../proto/gen/lastmile/v1/RecordFinalLogRequest.ts';
 import type { FinalLog, VersionTotals } from '../../state/tables/final-log-rows.ts';
 import { type OperatorMethods, requireReason, truncateForAudit } from './operator-methods.ts';
 
 export interface FormerMemberServices {
   /** Undefined on a standalone broker that has neither left a cluster nor been restored. */
-  readonly formerMembers?:
+  readonly formerMembers:
     | {
         list(): Promise<readonly FormerLog[]>;
         record(log: FinalLog, page: readonly VersionTotals[], versions: number | undefined): Promise<void>;
       }
     | undefined;
+}
+
+/** The brokers whose logs an answer lacks. Nothing here is optional, or an omission would make the answer look complete. */
+export interface OtherMemberServices extends FormerMemberServices {
+  /** Returns the log origins of the cluster's other brokers. */
+  readonly otherOrigins: () => readonly string[];
+  readonly otherAddresses: () => readonly MemberAddress__Output[];
 }
 
 const ROOT = /^[A-Za-z0-9+/]{43}=$/;

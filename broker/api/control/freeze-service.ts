@@ -37,9 +37,9 @@ export interface FreezeServices {
   readonly reader: Pick<LogReader, 'queries'>;
   readonly administrators: () => readonly string[];
   /** Returns the origins of the brokers that compare only fingerprints. */
-  readonly peersWithoutKeyFreezes?: () => readonly string[];
+  readonly peersWithoutKeyFreezes: () => readonly string[];
   /** Returns the origins of the members, also stopped ones, that have not announced that they enforce cut-offs. */
-  readonly membersWithoutCutOffs?: () => readonly string[];
+  readonly membersWithoutCutOffs: () => readonly string[];
 }
 
 const KINDS: readonly FreezeKind[] = [...FREEZE_KINDS, CUT_OFF];
@@ -132,7 +132,7 @@ export function serveFreezes({ serve, change, position }: OperatorMethods, servi
       (text) => text !== undefined,
     );
     if (what !== 'credential') return { log, warnings };
-    for (const origin of services.peersWithoutKeyFreezes?.() ?? []) {
+    for (const origin of services.peersWithoutKeyFreezes()) {
       warnings.push(
         `${origin} runs an earlier version that cannot enforce the freeze of a key, so other certificates for the key still work there: upgrade it, or freeze the workload`,
       );
@@ -165,7 +165,7 @@ export function serveFreezes({ serve, change, position }: OperatorMethods, servi
   serve('Admin', 'ListFreezes', () => ({
     freezes: describeFreezes(services),
     enforcesCutOffs: true,
-    membersWithoutCutOffs: services.membersWithoutCutOffs?.() ?? [],
+    membersWithoutCutOffs: services.membersWithoutCutOffs(),
   }));
 }
 
@@ -289,7 +289,7 @@ function enforceableCutOff(services: FreezeServices, subject: string): string {
       `the cut-off ${cutOff.time} is in the future: check the clock, and freeze the workload again`,
     );
   }
-  const older = services.membersWithoutCutOffs?.() ?? [];
+  const older = services.membersWithoutCutOffs();
   if (older.length === 0) return subject;
   throw new Failure(
     'CONFLICT',

@@ -23,6 +23,8 @@ export interface OperatorMethodsServices extends ConfinementServices {
   readonly audit: Pick<AuditLog, 'origin' | 'failure' | 'append' | 'appendRefusal'>;
   readonly generation: () => number;
   readonly writes: RestrictionWrites;
+  /** Returns true while a restriction of this broker is pending replication. */
+  readonly hasUnsent: () => boolean;
   readonly flushRefusals?: () => Promise<unknown>;
 }
 
@@ -148,7 +150,11 @@ export function operatorMethods(
     const draft = { ...entryOf(permission), ...more, detail };
     try {
       if (more.kind !== 'freeze' && services.audit.failure !== undefined) throw services.audit.failure;
-      return await auditedChange(services.audit, draft, run);
+      return await auditedChange(services.audit, draft, async (note, begun) => {
+        const value = await run(note, begun);
+        if (isRestrictive && services.hasUnsent()) note({ sent: 'no' });
+        return value;
+      });
     } catch (error) {
       // An AuditError means that the first entry failed, and so `run` was not called.
       if (!isRestrictive || !(error instanceof AuditError) || error.reason !== 'AUDIT_UNAVAILABLE')

@@ -9,11 +9,14 @@ import {
   type LogQueries,
   type PageRequest,
 } from './queries.ts';
+import type { RestrictionCheck } from './restrictions.ts';
 
 export interface NamedLog {
   /** Empty for a single broker, until `withOrigin` asks it. */
   readonly origin: string;
   readonly log: LogQueries;
+  /** Set for a running broker. */
+  readonly checkRestrictions?: RestrictionCheck;
   /** Set for a copy. */
   readonly directory?: string | undefined;
   /** True for a copy from a backup, whose broker may have written later entries. */

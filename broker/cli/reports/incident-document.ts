@@ -1,5 +1,6 @@
 /** Lays out an incident report for people to read. */
 
+import { mustBeRotated } from '../investigation/impact/next-steps.ts';
 import { commandName } from '../../common/command-hint.ts';
 import { type Assessment, supportedBy } from '../../incident/impact/assessment.ts';
 import { code, joined, notice, paragraph } from '../document/builders.ts';
@@ -61,7 +62,8 @@ export function incidentDocument(report: IncidentReport & { detector?: string | 
       : frozen && [', frozen since ', cited(frozen)];
     return [`Affected ${kind} `, code(name), state ?? ''];
   });
-  const isRotationOpen = open.some((step) => step.startsWith('Rotate '));
+  const rotating = report.rotations.filter(({ state }) => state === 'under way').map(({ key }) => key);
+  const isRotationOpen = merged.keys.some((one) => mustBeRotated(one) && !rotating.includes(one.key));
   const basis = `The assessment starts ${report.impactBasis}. It includes legitimate uses by the same subjects.`;
   const sections = part.sectionsOf({
     '': [headline(report), { type: 'stats', stats }, report.notes.map((note) => notice('warning', note))],

@@ -1,5 +1,6 @@
 /** Reconstructs an incident from the audit entries whose reason contains its reference. */
 
+import { claimSelector, mistakenFreezes } from './mistaken-freezes.ts';
 import { gapAdvice, gapText } from '../../audit/history/gap-advice.ts';
 import { History } from '../../audit/history/history.ts';
 import { messagesOf, verdictOf } from '../../audit/history/verdict.ts';
@@ -102,7 +103,7 @@ export async function gatherIncident(logs: Logs, query: IncidentQuery, now: numb
     (one) => closed.includes(one) || (isNear(one) && wasOpen(one) && isAboutSubject(one)),
   );
   const freezes: Change[] = [];
-  const subjects = [...names].map((name) => {
+  const candidates = [...names].map((name) => {
     const history = done.filter((one) => isFreeze(one) && frozenName(one) === name);
     const selected: Change[] = [];
     for (const [i, change] of history.entries()) {
@@ -132,6 +133,11 @@ export async function gatherIncident(logs: Logs, query: IncidentQuery, now: numb
   const firstSignAt = [start.time, opening.time, ...before.map(({ firstAt }) => firstAt)].sort()[0]!;
   // A sign shows when misuse was noticed, not when it began.
   const since = query.since ?? shifted(firstSignAt, -LOOKBACK_MS);
+  const lifted = candidates.filter((one) => isOnlyLifted(one, closed));
+  const mistaken = await mistakenFreezes(logs, lifted, since, now);
+  const subjects = candidates.filter((one) => !mistaken.includes(one));
+  const ignored = mistaken.map(({ kind, name }) => `${kind} ${name}`);
+  const responses = actions.filter((one) => !ignored.includes(frozenName(one)));
   const { impact, queries, usesBefore } = await assessSubjects(logs, subjects, { since, firstSignAt, now });
   // An unfreeze without its freeze shows that the incident began before the entries that are left.
   const isOlder = subjects.some(({ frozen, unfrozen }) => unfrozen && !frozen);
@@ -158,9 +164,9 @@ export async function gatherIncident(logs: Logs, query: IncidentQuery, now: numb
     generatedAt: new Date(now).toISOString(),
     gaps: [...merged.gaps],
     gapAdvice: gapAdvice(missing),
-    notes: older.length > 0 ? [OLDER_COMMANDS] : [],
+    notes: [...(older.length > 0 ? [OLDER_COMMANDS] : []), ...ignored.map(ignoredNote)],
     start,
-    ...responseTimes(start, actions, rotations),
+    ...responseTimes(start, responses, rotations),
     ...found,
     merged,
     assessments: queries.map((facts) => figuresOf(mergeFacts(facts, EXAMPLES))),
@@ -173,6 +179,16 @@ export async function gatherIncident(logs: Logs, query: IncidentQuery, now: numb
       : '7 days before the first sign of the incident; if the compromise began earlier, give --since',
     claims: await claimsOf(logs, reference),
   };
+}
+
+/** True if the subject's freeze was lifted, and no finding that the incident closed names it. */
+function isOnlyLifted({ name, frozen, unfrozen }: Subject, closed: readonly Finding[]): boolean {
+  if (frozen === undefined || unfrozen === undefined) return false;
+  return !closed.some(({ workload }) => workload === name);
+}
+
+function ignoredNote(subject: string): string {
+  return `The verdict ignores ${subject}: its freeze was lifted, and no request of it was found in the period.`;
 }
 
 /** Omits the cut-offs of `unfreeze --new-credentials` and the keys that it froze. They are part of the workload. */
@@ -323,11 +339,10 @@ async function assessSubjects(
     .map((one) => (holdsCredentials(one) ? undefined : one.unfrozen));
   await assess({ ...suspectsOf(callers), unfrozenAt: unfreezesOf(callers) }, ends);
   for (const claimed of subjects.filter(({ kind }) => kind === 'claim')) {
-    const [, issuer, claim = '', value = ''] = /^([^:]+):([^=]+)=(.+)$/s.exec(claimed.name) ?? [];
-    if (!issuer) continue;
-    const claims = new Map([[claim, [value]]]);
-    const unfrozenAt = unfreezesOf([{ ...claimed, name: issuer }]);
-    await assess({ suspects: [{ kind: 'issuer', name: issuer }], claims, unfrozenAt }, [claimed.unfrozen]);
+    const selector = claimSelector(claimed.name);
+    if (selector === undefined) continue;
+    const unfrozenAt = unfreezesOf(selector.suspects.map(({ name }) => ({ ...claimed, name })));
+    await assess({ ...selector, unfrozenAt }, [claimed.unfrozen]);
   }
   const used = reports.flatMap(({ keys }) => keys.flatMap(({ key, version }) => [key, `${key}@${version}`]));
   const isCovered = (key: string) =>
@@ -350,7 +365,7 @@ function impactSteps(merged: Assessment, rotations: Rotation[]): string[] {
   const remaining = { ...merged, uses: 0 };
   const rotating = rotations.filter(({ state }) => state === 'under way').map(({ key }) => key);
   return [
-    ...nextSteps(remaining).filter((step) => !rotating.some((key) => step.startsWith(`Rotate ${key}:`))),
+    ...nextSteps(remaining, rotating),
     ...rotating.map((key) => `Finish the rotation of ${key}: ${lastmile`keys rotation list`}`),
   ];
 }

@@ -21,6 +21,10 @@ const LESSER_HARMS = new Map<string, Harm>([
   ...operationsIssuing('certificate', 'token').map((name) => [name, 'issued'] as const),
 ]);
 
+export function needsWithdrawal(harm: Harm): boolean {
+  return harm === 'exposed' || harm === 'misused';
+}
+
 export function byHarm(a: HarmedVersion, b: HarmedVersion): number {
   return HARMS.indexOf(a.harm) - HARMS.indexOf(b.harm) || a.key.localeCompare(b.key) || a.version - b.version;
 }
@@ -55,11 +59,15 @@ export async function affectedKeys(
     const [next] = [...(states.get(key) ?? [])]
       .filter(([other, { name }]) => other > version && name === 'active')
       .sort(([one], [other]) => other - one);
+    const standing = standingOf((state?.name ?? 'active') as KeyState, next !== undefined);
+    if (state !== undefined && standing === 'withdrawn' && needsWithdrawal(harm)) {
+      snapshot.relyOn({ kind: 'withdrawal', subject: `${key}@${version}` }, [state]);
+    }
     return {
       key,
       version,
       harm,
-      standing: standingOf((state?.name ?? 'active') as KeyState, next !== undefined),
+      standing,
       state,
       successor: next && { version: next[0], ...cite(next[1], next[1].origin) },
       operations: [...new Set(byKey.get(key)?.map(({ values }) => values[1]!))].sort(),

@@ -66,6 +66,7 @@ export function mergeFacts(logs: readonly LogFacts[], limit: number, omitted: Om
     gaps,
     containmentUnknown: doubts,
     containmentAssumes: [...new Set(all('containmentAssumes').flatMap((some) => some ?? []))],
+    unenforced: groupsOf(all('unenforced').flat(), (one) => one).map(([one]) => one),
     isPruned: reports.some(({ prunedBefore }) => prunedBefore > 0),
     notes: [...new Set(all('notes').flat())],
     since: reports[0]?.since,

@@ -10,8 +10,14 @@ import type { Citation } from './report.ts';
 /** Names the freeze of a credential's key, which applies while the fingerprint is frozen. */
 export const KEY_FREEZE: RegExp = /^credential (\w+)\/key\/(\w+)$/;
 
-/** Keyed by `KIND NAME`. */
-export type Freezes = ReadonlyMap<string, Citation>;
+/** The freezes that the logs show as active, by `KIND NAME`. The verdict relies on each one that a lookup finds. */
+export interface Freezes {
+  get(name: string): Citation | undefined;
+  has(name: string): boolean;
+  readonly names: readonly string[];
+  /** Returns the same freezes for advice that cannot change the verdict. The members are not asked about those. */
+  forAdvice(): Freezes;
+}
 
 export interface FreezeChange {
   readonly kind: 'freeze' | 'unfreeze';
@@ -37,19 +43,38 @@ export async function freezeChanges(snapshot: LogSnapshot): Promise<FreezeChange
     }));
 }
 
-/** Returns the active freezes by kind and name. Omits a freeze that may have been lifted. */
-export function activeFreezes(changes: readonly FreezeChange[]): Freezes {
-  const freezes = new Map<string, Citation>();
+/** Omits a freeze that may have been lifted. @param changes as `snapshot` cites them */
+export function activeFreezes(snapshot: LogSnapshot, changes: readonly FreezeChange[]): Freezes {
+  const active = new Map<string, Citation[]>();
   for (const { kind, name, citation } of changes) {
-    if (kind === 'unfreeze') freezes.delete(name);
-    else if (!freezes.has(name)) freezes.set(name, citation);
+    if (kind === 'unfreeze') active.delete(name);
+    else active.getOrInsert(name, []).push(citation);
   }
-  for (const [name, citation] of [...freezes]) {
+  for (const [name, citations] of [...active]) {
     const [, fingerprint, key] = KEY_FREEZE.exec(name) ?? [];
-    if (key !== undefined && freezes.has(`credential ${fingerprint}`))
-      freezes.set(`credential ${key}`, citation);
+    if (key === undefined || !active.has(`credential ${fingerprint}`)) continue;
+    active.getOrInsert(`credential ${key}`, []).unshift(...citations);
   }
-  return freezes;
+  return lookupsIn(active, snapshot);
+}
+
+function lookupsIn(
+  active: ReadonlyMap<string, readonly Citation[]>,
+  relying: LogSnapshot | undefined,
+): Freezes {
+  function get(name: string): Citation | undefined {
+    const citations = active.get(name);
+    if (citations === undefined) return undefined;
+    const [kind = '', subject = ''] = name.split(/ (.*)/s);
+    relying?.relyOn({ kind, subject }, citations);
+    return citations[0];
+  }
+  return {
+    get,
+    has: (name) => get(name) !== undefined,
+    names: [...active.keys()],
+    forAdvice: () => lookupsIn(active, undefined),
+  };
 }
 
 /** Returns the workload's active cut-offs, which `unfreeze --new-credentials` sets, or none if a broker ignores them. */
@@ -59,23 +84,24 @@ export async function cutOffsOf(
   workload: string,
 ): Promise<(CutOff & { readonly loggedAt: string })[]> {
   if (!(await snapshot.allEnforceCutOffs())) return [];
-  return [...freezes].flatMap(([name, { time }]) => {
+  return freezes.names.flatMap((name) => {
     if (!name.startsWith(`${CUT_OFF} `)) return [];
     const cutOff = parseCutOff({ kind: CUT_OFF, subject: name.slice(CUT_OFF.length + 1) });
-    return cutOff?.workload === workload ? { ...cutOff, loggedAt: time } : [];
+    if (cutOff?.workload !== workload) return [];
+    return { ...cutOff, loggedAt: freezes.get(name)?.time ?? '' };
   });
 }
 
 /** Returns the keys that freezes have recorded for these fingerprints, perhaps from a certificate file. */
 export function frozenKeysOf(fingerprints: readonly string[], freezes: Freezes): string[] {
-  return [...freezes.keys()].flatMap((name) => {
+  return freezes.names.flatMap((name) => {
     const [, fingerprint = '', key = ''] = KEY_FREEZE.exec(name) ?? [];
     return fingerprints.includes(fingerprint) ? key : [];
   });
 }
 
 /** True if a freeze covers the entry's caller, its evidence or its own origin. */
-export function isCallerFrozen(entry: Entry, freezes: Freezes): boolean {
+export function isCallerFrozen(entry: Entry, isFrozen: (name: string) => boolean): boolean {
   const names = [
     `workload ${entry.subject}`,
     `credential ${entry.credential}`,
@@ -91,5 +117,5 @@ export function isCallerFrozen(entry: Entry, freezes: Freezes): boolean {
     for (const [name, value] of Object.entries({ ...claims, sub }))
       names.push(`claim ${claimSubject(String(issuer), name, String(value))}`);
   }
-  return names.some((name) => freezes.has(name));
+  return names.some(isFrozen);
 }

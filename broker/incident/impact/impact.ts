@@ -14,6 +14,7 @@ import { affectedKeys, type HarmedVersion, harmedVersions, worstHarms } from './
 import type { LogFacts } from './assessment.ts';
 import { MAX_CREDENTIALS } from './credential-keys.ts';
 import { checkRelabelling, encryptionContextsOf } from './encryption-contexts.ts';
+import { unenforcedAt } from './enforcement.ts';
 import { examine } from './examination.ts';
 import { activeFreezes, type Freezes, freezeChanges } from './freezes.ts';
 import { limitedRecordsOf } from './limited-records.ts';
@@ -50,6 +51,8 @@ interface Assessed extends LogFacts {
   /** This log's part of `--json`. Conclusions need `mergeFacts`. */
   readonly report: ImpactReport;
   readonly affected: Filter;
+  /** Those of `facts.gaps` that name a selector which matches nothing in any log. */
+  readonly unmatched: readonly string[];
   /** The parts of the window that this log, or a former member's, lacks. `facts.gaps` describes them too. */
   readonly windowGaps: readonly Gap[];
 }
@@ -74,7 +77,7 @@ export async function assessImpact(
     snapshot.checkWindow(logs[i]!.origin, query, windowGaps[i] ?? [], sources.upToDate.has(logs[i]!.origin));
   }
   const changes = await Promise.all(snapshots.map(freezeChanges));
-  const freezes = changes.map(activeFreezes);
+  const freezes = snapshots.map((snapshot, i) => activeFreezes(snapshot, changes[i] ?? []));
   const suspects = await resolveSuspects(snapshots, changes[0] ?? [], query);
   for (const [i, snapshot] of snapshots.entries())
     shared.affected.set(snapshot, { since, until, ...unionOf(suspects[i]!) });
@@ -101,8 +104,9 @@ export async function assessImpact(
     })),
     { limit: query.limit, most: mostExamined(query) },
   );
-  const ofAll = [...snapshots.map(({ unmatched }) => unmatched).reduce((all, one) => all.intersection(one))];
-  ofAll.push(...sources.gaps);
+  const unenforced = await Promise.all(snapshots.map((snapshot) => unenforcedAt(snapshot, sources.former)));
+  const unmatched = [...snapshots.map((one) => one.unmatched).reduce((all, one) => all.intersection(one))];
+  const ofAll = [...unmatched, ...sources.gaps];
   return findings.map(({ affected, ...found }, i) => {
     const { coverage, endsAt, gaps, notes, containmentUnknown, containmentAssumes } = snapshots[i]!;
     const { logSize, prunedBefore } = coverage;
@@ -116,10 +120,17 @@ export async function assessImpact(
       prunedBefore,
       containmentUnknown: [...sources.doubts, ...containmentUnknown],
       containmentAssumes: [...sources.assumptions, ...containmentAssumes],
+      unenforced: unenforced[i] ?? [],
     };
     const facts = { ...head, gaps: [...ofAll, ...gaps], notes: [...notes], ...found, records: records[i]! };
     const report = reportOf(facts, surveys.get(snapshots[i]!)!, query.limit);
-    return { facts, report, affected, windowGaps: [...(windowGaps[i] ?? []), ...sources.acceptable] };
+    return {
+      facts,
+      report,
+      affected,
+      unmatched,
+      windowGaps: [...(windowGaps[i] ?? []), ...sources.acceptable],
+    };
   });
 }
 

@@ -22,6 +22,7 @@ import {
   type Page,
 } from '../../audit/query/queries.ts';
 import { withoutRejections } from '../../audit/query/rejections.ts';
+import { type Restriction, restrictionId } from '../../audit/query/restrictions.ts';
 import { isRecord } from '../../common/unknown.ts';
 import type { Citation, Span, Window } from './report.ts';
 
@@ -47,9 +48,15 @@ export interface EntryWithOrigin {
   readonly origin: string | undefined;
 }
 
+export interface LoggedRestriction extends Restriction {
+  /** The entries that made or repeated it. */
+  readonly entries: readonly { readonly log: LogSnapshot; readonly leaf: number }[];
+}
+
 export class LogSnapshot {
   /** The other brokers' logs, by origin. */
   others: ReadonlyMap<string, LogSnapshot> = new Map();
+  readonly source: Omit<NamedLog, 'log'>;
   readonly #log: LogQueries;
   readonly coverage: Coverage & { readonly start: LogStart };
   /** Time of the last entry visible to the caller. */
@@ -62,18 +69,22 @@ export class LogSnapshot {
   readonly notes: Set<string> = new Set();
   /** Messages for selectors that match nothing in this log. They become gaps only if they apply to every log. */
   readonly unmatched: Set<string> = new Set();
+  /** What this log's report relies on, by `restrictionId`. */
+  readonly restrictions: Map<string, LoggedRestriction> = new Map();
 
   #knowsCredentialKeys: Promise<boolean> | undefined;
 
-  private constructor(log: LogQueries, last: Page, start: LogStart) {
+  private constructor({ log, ...source }: NamedLog, last: Page, start: LogStart) {
+    this.source = source;
     this.#log = log;
     this.coverage = { ...last, start };
     this.endsAt = last.entries[0]?.entry.time;
   }
 
-  static async open(log: LogQueries): Promise<LogSnapshot> {
+  static async open(source: NamedLog): Promise<LogSnapshot> {
+    const { log } = source;
     const last = await log.page({}, { limit: 1 });
-    const snapshot = new LogSnapshot(log, last, await logStartOf(log, last));
+    const snapshot = new LogSnapshot(source, last, await logStartOf(log, last));
     snapshot.#check(last);
     return snapshot;
   }
@@ -81,7 +92,7 @@ export class LogSnapshot {
   /** Opens the logs in order, and makes each aware of the others. */
   static async openAll(logs: readonly NamedLog[]): Promise<LogSnapshot[]> {
     const byOrigin = new Map<string, LogSnapshot>();
-    for (const { origin, log } of logs) byOrigin.set(origin, await LogSnapshot.open(log));
+    for (const source of logs) byOrigin.set(source.origin, await LogSnapshot.open(source));
     for (const snapshot of byOrigin.values()) {
       snapshot.others = new Map([...byOrigin].filter(([, other]) => other !== snapshot));
     }
@@ -119,6 +130,15 @@ export class LogSnapshot {
   async allEnforceCutOffs(): Promise<boolean> {
     if (this.all.some(({ coverage }) => coverage.start.origin === '')) return false;
     return await this.allKnowCredentialKeys();
+  }
+
+  /** Records that the verdict holds only if every current member enforces the restriction that these entries made. */
+  relyOn(restriction: Restriction, citations: readonly Citation[]): void {
+    const entries = citations.flatMap(({ origin, leaf }) => {
+      const log = origin === undefined ? this : this.others.get(origin);
+      return log === undefined ? [] : { log, leaf };
+    });
+    this.restrictions.set(restrictionId(restriction), { ...restriction, entries });
   }
 
   /** Records which parts of the window this log lacks. */

@@ -22,6 +22,10 @@ import { isAdministrator } from './unfrozen-credentials.ts';
 
 /** The longest chain of certificates, each requested with the one before, that is traced. */
 const MAX_DEPTH = 16;
+/** Without the database, a revocation applies at its broker and replicates later, with no further entry. */
+const APPLIED: Filter = {
+  anyOf: [{ performed: 'yes' }, { performed: 'unknown', reason: 'STATE_UNAVAILABLE' }],
+};
 
 interface IssuedLogin {
   readonly snapshot: LogSnapshot;
@@ -149,6 +153,12 @@ function loginOf(snapshot: LogSnapshot, entry: Entry): IssuedLogin | undefined {
   return { snapshot, entry, certificate, isCa: false, workload: id.id, key };
 }
 
+/** A lifecycle entry has its version in `detail`. */
+function versionChangedBy({ key, version, detail }: Entry): string {
+  const settings = detail?.['settings'] as { readonly version?: number } | undefined;
+  return `${key}@${settings?.version ?? version}`;
+}
+
 function hasOrigin({ detail }: Entry): boolean {
   return detail?.['hasOrigin'] === true;
 }
@@ -172,28 +182,46 @@ export async function describeLogins(
 ): Promise<Login[]> {
   const own = new Map(traced.filter((one) => one.snapshot === snapshot).map((one) => [one.entry.leaf, one]));
   if (own.size === 0) return [];
-  const revoked = await revokedCertificates(snapshot);
+  const revoked = await revokedCertificates(snapshot, APPLIED);
   const compromises = await snapshot.everywhere([
     { kind: 'method', operation: 'Admin.CompromiseKeyVersion', performed: 'yes' },
   ]);
-  const compromised = new Set(compromises.map(({ entry }) => `${entry.key}@${entry.version}`));
+  const compromised = Map.groupBy(compromises, ({ entry }) => versionChangedBy(entry));
   const isUpgraded = await snapshot.allKnowCredentialKeys();
   // The freeze of a name does not stop an administrator.
-  const binding = new Map(freezes);
-  for (const name of distinct([...own.values()].map(({ workload }) => workload)))
-    if (freezes.has(`workload ${name}`) && (await isAdministrator(snapshot, name)))
-      binding.delete(`workload ${name}`);
+  const liftable = new Set<string>();
+  const logged = freezes.forAdvice();
+  for (const name of distinct([...own.values()].map(({ workload }) => workload))) {
+    if (!logged.has(`workload ${name}`)) continue;
+    if (await isAdministrator(snapshot, name)) liftable.add(`workload ${name}`);
+  }
+  const isBinding = (name: string): boolean => !liftable.has(name) && freezes.has(name);
+
+  function isRevoked({ authorityKeyId, serial }: CertificateSummary): boolean {
+    const subject = `${authorityKeyId} ${serial}`;
+    const citations = revoked.get(subject);
+    if (citations === undefined) return false;
+    snapshot.relyOn({ kind: 'revocation', subject }, citations);
+    return true;
+  }
+
+  function isCompromised(subject: string): boolean {
+    const citations = compromised.get(subject)?.map(({ entry, origin }) => cite(entry, origin));
+    if (citations === undefined) return false;
+    snapshot.relyOn({ kind: 'compromise', subject }, citations);
+    return true;
+  }
 
   function statusOf({ entry, certificate, isCa, workload, key }: TracedLogin): Login['status'] {
     if (certificate.notAfter < now) return 'expired';
-    if (!isCa && binding.has(`workload ${workload}`)) return 'frozen';
+    if (!isCa && isBinding(`workload ${workload}`)) return 'frozen';
     // A broker of an earlier build enforces none of the following.
     if (!isUpgraded) return 'valid';
     if (!isCa && freezes.has(`credential ${key}`)) return 'frozen';
-    if (revoked.has(`${certificate.authorityKeyId} ${certificate.serial}`)) return 'revoked';
-    if (compromised.has(`${entry.key}@${entry.version}`)) return 'revoked';
+    if (isRevoked(certificate)) return 'revoked';
+    if (isCompromised(`${entry.key}@${entry.version}`)) return 'revoked';
     if (!hasOrigin(entry)) return 'valid';
-    return isCallerFrozen(entry, binding) ? 'suspended' : 'valid';
+    return isCallerFrozen(entry, isBinding) ? 'suspended' : 'valid';
   }
 
   const logins = [...own.values()].map((login) => ({

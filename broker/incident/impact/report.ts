@@ -1,5 +1,7 @@
 /** Defines the query of `lastmile audit impact` and its `--json` report, with all times as RFC 3339 in UTC. */
 
+import type { Restriction } from '../../audit/query/restrictions.ts';
+
 export const SUSPECT_KINDS = [
   'workload',
   'credential',
@@ -251,6 +253,14 @@ export type LimitedRecords = Readonly<
   Record<'locked' | 'undetermined' | 'weakened' | 'reopened' | 'forged', Listed<LimitedRecord>>
 >;
 
+/** A restriction that the logs show and the verdict needs, but that a running broker does not enforce. */
+export interface Unenforced extends Restriction {
+  /** The broker's origin. */
+  readonly member: string;
+  /** Its control address, if the client profile has `controls`. */
+  readonly address: string | undefined;
+}
+
 export interface ImpactReport extends Window {
   /** Set if several logs were queried, each of which gets its own report. */
   readonly origin?: string;
@@ -266,6 +276,7 @@ export interface ImpactReport extends Window {
   readonly containmentUnknown?: readonly string[];
   /** What the verdict takes for granted about accepted gaps before the window. */
   readonly containmentAssumes?: readonly string[];
+  readonly unenforced: readonly Unenforced[];
   readonly notes: readonly string[];
   /** Number of entries for key uses that were not refused. */
   readonly uses: number;

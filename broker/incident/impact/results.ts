@@ -178,7 +178,7 @@ export async function stillValid(
 ): Promise<Expiring> {
   const counts = { count: 0, expired: 0, revoked: 0, unexamined: made.unexamined };
   const listed: Expiring['listed'][number][] = [];
-  let revoked: ReadonlySet<string> | undefined;
+  let revoked: ReadonlyMap<string, unknown> | undefined;
   for await (const batch of made.batches)
     for (const entry of batch) {
       const certificate = entry.detail?.['certificate'] as CertificateSummary | undefined;
@@ -201,15 +201,24 @@ export async function stillValid(
   return { ...counts, listed };
 }
 
-export async function revokedCertificates(snapshot: LogSnapshot): Promise<ReadonlySet<string>> {
+/**
+ * Returns the entries that revoked each certificate, by `AUTHORITY-KEY-ID SERIAL`.
+ * @param outcome selects the entries that count
+ */
+export async function revokedCertificates(
+  snapshot: LogSnapshot,
+  outcome: Filter = { performed: 'yes' },
+): Promise<ReadonlyMap<string, readonly Citation[]>> {
   const entries = await snapshot.everywhere([
-    { kind: 'method', operation: 'Admin.RevokeCertificates', performed: 'yes' },
+    { kind: 'method', operation: 'Admin.RevokeCertificates' },
+    outcome,
   ]);
-  return new Set(
-    entries
-      .flatMap(({ entry: { detail } }) =>
-        Object.entries((detail?.['revocation'] as Revocation | undefined)?.serials ?? {}),
-      )
-      .flatMap(([keyId, serials]) => serials.map((serial) => `${keyId} ${serial}`)),
-  );
+  const revoked = new Map<string, Citation[]>();
+  for (const { entry, origin } of entries) {
+    const revocation = entry.detail?.['revocation'] as Revocation | undefined;
+    for (const [keyId, serials] of Object.entries(revocation?.serials ?? {})) {
+      for (const serial of serials) revoked.getOrInsert(`${keyId} ${serial}`, []).push(cite(entry, origin));
+    }
+  }
+  return revoked;
 }

@@ -19,7 +19,12 @@ interface SourceCheck {
   readonly upToDate: Set<string>;
 }
 
-export async function checkSources(logs: readonly NamedLog[], window: Window): Promise<SourceCheck> {
+interface Sources extends SourceCheck {
+  /** The origins of the brokers that left the cluster, or that a restore replaced. */
+  readonly former: ReadonlySet<string>;
+}
+
+export async function checkSources(logs: readonly NamedLog[], window: Window): Promise<Sources> {
   const check: SourceCheck = { gaps: [], acceptable: [], doubts: [], assumptions: [], upToDate: new Set() };
   const heads = await Promise.all(
     logs.map(async (source) => ({ source, page: await source.log.page({}, { limit: 1 }) })),
@@ -63,7 +68,7 @@ export async function checkSources(logs: readonly NamedLog[], window: Window): P
     if (isGapEarlier) noteEarlierGap(gap, `the missing end of the log of ${origin}`, check);
     else noteShortfall(gap, logs, window, check);
   }
-  return check;
+  return { ...check, former: new Set([...members.former.keys(), ...replaced]) };
 }
 
 function noteShortfall(gap: Gap, logs: readonly NamedLog[], window: Window, check: SourceCheck): void {

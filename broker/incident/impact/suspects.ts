@@ -70,7 +70,9 @@ export async function resolveSuspects(
   changes: readonly FreezeChange[],
   query: ImpactQuery,
 ): Promise<ResolvedSuspect[][]> {
-  const freezes = activeFreezes(changes);
+  const [first] = snapshots;
+  if (first === undefined) return [];
+  const freezes = activeFreezes(first, changes);
   const keys = new Map<Suspect, FollowedKey>();
   for (const suspect of query.suspects)
     if (suspect.kind === 'credential') keys.set(suspect, await followKey(snapshots, suspect, freezes, query));
@@ -125,7 +127,7 @@ async function endingOf(
     if (held !== undefined || !query.unfrozenAt?.has(name)) return { unfreeze };
     return { unfreeze, atAnyTime: filter, filter: { allOf: [filter], until: later } };
   }
-  const freezes = activeFreezes(changes);
+  const freezes = activeFreezes(snapshot, changes);
   const found = await recoveryOf({ snapshot, suspect, filter, freezes, unfreeze, since: query.since });
   if (found === undefined) return { unfreeze };
   snapshot.notes.add(
@@ -237,7 +239,8 @@ async function filtersOf(
       return {
         filter: { token: token.serials, kind: 'key-use' },
         held: { token: token.serials },
-        frozenAs: [token.name],
+        // A cluster freezes a token by its serial.
+        frozenAs: [token.name, ...token.serials],
       };
     }
     case 'firmware':
@@ -357,28 +360,42 @@ export async function describeSuspects(
   const window = { since, until };
   const reports: SuspectReport[] = [];
   for (const one of resolved) {
-    const { suspect, filter, cleared, claimFreezes = [], frozenAs = [suspect.name] } = one;
+    const { suspect, filter, cleared, claimFreezes = [] } = one;
     const { uses } = resolved.length === 1 ? all : await tally(snapshot, [filter, window]);
     const [used] = uses.toSorted((one, other) => one.firstLeaf - other.firstLeaf);
     const good =
       cleared ?? (window.since === undefined ? undefined : { allOf: [filter], until: window.since });
-    const freezeOf = (claim: string): Citation | undefined => freezes.get(`claim ${claim}`);
-    const blocking = claimFreezes.find((claims) => claims.every(freezeOf));
     reports.push({
       ...suspect,
       uses: sumOf(uses),
       firstUse: used && { leaf: used.firstLeaf, time: used.firstAt },
       lastGoodUse: good && (await snapshot.last([good, RELEASED, { until: window.until }], used?.firstLeaf)),
       lastUse: await snapshot.last([one.atAnyTime ?? filter, USED]),
-      frozen:
-        frozenAs.map((name) => freezes.get(`${suspect.kind} ${name}`)).find(Boolean) ??
-        blocking?.map(freezeOf)[0],
-      ...(claimFreezes[0] && { unfrozenClaims: claimFreezes[0].filter((claim) => !freezeOf(claim)) }),
+      frozen: freezeOf(one, freezes),
+      ...(claimFreezes[0] && { unfrozenClaims: unfrozenClaims(claimFreezes[0], freezes) }),
       ...(one.unfreeze && { wasUnfrozen: true }),
       ...(await remainingAccess(snapshot, one, freezes, since, limit)),
     });
   }
   return reports;
+}
+
+/** Returns the first freeze that blocks the suspect, and relies on no other. */
+function freezeOf(resolved: ResolvedSuspect, freezes: Freezes): Citation | undefined {
+  const { suspect, claimFreezes = [], frozenAs = [suspect.name] } = resolved;
+  // Only its withdrawal contains a stolen key.
+  const deciding = suspect.kind === 'key' ? freezes.forAdvice() : freezes;
+  for (const name of frozenAs) {
+    const freeze = deciding.get(`${suspect.kind} ${name}`);
+    if (freeze !== undefined) return freeze;
+  }
+  const blocking = claimFreezes.find((claims) => unfrozenClaims(claims, freezes).length === 0);
+  return blocking?.map((claim) => freezes.get(`claim ${claim}`))[0];
+}
+
+function unfrozenClaims(claims: readonly string[], freezes: Freezes): string[] {
+  const logged = freezes.forAdvice();
+  return claims.filter((claim) => !logged.has(`claim ${claim}`));
 }
 
 type RemainingAccess = Pick<
@@ -410,15 +427,16 @@ async function remainingAccess(
     suspect.kind === 'workload'
       ? await keysOfWorkload(snapshot, suspect.name, theirs, freezes)
       : { keys: [], isKeyUsable: false };
-  const tokens = await unfrozenTokens(snapshot, { ...theirs, since }, suspect, freezes);
+  const tokens = await unfrozenTokens(snapshot, { ...theirs, since }, suspect, freezes.forAdvice());
   const listed = [...keys.slice(0, limit), ...tokens.slice(0, limit).map((digest) => ({ digest }))];
   return { ...role, unfrozenCredentials: { count: keys.length + tokens.length, listed } };
 }
 
 /** Returns the workload's unfrozen keys, and whether one of its keys can lift the freeze of its name. */
 async function keysOfWorkload(snapshot: LogSnapshot, workload: string, theirs: Filter, freezes: Freezes) {
-  const keys = await unfrozenKeysOfWorkload(snapshot, workload, theirs, freezes);
   const canUnfreeze = await isAdministrator(snapshot, workload);
+  const deciding = canUnfreeze === false ? freezes.forAdvice() : freezes;
+  const keys = await unfrozenKeysOfWorkload(snapshot, workload, theirs, deciding);
   if (canUnfreeze === undefined && keys.length > 0 && freezes.has(`workload ${workload}`)) {
     snapshot.containmentUnknown.add(
       `the freeze does not record whether ${workload} is an administrator, who could lift it, so freeze its credentials too`,

@@ -33,9 +33,13 @@ export class CertificateStatus {
       for (const serial of ofKey) this.#add(authorityKeyId, serial);
   }
 
+  isRevoked(authorityKeyId: string, serial: string): boolean {
+    return this.#revoked.get(authorityKeyId)?.has(serial) === true;
+  }
+
   /** Returns a predicate such as `was revoked`, or undefined for a valid certificate. */
   problemOf({ issuerKey, authorityKeyId, serial }: OwnCertificate): string | undefined {
-    if (this.#revoked.get(authorityKeyId)?.has(serial)) return 'was revoked';
+    if (this.isRevoked(authorityKeyId, serial)) return 'was revoked';
     const versions = this.#options.catalog.withKeyDigest(issuerKey);
     if (versions.some(({ compromisedAt }) => compromisedAt !== '')) return 'is from a compromised CA key';
     return undefined;

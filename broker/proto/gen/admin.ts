@@ -222,6 +222,7 @@ import type { ReplenishKeyRequest as _lastmile_v1_ReplenishKeyRequest, Replenish
 import type { ReplenishKeyResponse as _lastmile_v1_ReplenishKeyResponse, ReplenishKeyResponse__Output as _lastmile_v1_ReplenishKeyResponse__Output } from './lastmile/v1/ReplenishKeyResponse.ts';
 import type { Replica as _lastmile_v1_Replica, Replica__Output as _lastmile_v1_Replica__Output } from './lastmile/v1/Replica.ts';
 import type { RequestContext as _lastmile_v1_RequestContext, RequestContext__Output as _lastmile_v1_RequestContext__Output } from './lastmile/v1/RequestContext.ts';
+import type { Restriction as _lastmile_v1_Restriction, Restriction__Output as _lastmile_v1_Restriction__Output } from './lastmile/v1/Restriction.ts';
 import type { ResumeKeyVersionRequest as _lastmile_v1_ResumeKeyVersionRequest, ResumeKeyVersionRequest__Output as _lastmile_v1_ResumeKeyVersionRequest__Output } from './lastmile/v1/ResumeKeyVersionRequest.ts';
 import type { ResumeKeyVersionResponse as _lastmile_v1_ResumeKeyVersionResponse, ResumeKeyVersionResponse__Output as _lastmile_v1_ResumeKeyVersionResponse__Output } from './lastmile/v1/ResumeKeyVersionResponse.ts';
 import type { ResumeRotationPlanRequest as _lastmile_v1_ResumeRotationPlanRequest, ResumeRotationPlanRequest__Output as _lastmile_v1_ResumeRotationPlanRequest__Output } from './lastmile/v1/ResumeRotationPlanRequest.ts';
@@ -517,6 +518,7 @@ export interface ProtoGrpcType {
       ReplenishKeyResponse: MessageTypeDefinition<_lastmile_v1_ReplenishKeyResponse, _lastmile_v1_ReplenishKeyResponse__Output>
       Replica: MessageTypeDefinition<_lastmile_v1_Replica, _lastmile_v1_Replica__Output>
       RequestContext: MessageTypeDefinition<_lastmile_v1_RequestContext, _lastmile_v1_RequestContext__Output>
+      Restriction: MessageTypeDefinition<_lastmile_v1_Restriction, _lastmile_v1_Restriction__Output>
       ResumeKeyVersionRequest: MessageTypeDefinition<_lastmile_v1_ResumeKeyVersionRequest, _lastmile_v1_ResumeKeyVersionRequest__Output>
       ResumeKeyVersionResponse: MessageTypeDefinition<_lastmile_v1_ResumeKeyVersionResponse, _lastmile_v1_ResumeKeyVersionResponse__Output>
       ResumeRotationPlanRequest: MessageTypeDefinition<_lastmile_v1_ResumeRotationPlanRequest, _lastmile_v1_ResumeRotationPlanRequest__Output>

@@ -49,6 +49,7 @@ import type { ReconciliationFinding as _lastmile_v1_ReconciliationFinding, Recon
 import type { RecordRelintRequest as _lastmile_v1_RecordRelintRequest, RecordRelintRequest__Output as _lastmile_v1_RecordRelintRequest__Output } from './lastmile/v1/RecordRelintRequest.ts';
 import type { RecordRelintResponse as _lastmile_v1_RecordRelintResponse, RecordRelintResponse__Output as _lastmile_v1_RecordRelintResponse__Output } from './lastmile/v1/RecordRelintResponse.ts';
 import type { RequestContext as _lastmile_v1_RequestContext, RequestContext__Output as _lastmile_v1_RequestContext__Output } from './lastmile/v1/RequestContext.ts';
+import type { Restriction as _lastmile_v1_Restriction, Restriction__Output as _lastmile_v1_Restriction__Output } from './lastmile/v1/Restriction.ts';
 import type { TailRequest as _lastmile_v1_TailRequest, TailRequest__Output as _lastmile_v1_TailRequest__Output } from './lastmile/v1/TailRequest.ts';
 import type { TailResponse as _lastmile_v1_TailResponse, TailResponse__Output as _lastmile_v1_TailResponse__Output } from './lastmile/v1/TailResponse.ts';
 import type { UnconfirmedBroker as _lastmile_v1_UnconfirmedBroker, UnconfirmedBroker__Output as _lastmile_v1_UnconfirmedBroker__Output } from './lastmile/v1/UnconfirmedBroker.ts';
@@ -109,6 +110,7 @@ export interface ProtoGrpcType {
       RecordRelintRequest: MessageTypeDefinition<_lastmile_v1_RecordRelintRequest, _lastmile_v1_RecordRelintRequest__Output>
       RecordRelintResponse: MessageTypeDefinition<_lastmile_v1_RecordRelintResponse, _lastmile_v1_RecordRelintResponse__Output>
       RequestContext: MessageTypeDefinition<_lastmile_v1_RequestContext, _lastmile_v1_RequestContext__Output>
+      Restriction: MessageTypeDefinition<_lastmile_v1_Restriction, _lastmile_v1_Restriction__Output>
       TailRequest: MessageTypeDefinition<_lastmile_v1_TailRequest, _lastmile_v1_TailRequest__Output>
       TailResponse: MessageTypeDefinition<_lastmile_v1_TailResponse, _lastmile_v1_TailResponse__Output>
       UnconfirmedBroker: MessageTypeDefinition<_lastmile_v1_UnconfirmedBroker, _lastmile_v1_UnconfirmedBroker__Output>

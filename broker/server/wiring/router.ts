@@ -95,6 +95,7 @@ export function createRouter(
         flushRefusals: () => Promise.all([audit.flushRefusals(), parts.refusedHandshakes.flush()]),
         reader: audit.reader,
         otherOrigins: () => parts.cluster?.peers().map(({ origin }) => origin) ?? [],
+        hasUnsent: () => (parts.cluster?.unsentCount ?? 0) > 0,
         otherAddresses: () => peerAddresses(parts.cluster),
         peersWithoutKeyFreezes: () => membersWithout(parts.cluster, 'key freezes'),
         membersWithoutCutOffs: () => membersWithout(parts.cluster, 'cut-off'),

@@ -4,6 +4,7 @@ import { expect } from 'vitest';
 import { openCa } from '../../../broker/cli/commands/ca/authority/own-ca.ts';
 import { freePort } from '../../fakes/free-port.ts';
 import { createTestPki } from '../../fakes/pki.ts';
+import { Postgres } from '../../fakes/postgres.ts';
 import { typeIn } from '../../fakes/terminal.ts';
 import { createCluster } from '../harness/cluster.ts';
 import { eventually, type Site, spiffeId } from '../harness/site.ts';
@@ -11,15 +12,16 @@ import { passkey, startProvider, trustIssuers } from './issuers.ts';
 
 export const KEY = 'app/signing';
 export const GATED_KEY = 'app/gated';
-const ORIGINS = [1, 2].map((n) => `prod.example/lastmile/${n}`);
-const WORKLOADS = ['web', 'batch', 'portal', 'frontend'];
+export const ORIGINS = [1, 2].map((n) => `prod.example/lastmile/${n}`);
+const WORKLOADS = ['web', 'batch', 'portal', 'frontend', 'export'];
 
 export type Deployment = Awaited<ReturnType<typeof deploy>>;
 
 const operatorOf = (site: Site) => JSON.parse(site.read('.lastmile/client/operator.json').toString());
 
 export async function deploy(opened: AsyncDisposableStack) {
-  const sites = await createCluster(opened, ORIGINS);
+  const postgres = opened.use(await Postgres.start());
+  const sites = await createCluster(opened, ORIGINS, postgres);
   const [home, second] = sites as [Site, Site];
 
   /** Runs a command in this process, because a launch for each would cost a second. */
@@ -66,7 +68,7 @@ export async function deploy(opened: AsyncDisposableStack) {
   await restart();
   const hash = /--hash sha256:\w+/.exec(await run(sso));
   await run(`policy activate ${hash} --at-once --reason sso`);
-  return { opened, sites, home, provider, pages, run, restart };
+  return { opened, postgres, sites, home, provider, pages, run, restart };
 }
 
 /** Gives the same result as `init --own-ca`, without its long test of the token. */

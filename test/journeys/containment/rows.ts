@@ -41,7 +41,7 @@ function malleate(holder: Holder, { svid }: ReturnType<Holder['copy']>) {
   return holder.svid(new X509Certificate(der!).toString(), readFileSync(svid.keyFile));
 }
 
-async function logIn(holder: Holder, { run, home }: Deployment) {
+export async function logIn(holder: Holder, { run, home }: Deployment) {
   await run('login --device --as sso-responder');
   const stem = '.lastmile/client/sso-responder.login';
   return holder.svid(home.read(`${stem}.pem`), home.read(`${stem}.key`));

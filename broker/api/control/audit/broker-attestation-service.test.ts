@@ -25,6 +25,8 @@ function broker(script = 'printf %s "$LASTMILE_BINDING$BROKER_SECRET"') {
         witnessedCheckpoint: vi.fn(),
       },
       verifierKeys: () => ['log key'],
+      otherOrigins: () => [],
+      otherAddresses: () => [],
     },
   );
   const [, , handler] = methods.serve.mock.lastCall;

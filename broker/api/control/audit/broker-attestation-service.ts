@@ -138,8 +138,8 @@ export function serveBrokerAttestation(
         evidence,
         tlsKeySha256,
         ...logged,
-        otherOrigins: otherOrigins?.() ?? [],
-        otherAddresses: otherAddresses?.() ?? [],
+        otherOrigins: otherOrigins(),
+        otherAddresses: otherAddresses(),
       };
     });
   });

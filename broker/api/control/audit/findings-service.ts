@@ -16,7 +16,7 @@ import type { AnomalyMonitor } from '../../../incident/findings/monitor.ts';
 import { type FindingRecord, scopedKeyOf } from '../../../incident/findings/records.ts';
 import type { ExpectFindingsRequest__Output } from '../../../proto/gen/lastmile/v1/ExpectFindingsRequest.ts';
 import type { Freezes } from '../../../state/freezes.ts';
-import { type FormerMemberServices, formerMembersOf } from '../final-log-service.ts';
+import { formerMembersOf, type OtherMemberServices } from '../final-log-service.ts';
 import {
   type OperatorMethods,
   type Permission,
@@ -24,11 +24,10 @@ import {
   truncateForAudit,
 } from '../operator-methods.ts';
 
-interface FindingServices extends FormerMemberServices {
+interface FindingServices extends OtherMemberServices {
   readonly reader: Pick<LogReader, 'history'>;
   readonly audit: { readonly origin: string };
   readonly freezes: Pick<Freezes, 'isFrozen'>;
-  readonly otherOrigins?: () => readonly string[];
 }
 
 const MAX_IDS = 100;
@@ -79,7 +78,7 @@ export function serveFindings(
       expected: permission.decision.scope === undefined ? monitor.patterns.active(Date.now()) : [],
       scoped: permission.decision.scope !== undefined,
       origin: audit.origin,
-      otherOrigins: otherOrigins?.() ?? [],
+      otherOrigins: otherOrigins(),
       start: await reader.history.start(),
     };
   });

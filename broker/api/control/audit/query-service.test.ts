@@ -105,3 +105,28 @@ it("a call that waits for new audit entries (Tail) returns early on shutdown, an
   expect(await waiting).toMatchObject({ entries: [] });
   await expect(ask('Tail', { fromLeaf: 99 })).rejects.toThrow('an older copy');
 });
+
+it('tells a role with only Audit.Query which restrictions it enforces, unless the role has a scope', async () => {
+  const frozen = { kind: 'issuer', subject: 'github' };
+  await fixture.freezes.put({ ...frozen, reason: 'INC-1', by: ALICE, since: '' });
+  const restrictions = [
+    frozen,
+    { kind: 'rule', subject: 'github' },
+    { kind: 'withdrawal', subject: 'lost/key@1' },
+    { kind: 'compromise', subject: 'lost/key@1' },
+  ];
+  const allow = (methods: string) => policyOf(OPERATORS_POLICY.replace('[Admin.*, Audit.*]', methods));
+  fixture.policy = allow('[Audit.Query]');
+  expect(await ask('Query', { restrictions })).toMatchObject({ enforced: [true, false, true, false] });
+  fixture.policy = allow('[Audit.*], scope: { keys: ["ours/*"] }');
+  await expect(ask('Query', { restrictions })).rejects.toMatchObject({ reason: 'POLICY_DENIED' });
+});
+
+it.each([
+  ['not a kind of restriction', [{ kind: 'colour', subject: 'red' }]],
+  ['KEY@VERSION', [{ kind: 'withdrawal', subject: 'ours/k@0' }]],
+  ['SERIAL', [{ kind: 'revocation', subject: '4a' }]],
+  ['at most 250', Array(251).fill({ kind: 'rule', subject: 'r' })],
+])('rejects an invalid question about restrictions: %s', async (why, restrictions) => {
+  await expect(ask('Query', { restrictions })).rejects.toThrow(why);
+});

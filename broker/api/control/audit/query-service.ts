@@ -14,11 +14,11 @@ import { mayMatchRepeats } from '../../../audit/query/request-counts.ts';
 import type { LogReader } from '../../../audit/reader/log-reader.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import type { Call } from '../../../keyuse/idempotency/call.ts';
-import type { MemberAddress__Output } from '../../../proto/gen/lastmile/v1/MemberAddress.ts';
 import type { QueryRequest__Output } from '../../../proto/gen/lastmile/v1/QueryRequest.ts';
 import { withCallSignal } from '../../wire/call-signal.ts';
-import { type FormerMemberServices, formerMembersOf } from '../final-log-service.ts';
+import { formerMembersOf, type OtherMemberServices } from '../final-log-service.ts';
 import { type OperatorMethods, type Permission, truncateForAudit } from '../operator-methods.ts';
+import { enforcedRestrictions, type RestrictionServices } from './enforced-restrictions.ts';
 import { explainEntry, type StoredPolicy } from './explain-entry.ts';
 import { recordedFilter, requestedDimension, requestedFilter } from './requested-filter.ts';
 
@@ -26,16 +26,18 @@ export type QueryableLog = Pick<LogReader, 'size' | 'queries' | 'history' | 'reb
 
 const TAIL_POLL_MS = 100;
 
-/** @param otherOrigins returns the log origins of the cluster's other brokers */
+interface QueryServices extends OtherMemberServices, RestrictionServices {
+  readonly reader: QueryableLog;
+  readonly audit: { readonly origin: string };
+  readonly storedPolicy?: StoredPolicy;
+}
+
 export function serveAuditQueries(
   { serve, auditRead, change, flushRefusals }: OperatorMethods,
-  log: QueryableLog,
-  origin: string,
-  otherOrigins: () => readonly string[] = () => [],
-  storedPolicy?: StoredPolicy,
-  otherAddresses: () => readonly MemberAddress__Output[] = () => [],
-  cluster: FormerMemberServices = {},
+  services: QueryServices,
 ): void {
+  const { reader: log, audit, storedPolicy, otherOrigins, otherAddresses } = services;
+
   function runQuery<T>(
     permission: Permission,
     call: Call,
@@ -57,6 +59,7 @@ export function serveAuditQueries(
       ...recordedFilter(filter),
       ...recordedRange(request),
       limit,
+      restrictions: request.restrictions.length || undefined,
     });
     const { entries, rest, isTotalExact, ...answer } = await runQuery(permission, call, (queries) =>
       queries.page(filter, {
@@ -72,11 +75,12 @@ export function serveAuditQueries(
       ...(request.explain &&
         entries[0] &&
         (await explainEntry(entries[0].bytes, permission.decision, storedPolicy))),
-      origin,
+      origin: audit.origin,
+      enforced: enforcedRestrictions(services, request.restrictions, permission),
       start: await log.history.start(),
       otherOrigins: otherOrigins(),
       otherAddresses: otherAddresses(),
-      formerMembers: await formerMembersOf(cluster),
+      formerMembers: await formerMembersOf(services),
       entries: entries.map(entryMessage),
       totalIsExact: isTotalExact,
       continueFrom: rest?.from ?? 0,
@@ -108,7 +112,7 @@ export function serveAuditQueries(
       ...answer,
       start: await log.history.start(),
       otherOrigins: otherOrigins(),
-      formerMembers: await formerMembersOf(cluster),
+      formerMembers: await formerMembersOf(services),
       continueBefore: rest?.before ?? 0,
     };
   });

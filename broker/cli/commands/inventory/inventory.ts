@@ -121,7 +121,7 @@ async function adopt(
   const taken = (await client.admin('ListKeyVersions', {})).keys.map(({ key }) => key);
   // A secret key may be a copy of a managed key on any token, not only on those selected.
   const hasSecrets = inventory.objects.some(({ kind, key }) => kind === 'secret-key' && key === '');
-  const all = hasSecrets && flags.token.length > 0 ? await readInventory(client, []) : inventory;
+  const all = hasSecrets && flags.token.length > 0 ? await readInventory(client, [], []) : inventory;
   const objects = all.objects.filter(
     ({ key, token }) => key !== '' || inventory.tokens.some(({ name }) => name === token),
   );

@@ -32,7 +32,7 @@ export interface Inventory {
 export async function readInventory(
   client: ControlClient,
   names: readonly string[],
-  peers: readonly ControlClient[] = [],
+  peers: readonly ControlClient[],
 ): Promise<Inventory> {
   const all = [];
   for (const through of [client, ...peers])

@@ -9,10 +9,11 @@ import { recordClauses } from './record-harm.ts';
 
 /** States the harm, the number of remaining steps, and whether the harm is contained. */
 export function conclusionOf(assessment: Assessment, hrefs: readonly string[] = []): Inline {
-  const { activity, keys, logins, suspects } = assessment;
+  const { activity, keys, logins, suspects, unenforced } = assessment;
   const steps = nextSteps(assessment).length;
   const isAffected =
-    activity.length + keys.length + logins.length > 0 || suspects.some(({ recovery }) => recovery);
+    activity.length + keys.length + logins.length + unenforced.length > 0 ||
+    suspects.some(({ recovery }) => recovery);
   return [
     harmOf(assessment, hrefs),
     steps > 0 ? ` ${formatCount(steps)} ${steps === 1 ? 'step remains' : 'steps remain'}.` : '',

@@ -8,6 +8,7 @@ const CONTAINED = {
   suspects: [FROZEN],
   keys: [],
   logins: [],
+  unenforced: [],
   certificates: NONE,
   sshCertificates: NONE,
   jwts: NONE,

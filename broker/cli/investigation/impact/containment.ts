@@ -1,6 +1,7 @@
 /** Decides whether a compromise is contained. `audit impact`, both reports and the console all show this verdict. */
 
 import { type Assessment, supportedBy } from '../../../incident/impact/assessment.ts';
+import { restrictionsText } from '../../../incident/impact/enforcement.ts';
 import type { SuspectKind, SuspectReport } from '../../../incident/impact/report.ts';
 import { isOpen, mustBeWithdrawn } from './next-steps.ts';
 import { trustSteps } from './remaining-trust.ts';
@@ -42,8 +43,10 @@ export function validIn({ certificates, sshCertificates, jwts }: Assessment): nu
   return certificates.count + sshCertificates.count + jwts.count;
 }
 
-function causesOf({ suspects, logins, keys }: Assessment): string[] {
+function causesOf({ suspects, logins, keys, unenforced }: Assessment): string[] {
+  const byMember = Map.groupBy(unenforced, ({ member }) => member);
   const causes = new Set([
+    ...[...byMember].map(([member, lacking]) => `${member} does not enforce ${restrictionsText(lacking)}`),
     ...suspects.filter((one) => isOpen(one) && !UNCONFIRMABLE.includes(one.kind)).map(whyOpen),
     ...suspects
       .filter(({ frozen, isKeyUsable }) => frozen && isKeyUsable)

@@ -1,7 +1,9 @@
 /** Lists the remediation steps that the audit log does not show as done, most urgent first. */
 
 import { commandName, lastmile } from '../../../common/command-hint.ts';
+import { needsWithdrawal } from '../../../incident/impact/affected-keys.ts';
 import type { Assessment } from '../../../incident/impact/assessment.ts';
+import { restrictionsText } from '../../../incident/impact/enforcement.ts';
 import { holdsCredentials } from '../../../incident/impact/recovery.ts';
 import type {
   Activity,
@@ -22,7 +24,7 @@ export function changesIn({ activity }: Assessment): Activity[] {
 }
 
 export function mustBeWithdrawn({ harm, standing }: AffectedKey): boolean {
-  return (harm === 'exposed' || harm === 'misused') && standing !== 'withdrawn';
+  return needsWithdrawal(harm) && standing !== 'withdrawn';
 }
 
 /** True unless the item is frozen, or its freeze was lifted after it became safe again. A key is withdrawn instead. */
@@ -32,13 +34,21 @@ export function isOpen(suspect: SuspectReport): boolean {
   return holdsCredentials(suspect) || !wasUnfrozen || isKeyUsable === true;
 }
 
-export function nextSteps(assessment: Assessment): string[] {
+/** True if the version needs a successor before it is withdrawn. The log key has its own procedure. */
+export function mustBeRotated(affected: AffectedKey): boolean {
+  if (!mustBeWithdrawn(affected) || affected.isLogKey) return false;
+  return affected.successor === undefined && affected.standing !== 'retired';
+}
+
+/** @param rotating the keys whose rotation is under way */
+export function nextSteps(assessment: Assessment, rotating: readonly string[] = []): string[] {
   const { suspects, keys, logins, isPruned, gaps, uses } = assessment;
   const { dataKeys, decrypted, certificates, sshCertificates, jwts } = assessment;
   // Freezing an issuer stops many workloads, so recommend it only if a key was used.
   const open = suspects.filter((one) => isOpen(one) && (one.kind !== 'issuer' || one.uses > 0));
   const isAllWithdrawn = keys.length > 0 && keys.every(({ standing }) => standing === 'withdrawn');
   const steps = [
+    ...enforcementSteps(assessment),
     ...suspects
       .filter(isOpen)
       .flatMap(({ unfrozenClaims = [] }) => unfrozenClaims)
@@ -58,7 +68,7 @@ export function nextSteps(assessment: Assessment): string[] {
       "Revoke the SSH certificates: put their serials in a revocation list (`ssh-keygen -k`), and install it as sshd's RevokedKeys or ssh's RevokedHostKeys.",
     (jwts.count > 0 || (jwts.unexamined > 0 && !isAllWithdrawn)) &&
       `JWTs are valid until they expire. To invalidate them sooner, rotate their key and use ${commandName('keys compromise')}.`,
-    ...keys.filter(mustBeWithdrawn).flatMap(replacement),
+    ...keys.filter(mustBeWithdrawn).flatMap((one) => replacement(one, rotating)),
     ...trustSteps(keys),
     ...recordSteps(assessment),
     decrypted.count + dataKeys.generated > 0 &&
@@ -68,6 +78,14 @@ export function nextSteps(assessment: Assessment): string[] {
     ...suspects.map(unfreezeStep),
   ];
   return [...new Set(steps.filter((step) => typeof step === 'string'))];
+}
+
+function enforcementSteps({ unenforced }: Assessment): string[] {
+  return [...Map.groupBy(unenforced, ({ member }) => member)].map(([member, lacking]) => {
+    const address = lacking[0]?.address;
+    const option = address === undefined ? '' : `, with --control ${address}`;
+    return `Repeat ${restrictionsText(lacking)} at ${member}${option}, or stop that broker. Then find out why it is behind: ${lastmile`status --all`}`;
+  });
 }
 
 function loginStep({ status, isCa, isRevocable, workload, serial, expiresAt }: Login): string | undefined {
@@ -173,8 +191,8 @@ function containment(suspect: SuspectReport): string | undefined {
   }
 }
 
-function replacement(affected: AffectedKey): string[] {
-  const { key, version, standing, successor, ciphertexts, isSecp256k1, isLogKey } = affected;
+function replacement(affected: AffectedKey, rotating: readonly string[]): string[] {
+  const { key, version, standing, ciphertexts, isSecp256k1, isLogKey } = affected;
   const id = `${key}@${version}`;
   if (isLogKey) {
     return standing === 'in-use'
@@ -188,8 +206,9 @@ function replacement(affected: AffectedKey): string[] {
     steps.push(
       `If ${id} controls funds, move them to another key first. A withdrawn version never signs again.`,
     );
-  if (successor === undefined && standing !== 'retired')
+  if (mustBeRotated(affected) && !rotating.includes(key)) {
     steps.push(`Rotate ${key}: ${lastmile`keys rotate ${key} --reason '…'`}`);
+  }
   steps.push(
     ciphertexts > 0
       ? `Withdraw ${id}, keeping its data readable: ${lastmile`keys compromise ${id} --still-decrypt --reason '…'`}`

@@ -339,3 +339,175 @@ it('lists the unfreeze after the steps that undo the harm and preserve the evide
   expect(steps[0]).toContain('keys rotate');
   expect(steps.at(-1)).toContain(`unfreeze workload ${API}`);
 });
+
+describe('a restriction that only one member logged', () => {
+  const certificate = { serial: '4a', authorityKeyId: 'ca', name: `${API}/login`, notAfter: START + 60_000 };
+  const login = use('old', 'sign-certificate', 1, { detail: { certificate } });
+  const revoke = (more = {}) =>
+    operate('method', 'Admin.RevokeCertificates', { revocation: { serials: { ca: ['4a'] } } }, more);
+  const evidence = [{ kind: 'oidc', issuer: 'ci', sub: 'job', digest: 'token', claims: { run: '7' } }];
+  const job = use('old', 'decrypt', 1, { attested: { evidence }, rule: 'r' });
+  const of = (kind, name, more = {}) => ({ suspects: [{ kind, name }], ...more });
+  const recovered = [use('old'), FREEZE, freezeKey('old'), cutOff(at(1)), UNFREEZE];
+  const tokens = [{ name: 'hsm', serial: 'S1' }];
+  const manifest = operate('software-generation', 'start', { peers: ['b'], tokens });
+  const fingerprint = digest('certificate of old');
+  const lacks = (kind) => async (asked) => asked.map((one) => one.kind !== kind);
+  const asking = (logs, checkRestrictions) => logs.with(1, { ...logs[1], checkRestrictions });
+
+  it.each([
+    ['workload', [use('old'), FREEZE]],
+    ['credential', [use('old'), freeze('workload', API, { isAdministrator: true }), freezeKey('old')]],
+    ['credential', [use('old'), freezeKey('old')], of('credential', fingerprint)],
+    ['credential', recovered],
+    ['cut-off', recovered],
+    ['issuer', [job, freeze('issuer', 'ci')], of('issuer', 'ci')],
+    ['claim', [job, freeze('claim', 'ci:run=7')], of('issuer', 'ci', { claims: new Map([['run', ['7']]]) })],
+    ['rule', [job, freeze('rule', 'r')], of('rule', 'r')],
+    [
+      'token',
+      [
+        manifest,
+        use('old', 'sign', 1, { attempts: [{ token: 'S1', outcome: 'ok', performed: 'yes', micros: 1 }] }),
+        freeze('token', 'S1'),
+        withdraw(1),
+      ],
+      of('token', 'hsm'),
+    ],
+    ['withdrawal', [use('old', 'sign'), FREEZE, withdraw(1)]],
+    ['compromise', [login, FREEZE, { ...withdraw(1), version: undefined }]],
+    ['revocation', [login, FREEZE, revoke()]],
+    ['revocation', [login, FREEZE, revoke({ performed: 'unknown', reason: 'STATE_UNAVAILABLE' })]],
+  ])(
+    'contains the incident only if the other member enforces it: %s (case %#)',
+    async (kind, history, query = {}) => {
+      await using cluster = await spread(history, ['a', 'b'], () => 0);
+      const given = (check) => impactOf(asking(cluster.logs, check), cluster.now, query);
+      expect(await given(lacks('nothing'))).toMatchObject({ verdict: 'contained' });
+      expect(await given(lacks(kind))).toMatchObject({
+        verdict: 'not-contained',
+        steps: expect.stringMatching(/^Repeat .* at b/),
+      });
+      expect(await given(async () => undefined)).toMatchObject({ verdict: 'unknown' });
+    },
+  );
+
+  it('names the member that lacks it in every report', async () => {
+    await using cluster = await spread([use('old'), alert('canary-1', at(0)), FREEZE], ['a', 'b'], () => 0);
+    for (const text of await verdictsOf(asking(cluster.logs, lacks('workload')), cluster.now)) {
+      expect(text).toContain(`Not contained: b does not enforce the freeze of workload ${API}.`);
+    }
+  });
+
+  it('does not matter if the verdict does not need it', async () => {
+    const history = [use('old'), FREEZE, freezeKey('old'), freeze('rule', 'other'), withdraw(1)];
+    await using cluster = await spread(history, ['a', 'b'], () => 0);
+    const logs = asking(cluster.logs, async (asked) => asked.map(({ kind }) => kind === 'workload'));
+    expect((await impactOf(logs, cluster.now)).verdict).toBe('contained');
+  });
+
+  const event = (operation, detail = {}) => operate('log', operation, detail);
+  const [SENT, IDLE] = [event('freezes.sent'), event('log.heads')];
+  const UNSENT = freeze('workload', API, { sent: 'no' });
+  const absence = (member, state) => event('cluster.absence', { member, state });
+  const a = (version, draft) => ({ log: 0, version, draft });
+  const b = (version, draft = IDLE) => ({ log: 1, version, draft });
+  /** The start entry follows the log's own two entries, both uses and the freeze. */
+  const withdrawal = (version, more = {}) => [
+    a(1, use('old', 'sign')),
+    a(2, FREEZE),
+    a(2, { ...withdraw(1), performed: 'unknown' }),
+    a(version, { ...withdraw(1), detail: { ...withdraw(1).detail, begun: 5, ...more } }),
+    b(9),
+  ];
+
+  it.each([
+    ['it was sent and received', 'contained', [a(2, FREEZE), b(2)]],
+    ['the member fell behind', 'unknown', [a(2, FREEZE), b(1)]],
+    ['it was never sent', 'unknown', [a(1, SENT), a(1, UNSENT), b(9)]],
+    ['it was never stored', 'unknown', [a(1, freeze('workload', API, { durable: 'no' })), b(9)]],
+    ['its outcome is unknown', 'unknown', [a(1, { ...FREEZE, performed: 'unknown' }), b(9)]],
+    ['it was sent later', 'contained', [a(1, UNSENT), a(2, SENT), a(3, SENT), b(2)]],
+    ['it was sent later, but not received', 'unknown', [a(1, UNSENT), a(2, SENT), b(1)]],
+    ['it was repeated at the member', 'contained', [a(1, UNSENT), b(1, UNSENT)]],
+    ['its origin then missed a failover', 'unknown', [a(2, FREEZE), b(3, absence('a', 'skipped'))]],
+    ['the member is absent since a failover', 'unknown', [a(1, absence('b', 'open')), a(2, FREEZE), b(3)]],
+    ['an absence ended before it', 'contained', [a(1, absence('b', 'returned')), a(2, FREEZE), b(3)]],
+    ['a withdrawal advanced the journal', 'contained', withdrawal(3)],
+    ['a withdrawal did not advance the journal', 'unknown', withdrawal(2)],
+    ['a withdrawal was not sent', 'unknown', withdrawal(3, { sent: 'no' })],
+  ])('if a member cannot be asked and %s, the verdict is %s', async (_how, verdict, later) => {
+    const steps = [a(1, use('old')), ...later];
+    const history = steps.map(({ draft }) => draft);
+    await using cluster = await spread(
+      history,
+      ['a', 'b'],
+      (i) => steps[i].log,
+      (i) => steps[i].version,
+    );
+    expect((await impactOf(cluster.logs, cluster.now)).verdict).toBe(verdict);
+  });
+
+  it.each([
+    [at(0), 'unknown'],
+    [at(1), 'contained'],
+  ])('after a restore that read its log until %s, the verdict is %s', async (knownUntil, verdict) => {
+    await using cluster = await spread([use('old'), FREEZE], ['a', 'b'], () => 0);
+    const [old, { log }] = cluster.logs;
+    const start = { origin: 'b', predecessor: 'a', knownUntil };
+    const page = async (...query) => ({ ...(await log.page(...query)), start });
+    expect((await impactOf([old, { origin: 'b', log: { ...log, page } }], cluster.now)).verdict).toBe(
+      verdict,
+    );
+  });
+});
+
+describe('a lifted freeze in an incident report', () => {
+  const OTHER = 'spiffe://example.org/aip';
+  const lifted = (kind, name) => [freeze(kind, name), unfreeze(kind, name)];
+  const request = use('other', 'decrypt', 1, { subject: OTHER });
+
+  async function report(history, since?) {
+    await using one = await spread([...history, use('old'), FREEZE], ['a', 'b'], (i) => i % 2);
+    return await gatherIncident(one.logs, { reference: 'INC-1', since }, one.now);
+  }
+
+  it.each([
+    ['workload', OTHER],
+    ['subject', OTHER],
+    ['credential', digest('typo')],
+    ['claim', 'ci:run=77'],
+  ])('of a mistyped %s stays in the timeline, and changes no verdict', async (kind, name) => {
+    const found = await report(lifted(kind, name));
+    expect(found).toMatchObject({
+      verdict: 'contained',
+      gaps: [],
+      subjects: [{ name: API }],
+      notes: [expect.stringContaining(name)],
+      timeToFreeze: { to: { time: at(3) } },
+    });
+    expect(found.actions.map(({ detail }) => detail.whom)).toEqual([name, name, API]);
+    expect(found.open.join()).not.toContain(name);
+  });
+
+  it('of a workload that made requests only before the period changes no verdict', async () => {
+    expect((await report([request, ...lifted('workload', OTHER)], at(1))).verdict).toBe('contained');
+  });
+
+  const forOther = use('old', 'decrypt', 1, { attested: { onBehalfOf: { subject: OTHER } } });
+  const unrecorded = use('old', 'decrypt', 1, { attested: { evidence: [{ kind: 'oidc', issuer: 'ci' }] } });
+  it.each([
+    ['a request before it', [request, ...lifted('workload', OTHER)]],
+    ['a request after it', [...lifted('workload', OTHER), request]],
+    ['a request on behalf of its subject', [forOther, ...lifted('subject', OTHER)]],
+    ['requests that do not record its claim', [unrecorded, ...lifted('claim', 'ci:run=7')]],
+    [
+      'a confirmed finding',
+      [alert('f-1', at(0), { workload: OTHER }), use('old'), acknowledge(true), ...lifted('workload', OTHER)],
+    ],
+  ])('counts after %s', async (_what, history) => {
+    const { verdict, subjects } = await report(history);
+    expect(subjects).toHaveLength(2);
+    expect(verdict).not.toBe('contained');
+  });
+});

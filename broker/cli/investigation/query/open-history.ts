@@ -4,6 +4,7 @@ import { type Command, Option } from 'commander';
 import { History } from '../../../audit/history/history.ts';
 import { recordedMembers } from '../../../audit/query/cluster-members.ts';
 import { intercepted, withOrigin } from '../../../audit/query/multi-log.ts';
+import type { ControlClient } from '../../../client/control-client.ts';
 import { LastmileError } from '../../../client/transport/errors.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { collect } from '../../input/arguments.ts';
@@ -19,6 +20,7 @@ import { isDenial } from '../../shared/denied-request.ts';
 import { rejectConnectionOptions, rejectUnusedOptions } from '../../shared/unused-options.ts';
 import { type ArchiveFlags, withArchives } from './archived-log.ts';
 import { brokerQueries } from './broker-queries.ts';
+import { restrictionCheck } from './broker-restrictions.ts';
 import { type Cluster, withCluster } from './cluster.ts';
 import { type Broker, type ClusterClient, clusterClient } from './cluster-client.ts';
 import type { OpenLog } from './open-log.ts';
@@ -122,9 +124,18 @@ function withAdded(logs: readonly OpenLog[], next: OpenLog, named: readonly stri
   throw new CliError(EXIT.usage, `the log of ${next.origin} is named twice: its entries would count twice`);
 }
 
-function logsOfCluster({ onProgress }: CliContext, { brokers, missing }: Cluster): OpenLog[] {
+function logOfBroker({ onProgress }: CliContext, client: ControlClient): Omit<OpenLog, 'origin'> {
+  return {
+    client,
+    log: brokerQueries(client, onProgress),
+    files: logFromBroker(client),
+    checkRestrictions: restrictionCheck(client),
+  };
+}
+
+function logsOfCluster(context: CliContext, { brokers, missing }: Cluster): OpenLog[] {
   return brokers.map((broker, i) => {
-    const source = { log: brokerQueries(broker.client, onProgress), files: logFromBroker(broker.client) };
+    const source = logOfBroker(context, broker.client);
     return intercepted({ ...broker, ...source, ...(i === 0 && { unread: missing }) }, withNamedError);
   });
 }
@@ -155,9 +166,9 @@ async function withLog<T>(
 ): Promise<T> {
   if (flags.directory === undefined) {
     return await withControlClient(context, flags, (client) => {
-      const files = logFromBroker(client);
-      return use({ origin: '', log: brokerQueries(client, context.onProgress), client, files }).catch(
-        (error: unknown) => Promise.reject(toLogReadError(error, files)),
+      const source = logOfBroker(context, client);
+      return use({ origin: '', ...source }).catch((error: unknown) =>
+        Promise.reject(toLogReadError(error, source.files)),
       );
     });
   }

@@ -1,6 +1,7 @@
 // Original file: broker/proto/lastmile/v1/audit.proto
 
 import type { EntryFilter as _lastmile_v1_EntryFilter, EntryFilter__Output as _lastmile_v1_EntryFilter__Output } from '../../lastmile/v1/EntryFilter.ts';
+import type { Restriction as _lastmile_v1_Restriction, Restriction__Output as _lastmile_v1_Restriction__Output } from '../../lastmile/v1/Restriction.ts';
 import type { Long } from '@grpc/proto-loader';
 
 export interface QueryRequest {
@@ -21,6 +22,7 @@ export interface QueryRequest {
   'oldestFirst'?: (boolean);
   'withTotal'?: (boolean);
   'explain'?: (boolean);
+  'restrictions'?: (_lastmile_v1_Restriction)[];
 }
 
 export interface QueryRequest__Output {
@@ -41,4 +43,5 @@ export interface QueryRequest__Output {
   'oldestFirst': (boolean);
   'withTotal': (boolean);
   'explain': (boolean);
+  'restrictions': (_lastmile_v1_Restriction__Output)[];
 }

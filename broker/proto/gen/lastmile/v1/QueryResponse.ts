@@ -22,6 +22,7 @@ export interface QueryResponse {
   'explanation'?: (_lastmile_v1_EntryExplanation | null);
   'otherAddresses'?: (_lastmile_v1_MemberAddress)[];
   'formerMembers'?: (_lastmile_v1_FormerMemberLog)[];
+  'enforced'?: (boolean)[];
 }
 
 export interface QueryResponse__Output {
@@ -39,4 +40,5 @@ export interface QueryResponse__Output {
   'explanation': (_lastmile_v1_EntryExplanation__Output | null);
   'otherAddresses': (_lastmile_v1_MemberAddress__Output)[];
   'formerMembers': (_lastmile_v1_FormerMemberLog__Output)[];
+  'enforced': (boolean)[];
 }
