@@ -38,3 +38,8 @@ export function gapText({ message, interval, accepted }: Gap): string {
   const { by, at, leaf, reason } = accepted;
   return `entries of ${origin} from ${since} until ${until} are missing; ${by} accepted this gap at ${at} (#${leaf}): ${reason}`;
 }
+
+/** Returns the gap with `gapText` as its message, for a report. */
+export function describedGap(gap: Gap): Gap {
+  return { ...gap, message: gapText(gap) };
+}

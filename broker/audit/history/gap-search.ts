@@ -14,7 +14,7 @@ import {
   type Period,
 } from '../query/queries.ts';
 import { gapsIn, intervalOf, predecessorCopy, WITH_ALSO, withAcceptances } from './log-gaps.ts';
-import { type Gap, unreadGaps } from './verdict.ts';
+import { deniedGap, type Gap, unreadGaps } from './verdict.ts';
 import { gapOfCopy } from './whole-copy.ts';
 
 /** The coverage that a response reports for its log. */
@@ -144,7 +144,7 @@ export class GapSearch {
   /** Entries that the caller's role may not read. */
   async scope(): Promise<Gap[]> {
     const isScoped = (await this.#coverages()).some(({ scoped }) => scoped);
-    return unreadGaps(isScoped ? [SCOPED_ROLE] : []);
+    return isScoped ? [deniedGap(SCOPED_ROLE)] : [];
   }
 
   /** Entries that a copy has only in its write-ahead segments. */

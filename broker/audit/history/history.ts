@@ -81,7 +81,7 @@ export class History<Log extends NamedLog = NamedLog> {
   }
 
   /** Gathers a report, which asks about several periods and lists the gaps of each. It cites every log by its origin. */
-  async report<T extends { readonly gaps: readonly string[] }>(
+  async report<T extends { readonly gaps: readonly (Gap | string)[] }>(
     gather: (logs: readonly Log[]) => Promise<T>,
   ): Promise<T> {
     return await gather(await Promise.all(this.#logs.map((one) => withOrigin(one))));

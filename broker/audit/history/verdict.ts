@@ -6,6 +6,8 @@ export interface Gap {
   /** `unread` comes from a command that could not read one of its sources, such as a former member's log. */
   readonly cause: 'pruned' | 'restored' | 'lost' | 'unread';
   readonly message: string;
+  /** Set if a wider role would close the gap. */
+  readonly isDenied?: true;
   /** The time that is missing. Absent if the gap cannot be accepted, as for an unread broker. */
   readonly interval?: LogInterval;
   /** Set if an administrator accepted all of the gap that lies in the period. A listing then exits 0; a negative conclusion does not. */
@@ -40,6 +42,18 @@ export function messagesOf(gaps: readonly Gap[]): string[] {
   return [...new Set(gaps.map(({ message }) => message))];
 }
 
+export function distinctGaps(gaps: readonly Gap[]): Gap[] {
+  return [...Map.groupBy(gaps, ({ message }) => message).values()].flatMap((same) => same.slice(0, 1));
+}
+
 export function unreadGaps(messages: readonly string[] = []): Gap[] {
-  return messages.map((message) => ({ cause: 'unread', message }));
+  return messages.map(unreadGap);
+}
+
+export function unreadGap(message: string): Gap {
+  return { cause: 'unread', message };
+}
+
+export function deniedGap(message: string): Gap {
+  return { cause: 'unread', message, isDenied: true };
 }

@@ -31,7 +31,7 @@ export function detectorNotice(detector: string | null): Block[] {
   return detector === 'running' ? [] : [notice('warning', text)];
 }
 
-export function noneIn({ gaps }: { readonly gaps: readonly string[] }): string {
+export function noneIn({ gaps }: { readonly gaps: readonly unknown[] }): string {
   return gaps.length > 0 ? 'None was found, but the report is incomplete.' : 'None.';
 }
 

@@ -1,6 +1,7 @@
 /** Opens the audit logs for a report, and brings its findings up to date. */
 
 import type { Command } from 'commander';
+import { type Gap, unreadGaps } from '../../audit/history/verdict.ts';
 import type { ControlClient } from '../../client/control-client.ts';
 import { parseFindingId } from '../investigation/query/cluster-client.ts';
 import { type HistoryFlags, withHistory } from '../investigation/query/open-history.ts';
@@ -8,7 +9,7 @@ import type { CliContext } from '../shared/context.ts';
 import { type Finding, type Logs, unlessDenied } from './log-records.ts';
 
 /** Gathers a report from the logs, and adds the detector's state and latest figures unless it reads a copy. */
-export function gatherReport<Report extends { findings: Finding[]; gaps: string[] }>(
+export function gatherReport<Report extends { findings: Finding[]; gaps: Gap[] }>(
   context: CliContext,
   command: Command,
   gather: (logs: Logs, client?: ControlClient) => Promise<Report>,
@@ -21,8 +22,8 @@ export function gatherReport<Report extends { findings: Finding[]; gaps: string[
       .catch(unlessDenied(report.gaps, 'Audit.ListFindings', "the detector's state and latest figures"));
     // In a cluster, `otherOrigins` also has the brokers whose log was read but whose findings were not.
     if (live && first?.address && (live.state === 'stalled' || live.otherOrigins.length > 0)) {
-      report.gaps.push(...live.problems.filter((problem) => !report.gaps.includes(problem)));
-    } else if (live?.state === 'stalled') report.gaps.push(...live.problems.slice(0, 1));
+      report.gaps.push(...unreadGaps(live.problems));
+    } else if (live?.state === 'stalled') report.gaps.push(...unreadGaps(live.problems.slice(0, 1)));
     const at = (leaf: number, origin = first?.origin): string => `${origin} ${leaf}`;
     const latest = new Map(
       live?.findings.map((one) => [at(one.leafIndex, parseFindingId(one.id).origin), one]),

@@ -1,12 +1,13 @@
 /** Lays out an incident report for people to read. */
 
-import { mustBeRotated } from '../investigation/impact/next-steps.ts';
+import { messagesOf } from '../../audit/history/verdict.ts';
 import { commandName } from '../../common/command-hint.ts';
 import { type Assessment, supportedBy } from '../../incident/impact/assessment.ts';
 import { code, joined, notice, paragraph } from '../document/builders.ts';
 import type { Block, Document, Inline, Stat } from '../document/document.ts';
 import { formatCount, formatTime } from '../document/format.ts';
 import { harmOf } from '../investigation/impact/conclusion.ts';
+import { mustBeRotated } from '../investigation/impact/next-steps.ts';
 import { pairText, recordTables, type Table } from '../investigation/impact/tables.ts';
 import * as part from './blocks.ts';
 import { actor, cited, table, when } from './blocks.ts';
@@ -112,7 +113,7 @@ export function incidentDocument(report: IncidentReport & { detector?: string | 
   return {
     title: `Incident report ${report.reference}`,
     subtitle: `Generated from the audit log on ${formatTime(report.generatedAt, 'second')}`,
-    gaps: report.gaps,
+    gaps: messagesOf(report.gaps),
     sections: [...sections, part.CITATION_NOTE],
   };
 }

@@ -1,9 +1,8 @@
 /** Reconstructs an incident from the audit entries whose reason contains its reference. */
 
-import { claimSelector, mistakenFreezes } from './mistaken-freezes.ts';
-import { gapAdvice, gapText } from '../../audit/history/gap-advice.ts';
+import { describedGap, gapAdvice, gapText } from '../../audit/history/gap-advice.ts';
 import { History } from '../../audit/history/history.ts';
-import { messagesOf, verdictOf } from '../../audit/history/verdict.ts';
+import { distinctGaps, messagesOf, unreadGaps, verdictOf } from '../../audit/history/verdict.ts';
 import { commandName, lastmile, shellWord } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { type Assessment, type LogFacts, mergeFacts } from '../../incident/impact/assessment.ts';
@@ -25,6 +24,7 @@ import { LOOKBACK_MS } from '../investigation/impact/finding-containment.ts';
 import { nextSteps } from '../investigation/impact/next-steps.ts';
 import * as records from './log-records.ts';
 import { byTime, type Change, citationOf, type Finding, type Logs } from './log-records.ts';
+import { claimSelector, mistakenFreezes } from './mistaken-freezes.ts';
 
 const DAY_MS = 86_400_000;
 const EXAMPLES = 10;
@@ -162,7 +162,7 @@ export async function gatherIncident(logs: Logs, query: IncidentQuery, now: numb
   return {
     reference,
     generatedAt: new Date(now).toISOString(),
-    gaps: [...merged.gaps],
+    gaps: distinctGaps([...missing.map(describedGap), ...unreadGaps(merged.gaps)]),
     gapAdvice: gapAdvice(missing),
     notes: [...(older.length > 0 ? [OLDER_COMMANDS] : []), ...ignored.map(ignoredNote)],
     start,

@@ -1,6 +1,7 @@
 /** Reads the changes, findings and counts that reports list, and says what could not be read. */
 
 import type { Entry } from '../../audit/entry/entry-format.ts';
+import { deniedGap, type Gap } from '../../audit/history/verdict.ts';
 import type { Dimension } from '../../audit/query/dimensions.ts';
 import type { Filter } from '../../audit/query/filter.ts';
 import type { NamedLog } from '../../audit/query/multi-log.ts';
@@ -155,10 +156,10 @@ export async function findingsOf(logs: Logs, changes: readonly Change[], filter:
 }
 
 /** Returns a `catch` handler that records a denied call as a gap, so that the report exits with code 5. */
-export function unlessDenied(gaps: string[], method: string, missing: string) {
+export function unlessDenied(gaps: Gap[], method: string, missing: string) {
   return (error: unknown): undefined => {
     if (!isDenial(error)) throw error;
-    gaps.push(`your role may not call ${method}, so ${missing} are missing`);
+    gaps.push(deniedGap(`your role may not call ${method}, so ${missing} are missing`));
   };
 }
 

@@ -4,7 +4,7 @@ import { termsByKey } from '../../../policy/load/load-keys.ts';
 import { formatDuration } from '../../../policy/names/duration.ts';
 import { operationsReturning } from '../../../policy/operations.ts';
 import { History } from '../../audit/history/history.ts';
-import type { Gap } from '../../audit/history/verdict.ts';
+import { type Gap, unreadGap } from '../../audit/history/verdict.ts';
 import { mergedLog } from '../../audit/query/multi-log.ts';
 import { countAll } from '../../audit/query/queries.ts';
 import type { ControlClient } from '../../client/control-client.ts';
@@ -19,6 +19,11 @@ import { isRotationOnTime } from './rotation-on-time.ts';
 /** As in automatic rotation, these do not count against `afterUses`. */
 const UNCOUNTED = [...operationsReturning('verdict', 'plaintext'), 'sign-csr', 'sign-crl'];
 
+export interface RotationGap extends Gap {
+  /** The key that may be overdue. */
+  readonly key?: string;
+}
+
 /**
  * A part that cannot be read is null, and adds to `gaps`. `client` is undefined for a copy of the log.
  * @param onUncounted receives each gap that hides uses of an active version under `afterUses`
@@ -26,12 +31,12 @@ const UNCOUNTED = [...operationsReturning('verdict', 'plaintext'), 'sign-csr', '
 export async function overdueRotations(
   context: CliContext,
   logs: Logs,
-  gaps: string[],
+  gaps: RotationGap[],
   client?: ControlClient,
-  onUncounted: (gap: Gap) => unknown = ({ message }) => gaps.includes(message) || gaps.push(message),
+  onUncounted: (gap: RotationGap) => unknown = (gap) => gaps.push(gap),
 ) {
   if (client === undefined) {
-    gaps.push('a copy of the log does not include the policy, so overdue rotations are missing');
+    gaps.push(unreadGap('a copy of the log does not include the policy, so overdue rotations are missing'));
     return { keys: null, stalled: null };
   }
   const listed = await client
@@ -76,10 +81,10 @@ export async function overdueRotations(
     if (since === undefined) continue;
     const message = `${doubt(key)} since ${since}: supply that part, or rotate the key`;
     const missing = await history.gaps({ about: 'other-period', since });
-    for (const gap of missing) onUncounted({ ...gap, message });
+    for (const gap of missing) onUncounted({ ...gap, message, key });
   }
   const keys = limited.flatMap((key) => {
-    if (!versions.has(key) || (isCut && !catalog)) gaps.push(doubt(key));
+    if (!versions.has(key) || (isCut && !catalog)) gaps.push({ ...unreadGap(doubt(key)), key });
     const active = activeOf(key);
     if (active === undefined) return [];
     const { version, createdAt } = active;

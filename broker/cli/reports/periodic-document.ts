@@ -1,5 +1,6 @@
 /** Lays out the periodic report on one page. */
 
+import { messagesOf } from '../../audit/history/verdict.ts';
 import { code, notice, paragraph } from '../document/builders.ts';
 import type { Document, Stat, Timeline } from '../document/document.ts';
 import { formatCount, formatTime } from '../document/format.ts';
@@ -98,7 +99,7 @@ export function periodicDocument(report: PeriodicReport, timeline?: Timeline): D
   return {
     title: 'Key use report',
     subtitle: span(report),
-    gaps: report.gaps,
+    gaps: messagesOf(report.gaps),
     sections: [...placed, part.CITATION_NOTE],
   };
 }

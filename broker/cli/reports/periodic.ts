@@ -1,6 +1,6 @@
 /** Summarizes a period of the audit log, and the equally long period before it. */
 
-import { gapAdvice, gapText } from '../../audit/history/gap-advice.ts';
+import { describedGap, gapAdvice, gapText } from '../../audit/history/gap-advice.ts';
 import { History } from '../../audit/history/history.ts';
 import { claimOf, type Gap, messagesOf, verdictOf } from '../../audit/history/verdict.ts';
 import { UNSERVED_REASONS } from '../../audit/query/denials.ts';
@@ -45,7 +45,7 @@ const sum = (rows: readonly { count: number }[]): number => rows.reduce((all, { 
 
 /** What the report lacks. It concludes nothing from an accepted gap, so that is only a note. */
 interface Omissions {
-  readonly gaps: string[];
+  readonly gaps: Gap[];
   readonly acceptedGaps: string[];
   readonly gapAdvice: string[];
 }
@@ -60,7 +60,7 @@ export function addGaps(
   const { blocking, noted } = verdictOf(found, claimOf(rows));
   const add = (list: string[], texts: readonly string[]) =>
     list.push(...new Set(texts).difference(new Set(list)));
-  add(report.gaps, blocking.map(gapText));
+  report.gaps.push(...blocking.map(describedGap));
   add(report.acceptedGaps, noted.map(gapText));
   add(report.gapAdvice, advise(blocking));
 }

@@ -2,6 +2,7 @@
 
 import { extname } from 'node:path';
 import { type Command, Option } from 'commander';
+import { type Gap, messagesOf } from '../../audit/history/verdict.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { Document } from '../document/document.ts';
 import { renderHtml } from '../document/html.ts';
@@ -47,24 +48,26 @@ export function formatOf({ json, format, out = '' }: ReportFlags): Format {
 
 /**
  * Writes `data` as JSON, or else `document`. A new file is private, because a report quotes the audit log.
- * @param advice the ways out of the document's gaps
- * @throws CliError with exit code 5, after writing, if the document has gaps
+ * @param advice the ways out of the report's gaps
+ * @throws CliError with exit code 5, after writing, if the report has gaps
  */
 export async function writeReport(
   context: CliContext,
   flags: ReportFlags,
-  data: object,
+  data: { readonly gaps: readonly Gap[] },
   document: Document,
   advice: readonly string[] = [],
 ): Promise<void> {
   const { out = '-' } = flags;
   const format = formatOf(flags);
-  const text = format === 'json' ? json(data) : (format === 'html' ? renderHtml : renderMarkdown)(document);
+  const gaps = messagesOf(data.gaps);
+  const render = format === 'html' ? renderHtml : renderMarkdown;
+  const text = format === 'json' ? json({ ...data, gaps }) : render(document);
   await writeOutput(context, out, [Buffer.from(text)], 0o600);
   if (out !== '-' && flags.json !== true) await write(context.stderr, `wrote ${printable(out)}\n`);
-  if (document.gaps.length === 0) return;
-  const isDenied = document.gaps.some((gap) => gap.startsWith('your role'));
-  const message = `the report is incomplete: ${document.gaps.join('; ')}`;
+  if (gaps.length === 0) return;
+  const isDenied = data.gaps.some((gap) => gap.isDenied);
+  const message = `the report is incomplete: ${gaps.join('; ')}`;
   const lines = [...(isDenied ? [ROLE_HINT] : []), ...new Set(advice)];
   throw new CliError(EXIT.incomplete, message, lines.length > 0 ? { advice: lines.join('\n') } : {});
 }

@@ -4,6 +4,7 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { AuditLogFixture, draftOf } from '../../../test/fakes/audit-log-fixture.ts';
 import { auditedChange } from '../../audit/entry/audited-change.ts';
 import type { EntryDraft } from '../../audit/entry/entry.ts';
+import { messagesOf } from '../../audit/history/verdict.ts';
 import type { Coverage, LogQueries } from '../../audit/query/queries.ts';
 import type { Sequencer } from '../../audit/sequencer.ts';
 import { Failure } from '../../common/errors/failure.ts';
@@ -300,14 +301,14 @@ describe('incident report', () => {
     expect(recent.gaps).toEqual([]);
     expect(renderMarkdown(incidentDocument(recent))).toContain('Older commands with this reference');
     await unfreeze('INC-12');
-    expect((await incident('INC-12', {}, logs({ start }))).gaps.join()).toContain('pruned');
+    expect(messagesOf((await incident('INC-12', {}, logs({ start }))).gaps).join()).toContain('pruned');
   });
 
   it('is marked incomplete if built from a copy of the audit log that does not end with a broker shutdown', async () => {
     await use();
     await freeze('INC-12');
     const copy = [{ origin: 'a', log: log.reader.queries() }];
-    expect((await incident('INC-12', {}, copy)).gaps).toEqual([
+    expect(messagesOf((await incident('INC-12', {}, copy)).gaps)).toEqual([
       expect.stringContaining('the copy of a ends'),
     ]);
     await expect(incident('INC-9', {}, copy)).rejects.toMatchObject({ exitCode: 5 });
@@ -420,7 +421,7 @@ describe('audit report', () => {
 
   it('is marked incomplete if its period includes a possible loss of audit entries that an operator accepted with `audit accept`', async () => {
     const gaps = async (days: number, until = now()) =>
-      (await gatherPeriod(logs(), { ...period(days), until })).gaps;
+      messagesOf((await gatherPeriod(logs(), { ...period(days), until })).gaps);
     const before = now();
     pass(DAY);
     await use();
@@ -452,11 +453,11 @@ describe('audit report', () => {
     const since = new Date(Date.parse(loss.since) + DAY).toISOString();
     expect(await gatherPeriod(accepted, { since, until: loss.until })).toMatchObject({
       totals: { uses: 0 },
-      gaps: [expect.stringContaining('admin accepted this gap')],
+      gaps: [{ message: expect.stringContaining('admin accepted this gap') }],
       gapAdvice: expect.arrayContaining([expect.stringContaining('--since')]),
     });
     expect(await incident('INC-12', {}, accepted)).toMatchObject({
-      gaps: [expect.stringContaining('admin accepted this gap')],
+      gaps: [{ message: expect.stringContaining('admin accepted this gap') }],
       gapAdvice: expect.arrayContaining([expect.stringContaining('--since')]),
     });
   });
@@ -502,7 +503,7 @@ describe('audit report', () => {
     const gaps = [];
     const lost = logs({ start: { losses: [{ leaf: 1, since: '', until: now() }] } });
     await overdueRotations({}, lost, gaps, { admin: answer, audit: answer });
-    expect(gaps).toEqual([expect.stringContaining('k may be overdue')]);
+    expect(gaps).toMatchObject([{ key: 'k', message: expect.stringContaining('k may be overdue') }]);
   });
 
   it('says when the log is empty or partial', async () => {

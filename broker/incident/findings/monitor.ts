@@ -27,6 +27,7 @@ import {
   FindingRecords,
   findingEntry,
   RECORD_ENTRIES,
+  restoreNote,
   updateEntry,
 } from './records.ts';
 import { BaselineSharing, type SharingCluster, type Summary } from './sharing.ts';
@@ -342,8 +343,7 @@ export class AnomalyMonitor implements AsyncDisposable {
     }
     if (snapshot === undefined) {
       const { restoredAt, prunedBefore } = await logStartOf(log, reader);
-      if (restoredAt)
-        this.#noteGap(`the audit log was restored at ${restoredAt}: earlier findings are in its predecessor`);
+      if (restoredAt) this.#noteGap(restoreNote(restoredAt));
       if (prunedBefore)
         this.#noteGap(`entries before #${prunedBefore} were pruned: findings among them are not listed`);
       if (records.all().length > 0)

@@ -3,7 +3,7 @@
 import type { Custody } from '../../../../hsm-adapters/supervisor/pin-custody.ts';
 import { acceptAdvice } from '../../../audit/history/gap-advice.ts';
 import { History } from '../../../audit/history/history.ts';
-import type { Gap } from '../../../audit/history/verdict.ts';
+import { type Gap, unreadGap } from '../../../audit/history/verdict.ts';
 import { UNSERVED_REASONS } from '../../../audit/query/denials.ts';
 import type { Filter } from '../../../audit/query/filter.ts';
 import { allEntries, firstEntries, type LogQueries } from '../../../audit/query/queries.ts';
@@ -33,7 +33,7 @@ export function creationOf<Event extends Change>({ events }: { events: Event[] }
 const isVersionOf = (key: string, id: unknown): boolean => String(id).replace(/#\d+$/, '') === key;
 
 export async function collectFacts(client: ClusterClient, whole: records.Logs, key: string) {
-  const gaps: string[] = [];
+  const gaps: Gap[] = [];
   const catalog = await client
     .admin('GetKey', { key })
     .catch(unlessDenied(gaps, 'Admin.GetKey for this key', "the versions' origin and attributes"));
@@ -92,8 +92,9 @@ export async function collectFacts(client: ClusterClient, whole: records.Logs, k
     });
   }
   selfTests.sort((a, b) => a.version - b.version || a.firstLeaf - b.firstLeaf);
-  if (versions.length + events.length + selfTests.length === 0)
-    gaps.push('no entry that you can read records this key: check its name');
+  if (versions.length + events.length + selfTests.length === 0) {
+    gaps.push(unreadGap('no entry that you can read records this key: check its name'));
+  }
 
   const serials = new Set(
     [...selfTests, ...versions.flatMap((one) => one.replicas)].map((one) => one.serial),
@@ -155,9 +156,9 @@ export async function collectFacts(client: ClusterClient, whole: records.Logs, k
   return { key, origin, logSize, logs: sizes, gaps, versions, tokens, ...history };
 }
 
-function withWayOut(gap: Gap): string {
+function withWayOut(gap: Gap): Gap {
   const archive = gap.cause === 'pruned' ? `: add --archive DIR, or ${SET_ARCHIVE}` : '';
-  return [gap.message + archive, ...acceptAdvice([gap])].join('; ');
+  return { ...gap, message: [gap.message + archive, ...acceptAdvice([gap])].join('; ') };
 }
 
 /** Lists the logins at which a token's custody changed at a broker. Empty if no PIN was ever sealed. */

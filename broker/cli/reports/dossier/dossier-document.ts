@@ -1,5 +1,6 @@
 /** Lays out a key dossier, with its conclusion first and its receipts last. */
 
+import { messagesOf } from '../../../audit/history/verdict.ts';
 import { performedText } from '../../../audit/query/rejections.ts';
 import { commandName, lastmileLine } from '../../../common/command-hint.ts';
 import type { Span } from '../../../incident/impact/report.ts';
@@ -148,7 +149,7 @@ export function dossierDocument(dossier: Dossier, file: string): Document {
     ({ origin, logSize }) => `the first ${formatCount(logSize)} entries of the audit log ${origin}`,
   );
   const subtitle = `Compiled ${formatTime(dossier.createdAt)} from ${sources.join(', ')}`;
-  return { title: `Key dossier: ${dossier.key}`, subtitle, gaps: dossier.gaps, sections };
+  return { title: `Key dossier: ${dossier.key}`, subtitle, gaps: messagesOf(dossier.gaps), sections };
 }
 
 function versionFields(dossier: Dossier, version: KeyFacts['versions'][number]): Block {

@@ -1,6 +1,7 @@
 /** Fetches the receipts of a dossier, embeds them in it, and verifies them offline. */
 
 import { parseEntry } from '../../../audit/entry/entry-format.ts';
+import { unreadGap } from '../../../audit/history/verdict.ts';
 import { parseTreeHead } from '../../../audit/tlog/checkpoint.ts';
 import { leafHash } from '../../../audit/tlog/hash.ts';
 import { parseNote } from '../../../audit/tlog/note.ts';
@@ -65,7 +66,7 @@ export async function fetchReceipts(context: CliContext, logs: readonly OpenLog[
     }
   }
   const missing = cited.size - receipts.length;
-  if (missing > 0) gaps.push(`${missing} cited entries have no receipt: ${why}`);
+  if (missing > 0) gaps.push(unreadGap(`${missing} cited entries have no receipt: ${why}`));
   return receipts.sort((a, b) => a.leaf - b.leaf);
 }
 

@@ -4,6 +4,8 @@ import fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { compileLoadedPolicy } from '../../../../policy/decide/compile.ts';
 import { file, GROUPS, load, NOW, PEOPLE, QUORUM, RULE } from '../../../../test/fakes/quorum-policy.ts';
+import { messagesOf } from '../../../audit/history/verdict.ts';
+import { restoreNote } from '../../../incident/findings/records.ts';
 import { CHECKS } from './checks.ts';
 import { postureDocument, postureReport } from './report.ts';
 
@@ -140,7 +142,7 @@ it('fails at once for a new alert, even if the detector is behind', () => {
   const { changes, remedies, gaps } = reportAfter(alerted, reportAfter(unchanged));
   expect(changes.newFailures).toMatchObject([{ subject: `canary-2 at ${origin}` }]);
   expect(remedies.failures.join()).toContain('findings acknowledge canary-2 --reason');
-  expect(gaps).toContain('it is starting');
+  expect(messagesOf(gaps)).toContain('it is starting');
 });
 
 const addService = (policy, facts, name) => {
@@ -162,7 +164,8 @@ const HARMLESS = [
   ({ version }) => Object.assign(version, { version: 2 }),
   ({ history }) => history.usedRules.clear(),
   ({ history }) => history.gaps.push('restored'),
-  ({ broker }) => broker.detector.problems.push('the audit log was restored at noon'),
+  ({ broker }) =>
+    Object.assign(broker.detector, { start: { restoredAt: 'noon' }, problems: [restoreNote('noon')] }),
   ({ broker }) => broker.detector.findings.push({ id: 'first-use-2', firstAt: daysFromNow(0) }),
   ({ broker }) => Object.assign(broker.access.settings, { 'audit.sinks[second]': 'true' }),
 ];

@@ -6,6 +6,7 @@ import { isPoolKeyName } from '../../../../policy/names/pool-key-name.ts';
 import { isForEmergencies } from '../../../../policy/terms/emergency.ts';
 import { acceptedGapId } from '../../../audit/query/log-start.ts';
 import { commandName } from '../../../common/command-hint.ts';
+import { restoreNote } from '../../../incident/findings/records.ts';
 import { DEFAULT_MARK } from '../../../server/config/security-drift.ts';
 import { DAY_MS, type PostureFacts, UNUSED_DAYS } from './facts.ts';
 
@@ -68,9 +69,15 @@ const replicasOf = ({ replicas }: Versions[number]) => replicas.filter(({ state 
 /** An unused rule is only listed. Time alone makes one, and a restore or pruning hides its uses. */
 export const isJudged = ({ check }: PostureRow): boolean => check !== 'unused-rule';
 
-/** A predecessor's findings are not open at any broker, so this problem of the detector leaves no open finding unseen. */
-export const isRestoreNote = (problem: string): boolean =>
-  problem.startsWith('the audit log was restored at ');
+/** A predecessor's findings are not open at any broker, so the detector's note of a restore is no gap. */
+export function detectorProblems(detector: Broker['detector']): Record<'gaps' | 'notes', string[]> {
+  const restoredAt = detector?.start?.restoredAt;
+  const note = restoredAt && restoreNote(restoredAt);
+  const { gaps = [], notes = [] } = Object.groupBy(detector?.problems ?? [], (one) =>
+    one === note ? 'notes' : 'gaps',
+  );
+  return { gaps, notes };
+}
 
 /** False only if the broker's settings show that it has no issuer of JWTs. */
 function mayAcceptJwts({ access }: Broker): boolean {
@@ -91,7 +98,7 @@ function openFindings(
   const due = [...detector.findings, ...bypasses]
     .filter(({ severity, firstAt }) => severity === 'alert' || now - Date.parse(firstAt) > OPEN_DAYS * DAY_MS)
     .map(({ id, firstAt, text }) => [`${id} at ${origin}`, `open since ${firstAt}: ${text}`] as const);
-  const problems = detector.state === 'off' ? [] : detector.problems.filter((one) => !isRestoreNote(one));
+  const problems = detector.state === 'off' ? [] : detectorProblems(detector).gaps;
   if (problems.length > 0) return [...due, [origin, { unknown: problems.join('; ') }]];
   if (reconciled === undefined) return [...due, [origin, UNREAD]];
   if (reconciled.findings.length <= bypasses.length) return due;
@@ -175,8 +182,8 @@ export const CHECKS: Readonly<Record<string, Check>> = {
     const due = overdue.keys.find((one) => one.key === key);
     if (due !== undefined) return due.why;
     if (!isWhole && policy?.keyTerms(key)?.rotation.afterUses !== undefined) return PARTIAL;
-    const gap = overdue.gaps.find((one) => one.startsWith(`${key} `));
-    return gap !== undefined && { unknown: gap };
+    const gap = overdue.gaps.find((one) => one.key === key);
+    return gap !== undefined && { unknown: gap.message };
   }),
   replicas: eachKey((_, versions, { brokers, isWhole }) => {
     const isThere = ({ serial, state }: Versions[number]['replicas'][number]): boolean =>

@@ -1,5 +1,6 @@
 import { expect, it } from 'vitest';
 import { file, RULE } from '../../../../test/fakes/quorum-policy.ts';
+import { messagesOf } from '../../../audit/history/verdict.ts';
 import { parseBaseline } from './baseline.ts';
 import { postureDocument, postureReport } from './report.ts';
 
@@ -35,7 +36,7 @@ it.each([
 ])('gives unknown for a broker that %s', (_, before, after, why) => {
   const found = report(after, report(before));
   expect(drift(found).at(-1)).toMatch(new RegExp(`^unknown b: .*${why.source}`));
-  expect(found.gaps.join()).toContain('settings-drift');
+  expect(messagesOf(found.gaps).join()).toContain('settings-drift');
   expect(found.changes.newFailures).toEqual([]);
 });
 
@@ -51,7 +52,7 @@ it('fails for a wider policy or a changed setting at the second broker alone', (
     `${RULE.keys[0]} at b`,
     'profile at b',
   ]);
-  expect(found.gaps.join()).toContain('policies differ');
+  expect(messagesOf(found.gaps).join()).toContain('policies differ');
 });
 
 it('fails again if a term that had drifted in the baseline is weakened further', () => {

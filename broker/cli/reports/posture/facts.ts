@@ -2,7 +2,7 @@
 
 import { compileLoadedPolicy } from '../../../../policy/decide/compile.ts';
 import { History } from '../../../audit/history/history.ts';
-import { messagesOf, verdictOf } from '../../../audit/history/verdict.ts';
+import { deniedGap, type Gap, messagesOf, unreadGap, verdictOf } from '../../../audit/history/verdict.ts';
 import { acceptedGapsOf } from '../../../audit/query/log-start.ts';
 import { firstEntries } from '../../../audit/query/queries.ts';
 import { LastmileError } from '../../../client/client.ts';
@@ -11,7 +11,7 @@ import { reviewedPolicy } from '../../investigation/query/reviewed-policy.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { isDenial } from '../../shared/denied-request.ts';
 import { changesOf, countsOf, entriesOf, findingsOf } from '../log-records.ts';
-import { overdueRotations } from '../overdue-rotations.ts';
+import { overdueRotations, type RotationGap } from '../overdue-rotations.ts';
 import { isEarlierOrigin, type Lineage } from './lineage.ts';
 
 export const DAY_MS = 86_400_000;
@@ -26,12 +26,16 @@ export async function collectPosture(
   lineage: Lineage,
   now: number,
 ) {
-  const gaps: string[] = [];
+  const gaps: Gap[] = [];
   const read = <T>(what: string, call: Promise<T>): Promise<T | undefined> =>
     call.catch((error: unknown) => {
       if (!(error instanceof LastmileError)) throw error;
       const { message } = error;
-      gaps.push(isDenial(error) ? `your role may not call ${what}` : `${what} failed: ${message}`);
+      gaps.push(
+        isDenial(error)
+          ? deniedGap(`your role may not call ${what}`)
+          : unreadGap(`${what} failed: ${message}`),
+      );
       return undefined;
     });
   const first = logs[0]!.client!;
@@ -52,7 +56,7 @@ export async function collectPosture(
       detector: await read(`Audit.ListFindings${at}`, client.audit('ListFindings', {})),
     });
   }
-  const rotationGaps: string[] = [];
+  const rotationGaps: RotationGap[] = [];
   const rotations = await read('Audit.Count', overdueRotations(context, logs, rotationGaps, first));
   const history = await read('Audit.Count', historyOf(logs, now));
   const acceptedGaps = await read('Audit.Query', acceptedGapsOf(logs.filter(({ client }) => client)));
@@ -63,7 +67,7 @@ export async function collectPosture(
   const missing = await new History(present).gaps({ about: 'report', since: new Date(now).toISOString() });
   return {
     now,
-    gaps: [...gaps, ...messagesOf(missing)],
+    gaps: [...gaps, ...missing],
     loaded,
     policy: loaded && compileLoadedPolicy(loaded, ''),
     versions,

@@ -1,12 +1,13 @@
 /** Builds the posture report, as data and as a document. */
 
+import { type Gap, messagesOf, unreadGap, unreadGaps } from '../../../audit/history/verdict.ts';
 import { lastmile } from '../../../common/command-hint.ts';
 import { notice } from '../../document/builders.ts';
 import type { Document } from '../../document/document.ts';
 import { formatTime } from '../../document/format.ts';
 import { list, sectionsOf, table } from '../blocks.ts';
 import { type Baseline, compare } from './baseline.ts';
-import { CHECKS, isJudged, isRestoreNote, type PostureRow, runChecks } from './checks.ts';
+import { CHECKS, detectorProblems, isJudged, type PostureRow, runChecks } from './checks.ts';
 import { driftRows } from './drift.ts';
 import type { PostureFacts } from './facts.ts';
 import { followLineage, type Lineage, NO_LINEAGE } from './lineage.ts';
@@ -49,7 +50,7 @@ export function postureReport(
       failures: remediesFor(changes?.newFailures ?? failuresIn(rows), origins.length > 1),
       unknown: remediesFor(open, origins.length > 1),
     },
-    hints: [...baselineHints(earlier, snapshot), ...detectorProblems(facts).filter(isRestoreNote)],
+    hints: [...baselineHints(earlier, snapshot), ...problemsOf(facts, 'notes')],
     snapshot,
   };
 }
@@ -58,26 +59,26 @@ function failuresIn(rows: readonly PostureRow[]): PostureRow[] {
   return rows.filter((row) => isJudged(row) && row.result === 'fail');
 }
 
-function detectorProblems({ brokers }: PostureFacts): string[] {
-  return brokers.flatMap(({ detector }) => detector?.problems ?? []);
+function problemsOf({ brokers }: PostureFacts, kind: 'gaps' | 'notes'): string[] {
+  return brokers.flatMap(({ detector }) => detectorProblems(detector)[kind]);
 }
 
 /** @param unknown the checks that have an unknown result */
-function gapsOf(
-  facts: PostureFacts,
-  { policies, brokers }: Snapshot,
-  unknown: ReadonlySet<string>,
-): string[] {
+function gapsOf(facts: PostureFacts, { policies, brokers }: Snapshot, unknown: ReadonlySet<string>): Gap[] {
   const gaps = [...facts.gaps];
   if (policies.length > 1) {
     gaps.push(
-      `the brokers' policies differ, and the checks of rules and keys used only that of ${brokers[0]?.origin}`,
+      unreadGap(
+        `the brokers' policies differ, and the checks of rules and keys used only that of ${brokers[0]?.origin}`,
+      ),
     );
   }
   if (unknown.has('rotation-overdue')) gaps.push(...(facts.overdue?.gaps ?? []));
-  if (unknown.has('open-finding')) gaps.push(...detectorProblems(facts).filter((one) => !isRestoreNote(one)));
-  if (unknown.size > 0) gaps.push(`these checks have unknown results: ${[...unknown].join(', ')}`);
-  return [...new Set(gaps)];
+  if (unknown.has('open-finding')) gaps.push(...unreadGaps(problemsOf(facts, 'gaps')));
+  if (unknown.size > 0) {
+    gaps.push(unreadGap(`these checks have unknown results: ${[...unknown].join(', ')}`));
+  }
+  return gaps;
 }
 
 function baselineHints(earlier: Snapshot | undefined, { keys }: Snapshot): string[] {
@@ -109,7 +110,7 @@ export function postureDocument({
   return {
     title: 'Posture report',
     subtitle: `${origins.join(', ')}, ${formatTime(generatedAt)}`,
-    gaps,
+    gaps: messagesOf(gaps),
     sections: sectionsOf({
       '': [notice(length > 0 ? 'bad' : calm, lead), hints.map((hint) => notice('warning', hint))],
       [changes ? 'New failures' : 'Failures']: listed(failures),
