@@ -32,7 +32,7 @@ export const PAGE_QUERY = z.object({
   /** The first bucket. */
   from: z.number(),
 });
-export type PageQuery = z.infer<typeof PAGE_QUERY>;
+type PageQuery = z.infer<typeof PAGE_QUERY>;
 
 /** A page travels in a heartbeat. 1,024 rows take about 150 KiB. */
 const LIMITS = { pageRows: 1024, heldRows: MAX_HELD };
