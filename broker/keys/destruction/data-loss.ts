@@ -146,7 +146,7 @@ function requireUnread(id: string, reads: RecentReads, accepted: AcceptedLoss): 
   });
   throw new Failure(
     'CONFLICT',
-    `${id} ${readProblem(read, gaps)}. Move the remaining data to the active version, or wait until it has been unread for 30 days. To accept its loss, run ${command}`,
+    `${id} ${readProblem(read, gaps)}. A read counts for 30 days, or until the next rewrap. To accept the loss of any data that still needs the version, run ${command}`,
   );
 }
 

@@ -199,6 +199,24 @@ describe('a gap in the search for reads', () => {
     expect(a.destructions.list()[0].problem).toMatch(/^it may still be read.*pruned.*--despite-gaps/);
   });
 
+  it('does not come from pruning what was searched before the waiting period', async () => {
+    pruneUntilNow();
+    all.clock.jump(1000);
+    const scheduled = { ...a.catalog.find('k', 1), state: 'destroy-scheduled', stateSince: today() };
+    expect((await a.destructions.dependentsOf(scheduled, signal)).reads.gaps).toEqual([]);
+  });
+
+  it.each(['lost', 'restored'])('stops a MAC version for 30 days after a log was %s', async (cause) => {
+    await a.create('m', 'HS256');
+    await a.lifecycle.change('deactivate', 'm', 1);
+    const until = today();
+    b.reader.history.start = async () => ({ restoredAt: until });
+    b.ownLog.gaps.push({ cause, interval: { until } });
+    await expect(check({ key: 'm' })).rejects.toThrow('m@1 may still be read');
+    all.clock.jump(31 * DAY);
+    expect((await check({ key: 'm' })).gaps).toEqual([]);
+  });
+
   it('comes from a member that answers as release 0.6.0 does', async () => {
     b.sharedKeys.peerQueries.answer({ name: 'evidence', query: { parse: Object } }, () => ({ gaps: [] }));
     await expect(check()).rejects.toThrow('broker b cannot report its reads');
