@@ -3,10 +3,8 @@
 import type { FormerLog } from '../../audit/query/queries.ts';
 import { lastmile } from '../../common/command-hint.ts';
 import type { UncountedMember } from '../consumers/outstanding-ciphertexts.ts';
-import { READ_OPERATIONS } from '../destruction/read-search.ts';
-import type { ReadGap } from '../destruction/recent-reads.ts';
 import type { KeyVersion } from '../key-catalog.ts';
-import { parseFinalTotals } from './usage-format.ts';
+import { parseFinalTotals, READ_OPERATIONS, type ReadGap } from './usage-format.ts';
 
 export interface FormerUses {
   list(): Promise<readonly FormerLog[]>;

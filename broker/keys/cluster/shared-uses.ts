@@ -20,7 +20,6 @@ import {
   type UncountedMember,
   withSharedAsRow,
 } from '../consumers/outstanding-ciphertexts.ts';
-import type { ReadGap } from '../destruction/recent-reads.ts';
 import type { KeyVersion } from '../key-catalog.ts';
 import { earliestUse } from '../provenance.ts';
 import { type FormerUses, formerReadGaps, uncountedMembers, uncountedReason } from './former-uses.ts';
@@ -30,6 +29,7 @@ import {
   MAX_WORKLOADS,
   OUTSTANDING_PART,
   parseFinalTotals,
+  type ReadGap,
   summed,
   USE_SUMS,
 } from './usage-format.ts';

@@ -1,6 +1,7 @@
 /** Defines how one broker's use of a key version is summed up: in its answers to peers, and in its final log's record. */
 
 import { z } from 'zod';
+import { operationsReturning } from '../../../policy/operations.ts';
 import type { VersionUse } from '../../audit/entry/version-use.ts';
 
 /** Limit per response. */
@@ -25,6 +26,18 @@ export const OUTSTANDING_PART = z.object({
   movedDigests: DIGESTS,
   shared: z.object({ count: z.number(), lastAt: z.string() }).optional(),
 });
+
+/** The operations that read what a secret version has produced. A rewrap is no read. */
+export const READ_OPERATIONS: readonly string[] = [...operationsReturning('plaintext'), 'verify-mac'];
+
+/** A part of the history that may hide reads up to `until`, or else up to now. */
+export const READ_GAP = z.object({
+  id: z.string(),
+  reason: z.string(),
+  until: z.string().optional(),
+  isPruned: z.boolean().optional(),
+});
+export type ReadGap = z.infer<typeof READ_GAP>;
 
 const FINAL_TOTALS = z.object({ uses: USE_SUMS, outstanding: OUTSTANDING_PART, exposed: z.number() });
 export type FinalTotals = z.infer<typeof FINAL_TOTALS>;

@@ -9,6 +9,7 @@ import { overridesOf, type RefusedDecryption } from '../../state/tables/destruct
 import type { DestructionRow } from '../../state/tables/destruction-rows.ts';
 import { uncountedReason } from '../cluster/former-uses.ts';
 import type { SharedUses } from '../cluster/shared-uses.ts';
+import type { ReadGap } from '../cluster/usage-format.ts';
 import {
   type Outstanding,
   sharingReason,
@@ -19,7 +20,7 @@ import { outputOfVersion } from '../rotation/version-output.ts';
 import { type AcceptedLoss, destroyCommand } from './destroy-command.ts';
 import type { CountGap, Evidence, LogEvidence } from './log-evidence.ts';
 import { isSecret, type Read } from './read-search.ts';
-import { isRecent, judgeReads, type ReadGap, type RecentReads } from './recent-reads.ts';
+import { isRecent, judgeReads, type RecentReads } from './recent-reads.ts';
 
 export interface DataLossSources {
   readonly logEvidence: Pick<LogEvidence, 'of' | 'ownGaps'>;

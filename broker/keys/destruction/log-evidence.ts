@@ -8,10 +8,11 @@ import { membersWithout } from '../../state/capabilities/members.ts';
 import type { Cluster } from '../../state/cluster/cluster.ts';
 import { REFUSED_DECRYPTION } from '../../state/tables/destruction-marks.ts';
 import type { Peers } from '../cluster/shared-uses.ts';
+import { READ_GAP, type ReadGap } from '../cluster/usage-format.ts';
 import type { KeyCatalog, KeyVersion } from '../key-catalog.ts';
 import { earliestUse } from '../provenance.ts';
 import { isSecret, LOGGED_READS, type ReadSources, searchReads } from './read-search.ts';
-import { READ_GAP, type ReadGap, type ReadHistory, successorOf } from './recent-reads.ts';
+import { type ReadHistory, successorOf } from './recent-reads.ts';
 import type { RefusedDecryptions } from './refused-decryptions.ts';
 
 /** `id` is the same at every broker, so that approvers can sign it and the leader can recognise it. */

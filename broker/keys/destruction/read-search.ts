@@ -1,17 +1,16 @@
 /** Searches one broker's audit log for a secret version's last read, and for the events that can excuse a read. */
 
 import { z } from 'zod';
-import { operationsReturning } from '../../../policy/operations.ts';
 import type { Entry } from '../../audit/entry/entry-format.ts';
 import { firstEntries } from '../../audit/query/queries.ts';
 import type { EntryFilter } from '../../audit/reader/durable-entries.ts';
 import type { LogReader } from '../../audit/reader/log-reader.ts';
 import { CLOCK_SLACK_MS, type ScheduleClock } from '../../common/schedule-clock.ts';
+import { READ_OPERATIONS } from '../cluster/usage-format.ts';
 import type { KeyVersion } from '../key-catalog.ts';
 
 /** How long a read counts as recent. */
 export const RECENT_MS = 30 * 86_400_000;
-export const READ_OPERATIONS: readonly string[] = [...operationsReturning('plaintext'), 'verify-mac'];
 /** How many entries before the recent ones are searched too, so that an older read can be shown. */
 const OLDER_ENTRIES = 1_000_000;
 

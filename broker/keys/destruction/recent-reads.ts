@@ -1,22 +1,13 @@
 /** Decides, from the audit logs of all brokers, which reads and gaps stop the destruction of a secret version. */
 
-import { z } from 'zod';
 import { lastmile } from '../../common/command-hint.ts';
 import { isFutureDated } from '../../common/schedule-clock.ts';
 import { isResumed, isRolledBack } from '../../state/tables/key-rows.ts';
+import type { ReadGap } from '../cluster/usage-format.ts';
 import type { KeyCatalog, KeyVersion } from '../key-catalog.ts';
 import { isDestroyedOrDestroying, isInService } from '../key-state.ts';
 import { earliestUse } from '../provenance.ts';
 import { type LoggedReads, type Milestone, RECENT_MS, type Read, type ReadSources } from './read-search.ts';
-
-/** A part of the history that may hide reads up to `until`, or else up to now. */
-export const READ_GAP = z.object({
-  id: z.string(),
-  reason: z.string(),
-  until: z.string().optional(),
-  isPruned: z.boolean().optional(),
-});
-export type ReadGap = z.infer<typeof READ_GAP>;
 
 export interface ReadHistory {
   readonly successor: KeyVersion | undefined;

@@ -4,8 +4,9 @@ import type { EntryDraft } from '../../audit/entry/entry.ts';
 import type { Entry } from '../../audit/entry/entry-format.ts';
 import type { LogReader } from '../../audit/reader/log-reader.ts';
 import type { RefusedDecryption } from '../../state/tables/destruction-marks.ts';
+import { READ_OPERATIONS } from '../cluster/usage-format.ts';
 import type { KeyCatalog, KeyVersion } from '../key-catalog.ts';
-import { isSecret, lastEntry, READ_OPERATIONS } from './read-search.ts';
+import { isSecret, lastEntry } from './read-search.ts';
 
 interface RefusedDecryptionsOptions {
   readonly catalog: Pick<KeyCatalog, 'find' | 'versions'>;
