@@ -30,7 +30,7 @@ interface ListOptions extends FrozenWorkloads {
   readonly approvals: OpenApprovals;
   readonly votes: VoteCheck;
   readonly validity: Validity;
-  readonly others?: ApprovalPeers | undefined;
+  readonly others: ApprovalPeers | undefined;
 }
 
 /** An approver's id, or a test that selects the requests that another caller may see. */

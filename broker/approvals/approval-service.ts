@@ -60,7 +60,7 @@ export interface ApprovalServiceOptions
   readonly audit: Pick<AuditLog, 'append' | 'appendRefusal' | 'origin' | 'size' | 'failure'>;
   readonly policy: ValidityOptions['policy'];
   readonly limits?: Partial<ApprovalLimits> | undefined;
-  readonly others?: ClusterApprovals | undefined;
+  readonly others: ClusterApprovals | undefined;
 }
 
 export type ClusterApprovalParts = ApprovalCloserOptions &

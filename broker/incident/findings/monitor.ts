@@ -43,7 +43,7 @@ interface MonitorOptions {
   readonly statementSources?: () => readonly string[];
   /** Returns the issuer by which a request is judged. */
   readonly issuerOf?: (seen: Observation) => string;
-  readonly cluster?: SharingCluster | undefined;
+  readonly cluster: SharingCluster | undefined;
   /** Resolves to true if the workload is now frozen for this finding. */
   readonly freeze: (finding: FindingDetail) => Promise<boolean>;
   readonly onFinding: (record: FindingRecord) => void;

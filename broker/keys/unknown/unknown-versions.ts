@@ -36,7 +36,7 @@ interface UnknownVersionsOptions {
   readonly catalog: KeyCatalog;
   readonly keys: Pick<TokenKeys, 'tokens'>;
   readonly unfinished?: Pick<UnfinishedObjects, 'has'> | undefined;
-  readonly peers?: Pick<OtherBrokers, 'catchUp'> | undefined;
+  readonly peers: Pick<OtherBrokers, 'catchUp'> | undefined;
 }
 
 interface Candidate {

@@ -29,8 +29,8 @@ interface DormantRulesOptions {
     queries(options: { signal: AbortSignal }): LogQueries;
   };
   readonly clock: ScheduleClock;
-  readonly cluster?: Pick<Cluster, 'report' | 'peers' | 'watch' | 'isLeader'> | undefined;
-  readonly formerMembers?: Pick<FormerUses, 'list'> | undefined;
+  readonly cluster: Pick<Cluster, 'report' | 'peers' | 'watch' | 'isLeader'> | undefined;
+  readonly formerMembers: Pick<FormerUses, 'list'> | undefined;
   readonly log: Log;
 }
 

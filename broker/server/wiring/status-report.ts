@@ -50,7 +50,7 @@ export class StatusReport {
   readonly #repairs: Repairs | undefined;
   #gateways: readonly Pick<Gateway, 'processes'>[] = [];
 
-  constructor(parts: BrokerComponents, cluster?: ClusterStatus) {
+  constructor(parts: BrokerComponents, cluster: ClusterStatus | undefined) {
     this.cluster = cluster;
     this.#parts = parts;
     this.#repairs = parts.state.repairs?.(() => parts.policy.read(parts.policy.current.hash));

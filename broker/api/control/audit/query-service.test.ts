@@ -1,7 +1,12 @@
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { AuditLogFixture, draftOf } from '../../../../test/fakes/audit-log-fixture.ts';
 import { callerOf, callFor, KeyUseFixture, policyOf } from '../../../../test/fakes/key-use-fixture.ts';
-import { ALICE, OPERATORS_POLICY, operatorServicesOf } from '../../../../test/fakes/operator-services.ts';
+import {
+  ALICE,
+  callAdmin,
+  OPERATORS_POLICY,
+  operatorServicesOf,
+} from '../../../../test/fakes/operator-services.ts';
 import type { Sequencer } from '../../../audit/sequencer.ts';
 import { codec } from '../../../proto/codec.ts';
 import { operatorHandlers } from '../../operator-service.ts';
@@ -130,3 +135,22 @@ it.each([
 ])('rejects an invalid question about restrictions: %s', async (why, restrictions) => {
   await expect(ask('Query', { restrictions })).rejects.toThrow(why);
 });
+
+it.each([
+  [true, 'no'],
+  [false, undefined],
+])(
+  'logs whether a withdrawal is pending replication (%s), and reports it as enforced',
+  async (isPending, sent) => {
+    const services = operatorServicesOf(fixture, { audit: log, hasUnsent: () => isPending });
+    const key = 'ours/k';
+    await callAdmin(services, 'CreateKey', { key, purpose: 'sign', algorithms: ['ES256'] });
+    const restrictions = ['withdrawal', 'compromise'].map((kind) => ({ kind, subject: `${key}@1` }));
+    await callAdmin(services, 'SuspendKeyVersion', { key, version: 1, reason: 'INC-1' });
+    expect(await ask('Query', { restrictions })).toMatchObject({ enforced: [false, false] });
+    await callAdmin(services, 'CompromiseKeyVersion', { key, version: 1, reason: 'INC-1' });
+    expect(await ask('Query', { restrictions })).toMatchObject({ enforced: [true, true] });
+    const [{ entry }] = await log.reader.query({ operation: 'Admin.CompromiseKeyVersion' });
+    expect(entry.detail.sent).toBe(sent);
+  },
+);

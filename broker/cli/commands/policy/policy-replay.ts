@@ -5,6 +5,7 @@ import { Simulation, type SimulationReport } from '../../../../policy/replay/rep
 import { SuggestionBuilder } from '../../../../policy/replay/suggest.ts';
 import type { Entry } from '../../../audit/entry/entry-format.ts';
 import type { Answer } from '../../../audit/history/history.ts';
+import { deniedGap } from '../../../audit/history/verdict.ts';
 import { acceptedGapIn } from '../../../audit/query/accepted-gaps.ts';
 import { acceptsLoss, lostHistoryAfter, restoreIn } from '../../../audit/query/log-start.ts';
 import { mergeByTime } from '../../../audit/query/multi-log.ts';
@@ -122,14 +123,17 @@ async function forEachEntry(
 ): Promise<Answer<number>> {
   // A role may be able to read the entries, but not to query them.
   const reported = new Map<string, Partial<Coverage>>();
+  let hasUnknownPeers = false;
   async function* entriesOf({ origin, client, files }: OpenLog): AsyncGenerator<{ entry: Entry }> {
     // If the period starts before a restore, the restore's own entry is in it and shows where the log has a gap.
     let start: LogStart | undefined;
+    let isClustered = false;
     let losses: LogLoss[] = [];
     const accepted: LogLoss[] = [];
     const acceptedGaps: AcceptedGap[] = [];
     for await (const found of entriesSince(withReadProgress(context, files), flags.since)) {
       const entry = found as Entry;
+      isClustered ||= entry.view !== undefined;
       start ??= restoreIn(entry);
       losses = lostHistoryAfter(losses, entry);
       if (acceptsLoss(entry)) accepted.push({ leaf: entry.leaf, since: '', until: entry.time });
@@ -140,8 +144,13 @@ async function forEachEntry(
     const known = { ...start, losses: [...losses, ...accepted], acceptedGaps };
     const needsOrigin = start !== undefined || known.losses.length > 0;
     const named = needsOrigin && { origin: (await originOfFiles(files)) ?? '' };
-    const { otherOrigins = [], uncomparedUntil = '' } = client === undefined ? {} : await identify(client);
-    reported.set(origin, { otherOrigins, start: { ...known, ...named, uncomparedUntil } });
+    const { otherOrigins, uncomparedUntil = '' } = client === undefined ? {} : await identify(client);
+    const isDenied = client !== undefined && otherOrigins === undefined;
+    hasUnknownPeers ||= isClustered && isDenied;
+    reported.set(origin, {
+      ...(otherOrigins && { otherOrigins }),
+      start: { ...known, ...named, uncomparedUntil },
+    });
   }
   async function replay(_log: LogQueries, logs: readonly OpenLog[]): Promise<number> {
     for await (const { entry } of mergeByTime(logs.map(entriesOf), true)) take(entry);
@@ -149,11 +158,15 @@ async function forEachEntry(
   }
   const ofCluster = flags.also?.length ? 'all-entries' : 'visible-entries';
   const about = selectsOneBroker(flags) ? 'selected-logs' : ofCluster;
-  return await withHistory(context, { ...flags, skipsArchives: true }, command, ({ history }) =>
+  const answer = await withHistory(context, { ...flags, skipsArchives: true }, command, ({ history }) =>
     history.ask(replay, { about, since: flags.since, reported }),
   );
+  if (hasUnknownPeers && !selectsOneBroker(flags)) answer.gaps.push(deniedGap(UNKNOWN_PEERS));
+  return answer;
 }
 
+const UNKNOWN_PEERS =
+  "your role may not call Audit.Query, which names the cluster's brokers, so a log may be missing: add that method, or replay one log with --control";
 const SEVERAL_LOGS =
   'Each entry number refers to the log of the broker that served the request. --control replays one log.\n';
 const MAX_ROWS = 50;

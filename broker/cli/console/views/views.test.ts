@@ -6,6 +6,7 @@ import { afterEach, beforeEach, expect, it } from 'vitest';
 import { AgedLog, signatureDraft } from '../../../../test/fakes/aged-log.ts';
 import { AuditLogFixture, draftOf } from '../../../../test/fakes/audit-log-fixture.ts';
 import { jar, signedData, signerInfo } from '../../../../test/fakes/signed-files.ts';
+import { messagesOf } from '../../../audit/history/verdict.ts';
 import { LastmileError } from '../../../client/transport/errors.ts';
 import { AnomalyDetector } from '../../../incident/anomaly/detector.ts';
 import { IndexFeed } from '../../../incident/findings/feed.ts';
@@ -426,8 +427,10 @@ it.each([
     }
     const logs = [{ origin: 'a', log: log.reader.queries({}) }];
     const period = periodOf(new URLSearchParams('period=30d'), aged.clock.now() + 1);
-    expect((await gatherPeriod(logs, period)).gaps.join()).toContain(why);
-    expect((await gatherIncident(logs, { reference: 'INC-1' }, aged.clock.now())).gaps.join()).toContain(why);
+    expect(messagesOf((await gatherPeriod(logs, period)).gaps).join()).toContain(why);
+    expect(
+      messagesOf((await gatherIncident(logs, { reference: 'INC-1' }, aged.clock.now())).gaps).join(),
+    ).toContain(why);
   },
 );
 

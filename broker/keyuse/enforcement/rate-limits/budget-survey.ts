@@ -17,7 +17,7 @@ interface BudgetSurveyOptions {
   readonly usage: BudgetUsage;
   readonly periods: Pick<PeriodSelector, 'select'>;
   readonly clock: { now(): number; steadyNow(): number };
-  readonly cluster?: Pick<Cluster, 'catchUp'> | undefined;
+  readonly cluster: Pick<Cluster, 'catchUp'> | undefined;
   readonly hasActiveVersion: (key: string) => boolean;
 }
 

@@ -1,9 +1,10 @@
 // @module-tag heavy
 
-import { cpSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { cpSync, existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
 import { AuditLogFixture, draftOf } from '../../../../../test/fakes/audit-log-fixture.ts';
 import { CommandLine } from '../../../../../test/fakes/command-line.ts';
+import { refusal } from '../../../../../test/fakes/fake-broker.ts';
 import { FileStorage } from '../../../../audit/write/file-storage.ts';
 import { renderHtml } from '../../../document/html.ts';
 import { renderMarkdown } from '../../../document/markdown.ts';
@@ -64,6 +65,33 @@ it.each(['audit query', 'audit access-review', 'policy simulate p.yaml', 'policy
     const start = { uncomparedUntil: new Date().toISOString() };
     for (const method of ['Query', 'Count']) cli.answers(method, { start });
     expect(await run(line)).toMatchObject({ code: 5, err: expect.stringContaining('not yet compared') });
+  },
+);
+
+it.each([
+  ['standalone', undefined, 0],
+  ['clustered', () => ({ version: 1, ageMs: 0 }), 5],
+])(
+  '`policy simulate` does not take a denied list of members for an empty one: %s',
+  async (name, view, code) => {
+    mkdirSync(cli.path(name));
+    const log = await new AuditLogFixture().open({ storage: new FileStorage(cli.path(name)) });
+    log.view = view;
+    await log.append(draftOf('api'));
+    await log.close();
+    const checkpoint = `example.org/log\n${log.size}\n${Buffer.alloc(32).toString('base64')}\n\n— example.org/log ${Buffer.alloc(68).toString('base64')}\n`;
+    cli.answers('GetCheckpoint', { checkpoint });
+    cli.broker.answers.set('ReadTile', ({ path }) => {
+      const file = cli.path(`${name}/${path}`);
+      if (!existsSync(file)) throw refusal('REQUEST_INVALID', 'no', 'the log has no such file');
+      return { content: readFileSync(file) };
+    });
+    cli.broker.answers.set('Query', () => {
+      throw refusal('POLICY_DENIED', 'no', 'no role allows Audit.Query');
+    });
+    const line = 'policy simulate p.yaml --since 2020-01-01';
+    expect(await run(line)).toMatchObject({ code });
+    expect(await run(`${line} --control ${cli.broker.target}`)).toMatchObject({ code: 0 });
   },
 );
 
