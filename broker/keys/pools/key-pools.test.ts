@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { beginAbsence, keyRow, switchedStore } from '../../../test/fakes/absences.ts';
+import { ABSENCE, beginAbsence, keyRow, switchedStore } from '../../../test/fakes/absences.ts';
 import { KeyUseFixture } from '../../../test/fakes/key-use-fixture.ts';
 import { MemoryCluster, once } from '../../../test/fakes/memory-cluster.ts';
 import { announceCapabilities, membersWithout } from '../../state/capabilities/members.ts';
@@ -8,6 +8,7 @@ import { heldCallFailure } from '../../state/cluster/holds.ts';
 import { resendingOf } from '../../state/cluster/lost-calls.ts';
 import { Replica } from '../../state/cluster/replica.ts';
 import { portOf } from '../../state/sqlite/port.ts';
+import { AbsenceRows } from '../../state/tables/absence-rows.ts';
 import { KeyRows } from '../../state/tables/key-rows.ts';
 import { type PoolClaim, PoolClaimRows } from '../../state/tables/pool-claim-rows.ts';
 import { KeyPools } from './key-pools.ts';
@@ -57,6 +58,24 @@ it('refuses claims until every member announces them', async () => {
   await once(a, () => membersWithout(a.cluster, 'claim-key').length === 0);
   pools.requireSupport();
 });
+
+it.each(['cut off', 'held'])(
+  'gives a retryable refusal while it is %s and lacks the heartbeat of a member',
+  async (state) => {
+    await using members = new MemoryCluster(['a', 'b']);
+    const a = await members.start('a');
+    const local = new KeyUseFixture(['one']);
+    await using _ = { [Symbol.asyncDispose]: () => local.close() };
+    const pools = new KeyPools({ ...a, catalog: local.catalog, keys: local.keys, freezes: local.freezes });
+    if (state === 'held') {
+      await portOf(AbsenceRows, a.store).begin(['b'], ABSENCE);
+    } else {
+      a.line.isCut = true;
+      await once(a, () => a.cluster.writeBlockedReason !== undefined);
+    }
+    expect(() => pools.requireSupport()).toThrow(expect.objectContaining({ reason: 'STATE_UNAVAILABLE' }));
+  },
+);
 
 it("holds claims while a member is absent, and restores that member's claims even after its keys were spent", () => {
   const own = new Replica(switchedStore());

@@ -3,8 +3,9 @@
 import { isPoolKeyName, parsePoolKeyName } from '../../../policy/names/pool-key-name.ts';
 import { operationsReturning } from '../../../policy/operations.ts';
 import { Failure } from '../../common/errors/failure.ts';
-import { requireCapability } from '../../state/capabilities/members.ts';
+import { membersWithout, requireCapability } from '../../state/capabilities/members.ts';
 import type { Cluster } from '../../state/cluster/cluster.ts';
+import { unavailable } from '../../state/cluster/member/sender.ts';
 import type { Freezes } from '../../state/freezes.ts';
 import type { StateStore } from '../../state/sqlite/database.ts';
 import { type Port, portOf } from '../../state/sqlite/port.ts';
@@ -36,7 +37,9 @@ interface KeyPoolsOptions {
   readonly catalog: Pick<KeyCatalog, 'find' | 'versions' | 'names' | 'namesWithin'>;
   readonly keys: TokenKeys;
   readonly freezes: Pick<Freezes, 'isFrozen'>;
-  readonly cluster: Pick<Cluster, 'peers' | 'isSwitchedOver' | 'confirmed'> | undefined;
+  readonly cluster:
+    | Pick<Cluster, 'peers' | 'isSwitchedOver' | 'confirmed' | 'writeBlockedReason' | 'hold'>
+    | undefined;
 }
 
 /** Reads come from the local state by primary key, and only for pool keys. */
@@ -109,9 +112,16 @@ export class KeyPools {
     return state === 'unclaimed' ? undefined : new Failure('KEY_UNUSABLE', `this pool key is ${state}`);
   }
 
-  /** An older member would stop at the record, and let anyone sign. @throws Failure CONFLICT */
+  /** An older member would stop at the record, and let anyone sign. @throws Failure CONFLICT, STATE_UNAVAILABLE */
   requireSupport(): void {
-    requireCapability(this.#options.cluster, 'claim-key');
+    const { cluster } = this.#options;
+    if (cluster === undefined) return;
+    if (membersWithout(cluster, 'claim-key').length === 0) return;
+    // An outage or a failover can hide the heartbeat of a member that does support claims.
+    const { writeBlockedReason, hold } = cluster;
+    if (writeBlockedReason !== undefined) throw unavailable(writeBlockedReason);
+    if (hold !== undefined) throw hold;
+    requireCapability(cluster, 'claim-key');
   }
 
   /** Atomic across the cluster, and durable when it resolves. Returns false if it lost a race. */
