@@ -16,6 +16,7 @@ rules:
   - { id: releases, workloads: ["spiffe://example.org/a"], keys: [k], operations: [sign], limits: [{ max: 3, per: life, by: key }] }
   - { id: settles, workloads: ["spiffe://example.org/a"], keys: [j], operations: [sign-jwt], guards: [{ monotonic: request.jwt.seq }] }
 `;
+const LIMITED = `${POLICY}  - { id: often, workloads: ["spiffe://example.org/a"], keys: [l], operations: [sign], limits: [{ max: 3, per: 1m, by: key }] }\n`;
 /** A budget claim for a rule that is no longer in the policy. */
 const CLAIM = { kind: 'budget', counter: 'gone/0', subject: '', amount: 1, max: 9, maxSubjects: 1 } as const;
 const POOL_KEY = 'dns/pool-es256-000001';
@@ -100,13 +101,27 @@ test('continuing without a lost broker keeps approvals, budgets and rules if the
   expect(new PoolClaimRows(b.store).unclaimed()).toEqual([POOL_KEY]);
 });
 
+test.each([
+  { isNothingLost: false, holds: [{ agedMs: 0, windows: [{ forMs: 80_000 }] }] },
+  { isNothingLost: true, holds: [] },
+])(
+  'continuing after a restore keeps rate limits full, unless nothing is lost ($isNothingLost)',
+  async ({ isNothingLost, holds }) => {
+    const warnings = await repairs(LIMITED).warnings();
+    await repairs(LIMITED).goOnWithout(['c'], isNothingLost);
+    await once(b, () => b.cluster.writeBlockedReason === undefined);
+    expect(new AbsenceRows(b.store).windowHolds()).toMatchObject(holds);
+    expect(b.cluster.hold).toBeUndefined();
+    expect(warnings).toEqual([expect.stringContaining('rate limits full')]);
+  },
+);
+
 test('ending an absence voids only earlier approvals and keeps known rate limits full, also for a removed member', async () => {
   await repairs().goOnWithout(['c'], true);
   await once(b, () => b.cluster.writeBlockedReason === undefined);
   await portOf(AbsenceRows, a.store).begin(['removed'], ABSENCE);
   await portOf(ApprovalRows, a.store).insert({ ...APPROVAL, id: 'later' }, undefined);
-  const limited = `${POLICY}  - { id: often, workloads: ["spiffe://example.org/a"], keys: [l], operations: [sign], limits: [{ max: 3, per: 1m, by: key }] }\n`;
-  expect(await repairs(limited).goOnWithout(['removed'], false)).toMatchObject({ voidApprovals: 1 });
+  expect(await repairs(LIMITED).goOnWithout(['removed'], false)).toMatchObject({ voidApprovals: 1 });
   expect(['open', 'later'].map((id) => new ApprovalRows(a.store).find(id)?.state)).toEqual([
     'expired',
     'open',

@@ -10,7 +10,7 @@ import type { StateStore } from '../../state/sqlite/database.ts';
 import { AbsenceRows, type UsedWindow } from '../../state/tables/absence-rows.ts';
 import { usedWindowsOf, WindowRows } from '../../state/tables/window-rows.ts';
 import { lifetimeAllowancesOf, loadValidPolicy, planExhaustion } from '../recovery/exhaust.ts';
-import { goOnWarning } from '../status/absence-status.ts';
+import { goOnWarning, type RateLimitEffect } from '../status/absence-status.ts';
 
 interface RepairParts {
   readonly cluster: Cluster & ClusterRepair;
@@ -79,6 +79,12 @@ export function repairsOf({ cluster, store, policyText }: RepairParts): Repairs 
     return planExhaustion(store, lifetimeAllowancesOf(policy), reasons, approvalsInDoubt());
   }
 
+  function rateLimitEffect(policy: LoadedPolicy): RateLimitEffect {
+    if (cluster.hold !== undefined) return 'held';
+    if (windowsOf(policy, store).length === 0) return 'none';
+    return cluster.isSwitchedOver ? 'held' : 'forgotten';
+  }
+
   return {
     async warnings() {
       if (!cluster.awaitsRecords) {
@@ -86,7 +92,8 @@ export function repairsOf({ cluster, store, policyText }: RepairParts): Repairs 
         return [];
       }
       try {
-        return [goOnWarning(plan(await activePolicy()).usedUp, cluster.hold !== undefined)];
+        const policy = await activePolicy();
+        return [goOnWarning(plan(policy).usedUp, rateLimitEffect(policy))];
       } catch (error) {
         return [`cluster: cannot tell what \`go-on\` would exhaust: ${messageOf(error)}`];
       }

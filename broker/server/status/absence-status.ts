@@ -31,8 +31,13 @@ function holdWarnings(absences: readonly Absence[]): readonly string[] {
   ];
 }
 
-/** @param isHeld true if a member is absent, so that rate limits count as full */
-export function goOnWarning(usedUp: ReturnType<typeof planExhaustion>['usedUp'], isHeld: boolean): string {
+/** What `go-on` does about lost uses of rate limits. A cluster can hold the limits only after its switch-over. */
+export type RateLimitEffect = 'none' | 'held' | 'forgotten';
+
+export function goOnWarning(
+  usedUp: ReturnType<typeof planExhaustion>['usedUp'],
+  rateLimits: RateLimitEffect,
+): string {
   const { spentRules, frozenRules, voidApprovals, spentPoolKeys = 0 } = usedUp;
   const effects: string[] = [];
   if (spentRules.length > 0) {
@@ -43,7 +48,8 @@ export function goOnWarning(usedUp: ReturnType<typeof planExhaustion>['usedUp'],
   if (frozenRules.length > 0) effects.push(`freeze the rules with guards (${shown(frozenRules)})`);
   if (voidApprovals > 0) effects.push(`void open approvals (${voidApprovals})`);
   if (spentPoolKeys > 0) effects.push(`spend the unclaimed pool keys (${spentPoolKeys})`);
-  if (isHeld) effects.push('keep any rate limits full for the rest of their period');
+  if (rateLimits === 'held') effects.push('keep any rate limits full for up to one period');
+  if (rateLimits === 'forgotten') effects.push('let rate limits admit their lost uses again');
   const effect = effects.join(', and ') || 'exhaust nothing in the active policy';
   return `cluster: \`go-on\` would ${effect}; ${NOTHING_LOST}`;
 }

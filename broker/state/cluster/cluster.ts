@@ -138,7 +138,7 @@ export interface ClusterRepair {
    * Stops waiting for `origins`, whose unshared records are lost. The same record applies `alongside`, before any
    * broker consumes limits again. @throws Failure CONFLICT if no rollback is suspected or others are awaited too;
    * STATE_UNAVAILABLE
-   * @param windows the rate limits that an absent member may have used, which stay full for the rest of their period
+   * @param windows the rate limits that lost records may have used, which stay full for up to one period
    */
   goOnWithout(
     origins: readonly string[],

@@ -353,9 +353,33 @@ export class Member implements Cluster, ClusterRepair, ReplicatedCalls {
       const others = this.awaited().filter((origin) => !origins.includes(origin));
       if (others.length > 0)
         throw new Failure('CONFLICT', `the cluster is also waiting for ${others.join(', ')}`);
-      const skip = this.isSwitchedOver ? [callOf(AbsenceRows, 'skip', origins, windows)] : [];
-      return syncLoop.goOn([...alongside, ...skip]);
+      return this.#giveUpRecords(origins, alongside, windows);
     });
+  }
+
+  /** Only an absence keeps rate limits full, so this records the absences that no majority has recorded. */
+  async #giveUpRecords(
+    origins: readonly string[],
+    alongside: readonly Call[],
+    windows: readonly UsedWindow[],
+  ): Promise<void> {
+    const syncLoop = this.#syncLoop;
+    if (!this.isSwitchedOver) return syncLoop.goOn(alongside);
+    const { epoch } = syncLoop.replicator;
+    const isRecorded = (origin: string): boolean =>
+      this.absences().some((one) => one.epoch === epoch && one.origin === origin);
+    const unrecorded = syncLoop.replicator.mayHaveLostRecords().filter((origin) => !isRecorded(origin));
+    const skip = callOf(AbsenceRows, 'skip', [...new Set([...origins, ...unrecorded])], windows);
+    if (windows.length === 0 || unrecorded.length === 0) return syncLoop.goOn([...alongside, skip]);
+
+    // One record begins and skips them, because a forked member could rejoin through an open absence.
+    const start = { ...this.#replica.position, epoch, since: Date.now() };
+    await syncLoop.sendRepair([...alongside, callOf(AbsenceRows, 'begin', unrecorded, start), skip]);
+    if (!unrecorded.every(isRecorded)) {
+      throw unavailable('the shared database has not confirmed the record', 'unknown');
+    }
+    // Brokers take a record with `begin` for a majority's, which gives no records up. That needs a second one.
+    return syncLoop.goOn([]);
   }
 
   rewriteJournal(): Promise<void> {

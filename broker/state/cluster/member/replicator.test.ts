@@ -9,12 +9,15 @@ import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { MemoryCluster, type MemoryMember, once } from '../../../../test/fakes/memory-cluster.ts';
 import { MemoryDatabase } from '../../../../test/fakes/memory-journal.ts';
 import { portOf } from '../../sqlite/port.ts';
+import { AbsenceRows } from '../../tables/absence-rows.ts';
 import { BearerRows } from '../../tables/bearer-rows.ts';
 import { BudgetRows } from '../../tables/budget-rows.ts';
 import { CertificateRows } from '../../tables/certificate-rows.ts';
 import { SqliteWriter } from '../../tables/writes.ts';
 import { JournalError, type Signed } from '../journal.ts';
 import { Replica } from '../replica.ts';
+
+const WINDOWS = [{ counter: 'hourly/0', forMs: 4_200_000 }];
 
 let all: MemoryCluster;
 let a: MemoryMember;
@@ -90,8 +93,9 @@ describe('loss of a database record that only one broker has seen', () => {
     c = await all.start('c', { store: c.store });
     b.line.isCut = false;
     await once(b, () => b.cluster.awaited().join() === 'a');
-    await b.cluster.goOnWithout(['a'], []);
+    await b.cluster.goOnWithout(['a'], [], WINDOWS);
     await inTouch(c);
+    expect(new AbsenceRows(c.store).windowHolds()).toMatchObject([{ windows: WINDOWS }]);
     a.line.isCut = false;
     await refusing(a, /history has diverged/);
     for (const one of [a, b]) await beat(one);
@@ -114,8 +118,9 @@ describe('loss of a database record that only one broker has seen', () => {
     );
     await expect(spend(b)).rejects.toMatchObject(UNAVAILABLE);
     await once(a, () => a.cluster.awaited().length === 0);
-    await a.cluster.goOnWithout([], []);
+    await a.cluster.goOnWithout([], [], WINDOWS);
     await inTouch(b);
+    expect(new AbsenceRows(b.store).windowHolds()).toMatchObject([{ windows: WINDOWS }]);
   });
 });
 
@@ -125,6 +130,24 @@ test('a broker whose audit log records a later journal position than the databas
   expect(a.cluster.version).toBe(100);
   await a.cluster.goOnWithout([], []);
   expect(a.cluster.version).toBe(all.database.head.version);
+});
+
+test('a broker keeps waiting if the database drops the record that keeps the rate limits full', async () => {
+  await all.stop(a);
+  a = await all.start('a', { store: a.store, seenVersion: 100 });
+  const { append } = a.line;
+  a.line.append = (appending) => {
+    a.line.append = append;
+    return append({ ...appending, records: [] });
+  };
+  await expect(a.cluster.goOnWithout([], [], WINDOWS)).rejects.toMatchObject({
+    ...UNAVAILABLE,
+    performed: 'unknown',
+  });
+  expect(a.cluster.awaitsRecords).toBe(true);
+  await a.cluster.goOnWithout([], [], WINDOWS);
+  expect(a.cluster.awaitsRecords).toBe(false);
+  expect(new AbsenceRows(a.store).windowHolds()).toMatchObject([{ windows: WINDOWS }]);
 });
 
 test('a journal write that the broker abandoned has no effect if it reaches the database after the broker restarts', async () => {

@@ -253,6 +253,14 @@ export class Replicator {
       .map(({ origin }) => origin);
   }
 
+  /** Returns the members, including this one, that may have acted on records that the database lacks. */
+  mayHaveLostRecords(): readonly string[] {
+    const { peers, statements } = this.#options;
+    const behindLog = peers.heartbeats.filter((one) => one.isBehindLog === true).map(({ origin }) => origin);
+    if (this.isBehindLog) behindLog.push(statements.origin);
+    return [...new Set([...this.awaited(), ...this.ahead(), ...behindLog])];
+  }
+
   /** Returns true if the position in the peer's last heartbeat is part of this broker's history. */
   sharesHistory(origin: string): boolean {
     const position = this.#options.peers.heartbeatOf(origin)?.position;

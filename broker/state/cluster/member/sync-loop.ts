@@ -521,10 +521,15 @@ export class SyncLoop {
   /** Ends rollback recovery without the awaited brokers. Call it within `afterPoll`. @throws Failure */
   async goOn(alongside: readonly Call[]): Promise<void> {
     const { replicator } = this;
-    const obstacle = this.exclusion?.message ?? replicator.fault;
-    if (obstacle !== undefined) throw new Failure('CONFLICT', obstacle);
-    await this.#endRecovery(alongside);
+    await this.sendRepair(alongside);
     if (replicator.doubt !== undefined) throw unavailable(replicator.doubt, 'unknown');
+  }
+
+  /** Like `goOn`, but the caller must check that the record took effect. @throws Failure */
+  async sendRepair(calls: readonly Call[]): Promise<void> {
+    const obstacle = this.exclusion?.message ?? this.replicator.fault;
+    if (obstacle !== undefined) throw new Failure('CONFLICT', obstacle);
+    await this.#endRecovery(calls);
   }
 
   async #endRecovery(calls: readonly Call[]): Promise<void> {
