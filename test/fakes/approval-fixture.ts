@@ -178,6 +178,7 @@ export class ApprovalFixture {
   /** One more service over the same state and log. */
   async another(more: Partial<ApprovalServiceOptions> = {}): Promise<ApprovalService> {
     const service = new ApprovalService({
+      others: undefined,
       store: this.reach(asPort(new ApprovalRows(this.#store))),
       writer: new SqliteWriter(this.#store),
       state: this.#store,

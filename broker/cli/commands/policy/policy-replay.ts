@@ -26,7 +26,7 @@ import {
 import type { OpenLog } from '../../investigation/query/open-log.ts';
 import { withConnection } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
-import { identify } from '../../shared/members.ts';
+import { identify, type MemberAnswer } from '../../shared/members.ts';
 import { fields, json, printable, table, write } from '../../shared/output.ts';
 
 interface ReplayFlags extends HistoryFlags {
@@ -144,13 +144,9 @@ async function forEachEntry(
     const known = { ...start, losses: [...losses, ...accepted], acceptedGaps };
     const needsOrigin = start !== undefined || known.losses.length > 0;
     const named = needsOrigin && { origin: (await originOfFiles(files)) ?? '' };
-    const { otherOrigins, uncomparedUntil = '' } = client === undefined ? {} : await identify(client);
-    const isDenied = client !== undefined && otherOrigins === undefined;
-    hasUnknownPeers ||= isClustered && isDenied;
-    reported.set(origin, {
-      ...(otherOrigins && { otherOrigins }),
-      start: { ...known, ...named, uncomparedUntil },
-    });
+    const { uncomparedUntil = '', ...peers } = await peersOf(client);
+    hasUnknownPeers ||= isClustered && peers.otherOrigins === undefined;
+    reported.set(origin, { ...peers, start: { ...known, ...named, uncomparedUntil } });
   }
   async function replay(_log: LogQueries, logs: readonly OpenLog[]): Promise<number> {
     for await (const { entry } of mergeByTime(logs.map(entriesOf), true)) take(entry);
@@ -163,6 +159,11 @@ async function forEachEntry(
   );
   if (hasUnknownPeers && !selectsOneBroker(flags)) answer.gaps.push(deniedGap(UNKNOWN_PEERS));
   return answer;
+}
+
+/** Omits `otherOrigins` if the role may not ask. A copy reports none, because `History` reads them from its manifests. */
+async function peersOf(client: OpenLog['client']): Promise<MemberAnswer> {
+  return client === undefined ? { otherOrigins: [] } : await identify(client);
 }
 
 const UNKNOWN_PEERS =
