@@ -5,6 +5,7 @@ import { ByteSource } from '../../../client/envelope/byte-source.ts';
 import { type EnvelopeHeader, openEnvelope, sealEnvelope } from '../../../client/envelope/envelope.ts';
 import { EnvelopeError } from '../../../client/envelope/frames.ts';
 import { isGuessLimited } from '../../../client/envelope/guess-limit.ts';
+import { LastmileError } from '../../../client/transport/errors.ts';
 import { followUp, generateEnvelopeKey, ignoreTooLong } from '../../input/data-key.ts';
 import { callWithApproval } from '../../input/request-options.ts';
 import { deniedAs } from '../../shared/denied-request.ts';
@@ -57,12 +58,17 @@ export class NewDataKey {
     const opened = this.#opened;
     const made = this.#made;
     if (opened === undefined || made === undefined) throw new Error('the new envelope is not written yet');
-    // The audit log never counted a raw ciphertext.
-    if (opened.raw !== undefined) return made;
     // Brokers before 0.5.0 ignore `discard`, and may find the ciphertext too long to re-encrypt.
-    await callWithApproval(context, flags, (options) =>
+    const discarded = callWithApproval(context, flags, (options) =>
       client.reEncrypt({ ...opened, discard: true }, followUp(options, `discard\0${this.#item}`)),
     ).catch(ignoreTooLong);
+    await discarded.catch((error: unknown) => {
+      // A raw ciphertext was never counted. Its discard only shows that the decryption was part of a rewrap.
+      if (opened.raw === undefined || !(error instanceof LastmileError)) throw error;
+      return this.#run.warnOnce(
+        `the broker did not record that a raw ciphertext is replaced (${error.reason}), so destroying its key version may need --accept-reads`,
+      );
+    });
     return made;
   }
 

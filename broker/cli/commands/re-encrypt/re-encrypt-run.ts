@@ -59,19 +59,19 @@ export class ReEncryptRun<Flags extends ReEncryptFlags = ReEncryptFlags> {
     if (await this.versions.isRsa(key)) return;
     const problem = `${printable(key)} has no active RSA version, and a rewrap leaves an envelope of version 3 under an AES key: repeat the command with --new-data-key`;
     if (this.flags.refuseAesEnvelopeV3 === true) throw new EnvelopeError(problem);
-    await this.#warnOnce(problem);
+    await this.warnOnce(problem);
   }
 
   async #warnIfCompromised(parsed: Ciphertext | undefined, problem: string): Promise<void> {
     if (parsed === undefined) return;
     if (!(await this.versions.isCompromised(parsed.key, parsed.version))) return;
     const id = `${parsed.key}@${parsed.version}`;
-    await this.#warnOnce(
+    await this.warnOnce(
       `${printable(id)} is compromised, and ${problem}, then check ${lastmile`keys outstanding ${id}`}`,
     );
   }
 
-  async #warnOnce(warning: string): Promise<void> {
+  async warnOnce(warning: string): Promise<void> {
     if (this.#warned.has(warning)) return;
     this.#warned.add(warning);
     await write(this.context.stderr, `warning: ${warning}\n`);

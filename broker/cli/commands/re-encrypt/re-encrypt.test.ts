@@ -159,6 +159,27 @@ describe('re-encrypt', () => {
     expect((await shell.run(['decrypt', 'app/box', 'two', '--as', 'payments'])).out).toBe('changed');
   });
 
+  it.each([false, true])(
+    'discards a raw file that becomes an envelope, and only warns if that is refused: %s',
+    async (isRefused) => {
+      const { answers } = shell.broker;
+      const discards: unknown[] = [];
+      answers.set('Decrypt', () => ({ plaintext: Buffer.from('card'), version: 1, log: LOG }));
+      answers.set('ReEncrypt', ({ discard, raw }) => {
+        if (!discard) throw refusal('REQUEST_INVALID', 'no', 'too long', { max_message_bytes: '1' });
+        discards.push(raw);
+        if (isRefused) throw refusal('POLICY_DENIED', 'no', 'denied');
+        return { version: 1, log: LOG };
+      });
+      writeFileSync(shell.path('raw'), Buffer.alloc(64));
+      const line = 're-encrypt raw --raw --key app/box --key-version 1 --as payments';
+      const { code, err } = await shell.run(line.split(' '));
+      expect(discards).toMatchObject([{ version: 1 }]);
+      expect([code, err.includes('--accept-reads')]).toEqual([0, isRefused]);
+      expect(readFileSync(shell.path('raw'), 'latin1')).toMatch(/^lastmile-envelope/);
+    },
+  );
+
   it('re-encrypts the target of a symbolic link', async () => {
     await encrypt('app/box', 'real', Buffer.from('x'));
     symlinkSync(shell.path('real'), shell.path('link'));
