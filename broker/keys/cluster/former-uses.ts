@@ -6,6 +6,9 @@ import type { UncountedMember } from '../consumers/outstanding-ciphertexts.ts';
 import type { KeyVersion } from '../key-catalog.ts';
 import { parseFinalTotals, READ_OPERATIONS, type ReadGap } from './usage-format.ts';
 
+/** The longest `cluster.grace`. A member without the database serves for that long, unaware of any change. */
+export const MAX_GRACE_MS: number = 7 * 86_400_000;
+
 export interface FormerUses {
   list(): Promise<readonly FormerLog[]>;
   /** Returns the version's totals in each final log that has any, as JSON. `origin` selects one log. */
@@ -30,12 +33,20 @@ function readGapsOf(
   const uses = totals.flatMap((text) => parseFinalTotals(text).uses);
   const reads = uses.filter(({ operation }) => READ_OPERATIONS.includes(operation));
   const gaps = reads.map(({ operation, pinnedAt }) => {
-    // A ciphertext always names its version, but a MAC need not.
-    const until = operation === 'verify-mac' ? leftAt : pinnedAt || leftAt;
+    const until = lastPossibleRead(operation, pinnedAt, leftAt);
     const reason = `the former member ${origin} served reads of it, possibly until ${until || 'now'}`;
     return { id: origin, reason, until };
   });
   return completeSince ? [...gaps, { ...unread, until: completeSince }] : gaps;
+}
+
+function lastPossibleRead(operation: string, pinnedAt: string, leftAt: string): string {
+  // A ciphertext always names its version, but a MAC need not.
+  if (operation === 'verify-mac' || pinnedAt === '') return leftAt;
+  if (leftAt === '') return pinnedAt;
+  // One start with a fast clock leaves its date in the totals permanently.
+  const stoppedAt = new Date(Date.parse(leftAt) + MAX_GRACE_MS).toISOString();
+  return stoppedAt < pinnedAt ? stoppedAt : pinnedAt;
 }
 
 /** Returns the members that may have uncounted uses from `since` on. An empty string stands for all time. */

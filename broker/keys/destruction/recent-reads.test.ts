@@ -199,6 +199,17 @@ describe('a gap in the search for reads', () => {
     expect(a.destructions.list()[0].problem).toMatch(/^it may still be read.*pruned.*--despite-gaps/);
   });
 
+  it('ends 30 days after the last possible read, although pruning goes on', async () => {
+    const scheduled = { ...a.catalog.find('k', 1), state: 'destroy-scheduled', stateSince: today() };
+    const gapsAfter = async (days: number) => {
+      all.clock.jump(days * DAY);
+      pruneUntilNow();
+      return (await a.destructions.dependentsOf(scheduled, signal)).reads.gaps;
+    };
+    expect(await gapsAfter(36)).toMatchObject([{ id: 'b pruned' }]);
+    expect(await gapsAfter(2)).toEqual([]);
+  });
+
   it('does not come from pruning what was searched before the waiting period', async () => {
     pruneUntilNow();
     all.clock.jump(1000);
@@ -267,11 +278,14 @@ describe('a gap in the search for reads', () => {
   ])('depends on the totals of a former member: %s', async (_, finalRoot, operation, pinnedAt, isGap) => {
     const uses = [{ version: 1, operation, pinnedAt, uses: 1, unexpiring: 1, expiresAt: 0 }];
     const outstanding = { byWorkload: [], digests: '0', moved: 0, movedDigests: '0' };
+    const leftAt = today();
     const former = {
-      list: async () => [{ origin: 'c', leftAt: today(), finalRoot }],
+      list: async () => [{ origin: 'c', leftAt, finalRoot }],
       totals: () => [JSON.stringify({ uses, outstanding, exposed: 0 })],
     };
     a.sharedUses.readGaps = (version) => formerReadGaps(former, version);
     expect((await check({ despiteGaps: true })).gaps).toMatchObject(isGap ? [{ id: 'c' }] : []);
+    all.clock.jump(38 * DAY);
+    expect((await check()).gaps).toEqual([]);
   });
 });

@@ -3,6 +3,7 @@
 import { lastmile } from '../../common/command-hint.ts';
 import { isFutureDated } from '../../common/schedule-clock.ts';
 import { isResumed, isRolledBack } from '../../state/tables/key-rows.ts';
+import { MAX_GRACE_MS } from '../cluster/former-uses.ts';
 import type { ReadGap } from '../cluster/usage-format.ts';
 import type { KeyCatalog, KeyVersion } from '../key-catalog.ts';
 import { isDestroyedOrDestroying, isInService } from '../key-state.ts';
@@ -111,9 +112,11 @@ function unlogged(at: string, clock: Clock): Milestone {
 function canHideRead({ until, isPruned }: ReadGap, since: number, version: KeyVersion): boolean {
   if (!until) return true;
   if (Date.parse(until) < since) return false;
-  // Retention goes on during the waiting period, and prunes entries that were searched before it began.
-  if (isPruned && version.state === 'destroy-scheduled') return until >= version.stateSince;
-  return true;
+  if (!isPruned || version.state !== 'destroy-scheduled') return true;
+  // Pruning never ends, but a disabled version serves no reads.
+  if (Date.parse(version.stateSince) + MAX_GRACE_MS < since) return false;
+  // The entries from before the waiting period were searched when it began.
+  return until >= version.stateSince;
 }
 
 function clockGap({ origin, leaf, workload, at }: Read): ReadGap {
