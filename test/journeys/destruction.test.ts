@@ -110,6 +110,24 @@ it('holds the destruction when that copy is read again, and still does after a r
   await expectStillRead(1);
 });
 
+it("shows the hold to the tenant's owner, who may not run `status`", async () => {
+  await site.addIdentity('tess');
+  const file = `${site.instance}/policy.yaml`;
+  const withoutTenant = site.read(file);
+  site.editPolicy((policy) => {
+    policy.tenants = [{ id: 'orders', owners: [spiffeId('tess')], workloads: [spiffeId('orders')] }];
+  });
+  site.write(file, `${site.read(file)}\n--- # tenant orders\n`);
+  await operator.run('policy reload');
+  const owner = site.as('tess');
+  expect((await owner.attempt('status')).err).toContain('POLICY_DENIED');
+  expect(await owner.run(`keys show ${KEY}`)).toMatch(
+    /destruction held: .*refused a decryption.*keys resume/,
+  );
+  site.write(file, withoutTenant);
+  await operator.run('policy reload');
+});
+
 it('is healthy after the printed advice, and the copy decrypts', async () => {
   await operator.run(await expectHeld());
   await orders.run('re-encrypt copy');
