@@ -26,6 +26,8 @@ export interface FreezeChange {
   readonly citation: Citation;
   /** True if no outcome is recorded. */
   readonly isUncertain: boolean;
+  /** The journal version that its broker had applied. Undefined outside a cluster. */
+  readonly version: number | undefined;
 }
 
 /** Returns the freezes and unfreezes that took effect, or may have, oldest first. */
@@ -37,10 +39,16 @@ export async function freezeChanges(snapshot: LogSnapshot): Promise<FreezeChange
     .filter(({ origin, entry }) => entry.performed !== 'no' && !ended.has(`${origin} ${entry.leaf}`))
     .map(({ origin, entry }) => ({
       kind: entry.kind === 'unfreeze' ? 'unfreeze' : 'freeze',
-      name: `${entry.detail?.['what']} ${entry.detail?.['whom']}`,
+      name: frozenNameIn(entry),
       citation: cite(entry, origin),
       isUncertain: entry.performed === 'unknown',
+      version: entry.view?.version,
     }));
+}
+
+/** Returns the `KIND NAME` of a freeze's or an unfreeze's entry. */
+export function frozenNameIn({ detail }: Entry): string {
+  return `${detail?.['what']} ${detail?.['whom']}`;
 }
 
 /** Omits a freeze that may have been lifted. @param changes as `snapshot` cites them */

@@ -1,6 +1,7 @@
 /** Decides from the logs alone whether a restriction reached a broker that cannot be asked. */
 
 import type { Entry } from '../../audit/entry/entry-format.ts';
+import { type FreezeChange, freezeChanges, frozenNameIn } from './freezes.ts';
 import type { EntryWithOrigin, LoggedRestriction, LogSnapshot } from './log-snapshot.ts';
 
 /** Enough to reach past the entries of a start or shutdown, which may have no `view`. */
@@ -9,6 +10,7 @@ const RECENT_ENTRIES = 20;
 /** Compares journal versions, which a member records in each entry's `view`. */
 export class ReplicationEvidence {
   readonly #member: LogSnapshot;
+  readonly #changes = new Map<LogSnapshot, Promise<FreezeChange[]>>();
   #recent: Promise<Entry[]> | undefined;
   #absences: Promise<EntryWithOrigin[]> | undefined;
 
@@ -17,12 +19,32 @@ export class ReplicationEvidence {
   }
 
   async hasReceived({ entries }: LoggedRestriction): Promise<boolean> {
-    if (entries.some(({ log }) => log === this.#member)) return true;
+    if (this.#member.others.size === 0) return true;
     for (const { log, leaf } of entries) {
       const entry = await entryAt(log, leaf);
-      if (entry !== undefined && (await this.#hasChange(log, entry))) return true;
+      if (entry === undefined) continue;
+      if (await this.#mayBeLifted(log, entry)) continue;
+      if (log === this.#member || (await this.#hasChange(log, entry))) return true;
     }
     return false;
+  }
+
+  /** Logs are merged by time, so an unfreeze at a broker with a slow clock can seem to precede the freeze that it lifted. */
+  async #mayBeLifted(log: LogSnapshot, entry: Entry): Promise<boolean> {
+    if (entry.kind !== 'freeze' || entry.view === undefined) return false;
+    const frozenAt = await versionWith(log, entry);
+    if (frozenAt === undefined) return false;
+    // Versions from before a restore belong to another journal.
+    const restores = log.all.map(({ coverage }) => coverage.start.restoredAt ?? '');
+    const earlier = restores.filter((time) => time <= entry.time);
+    const changes = await this.#changes.getOrInsertComputed(log, freezeChanges);
+    return changes.some(({ kind, name, citation, version }) => {
+      if (kind !== 'unfreeze' || name !== frozenNameIn(entry)) return false;
+      // The freeze's own log is in order.
+      if (citation.origin === undefined) return false;
+      if (earlier.some((time) => citation.time < time)) return false;
+      return version !== undefined && version >= frozenAt;
+    });
   }
 
   async #hasChange(log: LogSnapshot, entry: Entry): Promise<boolean> {
