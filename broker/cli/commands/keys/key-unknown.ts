@@ -74,7 +74,8 @@ export function addKeyUnknown(keys: Command, context: CliContext): void {
         requireComplete(listing, 'run this again when the token is back');
       });
     });
-  withConnection(unknown, context);
+  // The search lists every token, and in a cluster gives peers five seconds to record a new object.
+  withConnection(unknown, context, 30);
 }
 
 async function list(client: ControlClient, names: readonly string[], flags: UnknownFlags): Promise<Listing> {
