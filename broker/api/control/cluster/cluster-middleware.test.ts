@@ -153,3 +153,11 @@ test('a listing is marked as stale only if its broker cannot write and has stopp
   expect(await stalenessWhen('the standby is away', 400)).toBe('');
   expect(await stalenessWhen(undefined, 2000)).toBe('');
 });
+
+test('a listing is marked as stale while a member is absent, whose last records may be lost', async () => {
+  Object.assign(state, { hold: new Failure('STATE_UNAVAILABLE', 'a broker is absent') });
+  expect(confirmed.decode(await ask('ListFreezes'))).toMatchObject({
+    caveat: '',
+    staleness: expect.stringContaining('a member is absent'),
+  });
+});

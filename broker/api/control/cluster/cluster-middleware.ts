@@ -16,7 +16,7 @@ import { effectOf } from './method-effects.ts';
 interface ClusterMiddlewareOptions {
   readonly cluster: Pick<
     Cluster,
-    'origin' | 'writeBlockedReason' | 'unsentCount' | 'confirmed' | 'isUncompared'
+    'origin' | 'writeBlockedReason' | 'unsentCount' | 'confirmed' | 'isUncompared' | 'hold'
   >;
   readonly freshness: Freshness;
   readonly graceOf: (peer: Peer) => number;
@@ -31,6 +31,8 @@ const CONFIRM_MS = 3000;
 const FOLLOWING_MS = 500;
 const OUT_OF_TOUCH =
   'this broker cannot synchronise with its cluster, so its answer may lack recent changes at other members';
+const MEMBER_ABSENT =
+  'a member is absent since a database failover, so this answer may lack recent changes at that member';
 
 const confirmedCodec = codec<Confirmed, object>('lastmile.v1.Confirmed');
 
@@ -74,7 +76,8 @@ export function clusterMiddleware(
     if (!takesCaveat(method)) return undefined;
     if (cluster.isUncompared) return { caveat: UNCOMPARED };
     const isOutOfTouch = cluster.writeBlockedReason !== undefined && freshness.ageMs() > FOLLOWING_MS;
-    return isOutOfTouch ? { staleness: OUT_OF_TOUCH } : undefined;
+    if (isOutOfTouch) return { staleness: OUT_OF_TOUCH };
+    return cluster.hold === undefined ? undefined : { staleness: MEMBER_ABSENT };
   }
 
   async function handle(
