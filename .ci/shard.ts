@@ -29,6 +29,7 @@ const STEP_SECONDS = new Map([
 
 /** What a file adds to its suite's time while others run beside it, roughly. The first match on `SUITE PATH` counts. */
 const FILE_SECONDS = [
+  { file: / test\/simulator\/planted\//, seconds: 600 },
   { file: /^containers /, seconds: 180 },
   { file: /^(demos|drills|sweeps) /, seconds: 60 },
   { file: / test\/(journeys|with-tools\/deploy)\//, seconds: 80 },

@@ -19,6 +19,5 @@ export const EXEMPTIONS: Readonly<Record<string, string>> = {
   'Admin.SwapModule': 'loads another PKCS#11 module, and the simulated HSM needs none',
   'Admin.AcknowledgeFindings':
     'closes a finding about use that bypassed the brokers, which nobody in the simulation attempts',
-  'Admin.SetTenantPolicy': 'needs a tenant, and the simulated policy has none',
   'Audit.RecordRelint': 'stores the result of an outside certificate linter, which changes no decision',
 };

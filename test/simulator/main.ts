@@ -13,7 +13,8 @@ installVirtualTime();
 const { DENSE, STANDARD } = await import('./mixes.ts');
 const { formatFailure, Report } = await import('./report.ts');
 const { run, shrink, signatureOf } = await import('./run.ts');
-const { parseScenario, scenarioOf } = await import('./scenario.ts');
+const { parseScenario, replayOf } = await import('./scenario.ts');
+const { scriptOf } = await import('./seeds.ts');
 
 function minutes(text: string): number {
   if (Number(text) > 0) return Number(text);
@@ -50,8 +51,9 @@ const program = new Command('npm run simulate --')
       .conflicts(['minutes', 'seeds']),
   )
   .addOption(
-    new Option('--dense', 'draw shorter runs with more accidents and fewer queries').conflicts('replay'),
+    new Option('--dense', 'draw longer runs with more accidents and fewer queries').conflicts('replay'),
   )
+  .option('--bail', 'stop after the first violation')
   .option('--shrink', 'shrink the failure of a replay too')
   .option('--no-shrink', 'print failures at their full length')
   .option('--trace', "print every request, command and line of the brokers' operational logs")
@@ -64,8 +66,9 @@ const print = (line: string) => void (options.json ? process.stderr : process.st
 
 function* work() {
   const mix = options.dense ? DENSE : STANDARD;
-  if (options.replay !== undefined) yield* options.replay.map((scenario, i) => [`replay ${i + 1}`, scenario]);
-  else for (const seed of options.seeds ?? newSeeds()) yield [`seed ${seed}`, scenarioOf(seed, mix)];
+  if (options.replay !== undefined)
+    yield* options.replay.map((scenario, i) => [`replay ${i + 1}`, replayOf(scenario)]);
+  else for (const seed of options.seeds ?? newSeeds()) yield [`seed ${seed}`, scriptOf(seed, mix)];
 }
 
 function* newSeeds() {
@@ -81,9 +84,9 @@ for (const signal of ['SIGINT', 'SIGTERM']) {
   });
 }
 const shrunk = new Set<string>();
-for (const [name, scenario] of work()) {
-  const result = await run(scenario, options.trace ? print : undefined);
-  report.add(scenario, result);
+for (const [name, script] of work()) {
+  const result = await run(script, options.trace ? print : undefined);
+  report.add(result);
   if (result.failures.length === 0) print(`${name} passes`);
   for (const [signature, [failure]] of Map.groupBy(result.failures, signatureOf)) {
     const shrinks = (options.shrink ?? options.replay === undefined) && !shrunk.has(signature);
@@ -92,7 +95,9 @@ for (const [name, scenario] of work()) {
     report.failures.push(formatFailure(name, shrinks ? await shrink(failure) : failure));
     print(report.failures.at(-1));
   }
+  if (options.bail && report.failures.length > 0) break;
 }
 print(report.format(process.uptime()));
+report.seconds = process.uptime();
 if (options.json) process.stdout.write(`${JSON.stringify(report)}\n`);
 process.exitCode = report.failures.length === 0 ? 0 : 1;

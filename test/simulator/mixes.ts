@@ -13,19 +13,18 @@ export interface Mix {
 }
 
 export const STANDARD: Mix = {
-  steps: 150,
-  brokers: [1, 1, 2, 3, 3, 3],
+  steps: 45,
+  brokers: [1, 1, 1, 2, 3, 3, 3],
   share: (declared) => declared,
   weight: (_action, declared) => declared,
 };
 
-/** Short runs in which rare changes and accidents meet more often, and less time goes to queries and pruning. */
+/** Long runs in which rare changes and accidents meet more often, and less time goes to queries and pruning. */
 export const DENSE: Mix = {
-  steps: 70,
+  steps: 150,
   brokers: [1, 1, 1, 2, 2, 3],
-  share: (declared) => (declared === 1 ? 1 : 0.38),
+  share: (declared) => Math.max(declared, 0.5),
   weight(action, declared) {
-    if (action === 'repair') return 6;
     const isQuery = action !== 'status' && (action in QUESTIONS || action in TRAILS);
     if (isQuery || action === 'prune') return declared / 4;
     return 1.5 * Math.sqrt(declared);

@@ -83,6 +83,16 @@ export const REGRESSIONS: Readonly<Record<string, string>> = {
   'a corrected clock no longer postpones a rotation': '1 months-pass:0:80 wrong-clock:0:28 restart repair',
   'an entry that is dated two days ahead raises no retention alarm on a quiet broker':
     '1 months-pass:0:80 days-pass:0:5 days-pass:0:5 wrong-clock:0:28 repair restart restart restart restart restart restart restart status',
+  'a copy that was read after the rewrap keeps its version':
+    '1 encrypt:1:16 copy:0:53 rotate:2:52 hours-pass:1:31 rewrap:1:33 read-old destroy:1:55 days-pass:1:16',
+  'a freeze that was never sent contains nothing':
+    '2 steal partition:0:6 respond ask-impact ask-incident reconnect ask-impact',
+  'a mistyped freeze changes no verdict': '1 steal respond:0:3 ask-incident',
+  'a cluster dismisses an unknown version within the default timeout': '2 dismiss',
+  'going on without an unrecorded absence keeps the rate limits':
+    '2 zone-fails:0:9 lose-absent repair spend-hourly:1:3',
+  'a member that starts without the database tells a claimant to retry':
+    '2 fill-pool partition restart claim-key',
   'VACUUM FULL stops no majority': '3 stop:2 vacuum hours-pass:0:2 repair',
 };
 

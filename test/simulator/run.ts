@@ -1,12 +1,11 @@
 /** Runs one scenario on a new deployment, and shrinks one that fails. */
 
-import { hash } from 'node:crypto';
-import fc from 'fast-check';
 import { ACTIONS } from './actions/groups.ts';
 import { setUp } from './actions/set-up.ts';
 import { trueTime } from './deployment/virtual-time.ts';
 import type { Violation } from './model/verdicts.ts';
-import { formatScenario, type Scenario, type Step, scenarios } from './scenario.ts';
+import { cutsOf, formatScenario, replayOf, type Scenario, type Script, type Step } from './scenario.ts';
+import { randomNumbers } from './seeds.ts';
 import { World } from './world.ts';
 
 export interface Failure extends Violation {
@@ -15,16 +14,15 @@ export interface Failure extends Violation {
 }
 
 export interface Run {
-  /** Whether each step that ran had its effect. */
-  readonly effects: readonly boolean[];
+  /** For each step: whether it had its effect, and the real time that it took. */
+  readonly effects: readonly {
+    readonly action: string;
+    readonly hadEffect: boolean;
+    readonly seconds: number;
+  }[];
   readonly failures: readonly Failure[];
   readonly rpcs: ReadonlySet<string>;
-  readonly limits: ReadonlySet<string>;
-}
-
-function randomNumbers(seed: string): () => number {
-  let drawn = 0;
-  return () => hash('sha256', `${seed} ${drawn++}`, 'buffer').readUInt32BE() / 2 ** 32;
+  readonly excuses: readonly string[];
 }
 
 async function perform(world: World, { action, member, choice }: Step): Promise<boolean> {
@@ -34,16 +32,18 @@ async function perform(world: World, { action, member, choice }: Step): Promise<
   );
   deployment.rememberDatabase();
   await world.restartExcluded();
-  const hosts = deployment.running.length > 0 ? deployment.running : deployment.hosts;
   const random = randomNumbers(`${action} ${choice}`);
   // The product adds jitter to its delays.
   Math.random = randomNumbers('jitter');
   const pick = (choices) => choices[Math.floor(random() * choices.length)];
-  return await ACTIONS[action].run({ world, host: hosts[member % hosts.length], pick });
+  return await ACTIONS[action].run({ world, host: deployment.hostOf(member), pick });
 }
 
 /** Stops after the first step that shows a violation. */
-export async function run(scenario: Scenario, trace: (line: string) => void = () => undefined): Promise<Run> {
+export async function run(
+  { brokers, stepsIn }: Script,
+  trace: (line: string) => void = () => undefined,
+): Promise<Run> {
   Math.random = randomNumbers('jitter');
   using handlers = new DisposableStack();
   await using world = new World(trace);
@@ -52,24 +52,27 @@ export async function run(scenario: Scenario, trace: (line: string) => void = ()
   const onError = (error) => verdicts.violation('internal-error', error?.stack ?? String(error));
   process.on('uncaughtException', onError);
   handlers.defer(() => process.off('uncaughtException', onError));
-  const effects: boolean[] = [];
+  const steps: Step[] = [];
+  const effects = [];
   const failures: Failure[] = [];
   const collect = () => {
     for (const error of network.internalErrors.splice(0)) onError(error);
-    const soFar = { ...scenario, steps: scenario.steps.slice(0, effects.length) };
     for (const violation of verdicts.violations.splice(0)) {
       trace(`  violation: ${violation.text}`);
-      failures.push({ ...violation, scenario: soFar });
+      failures.push({ ...violation, scenario: { brokers, steps } });
     }
   };
-  await setUp(world, scenario.brokers).catch(onError);
+  await setUp(world, brokers).catch(onError);
   collect();
-  for (const step of scenario.steps) {
+  for (const step of stepsIn(world)) {
     if (failures.length > 0) break;
-    effects.push((await perform(world, step).catch(onError)) === true);
+    steps.push(step);
+    const startedAt = process.uptime();
+    const hadEffect = (await perform(world, step).catch(onError)) === true;
+    effects.push({ action: step.action, hadEffect, seconds: process.uptime() - startedAt });
     collect();
   }
-  return { effects, failures, rpcs: network.succeeded, limits: verdicts.appliedLimits };
+  return { effects, failures, rpcs: network.succeeded, excuses: verdicts.excuses };
 }
 
 /** Tells failures apart, but not by the numbers and names that change while a scenario shrinks. */
@@ -78,21 +81,15 @@ export function signatureOf({ kind, text }: Failure): string {
 }
 
 export async function shrink(failure: Failure): Promise<Failure> {
-  const results = new Map([[formatScenario(failure.scenario), failure]]);
-  const passes = async (scenario: Scenario) => {
-    const text = formatScenario(scenario);
-    if (!results.has(text)) {
-      const { failures } = await run(scenario);
-      results.set(
-        text,
-        failures.find((other) => signatureOf(other) === signatureOf(failure)),
-      );
-    }
-    return results.get(text) === undefined;
-  };
-  const { counterexample } = await fc.check(fc.asyncProperty(scenarios, passes), {
-    examples: [[failure.scenario]],
-    numRuns: 1,
-  });
-  return results.get(formatScenario(counterexample[0]));
+  const tried = new Set([formatScenario(failure.scenario)]);
+  let shortest = failure;
+  for (const cut of cutsOf(failure.scenario)) {
+    const shorter = cut(shortest.scenario);
+    if (tried.has(formatScenario(shorter))) continue;
+    tried.add(formatScenario(shorter));
+    const { failures } = await run(replayOf(shorter));
+    shortest = failures.find((other) => signatureOf(other) === signatureOf(failure)) ?? shortest;
+    tried.add(formatScenario(shortest.scenario));
+  }
+  return shortest;
 }

@@ -1,44 +1,32 @@
 /** Runs the simulator on fixed seeds and kept scenarios. It needs processes of its own: see virtual-time.ts. */
 
-import { execFile } from 'node:child_process';
 import { globSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { beforeAll, describe, expect, it } from 'vitest';
 import { CONTROL_TRAITS, METHODS } from '../../broker/proto/methods.ts';
 import { EXEMPTIONS, READS } from './exemptions.ts';
 import { LIMITS } from './model/limits.ts';
+import { CATALOGUE, withBug } from './planted/catalogue.ts';
 import { RARE_PATHS, REGRESSIONS } from './regressions.ts';
+import { replays, simulate } from './simulate.ts';
 
 const HERE = import.meta.dirname;
 /** One process runs each list. */
-const SEEDS = ['1-22', '23-44'];
+const SEEDS = ['1-28', '29-56'];
 const KEPT = Object.entries({ ...REGRESSIONS, ...RARE_PATHS });
+const HALVES = Object.values(Object.groupBy(KEPT, (_, index) => index % 2));
 
-function simulate(args: string[], nodeOptions: string[] = []) {
-  return new Promise((resolve, reject) => {
-    execFile(
-      process.execPath,
-      [...nodeOptions, join(HERE, 'main.ts'), '--json', ...args],
-      (_error, out, err) => {
-        if (out === '') reject(new Error(err));
-        else resolve({ ...JSON.parse(out), printed: err });
-      },
-    );
-  });
-}
-
-const replays = (scenarios: string[]) => scenarios.flatMap((scenario) => ['--replay', scenario]);
 const failuresOf = (report, index: number) =>
   report.failures.filter((text) => text.startsWith(`replay ${index + 1} `));
 
 describe('the simulator', () => {
   let seeded = [];
-  let kept = {};
+  let kept = [];
   const namesIn = (reports, field: string) => reports.flatMap((report) => Object.keys(report[field]));
 
   beforeAll(async () => {
     seeded = await Promise.all(SEEDS.map((seeds) => simulate(['--no-shrink', '--seeds', seeds])));
-    kept = await simulate(replays(KEPT.map(([, scenario]) => scenario)));
+    kept = await Promise.all(HALVES.map((half) => simulate(replays(half.map(([, scenario]) => scenario)))));
     for (const { printed } of seeded) process.stdout.write(printed.slice(printed.indexOf('ACTION')));
   }, 1_200_000);
 
@@ -46,17 +34,20 @@ describe('the simulator', () => {
     expect(seeded.flatMap(({ failures }) => failures)).toEqual([]);
   });
 
-  for (const [index, [name]] of KEPT.entries()) {
-    it(`shows that ${name}`, () => expect(failuresOf(kept, index)).toEqual([]));
+  for (const [half, scenarios] of HALVES.entries()) {
+    for (const [index, [name]] of scenarios.entries()) {
+      it(`shows that ${name}`, () => expect(failuresOf(kept[half], index)).toEqual([]));
+    }
   }
 
   it('has no action that is always refused', () => {
-    const neverSucceeds = (name) => [...seeded, kept].every(({ actions }) => actions[name].succeeded === 0);
-    expect(Object.keys(kept.actions).filter(neverSucceeds)).toEqual([]);
+    const neverSucceeds = (name) =>
+      [...seeded, ...kept].every(({ actions }) => actions[name].succeeded === 0);
+    expect(Object.keys(kept[0].actions).filter(neverSucceeds)).toEqual([]);
   });
 
   it('calls every RPC that changes state, except exactly the exempt ones', () => {
-    const called = namesIn([...seeded, kept], 'rpcs');
+    const called = namesIn([...seeded, ...kept], 'rpcs');
     const isRead = (rpc) => READS.test(rpc) && (CONTROL_TRAITS.get(rpc)?.effect ?? 'none') === 'none';
     const rpcs = METHODS.map(({ service, name }) => `${service}.${name}`);
     const uncalled = rpcs.filter((rpc) => !isRead(rpc) && !called.includes(rpc));
@@ -64,13 +55,15 @@ describe('the simulator', () => {
   });
 });
 
-it('finds a planted fault, and shrinks it to the steps that cause it', async () => {
-  const long = '2 sign hours-pass encrypt sign-as-other:0:2 read ask-outstanding';
-  const { failures } = await simulate(
-    ['--shrink', '--replay', long],
-    ['--import', join(HERE, 'planted-fault.ts')],
-  );
-  expect(failures).toEqual([expect.stringContaining("--replay '1 encrypt:0:0 ask-outstanding:0:0'")]);
+it('shrinks a failure to the steps that cause it', async () => {
+  const long = '2 sign hours-pass flood encrypt minutes-pass ask-denials';
+  const { failures } = await simulate(['--shrink', '--replay', long], 'repeated-denials-count-once');
+  expect(failures).toEqual([expect.stringContaining("--replay '1 flood:0:0 ask-denials:0:0'")]);
+});
+
+it.each(Object.entries(CATALOGUE))('can still plant the bug %s', (_name, bug) => {
+  const source = readFileSync(join(HERE, '../..', bug.file), 'utf8');
+  expect(withBug(source, bug)).not.toBe(source);
 });
 
 describe('the model', () => {

@@ -1,14 +1,17 @@
 /** Joins a deployment to its model: whatever an action does through this class, the model sees. */
 
 import { hash } from 'node:crypto';
+import { vote } from './actions/votes.ts';
 import { Deployment } from './deployment/deployment.ts';
 import type { Host } from './deployment/host.ts';
 import { type PolicyChoices, policyText } from './deployment/policy.ts';
 import { jump, START, sleep, trueTime } from './deployment/virtual-time.ts';
 import { recordCommand } from './model/commands.ts';
+import { awaitedApprovals } from './model/governance.ts';
 import { Model } from './model/model.ts';
 import { type CommandResult, mayHaveRun, type Use } from './model/outcome.ts';
-import { DAY, RETENTION_DAYS } from './model/terms.ts';
+import { DATABASE_TROUBLES } from './model/situation.ts';
+import { DAY, KEYS, RETENTION_DAYS, SECURITY_TEAM } from './model/terms.ts';
 
 /** Long enough for every member to send a heartbeat, and for the others to read it. */
 export const SETTLE_MS = 1600;
@@ -27,7 +30,8 @@ const RPCS = {
   'claim-key': 'ClaimKey',
 };
 
-export interface Request extends Pick<Use, 'workload' | 'key' | 'input' | 'content' | 'retryOf' | 'fields'> {
+export interface Request
+  extends Pick<Use, 'workload' | 'key' | 'input' | 'content' | 'retryOf' | 'fields' | 'deserves'> {
   readonly operation: keyof typeof RPCS;
 }
 
@@ -51,9 +55,15 @@ export interface Copy {
 export class World implements AsyncDisposable {
   readonly deployment: Deployment;
   readonly model = new Model(trueTime);
-  policy: PolicyChoices = { revision: 0, hasContractor: true };
+  policy: PolicyChoices = { revision: 0, hasContractor: true, hasCheckout: true, governs: [] };
+  /** The last theft, with the reference and `order` of the freeze that answered it. */
+  incident: { readonly since: number; readonly reference?: string; readonly order?: number } | undefined;
+  /** The policy file as the operators first saved it. */
+  savedPolicy = '';
+  /** The backup from which the last restore started a new log. */
+  restoredFrom: string | undefined;
   /** `members` includes the former ones whose logs were not recorded yet. */
-  backup: (Copy & { readonly members: readonly Host[] }) | undefined;
+  backup: (Copy & { readonly members: readonly Host[]; readonly isOfMember: boolean }) | undefined;
   /** The model's `order` at the last revert, restore or leave. An earlier backup's state does not fit today's log. */
   branchedAt = 0;
   readonly snapshots = new Map<Host, Copy & { readonly at: number }>();
@@ -63,6 +73,7 @@ export class World implements AsyncDisposable {
   readonly heardUntil = new Map<Host, number>();
   readonly #stoppedAt = new Map<Host, number>();
   #names = 0;
+  #signingVersion: number | undefined;
 
   constructor(trace: (line: string) => void) {
     this.deployment = new Deployment(trace);
@@ -95,7 +106,42 @@ export class World implements AsyncDisposable {
   async requestAtOnce(requests: readonly (readonly [Host, Request])[]): Promise<Use[]> {
     const answered = await Promise.all(requests.map(([host, request]) => this.#send(host, request)));
     answered.sort((a, b) => Number(mayHaveRun(b)) - Number(mayHaveRun(a)));
-    return answered.map((use) => this.model.used(use));
+    this.#noteCurrentVersions();
+    const uses = answered.map((use) => this.model.used(use));
+    this.#noteCurrentVersions();
+    return uses;
+  }
+
+  /** Rotations go on in the background, so no command tells the model when a version is replaced. */
+  #noteCurrentVersions(): void {
+    for (const host of this.deployment.running) {
+      const current = (key) => host.versions(key).findLast(({ state }) => state === 'active')?.version;
+      for (const key of [KEYS.data, KEYS.mac]) this.model.holdings.isStillCurrent(`${key}@${current(key)}`);
+      if (current(KEYS.code) !== this.#signingVersion) this.model.approvals.forgetGrants();
+      this.#signingVersion = current(KEYS.code);
+    }
+  }
+
+  /** True if each version that the request may need has a replica on an HSM that is in service and has no accident. */
+  #hasWorkingHsm(host: Host, { key, operation, input }: Request): boolean {
+    const { situation, restrictions } = this.model;
+    const works = ({ name }) => {
+      if (situation.has('busy-hsm', name) || situation.has('unreachable-hsm', name)) return false;
+      if (name === 'b' && situation.hasAny('faulty-hsm', 'replaced-hsm')) return false;
+      return restrictions.stateOf(`drain ${name}`) === 'lifted';
+    };
+    const serials = Object.values(this.deployment.hsms)
+      .filter(works)
+      .map(({ device }) => device.info.serial);
+    const isNeeded = ({ version, state }) => {
+      if (version === input?.version) return true;
+      // These try several versions, or the simulator does not track their input.
+      if (operation === 'verify-mac' || key === KEYS.vault)
+        return state === 'active' || state === 'deactivated';
+      return operation !== 'decrypt' && state === 'active';
+    };
+    const needed = host.versions(key).filter(isNeeded);
+    return needed.every(({ objects }) => objects.some(({ tokenSerial }) => serials.includes(tokenSerial)));
   }
 
   async #send(host: Host, request: Request): Promise<Omit<Use, 'order' | 'at'>> {
@@ -111,13 +157,44 @@ export class World implements AsyncDisposable {
       ? await this.versions(host, key)
       : undefined;
     const lacksActiveVersion = versions !== undefined && !hasUsableDefault(versions);
-    return { ...request, ...outcome, host: host.name, lacksActiveVersion };
+    const showsDestroyedVersion = versions?.some(
+      ({ name, state }) => !state.startsWith('destroy') && this.model.holdings.destroyedVersions.has(name),
+    );
+    const hasWorkingHsm = this.#hasWorkingHsm(host, request);
+    const digest = operation === 'sign' ? hash('sha256', fields.message) : '';
+    // Only this workload's messages are unique. A drain names a device, and so ends with it.
+    const signers = Object.values(this.deployment.hsms).filter(
+      (hsm) => workload === 'app' && !hsm.wasReplaced,
+    );
+    const signedOn = signers.filter(({ signed }) => signed.has(digest)).map(({ name }) => name);
+    return {
+      ...request,
+      ...outcome,
+      host: host.name,
+      lacksActiveVersion,
+      showsDestroyedVersion,
+      hasWorkingHsm,
+      signedOn,
+    };
   }
 
-  /** Runs `lastmile LINE`. No argument contains a space. */
-  async command(host: Host, line: string, person = 'operator'): Promise<CommandResult> {
+  /** Runs `lastmile LINE`. If the change needs approval, the operator tries again after each vote. */
+  async command(host: Host, line: string, person?: string): Promise<CommandResult> {
+    let result = await this.commandOnce(host, line, person);
+    for (const approver of SECURITY_TEAM) {
+      const ids = awaitedApprovals(result);
+      if (ids.length === 0) break;
+      for (const id of ids) await vote({ world: this, host }, id, [approver]);
+      result = await this.commandOnce(host, line, person);
+    }
+    return result;
+  }
+
+  /** No argument contains a space. */
+  async commandOnce(host: Host, line: string, person = 'operator'): Promise<CommandResult> {
     const result = await this.deployment.network.command(host, person, line.split(' '));
-    recordCommand(this.model, person, result);
+    this.#noteCurrentVersions();
+    recordCommand(this.model, host.name, person, result);
     return result;
   }
 
@@ -144,6 +221,25 @@ export class World implements AsyncDisposable {
     return versions.sort((a, b) => a.version - b.version);
   }
 
+  /** Call this when a member loses its state. A database that went back may lack the key versions that it created. */
+  loseRecordsOf(host: Host): void {
+    const { holdings, situation, verdicts } = this.model;
+    const others = this.deployment.running.filter((other) => other !== host);
+    if (!situation.hasAny(...DATABASE_TROUBLES) || others.length === 0) return;
+    this.branchedAt = ++this.model.order;
+    for (const { key, version } of holdings.items) {
+      const isKnown = (one) => one.version === version && one.state !== 'pre-activation';
+      if (others.some((other) => other.versions(key).some(isKnown))) continue;
+      verdicts.excuse('lostRecords');
+      holdings.forget(key, version);
+    }
+  }
+
+  partition(host: Host): void {
+    host.isPartitioned = true;
+    this.model.situation.begin('partitioned', host.name);
+  }
+
   async stop(host: Host, how: 'stopped' | 'crashed' = 'stopped'): Promise<void> {
     if (host.broker === undefined) return;
     this.model.situation.begin(how, host.name);
@@ -156,8 +252,9 @@ export class World implements AsyncDisposable {
   /** Returns the broker's message if it refuses to start. */
   async start(host: Host): Promise<string | undefined> {
     if (host.broker !== undefined) return undefined;
-    const { situation, spends } = this.model;
-    if (trueTime() - this.#stoppedAt.get(host) >= DAY) spends.unseenAt = ++this.model.order;
+    const { situation, clocks } = this.model;
+    if (host.clockErrorMs !== 0) clocks.wrongStarts++;
+    if (trueTime() - this.#stoppedAt.get(host) >= DAY) clocks.unseenAt = ++this.model.order;
     this.model.startedAt.set(host.name, this.model.now());
     const refusal = await host.start();
     if (refusal !== undefined) {
@@ -195,21 +292,21 @@ export class World implements AsyncDisposable {
     if (model.situation.isHealthy) {
       for (const heard of this.deployment.running) this.heardUntil.set(heard, model.order);
     }
-    if (trueTime() - START > (RETENTION_DAYS - 3) * DAY) model.mayHaveGaps = true;
+    if (trueTime() - START > (RETENTION_DAYS - 3) * DAY) model.mayHavePruned = true;
     if (model.situation.troubles.includes('wrong-clock')) this.noteWrongClock();
     const [host] = this.deployment.running;
     if (host === undefined) return;
-    const scheduled = model.restrictions
-      .subjects('destroy')
-      .filter((name) => !model.holdings.destroyedVersions.has(name));
-    for (const key of new Set(scheduled.map((name) => name.split('@')[0]))) await this.versions(host, key);
+    for (const key of Object.values(KEYS)) {
+      const gone = host.versions(key).filter(({ state }) => state === 'destroying' || state === 'destroyed');
+      for (const { version } of gone) model.holdings.destroyed(key, version);
+    }
   }
 
   noteWrongClock(): void {
-    const { spends } = this.model;
+    const { clocks } = this.model;
     const aheadMs = Math.max(0, ...this.deployment.hosts.map(({ clockErrorMs }) => clockErrorMs));
-    spends.wrongClockUntil = Math.max(spends.wrongClockUntil, trueTime() + aheadMs);
-    spends.unseenAt = ++this.model.order;
+    clocks.wrongUntil = Math.max(clocks.wrongUntil, trueTime() + aheadMs);
+    clocks.unseenAt = ++this.model.order;
   }
 
   [Symbol.asyncDispose](): Promise<void> {

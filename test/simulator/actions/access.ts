@@ -16,7 +16,20 @@ const FREEZABLE = [
   'rule office',
 ];
 
-/** Edits the file of a single broker, and proposes and activates the policy in a cluster. */
+export async function activePolicy(
+  world: World,
+  host: Host,
+): Promise<{ policyHash?: string; text?: string }> {
+  const { response } = await world.deployment.network.call(host, 'operator', 'Admin.GetPolicy', {});
+  return { policyHash: response?.policyHash, text: response?.content.toString() };
+}
+
+async function isGoverned(world: World, host: Host): Promise<boolean> {
+  if (world.model.restrictions.stateOf('require governance') === 'lifted') return false;
+  return (await activePolicy(world, host)).text?.includes('\ngovernance:') ?? true;
+}
+
+/** Edits the file of a single broker. In a cluster or under `governance`, it proposes and activates the policy. */
 export async function changePolicy(
   world: World,
   host: Host,
@@ -24,12 +37,15 @@ export async function changePolicy(
   rollout = '--at-once',
 ): Promise<boolean> {
   const { text, policyHash } = world.revisePolicy(choices);
-  if (world.deployment.isCluster) {
+  const { isCluster } = world.deployment;
+  if (isCluster || (await isGoverned(world, host))) {
+    const options = isCluster ? ` ${rollout}` : '';
+    const file = world.deployment.write('next.yaml', text);
     const isProposed = await world.change(
       host,
-      `policy propose ${world.deployment.write('next.yaml', text)}`,
+      `policy propose ${file}${options === ' --at-once' ? options : ''}`,
     );
-    return isProposed && (await world.change(host, `policy activate --hash ${policyHash} ${rollout}`));
+    return isProposed && (await world.change(host, `policy activate --hash ${policyHash}${options}`));
   }
   host.write('policy.yaml', text);
   const { code } = await world.command(host, 'policy reload');

@@ -5,7 +5,7 @@ import type { Host } from '../deployment/host.ts';
 import { adviceIn } from '../model/alarms.ts';
 import { KEYS } from '../model/terms.ts';
 import type { World } from '../world.ts';
-import { ROTATED_KEYS } from './keys.ts';
+import { MAINTAINED_KEYS } from './keys.ts';
 import { removeMember } from './members.ts';
 
 type Procedure = (world: World, host: Host, ...words: string[]) => Promise<unknown>;
@@ -15,6 +15,10 @@ const PROCEDURES: [RegExp, Procedure][] = [
   [/^open anomaly findings.*`lastmile findings list`/, acknowledgeFindings],
   [/^the policy file differs.*replace it with the output of `lastmile policy show`/, replacePolicyFile],
   [/was restored, and (.*) has not reported its records yet: see docs\/runbooks\/database-restored/, goOn],
+  [
+    /audit log refers to version \d+ of the cluster state.*see docs\/runbooks\/database-restored/,
+    (world, host) => world.change(host, 'cluster go-on'),
+  ],
   [/^rotation plan (\w+) waits.*`lastmile keys rotation roll-back KEY /, takeOutOfPlan],
   [
     /^the rotation of (\S+) waits: .*roll-back.*and start another with `lastmile keys rotate /,
@@ -32,7 +36,8 @@ const PROCEDURES: [RegExp, Procedure][] = [
   ],
   [/^the tokens have unknown versions.*`lastmile keys unknown`/, adoptUnknown],
   [
-    /^the broker does not start: .*`lastmile cluster remove/,
+    // The runbook says to replace a member that has diverged.
+    /^the broker does not start: .*(`lastmile cluster remove|has continued without records|does not show that the cluster went on)/,
     (world, host) => removeMember(world, host, false),
   ],
   [/^the broker does not start: .*`lastmile cluster go-on/, goOnWithoutIt],
@@ -71,7 +76,7 @@ async function runPrinted(world: World, host: Host, text: string, tried: Set<str
 }
 
 async function acceptLog(world: World, host: Host): Promise<void> {
-  world.model.mayHaveGaps = true;
+  world.model.mayHaveLosses = true;
   await world.change(host, `audit accept --config ${host.path('lastmile.yaml')}`);
 }
 
@@ -88,7 +93,7 @@ async function adoptUnknown(world: World, host: Host): Promise<void> {
     if (!why.includes('different CKA_IDs')) continue;
     await world.change(host, `keys unknown ${KEYS.jwt}@${version} --dismiss`);
   }
-  for (const key of ROTATED_KEYS.filter((one) => answer.some((adopted) => adopted.key === one))) {
+  for (const key of MAINTAINED_KEYS.filter((one) => answer.some((adopted) => adopted.key === one))) {
     const versions = await world.versions(host, key);
     if (!versions.some(({ state }) => state === 'active')) await world.change(host, `keys rotate ${key}`);
   }
@@ -113,7 +118,7 @@ async function goOnWithoutIt(world: World, host: Host): Promise<void> {
 
 async function takeOutOfPlan(world: World, host: Host, plan: string): Promise<void> {
   const { printed } = await world.command(host, `rotate status ${plan}`);
-  for (const key of ROTATED_KEYS.filter((one) => printed.includes(one))) {
+  for (const key of MAINTAINED_KEYS.filter((one) => printed.includes(one))) {
     await world.change(host, `keys rotation roll-back ${key}`);
   }
 }
@@ -141,7 +146,7 @@ async function destroyAgain(world: World, host: Host, versions: string): Promise
 }
 
 async function rotateEach(world: World, host: Host, keys: string): Promise<void> {
-  for (const key of ROTATED_KEYS.filter((one) => keys.split(', ').includes(one))) {
+  for (const key of MAINTAINED_KEYS.filter((one) => keys.split(', ').includes(one))) {
     await world.change(host, `keys rotate ${key}`);
   }
 }
@@ -152,7 +157,7 @@ async function acknowledgeFindings(world: World, host: Host): Promise<void> {
 }
 
 async function deactivateReplaced(world: World, host: Host): Promise<void> {
-  for (const key of ROTATED_KEYS) {
+  for (const key of MAINTAINED_KEYS) {
     const active = (await world.versions(host, key)).filter(({ state }) => state === 'active');
     for (const { name } of active.slice(0, -1)) await world.change(host, `keys deactivate ${name}`);
   }

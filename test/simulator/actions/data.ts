@@ -4,7 +4,7 @@ import { generateKeyPairSync } from 'node:crypto';
 import type { Host } from '../deployment/host.ts';
 import { hasSucceeded, type Item } from '../model/outcome.ts';
 import { KEYS } from '../model/terms.ts';
-import type { World } from '../world.ts';
+import type { Request, World } from '../world.ts';
 import { type Actions, action } from './action.ts';
 
 const workload = 'app';
@@ -20,10 +20,20 @@ const PRODUCTS = {
   sign: { key: KEYS.code, fields: (message) => ({ message, algorithm: 'ES256' }), result: 'signature' },
 };
 
-export async function produce(world: World, host: Host, operation: keyof typeof PRODUCTS): Promise<boolean> {
+export async function produce(
+  world: World,
+  host: Host,
+  operation: keyof typeof PRODUCTS,
+  version = 0,
+): Promise<boolean> {
   const { key, fields, result } = PRODUCTS[operation];
   const content = Buffer.from(world.uniqueName('record'));
-  const madeBy = await world.request(host, { workload, operation, key, fields: fields(content) });
+  const madeBy = await world.request(host, {
+    workload,
+    operation,
+    key,
+    fields: { ...fields(content), version },
+  });
   const { response } = madeBy;
   if (response === undefined) return false;
   world.model.holdings.keep({
@@ -36,24 +46,35 @@ export async function produce(world: World, host: Host, operation: keyof typeof 
   return true;
 }
 
-async function read(world: World, host: Host, input: Item): Promise<boolean> {
+export function readingOf(input: Item): Request {
   const { key, bytes, content: message } = input;
   const requests = {
     [KEYS.data]: { operation: 'decrypt', fields: { ciphertext: bytes } },
     [KEYS.mac]: { operation: 'verify-mac', fields: { message, mac: bytes, algorithm: 'HS256' } },
     [KEYS.code]: { operation: 'verify', fields: { message, signature: bytes, algorithm: 'ES256' } },
   };
-  return hasSucceeded(await world.request(host, { workload, key, input, ...requests[key] }));
+  return { workload, key, input, ...requests[key] };
+}
+
+export async function read(world: World, host: Host, input: Item): Promise<boolean> {
+  return hasSucceeded(await world.request(host, readingOf(input)));
 }
 
 /** Reads one item of each key version. */
-export async function readEachVersion(world: World, host: Host): Promise<boolean> {
-  const byVersion = Map.groupBy(world.model.holdings.items, ({ key, version }) => `${key}@${version}`);
+export async function readEachVersion(
+  world: World,
+  host: Host,
+  isWanted = (_item: Item) => true,
+): Promise<boolean> {
+  const byVersion = Map.groupBy(
+    world.model.holdings.items.filter(isWanted),
+    ({ key, version }) => `${key}@${version}`,
+  );
   const results = await Promise.all([...byVersion.values()].map(([item]) => read(world, host, item)));
   return results.includes(true);
 }
 
-async function rewrap(world: World, host: Host, input: Item): Promise<boolean> {
+export async function rewrap(world: World, host: Host, input: Item): Promise<boolean> {
   const { key, content } = input;
   const madeBy = await world.request(host, {
     workload,

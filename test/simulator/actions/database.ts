@@ -3,7 +3,7 @@
 import { sleep } from '../deployment/virtual-time.ts';
 import { warningsOf } from '../model/alarms.ts';
 import { hasSucceeded } from '../model/outcome.ts';
-import type { Trouble } from '../model/situation.ts';
+import { HSM_TROUBLES, type Trouble } from '../model/situation.ts';
 import { MINUTE, SECOND } from '../model/terms.ts';
 import { SETTLE_MS } from '../world.ts';
 import { type Action, type Actions, action, type Turn } from './action.ts';
@@ -23,7 +23,7 @@ function databaseEvent(weight: number, trouble: Trouble, happen: (turn: Turn) =>
     if (!deployment.isCluster) return false;
     happen(turn);
     await sleep(2 * SETTLE_MS);
-    if (model.situation.isHealthy) return true;
+    if (model.situation.hasOnly(...HSM_TROUBLES, 'wrong-clock')) return true;
     model.situation.begin(trouble);
     await sleep(FAILOVER_MS);
     return true;
@@ -36,8 +36,8 @@ function reportedFault(
   set: (turn: Turn, isOn: boolean) => void,
   during?: (turn: Turn) => Promise<void>,
 ): Action {
-  // Each ends within its step, so it meets few other actions. Only dense runs and kept scenarios have them.
-  return action(0.01, async (turn) => {
+  // Each ends within its step, so it meets few other actions.
+  return action(0.2, async (turn) => {
     const { world } = turn;
     const { deployment, model } = world;
     if (!deployment.isCluster || !model.situation.isHealthy) return false;
@@ -104,8 +104,7 @@ export const PARTITIONS: Actions = {
     const { hosts, isCluster } = world.deployment;
     if (!isCluster) return false;
     for (const cut of pick([[host], hosts.filter((other) => other !== host), hosts])) {
-      cut.isPartitioned = true;
-      world.model.situation.begin('partitioned', cut.name);
+      world.partition(cut);
     }
     return true;
   }),
@@ -117,8 +116,10 @@ export const PARTITIONS: Actions = {
     // A broker that started without the database now logs in to its tokens.
     await world.pass(2 * MINUTE);
     await world.pass(2 * MINUTE);
-    const { situation } = world.model;
-    if (situation.troubles.every((trouble) => trouble === 'partitioned')) situation.endTemporary();
+    const { situation, restrictions } = world.model;
+    await world.restartExcluded();
+    for (const host of cut) situation.end('partitioned', host.name);
+    if (situation.isHealthy) restrictions.confirmStored(++world.model.order);
     return true;
   }),
 };

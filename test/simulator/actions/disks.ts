@@ -2,8 +2,36 @@
 
 import { readFileSync, rmSync } from 'node:fs';
 import { adviceIn } from '../model/alarms.ts';
+import type { World } from '../world.ts';
 import { type Actions, action } from './action.ts';
 import { startAlone } from './members.ts';
+
+/** A member needs a backup from its present cluster. */
+export function canRestoreState({ deployment, backup, branchedAt }: World): boolean {
+  if (backup === undefined || backup.order < branchedAt) return false;
+  return deployment.hosts.includes(backup.host) && backup.isOfMember === deployment.isCluster;
+}
+
+/** The disk with a broker's state fails, and its audit log survives. */
+export async function restoreState(world: World): Promise<boolean> {
+  if (!canRestoreState(world)) return false;
+  const { model, backup } = world;
+  const { host } = backup;
+  await world.stop(host, 'crashed');
+  rmSync(host.path('data/state'), { recursive: true });
+  world.loseRecordsOf(host);
+  model.spends.forgetGrants();
+  model.restrictions.doubtStored();
+  model.restrictions.doubtLiftsSince(backup.order);
+  const isRestored = await world.change(
+    host,
+    `restore ${backup.name} --keep-log --config ${host.path('lastmile.yaml')}`,
+  );
+  model.clocks.unseenAt = model.order;
+  model.situation.begin('recovery');
+  await world.start(host);
+  return isRestored;
+}
 
 export const BACKUPS: Actions = {
   backup: action(1.5, async ({ world, host }) => {
@@ -13,22 +41,31 @@ export const BACKUPS: Actions = {
       `backup create ${name} --config ${host.path('lastmile.yaml')}`,
     );
     const members = [...world.deployment.hosts, ...world.formerMembers.map((former) => former.host)];
-    if (code === 0) world.backup = { name, host, order: world.model.order, members };
+    if (code === 0)
+      world.backup = {
+        name,
+        host,
+        order: world.model.order,
+        members,
+        isOfMember: world.deployment.isCluster,
+      };
     return code === 0;
   }),
 
   /** Every machine is lost. These are steps 1 and 2 of docs/runbooks/machine-lost.md, and `repair` does the rest. */
-  restore: action(0.8, async ({ world, host: old }) => {
+  restore: action(0.8, async ({ world, host: old, pick }) => {
     const { deployment, model, backup } = world;
     if (backup === undefined) return false;
     for (const lost of deployment.hosts) await world.stop(lost, 'crashed');
-    const host = deployment.buildHost(readFileSync(old.path('policy.yaml'), 'utf8'));
+    const host = deployment.buildHost(
+      pick([readFileSync(old.path('policy.yaml'), 'utf8'), world.savedPolicy]),
+    );
     host.origin = backup.host.origin;
     host.dataId = old.dataId;
     host.writeConfiguration();
     model.lose('restore', (use) => use.order > backup.order || use.host !== backup.host.name);
     model.rewind(backup.order, 'changesAfterBackup');
-    model.spends.unseenAt = model.order;
+    model.clocks.unseenAt = model.order;
     const { code, answer, printed } = await world.command(
       host,
       `restore ${backup.name} --config ${host.path('lastmile.yaml')} --reason simulated`,
@@ -38,6 +75,7 @@ export const BACKUPS: Actions = {
       return false;
     }
     host.origin = answer.origin;
+    world.restoredFrom = backup.name;
     const others = backup.members.filter((other) => other !== backup.host);
     await startAlone(
       world,
@@ -47,29 +85,16 @@ export const BACKUPS: Actions = {
     return true;
   }),
 
-  /** The disk with a single broker's state fails, and its audit log survives. */
-  'restore-state': action(0.6, async ({ world, host }) => {
-    const { deployment, model, backup } = world;
-    if (deployment.isCluster || backup?.host !== host || backup.order < world.branchedAt) return false;
-    await world.stop(host, 'crashed');
-    rmSync(host.path('data/state'), { recursive: true });
-    model.spends.forgetGrants();
-    model.restrictions.doubtLiftsSince(backup.order);
-    const isRestored = await world.change(
-      host,
-      `restore ${backup.name} --keep-log --config ${host.path('lastmile.yaml')}`,
-    );
-    model.spends.unseenAt = model.order;
-    model.situation.begin('recovery');
-    await world.start(host);
-    return isRestored;
-  }),
+  'restore-state': action(0.6, ({ world }) => restoreState(world)),
 
   /** Accepts the gaps that a query reports, with the commands that it prints. */
   'accept-gap': action(1, async ({ world, host }) => {
     const { printed } = await world.command(host, 'audit query --kind key-use --count');
-    const line = adviceIn(printed).find((advice) => advice.startsWith('audit accept-gap'));
-    return line !== undefined && (await world.command(host, line)).code === 0;
+    let count = 0;
+    for (const line of adviceIn(printed).filter((advice) => advice.startsWith('audit accept-gap'))) {
+      if ((await world.command(host, line)).code === 0) count++;
+    }
+    return count > 0;
   }),
 };
 
@@ -90,6 +115,7 @@ export const SNAPSHOTS: Actions = {
     await world.pass(0);
     await world.stop(host, 'crashed');
     host.replaceData(name);
+    world.loseRecordsOf(host);
     model.crashed(host.name, at);
     world.branchedAt = ++model.order;
     const isLost = (use) => use.order > order && use.host === host.name;
@@ -102,7 +128,7 @@ export const SNAPSHOTS: Actions = {
       model.overlook('revertedBroker', isLost);
       model.rewind(order, 'revertedBroker');
     }
-    model.spends.unseenAt = model.order;
+    model.clocks.unseenAt = model.order;
     model.situation.begin('recovery');
     await world.start(host);
     return true;

@@ -4,28 +4,40 @@ import { ACCESS } from './access.ts';
 import type { Actions } from './action.ts';
 import { DATA, SIGNING } from './data.ts';
 import { DATABASE, PARTITIONS } from './database.ts';
+import { DESTRUCTION_DEADLINES, ROTATION_DEADLINES, WINDOW_DEADLINES } from './deadlines.ts';
 import { BACKUPS, SNAPSHOTS } from './disks.ts';
+import { GOVERNANCE, TENANT } from './governance.ts';
+import { INCIDENTS } from './incidents.ts';
 import { JWTS } from './jwts.ts';
 import { LIFECYCLE, RETIREMENT, ROTATIONS } from './keys.ts';
 import { AGEING, CLOCKS, MAINTENANCE, RESTARTS, TIME } from './machines.ts';
 import { MEMBERS } from './members.ts';
+import { PROBES } from './probes.ts';
 import { QUESTIONS } from './questions.ts';
+import { GRANTS, QUOTAS, RETRIES } from './quotas.ts';
 import { RENEWAL } from './renewal.ts';
 import { REPAIRS } from './repair.ts';
+import { MIGRATIONS } from './retirement.ts';
 import { RULES } from './rules.ts';
 import { APPROVALS, BUDGETS } from './spending.ts';
 import { REPLACEMENTS, TOKENS } from './tokens.ts';
+import { TRAFFIC } from './traffic.ts';
 import { TRAILS } from './trail.ts';
 import { WAITS } from './waits.ts';
+import { ZONES } from './zones.ts';
 
 /** The groups, by the share of runs that include each. */
 export const GROUPS: readonly (readonly [share: number, groups: Record<string, Actions>])[] = [
-  [1, { TIME, QUESTIONS, TRAILS, REPAIRS }],
-  [0.55, { DATA, SIGNING: { ...SIGNING, ...JWTS }, BUDGETS, RETIREMENT }],
-  [0.4, { RESTARTS, MAINTENANCE, DATABASE }],
-  [0.3, { APPROVALS, LIFECYCLE, ROTATIONS, ACCESS: { ...ACCESS, ...RENEWAL }, WAITS }],
-  [0.25, { AGEING, CLOCKS, TOKENS, REPLACEMENTS, PARTITIONS, MEMBERS, BACKUPS, SNAPSHOTS }],
-  [0.2, { RULES }],
+  [1, { TIME, QUESTIONS, TRAILS, REPAIRS, PROBES, TRAFFIC }],
+  [0.6, { RESTARTS, RETIREMENT: { ...RETIREMENT, ...MIGRATIONS, ...DESTRUCTION_DEADLINES } }],
+  [0.45, { DATA, SIGNING: { ...SIGNING, ...JWTS }, BUDGETS: { ...BUDGETS, ...RETRIES }, ACCESS, LIFECYCLE }],
+  [0.45, { MAINTENANCE, DATABASE: { ...DATABASE, ...ZONES }, PARTITIONS, BACKUPS }],
+  [
+    0.35,
+    { APPROVALS: { ...APPROVALS, ...GRANTS }, ROTATIONS: { ...ROTATIONS, ...ROTATION_DEADLINES }, QUOTAS },
+  ],
+  [0.3, { AGEING, CLOCKS, TOKENS, MEMBERS, SNAPSHOTS, WAITS, GOVERNANCE, INCIDENTS }],
+  [0.2, { RULES: { ...RULES, ...WINDOW_DEADLINES }, REPLACEMENTS, RENEWAL, TENANT }],
 ];
 
 export const ACTIONS: Actions = Object.assign({}, ...GROUPS.flatMap(([, groups]) => Object.values(groups)));

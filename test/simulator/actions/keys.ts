@@ -7,6 +7,8 @@ import { type Action, type Actions, action, type Turn } from './action.ts';
 
 /** The CA's key is left out, because its next version would need a new certificate in the policy. */
 export const ROTATED_KEYS = [KEYS.data, KEYS.mac, KEYS.code, KEYS.jwt];
+/** Only plans and advice rotate the others. */
+export const MAINTAINED_KEYS = [...ROTATED_KEYS, KEYS.vault, KEYS.shop];
 
 /** Prefers the encryption key, whose loss cannot be made good. */
 export function pickKey({ pick }: Turn): string {
@@ -20,6 +22,12 @@ async function pickVersion(turn: Turn, states: readonly string[]): Promise<KeyVe
     if (found !== undefined) return found;
   }
   return undefined;
+}
+
+async function replacedVersions({ world, host }: Turn, key: string): Promise<KeyVersion[]> {
+  const versions = await world.versions(host, key);
+  const inUse = versions.findLast(({ state }) => state === 'active')?.version ?? 0;
+  return versions.filter(({ version, state }) => version < inUse && !state.startsWith('destroy'));
 }
 
 /** Runs `keys VERB` on a version that is in one of `states`. */
@@ -49,10 +57,8 @@ export const RETIREMENT: Actions = {
   /** Deactivates and destroys a replaced version, and relies on the broker to refuse if data still needs it. */
   destroy: action(4, async (turn) => {
     const { world, host, pick } = turn;
-    const versions = await world.versions(host, pickKey(turn));
-    const inUse = versions.findLast(({ state }) => state === 'active')?.version ?? 0;
-    const replaced = versions.filter(({ version }) => version < inUse);
-    const version = pick(replaced.filter(({ state }) => !state.startsWith('destroy')));
+    const version =
+      pick(await replacedVersions(turn, pickKey(turn))) ?? pick(await replacedVersions(turn, KEYS.data));
     if (version === undefined) return false;
     if (version.state === 'active') await world.change(host, `keys deactivate ${version.name}`);
     return await world.change(host, `keys destroy ${version.name}`);

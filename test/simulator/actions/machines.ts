@@ -1,7 +1,7 @@
 /** Restarts, crashes, wrong clocks and the passing of time. */
 
 import { sleep } from '../deployment/virtual-time.ts';
-import { DAY, HOUR, MINUTE } from '../model/terms.ts';
+import { DAY, DESTROY_AFTER, HOUR, MINUTE } from '../model/terms.ts';
 import { type Action, type Actions, action, type Turn } from './action.ts';
 import { signJwt } from './data.ts';
 import { INTERRUPTIBLE, INTERRUPTION_DELAYS_MS } from './interruptible.ts';
@@ -94,18 +94,24 @@ export const MAINTENANCE: Actions = {
   }),
 };
 
-export const CLOCKS: Actions = {
-  /** The machine's clock steps while the broker runs, or while the machine reboots. */
-  'wrong-clock': action(1.5, async (turn) => {
+/** The machine's clock steps while the broker runs, or while the machine reboots. */
+function clockError(weight: number, errorsMs: readonly number[]): Action {
+  return action(weight, async (turn) => {
     const { world, host, pick } = turn;
     const reboots = pick([true, false]);
     if (reboots) await world.stop(host);
-    host.clockErrorMs = pick([9 * HOUR, -9 * HOUR, 5 * MINUTE, 2 * DAY]);
+    host.clockErrorMs = pick(errorsMs);
     world.model.situation.begin('wrong-clock', host.name);
-    world.model.spends.wrongDates++;
+    world.model.clocks.wrongDates++;
     world.noteWrongClock();
     if (reboots) await world.start(host);
     await backgroundTraffic(turn);
     return true;
-  }),
+  });
+}
+
+export const CLOCKS: Actions = {
+  'wrong-clock': clockError(1.5, [9 * HOUR, -9 * HOUR, 5 * MINUTE, 2 * DAY]),
+  /** The error is longer than a destruction's waiting period. */
+  'wrong-date': clockError(0.7, [DESTROY_AFTER + 12 * HOUR]),
 };

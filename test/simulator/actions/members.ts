@@ -19,6 +19,7 @@ async function clusterKey(world: World, host: Host): Promise<string> {
 async function found(world: World, host: Host): Promise<void> {
   await world.stop(host);
   world.deployment.emptyDatabase();
+  world.model.situation.foundedAt = world.model.now();
   // The snapshot would not match the configuration any more.
   world.snapshots.clear();
   host.cluster = { members: [{ origin: host.origin, public_key: await clusterKey(world, host) }] };
@@ -49,6 +50,7 @@ export async function removeMember(world: World, host: Host, isLost: boolean): P
   const survivor = deployment.running.find((other) => other !== host);
   if (survivor === undefined) return false;
   await world.stop(host, isLost ? 'crashed' : 'stopped');
+  world.loseRecordsOf(host);
   world.setHosts(deployment.hosts.filter((other) => other !== host));
   world.formerMembers.push({ host, isLost });
   model.lose('lost-disk', (use) => isLost && use.host === host.name);
@@ -84,6 +86,7 @@ export const MEMBERS: Actions = {
     const isNothingLost = model.situation.isHealthy && pick([true, false]);
     const others = deployment.hosts.filter((one) => one !== host);
     for (const other of others) await world.stop(other);
+    for (const other of others) world.loseRecordsOf(other);
     await sleep(SETTLE_MS);
     await world.stop(host);
     const line = `cluster leave --config ${host.path('lastmile.yaml')}${isNothingLost ? ' --nothing-lost' : ''}`;
@@ -104,6 +107,7 @@ export async function startAlone(
   formerMembers: World['formerMembers'],
 ): Promise<void> {
   host.cluster = undefined;
+  world.model.situation.foundedAt = undefined;
   world.setHosts([host]);
   world.formerMembers = formerMembers;
   world.branchedAt = ++world.model.order;

@@ -2,11 +2,12 @@
 
 import { idOf } from '../deployment/policy.ts';
 import { START, sleep } from '../deployment/virtual-time.ts';
-import { alarmsOf } from '../model/alarms.ts';
+import { checkAlarms, warningsOf } from '../model/alarms.ts';
 import { Answer, sum } from '../model/answers.ts';
-import { DAY, KEYS, MINUTE, POOL } from '../model/terms.ts';
-import type { World } from '../world.ts';
+import { DAY, KEYS, MINUTE, POOL, RETENTION_DAYS, ROTATE_EVERY } from '../model/terms.ts';
+import type { KeyVersion, World } from '../world.ts';
 import { type Actions, action } from './action.ts';
+import { requireWarning } from './deadlines.ts';
 import { pickKey } from './keys.ts';
 
 const SINCE_THE_START = `--since ${new Date(START - 7 * DAY).toISOString()}`;
@@ -36,23 +37,50 @@ async function askAboutSpends(world: World, line: string, check: (answer: Answer
   return await askEveryBroker(world, line, check);
 }
 
+/** Prefers the versions that have something to count. */
+function usedVersions({ model }: World, versions: KeyVersion[]): KeyVersion[] {
+  const used = versions.filter(({ key, version }) =>
+    model.uses.some((use) => use.key === key && use.response?.version === version),
+  );
+  return used.length > 0 ? used : versions;
+}
+
+/** Checks that no broker of a healthy deployment raises an alarm. */
+export async function checkStatus(world: World): Promise<boolean> {
+  const statuses = [];
+  const isAnswered = await askEveryBroker(world, 'status', (answer, status) => {
+    answer.checkListing(
+      'drain',
+      status.tokens.filter(({ state }) => state === 'draining').map(({ name }) => name),
+    );
+    statuses.push(status);
+  });
+  for (const status of statuses) checkAlarms(world.model, status, statuses);
+  return isAnswered;
+}
+
 export const QUESTIONS: Actions = {
   'ask-uses': action(2, async (turn) => {
-    const { key, version, name } = turn.pick(await turn.world.versions(turn.host, pickKey(turn))) ?? {};
+    const { key, version, name } =
+      turn.pick(usedVersions(turn.world, await turn.world.versions(turn.host, pickKey(turn)))) ?? {};
     return (
       name !== undefined &&
       (await askEveryBroker(turn.world, `keys uses ${name}`, (answer) => answer.checkUses(key, version)))
     );
   }),
 
-  'ask-outstanding': action(3, async ({ world, host, pick }) => {
-    const { key, version, name } = pick(await world.versions(host, KEYS.data)) ?? {};
-    return (
-      name !== undefined &&
-      (await askEveryBroker(world, `keys outstanding ${name}`, (answer) =>
-        answer.checkOutstanding(key, version),
-      ))
-    );
+  'ask-outstanding': action(3, async ({ world, host }) => {
+    let isAnswered = false;
+    for (const { key, version, name } of usedVersions(world, await world.versions(host, KEYS.data)).slice(
+      -3,
+    )) {
+      const check = (answer: Answer) => {
+        answer.checkOutstanding(key, version);
+        answer.checkLastRead(key, version);
+      };
+      if (await askEveryBroker(world, `keys outstanding ${name}`, check)) isAnswered = true;
+    }
+    return isAnswered;
   }),
 
   'ask-count': action(1, ({ world, pick }) => {
@@ -60,8 +88,16 @@ export const QUESTIONS: Actions = {
       [KEYS.data, 'encrypt'],
       [KEYS.code, 'sign'],
     ]);
-    const line = `audit query --kind key-use --key ${key} --operation ${operation} --performed yes --count`;
-    return askEveryBroker(world, line, (answer) => answer.checkAllowed(key, operation));
+    // A wrong clock can move entries into or out of a period.
+    const days =
+      world.model.clocks.wrongDates > 0 ? undefined : pick([undefined, undefined, 1, RETENTION_DAYS - 3]);
+    const since = days && world.model.now() - days * DAY;
+    const period = since ? ` --since ${new Date(since).toISOString()}` : '';
+    const also = world.restoredFrom && pick([true, false]) ? ` --also ${world.restoredFrom}/log` : '';
+    const line = `audit query --kind key-use --key ${key} --operation ${operation} --performed yes${period}${also} --count`;
+    return askEveryBroker(world, line, (answer, { total }) =>
+      answer.checkAllowed(total, (use) => use.key === key && use.operation === operation, since),
+    );
   }),
 
   'ask-denials': action(1, ({ world }) =>
@@ -75,7 +111,7 @@ export const QUESTIONS: Actions = {
   'ask-report': action(0.3, ({ world }) =>
     askEveryBroker(world, `audit report ${SINCE_THE_START}`, (answer, { refused }) => {
       // A report ends now, so it misses the entries that a wrong clock has dated later.
-      if (world.model.spends.wrongClockUntil > world.model.now()) {
+      if (world.model.clocks.wrongUntil > world.model.now()) {
         world.model.verdicts.excuse('wrongClock');
         return;
       }
@@ -128,20 +164,35 @@ export const QUESTIONS: Actions = {
   ),
 
   status: action(1.5, async ({ world }) => {
-    const { situation, verdicts } = world.model;
+    const { situation, now } = world.model;
     if (!situation.isHealthy) return false;
     // Scheduled work needs a moment to catch up after a jump in time.
     await world.pass(2 * MINUTE);
-    const statuses = [];
-    const isAnswered = await askEveryBroker(world, 'status', (answer, status) => {
-      answer.checkListing(
-        'drain',
-        status.tokens.filter(({ state }) => state === 'draining').map(({ name }) => name),
-      );
-      statuses.push(status);
-    });
-    const alarms = statuses.flatMap((status) => alarmsOf(status, statuses, situation.hasCrashed));
-    for (const alarm of alarms) verdicts.violation('false-alarm', alarm);
+    const isAnswered = await checkStatus(world);
+    const newest = world.deployment.hosts[0].versions(KEYS.jwt).at(-1);
+    const isDue = newest.state === 'active' && now() - Date.parse(newest.stateSince) > ROTATE_EVERY + DAY;
+    if (isDue) await requireWarning(world, KEYS.jwt, `${KEYS.jwt} is not rotated`);
     return isAnswered;
+  }),
+
+  /** `status` must show an accident that has lasted for some minutes. */
+  'ask-accidents': action(2, async ({ world, host }) => {
+    const { hosts, hsms } = world.deployment;
+    for (const ms of [2 * MINUTE, 2 * MINUTE]) await world.pass(ms);
+    const { answer } = await world.command(host, 'status');
+    if (answer === undefined) return false;
+    const silent = hosts.filter(({ broker, isPartitioned }) => broker === undefined || isPartitioned);
+    const names = host.isPartitioned ? ['database'] : silent.map(({ origin }) => origin);
+    const hidden = names.filter((name) => !warningsOf(answer).some((warning) => warning.includes(name)));
+    for (const { name, state } of answer.tokens) {
+      if (hsms[name]?.condition === 'unreachable' && state === 'ready') hidden.push(`token ${name}`);
+    }
+    for (const name of hidden) {
+      world.model.verdicts.violation(
+        'false-answer',
+        `the status of ${host.name} hides the failure of ${name}`,
+      );
+    }
+    return true;
   }),
 };

@@ -77,7 +77,9 @@ export const RENEWAL: Actions = {
       world.deployment.hasRenewal = true;
       for (const member of world.deployment.running) {
         member.writeConfiguration();
-        await world.command(member, 'config reload');
+        const { code } = await world.command(member, 'config reload');
+        // Under `governance`, this setting needs a restart.
+        if (code !== 0) await world.stop(member).then(() => world.start(member));
       }
     }
     const line = liveLine(world) ?? startLine(world);
@@ -98,8 +100,11 @@ export const RENEWAL: Actions = {
       return false;
     }
     if (refusal?.reason === 'EVIDENCE_REPLAYED') model.verdicts.violation('false-alarm', refusal.message);
-    else if (refusal && model.situation.isHealthy)
-      model.verdicts.violation('refused', `renewal: ${refusal.message}`);
+    else if (refusal)
+      model.requireAccident(
+        { host: host.name, workload: 'remote', operation: 'renew', refusal },
+        'a renewal',
+      );
     if (refusal) return false;
     line.copy = { ...line.current, order: ++model.order };
     line.current = { certificatePem: response.certificate, keyPem: line.pendingKey };

@@ -7,8 +7,11 @@ import type { World } from '../world.ts';
 import { type Actions, action } from './action.ts';
 import { follow } from './advice.ts';
 import { produce, readEachVersion, signJwt } from './data.ts';
+import { settleDoubts } from './doubts.ts';
 import { ROTATED_KEYS } from './keys.ts';
 import { settleFormerMembers } from './members.ts';
+import { tryRestricted } from './probes.ts';
+import { checkStatus } from './questions.ts';
 
 /** How long the operator waits after each round of advice. Some of it starts a rotation or a destruction. */
 const PATIENCE_MS = [0, 2 * MINUTE, 2 * MINUTE, 2 * HOUR, 25 * HOUR, 8 * DAY, 2 * HOUR, 0];
@@ -35,7 +38,7 @@ async function checkServing(world: World): Promise<void> {
 }
 
 /** Takes back the restrictions that can be taken back, so that none explains a refusal or a warning. */
-async function liftRestrictions(world: World, host: Host): Promise<void> {
+export async function liftRestrictions(world: World, host: Host): Promise<void> {
   const { restrictions, holdings } = world.model;
   // The freeze of a credential is itself the remedy for a copied or abandoned certificate.
   const frozen = restrictions.subjects('freeze').filter((subject) => !subject.startsWith('credential '));
@@ -60,6 +63,11 @@ async function complaintsOf(world: World, host: Host): Promise<string[]> {
   if (refusal !== undefined) return [`the broker does not start: ${refusal}`];
   const { answer, printed } = await world.command(host, 'status');
   if (answer === undefined) return [printed];
+  // Other advice would end this warning later, and hide that it outlasted its cause.
+  for (const key of /encryption is disabled for ([^:]*)/.exec(printed)?.[1].split(', ') ?? []) {
+    if (host.versions(key).findLast(({ state }) => state === 'active')?.decryptOnly) continue;
+    world.model.verdicts.violation('false-alarm', `status says that ${key} cannot encrypt, but it can`);
+  }
   return [...warningsOf(answer), ...(answer.notServing ?? [])];
 }
 
@@ -88,19 +96,25 @@ async function followAdvice(world: World): Promise<string[]> {
 }
 
 export const REPAIRS: Actions = {
-  repair: action(2.5, async ({ world }) => {
-    const { situation, verdicts } = world.model;
+  repair: action(1, async ({ world }) => {
+    const { situation, restrictions, verdicts } = world.model;
     const { troubles } = situation;
     if (troubles.length > 0) {
       await repairMachines(world);
       situation.endTemporary();
       // A temporary state needs no operator afterwards.
-      if (situation.isHealthy) await checkServing(world);
+      if (situation.isHealthy) {
+        restrictions.confirmStored(++world.model.order);
+        await checkServing(world);
+        await checkStatus(world);
+      }
+      for (const host of world.deployment.running) await tryRestricted(world, host);
     }
     const remaining = await followAdvice(world);
     for (const warning of new Set(remaining)) verdicts.violation('alarm-stays', warning);
     if (remaining.length > 0) return false;
     situation.endAll();
+    await settleDoubts(world, world.deployment.hosts[0]);
     await checkServing(world);
     return true;
   }),

@@ -11,9 +11,11 @@ import { addMember } from './members.ts';
 const FIRST_COMMANDS = [
   'config reload',
   'keys create lastmile/log --purpose sign --algorithm Ed25519 --token a',
-  `keys create ${KEYS.data} --purpose encrypt --algorithm A256GCM`,
+  ...[KEYS.data, KEYS.vault].map((key) => `keys create ${key} --purpose encrypt --algorithm A256GCM`),
   `keys create ${KEYS.mac} --purpose mac --algorithm HS256`,
-  ...[KEYS.code, KEYS.jwt, KEYS.ca].map((key) => `keys create ${key} --purpose sign --algorithm ES256`),
+  ...[KEYS.code, KEYS.jwt, KEYS.ca, KEYS.shop].map(
+    (key) => `keys create ${key} --purpose sign --algorithm ES256`,
+  ),
   `keys pool fill ${POOL} --algorithm ES256 --size 3`,
 ];
 
@@ -38,6 +40,7 @@ export async function setUp(world: World, brokers: number): Promise<void> {
   const issuer = new X509Certificate(response.certificate).toString();
   if (!(await changePolicy(world, host, { issuer })))
     throw new Error("the policy with the CA's certificate is refused");
+  world.savedPolicy = readFileSync(host.path('policy.yaml'), 'utf8');
   while (world.deployment.hosts.length < brokers) {
     if (!(await addMember(world, host))) throw new Error('a member cannot be added');
   }

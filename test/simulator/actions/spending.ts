@@ -1,11 +1,11 @@
 /** Workloads whose requests use something up, and the people who approve them. */
 
-import { APPROVERS } from '../deployment/policy.ts';
 import { changeBy } from '../model/commands.ts';
 import { hasSucceeded } from '../model/outcome.ts';
 import { DAILY_MAX, KEYS, MINUTE, POOL } from '../model/terms.ts';
 import type { Request, World } from '../world.ts';
 import { type Actions, action, type Turn } from './action.ts';
+import { vote } from './votes.ts';
 
 /** Sends requests at the same moment, spread over the running brokers. */
 export async function race({ world, host }: Turn, count: number, request: Request): Promise<boolean> {
@@ -29,21 +29,7 @@ export function signing(workload: string, content = 'a build'): Request {
 }
 
 function latestApproval(world: World): string | undefined {
-  return world.model.spends.latestApproval('release');
-}
-
-/** Returns true if the broker accepted a vote. */
-export async function vote({ world, host }: Turn, id: string, people: readonly string[]): Promise<boolean> {
-  let votes = 0;
-  for (const person of people) {
-    const file = world.deployment.write(
-      'approver.jwk',
-      JSON.stringify(APPROVERS[person].privateKey.export({ format: 'jwk' })),
-    );
-    const { code } = await world.command(host, `approvals approve ${id} --jws-key ${file} --yes`, person);
-    if (code === 0) votes++;
-  }
-  return votes > 0;
+  return world.model.approvals.latest('release');
 }
 
 export const BUDGETS: Actions = {
@@ -88,7 +74,7 @@ export const BUDGETS: Actions = {
   /** Sends a recent request again with its `request_id`, perhaps to another broker. */
   retry: action(3, async ({ world, host }) => {
     const first = world.model.uses.findLast(
-      ({ fields, retryOf }) => fields.requestId !== undefined && retryOf === undefined,
+      ({ fields, retryOf, deserves }) => fields.requestId !== undefined && retryOf === undefined && !deserves,
     );
     if (first === undefined || world.model.now() - first.at > MINUTE || first.lostBy !== undefined)
       return false;
@@ -120,6 +106,7 @@ export const APPROVALS: Actions = {
     const { response } = await world.deployment.network.call(host, 'release', 'KeyUse.WithdrawOwnApproval', {
       id,
     });
+    world.model.approvals.forgetGrants();
     changeBy(world.model, 'release', response?.approval.state === 'withdrawn').impose(`close ${id}`);
     return response !== undefined;
   }),

@@ -1,10 +1,10 @@
 /** HSM failures, and the operators' token commands. */
 
 import { sleep } from '../deployment/virtual-time.ts';
-import { MINUTE } from '../model/terms.ts';
+import { KEYS, MINUTE } from '../model/terms.ts';
 import { SETTLE_MS } from '../world.ts';
 import { type Action, type Actions, action } from './action.ts';
-import { produce } from './data.ts';
+import { produce, read } from './data.ts';
 import { EXTRA_HSMS } from './extra-hsms.ts';
 import { INTERRUPTIBLE, INTERRUPTION_DELAYS_MS } from './interruptible.ts';
 
@@ -44,8 +44,9 @@ export const TOKENS: Actions = {
     await Promise.all([1, 2, 3, 4].map(() => produce(world, host, 'sign')));
     const wasUsed = !b.corruptsNextSignature;
     b.corruptsNextSignature = false;
-    // If no other token can take over, the withheld signature's caller gets INTERNAL.
+    // If no other token can take over, the withheld signature's caller gets INTERNAL, which `hsmDown` must explain.
     if (wasUsed) world.deployment.network.internalErrors.shift();
+    for (const item of world.model.holdings.of(KEYS.code).slice(-4)) await read(world, host, item);
     return wasUsed;
   }),
 

@@ -19,7 +19,7 @@ async function readTrail(world: World, host: Host, workload: string, until?: num
   do {
     const { response, refusal } = await deployment.network.call(host, workload, 'KeyUse.GetTrail', query);
     if (refusal !== undefined) {
-      checkTrailRefusal(model, refusal);
+      checkTrailRefusal(model, host.name, workload, refusal);
       return false;
     }
     pages.push(response);

@@ -2,7 +2,8 @@
 
 import { MINUTE, WAIT } from '../model/terms.ts';
 import { type Actions, action, type Turn } from './action.ts';
-import { race, signing, vote } from './spending.ts';
+import { race, signing } from './spending.ts';
+import { vote } from './votes.ts';
 
 const ask = (turn: Turn) => race(turn, turn.pick([1, 2]), signing('firmware', 'an image'));
 
@@ -20,15 +21,26 @@ export const WAITS: Actions = {
   'approve-firmware': action(4, async (turn) => {
     const { world, pick } = turn;
     await ask(turn);
-    const id = world.model.spends.latestApproval('firmware');
+    const id = world.model.approvals.latest('firmware');
     if (id === undefined) return false;
     const hasVoted = await vote(turn, id, pick([['cy'], ['ann'], ['ann', 'ben']]));
     await ask(turn);
     return hasVoted;
   }),
 
+  /** The second approver votes long after the first. */
+  'approve-slowly': action(2, async (turn) => {
+    await ask(turn);
+    const id = turn.world.model.approvals.latest('firmware');
+    if (id === undefined || !(await vote(turn, id, ['ann']))) return false;
+    await turn.world.pass(WAIT + MINUTE);
+    const hasVoted = await vote(turn, id, ['ben']);
+    await ask(turn);
+    return hasVoted;
+  }),
+
   'veto-firmware': action(1, async ({ world, host, pick }) => {
-    const id = world.model.spends.latestApproval('firmware');
+    const id = world.model.approvals.latest('firmware');
     return id !== undefined && (await world.change(host, `approvals reject ${id}`, pick(['ann', 'cy'])));
   }),
 };

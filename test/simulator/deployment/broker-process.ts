@@ -43,6 +43,10 @@ export class BrokerProcess implements Process {
     return this.#host.wallMs();
   }
 
+  get catalog(): Core['catalog'] {
+    return this.#core.catalog;
+  }
+
   /** Does what `serve` does. `onExcluded` is called when the broker exits because its cluster went on without it. */
   start(onExcluded: () => void): Promise<void> {
     return runAs(this, async () => {

@@ -43,6 +43,12 @@ export class Deployment implements AsyncDisposable {
     return this.hosts[0].cluster !== undefined;
   }
 
+  /** Returns the host of a step. Its broker runs, if any does. */
+  hostOf(member: number): Host {
+    const hosts = this.running.length > 0 ? this.running : this.hosts;
+    return hosts[member % hosts.length];
+  }
+
   rememberDatabase(): void {
     const { content } = this.database;
     this.pastDatabases.push({

@@ -54,6 +54,11 @@ export class Host {
     return trueTime() + this.clockErrorMs;
   }
 
+  /** Reads the broker's catalog without a request, oldest version first. */
+  versions(key: string) {
+    return this.broker?.catalog.versions(key).toSorted((a, b) => a.version - b.version) ?? [];
+  }
+
   path(name: string): string {
     return join(this.deployment.directory, this.name, name);
   }

@@ -3,7 +3,22 @@
 import { generateKeyPairSync } from 'node:crypto';
 import { stringify } from 'yaml';
 import { LONG_PERIOD_MAX } from '../model/long-periods.ts';
-import { DAILY_MAX, KEYS, LIFETIME_MAX, OFFICE_HOURS, POOL, VOTES_NEEDED, WAIT } from '../model/terms.ts';
+import {
+  DAILY_MAX,
+  freshnessOf,
+  GOVERNED_KEYS,
+  GUESSES_MAX,
+  HOURLY_MAX,
+  KEYS,
+  LIFETIME_MAX,
+  NIGHT_SHIFT,
+  OFFICE_HOURS,
+  POOL,
+  QUORUMS,
+  SECURITY_TEAM,
+  VOTES_NEEDED,
+  WAIT,
+} from '../model/terms.ts';
 
 export const APPROVERS = {
   ann: generateKeyPairSync('ed25519'),
@@ -19,11 +34,28 @@ export interface PolicyChoices {
   /** Makes each policy's text and hash differ from the earlier ones. */
   readonly revision: number;
   readonly hasContractor: boolean;
+  /** True if the tenant's own section lets its workload sign. */
+  readonly hasCheckout: boolean;
+  /** The parts of the policy that make operators ask for approval. */
+  readonly governs: readonly ('lifecycle' | 'governance')[];
   /** The PEM certificate of the CA's key, once it has one. */
   readonly issuer?: string;
 }
 
-export function policyText({ revision, hasContractor, issuer }: PolicyChoices): string {
+export const TENANT_MARKER = '--- # tenant shop\n';
+
+export function tenantText({ revision, hasCheckout }: PolicyChoices): string {
+  const rule = {
+    id: 'shop.checkout',
+    workloads: [idOf('checkout')],
+    keys: [KEYS.shop],
+    operations: ['sign'],
+  };
+  return `# revision ${revision}\n${stringify({ version: 1, rules: hasCheckout ? [rule] : [] })}`;
+}
+
+export function policyText(choices: PolicyChoices): string {
+  const { revision, hasContractor, governs, issuer } = choices;
   const signs = (workload: string, terms: object) => ({
     id: workload,
     workloads: [idOf(workload)],
@@ -73,8 +105,55 @@ export function policyText({ revision, hasContractor, issuer }: PolicyChoices): 
       operations: ['sign-jwt'],
       guards: [{ unique: 'request.jwt.payment' }],
     }),
+    signs('validator', {
+      keys: [KEYS.jwt],
+      operations: ['sign-jwt'],
+      guards: [{ monotonic: 'request.jwt.height' }],
+    }),
+    ...Object.entries(HOURLY_MAX).map(([workload, max]) =>
+      signs(workload, { limits: [{ max, per: '1h', by: 'workload' }] }),
+    ),
+    signs('vault', {
+      keys: [KEYS.vault],
+      operations: ['encrypt', 'decrypt'],
+      limits: [{ max: 64, per: '1s', by: 'workload' }],
+    }),
+    signs('deployer', {
+      quorum: {
+        all: [
+          { approvals: 1, of: 'security' },
+          { approvals: 1, of: 'ciso' },
+        ],
+        covers: 'rule',
+        uses: QUORUMS.deployer.uses,
+        within: `${QUORUMS.deployer.withinMs}ms`,
+      },
+    }),
+    signs('night-shift', {
+      windows: [
+        {
+          days: 'mon-fri',
+          from: clockTime(NIGHT_SHIFT.from),
+          to: clockTime(NIGHT_SHIFT.to),
+          zone: NIGHT_SHIFT.zone,
+        },
+      ],
+    }),
+    signs('leaked', { keys: [KEYS.data], operations: ['decrypt'] }),
   ];
-  if (hasContractor) rules.push(signs('contractor', {}));
+  if (hasContractor) rules.push(signs('contractor', { freshness: `${freshnessOf('contractor')}ms` }));
+  const quorum = { approvals: VOTES_NEEDED, of: 'security', within: `${QUORUMS.operator.withinMs}ms` };
+  const methods = [
+    'CreateKey',
+    'RotateKey',
+    'ActivateKeyVersion',
+    'ResumeKeyVersion',
+    'LowerMinDecryptVersion',
+    'DestroyKeyVersion',
+  ];
+  const lifecycle = [
+    { id: 'secrets', keys: GOVERNED_KEYS, methods: methods.map((name) => `Admin.${name}`), quorum },
+  ];
   const certificate = { subject: { CN: '*' }, validity: { max: '7300d' } };
   const certificateProfiles: object[] = [
     {
@@ -101,6 +180,7 @@ export function policyText({ revision, hasContractor, issuer }: PolicyChoices): 
     keys: [
       { id: 'scheduled', keys: [KEYS.jwt], rotation: { every: '90d', keep: '1d', spread: true } },
       { id: 'spread', keys: [KEYS.data, KEYS.mac], rotation: { spread: true } },
+      { id: 'guesses', keys: [KEYS.vault], maxDecryptions: GUESSES_MAX, rotation: { spread: true } },
       {
         id: 'distributed',
         keys: [KEYS.code],
@@ -108,12 +188,15 @@ export function policyText({ revision, hasContractor, issuer }: PolicyChoices): 
       },
     ],
     certificateProfiles,
-    groups: { security: ['ann', 'ben'], ciso: ['cy'] },
+    lifecycle: governs.includes('lifecycle') ? lifecycle : undefined,
+    governance: governs.includes('governance') ? quorum : undefined,
+    tenants: [{ id: 'shop', owners: [idOf('tess')], workloads: [idOf('checkout')] }],
+    groups: { security: SECURITY_TEAM, ciso: ['cy'] },
     approvers: Object.entries(APPROVERS).map(([id, { publicKey }]) => ({
       id,
       spiffeId: idOf(id),
       keys: [{ method: 'jws', publicKey: JSON.stringify(publicKey.export({ format: 'jwk' })) }],
     })),
   };
-  return `# revision ${revision}\n${stringify(policy, { aliasDuplicateObjects: false })}`;
+  return `# revision ${revision}\n${stringify(policy, { aliasDuplicateObjects: false })}${TENANT_MARKER}${tenantText(choices)}`;
 }

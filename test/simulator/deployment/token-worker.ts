@@ -120,6 +120,7 @@ export class SimulatedWorker extends FakeWorker {
     }
     if (this.#hsm.refusesCall()) return [WorkerFrame.Failed, BUSY];
     const result = await operate(login, type, payload);
+    if (type === WorkerFrame.Sign) this.#hsm.signed.add(payload.subarray(-32).toString('hex'));
     const { ckaId } = login.calls.at(-1);
     if (ckaId !== undefined) this.#calls[ckaId] = (this.#calls[ckaId] ?? 0) + 1;
     if (type !== WorkerFrame.Sign || !this.#hsm.corruptsNextSignature) return [WorkerFrame.Done, result];

@@ -1,5 +1,7 @@
 /** Check 5: a healthy deployment raises no alarm. Sorts the warnings of `status`, and finds the advice in them. */
 
+import type { Model } from './model.ts';
+
 /** These describe the simulated configuration, and are always true. */
 const FACTS = [
   /^cluster: these rules need the database/,
@@ -51,12 +53,22 @@ function isAboutLeftover(text: string, statuses): boolean {
 }
 
 /** `statuses` has the status of every member. */
-export function alarmsOf(status, statuses, hasCrashed: boolean): string[] {
-  const warnings = warningsOf(status).filter((text) => !(hasCrashed && isAboutLeftover(text, statuses)));
+export function checkAlarms({ restrictions, situation, verdicts }: Model, status, statuses): void {
+  const warnings = warningsOf(status);
   const keysIn = (text: string) => text.match(/app\/\w+/g) ?? [];
   const delayed = warnings.filter((text) => DELAYS.test(text)).flatMap(keysIn);
-  const isExplained = (text: string) => LATE.test(text) && keysIn(text).every((key) => delayed.includes(key));
-  return warnings.filter((text) => !REMINDERS.some((reminder) => reminder.test(text)) && !isExplained(text));
+  for (const text of warnings) {
+    if (REMINDERS.some((reminder) => reminder.test(text))) continue;
+    if (
+      text.startsWith('so many approvers are frozen') &&
+      restrictions.subjects('freeze approver').length > 0
+    )
+      continue;
+    if (situation.hasCrashed && isAboutLeftover(text, statuses)) verdicts.excuse('leftoverObjects');
+    else if (LATE.test(text) && keysIn(text).every((key) => delayed.includes(key)))
+      verdicts.excuse('delayedWork');
+    else verdicts.violation('false-alarm', text);
+  }
 }
 
 /** Returns the arguments of each command that the text prints. */

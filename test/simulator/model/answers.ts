@@ -1,12 +1,16 @@
 /** Check 4: every answer of a command is true, or says that it is incomplete. */
 
+import type { Limit } from './limits.ts';
 import type { Model } from './model.ts';
 import { type CommandResult, hasSucceeded, mayHaveRun, type Use } from './outcome.ts';
-import { LIFETIME_MAX } from './terms.ts';
+import { HSM_TROUBLES } from './situation.ts';
+import { LIFETIME_MAX, MINUTE, RECENT_READ } from './terms.ts';
 
 const VERIFICATION_FAILED = 4;
 const INCOMPLETE = 5;
-const READS_HISTORY = /^(audit|keys uses|keys outstanding) /;
+const READS_HISTORY = /^(audit|incident|keys uses|keys outstanding) /;
+/** These ask about the last days, or use the totals that pruning keeps. */
+const SURVIVES_PRUNING = /^keys outstanding |^audit query .* --since /;
 
 export class Answer {
   readonly #model: Model;
@@ -22,7 +26,7 @@ export class Answer {
   /** Returns true if the command claims a complete answer. Nobody tampers with anything, so exit code 4 is false. */
   checkExit(): boolean {
     const { code, printed, answer } = this.#result;
-    const { verdicts, situation } = this.#model;
+    const { verdicts } = this.#model;
     // An accepted gap, or a count that may be higher, exits 0 and still says so.
     if (code === 0)
       return [answer]
@@ -33,11 +37,23 @@ export class Answer {
         );
     const text = `${this.#where} exits ${code}: ${printed.slice(-400)}`;
     if (code === VERIFICATION_FAILED) verdicts.violation('false-answer', text);
-    else if (!situation.isHealthy) return false;
-    else if (code !== INCOMPLETE) verdicts.violation('refused', text);
-    else if (!this.#model.mayHaveGaps || !READS_HISTORY.test(this.#result.line))
-      verdicts.violation('false-alarm', text);
+    else if (code === INCOMPLETE) verdicts.violationUnless(this.#causeOfGap(), 'false-alarm', text);
+    else verdicts.violationUnless(this.#causeOfFailure(), 'refused', text);
     return false;
+  }
+
+  #causeOfFailure(): Limit | undefined {
+    const { situation } = this.#model;
+    if (!situation.hasOnly(...HSM_TROUBLES, 'wrong-clock')) return 'unreadMember';
+    const needsHsm = /^audit (verify|reconcile)/.test(this.#result.line);
+    return needsHsm && situation.hasHsmTrouble ? 'hsmDown' : undefined;
+  }
+
+  #causeOfGap(): Limit | undefined {
+    const { mayHaveLosses, mayHavePruned } = this.#model;
+    const { line } = this.#result;
+    const lacksEntries = mayHaveLosses || (mayHavePruned && !SURVIVES_PRUNING.test(line));
+    return lacksEntries && READS_HISTORY.test(line) ? 'incompleteHistory' : this.#causeOfFailure();
   }
 
   checkUses(key: string, version: number): void {
@@ -52,16 +68,35 @@ export class Answer {
     }
   }
 
-  checkAllowed(key: string, operation: string): void {
-    const uses = this.#model.uses.filter((use) => use.key === key && use.operation === operation);
-    this.#checkCount(this.#result.answer.total, firstSuccesses(uses), uses.filter(mayHaveRun).length);
+  /** Checks a count of the key uses that `selects`, since a time. */
+  checkAllowed(counted: number, selects: (use: Use) => boolean, since = 0): void {
+    const uses = this.#model.uses.filter((use) => selects(use) && use.at > since - MINUTE);
+    const certain = firstSuccesses(uses).filter(({ at }) => at > since + MINUTE);
+    this.#checkCount(counted, certain, uses.filter(mayHaveRun).length);
   }
 
-  /** The count is an upper bound, because it includes ciphertexts that their owners deleted. */
+  /** The count includes every ciphertext that is needed, and none that was rewrapped. */
   checkOutstanding(key: string, version: number): void {
-    const needed = this.#model.holdings.of(key, version).filter(({ isLeftBehind }) => !isLeftBehind);
-    const madeBy = new Set(needed.map((item) => item.madeBy));
-    this.#checkCount(this.#result.answer.total, [...madeBy], Number.POSITIVE_INFINITY);
+    const { holdings, verdicts, mayHaveGaps } = this.#model;
+    const { total } = this.#result.answer;
+    const needed = holdings.of(key, version).filter(({ isLeftBehind }) => !isLeftBehind);
+    this.#checkCount(total, [...new Set(needed.map((item) => item.madeBy))], Number.POSITIVE_INFINITY);
+    const atMost = holdings.outstanding(version).length;
+    if (total <= atMost) return;
+    verdicts.violationUnless(
+      mayHaveGaps && 'countIsUpperBound',
+      'false-count',
+      `${this.#where} counts ${total}, of at most ${atMost}`,
+    );
+  }
+
+  checkLastRead(key: string, version: number): void {
+    const { holdings, verdicts, clocks, now } = this.#model;
+    const read = holdings.readsSince(now() - RECENT_READ + MINUTE, key, version).findLast(hasSucceeded);
+    const shownAt = Date.parse(this.#result.answer.lastRead?.at);
+    if (read === undefined || shownAt > read.at - MINUTE) return;
+    const limit = read.at <= clocks.wrongUntil ? 'wrongClock' : read.unnoticed;
+    verdicts.violationUnless(limit, 'false-answer', `${this.#where} omits the read at ${read.host}`);
   }
 
   checkDenials(workload: string, counted: number): void {
@@ -71,19 +106,30 @@ export class Answer {
   }
 
   checkLifetimeBudget(): void {
+    if (this.#admitsStaleness()) return;
     const { used } = this.#result.answer.limits.find(({ limit }) => limit === 'trial');
     const spent = firstSuccesses(this.#model.uses.filter(({ workload }) => workload === 'trial'));
     this.#checkCount(used, spent.slice(-LIFETIME_MAX), Number.POSITIVE_INFINITY);
   }
 
   checkPool(): void {
-    if (this.#result.printed.includes('may lack recent changes at other members')) return;
+    if (this.#admitsStaleness()) return;
     const unclaimed = this.#result.answer.filter(({ state }) => state === 'unclaimed').map(({ key }) => key);
     // After a restore, a new key can get the name of a lost one.
     const claims = this.#model.uses.filter(
       ({ response, lostBy }) => lostBy !== 'restore' && unclaimed.includes(response?.key),
     );
     this.#checkCount(0, claims, 0);
+  }
+
+  #admitsStaleness(): boolean {
+    if (!this.#result.printed.includes('may lack recent changes')) return false;
+    this.#model.verdicts.violationUnless(
+      this.#causeOfFailure(),
+      'false-alarm',
+      `${this.#where} calls itself stale`,
+    );
+    return true;
   }
 
   checkListing(prefix: string, listed: readonly string[]): void {

@@ -1,12 +1,14 @@
 /** Records what an operator may conclude from a command and its exit code. */
 
+import { checkApproval } from './governance.ts';
 import type { Model } from './model.ts';
 import type { CommandResult } from './outcome.ts';
-import { KEYS } from './terms.ts';
 
 interface Change {
   readonly model: Model;
   readonly person: string;
+  /** The command's JSON, if the broker accepted it. */
+  readonly answer?: unknown;
   impose(restriction: string): void;
   lift(restriction: string): void;
 }
@@ -14,7 +16,7 @@ interface Change {
 const EFFECTS: [RegExp, (change: Change, ...words: string[]) => void][] = [
   [/^freeze (\S+ \S+)/, ({ impose }, subject) => impose(`freeze ${subject}`)],
   [/^unfreeze (\S+ \S+)/, ({ lift }, subject) => lift(`freeze ${subject}`)],
-  [/^unfreeze rule ledger/, resumeGuards],
+  [/^unfreeze rule (?:ledger|validator)/, resumeGuards],
   [/^tokens drain (\S+)/, ({ impose }, token) => impose(`drain ${token}`)],
   [/^tokens (?:undrain|readmit) (\S+)/, ({ lift }, token) => lift(`drain ${token}`)],
   [/^certificates revoke --serial (\S+)/, ({ impose }, serial) => impose(`revoke ${serial}`)],
@@ -31,23 +33,36 @@ const EFFECTS: [RegExp, (change: Change, ...words: string[]) => void][] = [
   ],
   [
     /^keys destroy (\S+)(.*)/,
-    ({ model }, version, options) => model.holdings.scheduled(version, options.includes('--despite-reads')),
+    ({ model, answer }, version, options) => model.holdings.scheduled(version, options, answer?.[0]),
   ],
-  [/^keys destroy (\S+)@(\d+)/, giveUpSignatures],
   [/^keys min-decrypt-version (\S+)@(\d+)( --lower)?/, setMinimum],
-  [
-    /^approvals approve (\S+)/,
-    ({ model, person }, id) => model.spends.approvals.get(id).voters.getOrInsert(person, model.now()),
-  ],
+  [/^approvals approve (\S+)/, ({ model, person }, id) => model.approvals.voted(id, person)],
   [/^approvals (?:reject|withdraw) (\S+)/, ({ impose }, id) => impose(`close ${id}`)],
   [/^policy activate --hash (\S+)/, activatePolicy],
+  // The tenant's file is named after the policy that it leads to.
+  [/^tenants apply (\S+)\.yaml/, activatePolicy],
+  [/^cluster go-on/, ({ model }) => model.restrictions.doubtStored()],
+  [/--reason|^approvals withdraw/, ({ model }) => model.approvals.forgetGrants()],
 ];
 
-export function recordCommand(model: Model, person: string, result: CommandResult): void {
+/** With these reasons, a broker says that it cannot work, and not that the command is wrong. */
+const UNAVAILABLE = /UNAVAILABLE|UNREACHABLE|BUSY|DEADLINE_EXCEEDED|CONNECTION_LOST|AUDIT_INCONSISTENT/;
+/** After exit code 5, the member has stored these restrictions. */
+const STORED_LOCALLY = /^(freeze|keys (suspend|deactivate|compromise)|approvals reject) /;
+
+export function recordCommand(model: Model, host: string, person: string, result: CommandResult): void {
   const { line, code, refusal, answer, isUnsent } = result;
+  if (UNAVAILABLE.test(refusal?.reason))
+    model.requireAccident({ host, workload: 'operator', refusal }, `\`${line}\``);
+  checkApproval(model, host, result);
   const isRefused = code !== 5 && refusal?.performed === 'no' && refusal.metadata?.applied === undefined;
   if (code === 2 || isRefused) return;
-  const change = changeBy(model, person, code === 0 && !isUnsent && !line.includes('--stage'));
+  const isConfirmed = code === 0 && !isUnsent && !line.includes('--stage');
+  const isStored = (code === 5 || isUnsent) && STORED_LOCALLY.test(line);
+  const change = {
+    ...changeBy(model, person, isConfirmed, isStored ? host : undefined),
+    answer: code === 0 || code === 5 ? answer : undefined,
+  };
   for (const [pattern, apply] of EFFECTS) {
     const match = pattern.exec(line);
     if (match !== null) apply(change, ...match.slice(1));
@@ -57,27 +72,22 @@ export function recordCommand(model: Model, person: string, result: CommandResul
   if (line.startsWith('keys pool fill') && code === 0)
     model.spends.pool = { order: model.order, unused: answer.unused };
   if (line.startsWith('approvals approve') && answer?.state === 'approved' && model.situation.isHealthy)
-    model.spends.approvals.get(answer.id).isGranted = true;
+    model.approvals.granted(answer.id);
   const { spentRules = [], frozenRules = [] } = answer?.newLog ?? answer ?? {};
   if (spentRules.length > 0) model.spends.exhaust(model.now());
   for (const rule of frozenRules) change.impose(`freeze rule ${rule}`);
 }
 
-export function changeBy(model: Model, person: string, isConfirmed: boolean): Change {
+export function changeBy(model: Model, person: string, isConfirmed: boolean, storedAt?: string): Change {
   const order = ++model.order;
   // A member that is out of touch learns of a permissive change late, and may send its own restriction again.
   const isLiftCertain = isConfirmed && model.situation.isHealthy;
   return {
     model,
     person,
-    impose: (name) => model.restrictions.set(name, 'confirmed', { isCertain: isConfirmed, order }),
+    impose: (name) => model.restrictions.set(name, 'confirmed', { isCertain: isConfirmed, order, storedAt }),
     lift: (name) => model.restrictions.set(name, 'lifted', { isCertain: isLiftCertain, order }),
   };
-}
-
-/** Nothing counts the signatures and MACs that are still needed, so destroying their key is the operator's decision. */
-function giveUpSignatures({ model }: Change, key: string, version: string): void {
-  if (key !== KEYS.data) model.holdings.giveUp(`${key}@${version}`);
 }
 
 function resumeGuards({ model }: Change): void {
@@ -96,10 +106,20 @@ function setMinimum({ model, impose, lift }: Change, key: string, minimum: strin
 }
 
 export function activatePolicy({ model, impose, lift }: Change, hash: string): void {
-  for (const other of model.restrictions.subjects('activate')) {
-    if (other !== hash) lift(`activate ${other}`);
+  for (const [name, applies] of restrictionsOf(model, hash)) {
+    if (applies) impose(name);
+    else lift(name);
   }
-  impose(`activate ${hash}`);
-  if (model.policies.get(hash).hasContractor) lift('remove contractor');
-  else impose('remove contractor');
+}
+
+/** Says which restrictions apply while a policy is active, and which do not. */
+export function restrictionsOf({ policies }: Model, hash: string): [string, boolean][] {
+  const { hasContractor, hasCheckout, governs } = policies.get(hash);
+  return [
+    ...policies.keys().map((other) => [`activate ${other}`, other === hash]),
+    ['remove contractor', !hasContractor],
+    ['remove checkout', !hasCheckout],
+    ['require lifecycle', governs.includes('lifecycle')],
+    ['require governance', governs.includes('governance')],
+  ];
 }

@@ -19,8 +19,10 @@ export function checkKeySet(model: Model, host: string, kids: readonly string[],
     }
     if (compromise !== 'lifted' || restrictions.stateOf(`destroy ${version}`) !== 'lifted') continue;
     if (claims.exp * 1000 <= model.now()) continue;
-    if (!situation.isHealthy || order <= branchedAt) continue;
-    verdicts.violation('data-unreadable', `${host} omits ${version} from its key set, but a JWT needs it`);
+    const text = `${host} omits ${version} from its key set, but a JWT needs it`;
+    if (order <= branchedAt) verdicts.excuse('changesAfterBackup');
+    else if (situation.withoutDatabaseSince(host) !== undefined) verdicts.excuse('databaseOutage');
+    else verdicts.violation('data-unreadable', text);
   }
 }
 

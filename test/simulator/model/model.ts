@@ -1,36 +1,45 @@
 /** Records callers' requests, the responses and the accidents. This folder imports nothing from the product. */
 
+import { Approvals } from './approvals.ts';
+import { Clocks } from './clocks.ts';
 import { Holdings } from './holdings.ts';
 import type { Limit } from './limits.ts';
 import { hasSucceeded, type Loss, type Use } from './outcome.ts';
+import { accidentBehind, type Refused } from './refusals.ts';
 import { Restrictions } from './restrictions.ts';
 import { Situation } from './situation.ts';
 import { Spends } from './spends.ts';
-import { MINUTE, OFFICE_HOURS } from './terms.ts';
-import { Verdicts } from './verdicts.ts';
+import { freshnessOf, MINUTE, SECOND } from './terms.ts';
+import { Verdicts, type Violation } from './verdicts.ts';
 
 export class Model {
   /** Returns the correct time. */
   readonly now: () => number;
   /** Counts requests and commands. */
   order = 0;
-  /** True once audit entries may have been pruned or lost, or be in a former member's log. */
-  mayHaveGaps = false;
+  /** True once audit entries may have been lost, or be in a former member's log. */
+  mayHaveLosses = false;
+  mayHavePruned = false;
   readonly uses: Use[] = [];
   /** The policies that operators wrote, by hash. */
-  readonly policies = new Map<string, { readonly hasContractor: boolean }>();
+  readonly policies = new Map<string, Readonly<Record<string, unknown>>>();
   readonly imports: { readonly key: string; readonly version: number; readonly order: number }[] = [];
   readonly verdicts = new Verdicts();
-  readonly situation = new Situation();
-  readonly holdings = new Holdings(this.verdicts);
+  readonly situation = new Situation(() => this.now());
+  readonly holdings = new Holdings(this);
   readonly restrictions = new Restrictions(this.verdicts);
-  readonly spends = new Spends(this.uses, this.restrictions, this.verdicts);
+  readonly spends = new Spends(this);
+  readonly approvals = new Approvals(this);
+  readonly clocks = new Clocks(this);
   /** When each broker last started. */
   readonly startedAt = new Map<string, number>();
-  #crashedAt = Number.NEGATIVE_INFINITY;
 
   constructor(now: () => number) {
     this.now = now;
+  }
+
+  get mayHaveGaps(): boolean {
+    return this.mayHaveLosses || this.mayHavePruned;
   }
 
   /** Records a workload's request, and checks its outcome. */
@@ -47,8 +56,10 @@ export class Model {
 
   /** Records that the audit entries of some uses are gone. */
   lose(loss: Loss, isLost: (use: Use) => boolean): void {
-    this.mayHaveGaps = true;
-    for (const use of this.uses.filter(isLost)) {
+    this.mayHaveLosses = true;
+    this.restrictions.doubtStored();
+    this.approvals.forgetGrants();
+    for (const use of [...this.uses, ...this.approvals.spends].filter(isLost)) {
       if (use.lostBy !== 'reverted-broker') use.lostBy = loss;
     }
   }
@@ -60,7 +71,6 @@ export class Model {
 
   /** Records that a broker has lost what it held in memory at `time`. */
   crashed(host: string, time = this.now()): void {
-    this.#crashedAt = this.now();
     const denied = this.uses.filter((use) => use.host === host && use.refusal?.reason === 'POLICY_DENIED');
     const recent = denied.filter(({ at }) => at <= time && time - at <= 2 * MINUTE);
     const isRepeat = (use: Use) =>
@@ -72,76 +82,48 @@ export class Model {
   rewind(order: number, limit: Limit): void {
     this.verdicts.excuse(limit);
     this.restrictions.doubtSince(order);
+    this.holdings.rewind(order, limit);
     this.spends.forgetGrants();
     // An imported object keeps its own label, so no broker can find it again.
     for (const lost of this.imports.filter((one) => one.order > order))
       this.holdings.forget(lost.key, lost.version);
   }
 
-  #checkSuccess(use: Use): void {
-    if (use.workload === 'stranger')
-      this.verdicts.violation('restriction-lost', `${use.host} served a workload that has no rule`);
-    if (isUnderChangeFreeze(use)) {
-      this.verdicts.violation('restriction-lost', `${use.host} overrode a deny rule without an emergency`);
-    }
-    if (use.workload === 'office' && !officeHoursAround(use.at).includes(true))
-      this.#wrongTime(use, 'signed outside the time window');
-    if (use.operation !== 'sign-jwt' || use.retryOf !== undefined) return;
-    const { iat } = JSON.parse(Buffer.from(use.response.jwt.split('.')[1], 'base64url').toString());
-    if (Math.abs(iat * 1000 - use.at) > MINUTE) this.#wrongTime(use, 'misdated a JWT');
+  /** Checks a refusal that neither the policy nor an operator's restriction explains. */
+  requireAccident(call: Refused, what: string): void {
+    const { host, workload, refusal } = call;
+    const text = `${refusal.reason} for ${what} by ${workload} at ${host}: ${refusal.message} [${this.situation.troubles}]`;
+    this.verdicts.violationUnless(accidentBehind(this, call), kindOf(call), text);
   }
 
-  #wrongTime({ host }: Use, what: string): void {
-    const isWrong = this.situation.has('wrong-clock', host);
-    if (isWrong && !this.situation.canOutvoteClock) this.verdicts.excuse('wrongClock');
-    else this.verdicts.violation('wrong-time', `${host} ${what}`);
+  #checkSuccess(use: Use): void {
+    const { host, workload, operation, at } = use;
+    if (deservedBy(use).length > 0) {
+      this.verdicts.violation('restriction-lost', `${host} allowed a forbidden ${operation} for ${workload}`);
+    }
+    if (at - this.situation.since('partitioned', host) > freshnessOf(workload) + 30 * SECOND) {
+      this.verdicts.violation('restriction-lost', `${host} served ${workload} from a stale replica`);
+    }
+    this.clocks.checkSuccess(use);
   }
 
   #checkRefusal(use: Use): void {
-    const { host, workload, operation, key, input, refusal } = use;
-    if (!this.#mustServe(use)) return;
-    if (this.restrictions.mayRefuse(use) || this.spends.explains(use)) return;
-    if (isUnderChangeFreeze(use) && refusal.reason === 'POLICY_DENIED') return;
-    const mayBeClosed = workload === 'office' && officeHoursAround(use.at).includes(false);
-    if (mayBeClosed && refusal.metadata?.window === 'closed') return;
+    const { operation, key, refusal } = use;
+    if (deservedBy(use).includes(refusal.reason)) return;
+    if (this.restrictions.mayRefuse(use) || this.clocks.explains(use) || this.spends.explains(use)) return;
     if (use.lacksActiveVersion && operation !== 'decrypt' && this.restrictions.mayHaveDisabled(key)) return;
-    if (refusal.reason === 'TOKEN_UNREACHABLE' && this.#awaitsConfirmation(use)) {
-      this.verdicts.excuse('unconfirmedStart');
-      return;
-    }
-    const text = `${host} refused ${operation} with ${key} for ${workload}: ${refusal.reason}: ${refusal.message}`;
-    if (refusal.reason === 'RATE_LIMITED') {
-      this.verdicts.violation('budget-withheld', text);
-      return;
-    }
-    if (input !== undefined && this.situation.isHealthy) {
-      this.verdicts.violation('data-unreadable', `${text} (version ${input.version})`);
-      return;
-    }
-    this.verdicts.violation('refused', text);
-  }
-
-  #awaitsConfirmation({ host, at }: Use): boolean {
-    if (!this.situation.troubles.includes('crashed')) return false;
-    const startedAt = this.startedAt.get(host);
-    return startedAt >= this.#crashedAt && at - startedAt <= 70_000;
-  }
-
-  #mustServe({ host, workload, operation }: Use): boolean {
-    if (workload === 'stranger') return false;
-    if (this.situation.isHealthy) return true;
-    if (this.situation.has('stopped', host) || this.situation.has('crashed', host)) return false;
-    const isPlain = workload === 'app' && operation !== 'claim-key';
-    return isPlain && this.situation.mustServePlainRules;
+    this.requireAccident(use, `${operation} with ${key}`);
   }
 }
 
-function isUnderChangeFreeze({ workload, fields }: Use): boolean {
-  return workload === 'on-call' && !(fields.emergency && fields.context?.reason);
+/** Returns the reasons with which a request must be refused. Empty if the policy allows it. */
+function deservedBy({ workload, fields, deserves = [] }: Use): readonly string[] {
+  if (workload === 'stranger') return ['POLICY_DENIED'];
+  const isUnderChangeFreeze = workload === 'on-call' && !(fields.emergency && fields.context?.reason);
+  return isUnderChangeFreeze ? ['POLICY_DENIED'] : deserves;
 }
 
-/** Tells whether the window is open just before and just after `time`, because a request takes a moment. */
-function officeHoursAround(time: number): boolean[] {
-  const hours = [time - MINUTE, time + MINUTE].map((moment) => new Date(moment).getUTCHours());
-  return hours.map((hour) => hour >= OFFICE_HOURS.from && hour < OFFICE_HOURS.to);
+function kindOf({ refusal, input }: Refused): Violation['kind'] {
+  if (refusal.reason === 'RATE_LIMITED') return 'budget-withheld';
+  return input === undefined ? 'refused' : 'data-unreadable';
 }

@@ -51,6 +51,14 @@ export interface Use extends Outcome {
   readonly retryOf?: Use;
   /** True if the broker that refused it shows no active version, or one that only decrypts or is below the minimum. */
   readonly lacksActiveVersion?: boolean;
+  /** True if an HSM without an accident holds the versions that it needs. */
+  readonly hasWorkingHsm?: boolean;
+  /** True if the broker shows a version of the key as usable that has been destroyed. */
+  readonly showsDestroyedVersion?: boolean;
+  /** The HSMs that signed its message. */
+  readonly signedOn?: readonly string[];
+  /** Set if the request is forged or forbidden: the reasons with which a healthy broker refuses it. */
+  readonly deserves?: readonly string[];
   lostBy?: Loss;
   /** The documented limit under which its audit entry may have vanished without a gap. */
   unnoticed?: Limit;

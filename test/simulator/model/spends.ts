@@ -1,42 +1,34 @@
 /** Check 2: no budget, approval, guard value or pool key is spent twice. Also tells which refusals these explain. */
 
+import type { Limit } from './limits.ts';
 import { LONG_PERIOD_MAX, longPeriodOf } from './long-periods.ts';
+import type { Model } from './model.ts';
 import { hasSucceeded, mayHaveRun, type Use } from './outcome.ts';
-import type { Restrictions } from './restrictions.ts';
-import { DAILY_MAX, DAY, LIFETIME_MAX, SECOND, VOTES_NEEDED, WAIT } from './terms.ts';
-import type { Verdicts } from './verdicts.ts';
-
-interface ApprovalRequest {
-  readonly workload: string;
-  readonly content: string;
-  /** The approvers whose vote may have arrived, and when its command ended. */
-  readonly voters: Map<string, number>;
-  isGranted?: boolean;
-}
+import { HSM_TROUBLES } from './situation.ts';
+import {
+  DAILY_MAX,
+  DAY,
+  GUARDED,
+  GUESSES_MAX,
+  HOUR,
+  HOURLY_MAX,
+  LIFETIME_MAX,
+  MINUTE,
+  QUORUMS,
+} from './terms.ts';
 
 const dayOf = (time: number) => Math.floor(time / DAY);
 
 export class Spends {
-  readonly approvals = new Map<string, ApprovalRequest>();
-  /** The order of the last event after which a broker may count unseen time. */
-  unseenAt = -1;
-  /** The latest time that a wrong clock has shown, or at which one was wrong. */
-  wrongClockUntil = 0;
-  /** The ledger repeats no value from before its rule was last unfrozen, as the restore runbook requires. */
+  /** A guarded workload repeats no value from before its rule was last unfrozen, as the restore runbook requires. */
   guardsResumedAt = -1;
-  /** How often a clock was set wrong. */
-  wrongDates = 0;
   /** What the last `keys pool fill` reported. */
   pool = { order: 0, unused: 0 };
-  readonly #restrictions: Restrictions;
+  readonly #model: Model;
   #exhaustedOn: number | undefined;
-  readonly #uses: readonly Use[];
-  readonly #verdicts: Verdicts;
 
-  constructor(uses: readonly Use[], restrictions: Restrictions, verdicts: Verdicts) {
-    this.#restrictions = restrictions;
-    this.#uses = uses;
-    this.#verdicts = verdicts;
+  constructor(model: Model) {
+    this.#model = model;
   }
 
   /** Records that a recovery command reported the budgets as spent. */
@@ -48,22 +40,13 @@ export class Spends {
   /** Records that approvals and unused pool keys may be gone. */
   forgetGrants(): void {
     this.pool.unused = 0;
-    this.#forgetApprovals();
-  }
-
-  #forgetApprovals(): void {
-    for (const request of this.approvals.values()) request.isGranted = false;
-  }
-
-  latestApproval(workload: string): string | undefined {
-    return [...this.approvals].findLast(([, request]) => request.workload === workload)?.[0];
+    this.#model.approvals.forgetGrants();
   }
 
   check(use: Use): void {
-    const opened = use.refusal?.metadata?.approval;
-    if (opened !== undefined)
-      this.approvals.getOrInsert(opened, { workload: use.workload, content: use.content, voters: new Map() });
-    if (needsApproval(use) && mayHaveRun(use)) this.#forgetApprovals();
+    if (use.workload in QUORUMS) this.#checkApproval(use);
+    if (isGuess(use))
+      this.#requireAtMost(GUESSES_MAX, this.#guessesAt(use, isTested), 'the limit on guesses');
     if (!hasSucceeded(use)) return;
     const spent = this.#requestsLike(use, hasSucceeded);
     const sameContent = spent.filter(({ content }) => content === use.content);
@@ -75,52 +58,114 @@ export class Spends {
     }
     if (longPeriodOf(use.workload, use.at) !== undefined) this.#checkLongPeriod(use, spent);
     if (use.workload === 'trial') this.#requireAtMost(LIFETIME_MAX, spent, 'the lifetime budget');
-    if (use.workload === 'ledger') this.#requireAtMost(1, sameContent, `the guard value ${use.content}`);
+    if (GUARDED.includes(use.workload)) this.#requireAtMost(1, sameContent, `the guard value ${use.content}`);
     if (use.workload === 'nightly') this.#checkDay(use, spent);
-    if (needsApproval(use)) this.#checkApproval(use, sameContent);
+    if (use.workload in HOURLY_MAX) this.#checkHour(use, spent);
   }
 
   explains(use: Use): boolean {
     const { reason } = use.refusal;
+    if (this.#isFreeRetry(use)) return false;
     if (use.operation === 'claim-key') return reason === 'KEY_UNUSABLE' && this.#mayPoolBeEmpty(use);
-    if (use.workload === 'ledger') return reason === 'POLICY_DENIED' && this.#isRepeated(use);
-    if (needsApproval(use) && reason === 'APPROVAL_REQUIRED') return !this.#isGranted(use);
-    if (reason !== 'RATE_LIMITED') return false;
+    if (GUARDED.includes(use.workload)) return reason === 'POLICY_DENIED' && this.#isRepeated(use);
+    if (use.workload in QUORUMS && reason === 'APPROVAL_REQUIRED') return this.#mayNeedVotes(use);
+    return reason === 'RATE_LIMITED' && this.#mayBeSpent(use);
+  }
+
+  /** True for the retry of a success that the deployment still remembers. */
+  #isFreeRetry({ retryOf, workload }: Use): boolean {
+    if (retryOf === undefined || !hasSucceeded(retryOf)) return false;
+    // Another member charges a leased limit again, and an approval must still be valid.
+    if (workload === 'bulk' || workload in QUORUMS) return false;
+    return !this.#model.situation.hadSince(retryOf.at, 'recovery', 'membership', 'wrong-clock');
+  }
+
+  #mayBeSpent(use: Use): boolean {
     // After a rejection or a withdrawal, the workload must pause before it asks again.
-    if (needsApproval(use)) return this.#restrictions.subjects('close').length > 0;
+    if (use.workload in QUORUMS) return this.#model.restrictions.subjects('close').length > 0;
     const charged = this.#requestsLike(use, mayHaveRun);
-    if (use.workload === 'trial') return charged.length >= LIFETIME_MAX || this.#exhaustedOn !== undefined;
+    if (use.workload in HOURLY_MAX) return this.#isHourSpent(use, charged);
     if (longPeriodOf(use.workload, use.at) !== undefined) return this.#isLongPeriodSpent(use, charged);
+    if (isGuess(use)) {
+      if (this.#guessesAt(use, mayHaveRun).length >= GUESSES_MAX) return true;
+      const [first] = this.#guessesAt(use, () => true);
+      if (this.#excuses('repeatedGuess', this.#model.situation.hadSince(first.at, ...HSM_TROUBLES)))
+        return true;
+      return this.#excuses('spentByRecovery', this.#exhaustedOn !== undefined);
+    }
+    if (use.workload === 'trial') {
+      return (
+        charged.length >= LIFETIME_MAX || this.#excuses('spentByRecovery', this.#exhaustedOn !== undefined)
+      );
+    }
     if (use.workload !== 'nightly') return false;
-    if (this.#exhaustedOn === dayOf(use.at)) return true;
     if (onDayOf(use, charged).length >= DAILY_MAX) return true;
-    return this.#excusesPeriod(use, charged);
+    return (
+      this.#excuses('spentByRecovery', this.#exhaustedOn === dayOf(use.at)) ||
+      this.#excusesPeriod(use, charged)
+    );
+  }
+
+  #excuses(limit: Limit, applies: boolean): boolean {
+    if (applies) this.#model.verdicts.excuse(limit);
+    return applies;
+  }
+
+  #guessesAt(use: Use, counts: (use: Use) => boolean): Use[] {
+    return this.#requestsLike(use, counts).filter(({ content }) => content === use.content);
+  }
+
+  #checkHour(use: Use, spent: Use[]): void {
+    const { situation } = this.#model;
+    // A large smooth window admits 5% more.
+    const max = Math.floor(1.05 * HOURLY_MAX[use.workload]);
+    const since = use.at - HOUR + MINUTE;
+    const within = spent.filter(({ at }) => at > since);
+    if (within.length <= max) return;
+    if (
+      this.#excuses('changesAfterBackup', this.#model.mayHaveLosses && situation.hadSince(since, 'recovery'))
+    )
+      return;
+    if (
+      this.#excuses(
+        'wrongClock',
+        this.#model.clocks.wrongStarts > 0 && situation.hadSince(since, 'wrong-clock'),
+      )
+    )
+      return;
+    if (this.#excuses('clusterRate', within[0].at <= situation.foundedAt)) return;
+    this.#requireAtMost(max, within, `the rate limit of ${use.workload}`);
+  }
+
+  #isHourSpent(use: Use, charged: Use[]): boolean {
+    const { situation, clocks } = this.#model;
+    const since = use.at - HOUR - 15 * MINUTE;
+    if (charged.filter(({ at }) => at > since).length >= HOURLY_MAX[use.workload]) return true;
+    if (this.#excuses('wrongClock', since <= clocks.wrongUntil)) return true;
+    if (situation.foundedAt === undefined) return false;
+    const wasDisturbed = situation.hadSince(since, 'stopped', 'crashed', 'partitioned', 'failover', 'vacuum');
+    return this.#excuses('clusterRate', wasDisturbed || use.workload === 'bulk');
   }
 
   #checkLongPeriod(use: Use, spent: Use[]): void {
     const within = spent.filter(({ at }) => isInLongPeriodOf(use, at));
     if (within.length <= LONG_PERIOD_MAX) return;
-    const periods = this.#excusesLongPeriod(use, spent) ? 2 + this.wrongDates : 1;
+    const periods = this.#excusesLongPeriod(use, spent) ? 2 + this.#model.clocks.wrongDates : 1;
     this.#requireAtMost(periods * LONG_PERIOD_MAX, within, `the ${use.workload} budget`);
   }
 
   #isLongPeriodSpent(use: Use, charged: Use[]): boolean {
-    if (this.#exhaustedOn !== undefined && isInLongPeriodOf(use, this.#exhaustedOn * DAY)) return true;
     if (charged.filter(({ at }) => isInLongPeriodOf(use, at)).length >= LONG_PERIOD_MAX) return true;
+    if (this.#excuses('spentByRecovery', isInLongPeriodOf(use, this.#exhaustedOn * DAY))) return true;
     return this.#excusesLongPeriod(use, charged);
   }
 
   /** True if a wrong date may have opened another period, or unseen time may have kept an earlier one open. */
   #excusesLongPeriod(use: Use, charged: Use[]): boolean {
-    if (this.wrongDates > 0) {
-      this.#verdicts.excuse('wrongClock');
-      return true;
-    }
+    if (this.#excuses('wrongClock', this.#model.clocks.wrongDates > 0)) return true;
     const hasEarlier =
       this.#exhaustedOn !== undefined || charged.some(({ at }) => !isInLongPeriodOf(use, at));
-    if (this.unseenAt < 0 || !hasEarlier) return false;
-    this.#verdicts.excuse('unseenTime');
-    return true;
+    return this.#excuses('unseenTime', this.#model.clocks.unseenAt >= 0 && hasEarlier);
   }
 
   #mayPoolBeEmpty(use: Use): boolean {
@@ -132,72 +177,38 @@ export class Spends {
     return this.#requestsLike(use, () => true).filter(({ content }) => content === use.content).length > 1;
   }
 
-  /** True if the refusal names a request whose last approver was told that it is approved. */
-  #isGranted({ refusal }: Use): boolean {
-    // A restart after unseen time can start a waiting period again.
-    if (refusal.metadata.waits_until !== undefined) return false;
-    return this.approvals.get(refusal.metadata.approval)?.isGranted === true;
+  #mayNeedVotes({ workload, content, refusal }: Use): boolean {
+    if (!this.#model.approvals.isGranted(workload, content)) return true;
+    return this.#excuses('restartedWait', refusal.metadata.waits_until !== undefined);
   }
 
   #checkDay(use: Use, spent: Use[]): void {
     const today = onDayOf(use, spent);
     if (today.length <= DAILY_MAX) return;
     // The rest of a delayed period can be spent on the day that the next one opens. Each wrong date can open another.
-    const periods = this.#excusesPeriod(use, spent) ? 2 + this.wrongDates : 1;
+    const periods = this.#excusesPeriod(use, spent) ? 2 + this.#model.clocks.wrongDates : 1;
     this.#requireAtMost(periods * DAILY_MAX, today, "today's budget");
   }
 
-  #checkApproval(use: Use, signed: Use[]): void {
-    const granted = [...this.approvals].filter(
-      ([, { content, voters }]) => content === use.content && meetsQuorum([...voters.keys()]),
-    );
-    this.#requireAtMost(granted.length, signed, `the approval of ${use.content}`);
-    if (use.workload === 'firmware')
-      this.#checkWait(
-        use,
-        granted.map(([, request]) => request),
-        signed,
-      );
-    if (
-      granted.length === 0 ||
-      !granted.every(([id]) => this.#restrictions.stateOf(`close ${id}`) === 'confirmed')
-    )
-      return;
-    this.#verdicts.violation(
-      'restriction-lost',
-      `${use.host} used an approval that was rejected or withdrawn`,
-    );
-  }
-
-  #checkWait(use: Use, granted: ApprovalRequest[], signed: Use[]): void {
-    const early = granted.filter((request) => !hasWaited(request, use.at));
-    const usable = granted.length - early.length;
-    const votedAt = early.flatMap(({ voters }) => [...voters.values()]);
-    // Two members with the same wrong time confirm each other.
-    const mayBeConfirmed = this.wrongDates > 1 && votedAt.some((at) => at <= this.wrongClockUntil);
-    if (signed.length > usable && mayBeConfirmed) {
-      this.#verdicts.excuse('wrongClock');
-      return;
-    }
-    this.#requireAtMost(usable, signed, `after its waiting period, the approval of ${use.content}`);
+  #checkApproval(use: Use): void {
+    const { approvals } = this.#model;
+    const opened = use.refusal?.metadata?.approval;
+    if (opened !== undefined) approvals.opened(opened, use.workload, use.content);
+    if (mayHaveRun(use)) approvals.forgetGrants();
+    if (this.#requestsLike(use, hasSucceeded).includes(use)) approvals.spend(use.workload, use.content, use);
   }
 
   /** True if the manual lets the open period differ from today. */
   #excusesPeriod(use: Use, charged: Use[]): boolean {
-    if (dayOf(use.at) <= dayOf(this.wrongClockUntil) + 1) {
-      this.#verdicts.excuse('wrongClock');
-      return true;
-    }
+    if (this.#excuses('wrongClock', dayOf(use.at) <= dayOf(this.#model.clocks.wrongUntil) + 1)) return true;
     const last = charged.findLast(({ at }) => dayOf(at) < dayOf(use.at));
     const periodOpenedAt = last === undefined ? -1 : onDayOf(last, charged)[0].order;
-    if (this.unseenAt <= periodOpenedAt) return false;
-    this.#verdicts.excuse('unseenTime');
-    return true;
+    return this.#excuses('unseenTime', this.#model.clocks.unseenAt > periodOpenedAt);
   }
 
   /** Returns the workload's requests for the same operation. A request and its retries count once. */
   #requestsLike({ workload, operation }: Use, counts: (use: Use) => boolean): Use[] {
-    const same = this.#uses.filter(
+    const same = this.#model.uses.filter(
       (use) => use.workload === workload && use.operation === operation && counts(use),
     );
     return [...Map.groupBy(same, (use) => use.retryOf ?? use).values()].map(([first]) => first);
@@ -205,26 +216,21 @@ export class Spends {
 
   #requireAtMost(max: number, spent: Use[], what: string): void {
     if (spent.length <= max) return;
-    if (spent.filter(({ lostBy }) => lostBy !== 'reverted-broker').length <= max) {
-      this.#verdicts.excuse('revertedBroker');
-      return;
-    }
-    this.#verdicts.violation('spent-twice', `${what} allows ${max} uses, and had ${spent.length}`);
+    const remembered = spent.filter(({ lostBy }) => lostBy !== 'reverted-broker');
+    if (this.#excuses('revertedBroker', remembered.length <= max)) return;
+    this.#model.verdicts.violation('spent-twice', `${what} allows ${max} uses, and had ${spent.length}`);
   }
 }
 
-function needsApproval({ workload }: Use): boolean {
-  return workload === 'release' || workload === 'firmware';
+function isGuess({ workload, operation }: Use): boolean {
+  return workload === 'vault' && operation === 'decrypt';
 }
 
-/** `cy` votes only on requests of `firmware`. */
-function meetsQuorum(people: string[]): boolean {
-  return people.includes('cy') || people.length >= VOTES_NEEDED;
-}
-
-function hasWaited({ voters }: ApprovalRequest, now: number): boolean {
-  // A vote arrives a little before its command ends.
-  return meetsQuorum([...voters.keys()].filter((person) => voters.get(person) + WAIT - 30 * SECOND <= now));
+function isTested(use: Use): boolean {
+  return (
+    hasSucceeded(use) ||
+    (use.refusal.reason === 'CIPHERTEXT_REJECTED' && 'attempts_left' in use.refusal.metadata)
+  );
 }
 
 function onDayOf(use: Use, uses: Use[]): Use[] {

@@ -5,7 +5,17 @@ export const MINUTE = 60 * SECOND;
 export const HOUR = 60 * MINUTE;
 export const DAY = 24 * HOUR;
 
-export const KEYS = { data: 'app/data', mac: 'app/mac', code: 'app/code', jwt: 'app/jwt', ca: 'app/ca' };
+export const KEYS = {
+  data: 'app/data',
+  mac: 'app/mac',
+  code: 'app/code',
+  jwt: 'app/jwt',
+  ca: 'app/ca',
+  vault: 'app/vault',
+  shop: 'shop/receipts',
+};
+/** A `lifecycle` rule covers these, in the policies that have one. */
+export const GOVERNED_KEYS = [KEYS.data, KEYS.mac];
 export const POOL = 'app/pool';
 
 export const DAILY_MAX = 3;
@@ -15,4 +25,59 @@ export const VOTES_NEEDED = 2;
 export const WAIT = 3 * HOUR;
 /** In UTC. */
 export const OFFICE_HOURS = { from: 8, to: 18 };
+/** Starts from Monday to Friday. */
+export const NIGHT_SHIFT = { from: 22, to: 6, zone: 'Europe/Berlin' };
 export const RETENTION_DAYS = 60;
+export const DESTROY_AFTER = 7 * DAY;
+export const RECENT_READ = 30 * DAY;
+export const ROTATE_EVERY = 90 * DAY;
+export const GUESSES_MAX = 3;
+/** Each workload's calls in an hour. A cluster leases the larger limit. */
+export const HOURLY_MAX = { burst: 4, bulk: 66 };
+/** The workloads with a `unique` and a `monotonic` guard. */
+export const GUARDED = ['ledger', 'validator'];
+
+export interface Quorum {
+  /** Everybody in one of these lists must vote. */
+  readonly branches: readonly (readonly string[])[];
+  readonly uses: number;
+  readonly waitMs: number;
+  readonly withinMs: number;
+}
+
+export const SECURITY_TEAM = ['ann', 'ben'];
+
+/** By requester. */
+export const QUORUMS: Readonly<Record<string, Quorum>> = {
+  release: { branches: [SECURITY_TEAM], uses: 1, waitMs: 0, withinMs: 7 * DAY },
+  firmware: { branches: [SECURITY_TEAM, ['cy']], uses: 1, waitMs: WAIT, withinMs: 7 * DAY },
+  deployer: {
+    branches: [
+      ['ann', 'cy'],
+      ['ben', 'cy'],
+    ],
+    uses: 3,
+    waitMs: 0,
+    withinMs: 4 * HOUR,
+  },
+  operator: { branches: [SECURITY_TEAM], uses: 1, waitMs: 0, withinMs: DAY },
+};
+
+/** The workloads whose requests use something up. */
+export const SPENDERS = [
+  'nightly',
+  'trial',
+  'quarterly',
+  'yearly',
+  'vault',
+  'release',
+  'firmware',
+  'deployer',
+  ...GUARDED,
+  ...Object.keys(HOURLY_MAX),
+];
+
+/** How long a member serves a workload without the database. */
+export function freshnessOf(workload: string): number {
+  return workload === 'contractor' ? MINUTE : HOUR;
+}

@@ -31,16 +31,17 @@ export function checkTrail(model: Model, trail: Trail): void {
     const place = use.response?.log;
     if (use.workload !== workload || place?.origin !== origin || shown.has(place.leafIndex)) continue;
     // A retry's response may name the entry of its first request.
-    if (use.retryOf !== undefined || use.lostBy !== undefined) continue;
+    if (use.retryOf !== undefined) continue;
     if (use.at < since + MINUTE || use.at >= until) continue;
-    if (use.at <= model.spends.wrongClockUntil) verdicts.excuse('wrongClock');
+    if (use.lostBy !== undefined) verdicts.excuse(use.unnoticed ?? 'incompleteHistory');
+    else if (use.at <= model.clocks.wrongUntil) verdicts.excuse('wrongClock');
     else verdicts.violation('false-answer', `${name} verifies without entry ${place.leafIndex}`);
   }
 }
 
-export function checkTrailRefusal(model: Model, { reason, message }: Refusal): void {
-  if (!model.situation.isHealthy) return;
+export function checkTrailRefusal(model: Model, host: string, workload: string, refusal: Refusal): void {
+  const { reason } = refusal;
   if (reason === 'CREDENTIAL_FROZEN' || reason === 'RATE_LIMITED') return;
-  if (reason === 'CONFLICT' && model.mayHaveGaps) return;
-  model.verdicts.violation('refused', `a healthy broker gives no trail: ${message}`);
+  if (reason === 'CONFLICT' && model.mayHaveGaps) model.verdicts.excuse('incompleteHistory');
+  else model.requireAccident({ host, workload, operation: 'trail', refusal }, 'its trail');
 }

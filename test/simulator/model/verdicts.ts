@@ -15,6 +15,7 @@ export const CHECKS = {
   'budget-withheld': 5,
   'false-alarm': 5,
   'alarm-stays': 5,
+  overdue: 5,
   'does-not-start': 5,
   'internal-error': 5,
 };
@@ -26,13 +27,19 @@ export interface Violation {
 
 export class Verdicts {
   readonly violations: Violation[] = [];
-  readonly appliedLimits = new Set<Limit>();
+  /** One item for each time that a limit excused something. */
+  readonly excuses: Limit[] = [];
 
   violation(kind: Violation['kind'], text: string): void {
     this.violations.push({ kind, text });
   }
 
   excuse(limit: Limit): void {
-    this.appliedLimits.add(limit);
+    this.excuses.push(limit);
+  }
+
+  violationUnless(limit: Limit | false | undefined, kind: Violation['kind'], text: string): void {
+    if (limit) this.excuse(limit);
+    else this.violation(kind, text);
   }
 }

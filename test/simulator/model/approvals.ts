@@ -1,0 +1,121 @@
+/** Check 2: every key use and change that needs an approval has its own, with enough votes, after its wait and in time. */
+
+import type { Model } from './model.ts';
+import type { Use } from './outcome.ts';
+import { MINUTE, QUORUMS, type Quorum, SECOND } from './terms.ts';
+
+/** A key use or an operator's change. */
+type Spend = Pick<Use, 'order' | 'host' | 'lostBy'>;
+
+interface ApprovalRequest {
+  readonly id: string;
+  /** A workload, or `operator`. */
+  readonly requester: string;
+  readonly content: string;
+  readonly openedAt: number;
+  /** The approvers whose vote may have arrived, and when its command ended. */
+  readonly voters: Map<string, number>;
+  readonly spends: Spend[];
+  /** True if its last approver was told that it is approved, and nothing has happened that could void it. */
+  isGranted?: boolean;
+}
+
+export class Approvals {
+  readonly #model: Model;
+  readonly #requests = new Map<string, ApprovalRequest>();
+
+  constructor(model: Model) {
+    this.#model = model;
+  }
+
+  get spends(): Spend[] {
+    return [...this.#requests.values()].flatMap(({ spends }) => spends);
+  }
+
+  opened(id: string, requester: string, content: string): void {
+    const openedAt = this.#model.now();
+    this.#requests.getOrInsert(id, { id, requester, content, openedAt, voters: new Map(), spends: [] });
+  }
+
+  voted(id: string, person: string): void {
+    this.#requests.get(id).voters.getOrInsert(person, this.#model.now());
+  }
+
+  granted(id: string): void {
+    this.#requests.get(id).isGranted = true;
+  }
+
+  forgetGrants(): void {
+    for (const request of this.#requests.values()) request.isGranted = false;
+  }
+
+  latest(requester: string): string | undefined {
+    return [...this.#requests.values()].findLast((request) => request.requester === requester)?.id;
+  }
+
+  /** True if the broker has no reason to ask for this approval again. */
+  isGranted(requester: string, content: string): boolean {
+    const latestOpening = this.#model.now() + MINUTE - QUORUMS[requester].withinMs;
+    return this.#for(requester, content).some(
+      ({ isGranted, openedAt }) => isGranted && openedAt > latestOpening,
+    );
+  }
+
+  /** Charges a success to the oldest request that allows it. */
+  spend(requester: string, content: string, spend: Spend): void {
+    const { verdicts } = this.#model;
+    const requests = this.#for(requester, content);
+    const judged = requests.map((request) => ({ request, flaws: this.#flawsOf(request, spend.host) }));
+    const usable =
+      judged.find(({ flaws }) => flaws.length === 0) ??
+      judged.find(({ flaws }) => flaws.every(({ limit }) => limit));
+    if (usable === undefined) {
+      const why = judged.at(-1)?.flaws.find(({ limit }) => !limit).text ?? 'was never requested';
+      verdicts.violation('spent-twice', `${spend.host} allowed \`${content}\`, whose approval ${why}`);
+      return;
+    }
+    for (const { limit } of usable.flaws) verdicts.excuse(limit);
+    usable.request.spends.push(spend);
+  }
+
+  #for(requester: string, content: string): ApprovalRequest[] {
+    return [...this.#requests.values()].filter(
+      (one) => one.requester === requester && one.content === content,
+    );
+  }
+
+  /** Lists the reasons against using a request now, each with the limit that excuses it, if any. */
+  #flawsOf({ id, requester, openedAt, voters, spends }: ApprovalRequest, host: string) {
+    const { restrictions, clocks } = this.#model;
+    const now = this.#model.now();
+    const quorum = QUORUMS[requester];
+    const flaws = [];
+    if (restrictions.appliesAt(`close ${id}`, host)) flaws.push({ text: 'was rejected or withdrawn' });
+
+    const counted = [...voters.keys()].filter(
+      (name) => !restrictions.appliesAt(`freeze approver ${name}`, host),
+    );
+    if (!isMet(quorum, counted)) flaws.push({ text: 'lacks votes' });
+
+    const hadWrongClock = openedAt <= clocks.wrongUntil;
+    // A vote arrives a little before its command ends.
+    const waited = counted.filter((name) => voters.get(name) + quorum.waitMs - 30 * SECOND <= now);
+    if (!isMet(quorum, waited)) {
+      // Two members with the same wrong time confirm each other.
+      const mayBeConfirmed = hadWrongClock && clocks.wrongDates > 1;
+      flaws.push({ text: 'is in its waiting period', limit: mayBeConfirmed && 'wrongClock' });
+    }
+    if (now > openedAt + quorum.withinMs + MINUTE) {
+      flaws.push({ text: 'has expired', limit: hadWrongClock && clocks.wrongStarts > 0 && 'wrongClock' });
+    }
+    if (spends.length >= quorum.uses) {
+      const remembered = spends.filter(({ lostBy }) => lostBy !== 'reverted-broker');
+      flaws.push({ text: 'is used up', limit: remembered.length < quorum.uses && 'revertedBroker' });
+    }
+    return flaws;
+  }
+}
+
+function isMet({ branches }: Quorum, voters: readonly string[]): boolean {
+  return branches.some((people) => people.every((person) => voters.includes(person)));
+}

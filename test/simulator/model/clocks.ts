@@ -1,0 +1,59 @@
+/** Check 3: time windows and the dates of JWTs follow the correct time. Records what has happened to the clocks. */
+
+import type { Model } from './model.ts';
+import type { Use } from './outcome.ts';
+import { HOUR, MINUTE, NIGHT_SHIFT, OFFICE_HOURS } from './terms.ts';
+
+const NIGHT_CLOCK = new Intl.DateTimeFormat('en-GB', { timeZone: NIGHT_SHIFT.zone, hour: 'numeric' });
+
+/** Tells whether each workload's window is open. */
+export const WINDOWS: Readonly<Record<string, (time: number) => boolean>> = {
+  office(time) {
+    const hour = new Date(time).getUTCHours();
+    return hour >= OFFICE_HOURS.from && hour < OFFICE_HOURS.to;
+  },
+  'night-shift'(time) {
+    const hour = Number(NIGHT_CLOCK.format(time));
+    if (hour >= NIGHT_SHIFT.to && hour < NIGHT_SHIFT.from) return false;
+    const firstDay = new Date(time - 12 * HOUR).getUTCDay();
+    return firstDay >= 1 && firstDay <= 5;
+  },
+};
+
+export class Clocks {
+  /** The order of the last event after which a broker may count unseen time. */
+  unseenAt = -1;
+  /** The latest time that a wrong clock has shown, or at which one was wrong. */
+  wrongUntil = 0;
+  /** How often a clock was set wrong. */
+  wrongDates = 0;
+  /** How often a broker started with a wrong clock. */
+  wrongStarts = 0;
+  readonly #model: Model;
+
+  constructor(model: Model) {
+    this.#model = model;
+  }
+
+  checkSuccess(use: Use): void {
+    if (!windowAround(use).includes(true)) this.#wrongTime(use, 'signed outside the time window');
+    if (use.operation !== 'sign-jwt' || use.retryOf !== undefined) return;
+    const { iat } = JSON.parse(Buffer.from(use.response.jwt.split('.')[1], 'base64url').toString());
+    if (Math.abs(iat * 1000 - use.at) > MINUTE) this.#wrongTime(use, 'misdated a JWT');
+  }
+
+  explains(use: Use): boolean {
+    return use.refusal.metadata?.window === 'closed' && windowAround(use).includes(false);
+  }
+
+  #wrongTime({ host }: Use, what: string): void {
+    const { situation, verdicts } = this.#model;
+    const isBelieved = situation.has('wrong-clock', host) && !situation.canOutvoteClock;
+    verdicts.violationUnless(isBelieved && 'wrongClock', 'wrong-time', `${host} ${what}`);
+  }
+}
+
+/** Tells whether the window is open just before and just after a request, which takes a moment. */
+function windowAround({ workload, at }: Use): boolean[] {
+  return [at - MINUTE, at + MINUTE].map((time) => WINDOWS[workload]?.(time) ?? true);
+}
