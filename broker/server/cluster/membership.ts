@@ -51,7 +51,10 @@ export interface Membership extends ReloadableComponent {
   /** Empty while `cluster.members` applies. */
   readonly recordedMembers: () => readonly ListedMember[];
   readonly changes: (approvals: Pick<ChangeApprovals, 'take'>) => MembershipChanges;
-  readonly repairs: (policyText: () => Promise<Uint8Array | undefined>) => Repairs;
+  readonly repairs: (
+    policyText: () => Promise<Uint8Array | undefined>,
+    onRecordsLost?: () => void,
+  ) => Repairs;
 }
 
 type Keys = Pick<ClusterConfig, 'key' | 'members'>;
@@ -121,7 +124,7 @@ export async function openMembership(options: MembershipOptions): Promise<Member
         approvals,
         votes: portOf(ApprovalRows, store),
       }),
-    repairs: (policyText) => repairsOf({ cluster: member, store, policyText }),
+    repairs: (policyText, onRecordsLost) => repairsOf({ cluster: member, store, policyText, onRecordsLost }),
     // Adding or removing `cluster` requires a restart.
     objections: async ({ cluster: next = cluster }) => [
       ...keyMismatchErrors(next, origin, privateKey),

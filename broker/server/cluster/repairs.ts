@@ -17,9 +17,11 @@ interface RepairParts {
   readonly store: StateStore;
   /** Returns the text of the active policy, or undefined if it is no longer stored. */
   readonly policyText: () => Promise<Uint8Array | undefined>;
+  /** Called once the cluster has given records up. */
+  readonly onRecordsLost?: (() => void) | undefined;
 }
 
-export function repairsOf({ cluster, store, policyText }: RepairParts): Repairs {
+export function repairsOf({ cluster, store, policyText, onRecordsLost }: RepairParts): Repairs {
   /** Each status request of an outage would otherwise parse the policy again. */
   let loaded: { readonly text: Uint8Array; readonly policy: LoadedPolicy } | undefined;
 
@@ -108,6 +110,7 @@ export function repairsOf({ cluster, store, policyText }: RepairParts): Repairs 
       const { calls, usedUp } = plan(policy);
       if (usedUp.spentPoolKeys !== undefined) requirePoolSupport();
       await cluster.goOnWithout(origins, calls, windowsOf(policy, store));
+      onRecordsLost?.();
       return usedUp;
     },
     async rewriteJournal() {

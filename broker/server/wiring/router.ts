@@ -143,7 +143,11 @@ export function createRouter(
         control: parts.control,
         membership: parts.state.membership?.changes(approvals),
         snapshots: parts.state.snapshots,
-        repairs: parts.state.repairs?.(() => policy.read(policy.current.hash)),
+        repairs: parts.state.repairs?.(
+          () => policy.read(policy.current.hash),
+          // The lost records may have created key versions, which would otherwise be found only at the next login.
+          () => void parts.unknownVersions.search([]),
+        ),
       }),
     ]),
     audit,
