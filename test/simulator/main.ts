@@ -72,7 +72,8 @@ function* work() {
 }
 
 function* newSeeds() {
-  do yield randomInt(1e9);
+  let seed = randomInt(1e9);
+  do yield seed++;
   while (process.uptime() < options.minutes * 60);
 }
 

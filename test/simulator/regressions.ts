@@ -93,6 +93,8 @@ export const REGRESSIONS: Readonly<Record<string, string>> = {
     '2 zone-fails:0:9 lose-absent repair spend-hourly:1:3',
   'a member that starts without the database tells a claimant to retry':
     '2 fill-pool partition restart claim-key',
+  'a key version that only a lost member knew is reported':
+    '3 minutes-pass zone-fails:0:219 lose-absent repair',
   'VACUUM FULL stops no majority': '3 stop:2 vacuum hours-pass:0:2 repair',
 };
 

@@ -2,7 +2,7 @@
 
 import { hash } from 'node:crypto';
 import { ACTIONS, GROUPS } from './actions/groups.ts';
-import { PLOTS, type Stage } from './actions/plots.ts';
+import { OPENINGS, PLOTS, type Plot, type Stage } from './actions/plots.ts';
 import { PRECONDITIONS } from './actions/preconditions.ts';
 import type { Host } from './deployment/host.ts';
 import type { Mix } from './mixes.ts';
@@ -13,13 +13,13 @@ import type { World } from './world.ts';
 /** The share of a chosen group's actions that a seed keeps. */
 const KEPT_SHARE = 0.85;
 /** How often a plot starts after a step that is not part of one. */
-const PLOT_SHARE = 0.3;
+const PLOT_SHARE = 0.06;
 /** How often a plot skips a stage. */
-const SKIP_SHARE = 0.06;
+const SKIP_SHARE = 0.03;
 /** How often one of the seed's own actions comes before a stage. */
-const DETOUR_SHARE = 0.12;
+const DETOUR_SHARE = 0.1;
 /** An accident matters most at the member that has just done something. */
-const SAME_MEMBER_SHARE = 0.6;
+const SAME_MEMBER_SHARE = 0.7;
 /** Many checks need a healthy deployment, so most accidents end soon. */
 const REPAIR_SHARE = 0.25;
 
@@ -54,7 +54,9 @@ function drawWeights(random: () => number, mix: Mix): Map<string, number> {
 export function scriptOf(seed: number, mix: Mix): Script {
   const random = randomNumbers(`seed ${seed}`);
   const below = (count: number) => Math.floor(random() * count);
-  const brokers = mix.brokers[below(mix.brokers.length)];
+  const opening = OPENINGS[seed % OPENINGS.length];
+  const brokers = mix.brokers?.[below(mix.brokers.length)] ?? opening.brokers;
+  const length = mix.steps[below(mix.steps.length)];
   const weights = drawWeights(random, mix);
 
   function weighted<T>(choices: readonly T[], weightOf: (choice: T) => number): T | undefined {
@@ -68,18 +70,19 @@ export function scriptOf(seed: number, mix: Mix): Script {
   const unusedPlots = new Set(PLOTS);
   let stages: Stage[] = [];
 
+  function start(plot: Plot | undefined): void {
+    unusedPlots.delete(plot);
+    stages = plot?.stages.filter(() => random() >= SKIP_SHARE) ?? [];
+  }
+
   function choose(world: World, host: Host): string {
     if (host.broker === undefined) return 'repair';
     const isPossible = (name: string) => PRECONDITIONS[name]?.(world, host) ?? true;
     const own = [...weights.keys()].filter(isPossible);
     if (stages.length === 0 && !world.model.situation.isHealthy && random() < REPAIR_SHARE) return 'repair';
     if (stages.length === 0 && random() < PLOT_SHARE) {
-      const plot = weighted(
-        [...unusedPlots].filter(({ needs }) => needs.some(isPossible)),
-        ({ weight }) => weight,
-      );
-      unusedPlots.delete(plot);
-      stages = plot?.stages.filter(() => random() >= SKIP_SHARE) ?? [];
+      const possible = [...unusedPlots].filter(({ needs }) => needs.some(isPossible));
+      start(weighted(possible, (plot) => plot.brokers.length));
     }
     while (stages.length > 0 && random() >= DETOUR_SHARE) {
       const action = weighted(stages.shift().filter(isPossible), () => 1);
@@ -89,8 +92,9 @@ export function scriptOf(seed: number, mix: Mix): Script {
   }
 
   function* stepsIn(world: World): Generator<Step> {
-    let member = 0;
-    for (let step = 1; step < mix.steps || stages.length > 0; step++) {
+    start(opening.plot);
+    let member = below(3);
+    for (let step = 1; step < length || stages.length > 0; step++) {
       if (random() >= SAME_MEMBER_SHARE) member = below(3);
       yield { action: choose(world, world.deployment.hostOf(member)), member, choice: below(100) };
     }

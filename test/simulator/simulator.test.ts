@@ -12,7 +12,7 @@ import { replays, simulate } from './simulate.ts';
 
 const HERE = import.meta.dirname;
 /** One process runs each list. */
-const SEEDS = ['1-28', '29-56'];
+const SEEDS = ['1-50', '51-100'];
 const KEPT = Object.entries({ ...REGRESSIONS, ...RARE_PATHS });
 const HALVES = Object.values(Object.groupBy(KEPT, (_, index) => index % 2));
 

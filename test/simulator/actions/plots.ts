@@ -6,14 +6,15 @@
 export type Stage = readonly string[];
 
 export interface Plot {
-  readonly weight: number;
-  /** A seed follows the plot only while one of these actions is possible. */
+  /** In each round of seeds, one seed opens with the plot for each of these numbers of brokers. */
+  readonly brokers: readonly number[];
+  /** Later in a seed, the plot starts only while one of these actions is possible. */
   readonly needs: Stage;
   readonly stages: readonly Stage[];
 }
 
-function plot(weight: number, needs: Stage, ...stages: (Stage | string)[]): Plot {
-  return { weight, needs, stages: stages.map((stage) => [stage].flat()) };
+function plot(brokers: readonly number[], needs: Stage, ...stages: (Stage | string)[]): Plot {
+  return { brokers, needs, stages: stages.map((stage) => [stage].flat()) };
 }
 
 const SPEND = [
@@ -43,7 +44,6 @@ const DESTROY = ['destroy', 'clean-up', 'clean-up', 'clean-up'];
 const COUNT = ['ask-outstanding', 'ask-uses', 'ask-count', 'find-signature', 'ask-denials'];
 const LIST = ['ask-freezes', 'ask-revocations', 'ask-policy', 'ask-budgets', 'ask-pool', 'status'];
 const WRONG_TIME = ['wrong-clock', 'wrong-date'];
-const OUTAGE = ['stop', 'stop', 'partition', 'crash', 'zone-fails'];
 const HSM_FAULT = ['unreachable-hsm', 'busy-hsm', 'faulty-hsm', 'hsm-drops-out', 'drain'];
 const SHOCK = [
   'restart',
@@ -55,8 +55,7 @@ const SHOCK = [
   'add-member',
   'leave',
 ];
-const RECOVERY = ['restore', 'restore-state'];
-const DEPARTURE = ['remove-member', 'remove-member', 'leave'];
+const BUDGET = ['spend-daily', 'spend-lifetime', 'spend-quarterly'];
 
 /** Leaves an old version, restrictions and a scheduled destruction for later stages to change. */
 const PREPARE = [
@@ -69,112 +68,112 @@ const PREPARE = [
 /** Makes changes that a broker must not forget. */
 const CHANGE = ['relax-everything', 'spend-everything', 'use-everywhere', 'restrict-everything'];
 const PROBE = ['try-restricted', 'spend-again', LIST];
-const RETIRE = ['replace-version', 'ask-outstanding', ['clean-up', 'accept-reads']];
+const RETIRE = ['replace-version', 'ask-uses', 'ask-outstanding', ['clean-up', 'accept-reads']];
+const AFTER_A_LOSS = ['ask-count', ...PROBE, 'repair', 'accept-gap', ...RETIRE, 'spend-everything', COUNT];
+const DURING_AN_OUTAGE = [
+  'clean-up',
+  'ask-count',
+  'restrict-everything',
+  'try-restricted',
+  SPEND,
+  ['restart', 'failover', 'ask-accidents', 'hours-pass'],
+  ...PROBE,
+  'repair',
+];
 
 export const PLOTS: readonly Plot[] = [
   // An accident follows changes.
+  plot([1, 2], SHOCK, ...CHANGE, RESTRICT, SPEND, SHOCK, 'retry-success', 'status', ...PROBE),
   plot(
-    3,
-    SHOCK,
+    [1, 1],
+    ['restart'],
     SPEND,
+    BUDGET,
     'minutes-pass',
-    ...CHANGE,
-    RESTRICT,
-    SPEND,
-    SHOCK,
-    'retry-success',
+    BUDGET,
+    'minutes-pass',
+    'restart',
     'status',
-    ...PROBE,
+    'spend-again',
   ),
+  plot([1, 1, 2], ['backup'], ...PREPARE, 'backup', ...CHANGE, 'restore', 'ask-policy', ...AFTER_A_LOSS),
+  plot([1, 1, 1, 2], ['backup'], ...PREPARE, 'backup', ...CHANGE, 'restore-state', ...PROBE, 'repair'),
   plot(
-    6,
-    ['backup'],
-    ...PREPARE,
-    'backup',
-    ...CHANGE,
-    RECOVERY,
-    'ask-count',
-    ...PROBE,
-    'repair',
-    'accept-gap',
-    ...RETIRE,
-    'spend-everything',
-    COUNT,
-  ),
-  plot(
-    3,
+    [1, 2, 2],
     ['snapshot'],
     'snapshot',
     ...CHANGE,
     ['replace-version', 'minutes-pass'],
     'revert',
-    ...PROBE,
-    'repair',
-    'accept-gap',
-    COUNT,
-    ...RETIRE,
+    ...AFTER_A_LOSS,
   ),
   plot(
-    6,
+    [3, 3],
     ['zone-fails'],
     'spend-everything',
     'use-everywhere',
     'zone-fails',
     ...PROBE,
-    'restrict-everything',
-    ['lose-absent', 'minutes-pass'],
     'repair',
     'spend-again',
-    LIST,
   ),
   plot(
-    6,
-    DEPARTURE,
+    [3],
+    ['zone-fails'],
+    'backup',
+    'zone-fails',
+    ['outgrow-absent', 'outgrow-absent', 'restrict-everything'],
+    'lose-absent',
+    'repair',
+    ...PROBE,
+  ),
+  plot(
+    [2, 2],
+    ['remove-member'],
     'use-everywhere',
     'encrypt',
-    DEPARTURE,
-    COUNT,
+    'remove-member',
+    'ask-count',
     'repair',
     ...RETIRE,
-    COUNT,
-    'spend-again',
   ),
+  plot([2], ['leave'], ...CHANGE, 'leave', ...AFTER_A_LOSS),
   plot(
-    2.5,
+    [1, 2, 2],
     ['prune'],
     'use-everywhere',
     SPEND,
     'prune',
     'ask-count',
     ['prune', 'prune', 'reindex'],
-    COUNT,
     ...RETIRE,
     'restart',
     ...PROBE,
   ),
 
   // Changes are made during an accident.
+  plot([2, 2], ['stop'], 'use-everywhere', 'replace-version', 'stop', ...DURING_AN_OUTAGE),
+  plot([2], ['partition'], 'use-everywhere', 'replace-version', 'partition', ...DURING_AN_OUTAGE),
   plot(
-    5,
-    ['stop', 'partition'],
-    'use-everywhere',
-    'replace-version',
-    OUTAGE,
-    'clean-up',
-    'ask-count',
-    'restrict-everything',
+    [1, 3],
+    WRONG_TIME,
     SPEND,
-    ['restart', 'failover', 'ask-accidents', 'hours-pass'],
+    'replace-version',
+    'clean-up',
+    'wrong-date',
+    'try-restricted',
+    'restart',
+    'minutes-pass',
     ...PROBE,
     'repair',
+    'spend-again',
   ),
   plot(
-    5,
+    [1, 1, 3],
     WRONG_TIME,
-    [...SPEND, 'approve-firmware'],
-    'replace-version',
-    DESTROY,
-    WRONG_TIME,
+    [...BUDGET, 'approve-firmware'],
+    'hours-pass',
+    'wrong-clock',
     ...PROBE,
     'hours-pass',
     'try-restricted',
@@ -182,7 +181,7 @@ export const PLOTS: readonly Plot[] = [
     'spend-again',
   ),
   plot(
-    1.5,
+    [1],
     HSM_FAULT,
     'use-everywhere',
     HSM_FAULT,
@@ -195,18 +194,19 @@ export const PLOTS: readonly Plot[] = [
 
   // A job takes many steps.
   plot(
-    4,
+    [1, 2],
     ['replace-version'],
+    'use-everywhere',
     'replace-version',
     'rewrap-anywhere',
-    ['read-old', 'ask-uses'],
+    ['read-old', 'read-old', 'ask-uses'],
     ['ask-outstanding', 'weeks-pass'],
     [...DESTROY, 'accept-reads'],
-    ['read-old', 'resume', 'restart', 'ask-uses'],
+    ['read-old', 'resume', 'restart'],
     'await-destruction',
   ),
   plot(
-    1.5,
+    [1],
     ['rotate'],
     'use-everywhere',
     ['rotate', 'start-plan', 'await-rotation'],
@@ -218,7 +218,7 @@ export const PLOTS: readonly Plot[] = [
     'status',
   ),
   plot(
-    2,
+    [2],
     RESTRICT,
     'use-everywhere',
     'replace-version',
@@ -229,7 +229,7 @@ export const PLOTS: readonly Plot[] = [
     'try-restricted',
   ),
   plot(
-    2,
+    [1, 2],
     ['get-approval'],
     'get-approval',
     ['reject', 'withdraw', 'freeze-approver', 'release-other', 'days-pass'],
@@ -237,29 +237,43 @@ export const PLOTS: readonly Plot[] = [
     'spend-again',
   ),
   plot(
-    2,
+    [1],
     ['approve-firmware'],
-    ['approve-firmware', 'approve-slowly'],
-    ['veto-firmware', 'restart', 'approve-firmware', 'wrong-clock'],
+    'approve-slowly',
+    ['restart', 'wrong-clock'],
+    'await-firmware',
+    'approve-firmware',
+    'veto-firmware',
     'await-firmware',
     'read-trail',
   ),
-  plot(2, ['govern'], 'govern', 'misuse-approval', 'repeat-change', [
+  plot([1, 2], ['govern'], 'govern', 'misuse-approval', 'repeat-change', [
     'edit-policy-file',
     'change-policy',
     'change-tenant',
   ]),
-  plot(1, ['change-tenant'], 'change-tenant', 'sign-as-tenant', 'freeze-tenant-key', 'leave-tenant'),
+  plot([1], ['change-tenant'], 'change-tenant', 'sign-as-tenant', 'freeze-tenant-key', 'leave-tenant'),
   plot(
-    2,
+    [2],
     ['steal'],
     'steal',
-    ['partition', 'stop', 'ask-impact'],
+    'ask-impact',
+    ['partition', 'partition', 'stop'],
     'respond',
     'ask-impact',
     ['repair', 'end-incident'],
     'ask-incident',
   ),
-  plot(1, ['sign-as-other'], 'flood', ['minutes-pass', 'restart'], 'ask-denials', 'ask-report'),
-  plot(1, ['renew'], 'renew', 'renew', SHOCK, 'renew-copy'),
+  plot([1], ['flood'], 'flood', ['minutes-pass', 'restart'], 'ask-denials', 'ask-report', 'await-window'),
+  plot([1], ['renew'], 'renew', 'renew', SHOCK, 'renew-copy'),
 ];
+
+/** Consecutive seeds go through this list, so that a few minutes try every plot on a new deployment. */
+export const OPENINGS = PLOTS.flatMap((one, index) =>
+  // The position spreads a plot's openings evenly over the round.
+  one.brokers.map((brokers, i) => ({
+    plot: one,
+    brokers,
+    position: (i + index / PLOTS.length) / one.brokers.length,
+  })),
+).sort((a, b) => a.position - b.position);

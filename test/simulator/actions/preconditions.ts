@@ -136,6 +136,7 @@ export const PRECONDITIONS: Readonly<Record<string, Precondition>> = {
 
   restore: ({ backup }) => backup !== undefined,
   'restore-state': canRestoreState,
+  'outgrow-absent': ({ model }) => model.situation.has('failover'),
   'lose-absent': ({ model }) => model.situation.has('failover'),
   'accept-gap': ({ model }) => model.mayHaveLosses,
   revert: ({ deployment, snapshots }) => deployment.hosts.some((host) => snapshots.has(host)),

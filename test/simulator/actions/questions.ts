@@ -83,21 +83,22 @@ export const QUESTIONS: Actions = {
     return isAnswered;
   }),
 
-  'ask-count': action(1, ({ world, pick }) => {
-    const [key, operation] = pick([
-      [KEYS.data, 'encrypt'],
-      [KEYS.code, 'sign'],
-    ]);
+  'ask-count': action(1, async ({ world, pick }) => {
+    const also = world.restoredFrom && pick([true, true, false]) ? ` --also ${world.restoredFrom}/log` : '';
     // A wrong clock can move entries into or out of a period.
-    const days =
-      world.model.clocks.wrongDates > 0 ? undefined : pick([undefined, undefined, 1, RETENTION_DAYS - 3]);
-    const since = days && world.model.now() - days * DAY;
-    const period = since ? ` --since ${new Date(since).toISOString()}` : '';
-    const also = world.restoredFrom && pick([true, false]) ? ` --also ${world.restoredFrom}/log` : '';
-    const line = `audit query --kind key-use --key ${key} --operation ${operation} --performed yes${period}${also} --count`;
-    return askEveryBroker(world, line, (answer, { total }) =>
-      answer.checkAllowed(total, (use) => use.key === key && use.operation === operation, since),
-    );
+    const periods = world.model.clocks.wrongDates > 0 ? [0] : [0, pick([1, RETENTION_DAYS - 3])];
+    const operations = ['encrypt', 'generate-data-key', 'sign', 'sign-jwt', 'mac'];
+    const filter = operations.map((operation) => `--operation ${operation}`).join(' ');
+    let isAnswered = false;
+    for (const days of periods) {
+      const since = days && world.model.now() - days * DAY;
+      const period = since ? ` --since ${new Date(since).toISOString()}` : '';
+      const line = `audit query --kind key-use ${filter} --performed yes${period}${also} --count`;
+      const check = (answer, { total }) =>
+        answer.checkAllowed(total, (use) => operations.includes(use.operation), since);
+      if (await askEveryBroker(world, line, check)) isAnswered = true;
+    }
+    return isAnswered;
   }),
 
   'ask-denials': action(1, ({ world }) =>

@@ -2,6 +2,7 @@
 
 import type { Host } from '../deployment/host.ts';
 import { isPostponement, warningsOf } from '../model/alarms.ts';
+import { DATABASE_TROUBLES } from '../model/situation.ts';
 import { DAY, HOUR, KEYS, MINUTE } from '../model/terms.ts';
 import type { World } from '../world.ts';
 import { type Actions, action } from './action.ts';
@@ -95,6 +96,20 @@ async function followAdvice(world: World): Promise<string[]> {
   return remaining;
 }
 
+/** A cluster reports the key versions of lost records only after it has given its members time to record them. */
+async function followLateAdvice(world: World): Promise<string[]> {
+  for (const ms of [MINUTE, MINUTE]) await world.pass(ms);
+  const remaining = await followAdvice(world);
+  const { answer } = await world.command(world.deployment.hosts[0], 'keys unknown');
+  if (remaining.length === 0 && answer?.objects.length > 0) {
+    world.model.verdicts.violation(
+      'false-answer',
+      'the tokens have versions of lost records, and no status says so',
+    );
+  }
+  return remaining;
+}
+
 export const REPAIRS: Actions = {
   repair: action(1, async ({ world }) => {
     const { situation, restrictions, verdicts } = world.model;
@@ -111,6 +126,8 @@ export const REPAIRS: Actions = {
       for (const host of world.deployment.running) await tryRestricted(world, host);
     }
     const remaining = await followAdvice(world);
+    const mayLackRecords = situation.hasAny(...DATABASE_TROUBLES);
+    if (remaining.length === 0 && mayLackRecords) remaining.push(...(await followLateAdvice(world)));
     for (const warning of new Set(remaining)) verdicts.violation('alarm-stays', warning);
     if (remaining.length > 0) return false;
     situation.endAll();

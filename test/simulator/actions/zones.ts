@@ -3,6 +3,7 @@
 import { sleep } from '../deployment/virtual-time.ts';
 import { SECOND } from '../model/terms.ts';
 import { type Actions, action } from './action.ts';
+import { SIGNING } from './data.ts';
 import { BACKUPS, restoreState } from './disks.ts';
 import { removeMember } from './members.ts';
 import { PROBES } from './probes.ts';
@@ -35,6 +36,16 @@ export const ZONES: Actions = {
     for (const other of others) other.isPartitioned = false;
     await sleep(14 * SECOND);
     for (const other of others) model.situation.end('partitioned', other.name);
+    return true;
+  }),
+
+  /** The majority goes on working, until its journal is longer than the one that the silent member has seen. */
+  'outgrow-absent': action(0.3, async (turn) => {
+    const host = turn.world.deployment.running.find(({ isPartitioned }) => !isPartitioned);
+    if (host === undefined) return false;
+    for (let issued = 0; issued < 40; issued++) {
+      if (!(await SIGNING['issue-certificate'].run({ ...turn, host }))) return false;
+    }
     return true;
   }),
 

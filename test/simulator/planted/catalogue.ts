@@ -205,7 +205,7 @@ export const CATALOGUE: Readonly<Record<string, Bug>> = {
     file: 'broker/audit/history/gap-search.ts',
     find: 'unreadGaps(this.#logs[0]?.unread)',
     replace: 'unreadGaps(this.#logs[1]?.unread)',
-    scenario: '2 encrypt:1:0 stop:1 ask-count:0:8',
+    scenario: '2 encrypt:1:0 stop:1 ask-count',
   },
   'use-count-stops-at-any-new-version': {
     check: 4,
@@ -221,7 +221,7 @@ export const CATALOGUE: Readonly<Record<string, Bug>> = {
     file: 'broker/audit/query/cluster-members.ts',
     find: "return leftAt === '' || leftAt >= since;",
     replace: "return leftAt === '' || leftAt <= since;",
-    scenario: '2 encrypt:1:0 remove-member:1:0 ask-count:0:8',
+    scenario: '2 encrypt:1:0 remove-member:1:0 ask-count',
   },
   'open-period-hides-pruning': {
     check: 4,
@@ -229,7 +229,7 @@ export const CATALOGUE: Readonly<Record<string, Bug>> = {
     file: 'broker/audit/query/log-start.ts',
     find: 'return !retainedSince || since <= retainedSince;',
     replace: "return !retainedSince || (since !== '' && since <= retainedSince);",
-    scenario: '1 encrypt:0:0 prune ask-count:0:8',
+    scenario: '1 encrypt:0:0 prune ask-count',
   },
   'repeated-denials-count-once': {
     check: 4,
@@ -245,7 +245,7 @@ export const CATALOGUE: Readonly<Record<string, Bug>> = {
     file: 'broker/audit/history/log-gaps.ts',
     find: 'if (copy.isFinal || (until && until <= copy.endsAt)) return [];',
     replace: 'if (copy.isFinal || !until || until <= copy.endsAt) return [];',
-    scenario: '1 backup encrypt:0:0 restore ask-count:0:8',
+    scenario: '1 backup encrypt:0:0 restore ask-count:0:1',
   },
   'impact-counts-first-log-only': {
     check: 4,
@@ -285,8 +285,7 @@ export const CATALOGUE: Readonly<Record<string, Bug>> = {
     file: 'broker/state/tables/absence-rows.ts',
     find: `WHERE origin = ? AND \${UNRESOLVED}\``,
     replace: "WHERE origin = ? AND state = 'open'`",
-    scenario:
-      '3 zone-fails:0:0 restrict-everything:1 restrict-everything:1 restrict-everything:1 restrict-everything:1 lose-absent repair',
+    scenario: '3 zone-fails:0:0 outgrow-absent lose-absent repair',
   },
   'restore-warning-outlasts-rotation': {
     check: 5,

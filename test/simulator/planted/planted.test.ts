@@ -10,7 +10,7 @@ import { huntEach, TARGET_SHARE } from './hunt.ts';
 
 const BUGS = Object.entries(CATALOGUE);
 /** About three minutes' worth. */
-const SEEDS = 30;
+const SEEDS = 60;
 const remainingSeeds = ({ runs }) => (runs < SEEDS ? ['--seeds', `${runs + 1}-${SEEDS}`] : undefined);
 
 it('passes every scenario without its bug', async () => {
