@@ -247,7 +247,7 @@ type Confirmed struct {
 	Confirmation *Confirmation          `protobuf:"bytes,2047,opt,name=confirmation,proto3" json:"confirmation,omitempty"`
 	// Appended instead to the response of a method that reads replicated state, if that may be incomplete. It says why.
 	Caveat string `protobuf:"bytes,2046,opt,name=caveat,proto3" json:"caveat,omitempty"`
-	// Appended instead of `caveat` if the state was complete until the broker lost its database. It says what may be missing.
+	// Appended instead of `caveat` if the state was complete until the broker lost its database, or a member became absent. It says what may be missing.
 	Staleness     string `protobuf:"bytes,2045,opt,name=staleness,proto3" json:"staleness,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
