@@ -46,7 +46,7 @@ it('counts outstanding ciphertexts and re-encryptions across all brokers', async
   made(b, 'y');
   await expect(a.destructions.check(asked, signal)).rejects.toThrow('2 ciphertexts would be lost with k@1:');
   moved(b, 'x');
-  await expect(a.destructions.check(asked, signal)).rejects.toThrow('up to 1 of them');
+  await expect(a.destructions.check(asked, signal)).rejects.toThrow('1 ciphertexts would be lost with k@1:');
   moved(a, 'y');
   await a.destructions.check(asked, signal);
 });

@@ -223,7 +223,9 @@ test('a broker stops treating its local replica as up to date while it sees no l
   await refusing(c, /standby/);
   const freshAt = async (): Promise<number> => {
     await c.cluster.catchUp();
-    return performance.now() - c.cluster.viewAgeMs();
+    // In the other order, a pause between the two readings would make the replica look older.
+    const ageMs = c.cluster.viewAgeMs();
+    return performance.now() - ageMs;
   };
   const before = performance.now();
   expect(await freshAt()).toBeGreaterThan(before);
