@@ -94,7 +94,7 @@ export const REGRESSIONS: Readonly<Record<string, string>> = {
   'a member that starts without the database tells a claimant to retry':
     '2 fill-pool partition restart claim-key',
   'a key version that only a lost member knew is reported':
-    '3 minutes-pass zone-fails:0:219 lose-absent repair',
+    '3 minutes-pass zone-fails:0:219 outgrow-absent lose-absent repair',
   'VACUUM FULL stops no majority': '3 stop:2 vacuum hours-pass:0:2 repair',
 };
 
@@ -135,6 +135,16 @@ export const RARE_PATHS: Readonly<Record<string, string>> = {
     '2 approve-firmware restart failover repair await-firmware:1 approve-firmware:1 veto-firmware await-firmware',
   'a trail with approvals, denials, a faulty HSM and a crash verifies at each member':
     '2 release approve:0:1 faulty-hsm release:1 release crash read-trail repair hours-pass read-trail:0:1',
+  "a version goes through its states by hand, and another tool's key is imported":
+    '1 prepare activate deactivate import request-certificate retire rotate-log-key reload reindex sign find-signature verify-log reconcile expect-findings',
+  'a staged policy can be aborted, and a stopped member started':
+    '2 stage-policy:0:2 stop:1 ask-accidents start vacuum drain undrain issue-certificate revoke flood unreachable-hsm',
+  'a retry is free, and a rejection or a frozen approver ends an approval':
+    '1 spend-daily:0:2 retry retry-success release reject minutes-pass release-other freeze-approver unfreeze approve-slowly hours-pass:0:3 sign-firmware',
+  'changes need approvals, and a tenant stays within its keys':
+    '1 sign-as-tenant govern:0:2 misuse-approval:0:5 minutes-pass repeat-change edit-policy-file change-tenant freeze-tenant-key leave-tenant',
+  'an operator accepts the reads of an old MAC, and ends an incident':
+    '1 mac replace-version read-old accept-reads await-destruction await-rotation steal respond end-incident ask-impact forge busy-hsm',
   'a plan can be cancelled, and ciphertexts abandoned':
     '1 encrypt rotate:0:7 destroy:0:4 abandon start-plan:0:2 steer-plan:0:0 prune repair',
 };

@@ -2,7 +2,7 @@
 
 import type { Host } from '../deployment/host.ts';
 import { idOf } from '../deployment/policy.ts';
-import { KEYS, MINUTE } from '../model/terms.ts';
+import { KEYS, MINUTE, RECENT_READ } from '../model/terms.ts';
 import type { World } from '../world.ts';
 import { canRestoreState } from './disks.ts';
 import { ROTATED_KEYS } from './keys.ts';
@@ -50,7 +50,10 @@ const hasOldCiphertext: Precondition = ({ model }, host) => {
 const hasUnneededVersion: Precondition = ({ model }, host) => {
   const usable = host.versions(KEYS.data).filter(({ state }) => !/destroy|pre-activation/.test(state));
   if (usable.length < 2 || model.mayHaveLosses) return false;
-  return usable.slice(0, -1).every(({ version }) => model.holdings.outstanding(version).length === 0);
+  const isUnneeded = ({ version }) =>
+    model.holdings.outstanding(version).length === 0 &&
+    model.holdings.readsSince(model.now() - RECENT_READ, KEYS.data, version).length === 0;
+  return usable.slice(0, -1).every(isUnneeded);
 };
 
 export const PRECONDITIONS: Readonly<Record<string, Precondition>> = {
