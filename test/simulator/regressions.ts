@@ -95,6 +95,10 @@ export const REGRESSIONS: Readonly<Record<string, string>> = {
     '2 fill-pool partition restart claim-key',
   'a key version that only a lost member knew is reported':
     '3 minutes-pass zone-fails:0:219 outgrow-absent lose-absent repair',
+  'a restored state starts with a governed policy that is newer than its backup':
+    '1 backup govern:0:1 restore-state repair',
+  'a policy file that outlives a reverted governed state can be reverted':
+    '1 govern:0:1 snapshot change-policy revert repair',
   'VACUUM FULL stops no majority': '3 stop:2 vacuum hours-pass:0:2 repair',
 };
 

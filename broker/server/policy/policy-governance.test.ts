@@ -72,6 +72,12 @@ describe('policy file edits under governance', () => {
     await expect(fixture.open()).rejects.toThrow('no longer among the stored policies');
   });
 
+  it('starts without the stored active policy if the file has its text', async () => {
+    await fixture.open();
+    await rm(join(fixture.directory, 'policies'), { recursive: true });
+    expect((await fixture.open()).current.hash).toBe(hashOf(ONE));
+  });
+
   it('refuses to start if the stored active policy was altered', async () => {
     await fixture.open();
     await writeFile(join(fixture.directory, 'policies', `${hashOf(ONE).slice(7)}.yaml`), TWO);

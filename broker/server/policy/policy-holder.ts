@@ -155,6 +155,7 @@ export class PolicyHolder {
     const names = { file, administrators, trustDomain };
     const last = await lastActivatedPolicy(options.audit, await options.store.known());
     await options.store.settle(last);
+    if (shared === undefined && last?.isGoverned) await keepIfLost(options, last.hash);
     const governed = shared === undefined ? await governedPolicy(last, history) : undefined;
     // During an upgrade, leave the file to `startWatching`, so that a recently saved error cannot stop the service.
     const handedOver = compiled && last && (await history.read(last.hash));
@@ -749,6 +750,13 @@ export async function fileUnlessHeld(
   const stored = await history.read(active);
   if (stored === undefined) throw nothingToServeError(file, hold.latest(active));
   return stored;
+}
+
+/** A restored state lacks a policy that is newer than its backup. The file stands in only if it has that very text. */
+async function keepIfLost({ file, history }: PolicyHolderOptions, hash: string): Promise<void> {
+  if ((await history.list()).has(hash)) return;
+  const bytes = await readPolicyFile(file).catch(() => undefined);
+  if (bytes !== undefined && policyHash(bytes) === hash) await history.keep(bytes);
 }
 
 const UNAPPLIED_CHANGE_MESSAGE =

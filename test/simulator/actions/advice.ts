@@ -13,7 +13,10 @@ type Procedure = (world: World, host: Host, ...words: string[]) => Promise<unkno
 /** Advice that needs more than pasting a command. */
 const PROCEDURES: [RegExp, Procedure][] = [
   [/^open anomaly findings.*`lastmile findings list`/, acknowledgeFindings],
-  [/^the policy file differs.*replace it with the output of `lastmile policy show`/, replacePolicyFile],
+  [
+    /^the policy file differs.*(replace it with the output of `lastmile policy show`|revert the file)/,
+    replacePolicyFile,
+  ],
   [/was restored, and (.*) has not reported its records yet: see docs\/runbooks\/database-restored/, goOn],
   [
     /audit log refers to version \d+ of the cluster state.*see docs\/runbooks\/database-restored/,
