@@ -13,11 +13,13 @@ import { PassThrough, Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
 
 const [program = '', socket = ''] = process.argv.slice(2);
-const [chunk] = globSync(
+const chunks = globSync(
   join(dirname(realpathSync(program)), '../broker/{bundle/program-*.js,cli/program.ts}'),
 );
-if (chunk === undefined) throw new Error(`${program} has no chunk named after broker/cli/program.ts`);
-const { runCli }: typeof import('../../../broker/cli/program.ts') = await import(chunk);
+// The bundle has two chunks of that name, whose hashes decide their order. Only one keeps the exports' names.
+const modules = await Promise.all(chunks.map((chunk) => import(chunk)));
+const runCli = modules.find((one) => 'runCli' in one)?.runCli;
+if (runCli === undefined) throw new Error(`${program} has no chunk that exports runCli`);
 
 async function run(args: string[]) {
   const stdout = new PassThrough();
