@@ -3,6 +3,7 @@
 import { checkApproval } from './governance.ts';
 import type { Model } from './model.ts';
 import type { CommandResult } from './outcome.ts';
+import { KEYS } from './terms.ts';
 
 interface Change {
   readonly model: Model;
@@ -69,6 +70,8 @@ export function recordCommand(model: Model, host: string, person: string, result
   }
   if (line.startsWith('keys import') && code === 0)
     model.imports.push({ ...(answer.version ?? answer.versions[0]), order: model.order });
+  if (line.startsWith('keys unknown --adopt') && answer?.some(({ key }) => key === KEYS.vault))
+    model.spends.hasAdoptedRecords = true;
   if (line.startsWith('keys pool fill') && code === 0)
     model.spends.pool = { order: model.order, unused: answer.unused };
   if (line.startsWith('approvals approve') && answer?.state === 'approved' && model.situation.isHealthy)

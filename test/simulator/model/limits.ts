@@ -37,6 +37,8 @@ export const LIMITS = {
   unreadMember: 'guides/cluster.md#read-the-whole-cluster',
   /** A recovery counts budgets and guesses as spent. */
   spentByRecovery: 'guides/backup-restore.md#state-after-a-restore',
+  /** Adopting a version of a key with a limit on guesses locks all its records. */
+  adoptedRecords: 'runbooks/snapshot-reverted.md#3-adopt-or-dismiss-them',
   /** A guess that fails over to another HSM counts twice. */
   repeatedGuess: 'guides/passcode-recovery.md#escrow-and-recover',
   /** A cluster can admit less than a rate limit allows, because of leases and outages, and more in its first period. */

@@ -24,6 +24,8 @@ export class Spends {
   guardsResumedAt = -1;
   /** What the last `keys pool fill` reported. */
   pool = { order: 0, unused: 0 };
+  /** True once a version of the key with a limit on guesses was adopted. */
+  hasAdoptedRecords = false;
   readonly #model: Model;
   #exhaustedOn: number | undefined;
 
@@ -88,6 +90,7 @@ export class Spends {
     if (longPeriodOf(use.workload, use.at) !== undefined) return this.#isLongPeriodSpent(use, charged);
     if (isGuess(use)) {
       if (this.#guessesAt(use, mayHaveRun).length >= GUESSES_MAX) return true;
+      if (this.#excuses('adoptedRecords', this.hasAdoptedRecords)) return true;
       const [first] = this.#guessesAt(use, () => true);
       if (this.#excuses('repeatedGuess', this.#model.situation.hadSince(first.at, ...HSM_TROUBLES)))
         return true;
