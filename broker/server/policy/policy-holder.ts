@@ -155,7 +155,7 @@ export class PolicyHolder {
     const names = { file, administrators, trustDomain };
     const last = await lastActivatedPolicy(options.audit, await options.store.known());
     await options.store.settle(last);
-    if (shared === undefined && last?.isGoverned) await keepIfLost(options, last.hash);
+    await keepIfLost(options, last);
     const governed = shared === undefined ? await governedPolicy(last, history) : undefined;
     // During an upgrade, leave the file to `startWatching`, so that a recently saved error cannot stop the service.
     const handedOver = compiled && last && (await history.read(last.hash));
@@ -753,7 +753,12 @@ export async function fileUnlessHeld(
 }
 
 /** A restored state lacks a policy that is newer than its backup. The file stands in only if it has that very text. */
-async function keepIfLost({ file, history }: PolicyHolderOptions, hash: string): Promise<void> {
+async function keepIfLost(
+  { file, history, shared }: PolicyHolderOptions,
+  last: KnownPolicy | undefined,
+): Promise<void> {
+  if (shared !== undefined || !last?.isGoverned) return;
+  const { hash } = last;
   if ((await history.list()).has(hash)) return;
   const bytes = await readPolicyFile(file).catch(() => undefined);
   if (bytes !== undefined && policyHash(bytes) === hash) await history.keep(bytes);
