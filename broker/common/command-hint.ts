@@ -3,6 +3,8 @@
  * the CLI, and rejects commands written any other way. The file has no imports, so any module can use it.
  */
 
+export type CommandLine = `lastmile ${string}`;
+
 type Value = string | number | readonly string[];
 
 /** Formats a command in backticks. Each value becomes one shell-quoted word. An array repeats the option before it. */
@@ -11,7 +13,7 @@ export function lastmile(parts: TemplateStringsArray, ...words: readonly Value[]
 }
 
 /** Like `lastmile`, without the backticks, for a command on its own line. */
-export function lastmileLine(parts: TemplateStringsArray, ...words: readonly Value[]): string {
+export function lastmileLine(parts: TemplateStringsArray, ...words: readonly Value[]): CommandLine {
   return `lastmile ${parts.reduce((line, part, index) => `${line}${wordsAfter(line, words[index - 1])}${part}`)}`;
 }
 

@@ -7,6 +7,7 @@ import { parse } from 'yaml';
 import { REFUSALS } from '../../broker/api/gateway/protocol.ts';
 import { REASONS } from '../../broker/proto/reasons.ts';
 import { TOKEN_STATES } from '../../hsm-adapters/adapter.ts';
+import { anchorsOf } from '../fakes/alarms.ts';
 import { ALERTS } from '../fakes/alert-rules.ts';
 
 const RUNBOOK = 'docs/runbooks/alerts.md';
@@ -15,13 +16,6 @@ const POINTER = 'deploy/runbooks/alerts.md';
 const read = (path: string): string => readFileSync(new URL(`../../${path}`, import.meta.url), 'utf8');
 
 /** The anchors that GitHub generates for a page's headings. */
-const anchorsOf = (path: string, level = '#+'): readonly string[] =>
-  [...read(path).matchAll(new RegExp(`^${level} (.*)$`, 'gm'))].map(([, heading]) =>
-    heading!
-      .toLowerCase()
-      .replaceAll(/[^\w -]/g, '')
-      .replaceAll(' ', '-'),
-  );
 
 function expectToResolve(link: string): void {
   const [path, anchor] = link.split('#');

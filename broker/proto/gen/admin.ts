@@ -23,6 +23,7 @@ import type { AddClusterMemberResponse as _lastmile_v1_AddClusterMemberResponse,
 import type { AdminClient as _lastmile_v1_AdminClient, AdminDefinition as _lastmile_v1_AdminDefinition } from './lastmile/v1/Admin.ts';
 import type { AdoptUnknownVersionsRequest as _lastmile_v1_AdoptUnknownVersionsRequest, AdoptUnknownVersionsRequest__Output as _lastmile_v1_AdoptUnknownVersionsRequest__Output } from './lastmile/v1/AdoptUnknownVersionsRequest.ts';
 import type { AdoptUnknownVersionsResponse as _lastmile_v1_AdoptUnknownVersionsResponse, AdoptUnknownVersionsResponse__Output as _lastmile_v1_AdoptUnknownVersionsResponse__Output } from './lastmile/v1/AdoptUnknownVersionsResponse.ts';
+import type { Alarm as _lastmile_v1_Alarm, Alarm__Output as _lastmile_v1_Alarm__Output } from './lastmile/v1/Alarm.ts';
 import type { AnomalyFinding as _lastmile_v1_AnomalyFinding, AnomalyFinding__Output as _lastmile_v1_AnomalyFinding__Output } from './lastmile/v1/AnomalyFinding.ts';
 import type { AttestBrokerRequest as _lastmile_v1_AttestBrokerRequest, AttestBrokerRequest__Output as _lastmile_v1_AttestBrokerRequest__Output } from './lastmile/v1/AttestBrokerRequest.ts';
 import type { AttestBrokerResponse as _lastmile_v1_AttestBrokerResponse, AttestBrokerResponse__Output as _lastmile_v1_AttestBrokerResponse__Output } from './lastmile/v1/AttestBrokerResponse.ts';
@@ -215,6 +216,7 @@ import type { ReloadConfigurationRequest as _lastmile_v1_ReloadConfigurationRequ
 import type { ReloadConfigurationResponse as _lastmile_v1_ReloadConfigurationResponse, ReloadConfigurationResponse__Output as _lastmile_v1_ReloadConfigurationResponse__Output } from './lastmile/v1/ReloadConfigurationResponse.ts';
 import type { ReloadPolicyRequest as _lastmile_v1_ReloadPolicyRequest, ReloadPolicyRequest__Output as _lastmile_v1_ReloadPolicyRequest__Output } from './lastmile/v1/ReloadPolicyRequest.ts';
 import type { ReloadPolicyResponse as _lastmile_v1_ReloadPolicyResponse, ReloadPolicyResponse__Output as _lastmile_v1_ReloadPolicyResponse__Output } from './lastmile/v1/ReloadPolicyResponse.ts';
+import type { RemedyStep as _lastmile_v1_RemedyStep, RemedyStep__Output as _lastmile_v1_RemedyStep__Output } from './lastmile/v1/RemedyStep.ts';
 import type { RemoveClusterMemberRequest as _lastmile_v1_RemoveClusterMemberRequest, RemoveClusterMemberRequest__Output as _lastmile_v1_RemoveClusterMemberRequest__Output } from './lastmile/v1/RemoveClusterMemberRequest.ts';
 import type { RemoveClusterMemberResponse as _lastmile_v1_RemoveClusterMemberResponse, RemoveClusterMemberResponse__Output as _lastmile_v1_RemoveClusterMemberResponse__Output } from './lastmile/v1/RemoveClusterMemberResponse.ts';
 import type { RemovedClusterMember as _lastmile_v1_RemovedClusterMember, RemovedClusterMember__Output as _lastmile_v1_RemovedClusterMember__Output } from './lastmile/v1/RemovedClusterMember.ts';
@@ -319,6 +321,7 @@ export interface ProtoGrpcType {
       Admin: SubtypeConstructor<typeof grpc.Client, _lastmile_v1_AdminClient> & { service: _lastmile_v1_AdminDefinition }
       AdoptUnknownVersionsRequest: MessageTypeDefinition<_lastmile_v1_AdoptUnknownVersionsRequest, _lastmile_v1_AdoptUnknownVersionsRequest__Output>
       AdoptUnknownVersionsResponse: MessageTypeDefinition<_lastmile_v1_AdoptUnknownVersionsResponse, _lastmile_v1_AdoptUnknownVersionsResponse__Output>
+      Alarm: MessageTypeDefinition<_lastmile_v1_Alarm, _lastmile_v1_Alarm__Output>
       AnomalyFinding: MessageTypeDefinition<_lastmile_v1_AnomalyFinding, _lastmile_v1_AnomalyFinding__Output>
       AttestBrokerRequest: MessageTypeDefinition<_lastmile_v1_AttestBrokerRequest, _lastmile_v1_AttestBrokerRequest__Output>
       AttestBrokerResponse: MessageTypeDefinition<_lastmile_v1_AttestBrokerResponse, _lastmile_v1_AttestBrokerResponse__Output>
@@ -511,6 +514,7 @@ export interface ProtoGrpcType {
       ReloadConfigurationResponse: MessageTypeDefinition<_lastmile_v1_ReloadConfigurationResponse, _lastmile_v1_ReloadConfigurationResponse__Output>
       ReloadPolicyRequest: MessageTypeDefinition<_lastmile_v1_ReloadPolicyRequest, _lastmile_v1_ReloadPolicyRequest__Output>
       ReloadPolicyResponse: MessageTypeDefinition<_lastmile_v1_ReloadPolicyResponse, _lastmile_v1_ReloadPolicyResponse__Output>
+      RemedyStep: MessageTypeDefinition<_lastmile_v1_RemedyStep, _lastmile_v1_RemedyStep__Output>
       RemoveClusterMemberRequest: MessageTypeDefinition<_lastmile_v1_RemoveClusterMemberRequest, _lastmile_v1_RemoveClusterMemberRequest__Output>
       RemoveClusterMemberResponse: MessageTypeDefinition<_lastmile_v1_RemoveClusterMemberResponse, _lastmile_v1_RemoveClusterMemberResponse__Output>
       RemovedClusterMember: MessageTypeDefinition<_lastmile_v1_RemovedClusterMember, _lastmile_v1_RemovedClusterMember__Output>

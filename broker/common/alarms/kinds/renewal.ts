@@ -1,0 +1,5 @@
+/** Lists the alarms about clients' certificates and their renewal. */
+
+import type { AlarmKinds } from './kind.ts';
+
+export const RENEWAL_ALARMS = {} as const satisfies AlarmKinds;
