@@ -1,0 +1,44 @@
+/** Supplies the metrics about the broker's host, its files and its audit log. */
+
+import { statfs } from 'node:fs/promises';
+import type { MetricSources } from '../../common/telemetry/metric-table.ts';
+import { guardedDiskQuery } from '../process/timeout.ts';
+import { lastBackupAt } from '../status/last-backup.ts';
+import type { BrokerComponents } from './parts.ts';
+
+export function hostMetrics(parts: BrokerComponents) {
+  const { config, tls } = parts;
+  const { audit } = parts.signedLog;
+  const disks = [spaceOf('log', config.audit.directory), spaceOf('state', config.state)];
+  const moduleWarnings = guardedDiskQuery(() => parts.files.warnings());
+  return {
+    log: () => ({
+      entries: audit.size,
+      signed: audit.status.checkpointSize,
+      pruned: audit.reader.prunedBefore,
+      isRetentionStuck: audit.retention.blockedReason !== undefined,
+      isWritable: audit.failure === undefined,
+    }),
+    witnessing: () => parts.witnesses.status(),
+    isServing: () => parts.notServing().length === 0,
+    heads: () => audit.heads.status,
+    lastBackupAt: guardedDiskQuery(() => lastBackupAt(config.state)),
+    disks: async () => (await Promise.all(disks.map((ask) => ask()))).filter((disk) => disk !== undefined),
+    filesNotInForce: async () => {
+      const ofModules = await moduleWarnings();
+      return {
+        configuration: parts.configuration.warnings().length > 0,
+        certificate: tls.refusals().length > 0,
+        ...(ofModules === undefined ? {} : { module: ofModules.length > 0 }),
+      };
+    },
+    problems: () => ({ identity: tls.problems().length + parts.issuers.warnings().length }),
+  } satisfies Partial<MetricSources>;
+}
+
+function spaceOf(directory: string, path: string) {
+  return guardedDiskQuery(async () => {
+    const { bavail, blocks, bsize } = await statfs(path);
+    return { directory, freeBytes: bavail * bsize, sizeBytes: blocks * bsize };
+  });
+}
