@@ -6,6 +6,7 @@ import type { Absence, UsedWindow } from '../tables/absence-rows.ts';
 import type { LastHeartbeat } from '../tables/member-rows.ts';
 import type { Call, CallOf } from './call.ts';
 import type { Durability } from './journal.ts';
+import type { Obstacle } from './obstacle.ts';
 
 export const UNCOMPARED =
   "this broker's answers may be incomplete until it has synchronised with its cluster: since its start, it could not check for missed changes or a reverted disk";
@@ -60,7 +61,9 @@ export interface Cluster {
   readonly version: number;
   /** Time since this broker was last known to have the whole journal. At most 500 when healthy; may be infinite. */
   viewAgeMs(): number;
-  /** The reason, for operators, why shared state cannot be written now. Undefined if it can. */
+  /** Why shared state cannot be written now. Undefined if it can. */
+  readonly obstacle: Obstacle | undefined;
+  /** The message of `obstacle`, for operators. */
   readonly writeBlockedReason: string | undefined;
   /** Why the replica counts as stale whatever `cluster.grace` is: this broker rejects the database's records. */
   readonly divergence?: string | undefined;

@@ -12,7 +12,7 @@ import type { Statement } from './statements.ts';
 /** The longest gap between a broker's last heartbeat and its first sight of the new primary. */
 const LEASE_MS = 60_000;
 /** A silent peer's excuse binds the starting member a little longer than the peer relies on it. */
-const BINDING_MS = LEASE_MS + 5000;
+export const BINDING_MS = LEASE_MS + 5000;
 
 interface Excuses {
   /** By origin, the number of the heartbeat that announced the stop. */

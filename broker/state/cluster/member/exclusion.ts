@@ -4,6 +4,7 @@ import { commandName } from '../../../common/command-hint.ts';
 import { removalNotice } from '../../tables/member-rows.ts';
 import type { Exclusion } from '../cluster.ts';
 import type { Page, Position } from '../journal.ts';
+import type { Obstacle } from '../obstacle.ts';
 import type { Replica } from '../replica.ts';
 import type { Peers } from './peers.ts';
 import { hasForked } from './rejoining.ts';
@@ -23,7 +24,7 @@ interface ExclusionParts {
 export function exclusionOf(
   { replica, roster, peers, statements: { origin, publicKey } }: ExclusionParts,
   page: Page,
-  fault: string | undefined,
+  fault: Obstacle | undefined,
 ): Exclusion | undefined {
   const knowsMembers = roster.isRecorded && fault === undefined;
   const message =

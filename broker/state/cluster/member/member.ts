@@ -13,6 +13,7 @@ import type { Cluster, ClusterRepair, Exclusion, FormerMember, Peer, RejectedCha
 import { heldCallFailure } from '../holds.ts';
 import { type Durability, type Journal, JournalError } from '../journal.ts';
 import type { OwnLog } from '../log-marks.ts';
+import type { Obstacle } from '../obstacle.ts';
 import { nameOfPort, SHARED_PORTS, stepOf } from '../ports.ts';
 import { Replica } from '../replica.ts';
 import { recordedExclusion } from './exclusion.ts';
@@ -174,12 +175,16 @@ export class Member implements Cluster, ClusterRepair, ReplicatedCalls {
     return performance.now() - this.#syncLoop.freshAt;
   }
 
+  get obstacle(): Obstacle | undefined {
+    return this.#syncLoop.obstacle;
+  }
+
   get writeBlockedReason(): string | undefined {
     return this.#syncLoop.writeBlockedReason;
   }
 
   get divergence(): string | undefined {
-    return Number.isFinite(this.#syncLoop.freshAt) ? undefined : this.#syncLoop.replicator.fault;
+    return Number.isFinite(this.#syncLoop.freshAt) ? undefined : this.#syncLoop.replicator.fault?.message;
   }
 
   get isUncompared(): boolean {
@@ -347,7 +352,7 @@ export class Member implements Cluster, ClusterRepair, ReplicatedCalls {
       if (!this.awaitsRecords) {
         throw new Failure(
           'CONFLICT',
-          syncLoop.replicator.fault ?? 'no database rollback is suspected, and no broker is awaited',
+          syncLoop.replicator.fault?.message ?? 'no database rollback is suspected, and no broker is awaited',
         );
       }
       const others = this.awaited().filter((origin) => !origins.includes(origin));
@@ -385,7 +390,8 @@ export class Member implements Cluster, ClusterRepair, ReplicatedCalls {
   rewriteJournal(): Promise<void> {
     const { replicator } = this.#syncLoop;
     return this.#operate(async ({ epoch, head }) => {
-      if (replicator.isOtherCluster) throw new Failure('CONFLICT', replicator.fault!);
+      if (replicator.fault?.cause === 'other-cluster')
+        throw new Failure('CONFLICT', replicator.fault.message);
       const { cluster } = replicator;
       await this.#journal.rewrite({ epoch, headVersion: head.version, cluster, base: this.#replica.base });
     });

@@ -8,6 +8,7 @@ import { MemberRows, type MembershipChange } from '../../tables/member-rows.ts';
 import { type Call, decodeCall, isCallOf } from '../call.ts';
 import { heldCallFailure } from '../holds.ts';
 import { recordId, type StoredRecord } from '../journal.ts';
+import { type Obstacle, obstacleOf } from '../obstacle.ts';
 import { stepOf } from '../ports.ts';
 import type { Outcome, Replica } from '../replica.ts';
 import type { RemovedSenders } from './removed-senders.ts';
@@ -56,11 +57,15 @@ interface Verified {
 interface Progress {
   readonly applied: readonly Applied[];
   /** Why the next record is invalid. */
-  readonly fault?: string | undefined;
+  readonly fault?: Obstacle | undefined;
 }
 
-export function tampered(what: string): string {
-  return `in the shared database, ${what}: see docs/runbooks/database-restored.md`;
+export function tampered(what: string): Obstacle {
+  return obstacleOf(
+    'invalid-record',
+    `in the shared database, ${what}`,
+    'see docs/runbooks/database-restored.md',
+  );
 }
 
 export class RecordApplier {
@@ -80,8 +85,9 @@ export class RecordApplier {
     const { replica, roster } = this.#options;
     const applied: Applied[] = [];
     const obstacle = replica.store.transaction(() => this.#applyUntilObstacle(records, applied));
-    if (typeof obstacle === 'string') return { applied, fault: obstacle };
-    if (obstacle === undefined || applied.length > 0) return { applied };
+    if (obstacle === undefined) return { applied };
+    if ('cause' in obstacle) return { applied, fault: obstacle };
+    if (applied.length > 0) return { applied };
     const refusals = await this.#review(obstacle);
     const change = replica.store.transaction(() => this.#apply(obstacle, refusals));
     roster.reload();
@@ -89,7 +95,7 @@ export class RecordApplier {
   }
 
   /** Returns a fault, or a record that needs a review. */
-  #applyUntilObstacle(records: readonly StoredRecord[], applied: Applied[]): string | Verified | undefined {
+  #applyUntilObstacle(records: readonly StoredRecord[], applied: Applied[]): Obstacle | Verified | undefined {
     const { replica, roster, removedSenders } = this.#options;
     for (const record of records) {
       const version = replica.position.version + 1;
@@ -102,14 +108,14 @@ export class RecordApplier {
         continue;
       }
       const verified = this.#verify(record);
-      if (typeof verified === 'string') return verified;
+      if ('cause' in verified) return verified;
       if (verified.calls.some(needsReview)) return verified;
       applied.push(this.#apply(verified));
     }
     return undefined;
   }
 
-  #verify(record: StoredRecord): Verified | string {
+  #verify(record: StoredRecord): Verified | Obstacle {
     const { replica, statements, signedHere } = this.#options;
     const { version, origin } = record;
     const id = recordId(record);
@@ -122,7 +128,11 @@ export class RecordApplier {
     const calls = statement.calls.map(decodeCall);
     const unknown = calls.find(({ port, method }) => stepOf(port, method) === undefined);
     if (unknown !== undefined) {
-      return `record ${version}, from ${origin}, has a step that this version of Lastmile does not know (${unknown.port}.${unknown.method}): upgrade this broker`;
+      return obstacleOf(
+        'unknown-step',
+        `record ${version}, from ${origin}, has a step that this version of Lastmile does not know (${unknown.port}.${unknown.method})`,
+        'upgrade this broker',
+      );
     }
     return { id, record, statement, calls };
   }

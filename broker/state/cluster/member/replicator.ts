@@ -21,6 +21,7 @@ import {
   type JournalPoll,
   type Page,
 } from '../journal.ts';
+import { type Obstacle, obstacleOf } from '../obstacle.ts';
 import type { ReplicaMetadata } from '../replica.ts';
 import type { CleanStops } from './clean-stops.ts';
 import type { Peers } from './peers.ts';
@@ -38,7 +39,7 @@ interface ViewOptions extends ApplierOptions {
 }
 
 const RESTORE_BATCH_SIZE = 200;
-const RUNBOOK = 'docs/runbooks/database-restored.md';
+const SEE_RUNBOOK = 'see docs/runbooks/database-restored.md';
 
 export class Replicator {
   readonly #options: ViewOptions;
@@ -49,7 +50,7 @@ export class Replicator {
   asks: string | undefined;
   answers: readonly string[] = [];
   /** The reason why this broker cannot follow the journal, if any. */
-  fault: string | undefined;
+  fault: Obstacle | undefined;
   /** True if the database belongs to another cluster. */
   isOtherCluster = false;
   version: number;
@@ -91,14 +92,24 @@ export class Replicator {
   }
 
   /** Explains why the replica may be missing records. Undefined if no rollback is suspected. */
-  get doubt(): string | undefined {
+  get doubt(): Obstacle | undefined {
     if (this.isBehindLog)
-      return `this broker's audit log refers to version ${this.#seenVersion} of the cluster state, but its replica and the database end earlier: see ${RUNBOOK}`;
+      return obstacleOf(
+        'behind-log',
+        `this broker's audit log refers to version ${this.#seenVersion} of the cluster state, but its replica and the database end earlier`,
+        SEE_RUNBOOK,
+      );
     if (this.asks === undefined) return undefined;
     const behind = this.#peerBehindItsLog();
-    if (behind !== undefined && this.awaited().length === 0)
-      return `the audit log of ${behind} is ahead of the database and of every broker's replica: see ${RUNBOOK}`;
-    return `the database has failed over or was restored, and ${this.awaited().join(', ') || 'this broker'} has not reported its records yet: see ${RUNBOOK}`;
+    if (behind !== undefined && this.awaited().length === 0) {
+      const problem = `the audit log of ${behind} is ahead of the database and of every broker's replica`;
+      return { ...obstacleOf('peer-behind-log', problem, SEE_RUNBOOK), origin: behind };
+    }
+    return obstacleOf(
+      'awaits-members',
+      `the database has failed over or was restored, and ${this.awaited().join(', ') || 'this broker'} has not reported its records yet`,
+      SEE_RUNBOOK,
+    );
   }
 
   /** True during a recovery that every member must take part in. */
@@ -273,7 +284,11 @@ export class Replicator {
     const { position, base } = replica;
     this.fault = undefined;
     if (this.isOtherCluster) {
-      this.fault = 'the database belongs to another cluster: correct cluster.database';
+      this.fault = obstacleOf(
+        'other-cluster',
+        'the database belongs to another cluster',
+        'correct cluster.database',
+      );
       return false;
     }
     // The cluster is being founded, so nothing can have been lost.
@@ -288,7 +303,11 @@ export class Replicator {
       if (poll.rootAtFrom === position.root) return false;
       this.fault =
         poll.base > position.version
-          ? 'the database has pruned records that this broker lacks: restart the broker to load the snapshot'
+          ? obstacleOf(
+              'pruned',
+              'the database has pruned records that this broker lacks',
+              'restart the broker to load the snapshot',
+            )
           : this.#forked();
       return false;
     }
@@ -353,7 +372,11 @@ export class Replicator {
     this.#endRecovery();
   }
 
-  #forked(): string {
-    return `the database's history has diverged from this broker, which is at version ${this.#options.replica.position.version}: see ${RUNBOOK}`;
+  #forked(): Obstacle {
+    return obstacleOf(
+      'diverged',
+      `the database's history has diverged from this broker, which is at version ${this.#options.replica.position.version}`,
+      SEE_RUNBOOK,
+    );
   }
 }

@@ -7,9 +7,10 @@ import { AbsenceRows } from '../../tables/absence-rows.ts';
 import { type Call, callOf, encodeCall } from '../call.ts';
 import { COMPACTION_REPORT, type Exclusion, LEADS_LAST_REPORT } from '../cluster.ts';
 import { type Durability, JournalError, type JournalPoll, type Replication } from '../journal.ts';
+import { type Obstacle, obstacleOf } from '../obstacle.ts';
 import { stepOf } from '../ports.ts';
 import type { ReplicaMetadata } from '../replica.ts';
-import { CleanStops } from './clean-stops.ts';
+import { BINDING_MS, CleanStops } from './clean-stops.ts';
 import { JournalCompactor } from './compaction.ts';
 import { exclusionOf } from './exclusion.ts';
 import { Followers } from './followers.ts';
@@ -63,6 +64,14 @@ function lacksStandby({ durability, unpromotableQuorum }: Replication): boolean 
   return durability === 'standby-away' || unpromotableQuorum?.hasStandby === false;
 }
 
+function obstacleOfError(error: unknown): Obstacle {
+  if (error instanceof JournalError) return obstacleOf('database-unreachable', error.message);
+  return obstacleOf(
+    'replica-unwritable',
+    `this broker's replica of the cluster state cannot be written: ${error}`,
+  );
+}
+
 export class SyncLoop {
   readonly #options: ExchangeOptions;
   readonly peers: Peers;
@@ -78,7 +87,10 @@ export class SyncLoop {
   isUncompared = true;
   readonly #cleanStops: CleanStops;
   /** Why this run may not append yet. See `CleanStops`. */
-  #unconfirmedStart: string | undefined = 'this broker has not announced its start yet';
+  #unconfirmedStart: Obstacle | undefined = obstacleOf(
+    'starting',
+    'this broker has not announced its start yet',
+  );
   /** When this run first saw the database's present epoch, on the monotonic clock. */
   #epochSince = now();
   readonly watchers = new Set<() => void>();
@@ -88,9 +100,12 @@ export class SyncLoop {
   freshAt: number;
   /** The version that all listeners have applied. */
   #appliedVersion: number;
-  #connectionProblem: string | undefined = 'the shared database has not been reached yet';
+  #connectionProblem: Obstacle | undefined = obstacleOf(
+    'database-unreachable',
+    'the shared database has not been reached yet',
+  );
   /** Set by `#updateInconsistency`: the reason why appends are blocked although the database responds. */
-  #inconsistency: string | undefined;
+  #inconsistency: Obstacle | undefined;
   #duplicateUntil = 0;
   readonly #due = { poll: 0, beat: 0, remember: 0 };
   #isBeatUrgent = false;
@@ -162,9 +177,12 @@ export class SyncLoop {
 
   /** The reason why nothing can be sent, not even a restriction. */
   get cutOff(): string | undefined {
-    return (
-      this.exclusion?.message ?? this.#connectionProblem ?? this.#inconsistency ?? this.#unconfirmedStart
-    );
+    return this.#cutOffBy?.message;
+  }
+
+  get #cutOffBy(): Obstacle | undefined {
+    if (this.exclusion !== undefined) return obstacleOf('excluded', this.exclusion.message);
+    return this.#connectionProblem ?? this.#inconsistency ?? this.#unconfirmedStart;
   }
 
   get isConnected(): boolean {
@@ -185,17 +203,25 @@ export class SyncLoop {
   }
 
   get writeBlockedReason(): string | undefined {
-    if (this.cutOff !== undefined) return this.cutOff;
+    return this.obstacle?.message;
+  }
+
+  get obstacle(): Obstacle | undefined {
+    if (this.#cutOffBy !== undefined) return this.#cutOffBy;
     return this.#replication && this.#obstacleIn(this.#replication);
   }
 
-  #obstacleIn(replication: Replication): string | undefined {
+  #obstacleIn(replication: Replication): Obstacle | undefined {
     if (replication.durability === 'standby-away') {
-      return 'the shared database waits for a synchronous standby that is not connected';
+      return obstacleOf(
+        'standby-away',
+        'the shared database waits for a synchronous standby that is not connected',
+      );
     }
     const risk = lossRiskOf(replication);
     if (risk === undefined || this.#options.acceptsLoss()) return undefined;
-    return `${risk}; to accept the risk instead, list fail-over-may-lose-spends in cluster.accept`;
+    const message = `${risk}; to accept the risk instead, list fail-over-may-lose-spends in cluster.accept`;
+    return { cause: 'asynchronous-standby', problem: risk, message };
   }
 
   /** Call it before applying the page that came with `replication`, because applying a record releases its callers. */
@@ -204,7 +230,7 @@ export class SyncLoop {
     const obstacle = this.#obstacleIn(replication);
     if (obstacle === undefined) return;
     this.#replication = replication;
-    this.sender.giveUp(obstacle);
+    this.sender.giveUp(obstacle.message);
   }
 
   get isLeader(): boolean {
@@ -245,7 +271,8 @@ export class SyncLoop {
 
   /** Runs `task` after the next poll to start, with no other call in progress. @throws Failure STATE_UNAVAILABLE */
   afterPoll<T>(task: (poll: JournalPoll) => T | Promise<T>): Promise<T> {
-    if (this.#connectionProblem !== undefined) return Promise.reject(unavailable(this.#connectionProblem));
+    if (this.#connectionProblem !== undefined)
+      return Promise.reject(unavailable(this.#connectionProblem.message));
     const { promise, resolve, reject } = Promise.withResolvers<T>();
     this.#tasks.push({ run: async (poll) => resolve(await task(poll)), reject });
     this.#pollSoon();
@@ -292,21 +319,19 @@ export class SyncLoop {
       if (now() >= this.#due.beat) await this.#beat(false);
       if (now() >= this.#due.remember) await this.#persist();
     } catch (error) {
-      this.#failed(error);
-      for (const { reject } of tasks) reject(unavailable(this.#connectionProblem!));
+      const obstacle = obstacleOfError(error);
+      this.#failed(obstacle);
+      for (const { reject } of tasks) reject(unavailable(obstacle.message));
     }
     if (isPolling) for (const watcher of this.watchers) queueMicrotask(watcher);
   }
 
-  #failed(error: unknown): void {
-    const why =
-      error instanceof JournalError
-        ? error.message
-        : `this broker's replica of the cluster state cannot be written: ${error}`;
+  #failed(obstacle: Obstacle): void {
+    const why = obstacle.message;
     if (this.#connectionProblem === undefined || this.durability === undefined)
-      if (why !== this.#connectionProblem)
+      if (why !== this.#connectionProblem?.message)
         this.#options.log('error', 'the shared database is unavailable', { why });
-    this.#connectionProblem = why;
+    this.#connectionProblem = obstacle;
     this.sender.refuseWaiting(why);
     const { outgoing } = this.sender;
     if (outgoing !== undefined && (!outgoing.wasSent || now() - outgoing.since >= SETTLE_MS))
@@ -423,13 +448,15 @@ export class SyncLoop {
     if (this.#unconfirmedStart === undefined) this.announce();
   }
 
-  #startObstacle(): string | undefined {
+  #startObstacle(): Obstacle | undefined {
     const { replica, statements } = this.#options;
     if (!replica.store.isSwitchedOver) return undefined;
     if (!this.heartbeatSender.hasBeaten) return this.#unconfirmedStart;
     const relying = this.#cleanStops.relyingOn(statements.origin);
     if (relying.length === 0) return undefined;
-    return `${relying.join(', ')} has not confirmed the start of this broker, which waits for about a minute at most`;
+    const problem = `${relying.join(', ')} has not confirmed the start of this broker, which waits for about a minute at most`;
+    const untilMs = this.#unconfirmedStart?.untilMs ?? Date.now() + BINDING_MS + START_MS;
+    return { ...obstacleOf('starting', problem), untilMs };
   }
 
   /** Records the awaited members as absent, which ends the recovery. */
@@ -445,20 +472,26 @@ export class SyncLoop {
   }
 
   #updateInconsistency(): void {
-    const { replicator } = this;
-    const [ahead] = replicator.ahead();
-    const inconsistency =
-      replicator.fault ??
-      replicator.doubt ??
-      (ahead && `${ahead} has seen records that are missing from the shared database`) ??
-      (now() < this.#duplicateUntil
-        ? `another broker runs as ${this.#options.statements.origin}`
-        : undefined);
-    if (inconsistency !== undefined && inconsistency !== this.#inconsistency && replicator.asks === undefined)
-      this.#options.log('error', 'the shared database is inconsistent and is not used', {
-        why: inconsistency,
-      });
+    const inconsistency = this.#findInconsistency();
+    const why = inconsistency?.message;
+    if (why !== undefined && why !== this.#inconsistency?.message && this.replicator.asks === undefined)
+      this.#options.log('error', 'the shared database is inconsistent and is not used', { why });
     this.#inconsistency = inconsistency;
+  }
+
+  #findInconsistency(): Obstacle | undefined {
+    const { replicator } = this;
+    const known = replicator.fault ?? replicator.doubt;
+    if (known !== undefined) return known;
+    const [ahead] = replicator.ahead();
+    if (ahead !== undefined) {
+      return obstacleOf(
+        'awaits-members',
+        `${ahead} has seen records that are missing from the shared database`,
+      );
+    }
+    if (now() >= this.#duplicateUntil) return undefined;
+    return obstacleOf('duplicate-broker', `another broker runs as ${this.#options.statements.origin}`);
   }
 
   /** Delivers applied calls to the listeners. `freshAt` is when the replica was last known to match the journal. */
@@ -522,12 +555,12 @@ export class SyncLoop {
   async goOn(alongside: readonly Call[]): Promise<void> {
     const { replicator } = this;
     await this.sendRepair(alongside);
-    if (replicator.doubt !== undefined) throw unavailable(replicator.doubt, 'unknown');
+    if (replicator.doubt !== undefined) throw unavailable(replicator.doubt.message, 'unknown');
   }
 
   /** Like `goOn`, but the caller must check that the record took effect. @throws Failure */
   async sendRepair(calls: readonly Call[]): Promise<void> {
-    const obstacle = this.exclusion?.message ?? this.replicator.fault;
+    const obstacle = this.exclusion?.message ?? this.replicator.fault?.message;
     if (obstacle !== undefined) throw new Failure('CONFLICT', obstacle);
     await this.#endRecovery(calls);
   }
@@ -601,7 +634,7 @@ export class SyncLoop {
       });
     }
     const why = 'this broker is shutting down';
-    this.#connectionProblem = why;
+    this.#connectionProblem = obstacleOf('stopping', why);
     this.sender.refuseWaiting(why);
     this.sender.giveUp(why);
     for (const { reject } of this.#tasks.splice(0)) reject(unavailable(why));
