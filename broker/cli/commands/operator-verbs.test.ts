@@ -247,7 +247,9 @@ describe('status', () => {
     shell.answers('GetStatus', status);
     const run = await shell.run(['status']);
     expect(run.code).toBe(0);
-    expect(run.out).toMatch(/^warning: processes not isolated\nwarning: software token\n\nstate: +serving\n/);
+    expect(run.out).toMatch(
+      /^2 alarms need a person.\nwarning: processes not isolated\nwarning: software token\n\nstate: +serving\n/,
+    );
     expect(run.out).toContain('12 (10 covered by a signed checkpoint)');
     expect(run.out).toContain('SVID_EXPIRED 3');
     expect(run.out).toMatch(/^reads: +Verify 12, ListKeys 1$/m);

@@ -51,7 +51,7 @@ export class StatusReport {
     // Do the asynchronous work first, so that the remaining fields form a consistent snapshot.
     const slow = await Promise.all(SLOW_ALARM_SOURCES.map((source) => source(this.#parts)));
     const found = [...this.#found(), ...slow.flat()];
-    const alarms = worstFirst(found.filter((one) => typeof one !== 'string'));
+    const alarms = worstFirst(found.map(asAlarm));
     const { treeSize, checkpointSize } = audit.status;
     const notServing = this.#parts.notServing();
     return exactly<ResponseOf<'Admin', 'GetStatus'>>()({
@@ -117,6 +117,13 @@ export class StatusReport {
       publication: this.#parts.publication.status(),
     });
   }
+}
+
+/** Shows the warnings of a source that has no records yet. */
+function asAlarm(one: Alarm | string): Alarm {
+  if (typeof one !== 'string') return one;
+  const remedy = [{ page: 'docs/runbooks/alerts.md' }] as const;
+  return { id: '' as Alarm['id'], severity: 'warning', about: [], summary: one, remedy, warning: one };
 }
 
 function textsOf(found: readonly (Alarm | string)[]): string[] {

@@ -3,11 +3,11 @@
 import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { BrokerStatus__Output } from '../../../proto/gen/lastmile/v1/BrokerStatus.ts';
-import type { GetStatusResponse__Output } from '../../../proto/gen/lastmile/v1/GetStatusResponse.ts';
+import type { GetStatusResponse__Output as Status } from '../../../proto/gen/lastmile/v1/GetStatusResponse.ts';
+import { alarmsIn, healthText, neededText } from '../../shared/alarms.ts';
 import type { CliContext } from '../../shared/context.ts';
-import { fields, json, printable, table, write } from '../../shared/output.ts';
-
-type Status = Pick<GetStatusResponse__Output, 'brokers' | 'durability' | 'warnings' | 'canSwitchOver'>;
+import { fields, json, table, write } from '../../shared/output.ts';
+import { alarmsText } from './alarms.ts';
 
 const DURABILITY: Readonly<Record<string, string>> = {
   '': 'unreachable',
@@ -39,15 +39,23 @@ export function clusterText({ brokers, durability, canSwitchOver }: Status): rea
 
 /** @throws CliError unless every broker is known to be serving */
 export async function showAllBrokers({ stdout }: CliContext, status: Status, isJson: boolean): Promise<void> {
-  const { brokers, durability, canSwitchOver } = status;
+  const { alarms, brokers, durability, canSwitchOver } = status;
+  // Programs expect only these texts under `warnings`. `alarms` and the text output have every alarm.
   const warnings = status.warnings.filter((warning) => warning.startsWith('cluster: '));
   await write(
     stdout,
-    isJson ? json({ warnings, durability, brokers, canSwitchOver }) : allText({ ...status, warnings }),
+    isJson ? json({ warnings, alarms, durability, brokers, canSwitchOver }) : allText(status),
   );
   const others = brokers.filter((broker) => !isServing(broker));
   if (others.length > 0)
     throw new CliError(EXIT.failed, others.map(({ origin, state }) => `${origin} is ${state}`).join(', '));
+}
+
+/** Heartbeats carry the state of the other members, but not their alarms. */
+function verdictOf(status: Status): string {
+  const { length } = status.brokers.filter((broker) => !isServing(broker));
+  if (length === 0) return `${healthText(status)} at this broker`;
+  return `Not known to be serving: ${length} of ${status.brokers.length} brokers; ${neededText(alarmsIn(status))} at this broker`;
 }
 
 function allText(status: Status): string {
@@ -70,7 +78,7 @@ function allText(status: Status): string {
     state === 'not-serving' ? notServing.map((why) => `${origin}: ${why}`) : [],
   );
   return [
-    status.warnings.map((warning) => `warning: ${printable(warning)}\n`).join(''),
+    alarmsText(verdictOf(status), status),
     fields([
       ['cluster', clusterText(status)],
       ['not serving', reasons],

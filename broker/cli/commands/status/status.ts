@@ -2,26 +2,34 @@
 
 import { type Command, Option } from 'commander';
 import { formatDuration } from '../../../../policy/names/duration.ts';
-import { inPlainWords } from '../../../audit/tlog/reconciled/record.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { GetStatusResponse__Output } from '../../../proto/gen/lastmile/v1/GetStatusResponse.ts';
+import { healthText } from '../../shared/alarms.ts';
 import { type ConnectionFlags, withConnection, withControlClient } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { lazy } from '../../shared/lazy.ts';
-import { fields, json, printable, table, write } from '../../shared/output.ts';
+import { fields, json, table, write } from '../../shared/output.ts';
 import { clockUncertaintyText, unseenTimeText } from '../clock.ts';
 import { freezeTable } from '../freezes.ts';
 import { tokenTable } from '../tokens/tokens.ts';
+import { alarmsText, requireNoAlarm } from './alarms.ts';
 import { clusterText, showAllBrokers } from './brokers.ts';
 
 const checkCertificates = lazy(async () => (await import('./certificates.ts')).checkCertificates);
+
+interface Flags extends ConnectionFlags {
+  readonly check?: boolean;
+  readonly all?: boolean;
+  readonly certificates?: boolean;
+}
 
 export function addStatus(program: Command, context: CliContext): void {
   const command = program
     .command('status')
     .description(
-      'Show broker health. Covers its state, warnings, policy, audit log, processes, trust domains, tokens and freezes. Exits with code 1 if the broker is not serving. For operators.',
+      'Show broker health. Covers its alarms with their remedies, and its state, policy, audit log, processes, trust domains, tokens and freezes. Exits with code 1 if the broker is not serving. For operators.',
     )
+    .option('--check', 'also exit with code 1 while an alarm of this broker needs a person')
     .option(
       '--all',
       'show every broker in the cluster as of its last heartbeat; exit with code 1 if any is not serving',
@@ -32,19 +40,28 @@ export function addStatus(program: Command, context: CliContext): void {
         'list the certificates in use that expire soon, and which files go where; exit with code 1 if there are any',
       ).conflicts('all'),
     )
-    .addHelpText('after', '\nExample:\n  lastmile status\n')
-    .action(async (flags: ConnectionFlags & { readonly all?: boolean; readonly certificates?: boolean }) => {
-      if (flags.certificates === true) return await checkCertificates(context, flags);
-      const status = await withControlClient(context, flags, (client) => client.admin('GetStatus', {}));
-      if (flags.all === true && status.brokers.length > 0)
-        return await showAllBrokers(context, status, flags.json === true);
-      await write(context.stdout, flags.json === true ? json(status) : statusText(status));
-      if (status.state !== 'serving') {
-        const why = status.notServing.length === 0 ? '' : `: ${status.notServing.join('; ')}`;
-        throw new CliError(EXIT.failed, `the broker is ${status.state}${why}`);
-      }
-    });
+    .addHelpText('after', '\nExamples:\n  lastmile status\n  lastmile status --check\n')
+    .action((flags: Flags) => runStatus(context, flags));
   withConnection(command, context);
+}
+
+async function runStatus(context: CliContext, flags: Flags): Promise<void> {
+  if (flags.certificates) {
+    await checkCertificates(context, flags);
+    if (!flags.check) return;
+  }
+  const status = await withControlClient(context, flags, (client) => client.admin('GetStatus', {}));
+  if (!flags.certificates) await showStatus(context, flags, status);
+  if (status.state !== 'serving') {
+    const why = status.notServing.length === 0 ? '' : `: ${status.notServing.join('; ')}`;
+    throw new CliError(EXIT.failed, `the broker is ${status.state}${why}`);
+  }
+  if (flags.check) requireNoAlarm(status);
+}
+
+function showStatus(context: CliContext, flags: Flags, status: GetStatusResponse__Output): Promise<void> {
+  if (flags.all && status.brokers.length > 0) return showAllBrokers(context, status, flags.json === true);
+  return write(context.stdout, flags.json ? json(status) : statusText(status));
 }
 
 const MIB = 1024 * 1024;
@@ -53,7 +70,7 @@ function statusText(status: GetStatusResponse__Output): string {
   const refused = Object.entries(status.refusedHandshakes ?? {});
   const reads = Object.entries(status.reads ?? {});
   const sections = [
-    status.warnings.map((warning) => `warning: ${printable(inPlainWords(warning))}\n`).join(''),
+    alarmsText(healthText(status), status),
     fields([
       ['state', status.state],
       ['not serving', status.notServing],
