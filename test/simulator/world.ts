@@ -52,6 +52,14 @@ export interface Copy {
   readonly order: number;
 }
 
+interface Backup extends Copy {
+  /** Includes the former members whose logs were not recorded yet. */
+  readonly members: readonly Host[];
+  readonly isOfMember: boolean;
+  /** Each `KEY@VERSION` in it. Undefined if the broker was stopped. */
+  readonly versions: readonly string[] | undefined;
+}
+
 export class World implements AsyncDisposable {
   readonly deployment: Deployment;
   readonly model = new Model(trueTime);
@@ -62,8 +70,7 @@ export class World implements AsyncDisposable {
   savedPolicy = '';
   /** The backup from which the last restore started a new log. */
   restoredFrom: string | undefined;
-  /** `members` includes the former ones whose logs were not recorded yet. */
-  backup: (Copy & { readonly members: readonly Host[]; readonly isOfMember: boolean }) | undefined;
+  backup: Backup | undefined;
   /** The model's `order` at the last revert, restore or leave. An earlier backup's state does not fit today's log. */
   branchedAt = 0;
   readonly snapshots = new Map<Host, Copy & { readonly at: number }>();

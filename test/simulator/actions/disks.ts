@@ -2,6 +2,7 @@
 
 import { readFileSync, rmSync } from 'node:fs';
 import { adviceIn } from '../model/alarms.ts';
+import { KEYS } from '../model/terms.ts';
 import type { World } from '../world.ts';
 import { type Actions, action } from './action.ts';
 import { startAlone } from './members.ts';
@@ -17,6 +18,8 @@ export async function restoreState(world: World): Promise<boolean> {
   if (!canRestoreState(world)) return false;
   const { model, backup } = world;
   const { host } = backup;
+  // A cluster's database still has them.
+  if (!world.deployment.isCluster) model.backedUpVersions = backup.versions;
   await world.stop(host, 'crashed');
   rmSync(host.path('data/state'), { recursive: true });
   world.loseRecordsOf(host);
@@ -44,6 +47,9 @@ export const BACKUPS: Actions = {
     if (code === 0)
       world.backup = {
         name,
+        versions:
+          host.broker &&
+          Object.values(KEYS).flatMap((key) => host.versions(key).map(({ version }) => `${key}@${version}`)),
         host,
         order: world.model.order,
         members,

@@ -131,6 +131,7 @@ export const REPAIRS: Actions = {
     for (const warning of new Set(remaining)) verdicts.violation('alarm-stays', warning);
     if (remaining.length > 0) return false;
     situation.endAll();
+    world.model.backedUpVersions = undefined;
     await settleDoubts(world, world.deployment.hosts[0]);
     await checkServing(world);
     return true;

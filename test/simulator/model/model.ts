@@ -13,6 +13,8 @@ import { freshnessOf, MINUTE, SECOND } from './terms.ts';
 import { Verdicts, type Violation } from './verdicts.ts';
 
 export class Model {
+  /** From `restore --keep-log` until the repair: each `KEY@VERSION` that the backup has. */
+  backedUpVersions: readonly string[] | undefined;
   /** Returns the correct time. */
   readonly now: () => number;
   /** Counts requests and commands. */

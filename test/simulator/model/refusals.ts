@@ -98,6 +98,15 @@ const EXPLANATIONS: readonly Explanation[] = [
     applies: ({ situation }, { showsDestroyedVersion }) => situation.has('recovery') && showsDestroyedVersion,
   },
   {
+    // The kept log names the version, but only adoption brings it back.
+    limit: 'changesAfterBackup',
+    reasons: UNKNOWN_VERSION,
+    applies: ({ situation, backedUpVersions }, { input }) =>
+      situation.has('recovery') &&
+      input !== undefined &&
+      backedUpVersions?.includes(`${input.key}@${input.version}`) === false,
+  },
+  {
     limit: 'changesAfterBackup',
     reasons: UNKNOWN_VERSION,
     applies: ({ situation }, { input }) => situation.has('recovery') && input?.madeBy.lostBy !== undefined,
