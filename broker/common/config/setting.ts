@@ -12,7 +12,8 @@ export type Reload =
   | { readonly kind: 'restart'; readonly reason: string }
   | {
       readonly kind: 'governed';
-      readonly as: 'written' | 'bundle-source' | 'people-ca' | 'renewal' | 'administrators';
+      /** With `entries`, each entry of a mapping can be removed by itself. */
+      readonly as: 'written' | 'entries' | 'bundle-source' | 'people-ca' | 'renewal' | 'administrators';
     };
 
 /** A reload applies the change. Its consumer must read `ConfigReloader.current`, or follow it. */
@@ -22,8 +23,9 @@ export const LIVE: Reload = { kind: 'live' };
 export const restart = (reason: string): Reload => ({ kind: 'restart', reason });
 
 /**
- * For a key that decides who can authenticate. It is live, but under `governance`, a reload or an upgrade can only
- * remove it or turn it off, so that must be its strictest state. A governed group or list item is compared as a whole.
+ * For a key that decides who can authenticate, or accepts a risk. It is live, but under `governance`, a reload or an
+ * upgrade can only remove it or turn it off, so that must be its strictest state.
+ * A governed group or list item is compared as a whole.
  */
 export const GOVERNED: Reload = { kind: 'governed', as: 'written' };
 

@@ -8,6 +8,7 @@ import { quoteSource } from '../../../policy/source/source-issue.ts';
 import type { FileFinding, Findings } from '../../common/config/file-checks.ts';
 import { isLoopback } from '../../common/config/values.ts';
 import { checkReconciliation } from '../../incident/reconciliation/config.ts';
+import { checkAcceptedRisks } from './accepted-risks.ts';
 import { checkAttestation } from './attestation.ts';
 import { checkCluster } from './cluster.ts';
 import { checkCourier } from './pages-and-egress.ts';
@@ -33,6 +34,7 @@ export function checkDocument(document: ConfigDocument, findings: Findings): voi
   if (document.audit.public_tiles && document.listen.publication === undefined)
     findings.add(['audit', 'public_tiles'], 'needs `listen.publication`, which serves them');
   checkTokens(document.tokens, findings);
+  checkAcceptedRisks(document, findings);
   checkRegions(document, findings);
   checkReconciliation(document, findings);
   checkCluster(document, findings);

@@ -26,6 +26,7 @@ import { isDenied, readBytesSync, readTextSync } from '../../common/text/read-fi
 import { looksLikeCredential, looksLikePath } from '../../common/text/secret-path.ts';
 import { messageOf } from '../../common/unknown.ts';
 import { toReconciliation } from '../../incident/reconciliation/config.ts';
+import { explainUnacceptable } from './accepted-risks.ts';
 import { toAttestation } from './attestation.ts';
 import { toBrokerEvidence } from './broker-evidence.ts';
 import { checkDocument } from './checks.ts';
@@ -214,7 +215,7 @@ function parse(
   if (!parsed.ok) throw new ConfigError(parsed.issues);
   const { source } = parsed;
   const read = readSource(source, configSchema, { secrets: SECRET_SETTINGS });
-  if (!read.ok) throw new ConfigError(read.issues.map(explainFixedField));
+  if (!read.ok) throw new ConfigError(read.issues.map(explainFixedField).map(explainUnacceptable));
   refuseMisplacedSecrets(source, read.value, dirname(file), expectsFiles);
   const findings = new Issues(source);
   const document = withOrigin(read.value, dirname(file), originIn, findings);
@@ -319,6 +320,7 @@ function toConfig(document: ConfigDocument, written: unknown, file: string, sha2
     tokens,
     reconciliation: toReconciliation(document, at),
     anomalyDetection: document.anomaly_detection,
+    acceptedRisks: document.accepted_risks,
     cluster: toCluster(document, at),
     isolation: {
       mode: isolation.mode ?? (document.profile === 'production' ? 'users' : 'auto'),

@@ -1,6 +1,7 @@
-/** Under `governance`, neither a reload nor an upgrade may widen who can authenticate. */
+/** Under `governance`, neither a reload nor an upgrade may widen who can authenticate, or accept a risk. */
 
 import { canonicalize } from '../../audit/entry/canonical.ts';
+import { ACCEPTED_RISKS } from './accepted-risks.ts';
 import type { LastmileConfig } from './config.ts';
 import type { ReloadableComponent } from './reloadable.ts';
 import { childKey, childNode, childValues, SETTINGS, type SettingNode } from './setting-tree.ts';
@@ -36,8 +37,10 @@ function bundleSources({ trustDomains, workloadApi }: Config): Entry[] {
 
 /** Each item of a list is an entry of its own, so that it can be removed. */
 function governedAsWritten(node: SettingNode, key: string, written: unknown): Entry[] {
-  const isGoverned = node.reload.kind === 'governed' && node.reload.as === 'written';
-  if (isGoverned && node.kind !== 'list') return [[key, written]];
+  const governedAs = node.reload.kind === 'governed' ? node.reload.as : undefined;
+  if (governedAs === 'entries')
+    return [...childValues(written)].map(([name, value]) => [`${key}.${name}`, value]);
+  if (governedAs === 'written' && node.kind !== 'list') return [[key, written]];
   if (node.kind === 'value') return [];
   return [...childValues(written)].flatMap(([name, value]) =>
     governedAsWritten(childNode(node, name), childKey(node, key, name), value),
@@ -50,7 +53,7 @@ export function checkGovernedSettings(active: AuthenticationSettings, next: Conf
     .filter(([key, value]) => active[key] !== value)
     .map(
       ([key]) =>
-        `${key} decides who can authenticate, and the policy has \`governance\`, so a reload or an upgrade cannot add or change it: undo the change, or restart the broker`,
+        `${key} ${effectOf(key)}, and the policy has \`governance\`, so a reload or an upgrade cannot add or change it: undo the change, or restart the broker`,
     );
   // A trusted CA may have certified the people CA's key in a certificate that the broker has not seen.
   if (active['people_ca'] !== undefined && next.peopleCa === undefined)
@@ -58,6 +61,10 @@ export function checkGovernedSettings(active: AuthenticationSettings, next: Conf
       'people_ca limits the IDs that its CA can name, and the policy has `governance`, so a reload or an upgrade cannot remove it: undo the change, or restart the broker',
     );
   return reasons;
+}
+
+function effectOf(key: string): string {
+  return key.startsWith(`${ACCEPTED_RISKS}.`) ? 'silences an alarm' : 'decides who can authenticate';
 }
 
 export function governedSettings(

@@ -23,6 +23,7 @@ import {
 import { looksLikeCredential, looksLikePath } from '../../common/text/secret-path.ts';
 import { anomalyDetectionSchema } from '../../incident/findings/config.ts';
 import { reconciliationSchema } from '../../incident/reconciliation/config.ts';
+import { acceptedRisksSchema } from './accepted-risks.ts';
 import { attestationSchema } from './attestation.ts';
 import { brokerEvidenceSchema } from './broker-evidence.ts';
 import { clusterSchema } from './cluster.ts';
@@ -501,6 +502,7 @@ export const configSchema = group({
   }),
   reconciliation: reconciliationSchema,
   anomaly_detection: anomalyDetectionSchema,
+  accepted_risks: acceptedRisksSchema,
   cluster: clusterSchema,
   isolation: group({
     mode: setting(z.enum(['users', 'shared', 'auto']).optional(), {

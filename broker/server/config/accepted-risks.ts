@@ -1,0 +1,98 @@
+/** Declares and checks `accepted_risks`, whose keys are the IDs of the alarms that report a standing risk. */
+
+import { z } from 'zod';
+import { quoteSource, type SourceIssue } from '../../../policy/source/source-issue.ts';
+import { ALARM_KINDS } from '../../common/alarms/kinds/table.ts';
+import { commandName } from '../../common/command-hint.ts';
+import type { FileFinding, Findings } from '../../common/config/file-checks.ts';
+import * as rules from '../../common/config/security-rules.ts';
+import { GOVERNED, group, setting } from '../../common/config/setting.ts';
+
+export const ACCEPTED_RISKS = 'accepted_risks';
+export const BROKER_RISKS = ['log-not-witnessed', 'shared-user'] as const;
+export const TOKEN_RISKS = ['token-without-usage-log', 'token-not-hardware'] as const;
+const RISKS: readonly string[] = [...BROKER_RISKS, ...TOKEN_RISKS];
+
+const reason = z
+  .string()
+  .trim()
+  .max(500)
+  .refine((text) => /[\p{L}\p{N}]/u.test(text), 'needs a reason: say why the risk is acceptable')
+  .refine(
+    (text) => !/[\p{Cc}\p{Zl}\p{Zp}\p{Bidi_Control}]/u.test(text),
+    'must be one line without control characters',
+  );
+
+const ofBroker = (description: string) =>
+  setting(reason.optional(), {
+    description,
+    reload: GOVERNED,
+    security: { ...rules.ADDING_WEAKENS, report: () => true },
+  });
+
+const byToken = (description: string) =>
+  setting(z.record(z.string(), reason).optional(), {
+    description,
+    reload: { kind: 'governed', as: 'entries' },
+    security: { ...rules.MORE_WEAKENS, report: (reasons: object) => Object.keys(reasons).sort() },
+  });
+
+export const acceptedRisksSchema = group({
+  'log-not-witnessed': ofBroker(
+    'The reason to run without `audit.witnesses`. It does not cover a configured witness that fails.',
+  ),
+  'shared-user': ofBroker('The reason to run the broker’s processes as one user.'),
+  'token-without-usage-log': byToken(
+    'By token name, the reason to use a token on which a bypass of the broker cannot be detected.',
+  ),
+  'token-not-hardware': byToken('By token name, the reason to use a token that is not known to be hardware.'),
+})
+  .prefault({})
+  .describe(
+    `[Standing risks that you accept](../guides/accept-a-risk.md). They fire no alert, and ${commandName('status')} shows each with its reason.`,
+  );
+
+export type AcceptedRisks = z.output<typeof acceptedRisksSchema>;
+
+interface Document {
+  readonly accepted_risks: AcceptedRisks;
+  readonly tokens: readonly { readonly name: string }[];
+}
+
+/** An entry without a token is an error, because it would apply unnoticed to a later token of that name. */
+export function checkAcceptedRisks(document: Document, findings: Findings): void {
+  const names = document.tokens.map(({ name }) => name);
+  for (const id of TOKEN_RISKS) {
+    for (const name of Object.keys(document.accepted_risks[id] ?? {})) {
+      findings.add([ACCEPTED_RISKS, id, name], tokenFinding(name, names), `one of ${names.join(', ')}`);
+    }
+  }
+}
+
+function tokenFinding(name: string, names: readonly string[]): FileFinding {
+  if (names.includes(name)) return undefined;
+  if (/[*?]/.test(name))
+    return `${quoteSource(name)} is a wildcard: accept the risk for each token by its name`;
+  return `no token is named ${quoteSource(name)}: correct the name or, if you removed the token, remove this entry too, which needs no restart`;
+}
+
+/** Replaces "unknown field" if the field is the ID of another alarm. */
+export function explainUnacceptable(issue: SourceIssue): SourceIssue {
+  const { file, line, column, path } = issue;
+  const found = Object.entries(ALARM_KINDS).find(([id]) => path === `${ACCEPTED_RISKS}.${id}`);
+  if (found === undefined) return issue;
+  const [id, { severity }] = found;
+  if (RISKS.includes(id)) return issue;
+  const why =
+    severity === 'info'
+      ? 'it needs nobody, and fires no alert'
+      : `it is a fault, so follow its remedy in ${commandName('status')}`;
+  return {
+    file,
+    line,
+    column,
+    path,
+    message: `${quoteSource(id)} cannot be accepted: ${why}`,
+    expected: `one of ${RISKS.join(', ')}`,
+  };
+}
