@@ -168,6 +168,11 @@ export class Sequencer implements AuditLog {
     return this.#begun.size === 0 ? this.size : undefined;
   }
 
+  /** Why the last tiles or checkpoint could not be written. */
+  get checkpointWriteFailure(): string | undefined {
+    return this.#schedule.writeFailure;
+  }
+
   get failure(): AuditError | undefined {
     if (this.#inconsistency !== undefined) return this.#inconsistency;
     if (this.#isClosed) return new AuditError('AUDIT_UNAVAILABLE', 'the audit log is closed');

@@ -173,8 +173,8 @@ function reloadFiles(core: Core, log: Log): void {
   core
     .reload('SIGHUP')
     .catch((error: unknown) => log('error', 'configuration not reloaded', { error: String(error) }));
-  core.files.warnings().then(
-    (warnings) => warnings.forEach((warning) => void log('warn', warning)),
+  core.files.alarms().then(
+    (alarms) => alarms.forEach(({ warning }) => void log('warn', warning)),
     (error: unknown) => log('error', 'files cannot be compared', { error: String(error) }),
   );
 }

@@ -1,5 +1,6 @@
 /** Implements the Admin RPCs that manage the process. None accepts a path, so no caller chooses the executable. */
 
+import type { Alarm } from '../../common/alarms/alarm.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { ResponseOf } from '../../proto/message-types.ts';
 import type { StoredData } from '../../state/capabilities/row.ts';
@@ -17,7 +18,7 @@ export interface BrokerControl {
   describe(): Promise<ResponseOf<'Admin', 'GetUpgrade'>>;
   /** Returns why the service needs a restart, or an empty string. */
   restartReason?(): string;
-  warnings(): readonly string[];
+  alarms(): readonly Alarm[];
 }
 
 export interface StateSnapshots {

@@ -31,6 +31,7 @@ export class PublishSchedule {
   readonly #options: PublishScheduleOptions;
   #isSpaceLow = false;
   #failure: string | undefined;
+  #isUnsigned = false;
   #cancelTimer: (() => void) | undefined;
   #fresh: Promise<void> | undefined;
   #isStopped = false;
@@ -41,6 +42,11 @@ export class PublishSchedule {
 
   get failure(): string | undefined {
     return this.#failure;
+  }
+
+  /** Like `failure`, unless the log key is the cause. */
+  get writeFailure(): string | undefined {
+    return this.#isUnsigned ? undefined : this.#failure;
   }
 
   /** As measured at the last publish attempt. */
@@ -61,6 +67,7 @@ export class PublishSchedule {
       this.#requireConsistent();
       const isRepeat = this.#failure === messageOf(cause);
       this.#failure = messageOf(cause);
+      this.#isUnsigned = cause instanceof UnsignedError;
       if (cause instanceof UnsignedError) {
         // A sealed token can wait for its custodians for hours.
         if (!isRepeat) onWarning('the audit log could not be signed', cause);

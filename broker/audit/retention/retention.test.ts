@@ -35,7 +35,7 @@ const verify = () => verifyLog({ ...filesIn(aged.storage), verifierKeys: [aged.f
 async function pruned(...early: EntryDraft[]): Promise<Sequencer> {
   const log = await aged.begin(...early);
   await log.retention.run();
-  expect([log.retention.blockedReason, log.reader.prunedBefore]).toEqual([undefined, 256]);
+  expect([log.retention.obstacle?.reason, log.reader.prunedBefore]).toEqual([undefined, 256]);
   return log;
 }
 
@@ -227,7 +227,7 @@ it.each<[string, (log: Sequencer) => unknown, RegExp]>([
   const log = await aged.begin();
   await prepare(log);
   await log.retention.run();
-  expect(log.retention.blockedReason ?? '').toMatch(obstacle);
+  expect(log.retention.obstacle?.reason ?? '').toMatch(obstacle);
   expect([log.reader.prunedBefore, aged.storage.files().has('tile/entries/000')]).toEqual([0, true]);
 });
 
@@ -246,7 +246,7 @@ it.each([
   setClock(0);
   await log.publish();
   await log.retention.run();
-  expect(log.retention.blockedReason ?? '').toMatch(obstacle);
+  expect(log.retention.obstacle?.reason ?? '').toMatch(obstacle);
   expect(log.reader.prunedBefore).toBe(0);
 });
 
@@ -255,7 +255,7 @@ it('stops pruning if a previously used archive directory is empty, because its v
   await aged.age(log);
   await log.retention.run();
   expect([log.reader.prunedBefore, aged.archive.files().size]).toEqual([256, 0]);
-  expect(log.retention.blockedReason).toContain('mounted');
+  expect(log.retention.obstacle?.reason).toContain('mounted');
 });
 
 it('archives attestation evidence with its audit entry, and stores it again if it is presented on a later day', async () => {

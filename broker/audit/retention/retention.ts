@@ -3,7 +3,7 @@
 import { hash } from 'node:crypto';
 import { SerialWork } from '../../common/serial-work.ts';
 import { messageOf } from '../../common/unknown.ts';
-import type { AuditLog } from '../entry/entry.ts';
+import { AuditError, type AuditLog } from '../entry/entry.ts';
 import type { Entry } from '../entry/entry-format.ts';
 import { parseEntry } from '../entry/entry-format.ts';
 import type { HeadsHistory } from '../heads/heads-history.ts';
@@ -29,11 +29,24 @@ const BUNDLES_PER_SEGMENT = 4096;
 /** Gives a new broker time to start serving and to load the positions of its sinks. */
 const FIRST_ROUND_MS = 60_000;
 const INTERVAL_MS = 600_000;
+/** How often to check whether an obstacle is gone. A round is too costly for that, and can add an audit entry. */
+export const RECHECK_MS = 5_000;
 /** Retention works in whole days, so a smaller clock error is harmless. */
 const CLOCK_TOLERANCE_MS = 86_400_000;
 
+const NEXT_CHECKPOINT = 'the next checkpoint';
+
 /** Maps a description of each consumer to the first leaf index that it still needs. */
 type Holds = Readonly<Record<string, number>>;
+
+/** Why a round did not archive entries that were old enough. */
+type Obstacle = { readonly reason: string } & (
+  | { readonly cause: 'failed' }
+  /** `size` entries must be signed, or be needed by no consumer. */
+  | { readonly cause: 'unsigned' | 'held'; readonly size: number }
+  /** A round has noticed the end of the obstacle by `untilMs`. */
+  | { readonly cause: 'misdated'; readonly untilMs: number }
+);
 
 interface RetentionOptions {
   readonly log: Pick<AuditLog, 'origin' | 'append'> & { readonly reader: LogReader; endSegment(): void };
@@ -51,7 +64,10 @@ export class Retention {
   #pruningTime = (): number => this.#options.clock.now();
   readonly #rounds = new SerialWork();
   #cancelTimer: (() => void) | undefined;
-  #blockedReason: string | undefined;
+  #obstacle: Obstacle | undefined;
+  /** What the running round has met. The last round's obstacle stays until this one prunes or ends. */
+  #met: Obstacle | undefined;
+  #nextCheckAt = 0;
   /** Entries before this leaf index are known to be deleted from the directory. */
   #swept = 0;
   /** The setting under which all earlier bundles were compressed. */
@@ -63,15 +79,24 @@ export class Retention {
     options.publisher.pruned.readArchived = async (index) => await this.#settings?.archive.readBundle(index);
   }
 
-  /** Why the last round did not archive entries that were old enough. */
-  get blockedReason(): string | undefined {
-    return this.#blockedReason;
+  get obstacle(): Obstacle | undefined {
+    return this.#obstacle;
+  }
+
+  /** When the obstacle is next checked, in milliseconds since the epoch. */
+  get nextCheckAt(): number {
+    return this.#nextCheckAt;
+  }
+
+  /** Starts a round now if the last one failed. */
+  retry(): void {
+    if (this.#obstacle?.cause === 'failed') this.#runAfter(0);
   }
 
   /** Sets the retention period and the archive, which also serves reads of pruned entries. Undefined stops pruning. */
   configure(settings: { readonly keepMs: number; readonly archive: Storage } | undefined): void {
     this.#settings = settings && { keepMs: settings.keepMs, archive: new Archive(settings.archive) };
-    this.#blockedReason = undefined;
+    this.#obstacle = undefined;
     this.#runAfter(0);
   }
 
@@ -98,14 +123,16 @@ export class Retention {
     this.#cancelTimer?.();
   }
 
-  /** Runs one round, after any that is in progress. Never rejects; errors appear in `blockedReason`. */
+  /** Runs one round, after any that is in progress. Never rejects; errors appear in `obstacle`. */
   run(): Promise<void> {
     return this.#rounds.enqueue(async () => {
+      this.#met = undefined;
       await this.#round().catch((error: unknown) => {
         if (this.#isStopped) return;
-        this.#blockedReason = messageOf(error);
+        this.#met = failureObstacle(error, this.#options.publisher.durableSize);
         this.#options.onWarning('old entries of the audit log could not be archived', error);
       });
+      this.#obstacle = this.#met;
       await this.#backfill();
     });
   }
@@ -131,9 +158,33 @@ export class Retention {
     this.#cancelTimer?.();
     const isIdle = this.#settings === undefined && this.#options.publisher.files.compression === undefined;
     if (this.#holds === undefined || isIdle || this.#isStopped) return;
-    this.#cancelTimer = this.#options.clock.after(ms, () =>
-      this.run().then(() => this.#runAfter(INTERVAL_MS)),
-    );
+    const { clock } = this.#options;
+    const canRecheck = this.#obstacle !== undefined && 'size' in this.#obstacle;
+    const delay = canRecheck ? Math.min(ms, RECHECK_MS) : ms;
+    this.#nextCheckAt = clock.now() + delay;
+    this.#cancelTimer = clock.after(delay, () => this.#runIfDue(ms - delay));
+  }
+
+  /** A round is due early once its obstacle is gone. */
+  async #runIfDue(remainingMs: number): Promise<void> {
+    const timer = this.#cancelTimer;
+    // If the check fails, the next regular round reports the error.
+    const isGone = await this.#isObstacleGone().catch(() => false);
+    // A reload has scheduled another round meanwhile.
+    if (timer !== this.#cancelTimer || this.#isStopped) return;
+    if (isGone) this.#obstacle = undefined;
+    else if (remainingMs > 0) return this.#runAfter(remainingMs);
+    await this.run();
+    if (timer === this.#cancelTimer) this.#runAfter(INTERVAL_MS);
+  }
+
+  async #isObstacleGone(): Promise<boolean> {
+    const obstacle = this.#obstacle;
+    if (obstacle?.cause === 'unsigned')
+      return (this.#options.publisher.checkpoint?.treeSize ?? 0) >= obstacle.size;
+    if (obstacle?.cause !== 'held') return false;
+    const holds = (await this.#holds?.()) ?? {};
+    return Object.values(holds).every((leaf) => leaf >= obstacle.size);
   }
 
   async #round(): Promise<void> {
@@ -183,6 +234,7 @@ export class Retention {
     const bytes = formatPruned(end, leafIndex, body);
     await publisher.files.write([{ path: PRUNED, bytes }]);
     publisher.pruned.current = parsePruned(bytes);
+    this.#obstacle = this.#met;
     return true;
   }
 
@@ -193,7 +245,7 @@ export class Retention {
   ): Promise<{ seal: Seal; body: Uint8Array } | undefined> {
     const { storage, publisher, clock } = this.#options;
     const holds = Object.entries({
-      'the next checkpoint': publisher.checkpoint?.treeSize ?? 0,
+      [NEXT_CHECKPOINT]: publisher.checkpoint?.treeSize ?? 0,
       ...(await this.#holds?.()),
     });
     const first = publisher.prunedBefore;
@@ -202,7 +254,7 @@ export class Retention {
     const most = Math.min(publisher.treeSize, next, first + BUNDLES_PER_SEGMENT * TILE_WIDTH);
     let prunedSummary: PrunedSummary | undefined;
     let [end, from, to] = [first, firstDay, ''];
-    this.#blockedReason = undefined;
+    this.#met = undefined;
     for (; end + TILE_WIDTH <= most; end += TILE_WIDTH) {
       const path = bundlePath(end / TILE_WIDTH);
       const bundle = await requireTile(filesIn(storage), {
@@ -212,7 +264,7 @@ export class Retention {
       });
       requireBundleOf(await publisher.readTile(0, end / TILE_WIDTH), bundle, path);
       const entries = splitBundle(bundle).map((bytes) => ({ bytes, entry: parseEntry(bytes) }));
-      this.#blockedReason = futureDateObstacle(
+      this.#met = futureDateObstacle(
         entries.map(({ entry }) => entry),
         firstDay,
         clock.now(),
@@ -220,7 +272,7 @@ export class Retention {
       if (entries.some(({ entry }) => entry.time >= firstDay)) break;
       const hold = holds.find(([, leaf]) => leaf < end + TILE_WIDTH);
       if (hold !== undefined) {
-        this.#blockedReason = `${hold[0]} needs the entries from ${hold[1]} on`;
+        this.#met = holdObstacle(hold, end + TILE_WIDTH);
         break;
       }
       await archive.putOnce(archivePath(first, path), bundle);
@@ -281,6 +333,18 @@ export class Retention {
   }
 }
 
+function holdObstacle([holder, leaf]: readonly [string, number], size: number): Obstacle {
+  const cause = holder === NEXT_CHECKPOINT ? 'unsigned' : 'held';
+  return { cause, size, reason: `${holder} needs the entries from ${leaf} on` };
+}
+
+function failureObstacle(error: unknown, size: number): Obstacle {
+  const reason = messageOf(error);
+  const isUnsigned =
+    error instanceof AuditError && ['TOKEN_UNREACHABLE', 'KEY_UNUSABLE'].includes(error.reason);
+  return isUnsigned ? { cause: 'unsigned', size, reason } : { cause: 'failed', reason };
+}
+
 /**
  * Reports an entry from the future if a later entry is due, or if it is ahead by more than the retention period.
  * Earlier entries that are due prove no delay: they wait for the rest of their bundle even if every date is right.
@@ -289,7 +353,7 @@ function futureDateObstacle(
   entries: readonly Pick<Entry, 'leaf' | 'time'>[],
   firstDay: string,
   now: number,
-): string | undefined {
+): Obstacle | undefined {
   const lastDue = entries.findLastIndex(({ time }) => time < firstDay);
   const retentionMs = now - Date.parse(firstDay);
   const ahead = entries.find(({ time }, index) => {
@@ -297,5 +361,7 @@ function futureDateObstacle(
     if (aheadMs <= CLOCK_TOLERANCE_MS) return false;
     return index < lastDue || aheadMs > retentionMs;
   });
-  return ahead && `entry ${ahead.leaf} is dated ${ahead.time}, which blocks archiving of all later entries`;
+  if (ahead === undefined) return undefined;
+  const reason = `entry ${ahead.leaf} is dated ${ahead.time}, which blocks archiving of all later entries`;
+  return { cause: 'misdated', reason, untilMs: Date.parse(ahead.time) };
 }

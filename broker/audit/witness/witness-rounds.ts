@@ -1,5 +1,6 @@
 /** Submits checkpoints to witnesses, stores those that a quorum cosigns, and halts a log that they reject. */
 
+import type { Alarm } from '../../common/alarms/alarm.ts';
 import { SerialWork } from '../../common/serial-work.ts';
 import type { SignedCheckpoint } from '../publish/publisher.ts';
 import type { Sequencer } from '../sequencer.ts';
@@ -11,6 +12,7 @@ import { isQuorum } from '../tlog/witness/quorum.ts';
 import { type Clock, sleep } from '../write/clock.ts';
 import type { Storage } from '../write/storage.ts';
 import type { WitnessPolicyFile } from './policy-file.ts';
+import { missingQuorumAlarm, type WitnessAlarmId, witnessAlarm } from './witness-alarms.ts';
 import { type AddCheckpoint, type Outcome, WitnessClient } from './witness-client.ts';
 import type { WitnessRecord, WitnessRejection } from './witness-record.ts';
 import { WitnessedFile } from './witnessed-file.ts';
@@ -109,6 +111,13 @@ export class WitnessRounds {
       ...member.cosigned,
       problem: problemOf(member),
     }));
+  }
+
+  alarms(): Alarm[] {
+    const found = this.#members.filter((member) => problemOf(member) !== '').map(alarmOf);
+    const size = this.witnessed?.treeSize ?? 0;
+    if (size === 0 || this.#lacksQuorum) found.push(missingQuorumAlarm(size));
+    return found;
   }
 
   /** Resolves at the end of a round that starts after this call. Concurrent callers share the round. Never rejects. */
@@ -218,6 +227,14 @@ export class WitnessRounds {
     const against = this.#members.find(({ rejection }) => rejection?.isOutvoted === false);
     if (against !== undefined) log.halt(`the witness ${against.client.witness.name} ${problemOf(against)}`);
   }
+}
+
+function alarmOf(member: Member): Alarm {
+  const { rejection, outcome, client } = member;
+  const of = (id: WitnessAlarmId) => witnessAlarm(id, client.witness.name, problemOf(member));
+  if (rejection !== undefined) return of('witness-conflict');
+  if (outcome !== undefined && outcome.kind !== 'cosigned') return of('witness-failing');
+  return of('witness-lacks-next-key');
 }
 
 function problemOf({ rejection, outcome, client }: Member): string {

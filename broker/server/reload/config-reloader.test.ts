@@ -6,6 +6,7 @@ import { FakeLog } from '../../../test/fakes/fake-log.ts';
 import { createTestPki } from '../../../test/fakes/pki.ts';
 import { SMALLEST_CONFIG } from '../../../test/fakes/smallest-config.ts';
 import { AuditError } from '../../audit/entry/entry.ts';
+import { warningsOf } from '../../common/alarms/alarm.ts';
 import { loadConfig } from '../config/config.ts';
 import { ConfigReloader } from './config-reloader.ts';
 
@@ -47,7 +48,7 @@ async function expectRefused(why: RegExp): Promise<void> {
   });
   expect(held.current.limits.maxDeadlineMs).toBe(30_000);
   expect(steps).not.toContain('commit');
-  expect(held.warnings()).toEqual([expect.stringMatching(why)]);
+  expect(warningsOf(held.alarms())).toEqual([expect.stringMatching(why)]);
   expect(audit.entries.at(-1)).toMatchObject({
     performed: 'no',
     detail: { why: expect.stringMatching(why) },
@@ -110,7 +111,7 @@ it.each([
   await expectRefused(why);
   write(FIRST);
   await held.reload('alice');
-  expect(held.warnings()).toEqual([]);
+  expect(warningsOf(held.alarms())).toEqual([]);
 });
 
 it('rejects a group-writable PKCS#11 module on a production reload, and accepts the same configuration once that is fixed', async () => {
@@ -120,7 +121,7 @@ it('rejects a group-writable PKCS#11 module on a production reload, and accepts 
   await expectRefused(/other.so can be changed by others/);
   chmodSync(join(directory, 'other.so'), 0o644);
   await held.reload('alice');
-  expect([steps[0], held.warnings()]).toEqual(['commit', []]);
+  expect([steps[0], warningsOf(held.alarms())]).toEqual(['commit', []]);
 });
 
 const fail = (): never => {
@@ -154,9 +155,9 @@ it('warns if a component has reverted to its old settings, and reapplies them at
     prepare: async () => undefined,
     revertedSettings: () => (steps.length === 0 ? ['it went back'] : []),
   });
-  expect(held.warnings()).toEqual([expect.stringContaining('it went back')]);
+  expect(warningsOf(held.alarms())).toEqual([expect.stringContaining('it went back')]);
   await held.reload('alice');
-  expect(held.warnings()).toEqual([]);
+  expect(warningsOf(held.alarms())).toEqual([]);
 });
 
 it('diffing a submitted configuration does not reveal whether the files it names exist on the broker', async () => {

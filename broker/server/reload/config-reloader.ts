@@ -3,7 +3,8 @@
 import { isDeepStrictEqual } from 'node:util';
 import { type AddAuditDetail, auditedChange } from '../../audit/entry/audited-change.ts';
 import type { AuditLog } from '../../audit/entry/entry.ts';
-import { lastmile } from '../../common/command-hint.ts';
+import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
+import { lastmile, lastmileLine } from '../../common/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import { type FileContent, readContent } from '../../common/fs/file-content.ts';
 import { WatchedFiles } from '../../common/fs/watched-files.ts';
@@ -132,11 +133,25 @@ export class ConfigReloader {
     }
   }
 
-  warnings(): readonly string[] {
-    return [...(this.#refused === undefined ? [] : [this.#refused.why]), ...this.#lapses()].map(
-      (why) =>
-        `${this.#current.file} differs from the active configuration: ${why}; ${lastmile`config reload`} tries again`,
+  alarms(): readonly Alarm[] {
+    const retry = { command: lastmileLine`config reload`, note: 'try again' };
+    const differs = (id: Alarm['id'], why: string, remedy: Alarm['remedy']): Alarm => {
+      const summary = `${this.#current.file} differs from the active configuration: ${why}`;
+      return alarm(id, { summary, remedy, warning: `${summary}; ${lastmile`config reload`} tries again` });
+    };
+    const fix = {
+      page: 'docs/runbooks/alerts.md#lastmilefilenotinforce',
+      note: 'fix or undo the change',
+    } as const;
+    const lapsed = this.#lapses().map((why) =>
+      differs('configuration-not-applied', why, [retry, { ...fix, when: 'the reload is rejected' }]),
     );
+    if (this.#refused === undefined) return lapsed;
+    const restart = {
+      page: 'docs/runbooks/alerts.md#restart-the-broker',
+      when: 'the change is intended and needs a restart',
+    } as const;
+    return [differs('configuration-rejected', this.#refused.why, [fix, retry, restart]), ...lapsed];
   }
 
   /** Stops watching. Resolves when any reload in progress has finished. */

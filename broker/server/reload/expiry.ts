@@ -1,16 +1,32 @@
 /** Tracks the expiry of certificates and trust roots, and warns as it approaches. */
 
 import { createHash, type X509Certificate } from 'node:crypto';
+import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
+import type { Remedy } from '../../common/alarms/remedy.ts';
+import { lastmileLine } from '../../common/command-hint.ts';
 import type { ConfiguredPath } from '../../common/config/paths.ts';
 import type { Log } from '../../common/telemetry/log.ts';
-import { expiryWarningLevel, fromNow, type Lifetime, validityStage } from '../../identity/x509/lifetime.ts';
+import {
+  expiryWarningLevel,
+  fromNow,
+  isOverdue,
+  isShortLived,
+  type Lifetime,
+  validityStage,
+} from '../../identity/x509/lifetime.ts';
 import type { TrustBundle } from '../../identity/x509/trust-bundle.ts';
+import { REPLACE_FILE } from './trust-alarms.ts';
+
+/** The threshold of LastmileCertificateAboutToEnd. */
+const CRITICAL_FRACTION = 0.1;
+const REPLACE = 'replace it, no restart is needed';
 
 export interface CertificateExpiry extends Lifetime {
   /** The key in lastmile.yaml that configures it. */
   readonly key: string;
   readonly path: string;
   readonly what: string;
+  readonly isRoot?: true;
   /** The effect of its expiry, for use in warnings. */
   readonly consequence: string;
 }
@@ -41,6 +57,7 @@ export function rootExpiries(
     return {
       key,
       path,
+      isRoot: true,
       what: `the root ${(root.subject ?? '').replaceAll('\n', ', ').slice(0, 200)}`,
       consequence: `${count === 1 ? '1 open connection depends' : `${count} open connections depend`} on it${isLast ? ', and no other root of the bundle lasts longer' : ''}`,
       notBefore: root.validFromDate.getTime(),
@@ -49,14 +66,57 @@ export function rootExpiries(
   });
 }
 
-/** Returns the warning for `status`, or undefined while more than a third of the lifetime remains. */
-export function expiryWarning(ending: CertificateExpiry, now: number): string | undefined {
-  const { key, path, what, consequence, notAfter } = ending;
+/** Returns undefined while more than a third of the lifetime remains. */
+export function expiryAlarm(ending: CertificateExpiry, now: number): Alarm | undefined {
+  const { key, path, what, consequence, notBefore, notAfter } = ending;
   const stage = validityStage(ending, now);
-  const when = `${formatExpiry(notAfter)}, ${fromNow(notAfter, now)}`;
   if (stage === 'good') return undefined;
-  if (stage === 'not-yet') return `${key}: ${what} is not valid yet (${path}): compare the clocks`;
-  return `${key}: ${what} ${stage === 'ended' ? 'expired' : 'expires'} ${when} (${path}): ${consequence}; replace it, no restart is needed`;
+  if (stage === 'not-yet') {
+    const summary = `${key}: ${what} is not valid yet (${path})`;
+    return alarm('tls-certificate-not-yet-valid', {
+      about: [key],
+      summary,
+      remedy: [{ page: 'docs/runbooks/wrong-clock.md', note: 'compare the clocks' }, { untilMs: notBefore }],
+      warning: `${summary}: compare the clocks`,
+    });
+  }
+  const when = `${formatExpiry(notAfter)}, ${fromNow(notAfter, now)}`;
+  const summary = `${key}: ${what} ${stage === 'ended' ? 'expired' : 'expires'} ${when} (${path}): ${consequence}`;
+  return alarm(stage === 'ended' ? 'tls-certificate-expired' : urgencyOf(ending, now), {
+    about: [key],
+    summary,
+    remedy: replacementOf(ending),
+    warning: `${summary}; ${REPLACE}`,
+  });
+}
+
+function urgencyOf(ending: CertificateExpiry, now: number): Alarm['id'] {
+  const { notBefore, notAfter, isRoot } = ending;
+  if (!isOverdue(ending, now)) return 'tls-certificate-renewable';
+  // SPIRE uses each root until shortly before it expires.
+  if (isRoot && isShortLived(ending)) return 'tls-certificate-renewable';
+  if (notAfter - now < (notAfter - notBefore) * CRITICAL_FRACTION) return 'tls-certificate-about-to-expire';
+  return 'tls-certificate-expiring';
+}
+
+function replacementOf({ key }: CertificateExpiry): Remedy {
+  const replace = { page: REPLACE_FILE, note: REPLACE } as const;
+  switch (key) {
+    case 'workload_api':
+      return [{ setting: key, note: 'make the SPIRE agent that this names renew it, no restart is needed' }];
+    case 'broker.certificate':
+      return [{ command: lastmileLine`ca renew`, when: 'the bootstrap CA issued it' }, replace];
+    case 'trust_bundle':
+      return [
+        {
+          page: 'docs/guides/rotate-credentials.md#replace-the-bootstrap-ca',
+          when: 'it is the bootstrap CA',
+        },
+        replace,
+      ];
+    default:
+      return [replace];
+  }
 }
 
 /** Logs an expiry once at each level of urgency, instead of at every check. */

@@ -15,6 +15,7 @@ import {
   spire,
 } from '../../../test/fakes/issuers-fixture.ts';
 import { textForms } from '../../../test/fakes/text-forms.ts';
+import { warningsOf } from '../../common/alarms/alarm.ts';
 import { readJwks } from '../../identity/jwt/jwks.ts';
 
 const jwks = (...keys) => JSON.stringify({ keys }, null, 1);
@@ -45,12 +46,15 @@ describe('a JWK Set', () => {
     served.set('gitlab', jwks(gitlab.jwk, ...skipped));
     await reloader.poll();
     await reloader.poll();
-    expect(reloader.warnings()).toEqual([
+    expect(warningsOf(reloader.alarms())).toEqual([
       'attestation.issuers[gitlab]: key "next?" is skipped: it lacks `n` and `e`',
       'attestation.issuers[gitlab]: key "leaked" is skipped: it contains the private key (`d`)',
       'attestation.issuers[gitlab]: key 4 is skipped: `alg` is not one of ES256',
     ]);
-    expect(lines).toEqual([...reloader.warnings(), expect.stringContaining('key "encryption" is skipped')]);
+    expect(lines).toEqual([
+      ...warningsOf(reloader.alarms()),
+      expect.stringContaining('key "encryption" is skipped'),
+    ]);
   });
 
   test('refetches when a key changes under the same kid, at most once in 10 seconds', async () => {
@@ -128,7 +132,7 @@ describe('OpenID discovery', () => {
     [{ jwks_uri: undefined }, 'no `jwks_uri`'],
   ])("warns and rejects the issuer's JWTs if its discovery document has %j", async (document, why) => {
     const { reloader, appraiser } = await discover(document);
-    expect(reloader.warnings()).toEqual([expect.stringContaining(why)]);
+    expect(warningsOf(reloader.alarms())).toEqual([expect.stringContaining(why)]);
     expect(await outcome(people.showTo(appraiser))).toMatch('EVIDENCE_UNVERIFIABLE');
   });
 
@@ -149,6 +153,6 @@ describe('OpenID discovery', () => {
     }
     chmodSync(token, 0o644);
     await pinned.reloader.poll();
-    expect(pinned.reloader.warnings().join()).toMatch('can be read or changed by others');
+    expect(warningsOf(pinned.reloader.alarms()).join()).toMatch('can be read or changed by others');
   });
 });

@@ -14,6 +14,7 @@ import {
   outcome,
   spire,
 } from '../../../test/fakes/issuers-fixture.ts';
+import { warningsOf } from '../../common/alarms/alarm.ts';
 import { JwksCache } from '../../identity/oidc/jwks-cache.ts';
 
 const next = new FakeIssuer('gitlab');
@@ -69,13 +70,13 @@ test.each([
   expect(await outcome(next.showTo(appraiser))).toMatch('EVIDENCE_UNVERIFIABLE');
   clock.jump(86_399_999);
   await gitlab.showTo(appraiser);
-  expect([...lines, ...reloader.warnings()]).toEqual(times(2, () => expect.stringContaining(why)));
+  expect([...lines, ...warningsOf(reloader.alarms())]).toEqual(times(2, () => expect.stringContaining(why)));
   clock.advance(1);
   expect(await outcome(gitlab.showTo(appraiser))).toMatch('EVIDENCE_UNVERIFIABLE');
   served.set('gitlab', gitlab.jwks);
   clock.advance(10_000);
   await settled();
-  expect(reloader.warnings()).toEqual([]);
+  expect(warningsOf(reloader.alarms())).toEqual([]);
 });
 
 test.each([
@@ -99,7 +100,7 @@ test.each([
   served.set('gitlab', jwks(...keys));
   await reloader.poll();
   expect(await outcome(gitlab.showTo(appraiser))).toMatch('EVIDENCE_UNVERIFIABLE');
-  expect(reloader.warnings()).toEqual([expect.stringContaining('no usable key')]);
+  expect(warningsOf(reloader.alarms())).toEqual([expect.stringContaining('no usable key')]);
 });
 
 test('a JWT without kid is tried with 8 keys at most', async () => {
@@ -128,7 +129,7 @@ test('reloads a JWKS file on change, unless it is world-writable', async () => {
   writeFileSync(file, gitlab.jwks);
   await opened.reloader.poll();
   expect(opened.appraiser.isTrusted(signer)).toBe(false);
-  expect(opened.reloader.warnings().join()).toMatch('can be changed by others');
+  expect(warningsOf(opened.reloader.alarms()).join()).toMatch('can be changed by others');
 });
 
 test('a configuration reload invalidates already verified JWTs only if their issuer was changed or removed', async () => {
@@ -152,7 +153,9 @@ test('an unreachable JWKS fails only the reload that adds it, and never startup'
   const away = { jwks_url: 'https://away/' };
   const { reloader } = await openIssuers({ gitlab: away });
   await (await reloader.prepare(configWith({ gitlab: away }))).commit();
-  expect(reloader.warnings()).toEqual(['attestation.issuers[gitlab]: its JWTs are refused: ECONNREFUSED']);
+  expect(warningsOf(reloader.alarms())).toEqual([
+    'attestation.issuers[gitlab]: its JWTs are refused: ECONNREFUSED',
+  ]);
   await expect(reloader.prepare(configWith({ github: { jwks_url: 'https://typo/' } }))).rejects.toThrow(
     'issuers[github]: ECONNREFUSED',
   );

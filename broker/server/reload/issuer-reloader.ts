@@ -4,6 +4,7 @@ import { hash } from 'node:crypto';
 import { systemTimers, type Timers } from '../../../hsm-adapters/processes/child-process.ts';
 import { treeRoot } from '../../../hsm-adapters/processes/isolation.ts';
 import type { AuditLog } from '../../audit/entry/entry.ts';
+import { type Alarm, warningsOf } from '../../common/alarms/alarm.ts';
 import { configuredPathProblem } from '../../common/config/file-checks.ts';
 import { readContent } from '../../common/fs/file-content.ts';
 import { WatchedFiles } from '../../common/fs/watched-files.ts';
@@ -28,6 +29,7 @@ import { readHardwareSource } from './hardware-files.ts';
 import { SourceReloader } from './source-reloader.ts';
 import { readStatementSource } from './statement-files.ts';
 import type { TlsReloader } from './tls-reloader.ts';
+import { jwksAlarms, missingJwtKeysAlarm } from './trust-alarms.ts';
 
 interface IssuersOptions {
   readonly config: LastmileConfig;
@@ -142,25 +144,13 @@ export class IssuerReloader implements ReloadableComponent {
     ]);
   }
 
-  warnings(): readonly string[] {
-    const found = this.#issuers().flatMap(({ issuer, cache: { keys, problem, skipped } }) => {
-      const at = `attestation.issuers[${issuer.name}]`;
-      if (keys.length === 0) {
-        const unusable = ['its JWK Set has no usable key', ...skipped.map(({ message }) => message)];
-        return [`${at}: its JWTs are refused: ${problem || unusable.join('; ')}`];
-      }
-      const lines = skipped.flatMap(({ message, isExpected }) => (isExpected ? [] : `${at}: ${message}`));
-      if (problem !== '') lines.push(`${at}: its cached keys stay valid for \`jwks_max_age\`: ${problem}`);
-      return lines;
-    });
-    if (
-      this.#attestation.jwtSvid &&
-      this.#options.tls.bundles.every(({ jwtAuthorities }) => jwtAuthorities.length === 0)
-    )
-      found.push(
-        'attestation.jwt_svid: JWT-SVIDs are refused: no trust bundle has JWT keys (PEM holds none)',
-      );
-    return [...found, ...this.#hardwareFiles.warnings(), ...this.#statementFiles.warnings()];
+  alarms(): readonly Alarm[] {
+    const found = this.#issuers().flatMap(({ issuer, cache }) =>
+      jwksAlarms(`attestation.issuers[${issuer.name}]`, cache),
+    );
+    const hasJwtKeys = this.#options.tls.bundles.some(({ jwtAuthorities }) => jwtAuthorities.length > 0);
+    if (this.#attestation.jwtSvid && !hasJwtKeys) found.push(missingJwtKeysAlarm());
+    return [...found, ...this.#hardwareFiles.alarms(), ...this.#statementFiles.alarms()];
   }
 
   /** @throws Error if a JWK Set or a source that `next` adds cannot be loaded */
@@ -277,7 +267,7 @@ export class IssuerReloader implements ReloadableComponent {
   async #changed(): Promise<void> {
     const { tls, log } = this.#options;
     const { audience, jwtSvid } = this.#attestation;
-    const warnings = this.warnings();
+    const warnings = warningsOf(this.alarms());
     for (const warning of warnings) if (!this.#logged.includes(warning)) log('warn', warning);
     const notes = this.#issuers().flatMap(({ issuer, cache }) =>
       cache.skipped.flatMap(({ message, isExpected }) =>

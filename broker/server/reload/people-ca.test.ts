@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import { createTestPki, type TestPki } from '../../../test/fakes/pki.ts';
 import { SMALLEST_CONFIG } from '../../../test/fakes/smallest-config.ts';
+import { warningsOf } from '../../common/alarms/alarm.ts';
 import { ClientTrust } from '../../identity/x509/client-trust.ts';
 import { verifyX509Svid } from '../../identity/x509/x509-svid.ts';
 import { parseConfig } from '../config/config.ts';
@@ -73,14 +74,14 @@ test.each([
     expect(tls.bundle.roots).toHaveLength(2);
     await expect(verify(role, people, path)).rejects.toMatchObject(UNTRUSTED);
     expect((await verify(role, own, path)).spiffeId.id).toBe(id(path));
-    expect(tls.warnings().join()).toContain('is also in the trust bundle');
+    expect(warningsOf(tls.alarms()).join()).toContain('is also in the trust bundle');
   },
 );
 
 test("rejects a CA for single sign-on users' certificates if it is also in the workloads' trust bundle", async () => {
   await put('people.pem', own.rootPem);
   await tls.poll();
-  expect(tls.refusals().join()).toContain('is also in the trust bundle');
+  expect(warningsOf(tls.rejectedFileAlarms()).join()).toContain('is also in the trust bundle');
   await verify('control', own, 'staff/root');
   await expect(open()).rejects.toThrow('is also in the trust bundle');
 });
@@ -93,7 +94,7 @@ test('accepts a `people_ca` signed by an unrelated root, but not one that chains
   await verify('control', rotated, 'sso/u1');
   await put('people.pem', (await own.intermediate()).certificatePem);
   await tls.poll();
-  expect(tls.refusals().join()).toContain('chains to the trust bundle');
+  expect(warningsOf(tls.rejectedFileAlarms()).join()).toContain('chains to the trust bundle');
   await expect(open()).rejects.toThrow('chains to the trust bundle');
 });
 

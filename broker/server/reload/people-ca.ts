@@ -1,5 +1,6 @@
 /** Loads the certificates of `people_ca`. */
 
+import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
 import { checkSize, emptyBundle } from '../../identity/bundles/spiffe-bundle.ts';
 import { type TrustBundle, trustBundleFromPem } from '../../identity/x509/trust-bundle.ts';
 import type { LastmileConfig } from '../config/config.ts';
@@ -10,12 +11,27 @@ import { asNotTaken } from './replacement-certificate.ts';
  * Reports a key that is in both: it counts only as the people CA's, which could lock out every other client.
  * Also reports a people CA that a root has certified: it could name any ID once it left `people_ca`.
  */
-export function sharedKeyProblems(people: TrustBundle, bundles: readonly TrustBundle[]): string[] {
+export function sharedKeyAlarms(people: TrustBundle, bundles: readonly TrustBundle[]): Alarm[] {
   return bundles.flatMap(({ roots, trustDomain }) => {
-    if (roots.some((root) => people.roots.some((one) => one.publicKey.equals(root.publicKey))))
-      return `a key of \`people_ca\` is also in the trust bundle of ${trustDomain}: remove it from one of them`;
-    if (roots.some((root) => people.roots.some((one) => one.verify(root.publicKey))))
-      return `a certificate of \`people_ca\` chains to the trust bundle of ${trustDomain}, so its key can name any ID there: use a new key with a self-signed certificate`;
+    const overlap = (summary: string, note: string) =>
+      alarm('people-ca-overlaps', {
+        about: [trustDomain],
+        summary,
+        remedy: [{ setting: 'people_ca.file', note }],
+        warning: `${summary}: ${note}`,
+      });
+    if (roots.some((root) => people.roots.some((one) => one.publicKey.equals(root.publicKey)))) {
+      return overlap(
+        `a key of \`people_ca\` is also in the trust bundle of ${trustDomain}`,
+        'remove it from one of them',
+      );
+    }
+    if (roots.some((root) => people.roots.some((one) => one.verify(root.publicKey)))) {
+      return overlap(
+        `a certificate of \`people_ca\` chains to the trust bundle of ${trustDomain}, so its key can name any ID there`,
+        'use a new key with a self-signed certificate',
+      );
+    }
     return [];
   });
 }
@@ -33,8 +49,8 @@ export async function openPeopleCa(
       checkSize({ ...emptyBundle(name), ...trustBundleFromPem(name, texts, purpose) }, false),
     );
     if (!people.roots.every(({ ca }) => ca)) throw new NotTaken('it has a certificate that is not a CA');
-    const [problem] = sharedKeyProblems(people, bundles());
-    if (problem !== undefined) throw new NotTaken(problem);
+    const [problem] = sharedKeyAlarms(people, bundles());
+    if (problem !== undefined) throw new NotTaken(problem.warning);
     return people;
   };
   return new ReloadableFileSet(

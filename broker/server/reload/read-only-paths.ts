@@ -6,6 +6,7 @@ import type { TokenConfig } from '../../../hsm-adapters/adapter.ts';
 import type { ChildUser } from '../../../hsm-adapters/processes/child-process.ts';
 import { findProfile } from '../../../hsm-adapters/profiles/profiles.ts';
 import { tokenPathsOf } from '../../../hsm-adapters/supervisor/token-files.ts';
+import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
 import { writablePaths } from '../../common/config/module-paths.ts';
 import type { ConfiguredPath } from '../../common/config/paths.ts';
 import { HIDDEN, unitWord } from '../../common/config/unit-paths.ts';
@@ -23,20 +24,24 @@ interface WrittenPath {
  * @param workers the workers' users by token name. With them, the check also covers paths that a module only may
  * write. `status` omits those, because a working module would keep the warning for ever.
  */
-export async function readOnlyPathWarnings(
+export async function readOnlyPathAlarms(
   { places, tokens }: Pick<LastmileConfig, 'places' | 'tokens'>,
   workers?: ReadonlyMap<string, ChildUser | undefined>,
-): Promise<readonly string[]> {
+): Promise<readonly Alarm[]> {
   const written: WrittenPath[] = [];
   // Check sequentially: a hung call blocks one of the four pool threads that also write the audit log.
   for (const place of places) written.push(...(await writtenAt(place)));
   for (const token of tokens) written.push(...(await writtenBy(token, workers?.get(token.name))));
-  const warnings: string[] = [];
+  const found: Alarm[] = [];
   for (const { key, path, effect } of written) {
-    const fix = await fixFor(path);
-    if (fix !== undefined) warnings.push(`${key}: the broker cannot write to ${path}, so ${effect}: ${fix}`);
+    const obstacle = await obstacleAt(path);
+    if (obstacle === undefined) continue;
+    const { id, why, fix } = obstacle;
+    const summary = `${key}: the broker cannot write to ${path}, so ${effect}: ${why}`;
+    const remedy = [{ page: 'docs/guides/install-systemd.md#the-sandbox', note: fix }] as const;
+    found.push(alarm(id, { about: [path], summary, remedy, warning: `${summary}; ${fix}` }));
   }
-  return warnings;
+  return found;
 }
 
 async function writtenAt({ kind, key, path }: ConfiguredPath): Promise<readonly WrittenPath[]> {
@@ -69,7 +74,7 @@ async function writtenBy(token: TokenConfig, worker: ChildUser | undefined): Pro
 }
 
 /** Returns undefined unless a mount is the obstacle. The process that writes the path reports wrong owners and modes. */
-async function fixFor(path: string): Promise<string | undefined> {
+async function obstacleAt(path: string): Promise<{ id: Alarm['id']; why: string; fix: string } | undefined> {
   const own = await writeError(path);
   let nearest = own;
   for (let above = dirname(path); nearest === 'ENOENT'; above = dirname(above)) {
@@ -79,15 +84,27 @@ async function fixFor(path: string): Promise<string | undefined> {
   // systemd sets this variable for every service.
   const isUnit = process.env['INVOCATION_ID'] !== undefined;
   if (isUnit && isMissing && HIDDEN.test(path)) {
-    return 'it is missing, or the unit hides it like all home and temporary directories; use a directory under /var/lib/lastmile';
+    return {
+      id: 'path-hidden',
+      why: 'it is missing, or the unit hides it like all home and temporary directories',
+      fix: 'use a directory under /var/lib/lastmile',
+    };
   }
   if (nearest !== 'EROFS') return undefined;
   const create = isMissing ? 'create it, ' : '';
   const setting = `ReadWritePaths=${unitWord(path)}`;
   if (!isUnit) {
-    return `it is read-only; ${create}mount it writable (under systemd: \`${setting}\`), and restart the broker`;
+    return {
+      id: 'path-read-only',
+      why: 'it is read-only',
+      fix: `${create}mount it writable (under systemd: \`${setting}\`), and restart the broker`,
+    };
   }
-  return `it is read-only in the unit; ${create}add \`${setting}\` under \`[Service]\` with \`systemctl edit lastmile\`, and run \`systemctl restart lastmile\``;
+  return {
+    id: 'path-read-only',
+    why: 'it is read-only in the unit',
+    fix: `${create}add \`${setting}\` under \`[Service]\` with \`systemctl edit lastmile\`, and run \`systemctl restart lastmile\``,
+  };
 }
 
 function writeError(path: string): Promise<string | undefined> {

@@ -1,10 +1,12 @@
 /** Reloads related files atomically, and keeps the last valid set if the new one is invalid. */
 
+import type { Alarm } from '../../common/alarms/alarm.ts';
 import { configuredPathProblem, type FileCheckSettings } from '../../common/config/file-checks.ts';
 import type { ConfiguredPath } from '../../common/config/paths.ts';
 import { type FileContent, readContent } from '../../common/fs/file-content.ts';
 import { decodeText, InputFileError } from '../../common/text/decode.ts';
 import { type PemPurpose, pemCertificates } from '../../common/text/pem.ts';
+import { skippedAlarm } from './trust-alarms.ts';
 
 /** Rejects a set of files. The message tells the operator why. */
 export class NotTaken extends Error {
@@ -35,7 +37,7 @@ export type Outcome = 'kept' | 'taken' | 'refused' | 'put-back';
 interface Contents<T> {
   readonly value: T;
   readonly sha256: readonly string[];
-  readonly warnings: readonly string[];
+  readonly alarms: readonly Alarm[];
 }
 
 export class ReloadableFileSet<T> {
@@ -59,9 +61,9 @@ export class ReloadableFileSet<T> {
     return this.#refusal;
   }
 
-  /** A warning for each unused PEM block in the first file. */
-  get warnings(): readonly string[] {
-    return this.#active.warnings;
+  /** An alarm for each unused PEM block in the first file. */
+  get alarms(): readonly Alarm[] {
+    return this.#active.alarms;
   }
 
   get places(): readonly [ConfiguredPath, ...ConfiguredPath[]] {
@@ -114,11 +116,11 @@ export class ReloadableFileSet<T> {
     try {
       const texts = contents.map((bytes, i) => decodeText(bytes, places[i]!.path));
       const [{ key, path }, second] = places;
-      const warnings = pemCertificates(texts.slice(0, 1), purpose)
+      const alarms = pemCertificates(texts.slice(0, 1), purpose)
         // A certificate and its key may share a file.
         .unused.filter((why) => second?.path !== path || !/ (PRIVATE KEY|PARAMETERS)$/.test(why))
-        .map((why) => `${key}: ${path}: ${why}`);
-      return { value: read(texts, before), sha256: this.#digests(files), warnings };
+        .map((why) => skippedAlarm(key, `${path}: ${why}`));
+      return { value: read(texts, before), sha256: this.#digests(files), alarms };
     } catch (error) {
       if (error instanceof InputFileError) throw new NotTaken(error.message, { cause: error });
       if (!(error instanceof NotTaken)) throw error;

@@ -6,6 +6,7 @@ import { afterEach, beforeEach, expect, test } from 'vitest';
 import { createIntel } from '../../../test/fakes/enclaves.ts';
 import { configWith } from '../../../test/fakes/issuers-fixture.ts';
 import { createTestPki } from '../../../test/fakes/pki.ts';
+import { warningsOf } from '../../common/alarms/alarm.ts';
 import { readHardwareSource } from './hardware-files.ts';
 import { SourceReloader } from './source-reloader.ts';
 
@@ -52,17 +53,19 @@ test.each([
 ])('reads two hardware attestation roots from a PEM file with %s', async (_name, content) => {
   put('roots', content);
   await open();
-  expect([reloader.sources[0].roots, reloader.warnings()]).toEqual([[sgx.root, other.root], []]);
+  expect([reloader.sources[0].roots, warningsOf(reloader.alarms())]).toEqual([[sgx.root, other.root], []]);
 });
 
 test('warns that an indented attestation root is skipped, until the PEM file is corrected', async () => {
   put('roots', `${pem}\n${otherPem.replaceAll(/^/gm, '  ')}\n`);
   await open();
   expect(reloader.sources[0].roots).toEqual([sgx.root]);
-  expect(reloader.warnings()).toEqual([expect.stringMatching(/vms.*roots.*line \d+ is not used.*indented/)]);
+  expect(warningsOf(reloader.alarms())).toEqual([
+    expect.stringMatching(/vms.*roots.*line \d+ is not used.*indented/),
+  ]);
   put('roots', pem);
   await reloader.poll();
-  expect(reloader.warnings()).toEqual([]);
+  expect(warningsOf(reloader.alarms())).toEqual([]);
 });
 
 test.each([
@@ -84,17 +87,19 @@ test.each([
     put(name, content);
     await reloader.poll();
     expect(reloader.sources).toEqual([valid]);
-    expect(reloader.warnings()).toEqual([expect.stringContaining('its previous files stay active')]);
+    expect(warningsOf(reloader.alarms())).toEqual([
+      expect.stringContaining('its previous files stay active'),
+    ]);
 
     reloader.close();
     await expect(open(true)).rejects.toThrow(problem);
     await open();
     expect(reloader.sources).toEqual([]);
-    expect(reloader.warnings()).toEqual([expect.stringContaining('its evidence is refused')]);
+    expect(warningsOf(reloader.alarms())).toEqual([expect.stringContaining('its evidence is refused')]);
 
     put('roots', pem);
     put('collateral', JSON.stringify(collateral));
     await reloader.poll();
-    expect([reloader.sources, reloader.warnings()]).toEqual([[valid], []]);
+    expect([reloader.sources, warningsOf(reloader.alarms())]).toEqual([[valid], []]);
   },
 );

@@ -1,9 +1,11 @@
 /** Reloads the sources in `attestation.hardware` or `attestation.statements` when they or their files change. */
 
+import type { Alarm } from '../../common/alarms/alarm.ts';
 import { WatchedFiles } from '../../common/fs/watched-files.ts';
 import type { Log } from '../../common/telemetry/log.ts';
 import type { LastmileConfig } from '../config/config.ts';
 import { MAX_FILE_BYTES } from './reloadable-file-set.ts';
+import { evidenceFilesAlarm, skippedAlarm } from './trust-alarms.ts';
 
 const MAX_SKIPPED_SHOWN = 3;
 
@@ -42,11 +44,11 @@ export class SourceReloader<L extends List, Source> {
     return this.#loaded.flatMap(({ source }) => source ?? []);
   }
 
-  warnings(): readonly string[] {
+  alarms(): readonly Alarm[] {
     return this.#loaded.flatMap(({ settings, source, skipped = [], problem }) => {
-      const effect = source === undefined ? 'its evidence is refused' : 'its previous files stay active';
-      const found = problem === undefined ? skipped.slice(0, MAX_SKIPPED_SHOWN) : [`${effect}: ${problem}`];
-      return found.map((text) => `attestation.${this.#list}[${settings.name}]: ${text}`);
+      const key = `attestation.${this.#list}[${settings.name}]`;
+      if (problem !== undefined) return [evidenceFilesAlarm(key, problem, source !== undefined)];
+      return skipped.slice(0, MAX_SKIPPED_SHOWN).map((why) => skippedAlarm(key, why));
     });
   }
 

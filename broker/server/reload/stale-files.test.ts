@@ -5,6 +5,7 @@ import { stat } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
+import { warningsOf } from '../../common/alarms/alarm.ts';
 import type { ConfiguredPath, ConfiguredPathKind } from '../../common/config/paths.ts';
 import { StaleFileDetector } from './stale-files.ts';
 
@@ -39,27 +40,31 @@ function filesInForce(
 describe('StaleFileDetector', () => {
   test("reports a PKCS#11 module file that changed after the token's worker process started", async () => {
     const { path, files } = filesInForce('module', Date.now() + HOUR_MS);
-    expect(await files.warnings()).toEqual([]);
+    expect(warningsOf(await files.alarms())).toEqual([]);
     const stale = filesInForce('module', Date.now() - HOUR_MS);
-    expect(await stale.files.warnings()).toEqual([
+    expect(warningsOf(await stale.files.alarms())).toEqual([
       `module: ${path} has changed since the worker of token b read it: \`lastmile tokens swap-module b --reason '…'\` loads it`,
     ]);
   });
 
   test("warns that a worker runs an outdated PKCS#11 module only if the changed file belongs to that worker's own token", async () => {
     const { files } = filesInForce('module', Date.now() - HOUR_MS, ['tokens', 1, 'module']);
-    expect(await files.warnings()).toEqual([expect.stringContaining('since the worker of token b read it')]);
+    expect(warningsOf(await files.alarms())).toEqual([
+      expect.stringContaining('since the worker of token b read it'),
+    ]);
     const ofAnother = filesInForce('module', Date.now() - HOUR_MS, ['tokens', 0, 'module']);
-    expect(await ofAnother.files.warnings()).toEqual([]);
+    expect(warningsOf(await ofAnother.files.alarms())).toEqual([]);
   });
 
   test('warns if a directory that a token worker uses has changed, but not if the worker is stopped or the path is missing', async () => {
-    expect(await filesInForce('module', undefined, ['tokens', 1, 'module']).files.warnings()).toEqual([]);
+    expect(
+      warningsOf(await filesInForce('module', undefined, ['tokens', 1, 'module']).files.alarms()),
+    ).toEqual([]);
     const { path, files } = filesInForce('module-variable', 0, ['tokens', 1, 'environment', 'DEBUG']);
     renameSync(path, `${path}.away`);
-    expect(await files.warnings()).toEqual([]);
+    expect(warningsOf(await files.alarms())).toEqual([]);
     mkdirSync(path);
-    expect(await files.warnings()).toHaveLength(1);
+    expect(warningsOf(await files.alarms())).toHaveLength(1);
   });
 });
 
@@ -73,6 +78,6 @@ test('checks configured files for changes one at a time, so a hung file system b
   vi.mocked(stat)
     .mockClear()
     .mockReturnValueOnce(new Promise(() => undefined));
-  void files.warnings();
+  void files.alarms();
   expect(stat).toHaveBeenCalledOnce();
 });

@@ -2,7 +2,8 @@
 
 import { stat } from 'node:fs/promises';
 import type { TokenAdapter } from '../../../hsm-adapters/adapter.ts';
-import { lastmile } from '../../common/command-hint.ts';
+import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
+import { lastmileLine } from '../../common/command-hint.ts';
 import type { ConfiguredPath, ConfiguredPathKind } from '../../common/config/paths.ts';
 import type { LastmileConfig } from '../config/config.ts';
 
@@ -56,21 +57,29 @@ export class StaleFileDetector {
     this.#sources = sources;
   }
 
-  /** Returns a warning for each changed file, with the command that applies the change. */
-  async warnings(): Promise<readonly string[]> {
+  /** Returns an alarm for each changed file, with the command that applies the change. */
+  async alarms(): Promise<readonly Alarm[]> {
     const { places } = this.#sources.config();
-    const found: (string | undefined)[] = [];
+    const found: (Alarm | undefined)[] = [];
     // Check sequentially: a hung `stat` blocks one of the four pool threads that also write the audit log.
-    for (const place of places) found.push(await this.#warning(place));
-    return [...new Set(found.filter((warning) => warning !== undefined))];
+    for (const place of places) found.push(await this.#alarm(place));
+    const changed = found.filter((one) => one !== undefined);
+    return [...new Map(changed.map((one) => [one.summary, one])).values()];
   }
 
-  async #warning(place: ConfiguredPath): Promise<string | undefined> {
+  async #alarm(place: ConfiguredPath): Promise<Alarm | undefined> {
     if (READ_ONCE_BY[place.kind] === undefined) return undefined;
     const [startedAt, name] = this.#worker(place);
     // A stopped worker will read the current files when it starts.
     if (startedAt === undefined || !(await hasChangedSince(place.path, startedAt))) return undefined;
-    return `${place.key}: ${place.path} has changed since the worker of token ${name} read it: ${lastmile`tokens swap-module ${name} --reason '…'`} loads it`;
+    const summary = `${place.key}: ${place.path} has changed since the worker of token ${name} read it`;
+    const command = lastmileLine`tokens swap-module ${name} --reason '…'`;
+    return alarm('module-file-changed', {
+      about: [name],
+      summary,
+      remedy: [{ command, note: 'load it' }],
+      warning: `${summary}: \`${command}\` loads it`,
+    });
   }
 
   #worker({ yaml }: ConfiguredPath): [number | undefined, string] {

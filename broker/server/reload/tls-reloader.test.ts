@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { afterEach, beforeAll, beforeEach, describe, expect, test, vi } from 'vitest';
 import { createTestPki, type IssuedSvid, type TestPki } from '../../../test/fakes/pki.ts';
 import { SMALLEST_CONFIG } from '../../../test/fakes/smallest-config.ts';
+import { warningsOf } from '../../common/alarms/alarm.ts';
 import { type LastmileConfig, parseConfig } from '../config/config.ts';
 import { type TlsChange, TlsError, TlsReloader } from './tls-reloader.ts';
 
@@ -62,7 +63,7 @@ async function open(text = BASE): Promise<TlsReloader> {
   return tls;
 }
 
-const warnings = (): string[] => tls.warnings().map((warning) => warning.replaceAll(directory, ''));
+const warnings = (): string[] => warningsOf(tls.alarms()).map((warning) => warning.replaceAll(directory, ''));
 
 /** Applies `change`, polls once and returns the warnings. The file watcher has its own tests. */
 async function having(change: () => Promise<unknown>): Promise<string[]> {

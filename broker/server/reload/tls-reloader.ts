@@ -4,6 +4,7 @@ import { hash, type X509Certificate } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import { RENEWAL_CA_KEY } from '../../../policy/names/key-name.ts';
 import type { GatewayConfiguration, TlsMaterial } from '../../api/gateway/protocol.ts';
+import type { Alarm } from '../../common/alarms/alarm.ts';
 import type { ConfiguredPath } from '../../common/config/paths.ts';
 import type { FileContent } from '../../common/fs/file-content.ts';
 import { WatchedFiles } from '../../common/fs/watched-files.ts';
@@ -23,13 +24,14 @@ import {
   type CertificateExpiry,
   certificateExpiry,
   ExpiryLogger,
-  expiryWarning,
+  expiryAlarm,
   rootExpiries,
 } from './expiry.ts';
-import { sharedKeyProblems } from './people-ca.ts';
+import { sharedKeyAlarms } from './people-ca.ts';
 import { MAX_FILE_BYTES, NotTaken, type Outcome, type ReloadableFileSet } from './reloadable-file-set.ts';
 import { formatValidityTime } from './replacement-certificate.ts';
 import { openTlsSources, type TlsSources } from './tls-sources.ts';
+import { emptyBundleAlarm, failingSourceAlarm, rejectedFileAlarm, skippedAlarm } from './trust-alarms.ts';
 import type { TrustContext, TrustSources } from './trust-sources.ts';
 
 const MAX_RENEWING_CONNECTION_AGE_MS = 3_600_000;
@@ -325,42 +327,41 @@ export class TlsReloader {
     );
   }
 
-  refusals(): readonly string[] {
-    return this.#all().flatMap(({ places: [place], refusal }) =>
-      refusal === ''
-        ? []
-        : [`${place.key}: the file was rejected, and the previous version stays active: ${refusal}`],
-    );
+  rejectedFileAlarms(): readonly Alarm[] {
+    return this.#all()
+      .filter(({ refusal }) => refusal !== '')
+      .map(({ places: [place], refusal }) => rejectedFileAlarm(place.key, refusal));
   }
 
-  unusedBlocks(): readonly string[] {
-    return this.#all().flatMap(({ warnings }) => warnings);
+  unusedBlockAlarms(): readonly Alarm[] {
+    return this.#all().flatMap(({ alarms }) => alarms);
   }
 
   /** Lists the failures of bundle endpoints and the Workload API. Their last valid responses stay active. */
   problems(): readonly string[] {
-    const { trust, svid } = this.#sources;
-    return [...trust.problems(), ...(svid?.refusal ? [svid.refusal] : [])];
+    return this.#failingSources().map(({ problem }) => problem);
   }
 
-  warnings(): readonly string[] {
+  #failingSources(): ReturnType<TrustSources['problems']> {
+    const { trust, svid } = this.#sources;
+    return [...trust.problems(), ...(svid?.refusal ? [{ key: 'workload_api', problem: svid.refusal }] : [])];
+  }
+
+  alarms(): readonly Alarm[] {
     const now = this.#now();
     const empty = this.#active.filter(
       ({ bundle, isFile }) => (isFile || !this.#sources.isOffline) && authoritiesOf(bundle).length === 0,
     );
     return [
-      ...this.refusals(),
-      ...this.unusedBlocks(),
-      ...(this.#sources.people ? sharedKeyProblems(this.#sources.people.value, this.#bundles) : []),
-      ...this.problems().map((problem) => `${problem} (its last valid response stays active)`),
-      ...empty.map(
-        ({ bundle, source }) =>
-          `${source.key}: no authority of ${bundle.trustDomain} is known: all its SVIDs are refused`,
-      ),
+      ...this.rejectedFileAlarms(),
+      ...this.unusedBlockAlarms(),
+      ...(this.#sources.people ? sharedKeyAlarms(this.#sources.people.value, this.#bundles) : []),
+      ...this.#failingSources().map(failingSourceAlarm),
+      ...empty.map(({ bundle, source }) => emptyBundleAlarm(source.key, bundle.trustDomain)),
       ...this.#active.flatMap(({ bundle: { skippedKeys = [] }, source }) =>
-        skippedKeys.map((line) => `${source.key}: ${line}`),
+        skippedKeys.map((line) => skippedAlarm(source.key, line)),
       ),
-      ...this.expiries().flatMap((ending) => expiryWarning(ending, now) ?? []),
+      ...this.expiries().flatMap((ending) => expiryAlarm(ending, now) ?? []),
     ];
   }
 
@@ -385,7 +386,7 @@ export class TlsReloader {
     ];
   }
 
-  #all(): readonly Pick<ReloadableFileSet<unknown>, 'places' | 'sha256' | 'refusal' | 'warnings'>[] {
+  #all(): readonly Pick<ReloadableFileSet<unknown>, 'places' | 'sha256' | 'refusal' | 'alarms'>[] {
     const { broker, pages, publication, people, trust } = this.#sources;
     const ofDomains = trust.domains.flatMap(({ file, ca }) => [file, ca]);
     return [broker, pages, publication, people, ...ofDomains].filter((taken) => taken !== undefined);

@@ -131,11 +131,16 @@ export class TrustSources {
     return { key: 'workload_api', path: this.agent?.subscription.address ?? '' };
   }
 
-  problems(): readonly string[] {
+  problems(): readonly { readonly key: string; readonly problem: string }[] {
     const ofAgent = this.agent?.cache.problems ?? [];
     return [
-      ...ofAgent.map((problem) => `workload_api: ${problem}`),
-      ...this.domains.flatMap(endpointProblem),
+      ...ofAgent.map((problem) => ({ key: 'workload_api', problem: `workload_api: ${problem}` })),
+      ...this.domains.flatMap((domain) =>
+        endpointProblem(domain).map((problem) => ({
+          key: `trust_domains[${domain.config.name}].endpoint`,
+          problem,
+        })),
+      ),
     ];
   }
 

@@ -2,31 +2,56 @@
 
 import { DEFAULT_LIMITS } from '../../audit/options.ts';
 import { FileStorage } from '../../audit/write/file-storage.ts';
+import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
 import { messageOf } from '../../common/unknown.ts';
 
 const MIB = 1024 * 1024;
+/** The threshold of LastmileDiskAlmostFull. */
+const ALMOST_FULL_BYTES = 256 * MIB;
+const RUNBOOK = 'docs/runbooks/disk-full.md';
 
 const CONSEQUENCES = {
   log: 'refusals are answered AUDIT_UNAVAILABLE, and key use stops when it is full',
   state: 'approvals and new keys fail when it is full, and restrictions are not stored',
 } as const;
 
-/** Returns a warning for each directory with less free space than the audit log reserves for allowed operations. */
-export async function diskWarnings(
-  directories: Readonly<Record<keyof typeof CONSEQUENCES, string>>,
-): Promise<readonly string[]> {
-  const found: string[] = [];
-  for (const what of ['log', 'state'] as const) {
-    const disk = `the disk of the ${what}, ${directories[what]},`;
-    try {
-      const free = await new FileStorage(directories[what]).freeBytes();
-      if (free < DEFAULT_LIMITS.reservedBytes)
-        found.push(
-          `${disk} has ${Math.floor(free / MIB)} MiB free: ${CONSEQUENCES[what]}; free some space (docs/runbooks/disk-full.md)`,
-        );
-    } catch (error) {
-      found.push(`${disk} cannot be measured: ${messageOf(error)}`);
-    }
+type Disk = keyof typeof CONSEQUENCES;
+
+export async function diskSpaceAlarms(directories: Readonly<Record<Disk, string>>): Promise<Alarm[]> {
+  return [...(await alarmsOf('log', directories.log)), ...(await alarmsOf('state', directories.state))];
+}
+
+async function alarmsOf(what: Disk, directory: string): Promise<Alarm[]> {
+  const disk = `the disk of the ${what}, ${directory},`;
+  const about = [directory];
+  let free: number;
+  try {
+    free = await new FileStorage(directory).freeBytes();
+  } catch (error) {
+    const summary = `${disk} cannot be measured: ${messageOf(error)}`;
+    const setting = what === 'log' ? 'audit.directory' : 'state';
+    return [
+      alarm('disk-unmeasurable', {
+        about,
+        summary,
+        remedy: [{ setting, note: 'mount or repair the volume that this names' }],
+      }),
+    ];
   }
-  return found;
+  if (free >= ALMOST_FULL_BYTES) return [];
+  const space = `${disk} has ${Math.floor(free / MIB)} MiB free`;
+  const remedy = [
+    { page: RUNBOOK, note: `free some space, until ${ALMOST_FULL_BYTES / MIB} MiB are free` },
+  ] as const;
+  if (free >= DEFAULT_LIMITS.reservedBytes)
+    return [alarm('disk-almost-full', { about, summary: space, remedy, warning: '' })];
+  const summary = `${space}: ${CONSEQUENCES[what]}`;
+  return [
+    alarm('disk-almost-full', {
+      about,
+      summary,
+      remedy,
+      warning: `${summary}; free some space (${RUNBOOK})`,
+    }),
+  ];
 }

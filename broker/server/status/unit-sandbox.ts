@@ -2,6 +2,7 @@
 
 import { statSync } from 'node:fs';
 import type { TokenAdapter } from '../../../hsm-adapters/adapter.ts';
+import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
 
 const GUIDE = 'docs/guides/install-systemd.md';
 
@@ -30,10 +31,17 @@ export function hiddenBusWarnings(
  * `systemctl daemon-reexec` replaces systemd's socket, which removes the mount that hid it. The mount on /run/dbus
  * survives, and shows that the unit meant to hide both.
  */
-export function revealedSocketWarnings(run = '/run'): readonly string[] {
+export function revealedSocketAlarms(run = '/run'): readonly Alarm[] {
   if (visibility(`${run}/dbus`) !== 'hidden') return [];
   if (visibility(`${run}/systemd/private`) !== 'visible') return [];
+  const summary =
+    "systemd has recreated its control socket, so a compromised broker could leave the unit's sandbox";
+  const note = 'run `systemctl restart lastmile` to hide it again';
   return [
-    "systemd has recreated its control socket, so a compromised broker could leave the unit's sandbox: run `systemctl restart lastmile` to hide it again",
+    alarm('sandbox-socket-visible', {
+      summary,
+      remedy: [{ page: 'docs/runbooks/alerts.md#restart-the-broker', note }],
+      warning: `${summary}: ${note}`,
+    }),
   ];
 }

@@ -4,15 +4,16 @@ import { randomUUID } from 'node:crypto';
 import { existsSync, realpathSync } from 'node:fs';
 import type { BrokerControl } from '../../api/control/broker-service.ts';
 import type { AuditLog } from '../../audit/entry/entry.ts';
-import { lastmile } from '../../common/command-hint.ts';
+import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
+import { lastmile, lastmileLine } from '../../common/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { Log } from '../../common/telemetry/log.ts';
 import { VERSION } from '../../common/telemetry/version.ts';
 import { messageOf } from '../../common/unknown.ts';
 import { exactly, type ResponseOf } from '../../proto/message-types.ts';
 import type { RollbackRule, StoredData } from '../../state/capabilities/row.ts';
-import { revealedSocketWarnings } from '../status/unit-sandbox.ts';
-import { nodeRestartReason } from './installed-node.ts';
+import { revealedSocketAlarms } from '../status/unit-sandbox.ts';
+import { installedNodeAlarms } from './installed-node.ts';
 import type { Upgrade } from './messages.ts';
 import { nodeMismatch, restartRollbackHint } from './node-support.ts';
 import { checkProgram, holdProgram } from './program.ts';
@@ -147,20 +148,39 @@ export class UpgradeControl implements BrokerControl {
   }
 
   restartReason(): string {
-    return nodeRestartReason(this.#options.installed);
+    return installedNodeAlarms(this.#options.installed)[0]?.warning ?? '';
   }
 
-  warnings(): readonly string[] {
-    const found = [...this.#programWarnings(), this.restartReason(), ...revealedSocketWarnings()];
-    return found.filter((warning) => warning !== '');
-  }
-
-  #programWarnings(): readonly string[] {
-    const { installed, program } = this.#options;
-    const next = existsSync(installed) ? realpathSync(installed) : 'nothing';
-    if (next === program) return [];
+  alarms(): readonly Alarm[] {
     return [
-      `${program} is running, but ${installed} points to ${next}, which a restart would run: point it back, or ${lastmile`upgrade --reason '…'`}`,
+      ...this.#programAlarms(),
+      ...installedNodeAlarms(this.#options.installed),
+      ...revealedSocketAlarms(),
+    ];
+  }
+
+  #programAlarms(): readonly Alarm[] {
+    const { installed, program } = this.#options;
+    const next = existsSync(installed) ? realpathSync(installed) : undefined;
+    if (next === program) return [];
+    const summary = `${program} is running, but ${installed} points to ${next ?? 'nothing'}, which a restart would run`;
+    const command = lastmileLine`upgrade --reason '…'`;
+    const pointBack = {
+      page: 'docs/guides/upgrade.md#roll-back',
+      note: 'point it back, by installing the running build',
+    } as const;
+    // After a rollback, the installed build is the one that was abandoned.
+    const either = [
+      { command, when: 'you want the installed build' },
+      { ...pointBack, when: 'you want the running build' },
+    ] as const;
+    const warning = `${summary}: point it back, or \`${command}\``;
+    return [
+      alarm('installed-build-differs', {
+        summary,
+        remedy: next === undefined ? [pointBack] : either,
+        warning,
+      }),
     ];
   }
 

@@ -2,6 +2,7 @@
 
 import { closeSync, existsSync, fstatSync, openSync, readSync } from 'node:fs';
 import { join } from 'node:path';
+import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
 
 /** Covers the ELF headers and the build ID, which is a digest of the whole program. */
 const HEAD_BYTES = 4096;
@@ -11,22 +12,29 @@ const BUNDLED_NODE = '/runtime/bin/node';
 export const bundledNodeOf = (program: string): string => join(program, '../..', BUNDLED_NODE);
 
 /**
- * Returns why the service needs a restart, or an empty string.
+ * Returns an alarm if the service needs a restart.
  * @param installed the `broker/main.js` that a restart runs
  * @param running stays readable after its file is replaced or deleted
  */
-export function nodeRestartReason(installed: string, running = '/proc/self/exe'): string {
+export function installedNodeAlarms(installed: string, running = '/proc/self/exe'): Alarm[] {
   const bundled = bundledNodeOf(installed);
   // npm and system packages replace Node in place.
   const next = existsSync(bundled) ? bundled : process.execPath;
   const own = fingerprint(running);
   const other = fingerprint(next);
-  if (own === undefined || other === undefined || own === other) return '';
-  const problem = `Node ${process.version} is running, but ${next} is another Node, which an upgrade does not apply`;
-  if (next === process.execPath || process.execPath.endsWith(BUNDLED_NODE)) {
-    return `${problem}: restart the service`;
-  }
-  return `${problem}: make the unit and its drop-ins run that Node instead of ${process.execPath}, and restart the service`;
+  if (own === undefined || other === undefined || own === other) return [];
+  const summary = `Node ${process.version} is running, but ${next} is another Node, which an upgrade does not apply`;
+  const isSelected = next === process.execPath || process.execPath.endsWith(BUNDLED_NODE);
+  const note = isSelected
+    ? 'restart the service'
+    : `make the unit and its drop-ins run that Node instead of ${process.execPath}, and restart the service`;
+  return [
+    alarm('installed-node-differs', {
+      summary,
+      remedy: [{ page: 'docs/runbooks/alerts.md#restart-the-broker', note }],
+      warning: `${summary}: ${note}`,
+    }),
+  ];
 }
 
 function fingerprint(path: string): string | undefined {

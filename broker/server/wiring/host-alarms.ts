@@ -1,48 +1,51 @@
 /** Collects the alarms about the broker's host, its files and its audit log. */
 
 import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
-import { readOnlyPathWarnings } from '../reload/read-only-paths.ts';
-import { diskWarnings } from '../status/disks.ts';
-import { metricsFileWarnings, notIsolatedWarning } from '../status/shared-user.ts';
+import { isLoggedIn } from '../../keys/token-keys.ts';
+import { readOnlyPathAlarms } from '../reload/read-only-paths.ts';
+import { logWriteAlarms, retentionAlarms } from '../status/audit-log.ts';
+import { diskSpaceAlarms } from '../status/disks.ts';
+import { metricsFileAlarms, sharedUserAlarm } from '../status/shared-user.ts';
 import type { BrokerComponents } from './parts.ts';
 
-export function hostAlarms(parts: BrokerComponents): (Alarm | string)[] {
-  const { config, tls, users } = parts;
+const DEVELOPMENT = alarm('development-instance', {
+  summary: 'development instance: its CA and PINs are files',
+  remedy: [{ page: 'docs/tutorials/go-to-production.md', when: 'you need to protect real keys' }],
+});
+
+export function hostAlarms(parts: BrokerComponents): Alarm[] {
+  const { config, configuration, users } = parts;
   const { audit } = parts.signedLog;
-  const found: (Alarm | string)[] = [];
-  if (audit.failure !== undefined) {
-    found.push(
-      alarm('log-unwritable', {
-        summary: `audit log: ${audit.failure.message}: key use is stopped`,
-        remedy: [{ page: 'docs/runbooks/disk-full.md' }],
-      }),
-    );
-  }
-  const { blockedReason } = audit.retention;
-  if (blockedReason !== undefined) found.push(`audit log: old entries are not archived: ${blockedReason}`);
-  found.push(...tls.warnings(), ...(parts.control?.warnings() ?? []));
-  found.push(...parts.configuration.warnings(), ...parts.issuers.warnings());
-  if (config.profile === 'development') found.push('development instance: its CA and PINs are files');
-  if (!users.isIsolated(parts.tokens.users)) found.push(notIsolatedWarning(config));
-  found.push(...metricsFileWarnings(parts.configuration.current));
-
-  return found;
+  return [
+    ...logWriteAlarms(audit),
+    ...retentionAlarms(audit.retention, signsWithinMs(parts)),
+    ...parts.tls.alarms(),
+    ...(parts.control?.alarms() ?? []),
+    ...configuration.alarms(),
+    ...parts.issuers.alarms(),
+    ...(config.profile === 'development' ? [DEVELOPMENT] : []),
+    ...(users.isIsolated(parts.tokens.users) ? [] : [sharedUserAlarm(config)]),
+    ...metricsFileAlarms(configuration.current),
+  ];
 }
 
-export function witnessAlarms(parts: BrokerComponents): (Alarm | string)[] {
-  const found: (Alarm | string)[] = [];
-  found.push(...parts.witnesses.warnings());
-  return found;
+/** Returns the time to the next signed checkpoint, or undefined while the log cannot be signed. */
+function signsWithinMs({ configuration, catalog, keys, signedLog }: BrokerComponents): number | undefined {
+  if (signedLog.audit.checkpointWriteFailure !== undefined) return undefined;
+  const { key, checkpointIntervalMs } = configuration.current.audit;
+  const version = catalog.versions(key).find(({ state }) => state === 'active');
+  if (version === undefined) return undefined;
+  return keys.possibleTokens(version).some(isLoggedIn) ? checkpointIntervalMs : undefined;
 }
 
-export async function diskAlarms(parts: BrokerComponents): Promise<(Alarm | string)[]> {
-  const found: (Alarm | string)[] = [];
-  found.push(...(await diskWarnings({ log: parts.config.audit.directory, state: parts.config.state })));
-  return found;
+export function witnessAlarms(parts: BrokerComponents): Alarm[] {
+  return parts.witnesses.alarms();
 }
 
-export async function fileAlarms(parts: BrokerComponents): Promise<(Alarm | string)[]> {
-  const found: (Alarm | string)[] = [];
-  found.push(...(await parts.files.warnings()), ...(await readOnlyPathWarnings(parts.configuration.current)));
-  return found;
+export function diskAlarms({ config }: BrokerComponents): Promise<Alarm[]> {
+  return diskSpaceAlarms({ log: config.audit.directory, state: config.state });
+}
+
+export async function fileAlarms(parts: BrokerComponents): Promise<Alarm[]> {
+  return [...(await parts.files.alarms()), ...(await readOnlyPathAlarms(parts.configuration.current))];
 }

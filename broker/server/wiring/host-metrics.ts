@@ -10,13 +10,13 @@ export function hostMetrics(parts: BrokerComponents) {
   const { config, tls } = parts;
   const { audit } = parts.signedLog;
   const disks = [spaceOf('log', config.audit.directory), spaceOf('state', config.state)];
-  const moduleWarnings = guardedDiskQuery(() => parts.files.warnings());
+  const moduleAlarms = guardedDiskQuery(() => parts.files.alarms());
   return {
     log: () => ({
       entries: audit.size,
       signed: audit.status.checkpointSize,
       pruned: audit.reader.prunedBefore,
-      isRetentionStuck: audit.retention.blockedReason !== undefined,
+      isRetentionStuck: audit.retention.obstacle !== undefined,
       isWritable: audit.failure === undefined,
     }),
     witnessing: () => parts.witnesses.status(),
@@ -25,14 +25,14 @@ export function hostMetrics(parts: BrokerComponents) {
     lastBackupAt: guardedDiskQuery(() => lastBackupAt(config.state)),
     disks: async () => (await Promise.all(disks.map((ask) => ask()))).filter((disk) => disk !== undefined),
     filesNotInForce: async () => {
-      const ofModules = await moduleWarnings();
+      const ofModules = await moduleAlarms();
       return {
-        configuration: parts.configuration.warnings().length > 0,
-        certificate: tls.refusals().length > 0,
+        configuration: parts.configuration.alarms().length > 0,
+        certificate: tls.rejectedFileAlarms().length > 0,
         ...(ofModules === undefined ? {} : { module: ofModules.length > 0 }),
       };
     },
-    problems: () => ({ identity: tls.problems().length + parts.issuers.warnings().length }),
+    problems: () => ({ identity: tls.problems().length + parts.issuers.alarms().length }),
   } satisfies Partial<MetricSources>;
 }
 

@@ -7,9 +7,9 @@ const POLL_MS = 500;
 /** Gives no reasons: they can quote the file, and every local user can read a unit's status. */
 function rejectedFiles({ configuration, policy, tls, pagesAndEgress }: Core): string {
   const rejected: string[] = [];
-  if (configuration.warnings().length > 0) rejected.push('the configuration');
+  if (configuration.alarms().length > 0) rejected.push('the configuration');
   if (policy.refusal !== '') rejected.push('the policy');
-  if (tls.refusals().length > 0) rejected.push('a certificate or trust bundle');
+  if (tls.rejectedFileAlarms().length > 0) rejected.push('a certificate or trust bundle');
   if (pagesAndEgress.egressReloader.refusals().length > 0) rejected.push("a destination's credentials");
   return rejected.join(', ');
 }

@@ -3,6 +3,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { Sinks } from '../../api/egress/parent/sinks/sinks.ts';
 import type { Sequencer } from '../../audit/sequencer.ts';
+import { warningsOf } from '../../common/alarms/alarm.ts';
 import { fileStamp } from '../../common/fs/file-stamp.ts';
 import type { Log } from '../../common/telemetry/log.ts';
 import type { BrokerFiles } from '../../proto/gen/lastmile/v1/BrokerFiles.ts';
@@ -14,7 +15,7 @@ import type { PolicyHolder } from '../policy/policy-holder.ts';
 import type { ConfigReloader } from '../reload/config-reloader.ts';
 import type { EgressReloader } from '../reload/egress-reloader.ts';
 import type { IssuerReloader } from '../reload/issuer-reloader.ts';
-import { readOnlyPathWarnings } from '../reload/read-only-paths.ts';
+import { readOnlyPathAlarms } from '../reload/read-only-paths.ts';
 import type { StaleFileDetector } from '../reload/stale-files.ts';
 import type { TlsReloader } from '../reload/tls-reloader.ts';
 import { type TokenSources, tokenChanges } from '../reload/tokens.ts';
@@ -94,23 +95,24 @@ export async function reloadAll(parts: Parts, by: string) {
   await Promise.all([tls.poll(), parts.issuers.poll(), pagesAndEgress.egressReloader.poll()]);
   await Promise.all([configuration.reload(by), tls.fetchBundles()]);
   await tls.followed();
+  parts.signedLog.audit.retention.retry();
   const workers = new Map(tokens.all.map(({ name }, at) => [name, tokens.users[at]]));
-  const readOnly = await readOnlyPathWarnings(configuration.current, workers);
+  const readOnly = warningsOf(await readOnlyPathAlarms(configuration.current, workers));
   // `systemctl reload` shows no response.
   for (const warning of readOnly) parts.log('warn', warning);
   return exactly<ResponseOf<'Admin', 'ReloadConfiguration'>>()({
     ...configuration.last,
     sha256: configuration.current.sha256,
     softwareGeneration: manifest.current,
-    refusedFiles: [...tls.refusals(), ...pagesAndEgress.egressReloader.refusals()],
+    refusedFiles: [...warningsOf(tls.rejectedFileAlarms()), ...pagesAndEgress.egressReloader.refusals()],
     warnings: [
       ...configuration.last.warnings,
       ...tls.problems(),
-      ...tls.unusedBlocks(),
+      ...warningsOf(tls.unusedBlockAlarms()),
       ...tokenWarnings({ tokens: tokens.all, catalog, keys }),
-      ...(await parts.files.warnings()),
+      ...warningsOf(await parts.files.alarms()),
       ...readOnly,
-      ...parts.issuers.warnings(),
+      ...warningsOf(parts.issuers.alarms()),
       ...pagesAndEgress.egressReloader.warnings(),
     ],
   });

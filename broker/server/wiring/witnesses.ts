@@ -3,11 +3,13 @@
 import type { EgressProcess } from '../../api/egress/parent/egress-supervisor.ts';
 import type { Sequencer } from '../../audit/sequencer.ts';
 import { readWitnessPolicyFile } from '../../audit/witness/policy-file.ts';
+import { noWitnessAlarm } from '../../audit/witness/witness-alarms.ts';
 import type { AddCheckpoint } from '../../audit/witness/witness-client.ts';
 import { NO_WITNESSES, WitnessRecord } from '../../audit/witness/witness-record.ts';
 import { WitnessRounds, type WitnessStatus } from '../../audit/witness/witness-rounds.ts';
 import { systemClock } from '../../audit/write/clock.ts';
 import { FileStorage } from '../../audit/write/file-storage.ts';
+import type { Alarm } from '../../common/alarms/alarm.ts';
 import type { Log } from '../../common/telemetry/log.ts';
 import type { LastmileConfig } from '../config/config.ts';
 import type { PreparedReload, ReloadableComponent } from '../config/reloadable.ts';
@@ -88,16 +90,8 @@ export class LogWitnesses implements ReloadableComponent {
     return { witnessedSize: this.#rounds?.witnessed?.treeSize ?? 0, witnesses: this.#rounds?.status() ?? [] };
   }
 
-  warnings(): readonly string[] {
-    const { witnessedSize, witnesses } = this.status();
-    const found = witnesses.flatMap(({ name, problem }) =>
-      problem === '' ? [] : `the witness ${name} ${problem}`,
-    );
-    if (witnessedSize === 0)
-      found.push('log is not witnessed: it proves nothing against the holder of its key');
-    else if (this.#rounds?.lacksQuorum === true)
-      found.push(`log is not witnessed beyond its first ${witnessedSize} entries: too few witnesses cosign`);
-    return found;
+  alarms(): Alarm[] {
+    return this.#rounds?.alarms() ?? [noWitnessAlarm()];
   }
 
   /** Tries briefly to get the last entries cosigned before a graceful shutdown. Never rejects. */

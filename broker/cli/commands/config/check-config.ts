@@ -3,6 +3,7 @@
 import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { loadPolicy } from '../../../../policy/load/load.ts';
 import { formatSourceIssue, PolicyError, type SourceIssue } from '../../../../policy/source/source-issue.ts';
+import { warningsOf } from '../../../common/alarms/alarm.ts';
 import { missingFilesOf } from '../../../common/config/file-checks.ts';
 import type { ConfiguredPath } from '../../../common/config/paths.ts';
 import { pemCertificates, unusedSuffix } from '../../../common/text/pem.ts';
@@ -41,7 +42,7 @@ export async function checkConfig(
   const config = loadCandidateConfig(file, destination);
   const tls = await TlsReloader.open({ config, isOffline: true, log: () => undefined });
   const warnings = [
-    ...tls.warnings(),
+    ...warningsOf(tls.alarms()),
     ...config.tokens.flatMap(missingFilesOf),
     ...config.tokens.flatMap(sealedPinWarnings),
     ...dataWarnings(config),

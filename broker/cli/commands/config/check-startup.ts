@@ -2,6 +2,7 @@
 
 import { existsSync, type Stats, statSync } from 'node:fs';
 import { dirname, join } from 'node:path';
+import { warningsOf } from '../../../common/alarms/alarm.ts';
 import { mustBeReadable } from '../../../common/config/file-checks.ts';
 import type { ConfiguredPath } from '../../../common/config/paths.ts';
 import { CliError } from '../../../common/errors/cli-error.ts';
@@ -11,7 +12,7 @@ import type { Owner } from '../../../common/fs/replace-file.ts';
 import { ConfigError, issueAt, type LastmileConfig } from '../../../server/config/config.ts';
 import { brokerMay, serviceUserFor } from '../../../server/config/service-user.ts';
 import { requireStartable } from '../../../server/preconditions.ts';
-import { metricsFileWarnings } from '../../../server/status/shared-user.ts';
+import { metricsFileAlarms } from '../../../server/status/shared-user.ts';
 
 /**
  * Fails only if it can check for the user in `isolation.uid`. Otherwise this process may not be the broker's user, as
@@ -47,7 +48,7 @@ function requireAccess(config: LastmileConfig, candidate: string): readonly stri
   const issues = [...unreadable, ...unwritable];
   if (issues.length > 0) throw new ConfigError(issues);
   return [
-    ...metricsFileWarnings(config, (directory) => !brokerMay(config, 'write', directory)),
+    ...warningsOf(metricsFileAlarms(config, (directory) => !brokerMay(config, 'write', directory))),
     ...backupProfileWarnings(config),
   ];
 }
