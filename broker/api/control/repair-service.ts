@@ -1,5 +1,6 @@
 /** Implements the Admin RPCs that repair a cluster whose database and brokers have diverged. */
 
+import type { Alarm } from '../../common/alarms/alarm.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import { type OperatorMethods, requireReason, truncateForAudit } from './operator-methods.ts';
 
@@ -15,7 +16,7 @@ export interface Repairs {
     readonly spentPoolKeys?: number;
   }>;
   /** While the cluster waits for records, says what `goOnWithout` would exhaust. */
-  warnings(): Promise<readonly string[]>;
+  alarms(): Promise<Alarm[]>;
   /** Returns the database's new version. @throws Failure CONFLICT, STATE_UNAVAILABLE */
   rewriteJournal(): Promise<number>;
 }

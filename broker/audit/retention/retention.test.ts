@@ -2,8 +2,10 @@
 
 import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { AgedLog, DAY_MS, signatureDraft } from '../../../test/fakes/aged-log.ts';
+import { expectAlarm } from '../../../test/fakes/alarms.ts';
 import { draftOf, ORIGIN } from '../../../test/fakes/audit-log-fixture.ts';
 import { FakeStorage } from '../../../test/fakes/fake-storage.ts';
+import { warningsOf } from '../../common/alarms/alarm.ts';
 import { outstandingOf } from '../../keys/consumers/outstanding-ciphertexts.ts';
 import { scanLastActivation } from '../../server/policy/activations.ts';
 import { StateDifferences } from '../../server/recovery/differences.ts';
@@ -179,7 +181,8 @@ describe('state recovery and pruning', () => {
     const log = await pruned(freeze);
     expect((await replay(log, (await replay(other)).store)).freezes).toBe(1);
     const { differences } = await replay(await withoutArchive(log), (await replay(other)).store);
-    expect(differences.warnings().join()).toContain('entries before 256');
+    expect(warningsOf(differences.alarms()).join()).toContain('entries before 256');
+    await expectAlarm('state-replay-incomplete', differences.alarms());
   });
 });
 

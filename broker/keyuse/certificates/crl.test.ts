@@ -6,6 +6,7 @@ import { IssuingFixture, issuingPolicy } from '../../../test/fakes/issuing-fixtu
 import { API, callerOf, failureOf, OTHER, policyOf } from '../../../test/fakes/key-use-fixture.ts';
 import { ParentCa, webProfile } from '../../../test/fakes/parent-ca.ts';
 import { parseEntry } from '../../audit/entry/entry-format.ts';
+import { warningsOf } from '../../common/alarms/alarm.ts';
 import { profileFindingsOf } from '../../server/policy/profile-check.ts';
 import { CertificateReplay } from '../../server/recovery/certificates.ts';
 import { StateDifferences } from '../../server/recovery/differences.ts';
@@ -279,7 +280,9 @@ describe('revocation and CRLs of an issuing CA key', () => {
       replay.replayEntry(parseEntry(Buffer.from(formatEntry(draft, { ...place, leaf: i }))));
     const differences = new StateDifferences();
     replay.settle(differences);
-    expect(differences.warnings()[0]).toContain('2 issued certificates, a revocation of a certificate');
+    expect(warningsOf(differences.alarms())[0]).toContain(
+      '2 issued certificates, a revocation of a certificate',
+    );
     await ca.bring(1, 'suspended');
     await ca.restart(older);
     expect(await ca.verdict(leaf)).toBe('404');

@@ -2,6 +2,7 @@
 
 import { beforeEach, describe, expect, it } from 'vitest';
 import { MemoryCluster, once } from '../../../test/fakes/memory-cluster.ts';
+import { warningsOf } from '../../common/alarms/alarm.ts';
 import { pruningTime } from '../../common/schedule-clock.ts';
 import { BrokerClock } from './clock.ts';
 import { ClockVotes } from './clock-votes.ts';
@@ -87,12 +88,17 @@ function found(members: number): void {
 function expectOutvoted({ clock, declines }: Host): void {
   expect(clock.datingFailure()).toMatchObject({ reason: 'BUSY', metadata: { clock: 'outvoted' } });
   expect([clock.uncertaintyMs(), clock.earliestNow(), pruningTime(clock)]).toEqual([Infinity, -Infinity, 0]);
-  expect(clock.warnings()).toEqual([expect.stringContaining('correct the system time')]);
+  expect(warningsOf(clock.alarms())).toEqual([expect.stringContaining('correct the system time')]);
   expect(declines).toBe(true);
 }
 
 function expectHealthy({ clock, declines }: Host): void {
-  expect([clock.now(), clock.earliestNow(), clock.warnings(), declines]).toEqual([time, time, [], false]);
+  expect([clock.now(), clock.earliestNow(), warningsOf(clock.alarms()), declines]).toEqual([
+    time,
+    time,
+    [],
+    false,
+  ]);
 }
 
 beforeEach(() => found(3));

@@ -3,6 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
+import { expectAlarm, expectRemedy } from '../../../test/fakes/alarms.ts';
 import {
   BrokerClock,
   type BrokerClockOptions,
@@ -277,5 +278,63 @@ describe('a process that is paused while it reads the clocks', () => {
 
   it('stops retrying if the process is paused at every reading', () => {
     expect(run((reading) => reading < 1000).readings).toBeLessThan(100);
+  });
+});
+
+describe('alarms', () => {
+  it('a forward step ends at the stated time, and leaves an alarm that survives a restart', async () => {
+    const machine = new Machine();
+    machine.set(HOUR);
+    machine.pass(20_000);
+    await expectRemedy(
+      'clock-stepped',
+      () => machine.clock.alarms(),
+      ({ remedy }) => {
+        expect(remedy.at(-1).untilMs).toBe(machine.wall + 40_000);
+        machine.pass(40_000);
+      },
+    );
+    await expectAlarm('clock-uncertain', machine.clock.alarms());
+    const { clock } = new Machine({ record: machine.clock.record(), wallMs: () => machine.wall });
+    await expectAlarm('clock-unseen-time', clock.alarms());
+    clock.accept();
+    expect(clock.alarms()).toEqual([]);
+  });
+
+  it('promises no end to a backward step', async () => {
+    const machine = new Machine();
+    machine.set(-HOUR);
+    const { remedy } = await expectAlarm('clock-stepped', machine.clock.alarms());
+    expect(remedy.filter(({ untilMs }) => untilMs)).toEqual([]);
+  });
+
+  it('an unsynchronised clock recovers once it synchronises', async () => {
+    const machine = new Machine();
+    machine.synchronisation = 'unsynchronised';
+    machine.pass(10_000);
+    await expectRemedy(
+      'clock-unsynchronised',
+      () => machine.clock.alarms(),
+      () => {
+        machine.synchronisation = 'synchronised';
+        machine.pass(10_000);
+      },
+    );
+  });
+
+  it('an outvoted clock recovers once it is corrected', async () => {
+    const machine = new Machine();
+    machine.clock.follow((wall) =>
+      wall === START ? { kind: 'outvoted', aheadMs: HOUR } : { kind: 'confirmed', unseenMs: 0 },
+    );
+    machine.clock.compare();
+    await expectRemedy(
+      'clock-outvoted',
+      () => machine.clock.alarms(),
+      () => {
+        machine.set(-HOUR);
+        machine.clock.compare();
+      },
+    );
   });
 });

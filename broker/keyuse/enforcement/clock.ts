@@ -1,10 +1,12 @@
 /** The broker's clock, which tracks the time and decides what that time is good for. */
 
 import { existsSync } from 'node:fs';
+import type { Alarm } from '../../common/alarms/alarm.ts';
 import { MAX_CLOCK_OFFSET_MS } from '../../common/clock-majority.ts';
 import { lastmile } from '../../common/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import { formatSpan } from '../../common/format-span.ts';
+import { outvotedAlarm, steppedAlarm, uncertaintyAlarms } from './clock-alarms.ts';
 import { MAX_DOWNTIME_MS, type TimeSpan, totalMs, UnseenTime } from './unseen-time.ts';
 
 /** The operating system's synchronisation status. `unknown` adds no uncertainty, because many machines report none. */
@@ -294,8 +296,7 @@ export class BrokerClock {
     const offsetMs = this.offsetMs();
     if (this.#outvoted !== undefined) return outvotedFailure(this.#outvoted.byMs, offsetMs);
     if (Math.abs(offsetMs) <= MAX_CLOCK_OFFSET_MS) return undefined;
-    const direction = offsetMs > 0 ? 'ahead of' : 'behind';
-    const problem = `the system clock is ${formatSpan(Math.abs(offsetMs))} ${direction} the broker's, so dated signatures are refused`;
+    const problem = describeStep(offsetMs);
     if (this.#isAdoptable())
       return new Failure('BUSY', `${problem}: the broker recovers by itself after a steady minute`, {
         metadata: { clock: 'adopting' },
@@ -313,18 +314,18 @@ export class BrokerClock {
     return datedAt < this.#movedTo && expiresAt <= this.now();
   }
 
-  warnings(): string[] {
-    const found: string[] = [];
-    const refusal = this.datingFailure();
-    if (refusal !== undefined) found.push(refusal.message);
-    if (this.#outvoted !== undefined) return found;
-    const doubt = this.uncertaintyMs();
-    if (!Number.isFinite(doubt)) found.push('the clock is not synchronised: time windows are closed');
-    else if (doubt > 0)
-      found.push(
-        `the clock may be wrong by ${doubt} ms: time windows are closed if the policy's maxDoubt is lower; if the system time is correct, run ${lastmile`clock accept --reason '…'`}`,
-      );
-    return found;
+  alarms(): Alarm[] {
+    const uncertain = uncertaintyAlarms(this.uncertaintyMs(), this.unseenMs());
+    const warning = this.datingFailure()?.message;
+    if (warning === undefined) return uncertain;
+    const offsetMs = this.offsetMs();
+    if (this.#outvoted !== undefined)
+      return [outvotedAlarm(describeOutvoted(this.#outvoted.byMs, offsetMs), warning)];
+    const steadyAt = Math.ceil(this.#offsetMs + this.#driftMs + this.#jumpedAt + STEADY_MS);
+    return [
+      steppedAlarm(describeStep(offsetMs), warning, this.#isAdoptable() ? steadyAt : undefined),
+      ...uncertain,
+    ];
   }
 
   observe(): void {
@@ -458,14 +459,23 @@ export class BrokerClock {
   }
 }
 
+function describeStep(offsetMs: number): string {
+  const direction = offsetMs > 0 ? 'ahead of' : 'behind';
+  return `the system clock is ${formatSpan(Math.abs(offsetMs))} ${direction} the broker's, so dated signatures are refused`;
+}
+
 /** Names the larger of the two errors, since either the broker's time or the system's may be right. */
-function outvotedFailure(byMs: number, offsetMs: number): Failure {
+function describeOutvoted(byMs: number, offsetMs: number): string {
   const aheadMs = Math.abs(byMs) > Math.abs(byMs + offsetMs) ? byMs : byMs + offsetMs;
   const difference = `${formatSpan(Math.abs(aheadMs))} ${aheadMs > 0 ? 'ahead of' : 'behind'}`;
+  return `this broker's clock is ${difference} a majority of the cluster, so it dates no signature, opens no time window and expires nothing`;
+}
+
+function outvotedFailure(byMs: number, offsetMs: number): Failure {
   const accept = lastmile`clock accept --reason '…'`;
   return new Failure(
     'BUSY',
-    `this broker's clock is ${difference} a majority of the cluster, so it dates no signature, opens no time window and expires nothing: correct the system time, and the broker recovers by itself; if no majority is running to confirm the correction, run ${accept}`,
+    `${describeOutvoted(byMs, offsetMs)}: correct the system time, and the broker recovers by itself; if no majority is running to confirm the correction, run ${accept}`,
     { metadata: { clock: 'outvoted' } },
   );
 }

@@ -8,6 +8,7 @@ import type { Allowance, Limit } from '../../../policy/decision.ts';
 import { Consuming } from '../../../test/fakes/enforcement-fixture.ts';
 import type { FakeLog } from '../../../test/fakes/fake-log.ts';
 import { MemoryCluster, type MemoryMember, once } from '../../../test/fakes/memory-cluster.ts';
+import { warningsOf } from '../../common/alarms/alarm.ts';
 import { portOf } from '../../state/sqlite/port.ts';
 import { BudgetRows } from '../../state/tables/budget-rows.ts';
 import { RequestRows } from '../../state/tables/request-rows.ts';
@@ -163,7 +164,7 @@ describe('broker startup', () => {
     const journal = Object.assign(all.database.connect(), { isCut: true });
     a.member.store.sql('DELETE FROM log_progress').run();
     a = await open(await all.start('a', { store: a.member.store, journal }), a.log);
-    expect(a.differences.warnings()).toEqual([]);
+    expect(warningsOf(a.differences.alarms())).toEqual([]);
     expect(a.member.store.sql('SELECT call FROM cluster_unsent').all()).toEqual([]);
   });
 
@@ -182,7 +183,7 @@ describe('broker startup', () => {
     const [first, second] = (await lost.startAll()) as [MemoryMember, MemoryMember];
     first.line.isCut = true;
     const [restored, other] = [await open(first, a.log), await open(second)];
-    expect(restored.differences.warnings()).not.toEqual([]);
+    expect(warningsOf(restored.differences.alarms())).not.toEqual([]);
     first.line.isCut = false;
     await once(first, () => first.cluster.writeBlockedReason === undefined);
     expect(await restored.sign(budget(1))).toBe('RATE_LIMITED');

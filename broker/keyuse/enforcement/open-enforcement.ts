@@ -39,7 +39,6 @@ export interface Enforcement {
   readonly enforcer: Enforcer;
   readonly periods: PeriodSelector;
   readonly requests: IdempotencyStores;
-  warnings(): string[];
   close(): Promise<void>;
 }
 
@@ -220,7 +219,6 @@ export async function openEnforcement(options: {
       logged: index,
       secret,
     },
-    warnings: () => clock.warnings(),
     close: async () => {
       clearInterval(timer);
       votes?.[Symbol.dispose]();

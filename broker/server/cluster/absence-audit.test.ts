@@ -2,9 +2,10 @@ import { expect, test } from 'vitest';
 import { ABSENCE } from '../../../test/fakes/absences.ts';
 import { FakeLog } from '../../../test/fakes/fake-log.ts';
 import { MemoryCluster, once } from '../../../test/fakes/memory-cluster.ts';
+import { warningsOf } from '../../common/alarms/alarm.ts';
 import { portOf } from '../../state/sqlite/port.ts';
 import { AbsenceRows } from '../../state/tables/absence-rows.ts';
-import { absenceWarnings } from '../status/absence-status.ts';
+import { absenceAlarms } from '../status/absence-alarms.ts';
 import { auditAbsences } from './absence-audit.ts';
 
 test('the broker that records an absence audits it, and after a restart audits only the end that it missed', async () => {
@@ -19,9 +20,11 @@ test('the broker that records an absence audits it, and after a restart audits o
     await absences.begin(['c'], ABSENCE);
     await once(a, () => audit.of('log').length > 0);
   }
-  expect(absenceWarnings(a.cluster.absences())).toEqual([
-    'c is absent since the database failover at 2026-01-01T00:00:00.000Z: its last freezes and other restrictions may be missing',
-    expect.stringMatching(/^these wait for c: budgets, .*`lastmile cluster go-on --without c --reason '…'`$/),
+  expect(warningsOf(absenceAlarms(a.cluster.absences(), a.cluster.awaited()))).toEqual([
+    'cluster: c is absent since the database failover at 2026-01-01T00:00:00.000Z: its last freezes and other restrictions may be missing',
+    expect.stringMatching(
+      /^cluster: these wait for c: budgets, .*`lastmile cluster go-on --without c --reason '…'`$/,
+    ),
   ]);
   await absences.end('c', [ABSENCE.epoch], { windows: [], dropped: ['freezes.remove'] });
   await using _ = open();
@@ -30,5 +33,5 @@ test('the broker that records an absence audits it, and after a restart audits o
     { operation: 'cluster.absence', detail: { member: 'c', state: 'open' } },
     { operation: 'cluster.absence', detail: { member: 'c', state: 'resent', dropped: ['freezes.remove'] } },
   ]);
-  expect(absenceWarnings(a.cluster.absences())).toEqual([]);
+  expect(warningsOf(absenceAlarms(a.cluster.absences(), a.cluster.awaited()))).toEqual([]);
 });

@@ -1,6 +1,8 @@
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import { ABSENCE, keyRow } from '../../../test/fakes/absences.ts';
+import { expectAlarm } from '../../../test/fakes/alarms.ts';
 import { MemoryCluster, type MemoryMember, once } from '../../../test/fakes/memory-cluster.ts';
+import { warningsOf } from '../../common/alarms/alarm.ts';
 import { announceCapabilities } from '../../state/capabilities/members.ts';
 import { portOf } from '../../state/sqlite/port.ts';
 import { AbsenceRows } from '../../state/tables/absence-rows.ts';
@@ -82,17 +84,18 @@ test('spending pool keys waits for an older member that serves, but not for one 
 });
 
 test('the status says what continuing would exhaust, changes nothing, and is silent afterwards', async () => {
-  expect(await repairs().warnings()).toEqual([
+  await expectAlarm('cluster-go-on-preview', await repairs().alarms());
+  expect(warningsOf(await repairs().alarms())).toEqual([
     expect.stringMatching(
       /would exhaust .*\(releases\).*guards \(settles\).*approvals \(1\).*pool keys \(1\); `--nothing-lost` .*synchronous/,
     ),
   ]);
-  expect(await repairs(null).warnings()).toEqual([expect.stringContaining('use another broker')]);
+  expect(warningsOf(await repairs(null).alarms())).toEqual([expect.stringContaining('use another broker')]);
   await repairs().goOnWithout(['c'], true);
   expect(await found()).toEqual(['open', [], undefined]);
-  expect(await repairs().warnings()).toEqual([]);
+  expect(warningsOf(await repairs().alarms())).toEqual([]);
   await portOf(AbsenceRows, a.store).begin(['c'], ABSENCE);
-  expect(await repairs().warnings()).toEqual([expect.stringContaining('rate limits full')]);
+  expect(warningsOf(await repairs().alarms())).toEqual([expect.stringContaining('rate limits full')]);
 });
 
 test('continuing without a lost broker keeps approvals, budgets and rules if the operator declares that no records were lost', async () => {
@@ -107,7 +110,7 @@ test.each([
 ])(
   'continuing after a restore keeps rate limits full, unless nothing is lost ($isNothingLost)',
   async ({ isNothingLost, holds }) => {
-    const warnings = await repairs(LIMITED).warnings();
+    const warnings = warningsOf(await repairs(LIMITED).alarms());
     await repairs(LIMITED).goOnWithout(['c'], isNothingLost);
     await once(b, () => b.cluster.writeBlockedReason === undefined);
     expect(new AbsenceRows(b.store).windowHolds()).toMatchObject(holds);

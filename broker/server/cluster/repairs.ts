@@ -10,7 +10,7 @@ import type { StateStore } from '../../state/sqlite/database.ts';
 import { AbsenceRows, type UsedWindow } from '../../state/tables/absence-rows.ts';
 import { usedWindowsOf, WindowRows } from '../../state/tables/window-rows.ts';
 import { lifetimeAllowancesOf, loadValidPolicy, planExhaustion } from '../recovery/exhaust.ts';
-import { goOnWarning, type RateLimitEffect } from '../status/absence-status.ts';
+import { failedGoOnPreview, goOnPreview, type RateLimitEffect } from '../status/absence-alarms.ts';
 
 interface RepairParts {
   readonly cluster: Cluster & ClusterRepair;
@@ -88,16 +88,16 @@ export function repairsOf({ cluster, store, policyText, onRecordsLost }: RepairP
   }
 
   return {
-    async warnings() {
+    async alarms() {
       if (!cluster.awaitsRecords) {
         loaded = undefined;
         return [];
       }
       try {
         const policy = await activePolicy();
-        return [goOnWarning(plan(policy).usedUp, rateLimitEffect(policy))];
+        return [goOnPreview(cluster.awaited(), plan(policy).usedUp, rateLimitEffect(policy))];
       } catch (error) {
-        return [`cluster: cannot tell what \`go-on\` would exhaust: ${messageOf(error)}`];
+        return [failedGoOnPreview(cluster.awaited(), messageOf(error))];
       }
     },
     async goOnWithout(origins, isNothingLost) {

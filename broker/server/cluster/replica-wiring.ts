@@ -5,7 +5,7 @@ import { clusterMiddleware } from '../../api/control/cluster/cluster-middleware.
 import type { Sequencer } from '../../audit/sequencer.ts';
 import type { Log } from '../../common/telemetry/log.ts';
 import type { CallerValidator } from '../../identity/caller-validator.ts';
-import type { Cluster } from '../../state/cluster/cluster.ts';
+import type { Cluster, ClusterRepair } from '../../state/cluster/cluster.ts';
 import type { Freshness } from '../../state/cluster/freshness.ts';
 import { SharedFreezes } from '../../state/cluster/shared-freezes.ts';
 import { Freezes } from '../../state/freezes.ts';
@@ -18,20 +18,23 @@ import { ClusterStatus } from '../status/cluster-status.ts';
 
 interface Base {
   readonly store: StateStore;
-  readonly cluster: Cluster | undefined;
+  readonly cluster: (Cluster & ClusterRepair) | undefined;
   readonly audit: Pick<Sequencer, 'append'>;
   readonly log: Log;
 }
 
 interface Parts {
-  readonly cluster: Cluster | undefined;
+  readonly cluster: (Cluster & ClusterRepair) | undefined;
   readonly freshness: Freshness | undefined;
   readonly policy: { readonly current: PolicySet };
   readonly keyUse: { readonly callerValidator: CallerValidator };
   readonly notServing: () => readonly string[];
 }
 
-export function recordReplicaVersionInEntries(audit: Sequencer, cluster: Cluster | undefined): void {
+export function recordReplicaVersionInEntries(
+  audit: Sequencer,
+  cluster: (Cluster & ClusterRepair) | undefined,
+): void {
   if (cluster !== undefined) audit.view = () => ({ version: cluster.version, ageMs: cluster.viewAgeMs() });
 }
 

@@ -1,6 +1,8 @@
 import { expect, it } from 'vitest';
 import type { TokenAdapter } from '../../../hsm-adapters/adapter.ts';
+import { expectAlarm } from '../../../test/fakes/alarms.ts';
 import { MemoryCluster, type MemoryMember, once } from '../../../test/fakes/memory-cluster.ts';
+import { warningsOf } from '../../common/alarms/alarm.ts';
 import { VersionSkewMonitor } from './version-skew.ts';
 
 type Sources = ConstructorParameters<typeof VersionSkewMonitor>[1];
@@ -39,14 +41,15 @@ it('warns about a peer with a different build or configuration while it is runni
   using _same = running(b, 'one', ['y', 'x'], { 1: 'old' });
   using _other = running(c, 'two', ['x'], { 1: 'old', 2: 'new' });
   await once(a, () => a.cluster.peers().every(({ isLive, reports }) => isLive && 'software' in reports));
-  expect(own.warnings()).toEqual([
+  expect(warningsOf(own.alarms())).toEqual([
     expect.stringContaining(
       'c differs from this broker in its build, `administrators`, the module of token 2:',
     ),
   ]);
+  await expectAlarm('cluster-members-differ', own.alarms());
   await all.stop(c);
   await once(a, () => a.cluster.peers().some(({ hasStopped }) => hasStopped));
-  expect(own.warnings()).toEqual([]);
+  expect(warningsOf(own.alarms())).toEqual([]);
 });
 
 it('tells release 0.5.0 that it enforces the freeze of a key', async () => {

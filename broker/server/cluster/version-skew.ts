@@ -2,6 +2,7 @@
 
 import { hash } from 'node:crypto';
 import type { TokenAdapter } from '../../../hsm-adapters/adapter.ts';
+import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
 import type { Cluster } from '../../state/cluster/cluster.ts';
 import type { LastmileConfig } from '../config/config.ts';
 
@@ -28,7 +29,7 @@ export class VersionSkewMonitor implements Disposable {
     this.#reporting = cluster.report(REPORT, () => this.#digests());
   }
 
-  warnings(): readonly string[] {
+  alarms(): Alarm[] {
     const own = Object.entries(this.#digests());
     return this.#cluster.peers().flatMap(({ origin, isLive, reports }) => {
       const theirs = new Map(Object.entries(reports[REPORT] ?? {}));
@@ -36,9 +37,14 @@ export class VersionSkewMonitor implements Disposable {
       const other = own.filter(([name, digest]) => theirs.has(name) && theirs.get(name) !== digest);
       if (!isLive || other.length === 0) return [];
       const names = other.map(([name]) => name).join(', ');
-      return [
-        `${origin} differs from this broker in ${names}: finish the change on all brokers, or revert it`,
-      ];
+      const summary = `${origin} differs from this broker in ${names}`;
+      const note = 'finish the change on all brokers, or revert it';
+      return alarm('cluster-members-differ', {
+        about: [origin],
+        summary,
+        warning: `${summary}: ${note}`,
+        remedy: [{ page: 'docs/guides/cluster.md#reconfigure-a-broker', note }],
+      });
     });
   }
 

@@ -3,7 +3,8 @@
 import { randomUUID } from 'node:crypto';
 import { existsSync, statSync } from 'node:fs';
 import { join } from 'node:path';
-import { lastmile } from '../../common/command-hint.ts';
+import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
+import { lastmile, lastmileLine } from '../../common/command-hint.ts';
 import { replaceFile } from '../../common/fs/replace-file.ts';
 import { readTextSync } from '../../common/text/read-file.ts';
 import type { LastmileConfig } from '../config/config.ts';
@@ -61,12 +62,20 @@ export function mayBeJoining({ state, cluster }: Pick<LastmileConfig, 'state' | 
   return !hasState(state) || existsSync(join(state, NEW_STATE_MARKER));
 }
 
-export function dataIdAdvice(
+export function dataIdAlarms(
   config: Pick<LastmileConfig, 'profile' | 'dataId'> & Pick<DataSettings, 'cluster' | 'audit'>,
   id: string | undefined,
-): readonly string[] {
+): Alarm[] {
   const { profile, dataId } = config;
   if (isPinnedByCluster(config)) return [];
   if (profile !== 'production' || dataId !== undefined || id === undefined) return [];
-  return [`the broker would start even without its data volume: add \`data_id: "${id}"\` to lastmile.yaml`];
+  const summary = 'the broker would start even without its data volume';
+  const note = `add \`data_id: "${id}"\``;
+  return [
+    alarm('data-id-unset', {
+      summary,
+      warning: `${summary}: ${note} to lastmile.yaml`,
+      remedy: [{ setting: 'data_id', note }, { command: lastmileLine`config reload` }],
+    }),
+  ];
 }

@@ -2,8 +2,20 @@
 
 import type { EntryValue } from '../../audit/entry/entry.ts';
 import type { Entry } from '../../audit/entry/entry-format.ts';
-import { lastmile } from '../../common/command-hint.ts';
+import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
+import type { Remedy } from '../../common/alarms/remedy.ts';
+import { lastmileLine } from '../../common/command-hint.ts';
 import type { EntryPosition } from './restrictions.ts';
+
+const ADVICE =
+  'once you have repeated any lost freezes and revocations (docs/runbooks/snapshot-reverted.md), restart the broker to end the warning';
+const REPEAT_AND_RESTART: Remedy = [
+  {
+    page: 'docs/runbooks/snapshot-reverted.md#1-repeat-lost-restrictions',
+    note: 'repeat any lost freezes and revocations',
+  },
+  { page: 'docs/runbooks/alerts.md#restart-the-broker', note: 'restart the broker to end the warning' },
+];
 
 const DIFFERENCES = {
   freeze: ['a freeze', 'freezes'],
@@ -86,24 +98,36 @@ export class StateDifferences {
     return this.#groups.size === 0;
   }
 
-  /** Returns the warnings for `status`, or none if the state and the log agreed. */
-  warnings(): string[] {
-    const found: string[] = [];
+  /** Returns the alarms for `status`, or none if the state and the log agreed. */
+  alarms(): Alarm[] {
+    const found: Alarm[] = [];
     if (this.isAheadOfLog)
       found.push(
-        'the state has seen more entries than the log has: an older copy of the log was restored, or the log was accepted as it is',
+        recoveryAlarm(
+          'state-ahead-of-log',
+          'the state has seen more entries than the log has: an older copy of the log was restored, or the log was accepted as it is',
+        ),
       );
     if (this.hasDivergedFromLog)
       found.push(
-        'the state has seen different entries than the log has: one of them was restored from a copy, and the log was replayed',
+        recoveryAlarm(
+          'state-ahead-of-log',
+          'the state has seen different entries than the log has: one of them was restored from a copy, and the log was replayed',
+        ),
       );
     if (this.unreadBefore > 0)
       found.push(
-        `the archive lacks entries before ${this.unreadBefore}: if the two histories diverge before that, the state may allow access that those entries blocked`,
+        recoveryAlarm(
+          'state-replay-incomplete',
+          `the archive lacks entries before ${this.unreadBefore}: if the two histories diverge before that, the state may allow access that those entries blocked`,
+        ),
       );
     if (this.lacksPrunedUsage)
       found.push(
-        'limits were recounted without pruned entries that the archive lacks: a limit whose period is longer than the log retention may allow too much',
+        recoveryAlarm(
+          'state-replay-incomplete',
+          'limits were recounted without pruned entries that the archive lacks: a limit whose period is longer than the log retention may allow too much',
+        ),
       );
     if (this.isEmpty) return found;
     const words = { ...DIFFERENCES, ...NOT_RESTORED };
@@ -125,8 +149,14 @@ export class StateDifferences {
     const cause = this.isAfterRestore
       ? 'This is expected after a restore'
       : 'Find out why the state was lost or replaced with an older copy';
+    const summary = `the state was older than the log when the broker started${this.#range()}; ${parts.join('; ')}`;
+    const command = lastmileLine`audit query --operation state.replay`;
     found.push(
-      `the state was older than the log when the broker started${this.#range()}; ${parts.join('; ')}. ${cause}; ${lastmile`audit query --operation state.replay`} lists the affected items`,
+      alarm('state-behind-log', {
+        summary,
+        warning: `${summary}. ${cause}; \`${command}\` lists the affected items; ${ADVICE}`,
+        remedy: [{ command, note: `list the affected items; ${cause.toLowerCase()}` }, ...REPEAT_AND_RESTART],
+      }),
     );
     return found;
   }
@@ -164,4 +194,8 @@ export interface Replayer {
   replayEntry(entry: Entry): void;
   /** Writes the missing rows in the caller's transaction and adds them to `differences`. */
   settle(differences: StateDifferences): void;
+}
+
+function recoveryAlarm(id: Alarm['id'], summary: string): Alarm {
+  return alarm(id, { summary, warning: `${summary}; ${ADVICE}`, remedy: REPEAT_AND_RESTART });
 }

@@ -2,6 +2,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, it, onTestFinished, vi } from 'vitest';
+import { expectAlarm } from '../../../test/fakes/alarms.ts';
 import { KeyUseFixture } from '../../../test/fakes/key-use-fixture.ts';
 import { GuessCounter } from '../../keyuse/enforcement/guess-counter.ts';
 import { portOf } from '../../state/sqlite/port.ts';
@@ -83,6 +84,7 @@ it('does not lock keys that this broker created', async () => {
   const { history, guess } = newBroker({ provenance: 'created', ckaId: 'cd' });
   await history.search();
   expect(history.isAlerting).toBe(true);
+  await expectAlarm('history-missing', history.alarms());
   await guess();
 });
 

@@ -10,7 +10,9 @@ import type { GuessLimit, PolicySet } from '../../../policy/decision.ts';
 import { HISTORY_ENTRY } from '../../audit/query/log-start.ts';
 import { firstEntries } from '../../audit/query/queries.ts';
 import { LOG_SUBJECT, type Sequencer } from '../../audit/sequencer.ts';
-import { commandName, lastmile } from '../../common/command-hint.ts';
+import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
+import type { Remedy } from '../../common/alarms/remedy.ts';
+import { commandName, lastmileLine } from '../../common/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { Log } from '../../common/telemetry/log.ts';
 import { everyObject, type KeyCatalog, type KeyVersion } from '../../keys/key-catalog.ts';
@@ -82,6 +84,38 @@ const wasOnToken = ({ provenance }: KeyVersion): boolean =>
 const existedBefore = (version: KeyVersion): boolean =>
   wasOnToken(version) || version.provenance === 'imported';
 
+function missingHistoryAlarm({ why, onlyLog }: HistoryRecord): Alarm {
+  const missing = `history is missing: this broker started without data, but ${why}`;
+  const discard = lastmileLine`restore --discard-history --reason '…'`;
+  const page = 'docs/reference/recovery.md#a-broker-that-started-without-its-data';
+  // `restore` refuses a member's backup, and `--nothing-lost` does not apply to a member.
+  if (onlyLog) {
+    return alarm('history-missing', {
+      summary: `${missing}, so its earlier audit entries are unknown`,
+      warning: `${missing}. Its earlier audit entries are unknown. Stop the broker, then mount its data, or give up those entries with \`${discard}\``,
+      remedy: [
+        { page, note: 'stop the broker, then mount its data' },
+        { command: discard, when: 'the broker is stopped, and its data is lost' },
+      ],
+    });
+  }
+  const unknown =
+    'freezes, counters and audit entries are unknown, and guess-limited records of such keys stay locked';
+  const remedy: Remedy = [
+    { page, note: 'stop the broker, then mount its data or restore a backup' },
+    { command: discard, when: 'the broker is stopped, and its data is lost without a backup' },
+    {
+      command: lastmileLine`restore --discard-history --nothing-lost --reason '…'`,
+      when: "the broker is stopped, and the keys are another broker's",
+    },
+  ];
+  return alarm('history-missing', {
+    summary: `${missing}, so earlier ${unknown}`,
+    warning: `${missing}. Earlier ${unknown}. Stop the broker, then mount its data, or use ${commandName('restore')}, or run \`${discard}\` (with --nothing-lost if the keys are another broker's)`,
+    remedy,
+  });
+}
+
 export class MissingHistory {
   readonly #options: MissingHistoryOptions;
   readonly #searched = new WeakSet<TokenAdapter>();
@@ -99,22 +133,11 @@ export class MissingHistory {
   }
 
   get isAlerting(): boolean {
-    return this.#record?.history === 'missing';
+    return this.alarms().length > 0;
   }
 
-  warnings(): readonly string[] {
-    if (this.#record?.history !== 'missing') return [];
-    const missing = `history is missing: this broker started without data, but ${this.#record.why}`;
-    const discard = lastmile`restore --discard-history --reason '…'`;
-    // `restore` refuses a member's backup, and `--nothing-lost` does not apply to a member.
-    if (this.#record.onlyLog) {
-      return [
-        `${missing}. Its earlier audit entries are unknown. Stop the broker, then mount its data, or give up those entries with ${discard}`,
-      ];
-    }
-    return [
-      `${missing}. Earlier freezes, counters and audit entries are unknown, and guess-limited records of such keys stay locked. Stop the broker, then mount its data, or use ${commandName('restore')}, or run ${discard} (with --nothing-lost if the keys are another broker's)`,
-    ];
+  alarms(): Alarm[] {
+    return this.#record?.history === 'missing' ? [missingHistoryAlarm(this.#record)] : [];
   }
 
   /** Searches the tokens that have become ready, if the state is new. Never rejects. */

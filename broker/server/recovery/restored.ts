@@ -5,12 +5,10 @@ import { join } from 'node:path';
 import { TREE_HEAD } from '../../audit/publish/publisher.ts';
 import type { Sequencer } from '../../audit/sequencer.ts';
 import { parseTreeHead } from '../../audit/tlog/checkpoint.ts';
-import { commandName, lastmile } from '../../common/command-hint.ts';
-import { pausedHint } from '../../keys/rotation/rotation-state.ts';
+import { commandName } from '../../common/command-hint.ts';
 import { StateError, type StateStore } from '../../state/sqlite/database.ts';
 import { LogRows } from '../../state/tables/log-rows.ts';
 import { RestoreRows } from '../../state/tables/restore-rows.ts';
-import { RotationRows } from '../../state/tables/rotation-rows.ts';
 import type { LastmileConfig } from '../config/config.ts';
 
 /** Exists in the state directory while a restore runs. For a new log, it holds the origin, a newline and the path. */
@@ -19,7 +17,6 @@ export const RESTORE_MARKER = 'restoring';
 export const BACKUP_LOG_MARKER = 'backup';
 /** A log created by a restore has this entry near its start. */
 export const RESTORE_ENTRY = { kind: 'log', operation: 'log.restore' } as const;
-const NAMED_KEYS = 5;
 
 /** Call this before appending. @throws StateError if appending would fork the history of this origin */
 export function requireWritableLog(config: Pick<LastmileConfig, 'audit' | 'state'>, store: StateStore): void {
@@ -72,19 +69,4 @@ export async function resumeAfterRestore(store: StateStore, audit: Sequencer): P
     throw new StateError(
       `a restore created the log ${audit.origin}, and this state predates it: move the state away, and restore a later backup using ${commandName('restore')} with --keep-log`,
     );
-}
-
-export function restoreWarnings(store: StateStore): readonly string[] {
-  const restores = new RestoreRows(store);
-  const keys = restores.last() === undefined ? [] : restores.keysToRotate();
-  if (keys.length === 0) return [];
-  const more = keys.length > NAMED_KEYS ? ` and ${keys.length - NAMED_KEYS} more` : '';
-  const paused = keys
-    .slice(0, NAMED_KEYS)
-    .flatMap((key) => new RotationRows(store).all(key))
-    .filter(({ isPaused }) => isPaused);
-  return [
-    `since the restore, encryption is disabled for ${keys.slice(0, NAMED_KEYS).join(', ')}${more}: ${lastmile`rotate start algorithm=A256GCM --again --reason '…'`} enables it; first adopt any newer versions that ${lastmile`keys unknown`} lists`,
-    ...paused.map((rotation) => `the rotation of ${rotation.key} waits: ${pausedHint(rotation)}`),
-  ];
 }

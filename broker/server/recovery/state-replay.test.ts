@@ -9,12 +9,14 @@ import { join } from 'node:path';
 import fc from 'fast-check';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { planOfKeys } from '../../../test/conformance/state/rotation-store.ts';
+import { expectAlarm } from '../../../test/fakes/alarms.ts';
 import { AuditLogFixture } from '../../../test/fakes/audit-log-fixture.ts';
 import { FakeClock } from '../../../test/fakes/fake-clock.ts';
 import { runsOf } from '../../../test/fakes/property-runs.ts';
 import { encryptionsIn, freezesIn, ledgerIn } from '../../../test/fakes/stores.ts';
 import type { EntryDraft } from '../../audit/entry/entry.ts';
 import type { Sequencer } from '../../audit/sequencer.ts';
+import { warningsOf } from '../../common/alarms/alarm.ts';
 import { TokenAuditor } from '../../keys/tokens/token-audit.ts';
 import { RestrictionWrites } from '../../state/restriction-writes.ts';
 import { StateStore } from '../../state/sqlite/database.ts';
@@ -147,9 +149,10 @@ describe('recovery of a state database that is older than the audit log', () => 
       ['key', 'stolen', OPERATOR],
       ['workload', 'stolen', OPERATOR],
     ]);
-    expect(differences.warnings()[0]).toMatch(
+    expect(warningsOf(differences.alarms())[0]).toMatch(
       /^the state was older than the log when the broker started \(entries \d+ to \d+, from 20.*Z on\); restored from the log: 2 freezes\./,
     );
+    await expectAlarm('state-behind-log', differences.alarms());
     expect(replayEntry(differences)).toMatchObject({
       kind: 'log',
       operation: 'state.replay',
@@ -200,7 +203,7 @@ describe('recovery of a state database that is older than the audit log', () => 
         .map(({ subject }) => subject)
         .sort(),
     ).toEqual(['a', 'c', 'd']);
-    expect(differences.warnings()[0]).toContain(
+    expect(warningsOf(differences.alarms())[0]).toContain(
       'restored from the log: 2 freezes; not restored: a lifted restriction',
     );
   });
@@ -209,7 +212,7 @@ describe('recovery of a state database that is older than the audit log', () => 
     await freeze('workload', 'a');
     await operatorChange('Admin.Unfreeze', { what: 'workload', whom: 'a' }, { kind: 'unfreeze' });
     new FreezeRows(store).put({ kind: 'workload', subject: 'a', reason: '', by: OPERATOR, since: '2999' });
-    expect((await replay()).warnings()).toEqual([]);
+    expect(warningsOf((await replay()).alarms())).toEqual([]);
     expect(new FreezeRows(store).all()).toMatchObject([{ since: '2999' }]);
   });
 
@@ -231,7 +234,7 @@ describe('recovery of a state database that is older than the audit log', () => 
       { key: 'k', performed: 'unknown' },
     );
     new MinDecryptRows(store).change('k', 1, 3);
-    expect((await replay()).warnings()).toEqual([]);
+    expect(warningsOf((await replay()).alarms())).toEqual([]);
   });
 
   it.each([
@@ -253,9 +256,11 @@ describe('recovery of a state database that is older than the audit log', () => 
     await copyState();
     await freeze('workload', 'a');
     await operatorChange('state.restore', {}, { kind: 'log', subject: 'lastmile' });
-    expect((await putBackTheCopy()).warnings()[0]).toContain('a freeze. This is expected after a restore;');
+    expect(warningsOf((await putBackTheCopy()).alarms())[0]).toContain(
+      'a freeze. This is expected after a restore;',
+    );
     await freeze('workload', 'b');
-    expect((await putBackTheCopy()).warnings()[0]).toContain('Find out why');
+    expect(warningsOf((await putBackTheCopy()).alarms())[0]).toContain('Find out why');
   });
 
   it('ignores denied freeze requests', async () => {
@@ -289,7 +294,7 @@ describe('recovery of a state database that is older than the audit log', () => 
     );
     const differences = await putBackTheCopy();
     expect([...new TokenRows(store).drains()].sort()).toEqual(['hsm-a', 'hsm-d']);
-    expect(differences.warnings()[0]).toContain('2 tokens out of service');
+    expect(warningsOf(differences.alarms())[0]).toContain('2 tokens out of service');
   });
 
   it('restores token quarantines unless an operator cleared them', async () => {
@@ -311,7 +316,7 @@ describe('recovery of a state database that is older than the audit log', () => 
       'wrong bytes',
       undefined,
     ]);
-    expect(differences.warnings()[0]).toContain('a finding against a token');
+    expect(warningsOf(differences.alarms())[0]).toContain('a finding against a token');
   });
 
   describe('recovery of token state from the audit log', () => {
@@ -348,7 +353,7 @@ describe('recovery of a state database that is older than the audit log', () => 
       expect(
         await Promise.all(['cafe', 'beef', 'f00d'].map((serial) => ledgerOf().lookup(serial, PIN))),
       ).toEqual(['rejected', 'unfinished', 'clear']);
-      expect(differences.warnings()[0]).toContain('2 logins that must not be retried');
+      expect(warningsOf(differences.alarms())[0]).toContain('2 logins that must not be retried');
     });
 
     it('restoring an older state database does not block a rejected PIN that an operator has since unblocked', async () => {
@@ -431,7 +436,7 @@ describe('recovery of a state database that is older than the audit log', () => 
       ['payments/raw', 'compromised', 'sampled', false, false],
       ['payments/strict', 'active', 'always', false, false],
     ]);
-    expect(differences.warnings()[0]).toContain(
+    expect(warningsOf(differences.alarms())[0]).toContain(
       '2 settings of keys; not restored: a key that is only in the log',
     );
     // A lost version's number is never reused.
@@ -666,7 +671,7 @@ describe('recovery of a state database that is older than the audit log', () => 
       ['refused', false],
       ['resumed', false],
     ]);
-    expect(differences.warnings()[0]).toContain('3 rotations that were paused or rolled back');
+    expect(warningsOf(differences.alarms())[0]).toContain('3 rotations that were paused or rolled back');
   });
 
   it('crash recovery marks a key version as compromised if the audit log shows an unfinished request to do so', async () => {
@@ -703,7 +708,7 @@ describe('recovery of a state database that is older than the audit log', () => 
         .objects.filter(({ takenOffAt }) => takenOffAt === '')
         .map(({ tokenSerial }) => tokenSerial);
     expect([on('a'), on('b'), on('c')]).toEqual([['cafe'], ['cafe', 'dead'], ['dead']]);
-    expect(differences.warnings()[0]).toContain('a removed replica');
+    expect(warningsOf(differences.alarms())[0]).toContain('a removed replica');
     // If the entry's key list is truncated, the removal applies to all keys.
     await copyState();
     await operatorChange('Admin.TakeOffReplicas', { token: 'dead', takenOff: ['b#1'], count: 99 });
@@ -723,7 +728,7 @@ describe('recovery of a state database that is older than the audit log', () => 
       { name: 'hsm-a', token: 'f00d', firmware: '7.9', mode: 'fips' },
       { kind: 'token' },
     );
-    expect((await putBackTheCopy()).warnings()[0]).toContain('a replica that was bound again');
+    expect(warningsOf((await putBackTheCopy()).alarms())[0]).toContain('a replica that was bound again');
     expect(new KeyRows(store).all()[0]!.objects.map(({ tokenSerial }) => tokenSerial)).toEqual([
       'cafe',
       'dead',
@@ -766,7 +771,7 @@ describe('recovery of a state database that is older than the audit log', () => 
       const differences = await putBackTheCopy();
       // Five, plus one block for encryptions that may not have been audited.
       expect(new EncryptionRows(store).reserved('payments/data', 1)).toBe(65_541);
-      expect(differences.warnings()[0]).toContain('a count of encryptions');
+      expect(warningsOf(differences.alarms())[0]).toContain('a count of encryptions');
       expect((await replay()).isEmpty).toBe(true);
     });
 
@@ -810,7 +815,7 @@ describe('recovery of a state database that is older than the audit log', () => 
     store.close();
     for (const suffix of ['', '-wal', '-shm']) rmSync(file(`state.db${suffix}`), { force: true });
     store = new StateStore(file('state.db'));
-    expect((await replay()).warnings()[0]).toContain('a freeze, a token out of service');
+    expect(warningsOf((await replay()).alarms())[0]).toContain('a freeze, a token out of service');
     expect(freezesIn(store, writes).isFrozen('workload', WORKLOAD)).toBe(true);
   });
 
@@ -826,9 +831,10 @@ describe('recovery of a state database that is older than the audit log', () => 
     new FreezeRows(store).put({ kind: 'key', subject: 'k', reason: '', by: '', since: '' });
     await markAt(log.size + 10);
     const differences = await replay();
-    expect(differences.warnings()).toEqual([
+    expect(warningsOf(differences.alarms())).toEqual([
       expect.stringContaining('has seen more entries than the log has'),
     ]);
+    await expectAlarm('state-ahead-of-log', differences.alarms());
     expect(new FreezeRows(store).all()).toHaveLength(1);
   });
 });

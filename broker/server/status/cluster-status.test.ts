@@ -2,12 +2,15 @@
 
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import { compilePolicy } from '../../../policy/decide/compile.ts';
+import { expectAlarm, expectRemedy } from '../../../test/fakes/alarms.ts';
 import { MemoryCluster, type MemoryMember, once } from '../../../test/fakes/memory-cluster.ts';
 import { ANNA, file, person } from '../../../test/fakes/quorum-policy.ts';
 import { ruleOf } from '../../../test/fakes/tenant-policy.ts';
+import { needsPerson, warningsOf } from '../../common/alarms/alarm.ts';
 import { announceCapabilities } from '../../state/capabilities/members.ts';
 import type { Cluster, Peer } from '../../state/cluster/cluster.ts';
 import { freshnessOf } from '../../state/cluster/freshness.ts';
+import { obstacleOf } from '../../state/cluster/obstacle.ts';
 import { ClusterStatus, graceExceededMessage } from './cluster-status.ts';
 
 let all: MemoryCluster;
@@ -35,23 +38,22 @@ function statusOf(
   });
 }
 
-function warnings(
-  seen: Partial<Cluster>,
-  ageMs = 0,
-  peers: readonly Partial<Peer>[] = [],
-): readonly string[] {
+function alarms(seen: Partial<Cluster>, ageMs = 0, peers: readonly Partial<Peer>[] = []) {
   const live = { silentMs: 0, hasStopped: false, isLive: true, version: 0, skewMs: 0, reports: {} };
   const cluster = {
     unsentCount: 0,
     removedWriters: new Map(),
     absences: () => [],
+    awaited: () => [],
     peers: () => peers.map((peer, i) => ({ ...live, origin: 'bcd'[i]!, ...peer })),
     report: a.cluster.report.bind(a.cluster),
     announce: () => undefined,
     ...seen,
   };
-  return statusOf(cluster as Cluster, ageMs).warnings();
+  return statusOf(cluster as Cluster, ageMs).alarms();
 }
+
+const warnings = (...seen: Parameters<typeof alarms>) => warningsOf(alarms(...seen));
 
 test("shows each broker's self-reported status", async () => {
   statusOf(b.cluster, 7, ['no token serves']);
@@ -73,7 +75,7 @@ test.each<[string, Parameters<typeof warnings>, RegExp[]]>([
   ['a replica of unknown age', [{}, Number.POSITIVE_INFINITY], [/older than cluster.grace \(1h\)/]],
   [
     'a database outage',
-    [{ writeBlockedReason: 'it is away', unsentCount: 2 }],
+    [{ obstacle: obstacleOf('database-unreachable', 'it is away'), unsentCount: 2 }],
     [/cannot be changed.*cannot be used: it is away/, /only on this broker.*: 2/],
   ],
   ['asynchronous replication', [{ lossRisk: 'a failover may lose uses' }], [/failover may lose uses/]],
@@ -95,7 +97,7 @@ test.each<[string, Parameters<typeof warnings>, RegExp[]]>([
 test("every member reports the leader's failed snapshots, until one succeeds", async () => {
   const failures = ({ cluster }: MemoryMember) => {
     using status = statusOf(cluster);
-    return status.warnings().filter((warning) => warning.includes('snapshot'));
+    return warningsOf(status.alarms()).filter((warning) => warning.includes('snapshot'));
   };
   all.database.snapshotRefusal = 'no DDL during the upgrade';
   all.database.content.snapshot = undefined;
@@ -104,12 +106,19 @@ test("every member reports the leader's failed snapshots, until one succeeds", a
     expect(failures(one)).toEqual([expect.stringMatching(/: a cannot .*no DDL during the upgrade.*retries/)]);
   }
   await expect(all.start('c', { snapshotWaitMs: 0 })).rejects.toThrow(/a cannot .*no DDL during the upgrade/);
-  all.database.snapshotRefusal = undefined;
-  for (const one of [a, b]) await once(one, () => failures(one).length === 0);
+  await expectRemedy(
+    'cluster-compaction-failing',
+    () => statusOf(b.cluster).alarms(),
+    async ({ about }) => {
+      expect(about).toEqual(['a']);
+      all.database.snapshotRefusal = undefined;
+      for (const one of [a, b]) await once(one, () => failures(one).length === 0);
+    },
+  );
   expect(all.database.content.snapshot).toBeDefined();
 });
 
-test('warns in advance which policy rules would stop working during a database outage', () => {
+test('warns in advance which policy rules would stop working during a database outage', async () => {
   const policy = file({
     approvers: [person('anna', ANNA)],
     groups: { all: ['anna'] },
@@ -123,12 +132,14 @@ test('warns in advance which policy rules would stop working during a database o
     ],
   });
   const { allowRules } = compilePolicy(policy, { hash: 'h' });
-  expect(statusOf(a.cluster, 0, [], new Map(allowRules)).warnings()).toContainEqual(
+  const found = statusOf(a.cluster, 0, [], new Map(allowRules)).alarms();
+  expect(needsPerson(await expectAlarm('cluster-rules-need-database', found))).toBe(false);
+  expect(warningsOf(found)).toContainEqual(
     expect.stringMatching(/need the database.*: limited.signs, guarded.signs, approved.signs, fresh.signs$/),
   );
 });
 
-test("reports a removed broker's write and a rejected change of membership for an hour", () => {
+test("reports a removed broker's write and a rejected change of membership for an hour", async () => {
   const seen = (ageMs: number) => {
     const at = Date.now() - ageMs;
     return {
@@ -140,6 +151,8 @@ test("reports a removed broker's write and a rejected change of membership for a
     expect.stringMatching(/removed broker c wrote .* change the database password/),
     expect.stringMatching(/membership from b was rejected, because it has no approval/),
   ]);
+  await expectAlarm('cluster-removed-member-writes', alarms(seen(0)));
+  await expectAlarm('cluster-membership-change-rejected', alarms(seen(0)));
   expect(warnings(seen(3_600_000))).toEqual([]);
   const count = (ageMs: number) => {
     Object.defineProperty(a.cluster, 'removedWriters', {
@@ -159,7 +172,7 @@ test('offers the switch-over only while it is possible, and not as a warning', a
   announceCapabilities(second.cluster);
   second.cluster.announce();
   await once(first, () => status.status().canSwitchOver);
-  expect(status.warnings()).toEqual([]);
+  expect(warningsOf(status.alarms())).toEqual([]);
   first.store.switchOver();
   expect(status.status().canSwitchOver).toBe(false);
 });
@@ -169,4 +182,30 @@ test('names the rejected record, and not cluster.grace, if that makes the replic
   expect(graceExceededMessage(freshnessOf(cluster, () => 3_600_000))).toMatch(
     /freezes: record 7 is from "d"$/,
   );
+});
+
+test('the alarm about a stale replica becomes critical at half of cluster.grace', async () => {
+  await expectAlarm('cluster-replica-stale', alarms({}, 1_800_000));
+  await expectAlarm('cluster-grace-ending', alarms({}, 1_800_001));
+  await expectAlarm('cluster-grace-exceeded', alarms({}, 3_600_001));
+});
+
+test("names the member that a peer's alarm is about, and advises the removal that the cluster supports", async () => {
+  const silent = [{ isLive: false, silentMs: 7000 }];
+  const recorded = await expectAlarm('cluster-member-silent', alarms({ isSwitchedOver: true }, 0, silent));
+  expect(recorded.remedy.at(-1)).toEqual({
+    command: "lastmile cluster remove b --reason '…'",
+    when: 'b is permanently gone',
+  });
+  const listed = await expectAlarm('cluster-member-silent', alarms({}, 0, silent));
+  expect(listed.remedy.at(-1).setting).toBe('cluster.members');
+  const skewed = await expectAlarm('cluster-clocks-differ', alarms({}, 0, [{}, { skewMs: 90_000 }]));
+  expect(skewed.about).toEqual(['c']);
+});
+
+test('names the policy that a failover lost', async () => {
+  const lostPolicy = `sha256:${'0'.repeat(64)}`;
+  const absences = () => [{ origin: 'c', state: 'resent', awaitsPolicy: true, lostPolicy }];
+  const { remedy } = await expectAlarm('cluster-policy-change-lost', alarms({ absences }));
+  expect(remedy[0].command).toContain(lostPolicy);
 });

@@ -1,24 +1,38 @@
-/** Builds this broker's heartbeat report, and derives cluster status, warnings and metrics from all reports. */
+/** Builds this broker's heartbeat report, and derives cluster status, alarms and metrics from all reports. */
 
 import { z } from 'zod';
 import type { PolicySet } from '../../../policy/decision.ts';
 import { formatDuration } from '../../../policy/names/duration.ts';
-import { commandName, lastmile } from '../../common/command-hint.ts';
+import type { Alarm } from '../../common/alarms/alarm.ts';
+import type { Remedy, Step } from '../../common/alarms/remedy.ts';
 import type { ClusterMetrics } from '../../common/telemetry/metric-table.ts';
 import { VERSION } from '../../common/telemetry/version.ts';
 import type { BrokerStatus } from '../../proto/gen/lastmile/v1/BrokerStatus.ts';
-import { howToRemove, membersWithout } from '../../state/capabilities/members.ts';
-import { type Cluster, compactionFailuresOf, type Peer, UNCOMPARED } from '../../state/cluster/cluster.ts';
+import { membersWithout } from '../../state/capabilities/members.ts';
+import {
+  type Cluster,
+  type ClusterRepair,
+  compactionFailuresOf,
+  type Peer,
+  UNCOMPARED,
+} from '../../state/cluster/cluster.ts';
 import type { Freshness } from '../../state/cluster/freshness.ts';
-import { absenceWarnings, absentOrigins } from './absence-status.ts';
+import { absenceAlarms, absentOrigins } from './absence-alarms.ts';
+import { clusterAlarm } from './cluster-alarm.ts';
+import { compactionAlarm, lossRiskAlarm, obstacleAlarm } from './database-alarms.ts';
+import {
+  blockedMemberAlarm,
+  clockSkewAlarms,
+  downMemberAlarm,
+  rejectedChangeAlarms,
+  removedWriterAlarms,
+  roughly,
+} from './member-alarms.ts';
 
 const REPORT = 'status';
 const STALE_REPLICA_MS = 2000;
 const SHOWN_RULES = 50;
-/** The clock skew that triggers a warning. It is well above a heartbeat's latency on a busy machine. */
-const CLOCK_SKEW_WARNING_MS = 10_000;
-/** How long a removed broker's write or a rejected change of membership is reported. */
-const INCIDENT_MS = 3_600_000;
+const CATCH_UP: Step = { page: 'docs/runbooks/alerts.md#lastmileviewold' };
 
 const count = z.int().nonnegative();
 const REPORTED = z.object({
@@ -37,7 +51,7 @@ function reportOf({ reports }: Peer): z.infer<typeof REPORTED> | undefined {
 }
 
 interface ClusterStatusOptions {
-  readonly cluster: Cluster;
+  readonly cluster: Cluster & Pick<ClusterRepair, 'awaited'>;
   readonly freshness: Freshness;
   readonly policy: () => Pick<PolicySet, 'hash' | 'allowRules'>;
   readonly notServing: () => readonly string[];
@@ -83,36 +97,32 @@ export class ClusterStatus implements Disposable {
     };
   }
 
-  warnings(): readonly string[] {
-    const { cluster, freshness } = this.#options;
-    const { writeBlockedReason, lossRisk, compactionFailure, unsentCount } = cluster;
-    const [ageMs, graceMs] = [freshness.ageMs(), freshness.graceMs()];
-    const found: string[] = [];
-    if (writeBlockedReason !== undefined)
-      found.push(
-        `replicated state cannot be changed, and limits, guards and approvals cannot be used: ${writeBlockedReason}`,
-      );
-    if (cluster.isUncompared) found.push(UNCOMPARED);
-    found.push(...absenceWarnings(cluster.absences()));
-    if (ageMs > graceMs) found.push(graceExceededMessage(freshness));
-    else if (ageMs >= STALE_REPLICA_MS)
-      found.push(
-        `the local replica is ${roughly(ageMs)} old: restrictions added at other brokers since then are not enforced here; rules with a shorter \`freshness\` allow nothing, and rules without limits, guards or approvals keep working for ${roughly(graceMs - ageMs)}`,
-      );
-    if (unsentCount > 0 && writeBlockedReason !== undefined)
-      found.push(
-        `freezes and other restrictions that apply only on this broker until they can be replicated: ${unsentCount}`,
-      );
-    if (lossRisk !== undefined && writeBlockedReason === undefined) found.push(lossRisk);
-    if (compactionFailure !== undefined) found.push(compactionFailure);
-    found.push(...databaseRuleWarnings(this.#options.policy().allowRules, graceMs));
+  alarms(): Alarm[] {
+    const { cluster, freshness, policy } = this.#options;
+    const { obstacle, lossRisk, compactionFailure, unsentCount } = cluster;
+    const awaited = cluster.awaited();
+    const blocked = obstacle && obstacleAlarm(obstacle, awaited);
+    // The effects of an obstacle end with it.
+    const remedy: Remedy = [blocked?.remedy[0] ?? CATCH_UP];
+    const stale = stalenessAlarm(freshness, remedy);
+    const found: Alarm[] = [];
+    if (blocked !== undefined) found.push(blocked);
+    if (cluster.isUncompared)
+      found.push(clusterAlarm('cluster-not-synchronised', { summary: UNCOMPARED, remedy }));
+    found.push(...absenceAlarms(cluster.absences(), awaited));
+    if (stale !== undefined) found.push(stale);
+    if (unsentCount > 0 && blocked !== undefined) found.push(pendingAlarm(unsentCount, remedy));
+    if (lossRisk !== undefined && blocked === undefined) found.push(lossRiskAlarm(lossRisk));
+    if (compactionFailure !== undefined) found.push(compactionAlarm(cluster.origin, compactionFailure));
+    found.push(...databaseRuleAlarms(policy().allowRules, freshness.graceMs()));
     // Heartbeats travel through the database, so a broker with a stale replica cannot tell whether its peers are down.
-    if (ageMs < STALE_REPLICA_MS) {
-      found.push(...cluster.peers().flatMap((peer) => peerWarnings(peer, cluster)));
-      found.push(...compactionFailuresOf(cluster.peers()));
-    }
-    found.push(...membershipWarnings(cluster));
-    return [...found, ...clockWarnings(cluster.peers())].map((warning) => `cluster: ${warning}`);
+    if (stale === undefined) found.push(...peerAlarms(cluster));
+    return [
+      ...found,
+      ...removedWriterAlarms(cluster),
+      ...rejectedChangeAlarms(cluster),
+      ...clockSkewAlarms(cluster),
+    ];
   }
 
   metrics(): ClusterMetrics {
@@ -124,7 +134,7 @@ export class ClusterStatus implements Disposable {
       isInTouch: cluster.writeBlockedReason === undefined,
       mayLoseSpends: cluster.durability === 'asynchronous',
       unsent: cluster.unsentCount,
-      removedWriters: recentRemovedWriters(cluster).length,
+      removedWriters: removedWriterAlarms(cluster).length,
       absent: absentOrigins(cluster.absences()).length,
       peers: cluster
         .peers()
@@ -146,15 +156,53 @@ export function graceExceededMessage(freshness: Pick<Freshness, 'graceMs' | 'div
   return `the local replica of the cluster's state is older than cluster.grace (${formatDuration(freshness.graceMs())})`;
 }
 
-/** Warns about rules that stop working before `cluster.grace` elapses in a database outage. */
-function databaseRuleWarnings(rules: PolicySet['allowRules'], graceMs: number): readonly string[] {
+function stalenessAlarm(freshness: Freshness, remedy: Remedy): Alarm | undefined {
+  const ageMs = freshness.ageMs();
+  const graceMs = freshness.graceMs();
+  if (ageMs > graceMs)
+    return clusterAlarm('cluster-grace-exceeded', { summary: graceExceededMessage(freshness), remedy });
+  if (ageMs < STALE_REPLICA_MS) return undefined;
+  const summary = `the local replica is ${roughly(ageMs)} old: restrictions added at other brokers since then are not enforced here; rules with a shorter \`freshness\` allow nothing, and rules without limits, guards or approvals keep working for ${roughly(graceMs - ageMs)}`;
+  if (ageMs <= graceMs / 2) return clusterAlarm('cluster-replica-stale', { summary, remedy });
+  const extend = {
+    setting: 'cluster.grace',
+    note: 'raise it',
+    when: 'this broker may serve for longer without new freezes',
+  };
+  return clusterAlarm('cluster-grace-ending', { summary, remedy: [...remedy, extend] });
+}
+
+function pendingAlarm(count: number, remedy: Remedy): Alarm {
+  return clusterAlarm('cluster-restrictions-pending', {
+    summary: `freezes and other restrictions that apply only on this broker until they can be replicated: ${count}`,
+    remedy: [
+      {
+        page: 'docs/runbooks/partition.md#2-apply-urgent-freezes',
+        note: 'repeat urgent ones at the other brokers',
+      },
+      ...remedy,
+    ],
+  });
+}
+
+/** Lists the rules that stop working before `cluster.grace` elapses in a database outage. */
+function databaseRuleAlarms(rules: PolicySet['allowRules'], graceMs: number): Alarm[] {
   const ids = [...rules].flatMap(([id, { isStateful, freshnessMs = graceMs }]) =>
     isStateful === true || freshnessMs < graceMs ? id : [],
   );
   if (ids.length === 0) return [];
   const rest = ids.length > SHOWN_RULES ? ` and ${ids.length - SHOWN_RULES} more` : '';
   return [
-    `these rules need the database for limits, guards, approvals or \`freshness\`, and may refuse requests as soon as it is unreachable: ${ids.slice(0, SHOWN_RULES).join(', ')}${rest}`,
+    clusterAlarm('cluster-rules-need-database', {
+      about: ids,
+      summary: `these rules need the database for limits, guards, approvals or \`freshness\`, and may refuse requests as soon as it is unreachable: ${ids.slice(0, SHOWN_RULES).join(', ')}${rest}`,
+      remedy: [
+        {
+          page: 'docs/concepts/cluster-consistency.md#during-a-database-outage',
+          note: 'plan for a database outage',
+        },
+      ],
+    }),
   ];
 }
 
@@ -178,50 +226,11 @@ function peerStatus(peer: Peer) {
   };
 }
 
-function recentRemovedWriters({ removedWriters }: Cluster): readonly (readonly [string, number])[] {
-  return [...removedWriters].filter(([, at]) => Date.now() - at < INCIDENT_MS);
-}
-
-function membershipWarnings(cluster: Cluster): readonly string[] {
-  const found = recentRemovedWriters(cluster).map(
-    ([origin, at]) =>
-      `the removed broker ${origin} wrote to the database at ${new Date(at).toISOString()}, without effect: stop it and change the database password; this warning ends an hour after its last write`,
-  );
-  const rejected = cluster.rejectedChange;
-  if (rejected === undefined || Date.now() - rejected.at >= INCIDENT_MS) return found;
-  return [
-    ...found,
-    `a change of membership from ${rejected.broker} was rejected, because it ${rejected.why}: unless an administrator requested it, treat that broker as compromised and use ${commandName('cluster remove')}`,
-  ];
-}
-
-function peerWarnings(peer: Peer, cluster: Cluster): readonly string[] {
-  const { origin, silentMs, isLive, hasStopped } = peer;
-  if (!Number.isFinite(silentMs)) return [`${origin} is listed, but has never sent a heartbeat`];
-  if (hasStopped) return [`${origin} stopped ${roughly(silentMs)} ago`];
-  if (!isLive) {
-    return [
-      `${origin} has been silent for ${roughly(silentMs)}: if it is running, it serves from a stale replica; ${lastmile`status --all`}; if it is lost, remove it ${howToRemove(cluster)}`,
-    ];
-  }
-  const obstacle = reportOf(peer)?.obstacle ?? '';
-  return obstacle === '' ? [] : [`${origin} says: ${obstacle}`];
-}
-
-/** Blames this clock if several peers agree against it. Otherwise reports each difference, as either may be wrong. */
-function clockWarnings(peers: readonly Peer[]): readonly string[] {
-  const live = peers.filter(({ isLive }) => isLive);
-  const off = live.filter(({ skewMs }) => Math.abs(skewMs) >= CLOCK_SKEW_WARNING_MS);
-  const skewWarning = (whose: string, aheadMs: number, than: string): string =>
-    `${whose} is ${roughly(Math.abs(aheadMs))} ${aheadMs > 0 ? 'ahead of' : 'behind'} ${than}: time windows, certificates and approvals expire at different times there; set the clock`;
-  const [first] = off;
-  const isAlone =
-    off.length > 1 && live.every(({ skewMs }) => Math.abs(skewMs - first!.skewMs) < CLOCK_SKEW_WARNING_MS);
-  if (isAlone) return [skewWarning("this broker's clock", -first!.skewMs, 'those of all others')];
-  return off.map(({ origin, skewMs }) => skewWarning(`the clock of ${origin}`, skewMs, "this broker's"));
-}
-
-function roughly(milliseconds: number): string {
-  const seconds = Math.round(milliseconds / 1000);
-  return seconds < 120 ? `${seconds} s` : `${Math.round(seconds / 60)} min`;
+function peerAlarms(cluster: Cluster): Alarm[] {
+  return cluster.peers().flatMap((peer) => {
+    if (!peer.isLive) return [downMemberAlarm(peer, cluster)];
+    const found = compactionFailuresOf([peer]).map((failure) => compactionAlarm(peer.origin, failure));
+    const obstacle = reportOf(peer)?.obstacle ?? '';
+    return obstacle === '' ? found : [blockedMemberAlarm(peer.origin, obstacle), ...found];
+  });
 }

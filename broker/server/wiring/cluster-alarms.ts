@@ -1,37 +1,22 @@
 /** Collects the alarms about the cluster, the state and the clock. */
 
 import type { Alarm } from '../../common/alarms/alarm.ts';
-import { dataIdAdvice } from '../recovery/data-id.ts';
+import { dataIdAlarms } from '../recovery/data-id.ts';
 import type { ClusterStatus } from '../status/cluster-status.ts';
 import type { BrokerComponents } from './parts.ts';
 
-export function clusterAlarms(
-  parts: BrokerComponents,
-  cluster: ClusterStatus | undefined,
-): (Alarm | string)[] {
-  const found: (Alarm | string)[] = [];
-  found.push(
-    ...(cluster?.warnings() ?? []),
-    ...(parts.clusterPolicy?.warnings() ?? []),
-    ...(parts.versionSkew?.warnings() ?? []),
-  );
-  return found;
+export function clusterAlarms(parts: BrokerComponents, cluster: ClusterStatus | undefined): Alarm[] {
+  return [cluster, parts.clusterPolicy, parts.versionSkew].flatMap((source) => source?.alarms() ?? []);
 }
 
-export function stateAlarms(parts: BrokerComponents): (Alarm | string)[] {
-  const { enforcement } = parts;
-  const found: (Alarm | string)[] = [];
-  found.push(...enforcement.warnings(), ...parts.state.warnings());
-  const { history, configuration, dataId } = parts;
+export function stateAlarms(parts: BrokerComponents): Alarm[] {
+  const { enforcement, state, history, configuration, dataId } = parts;
   // Pinning a directory whose history is missing would lock out the right one.
-  found.push(...(history.isAlerting ? history.warnings() : dataIdAdvice(configuration.current, dataId)));
-
-  return found;
+  const ofData = history.isAlerting ? history.alarms() : dataIdAlarms(configuration.current, dataId);
+  return [...enforcement.clock.alarms(), ...state.alarms(), ...ofData];
 }
 
-export async function repairAlarms(parts: BrokerComponents): Promise<(Alarm | string)[]> {
+export async function repairAlarms(parts: BrokerComponents): Promise<Alarm[]> {
   const repairs = parts.state.repairs?.(() => parts.policy.read(parts.policy.current.hash));
-  const found: (Alarm | string)[] = [];
-  found.push(...((await repairs?.warnings()) ?? []));
-  return found;
+  return (await repairs?.alarms()) ?? [];
 }

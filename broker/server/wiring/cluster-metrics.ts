@@ -8,6 +8,7 @@ export function clusterMetrics(parts: BrokerComponents) {
   return {
     isHistoryMissing: () => parts.history.isAlerting,
     clock,
-    problems: () => ({ clock: parts.enforcement.warnings().length }),
+    // Unseen time has its own metric.
+    problems: () => ({ clock: clock.alarms().filter(({ id }) => id !== 'clock-unseen-time').length }),
   } satisfies Partial<MetricSources>;
 }

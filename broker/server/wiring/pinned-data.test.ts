@@ -2,11 +2,12 @@ import { existsSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
+import { expectAlarm } from '../../../test/fakes/alarms.ts';
 import { MemoryCluster } from '../../../test/fakes/memory-cluster.ts';
 import { openAuditLog } from '../../audit/sequencer.ts';
 import { FileStorage } from '../../audit/write/file-storage.ts';
 import type { Arrival } from '../../state/cluster/cluster.ts';
-import { assignDataId, dataIdAdvice, NEW_STATE_MARKER, readDataId } from '../recovery/data-id.ts';
+import { assignDataId, dataIdAlarms, NEW_STATE_MARKER, readDataId } from '../recovery/data-id.ts';
 import { readHistory } from '../recovery/missing-history.ts';
 import { checkArrival, dataIdChanges, markIfNew, requirePinnedData } from './missing-data.ts';
 
@@ -64,7 +65,7 @@ it('lets a member that shares lastmile.yaml found and join, but not return witho
   await start('a');
   await cluster.stop(await start('b'));
   await expect(start('b')).rejects.toThrow('data is missing: the cluster already knows');
-  expect(dataIdAdvice({ profile: 'production', ...shared }, 'own')).toEqual([]);
+  expect(dataIdAlarms({ profile: 'production', ...shared }, 'own')).toEqual([]);
 });
 
 it.each([
@@ -75,8 +76,11 @@ it.each([
   expect(await dataIdChanges('own').objections?.({ dataId } as never)).toHaveLength(count);
 });
 
-it('advises the setting only to an unpinned production broker', () => {
-  expect(dataIdAdvice({ profile: 'production' }, 'own')).toEqual([expect.stringContaining('data_id: "own"')]);
-  expect(dataIdAdvice({ profile: 'production', dataId: 'own' }, 'own')).toEqual([]);
-  expect(dataIdAdvice({ profile: 'development' }, 'own')).toEqual([]);
+it('advises the setting only to an unpinned production broker', async () => {
+  const alarms = dataIdAlarms({ profile: 'production' }, 'own');
+  expect(alarms).toMatchObject([{ warning: expect.stringContaining('data_id: "own"') }]);
+  const { remedy } = await expectAlarm('data-id-unset', alarms);
+  expect(remedy[0].note).toContain('data_id: "own"');
+  expect(dataIdAlarms({ profile: 'production', dataId: 'own' }, 'own')).toEqual([]);
+  expect(dataIdAlarms({ profile: 'development' }, 'own')).toEqual([]);
 });

@@ -2,6 +2,7 @@
 
 import type { StateSnapshots } from '../../api/control/broker-service.ts';
 import type { Sequencer } from '../../audit/sequencer.ts';
+import type { Alarm } from '../../common/alarms/alarm.ts';
 import { lastmile } from '../../common/command-hint.ts';
 import type { Log } from '../../common/telemetry/log.ts';
 import type { EncryptionCounter } from '../../keys/gcm-limits.ts';
@@ -15,7 +16,8 @@ import type { Membership } from '../cluster/membership.ts';
 import type { LastmileConfig } from '../config/config.ts';
 import type { ReloadableComponent } from '../config/reloadable.ts';
 import { StateDifferences } from '../recovery/differences.ts';
-import { restoreWarnings, resumeAfterRestore } from '../recovery/restored.ts';
+import { restoreAlarms } from '../recovery/restore-alarms.ts';
+import { resumeAfterRestore } from '../recovery/restored.ts';
 import { stateSnapshots } from '../recovery/snapshots.ts';
 import { replayEntry, replayState, StateProgressMark } from '../recovery/state-replay.ts';
 import { checkArrival } from './missing-data.ts';
@@ -131,7 +133,7 @@ export class StateRecovery {
       alongside: () => (this.cluster === undefined ? encryptions.mark(counts) : () => undefined),
     });
     this.#timer = setInterval(() => this.#updateMark(), MARK_MS).unref();
-    for (const warning of this.differences.warnings()) log('error', warning, this.#logFields());
+    for (const { warning } of this.differences.alarms()) log('error', warning, this.#logFields());
     const entry = replayEntry(this.differences);
     if (entry === undefined) return;
     try {
@@ -141,14 +143,8 @@ export class StateRecovery {
     }
   }
 
-  warnings(): readonly string[] {
-    const atStart = this.differences
-      .warnings()
-      .map(
-        (warning) =>
-          `${warning}; once you have repeated any lost freezes and revocations (docs/runbooks/snapshot-reverted.md), restart the broker to end the warning`,
-      );
-    return [...atStart, ...restoreWarnings(this.#options.store)];
+  alarms(): Alarm[] {
+    return [...this.differences.alarms(), ...restoreAlarms(this.#options.store)];
   }
 
   /** Call this before closing the audit log. */

@@ -3,6 +3,7 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
+import { expectAlarm, expectRemedy } from '../../../../test/fakes/alarms.ts';
 import { Person } from '../../../../test/fakes/approval-fixture.ts';
 import { hashOf } from '../../../../test/fakes/governance-fixture.ts';
 import {
@@ -13,6 +14,7 @@ import {
   signing,
   WORKLOAD,
 } from '../../../../test/fakes/policy-cluster.ts';
+import { warningsOf } from '../../../common/alarms/alarm.ts';
 import { announceCapabilities } from '../../../state/capabilities/members.ts';
 import { StateStore } from '../../../state/sqlite/database.ts';
 import { portOf } from '../../../state/sqlite/port.ts';
@@ -25,7 +27,7 @@ import { compressPolicy } from './policy-compression.ts';
 
 const [NONE, ONE, TWO] = [signing([]), signing(['k']), signing(['k', 'l'])];
 const has = (broker: PolicyBroker, text: string) => broker.until(() => broker.hash === hashOf(text));
-const isTroubled = ({ policy }: PolicyBroker) => policy.warnings().length > 0;
+const isTroubled = ({ policy }: PolicyBroker) => warningsOf(policy.alarms()).length > 0;
 
 describe('the policy of a cluster', () => {
   const withSetting = (setting: object) =>
@@ -226,15 +228,35 @@ describe('the policy of a cluster', () => {
     await all.start([a, b]);
     await a.activate(ONE, 'at-once');
     await b.until(() => isTroubled(b));
-    expect([b.hash, b.policy.warnings()]).toEqual([
+    expect([b.hash, warningsOf(b.policy.alarms())]).toEqual([
       hashOf(NONE),
       [expect.stringContaining('no identity may both')],
     ]);
     await expect(b.member.cluster.catchUp()).rejects.toMatchObject({ reason: 'STATE_UNAVAILABLE' });
     expect(a.member.cluster.peers()[0]!.version).toBeLessThan(a.member.cluster.version);
-    await a.activate(NONE);
-    await a.until(() => a.member.cluster.peers()[0]!.version === a.member.cluster.version);
-    expect(b.policy.warnings()).toEqual([]);
+    await expectRemedy(
+      'cluster-policy-rejected',
+      () => b.policy.alarms(),
+      async () => {
+        await a.activate(NONE);
+        await a.until(() => a.member.cluster.peers()[0]!.version === a.member.cluster.version);
+      },
+    );
+    expect(warningsOf(b.policy.alarms())).toEqual([]);
+  });
+
+  it('reports a rollout as planned until its hold and timeouts have passed', async () => {
+    await using all = new PolicyCluster(ONE);
+    const [a] = all.brokers;
+    await all.start();
+    await a.activate(TWO, { steps: [1], holdMs: 600_000, minRequests: 1, expectsDenials: false });
+    await has(a, TWO);
+    const { remedy } = await expectAlarm('cluster-policy-staged', a.policy.alarms());
+    const { untilMs } = remedy.at(-1);
+    expect(untilMs).toBe(Date.parse(a.policy.stage().since) + 720_000);
+    await expectAlarm('cluster-policy-stage-overdue', a.policy.alarms(untilMs));
+    await a.policy.abort(OPERATOR, 'called off');
+    expect(a.policy.alarms(untilMs)).toEqual([]);
   });
 
   it("discards the cluster's policy records when a broker leaves the cluster", async () => {
@@ -304,7 +326,8 @@ describe('cluster policy under governance', () => {
         await compressPolicy(Buffer.from(text)),
       );
     };
-    const refused = (words: string) => a.until(() => a.policy.warnings().some((one) => one.includes(words)));
+    const refused = (words: string) =>
+      a.until(() => warningsOf(a.policy.alarms()).some((one) => one.includes(words)));
     const { approval } = await a.policy.propose(Buffer.from(TWO), OPERATOR, '', true);
 
     await send(signing(['k', 'l']));
@@ -324,7 +347,7 @@ describe('cluster policy under governance', () => {
 
     await a.activate(ONE, 'at-once');
     await b.start();
-    expect([a.hash, b.hash, a.policy.warnings()]).toEqual([hashOf(ONE), hashOf(ONE), []]);
+    expect([a.hash, b.hash, warningsOf(a.policy.alarms())]).toEqual([hashOf(ONE), hashOf(ONE), []]);
   });
 
   it.each([
@@ -347,7 +370,10 @@ describe('cluster policy under governance', () => {
         words === 'was used before' ? earlier!.inForce : { ...forged(TWO, undefined), id: last!.inForce.id };
       await rogue.change({ number, inForce: active });
       await a.until(() => isTroubled(a) || a.hash === hashOf(TWO));
-      expect([a.hash, a.policy.warnings()]).toEqual([hashOf(ONE), [expect.stringContaining(words)]]);
+      expect([a.hash, warningsOf(a.policy.alarms())]).toEqual([
+        hashOf(ONE),
+        [expect.stringContaining(words)],
+      ]);
     },
   );
 
@@ -362,7 +388,7 @@ describe('cluster policy under governance', () => {
     const [last] = await rogue.from(await rogue.freshNumber());
     await rogue.change({ number: last!.number + 1, inForce: last!.stage!.activation });
     await a.until(() => isTroubled(a) || a.hash === hashOf(TWO));
-    expect([a.hash, a.policy.warnings()]).toEqual([
+    expect([a.hash, warningsOf(a.policy.alarms())]).toEqual([
       hashOf(ONE),
       [expect.stringContaining('was used before')],
     ]);

@@ -5,7 +5,8 @@
 
 import { randomUUID } from 'node:crypto';
 import { EditConflict, type PolicyProposal } from '../../../api/control/policy-service.ts';
-import { commandName, lastmile } from '../../../common/command-hint.ts';
+import type { Alarm } from '../../../common/alarms/alarm.ts';
+import { commandName } from '../../../common/command-hint.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import type { Reason } from '../../../proto/reasons.ts';
 import { StateError } from '../../../state/sqlite/database.ts';
@@ -18,6 +19,7 @@ import { ClusterPolicyChanges, type ClusterPolicyChangesOptions, type Rollout } 
 import { compressPolicy } from './policy-compression.ts';
 import { activationNoteOf, activeStage, PolicyFollower } from './policy-follower.ts';
 import { PolicyTexts, type PolicyTextsOptions } from './policy-texts.ts';
+import { notEnforcingAlarm, stageAlarm } from './rollout-alarms.ts';
 import { StagedRollout, type StageView } from './staged-rollout.ts';
 
 interface ClusterPolicyOptions
@@ -167,16 +169,12 @@ export class ClusterPolicy implements AsyncDisposable {
     return this.#staging.abort(by, why);
   }
 
-  warnings(): readonly string[] {
+  alarms(now = Date.now()): Alarm[] {
     const { notEnforcingReason, verifiedActivations } = this.#follower;
-    const found: string[] = [];
-    if (notEnforcingReason !== undefined)
-      found.push(`the cluster's policy is not active on this broker: ${notEnforcingReason}`);
+    const found: Alarm[] = [];
+    if (notEnforcingReason !== undefined) found.push(notEnforcingAlarm(notEnforcingReason));
     const stage = activeStage(verifiedActivations.latest);
-    if (stage !== undefined)
-      found.push(
-        `the policy ${stage.activation.hash} is being staged, at ${stage.brokers.join(', ') || 'no broker yet'}: ${lastmile`policy stage`}`,
-      );
+    if (stage !== undefined) found.push(stageAlarm(stage, now));
     return found;
   }
 

@@ -12,6 +12,7 @@ import {
   PolicyCluster,
   signing,
 } from '../../../../test/fakes/policy-cluster.ts';
+import { warningsOf } from '../../../common/alarms/alarm.ts';
 import { Replica } from '../../../state/cluster/replica.ts';
 import { StateStore } from '../../../state/sqlite/database.ts';
 import { asPort, portOf } from '../../../state/sqlite/port.ts';
@@ -159,7 +160,7 @@ describe('an old policy text', () => {
       rmSync(join(all.directory, 'c', 'policies'), { recursive: true });
       if (way === 'the journal') for (const one of [b, a]) await one.stop();
       await c.start({ store: new StateStore(copy) });
-      expect([c.hash, c.policy.warnings()]).toEqual([hashOf(THREE), []]);
+      expect([c.hash, warningsOf(c.policy.alarms())]).toEqual([hashOf(THREE), []]);
     },
   );
 

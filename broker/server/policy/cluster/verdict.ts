@@ -69,6 +69,13 @@ export function typicalMs({ served, logMs }: Traffic): number {
   return served === 0 ? 0 : Math.expm1(logMs / served);
 }
 
+/** Returns the Unix milliseconds by which an undisturbed leader has completed the rollout or rolled it back. */
+export function rolloutDeadline({ plan, step, since }: Stage): number {
+  const laterSteps = plan.steps.length - step;
+  const holds = step === 0 ? laterSteps : laterSteps + 1;
+  return Date.parse(since) + holds * plan.holdMs + (laterSteps + 1) * REPORT_TIMEOUT_MS;
+}
+
 /** `brokers` has every member. `waitedMs` runs from when the deciding broker first saw this step. */
 export function judgeRollout(
   stage: Stage,

@@ -1,0 +1,196 @@
+/** Raises the alarms about the shared database: why this broker cannot write to it, and what it may lose. */
+
+import type { Alarm } from '../../common/alarms/alarm.ts';
+import type { Remedy, Step } from '../../common/alarms/remedy.ts';
+import { lastmileLine } from '../../common/command-hint.ts';
+import type { Obstacle } from '../../state/cluster/obstacle.ts';
+import { goOnStep } from '../../state/cluster/remedies.ts';
+import { clusterAlarm } from './cluster-alarm.ts';
+
+const BLOCKED = 'replicated state cannot be changed, and limits, guards and approvals cannot be used';
+const DIVERGED = 'docs/runbooks/database-restored.md#diverged-broker';
+const RESTART = 'docs/runbooks/alerts.md#restart-the-broker';
+const STANDBYS = 'docs/reference/cluster-operations.md#database-standbys';
+const REWRITE_JOURNAL = lastmileLine`cluster rewrite-journal --reason '…'`;
+
+interface Diagnosis {
+  readonly id: Alarm['id'];
+  readonly about?: readonly string[];
+  /** Replaces the obstacle's own. */
+  readonly problem?: string;
+  /** Its first step must be safe to repeat, because the alarms about the obstacle's effects have it too. */
+  readonly remedy: Remedy;
+}
+
+export function obstacleAlarm(obstacle: Obstacle, awaited: readonly string[]): Alarm {
+  const { id, about = [], problem = obstacle.problem, remedy } = diagnose(obstacle, awaited);
+  return clusterAlarm(id, {
+    about,
+    summary: `${BLOCKED}: ${problem}`,
+    warning: `${BLOCKED}: ${obstacle.message}`,
+    remedy,
+  });
+}
+
+function diagnose(obstacle: Obstacle, awaited: readonly string[]): Diagnosis {
+  switch (obstacle.cause) {
+    case 'database-unreachable':
+      return {
+        id: 'cluster-database-unreachable',
+        remedy: [
+          { page: 'docs/runbooks/partition.md', note: "restore this broker's connection to the database" },
+          { page: 'docs/runbooks/database-lost.md', when: 'no broker reaches the database' },
+        ],
+      };
+    case 'replica-unwritable':
+      return {
+        id: 'cluster-replica-unwritable',
+        remedy: [
+          { page: 'docs/runbooks/disk-full.md#2-free-space', note: 'make the state directory writable' },
+        ],
+      };
+    case 'standby-away':
+      return {
+        id: 'cluster-standby-away',
+        remedy: [{ page: STANDBYS, note: 'start or replace the standby' }],
+      };
+    case 'asynchronous-standby':
+      return asynchronousStandby(obstacle);
+    case 'awaits-members':
+      return { id: 'cluster-awaits-members', about: awaited, remedy: awaitedRemedy(awaited) };
+    case 'behind-log':
+      return { id: 'cluster-records-lost', remedy: lostRecordsRemedy(awaited) };
+    case 'peer-behind-log':
+      return {
+        id: 'cluster-records-lost',
+        about: obstacle.origin === undefined ? [] : [obstacle.origin],
+        remedy: lostRecordsRemedy(awaited),
+      };
+    case 'other-cluster':
+      return {
+        id: 'cluster-database-foreign',
+        remedy: [
+          { setting: 'cluster.database', note: "name this cluster's database" },
+          { command: lastmileLine`config reload` },
+        ],
+      };
+    case 'pruned':
+      return {
+        id: 'cluster-records-pruned',
+        remedy: [{ page: RESTART, note: 'restart the broker to load the snapshot' }],
+      };
+    case 'diverged':
+      return {
+        id: 'cluster-diverged',
+        remedy: [
+          { page: DIVERGED, note: 'find out which members have diverged' },
+          {
+            command: REWRITE_JOURNAL,
+            when: 'a majority of the members reports this, and an absent member does not',
+          },
+          {
+            page: 'docs/runbooks/broker-lost.md',
+            when: 'the other members do not report this',
+            note: 'replace this broker',
+          },
+        ],
+      };
+    case 'invalid-record':
+      return {
+        id: 'cluster-record-invalid',
+        remedy: [
+          {
+            page: 'docs/runbooks/database-restored.md#forged-or-deleted-rows',
+            note: 'find out who changed the database',
+          },
+          {
+            command: REWRITE_JOURNAL,
+            when: 'the database is secured, and no member has a newer replica than this broker',
+          },
+        ],
+      };
+    case 'unknown-step':
+      return {
+        id: 'cluster-release-too-old',
+        remedy: [{ page: 'docs/guides/upgrade.md#upgrade', note: 'upgrade this broker' }],
+      };
+    case 'duplicate-broker':
+      return {
+        id: 'cluster-origin-duplicated',
+        remedy: [
+          { page: 'docs/runbooks/database-restored.md#two-brokers-with-one-origin', note: 'stop the copy' },
+        ],
+      };
+    case 'starting':
+      return { id: 'cluster-start-unconfirmed', remedy: [startStep(obstacle)] };
+    case 'excluded':
+    case 'stopping':
+      return {
+        id: 'cluster-broker-stopping',
+        remedy: [{ page: RESTART, note: 'start the broker again, which rejoins or says why it cannot' }],
+      };
+  }
+}
+
+function awaitedRemedy(awaited: readonly string[]): Remedy {
+  const page = 'docs/runbooks/database-restored.md#waiting-for-a-broker';
+  if (awaited.length === 0) return [{ page }];
+  const names = awaited.join(' and ');
+  return [{ page, note: `start or reconnect ${names}` }, goOnStep(awaited, `${names} cannot be started`)];
+}
+
+function lostRecordsRemedy(awaited: readonly string[]): Remedy {
+  return [
+    { page: DIVERGED, note: 'start every member, because one may have the missing records' },
+    goOnStep(awaited, 'no member uploads the missing records'),
+  ];
+}
+
+function startStep({ untilMs = 0 }: Obstacle): Step {
+  if (Date.now() < untilMs) return { untilMs };
+  return {
+    page: 'docs/runbooks/alerts.md#lastmilepeersilent',
+    note: 'reconnect or stop the member that has not confirmed the start',
+  };
+}
+
+function asynchronousStandby(obstacle: Obstacle): Diagnosis {
+  const { problem, note } = splitAdvice(obstacle.problem);
+  return {
+    id: 'cluster-standby-asynchronous',
+    problem,
+    remedy: [
+      { page: STANDBYS, note },
+      {
+        setting: 'cluster.accept',
+        note: 'list fail-over-may-lose-spends',
+        when: 'a budget or an approval may be spent twice after a failover',
+      },
+    ],
+  };
+}
+
+export function lossRiskAlarm(risk: string): Alarm {
+  const { problem, note } = splitAdvice(risk);
+  return clusterAlarm('cluster-may-lose-spends', {
+    summary: problem,
+    warning: risk,
+    remedy: [{ page: STANDBYS, note }],
+  });
+}
+
+export function compactionAlarm(origin: string, failure: string): Alarm {
+  const { problem, note } = splitAdvice(failure);
+  return clusterAlarm('cluster-compaction-failing', {
+    about: [origin],
+    summary: problem,
+    warning: failure,
+    remedy: [{ page: 'docs/reference/cluster-operations.md#database-size', note }],
+  });
+}
+
+/** Splits `PROBLEM; ADVICE`, as heartbeats and the journal report it. This affects only the layout. */
+function splitAdvice(text: string): { readonly problem: string; readonly note: string } {
+  const [problem = text, ...advice] = text.split('; ');
+  return { problem, note: advice.join('; ') };
+}
