@@ -43,6 +43,7 @@ import { serveReadmission } from './control/keys/readmission-service.ts';
 import { serveUnknownVersions, type UnknownVersionParts } from './control/keys/unknown-version-service.ts';
 import { type OperatorMethodsServices, operatorMethods } from './control/operator-methods.ts';
 import { type ClusterPolicyControl, type PolicyVersions, servePolicies } from './control/policy-service.ts';
+import { describeRenewals, type RenewalServices, serveDismissals } from './control/renewal-service.ts';
 import { type Repairs, serveRepairs } from './control/repair-service.ts';
 import { serveTenants } from './control/tenant-service.ts';
 import { describeTokens, serveTokens, type TokenServices } from './control/token-service.ts';
@@ -78,6 +79,7 @@ export interface OperatorServices
   readonly brokerFiles?: () => Promise<BrokerFiles>;
   readonly clock: OperatorClock;
   readonly budgets?: BudgetSurvey;
+  readonly renewals?: RenewalServices;
   readonly snapshots?: StateSnapshots | undefined;
   /** Absent on a standalone broker. */
   readonly repairs?: Repairs | undefined;
@@ -97,11 +99,12 @@ export interface OperatorServices
 export function operatorHandlers(services: OperatorServices): ReadonlyMap<string, Handler> {
   const handlers = new Map<string, Handler>();
   const methods = operatorMethods(services, handlers);
-  methods.serve('Admin', 'GetStatus', async () => ({
+  methods.serve('Admin', 'GetStatus', async ({ listRenewals }) => ({
     ...(await services.status()),
     clock: describeClock(services.clock),
     tokens: describeTokens(services),
     freezes: describeFreezes(services),
+    renewals: listRenewals && services.renewals ? describeRenewals(services.renewals) : null,
   }));
   serveKeys(methods, services);
   if (services.adoption !== undefined) serveUnknownVersions(methods, services, services.adoption);
@@ -120,6 +123,7 @@ export function operatorHandlers(services: OperatorServices): ReadonlyMap<string
   if (services.reconciler !== undefined) serveReconciliation(methods, services.reconciler);
   if (services.anomalies !== undefined) serveFindings(methods, services.anomalies, services);
   serveFreezes(methods, services);
+  if (services.renewals !== undefined) serveDismissals(methods, services.renewals);
   serveReviews(methods, services);
   servePolicies(methods, services.policies, services);
   if (services.budgets !== undefined) serveBudgets(methods, services.budgets);

@@ -132,6 +132,7 @@ const ADMIN = {
   Freeze: { effect: 'restrictive', tenant: 'custom' },
   Unfreeze: { effect: 'permissive', tenant: 'custom' },
   ListFreezes: { effect: 'none', tenant: 'custom' },
+  DismissCertificates: { effect: 'permissive' },
   AcceptClock: { effect: 'local' },
   RebuildAuditIndex: { effect: 'none' },
   AcknowledgeFindings: { effect: 'local' },

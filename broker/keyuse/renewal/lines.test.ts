@@ -46,17 +46,6 @@ it('binds a successor beside an absent member', async () => {
   expect(await successors.bind(LINE, FIRST, SECOND, START)).toMatchObject({ holder: SECOND });
 });
 
-it('reports a host that has missed more than a weekend, until its line is frozen', async () => {
-  const { world, successors, lines } = await open();
-  await successors.bind(LINE, FIRST, SECOND, START);
-  world.day = 4;
-  expect(lines.overdue()).toEqual([]);
-  world.day = 5;
-  expect(lines.overdue()).toMatchObject([{ ...LINE, notAfter: START + 7 * DAY }]);
-  world.frozen = FIRST;
-  expect(lines.overdue()).toEqual([]);
-});
-
 it("ends a derived credential when the line's root expires or its workload opts out", async () => {
   const { world, lines } = await open();
   const origin = [{ id: LINE.workload, key: FIRST, line: { root: ROOT_KEY, versions: [] } }];

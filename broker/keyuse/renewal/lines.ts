@@ -15,8 +15,6 @@ import { SupersededUses } from './superseded-uses.ts';
 
 const REREAD_MS = 60_000;
 const MAX_CACHED_KEYS = 10_000;
-/** With the default lifetime, a daily renewal that misses a weekend is not overdue. */
-const OVERDUE_SHARE = 0.6;
 
 export interface RenewalSettings {
   readonly workloads: readonly string[];
@@ -148,21 +146,6 @@ export class RenewalLines implements Disposable {
       if (freezes.isFrozen('credential', key) || freezes.isFrozen('credential', holder)) return true;
     }
     return false;
-  }
-
-  /** Returns the lines that expire soon because their hosts have stopped renewing, the most urgent first. */
-  overdue(): (LineId & { readonly renewedAt: number; readonly notAfter: number })[] {
-    const { settings, successors, freezes, clock } = this.#options;
-    const { workloads, lifetimeMs } = settings();
-    const now = clock.now();
-    return workloads
-      .filter((workload) => !freezes.isFrozen('workload', workload))
-      .flatMap((workload) => successors.linesOf(workload))
-      .map((line) => ({ ...line, notAfter: line.renewedAt + lifetimeMs }))
-      .filter(({ renewedAt, notAfter }) => now > renewedAt + OVERDUE_SHARE * lifetimeMs && now < notAfter)
-      .filter(({ firstKey }) => !freezes.isFrozen('credential', firstKey))
-      .filter((line) => !this.#hasFrozenKey(successors.historyOf(line)))
-      .sort((a, b) => a.notAfter - b.notAfter);
   }
 }
 

@@ -26,6 +26,7 @@ import { throttle } from '../enforcement/rate-limits/throttle.ts';
 import type { Call } from '../idempotency/call.ts';
 import { expectsSuccessor, noActiveVersion } from '../key-checks.ts';
 import { type Copy, lineIdOf, type RenewalLines, type RenewalSettings } from './lines.ts';
+import { requireOptedIn, requireValidCaller } from './opt-in.ts';
 import { encodeRenewal, type RenewalPlan } from './renewal-ca.ts';
 import type { LineId, Successors } from './successors.ts';
 
@@ -73,9 +74,7 @@ export class Renewals {
     call: Call,
   ): Promise<{ certificate: string; notAfterMs: number; trustBundle: string }> {
     const { callerValidator, successors, audit, generation } = this.#options;
-    if (caller.identity === undefined) throw denied('a self-signed certificate cannot be renewed');
-    const rejection = callerValidator.rejectionReason({ ...caller, isRenewing: true });
-    if (rejection !== undefined) throw rejection;
+    requireValidCaller(callerValidator, caller);
     this.#requireEligible(caller.identity.spiffeId.id);
     const line = this.#moved(this.#lineOf(caller), request.trustedRoots);
     const key = provenKey(caller, request);
@@ -118,9 +117,7 @@ export class Renewals {
 
   #requireEligible(id: string): void {
     const { settings, hasAccess, tls } = this.#options;
-    if (!settings().workloads.includes(id)) {
-      throw denied(`${id} has not opted in to renewal: ask an operator to add it to \`renewal.workloads\``);
-    }
+    requireOptedIn(settings(), id);
     if (id === tls.brokerId) throw denied("only its own CA can renew the broker's certificate");
     if (!hasAccess(id)) throw denied(`the policy gives ${id} no access, so its certificate is not renewed`);
   }

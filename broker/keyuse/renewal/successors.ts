@@ -14,7 +14,7 @@ import { type BearerRow, BearerRows, latestBindings } from '../../state/tables/b
 
 const DAY_MS = 86_400_000;
 /** How long a row outlasts the old certificate. It covers the key's other certificates: a retry's, or `ca renew`'s. */
-const KEPT_MS = { renewed: 30 * DAY_MS, first: 3650 * DAY_MS };
+export const KEPT_MS = { renewed: 30 * DAY_MS, first: 3650 * DAY_MS };
 const KEY_LENGTH = 64;
 
 /** Identifies a line of renewals. Keys are given by `credentialKeyOf`. */
@@ -44,6 +44,10 @@ export class Successors {
     return new Map(rows.map(({ digest, holder, at }) => [digest.slice(-KEY_LENGTH), { holder, at }]));
   }
 
+  hasRenewed(line: LineId): boolean {
+    return new BearerRows(this.#store).last(`${linePath(line)}/${line.firstKey}`) !== undefined;
+  }
+
   linesOf(workload: string): (LineId & { readonly renewedAt: number })[] {
     return latestBindings(this.#store, workloadPath(workload), KEY_LENGTH).map(({ name, at }) => ({
       workload,
@@ -59,12 +63,14 @@ export class Successors {
     newKey: string,
     oldNotAfter: number,
   ): Promise<BearerRow | undefined> {
+    // One row of each line outlasts pruning, so that its stop stays known. A restore may have lost the first key's.
+    const isFirst = oldKey === line.firstKey || this.historyOf(line).size === 0;
     const claim = {
       digest: `${linePath(line)}/${oldKey}`,
       holder: newKey,
       pod: '',
       at: Math.floor(this.#clock.now()),
-      expires: oldNotAfter + KEPT_MS[oldKey === line.firstKey ? 'first' : 'renewed'],
+      expires: oldNotAfter + KEPT_MS[isFirst ? 'first' : 'renewed'],
       rebindsPerHour: 0,
       // Do not wait for an absent member's lost records: every certificate could expire meanwhile.
       issuedAt: Number.MAX_SAFE_INTEGER,

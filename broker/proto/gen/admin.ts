@@ -65,6 +65,8 @@ import type { DestroyKeyVersionRequest as _lastmile_v1_DestroyKeyVersionRequest,
 import type { DestroyKeyVersionResponse as _lastmile_v1_DestroyKeyVersionResponse, DestroyKeyVersionResponse__Output as _lastmile_v1_DestroyKeyVersionResponse__Output } from './lastmile/v1/DestroyKeyVersionResponse.ts';
 import type { DiffConfigurationRequest as _lastmile_v1_DiffConfigurationRequest, DiffConfigurationRequest__Output as _lastmile_v1_DiffConfigurationRequest__Output } from './lastmile/v1/DiffConfigurationRequest.ts';
 import type { DiffConfigurationResponse as _lastmile_v1_DiffConfigurationResponse, DiffConfigurationResponse__Output as _lastmile_v1_DiffConfigurationResponse__Output } from './lastmile/v1/DiffConfigurationResponse.ts';
+import type { DismissCertificatesRequest as _lastmile_v1_DismissCertificatesRequest, DismissCertificatesRequest__Output as _lastmile_v1_DismissCertificatesRequest__Output } from './lastmile/v1/DismissCertificatesRequest.ts';
+import type { DismissCertificatesResponse as _lastmile_v1_DismissCertificatesResponse, DismissCertificatesResponse__Output as _lastmile_v1_DismissCertificatesResponse__Output } from './lastmile/v1/DismissCertificatesResponse.ts';
 import type { DismissUnknownVersionsRequest as _lastmile_v1_DismissUnknownVersionsRequest, DismissUnknownVersionsRequest__Output as _lastmile_v1_DismissUnknownVersionsRequest__Output } from './lastmile/v1/DismissUnknownVersionsRequest.ts';
 import type { DismissUnknownVersionsResponse as _lastmile_v1_DismissUnknownVersionsResponse, DismissUnknownVersionsResponse__Output as _lastmile_v1_DismissUnknownVersionsResponse__Output } from './lastmile/v1/DismissUnknownVersionsResponse.ts';
 import type { DrainBrokerRequest as _lastmile_v1_DrainBrokerRequest, DrainBrokerRequest__Output as _lastmile_v1_DrainBrokerRequest__Output } from './lastmile/v1/DrainBrokerRequest.ts';
@@ -220,6 +222,8 @@ import type { RemedyStep as _lastmile_v1_RemedyStep, RemedyStep__Output as _last
 import type { RemoveClusterMemberRequest as _lastmile_v1_RemoveClusterMemberRequest, RemoveClusterMemberRequest__Output as _lastmile_v1_RemoveClusterMemberRequest__Output } from './lastmile/v1/RemoveClusterMemberRequest.ts';
 import type { RemoveClusterMemberResponse as _lastmile_v1_RemoveClusterMemberResponse, RemoveClusterMemberResponse__Output as _lastmile_v1_RemoveClusterMemberResponse__Output } from './lastmile/v1/RemoveClusterMemberResponse.ts';
 import type { RemovedClusterMember as _lastmile_v1_RemovedClusterMember, RemovedClusterMember__Output as _lastmile_v1_RemovedClusterMember__Output } from './lastmile/v1/RemovedClusterMember.ts';
+import type { RenewalLine as _lastmile_v1_RenewalLine, RenewalLine__Output as _lastmile_v1_RenewalLine__Output } from './lastmile/v1/RenewalLine.ts';
+import type { RenewalLines as _lastmile_v1_RenewalLines, RenewalLines__Output as _lastmile_v1_RenewalLines__Output } from './lastmile/v1/RenewalLines.ts';
 import type { ReplenishKeyRequest as _lastmile_v1_ReplenishKeyRequest, ReplenishKeyRequest__Output as _lastmile_v1_ReplenishKeyRequest__Output } from './lastmile/v1/ReplenishKeyRequest.ts';
 import type { ReplenishKeyResponse as _lastmile_v1_ReplenishKeyResponse, ReplenishKeyResponse__Output as _lastmile_v1_ReplenishKeyResponse__Output } from './lastmile/v1/ReplenishKeyResponse.ts';
 import type { Replica as _lastmile_v1_Replica, Replica__Output as _lastmile_v1_Replica__Output } from './lastmile/v1/Replica.ts';
@@ -363,6 +367,8 @@ export interface ProtoGrpcType {
       DestroyKeyVersionResponse: MessageTypeDefinition<_lastmile_v1_DestroyKeyVersionResponse, _lastmile_v1_DestroyKeyVersionResponse__Output>
       DiffConfigurationRequest: MessageTypeDefinition<_lastmile_v1_DiffConfigurationRequest, _lastmile_v1_DiffConfigurationRequest__Output>
       DiffConfigurationResponse: MessageTypeDefinition<_lastmile_v1_DiffConfigurationResponse, _lastmile_v1_DiffConfigurationResponse__Output>
+      DismissCertificatesRequest: MessageTypeDefinition<_lastmile_v1_DismissCertificatesRequest, _lastmile_v1_DismissCertificatesRequest__Output>
+      DismissCertificatesResponse: MessageTypeDefinition<_lastmile_v1_DismissCertificatesResponse, _lastmile_v1_DismissCertificatesResponse__Output>
       DismissUnknownVersionsRequest: MessageTypeDefinition<_lastmile_v1_DismissUnknownVersionsRequest, _lastmile_v1_DismissUnknownVersionsRequest__Output>
       DismissUnknownVersionsResponse: MessageTypeDefinition<_lastmile_v1_DismissUnknownVersionsResponse, _lastmile_v1_DismissUnknownVersionsResponse__Output>
       DrainBrokerRequest: MessageTypeDefinition<_lastmile_v1_DrainBrokerRequest, _lastmile_v1_DrainBrokerRequest__Output>
@@ -518,6 +524,8 @@ export interface ProtoGrpcType {
       RemoveClusterMemberRequest: MessageTypeDefinition<_lastmile_v1_RemoveClusterMemberRequest, _lastmile_v1_RemoveClusterMemberRequest__Output>
       RemoveClusterMemberResponse: MessageTypeDefinition<_lastmile_v1_RemoveClusterMemberResponse, _lastmile_v1_RemoveClusterMemberResponse__Output>
       RemovedClusterMember: MessageTypeDefinition<_lastmile_v1_RemovedClusterMember, _lastmile_v1_RemovedClusterMember__Output>
+      RenewalLine: MessageTypeDefinition<_lastmile_v1_RenewalLine, _lastmile_v1_RenewalLine__Output>
+      RenewalLines: MessageTypeDefinition<_lastmile_v1_RenewalLines, _lastmile_v1_RenewalLines__Output>
       ReplenishKeyRequest: MessageTypeDefinition<_lastmile_v1_ReplenishKeyRequest, _lastmile_v1_ReplenishKeyRequest__Output>
       ReplenishKeyResponse: MessageTypeDefinition<_lastmile_v1_ReplenishKeyResponse, _lastmile_v1_ReplenishKeyResponse__Output>
       Replica: MessageTypeDefinition<_lastmile_v1_Replica, _lastmile_v1_Replica__Output>

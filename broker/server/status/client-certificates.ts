@@ -1,27 +1,38 @@
-/** Remembers the long-lived certificates that clients connect with, and warns before they expire. */
+/** Remembers the long-lived certificates that clients connect with, until each is replaced or dismissed. */
 
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { lastmile } from '../../common/command-hint.ts';
+import type { Alarm } from '../../common/alarms/alarm.ts';
 import { isFileMissing, replaceFile } from '../../common/fs/replace-file.ts';
 import { SerialWork } from '../../common/serial-work.ts';
 import type { Log } from '../../common/telemetry/log.ts';
-import { fromNow, isOverdue, isShortLived, type Lifetime } from '../../identity/x509/lifetime.ts';
+import { isOverdue, isShortLived, type Lifetime } from '../../identity/x509/lifetime.ts';
+import { dueClientAlarms } from './client-certificate-alarms.ts';
 
 const DAY_MS = 86_400_000;
-const FORGET_AFTER_EXPIRY_MS = 7 * DAY_MS;
 const MAX_CLIENTS = 10_000;
-const SHOWN = 5;
 
-interface Seen extends Lifetime {
-  /** An earlier certificate that connected after this one, as from a replica that missed the renewal. */
-  older?: Lifetime & { readonly seenAt: number };
+interface Certificate extends Lifetime {
+  /** Absent in what releases up to 0.6.0 stored. */
+  readonly keySha256?: string | undefined;
+}
+
+interface Sighting extends Certificate {
+  /** Set if it connected after a newer certificate of its ID had, as from a replica that missed the renewal. */
+  seenAt?: number;
+}
+
+interface Seen extends Sighting {
+  /** The first to expire of the earlier certificates that are still in use. */
+  older?: Sighting | undefined;
 }
 
 interface ClientCertificatesOptions {
   /** The state directory. A file there covers clients that rarely connect, such as the administrator. */
   readonly directory: string;
   readonly hasAccess: (spiffeId: string) => boolean;
+  /** True if the key is frozen, or began a line of renewals, which has its own alarms. */
+  readonly isKeyRetired: (spiffeId: string, keySha256: string) => boolean;
   readonly now: () => number;
   readonly log: Log;
 }
@@ -30,8 +41,8 @@ export class ClientCertificates {
   readonly #options: ClientCertificatesOptions;
   readonly #file: string;
   readonly #newest = new Map<string, Seen>();
-  /** The IDs that moved to short-lived certificates, and when another instance last connected with a long-lived one. */
-  readonly #moved = new Map<string, number>();
+  /** The IDs that moved to short-lived certificates. */
+  readonly #moved = new Set<string>();
   readonly #saving = new SerialWork();
   #isSaveQueued = false;
   #isClosed = false;
@@ -53,43 +64,34 @@ export class ClientCertificates {
   }
 
   /** Call with the verified chain's lifetime for each new connection. */
-  connected(id: string, { notBefore, notAfter }: Lifetime): void {
-    const known = this.#newest.get(id);
-    const isShort = isShortLived({ notBefore, notAfter });
-    if (known === undefined && (isShort || this.#newest.size >= MAX_CLIENTS)) return;
-    const now = this.#options.now();
-    if (isShort && now < (this.#moved.get(id) ?? 0) + DAY_MS) return;
-    this.#noteMove(id, isShort, now);
-    if (known === undefined || (notBefore - known.notBefore || notAfter - known.notAfter) > 0) {
-      if (isShort) this.#newest.delete(id);
-      else this.#newest.set(id, { notBefore, notAfter });
-      this.#save();
-    } else if (!isShort && notAfter <= this.#inUse(known).notAfter && notAfter < known.notAfter) {
-      known.older = { notBefore, notAfter, seenAt: now };
-    }
+  connected(id: string, presented: Certificate & { readonly isFromRenewalCa?: true }): void {
+    const { notBefore, notAfter, keySha256 } = presented;
+    const certificate = { notBefore, notAfter, keySha256 };
+    if (presented.isFromRenewalCa || isShortLived(certificate)) this.#connectedShortLived(id, certificate);
+    else this.#connectedLongLived(id, certificate);
   }
 
-  /** Returns the certificates that are due for renewal, the most urgent first. */
+  /** Returns the certificates that are due for renewal or have expired, the most urgent first. */
   due(): readonly (Lifetime & { readonly id: string })[] {
     const now = this.#options.now();
     const left = ({ notBefore, notAfter }: Lifetime): number => (notAfter - now) / (notAfter - notBefore);
-    for (const [id, { notAfter }] of this.#newest)
-      if (now > notAfter + FORGET_AFTER_EXPIRY_MS) this.#newest.delete(id);
     return [...this.#newest]
-      .map(([id, seen]) => ({ id, ...this.#inUse(seen) }))
-      .filter((one) => isOverdue(one, now) && this.#options.hasAccess(one.id))
+      .map(([id, seen]) => ({ id, ...this.#inUse(id, seen) }))
+      .filter((one) => isOverdue(one, now))
+      .filter((one) => !this.#isRetired(one.id, one) && this.#options.hasAccess(one.id))
       .sort((a, b) => left(a) - left(b));
   }
 
-  warnings(): readonly string[] {
-    const [due, now] = [this.due(), this.#options.now()];
-    const lines = due
-      .slice(0, SHOWN)
-      .map(
-        ({ id, notAfter }) =>
-          `the certificate of ${id} ${notAfter < now ? 'expired' : 'expires'} ${new Date(notAfter).toISOString()}, ${fromNow(notAfter, now)}: renew it (${lastmile`status --certificates`} says which files go where); this warning ends when the client connects with the new one`,
-      );
-    return due.length > SHOWN ? [...lines, `client certificates to renew: ${due.length} in all`] : lines;
+  alarms(): Alarm[] {
+    return dueClientAlarms(this.due(), this.#options.now());
+  }
+
+  /** Forgets one certificate from `due`, until it connects again. Rejects if that cannot be stored. */
+  async dismiss(id: string, notAfter: number): Promise<void> {
+    const known = this.#newest.get(id);
+    if (known?.older?.notAfter === notAfter) known.older = undefined;
+    else if (known?.notAfter === notAfter) this.#newest.delete(id);
+    await this.#saving.enqueue(() => this.#write());
   }
 
   [Symbol.asyncDispose](): Promise<void> {
@@ -97,13 +99,75 @@ export class ClientCertificates {
     return this.#saving.settled();
   }
 
-  #noteMove(id: string, isShort: boolean, now: number): void {
-    if (!isShort && this.#moved.has(id)) this.#moved.set(id, now);
-    if (isShort && this.#moved.size < MAX_CLIENTS) this.#moved.set(id, 0);
+  #connectedShortLived(id: string, certificate: Certificate): void {
+    const known = this.#newest.get(id);
+    if (known === undefined) return;
+    if (this.#moved.size < MAX_CLIENTS) this.#moved.add(id);
+    if (this.#isLeftBehind(id, this.#inUse(id, known))) return;
+    if (!isNewer(certificate, known)) return;
+    this.#newest.delete(id);
+    this.#save();
   }
 
-  #inUse(seen: Seen): Lifetime {
-    return seen.older !== undefined && this.#options.now() < seen.older.seenAt + DAY_MS ? seen.older : seen;
+  #connectedLongLived(id: string, certificate: Certificate): void {
+    const known = this.#newest.get(id);
+    if (known === undefined || isNewer(certificate, known)) {
+      this.#replace(id, known, certificate);
+      return;
+    }
+    if (certificate.notAfter > this.#inUse(id, known).notAfter) return;
+    if (certificate.notAfter < known.notAfter) {
+      if (known.older?.notAfter !== certificate.notAfter) known.older = certificate;
+      this.#noteSighting(known.older);
+    } else if (this.#moved.has(id)) {
+      this.#noteSighting(known);
+    }
+  }
+
+  #replace(id: string, known: Seen | undefined, certificate: Certificate): void {
+    if (known === undefined && !this.#makeRoom()) return;
+    // A host that renews its own key's certificate does nothing for a host with another key.
+    const { keySha256 } = certificate;
+    const isOtherHost = keySha256 === known?.keySha256 && keySha256 !== known?.older?.keySha256;
+    const seen: Seen = { ...certificate, older: isOtherHost ? known?.older : undefined };
+    if (this.#moved.has(id)) this.#noteSighting(seen);
+    this.#newest.set(id, seen);
+    this.#save();
+  }
+
+  #noteSighting(sighting: Sighting): void {
+    const wasStored = wasUsedToTheEnd(sighting);
+    sighting.seenAt = this.#options.now();
+    if (!wasStored && wasUsedToTheEnd(sighting)) this.#save();
+  }
+
+  /** In a full list, an expired certificate gives way to one that can still be renewed in time. */
+  #makeRoom(): boolean {
+    if (this.#newest.size < MAX_CLIENTS) return true;
+    const now = this.#options.now();
+    for (const [id, { notAfter }] of this.#newest) {
+      if (notAfter < now) return this.#newest.delete(id);
+    }
+    return false;
+  }
+
+  #inUse(id: string, seen: Seen): Sighting {
+    return seen.older !== undefined && this.#isLeftBehind(id, seen.older) ? seen.older : seen;
+  }
+
+  /** True if a host still has this certificate, although another host has a newer one. */
+  #isLeftBehind(id: string, sighting: Sighting): boolean {
+    if (sighting.seenAt === undefined) return false;
+    const isHeld = wasUsedToTheEnd(sighting) || this.#options.now() < sighting.seenAt + DAY_MS;
+    return isHeld && !this.#isRetired(id, sighting);
+  }
+
+  #isRetired(id: string, { keySha256 }: Certificate): boolean {
+    return keySha256 !== undefined && this.#options.isKeyRetired(id, keySha256);
+  }
+
+  #write(): Promise<unknown> {
+    return replaceFile(this.#file, JSON.stringify([...this.#newest]));
   }
 
   #save(): void {
@@ -111,7 +175,7 @@ export class ClientCertificates {
     this.#isSaveQueued = true;
     void this.#saving.enqueue(async () => {
       this.#isSaveQueued = false;
-      await replaceFile(this.#file, JSON.stringify([...this.#newest])).catch((error) => this.#warn(error));
+      await this.#write().catch((error) => this.#warn(error));
     });
   }
 
@@ -120,4 +184,13 @@ export class ClientCertificates {
       error: String(error),
     });
   }
+}
+
+function isNewer(one: Lifetime, other: Lifetime): boolean {
+  return (one.notBefore - other.notBefore || one.notAfter - other.notAfter) > 0;
+}
+
+/** An expired certificate cannot connect, so silence after its last day does not show that it was replaced. */
+function wasUsedToTheEnd({ seenAt, notAfter }: Sighting): boolean {
+  return seenAt !== undefined && seenAt + DAY_MS > notAfter;
 }

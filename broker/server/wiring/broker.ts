@@ -29,8 +29,6 @@ import { TokenProbe } from '../../keys/tokens/token-health.ts';
 import { CertificateStatus } from '../../keyuse/certificates/certificate-status.ts';
 import { openEnforcement } from '../../keyuse/enforcement/open-enforcement.ts';
 import { BudgetSurvey } from '../../keyuse/enforcement/rate-limits/budget-survey.ts';
-import { RenewalLines } from '../../keyuse/renewal/lines.ts';
-import { Successors } from '../../keyuse/renewal/successors.ts';
 import { freshnessOf } from '../../state/cluster/freshness.ts';
 import { openState } from '../../state/open-state.ts';
 import { RestrictionWrites } from '../../state/restriction-writes.ts';
@@ -84,7 +82,7 @@ import { openPolicy } from './policy.ts';
 import { openPublishing } from './publication.ts';
 import { openReconciliation } from './reconciliation.ts';
 import { followConfiguration } from './reload.ts';
-import { alertOnCopies } from './renewal.ts';
+import { alertOnCopies, RENEWAL } from './renewal.ts';
 import { startRetention } from './retention.ts';
 import { openRetirement } from './retirement.ts';
 import { openRotationComponents } from './rotation.ts';
@@ -207,7 +205,7 @@ export async function openCore(
     freshness,
   });
   const { certificates, publication } = publishing;
-  const callers = await openCallers(services, keyUse);
+  const callers = await openCallers(services, uses);
   // Await here, or the stacks would be disposed before `assembleCore` takes them over.
   return await assembleCore(services, {
     ...uses,
@@ -435,17 +433,9 @@ async function openKeyUse(
   const logEvidence = new LogEvidence({ catalog, reader, clock, refusedDecryptions, cluster, peerQueries });
   const minDecrypt = await MinDecryptVersions.open(portOf(MinDecryptRows, store), catalog, cluster, writes);
   const certificateStatus = opened.use(new CertificateStatus({ store, cluster, catalog }));
-  const successors = new Successors(store, enforcement.clock);
-  const lines = opened.use(
-    new RenewalLines({
-      ...services.deciding,
-      settings: () => configuration.current.renewal,
-      tls,
-      successors,
-    }),
-  );
+  const { renewal } = opened.adopt(await RENEWAL.open({ ...services, clock }), RENEWAL.close);
   const keyUse: KeyUse = new KeyUse({
-    renewalLines: lines,
+    renewalLines: renewal.lines,
     certificateStatus,
     needsOrigin: (planned) => needsOrigin(planned, tls.bundles, tls.peoplePrefix),
     onIssued: (certificate) => certificates().issued(certificate),
@@ -492,7 +482,7 @@ async function openKeyUse(
     refusedDecryptions,
     keyUse,
     certificateStatus,
-    renewal: { lines, successors },
+    renewal,
   };
 }
 
@@ -523,7 +513,10 @@ async function startLogSigning(services: Services) {
 }
 
 /** Opens attestation and the record of client certificates. */
-async function openCallers(services: Services, keyUse: KeyUse) {
+async function openCallers(
+  services: Services,
+  { keyUse, renewal }: Pick<BrokerComponents, 'keyUse' | 'renewal'>,
+) {
   const { config, log, tls, issuers, opened, deciding, evidence, configuration, manifest } = services;
   const { policy, freezes, clock } = deciding;
   const attesting = opened.use(
@@ -544,8 +537,13 @@ async function openCallers(services: Services, keyUse: KeyUse) {
     if (freezes.isFrozen('workload', spiffeId)) return false;
     return hasPolicyAccess(policy.current, spiffeId, clock.now());
   };
+  const isKeyRetired = (workload: string, key: string): boolean => {
+    if (freezes.isFrozen('credential', key)) return true;
+    // Its host may have renewed at another member.
+    return renewal.lines.isOptedIn(workload) && renewal.successors.hasRenewed({ workload, firstKey: key });
+  };
   const clientCertificates = opened.use(
-    await ClientCertificates.open({ directory: config.state, hasAccess, now: Date.now, log }),
+    await ClientCertificates.open({ directory: config.state, hasAccess, isKeyRetired, now: Date.now, log }),
   );
 
   return { attesting, clientCertificates };

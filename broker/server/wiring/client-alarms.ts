@@ -2,10 +2,8 @@
 
 import type { Alarm } from '../../common/alarms/alarm.ts';
 import type { BrokerComponents } from './parts.ts';
-import { renewalWarnings } from './renewal.ts';
+import { RENEWAL } from './renewal.ts';
 
-export function clientAlarms(parts: BrokerComponents): (Alarm | string)[] {
-  const found: (Alarm | string)[] = [];
-  found.push(...parts.clientCertificates.warnings(), ...renewalWarnings(parts));
-  return found;
+export function clientAlarms(parts: BrokerComponents): Alarm[] {
+  return [...parts.clientCertificates.alarms(), ...RENEWAL.alarms(parts)];
 }

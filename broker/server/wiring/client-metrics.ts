@@ -13,6 +13,7 @@ export function clientMetrics(parts: BrokerComponents) {
 /** Returns the first certificate to expire from each source that `status` monitors. */
 function firstToExpire({
   clientCertificates,
+  renewal,
   tls,
   policy,
   enforcement,
@@ -22,6 +23,10 @@ function firstToExpire({
       .due()
       .slice(0, 1)
       .map((one) => ({ ...one, source: 'clients' })),
+    ...renewal.monitor
+      .failing()
+      .slice(0, 1)
+      .map(({ renewedAt, notAfter }) => ({ source: 'renewals', notBefore: renewedAt, notAfter })),
     ...tls.expiries().map(({ key, notBefore, notAfter }) => ({ source: key, notBefore, notAfter })),
     ...policy.current.certificateProfiles.flatMap((profile) =>
       issuerValidityPeriods(profile, enforcement.clock.now()).map((term) => ({

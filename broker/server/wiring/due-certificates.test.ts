@@ -3,8 +3,6 @@
 import { expect, it, vi } from 'vitest';
 import { dueCertificates } from './due-certificates.ts';
 
-const { stopped } = vi.hoisted(() => ({ stopped: vi.fn(() => [] as object[]) }));
-vi.mock('./renewal.ts', () => ({ stoppedRenewals: stopped }));
 vi.mock('../policy/issuer-validity.ts', () => ({
   issuerRemainingRatio: ({ left }) => left,
   issuerValidityPeriods: () => [{ notAfter: 1 }],
@@ -18,11 +16,11 @@ const file = (key: string, from: number, to: number) => ({
   notAfter: Date.now() + to * DAY,
 });
 
-function due({ files = [], clients = [], profiles = [] }: Record<string, object[]>): string[] {
+function due({ files = [], clients = [], profiles = [], lines = [] }: Record<string, object[]>): string[] {
   const parts = {
     tls: { expiries: () => files },
     clientCertificates: { due: () => clients },
-    freezes: { isFrozen: (_, id) => id === 'frozen' },
+    renewal: { monitor: { failing: () => lines } },
     policy: { current: { certificateProfiles: profiles } },
     config: { policy: 'policy.yaml' },
     enforcement: { clock: { now: Date.now } },
@@ -35,8 +33,8 @@ it('lists the broker’s files in the last quarter of their lifetime, and short-
   expect(due({ files })).toEqual(['due', 'expired']);
 });
 
-it('lists the clients that are not frozen', () => {
-  expect(due({ clients: [{ id: 'orders' }, { id: 'frozen' }] })).toEqual(['orders']);
+it('lists the clients that `status` reports', () => {
+  expect(due({ clients: [{ id: 'orders' }] })).toEqual(['orders']);
 });
 
 it('lists the issuers in the last quarter of their lifetime', () => {
@@ -45,6 +43,5 @@ it('lists the issuers in the last quarter of their lifetime', () => {
 });
 
 it('lists the hosts that have stopped renewing', () => {
-  stopped.mockReturnValueOnce([{ name: 'orders' }]);
-  expect(due({})).toEqual(['orders']);
+  expect(due({ lines: [{ workload: 'orders', notAfter: 1 }] })).toEqual(['orders']);
 });

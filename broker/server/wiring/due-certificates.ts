@@ -4,11 +4,14 @@ import { lastmile } from '../../common/command-hint.ts';
 import { isOverdue, isShortLived, OVERDUE_FRACTION } from '../../identity/x509/lifetime.ts';
 import type { DueCertificate__Output as DueCertificate } from '../../proto/gen/lastmile/v1/DueCertificate.ts';
 import { issuerRemainingRatio, issuerValidityPeriods, issuerWarnings } from '../policy/issuer-validity.ts';
+import { lineAlarm } from '../status/renewal-alarms.ts';
 import type { BrokerComponents } from './parts.ts';
-import { stoppedRenewals } from './renewal.ts';
+
+/** The list is a part of every status response, which has a size limit. */
+const MAX_OF_A_KIND = 1000;
 
 export function dueCertificates(parts: BrokerComponents): DueCertificate[] {
-  return [...dueFiles(parts), ...dueClients(parts), ...dueIssuers(parts), ...stoppedRenewals(parts)];
+  return [...dueFiles(parts), ...dueClients(parts), ...dueIssuers(parts), ...dueRenewals(parts)];
 }
 
 function dueFiles({ tls }: BrokerComponents): DueCertificate[] {
@@ -29,10 +32,10 @@ function dueFiles({ tls }: BrokerComponents): DueCertificate[] {
   );
 }
 
-function dueClients({ clientCertificates, freezes }: BrokerComponents): DueCertificate[] {
+function dueClients({ clientCertificates }: BrokerComponents): DueCertificate[] {
   return clientCertificates
     .due()
-    .filter(({ id }) => !freezes.isFrozen('workload', id))
+    .slice(0, MAX_OF_A_KIND)
     .map(({ id, notAfter }) => ({
       kind: 'client',
       name: id,
@@ -52,5 +55,18 @@ function dueIssuers({ policy, catalog, config, enforcement }: BrokerComponents):
       file: config.policy,
       notAfterMs: Math.max(0, ...issuerValidityPeriods(profile, now).map(({ notAfter }) => notAfter)),
       advice: `${config.policy}: ${issuerWarnings(profile, now).join('; ')}`,
+    }));
+}
+
+function dueRenewals({ renewal }: BrokerComponents): DueCertificate[] {
+  return renewal.monitor
+    .failing()
+    .slice(0, MAX_OF_A_KIND)
+    .map((line) => ({
+      kind: 'renewal',
+      name: line.workload,
+      file: '',
+      notAfterMs: line.notAfter,
+      advice: lineAlarm(line).warning,
     }));
 }

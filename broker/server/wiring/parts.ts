@@ -21,6 +21,8 @@ import type { ProcessUsers } from '../../keys/tokens/process-users.ts';
 import type { Certificates } from '../../keyuse/certificates/certificates.ts';
 import type { Enforcement } from '../../keyuse/enforcement/open-enforcement.ts';
 import type { BudgetSurvey } from '../../keyuse/enforcement/rate-limits/budget-survey.ts';
+import type { LifetimeHistory } from '../../keyuse/renewal/lifetime-history.ts';
+import type { LineMonitor } from '../../keyuse/renewal/line-monitor.ts';
 import type { RenewalLines } from '../../keyuse/renewal/lines.ts';
 import type { Successors } from '../../keyuse/renewal/successors.ts';
 import type { Cluster, ClusterRepair } from '../../state/cluster/cluster.ts';
@@ -82,7 +84,12 @@ export interface BrokerComponents extends KeysOnTokens {
   /** The state directory's ID, whether or not it is pinned. */
   readonly dataId: string | undefined;
   readonly clientCertificates: ClientCertificates;
-  readonly renewal: { readonly lines: RenewalLines; readonly successors: Successors };
+  readonly renewal: {
+    readonly lines: RenewalLines;
+    readonly successors: Successors;
+    readonly monitor: LineMonitor;
+    readonly lifetimes: LifetimeHistory;
+  };
   readonly witnesses: LogWitnesses;
   readonly state: StateRecovery;
   readonly cluster: (Cluster & ClusterRepair) | undefined;

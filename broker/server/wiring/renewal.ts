@@ -4,25 +4,101 @@ import { hasPolicyAccess } from '../../../policy/decide/has-access.ts';
 import { RENEWAL_CA_KEY } from '../../../policy/names/key-name.ts';
 import type { RenewalHandler } from '../../api/wire/handler.ts';
 import { methodCodec } from '../../api/wire/messages.ts';
+import type { Alarm } from '../../common/alarms/alarm.ts';
 import { lastmile } from '../../common/command-hint.ts';
+import { optionalCode } from '../../common/optional-code.ts';
+import type { ScheduleClock } from '../../common/schedule-clock.ts';
 import { callerFields } from '../../identity/caller-facts.ts';
 import { COPIED_CREDENTIAL } from '../../incident/anomaly/signals.ts';
-import type { Copy } from '../../keyuse/renewal/lines.ts';
-import { Renewals } from '../../keyuse/renewal/renewals.ts';
-import type { DueCertificate__Output as DueCertificate } from '../../proto/gen/lastmile/v1/DueCertificate.ts';
+import { LifetimeHistory } from '../../keyuse/renewal/lifetime-history.ts';
+import { LineMonitor } from '../../keyuse/renewal/line-monitor.ts';
+import { type Copy, RenewalLines, type RenewalSettings } from '../../keyuse/renewal/lines.ts';
+import { requireOptedIn, requireValidCaller } from '../../keyuse/renewal/opt-in.ts';
+import type { Renewals } from '../../keyuse/renewal/renewals.ts';
+import { Successors } from '../../keyuse/renewal/successors.ts';
+import type { StateStore } from '../../state/sqlite/database.ts';
+import { lineAlarms, missingCaAlarm } from '../status/renewal-alarms.ts';
 import { hasRole } from './attestation.ts';
+import type { Feature } from './feature.ts';
 import type { BrokerComponents } from './parts.ts';
 
-const SHOWN = 5;
 const SIGNS: Readonly<Record<Copy['sign'], string>> = {
   'second-key': 'Asked to renew a certificate for a second key',
   superseded: 'Used a certificate that a renewal had superseded',
 };
 
+interface Needs
+  extends Pick<BrokerComponents, 'configuration' | 'catalog' | 'freezes' | 'policy' | 'tls' | 'log'> {
+  readonly store: StateStore;
+  readonly clock: ScheduleClock;
+}
+
+const loadIssuingCode = optionalCode('certificate renewal', () => import('../../keyuse/renewal/renewals.ts'));
+
+const isOn = ({ workloads }: RenewalSettings): boolean => workloads.length > 0;
+
+/** Only issuing is optional. The checks of renewed certificates always run. */
+export const RENEWAL: Feature<Needs, Pick<BrokerComponents, 'renewal'>> = {
+  async load({ renewal }) {
+    if (isOn(renewal)) await loadIssuingCode();
+  },
+  open: openRenewal,
+  alarms: renewalAlarms,
+  // Its series is one source of the certificate metrics, in client-metrics.ts.
+  metrics: () => ({}),
+  async close({ renewal: { lines, monitor, lifetimes } }) {
+    lines[Symbol.dispose]();
+    await monitor.close();
+    await lifetimes.close();
+  },
+};
+
+async function openRenewal(needs: Needs): Promise<Pick<BrokerComponents, 'renewal'>> {
+  const { configuration, store, clock, policy, freezes, log } = needs;
+  const settings = (): RenewalSettings => configuration.current.renewal;
+  const lifetimes = await LifetimeHistory.open(configuration.current.state, log);
+  function recordLifetime(renewal: RenewalSettings): void {
+    if (isOn(renewal)) lifetimes.record(renewal.lifetimeMs, Math.floor(clock.now()));
+  }
+  recordLifetime(settings());
+  configuration.follow(({ renewal }) => renewal, recordLifetime);
+
+  const successors = new Successors(store, clock);
+  const lines = new RenewalLines({ ...needs, settings, successors });
+  const hasAccess = (id: string): boolean => hasPolicyAccess(policy.current, id, clock.now());
+  const monitor = new LineMonitor({ ...needs, settings, successors, lifetimes, hasAccess });
+  freezes.onFreeze(() => monitor.pruneDismissals());
+  return { renewal: { lines, successors, monitor, lifetimes } };
+}
+
+function renewalAlarms({ configuration, catalog, renewal }: BrokerComponents): Alarm[] {
+  if (!isOn(configuration.current.renewal)) return [];
+  const ofLines = lineAlarms(renewal.monitor.failing());
+  return catalog.versions(RENEWAL_CA_KEY).length === 0 ? [missingCaAlarm(), ...ofLines] : ofLines;
+}
+
 export function renewalHandler(parts: BrokerComponents): RenewalHandler {
+  const codec = methodCodec('Attestation', 'RenewCertificate');
+  let renewals: Renewals | undefined;
+  return async (connected, call, payload) => {
+    const request = codec.decode(payload);
+    if (renewals === undefined) {
+      // No caller can make a broker load the code while renewal is off.
+      requireValidCaller(parts.keyUse.callerValidator, connected);
+      requireOptedIn(parts.configuration.current.renewal, connected.identity.spiffeId.id);
+      const code = await loadIssuingCode();
+      renewals ??= new code.Renewals(issuingOptions(parts));
+    }
+    const response = await renewals.renew(connected, request, call);
+    parts.renewal.monitor.pruneDismissals();
+    return codec.encode(response);
+  };
+}
+
+function issuingOptions(parts: BrokerComponents): ConstructorParameters<typeof Renewals>[0] {
   const { configuration, keyUse, policy, freezes, catalog, tls } = parts;
   const now = (): number => parts.enforcement.clock.now();
-  const renewals = new Renewals({
+  return {
     ...parts.renewal,
     settings: () => configuration.current.renewal,
     callerValidator: keyUse.callerValidator,
@@ -35,10 +111,7 @@ export function renewalHandler(parts: BrokerComponents): RenewalHandler {
     catalog,
     tls,
     now,
-  });
-  const codec = methodCodec('Attestation', 'RenewCertificate');
-  return async (connected, call, payload) =>
-    codec.encode(await renewals.renew(connected, codec.decode(payload), call));
+  };
 }
 
 /** Keeps one alert open for each copied line. If it cannot be recorded, the copy's next use tries again. */
@@ -82,31 +155,4 @@ async function raiseAlert({ anomalies, signedLog }: BrokerComponents, copy: Copy
     { signal: COPIED_CREDENTIAL, workload, text, alertReason: 'a copied certificate' },
     leafIndex,
   );
-}
-
-export function stoppedRenewals({ renewal, policy, enforcement }: BrokerComponents): DueCertificate[] {
-  const overdue = renewal.lines
-    .overdue()
-    .filter(({ workload }) => hasPolicyAccess(policy.current, workload, enforcement.clock.now()));
-  return overdue.map(({ workload, firstKey, notAfter }) => ({
-    kind: 'renewal',
-    name: workload,
-    file: '',
-    notAfterMs: notAfter,
-    advice: `a host of ${workload} has stopped renewing, and its certificate expires ${new Date(notAfter).toISOString()}: check its timer; if the host is gone, run ${lastmile`freeze credential ${firstKey} --reason '…'`}`,
-  }));
-}
-
-export function renewalWarnings(parts: BrokerComponents): string[] {
-  const { configuration, catalog } = parts;
-  if (configuration.current.renewal.workloads.length === 0) return [];
-  if (catalog.versions(RENEWAL_CA_KEY).length === 0) {
-    return [
-      `no certificate can be renewed without the renewal CA: run ${lastmile`keys create ${RENEWAL_CA_KEY} --purpose sign --algorithm ES256`}`,
-    ];
-  }
-  const overdue = stoppedRenewals(parts);
-  const warnings = overdue.slice(0, SHOWN).map(({ advice }) => advice);
-  if (overdue.length > SHOWN) warnings.push(`hosts that have stopped renewing: ${overdue.length} in all`);
-  return warnings;
 }

@@ -119,6 +119,7 @@ export function createRouter(
         marks: pool.marks,
         tokenLoad: (token) => pool.load(token),
         budgets: parts.budgets,
+        renewals: { monitor: parts.renewal.monitor, clients: parts.clientCertificates },
         policies: () => policy,
         storedPolicy: storedPolicies(policy, parts.clusterPolicy ?? policy),
         clusterPolicy: parts.clusterPolicy,

@@ -18,6 +18,7 @@ import { ApprovalRows } from '../tables/approval-rows.ts';
 import { overridesOf, refusalOf } from '../tables/destruction-marks.ts';
 import { type DestructionRow, DestructionRows } from '../tables/destruction-rows.ts';
 import { isRetired } from '../tables/key-rows.ts';
+import { type RenewalDismissal, RenewalDismissalRows } from '../tables/renewal-dismissal-rows.ts';
 import type { Announcement, CapabilityRow, RollbackRule, RowWithTable, StoredData } from './row.ts';
 
 const REQUESTS = 'the stored approval requests, which are kept for 30 days after they close and use';
@@ -195,6 +196,14 @@ const TABLE = {
       ],
     },
   },
+  'Admin.DismissCertificates': {
+    ...roleMethod('Admin.DismissCertificates'),
+    neededBy: 'every member',
+    rollback: {
+      effect: 'blocks',
+      uses: ({ store }) => new RenewalDismissalRows(store).all().map(unreadableDismissal),
+    },
+  },
 } satisfies Record<string, CapabilityRow> & Record<CapabilityWithTable, RowWithTable>;
 
 export type Capability = keyof typeof TABLE;
@@ -314,4 +323,8 @@ function ignoredHold({ key, version }: DestructionRow): string {
 
 function unreadableAcceptance({ key, version }: VersionName): string {
   return `cannot read the state while ${key}@${version} awaits destruction with accepted reads: wait until it is destroyed, or run ${lastmile`keys resume ${key}@${version} --reason '…'`}`;
+}
+
+function unreadableDismissal({ workload, firstKey }: RenewalDismissal): string {
+  return `cannot read the state while a line of renewals of ${workload} is dismissed or replaced: first run ${lastmile`ca dismiss ${firstKey} --undo --reason '…'`}`;
 }

@@ -103,6 +103,7 @@ const NEVER_WAIT = Object.entries({
   plans: 'add pause cancel',
   policy: 'dropTexts putText propose changeAfter found',
   poolClaims: 'release keep spend spendUnclaimed',
+  renewalDismissals: 'put remove',
   requests: 'replaceSecret put remove prune',
   rotations: 'begin change end',
   serials:

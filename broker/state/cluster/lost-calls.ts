@@ -45,6 +45,7 @@ const REPLAYED: ReadonlySet<string> = new Set([
   'plans.cancel',
   'poolClaims.release',
   'poolClaims.spendUnclaimed',
+  'renewalDismissals.remove',
   'requests.put',
   'requests.remove',
   'rotations.begin',

@@ -37,6 +37,7 @@ import { MinDecryptRows } from '../tables/min-decrypt-rows.ts';
 import { PinRows } from '../tables/pin-rows.ts';
 import { PlanRows } from '../tables/plan-rows.ts';
 import { PoolClaimRows } from '../tables/pool-claim-rows.ts';
+import { RenewalDismissalRows } from '../tables/renewal-dismissal-rows.ts';
 import { RequestRows } from '../tables/request-rows.ts';
 import { RotationRows } from '../tables/rotation-rows.ts';
 import { SerialRows } from '../tables/serial-rows.ts';
@@ -277,6 +278,14 @@ export const SHARED_PORTS: Readonly<Record<string, SharedPort>> = {
     spend: ['restrict', 'proceeds'],
     spendUnclaimed: ['change', 'proceeds'],
   }),
+  renewalDismissals: {
+    ...port(RenewalDismissalRows, {
+      all: 'local',
+      put: ['change', 'proceeds'],
+      remove: ['change', 'proceeds'],
+    }),
+    firstUseTable: 'renewal_dismissal',
+  },
   requests: port(RequestRows, {
     secret: 'local',
     hasKeyedDigests: 'local',

@@ -13,6 +13,13 @@ export const FIRST_USE_TABLES = {
       leaf INTEGER NOT NULL, PRIMARY KEY (key, version, origin)
     ) STRICT;`,
   },
+  renewal_dismissal: {
+    capability: 'Admin.DismissCertificates',
+    sql: `CREATE TABLE renewal_dismissal (
+      workload TEXT NOT NULL, first_key TEXT NOT NULL, renewed_at INTEGER NOT NULL, replaced_by TEXT NOT NULL,
+      PRIMARY KEY (workload, first_key)
+    ) STRICT;`,
+  },
 } as const;
 
 export type FirstUseTable = keyof typeof FIRST_USE_TABLES;

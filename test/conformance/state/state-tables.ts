@@ -140,6 +140,12 @@ export const STATE_TABLES: Readonly<Record<string, Readonly<Record<string, Colum
     scheduled_at: held('destructions'),
     leaf: held('destructions'),
   },
+  renewal_dismissal: {
+    workload: key,
+    first_key: key,
+    renewed_at: harmless('only decides whether an alarm is shown'),
+    replaced_by: harmless('only decides whether an alarm is shown'),
+  },
   key_consumer: {
     key,
     workload: key,

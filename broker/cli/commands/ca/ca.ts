@@ -14,6 +14,7 @@ import { fields, json, write } from '../../shared/output.ts';
 import { type CaFlags, caFiles, openCa, withCaOptions } from './authority/own-ca.ts';
 import { readPassphrase } from './authority/passphrase.ts';
 import type { AutoRenewFlags } from './auto-renew.ts';
+import { addDismiss } from './dismiss.ts';
 import type { RenewFlags } from './renewal.ts';
 import type { ReplaceFlags } from './replacement.ts';
 
@@ -146,6 +147,8 @@ export function addCa(program: Command, context: CliContext): void {
     .action((names: string[], flags: AutoRenewFlags) =>
       withControlClient(context, flags, (client) => setAutoRenewal(context, client, names, flags)),
     );
+
+  addDismiss(group, context);
 
   command('sign', '\nExample:\n  lastmile ca sign due.pem --out renewed.pem\n')
     .description(

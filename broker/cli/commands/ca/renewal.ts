@@ -9,7 +9,6 @@ import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { alternativeNamesOf } from '../../../common/text/alternative-names.ts';
 import { pemCertificates } from '../../../common/text/pem.ts';
 import { messageOf } from '../../../common/unknown.ts';
-import { credentialKeyOf } from '../../../identity/credential-key.ts';
 import type { LastmileConfig } from '../../../server/config/config.ts';
 import { readInput, readTextInput, writeOutput } from '../../input/files.ts';
 import { type ConnectionFlags, withControlClient } from '../../shared/connection.ts';
@@ -32,6 +31,7 @@ import { isSelfRenewing, renewalCaKeys } from './authority/self-renewing.ts';
 import { bootstrapRoots, hasOtherIssuer, isDue, withAccess } from './due.ts';
 import { type Holder, install, isValidNow, missingDnsName, readInventory } from './holders.ts';
 import { abridged, readSightings, unreachable } from './remote-holders.ts';
+import { reportReplacedKey } from './replaced-keys.ts';
 import { isInProfile, readStoredPem } from './stored-pem.ts';
 
 export interface RenewFlags extends ConnectionFlags, CaFlags {
@@ -150,6 +150,9 @@ export async function renewInstance(
   if (flags.import !== undefined) renew = await importer(context, flags.import, config, inventory.bundles);
   if (ca) renew = await issuer(context, flags, config, ca, inventory.holders, eligibility, renewalKeys);
 
+  const ask = <T>(call: (client: ControlClient) => Promise<T>): Promise<T> =>
+    askBroker(context, flags, config, ca, call);
+  const renewing = { context, config, freezes: eligibility?.freezes ?? [], ask };
   const certificates = [];
   const remote: string[] = [];
   for (const holder of holders) {
@@ -161,13 +164,18 @@ export async function renewInstance(
       context.warn?.(
         `${holder.keyFile} is a new key: the previous one was missing, or could not be checked for a freeze`,
       );
-    if (pem && changesKey && isValidNow(old) && !isKeyFrozen(eligibility?.freezes ?? [], old.publicKey))
-      context.warn?.(
-        `the previous key of ${file} is not frozen: if it leaked, run ${lastmile`freeze credential ${credentialKeyOf(old.publicKey)} --reason leaked`}`,
-      );
+    const endLine =
+      pem && changesKey ? await reportReplacedKey(renewing, holder, new X509Certificate(pem)) : undefined;
     if (pem && holder.keyFile === undefined) remote.push(file);
     const expires = (pem ? new X509Certificate(pem) : old).validToDate.toISOString();
-    certificates.push({ file, spiffeId: spiffeIdIn(old), expires, renewed: pem !== undefined, skipped });
+    certificates.push({
+      file,
+      spiffeId: spiffeIdIn(old),
+      expires,
+      renewed: pem !== undefined,
+      skipped,
+      endLine,
+    });
   }
   if (remote.length > 0)
     context.warn?.(`copy these to the machines that have their keys: ${abridged(remote)}`);

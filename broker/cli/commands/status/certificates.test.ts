@@ -121,6 +121,8 @@ it('ignores the stale copy of a workload that renews itself, but not a host that
   await issue('orders', 24);
   put('lastmile.yaml', `${CONFIG}renewal: { workloads: [${IDS.orders}] }\n`);
   expect(await steps()).toEqual([]);
-  certificates = { due: [SEEN] };
+  certificates = { due: [{ ...SEEN, notAfterMs: Date.now() + DAY }] };
   expect(await steps()).toEqual([starting('a host has not started to renew itself')]);
+  certificates = { due: [SEEN] };
+  expect(await steps()).toEqual([starting('a host did not start .*#start-again')]);
 });

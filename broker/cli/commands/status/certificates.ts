@@ -1,7 +1,7 @@
 /** Implements `status --certificates`, which compares what the broker sees in use with the files on this host. */
 
 import { relative } from 'node:path';
-import { lastmile } from '../../../common/command-hint.ts';
+import { commandName, lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { fromNow, isOverdue, isShortLived } from '../../../identity/x509/lifetime.ts';
 import type { DueCertificate__Output as DueCertificate } from '../../../proto/gen/lastmile/v1/DueCertificate.ts';
@@ -15,10 +15,11 @@ import { isSelfRenewing } from '../ca/authority/self-renewing.ts';
 import { hasOtherIssuer, isDue, lifetimeOf, withAccess } from '../ca/due.ts';
 import { type Holder, readInventory } from '../ca/holders.ts';
 import { abridged } from '../ca/remote-holders.ts';
+import { renewalsJson, renewalsText } from './renewals.ts';
 
 export async function checkCertificates(context: CliContext, flags: ConnectionFlags): Promise<void> {
-  const { certificates, version } = await withControlClient(context, flags, (client) =>
-    client.admin('GetStatus', {}),
+  const { certificates, renewals, version } = await withControlClient(context, flags, (client) =>
+    client.admin('GetStatus', { listRenewals: true }),
   );
   if (!certificates) {
     throw new CliError(EXIT.failed, `a broker of release ${version} does not list the certificates in use`, {
@@ -47,10 +48,13 @@ export async function checkCertificates(context: CliContext, flags: ConnectionFl
     ]),
   );
   const text = sections.join('\n') || 'No certificate in use is close to its expiry.\n';
-  await write(context.stdout, flags.json ? json({ due }) : text);
+  await write(
+    context.stdout,
+    flags.json ? json({ due, ...renewalsJson(renewals) }) : text + renewalsText(renewals),
+  );
   if (due.length === 0) return;
   throw new CliError(EXIT.failed, `certificates to replace: ${abridged(due.map(({ name }) => name))}`, {
-    advice: `follow the printed steps; a client stays listed until it connects to this broker with its new certificate, and for a day after it last connected with the old one; if it is idle, run ${lastmile`identity show --as PROFILE`} on its host`,
+    advice: `follow the printed steps; a client stays listed until it connects to this broker with its new certificate, and for a day after it last connected with the old one; if it is idle, run ${lastmile`identity show --as PROFILE`} on its host; if nobody needs the certificate, use ${commandName('ca dismiss')}`,
   });
 }
 
@@ -76,6 +80,11 @@ function dueFile(holder: Holder): DueCertificate {
 
 function stepsFor(due: DueCertificate, config: LastmileConfig, all: readonly Holder[]): string[] {
   if (due.kind === 'client' && isSelfRenewing(config, due.name)) {
+    if (due.notAfterMs < Date.now()) {
+      return [
+        'a host did not start to renew itself in time: see docs/guides/renew-automatically.md#start-again',
+      ];
+    }
     return [
       'a host has not started to renew itself: enable its timer, as in docs/guides/renew-automatically.md',
     ];

@@ -37,7 +37,7 @@ export function addStatus(program: Command, context: CliContext): void {
     .addOption(
       new Option(
         '--certificates',
-        'list the certificates in use that expire soon, and which files go where; exit with code 1 if there are any',
+        'list the certificates in use that expire soon or have expired, which files go where, and every line of renewals; exit with code 1 if any is due',
       ).conflicts('all'),
     )
     .addHelpText('after', '\nExamples:\n  lastmile status\n  lastmile status --check\n')

@@ -44,6 +44,8 @@ import type { DestroyKeyVersionRequest as _lastmile_v1_DestroyKeyVersionRequest,
 import type { DestroyKeyVersionResponse as _lastmile_v1_DestroyKeyVersionResponse, DestroyKeyVersionResponse__Output as _lastmile_v1_DestroyKeyVersionResponse__Output } from '../../lastmile/v1/DestroyKeyVersionResponse.ts';
 import type { DiffConfigurationRequest as _lastmile_v1_DiffConfigurationRequest, DiffConfigurationRequest__Output as _lastmile_v1_DiffConfigurationRequest__Output } from '../../lastmile/v1/DiffConfigurationRequest.ts';
 import type { DiffConfigurationResponse as _lastmile_v1_DiffConfigurationResponse, DiffConfigurationResponse__Output as _lastmile_v1_DiffConfigurationResponse__Output } from '../../lastmile/v1/DiffConfigurationResponse.ts';
+import type { DismissCertificatesRequest as _lastmile_v1_DismissCertificatesRequest, DismissCertificatesRequest__Output as _lastmile_v1_DismissCertificatesRequest__Output } from '../../lastmile/v1/DismissCertificatesRequest.ts';
+import type { DismissCertificatesResponse as _lastmile_v1_DismissCertificatesResponse, DismissCertificatesResponse__Output as _lastmile_v1_DismissCertificatesResponse__Output } from '../../lastmile/v1/DismissCertificatesResponse.ts';
 import type { DismissUnknownVersionsRequest as _lastmile_v1_DismissUnknownVersionsRequest, DismissUnknownVersionsRequest__Output as _lastmile_v1_DismissUnknownVersionsRequest__Output } from '../../lastmile/v1/DismissUnknownVersionsRequest.ts';
 import type { DismissUnknownVersionsResponse as _lastmile_v1_DismissUnknownVersionsResponse, DismissUnknownVersionsResponse__Output as _lastmile_v1_DismissUnknownVersionsResponse__Output } from '../../lastmile/v1/DismissUnknownVersionsResponse.ts';
 import type { DrainBrokerRequest as _lastmile_v1_DrainBrokerRequest, DrainBrokerRequest__Output as _lastmile_v1_DrainBrokerRequest__Output } from '../../lastmile/v1/DrainBrokerRequest.ts';
@@ -368,6 +370,15 @@ export interface AdminClient extends grpc.Client {
   diffConfiguration(argument: _lastmile_v1_DiffConfigurationRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_DiffConfigurationResponse__Output>): grpc.ClientUnaryCall;
   diffConfiguration(argument: _lastmile_v1_DiffConfigurationRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_DiffConfigurationResponse__Output>): grpc.ClientUnaryCall;
   diffConfiguration(argument: _lastmile_v1_DiffConfigurationRequest, callback: grpc.requestCallback<_lastmile_v1_DiffConfigurationResponse__Output>): grpc.ClientUnaryCall;
+  
+  DismissCertificates(argument: _lastmile_v1_DismissCertificatesRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_DismissCertificatesResponse__Output>): grpc.ClientUnaryCall;
+  DismissCertificates(argument: _lastmile_v1_DismissCertificatesRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_DismissCertificatesResponse__Output>): grpc.ClientUnaryCall;
+  DismissCertificates(argument: _lastmile_v1_DismissCertificatesRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_DismissCertificatesResponse__Output>): grpc.ClientUnaryCall;
+  DismissCertificates(argument: _lastmile_v1_DismissCertificatesRequest, callback: grpc.requestCallback<_lastmile_v1_DismissCertificatesResponse__Output>): grpc.ClientUnaryCall;
+  dismissCertificates(argument: _lastmile_v1_DismissCertificatesRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_DismissCertificatesResponse__Output>): grpc.ClientUnaryCall;
+  dismissCertificates(argument: _lastmile_v1_DismissCertificatesRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_DismissCertificatesResponse__Output>): grpc.ClientUnaryCall;
+  dismissCertificates(argument: _lastmile_v1_DismissCertificatesRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_DismissCertificatesResponse__Output>): grpc.ClientUnaryCall;
+  dismissCertificates(argument: _lastmile_v1_DismissCertificatesRequest, callback: grpc.requestCallback<_lastmile_v1_DismissCertificatesResponse__Output>): grpc.ClientUnaryCall;
   
   DismissUnknownVersions(argument: _lastmile_v1_DismissUnknownVersionsRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_DismissUnknownVersionsResponse__Output>): grpc.ClientUnaryCall;
   DismissUnknownVersions(argument: _lastmile_v1_DismissUnknownVersionsRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_DismissUnknownVersionsResponse__Output>): grpc.ClientUnaryCall;
@@ -1017,6 +1028,8 @@ export interface AdminHandlers extends grpc.UntypedServiceImplementation {
   
   DiffConfiguration: grpc.handleUnaryCall<_lastmile_v1_DiffConfigurationRequest__Output, _lastmile_v1_DiffConfigurationResponse>;
   
+  DismissCertificates: grpc.handleUnaryCall<_lastmile_v1_DismissCertificatesRequest__Output, _lastmile_v1_DismissCertificatesResponse>;
+  
   DismissUnknownVersions: grpc.handleUnaryCall<_lastmile_v1_DismissUnknownVersionsRequest__Output, _lastmile_v1_DismissUnknownVersionsResponse>;
   
   DrainBroker: grpc.handleUnaryCall<_lastmile_v1_DrainBrokerRequest__Output, _lastmile_v1_DrainBrokerResponse>;
@@ -1175,6 +1188,7 @@ export interface AdminDefinition extends grpc.ServiceDefinition {
   DeactivateKeyVersion: MethodDefinition<_lastmile_v1_DeactivateKeyVersionRequest, _lastmile_v1_DeactivateKeyVersionResponse, _lastmile_v1_DeactivateKeyVersionRequest__Output, _lastmile_v1_DeactivateKeyVersionResponse__Output>
   DestroyKeyVersion: MethodDefinition<_lastmile_v1_DestroyKeyVersionRequest, _lastmile_v1_DestroyKeyVersionResponse, _lastmile_v1_DestroyKeyVersionRequest__Output, _lastmile_v1_DestroyKeyVersionResponse__Output>
   DiffConfiguration: MethodDefinition<_lastmile_v1_DiffConfigurationRequest, _lastmile_v1_DiffConfigurationResponse, _lastmile_v1_DiffConfigurationRequest__Output, _lastmile_v1_DiffConfigurationResponse__Output>
+  DismissCertificates: MethodDefinition<_lastmile_v1_DismissCertificatesRequest, _lastmile_v1_DismissCertificatesResponse, _lastmile_v1_DismissCertificatesRequest__Output, _lastmile_v1_DismissCertificatesResponse__Output>
   DismissUnknownVersions: MethodDefinition<_lastmile_v1_DismissUnknownVersionsRequest, _lastmile_v1_DismissUnknownVersionsResponse, _lastmile_v1_DismissUnknownVersionsRequest__Output, _lastmile_v1_DismissUnknownVersionsResponse__Output>
   DrainBroker: MethodDefinition<_lastmile_v1_DrainBrokerRequest, _lastmile_v1_DrainBrokerResponse, _lastmile_v1_DrainBrokerRequest__Output, _lastmile_v1_DrainBrokerResponse__Output>
   DrainToken: MethodDefinition<_lastmile_v1_DrainTokenRequest, _lastmile_v1_DrainTokenResponse, _lastmile_v1_DrainTokenRequest__Output, _lastmile_v1_DrainTokenResponse__Output>

@@ -2,7 +2,9 @@
 
 
 export interface GetStatusRequest {
+  'listRenewals'?: (boolean);
 }
 
 export interface GetStatusRequest__Output {
+  'listRenewals': (boolean);
 }

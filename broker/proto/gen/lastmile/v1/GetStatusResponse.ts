@@ -11,6 +11,7 @@ import type { SinkStatus as _lastmile_v1_SinkStatus, SinkStatus__Output as _last
 import type { BrokerStatus as _lastmile_v1_BrokerStatus, BrokerStatus__Output as _lastmile_v1_BrokerStatus__Output } from '../../lastmile/v1/BrokerStatus.ts';
 import type { NodeStatus as _lastmile_v1_NodeStatus, NodeStatus__Output as _lastmile_v1_NodeStatus__Output } from '../../lastmile/v1/NodeStatus.ts';
 import type { CertificateStatus as _lastmile_v1_CertificateStatus, CertificateStatus__Output as _lastmile_v1_CertificateStatus__Output } from '../../lastmile/v1/CertificateStatus.ts';
+import type { RenewalLines as _lastmile_v1_RenewalLines, RenewalLines__Output as _lastmile_v1_RenewalLines__Output } from '../../lastmile/v1/RenewalLines.ts';
 import type { Alarm as _lastmile_v1_Alarm, Alarm__Output as _lastmile_v1_Alarm__Output } from '../../lastmile/v1/Alarm.ts';
 import type { Long } from '@grpc/proto-loader';
 
@@ -44,6 +45,7 @@ export interface GetStatusResponse {
   'canSwitchOver'?: (boolean);
   'node'?: (_lastmile_v1_NodeStatus | null);
   'certificates'?: (_lastmile_v1_CertificateStatus | null);
+  'renewals'?: (_lastmile_v1_RenewalLines | null);
   'alarms'?: (_lastmile_v1_Alarm)[];
 }
 
@@ -77,5 +79,6 @@ export interface GetStatusResponse__Output {
   'canSwitchOver': (boolean);
   'node': (_lastmile_v1_NodeStatus__Output | null);
   'certificates': (_lastmile_v1_CertificateStatus__Output | null);
+  'renewals': (_lastmile_v1_RenewalLines__Output | null);
   'alarms': (_lastmile_v1_Alarm__Output)[];
 }

@@ -1,0 +1,31 @@
+/** Formats the lines of renewals for `status --certificates`. */
+
+import type { RenewalLines__Output as RenewalLines } from '../../../proto/gen/lastmile/v1/RenewalLines.ts';
+import { table } from '../../shared/output.ts';
+
+const iso = (ms: number): string => new Date(ms).toISOString();
+
+/** Returns no keys for a broker that is too old to list its lines. */
+export function renewalsJson(renewals: RenewalLines | null | undefined): object {
+  if (!renewals) return {};
+  return {
+    renewals: renewals.lines.map(({ renewedAtMs, notAfterMs, ...line }) => ({
+      ...line,
+      lastRenewal: iso(renewedAtMs),
+      expires: iso(notAfterMs),
+    })),
+    renewalsOmitted: renewals.omitted,
+  };
+}
+
+export function renewalsText(renewals: RenewalLines | null | undefined): string {
+  if (!renewals || renewals.lines.length === 0) return '';
+  const rows = renewals.lines.map(({ workload, state, renewedAtMs, notAfterMs, mayBeLater, firstKey }) => [
+    workload,
+    state,
+    ...[renewedAtMs, notAfterMs].map((ms) => `${iso(ms).slice(0, 16)}Z${mayBeLater ? ' or later' : ''}`),
+    firstKey,
+  ]);
+  const omitted = renewals.omitted === 0 ? '' : `Less urgent lines that are left out: ${renewals.omitted}\n`;
+  return `\n${table(['WORKLOAD', 'STATE', 'LAST RENEWAL', 'EXPIRES', 'FIRST KEY'], rows)}${omitted}`;
+}

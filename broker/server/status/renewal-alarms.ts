@@ -1,0 +1,81 @@
+/** Describes the lines of renewals that have stopped or expired, and a missing renewal CA. */
+
+import { RENEWAL_CA_KEY } from '../../../policy/names/key-name.ts';
+import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
+import type { Step } from '../../common/alarms/remedy.ts';
+import { lastmileLine } from '../../common/command-hint.ts';
+import type { LineStatus } from '../../keyuse/renewal/line-monitor.ts';
+
+const SHOWN = 5;
+const REPAIR: Step = {
+  page: 'docs/guides/renew-automatically.md#if-a-host-stops-renewing',
+  note: "check the host's timer",
+};
+const START_AGAIN: Step = {
+  page: 'docs/guides/renew-automatically.md#start-again',
+  note: 'give the host a certificate for a new key',
+};
+const KINDS = [
+  {
+    state: 'expired',
+    id: 'renewal-expired',
+    hosts: 'whose renewed certificates have expired',
+    step: START_AGAIN,
+  },
+  { state: 'stopped', id: 'renewal-stopped', hosts: 'that have stopped renewing', step: REPAIR },
+] as const;
+
+export function missingCaAlarm(): Alarm {
+  const summary = 'no certificate can be renewed without the renewal CA';
+  const command = lastmileLine`keys create ${RENEWAL_CA_KEY} --purpose sign --algorithm ES256`;
+  return alarm('renewal-ca-missing', {
+    about: [RENEWAL_CA_KEY],
+    summary,
+    remedy: [{ command }],
+    warning: `${summary}: run \`${command}\``,
+  });
+}
+
+/** Returns an alarm for each of the first lines in a state, and one for the rest. */
+export function lineAlarms(failing: readonly LineStatus[]): Alarm[] {
+  return KINDS.flatMap(({ state, id, hosts, step }) => {
+    const lines = failing.filter((line) => line.state === state);
+    const shown = lines.slice(0, SHOWN).map(lineAlarm);
+    if (lines.length <= SHOWN) return shown;
+    const rest = alarm(id, {
+      about: lines.slice(SHOWN).flatMap(({ workload, firstKey }) => [workload, firstKey]),
+      summary: `hosts ${hosts}: ${lines.length} in all`,
+      remedy: [{ command: lastmileLine`status --certificates`, note: 'list them with their commands' }, step],
+    });
+    return [...shown, rest];
+  });
+}
+
+export function lineAlarm({ workload, firstKey, state, notAfter, mayBeLater }: LineStatus): Alarm {
+  const about = [workload, firstKey];
+  const stopped = `a host of ${workload} has stopped renewing`;
+  const expiry = `${new Date(notAfter).toISOString()}${mayBeLater ? ' or later' : ''}`;
+  const freeze = lastmileLine`freeze credential ${firstKey} --reason '…'`;
+  const dismiss = lastmileLine`ca dismiss ${firstKey} --reason '…'`;
+  const otherwise = [
+    { command: freeze, when: 'the host is gone, or has another certificate' },
+    { command: dismiss, when: 'the host is out of service on purpose' },
+  ];
+  if (state === 'stopped') {
+    const summary = `${stopped}, and its certificate expires ${expiry}`;
+    const warning = `${summary}: check its timer; if the host is gone, run \`${freeze}\``;
+    return alarm('renewal-stopped', { about, summary, remedy: [REPAIR, ...otherwise], warning });
+  }
+  const summary = `${stopped}, and its certificate expired ${expiry}`;
+  const reissue = {
+    command: lastmileLine`ca renew ${workload} --new-key`,
+    when: "its files came from this instance's client profile",
+    note: 'issue the files to copy',
+  };
+  return alarm('renewal-expired', {
+    about,
+    summary,
+    remedy: [START_AGAIN, reissue, ...otherwise],
+    warning: `${summary}: give it a certificate for a new key (docs/guides/renew-automatically.md#start-again); if the host is gone, or has another certificate, run \`${freeze}\``,
+  });
+}
