@@ -5,6 +5,7 @@
  * `ObjectRef`, which the worker maps to an object handle for the length of one login.
  */
 
+import type { Remedy } from '../broker/common/alarms/remedy.ts';
 import type { Algorithm, KeyPurpose, KeySpec } from './algorithms.ts';
 
 /** Only the token's supervisor changes its state. */
@@ -413,6 +414,9 @@ export interface TokenAdapter {
   /** The serial of a device that needs `accept`: it is new, or its firmware or mode changed during a drain. */
   readonly unrecognisedSerial: string | undefined;
   readonly advice: string | undefined;
+  /** The parts of `advice`, while the token is blocked, sealed or down. */
+  readonly problem?: TokenProblem | undefined;
+  readonly blockedBy?: BlockedBy | 'stranger' | undefined;
   /** True if the PIN in use comes from a sealed file. */
   readonly isPinInCustody?: boolean | undefined;
   /** The number of operations that the worker has not answered yet. */
@@ -522,4 +526,16 @@ export interface TokenConfig {
   readonly groups: readonly string[];
   /** If a call takes longer, the module is considered hung and the worker is killed and replaced. */
   readonly hangLimitMs: number;
+}
+
+/** The cause of a block that lasts until `unblock`. `requirement` means that a check has withheld the PIN. */
+export type BlockedBy = 'login' | 'finding' | 'requirement';
+
+/** What keeps a token from logging in or serving. */
+export interface TokenProblem {
+  /** The cause alone. */
+  readonly summary: string;
+  readonly remedy: Remedy;
+  /** The cause and the advice on one line, for errors and the logs. */
+  readonly text: string;
 }

@@ -10,6 +10,7 @@ import { needsKeyPerToken, specFor } from '../../hsm-adapters/algorithms.ts';
 import { profileOf } from '../../hsm-adapters/profiles/token-profile.ts';
 import { excessUsages, usagesToRecord } from '../../hsm-adapters/usages.ts';
 import { isPoolKeyName } from '../../policy/names/pool-key-name.ts';
+import type { Alarm } from '../common/alarms/alarm.ts';
 import { toOperatorFailure } from '../common/errors/adapter-failure.ts';
 import { Failure } from '../common/errors/failure.ts';
 import { SerialWork } from '../common/serial-work.ts';
@@ -131,8 +132,8 @@ export class KeyAdministration {
     }
   }
 
-  warnings(): readonly string[] {
-    return this.#unfinished?.warnings() ?? [];
+  alarms(): readonly Alarm[] {
+    return this.#unfinished?.alarms() ?? [];
   }
 
   async create(options: CreateKeyOptions, recheck?: () => void): Promise<KeyVersion> {

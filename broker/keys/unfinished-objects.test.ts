@@ -3,6 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { KeyUseFixture } from '../../test/fakes/key-use-fixture.ts';
+import { warningsOf } from '../common/alarms/alarm.ts';
 import { KeyRows } from '../state/tables/key-rows.ts';
 import { KeyAdministration } from './key-administration.ts';
 import { UnfinishedObjects } from './unfinished-objects.ts';
@@ -55,7 +56,7 @@ it('a restarted broker deletes the token objects left by an interrupted key crea
   await killWhilePreparing('before');
   expect(objects()).toEqual([2, 2]);
   const started = await start();
-  expect([objects(), started.warnings(), readdirSync(directory)]).toEqual([[1, 1], [], []]);
+  expect([objects(), warningsOf(started.alarms()), readdirSync(directory)]).toEqual([[1, 1], [], []]);
   expect(fixture.log.of('token').filter(({ performed }) => performed === 'yes')).toHaveLength(2);
   await started.prepareNext(KEY, []);
   expect([objects(), readdirSync(directory)]).toEqual([[2, 2], []]);
@@ -71,30 +72,30 @@ it('warns of a key object that a crash left on an offline token, and deletes it 
   await killWhilePreparing('before');
   fixture.token.setState('down');
   const started = await start();
-  expect([objects(), started.warnings()]).toEqual([[2, 1], [expect.stringContaining('app/k#2')]]);
+  expect([objects(), warningsOf(started.alarms())]).toEqual([[2, 1], [expect.stringContaining('app/k#2')]]);
   fixture.token.setState('ready');
   await started.removeLeftovers();
-  expect([objects(), started.warnings()]).toEqual([[1, 1], []]);
+  expect([objects(), warningsOf(started.alarms())]).toEqual([[1, 1], []]);
 });
 
 it('warns about, but keeps, the token objects of a key version that is in the audit log but missing from the state database', async () => {
   await killWhilePreparing('before');
   new KeyRows(fixture.store).putLostVersion(KEY, 2);
-  expect((await start()).warnings()).toHaveLength(2);
+  expect(warningsOf((await start()).alarms())).toHaveLength(2);
   expect(objects()).toEqual([2, 2]);
 });
 
 it('in a cluster, warns about but keeps a leftover token object, because another broker may have imported it', async () => {
   await killWhilePreparing('before');
   const started = await start(true);
-  expect([objects(), started.warnings().length]).toEqual([[2, 2], 2]);
+  expect([objects(), warningsOf(started.alarms()).length]).toEqual([[2, 2], 2]);
   await started.prepareNext(KEY, []);
   await started.removeLeftovers();
-  expect([objects(), started.warnings().length]).toEqual([[3, 3], 2]);
+  expect([objects(), warningsOf(started.alarms()).length]).toEqual([[3, 3], 2]);
   for (const token of fixture.tokens)
     await token.administration.destroy({ ckaId: token.objects[1]!, kind: 'private' });
   await started.removeLeftovers();
-  expect([objects(), started.warnings()]).toEqual([[2, 2], []]);
+  expect([objects(), warningsOf(started.alarms())]).toEqual([[2, 2], []]);
 });
 
 it('is silent about a leftover object on a device that no token has, and deletes it if the device returns', async () => {
@@ -102,7 +103,7 @@ it('is silent about a leftover object on a device that no token has, and deletes
   const { serial } = fixture.token.info;
   fixture.token.knownSerial = 'successor';
   const started = await start();
-  expect([objects(), started.warnings()]).toEqual([[2, 1], []]);
+  expect([objects(), warningsOf(started.alarms())]).toEqual([[2, 1], []]);
   fixture.token.knownSerial = serial;
   await started.removeLeftovers();
   expect([objects(), readdirSync(directory)]).toEqual([[1, 1], []]);

@@ -9,6 +9,8 @@ import { join } from 'node:path';
 import { AdapterError, type NewObject, type TokenAdapter } from '../../hsm-adapters/adapter.ts';
 import { auditedChange } from '../audit/entry/audited-change.ts';
 import type { AuditLog } from '../audit/entry/entry.ts';
+import { type Alarm, alarm } from '../common/alarms/alarm.ts';
+import type { Remedy } from '../common/alarms/remedy.ts';
 import { explainDiskFull } from '../common/errors/disk-full.ts';
 import { asFailure } from '../common/errors/failure.ts';
 import { isFileMissing, replaceFile } from '../common/fs/replace-file.ts';
@@ -18,6 +20,7 @@ import { ownershipLabel } from './new-object.ts';
 import { isLoggedIn, type TokenKeys } from './token-keys.ts';
 
 const FILE = 'unfinished-objects.json';
+const RUNBOOK = 'docs/guides/maintain-tokens.md#leftovers-of-an-interrupted-key-creation';
 const BY_HAND = "import it, or remove it with the token's tools";
 
 interface Unfinished {
@@ -30,8 +33,15 @@ interface Unfinished {
   readonly serial: string;
 }
 
-interface Warning {
-  readonly text: string;
+/** Why an object stays on the list. */
+interface Obstacle {
+  readonly why: string;
+  /** What an operator must do. Absent if the broker will remove the object itself. */
+  readonly byHand?: string;
+}
+
+interface Raised {
+  readonly record: Alarm;
   readonly ckaId?: string;
 }
 
@@ -51,7 +61,7 @@ const REF = 0xffff_fffc;
 export class UnfinishedObjects {
   readonly #options: UnfinishedOptions;
   #objects: readonly Unfinished[] | undefined;
-  #warnings: readonly Warning[] = [];
+  #raised: readonly Raised[] = [];
 
   constructor(options: UnfinishedOptions) {
     this.#options = options;
@@ -68,13 +78,13 @@ export class UnfinishedObjects {
     return matching.some((one) => this.#isOnConfiguredToken(one));
   }
 
-  /** One line for each object that the last `sweep` had to leave, unless a key has adopted it since. */
-  warnings(): readonly string[] {
+  /** One alarm for each object that the last `sweep` had to leave, unless a key has adopted it since. */
+  alarms(): readonly Alarm[] {
     const { catalog } = this.#options;
-    const current = this.#warnings.filter(
+    const current = this.#raised.filter(
       ({ ckaId }) => ckaId === undefined || catalog.withCkaId(ckaId).length === 0,
     );
-    return current.map(({ text }) => text);
+    return current.map(({ record }) => record);
   }
 
   /** Durably records the objects. Call it before any token. @throws Failure */
@@ -102,28 +112,30 @@ export class UnfinishedObjects {
 
   /** Removes the listed objects that the catalog does not have, and reports those it cannot remove. Never rejects. */
   async sweep(): Promise<void> {
-    const warnings: Warning[] = [];
+    const raised: Raised[] = [];
     try {
       const listed = await this.#read();
       const left: Unfinished[] = [];
       for (const object of listed) {
-        const obstacle = await this.#remove(object).catch(String);
+        const obstacle = await this.#remove(object).catch((error: unknown) => ({ why: String(error) }));
         if (obstacle === undefined) continue;
         left.push(object);
-        if (!this.#isOnConfiguredToken(object)) continue;
-        const { key, version, serial, ckaId } = object;
-        warnings.push({
-          ckaId,
-          text: `an interrupted operation may have left an unused key ${key}#${version} (CKA_ID ${ckaId}) on the token with serial ${serial}; it is not removed yet: ${obstacle}`,
-        });
+        const token = this.#options.keys.tokenOf(object.serial);
+        if (token === undefined) continue;
+        raised.push({ ckaId: object.ckaId, record: leftoverAlarm(token.name, object, obstacle) });
       }
       if (left.length < listed.length) await this.#write(left);
     } catch (error) {
-      warnings.push({
-        text: `${this.#file}, the list of unfinished key creations, cannot be used: ${String(error)}`,
+      const record = alarm('leftover-list-unusable', {
+        about: [this.#file],
+        summary: `${this.#file}, the list of unfinished key creations, cannot be used: ${String(error)}`,
+        remedy: [
+          { page: RUNBOOK, note: 'make the file readable and writable, or delete it if it is damaged' },
+        ],
       });
+      raised.push({ record });
     }
-    this.#warnings = warnings;
+    this.#raised = raised;
   }
 
   /** False once its device is replaced or retired. Nobody can remove the object then, but the device may return. */
@@ -132,11 +144,11 @@ export class UnfinishedObjects {
   }
 
   /** @returns why the object has to stay on the list; undefined when it is gone or belongs to a key */
-  async #remove({ key, version, ckaId, label, kind, serial }: Unfinished): Promise<string | undefined> {
+  async #remove({ key, version, ckaId, label, kind, serial }: Unfinished): Promise<Obstacle | undefined> {
     const { catalog, keys, audit, isCluster } = this.#options;
     if (catalog.withCkaId(ckaId).length > 0) return undefined;
     const token = keys.tokenOf(serial);
-    if (token === undefined || !isLoggedIn(token)) return 'the token is not available';
+    if (token === undefined || !isLoggedIn(token)) return { why: 'the token is not available' };
     try {
       await token.administration.bind(REF, label === undefined ? { ckaId, kind } : { label, kind });
       token.administration.release(REF);
@@ -150,10 +162,13 @@ export class UnfinishedObjects {
       throw error;
     }
     // A peer can import the object at any moment, so even a fresh replica cannot prove that it is unused.
-    if (isCluster) return `another broker may have imported it; if no key has that CKA_ID, ${BY_HAND}`;
+    if (isCluster) {
+      return { why: 'another broker may have imported it', byHand: `if no key has that CKA_ID, ${BY_HAND}` };
+    }
     // Once the catalog has this version with other objects, these can never become part of it.
-    if (catalog.find(key, version) === undefined && (await catalog.nextNumber(key)) > version)
-      return `the audit log knows that version, so it may have been used; ${BY_HAND}`;
+    if (catalog.find(key, version) === undefined && (await catalog.nextNumber(key)) > version) {
+      return { why: 'the audit log knows that version, so it may have been used', byHand: BY_HAND };
+    }
     const detail = { token: serial, version, ckaId };
     await auditedChange(
       audit,
@@ -182,4 +197,18 @@ export class UnfinishedObjects {
     else await replaceFile(this.#file, JSON.stringify(objects));
     this.#objects = objects;
   }
+}
+
+function leftoverAlarm(
+  token: string,
+  { key, version, serial, ckaId }: Unfinished,
+  { why, byHand }: Obstacle,
+): Alarm {
+  const about = [token, ckaId];
+  const summary = `an interrupted operation may have left an unused key ${key}#${version} (CKA_ID ${ckaId}) on the token with serial ${serial}; it is not removed yet: ${why}`;
+  const remedy: Remedy = [
+    { page: RUNBOOK, note: byHand ?? `repair token ${token}, after which the broker tries again` },
+  ];
+  if (byHand === undefined) return alarm('leftover-not-removed', { about, summary, remedy });
+  return alarm('leftover-may-be-used', { about, summary, remedy, warning: `${summary}; ${byHand}` });
 }

@@ -4,9 +4,10 @@ import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { diffPolicies } from '../../policy/diff/diff.ts';
 import type { FakeToken } from '../../test/fakes/fake-token.ts';
 import { API, callerOf, callFor, KeyUseFixture, policyOf } from '../../test/fakes/key-use-fixture.ts';
+import { warningsOf } from '../common/alarms/alarm.ts';
 import { Regions } from '../keys/regions/regions.ts';
 import { tokenLossImpact } from '../keys/tokens/token-loss-impact.ts';
-import { residencyWarnings } from '../server/status/token-warnings.ts';
+import { residencyAlarms } from '../server/status/residency.ts';
 
 let fixture: KeyUseFixture;
 let [eu1, eu2, us, ap] = [] as unknown as [FakeToken, FakeToken, FakeToken, FakeToken];
@@ -92,7 +93,9 @@ describe('a key replicated to all regions', () => {
     inForce('["*"]', 'mars');
     await expect(sign()).rejects.toMatchObject(unreachable('pinned to region mars'));
     inForce('', 'eu');
-    expect(residencyWarnings(fixture.catalog, fixture.keys).map((line) => line.slice(0, 48))).toEqual([
+    expect(
+      warningsOf(residencyAlarms(fixture.catalog, fixture.keys)).map((line) => line.slice(0, 48)),
+    ).toEqual([
       'token us holds app/k#1 outside the allowed resid',
       'token ap holds app/k#1 outside the allowed resid',
     ]);

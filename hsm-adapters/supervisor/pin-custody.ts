@@ -2,8 +2,8 @@
 
 import { hash } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
-import { lastmile } from '../../broker/common/command-hint.ts';
-import type { PinReference } from '../adapter.ts';
+import { lastmileLine } from '../../broker/common/command-hint.ts';
+import type { PinReference, TokenProblem } from '../adapter.ts';
 
 export type SealedPinReference = PinReference & { readonly kind: 'file'; readonly sealed: string };
 
@@ -38,8 +38,27 @@ export function custodyOf(pin: PinReference | undefined): Custody | undefined {
 
 /** Returns the operator's next step if the PIN is sealed. */
 export function sealedHint(token: string, pin: PinReference | undefined): string | undefined {
+  return sealedProblem(token, pin)?.text;
+}
+
+export function sealedProblem(token: string, pin: PinReference | undefined): TokenProblem | undefined {
   if (!isInCustody(pin) || custodyOf(pin) !== undefined) return undefined;
-  return existsSync(pin.sealed)
-    ? `the custodians of ${pin.sealed} must pipe their shares to ${lastmile`pin unseal --token ${token}`} on the broker's host`
-    : `the sealed PIN ${pin.sealed} is missing: copy it from another broker, or from state/sealed-pins in a backup`;
+  if (!existsSync(pin.sealed)) {
+    const summary = `the sealed PIN ${pin.sealed} is missing`;
+    const note = 'copy it from another broker, or from state/sealed-pins in a backup';
+    return {
+      summary,
+      remedy: [{ page: 'docs/guides/pin-custody.md#backups-and-audits', note }],
+      text: `${summary}: ${note}`,
+    };
+  }
+  const command = lastmileLine`pin unseal --token ${token}`;
+  return {
+    summary: `the custodians of ${pin.sealed} have not unsealed it`,
+    remedy: [
+      { command, when: "you are a custodian, on the broker's host", note: 'pipe your share to this command' },
+      { page: 'docs/guides/pin-custody.md#unseal' },
+    ],
+    text: `the custodians of ${pin.sealed} must pipe their shares to \`${command}\` on the broker's host`,
+  };
 }

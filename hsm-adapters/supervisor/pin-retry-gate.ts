@@ -1,20 +1,16 @@
 /** Limits PIN retries by authorising and recording every login attempt, so that a wrong PIN cannot lock the HSM. */
 
-import { lastmile } from '../../broker/common/command-hint.ts';
+import { lastmile, lastmileLine } from '../../broker/common/command-hint.ts';
 import { messageOf } from '../../broker/common/unknown.ts';
-import type { Device, TokenConfig, TokenInfo } from '../adapter.ts';
+import type { BlockedBy, Device, TokenConfig, TokenInfo, TokenProblem } from '../adapter.ts';
 import { deviceText, unmetRequirements, vendorFirmware } from '../firmware.ts';
 import type { LoginLedger, LoginOutcome } from './login-ledger.ts';
 import type { PinSource } from './pin-source.ts';
 
-/** The cause of a block that lasts until `unblock`. `requirement` refers to `require` in lastmile.yaml. */
-export type BlockedBy = 'login' | 'finding' | 'requirement';
-
 /** The reason not to send Login. `others` means waiting for another broker, so call `admit` again. */
-interface Refusal {
-  readonly by: BlockedBy | 'others';
-  readonly advice: string;
-}
+type Refusal =
+  | { readonly by: BlockedBy; readonly problem: TokenProblem }
+  | { readonly by: 'others'; readonly advice: string };
 
 /**
  * Enforces the PIN retry policy of one token. The token's supervisor consults it before every login.
@@ -63,8 +59,16 @@ export class PinRetryGate {
     this.#devices = ledger.devices(name);
   }
 
-  get #thenUnblock(): string {
-    return `then ${lastmile`tokens unblock ${this.#name} --reason '…'`}`;
+  /** `fix` follows `summary` in the text. `when` says that the operator has made that fix. */
+  #untilUnblocked(summary: string, fix: string, when: string): TokenProblem {
+    const command = lastmileLine`tokens unblock ${this.#name} --reason '…'`;
+    return { summary, remedy: [{ command, when }], text: `${summary}${fix}, then \`${command}\`` };
+  }
+
+  #pinProblem(summary: string, fix: string, when = 'the PIN is correct'): TokenProblem {
+    const problem = this.#untilUnblocked(summary, fix, when);
+    const note = `check and correct the PIN of ${this.#pin.reference}`;
+    return { ...problem, remedy: [{ page: 'docs/runbooks/pin-changed.md#steps', note }, ...problem.remedy] };
   }
 
   get knownSerial(): string | undefined {
@@ -100,37 +104,59 @@ export class PinRetryGate {
    * A token in service may change its firmware within `require` without being accepted again. Cloud providers update
    * firmware without notice, and all tokens would otherwise stop on the same day.
    */
-  unrecognisedDeviceHint(found: TokenInfo, isDrained: boolean): string | undefined {
+  unrecognisedDeviceProblem(found: TokenInfo, isDrained: boolean): TokenProblem | undefined {
     const { serial } = found;
     const known = this.#knownSerial ?? serial;
-    const readmit = lastmile`tokens readmit ${this.#name} --accept ${deviceText(found)} --reason '…'`;
+    const command = lastmileLine`tokens readmit ${this.#name} --accept ${deviceText(found)} --reason '…'`;
+    const readmit = `\`${command}\``;
+    const otherwise = {
+      page: 'docs/guides/maintain-tokens.md#readmit-a-token',
+      when: 'you did not',
+      note: 'find out who did',
+    } as const;
     if (known === serial) {
       const was = this.#devices.find((device) => device.serial === serial && device.firmware !== '');
       const isChanged =
         was !== undefined &&
         (vendorFirmware({ ...found, ...was }) !== found.firmware || was.mode !== found.mode);
       if (!isChanged || !(isDrained || this.#isJustAccepted)) return undefined;
-      return `login withheld: the token had firmware ${was.firmware} and mode ${was.mode}, and now has firmware ${found.firmware} and mode ${found.mode}; if you made this change, run ${readmit}; otherwise find out who did`;
+      const summary = `login withheld: the token had firmware ${was.firmware} and mode ${was.mode}, and now has firmware ${found.firmware} and mode ${found.mode}`;
+      return {
+        summary,
+        remedy: [{ command, when: 'you made this change' }, otherwise],
+        text: `${summary}; if you made this change, run ${readmit}; otherwise find out who did`,
+      };
     }
     const pair = `${this.#name}=${serial}`;
-    return `login withheld: the label ${JSON.stringify(this.#configured.label)} belonged to serial ${known} and now belongs to serial ${serial}; if you installed this token, run ${readmit} to return it and its keys to service (${lastmile`tokens accept ${pair} --reason '…'`} only logs in); otherwise find out who did`;
+    const accept = `${lastmile`tokens accept ${pair} --reason '…'`} only logs in`;
+    const note = `return it and its keys to service (${accept})`;
+    const summary = `login withheld: the label ${JSON.stringify(this.#configured.label)} belonged to serial ${known} and now belongs to serial ${serial}`;
+    return {
+      summary,
+      remedy: [{ command, when: 'you installed this token', note }, otherwise],
+      text: `${summary}; if you installed this token, run ${readmit} to ${note}; otherwise find out who did`,
+    };
   }
 
   /** Durably records an attempt. Send Login only if this resolves to undefined. `isFresh` means `info` was just read. */
   async admit(info: TokenInfo, isFresh: boolean): Promise<Refusal | undefined> {
     const unmet = unmetRequirements(info, this.#configured.require ?? {});
-    if (unmet.length > 0)
-      return {
-        by: 'requirement',
-        advice: `${unmet.join('; ')}: login withheld; correct this, ${this.#thenUnblock}`,
-      };
+    if (unmet.length > 0) {
+      const summary = `${unmet.join('; ')}: login withheld`;
+      const when = `the device meets tokens[${this.#name}].require`;
+      return { by: 'requirement', problem: this.#untilUnblocked(summary, '; correct this', when) };
+    }
     const finding = await this.#ledger.finding(info.serial);
-    if (finding !== undefined) return { by: 'finding', advice: this.#adviceFor(finding) };
+    if (finding !== undefined) return { by: 'finding', problem: this.#findingProblem(finding) };
     const { isLocked, isCounted } = this.#pinFlags(info);
     if (isLocked) {
       return {
         by: 'login',
-        advice: `the token reports that its PIN is locked: have it reset, ${this.#thenUnblock}`,
+        problem: this.#pinProblem(
+          'the token reports that its PIN is locked',
+          ': have it reset',
+          'the PIN has been reset',
+        ),
       };
     }
     const isUncounted = this.#arePinFlagsReliable && !isCounted;
@@ -144,10 +170,10 @@ export class PinRetryGate {
       isFresh,
     });
     if (typeof attempt === 'string') return this.#refusalAfter(attempt);
-    if (typeof attempt === 'object')
-      return attempt.isPassing
-        ? { by: 'others', advice: attempt.why }
-        : { by: 'login', advice: `${attempt.why}, ${this.#thenUnblock}` };
+    if (typeof attempt === 'object') {
+      if (attempt.isPassing) return { by: 'others', advice: attempt.why };
+      return { by: 'login', problem: this.#pinProblem(attempt.why, '') };
+    }
     this.#pendingSerial = info.serial;
     return undefined;
   }
@@ -173,10 +199,13 @@ export class PinRetryGate {
     const pin = this.#pin.reference;
     return {
       by: 'login',
-      advice:
+      problem:
         last === 'rejected'
-          ? `the token rejected the PIN of ${pin}: correct it, ${this.#thenUnblock}`
-          : `a login attempt has an unknown outcome: check that the PIN of ${pin} is correct, ${this.#thenUnblock}`,
+          ? this.#pinProblem(`the token rejected the PIN of ${pin}`, ': correct it')
+          : this.#pinProblem(
+              'a login attempt has an unknown outcome',
+              `: check that the PIN of ${pin} is correct`,
+            ),
     };
   }
 
@@ -191,26 +220,36 @@ export class PinRetryGate {
       );
   }
 
-  rejectedPinHint(code: string): string {
-    return `the token rejected the PIN of ${this.#pin.reference} (${code}): correct it, ${this.#thenUnblock}`;
+  rejectedPinProblem(code: string): TokenProblem {
+    return this.#pinProblem(`the token rejected the PIN of ${this.#pin.reference} (${code})`, ': correct it');
   }
 
-  unusablePinHint(why: string): string {
-    return `${why}; correct it, ${this.#thenUnblock}`;
+  unusablePinProblem(why: string): TokenProblem {
+    return this.#pinProblem(why, '; correct it');
+  }
+
+  /** Completes the result of a login check that has no remedy of its own. */
+  withheldProblem(reason: string | TokenProblem): TokenProblem {
+    if (typeof reason !== 'string') return reason;
+    return { ...this.#untilUnblocked(reason, '', 'the cause is corrected'), text: reason };
   }
 
   /**
    * Stores a finding in the background, if `serial` is known, so that it blocks later workers and survives a restart.
-   * Returns a hint for operators, and passes `correct` a new one if the write fails.
+   * Returns the problem for operators, and passes `correct` a new one if the write fails.
    */
-  recordFinding(serial: string | undefined, finding: string, correct: (advice: string) => void): string {
+  recordFinding(
+    serial: string | undefined,
+    finding: string,
+    correct: (problem: TokenProblem) => void,
+  ): TokenProblem {
     if (serial !== undefined) {
       this.#ledger.recordFinding(serial, finding).catch((error: unknown) => {
         this.#log(`the finding could not be recorded: ${messageOf(error)}`);
-        correct(this.#adviceFor(`${finding} (not durable: a restart of the broker would forget it)`));
+        correct(this.#findingProblem(`${finding} (not durable: a restart of the broker would forget it)`));
       });
     }
-    return this.#adviceFor(finding);
+    return this.#findingProblem(finding);
   }
 
   /** Clears the ledger records behind a block, for `tokens unblock`. */
@@ -222,7 +261,7 @@ export class PinRetryGate {
     if (blockedBy === 'finding') await this.#ledger.clearFinding(serial);
   }
 
-  #adviceFor(finding: string): string {
-    return `${finding}; find out why, ${this.#thenUnblock}`;
+  #findingProblem(finding: string): TokenProblem {
+    return this.#untilUnblocked(finding, '; find out why', 'you have found and corrected the cause');
   }
 }

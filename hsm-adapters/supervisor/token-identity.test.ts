@@ -31,7 +31,9 @@ describe('a token without a usable serial', () => {
       const { token } = await serve(openToken({ config: BY_LABEL }), { serial, label: 'hsm' });
       expect(token.knownSerial).toBe(serial);
       expect(sharedPlaceholderProblem([token], token.name, serial)).toBeUndefined();
-      expect(sharedPlaceholderProblem([token], 'second', serial)).toMatch(/cannot be told apart.*`identity`/);
+      expect(sharedPlaceholderProblem([token], 'second', serial)?.text).toMatch(
+        /cannot be told apart.*`identity`/,
+      );
     },
   );
 });

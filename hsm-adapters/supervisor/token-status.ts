@@ -2,8 +2,7 @@
 
 import { lastmile } from '../../broker/common/command-hint.ts';
 import { messageOf } from '../../broker/common/unknown.ts';
-import type { TokenState } from '../adapter.ts';
-import type { BlockedBy } from './pin-retry-gate.ts';
+import type { BlockedBy, TokenProblem, TokenState } from '../adapter.ts';
 import type { FileAccessProblem } from './token-files.ts';
 
 /**
@@ -19,14 +18,19 @@ import type { FileAccessProblem } from './token-files.ts';
  */
 export type Phase =
   | { readonly kind: 'idle' }
-  | { readonly kind: 'sealed'; readonly advice: string }
+  | { readonly kind: 'sealed'; readonly problem: TokenProblem }
   | { readonly kind: 'starting'; readonly waitsFor?: string }
   | { readonly kind: 'logging-in' }
   | { readonly kind: 'reconnecting' }
   | { readonly kind: 'serving'; readonly isDegraded: boolean; readonly isDrained: boolean }
   | { readonly kind: 'down'; readonly cause: string }
-  | { readonly kind: 'blocked'; readonly by: BlockedBy; readonly advice: string }
-  | { readonly kind: 'blocked'; readonly by: 'stranger'; readonly advice: string; readonly serial: string }
+  | { readonly kind: 'blocked'; readonly by: BlockedBy; readonly problem: TokenProblem }
+  | {
+      readonly kind: 'blocked';
+      readonly by: 'stranger';
+      readonly problem: TokenProblem;
+      readonly serial: string;
+    }
   | { readonly kind: 'closing' }
   | { readonly kind: 'closed' };
 
@@ -58,34 +62,36 @@ export class TokenStatus {
     return this.#phase.kind === 'closing' || this.#phase.kind === 'closed';
   }
 
-  /** `failures` counts consecutive worker deaths, and `running` counts pending operations. */
+  /** `failures` counts consecutive worker deaths. */
+  problem(failures: number): TokenProblem | undefined {
+    const phase = this.#phase;
+    if (phase.kind === 'blocked' || phase.kind === 'sealed') return phase.problem;
+    if (phase.kind === 'down') return this.#outage(phase.cause, failures);
+    if (phase.kind !== 'starting') return undefined;
+    if (phase.waitsFor !== undefined) return outageProblem([phase.waitsFor], []);
+    return this.#outage(this.#lastCause, failures);
+  }
+
+  #outage(cause: string | undefined, failures: number): TokenProblem | undefined {
+    const obstacles = this.#accessProblems.map(({ says }) => says);
+    const fixes = [...new Set(this.#accessProblems.flatMap(({ remedy }) => remedy ?? []))];
+    if (failures <= 1) return cause === undefined ? undefined : outageProblem([cause, ...obstacles], fixes);
+    const last = cause === undefined ? '' : `, the last time: ${cause}`;
+    // A permission problem fully explains the failure. A missing file may be one of several causes.
+    const isClosed = this.#accessProblems.some(({ is }) => is === 'closed');
+    if (!isClosed) fixes.push('check the module, its configuration and the connection to the HSM');
+    return outageProblem([`the token worker died ${failures} times in a row${last}`, ...obstacles], fixes);
+  }
+
+  /** `running` counts pending operations. */
   advice(failures: number, running: number): string | undefined {
     const phase = this.#phase;
-    if (phase.kind === 'blocked' || phase.kind === 'sealed') return phase.advice;
-    if (phase.kind === 'starting' && phase.waitsFor !== undefined) return phase.waitsFor;
-    if (phase.kind === 'down' || phase.kind === 'starting') {
-      const cause = phase.kind === 'down' ? phase.cause : this.#lastCause;
-      const accessProblems = [
-        ...this.#accessProblems.map(({ says }) => says),
-        ...new Set(this.#accessProblems.flatMap(({ remedy }) => remedy ?? [])),
-      ];
-      if (failures > 1) {
-        const last = cause === undefined ? '' : `, the last time: ${cause}`;
-        // A permission problem fully explains the failure. A missing file may be one of several causes.
-        const isClosed = this.#accessProblems.some(({ is }) => is === 'closed');
-        const next = isClosed ? [] : ['check the module, its configuration and the connection to the HSM'];
-        return [`the token worker died ${failures} times in a row${last}`, ...accessProblems, ...next].join(
-          '; ',
-        );
-      }
-      return cause === undefined ? undefined : [cause, ...accessProblems].join('; ');
-    }
     if (phase.kind === 'serving' && phase.isDrained) {
       return `taken out of service by an operator${running === 0 ? '' : `, ${running} operations are still running`}; ${lastmile`tokens undrain ${this.#name} --reason '…'`} brings it back`;
     }
     if (phase.kind === 'serving' && phase.isDegraded)
       return 'operations recently failed on this token; see the operational log';
-    return undefined;
+    return this.problem(failures)?.text;
   }
 
   /** The problems are logged when they change and cleared when the token recovers. */
@@ -98,8 +104,8 @@ export class TokenStatus {
   }
 
   /** Replaces the hint of a blocked phase. Watchers are not notified, because the state is unchanged. */
-  advise(phase: Phase & { readonly kind: 'blocked' }, advice: string): void {
-    if (this.#phase === phase) this.#phase = { ...phase, advice };
+  advise(phase: Phase & { readonly kind: 'blocked' }, problem: TokenProblem): void {
+    if (this.#phase === phase) this.#phase = { ...phase, problem };
   }
 
   /** Records why Login has not been sent yet. Watchers are not notified. */
@@ -131,6 +137,15 @@ export class TokenStatus {
       }
     }
   }
+}
+
+function outageProblem(causes: readonly string[], fixes: readonly string[]): TokenProblem {
+  const note = fixes.join('; ') || 'fix the cause, after which the broker reconnects by itself';
+  return {
+    summary: causes.join('; '),
+    remedy: [{ page: 'docs/runbooks/hsm-down.md#steps', note }],
+    text: [...causes, ...fixes].join('; '),
+  };
 }
 
 function publicState(phase: Phase): TokenState {

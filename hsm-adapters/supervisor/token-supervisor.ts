@@ -3,6 +3,7 @@
 import { messageOf } from '../../broker/common/unknown.ts';
 import {
   AdapterError,
+  type BlockedBy,
   type DecryptOperation,
   type Device,
   type EncryptResult,
@@ -17,6 +18,7 @@ import {
   type TokenAdministration,
   type TokenConfig,
   type TokenInfo,
+  type TokenProblem,
   type TokenState,
 } from '../adapter.ts';
 import { vendorFirmware } from '../firmware.ts';
@@ -35,8 +37,8 @@ import { roleRestriction } from '../profiles/token-profile.ts';
 import { type AdministrationRequest, type WorkerFailure, WorkerFrame } from '../protocol/worker-frames.ts';
 import { FaultCheck } from './fault-check.ts';
 import type { LoginLedger } from './login-ledger.ts';
-import { isInCustody, sealedHint } from './pin-custody.ts';
-import { type BlockedBy, PinRetryGate } from './pin-retry-gate.ts';
+import { isInCustody, sealedProblem } from './pin-custody.ts';
+import { PinRetryGate } from './pin-retry-gate.ts';
 import { type PinSource, pinSource } from './pin-source.ts';
 import { remoteAdministration } from './remote-administration.ts';
 import { RemoteOperations } from './remote-operations.ts';
@@ -74,7 +76,7 @@ interface TokenAdapterOptions extends Pick<ChildSpec, 'beforeStart'> {
   /** True if an operator drained the token before this broker started. */
   readonly isDrained?: boolean | undefined;
   /** Called before every login. A reason withholds the PIN and blocks the device until `reconnect` or `unblock`. */
-  readonly loginCheck?: ((found: TokenInfo) => string | undefined) | undefined;
+  readonly loginCheck?: ((found: TokenInfo) => string | TokenProblem | undefined) | undefined;
   /** Enables a PIN change to `config.nextPin`. The worker records its progress in this file (see `pin-receipt.ts`). */
   readonly pinReceipt?: string | undefined;
   readonly meter?: UseMeter | undefined;
@@ -212,15 +214,15 @@ class TokenSupervisor implements PinChanger {
   /** Call only while no worker runs. Polls, because the PIN's directory may not exist yet. */
   #waitIfSealed(): boolean {
     const { name, pin, nextPin } = this.#config;
-    const advice = sealedHint(name, pin) ?? (this.#pinOrder && sealedHint(name, nextPin));
-    if (advice === undefined) return false;
+    const problem = sealedProblem(name, pin) ?? (this.#pinOrder && sealedProblem(name, nextPin));
+    if (problem === undefined) return false;
     // This cancels a pending restart.
     void this.#worker.stop();
     this.#cancelSealedPoll?.();
     this.#cancelSealedPoll = this.#timers.after(SEALED_POLL_MS, () => {
       if (this.#phase.kind === 'sealed') this.#startWorker();
     });
-    if (this.advice !== advice) this.#status.enter({ kind: 'sealed', advice });
+    if (this.advice !== problem.text) this.#status.enter({ kind: 'sealed', problem });
     return true;
   }
 
@@ -246,6 +248,14 @@ class TokenSupervisor implements PinChanger {
 
   get advice(): string | undefined {
     return this.#status.advice(this.#worker.consecutiveFailures, this.#requests.operations);
+  }
+
+  get problem(): TokenProblem | undefined {
+    return this.#status.problem(this.#worker.consecutiveFailures);
+  }
+
+  get blockedBy(): TokenAdapter['blockedBy'] {
+    return this.#phase.kind === 'blocked' ? this.#phase.by : undefined;
   }
 
   get knownSerial(): string | undefined {
@@ -335,10 +345,10 @@ class TokenSupervisor implements PinChanger {
 
   /** Stores the finding in any phase, so that it also blocks later workers and survives a restart. */
   #leaveService(finding: string): void {
-    const advice = this.#gate.recordFinding(this.#info?.serial, finding, (corrected) =>
+    const problem = this.#gate.recordFinding(this.#info?.serial, finding, (corrected) =>
       this.#status.advise(phase, corrected),
     );
-    const phase = { kind: 'blocked', by: 'finding', advice } as const;
+    const phase = { kind: 'blocked', by: 'finding', problem } as const;
     this.#enterBlocked(phase);
   }
 
@@ -454,7 +464,7 @@ class TokenSupervisor implements PinChanger {
   #notServing(): AdapterError {
     const { name, state } = this;
     return this.#phase.kind === 'blocked' && this.#phase.by === 'login'
-      ? new AdapterError('TOKEN_LOGIN_BLOCKED', `token \`${name}\`: ${this.#phase.advice}`, {
+      ? new AdapterError('TOKEN_LOGIN_BLOCKED', `token \`${name}\`: ${this.#phase.problem.text}`, {
           performed: 'no',
         })
       : new AdapterError('TOKEN_UNREACHABLE', `token \`${name}\` is ${state}`, { performed: 'no' });
@@ -543,7 +553,7 @@ class TokenSupervisor implements PinChanger {
     ) {
       throw new FrameError(`token worker: found token ${reported.serial} instead of the configured one`);
     }
-    const problem = identityProblem(reported.serial, identity);
+    const problem = identityProblem(this.name, reported.serial, identity);
     if (problem !== undefined) {
       this.#block('requirement', problem);
       return;
@@ -558,9 +568,9 @@ class TokenSupervisor implements PinChanger {
       return;
     }
     this.#info = { ...info, sessions: Math.min(info.sessions, this.#config.sessions) };
-    const advice = this.#gate.unrecognisedDeviceHint(info, this.#isDrained);
-    if (advice !== undefined) {
-      this.#enterBlocked({ kind: 'blocked', by: 'stranger', serial: info.serial, advice });
+    const unrecognised = this.#gate.unrecognisedDeviceProblem(info, this.#isDrained);
+    if (unrecognised !== undefined) {
+      this.#enterBlocked({ kind: 'blocked', by: 'stranger', serial: info.serial, problem: unrecognised });
       return;
     }
     this.#seekLogin(channel, info, true);
@@ -570,7 +580,7 @@ class TokenSupervisor implements PinChanger {
   #seekLogin(channel: FrameChannel, info: TokenInfo, isFresh: boolean): void {
     const rejectionReason = this.#loginBlocker?.(info);
     if (rejectionReason !== undefined) {
-      this.#block('requirement', rejectionReason);
+      this.#block('requirement', this.#gate.withheldProblem(rejectionReason));
       return;
     }
     this.#admitting = channel;
@@ -588,7 +598,7 @@ class TokenSupervisor implements PinChanger {
         } else if (refusal.by === 'others') {
           this.#status.waitsFor(refusal.advice);
           this.#seekLogin(channel, info, false);
-        } else this.#block(refusal.by, refusal.advice);
+        } else this.#block(refusal.by, refusal.problem);
       })
       .catch((error: unknown) => {
         if (isAwaited()) this.#replaceWorker(`the login attempt could not be recorded: ${messageOf(error)}`);
@@ -622,7 +632,7 @@ class TokenSupervisor implements PinChanger {
         this.#serve(false);
         break;
       case 'rejected':
-        this.#block('login', this.#gate.rejectedPinHint(code));
+        this.#block('login', this.#gate.rejectedPinProblem(code));
         break;
       case 'deferred':
       case 'error':
@@ -638,7 +648,8 @@ class TokenSupervisor implements PinChanger {
     if (failure.reason === 'TOKEN_UNREACHABLE' && this.#phase.kind === 'starting') this.#checkFileAccess();
     this.#log(`the worker is exiting: ${text}`);
     if (failure.reason === 'TOKEN_LOGIN_BLOCKED' && this.#phase.kind === 'serving') this.#pinChanged(text);
-    else if (failure.reason === 'TOKEN_LOGIN_BLOCKED') this.#block('login', this.#gate.unusablePinHint(text));
+    else if (failure.reason === 'TOKEN_LOGIN_BLOCKED')
+      this.#block('login', this.#gate.unusablePinProblem(text));
     else if (mayMeanOverload(failure.ckr)) this.#replaceWorker(text);
     else if (failure.reason === 'INVARIANT_BROKEN') this.#leaveService(text);
     else this.#replaceWorker(text);
@@ -648,7 +659,8 @@ class TokenSupervisor implements PinChanger {
   #pinChanged(text: string): void {
     const hold = this.#loginBlocker?.(this.#info!);
     if (hold === undefined) this.#gate.recordOutcome(this.#info!.serial, 'rejected');
-    this.#block(hold === undefined ? 'login' : 'requirement', hold ?? this.#gate.unusablePinHint(text));
+    if (hold === undefined) this.#block('login', this.#gate.unusablePinProblem(text));
+    else this.#block('requirement', this.#gate.withheldProblem(hold));
   }
 
   /** Checks file owners and modes, because a module reports an inaccessible token as a missing one. */
@@ -693,8 +705,8 @@ class TokenSupervisor implements PinChanger {
     this.#worker.kill(new Error(cause));
   }
 
-  #block(by: BlockedBy, advice: string): void {
-    this.#enterBlocked({ kind: 'blocked', by, advice });
+  #block(by: BlockedBy, problem: TokenProblem): void {
+    this.#enterBlocked({ kind: 'blocked', by, problem });
   }
 
   #enterBlocked(phase: Phase & { readonly kind: 'blocked' }): void {

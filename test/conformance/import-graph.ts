@@ -44,6 +44,7 @@ const CONFINED: Record<string, string[]> = {
   ],
   'hsm-adapters/': [
     'node:',
+    'broker/common/alarms/remedy.ts',
     'broker/common/command-hint.ts',
     'broker/common/serial-work.ts',
     'broker/common/unknown.ts',

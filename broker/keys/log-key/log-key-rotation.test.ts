@@ -9,7 +9,8 @@ import { hasSignatureLineFor } from '../../audit/tlog/key-list.ts';
 import { parseVerifierKey } from '../../audit/tlog/note.ts';
 import { parseTlogProof, verifyTlogProof } from '../../audit/tlog/tlog-proof.ts';
 import { verifyLog } from '../../audit/tlog/verify/verify-log.ts';
-import { logKeyWarnings } from '../../server/status/log-key.ts';
+import { warningsOf } from '../../common/alarms/alarm.ts';
+import { logKeyAlarms } from '../../server/status/log-key.ts';
 import type { KeyState } from '../key-state.ts';
 import { LogSigners, verifierKeyOf } from './log-signers.ts';
 
@@ -162,7 +163,7 @@ it("keeps the old key while the new key's token is down", async () => {
   await fixture.pass(HOUR);
   await expectKeys([1]);
   expect(fixture.rotating.rotations.of(key)?.problem).toContain('no token can verify');
-  expect(logKeyWarnings(key, fixture.keys).join()).toContain('only lastmile/log#1 signs');
+  expect(warningsOf(logKeyAlarms(key, fixture.keys)).join()).toContain('only lastmile/log#1 signs');
   await rollBack();
   await expectKeys([1]);
 });
@@ -204,7 +205,7 @@ it("if the audit log's signing key is lost mid-rotation, rollback and `keys crea
   await loseOldKey();
   await fixture.pass(HOUR);
   await expect(expectKeys([])).rejects.toThrow('not signed');
-  expect(logKeyWarnings(key, fixture.keys).join()).toMatch(/is lost.*roll-back.*keys create/);
+  expect(warningsOf(logKeyAlarms(key, fixture.keys)).join()).toMatch(/is lost.*roll-back.*keys create/);
   await rollBack();
   await fixture.keys.create(key, 'Ed25519', { tokens: ['two'] });
   await signers.sync(fixture.keys.keys);
@@ -368,7 +369,7 @@ describe.each(['Ed25519', 'ES256'])(
 
 it('tests the log key on demand to sign a checkpoint, and does not warn of it while it is untested', async () => {
   fixture.keys.keys.forget(fixture.keys.catalog.find(key, 0)!);
-  expect(logKeyWarnings(key, fixture.keys)).toEqual([]);
+  expect(warningsOf(logKeyAlarms(key, fixture.keys))).toEqual([]);
   await expectKeys([1]);
   expect((await log.reader.getCheckpoint())!.note).toContain(`\n${log.size}\n`);
 });

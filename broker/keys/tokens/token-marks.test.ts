@@ -8,8 +8,9 @@ import {
   failureOf,
   KeyUseFixture,
 } from '../../../test/fakes/key-use-fixture.ts';
+import { warningsOf } from '../../common/alarms/alarm.ts';
 import { callsOfSelfTest } from '../../incident/reconciliation/entry-calls.ts';
-import { markWarnings } from '../../server/status/mark-warnings.ts';
+import { markAlarms } from '../../server/status/mark-alarms.ts';
 import { describeReadmission } from './readmission.ts';
 import type { TokenMarks } from './token-marks.ts';
 
@@ -74,7 +75,7 @@ describe('a token that refuses to encrypt', () => {
   });
 
   it('is named in the status', () => {
-    expect(markWarnings(fixture.tokens, marks)).toEqual([
+    expect(warningsOf(markAlarms(fixture.tokens, marks))).toEqual([
       expect.stringContaining('token one fails to encrypt A256GCM with 1 '),
     ]);
   });

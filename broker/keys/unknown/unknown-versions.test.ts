@@ -1,6 +1,7 @@
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { RotatingFixture } from '../../../test/fakes/rotating-fixture.ts';
-import { unknownVersionWarnings } from '../../server/status/unknown-versions.ts';
+import { warningsOf } from '../../common/alarms/alarm.ts';
+import { unknownVersionAlarms } from '../../server/status/unknown-versions.ts';
 import { KeyAdministration } from '../key-administration.ts';
 import { rotationBlocker } from '../rotation/bulk/sources.ts';
 import { planAdoption } from './adoption.ts';
@@ -177,7 +178,9 @@ describe('a scheduled rotation', () => {
     expect(await unknown.holdsSchedule(KEY)).toBe(false);
     useRandomLabels();
     expect(await unknown.holdsSchedule(KEY)).toBe(true);
-    expect(unknownVersionWarnings(unknown).join()).toContain('cannot list token one');
+    expect(warningsOf(unknownVersionAlarms(unknown, 'lastmile/log')).join()).toContain(
+      'cannot list token one',
+    );
   });
 });
 
@@ -188,11 +191,13 @@ describe('the background listing', () => {
     await tick();
     await tick();
     expect(list).toHaveBeenCalledTimes(1);
-    expect(unknownVersionWarnings(unknown).join()).toMatch(/app\/k.*freezes and guess counts.*keys unknown/);
+    expect(warningsOf(unknownVersionAlarms(unknown, 'lastmile/log')).join()).toMatch(
+      /app\/k.*freezes and guess counts.*keys unknown/,
+    );
     fixture.keys.token.remove(ckaId);
     fixture.keys.token.login();
     await tick();
-    expect(unknownVersionWarnings(unknown)).toEqual([]);
+    expect(warningsOf(unknownVersionAlarms(unknown, 'lastmile/log'))).toEqual([]);
   });
 
   it('reports a number that was used again while its token was unreachable, and refuses to adopt it', async () => {

@@ -1,8 +1,9 @@
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { makeMaterial } from '../../../test/fakes/fake-token-crypto.ts';
 import { failureOf, KeyUseFixture } from '../../../test/fakes/key-use-fixture.ts';
+import { warningsOf } from '../../common/alarms/alarm.ts';
 import type { ImportKeyOptions } from '../../keys/new-key-request.ts';
-import { logKeyWarnings } from './log-key.ts';
+import { logKeyAlarms } from './log-key.ts';
 
 const LOG_KEY = 'lastmile/log';
 
@@ -12,7 +13,7 @@ beforeEach(() => {
 });
 afterEach(() => fixture.close());
 
-const warnings = (): string => logKeyWarnings(LOG_KEY, fixture).join('\n');
+const warnings = (): string => warningsOf(logKeyAlarms(LOG_KEY, fixture)).join('\n');
 
 describe('the audit log key', () => {
   it('warns until the log key is created', async () => {

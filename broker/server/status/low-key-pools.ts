@@ -4,7 +4,7 @@ import type { PolicySet } from '../../../policy/decision.ts';
 import { lastmileLine } from '../../common/command-hint.ts';
 import type { KeyCatalog } from '../../keys/key-catalog.ts';
 import type { KeyPools, PoolSummary } from '../../keys/pools/key-pools.ts';
-import { listed } from './token-warnings.ts';
+import { listed } from './listed.ts';
 
 /** A new DNSSEC zone takes two keys at once. */
 const MIN_UNUSED = 3;

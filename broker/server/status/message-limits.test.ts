@@ -3,7 +3,8 @@ import { afterEach, beforeEach, expect, it } from 'vitest';
 import { issue, ROOT, SELF } from '../../../test/fakes/certificate-fixture.ts';
 import { KeyUseFixture } from '../../../test/fakes/key-use-fixture.ts';
 import { typedSigner } from '../../../test/fakes/typed-signer.ts';
-import { messageLimitWarnings } from './message-limits.ts';
+import { warningsOf } from '../../common/alarms/alarm.ts';
+import { messageLimitAlarms } from './message-limits.ts';
 
 const LOG_KEY = 'lastmile/log';
 let fixture: KeyUseFixture;
@@ -24,10 +25,10 @@ it.each([
   'warns about an %s log key only if the key status list can outgrow its token',
   async (algorithm, expected) => {
     await fixture.create(LOG_KEY, algorithm);
-    expect(messageLimitWarnings(fixture, LOG_KEY, [])).toEqual([]);
+    expect(warningsOf(messageLimitAlarms(fixture, LOG_KEY, []))).toEqual([]);
     limitMessages();
-    expect(messageLimitWarnings(fixture, undefined, [])).toEqual([]);
-    expect(messageLimitWarnings(fixture, LOG_KEY, [])).toEqual(expected);
+    expect(warningsOf(messageLimitAlarms(fixture, undefined, []))).toEqual([]);
+    expect(warningsOf(messageLimitAlarms(fixture, LOG_KEY, []))).toEqual(expected);
   },
 );
 
@@ -38,8 +39,8 @@ it('warns about an Ed25519 issuer key only if it signs a CRL', async () => {
   const ca = { ...other, id: 'ca/root#1', objects: [{ ...other.objects[0]!, publicKey }] };
   const sources = { catalog: { all: () => [other, ca] }, keys: fixture.keys };
   limitMessages();
-  expect(messageLimitWarnings(sources, undefined, [{ ...ROOT, issuer }])).toEqual([]);
-  expect(messageLimitWarnings(sources, undefined, [{ ...ROOT, issuer, crl: { validity: 3600 } }])).toEqual([
-    expect.stringMatching(/ca\/root#1, and cannot sign the CRL/),
-  ]);
+  expect(warningsOf(messageLimitAlarms(sources, undefined, [{ ...ROOT, issuer }]))).toEqual([]);
+  expect(
+    warningsOf(messageLimitAlarms(sources, undefined, [{ ...ROOT, issuer, crl: { validity: 3600 } }])),
+  ).toEqual([expect.stringMatching(/ca\/root#1, and cannot sign the CRL/)]);
 });

@@ -6,11 +6,13 @@
 
 import { profileOf } from '../../../hsm-adapters/profiles/token-profile.ts';
 import type { CertificateProfile } from '../../../policy/decision.ts';
-import { lastmile } from '../../common/command-hint.ts';
+import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
+import { lastmileLine } from '../../common/command-hint.ts';
 import type { KeyCatalog, KeyVersion } from '../../keys/key-catalog.ts';
 import { isInService } from '../../keys/key-state.ts';
 import type { TokenKeys } from '../../keys/token-keys.ts';
 import { isIssuerKey } from '../policy/issuer-validity.ts';
+import { versionName } from './version-steps.ts';
 
 interface Sources {
   readonly catalog: Pick<KeyCatalog, 'all'>;
@@ -18,12 +20,12 @@ interface Sources {
 }
 
 /** `statusListKey` names the log key if the broker publishes a key status list. */
-export function messageLimitWarnings(
+export function messageLimitAlarms(
   { catalog, keys }: Sources,
   statusListKey: string | undefined,
   profiles: readonly CertificateProfile[],
-): readonly string[] {
-  const found: string[] = [];
+): Alarm[] {
+  const found: Alarm[] = [];
   const withCrl = profiles.filter(({ crl }) => crl !== undefined);
   for (const version of catalog.all()) {
     if (!isInService(version.state)) continue;
@@ -34,18 +36,41 @@ export function messageLimitWarnings(
       if (limit === undefined) continue;
       if (!signsWholeMessages(version, keys)) continue;
       const cause = `token ${token.name} signs at most ${limit} bytes with ${version.id}`;
-      if (version.name === statusListKey)
-        found.push(
-          `${cause}, and the key status list is withdrawn once it is longer; ${lastmile`audit rotate-key --algorithm ES256 --reason '…'`} switches to a key that signs a digest`,
-        );
+      if (version.name === statusListKey) found.push(statusListAlarm(version, cause));
       const profile = withCrl.find((one) => isIssuerKey(one, publicKey));
-      if (profile !== undefined)
-        found.push(
-          `${cause}, and cannot sign the CRL of certificate profile ${profile.id} once it is longer; move the CA to an ECDSA or RSA key that signs a digest`,
-        );
+      if (profile !== undefined) found.push(crlAlarm(version, cause, profile));
     }
   }
   return found;
+}
+
+function statusListAlarm(version: KeyVersion, cause: string): Alarm {
+  const summary = `${cause}, and the key status list is withdrawn once it is longer`;
+  const command = lastmileLine`audit rotate-key --algorithm ES256 --reason '…'`;
+  return alarm('status-list-size-limited', {
+    about: [versionName(version)],
+    summary,
+    remedy: [
+      {
+        command,
+        note: 'switch to a key that signs a digest',
+        when: "the log's witnesses and verifiers accept ES256",
+      },
+      { page: 'docs/guides/rotate-log-key.md', note: 'give them the new key' },
+    ],
+    warning: `${summary}; \`${command}\` switches to a key that signs a digest`,
+  });
+}
+
+function crlAlarm(version: KeyVersion, cause: string, profile: CertificateProfile): Alarm {
+  const summary = `${cause}, and cannot sign the CRL of certificate profile ${profile.id} once it is longer`;
+  const note = 'move the CA to an ECDSA or RSA key that signs a digest';
+  return alarm('crl-size-limited', {
+    about: [versionName(version)],
+    summary,
+    remedy: [{ page: 'docs/guides/issue-certificates.md#rotate-the-issuers-key', note }],
+    warning: `${summary}; ${note}`,
+  });
 }
 
 function signsWholeMessages({ id, purpose, spec }: KeyVersion, keys: Sources['keys']): boolean {

@@ -1,7 +1,8 @@
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import { KeyUseFixture } from '../../../test/fakes/key-use-fixture.ts';
+import { warningsOf } from '../../common/alarms/alarm.ts';
 import { Regions } from '../../keys/regions/regions.ts';
-import { singleTokenWarnings } from './single-token.ts';
+import { singleTokenAlarms } from './single-token.ts';
 
 let fixture: KeyUseFixture;
 beforeEach(async () => {
@@ -10,7 +11,8 @@ beforeEach(async () => {
 });
 afterEach(() => fixture.close());
 
-const warnings = (spread?: boolean) => singleTokenWarnings(fixture.catalog, fixture.keys, () => spread);
+const warnings = (spread?: boolean) =>
+  warningsOf(singleTokenAlarms(fixture.catalog, fixture.keys, () => spread, new Set()));
 
 it('names the keys on a single token, except the log key and pool keys, although the other token holds a key', async () => {
   await fixture.create('app/both', 'ES256');

@@ -3,49 +3,125 @@
 import { needsKeyPerToken } from '../../../hsm-adapters/algorithms.ts';
 import { isLogKeyName } from '../../../policy/names/key-name.ts';
 import { isPoolKeyName } from '../../../policy/names/pool-key-name.ts';
-import { lastmile } from '../../common/command-hint.ts';
+import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
+import type { Step } from '../../common/alarms/remedy.ts';
+import { lastmile, lastmileLine } from '../../common/command-hint.ts';
 import type { KeyCatalog, KeyVersion } from '../../keys/key-catalog.ts';
 import type { TokenKeys } from '../../keys/token-keys.ts';
+import { preparedVersion } from '../../keys/tokens/readmission.ts';
 import { spareTokens } from '../../keys/tokens-for-key.ts';
-import { listed } from './token-warnings.ts';
+import { listed } from './listed.ts';
+import { stepsForFirst } from './version-steps.ts';
 
 type Tokens = Pick<TokenKeys, 'tokens' | 'regions' | 'tokenOf'>;
 
+interface SingleKey {
+  readonly name: string;
+  /** The token that has it, then those that could. */
+  readonly tokens: readonly string[];
+  readonly isPerToken: boolean;
+  /** True if the policy has `rotation.spread`. */
+  readonly isSpreadSet: boolean;
+  /** True if its next version exists on several tokens. */
+  readonly isPrepared: boolean;
+  readonly isRotating: boolean;
+}
+
+const SPREAD = 'policy:keys[].rotation.spread';
+const KEEP_ONE: Step = { setting: SPREAD, note: 'set it to false', when: 'one token is intended' };
+
 /** Considers only default versions, since no rotation helps earlier ones. `spreadOf` returns `rotation.spread`. */
-export function singleTokenWarnings(
-  catalog: Pick<KeyCatalog, 'names' | 'find' | 'logKey'>,
+export function singleTokenAlarms(
+  catalog: KeyCatalog,
   keys: Tokens,
   spreadOf: (key: string) => boolean | undefined,
-): readonly string[] {
+  rotating: ReadonlySet<string>,
+): Alarm[] {
   if (keys.tokens.length < 2) return [];
-  const replicable: string[] = [];
-  const perToken: string[] = [];
-  // No `keys rotate` could end the warning for the log key or a pool key.
+  const found: SingleKey[] = [];
+  // No `keys rotate` could end the alarm for the log key or a pool key.
   const names = catalog.names().filter((name) => !isLogKeyName(name, catalog.logKey) && !isPoolKeyName(name));
   for (const name of names) {
     const version = catalog.find(name, 0);
     if (version === undefined) continue;
-    if (!couldHaveSecondToken(version, keys)) continue;
-    if (spreadOf(name) === false) continue;
-    if (needsKeyPerToken(version.spec)) perToken.push(name);
-    else replicable.push(name);
+    const tokens = possibleTokens(version, keys);
+    if (tokens.length < 2) continue;
+    const spread = spreadOf(name);
+    if (spread === false) continue;
+    const isPrepared = (preparedVersion(catalog, name)?.objects.length ?? 0) > 1;
+    found.push({
+      name,
+      tokens,
+      isPerToken: needsKeyPerToken(version.spec),
+      isSpreadSet: spread === true,
+      isPrepared,
+      isRotating: rotating.has(name),
+    });
   }
-  const found: string[] = [];
-  if (replicable.length > 0)
-    found.push(
-      `keys on a single token: ${listed(replicable)}; with rotation.spread set to true in the policy, ${lastmile`keys rotate KEY --reason '…'`} replicates the next version; set it to false if one token is intended`,
-    );
-  if (perToken.length > 0)
-    found.push(
-      `keys on a single token, which get another public key with each further token: ${listed(perToken)}; ${lastmile`keys prepare KEY --token ONE --token OTHER --reason '…'`} creates the next version on both; set rotation.spread to false in the policy if one token is intended`,
-    );
-  return found;
+  return [
+    ...alarmsOf(
+      REPLICABLE,
+      found.filter(({ isPerToken }) => !isPerToken),
+    ),
+    ...alarmsOf(
+      PER_TOKEN,
+      found.filter(({ isPerToken }) => isPerToken),
+    ),
+  ];
 }
 
-function couldHaveSecondToken(version: KeyVersion, keys: Tokens): boolean {
+const REPLICABLE = {
+  id: 'key-on-single-token',
+  opening: 'keys on a single token',
+  advice: `with rotation.spread set to true in the policy, ${lastmile`keys rotate KEY --reason '…'`} replicates the next version; set it to false if one token is intended`,
+} as const;
+
+const PER_TOKEN = {
+  id: 'key-pair-on-single-token',
+  opening: 'keys on a single token, which get another public key with each further token',
+  advice: `${lastmile`keys prepare KEY --token ONE --token OTHER --reason '…'`} creates the next version on both; set rotation.spread to false in the policy if one token is intended`,
+} as const;
+
+function alarmsOf(
+  { id, opening, advice }: typeof REPLICABLE | typeof PER_TOKEN,
+  found: readonly SingleKey[],
+): Alarm[] {
+  const warning = `${opening}: ${listed(found.map(({ name }) => name))}; ${advice}`;
+  const groups = Map.groupBy(found, ({ isPrepared, isRotating }) => isPrepared && isRotating);
+  return [...groups].map(([isSpreading, group]) => {
+    const about = group.map(({ name }) => name);
+    const facts = { about, summary: `${opening}: ${listed(about)}`, warning };
+    if (!isSpreading)
+      return alarm(id, { ...facts, remedy: [KEEP_ONE, ...stepsForFirst(group, spreadSteps)] });
+    const note = 'let their rotations activate the next versions, which are on several tokens';
+    return alarm('key-spreading', {
+      ...facts,
+      remedy: [{ page: 'docs/guides/rotate-keys.md#planned-rotation', note }],
+    });
+  });
+}
+
+function spreadSteps({ name, tokens, isPerToken, isSpreadSet, isPrepared, isRotating }: SingleKey): Step[] {
+  const rotate = lastmileLine`keys rotate ${name} --reason '…'`;
+  if (isPrepared) return [{ command: rotate }];
+  const conditions = isRotating ? ['its current rotation has ended'] : [];
+  if (isPerToken) conditions.push('its verifiers accept one public key for each token');
+  // Replication gives up the guarantee that the key never left its token, so the policy or a person must choose it.
+  else if (!isSpreadSet)
+    conditions.push('the key may be replicated, which rotation.spread allows for every rotation');
+  const condition = conditions.length === 0 ? {} : { when: conditions.join(', and ') };
+  if (isSpreadSet && !isPerToken) return [{ command: rotate, ...condition }];
+  return [
+    { command: lastmileLine`keys prepare ${name} --token ${tokens} --reason '…'`, ...condition },
+    { command: rotate, when: 'you have prepared that version' },
+  ];
+}
+
+/** Names the only token of a version, then the others that could hold its key. Empty if it has several. */
+function possibleTokens(version: KeyVersion, keys: Tokens): string[] {
   const [only, second] = version.objects;
-  if (only === undefined || second !== undefined) return false;
+  if (only === undefined || second !== undefined) return [];
   const holder = keys.tokenOf(only.tokenSerial);
-  if (holder === undefined) return false;
-  return spareTokens(version, [holder], keys).length > 0;
+  if (holder === undefined) return [];
+  return [holder, ...spareTokens(version, [holder], keys)].map(({ name }) => name);
 }

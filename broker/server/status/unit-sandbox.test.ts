@@ -3,7 +3,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import type { TokenInfo } from '../../../hsm-adapters/adapter.ts';
-import { hiddenBusWarnings, revealedSocketWarnings } from './unit-sandbox.ts';
+import { warningsOf } from '../../common/alarms/alarm.ts';
+import { hiddenBusAlarms, revealedSocketWarnings } from './unit-sandbox.ts';
 
 const HIDDEN = 0;
 const VISIBLE = 0o700;
@@ -19,9 +20,11 @@ function run(modes: Readonly<Record<string, number>>): string {
 }
 
 it('names D-Bus for a token that was never reached, only if the unit hides it', () => {
-  expect(hiddenBusWarnings(FAILED, run({ dbus: HIDDEN }))).toEqual([expect.stringContaining('D-Bus')]);
-  expect(hiddenBusWarnings(FAILED, run({ dbus: VISIBLE }))).toEqual([]);
-  expect(hiddenBusWarnings(FAILED, run({}))).toEqual([]);
+  expect(warningsOf(hiddenBusAlarms(FAILED, run({ dbus: HIDDEN })))).toEqual([
+    expect.stringContaining('D-Bus'),
+  ]);
+  expect(warningsOf(hiddenBusAlarms(FAILED, run({ dbus: VISIBLE })))).toEqual([]);
+  expect(warningsOf(hiddenBusAlarms(FAILED, run({})))).toEqual([]);
 });
 
 it.each([
@@ -29,7 +32,7 @@ it.each([
   ['is on its first attempt', { state: 'starting', advice: undefined }],
   ['waits for custodians', { state: 'sealed' }],
 ] as const)('does not name D-Bus for a token that %s', (_, change) => {
-  expect(hiddenBusWarnings({ ...FAILED, ...change }, run({ dbus: HIDDEN }))).toEqual([]);
+  expect(warningsOf(hiddenBusAlarms({ ...FAILED, ...change }, run({ dbus: HIDDEN })))).toEqual([]);
 });
 
 it("asks for a restart if systemd's socket has reappeared", () => {

@@ -16,14 +16,22 @@ function visibility(path: string): 'hidden' | 'visible' | 'absent' {
 }
 
 /** Names a possible cause if no worker has reached the token. Neither a module's code nor a PIN command's says why. */
-export function hiddenBusWarnings(
+export function hiddenBusAlarms(
   { name, state, info, advice }: Pick<TokenAdapter, 'name' | 'state' | 'info' | 'advice'>,
   run = '/run',
-): readonly string[] {
+): Alarm[] {
   if (info !== undefined || advice === undefined || state === 'sealed') return [];
   if (visibility(`${run}/dbus`) !== 'hidden') return [];
+  const summary = `token ${name}: the systemd unit hides the system D-Bus`;
+  const when = 'the module or PIN command needs it, as with tpm2-abrmd';
+  const warning = `${summary}; if ${when}, see "D-Bus" in ${GUIDE}`;
   return [
-    `token ${name}: the systemd unit hides the system D-Bus; if the module or PIN command needs it, as with tpm2-abrmd, see "D-Bus" in ${GUIDE}`,
+    alarm('token-bus-hidden', {
+      about: [name],
+      summary,
+      remedy: [{ page: `${GUIDE}#d-bus`, when }],
+      warning,
+    }),
   ];
 }
 

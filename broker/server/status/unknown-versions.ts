@@ -1,27 +1,70 @@
-/** Builds status warnings for key versions that the tokens have and the catalog lacks. */
+/** Raises alarms for key versions that the tokens have and the catalog lacks. */
 
-import { lastmile } from '../../common/command-hint.ts';
+import { isLogKeyName } from '../../../policy/names/key-name.ts';
+import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
+import type { Step } from '../../common/alarms/remedy.ts';
+import { lastmile, lastmileLine } from '../../common/command-hint.ts';
 import type { UnknownVersions } from '../../keys/unknown/unknown-versions.ts';
-import { listed } from './token-warnings.ts';
+import { listed } from './listed.ts';
 
-export function unknownVersionWarnings(
+const RUNBOOK = 'docs/runbooks/snapshot-reverted.md';
+/** Only the member that was creating the object knows that it is a leftover. */
+const IS_LEFTOVER = "another member's status reports an interrupted operation with the same CKA_ID";
+
+export function unknownVersionAlarms(
   unknown: Pick<UnknownVersions, 'alerts' | 'failedListings'>,
+  logKey: string,
   isCluster = false,
-): readonly string[] {
-  const failures = unknown
-    .failedListings()
-    .map(
-      ({ token, why }) =>
-        `cannot list token ${token} to find unknown key versions, which may hold scheduled rotations: ${why}; ${lastmile`keys unknown`} tries again`,
-    );
+): Alarm[] {
+  const failures = unknown.failedListings().map(({ token, why }) => unlistedAlarm(token, why));
   const keys = [...unknown.alerts().keys()];
   if (keys.length === 0) return failures;
-  // Only the member that was creating the object knows that it is a leftover.
-  const otherCause = isCluster
-    ? "; if another member's status reports an interrupted operation with the same CKA_ID, that operation left the version"
-    : '';
-  return [
-    `the tokens have unknown versions of ${listed(keys)}: if this broker's data was reverted or restored, freezes and guess counts may be lost too; a newer version holds its key's scheduled rotation until you adopt or dismiss it with ${lastmile`keys unknown`}${otherCause}`,
-    ...failures,
-  ];
+  const summary = `the tokens have unknown versions of ${listed(keys)}: if this broker's data was reverted or restored, freezes and guess counts may be lost too; a newer version holds its key's scheduled rotation`;
+  const otherCause = isCluster ? `; if ${IS_LEFTOVER}, that operation left the version` : '';
+  const found = alarm('key-versions-unknown', {
+    about: keys,
+    summary,
+    remedy: [
+      { command: lastmileLine`keys unknown`, note: 'list them' },
+      ...decisionSteps(keys, logKey, isCluster),
+    ],
+    warning: `${summary} until you adopt or dismiss it with ${lastmile`keys unknown`}${otherCause}`,
+  });
+  return [found, ...failures];
+}
+
+/** Every step has a condition, because anyone with the PIN can plant an object with a version's label. */
+function decisionSteps(keys: readonly string[], logKey: string, isCluster: boolean): Step[] {
+  const when = "the broker's data was reverted or restored";
+  const steps: Step[] = [{ page: `${RUNBOOK}#1-repeat-lost-restrictions`, when }];
+  if (isCluster) steps.push({ page: `${RUNBOOK}#an-interrupted-key-creation`, when: IS_LEFTOVER });
+  // A version of the log key cannot be adopted.
+  const logKeys = keys.filter((key) => isLogKeyName(key, logKey));
+  for (const key of logKeys)
+    steps.push({ command: lastmileLine`keys unknown ${key} --dismiss --reason '…'`, when });
+  if (keys.length > logKeys.length) {
+    steps.push({
+      command: lastmileLine`keys unknown --adopt --reason '…'`,
+      when: 'your records show that the broker created all of them',
+    });
+  }
+  steps.push({
+    command: lastmileLine`keys unknown --dismiss --reason '…'`,
+    when: 'the remaining ones are foreign, or no data needs them',
+  });
+  return [...steps, { page: `${RUNBOOK}#4-rotate`, when }];
+}
+
+function unlistedAlarm(token: string, why: string): Alarm {
+  const summary = `cannot list token ${token} to find unknown key versions, which may hold scheduled rotations: ${why}`;
+  const command = lastmileLine`keys unknown`;
+  return alarm('token-unlisted', {
+    about: [token],
+    summary,
+    remedy: [
+      { command, note: 'try again' },
+      { page: 'docs/runbooks/hsm-down.md#steps', when: 'it fails again' },
+    ],
+    warning: `${summary}; \`${command}\` tries again`,
+  });
 }

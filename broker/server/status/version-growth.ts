@@ -10,7 +10,7 @@ import { isVerifying, type PublishedKey, publishedKeys } from '../../keys/public
 import { replacedBy } from '../../keys/rotation/rotation-state.ts';
 import type { TokenKeys } from '../../keys/token-keys.ts';
 import { isIssuerKey } from '../policy/issuer-validity.ts';
-import { listed } from './token-warnings.ts';
+import { listed } from './listed.ts';
 
 type Policy = Pick<PolicySet, 'keyTerms' | 'certificateProfiles'>;
 type Tokens = Pick<TokenKeys, 'tokenOf'>;

@@ -25,7 +25,13 @@ function broker({ config = {}, logged = '', label = 'Key #1', quorum = false } =
     },
     log: () => undefined,
   } as never);
-  const ensure = () => first.ensure().then(() => [fixture.catalog.versions(KEY).length, first.blockedReason]);
+  const ensure = () =>
+    first
+      .ensure()
+      .then(() => [
+        fixture.catalog.versions(KEY).length,
+        first.obstacle && `${first.obstacle.why}; ${first.obstacle.advice}`,
+      ]);
   return { fixture, ensure };
 }
 const refused = (why: string) => [0, expect.stringContaining(why)];

@@ -3,7 +3,8 @@
 import { isServing, type TokenAdapter } from '../../../hsm-adapters/adapter.ts';
 import { auditedBrokerChange } from '../../audit/entry/audited-change.ts';
 import type { Sequencer } from '../../audit/sequencer.ts';
-import { commandName, lastmile } from '../../common/command-hint.ts';
+import type { Remedy } from '../../common/alarms/remedy.ts';
+import { commandName, lastmileLine } from '../../common/command-hint.ts';
 import { asFailure } from '../../common/errors/failure.ts';
 import { SerialWork } from '../../common/serial-work.ts';
 import type { Log } from '../../common/telemetry/log.ts';
@@ -15,6 +16,7 @@ import type { LastmileConfig } from '../config/config.ts';
 import type { PolicyHolder } from '../policy/policy-holder.ts';
 import { earlierKeyOn } from '../recovery/missing-history.ts';
 import { RESTORE_ENTRY } from '../recovery/restored.ts';
+import type { CreationObstacle } from '../status/log-key.ts';
 
 /** Startup then goes on while a slow device generates the key, because systemd ends a start that takes two minutes. */
 export const FIRST_KEY_WAIT_MS = 45_000;
@@ -31,7 +33,7 @@ interface FirstLogKeyOptions {
 
 export class FirstLogKey {
   /** Why the key was not created, and what to do about it. */
-  blockedReason: string | undefined;
+  obstacle: CreationObstacle | undefined;
   readonly #options: FirstLogKeyOptions;
   readonly #work = new SerialWork();
   #triedWith = '';
@@ -48,7 +50,7 @@ export class FirstLogKey {
       const inputs = `${createKey} ${keys.tokens.map((token) => [isServing(token), token.loginGeneration])}`;
       if (inputs === this.#triedWith || catalog.versions(key).length > 0) return;
       this.#triedWith = inputs;
-      this.blockedReason = createKey && (await this.#create(key, createKey));
+      this.obstacle = createKey && (await this.#create(key, createKey));
     });
   }
 
@@ -57,12 +59,21 @@ export class FirstLogKey {
   }
 
   /** Returns the obstacle, if any. */
-  async #create(key: string, algorithm: string): Promise<string | undefined> {
+  async #create(key: string, algorithm: string): Promise<CreationObstacle | undefined> {
     const { keys, audit, administration, log } = this.#options;
-    const byHand = `${lastmile`keys create ${key} --purpose sign --algorithm ${algorithm}`} creates a new key`;
+    const command = lastmileLine`keys create ${key} --purpose sign --algorithm ${algorithm}`;
+    const advice = `\`${command}\` creates a new key`;
     try {
       const refusal = await this.#refusal(key);
-      if (refusal !== undefined) return `${refusal}; ${byHand}`;
+      if (refusal !== undefined) {
+        return {
+          why: refusal,
+          advice,
+          remedy: [
+            { command, when: 'the log has no earlier key to restore, and no other member creates one' },
+          ],
+        };
+      }
       const cause = { key, by: 'lastmile', reason: 'audit.create_key' };
       const algorithms = [algorithm];
       await auditedBrokerChange(audit, 'Admin.CreateKey', cause, { algorithms }, async (note) => {
@@ -76,12 +87,9 @@ export class FirstLogKey {
       });
       return undefined;
     } catch (error) {
-      if (asFailure(error).reason !== 'OPERATION_UNSUPPORTED') return `${messageOf(error)}; ${byHand}`;
-      const other =
-        algorithm === 'ES256'
-          ? ''
-          : 'if the token can generate P-256 keys, set audit.create_key to ES256; otherwise ';
-      return `${messageOf(error)}; ${other}generate a sign-only P-256 key labelled lastmile-log with the vendor's tools, then run ${lastmile`keys import ${key} --purpose sign --algorithm ES256 --token ${keys.tokens[0]!.name} --label lastmile-log`}`;
+      const why = messageOf(error);
+      if (asFailure(error).reason !== 'OPERATION_UNSUPPORTED') return { why, advice, remedy: [{ command }] };
+      return unsupportedObstacle(why, key, algorithm, keys.tokens[0]?.name ?? 'TOKEN');
     }
   }
 
@@ -107,4 +115,18 @@ export class FirstLogKey {
     }
     return undefined;
   }
+}
+
+function unsupportedObstacle(why: string, key: string, algorithm: string, token: string): CreationObstacle {
+  const byVendor = "a sign-only P-256 key labelled lastmile-log with the vendor's tools";
+  const command = lastmileLine`keys import ${key} --purpose sign --algorithm ES256 --token ${token} --label lastmile-log`;
+  const remedy: Remedy = [{ command, when: `you have generated ${byVendor}` }];
+  const advice = `generate ${byVendor}, then run \`${command}\``;
+  if (algorithm === 'ES256') return { why, remedy, advice };
+  const when = 'the token can generate P-256 keys';
+  return {
+    why,
+    remedy: [{ setting: 'audit.create_key', note: 'set it to ES256, and reload', when }, ...remedy],
+    advice: `if ${when}, set audit.create_key to ES256; otherwise ${advice}`,
+  };
 }

@@ -6,6 +6,7 @@ import type { Sequencer } from '../../audit/sequencer.ts';
 import { warningsOf } from '../../common/alarms/alarm.ts';
 import { fileStamp } from '../../common/fs/file-stamp.ts';
 import type { Log } from '../../common/telemetry/log.ts';
+import type { KeyCatalog } from '../../keys/key-catalog.ts';
 import type { BrokerFiles } from '../../proto/gen/lastmile/v1/BrokerFiles.ts';
 import { exactly, type ResponseOf } from '../../proto/message-types.ts';
 import type { LastmileConfig } from '../config/config.ts';
@@ -19,13 +20,14 @@ import { readOnlyPathAlarms } from '../reload/read-only-paths.ts';
 import type { StaleFileDetector } from '../reload/stale-files.ts';
 import type { TlsReloader } from '../reload/tls-reloader.ts';
 import { type TokenSources, tokenChanges } from '../reload/tokens.ts';
-import { tokenWarnings } from '../status/token-warnings.ts';
+import { replicaAlarms } from '../status/replica-alarms.ts';
 import { evidenceSources } from './evidence-sources.ts';
 import { dataIdChanges } from './missing-data.ts';
 import { loadConfiguredCode } from './optional-features.ts';
 import { sinkChanges } from './sinks.ts';
 
 interface Parts extends TokenSources {
+  readonly catalog: KeyCatalog;
   readonly configuration: ConfigReloader;
   readonly log: Log;
   readonly dataId: string | undefined;
@@ -109,7 +111,7 @@ export async function reloadAll(parts: Parts, by: string) {
       ...configuration.last.warnings,
       ...tls.problems(),
       ...warningsOf(tls.unusedBlockAlarms()),
-      ...tokenWarnings({ tokens: tokens.all, catalog, keys }),
+      ...warningsOf(replicaAlarms({ tokens: tokens.all, catalog, keys })),
       ...warningsOf(await parts.files.alarms()),
       ...readOnly,
       ...warningsOf(parts.issuers.alarms()),

@@ -1,45 +1,48 @@
 /** Collects the alarms about tokens and the replicas on them. */
 
-import type { Custody } from '../../../hsm-adapters/adapter.ts';
 import type { Alarm } from '../../common/alarms/alarm.ts';
-import { logKeyWarnings } from '../status/log-key.ts';
-import { markWarnings } from '../status/mark-warnings.ts';
-import { messageLimitWarnings } from '../status/message-limits.ts';
-import { sealedPinWarnings } from '../status/sealed-pins.ts';
-import { singleTokenWarnings } from '../status/single-token.ts';
-import { residencyWarnings, tokenWarnings } from '../status/token-warnings.ts';
-import { unknownVersionWarnings } from '../status/unknown-versions.ts';
+import { isSupersedable } from '../../state/tables/rotation-rows.ts';
+import { logKeyAlarms } from '../status/log-key.ts';
+import { markAlarms } from '../status/mark-alarms.ts';
+import { messageLimitAlarms } from '../status/message-limits.ts';
+import { replicaAlarms } from '../status/replica-alarms.ts';
+import { residencyAlarms } from '../status/residency.ts';
+import { sealedPinAlarms } from '../status/sealed-pins.ts';
+import { singleTokenAlarms } from '../status/single-token.ts';
+import { notHardwareAlarms } from '../status/token-state.ts';
+import { unknownVersionAlarms } from '../status/unknown-versions.ts';
 import type { BrokerComponents } from './parts.ts';
 
-export function tokenAlarms(parts: BrokerComponents): (Alarm | string)[] {
+export function tokenAlarms(parts: BrokerComponents): Alarm[] {
   const { catalog, keys, policy, clusterPolicy } = parts;
   const tokens = parts.tokens.all;
-  const found: (Alarm | string)[] = [];
-  found.push(...tokenWarnings({ tokens, catalog, keys }), ...parts.tokens.workers.warnings());
-  for (const settings of parts.configuration.current.tokens) {
-    const isReported = tokens.some(({ name, state }) => name === settings.name && state === 'sealed');
-    if (!isReported) found.push(...sealedPinWarnings(settings));
-  }
-  found.push(...unknownVersionWarnings(parts.unknownVersions, clusterPolicy !== undefined));
-  found.push(...markWarnings(tokens, parts.pool.marks));
-  found.push(...residencyWarnings(catalog, keys), ...parts.administration.warnings());
-  found.push(...singleTokenWarnings(catalog, keys, (key) => policy.current.keyTerms(key)?.rotation.spread));
-
-  return found;
+  // A sealed token has its own alarm.
+  const sealed = new Set(tokens.filter(({ state }) => state === 'sealed').map(({ name }) => name));
+  const unsealed = parts.configuration.current.tokens.filter(({ name }) => !sealed.has(name));
+  const rotating = new Set(
+    parts.rotations
+      .list()
+      .filter((one) => !isSupersedable(one))
+      .map(({ key }) => key),
+  );
+  return [
+    ...replicaAlarms({ tokens, catalog, keys }),
+    ...parts.tokens.workers.alarms(),
+    ...unsealed.flatMap(sealedPinAlarms),
+    ...unknownVersionAlarms(parts.unknownVersions, parts.config.audit.key, clusterPolicy !== undefined),
+    ...markAlarms(tokens, parts.pool.marks),
+    ...residencyAlarms(catalog, keys),
+    ...parts.administration.alarms(),
+    ...singleTokenAlarms(catalog, keys, (key) => policy.current.keyTerms(key)?.rotation.spread, rotating),
+  ];
 }
 
-export function custodyAlarms(parts: BrokerComponents): (Alarm | string)[] {
+export function custodyAlarms(parts: BrokerComponents): Alarm[] {
   const { config, catalog, keys, policy } = parts;
-  const tokens = parts.tokens.all;
-  const found: (Alarm | string)[] = [];
-  const held = (custody: Custody): string =>
-    tokens.flatMap((token) => (token.info?.custody === custody ? [token.name] : [])).join(', ');
-  const [software, unknown] = [held('software'), held('unknown')];
-  if (software !== '') found.push(`software token: ${software}`);
-  if (unknown !== '') found.push(`cannot determine whether the keys are in hardware: ${unknown}`);
-  found.push(...logKeyWarnings(config.audit.key, { catalog, keys }, parts.firstLogKey.blockedReason));
   const statusListKey = config.listen.publication === undefined ? undefined : config.audit.key;
-  found.push(...messageLimitWarnings({ catalog, keys }, statusListKey, policy.current.certificateProfiles));
-
-  return found;
+  return [
+    ...notHardwareAlarms(parts.tokens.all),
+    ...logKeyAlarms(config.audit.key, { catalog, keys }, parts.firstLogKey.obstacle),
+    ...messageLimitAlarms({ catalog, keys }, statusListKey, policy.current.certificateProfiles),
+  ];
 }

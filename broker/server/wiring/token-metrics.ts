@@ -2,9 +2,9 @@
 
 import { TOKEN_STATES } from '../../../hsm-adapters/adapter.ts';
 import type { MetricSources } from '../../common/telemetry/metric-table.ts';
-import { logKeyWarnings } from '../status/log-key.ts';
-import { countMarks } from '../status/mark-warnings.ts';
-import { countReplicaShortages } from '../status/token-warnings.ts';
+import { logKeyAlarms } from '../status/log-key.ts';
+import { countMarks } from '../status/mark-alarms.ts';
+import { countReplicaShortages, failedVersions } from '../status/replica-alarms.ts';
 import type { BrokerComponents } from './parts.ts';
 
 export function tokenMetrics(parts: BrokerComponents) {
@@ -23,7 +23,7 @@ export function tokenMetrics(parts: BrokerComponents) {
           errors,
           marks: [
             ...countMarks(marks),
-            ['pass the self-test', parts.keys.report(token).unusable.size] as const,
+            ['pass the self-test', failedVersions(token, { catalog, keys }).length] as const,
           ],
           restarts: token.restarts ?? 0,
         };
@@ -32,6 +32,6 @@ export function tokenMetrics(parts: BrokerComponents) {
     queued: () => pool.waiting,
     unknownKeyVersions: () =>
       [...parts.unknownVersions.alerts().values()].reduce((sum, { size }) => sum + size, 0),
-    problems: () => ({ 'log-key': logKeyWarnings(config.audit.key, { catalog, keys }).length }),
+    problems: () => ({ 'log-key': logKeyAlarms(config.audit.key, { catalog, keys }).length }),
   } satisfies Partial<MetricSources>;
 }

@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { resolveDoctorTarget } from '../../../broker/cli/commands/doctor/target.ts';
 import type { DoctorOptions } from '../../../broker/cli/shared/doctor-report.ts';
+import { warningsOf } from '../../../broker/common/alarms/alarm.ts';
 import { ConfiguredTokens } from '../../../broker/keys/tokens/configured-tokens.ts';
 import { recheckToken } from '../../../broker/keys/tokens/readmission.ts';
 import type { LastmileConfig } from '../../../broker/server/config/config.ts';
@@ -254,7 +255,7 @@ it('defers loading an updated PKCS#11 module until paused token logins resume, a
   const digest = installNextVersion(at('m.so'));
   for (const _ of [1, 2]) await modules.poll();
   expect([modules.isPending(token), modules.problem(token)]).toEqual([false, '']);
-  expect(tokens.workers.warnings().join()).toContain('new module file waits');
+  expect(warningsOf(tokens.workers.alarms()).join()).toContain('new module file waits');
   expect(() => modules.swap([token])).toThrow(/logins are held.*tokens release/);
   await pins.release(token, 'pin');
   await vi.waitUntil(() => token.info?.moduleSha256 === digest, 30_000);

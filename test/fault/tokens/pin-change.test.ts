@@ -10,6 +10,7 @@ import {
 import { afterAll, afterEach, beforeAll, beforeEach, expect, it, vi } from 'vitest';
 import { AuditError } from '../../../broker/audit/entry/entry.ts';
 import type { Entry } from '../../../broker/audit/entry/entry-format.ts';
+import { warningsOf } from '../../../broker/common/alarms/alarm.ts';
 import { ActivePins } from '../../../broker/keys/tokens/workers/active-pins.ts';
 import type { SwappingToken } from '../../../broker/keys/tokens/workers/swapping-token.ts';
 import { TokenWorkers } from '../../../broker/keys/tokens/workers/token-workers.ts';
@@ -92,7 +93,7 @@ afterEach(async () => {
   expect(module.wrongPins).toBe(wrongPins);
   await all.recovered();
   expect((await all.sign()).failure).toBeUndefined();
-  expect(JSON.stringify([audit.entries, workers.warnings()])).not.toContain('secret-');
+  expect(JSON.stringify([audit.entries, warningsOf(workers.alarms())])).not.toContain('secret-');
 });
 afterAll(async () => {
   await workers.close();
@@ -201,7 +202,7 @@ it('refuses a PIN change if the active `next_pin` file was overwritten, and reco
   const inUse = readFileSync(next);
   writeFileSync(next, 'secret-again');
   await expect(ended()).rejects.toThrow(/nothing is changed.*was rewritten.*--use pin/);
-  expect(workers.warnings().join()).toContain('was rewritten');
+  expect(warningsOf(workers.alarms()).join()).toContain('was rewritten');
   process.kill(token.worker!.pid, 'SIGKILL');
   await becomes(token, ({ state }) => state === 'blocked');
   writeFileSync(`${soft.directory}/pin-${round - 1}`, inUse);

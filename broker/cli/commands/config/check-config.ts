@@ -28,7 +28,7 @@ import {
 import { MAX_FILE_BYTES } from '../../../server/reload/reloadable-file-set.ts';
 import { parseStatementTrust } from '../../../server/reload/statement-files.ts';
 import { TlsReloader } from '../../../server/reload/tls-reloader.ts';
-import { sealedPinWarnings } from '../../../server/status/sealed-pins.ts';
+import { sealedPinAlarms } from '../../../server/status/sealed-pins.ts';
 import { checkStartup } from './check-startup.ts';
 
 /**
@@ -44,7 +44,7 @@ export async function checkConfig(
   const warnings = [
     ...warningsOf(tls.alarms()),
     ...config.tokens.flatMap(missingFilesOf),
-    ...config.tokens.flatMap(sealedPinWarnings),
+    ...warningsOf(config.tokens.flatMap(sealedPinAlarms)),
     ...dataWarnings(config),
     ...checkStartup(config, file),
   ];

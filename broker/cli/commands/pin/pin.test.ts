@@ -22,9 +22,10 @@ import { custodyOf } from '../../../../hsm-adapters/supervisor/pin-custody.ts';
 import { runsOf } from '../../../../test/fakes/property-runs.ts';
 import { SMALLEST_CONFIG } from '../../../../test/fakes/smallest-config.ts';
 import { typeIn } from '../../../../test/fakes/terminal.ts';
+import { warningsOf } from '../../../common/alarms/alarm.ts';
 import { readSealedFile } from '../../../keys/tokens/sealed-file.ts';
 import { backUpSealedPins, restoreSealedPins } from '../../../server/backup/sealed-pins.ts';
-import { sealedPinWarnings } from '../../../server/status/sealed-pins.ts';
+import { sealedPinAlarms } from '../../../server/status/sealed-pins.ts';
 import { generatePin } from './pin-format.ts';
 import { custodianOf, parseShare, recoverPin, splitPin } from './shares.ts';
 
@@ -115,9 +116,9 @@ it.each([
 ])('warns once %s of `%s` is deleted', async (file, source, warning) => {
   for (const share of shares) await give(share);
   const token = { name: 'a', [source]: { kind: 'file', path: at('run/a'), sealed: at('one/pin.sealed') } };
-  expect(sealedPinWarnings(token)).toEqual([]);
+  expect(warningsOf(sealedPinAlarms(token))).toEqual([]);
   rmSync(at(file));
-  expect(sealedPinWarnings(token)).toEqual([expect.stringMatching(warning)]);
+  expect(warningsOf(sealedPinAlarms(token))).toEqual([expect.stringMatching(warning)]);
 });
 
 it('custodians who give their shares at the same time unseal the PIN', async () => {

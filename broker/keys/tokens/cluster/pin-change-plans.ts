@@ -7,14 +7,22 @@
 
 import { custodyOf } from '../../../../hsm-adapters/supervisor/pin-custody.ts';
 import { pinName } from '../../../../hsm-adapters/supervisor/pin-source.ts';
+import type { Alarm } from '../../../common/alarms/alarm.ts';
 import { lastmile } from '../../../common/command-hint.ts';
 import { SerialWork } from '../../../common/serial-work.ts';
 import type { Log } from '../../../common/telemetry/log.ts';
 import { messageOf } from '../../../common/unknown.ts';
 import { holdsLoginsOf, type PinPlan } from '../../../state/tables/serial-rows.ts';
-import { type ActivePins, hasChanged, releaseHint } from '../workers/active-pins.ts';
+import {
+  type ActivePins,
+  AWAIT_PIN_CHANGE,
+  hasChanged,
+  releaseHint,
+  releaseSteps,
+} from '../workers/active-pins.ts';
 import { absentNextPinProblem, conflict, NO_NEXT_PIN, type PinChanges } from '../workers/pin-changes.ts';
 import type { SwappingToken } from '../workers/swapping-token.ts';
+import { workerAlarm } from '../workers/worker-alarm.ts';
 import { type SharedTokenState, unlessDatabaseDown } from './shared-token-state.ts';
 import { brokersWith, type TokenReport } from './token-reports.ts';
 
@@ -274,13 +282,14 @@ export class PinPlans {
     return { lines, isAwaited: cluster.writeBlockedReason === undefined && (isUnderWay || isEnding) };
   }
 
-  warnings(serial: string): readonly string[] {
+  alarms(name: string, serial: string): readonly Alarm[] {
     const { step, changer } = this.#sharedState.plan(serial);
     const problem = this.#problems.get(serial);
-    const found = problem === undefined ? [] : [problem];
+    const found = problem === undefined ? [] : [notFollowedAlarm(name, serial, problem)];
     if (step === 'none' || changer === this.#sharedState.cluster.origin) return found;
-    const silent = `, and is not responding: the change resumes when it restarts; if it is lost, ${releaseHint(serial)}`;
-    return [...found, `${changer} is changing its PIN${this.#sharedState.isLive(changer) ? '' : silent}`];
+    if (!this.#sharedState.isLive(changer)) return [...found, silentChangerAlarm(name, serial, changer)];
+    const summary = `${changer} is changing its PIN`;
+    return [...found, workerAlarm('pin-changing', name, { summary, remedy: AWAIT_PIN_CHANGE })];
   }
 
   settled(): Promise<void> {
@@ -290,6 +299,30 @@ export class PinPlans {
   #rowOf(token: SwappingToken) {
     return this.#options.pins.rowOf(token.current.config);
   }
+}
+
+const GUIDE = 'docs/guides/cluster.md#change-a-tokens-pin';
+
+/** `problem` is the text that this broker also reports to its peers. */
+function notFollowedAlarm(name: string, serial: string, problem: string): Alarm {
+  return workerAlarm('pin-change-not-followed', name, {
+    summary: "this broker cannot follow the cluster's change of its PIN",
+    remedy: [{ page: GUIDE, note: problem }, ...releaseSteps(serial)],
+    text: problem,
+  });
+}
+
+function silentChangerAlarm(name: string, serial: string, changer: string): Alarm {
+  const summary = `${changer} is changing its PIN, and is not responding`;
+  const ifLost = releaseSteps(serial).map((step) => ({
+    ...step,
+    when: `${changer} is lost, and ${step.when}`,
+  }));
+  return workerAlarm('pin-changer-silent', name, {
+    summary,
+    remedy: [{ page: GUIDE, note: `start ${changer}, which resumes the change` }, ...ifLost],
+    text: `${summary}: the change resumes when it restarts; if it is lost, ${releaseHint(serial)}`,
+  });
 }
 
 /** A plan moves every broker to its `next_pin`, but C_SetPIN changes the PIN of one role only. @throws Failure CONFLICT */

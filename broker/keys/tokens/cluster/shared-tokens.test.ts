@@ -7,6 +7,7 @@ import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
 import { custodyFile, sealId } from '../../../../hsm-adapters/supervisor/pin-custody.ts';
 import { once } from '../../../../test/fakes/memory-cluster.ts';
 import { type DeviceBroker, SharedDevice } from '../../../../test/fakes/shared-device.ts';
+import { warningsOf } from '../../../common/alarms/alarm.ts';
 import { SerialRows } from '../../../state/tables/serial-rows.ts';
 
 vi.setConfig({ testTimeout: 60_000, hookTimeout: 60_000 });
@@ -30,7 +31,7 @@ const plans = ({ tokens }: DeviceBroker) => tokens.workers.shared!.plans;
 const pinOf = ({ tokens, token }: DeviceBroker) => tokens.workers.pins.describe(token);
 const copy = ({ member }: DeviceBroker) => new SerialRows(member.store);
 const unblock = ({ tokens, token }: DeviceBroker) => tokens.unblock(token.name);
-const warnings = ({ tokens }: DeviceBroker) => tokens.workers.warnings().join('\n');
+const warnings = ({ tokens }: DeviceBroker) => warningsOf(tokens.workers.alarms()).join('\n');
 
 /** Starts all brokers, and waits until their tokens are ready and that state has replicated. */
 async function startAll(settings = {}, ofC = settings): Promise<void> {

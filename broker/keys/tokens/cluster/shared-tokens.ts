@@ -1,13 +1,15 @@
 /** Applies the cluster's drains, findings, unblocks and PIN changes to this broker's tokens. */
 
 import { pinName } from '../../../../hsm-adapters/supervisor/pin-source.ts';
-import { lastmile } from '../../../common/command-hint.ts';
+import type { Alarm } from '../../../common/alarms/alarm.ts';
+import { lastmileLine } from '../../../common/command-hint.ts';
 import type { Log } from '../../../common/telemetry/log.ts';
 import { LEADS_LAST_REPORT } from '../../../state/cluster/cluster.ts';
 import { SerialRows } from '../../../state/tables/serial-rows.ts';
 import { TokenRows } from '../../../state/tables/token-rows.ts';
 import type { ActivePins } from '../workers/active-pins.ts';
 import type { SwappingToken } from '../workers/swapping-token.ts';
+import { workerAlarm } from '../workers/worker-alarm.ts';
 import type { PinPlans } from './pin-change-plans.ts';
 import type { PinRetryLock } from './pin-retry-lock.ts';
 import { type SharedTokenState, unlessDatabaseDown } from './shared-token-state.ts';
@@ -158,15 +160,26 @@ export class SharedTokens {
     this.#failure = String(error);
   }
 
-  warnings(token: SwappingToken): readonly string[] {
+  alarms(token: SwappingToken): readonly Alarm[] {
     const serial = token.knownSerial;
     if (serial === undefined) return [];
     const refusal = token.state === 'blocked' ? undefined : this.#options.pinRetryLock.refusal(serial);
-    const unblock = `then ${lastmile`tokens unblock ${token.name} --reason '…'`}`;
-    return [
-      ...(refusal === undefined ? [] : [`${refusal}, ${unblock}`]),
-      ...this.#options.plans.warnings(serial),
-    ];
+    const ofPlan = this.#options.plans.alarms(token.name, serial);
+    if (refusal === undefined) return ofPlan;
+    const { refusedAt, refusedPin } = this.#sharedState.turn(serial);
+    const command = lastmileLine`tokens unblock ${token.name} --reason '…'`;
+    const rejected = workerAlarm('pin-rejected-at-member', token.name, {
+      summary: `the token rejected the PIN of ${refusedPin} at ${refusedAt}, and no broker logs in`,
+      remedy: [
+        {
+          page: 'docs/runbooks/pin-changed.md#3-install-the-correct-pin',
+          note: 'correct it wherever it is wrong',
+        },
+        { command, when: 'the PIN is correct at every member' },
+      ],
+      text: `${refusal}, then \`${command}\``,
+    });
+    return [rejected, ...ofPlan];
   }
 
   async close(): Promise<void> {

@@ -1,17 +1,36 @@
 /** Decides whether a token is sent `pin`, `next_pin` or neither. */
 
 import { statSync } from 'node:fs';
-import type { PinReference, TokenConfig } from '../../../../hsm-adapters/adapter.ts';
+import type { PinReference, TokenConfig, TokenProblem } from '../../../../hsm-adapters/adapter.ts';
 import { isInCustody, sealId } from '../../../../hsm-adapters/supervisor/pin-custody.ts';
 import { pinName } from '../../../../hsm-adapters/supervisor/pin-source.ts';
 import type { AuditLog } from '../../../audit/entry/entry.ts';
-import { lastmile } from '../../../common/command-hint.ts';
+import type { Remedy } from '../../../common/alarms/remedy.ts';
+import { lastmile, lastmileLine } from '../../../common/command-hint.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import type { PinRow, PinStore } from '../../../state/tables/pin-rows.ts';
 import type { KnownTokenRows } from '../../../state/tables/token-rows.ts';
 
 export const releaseHint = (serial: string): string =>
   `${lastmile`tokens release ${serial} --use next_pin --reason '…'`} (or \`--use pin\`) says which PIN the token has now`;
+
+/** Each step costs a login attempt, so the operator must know which PIN the token has. */
+export function releaseSteps(serial: string): Remedy {
+  return [
+    {
+      command: lastmileLine`tokens release ${serial} --use next_pin --reason '…'`,
+      when: 'the token has the PIN in `next_pin`',
+    },
+    {
+      command: lastmileLine`tokens release ${serial} --use pin --reason '…'`,
+      when: 'the token has the PIN in `pin`',
+    },
+  ];
+}
+
+export const AWAIT_PIN_CHANGE: Remedy = [
+  { page: 'docs/guides/maintain-tokens.md#change-a-pin', note: 'let the broker finish the change' },
+];
 
 /** True if the token now has the row's next PIN. */
 export const hasChanged = ({ step }: PinRow): boolean => step === 'changed' || step === 'done';
@@ -32,10 +51,16 @@ export function writtenAt(pin: PinReference | undefined): string {
 
 export function nextPinRewriteProblem(
   { serial, next, written }: PinRow,
-  { nextPin }: TokenConfig,
-): string | undefined {
+  { name, nextPin }: TokenConfig,
+): TokenProblem | undefined {
   if (written === '' || pinName(nextPin) !== next || writtenAt(nextPin) === written) return undefined;
-  return `${next} was rewritten or removed while it was in use as \`next_pin\`, and no login is tried with it: store the token's current PIN in the source for \`pin\`, then run ${lastmile`tokens release ${serial} --use pin --reason '…'`}, after which it can be changed again; or \`--use next_pin\` if that file still holds the token's PIN`;
+  const summary = `${next} was rewritten or removed while it was in use as \`next_pin\`, and no login is tried with it`;
+  const note = "store the token's current PIN in the source for `pin`";
+  return {
+    summary,
+    remedy: [{ setting: `tokens[${name}].pin`, note }, ...releaseSteps(serial)],
+    text: `${summary}: ${note}, then run ${lastmile`tokens release ${serial} --use pin --reason '…'`}, after which it can be changed again; or \`--use next_pin\` if that file still holds the token's PIN`,
+  };
 }
 
 interface PinsOptions {
@@ -98,19 +123,39 @@ export class ActivePins {
   }
 
   /** Returns why a worker must not log in now with `pin`, given in `pinName` form. */
-  rejectionReason(config: TokenConfig, pin: string, serial?: string): string | undefined {
+  loginProblem(
+    config: TokenConfig,
+    pin = pinName(this.pinOf(config)),
+    serial?: string,
+  ): TokenProblem | undefined {
     const row = this.rowOf(config, serial);
-    if (row.isHeld)
-      return `its logins are held while its PIN is changed elsewhere; ${releaseHint(row.serial)}`;
-    if (row.step === 'changing')
-      return `its logins are held while its PIN is changed; see ${lastmile`status`}`;
+    if (row.isHeld) {
+      const summary = 'its logins are held while its PIN is changed elsewhere';
+      return { summary, remedy: releaseSteps(row.serial), text: `${summary}; ${releaseHint(row.serial)}` };
+    }
+    if (row.step === 'changing') {
+      const summary = 'its logins are held while its PIN is changed';
+      return { summary, remedy: AWAIT_PIN_CHANGE, text: `${summary}; see ${lastmile`status`}` };
+    }
     if (!hasChanged(row)) return undefined;
     if (row.old !== pin) return row.next === pin ? nextPinRewriteProblem(row, config) : undefined;
-    return `the PIN of ${row.old} was replaced by the one in ${row.next}, and is not sent any more: set \`pin\` to the new source in lastmile.yaml; or, if ${row.old} now holds the new PIN, run ${lastmile`tokens release ${row.serial} --use pin --reason '…'`}`;
+    const summary = `the PIN of ${row.old} was replaced by the one in ${row.next}, and is not sent any more`;
+    const note = 'set `pin` to the new source in lastmile.yaml';
+    const when = `${row.old} now holds the new PIN`;
+    const command = lastmileLine`tokens release ${row.serial} --use pin --reason '…'`;
+    return {
+      summary,
+      remedy: [
+        { setting: `tokens[${config.name}].pin`, note },
+        { command: lastmileLine`config reload` },
+        { command, when },
+      ],
+      text: `${summary}: ${note}; or, if ${when}, run \`${command}\``,
+    };
   }
 
   workerLoginBlocker(config: TokenConfig): string | undefined {
-    return this.rejectionReason(config, pinName(this.pinOf(config)));
+    return this.loginProblem(config)?.text;
   }
 
   /** Stores and applies a change. Call `record` afterwards. @throws errors from the store; Failure CONFLICT */

@@ -3,15 +3,17 @@
 import { createHash } from 'node:crypto';
 import { createReadStream, existsSync, realpathSync } from 'node:fs';
 import { stat } from 'node:fs/promises';
-import { isServing } from '../../../../hsm-adapters/adapter.ts';
+import { isServing, type TokenProblem } from '../../../../hsm-adapters/adapter.ts';
 import { hasSharedLogin } from '../../../../hsm-adapters/profiles/token-profile.ts';
-import { lastmile } from '../../../common/command-hint.ts';
+import type { Alarm } from '../../../common/alarms/alarm.ts';
+import { lastmileLine } from '../../../common/command-hint.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import { SerialWork } from '../../../common/serial-work.ts';
 import type { Log } from '../../../common/telemetry/log.ts';
 import { isLoggedIn } from '../../token-keys.ts';
 import type { TokenWorker } from './replaceable-token.ts';
 import { type SwappingToken, waitUntilStarted } from './swapping-token.ts';
+import { workerAlarm } from './worker-alarm.ts';
 
 /** Returns why a token cannot get a new worker now, such as a login hold, or undefined. */
 type Obstacle = (token: SwappingToken) => string | undefined;
@@ -45,20 +47,61 @@ export class ModuleSwaps {
   }
 
   /** Empty if the last swap succeeded, or the file again matches the loaded module. */
-  problem({ name, current }: SwappingToken): string {
-    const why = this.#failures.get(current);
-    if (why === undefined) return '';
-    const outcome = hasSharedLogin(current.config) ? 'the module swap failed' : 'it keeps its old worker';
-    return `${outcome}: ${why}. A restart loads ${current.config.module} as it is: make sure that it works, then run ${lastmile`tokens swap-module ${name} --reason '…'`}`;
+  problem(token: SwappingToken): string {
+    return this.#failure(token)?.text ?? '';
   }
 
-  /** Describes a blocked swap for `lastmile status`. Empty if there is none. */
-  waiting(token: SwappingToken): string {
+  alarms(token: SwappingToken): Alarm[] {
+    const failure = this.#failure(token);
+    const found = failure === undefined ? [] : [workerAlarm('module-swap-failed', token.name, failure)];
     const seen = this.#seen.get(token);
-    if (seen?.isWaiting !== true || seen.isHandled) return '';
-    return hasSharedLogin(token.settings)
-      ? `a new module file waits: ${this.#obstacle(token) ?? `run ${lastmile`tokens swap-module ${token.name} --reason '…'`}`}`
-      : 'a new module file waits until a fresh worker may log in, and gets its trial then';
+    if (seen?.isWaiting === true && !seen.isHandled) found.push(this.#waitingAlarm(token));
+    return found;
+  }
+
+  #failure({ name, current }: SwappingToken): TokenProblem | undefined {
+    const why = this.#failures.get(current);
+    if (why === undefined) return undefined;
+    const outcome = hasSharedLogin(current.config) ? 'the module swap failed' : 'it keeps its old worker';
+    const { module } = current.config;
+    const command = lastmileLine`tokens swap-module ${name} --reason '…'`;
+    return {
+      summary: `${outcome}: ${why}`,
+      remedy: [
+        {
+          page: 'docs/guides/maintain-tokens.md#update-the-pkcs11-module',
+          note: `install a working ${module}, because a restart loads it as it is`,
+        },
+        { command, when: 'the module file works' },
+      ],
+      text: `${outcome}: ${why}. A restart loads ${module} as it is: make sure that it works, then run \`${command}\``,
+    };
+  }
+
+  #waitingAlarm(token: SwappingToken): Alarm {
+    const { name } = token;
+    if (!hasSharedLogin(token.settings)) {
+      return workerAlarm('module-swap-held', name, {
+        summary: 'a new module file waits until a fresh worker may log in, and gets its trial then',
+        remedy: [
+          {
+            page: 'docs/guides/maintain-tokens.md#change-a-pin',
+            note: 'finish the PIN change, or release the hold',
+          },
+        ],
+      });
+    }
+    const when = 'the token may be out of service for the swap';
+    const swap = lastmileLine`tokens swap-module ${name} --reason '…'`;
+    return workerAlarm('module-swap-manual', name, {
+      summary: 'a new module file waits, because the token has a shared login',
+      remedy: [
+        { command: lastmileLine`tokens drain ${name} --wait --reason '…'`, when },
+        { command: swap, when: 'the token is drained' },
+        { command: lastmileLine`tokens undrain ${name} --reason '…'`, when: 'the swap has succeeded' },
+      ],
+      text: `a new module file waits: ${this.#obstacle(token) ?? `run \`${swap}\``}`,
+    });
   }
 
   /**

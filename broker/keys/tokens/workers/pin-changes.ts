@@ -7,19 +7,23 @@ import { hasSharedLogin, profileOf } from '../../../../hsm-adapters/profiles/tok
 import { sealedHint } from '../../../../hsm-adapters/supervisor/pin-custody.ts';
 import { BLANK_RECEIPT, readReceipt } from '../../../../hsm-adapters/supervisor/pin-receipt.ts';
 import { mayBeMisplacedPin, pinName } from '../../../../hsm-adapters/supervisor/pin-source.ts';
+import type { Alarm } from '../../../common/alarms/alarm.ts';
 import { lastmile } from '../../../common/command-hint.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import { replaceFile } from '../../../common/fs/replace-file.ts';
 import { SerialWork } from '../../../common/serial-work.ts';
 import type { Log } from '../../../common/telemetry/log.ts';
 import { NAMES_NO_FILE } from '../../../common/text/secret-path.ts';
+import { messageOf } from '../../../common/unknown.ts';
 import type { PinRow } from '../../../state/tables/pin-rows.ts';
 import { isLoggedIn } from '../../token-keys.ts';
-import { type ActivePins, hasChanged, releaseHint, writtenAt } from './active-pins.ts';
+import { type ActivePins, releaseHint, writtenAt } from './active-pins.ts';
 import type { ModuleSwaps } from './module-swaps.ts';
+import { failedProblem, type PinProblem, planProblem, stuckProblem } from './pin-problems.ts';
 import { pinStatusFile } from './pin-status-file.ts';
 import { type PinTools, setPin } from './set-pin.ts';
 import { type SwappingToken, waitUntilStarted } from './swapping-token.ts';
+import { workerAlarm } from './worker-alarm.ts';
 
 /** Retry interval for a failed step. The login ledger ensures that this does not use up PIN retries. */
 const RETRY_MS = 15_000;
@@ -42,7 +46,7 @@ export class PinChanges {
   readonly #serialWork = new SerialWork();
   readonly #running = new Map<string, Promise<void>>();
   /** Why the plan is blocked, or why the last one ended without a change. */
-  readonly #problems = new Map<string, string>();
+  readonly #problems = new Map<string, PinProblem>();
   readonly #retries = new Map<string, NodeJS.Timeout>();
   #isClosed = false;
   /** Set in a cluster. Checks, just before C_SetPIN, that the other brokers still hold their logins. */
@@ -160,26 +164,22 @@ export class PinChanges {
   describe(token: SwappingToken) {
     const row = this.#rowOf(token);
     const { serial, step, isHeld } = row;
-    const problem = this.#problems.get(serial) ?? '';
+    const problem = this.#problems.get(serial)?.text ?? '';
     return {
       serial,
       step,
       isHeld,
       isRunning: this.#running.has(serial),
       problem,
-      advice: this.#advice(token, row) ?? '',
+      advice: planProblem(this.#options.pins, token.current.config)?.text ?? '',
     };
   }
 
-  #advice({ name, current: { config } }: SwappingToken, row: PinRow): string | undefined {
-    const { pins } = this.#options;
-    if (row.step === 'changing') return 'its PIN is being changed, and its logins are held';
-    if (row.step === 'waiting')
-      return `the change of its PIN waits: run ${lastmile`tokens hold ${row.serial} --reason '…'`} at every other broker that has this PIN, then ${lastmile`tokens change-pin ${name} --others-hold --reason '…'`} here`;
-    const rejectionReason = pins.workerLoginBlocker(config);
-    if (rejectionReason !== undefined || !hasChanged(row) || row.old !== pinName(config.pin))
-      return rejectionReason;
-    return `its PIN is now the one in ${row.next}: set \`pin\` to that source in lastmile.yaml, and remove \`next_pin\``;
+  alarms(token: SwappingToken): Alarm[] {
+    const failure = this.#problems.get(this.#rowOf(token).serial);
+    return [failure, planProblem(this.#options.pins, token.current.config)]
+      .filter((problem) => problem !== undefined)
+      .map((problem) => workerAlarm(problem.id, token.name, problem));
   }
 
   /** Call after `tokens unblock`. Resumes a blocked plan, or clears the error of a failed one. */
@@ -197,10 +197,7 @@ export class PinChanges {
     const running = this.#serialWork
       .inTurn(serial, () => this.#advance(token))
       .catch((error: unknown) => {
-        this.#reportProblem(
-          token,
-          `the change of its PIN is not finished: ${error instanceof Error ? error.message : error}`,
-        );
+        this.#reportProblem(token, stuckProblem(serial, messageOf(error)));
         this.#retries.set(serial, setTimeout(() => this.runPlan(token), RETRY_MS).unref());
       })
       .finally(() => this.#running.get(serial) === running && this.#running.delete(serial));
@@ -250,7 +247,7 @@ export class PinChanges {
         : await token.betweenSwaps(() => setPin(token, row, this.#receipt(row), this.#options));
       if (this.#isClosed) return;
       await this.#put(token, { step: why === undefined ? 'changed' : 'none' });
-      if (why !== undefined) this.#reportProblem(token, `its PIN was not changed: ${why}`);
+      if (why !== undefined) this.#reportProblem(token, failedProblem(token.name, why));
     }
     const { step, isHeld } = this.#rowOf(token);
     const isSettled = step === 'none' || (step === 'done' && this.mayChange !== undefined);
@@ -310,9 +307,9 @@ export class PinChanges {
     await replaceFile(pinStatusFile(directory, row.serial), JSON.stringify(row));
   }
 
-  #reportProblem(token: SwappingToken, problem: string): void {
+  #reportProblem(token: SwappingToken, problem: PinProblem): void {
     this.#problems.set(this.#rowOf(token).serial, problem);
-    this.#options.log('error', problem, { token: token.name });
+    this.#options.log('error', problem.text, { token: token.name });
   }
 
   #rowOf(token: SwappingToken): PinRow {

@@ -183,6 +183,14 @@ export class ReplaceableToken implements TokenAdapter {
     return this.#current.adapter.advice;
   }
 
+  get problem(): TokenAdapter['problem'] {
+    return this.#current.adapter.problem;
+  }
+
+  get blockedBy(): TokenAdapter['blockedBy'] {
+    return this.#current.adapter.blockedBy;
+  }
+
   get capacity(): TokenAdapter['capacity'] {
     return this.#current.adapter.capacity;
   }

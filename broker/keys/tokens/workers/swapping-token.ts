@@ -1,7 +1,7 @@
 /** Replaces a token's worker without downtime: starts another, self-tests every key, swaps, and rolls back on failure. */
 
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { TokenAdapter, TokenConfig, TokenInfo } from '../../../../hsm-adapters/adapter.ts';
+import type { TokenAdapter, TokenConfig, TokenInfo, TokenProblem } from '../../../../hsm-adapters/adapter.ts';
 import { hasSharedLogin } from '../../../../hsm-adapters/profiles/token-profile.ts';
 import type { AuditLog } from '../../../audit/entry/entry.ts';
 import { Failure } from '../../../common/errors/failure.ts';
@@ -22,7 +22,7 @@ const CATCH_UP_MS = 250;
 const MIN_SELF_TESTS = 32;
 
 /** Returns why the device that a worker found must not be sent a PIN, or undefined if it may. */
-export type LoginCheck = (found: TokenInfo) => string | undefined;
+export type LoginCheck = (found: TokenInfo) => string | TokenProblem | undefined;
 
 interface SwappingOptions {
   /** Starts a supervised worker. Throws if the settings are invalid. */

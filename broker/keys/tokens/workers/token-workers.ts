@@ -8,6 +8,7 @@ import type { LoginLedger } from '../../../../hsm-adapters/supervisor/login-ledg
 import { pinName } from '../../../../hsm-adapters/supervisor/pin-source.ts';
 import type { PinChanger } from '../../../../hsm-adapters/supervisor/token-supervisor.ts';
 import type { AuditLog } from '../../../audit/entry/entry.ts';
+import type { Alarm } from '../../../common/alarms/alarm.ts';
 import { lastmile } from '../../../common/command-hint.ts';
 import { configuredPathProblem, type FileCheckSettings } from '../../../common/config/file-checks.ts';
 import type { ConfiguredPathKind } from '../../../common/config/paths.ts';
@@ -48,7 +49,7 @@ interface ClusterOperations {
     add(token: SwappingToken): void;
     drain(token: SwappingToken): Promise<void>;
     undrain(token: SwappingToken): Promise<void>;
-    warnings(token: SwappingToken): readonly string[];
+    alarms(token: SwappingToken): readonly Alarm[];
     close(): Promise<void>;
   };
 }
@@ -111,7 +112,7 @@ export class TokenWorkers {
           // Recheck on every start: the supervisor restarts workers by itself, and on `unblock` and `readmit`.
           beforeStart: () => this.#check({ ...config, pin, nextPin: undefined }),
           isDrained,
-          loginCheck: (found) => loginCheck(found) ?? pins.rejectionReason(now(), pinName(pin), found.serial),
+          loginCheck: (found) => loginCheck(found) ?? pins.loginProblem(now(), pinName(pin), found.serial),
         });
         return adapter;
       },
@@ -149,7 +150,7 @@ export class TokenWorkers {
     const row = this.#options.pins.rowOf(config);
     const { step, old, next } = row;
     const why = hasChanged(row) && pinName(pin) === next ? nextPinRewriteProblem(row, config) : undefined;
-    if (why !== undefined) throw new Failure('CONFLICT', `token ${name} keeps its \`pin\`: ${why}`);
+    if (why !== undefined) throw new Failure('CONFLICT', `token ${name} keeps its \`pin\`: ${why.text}`);
     if (step === 'changing' && (pinName(pin) !== old || pinName(nextPin) !== next))
       throw new Failure(
         'CONFLICT',
@@ -190,7 +191,7 @@ export class TokenWorkers {
       ...ledger,
       recordAttempt: async (serial, pin, isUncounted, flags) => {
         const token = this.tokens.find(({ knownSerial }) => knownSerial === serial);
-        const rejectionReason = token && this.#options.pins.rejectionReason(token.current.config, pin);
+        const rejectionReason = token && this.#options.pins.loginProblem(token.current.config, pin)?.text;
         if (rejectionReason !== undefined) throw new Error(rejectionReason);
         return await ledger.recordAttempt(serial, pin, isUncounted, flags);
       },
@@ -214,14 +215,12 @@ export class TokenWorkers {
     return token;
   }
 
-  warnings(): readonly string[] {
-    return this.tokens.flatMap((token) => {
-      const { problem, advice } = this.pins.describe(token);
-      const shared = this.shared?.tokens.warnings(token) ?? [];
-      return [...shared, problem, advice, this.modules.problem(token), this.modules.waiting(token)].flatMap(
-        (text) => (text === '' ? [] : `token ${token.name}: ${text}`),
-      );
-    });
+  alarms(): Alarm[] {
+    return this.tokens.flatMap((token) => [
+      ...(this.shared?.tokens.alarms(token) ?? []),
+      ...this.pins.alarms(token),
+      ...this.modules.alarms(token),
+    ]);
   }
 
   close(): Promise<void> {

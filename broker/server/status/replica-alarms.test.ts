@@ -1,8 +1,9 @@
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import type { FakeToken } from '../../../test/fakes/fake-token.ts';
 import { KeyUseFixture } from '../../../test/fakes/key-use-fixture.ts';
+import { warningsOf } from '../../common/alarms/alarm.ts';
 import { replicasOf } from '../../keys/replicas.ts';
-import { countReplicaShortages, tokenWarnings } from './token-warnings.ts';
+import { countReplicaShortages, replicaAlarms } from './replica-alarms.ts';
 
 let fixture: KeyUseFixture;
 beforeEach(() => {
@@ -10,7 +11,7 @@ beforeEach(() => {
 });
 afterEach(() => fixture.close());
 
-const warnings = (): string => tokenWarnings(fixture).join('\n');
+const warnings = (): string => warningsOf(replicaAlarms(fixture)).join('\n');
 const states = (key: string): readonly string[] =>
   replicasOf(fixture.catalog.find(key, 1)!, fixture.keys).map(
     ({ token, serial, state }) => `${token?.name ?? serial} ${state}`,

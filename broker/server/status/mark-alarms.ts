@@ -1,0 +1,35 @@
+/** Summarises the operations that each token fails, for `status` and the metrics. */
+
+import type { TokenAdapter } from '../../../hsm-adapters/adapter.ts';
+import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
+import type { Remedy } from '../../common/alarms/remedy.ts';
+import { lastmile, lastmileLine } from '../../common/command-hint.ts';
+import type { Mark, TokenMarks } from '../../keys/tokens/token-marks.ts';
+
+/** Counts the marked versions by operation and algorithm, such as `encrypt A256GCM`. */
+export function countMarks(marks: readonly Mark[]): readonly (readonly [operation: string, count: number])[] {
+  const groups = Map.groupBy(marks, ({ call, algorithm }) => `${call} ${algorithm}`);
+  return [...groups].map(([operation, { length }]) => [operation, length]);
+}
+
+export function markAlarms(tokens: readonly TokenAdapter[], marks: TokenMarks): Alarm[] {
+  return tokens.flatMap((token) =>
+    countMarks(marks.of(token)).map(([operation, count]) => {
+      const { name } = token;
+      const summary = `token ${name} fails to ${operation} with ${count} of its key versions`;
+      const warning = `${summary}; ${lastmile`tokens status ${name}`} says why`;
+      return alarm('token-marked', { about: [name], summary, remedy: retestRemedy(name), warning });
+    }),
+  );
+}
+
+export function retestRemedy(token: string): Remedy {
+  return [
+    { command: lastmileLine`tokens status ${token}`, note: 'see why' },
+    {
+      page: 'docs/runbooks/alerts.md#lastmiletokenmarked',
+      note: "correct the device's firmware, mode or permissions",
+    },
+    { command: lastmileLine`tokens readmit ${token} --no-replace --reason '…'`, note: 'test the keys again' },
+  ];
+}
