@@ -7,7 +7,7 @@ export type CommandLine = `lastmile ${string}`;
 
 type Value = string | number | readonly string[];
 
-/** Formats a command in backticks. Each value becomes one shell-quoted word. An array repeats the option before it. */
+/** Formats a command in backticks. Each value becomes one shell-quoted word. An array repeats any option before it. */
 export function lastmile(parts: TemplateStringsArray, ...words: readonly Value[]): string {
   return `\`${lastmileLine(parts, ...words)}\``;
 }
@@ -20,7 +20,7 @@ export function lastmileLine(parts: TemplateStringsArray, ...words: readonly Val
 function wordsAfter(line: string, value: Value | undefined): string {
   if (!Array.isArray(value)) return shellWord(String(value));
   const option = line.trimEnd().split(' ').at(-1);
-  return value.map(shellWord).join(` ${option} `);
+  return value.map(shellWord).join(option?.startsWith('-') ? ` ${option} ` : ' ');
 }
 
 /** Formats the name of a command that the text only mentions: `commandName('policy explain')`. */

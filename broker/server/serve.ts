@@ -22,7 +22,8 @@ import { type FromSupervisor, START_VARIABLE, type Start } from './upgrade/messa
 import { BrokerSupervisor } from './upgrade/supervisor.ts';
 import { watchdogTimeoutMs } from './upgrade/watchdog.ts';
 import type { Core } from './wiring/core.ts';
-import { loadConfiguredCode, loadDevelopmentCode } from './wiring/optional-features.ts';
+import { loadConfiguredCode } from './wiring/features.ts';
+import { loadDevelopmentCode } from './wiring/optional-features.ts';
 import { watchRejectedFiles } from './wiring/rejected-files.ts';
 
 /** The first process's handle on the service, which successive brokers provide on the same sockets across upgrades. */

@@ -12,7 +12,7 @@ import { openCore } from './wiring/broker.ts';
 import type { Core } from './wiring/core.ts';
 import { Gateways, tokenLimitMs } from './wiring/gateways.ts';
 import { loadDevelopmentCode } from './wiring/optional-features.ts';
-import type { ServingPublication } from './wiring/publication.ts';
+import type { ServingPublication } from './wiring/publication-service.ts';
 
 /** How long accepted requests may still be dispatched to a token when the service stops. */
 const STOP_GRACE_MS = 5_000;
@@ -81,7 +81,7 @@ export async function beginServing(
 ): Promise<Serving> {
   await core.policy.startWatching();
   await core.tls.startWatching();
-  const publication = await core.publication.listen(core.tls, core.refused, {
+  const publication = await core.publication?.listen(core.tls, core.refused, {
     socket: sockets.get('publication'),
     isWaiting: isListening,
   });

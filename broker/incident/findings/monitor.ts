@@ -11,14 +11,15 @@ import { type Entry, parseEntry } from '../../audit/entry/entry-format.ts';
 import { logStartOf } from '../../audit/query/log-start.ts';
 import { allEntries } from '../../audit/query/queries.ts';
 import type { LogReader } from '../../audit/reader/log-reader.ts';
+import { optionalCode } from '../../common/optional-code.ts';
 import type { Log } from '../../common/telemetry/log.ts';
 import { messageOf } from '../../common/unknown.ts';
 import { DAY_MS } from '../anomaly/baseline.ts';
-import { AnomalyDetector, type DetectorState } from '../anomaly/detector.ts';
+import type { AnomalyDetector, DetectorState } from '../anomaly/detector.ts';
 import { ExpectedPatterns, matchedPattern, patternSchema } from '../anomaly/expected.ts';
 import type { Finding, Observation } from '../anomaly/signals.ts';
 import type { AnomalyDetectionConfig } from './config.ts';
-import { type FeedTarget, IndexFeed } from './feed.ts';
+import type { FeedTarget, IndexFeed } from './feed.ts';
 import {
   acknowledgedIn,
   EXPECT,
@@ -30,7 +31,7 @@ import {
   restoreNote,
   updateEntry,
 } from './records.ts';
-import { BaselineSharing, type SharingCluster, type Summary } from './sharing.ts';
+import type { BaselineSharing, SharingCluster, Summary } from './sharing.ts';
 import { loadSnapshot, type Snapshot, saveSnapshot } from './snapshot.ts';
 
 interface MonitorOptions {
@@ -67,18 +68,45 @@ const MAX_HISTORY_ENTRIES = 10_000_000;
 /** Older requests only notify. The limit is shorter for a replay, because the settings may have changed since. */
 const MAX_FREEZE_AGE_MS = { live: 3_600_000, replayed: 60_000 };
 
+const NOTHING_LEARNT: DetectorState = {
+  startedAt: null,
+  workloads: [],
+  findings: [],
+  losses: { evictedWorkloads: 0, untrackedEntries: 0, saturatedSignals: 0, droppedFindings: 0 },
+};
+
+/** Must have resolved before a monitor gets settings for which `needsDetector` is true. */
+export const loadDetectorCode = optionalCode('anomaly detection', async () => {
+  const [{ AnomalyDetector }, { IndexFeed }, { BaselineSharing }] = await Promise.all([
+    import('../anomaly/detector.ts'),
+    import('./feed.ts'),
+    import('./sharing.ts'),
+  ]);
+  return { AnomalyDetector, IndexFeed, BaselineSharing };
+});
+
+/** A cluster member merges and passes on baselines even while it detects nothing, because its peers freeze by them. */
+export function needsDetector({ enabled }: AnomalyDetectionConfig, isMember: boolean): boolean {
+  return enabled || isMember;
+}
+
 export class AnomalyMonitor implements AsyncDisposable {
   readonly patterns: ExpectedPatterns = new ExpectedPatterns();
   readonly sharing: BaselineSharing | undefined;
   readonly #options: MonitorOptions;
   readonly #reader: LogReader;
-  readonly #feed: IndexFeed;
   readonly #sizeAtStart: number;
   readonly #ended = new AbortController();
   /** Raised or repeated findings that are not recorded yet. They wait here while the log is unwritable. */
   readonly #pending = new Set<Finding>();
   #records = new FindingRecords([], () => undefined);
-  #detector = new AnomalyDetector();
+  /** Undefined until the snapshot is loaded, and while `needsDetector` is false. */
+  #detector: AnomalyDetector | undefined;
+  /** What an earlier detector has learnt, kept while there is none. */
+  #dormant = NOTHING_LEARNT;
+  #feed: IndexFeed | undefined;
+  /** The leaf index of the next entry to read. */
+  #next = 0;
   #settings: AnomalyDetectionConfig | undefined;
   #detecting: Snapshot['detecting'];
   #gaps: Record<string, number> = {};
@@ -98,19 +126,19 @@ export class AnomalyMonitor implements AsyncDisposable {
   constructor(options: MonitorOptions) {
     this.#options = options;
     this.#reader = options.audit.reader;
-    this.#feed = new IndexFeed(this.#reader);
     this.#sizeAtStart = this.#reader.size;
     const { cluster } = options;
     if (cluster === undefined) return;
+    const { BaselineSharing } = loadDetectorCode.loaded();
     const sharing = new BaselineSharing(cluster, {
       summary: () => this.#summary(),
-      item: (id) => this.patterns.get(id) ?? this.#detector.learned(id, cluster.origin),
+      item: (id) => this.patterns.get(id) ?? this.#detector?.learned(id, cluster.origin),
       merge: (sender, startedAt, items) => {
         for (const item of items)
           if (
             'until' in item
               ? this.patterns.put(item)
-              : this.#detector.adopt(item, startedAt, sender, cluster.origin)
+              : this.#detector?.adopt(item, startedAt, sender, cluster.origin)
           )
             this.#hasAdopted = true;
       },
@@ -148,6 +176,10 @@ export class AnomalyMonitor implements AsyncDisposable {
   /** Oldest first. */
   findings(): FindingRecord[] {
     return this.#records.all();
+  }
+
+  openFindings(): FindingRecord[] {
+    return this.findings().filter(({ acknowledged }) => !acknowledged);
   }
 
   /** Records an alert that another component found in the entry `leaf`, even while the detector is off. */
@@ -204,10 +236,10 @@ export class AnomalyMonitor implements AsyncDisposable {
   } {
     const now = this.#options.now();
     const isOff = !this.#options.settings().enabled;
-    const behind = isOff ? 0 : this.#reader.size - this.#feed.next;
+    const behind = isOff ? 0 : this.#reader.size - this.#next;
     const isHung = this.#checking !== undefined && performance.now() - this.#progressAt > STALLED_AFTER_MS;
     const failure = this.#failure ?? (isHung ? 'it makes no progress' : undefined);
-    const { learningUntil = now + this.#options.settings().learning_period } = this.#detector.status();
+    const { learningUntil = now + this.#options.settings().learning_period } = this.#detector?.status() ?? {};
     const problems = Object.keys(this.#gaps).filter((gap) => this.#gaps[gap]! > now);
     let state = learningUntil > now ? 'learning' : 'running';
     if (failure !== undefined) {
@@ -218,7 +250,7 @@ export class AnomalyMonitor implements AsyncDisposable {
       problems.unshift('anomaly detection is off: set `anomaly_detection.enabled` in lastmile.yaml');
     } else if (
       this.#detecting === undefined ||
-      this.#feed.next < Math.max(this.#sizeAtStart, this.#detecting.leaf)
+      this.#next < Math.max(this.#sizeAtStart, this.#detecting.leaf)
     ) {
       state = 'starting';
       problems.unshift(`anomaly detection is starting, and has ${behind} entries left to read`);
@@ -242,9 +274,9 @@ export class AnomalyMonitor implements AsyncDisposable {
       await this.#recordPending(settings);
       await this.#exchange();
       await this.#saveIfDue();
-      for (const size = this.#reader.size; this.#detecting !== undefined && this.#feed.next < size; ) {
+      for (const size = this.#reader.size; this.#detector && this.#detecting && this.#next < size; ) {
         this.#ended.signal.throwIfAborted();
-        await this.#readBlock(size, this.#detecting.leaf);
+        await this.#readBlock(this.#detector, size, this.#detecting.leaf);
         await this.#recordPending(settings);
         this.#progressAt = performance.now();
         await nextTurn();
@@ -261,7 +293,7 @@ export class AnomalyMonitor implements AsyncDisposable {
   }
 
   get #isReady(): boolean {
-    return this.#settings !== undefined && this.#feed.next >= (this.#detecting?.leaf ?? 0);
+    return this.#settings !== undefined && this.#next >= (this.#detecting?.leaf ?? 0);
   }
 
   /**
@@ -289,12 +321,14 @@ export class AnomalyMonitor implements AsyncDisposable {
 
   #summary(): Summary {
     const now = this.#options.now();
-    const open = this.findings().filter(({ acknowledged }) => !acknowledged);
+    const open = this.openFindings();
     const frozen = new Set(open.filter((one) => one.frozen && one.signal !== 'canary').map(({ id }) => id));
-    const froze = this.#detector.findings().filter(({ id, value }) => value !== '' && frozen.has(id));
+    const froze = (this.#detector?.findings() ?? []).filter(
+      ({ id, value }) => value !== '' && frozen.has(id),
+    );
     return {
       isReady: this.#isReady,
-      startedAt: this.#detector.startedAt,
+      startedAt: this.#detector?.startedAt ?? null,
       open: open.length,
       alerts: open.filter(({ severity }) => severity === 'alert').length,
       froze: froze.slice(-MAX_SHARED_FREEZES).map(digestOf),
@@ -353,22 +387,33 @@ export class AnomalyMonitor implements AsyncDisposable {
     }
     this.#records = records;
     this.#gaps = { ...snapshot?.gaps, ...this.#gaps };
-    this.#feed.next =
-      snapshot?.next ?? Math.max(reader.prunedBefore, this.#sizeAtStart - MAX_HISTORY_ENTRIES);
+    this.#next = snapshot?.next ?? Math.max(reader.prunedBefore, this.#sizeAtStart - MAX_HISTORY_ENTRIES);
     this.#detecting = snapshot?.detecting;
-    this.#configure(settings, snapshot?.detector, this.#sizeAtStart);
+    this.#configure(settings, snapshot?.detector ?? NOTHING_LEARNT, this.#sizeAtStart);
     this.#losses = this.#countLosses();
   }
 
   #reconfigure(settings: AnomalyDetectionConfig): void {
-    this.#configure(settings, this.#detector.exportState(), this.#reader.size);
+    this.#configure(settings, this.#learnt(), this.#reader.size);
   }
 
   /** @param firstLeaf where detection starts if it has been off */
-  #configure(settings: AnomalyDetectionConfig, state: DetectorState | undefined, firstLeaf: number): void {
-    const { isCanary, now } = this.#options;
+  #configure(settings: AnomalyDetectionConfig, state: DetectorState, firstLeaf: number): void {
+    const { cluster, now } = this.#options;
+    const isNeeded = needsDetector(settings, cluster !== undefined);
+    this.#detector = isNeeded ? this.#createDetector(settings, state) : undefined;
+    this.#dormant = isNeeded ? NOTHING_LEARNT : state;
+    this.#settings = settings;
+    this.#detecting ??= { leaf: firstLeaf, since: new Date(now()).toISOString() };
+    if (!settings.enabled) this.#detecting = undefined;
+    this.#saved = { next: -1, at: Number.NEGATIVE_INFINITY };
+  }
+
+  #createDetector(settings: AnomalyDetectionConfig, state: DetectorState): AnomalyDetector {
+    const { AnomalyDetector } = loadDetectorCode.loaded();
+    const { isCanary } = this.#options;
     const pinsOf = settings.acknowledge_pinned ? this.#options.pinsOf : undefined;
-    this.#detector = new AnomalyDetector(
+    return new AnomalyDetector(
       {
         learningMs: settings.learning_period,
         isCanary,
@@ -379,19 +424,15 @@ export class AnomalyMonitor implements AsyncDisposable {
       },
       state,
     );
-    this.#settings = settings;
-    this.#detecting ??= { leaf: firstLeaf, since: new Date(now()).toISOString() };
-    if (!settings.enabled) this.#detecting = undefined;
-    this.#saved = { next: -1, at: Number.NEGATIVE_INFINITY };
   }
 
-  async #readBlock(size: number, firstDetected: number): Promise<void> {
-    const [feed, detector, { prunedBefore }] = [this.#feed, this.#detector, this.#reader];
-    if (Math.max(feed.next, firstDetected) < prunedBefore)
+  async #readBlock(detector: AnomalyDetector, size: number, firstDetected: number): Promise<void> {
+    const { prunedBefore } = this.#reader;
+    if (Math.max(this.#next, firstDetected) < prunedBefore)
       this.#noteGap(`entries before #${prunedBefore} were pruned before the anomaly detector read them`);
-    feed.next = Math.max(feed.next, prunedBefore);
-    if (feed.next >= size) return;
-    const isHistory = feed.next < firstDetected;
+    this.#next = Math.max(this.#next, prunedBefore);
+    if (this.#next >= size) return;
+    const isHistory = this.#next < firstDetected;
     const target: FeedTarget = {
       observe: (seen) => {
         seen.issuer = this.#options.issuerOf?.(seen) ?? seen.issuer;
@@ -403,12 +444,7 @@ export class AnomalyMonitor implements AsyncDisposable {
       },
     };
     try {
-      await feed.read(
-        isHistory ? firstDetected : size,
-        this.#options.measurements(),
-        target,
-        this.#options.statementSources?.(),
-      );
+      await this.#feedTo(target, isHistory ? firstDetected : size);
     } finally {
       const { raised, repeated } = detector.takeChanges();
       for (const finding of [...raised, ...repeated]) {
@@ -424,6 +460,18 @@ export class AnomalyMonitor implements AsyncDisposable {
       if (losses > this.#losses && !isHistory)
         this.#noteGap('the anomaly detector reached a memory limit, and did not check every request');
       this.#losses = losses;
+    }
+  }
+
+  async #feedTo(target: FeedTarget, before: number): Promise<void> {
+    const { IndexFeed } = loadDetectorCode.loaded();
+    const { measurements, statementSources } = this.#options;
+    this.#feed ??= new IndexFeed(this.#reader);
+    this.#feed.next = this.#next;
+    try {
+      await this.#feed.read(before, measurements(), target, statementSources?.());
+    } finally {
+      this.#next = this.#feed.next;
     }
   }
 
@@ -479,11 +527,11 @@ export class AnomalyMonitor implements AsyncDisposable {
   /** A failure only makes the next start slower. */
   async #saveIfDue(): Promise<void> {
     const { snapshotFile, now, log } = this.#options;
-    const { next } = this.#feed;
+    const next = this.#next;
     const peers = [...(this.sharing?.known ?? [])];
     this.#hasAdopted ||= peers.length > this.#savedPeers;
     const interval = this.#hasAdopted
-      ? SAVE_MS_PER_WORKLOAD * this.#detector.status().workloads
+      ? SAVE_MS_PER_WORKLOAD * (this.#detector?.status().workloads ?? 0)
       : SAVE_INTERVAL_MS;
     if ((next === this.#saved.next && !this.#hasAdopted) || performance.now() - this.#saved.at < interval)
       return;
@@ -495,7 +543,7 @@ export class AnomalyMonitor implements AsyncDisposable {
       detecting: this.#detecting,
       gaps: Object.fromEntries(Object.entries(this.#gaps).filter(([, until]) => until > now())),
       records: this.#records.all(),
-      detector: this.#detector.exportState(),
+      detector: this.#learnt(),
       expected: this.patterns.exportState(now()),
       peers,
     }).catch((error: unknown) =>
@@ -503,8 +551,13 @@ export class AnomalyMonitor implements AsyncDisposable {
     );
   }
 
+  #learnt(): DetectorState {
+    return this.#detector?.exportState() ?? this.#dormant;
+  }
+
   #countLosses(): number {
-    const { untrackedEntries, saturatedSignals, droppedFindings } = this.#detector.status();
+    const { untrackedEntries, saturatedSignals, droppedFindings } =
+      this.#detector?.status() ?? this.#dormant.losses;
     return untrackedEntries + saturatedSignals + droppedFindings;
   }
 

@@ -2,19 +2,22 @@
 
 import { Tally, type TokenMeter } from '../../../hsm-adapters/supervisor/use-meter.ts';
 import type { FindingKind } from '../../audit/tlog/reconciled/record.ts';
+import { optionalCode } from '../../common/optional-code.ts';
 import { messageOf } from '../../common/unknown.ts';
 import { everyObject, type KeyCatalog, type KeyVersion } from '../../keys/key-catalog.ts';
 import { isDestroyedOrDestroying } from '../../keys/key-state.ts';
 import type { UsageCountSource } from './config.ts';
 import { KeyAccount, type TallySnapshots } from './key-account.ts';
 import type { Finding, KeyRow, TokenRecord } from './records.ts';
-import { type Cursor, TokenLog } from './token-log.ts';
+import type { Cursor } from './token-log.ts';
 import { type Pause, resultWithin, whileTokenPaused } from './waiting.ts';
 
 /** Each counter costs a round trip to the HSM, which blocks the worker. */
 const COUNTERS_PER_BATCH = 16;
 const COUNTERS_MS = 5000;
 const UNUSED = new Tally();
+
+export const loadTokenLogCode = optionalCode('usage logs', () => import('./token-log.ts'));
 
 interface Reading {
   readonly pause: Pause;
@@ -109,9 +112,18 @@ export class TokenAccount {
 
   /** The reason why a broker bypass could go undetected despite the token's count, if any. */
   get problem(): string | undefined {
+    return [this.#readProblem ?? [], this.shortfall ?? []].flat().join('; ') || undefined;
+  }
+
+  get readProblem(): string | undefined {
+    return this.#readProblem;
+  }
+
+  /** Describes the broker's calls that the token's count lacks, if any. */
+  get shortfall(): string | undefined {
     const behind = [...this.#accounts.values()].reduce((sum, account) => sum + account.behind, 0);
-    const lacks = `its count lacks ${behind} of the broker’s own calls, which can hide as many bypasses: the count has stopped, was edited, or needs a longer \`delay\``;
-    return [this.#readProblem ?? [], behind === 0 ? [] : lacks].flat().join('; ') || undefined;
+    if (behind === 0) return undefined;
+    return `its count lacks ${behind} of the broker’s own calls, which can hide as many bypasses: the count has stopped, was edited, or needs a longer \`delay\``;
   }
 
   /** Unacknowledged findings, summed by key and kind. */
@@ -167,6 +179,7 @@ export class TokenAccount {
   }
 
   async #readLog(path: string, delayMs: number, reading: Reading): Promise<void> {
+    const { TokenLog } = await loadTokenLogCode();
     await using opened = new AsyncDisposableStack();
     const take = async () => opened.use(await TokenLog.open(path));
     const { taken: log, cutOf } = await this.#cut(take, () => this.meter.tallies.keys(), delayMs, reading);

@@ -7,6 +7,7 @@
 
 import type { PolicySet } from '../../../policy/decision.ts';
 import { isReservedKeyName } from '../../../policy/names/key-name.ts';
+import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
 import type { StaticDocument } from '../../proto/static-document.ts';
 import type { KeyCatalog } from '../key-catalog.ts';
 import { logKeyAlgorithm } from '../log-key-algorithm.ts';
@@ -26,6 +27,7 @@ import {
 } from './key-status.ts';
 
 const CONFIRM_INTERVAL_MS = 2_000;
+const RUNBOOK = 'docs/runbooks/alerts.md#published-keys-or-crls-are-stale';
 
 interface PublicationOptions extends Omit<KeyStatusListOptions, 'onChange'> {
   readonly catalog: Pick<KeyCatalog, 'all' | 'follow' | 'versions'>;
@@ -119,20 +121,17 @@ export class Publication {
   }
 
   /** Reports publishing failures, and keys whose algorithms a verifier does not accept. */
-  get warnings(): readonly string[] {
-    const found = [this.#problem, this.#list?.problem ?? ''].filter((problem) => problem !== '');
-    const refused = new Set<string>();
-    for (const key of this.#keys) {
-      const { algorithms, name } = key.version;
-      if (!isVerifying(key)) continue;
-      for (const { audience, algorithms: accepted } of key.publication.verifiers) {
-        if (!algorithms.some((algorithm) => accepted.includes(algorithm)))
-          refused.add(
-            `${name} signs ${algorithms.join(', ')}, and ${audience} accepts ${accepted.join(', ')}`,
-          );
-      }
+  alarms(): readonly Alarm[] {
+    const found: Alarm[] = [];
+    if (this.#problem !== '') {
+      const page = this.#options.isStale?.() ? 'docs/runbooks/partition.md' : RUNBOOK;
+      found.push(alarm('publication-stale', { summary: this.#problem, remedy: [{ page }] }));
     }
-    return [...found, ...refused];
+    const summary = this.#list?.problem ?? '';
+    if (summary !== '') found.push(alarm('key-status-unsigned', { summary, remedy: [{ page: RUNBOOK }] }));
+    const mismatches = this.#keys.filter(isVerifying).flatMap(algorithmAlarms);
+    // The versions of one key raise the same alarm.
+    return [...found, ...new Map(mismatches.map((one) => [one.summary, one])).values()];
   }
 
   close(): void {
@@ -208,4 +207,22 @@ export class Publication {
       ...(document === undefined ? [] : [document]),
     ];
   }
+}
+
+function algorithmAlarms({ version: { algorithms, name }, publication }: PublishedKey): Alarm[] {
+  const refusing = publication.verifiers.filter(
+    (one) => !algorithms.some((own) => one.algorithms.includes(own)),
+  );
+  return refusing.map(({ audience, algorithms: accepted }) =>
+    alarm('verifier-algorithm-mismatch', {
+      about: [name],
+      summary: `${name} signs ${algorithms.join(', ')}, and ${audience} accepts ${accepted.join(', ')}`,
+      remedy: [
+        {
+          setting: 'policy:keys[].publish.verifiers',
+          note: `add ${algorithms.join(' or ')} once ${audience} accepts it, or take ${name} out of the set ${publication.as}`,
+        },
+      ],
+    }),
+  );
 }

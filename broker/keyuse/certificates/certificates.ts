@@ -1,6 +1,8 @@
 /** Records issued certificates and keeps the published CRLs and renewalInfo up to date. */
 
 import type { CertificateProfile } from '../../../policy/decision.ts';
+import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
+import { optionalCode } from '../../common/optional-code.ts';
 import type { KeyCatalog } from '../../keys/key-catalog.ts';
 import type { SendCertificateUpdate } from '../../proto/certificate-update.ts';
 import {
@@ -12,8 +14,8 @@ import { CrlRows } from '../../state/tables/crl-rows.ts';
 import type { UnsentCertificateRows } from '../../state/tables/unsent-certificate-rows.ts';
 import type { CertificateStatus } from './certificate-status.ts';
 import { coalesced } from './coalesced.ts';
-import { Crl, type CrlOptions, type UnstoredRevocations } from './crl.ts';
-import { PublicationFeed } from './feed.ts';
+import type { Crl, CrlOptions, UnstoredRevocations } from './crl.ts';
+import type { PublicationFeed } from './feed.ts';
 import { IssuerKeys } from './issuer-keys.ts';
 
 const TICK_MS = 2000;
@@ -24,6 +26,11 @@ const RETENTION_MS = 86_400_000;
 const PRUNE_BATCH = 2000;
 /** Certificates per record in a cluster's journal. */
 const REPLICATION_BATCH = 500;
+
+export const loadCrlCode = optionalCode('CRLs', async () => {
+  const [{ Crl }, { PublicationFeed }] = await Promise.all([import('./crl.ts'), import('./feed.ts')]);
+  return { Crl, PublicationFeed };
+});
 
 interface CertificatesOptions extends CrlOptions {
   readonly catalog: KeyCatalog;
@@ -52,8 +59,8 @@ export class Certificates {
   readonly #issued: IssuedCertificate[] = [];
   /** The `authorityKeyId` of each key whose certificates no longer wait for a first CRL. */
   readonly #pastFirstCrl = new Set<string>();
-  /** The warning for each background task whose last run failed. */
-  readonly #problems = new Map<string, string>();
+  /** The alarm for each background task whose last run failed. */
+  readonly #problems = new Map<string, Alarm>();
   readonly #running = new Set<Promise<void>>();
   /** Undefined if publication is off, in which case no CRLs are signed. */
   #gateway: Gateway | undefined;
@@ -68,8 +75,10 @@ export class Certificates {
     void this.#send();
   });
   readonly #send = coalesced(() =>
-    this.#runInBackground('issued certificates could not be replicated to the other brokers', () =>
-      this.#replicatePending(),
+    this.#runInBackground(
+      'issued certificates could not be replicated to the other brokers',
+      () => this.#replicatePending(),
+      unreplicatedAlarm,
     ),
   );
   readonly #publish = coalesced(() =>
@@ -86,17 +95,22 @@ export class Certificates {
     const { cluster } = options;
     if (cluster === undefined) return;
     this.#subscriptions.use(cluster.follow(CertificateRows, () => void this.#publish()));
-    this.#subscriptions.use(cluster.follow(CrlRows, () => this.#loadCrls().then(() => void this.#publish())));
   }
 
   /** Starts signing CRLs and publishing to the gateway, without waiting for a token. @throws if the store fails */
   async publishTo(gateway: Gateway): Promise<void> {
+    await loadCrlCode();
+    const { cluster } = this.#options;
+    this.#subscriptions.use(
+      cluster?.follow(CrlRows, () => this.#loadCrls().then(() => void this.#publish())),
+    );
     await this.#loadCrls();
     this.#gateway = gateway;
     void this.refresh(false);
   }
 
   async #loadCrls(): Promise<void> {
+    const { Crl } = loadCrlCode.loaded();
     for (const row of await this.#options.crlStore.all()) {
       const known = this.#crls.get(row.path);
       if (known === undefined) this.#crls.set(row.path, new Crl(this.#options, this, row, row));
@@ -173,13 +187,17 @@ export class Certificates {
       }));
   }
 
-  warnings(): readonly string[] {
+  alarms(): readonly Alarm[] {
+    const found = [...this.#problems.values(), ...[...this.#crls.values()].flatMap((crl) => crl.alarm ?? [])];
     const dropped = this.#feed?.dropped ?? 0;
+    if (dropped === 0) return found;
+    const summary = `the gateway had no capacity for the renewalInfo of ${dropped} certificates`;
+    const note =
+      'shorten `validity`, so that fewer than a million certificates are valid at once; the omitted ones must then expire';
     return [
-      ...this.#problems.values(),
-      ...new Set([...this.#crls.values()].map(({ problem }) => problem)),
-      dropped === 0 ? '' : `the gateway had no capacity for the renewalInfo of ${dropped} certificates`,
-    ].filter((warning) => warning !== '');
+      ...found,
+      alarm('renewal-info-dropped', { summary, remedy: [{ setting: 'policy:certificateProfiles', note }] }),
+    ];
   }
 
   /** Resolves when all background use of the store, the audit log and the tokens has ended. */
@@ -205,6 +223,7 @@ export class Certificates {
 
   /** Profiles with the same issuer share a CRL, which gets their shortest validity. */
   async #findSigners(): Promise<void> {
+    const { Crl } = loadCrlCode.loaded();
     const profiles = this.#options.profiles().filter(({ crl }) => crl !== undefined);
     const found = await this.keys.of(profiles.sort((a, b) => b.crl!.validity - a.crl!.validity));
     const signers = new Map(found.map((signer) => [signer.issuer.crlPath, signer]));
@@ -219,6 +238,7 @@ export class Certificates {
   async #feedGateway(): Promise<void> {
     const outlet = this.#gateway?.outlet();
     if (outlet === undefined) return;
+    const { PublicationFeed } = loadCrlCode.loaded();
     if (this.#feed?.outlet !== outlet)
       this.#feed = new PublicationFeed(outlet, {
         ...this.#options,
@@ -228,17 +248,33 @@ export class Certificates {
     await this.#feed.sync();
   }
 
-  /** Runs a background task. A failure is reported as a warning until a later tick succeeds. */
-  async #runInBackground(what: string, work: () => Promise<void>): Promise<void> {
+  /** Runs a background task. A failure is reported as an alarm until a later tick succeeds. */
+  async #runInBackground(
+    what: string,
+    work: () => Promise<void>,
+    alarmOf: (summary: string) => Alarm = storeAlarm,
+  ): Promise<void> {
     const done = work().then(
       () => void this.#problems.delete(what),
       (error: unknown) => {
         if (!this.#problems.has(what)) this.#options.log('error', what, { error: String(error) });
-        this.#problems.set(what, `${what}: ${String(error)}`);
+        this.#problems.set(what, alarmOf(`${what}: ${String(error)}`));
       },
     );
     this.#running.add(done);
     await done;
     this.#running.delete(done);
   }
+}
+
+function unreplicatedAlarm(summary: string): Alarm {
+  return alarm('certificates-unreplicated', { summary, remedy: [{ page: 'docs/runbooks/partition.md' }] });
+}
+
+function storeAlarm(summary: string): Alarm {
+  const page = 'docs/runbooks/alerts.md#published-keys-or-crls-are-stale';
+  return alarm('certificate-store-failing', {
+    summary,
+    remedy: [{ page, note: 'repair the disk or the database' }],
+  });
 }

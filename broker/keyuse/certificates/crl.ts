@@ -6,12 +6,15 @@
  * key's CRL in place of another's.
  */
 
-import { lastmile } from '../../common/command-hint.ts';
+import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
+import type { Step } from '../../common/alarms/remedy.ts';
+import { lastmile, lastmileLine } from '../../common/command-hint.ts';
 import { isDiskFull } from '../../common/errors/disk-full.ts';
 import { isFutureDated, pruningTime, type ScheduleClock } from '../../common/schedule-clock.ts';
 import type { Log } from '../../common/telemetry/log.ts';
 import { messageOf } from '../../common/unknown.ts';
 import type { Cluster } from '../../state/cluster/cluster.ts';
+import type { Freezes } from '../../state/freezes.ts';
 import type { CertificateStore, RevokedCertificate } from '../../state/tables/certificate-rows.ts';
 import type { CrlRow, CrlStore } from '../../state/tables/crl-rows.ts';
 import { isRolledBack } from '../../state/tables/key-rows.ts';
@@ -25,12 +28,14 @@ const PAGE = 500;
 const RETRY_MS = 10_000;
 /** How long other brokers leave a due CRL to the leader, which may lack the token or the profile. */
 const LEADER_GRACE_MS = 5000;
+const RUNBOOK = 'docs/runbooks/alerts.md#published-keys-or-crls-are-stale';
 
 export interface CrlOptions {
   readonly store: CertificateStore;
   readonly crlStore: CrlStore;
   readonly cluster?: Cluster | undefined;
   readonly signing: Pick<IssuerSigning, 'rejectionReason' | 'sign'>;
+  readonly freezes?: Pick<Freezes, 'isFrozen'>;
   readonly audit: { readonly size: number };
   /** Added to the log's size in CRL numbers if this log succeeds another, whose CRLs verifiers have seen. */
   readonly numberFloor?: number;
@@ -47,8 +52,8 @@ export class Crl {
   readonly owner: Owner;
   /** Undefined if no profile with `crl` has this issuer any more. */
   signer: IssuerKey | undefined;
-  /** Explains why verifiers lack, or will soon lack, a CRL that they need. Empty if there is no problem. */
-  problem = '';
+  /** Explains why verifiers lack, or will soon lack, a CRL that they need. */
+  alarm: Alarm | undefined;
   readonly #options: CrlOptions;
   readonly #keys: IssuerKeys;
   readonly #unstored: UnstoredRevocations;
@@ -78,6 +83,10 @@ export class Crl {
     this.owner = { path, key, version, authorityKeyId };
     this.#row = row;
     this.#number = row?.number ?? 0;
+  }
+
+  get problem(): string {
+    return this.alarm?.warning ?? '';
   }
 
   /** Undefined if there is no CRL, it has expired, or its key is compromised and so could sign any CRL. */
@@ -126,29 +135,29 @@ export class Crl {
     if (this.#retryAt > clock.now() && this.#retryAt <= clock.now() + RETRY_MS) return;
     const isAwaited = this.#isAwaited;
     this.#isAwaited = false;
-    let problem: string;
+    let found: Alarm | undefined;
     try {
-      problem = await this.#renew(isAwaited);
+      found = await this.#renew(isAwaited);
     } catch (error) {
       this.#retryAt = clock.now() + RETRY_MS;
-      problem = this.#signingProblem(messageOf(error));
+      found = this.#signingAlarm(messageOf(error));
     }
-    if (problem !== '' && problem !== this.problem) log('warn', problem);
-    this.problem = problem;
+    if (found !== undefined && found.warning !== this.problem) log('warn', found.warning);
+    this.alarm = found;
   }
 
-  /** Signs a CRL if one is due, and returns the new value for `problem`. */
-  async #renew(isAwaited: boolean): Promise<string> {
+  /** Signs a CRL if one is due, and returns the new value for `alarm`. */
+  async #renew(isAwaited: boolean): Promise<Alarm | undefined> {
     const { store, signing, clock, cluster } = this.#options;
     const { signer } = this;
-    if (signer === undefined || this.#keys.isCompromised(this.owner)) return this.#retiredKeyProblem();
+    if (signer === undefined || this.#keys.isCompromised(this.owner)) return this.#retiredKeyAlarm();
     const { issuer, version, profile } = signer;
-    if (this.isEnding && version.state !== 'deactivated') return this.#retiredKeyProblem();
-    if (version.state === 'pre-activation') return '';
+    if (this.isEnding && version.state !== 'deactivated') return this.#retiredKeyAlarm();
+    if (version.state === 'pre-activation') return undefined;
     // An inactive version signs CRLs only until its last certificate expires.
-    if (version.state !== 'active' && (await this.#lastExpiry(true)) < clock.now()) return '';
+    if (version.state !== 'active' && (await this.#lastExpiry(true)) < clock.now()) return undefined;
     const rejectionReason = signing.rejectionReason({ operation: 'sign-crl', version });
-    if (rejectionReason !== undefined) return this.#signingProblem(rejectionReason.message);
+    if (rejectionReason !== undefined) return this.#signingAlarm(rejectionReason.message);
     // Read the row before the revocations. Any revocation that another broker's CRL lists is stored before that CRL.
     const row = this.#row;
     const covers = await store.lastRevocation(issuer.nameDigest);
@@ -161,14 +170,22 @@ export class Crl {
     const isListed = this.#unstoredOf(signer).every((one) => this.#listed.has(one));
     if (row?.covers === covers && isListed && !isOther && age < lastsMs / 2) {
       this.#signFrom = undefined;
-      if (!isFutureDated(row.signedAt, clock)) return '';
-      return `the CRL of ${version.id} is dated ${new Date(row.signedAt).toISOString()}, in the future: compare the clocks of the brokers`;
+      if (!isFutureDated(row.signedAt, clock)) return undefined;
+      const summary = `the CRL of ${version.id} is dated ${new Date(row.signedAt).toISOString()}, in the future`;
+      const note = 'compare the clocks of the brokers';
+      const remedy = [{ page: 'docs/runbooks/wrong-clock.md', note }] as const;
+      return alarm('crl-future-dated', {
+        about: [this.#id],
+        summary,
+        remedy,
+        warning: `${summary}: ${note}`,
+      });
     }
-    if (cluster?.writeBlockedReason !== undefined) return this.#signingProblem(cluster.writeBlockedReason);
+    if (cluster?.writeBlockedReason !== undefined) return this.#signingAlarm(cluster.writeBlockedReason);
     this.#signFrom = Math.min(this.#signFrom ?? Number.POSITIVE_INFINITY, clock.now() + LEADER_GRACE_MS);
     if (isLeader || isAwaited || clock.now() >= this.#signFrom)
       await this.#sign(signer, covers, validityMs, row);
-    return '';
+    return undefined;
   }
 
   #unstoredOf({ issuer }: IssuerKey): readonly RevokedCertificate[] {
@@ -254,28 +271,85 @@ export class Crl {
     return Math.max(ofRevoked, await store.lastExpiry(authorityKeyId, false));
   }
 
-  /** Returns the problem for a key that can no longer sign CRLs, or '' once its certificates have expired. */
-  async #retiredKeyProblem(): Promise<string> {
-    const { key, version } = this.owner;
-    const last = await this.#lastExpiry(this.served !== undefined);
-    if (last < this.#options.clock.now()) return '';
-    const id = `${key}@${version}`;
-    const live = `its certificates are valid until ${new Date(last).toISOString()}`;
-    if (this.#keys.isCompromised(this.owner))
-      return `${key}#${version} is compromised, its CRL is withdrawn, and ${live}: have the parent CA revoke the issuer's certificate, and run ${lastmile`certificates revoke --issuer ${id} --reason-code cACompromise --reason '…'`}`;
-    const why =
-      this.signer === undefined
-        ? 'no profile with `crl` has its certificate'
-        : `it is ${this.signer.version.state}`;
-    return `${this.#signingProblem(why)}; ${live}: renew them (${lastmile`certificates list --issuer ${id}`} lists them)`;
+  /** The key version as commands take it. */
+  get #id(): string {
+    return `${this.owner.key}@${this.owner.version}`;
   }
 
-  #signingProblem(why: string): string {
+  /** Returns the alarm for a key that can no longer sign CRLs, until its certificates have expired. */
+  async #retiredKeyAlarm(): Promise<Alarm | undefined> {
+    const last = await this.#lastExpiry(this.served !== undefined);
+    if (last < this.#options.clock.now()) return undefined;
+    const live = `its certificates are valid until ${new Date(last).toISOString()}`;
+    if (this.#keys.isCompromised(this.owner)) return this.#compromiseAlarm(live);
+    const id = this.#id;
+    const { signer } = this;
+    const unsigned = this.#signingAlarm(
+      signer === undefined ? 'no profile with `crl` has its certificate' : `it is ${signer.version.state}`,
+    );
+    const steps: Step[] = [];
+    if (signer === undefined) {
+      const note = "list the issuer's certificate in a profile with `crl` again";
+      steps.push({ setting: 'policy:certificateProfiles', note, when: 'it was removed by mistake' });
+    }
+    // A served CRL would not list these revocations, so they would not end the alarm.
+    if (this.served === undefined) {
+      const command = lastmileLine`certificates revoke --issuer ${id} --reason-code superseded --yes --reason '…'`;
+      steps.push({ command, when: 'they have all been renewed' });
+    }
+    const summary = `${unsigned.summary}; ${live}`;
+    return {
+      ...unsigned,
+      summary,
+      warning: `${summary}: renew them (${lastmile`certificates list --issuer ${id}`} lists them)`,
+      remedy: [
+        { command: lastmileLine`certificates list --issuer ${id}`, note: 'list them, and renew each' },
+        ...steps,
+        { untilMs: last + RETRY_MS },
+      ],
+    };
+  }
+
+  #compromiseAlarm(live: string): Alarm {
+    const { key, version } = this.owner;
+    const id = this.#id;
+    const summary = `${key}#${version} is compromised, its CRL is withdrawn, and ${live}`;
+    const note = "have the parent CA revoke the issuer's certificate";
+    return alarm('crl-issuer-compromised', {
+      about: [id],
+      summary,
+      warning: `${summary}: ${note}, and run ${lastmile`certificates revoke --issuer ${id} --reason-code cACompromise --reason '…'`}`,
+      remedy: [
+        { page: RUNBOOK, note },
+        {
+          command: lastmileLine`certificates revoke --issuer ${id} --reason-code cACompromise --yes --reason '…'`,
+        },
+      ],
+    });
+  }
+
+  #signingAlarm(why: string): Alarm {
     const { served, owner } = this;
     const left =
       served === undefined
         ? 'none is served, so verifiers that check revocation reject its certificates'
         : `the last one lacks later revocations and expires at ${new Date(served.nextUpdate).toISOString()}`;
-    return `${owner.key}#${owner.version} cannot sign a CRL (${why}): ${left}`;
+    return alarm(served === undefined ? 'crl-missing' : 'crl-unsigned', {
+      about: [this.#id],
+      summary: `${owner.key}#${owner.version} cannot sign a CRL (${why}): ${left}`,
+      remedy: [{ page: RUNBOOK, note: 'make the key usable' }, ...this.#liftingSteps()],
+    });
+  }
+
+  /** Returns the commands that lift an operator's restrictions on the key. */
+  #liftingSteps(): Step[] {
+    const { key } = this.owner;
+    const when = 'the key is safe to use';
+    const steps: Step[] = [];
+    if (this.#options.freezes?.isFrozen('key', key))
+      steps.push({ command: lastmileLine`unfreeze key ${key} --reason '…'`, when });
+    if (this.signer?.version.state === 'suspended')
+      steps.push({ command: lastmileLine`keys resume ${this.#id} --reason '…'`, when });
+    return steps;
   }
 }

@@ -2,23 +2,26 @@
 
 import { hostname } from 'node:os';
 import { isDeepStrictEqual } from 'node:util';
-import {
-  dryRunEgressProcess,
-  type EgressProcess,
-  type EgressProcessOptions,
-  startEgressProcess,
-} from '../../api/egress/parent/egress-supervisor.ts';
+import type { EgressProcess, EgressProcessOptions } from '../../api/egress/parent/egress-supervisor.ts';
 import { DEFAULT_RETRIES, type EgressProcessConfiguration } from '../../api/egress/protocol.ts';
 import type { AuditLog } from '../../audit/entry/entry.ts';
+import { type Alarm, alarm, warningsOf } from '../../common/alarms/alarm.ts';
+import { lastmileLine } from '../../common/command-hint.ts';
 import { configuredPathProblem } from '../../common/config/file-checks.ts';
 import type { ConfiguredPath } from '../../common/config/paths.ts';
 import { fileChangeStamp } from '../../common/fs/file-content.ts';
 import { WatchedFiles } from '../../common/fs/watched-files.ts';
+import { optionalCode } from '../../common/optional-code.ts';
 import { VERSION } from '../../common/telemetry/version.ts';
 import type { LastmileConfig } from '../config/config.ts';
 import type { PreparedReload, ReloadableComponent } from '../config/reloadable.ts';
 
 type ProcessOptions = Omit<EgressProcessOptions, 'configuration'>;
+
+export const loadEgressCode = optionalCode(
+  'the egress process',
+  () => import('../../api/egress/parent/egress-supervisor.ts'),
+);
 
 /** Prefixes of the keys in lastmile.yaml that name files for the egress process to read. */
 const FILE_KEYS = ['courier.', 'audit.witnesses.ca', 'audit.sinks[', 'telemetry.otlp.'];
@@ -39,11 +42,14 @@ export class EgressReloader implements ReloadableComponent {
   #audit: Pick<AuditLog, 'append'> | undefined;
   #watched: WatchedFiles | undefined;
 
+  /** If `config` needs the egress process, `loadEgressCode` must have resolved. */
   constructor(config: LastmileConfig, options: ProcessOptions) {
     this.#options = options;
     this.#config = config;
     this.#stamps = stampsOf(config);
-    this.#egress = isNeeded(config) ? startEgressProcess(this.#optionsOf(config)) : undefined;
+    this.#egress = needsEgress(config)
+      ? loadEgressCode.loaded().startEgressProcess(this.#optionsOf(config))
+      : undefined;
   }
 
   /** The egress process, or undefined if no notification destinations are configured. */
@@ -75,7 +81,7 @@ export class EgressReloader implements ReloadableComponent {
     await this.#watched?.poll();
     const before = this.#unreachable;
     if (before.length === 0) return;
-    const now = await dryRunEgressProcess(this.#optionsOf(this.#config)).catch(() => before);
+    const now = await dryRun(this.#optionsOf(this.#config)).catch(() => before);
     if (this.#unreachable === before) this.#unreachable = now;
   }
 
@@ -85,15 +91,26 @@ export class EgressReloader implements ReloadableComponent {
   }
 
   refusals(): readonly string[] {
-    return this.#refusal === ''
-      ? []
-      : [`courier: its changed files were not applied, and the previous ones stay active: ${this.#refusal}`];
+    return warningsOf(this.alarms());
+  }
+
+  alarms(): readonly Alarm[] {
+    if (this.#refusal === '') return [];
+    return [
+      alarm('egress-files-rejected', {
+        summary: `courier: its changed files were not applied, and the previous ones stay active: ${this.#refusal}`,
+        remedy: [
+          { page: 'docs/runbooks/alerts.md#lastmilefilenotinforce', note: 'correct the file' },
+          { command: lastmileLine`config reload` },
+        ],
+      }),
+    ];
   }
 
   async prepare(next: LastmileConfig): Promise<PreparedReload | undefined> {
     if (isDeepStrictEqual(configurationOf(next), configurationOf(this.#config))) return undefined;
     const stamps = stampsOf(next);
-    const unreachable = isNeeded(next) ? await dryRunEgressProcess(this.#optionsOf(next)) : [];
+    const unreachable = needsEgress(next) ? await dryRun(this.#optionsOf(next)) : [];
     return {
       commit: async () => {
         const before = this.#egress;
@@ -101,8 +118,10 @@ export class EgressReloader implements ReloadableComponent {
         [this.#config, this.#stamps, this.#refusal] = [next, stamps, ''];
         this.#unreachable = unreachable;
         for (const warning of unreachable) this.#options.log('warn', warning);
-        this.#egress = isNeeded(next) ? (before ?? startEgressProcess(this.#optionsOf(next))) : undefined;
-        if (!isNeeded(next)) await before?.stop();
+        this.#egress = needsEgress(next)
+          ? (before ?? loadEgressCode.loaded().startEgressProcess(this.#optionsOf(next)))
+          : undefined;
+        if (!needsEgress(next)) await before?.stop();
         else await before?.replace(this.#optionsOf(next).configuration);
         if (this.#audit !== undefined) await this.startWatching(this.#audit);
       },
@@ -123,7 +142,7 @@ export class EgressReloader implements ReloadableComponent {
     const files = [...stamps.keys()].filter((path) => stamps.get(path) !== this.#stamps.get(path));
     const refusal =
       filesOf(config).flatMap((place) => configuredPathProblem(place, config) ?? [])[0] ??
-      (await dryRunEgressProcess(options).then(
+      (await dryRun(options).then(
         () => '',
         (error: Error) => error.message,
       ));
@@ -158,7 +177,11 @@ export class EgressReloader implements ReloadableComponent {
   }
 }
 
-function isNeeded(config: LastmileConfig): boolean {
+async function dryRun(options: EgressProcessOptions): Promise<readonly string[]> {
+  return await (await loadEgressCode()).dryRunEgressProcess(options);
+}
+
+export function needsEgress(config: LastmileConfig): boolean {
   return (
     config.courier !== undefined ||
     config.witnesses !== undefined ||

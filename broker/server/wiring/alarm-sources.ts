@@ -4,7 +4,7 @@ import type { Alarm } from '../../common/alarms/alarm.ts';
 import type { ClusterStatus } from '../status/cluster-status.ts';
 import { clientAlarms } from './client-alarms.ts';
 import { clusterAlarms, repairAlarms, stateAlarms } from './cluster-alarms.ts';
-import { featureAlarms } from './feature-alarms.ts';
+import { featureAlarms } from './features.ts';
 import { diskAlarms, fileAlarms, hostAlarms, witnessAlarms } from './host-alarms.ts';
 import { keyAlarms } from './key-alarms.ts';
 import type { BrokerComponents } from './parts.ts';

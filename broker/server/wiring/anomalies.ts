@@ -2,15 +2,16 @@
 
 import { join } from 'node:path';
 import { claimDimension } from '../../audit/query/dimensions.ts';
-import { lastmile } from '../../common/command-hint.ts';
 import { ORIGIN_ISSUER } from '../../identity/origin.ts';
-import { COPIED_CREDENTIAL } from '../../incident/anomaly/signals.ts';
+import { COPIED_CREDENTIAL, SIGNALS } from '../../incident/anomaly/signals.ts';
+import { anomalyAlarms } from '../../incident/findings/alarms.ts';
 import { freezeWorkload } from '../../incident/findings/freeze.ts';
-import { AnomalyMonitor } from '../../incident/findings/monitor.ts';
+import { AnomalyMonitor, loadDetectorCode, needsDetector } from '../../incident/findings/monitor.ts';
 import { type FindingRecord, scopedKeyOf } from '../../incident/findings/records.ts';
 import { throttle } from '../../keyuse/enforcement/rate-limits/throttle.ts';
 import { isHardware } from '../../proto/hardware-kinds.ts';
 import { evidenceSources } from './evidence-sources.ts';
+import type { Feature } from './feature.ts';
 import type { BrokerComponents } from './parts.ts';
 
 /** The claims of hardware evidence that describe the software. */
@@ -18,12 +19,31 @@ const MEASUREMENT = /^(?:pcr\d+|rtmr\d|mr\w+|measurement|host_data)$/;
 /** Keeps a flood of findings from filling the queue that approvals share. Urgent findings have their own quota. */
 const NOTIFICATIONS_PER_MINUTE = 30;
 
-export function openAnomalyMonitor(
-  parts: Pick<
-    BrokerComponents,
-    'configuration' | 'signedLog' | 'policy' | 'freezes' | 'pagesAndEgress' | 'cluster' | 'renewal' | 'log'
-  >,
-): AnomalyMonitor {
+type Needs = Pick<
+  BrokerComponents,
+  'configuration' | 'signedLog' | 'policy' | 'freezes' | 'pagesAndEgress' | 'cluster' | 'renewal' | 'log'
+>;
+
+/** While detection is off, the monitor still keeps the findings and records the alerts of other features. */
+export const ANOMALIES: Feature<Needs, Pick<BrokerComponents, 'anomalies'>, 'anomalies'> = {
+  async load({ anomalyDetection, cluster }) {
+    if (needsDetector(anomalyDetection, cluster !== undefined)) await loadDetectorCode();
+  },
+  open: (needs) => ({ anomalies: openAnomalyMonitor(needs) }),
+  alarms: ({ anomalies, configuration }) => anomalyAlarms(anomalies, configuration.current.anomalyDetection),
+  metrics: ({ anomalies }) => ({
+    anomalies: () => {
+      const open = Map.groupBy(anomalies.openFindings(), ({ signal }) => signal);
+      return {
+        open: [...SIGNALS, COPIED_CREDENTIAL].map((signal) => [signal, open.get(signal)?.length ?? 0]),
+        isStalled: anomalies.status().state === 'stalled',
+      };
+    },
+  }),
+  close: ({ anomalies }) => anomalies[Symbol.asyncDispose](),
+};
+
+export function openAnomalyMonitor(parts: Needs): AnomalyMonitor {
   const { configuration, policy, freezes, pagesAndEgress, log } = parts;
   const { audit } = parts.signedLog;
   const charge = throttle(NOTIFICATIONS_PER_MINUTE, 60_000);
@@ -89,34 +109,4 @@ function withoutOrigin(issuers: string): string {
     .split(' + ')
     .filter((issuer) => issuer !== ORIGIN_ISSUER)
     .join(' + ');
-}
-
-/** Findings are warnings only: they change neither the broker's health nor the exit code of `status`. */
-export function anomalyWarnings({
-  anomalies,
-  configuration,
-}: Pick<BrokerComponents, 'anomalies' | 'configuration'>): string[] {
-  const own = anomalies.findings().filter(({ acknowledged }) => !acknowledged);
-  const alerts = own.filter(({ severity }) => severity === 'alert').length;
-  const brokers = [
-    { origin: 'this broker', open: own.length, alerts },
-    ...(anomalies.sharing?.summaries() ?? []),
-  ];
-  const { state, problems } = anomalies.status();
-  const { canary: _, ...actions } = configuration.current.anomalyDetection.signals;
-  const unread =
-    state !== 'off' && Object.values(actions).includes('freeze') ? anomalies.sharing?.unread() : undefined;
-  return [
-    ...brokers
-      .filter(({ open }) => open > 0)
-      .map(
-        (one) =>
-          `${one === brokers[0] ? '' : 'cluster: '}open anomaly findings on ${one.origin}: ${one.open} (alerts: ${one.alerts}); see ${lastmile`findings list`}`,
-      ),
-    ...(unread ?? []).map(
-      ({ origin }) =>
-        `only canaries freeze workloads until ${origin} has shared its anomaly baselines: start or upgrade it`,
-    ),
-    ...(state === 'stalled' ? problems.slice(0, 1) : []),
-  ];
 }

@@ -64,23 +64,20 @@ import { RefusedHandshakes } from '../status/refused-handshakes.ts';
 import { notServingReasons } from '../status/serving.ts';
 import { claimLogFormat, isLogCompressed } from '../upgrade/log-format.ts';
 import { adoptionParts } from './adoption.ts';
-import { openAnomalyMonitor } from './anomalies.ts';
 import { approvalService } from './approvals.ts';
 import { openAttestation } from './attestation.ts';
 import { type Core, createCore } from './core.ts';
 import { EmergencyUses } from './emergency-uses.ts';
+import { openFeatures, type PartsOf } from './features.ts';
 import { FIRST_KEY_WAIT_MS, FirstLogKey } from './first-log-key.ts';
 import { openHistory } from './history.ts';
 import { createSelfTestedKeys, keysOnTokens } from './keys-on-tokens.ts';
 import { openMetrics } from './metrics.ts';
 import { markIfNew, openDataId, requirePinnedData, requireState } from './missing-data.ts';
 import { loadClusterCode } from './optional-features.ts';
-import { openPagesAndEgress } from './pages-and-egress.ts';
 import type { BrokerComponents, PreopenedComponents } from './parts.ts';
 import type { Platform } from './platform.ts';
 import { openPolicy } from './policy.ts';
-import { openPublishing } from './publication.ts';
-import { openReconciliation } from './reconciliation.ts';
 import { followConfiguration } from './reload.ts';
 import { alertOnCopies, RENEWAL } from './renewal.ts';
 import { startRetention } from './retention.ts';
@@ -88,10 +85,9 @@ import { openRetirement } from './retirement.ts';
 import { openRotationComponents } from './rotation.ts';
 import { openRuntimeManifest } from './runtime-manifest.ts';
 import { openSignedLog } from './signed-log.ts';
-import { openSinks, SINKS_LIMIT_MS } from './sinks.ts';
+import { SINKS_LIMIT_MS } from './sinks.ts';
 import { StateRecovery } from './state-recovery.ts';
 import { StatusReport } from './status-report.ts';
-import { TelemetryExporter } from './telemetry.ts';
 import { LogWitnesses } from './witnesses.ts';
 
 interface CoreOptions {
@@ -145,13 +141,13 @@ export async function openCore(
   });
   const services = await openServices(storage);
   const { audit, store, signedLog, writes, policy, onTokens, deciding } = services;
-  const { configuration, manifest, pagesAndEgress } = services;
+  const { manifest, pagesAndEgress } = services;
   const uses: KeyUseParts = await openKeyUse(
     services,
     () => rotations,
-    () => certificates,
+    () => features.certificates,
   );
-  const { keyUse, freshness, sharedUses, consumers } = uses;
+  const { keyUse, sharedUses, consumers } = uses;
   const { witnesses, firstLogKey, history } = await startLogSigning(services);
   void services.reconciling.reconciler.schedule();
   const { rotations, plans } = opened.use(
@@ -195,16 +191,7 @@ export async function openCore(
   opened.defer(() => onTokens.pool.marks.close());
   opened.use(onTokens.unknownVersions);
   opened.adopt(setInterval(retryOnTokens, SELF_TEST_RETRY_MS).unref(), clearInterval);
-  const publishing = openPublishing(opened, {
-    ...deciding,
-    certificateStatus: uses.certificateStatus,
-    config,
-    configuration,
-    signedLog,
-    keyUse,
-    freshness,
-  });
-  const { certificates, publication } = publishing;
+  const features = await openFeatures('afterKeyUse', opened, { ...services, ...deciding, ...uses });
   const callers = await openCallers(services, uses);
   // Await here, or the stacks would be disposed before `assembleCore` takes them over.
   return await assembleCore(services, {
@@ -217,8 +204,7 @@ export async function openCore(
     plans,
     destructions,
     retiring,
-    certificates,
-    publication,
+    ...features,
   });
 }
 
@@ -326,10 +312,8 @@ async function openServices(storage: Storage) {
     onFailure: (error) => log('warn', 'cannot audit refused handshakes yet', { error: String(error) }),
   });
   opened.defer(() => refusedHandshakes.close());
-  const pagesAndEgress = opened.adopt(openPagesAndEgress(config, users.roles, log), (open) => open.close());
-  const sinks = opened.adopt(openSinks(config, audit.reader, pagesAndEgress.egressReloader, log), (open) =>
-    open.close(),
-  );
+  const early = await openFeatures('beforeApprovals', opened, { ...storage, users });
+  const { pagesAndEgress } = early;
   const emergencyUses = opened.use(
     new EmergencyUses({
       origin: audit.origin,
@@ -388,10 +372,11 @@ async function openServices(storage: Storage) {
   await tls.record.open(audit);
   const { configuration, manifest } = openRuntimeManifest({ ...storage, policy, tokens });
   const counting = { ...onTokens, configuration, audit, catalog, pagesAndEgress, firstLeaf, log };
-  const reconciling = opened.use(openReconciliation({ ...counting, isSuccessor: adopted !== undefined }));
+  const needs = { ...storage, ...deciding, ...counting, manifest, isSuccessor: adopted !== undefined };
+  const features = { ...early, ...(await openFeatures('beforeKeyUse', opened, needs)) };
   const decisions = { policy, clusterPolicy, enforcement, approvals, emergencyUses, evidence, deciding };
-  const reporting = { refusalNotes, refusedHandshakes, pagesAndEgress, sinks, counting, reconciling };
-  return { ...storage, ...hsm, ...decisions, ...reporting, configuration, manifest };
+  const reporting = { refusalNotes, refusedHandshakes, counting };
+  return { ...storage, ...hsm, ...decisions, ...reporting, ...features, features, configuration, manifest };
 }
 
 /** Opens key use. Rotations and certificates depend on it, so they are bound late. */
@@ -553,6 +538,7 @@ async function openCallers(
 async function assembleCore(
   services: Services,
   started: KeyUseParts &
+    PartsOf<'afterKeyUse'> &
     Pick<
       BrokerComponents,
       | 'witnesses'
@@ -562,19 +548,18 @@ async function assembleCore(
       | 'plans'
       | 'destructions'
       | 'retiring'
-      | 'certificates'
-      | 'publication'
       | 'attesting'
       | 'clientCertificates'
     >,
 ): Promise<Core> {
   const { config, log, control, tls, issuers, workers, opened, store, cluster, audit, signedLog } = services;
-  const { policy, freezes, tokens, configuration, pagesAndEgress, sinks, refusalNotes } = services;
+  const { policy, freezes, tokens, configuration, sinks, refusalNotes } = services;
   const { freshness, witnesses } = started;
   let isClosing = false;
   let report: StatusReport | undefined;
   const parts: BrokerComponents = {
     ...services.onTokens,
+    ...services.features,
     ...started,
     config,
     users: services.users,
@@ -602,22 +587,6 @@ async function assembleCore(
     }),
     approvals: services.approvals,
     emergencyUses: services.emergencyUses,
-    reconciling: services.reconciling,
-    anomalies: opened.use(
-      openAnomalyMonitor({
-        renewal: started.renewal,
-        configuration,
-        signedLog,
-        policy,
-        freezes,
-        pagesAndEgress,
-        cluster,
-        log,
-      }),
-    ),
-    pagesAndEgress,
-    sinks,
-    telemetryExporter: opened.use(new TelemetryExporter(configuration, pagesAndEgress.egressReloader, log)),
     manifest: services.manifest,
     versionSkew: opened.use(
       cluster &&

@@ -26,3 +26,12 @@ export interface Feature<Needs, Parts, Metric extends keyof MetricSources = neve
   /** Runs while its needs are still open, also after a failed start. It must write nothing once this has resolved. */
   close(parts: Parts): void | Promise<void>;
 }
+
+/** Starts the texts of each alarm with the name of its feature. */
+export function prefixed(name: string, alarms: readonly Alarm[]): Alarm[] {
+  return alarms.map((one) => ({
+    ...one,
+    summary: `${name}: ${one.summary}`,
+    warning: `${name}: ${one.warning}`,
+  }));
+}

@@ -20,7 +20,7 @@ import type { TlsChange, TlsReloader } from '../reload/tls-reloader.ts';
 import { TrustedConnections } from '../reload/trusted-connections.ts';
 import type { ClientCertificates } from '../status/client-certificates.ts';
 import type { PagesAndEgress, PagesWiring } from './pages-and-egress.ts';
-import type { PublicationService } from './publication.ts';
+import type { PublicationService } from './publication-service.ts';
 
 export interface ConnectionControl {
   reject(connection: number, reason: string): void;
@@ -40,7 +40,7 @@ export interface GatewayBackend {
   readonly requests: Pick<RequestCounter, 'count'>;
   readonly pagesAndEgress: PagesAndEgress;
   readonly pages: () => PagesWiring | undefined;
-  readonly publication: PublicationService;
+  readonly publication: PublicationService | undefined;
   /** Stops dispatching requests to tokens. */
   readonly closePool: () => void;
   readonly registerGateways: (gateways: readonly Pick<Gateway, 'processes'>[]) => void;

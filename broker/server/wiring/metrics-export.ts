@@ -19,9 +19,11 @@ export function sendMetrics(
 ): Disposable {
   let timer: NodeJS.Timeout | undefined;
   const send = async (): Promise<void> => {
+    const exporter = telemetryExporter.otlp;
+    if (exporter === undefined) return;
     try {
-      const { body, points } = await otlpMetrics(await metrics.collect(), telemetryExporter.resource);
-      if (timer !== undefined) telemetryExporter.queues.metrics.add(body, points);
+      const { body, points } = await otlpMetrics(await metrics.collect(), exporter.resource);
+      if (timer !== undefined) exporter.queues.metrics.add(body, points);
     } catch (error) {
       log('warn', 'the metrics cannot be collected', { error: String(error) });
     }
@@ -34,7 +36,7 @@ export function sendMetrics(
     stop();
     const { otlp, intervalMs } = configuration.current.telemetry;
     if (otlp?.sendsMetrics !== true) {
-      telemetryExporter.queues.metrics.clear();
+      telemetryExporter.otlp?.queues.metrics.clear();
       return;
     }
     timer = setInterval(send, intervalMs).unref();

@@ -6,7 +6,7 @@ import { Metrics } from '../../common/telemetry/metrics.ts';
 import { startMetricsFile } from '../../common/telemetry/metrics-file.ts';
 import { clientMetrics } from './client-metrics.ts';
 import { clusterMetrics } from './cluster-metrics.ts';
-import { featureMetrics } from './feature-metrics.ts';
+import { featureMetrics } from './features.ts';
 import { hostMetrics } from './host-metrics.ts';
 import { keyMetrics } from './key-metrics.ts';
 import { sendMetrics } from './metrics-export.ts';

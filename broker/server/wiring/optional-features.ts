@@ -1,5 +1,5 @@
 /**
- * Loads the code of each optional feature when lastmile.yaml turns it on, so that a broker without the feature never
+ * Loads each optional part of the core when lastmile.yaml turns it on, so that a broker without that part never
  * loads it, and no request waits for it. If loading fails, so does the start, upgrade or reload.
  */
 
@@ -26,12 +26,7 @@ export const loadDevelopmentCode = optionalCode('the development profile', async
 });
 
 /** @throws OptionalCodeError */
-export async function loadConfiguredCode({
-  broker,
-  cluster,
-  listen,
-  telemetry,
-}: LastmileConfig): Promise<void> {
+export async function loadCoreOptions({ broker, cluster, listen, telemetry }: LastmileConfig): Promise<void> {
   const sendsMetrics = telemetry.otlp?.sendsMetrics === true;
   const hasMetrics = listen.metrics !== undefined || telemetry.metricsFile !== undefined || sendsMetrics;
   if (cluster !== undefined) await loadClusterCode();

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { type RoleUsers, treeRoot } from '../../../hsm-adapters/processes/isolation.ts';
 import { BoundedMap } from '../../../policy/names/bounded-map.ts';
 import type { Notification, NotificationType } from '../../api/egress/notification.ts';
-import type { EgressProcess, EgressProcessStatus } from '../../api/egress/parent/egress-supervisor.ts';
+import type { EgressProcess } from '../../api/egress/parent/egress-supervisor.ts';
 import { DEFAULT_RETRIES } from '../../api/egress/protocol.ts';
 import type { GatewayEvents } from '../../api/gateway/parent/gateway-supervisor.ts';
 import { httpsOrigin } from '../../api/gateway/protocol.ts';
@@ -152,18 +152,4 @@ export function toNotice(notice: ApprovalNotice, pagesOrigin: string | undefined
       reason: notice.claimedReason,
     },
   };
-}
-
-export function egressWarnings(status: EgressProcessStatus | undefined): readonly string[] {
-  if (status === undefined) return [];
-  const { isReady, untaken, lost, queued, failing } = status;
-  const waiting = untaken === 0 ? '' : `; ${untaken} notifications are waiting for it`;
-  return [
-    ...(isReady ? [] : [`courier: the egress process is not ready, so no notifications are sent${waiting}`]),
-    ...failing.map(
-      ({ destination, since, why }) =>
-        `courier: ${destination} has accepted nothing since ${since}: ${why}; ${queued} deliveries are queued`,
-    ),
-    ...(lost === 0 ? [] : [`courier: ${lost} deliveries were dropped since the broker started`]),
-  ];
 }

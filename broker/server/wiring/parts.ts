@@ -48,7 +48,7 @@ import type { EmergencyUses } from './emergency-uses.ts';
 import type { FirstLogKey } from './first-log-key.ts';
 import type { KeysOnTokens, SelfTestedKeys } from './keys-on-tokens.ts';
 import type { PagesAndEgress } from './pages-and-egress.ts';
-import type { PublicationService } from './publication.ts';
+import type { PublicationService } from './publication-service.ts';
 import type { ReconciliationService } from './reconciliation.ts';
 import type { RetirementComponents } from './retirement.ts';
 import type { RuntimeManifest } from './runtime-manifest.ts';
@@ -120,7 +120,8 @@ export interface BrokerComponents extends KeysOnTokens {
   readonly telemetryExporter: TelemetryExporter;
   readonly emergencyUses: EmergencyUses;
   readonly pagesAndEgress: PagesAndEgress;
-  readonly publication: PublicationService;
+  /** Undefined without `listen.publication`. */
+  readonly publication: PublicationService | undefined;
   readonly certificates: Certificates;
   readonly manifest: RuntimeManifest;
   readonly versionSkew: VersionSkewMonitor | undefined;

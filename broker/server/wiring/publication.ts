@@ -1,221 +1,58 @@
-/** Builds the documents that external verifiers fetch, and starts the gateway that serves them. */
+/** Plugs in the publication of keys and CRLs. */
 
-import { treeRoot } from '../../../hsm-adapters/processes/isolation.ts';
-import type { DrainOptions } from '../../api/gateway/parent/listener-process.ts';
-import type { ListeningSocket } from '../../api/gateway/parent/listening-sockets.ts';
-import { PublicationGateway } from '../../api/gateway/parent/publication-gateway.ts';
-import { httpsOrigin, type PublicationHttpStatus, type Refusal } from '../../api/gateway/protocol.ts';
-import type { KeyUse } from '../../api/workload/key-use.ts';
-import { WITNESSED } from '../../audit/tlog/witness/cosignature.ts';
-import { systemClock } from '../../audit/write/clock.ts';
-import type { Log } from '../../common/telemetry/log.ts';
-import type { KeyCatalog } from '../../keys/key-catalog.ts';
-import { lastChangeOf } from '../../keys/publication/key-status.ts';
-import { Publication } from '../../keys/publication/publication.ts';
-import type { CertificateStatus } from '../../keyuse/certificates/certificate-status.ts';
-import { Certificates } from '../../keyuse/certificates/certificates.ts';
-import type { BrokerClock } from '../../keyuse/enforcement/clock.ts';
-import type { Cluster } from '../../state/cluster/cluster.ts';
-import type { Freshness } from '../../state/cluster/freshness.ts';
+import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
+import { optionalCode } from '../../common/optional-code.ts';
 import type { StateStore } from '../../state/sqlite/database.ts';
-import { portOf } from '../../state/sqlite/port.ts';
-import { CertificateRows } from '../../state/tables/certificate-rows.ts';
-import { CrlRows } from '../../state/tables/crl-rows.ts';
 import { RestoreRows } from '../../state/tables/restore-rows.ts';
-import { UnsentCertificateRows } from '../../state/tables/unsent-certificate-rows.ts';
-import type { LastmileConfig } from '../config/config.ts';
-import { configuredUsers } from '../config/process-users.ts';
-import type { PolicyHolder } from '../policy/policy-holder.ts';
-import { waitAtMost } from '../process/timeout.ts';
-import type { TlsReloader } from '../reload/tls-reloader.ts';
-import type { SignedLog } from './signed-log.ts';
+import type { Feature } from './feature.ts';
+import type { BrokerComponents } from './parts.ts';
+import type { PublicationServiceOptions } from './publication-service.ts';
 
-/** Limits the wait for CRLs, so that a hung token does not block publishing the other documents. */
-const CRLS_MS = 2_000;
-
-interface PublicationServiceOptions {
-  readonly config: Pick<LastmileConfig, 'listen' | 'limits' | 'isolation' | 'policy'>;
-  readonly configuration: { readonly current: Pick<LastmileConfig, 'audit' | 'witnesses'> };
-  readonly catalog: KeyCatalog;
-  readonly certificates: Certificates;
-  readonly policy: Pick<PolicyHolder, 'current' | 'follow'>;
-  readonly signedLog: Pick<SignedLog, 'audit' | 'signers'>;
-  /** See `RestoreRow`. */
-  readonly numberFloor: number;
-  readonly cluster: Cluster | undefined;
-  readonly freshness: Freshness | undefined;
-  readonly clock: BrokerClock;
-  readonly log: Log;
+interface Needs extends Omit<PublicationServiceOptions, 'numberFloor'> {
+  readonly store: StateStore;
 }
 
-export interface ServingPublication {
-  readonly gateway: PublicationGateway;
-  stop(options?: DrainOptions): Promise<void>;
-}
+const loadPublicationCode = optionalCode('publication', () => import('./publication-service.ts'));
 
-/** Opens the certificate store with its CRLs, and the service that publishes CRLs and keys. `opened` closes both. */
-export function openPublishing(
-  opened: AsyncDisposableStack,
-  options: Omit<PublicationServiceOptions, 'certificates' | 'numberFloor'> & {
-    readonly store: StateStore;
-    readonly keyUse: KeyUse;
-    readonly certificateStatus: CertificateStatus;
+/** A change of `listen.publication` needs a restart, so no reload turns this feature on or off. */
+export const PUBLICATION: Feature<
+  Needs,
+  Pick<BrokerComponents, 'publication'>,
+  'publicationAnswers' | 'problems'
+> = {
+  async load({ listen }) {
+    if (listen.publication !== undefined) await loadPublicationCode();
   },
-): { readonly certificates: Certificates; readonly publication: PublicationService } {
-  const { store, catalog, policy, keyUse, signedLog, clock, log } = options;
-  const numberFloor = new RestoreRows(store).last()?.numberFloor ?? 0;
-  const certificates = new Certificates({
-    store: portOf(CertificateRows, store),
-    status: options.certificateStatus,
-    crlStore: portOf(CrlRows, store),
-    unsent: new UnsentCertificateRows(store),
-    cluster: options.cluster,
-    catalog,
-    profiles: () => policy.current.certificateProfiles,
-    signing: keyUse.ownSigning,
-    audit: signedLog.audit,
-    numberFloor,
-    clock,
-    after: (milliseconds, run) => systemClock.after(milliseconds, run),
-    log,
-  });
-  opened.defer(() => certificates.close());
-  policy.follow(() => void certificates.refresh(true));
-  const publication = new PublicationService({ ...options, certificates, numberFloor });
-  opened.defer(() => publication.close());
-  return { certificates, publication };
-}
+  open(needs) {
+    if (needs.config.listen.publication === undefined) return { publication: undefined };
+    const { PublicationService } = loadPublicationCode.loaded();
+    const numberFloor = new RestoreRows(needs.store).last()?.numberFloor ?? 0;
+    return { publication: new PublicationService({ ...needs, numberFloor }) };
+  },
+  alarms: (broker) => broker.publication?.alarms() ?? unservedAlarms(broker),
+  metrics: (broker) => ({
+    publicationAnswers: () => broker.publication?.answers ?? [],
+    problems: () => ({ publication: PUBLICATION.alarms(broker).length }),
+  }),
+  close: ({ publication }) => publication?.close(),
+};
 
-export class PublicationService {
-  readonly #options: PublicationServiceOptions;
-  readonly #publication: Publication;
-  readonly #answers = new Map<PublicationHttpStatus, number>();
-  #gateway: PublicationGateway | undefined;
-
-  constructor(options: PublicationServiceOptions) {
-    this.#options = options;
-    const { catalog, policy, signedLog, clock, log } = options;
-    this.#publication = new Publication({
-      catalog,
-      policy: () => policy.current,
-      signer: () => signedLog.signers.statements(),
-      audit: signedLog.audit,
-      numberFloor: options.numberFloor,
-      isStale: () => options.freshness?.isBeyondGrace() === true,
-      // Use microseconds to match `numberFloor`, because a restored broker may later create a cluster.
-      sharedNumber: options.cluster && (() => lastChangeOf(catalog.all()) * 1000),
-      now: () => clock.now(),
-      datingFailure: () => clock.datingFailure(),
-      after: (milliseconds, body) => systemClock.after(milliseconds, body),
-      log,
-    });
-    policy.follow(() => this.#publication.changed());
-  }
-
-  /** The number of responses per HTTP status since startup. */
-  get answers(): ReadonlyMap<PublicationHttpStatus, number> {
-    return this.#answers;
-  }
-
-  /** Stops generating and renewing documents. The gateway serves its current ones until they expire or it stops. */
-  close(): void {
-    this.#publication.close();
-  }
-
-  placeOf(key: string): string {
-    return this.#publication.placeOf(key);
-  }
-
-  /** Resolves once the gateway, if configured, serves the current documents. @throws GatewayError */
-  async listen(
-    tls: Pick<TlsReloader, 'material' | 'follow'>,
-    refused: (reason: Refusal, count: number) => void,
-    on: { readonly socket: ListeningSocket | undefined; readonly isWaiting: boolean },
-  ): Promise<ServingPublication | undefined> {
-    const { log, config } = this.#options;
-    const { limits, isolation } = config;
-    const { publication } = config.listen;
-    if (publication === undefined) return undefined;
-    const { address, name, publicPort } = publication;
-    const gateway = new PublicationGateway({
-      ...on,
-      configuration: {
-        ...address,
-        name,
-        publicPort,
-        maxConnections: limits.maxConnections,
-      },
-      tls: tls.material('publication'),
-      user: configuredUsers(isolation).publicationGateway,
-      root: treeRoot(),
-      log,
-      onAnswered: (answer, count) => this.#answers.set(answer, (this.#answers.get(answer) ?? 0) + count),
-      onRefused: refused,
-      readLogFile: (path) => this.#readLogFile(path),
-    });
-    try {
-      const port = await gateway.start();
-      const unfollow = tls.follow(() => gateway.renewCertificates(tls.material('publication')));
-      const origin = httpsOrigin(name, publicPort ?? port);
-      await this.#publication.open(origin, gateway);
-      await this.#options.certificates.publishTo({ origin, outlet: () => gateway.outlet() });
-      // During an upgrade, let the old gateway keep serving until the CRLs are ready.
-      if (on.isWaiting) await waitAtMost(CRLS_MS, this.#options.certificates.refresh(false));
-      gateway.accept();
-      this.#gateway = gateway;
-      return {
-        gateway,
-        stop: async (options) => {
-          unfollow();
-          this.#publication.close();
-          await gateway.drain(options);
+function unservedAlarms({ config, policy }: BrokerComponents): Alarm[] {
+  const unserved = (what: string, about: readonly string[]): Alarm =>
+    alarm('publication-not-configured', {
+      about,
+      summary: `${config.policy}: ${what}, but lastmile.yaml has no \`listen.publication\`: verifiers cannot fetch them`,
+      remedy: [
+        {
+          page: 'docs/guides/publish-keys.md#enable-the-listener',
+          note: 'set `listen.publication`, and restart the broker',
         },
-      };
-    } catch (error) {
-      await gateway.stop();
-      throw error;
-    }
-  }
-
-  /** If the log has witnesses, only the cosigned checkpoint is published. */
-  async #readLogFile(path: string): Promise<Uint8Array | undefined> {
-    const { configuration, signedLog } = this.#options;
-    const { audit, witnesses } = configuration.current;
-    if (!audit.hasPublicTiles) return undefined;
-    return await signedLog.audit.reader.readPublished(
-      path === 'checkpoint' && witnesses !== undefined ? WITNESSED : path,
-    );
-  }
-
-  warnings(): readonly string[] {
-    const { config, policy, certificates } = this.#options;
-    const ofCertificates = certificates.warnings().map((warning) => `certificates: ${warning}`);
-    if (config.listen.publication === undefined) {
-      const { publications, certificateProfiles } = policy.current;
-      const unserved = [
-        ...publications.slice(0, 1).map(({ as }) => `keys are to be published as ${as}`),
-        ...certificateProfiles.flatMap(({ id, crl }) =>
-          crl === undefined ? [] : `the profile ${id} has CRLs`,
-        ),
-      ].map(
-        (what) =>
-          `${config.policy}: ${what}, but lastmile.yaml has no \`listen.publication\`: verifiers cannot fetch them`,
-      );
-      return [...unserved, ...ofCertificates];
-    }
-    return [
-      ...ofCertificates,
-      ...this.#publication.warnings.map((warning) => `publication: ${warning}`),
-      ...(this.#gateway === undefined || this.#gateway.isCurrent
-        ? []
-        : ['publication: its gateway is not serving the current documents yet']),
-    ];
-  }
-
-  status() {
-    if (this.#gateway === undefined) return undefined;
-    const { shown: keySets, leftOut } = this.#publication;
-    const crls = this.#options.certificates.crls();
-    return { keySets, leftOut, crls, answers: Object.fromEntries(this.#answers) };
-  }
+      ],
+    });
+  const sets = policy.current.publications.map(({ as }) => as);
+  const profiles = policy.current.certificateProfiles.filter(({ crl }) => crl !== undefined);
+  return [
+    ...sets.slice(0, 1).map((first) => unserved(`keys are to be published as ${first}`, sets)),
+    ...profiles.map(({ id }) => unserved(`the profile ${id} has CRLs`, [id])),
+  ];
 }

@@ -3,26 +3,35 @@
 import type { TokenAdapter } from '../../../hsm-adapters/adapter.ts';
 import type { Notification } from '../../api/egress/notification.ts';
 import type { Sequencer } from '../../audit/sequencer.ts';
+import type { Alarm } from '../../common/alarms/alarm.ts';
 import type { Log } from '../../common/telemetry/log.ts';
+import {
+  findingText,
+  problemsOf,
+  reconciliationAlarms,
+  sharedCountAlarm,
+  unobservedAlarms,
+} from '../../incident/reconciliation/alarms.ts';
 import type { UsageCountSource } from '../../incident/reconciliation/config.ts';
 import { Reconciler } from '../../incident/reconciliation/reconciler.ts';
-import { findingText, reconciliationWarnings } from '../../incident/reconciliation/warnings.ts';
+import { loadTokenLogCode } from '../../incident/reconciliation/token-account.ts';
 import type { KeyCatalog } from '../../keys/key-catalog.ts';
 import type { TokenKeys } from '../../keys/token-keys.ts';
 import type { ConfiguredTokens } from '../../keys/tokens/configured-tokens.ts';
 import type { TokenPool } from '../../keys/tokens/token-pool.ts';
 import type { ConfigReloader } from '../reload/config-reloader.ts';
+import type { Feature } from './feature.ts';
 
 /** Added to a request's deadline to allow for result verification and event loop stalls. */
 const ENTRY_GRACE_MS = 60_000;
 
-export interface ReconciliationService extends AsyncDisposable {
+export interface ReconciliationService {
   readonly reconciler: Reconciler;
-  warnings(): readonly string[];
+  alarms(): readonly Alarm[];
+  close(): Promise<void>;
 }
 
-/** Call this before the first key use, and schedule the reconciler once the tokens have logged in. */
-export function openReconciliation(parts: {
+interface Needs {
   readonly configuration: ConfigReloader;
   readonly audit: Sequencer;
   readonly catalog: KeyCatalog;
@@ -35,7 +44,30 @@ export function openReconciliation(parts: {
     enqueueNotification(type: Notification['type'], data: Notification['data']): void;
   };
   readonly log: Log;
-}): ReconciliationService {
+}
+
+/** The workers' counters are always compared, and findings stay open after a token's count is no longer read. */
+export const RECONCILIATION: Feature<
+  Needs,
+  { readonly reconciling: ReconciliationService },
+  'reconciliation'
+> = {
+  async load({ reconciliation }) {
+    if (reconciliation.tokens.some(({ log }) => log !== undefined)) await loadTokenLogCode();
+  },
+  open: (needs) => ({ reconciling: openReconciliation(needs) }),
+  alarms: ({ reconciling }) => reconciling.alarms(),
+  metrics: ({ reconciling: { reconciler } }) => ({
+    reconciliation: () => ({
+      findings: reconciler.accounts.flatMap(({ findings }) => findings).length,
+      problems: problemsOf(reconciler).length,
+    }),
+  }),
+  close: ({ reconciling }) => reconciling.close(),
+};
+
+/** Call this before the first key use, and schedule the reconciler once the tokens have logged in. */
+function openReconciliation(parts: Needs): ReconciliationService {
   const { configuration, audit, tokens, pool, keys, pagesAndEgress, log } = parts;
   // A shared counter cannot tell other brokers' uses from a bypass, as the tallies are never known at one instant.
   const isCompared = ({ isWithoutOthers }: UsageCountSource): boolean =>
@@ -83,21 +115,15 @@ export function openReconciliation(parts: {
   );
   return {
     reconciler,
-    [Symbol.asyncDispose]: () => reconciler.close(keys.stopBackground()),
-    warnings: () => {
+    close: () => reconciler.close(keys.stopBackground()),
+    alarms: () => {
       const counted = new Set(compared().map(({ name }) => name));
-      const unobserved = tokens.all.filter(({ name }) => !counted.has(name));
+      const unobserved = tokens.all.map(({ name }) => name).filter((name) => !counted.has(name));
+      const shared = configuration.current.reconciliation.tokens.filter((count) => !isCompared(count));
       return [
-        ...reconciliationWarnings(
-          reconciler,
-          unobserved.map(({ name }) => name),
-        ),
-        ...configuration.current.reconciliation.tokens
-          .filter((count) => !isCompared(count))
-          .map(
-            ({ name }) =>
-              `the counter of token ${name} is not compared: it cannot distinguish other brokers from direct HSM access; if it does not count their uses, set \`without_other_brokers: true\``,
-          ),
+        ...reconciliationAlarms(reconciler),
+        ...unobservedAlarms(unobserved),
+        ...shared.map(({ name }) => sharedCountAlarm(name)),
       ];
     },
   };

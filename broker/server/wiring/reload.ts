@@ -22,8 +22,8 @@ import type { TlsReloader } from '../reload/tls-reloader.ts';
 import { type TokenSources, tokenChanges } from '../reload/tokens.ts';
 import { replicaAlarms } from '../status/replica-alarms.ts';
 import { evidenceSources } from './evidence-sources.ts';
+import { loadConfiguredCode } from './features.ts';
 import { dataIdChanges } from './missing-data.ts';
-import { loadConfiguredCode } from './optional-features.ts';
 import { sinkChanges } from './sinks.ts';
 
 interface Parts extends TokenSources {

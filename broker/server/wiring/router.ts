@@ -73,7 +73,7 @@ export function createRouter(
         catalog: parts.catalog,
         evidenceSources: () => evidenceSources(parts.configuration.current),
         evidence: parts.attesting.evidence,
-        publishedAt: (name) => parts.publication.placeOf(name),
+        publishedAt: (name) => parts.publication?.placeOf(name) ?? '',
         administration: parts.administration,
         adoption: parts.adoption,
         lifecycle: parts.lifecycle,

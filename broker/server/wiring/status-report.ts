@@ -114,7 +114,7 @@ export class StatusReport {
       trustDomains: this.#parts.tls.trustDomains(),
       certificates: { due: dueCertificates(this.#parts) },
       softwareGeneration: manifest.current,
-      publication: this.#parts.publication.status(),
+      publication: this.#parts.publication?.status(),
     });
   }
 }

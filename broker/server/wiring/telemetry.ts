@@ -1,101 +1,63 @@
-/** Exports traces and metrics to the collector configured in lastmile.yaml, through the egress process. */
+/** Plugs in the export of traces and metrics over OTLP. */
 
-import { hostname } from 'node:os';
-import type { Signal } from '../../api/egress/otlp-protocol.ts';
-import { OtlpQueue } from '../../api/egress/parent/otlp-queue.ts';
-import type { Log } from '../../common/telemetry/log.ts';
+import { optionalCode } from '../../common/optional-code.ts';
 import type { RequestTrace, TraceContext, Tracer } from '../../common/telemetry/traces/request-trace.ts';
-import { Sampler, type Sampling } from '../../common/telemetry/traces/sampler.ts';
-import { SpanBatch } from '../../common/telemetry/traces/span-batch.ts';
-import { VERSION } from '../../common/telemetry/version.ts';
 import type { Method } from '../../proto/methods.ts';
-import { waitAtMost } from '../process/timeout.ts';
-import type { ConfigReloader } from '../reload/config-reloader.ts';
-import type { EgressReloader } from '../reload/egress-reloader.ts';
+import type { Feature } from './feature.ts';
+import type { OtlpExporter } from './otlp-exporter.ts';
+import type { BrokerComponents } from './parts.ts';
 
-/** A batch is sent when it reaches this size or age. */
-const BATCH_BYTES = 1 << 20;
-const BATCH_MS = 1_000;
-/** About 25,000 requests. */
-const QUEUE_BYTES = 16 << 20;
-/** Added to the collector's timeout to allow for a restart of the egress process. */
-const EGRESS_GRACE_MS = 10_000;
-/** How long shutdown waits for the last spans to be delivered. */
-const FLUSH_TIMEOUT_MS = 1_000;
+type Needs = Pick<BrokerComponents, 'configuration' | 'pagesAndEgress' | 'log'>;
+
+const loadOtlpCode = optionalCode('OTLP export', () => import('./otlp-exporter.ts'));
+const NOTHING_SENT = { exported: 0, dropped: { 'queue-full': 0, rejected: 0 } };
+
+export const TELEMETRY: Feature<Needs, Pick<BrokerComponents, 'telemetryExporter'>, 'otlp'> = {
+  async load({ telemetry }) {
+    if (telemetry.otlp !== undefined) await loadOtlpCode();
+  },
+  open: (needs) => ({ telemetryExporter: new TelemetryExporter(needs) }),
+  alarms: ({ telemetryExporter }) => telemetryExporter.otlp?.alarms() ?? [],
+  metrics: ({ telemetryExporter }) => ({
+    otlp: () =>
+      (['traces', 'metrics'] as const).map((signal) => ({
+        signal,
+        ...(telemetryExporter.otlp?.queues[signal].counts ?? NOTHING_SENT),
+      })),
+  }),
+  close: ({ telemetryExporter }) => telemetryExporter.otlp?.close(),
+};
 
 export class TelemetryExporter implements Tracer {
-  readonly queues: Readonly<Record<Signal, OtlpQueue>>;
-  /** OpenTelemetry resource attributes, matching those of the audit log's OTLP sinks. */
-  readonly resource: Readonly<Record<string, string>>;
-  readonly #batch: SpanBatch;
-  #sampler: Sampler | undefined;
-  #timer: NodeJS.Timeout | undefined;
+  /** Undefined until a collector is first configured. It then stays, because its counters run from the broker's start. */
+  otlp: OtlpExporter | undefined;
 
-  constructor(configuration: ConfigReloader, egressReloader: EgressReloader, log: Log) {
-    const queueOf = (signal: Signal, maxBytes: number): OtlpQueue =>
-      new OtlpQueue({
-        signal,
-        maxBytes,
-        log,
-        post: async (body) => {
-          const timeoutMs =
-            (configuration.current.telemetry.otlp?.collector.timeoutMs ?? 0) + EGRESS_GRACE_MS;
-          return await egressReloader.egress?.call('otlp.post', { signal }, { timeoutMs, body });
-        },
-      });
-    // Metrics are cumulative, so only the newest batch needs to be queued.
-    this.queues = { traces: queueOf('traces', QUEUE_BYTES), metrics: queueOf('metrics', 0) };
-    this.resource = {
-      'service.name': 'lastmile',
-      'service.version': VERSION,
-      'service.instance.id': configuration.current.audit.origin,
-      'host.name': hostname(),
-    };
-    this.#batch = new SpanBatch(this.resource);
-    this.#configure(configuration.current.telemetry.otlp?.traces);
-    configuration.follow(
-      ({ telemetry }) => telemetry.otlp?.traces,
-      (sampling) => this.#configure(sampling),
+  constructor(needs: Needs) {
+    this.#configure(needs);
+    needs.configuration.follow(
+      ({ telemetry: { otlp } }) => [otlp !== undefined, otlp?.traces],
+      () => this.#configure(needs),
     );
   }
 
   sample(workload: string, traceparent: string): TraceContext | undefined {
-    return this.#sampler?.sample(workload, traceparent, performance.now());
+    return this.otlp?.sample(workload, traceparent);
   }
 
   record(trace: RequestTrace, context: TraceContext, method: Method): void {
-    if (this.#sampler === undefined) return;
-    this.#batch.add(trace, context, method);
-    if (this.#batch.bytes >= BATCH_BYTES) this.#send();
-    else this.#timer ??= setTimeout(() => this.#send(), BATCH_MS).unref();
+    this.otlp?.record(trace, context, method);
   }
 
-  warnings(): readonly string[] {
-    return Object.values(this.queues).flatMap((queue) => queue.warnings());
-  }
-
-  /** Sends the pending spans, waiting at most a second. */
   async flush(): Promise<void> {
-    this.#send();
-    await waitAtMost(FLUSH_TIMEOUT_MS, this.queues.traces.flush());
+    await this.otlp?.flush();
   }
 
-  [Symbol.dispose](): void {
-    this.#configure(undefined);
-    for (const queue of Object.values(this.queues)) queue.close();
-  }
-
-  #configure(sampling: Sampling | undefined): void {
-    this.#sampler = sampling && new Sampler(sampling);
-    if (sampling !== undefined) return;
-    this.#batch.take();
-    this.queues.traces.clear();
-  }
-
-  #send(): void {
-    clearTimeout(this.#timer);
-    this.#timer = undefined;
-    const { body, spans } = this.#batch.take();
-    this.queues.traces.add(body, spans);
+  #configure({ configuration, pagesAndEgress, log }: Needs): void {
+    const { otlp } = configuration.current.telemetry;
+    if (otlp !== undefined) {
+      const { OtlpExporter } = loadOtlpCode.loaded();
+      this.otlp ??= new OtlpExporter(configuration, pagesAndEgress.egressReloader, log);
+    }
+    this.otlp?.setSampling(otlp?.traces);
   }
 }

@@ -1,9 +1,9 @@
 /** Implements the RPCs that run reconciliation on demand and acknowledge its findings. */
 
 import { Failure } from '../../../common/errors/failure.ts';
+import { findingText, problemsOf } from '../../../incident/reconciliation/alarms.ts';
 import type { Reconciler } from '../../../incident/reconciliation/reconciler.ts';
 import type { Finding } from '../../../incident/reconciliation/records.ts';
-import { findingText, problemsOf } from '../../../incident/reconciliation/warnings.ts';
 import {
   type OperatorMethods,
   type Permission,

@@ -33,6 +33,8 @@ export interface EgressProcessStatus {
   readonly pid: number | undefined;
   readonly uid: number;
   readonly isReady: boolean;
+  /** During a planned start, the time by which the process should be ready, in Unix milliseconds. */
+  readonly readyByMs: number | undefined;
   readonly restarts: number;
   /** Deliveries on disk, as last reported. */
   readonly queued: number;
@@ -83,7 +85,7 @@ export interface EgressProcess {
 const MAX_PENDING_NOTIFICATIONS = 4_096;
 const RESERVED_FOR_URGENT = 256;
 const MAX_PENDING_BYTES = 64 << 20;
-const DRY_RUN_TIMEOUT_MS = 20_000;
+const START_MS = 20_000;
 const MAX_UNREACHABLE = 128;
 
 /**
@@ -106,7 +108,7 @@ export async function dryRunEgressProcess(options: EgressProcessOptions): Promis
       reject(new Error(`a new egress process did not start: ${error?.message ?? 'it exited'}`)),
     log: (line) => options.log('warn', line, { process: 'courier' }),
   });
-  const limit = setTimeout(() => child.kill(new Error('no answer in time')), DRY_RUN_TIMEOUT_MS);
+  const limit = setTimeout(() => child.kill(new Error('no answer in time')), START_MS);
   child.start();
   try {
     return (await promise).toString().split('\n', MAX_UNREACHABLE).filter(Boolean).map(printable);
@@ -154,6 +156,7 @@ class SupervisedEgress implements EgressProcess {
   #lost = 0;
   readonly #failing = new Map<string, FailingDestination>();
   #isReady = false;
+  #readyByMs: number | undefined = Date.now() + START_MS;
   #isStopping = false;
 
   constructor(options: EgressProcessOptions) {
@@ -207,6 +210,7 @@ class SupervisedEgress implements EgressProcess {
     this.#options = { ...this.#options, configuration };
     const [old, next] = [this.#child, this.#supervised()];
     this.#successor = next;
+    if (this.#isReady) this.#readyByMs = Date.now() + START_MS;
     this.#isReady = false;
     await old.stop({ requestShutdown: (channel) => channel.send(EgressFrame.Finish, 0) });
     // If two calls waited for the same process, only the later one starts a successor.
@@ -223,6 +227,7 @@ class SupervisedEgress implements EgressProcess {
       pid: this.#child.pid,
       uid: this.#child.uid,
       isReady: this.#isReady,
+      readyByMs: this.#readyByMs,
       restarts: this.#child.restarts,
       queued: this.#queued,
       untaken: this.#pending.size,
@@ -251,6 +256,7 @@ class SupervisedEgress implements EgressProcess {
         if (!Number.isSafeInteger(queued)) throw new Error('reported an invalid queue length');
         if (this.#successor !== undefined) return;
         this.#isReady = true;
+        this.#readyByMs = undefined;
         this.#queued = queued;
         this.#options.log('info', 'courier ready', { queued });
         for (const [number, { notice }] of this.#pending) this.#send(number, notice);
@@ -336,6 +342,7 @@ class SupervisedEgress implements EgressProcess {
     this.#isReady = false;
     this.#calls.failSent('the egress process exited');
     if (this.#isStopping || this.#successor !== undefined) return;
+    this.#readyByMs = undefined;
     this.#options.log('error', 'courier ended', {
       how: error?.message ?? (signal === null ? `exit code ${code}` : signal),
     });

@@ -1,6 +1,8 @@
 /** A bounded in-memory queue for one telemetry signal, sent through the egress process one request at a time. */
 
-import { lastmile } from '../../../common/command-hint.ts';
+import { type Alarm, alarm } from '../../../common/alarms/alarm.ts';
+import type { Remedy, Step } from '../../../common/alarms/remedy.ts';
+import { lastmile, lastmileLine } from '../../../common/command-hint.ts';
 import type { Log } from '../../../common/telemetry/log.ts';
 import type { OtlpOutcome, Signal } from '../otlp-protocol.ts';
 import { printable } from './egress-supervisor.ts';
@@ -20,12 +22,21 @@ interface Batch {
   readonly items: number;
 }
 
+interface Hint {
+  readonly text: string;
+  readonly remedy: Remedy;
+}
+
 /** From OTLP, "Retryable Response Codes". A retry would not change any other status. */
 const RETRYABLE: ReadonlySet<number> = new Set([429, 502, 503, 504]);
 const PAUSE_MS = { first: 250, longest: 10_000, longestAsked: 60_000 } as const;
 /** How long a loss is reported as a warning. */
 const RECENT_MS = 300_000;
 const ITEMS: Readonly<Record<Signal, string>> = { traces: 'spans', metrics: 'data points' };
+const SEND_LESS = {
+  traces: { verb: 'lower', setting: 'telemetry.traces.ratio' },
+  metrics: { verb: 'raise', setting: 'telemetry.interval' },
+} as const;
 
 /** Never blocks its caller and never throws. Every item is exported, dropped or still queued. */
 export class OtlpQueue {
@@ -37,9 +48,8 @@ export class OtlpQueue {
   #sending: Promise<void> | undefined;
   #pause: NodeJS.Timeout | undefined;
   #failures = 0;
-  #problem: { readonly why: string; readonly advice: string } | undefined;
+  #problem: { readonly why: string; readonly hint: Hint } | undefined;
   /** `performance.now()`. */
-  #problemAt = Number.NEGATIVE_INFINITY;
   #fullAt = Number.NEGATIVE_INFINITY;
   #isClosed = false;
 
@@ -81,19 +91,39 @@ export class OtlpQueue {
     this.clear();
   }
 
-  warnings(): readonly string[] {
+  alarms(): readonly Alarm[] {
     const { signal } = this.#options;
     const { dropped } = this.counts;
+    const about = [signal];
     const lost = `${dropped['queue-full'] + dropped.rejected} ${ITEMS[signal]} were dropped since the start`;
-    const recently = performance.now() - RECENT_MS;
-    if (this.#problem !== undefined && this.#problemAt > recently) {
-      const { why, advice } = this.#problem;
-      return [`telemetry: the collector does not accept ${signal}: ${why}; ${lost}; ${advice}`];
+    if (this.#problem !== undefined) {
+      const { why, hint } = this.#problem;
+      const summary = `telemetry: the collector does not accept ${signal}: ${why}; ${lost}`;
+      return [
+        alarm('telemetry-rejected', {
+          about,
+          summary,
+          remedy: hint.remedy,
+          warning: `${summary}; ${hint.text}`,
+        }),
+      ];
     }
-    if (this.#fullAt <= recently) return [];
-    const less = signal === 'traces' ? 'lower telemetry.traces.ratio' : 'raise telemetry.interval';
+    const leftMs = this.#fullAt + RECENT_MS - performance.now();
+    if (leftMs <= 0) return [];
+    const { verb, setting } = SEND_LESS[signal];
+    const summary = `telemetry: the collector fell behind on ${signal}: ${lost}`;
+    const when = 'this continues';
     return [
-      `telemetry: the collector fell behind on ${signal}: ${lost}; if this continues, ${less}, ${THEN}`,
+      alarm('telemetry-dropped', {
+        about,
+        summary,
+        warning: `${summary}; if this continues, ${verb} ${setting}, ${THEN}`,
+        remedy: [
+          { setting, note: `${verb} it`, when },
+          { ...RELOAD, when },
+          { untilMs: Date.now() + Math.ceil(leftMs) },
+        ],
+      }),
     ];
   }
 
@@ -153,24 +183,36 @@ export class OtlpQueue {
     this.#pause = setTimeout(() => void this.flush(), pauseMs).unref();
   }
 
-  #recordProblem(why: string, advice: string): void {
+  #recordProblem(why: string, hint: Hint): void {
     const { signal, log } = this.#options;
     if (this.#problem === undefined) log('warn', 'the collector does not accept telemetry', { signal, why });
-    this.#problem = { why, advice };
-    this.#problemAt = performance.now();
+    this.#problem = { why, hint };
   }
 }
 
 const THEN = `then ${lastmile`config reload`}`;
 
-function hintFor(status: number | undefined): string {
+const RELOAD: Step = { command: lastmileLine`config reload` };
+
+function hintFor(status: number | undefined): Hint {
   if (status === undefined)
-    return `start it, or correct url (OTLP/HTTP, usually port 4318), ca or certificate in telemetry.otlp, ${THEN}`;
+    return atBroker(
+      'start it, or correct url (OTLP/HTTP, usually port 4318), ca or certificate in telemetry.otlp',
+    );
   if (status === 401 || status === 403)
-    return `correct headers_file or certificate in telemetry.otlp, ${THEN}`;
+    return atBroker('correct headers_file or certificate in telemetry.otlp');
   if (status === 404 || (status >= 300 && status < 400))
-    return `give it a pipeline for them, or correct telemetry.otlp.url, ${THEN}`;
-  return status === 413 ? 'configure it to accept requests of 2 MiB' : "see the collector's log";
+    return atBroker('give it a pipeline for them, or correct telemetry.otlp.url');
+  return atCollector(status === 413 ? 'configure it to accept requests of 2 MiB' : "see the collector's log");
+}
+
+function atBroker(advice: string): Hint {
+  const note = `check the collector: ${advice}`;
+  return { text: `${advice}, ${THEN}`, remedy: [{ setting: 'telemetry.otlp', note }, RELOAD] };
+}
+
+function atCollector(note: string): Hint {
+  return { text: note, remedy: [{ page: 'docs/runbooks/alerts.md#deliveries-fail', note }] };
 }
 
 function readOutcome(answer: unknown): OtlpOutcome {

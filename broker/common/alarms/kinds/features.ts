@@ -2,4 +2,239 @@
 
 import type { AlarmKinds } from './kind.ts';
 
-export const FEATURE_ALARMS = {} as const satisfies AlarmKinds;
+export const FEATURE_ALARMS = {
+  'credential-copied': {
+    severity: 'critical',
+    about: 'findings',
+    cause: 'Two parties hold the same renewable certificate, so one of them has a stolen copy.',
+    ends: 'Freeze and replace the credential, then acknowledge the finding.',
+  },
+  'canary-requested': {
+    severity: 'critical',
+    about: 'findings',
+    cause: 'A workload requested a canary key.',
+    ends: 'Investigate the workload, then acknowledge the finding.',
+  },
+  'anomaly-alert': {
+    severity: 'critical',
+    about: 'findings',
+    cause: 'A workload departed far from its baseline, or in several ways at once.',
+    ends: 'Investigate the workload, then acknowledge the finding.',
+  },
+  'anomaly-notice': {
+    severity: 'warning',
+    about: 'findings',
+    cause: 'A workload did something new, such as using a key for the first time.',
+    ends: 'Review the finding, then acknowledge it.',
+  },
+  'anomalies-on-member': {
+    severity: 'warning',
+    about: 'members',
+    cause: 'Another cluster member has open anomaly findings.',
+    ends: 'Acknowledge them at that member.',
+  },
+  'anomaly-baselines-unshared': {
+    severity: 'warning',
+    about: 'members',
+    cause: 'A cluster member has not shared its baselines, so only canaries freeze workloads.',
+    ends: 'Start or upgrade that member.',
+  },
+  'anomaly-detection-stalled': {
+    severity: 'warning',
+    cause: 'The detector cannot read the audit index or record its findings.',
+    ends: 'Repair the audit disk, or rebuild the index.',
+  },
+  'broker-bypassed': {
+    severity: 'critical',
+    about: 'tokens',
+    cause: 'A token counted key uses that the broker did not send.',
+    ends: 'Find who made them, then acknowledge the findings.',
+  },
+  'reconciliation-mismatch': {
+    severity: 'critical',
+    about: 'tokens',
+    cause: 'The counts of a token or its worker disagree with the audit log in a way that may hide a bypass.',
+    ends: 'Explain the difference, then acknowledge the findings.',
+  },
+  'reconciliation-findings-open': {
+    severity: 'info',
+    about: 'tokens',
+    cause: 'Reconciliation has open findings. This alarm gives their total.',
+    ends: 'Acknowledge the findings of each token.',
+  },
+  'reconciliation-worker-silent': {
+    severity: 'warning',
+    about: 'tokens',
+    cause: 'A token worker did not report its counters.',
+    ends: 'The worker reports in a later round.',
+  },
+  'reconciliation-not-resumed': {
+    severity: 'warning',
+    cause: 'The broker could not read its last reconciliation record, so earlier findings may be missing.',
+    ends: 'Review the findings in the audit log, then restart the broker.',
+  },
+  'reconciliation-overdue': {
+    severity: 'warning',
+    cause: 'No round of reconciliation has finished for two intervals.',
+    ends: 'Repair the disk of the usage log or the audit log.',
+  },
+  'usage-count-unreadable': {
+    severity: 'warning',
+    about: 'tokens',
+    cause: "A token's usage log or counters cannot be read.",
+    ends: 'Make them readable, or correct the setting.',
+  },
+  'usage-count-short': {
+    severity: 'warning',
+    about: 'tokens',
+    cause: "A token's usage count lacks some of the broker's own calls, which can hide as many bypasses.",
+    ends: 'The count catches up, or you acknowledge the loss.',
+  },
+  'usage-count-shared': {
+    severity: 'warning',
+    about: 'tokens',
+    cause: "A token's usage count is not compared, because it may include other brokers' calls.",
+    ends: 'Give each broker its own count, and set `without_other_brokers`.',
+  },
+  'token-without-usage-log': {
+    severity: 'warning',
+    about: 'tokens',
+    cause: 'The broker reads no usage log or counter of a token, so it cannot detect direct HSM access.',
+    ends: 'Configure one, or accept the risk.',
+    isAcceptable: true,
+  },
+  'sink-behind': {
+    severity: 'warning',
+    about: 'sinks',
+    cause: 'An audit sink is failing, or lags by more than its `max_lag`.',
+    ends: 'Repair the receiver.',
+  },
+  'sink-stops-key-use': {
+    severity: 'critical',
+    about: 'sinks',
+    cause: 'A mandatory audit sink is failing or lagging, which stops key use after its `max_lag`.',
+    ends: 'Repair the receiver, or remove `mandatory`.',
+  },
+  'sink-entries-rejected': {
+    severity: 'warning',
+    about: 'sinks',
+    cause: 'A receiver accepted a batch, but may have discarded some of its entries.',
+    ends: 'Send them again under a new sink name, or restart the broker.',
+  },
+  'sink-entries-pruned': {
+    severity: 'warning',
+    about: 'sinks',
+    cause: 'Entries were pruned before a sink received them.',
+    ends: 'Load them from the archive, then restart the broker.',
+  },
+  'sink-starts-beyond-log': {
+    severity: 'warning',
+    about: 'sinks',
+    cause: "A sink's `first_entry` is beyond the end of the audit log.",
+    ends: 'Lower or remove `first_entry`.',
+  },
+  'egress-starting': {
+    severity: 'info',
+    cause: 'The egress process is starting, and notifications wait for it.',
+    ends: 'It ends within 20 seconds.',
+  },
+  'egress-down': {
+    severity: 'warning',
+    cause: 'The egress process has exited or cannot start.',
+    ends: 'Fix the cause that the operational log gives.',
+  },
+  'egress-files-rejected': {
+    severity: 'warning',
+    cause: 'A changed secret or certificate of the egress process was rejected.',
+    ends: 'Correct the file.',
+  },
+  'notifications-failing': {
+    severity: 'warning',
+    about: 'destinations',
+    cause: 'A destination does not accept notifications.',
+    ends: 'The destination accepts one, or is removed.',
+  },
+  'notifications-lost': {
+    severity: 'warning',
+    cause: 'Notifications were dropped since the broker started.',
+    ends: 'Review the missed events, then restart the broker.',
+  },
+  'telemetry-rejected': {
+    severity: 'warning',
+    about: 'signals',
+    cause: 'The OTLP collector does not accept traces or metrics.',
+    ends: 'The collector accepts a batch, or the export is turned off.',
+  },
+  'telemetry-dropped': {
+    severity: 'warning',
+    about: 'signals',
+    cause: 'The OTLP collector fell behind, so traces or metrics were dropped.',
+    ends: 'It ends five minutes after the last loss.',
+  },
+  'crl-unsigned': {
+    severity: 'warning',
+    about: 'key versions',
+    cause: 'An issuer cannot sign its CRL, so the published one lacks later revocations.',
+    ends: 'Make the key usable, or let its certificates expire.',
+  },
+  'crl-missing': {
+    severity: 'critical',
+    about: 'key versions',
+    cause: 'An issuer has no valid CRL, so verifiers that check revocation reject its certificates.',
+    ends: 'Make the key usable, or replace and revoke its certificates.',
+  },
+  'crl-issuer-compromised': {
+    severity: 'critical',
+    about: 'key versions',
+    cause: 'A compromised issuer key has certificates that are still valid.',
+    ends: "Revoke them, and have the parent CA revoke the issuer's certificate.",
+  },
+  'crl-future-dated': {
+    severity: 'warning',
+    about: 'key versions',
+    cause: 'Another member dated a CRL in the future.',
+    ends: 'Correct the wrong clock.',
+  },
+  'certificates-unreplicated': {
+    severity: 'warning',
+    cause: 'Issued certificates have not reached the other members, which cannot list them.',
+    ends: 'Restore the connection to the database.',
+  },
+  'certificate-store-failing': {
+    severity: 'warning',
+    cause: 'The broker cannot read or prune its records of certificates and issuers.',
+    ends: 'Repair the disk or the database.',
+  },
+  'renewal-info-dropped': {
+    severity: 'warning',
+    cause: 'More certificates are valid than the publication gateway can hold.',
+    ends: 'The omitted certificates expire.',
+  },
+  'publication-not-configured': {
+    severity: 'warning',
+    about: 'key sets or certificate profiles',
+    cause: 'The policy publishes keys or CRLs, but the broker has no publication listener.',
+    ends: 'Set `listen.publication`, and restart the broker.',
+  },
+  'publication-stale': {
+    severity: 'warning',
+    cause: 'The broker cannot publish the current keys, so the served documents will expire.',
+    ends: 'Reconnect the broker to its cluster, or publish fewer keys.',
+  },
+  'publication-gateway-behind': {
+    severity: 'warning',
+    cause: 'The publication gateway does not serve the current documents.',
+    ends: 'The gateway starts and loads them.',
+  },
+  'key-status-unsigned': {
+    severity: 'warning',
+    cause: 'The broker cannot sign the key status list.',
+    ends: "Make the audit log's key usable, or correct the clock.",
+  },
+  'verifier-algorithm-mismatch': {
+    severity: 'warning',
+    about: 'keys',
+    cause: 'A published key has no algorithm that one of its verifiers accepts.',
+    ends: "Correct the verifier's algorithms, or stop publishing the key.",
+  },
+} as const satisfies AlarmKinds;

@@ -1,11 +1,17 @@
 /** Manages the audit sinks: their status, the entries that retention must keep, and whether they block key use. */
 
 import { setTimeout as sleep } from 'node:timers/promises';
+import type { Alarm } from '../../../../common/alarms/alarm.ts';
+import { optionalCode } from '../../../../common/optional-code.ts';
 import type { SinkConfig } from '../../sink-protocol.ts';
-import { type FeedSources, SinkFeed, type SinkStatus } from './sink-feed.ts';
+import { describeSink, sinkAlarms } from './sink-alarms.ts';
+import type { FeedSources, SinkFeed, SinkStatus } from './sink-feed.ts';
 
 const STEP_MS = 100;
 const URGENT_STEP_MS = 20;
+
+/** Must have resolved before a sink is configured. */
+export const loadSinkCode = optionalCode('audit sinks', () => import('./sink-feed.ts'));
 
 export class Sinks {
   readonly #sources: FeedSources;
@@ -24,6 +30,7 @@ export class Sinks {
   /** Sinks are identified by name, so a sink keeps its position when its address or format changes. */
   configure(configs: readonly SinkConfig[]): void {
     const feeds = configs.map((config) => {
+      const { SinkFeed } = loadSinkCode.loaded();
       const feed = this.#named(config.name) ?? new SinkFeed(config, this.#sources);
       feed.config = config;
       return feed;
@@ -56,7 +63,7 @@ export class Sinks {
   obstacles(): readonly string[] {
     return this.#mandatory
       .filter((feed) => feed.isOverdue)
-      .map((feed) => `the mandatory ${describe(feed.status())}`);
+      .map((feed) => `the mandatory ${describeSink(feed.status())}`);
   }
 
   /** Returns the lowest leaf index that any sink still needs, or Infinity if there are no sinks. */
@@ -68,21 +75,8 @@ export class Sinks {
     return this.#feeds.map((feed) => feed.status());
   }
 
-  warnings(): readonly string[] {
-    return this.#feeds.flatMap((feed) => {
-      const status = feed.status();
-      const { name, isMandatory, maxLagMs, firstLeaf } = feed.config;
-      const found: string[] = [];
-      const consequence = feed.isOverdue ? '; key use is stopped' : `; key use stops at ${maxLagMs / 1000} s`;
-      if (status.state === 'failing' || status.state === 'behind')
-        found.push(describe(status) + (isMandatory ? consequence : ''));
-      if (feed.warning !== '') found.push(`sink ${name}: ${feed.warning}`);
-      if (status.missed > 0)
-        found.push(`sink ${name} is missing ${status.missed} entries that were pruned before delivery`);
-      if (firstLeaf > this.#sources.reader.size)
-        found.push(`sink ${name} gets nothing: its \`first_entry\` is beyond the end of the log`);
-      return found;
-    });
+  alarms(): readonly Alarm[] {
+    return this.#feeds.flatMap((feed) => sinkAlarms(feed, this.#sources.reader.size));
   }
 
   /** Used at startup. Resolves when every mandatory sink allows key use or is failing, or after `limitMs`. */
@@ -125,12 +119,4 @@ export class Sinks {
       this.#sources.log('error', 'key use is stopped', { why: this.obstacles().join('; ') });
     else this.#sources.log('info', 'sinks no longer stop key use');
   }
-}
-
-function describe({ name, state, failure, waiting, lagSeconds }: SinkStatus): string {
-  const backlog =
-    waiting === 0
-      ? ''
-      : `; ${waiting === 1 ? '1 entry is' : `${waiting} entries are`} waiting, the oldest for ${lagSeconds} s`;
-  return `sink ${name} is ${state}${failure && `: ${failure}`}${backlog}`;
 }

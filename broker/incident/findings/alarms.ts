@@ -1,0 +1,121 @@
+/** Builds the alarms about findings and their detector. They name no workload or key, because role scopes hide those. */
+
+import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
+import type { Step } from '../../common/alarms/remedy.ts';
+import { lastmile, lastmileLine } from '../../common/command-hint.ts';
+import { COPIED_CREDENTIAL } from '../anomaly/signals.ts';
+import type { AnomalyDetectionConfig } from './config.ts';
+import type { AnomalyMonitor } from './monitor.ts';
+import type { FindingRecord } from './records.ts';
+
+const NAMED_FINDINGS = 5;
+const MEANINGS = {
+  'credential-copied': 'about a copied certificate, which may be stolen',
+  'canary-requested': 'about a request for a canary key',
+  'anomaly-alert': 'about use that is far from normal',
+  'anomaly-notice': 'about new behaviour',
+} as const;
+type FindingAlarmId = keyof typeof MEANINGS;
+
+const CLUSTER_PAGE = 'docs/guides/detect-anomalies.md#in-a-cluster';
+
+export function anomalyAlarms(monitor: AnomalyMonitor, settings: AnomalyDetectionConfig): Alarm[] {
+  const {
+    state,
+    problems: [problem = ''],
+  } = monitor.status();
+  const found = [...findingAlarms(monitor.openFindings()), ...memberAlarms(monitor)];
+  if (state !== 'off') found.push(...baselineAlarms(monitor, settings));
+  if (state === 'stalled') {
+    found.push(
+      alarm('anomaly-detection-stalled', {
+        summary: problem,
+        remedy: [
+          { page: 'docs/runbooks/alerts.md#lastmileanomalydetectionstalled', note: 'repair the audit disk' },
+          { command: lastmileLine`audit reindex`, when: 'the audit index is damaged' },
+        ],
+      }),
+    );
+  }
+  return found;
+}
+
+function countText(origin: string, open: number, alerts: number): string {
+  return `open anomaly findings on ${origin}: ${open} (alerts: ${alerts})`;
+}
+
+function alarmIdOf({ signal, severity }: FindingRecord): FindingAlarmId {
+  if (signal === COPIED_CREDENTIAL) return 'credential-copied';
+  if (signal === 'canary') return 'canary-requested';
+  return severity === 'alert' ? 'anomaly-alert' : 'anomaly-notice';
+}
+
+function findingAlarms(open: readonly FindingRecord[]): Alarm[] {
+  const alerts = open.filter(({ severity }) => severity === 'alert').length;
+  const warning = `${countText('this broker', open.length, alerts)}; see ${lastmile`findings list`}`;
+  return [...Map.groupBy(open, alarmIdOf)].map(([id, findings]) => {
+    const about = findings.map((finding) => finding.id);
+    const summary = `open anomaly findings on this broker: ${about.length} ${MEANINGS[id]}`;
+    return alarm(id, {
+      about,
+      summary,
+      warning,
+      remedy: [reviewStep(about), ...responseSteps(id, about.slice(0, NAMED_FINDINGS))],
+    });
+  });
+}
+
+function reviewStep([first = '', ...others]: readonly string[]): Step {
+  if (others.length === 0) return { command: lastmileLine`findings show ${first}`, note: 'review it' };
+  return { command: lastmileLine`findings list`, note: 'review all of them' };
+}
+
+/** Acknowledging ends the alarm without stopping a thief, so each such step has a condition. */
+function responseSteps(id: FindingAlarmId, findings: readonly string[]): Step[] {
+  const asMisuse: Step = {
+    command: lastmileLine`findings acknowledge ${findings} --misuse --reason '…'`,
+    when: 'the misuse has been stopped',
+  };
+  if (id === 'credential-copied') {
+    const note = 'freeze and replace the credential, with the commands in the finding';
+    return [{ page: 'docs/concepts/renewal.md#how-a-copy-is-detected', note }, asMisuse];
+  }
+  return [
+    { page: 'docs/runbooks/workload-compromised.md', when: 'no planned change explains the use' },
+    asMisuse,
+    {
+      command: lastmileLine`findings acknowledge ${findings} --reason '…'`,
+      when: 'the owner confirms that the use is legitimate',
+    },
+  ];
+}
+
+function memberAlarms({ sharing }: AnomalyMonitor): Alarm[] {
+  const members = sharing?.summaries().filter(({ open }) => open > 0) ?? [];
+  return members.map(({ origin, open, alerts }) => {
+    const summary = `cluster: ${countText(origin, open, alerts)}`;
+    return alarm('anomalies-on-member', {
+      about: [origin],
+      summary,
+      warning: `${summary}; see ${lastmile`findings list`}`,
+      remedy: [
+        { command: lastmileLine`findings list`, note: 'review them' },
+        { page: CLUSTER_PAGE, note: `acknowledge them at ${origin}` },
+      ],
+    });
+  });
+}
+
+function baselineAlarms({ sharing }: AnomalyMonitor, { signals }: AnomalyDetectionConfig): Alarm[] {
+  const { canary: _, ...actions } = signals;
+  if (sharing === undefined || !Object.values(actions).includes('freeze')) return [];
+  return sharing.unread().map(({ origin }) => {
+    const summary = `only canaries freeze workloads until ${origin} has shared its anomaly baselines`;
+    return alarm('anomaly-baselines-unshared', {
+      about: [origin],
+      summary,
+      warning: `${summary}: start or upgrade it`,
+      remedy: [{ page: CLUSTER_PAGE, note: `start or upgrade ${origin}` }],
+    });
+  });
+}
