@@ -10,7 +10,8 @@ import {
   START,
 } from '../../test/fakes/approval-fixture.ts';
 import { canonicalize } from '../audit/entry/canonical.ts';
-import { quorumWarnings } from '../server/status/quorums.ts';
+import { warningsOf } from '../common/alarms/alarm.ts';
+import { quorumAlarms } from '../server/status/quorums.ts';
 import { ApprovalRows } from '../state/tables/approval-rows.ts';
 import { verifyApprovalUse } from './audit/logged-use.ts';
 import { asApprovalRequest } from './request/approval-request.ts';
@@ -66,8 +67,10 @@ describe('`any`', () => {
 
   it('raises a warning only when freezes leave no branch', () => {
     const policy = { ...fixture.policy, quorums: [EITHER.allowance] };
-    expect(quorumWarnings(policy, ({ id }) => id === 'carol')).toEqual([]);
-    expect(quorumWarnings(policy, ({ id }) => id !== 'alice')).toEqual([expect.stringContaining('(1 of 2)')]);
+    expect(warningsOf(quorumAlarms(policy, ({ id }) => id === 'carol'))).toEqual([]);
+    expect(warningsOf(quorumAlarms(policy, ({ id }) => id !== 'alice'))).toEqual([
+      expect.stringContaining('(1 of 2)'),
+    ]);
   });
 });
 

@@ -7,7 +7,8 @@ import {
   SETTLE,
 } from '../../test/fakes/approval-fixture.ts';
 import { canonicalize } from '../audit/entry/canonical.ts';
-import { quorumWarnings } from '../server/status/quorums.ts';
+import { warningsOf } from '../common/alarms/alarm.ts';
+import { quorumAlarms } from '../server/status/quorums.ts';
 import { ApprovalRows } from '../state/tables/approval-rows.ts';
 import { verifyApprovalUse } from './audit/logged-use.ts';
 import { asApprovalRequest } from './request/approval-request.ts';
@@ -111,8 +112,8 @@ it('brokers of a cluster seat the votes that each of them took', async () => {
 
 it("the status warns when one part's approvers are frozen", () => {
   const policy = { ...fixture.policy, quorums: [{ rule: 'teams', quorum }] };
-  expect(quorumWarnings(policy, ({ id }) => id === 'alice')).toEqual([]);
-  expect(quorumWarnings(policy, ({ id }) => id === 'carol').join()).toContain('teams (1 of 2)');
+  expect(warningsOf(quorumAlarms(policy, ({ id }) => id === 'alice'))).toEqual([]);
+  expect(warningsOf(quorumAlarms(policy, ({ id }) => id === 'carol')).join()).toContain('teams (1 of 2)');
 });
 
 it('only a document under `all` has that member, and its entry has no threshold', async () => {

@@ -1,7 +1,5 @@
 /** Defines how scheduled work reads the broker's clock, so that a wrong date causes nothing irreversible. */
 
-import { lastmile } from './command-hint.ts';
-
 /** The part of `BrokerClock` that scheduled work uses. Times are Unix milliseconds. */
 export interface ScheduleClock {
   now(): number;
@@ -32,16 +30,6 @@ export function pruningTime(clock: ScheduleClock): number {
 
 export function isFutureDated(time: number, clock: Pick<ScheduleClock, 'now'>): boolean {
   return time > clock.now() + CLOCK_SLACK_MS;
-}
-
-/** Explains why work that is due at `dueAt` has `leftMs` to wait. Returns '' if that is on time. */
-export function postponement(dueAt: number, leftMs: number, clock: Pick<ScheduleClock, 'now'>): string {
-  if (!Number.isFinite(leftMs)) return 'the clock is uncertain';
-  const until = clock.now() + leftMs;
-  if (leftMs <= 0 || until <= dueAt + CLOCK_SLACK_MS) return '';
-  // Whole minutes keep the text stable, so that it is logged once.
-  const minute = new Date(Math.ceil(until / 60_000) * 60_000).toISOString();
-  return `postponed until ${minute}, because the broker has not seen that much time pass; if the date is right, run ${lastmile`clock accept --reason '…'`}`;
 }
 
 /**

@@ -5,6 +5,7 @@ import { mustBeNamed } from '../../hsm-adapters/profiles/token-profile.ts';
 import { lastmile } from '../common/command-hint.ts';
 import { Failure } from '../common/errors/failure.ts';
 import { isRolledBack } from '../state/tables/key-rows.ts';
+import { Blocked } from './blockers/blocker.ts';
 import { everyObject, type KeyVersion } from './key-catalog.ts';
 import { isDestroyedOrDestroying, stateNeedsToken } from './key-state.ts';
 import type { TokenKeys } from './token-keys.ts';
@@ -141,11 +142,14 @@ export function tokensMissingVersion(
  */
 export function holdersOf(version: KeyVersion, keys: Tokens): readonly string[] {
   const gone = version.objects.find(({ tokenSerial }) => tokenInPlaceOf(tokenSerial, keys) === undefined);
-  if (gone !== undefined)
-    throw new Failure(
-      'CONFLICT',
-      `${version.id} has a replica on a token with serial ${gone.tokenSerial}, which is not configured: remove that token's replicas, or name the tokens`,
-    );
+  if (gone !== undefined) {
+    throw new Blocked({
+      id: 'key-change-token-missing',
+      serial: gone.tokenSerial,
+      fact: `${version.id} has a replica on a token with serial ${gone.tokenSerial}, which is not configured`,
+      advice: ": remove that token's replicas, or name the tokens",
+    });
+  }
   const holders = tokensOfVersion(version, keys);
   let kept = holders.filter((token) => !mustBeNamed(token, keys.tokens));
   if (kept.length === 0)

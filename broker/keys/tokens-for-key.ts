@@ -4,6 +4,7 @@ import { isServing, type TokenAdapter } from '../../hsm-adapters/adapter.ts';
 import { needsKeyPerToken } from '../../hsm-adapters/algorithms.ts';
 import { mustBeNamed, profileOf, roleRestriction } from '../../hsm-adapters/profiles/token-profile.ts';
 import { Failure } from '../common/errors/failure.ts';
+import { Blocked, tokenBlocker } from './blockers/blocker.ts';
 import type { KeyVersion } from './key-catalog.ts';
 import type { NewKeyRequest } from './new-key-request.ts';
 import type { Regions } from './regions/regions.ts';
@@ -119,11 +120,10 @@ export function tokensFor(
   const wanted = named.length === 0 ? tokens.filter((token) => !mustBeNamed(token, tokens)) : named;
   const chosen = regions.homes(key, wanted, names.length > 0);
   const away = chosen.find((token) => !isServing(token) || token.info === undefined);
-  if (away !== undefined)
-    throw new Failure(
-      'TOKEN_UNREACHABLE',
-      `token ${away.name} is ${away.state}: ${away.advice ?? 'try again when it serves'}`,
-    );
+  if (away !== undefined) {
+    const advice = `: ${away.advice ?? 'try again when it serves'}`;
+    throw new Blocked({ ...tokenBlocker(away), advice }, 'TOKEN_UNREACHABLE');
+  }
   if (chosen.length === 0) throw new Failure('TOKEN_UNREACHABLE', 'no token is configured');
   return chosen;
 }

@@ -24,7 +24,7 @@ roles:
 
 const NO_ROTATIONS: OperatorServices['rotations'] = {
   list: () => [],
-  blockingConsumers: () => '',
+  activationBlocker: () => undefined,
   begin: () => Promise.reject(new Error('not asked here')),
   pause: () => Promise.reject(new Error('not asked here')),
   rollBack: () => Promise.reject(new Error('not asked here')),

@@ -2,6 +2,7 @@
 
 import type { FormerLog } from '../../audit/query/queries.ts';
 import { lastmile } from '../../common/command-hint.ts';
+import { type Blocker, problemText } from '../blockers/blocker.ts';
 import type { UncountedMember } from '../consumers/outstanding-ciphertexts.ts';
 import type { KeyVersion } from '../key-catalog.ts';
 import { parseFinalTotals, READ_OPERATIONS, type ReadGap } from './usage-format.ts';
@@ -61,5 +62,14 @@ export function uncountedMembers(former: readonly FormerLog[], since: string): U
 
 export function uncountedReason({ origin, isAwaited }: UncountedMember): string {
   if (!isAwaited) return `the audit log of the former member ${origin} is lost, wholly or in part`;
-  return `the uses at the former member ${origin} are not counted: run ${lastmile`cluster final-log DIR --reason '…'`} with a copy of its audit log, or ${lastmile`cluster final-log --lost ${origin} --reason '…'`} if there is none`;
+  return problemText(finalLogBlocker(origin));
+}
+
+export function finalLogBlocker(origin: string): Blocker {
+  return {
+    id: 'key-change-awaits-final-log',
+    origin,
+    fact: `the uses at the former member ${origin} are not counted`,
+    advice: `: run ${lastmile`cluster final-log DIR --reason '…'`} with a copy of its audit log, or ${lastmile`cluster final-log --lost ${origin} --reason '…'`} if there is none`,
+  };
 }

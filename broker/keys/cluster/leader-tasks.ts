@@ -2,12 +2,22 @@
 
 import { z } from 'zod';
 import type { Cluster } from '../../state/cluster/cluster.ts';
+import { BLOCKER, type Blocker } from '../blockers/blocker.ts';
 
 const MAX_NOTES = 32;
+const MAX_KEYS = 64;
 const MAX_TEXT_LENGTH = 400;
 
 const NOTES = z.array(
-  z.object({ about: z.string(), problem: z.string(), awaited: z.string(), until: z.number().optional() }),
+  z.object({
+    about: z.string(),
+    problem: z.string(),
+    awaited: z.string(),
+    until: z.number().optional(),
+    // Release 0.6.0 sends neither of these, and a later release may know other blockers.
+    blocker: BLOCKER.optional().catch(undefined),
+    keys: z.array(z.string()).optional(),
+  }),
 );
 
 /** Describes why a task is waiting. */
@@ -53,6 +63,8 @@ export class LeaderNotes implements Disposable {
     const cut = (note: LeaderNote): LeaderNote => ({
       ...note,
       problem: note.problem.slice(0, MAX_TEXT_LENGTH),
+      ...(note.blocker && { blocker: forPeers(note.blocker, cluster.origin) }),
+      ...(note.keys && { keys: note.keys.slice(0, MAX_KEYS) }),
     });
     this.#reporting = cluster.report(name, () =>
       cluster.isLeader ? own().slice(0, MAX_NOTES).map(cut) : [],
@@ -64,7 +76,7 @@ export class LeaderNotes implements Disposable {
     for (const { isLive, reports } of this.#cluster.peers()) {
       if (!this.#read.has(reports)) this.#read.set(reports, NOTES.safeParse(reports[this.#name]).data ?? []);
       const note = isLive ? this.#read.get(reports)!.find(({ about }) => about === what) : undefined;
-      if (note !== undefined) return note;
+      if (note !== undefined) return withBlocker(note);
     }
     return undefined;
   }
@@ -72,4 +84,15 @@ export class LeaderNotes implements Disposable {
   [Symbol.dispose](): void {
     this.#reporting[Symbol.dispose]();
   }
+}
+
+function forPeers({ advice: _advice, ...blocker }: Blocker, leader: string): Blocker {
+  const fact = blocker.fact.slice(0, MAX_TEXT_LENGTH);
+  return blocker.id === 'key-change-postponed' ? { ...blocker, fact, leader } : { ...blocker, fact };
+}
+
+/** A problem that arrives only as text still raises an alarm. */
+function withBlocker(note: LeaderNote): LeaderNote {
+  if (note.problem === '' || note.blocker !== undefined) return note;
+  return { ...note, blocker: { id: 'key-change-blocked', fact: note.problem } };
 }

@@ -9,6 +9,7 @@ import { randomUUID } from 'node:crypto';
 import { z } from 'zod';
 import { Failure } from '../../common/errors/failure.ts';
 import type { Cluster, Peer } from '../../state/cluster/cluster.ts';
+import { Blocked } from '../blockers/blocker.ts';
 import { waitForCluster } from './leader-tasks.ts';
 
 interface Topic<Q, A> {
@@ -103,7 +104,8 @@ export class PeerQueries implements Disposable {
       throw missingResponse(
         topic,
         down,
-        'it is not running; start it, or see docs/runbooks/broker-lost.md if it is lost',
+        'it is not running',
+        '; start it, or see docs/runbooks/broker-lost.md if it is lost',
       );
     }
     return new Map(asked().map((peer) => [peer.origin, readAnswer(topic, peer, answerOf(peer))]));
@@ -162,6 +164,8 @@ function missingResponse(
   { words }: Pick<Topic<unknown, unknown>, 'words'>,
   { origin }: Peer,
   why: string,
+  advice = '',
 ): Failure {
-  return new Failure('CONFLICT', `broker ${origin} has not reported ${words}: ${why}`);
+  const fact = `broker ${origin} has not reported ${words}: ${why}`;
+  return new Blocked({ id: 'key-change-awaits-member', fact, advice, origin });
 }

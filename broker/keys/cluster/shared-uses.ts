@@ -7,6 +7,7 @@ import { randomUUID } from 'node:crypto';
 import { z } from 'zod';
 import type { VersionUse, VersionUses } from '../../audit/entry/version-use.ts';
 import { Failure } from '../../common/errors/failure.ts';
+import type { Blocker } from '../blockers/blocker.ts';
 import { type CountedLog, outstandingAcross } from '../consumers/digest-matching.ts';
 import { DIGEST_PAGE, type DigestPage, DigestPages, PAGE_QUERY } from '../consumers/digest-pages.ts';
 import { type ExposureSubject, exposedDataKeysOf } from '../consumers/exposed-data-keys.ts';
@@ -22,7 +23,7 @@ import {
 } from '../consumers/outstanding-ciphertexts.ts';
 import type { KeyVersion } from '../key-catalog.ts';
 import { earliestUse } from '../provenance.ts';
-import { type FormerUses, formerReadGaps, uncountedMembers, uncountedReason } from './former-uses.ts';
+import { type FormerUses, finalLogBlocker, formerReadGaps, uncountedMembers } from './former-uses.ts';
 import type { PeerQueries } from './peer-queries.ts';
 import {
   type FinalTotals,
@@ -147,10 +148,10 @@ export class SharedUses {
   }
 
   /** Returns why a step that relies on all of the version's uses must wait for a former member's log, if it must. */
-  async awaitedLog(version: Pick<KeyVersion, 'createdAt'>): Promise<string | undefined> {
+  async awaitedLog(version: Pick<KeyVersion, 'createdAt'>): Promise<Blocker | undefined> {
     const uncounted = uncountedMembers(await this.#former.list(), version.createdAt);
     const awaited = uncounted.find(({ isAwaited }) => isAwaited);
-    return awaited && uncountedReason(awaited);
+    return awaited && finalLogBlocker(awaited.origin);
   }
 
   /**

@@ -7,7 +7,8 @@ import { expiryTime, type ScheduleClock } from '../../common/schedule-clock.ts';
 import type { AcceptedRead } from '../../state/tables/accepted-read-rows.ts';
 import { overridesOf, type RefusedDecryption } from '../../state/tables/destruction-marks.ts';
 import type { DestructionRow } from '../../state/tables/destruction-rows.ts';
-import { uncountedReason } from '../cluster/former-uses.ts';
+import { Blocked } from '../blockers/blocker.ts';
+import { finalLogBlocker, uncountedReason } from '../cluster/former-uses.ts';
 import type { SharedUses } from '../cluster/shared-uses.ts';
 import type { ReadGap } from '../cluster/usage-format.ts';
 import {
@@ -75,13 +76,25 @@ export function requireComplete(
   { name, version }: KeyVersion,
   gaps: readonly CountGap[],
   without: readonly string[],
+  uncounted: readonly UncountedMember[] = [],
 ): void {
   const open = gaps.filter(({ id }) => !without.includes(id));
   if (open.length === 0) return;
-  throw new Failure(
-    'CONFLICT',
-    `${name}@${version} may have ciphertexts, because ${reasonsOf(open)}. Re-encrypt all your data. Then, to accept the loss of any that remain, destroy the version with --despite-gaps`,
-  );
+  const what = `${name}@${version} may have ciphertexts`;
+  const reasons = `, because ${reasonsOf(open)}`;
+  const advice =
+    '. Re-encrypt all your data. Then, to accept the loss of any that remain, destroy the version with --despite-gaps';
+  const awaited = uncounted.find(({ origin, isAwaited }) => isAwaited && !without.includes(origin));
+  if (awaited === undefined) {
+    throw new Blocked({
+      id: 'destruction-has-gaps',
+      fact: what + reasons,
+      advice,
+      loss: { despiteGaps: true },
+    });
+  }
+  // That log may close the gap, and the destruction then continues.
+  throw new Blocked({ ...finalLogBlocker(awaited.origin), fact: what, advice: reasons + advice });
 }
 
 /** @throws Failure CONFLICT unless exactly the accepted data, and no valid JWT or certificate, would be lost */
@@ -170,12 +183,16 @@ function readWarning(id: string, { last }: RecentReads, clock: ScheduleClock): s
 export function requireAcceptedLoss(version: KeyVersion, row: DestructionRow, dependents: Dependents): void {
   const { total, gaps, refused, tooOld } = dependents;
   const { without, despiteReads } = overridesOf(row);
-  if (tooOld.length > 0) throw new Failure('CONFLICT', upgradeAdvice(tooOld));
+  if (tooOld.length > 0) throw new Blocked({ id: 'key-change-awaits-upgrade', fact: upgradeAdvice(tooOld) });
   if (refused !== undefined && !despiteReads) throw stillRead(version, refused);
   requireComplete(version, gaps, without);
   if (total > row.abandoned) {
-    const text = `${total} ciphertexts would be lost, but only ${row.abandoned} are abandoned: resume the version`;
-    throw new Failure('CONFLICT', text);
+    throw new Blocked({
+      id: 'destruction-loses-data',
+      fact: `${total} ciphertexts would be lost, but only ${row.abandoned} are abandoned`,
+      advice: ': resume the version',
+      loss: { abandoned: total },
+    });
   }
   if (!despiteReads) requireStillUnread(`${row.key}@${row.version}`, dependents, without);
 }
@@ -191,24 +208,24 @@ function requireStillUnread(
   if (read === undefined && open.length === 0) return;
   const despiteGaps = gaps.length + reads.gaps.length > 0;
   // Cancelling also drops the reads that were accepted.
-  const command = destroyCommand(id, {
-    abandoned: total,
-    despiteGaps,
-    acceptReads: reads.last !== undefined,
+  const loss = { abandoned: total, despiteGaps, acceptReads: reads.last !== undefined };
+  throw new Blocked({
+    id: read === undefined ? 'destruction-has-gaps' : 'destruction-still-read',
+    fact: `it ${readProblem(read, open)}`,
+    advice: `. The destruction continues once it is known to be unread for 30 days. To accept the loss sooner, resume the version and run ${destroyCommand(id, loss)}`,
+    loss,
   });
-  throw new Failure(
-    'CONFLICT',
-    `it ${readProblem(read, open)}. The destruction continues once it is known to be unread for 30 days. To accept the loss sooner, resume the version and run ${command}`,
-  );
 }
 
-export function stillRead({ purpose }: KeyVersion, { workload, at }: RefusedDecryption): Failure {
+export function stillRead({ purpose }: KeyVersion, { workload, at }: RefusedDecryption): Blocked {
   const problem = purpose === 'mac' ? 'could not verify a MAC' : 'was refused a decryption';
   const remedy = purpose === 'mac' ? 'replace its MACs' : 're-encrypt that data';
-  return new Failure(
-    'CONFLICT',
-    `it is still read: ${workload} ${problem} at ${at}. Resume the version and ${remedy}, or resume it and destroy it again with --despite-reads`,
-  );
+  return new Blocked({
+    id: 'destruction-still-read',
+    fact: `it is still read: ${workload} ${problem} at ${at}`,
+    advice: `. Resume the version and ${remedy}, or resume it and destroy it again with --despite-reads`,
+    loss: { despiteReads: true },
+  });
 }
 
 export function upgradeAdvice(tooOld: Evidence['tooOld']): string {

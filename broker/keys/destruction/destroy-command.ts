@@ -1,6 +1,6 @@
 /** Defines the options of `keys destroy` that accept a loss, and formats the command for advice. */
 
-import { lastmileLine, shellWord } from '../../common/command-hint.ts';
+import { type CommandLine, lastmileLine, shellWord } from '../../common/command-hint.ts';
 
 /** The losses that a requester accepts. */
 export interface AcceptedLoss {
@@ -16,6 +16,10 @@ export interface AcceptedLoss {
 }
 
 export function destroyCommand(id: string, accepted: AcceptedLoss): string {
+  return `\`${destroyLine(id, accepted)}\``;
+}
+
+export function destroyLine(id: string, accepted: AcceptedLoss): CommandLine {
   const options = (accepted.without ?? []).map((origin) => `--without ${shellWord(origin)}`);
   if (accepted.abandoned > 0) options.push(`--abandon ${accepted.abandoned}`);
   if (accepted.despiteGaps) options.push('--despite-gaps');
@@ -23,5 +27,5 @@ export function destroyCommand(id: string, accepted: AcceptedLoss): string {
   if (accepted.acceptReads) options.push('--accept-reads');
   const line = lastmileLine`keys destroy ${id} --reason '…'`;
   // The reason stays last, where it is easiest to fill in.
-  return `\`${line.replace(' --reason', (reason) => ` ${options.join(' ')}`.trimEnd() + reason)}\``;
+  return line.replace(' --reason', (reason) => ` ${options.join(' ')}`.trimEnd() + reason) as CommandLine;
 }

@@ -13,7 +13,7 @@ import { AuditError, type AuditLog, type EntryValue } from '../../audit/entry/en
 import { lastmile } from '../../common/command-hint.ts';
 import { toOperatorFailure } from '../../common/errors/adapter-failure.ts';
 import { Failure } from '../../common/errors/failure.ts';
-import { isFutureDated, postponement, type ScheduleClock } from '../../common/schedule-clock.ts';
+import { isFutureDated, type ScheduleClock } from '../../common/schedule-clock.ts';
 import { SerialWork } from '../../common/serial-work.ts';
 import type { Log } from '../../common/telemetry/log.ts';
 import { requireCapability } from '../../state/capabilities/members.ts';
@@ -33,6 +33,15 @@ import {
   DestructionRows,
   type DestructionStore,
 } from '../../state/tables/destruction-rows.ts';
+import {
+  Blocked,
+  type Blocker,
+  blockerOf,
+  clockBlocker,
+  frozenBlocker,
+  problemText,
+  tokenBlocker,
+} from '../blockers/blocker.ts';
 import { LeaderNotes, onBecomingLeader } from '../cluster/leader-tasks.ts';
 import type { EncryptionCounter } from '../gcm-limits.ts';
 import { type KeyCatalog, type KeyVersion, settingsOf, type TokenObject } from '../key-catalog.ts';
@@ -76,9 +85,13 @@ interface DestructionRequest extends Omit<DestructionRow, 'dueAt' | 'done'>, Par
   readonly reads?: readonly AcceptedRead[];
 }
 
-interface Destruction extends DestructionRow {
+export interface Destruction extends DestructionRow {
   /** Why it is blocked, apart from the waiting period. Empty if it is not. */
   readonly problem: string;
+  /** The cause of `problem`. */
+  readonly blocker: Blocker | undefined;
+  /** False once the broker has begun to destroy its objects. */
+  readonly isCancellable: boolean;
   /** True if a refused decryption holds it. */
   readonly isStillRead: boolean;
   /** Says until when this broker's clock postpones it. Empty if it does not. */
@@ -87,6 +100,8 @@ interface Destruction extends DestructionRow {
   readonly isFutureDated: boolean;
 }
 
+type Problem = Pick<Destruction, 'problem' | 'blocker'>;
+
 const POLL_MS = 15_000;
 /** Maximum backoff for attempts that read or write the audit log. */
 const MAX_BACKOFF_MS = 3_600_000;
@@ -94,7 +109,7 @@ const MAX_BACKOFF_MS = 3_600_000;
 export class Destructions {
   readonly #options: DestructionsOptions;
   #rows: readonly DestructionRow[] = [];
-  readonly #problems = new Map<string, string>();
+  readonly #problems = new Map<string, Blocker>();
   readonly #failed = new Map<
     string,
     { readonly error: unknown; readonly restMs: number; readonly until: number }
@@ -120,7 +135,8 @@ export class Destructions {
 
   /** Only the leader destroys keys. The other brokers display its progress. */
   #share(cluster: Cluster): void {
-    const notes = () => [...this.#problems].map(([about, problem]) => ({ about, problem, awaited: '' }));
+    const notes = () =>
+      [...this.#problems].map(([about, blocker]) => ({ about, ...problemOf(blocker), awaited: '' }));
     this.#notes = this.#subscriptions.use(new LeaderNotes(cluster, 'destructions', notes));
     this.#subscriptions.use(onBecomingLeader(cluster, () => this.#pollAfter(0)));
     const following = cluster.follow(DestructionRows, async () => {
@@ -131,9 +147,6 @@ export class Destructions {
   }
 
   list(): readonly Destruction[] {
-    const isOwn = this.#options.cluster?.isLeader !== false;
-    const problemOf = (id: string) =>
-      (isOwn ? this.#problems.get(id) : this.#notes?.about(id)?.problem) ?? '';
     return this.#rows.flatMap((row) => {
       const version = this.#options.catalog.find(row.key, row.version);
       // The row of a cancelled destruction remains until the next poll.
@@ -141,12 +154,21 @@ export class Destructions {
       const refused = this.#refusalOf(row);
       return {
         ...row,
-        problem: refused === undefined ? problemOf(idOf(row)) : stillRead(version, refused).message,
+        ...(refused === undefined
+          ? this.#lastProblem(idOf(row))
+          : problemOf(stillRead(version, refused).blocker)),
+        isCancellable: version.state === 'destroy-scheduled',
         isStillRead: refused !== undefined,
-        postponed: this.#postponement(row.dueAt),
+        postponed: problemText(this.#postponement(row.dueAt)),
         isFutureDated: isFutureDated(row.dueAt - this.#waitMs(row.key), this.#options.clock),
       };
     });
+  }
+
+  #lastProblem(id: string): Problem {
+    if (this.#options.cluster?.isLeader !== false) return problemOf(this.#problems.get(id));
+    const note = this.#notes?.about(id);
+    return { problem: note?.problem ?? '', blocker: note?.blocker };
   }
 
   /** Reads that a scheduled destruction has accepted do not count as stopping it. @throws see `outstandingIn` */
@@ -224,9 +246,9 @@ export class Destructions {
     return Math.max(clock.now() + behindMs, Date.now());
   }
 
-  #postponement(dueAt: number): string {
+  #postponement(dueAt: number): Blocker | undefined {
     const { clock } = this.#options;
-    return postponement(dueAt, dueAt - clock.earliestNow(), clock);
+    return clockBlocker(dueAt, dueAt - clock.earliestNow(), clock);
   }
 
   #pollAfter(ms: number): void {
@@ -322,10 +344,11 @@ export class Destructions {
       this.#problems.delete(id);
     } catch (error) {
       if (this.#closing.signal.aborted) return;
-      const problem = error instanceof AuditError ? error.message : toOperatorFailure(error).message;
-      if (this.#problems.get(id) !== problem)
-        this.#options.log('warn', 'a key destruction is blocked', { key: id, why: problem });
-      this.#problems.set(id, problem);
+      const failure = error instanceof AuditError ? error : toOperatorFailure(error);
+      if (problemText(this.#problems.get(id)) !== failure.message) {
+        this.#options.log('warn', 'a key destruction is blocked', { key: id, why: failure.message });
+      }
+      this.#problems.set(id, blockerOf(failure, failure.message));
     }
   }
 
@@ -365,11 +388,9 @@ export class Destructions {
   async #refuseKnownGaps(version: KeyVersion, row: DestructionRow): Promise<void> {
     const { sharedUses, logEvidence } = this.#options;
     if (version.purpose !== 'encrypt') return;
-    const gaps = [
-      ...memberGaps(await sharedUses.uncounted(version)),
-      ...(await logEvidence.ownGaps(version)),
-    ];
-    requireComplete(version, gaps, overridesOf(row).without);
+    const uncounted = await sharedUses.uncounted(version);
+    const gaps = [...memberGaps(uncounted), ...(await logEvidence.ownGaps(version))];
+    requireComplete(version, gaps, overridesOf(row).without, uncounted);
   }
 
   /**
@@ -400,8 +421,8 @@ export class Destructions {
     if (clock.now() < dueAt) return false;
     if (clock.earliestNow() < dueAt) {
       const why = this.#postponement(dueAt);
-      if (why === '') return false;
-      throw new Failure('CONFLICT', why);
+      if (why === undefined) return false;
+      throw new Blocked(why);
     }
     this.#refuseFrozen('key', name);
     const hold = this.#options.cluster?.hold;
@@ -413,13 +434,17 @@ export class Destructions {
     const { keys, audit, encryptions, store } = this.#options;
     const { tokenSerial } = object;
     const token = keys.tokenOf(tokenSerial);
-    if (token === undefined)
-      throw new Failure(
-        'CONFLICT',
-        `no configured token has serial ${tokenSerial}; if it is permanently gone, run ${lastmile`keys take-off ${tokenSerial} --reason '…'`}`,
-      );
-    if (!isServing(token) || token.info?.serial !== tokenSerial)
-      throw new Failure('TOKEN_UNREACHABLE', `token ${token.name} is ${token.state}`);
+    if (token === undefined) {
+      throw new Blocked({
+        id: 'key-change-token-missing',
+        serial: tokenSerial,
+        fact: `no configured token has serial ${tokenSerial}`,
+        advice: `; if it is permanently gone, run ${lastmile`keys take-off ${tokenSerial} --reason '…'`}`,
+      });
+    }
+    if (!isServing(token) || token.info?.serial !== tokenSerial) {
+      throw new Blocked(tokenBlocker(token), 'TOKEN_UNREACHABLE');
+    }
     const refuseFrozen = (): void => {
       this.#refuseFrozen('key', row.key);
       this.#refuseFrozen('token', token.name);
@@ -456,8 +481,7 @@ export class Destructions {
   }
 
   #refuseFrozen(kind: 'key' | 'token', subject: string): void {
-    if (this.#options.freezes.isFrozen(kind, subject))
-      throw new Failure('CONFLICT', `${kind} ${subject} is frozen`);
+    if (this.#options.freezes.isFrozen(kind, subject)) throw new Blocked(frozenBlocker(kind, subject));
   }
 
   /** Rethrows the last error until the backoff has passed. */
@@ -510,6 +534,10 @@ export class Destructions {
 }
 
 const idOf = ({ key, version }: Pick<DestructionRow, 'key' | 'version'>): string => `${key}#${version}`;
+
+function problemOf(blocker: Blocker | undefined): Problem {
+  return { problem: problemText(blocker), blocker };
+}
 
 function isPendingDestruction(version: KeyVersion | undefined): version is KeyVersion {
   return version?.state === 'destroy-scheduled' || version?.state === 'destroying';

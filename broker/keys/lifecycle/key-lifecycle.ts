@@ -1,9 +1,11 @@
 /** Applies operators' NIST SP 800-57 state transitions to key versions. */
 
+import { isServing } from '../../../hsm-adapters/adapter.ts';
 import { isLogKeyName } from '../../../policy/names/key-name.ts';
 import { lastmile } from '../../common/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import { isRetired, isRolledBack, type RotationStep, rollbackTime } from '../../state/tables/key-rows.ts';
+import { Blocked, tokenBlocker } from '../blockers/blocker.ts';
 import type { SharedKeys } from '../cluster/shared-keys.ts';
 import type { KeyCatalog, KeyVersion } from '../key-catalog.ts';
 import { isInService, type KeyState } from '../key-state.ts';
@@ -157,10 +159,30 @@ export class KeyLifecycle {
   #refuseReplaced({ id }: KeyVersion): void {
     const token = this.#keys.tokens.find((one) => this.#keys.isRefuted(one, id));
     if (token === undefined) return;
-    throw new Failure(
-      'CONFLICT',
-      `${id} is not activated: on token ${token.name}, ${this.#keys.report(token).unusable.get(id)}; find the cause, then run ${lastmile`tokens readmit ${token.name} --reason '…'`} so that its rotation creates a replacement; without a rotation, discard it with ${lastmile`keys deactivate ${id.replace('#', '@')} --reason '…'`}`,
-    );
+    throw new Blocked({
+      id: 'rotation-replica-replaced',
+      token: token.name,
+      fact: `${id} is not activated: on token ${token.name}, ${this.#keys.report(token).unusable.get(id)}`,
+      advice: `; find the cause, then run ${lastmile`tokens readmit ${token.name} --reason '…'`} so that its rotation creates a replacement; without a rotation, discard it with ${lastmile`keys deactivate ${id.replace('#', '@')} --reason '…'`}`,
+    });
+  }
+
+  #requireActive({ id, name }: KeyVersion, remaining: number): void {
+    const state = this.#catalog.find(name, remaining)?.state;
+    if (state === 'active') return;
+    const fact = `${name}#${remaining} is not active: ${id} is kept in use`;
+    if (state === 'suspended')
+      throw new Blocked({ id: 'rotation-version-suspended', fact, version: remaining });
+    throw new Failure('CONFLICT', fact);
+  }
+
+  #requireServed(version: KeyVersion): void {
+    if (this.#keys.possibleTokens(version).length > 0) return;
+    const fact = `${version.id} is not verified on any serving token, so it could not be used`;
+    const holders = version.objects.flatMap(({ tokenSerial }) => this.#keys.tokenOf(tokenSerial) ?? []);
+    const away = holders.find((token) => !isServing(token));
+    if (away !== undefined) throw new Blocked({ ...tokenBlocker(away), fact });
+    throw new Failure('CONFLICT', fact);
   }
 
   /**
@@ -187,15 +209,10 @@ export class KeyLifecycle {
         'CONFLICT',
         `${current.id} is ${isRolledBack(current) ? 'rolled back' : current.state}${transitionHint(current, transition)}`,
       );
-    if (remaining !== 0 && this.#catalog.find(name, remaining)?.state !== 'active')
-      throw new Failure('CONFLICT', `${name}#${remaining} is not active: ${current.id} is kept in use`);
+    if (remaining !== 0) this.#requireActive(current, remaining);
     if (transition !== 'activate') return current;
     this.#refuseReplaced(current);
-    if (this.#keys.possibleTokens(current).length === 0)
-      throw new Failure(
-        'CONFLICT',
-        `${current.id} is not verified on any serving token, so it could not be used`,
-      );
+    this.#requireServed(current);
     const earlier = this.#catalog.versions(name).filter((one) => one.version < version);
     const rejectionReason = this.#activationBlocker(current, earlier);
     if (rejectionReason !== undefined) throw new Failure('CONFLICT', rejectionReason);

@@ -3,12 +3,15 @@
 import type { RetirePolicy } from '../../../policy/decision.ts';
 import { formatDuration } from '../../../policy/names/duration.ts';
 import type { AuditLog } from '../../audit/entry/entry.ts';
+import type { Alarm } from '../../common/alarms/alarm.ts';
 import type { Log } from '../../common/telemetry/log.ts';
 import { messageOf } from '../../common/unknown.ts';
 import { requireCapability } from '../../state/capabilities/members.ts';
 import type { Cluster } from '../../state/cluster/cluster.ts';
 import { isRetired } from '../../state/tables/key-rows.ts';
-import { LeaderNotes } from '../cluster/leader-tasks.ts';
+import { Blocked, type Blocker, blockerOf, problemText } from '../blockers/blocker.ts';
+import { blockerAlarms } from '../blockers/blocker-alarms.ts';
+import { type LeaderNote, LeaderNotes } from '../cluster/leader-tasks.ts';
 import type { KeyVersion } from '../key-catalog.ts';
 import { AUTOMATIC } from '../rotation/plan-rotation.ts';
 import { auditedKeyChange } from '../rotation/rotation-steps.ts';
@@ -39,13 +42,13 @@ interface ScheduleOptions extends Pick<RetirementOptions, 'catalog' | 'clock'> {
 
 const POLL_MS = 5000;
 const RETRY_MS = 8000;
-const MAX_WARNINGS = 5;
+const MAX_LISTED = 5;
 
 export class RetirementSchedule implements AsyncDisposable {
   readonly #options: ScheduleOptions;
   /** Saves queries. Any change of state replaces the `KeyVersion`, and so drops its entry. */
   readonly #unneededSince = new WeakMap<KeyVersion, number>();
-  readonly #blocked = new Map<string, { readonly problem: string; readonly at: number }>();
+  readonly #blocked = new Map<string, { readonly blocker: Blocker; readonly at: number }>();
   readonly #closing = new AbortController();
   readonly #notes: LeaderNotes | undefined;
   readonly #timer = setInterval(() => void this.run(), POLL_MS).unref();
@@ -53,11 +56,10 @@ export class RetirementSchedule implements AsyncDisposable {
 
   constructor(options: ScheduleOptions) {
     this.#options = options;
-    const notes = () => this.#ownWarnings().map((problem, i) => ({ about: `${i}`, problem, awaited: '' }));
-    this.#notes = options.cluster && new LeaderNotes(options.cluster, 'retirements', notes);
+    this.#notes = options.cluster && new LeaderNotes(options.cluster, 'retirements', () => this.#ownNotes());
   }
 
-  /** Runs the due steps, or joins a run in progress. Never rejects: failures become warnings and are retried. */
+  /** Runs the due steps, or joins a run in progress. Never rejects: failures become alarms and are retried. */
   run(): Promise<void> {
     this.#running ??= this.#runAll().finally(() => {
       this.#running = undefined;
@@ -65,10 +67,14 @@ export class RetirementSchedule implements AsyncDisposable {
     return this.#running;
   }
 
-  warnings(): readonly string[] {
-    if (this.#options.cluster?.isLeader !== false) return this.#ownWarnings();
-    const notes = Array.from({ length: MAX_WARNINGS + 1 }, (_, i) => this.#notes?.about(`${i}`));
-    return notes.flatMap((note) => note?.problem ?? []);
+  alarms(): Alarm[] {
+    const { cluster, clock } = this.#options;
+    const notes = cluster?.isLeader === false ? this.#leaderNotes() : this.#ownNotes();
+    return notes.flatMap(({ problem, blocker, keys = [''] }) => {
+      if (blocker === undefined) return [];
+      const tasks = keys.map((subject) => ({ subject, blocker }));
+      return blockerAlarms(tasks, clock.now(), { summary: () => blocker.fact, warning: problem });
+    });
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
@@ -78,12 +84,33 @@ export class RetirementSchedule implements AsyncDisposable {
     await this.#running;
   }
 
-  #ownWarnings(): readonly string[] {
-    const shown = [...this.#blocked]
-      .slice(0, MAX_WARNINGS)
-      .map(([key, { problem }]) => `the retirement of old versions of ${key} is waiting: ${problem}`);
-    const more = this.#blocked.size - shown.length;
-    return more === 0 ? shown : [...shown, `other keys whose retirement is waiting: ${more}`];
+  /** Returns a note for each of the first keys, and then one for each cause among the others. Notes are numbered. */
+  #ownNotes(): LeaderNote[] {
+    const all = [...this.#blocked].map(([key, { blocker }]) => ({ key, blocker }));
+    const notes = all.slice(0, MAX_LISTED).map(({ key, blocker: cause }) => {
+      const blocker = {
+        ...cause,
+        fact: `the retirement of old versions of ${key} is waiting: ${cause.fact}`,
+      };
+      return { keys: [key], blocker, problem: problemText(blocker) };
+    });
+    const others = all.slice(MAX_LISTED);
+    const counted = (count: number): string => `other keys whose retirement is waiting: ${count}`;
+    for (const group of Map.groupBy(others, ({ blocker }) => blocker.id).values()) {
+      if (group[0] === undefined) continue;
+      const blocker = { ...group[0].blocker, fact: counted(group.length) };
+      notes.push({ keys: group.map(({ key }) => key), blocker, problem: counted(others.length) });
+    }
+    return notes.map((note, i) => ({ ...note, about: `${i}`, awaited: '' }));
+  }
+
+  #leaderNotes(): LeaderNote[] {
+    const notes: LeaderNote[] = [];
+    for (;;) {
+      const note = this.#notes?.about(`${notes.length}`);
+      if (note === undefined) return notes;
+      notes.push(note);
+    }
   }
 
   async #runAll(): Promise<void> {
@@ -100,8 +127,9 @@ export class RetirementSchedule implements AsyncDisposable {
         this.#blocked.delete(key);
       } catch (error) {
         const problem = messageOf(error);
-        if (problem !== last?.problem) log('warn', 'a key retirement is waiting', { key, why: problem });
-        this.#blocked.set(key, { problem, at: clock.now() });
+        const isNew = problem !== problemText(last?.blocker);
+        if (isNew) log('warn', 'a key retirement is waiting', { key, why: problem });
+        this.#blocked.set(key, { blocker: blockerOf(error, problem), at: clock.now() });
       }
     }
   }
@@ -128,7 +156,7 @@ export class RetirementSchedule implements AsyncDisposable {
     for (const version of catalog.versions(key).filter((one) => this.#dueSetting(one))) {
       const awaited = await retirement.awaitedLog(version);
       if (awaited === undefined) candidates.push(version);
-      else failures.push(new Error(awaited));
+      else failures.push(new Blocked(awaited));
     }
     while (candidates.length > 0 && !this.#closing.signal.aborted) {
       const batch = candidates.splice(0, RETIREMENT_BATCH);

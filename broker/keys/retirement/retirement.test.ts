@@ -5,6 +5,7 @@ import { People } from '../../../test/fakes/approvers.ts';
 import { policyOf } from '../../../test/fakes/key-use-fixture.ts';
 import { type KeysBroker, KeysCluster } from '../../../test/fakes/keys-cluster.ts';
 import { once } from '../../../test/fakes/memory-cluster.ts';
+import { warningsOf } from '../../common/alarms/alarm.ts';
 import { openRetirement, type RetirementComponents } from '../../server/wiring/retirement.ts';
 import { announceCapabilities } from '../../state/capabilities/members.ts';
 import { StateStore } from '../../state/sqlite/database.ts';
@@ -108,7 +109,7 @@ it('waits for an absent peer, and says so', async () => {
   await all.stop(b);
   await once(a, () => !a.cluster.peers()[0]?.isLive);
   await pass(31);
-  expect([published(), retiring.schedule.warnings()]).toEqual([
+  expect([published(), warningsOf(retiring.schedule.alarms())]).toEqual([
     [1],
     [expect.stringContaining('not running')],
   ]);
@@ -125,7 +126,7 @@ it('waits while an older broker runs', async () => {
   b.cluster.announce();
   await once(a, () => a.cluster.peers().some(({ reports }) => reports.features?.includes('retire')));
   await pass(1);
-  expect([published(), retiring.schedule.warnings()]).toEqual([[], []]);
+  expect([published(), warningsOf(retiring.schedule.alarms())]).toEqual([[], []]);
 });
 
 it.each<[string, () => unknown]>([
@@ -175,11 +176,11 @@ it('requests the approval of a destruction once a day, and schedules it once app
   await pass(31);
   await pass(0.5);
   expect([published(), a.states('k'), people.asked.length]).toEqual([[], ['deactivated'], 1]);
-  expect(retiring.schedule.warnings()).toEqual([expect.stringContaining('k#1 needs approval')]);
+  expect(warningsOf(retiring.schedule.alarms())).toEqual([expect.stringContaining('k#1 needs approval')]);
   await pass(0.5);
   people.approve(people.asked[1]);
   await pass(0.1);
-  expect([a.states('k'), retiring.schedule.warnings()]).toEqual([['destroy-scheduled'], []]);
+  expect([a.states('k'), warningsOf(retiring.schedule.alarms())]).toEqual([['destroy-scheduled'], []]);
   expect(a.audit.of('method').at(-1)).toMatchObject({ detail: { approval: { id: 'a-1' } } });
 });
 

@@ -10,6 +10,7 @@ import { commandName } from '../../common/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { Freezes } from '../../state/freezes.ts';
 import { isRolledBack, retirementTime } from '../../state/tables/key-rows.ts';
+import { type Blocker, problemText } from '../blockers/blocker.ts';
 import type { SharedUses } from '../cluster/shared-uses.ts';
 import type { KeyCatalog, KeyVersion } from '../key-catalog.ts';
 import { outputOfVersion } from '../rotation/version-output.ts';
@@ -52,7 +53,7 @@ export class Retirement {
   }
 
   /** Returns why the version must wait for a former member's log, which may have a JWT that is still valid. */
-  async awaitedLog(version: KeyVersion): Promise<string | undefined> {
+  async awaitedLog(version: KeyVersion): Promise<Blocker | undefined> {
     return await this.#options.sharedUses.awaitedLog(version);
   }
 
@@ -85,7 +86,7 @@ export class Retirement {
 
   /** Durable when it resolves. @throws Failure CONFLICT if the version has changed, or an older broker runs */
   async retire(version: KeyVersion): Promise<KeyVersion> {
-    const obstacle = (await this.awaitedLog(version)) ?? this.obstacle(version);
+    const obstacle = problemText(await this.awaitedLog(version)) || this.obstacle(version);
     if (obstacle !== undefined) throw new Failure('CONFLICT', `${version.id} is not retired: ${obstacle}`);
     const at = retirementTime(version.stateSince);
     const changed = await this.#options.catalog.changeStates([version], 'deactivated', [], undefined, at);

@@ -2,7 +2,7 @@
 
 import type { KeyPolicy } from '../../../policy/decision.ts';
 import { lastmile } from '../../common/command-hint.ts';
-import { Failure } from '../../common/errors/failure.ts';
+import { Blocked } from '../blockers/blocker.ts';
 import type { KeyConsumers } from '../consumers/key-consumers.ts';
 import type { KeyCatalog, KeyVersion } from '../key-catalog.ts';
 import { LOOKBACK_MS } from './consumer-wait.ts';
@@ -29,11 +29,23 @@ export function workloadRejection(
   key: string,
   verifiers: ReturnType<KeyConsumers['verifiersOf']>['verifiers'],
 ): string | undefined {
+  const fact = unstatedAlgorithm(next, verifiers);
+  return fact && `${fact}${updateAdvice(key)}`;
+}
+
+function unstatedAlgorithm(
+  next: Algorithm,
+  verifiers: ReturnType<KeyConsumers['verifiersOf']>['verifiers'],
+): string | undefined {
   const against = verifiers
     .filter(({ accepts }) => accepts?.includes(next) === false)
     .map(({ workload, accepts }) => `${workload} (${accepts?.join(', ') || 'none'})`);
   if (against.length === 0) return undefined;
-  return `${next} is not among the algorithms stated by ${abbreviateNames(against)}: see ${lastmile`keys consumers ${key}`} and update them, or continue without them`;
+  return `${next} is not among the algorithms stated by ${abbreviateNames(against)}`;
+}
+
+function updateAdvice(key: string): string {
+  return `: see ${lastmile`keys consumers ${key}`} and update them, or continue without them`;
 }
 
 /** Returns the algorithm of `next` that the active version lacks. Undefined if there is none, or no active version. */
@@ -51,10 +63,11 @@ export function requireAccepted(
   const algorithm = switchesTo(next, catalog);
   if (algorithm === undefined) return;
   const audience = audienceRejection(algorithm, terms);
-  if (audience !== undefined) throw new Failure('CONFLICT', audience);
+  if (audience !== undefined) throw new Blocked({ id: 'rotation-refused-by-policy', fact: audience });
   const known = consumers?.verifiersOf(next.name, terms?.rotation.lookbackMs ?? LOOKBACK_MS);
-  const workloads = workloadRejection(algorithm, next.name, known?.verifiers ?? []);
-  const id = `${next.name}@${next.version}`;
-  if (workloads !== undefined)
-    throw new Failure('CONFLICT', `${workloads}: ${lastmile`keys activate ${id} --reason '…'`}`);
+  const fact = unstatedAlgorithm(algorithm, known?.verifiers ?? []);
+  if (fact === undefined) return;
+  const { name, version } = next;
+  const advice = `${updateAdvice(name)}: ${lastmile`keys activate ${name}@${version} --reason '…'`}`;
+  throw new Blocked({ id: 'rotation-refused-by-clients', fact, advice, version });
 }

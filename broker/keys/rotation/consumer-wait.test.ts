@@ -5,10 +5,12 @@ import type { KeyPolicy } from '../../../policy/decision.ts';
 import { KeyUseFixture } from '../../../test/fakes/key-use-fixture.ts';
 import { withoutUses } from '../../../test/fakes/rotating-fixture.ts';
 import { scheduleClock } from '../../../test/fakes/schedule-clock.ts';
-import { rotationWarnings } from '../../server/status/rotations.ts';
+import { warningsOf } from '../../common/alarms/alarm.ts';
+import { rotationAlarms } from '../../server/status/rotations.ts';
 import { asPort } from '../../state/sqlite/port.ts';
 import { ConsumerRows } from '../../state/tables/consumer-rows.ts';
 import { RotationRows } from '../../state/tables/rotation-rows.ts';
+import { problemText } from '../blockers/blocker.ts';
 import { KeyConsumers } from '../consumers/key-consumers.ts';
 import { KeyLifecycle } from '../lifecycle/key-lifecycle.ts';
 import { Rotations, type RotationsOptions } from './key-rotation.ts';
@@ -83,13 +85,13 @@ describe('a rotation', () => {
   it('immediately reports the workloads that have not fetched the new public key, the deadline, and the command that skips the wait', async () => {
     const awaited = /verifier has not fetched version 2.*until 2030-01-02T01:00.*keys activate app\/sign@2/;
     consumers.looked(VERIFIER, {}, KEY, 1);
-    expect(rotations.blockingConsumers(await rotations.begin(asked))).toMatch(awaited);
-    expect(rotationWarnings(rotations)).toEqual([expect.stringMatching(awaited)]);
+    expect(problemText(rotations.activationBlocker(await rotations.begin(asked)))).toMatch(awaited);
+    expect(warningsOf(rotationAlarms(rotations, Date.now()))).toEqual([expect.stringMatching(awaited)]);
     await pass(HOUR);
     expect((await rotations.pause(KEY, false)).problem).toMatch(awaited);
     await options.lifecycle.change('activate', KEY, 2);
     await pass(15_000);
-    expect([current(), rotationWarnings(rotations)]).toEqual([2, []]);
+    expect([current(), warningsOf(rotationAlarms(rotations, Date.now()))]).toEqual([2, []]);
   });
 
   it('pauses and names the workloads that have not fetched the new public key by the deadline, and completes when resumed', async () => {

@@ -3,9 +3,9 @@
 import type { KeyPolicy } from '../../../policy/decision.ts';
 import { defaultMs } from '../../../policy/schema/defaults.ts';
 import { lastmile } from '../../common/command-hint.ts';
-import { Failure } from '../../common/errors/failure.ts';
 import { pruningTime, type ScheduleClock } from '../../common/schedule-clock.ts';
 import type { RotationRow } from '../../state/tables/rotation-rows.ts';
+import { Blocked, type Blocker } from '../blockers/blocker.ts';
 import type { SharedUses } from '../cluster/shared-uses.ts';
 import type { KeyConsumers } from '../consumers/key-consumers.ts';
 import type { KeyCatalog } from '../key-catalog.ts';
@@ -23,25 +23,14 @@ interface AwarenessOptions {
   readonly clock: ScheduleClock;
 }
 
-/** A step is blocked because a workload has not fetched the next version, or still signs with the previous one. */
-export class Unaware extends Failure {
-  /** True if the wait limit has passed, so an operator must resume the rotation. */
-  readonly isStopped: boolean;
-
-  constructor(message: string, isStopped: boolean) {
-    super('CONFLICT', message);
-    this.isStopped = isStopped;
-  }
-}
-
-/** @throws Unaware; Failure if a peer does not respond */
+/** @throws Blocked; Failure if a peer does not respond */
 export async function waitForConsumers(row: RotationRow, options: AwarenessOptions): Promise<void> {
   const since = lookbackStart(row, options);
   if (since === undefined) return;
   const { sharedUses } = options;
   const elsewhere = await sharedUses.unawareOf(row.key, row.version, since);
   const awaited = awaitedConsumers(row, options, elsewhere);
-  if (awaited !== '') throw new Unaware(awaited, isPastWaitLimit(row, options.clock.now()));
+  if (awaited !== undefined) throw new Blocked(awaited);
 }
 
 /** Returns the time after which a fetch counts, or undefined if this rotation waits for no workloads. */
@@ -56,29 +45,40 @@ function lookbackStart(
   return pruningTime(clock) - (terms(key)?.rotation.lookbackMs ?? LOOKBACK_MS);
 }
 
-/** Describes the workloads that block activation, or returns ''. `elsewhere` holds the peers' responses. */
+/** Describes the workloads that block activation, if any. `elsewhere` holds the peers' responses. */
 export function awaitedConsumers(
   row: RotationRow,
   options: AwarenessOptions,
   elsewhere: readonly ReturnType<KeyConsumers['unawareOf']>[] = [],
-): string {
+): Blocker | undefined {
   const { consumers, terms, clock } = options;
   const { key, version, waitMs = 0 } = row;
   const since = lookbackStart(row, options);
-  if (since === undefined) return '';
+  if (since === undefined) return undefined;
   const all = [consumers.unawareOf(key, version, since), ...elsewhere];
   const workloads = [...new Set(all.flatMap((one) => one.workloads))].sort();
   const hasOthers = all.some((one) => one.hasOthers);
   const isOver = isPastWaitLimit(row, clock.now());
   const goesOn = terms(key)?.rotation.afterLimit === 'activate';
   if ((workloads.length === 0 && !hasOthers) || (goesOn && isPastWaitLimit(row, pruningTime(clock))))
-    return '';
+    return undefined;
   const who = [namesOf(workloads), hasOthers ? 'untracked workloads' : ''].filter(Boolean).join(', ');
   const what = `${who} ${workloads.length === 1 && !hasOthers ? 'has' : 'have'} not fetched version ${version}`;
-  if (isOver)
-    return `${what}, and the wait limit has passed: ${lastmile`keys rotation resume ${key} --reason '…'`} continues without them`;
-  const until = new Date(dueAt(row) + waitMs).toISOString();
-  return `${what}; waiting until ${until}, when the rotation ${goesOn ? 'continues' : 'stops'}; resuming does not end this wait, but ${lastmile`keys activate ${key}@${version} --reason '…'`} activates it now`;
+  if (isOver) {
+    return {
+      id: 'rotation-stopped',
+      fact: `${what}, and the wait limit has passed`,
+      advice: `: ${lastmile`keys rotation resume ${key} --reason '…'`} continues without them`,
+    };
+  }
+  const untilMs = dueAt(row) + waitMs;
+  return {
+    id: 'rotation-awaits-clients',
+    version,
+    untilMs,
+    fact: what,
+    advice: `; waiting until ${new Date(untilMs).toISOString()}, when the rotation ${goesOn ? 'continues' : 'stops'}; resuming does not end this wait, but ${lastmile`keys activate ${key}@${version} --reason '…'`} activates it now`,
+  };
 }
 
 export function namesOf(workloads: readonly string[]): string {

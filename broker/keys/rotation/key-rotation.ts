@@ -6,15 +6,24 @@ import { AuditError } from '../../audit/entry/entry.ts';
 import { lastmile } from '../../common/command-hint.ts';
 import { describeWriteFailure, isDiskFull } from '../../common/errors/disk-full.ts';
 import { Failure } from '../../common/errors/failure.ts';
-import { isFutureDated, postponement, WatchedPeriod } from '../../common/schedule-clock.ts';
+import { isFutureDated, WatchedPeriod } from '../../common/schedule-clock.ts';
 import { SerialWork } from '../../common/serial-work.ts';
 import type { Log } from '../../common/telemetry/log.ts';
 import type { Cluster } from '../../state/cluster/cluster.ts';
 import { RestrictionWrites } from '../../state/restriction-writes.ts';
 import { isSupersedable, type RotationRow, type RotationStore } from '../../state/tables/rotation-rows.ts';
+import {
+  Blocked,
+  type Blocker,
+  blockerOf,
+  clockBlocker,
+  problemText,
+  UNCERTAIN_CLOCK,
+} from '../blockers/blocker.ts';
+import type { LeaderNote } from '../cluster/leader-tasks.ts';
 import type { MinDecryptVersions } from '../lifecycle/min-decrypt-versions.ts';
 import { rotationSchedule, startDueRotations } from './automatic-rotation.ts';
-import { awaitedConsumers, Unaware } from './consumer-wait.ts';
+import { awaitedConsumers } from './consumer-wait.ts';
 import { type LostVersion, planRotation, type RotationRequest, restarted, URGENT } from './plan-rotation.ts';
 import { rollbackTarget } from './rollback-target.ts';
 import { awaitedConfirmation, confirmed, isConfirmed, withPause, withWaitLimit } from './rollout-wait.ts';
@@ -75,7 +84,7 @@ type StepOutcome =
 export class Rotations {
   readonly #options: RotationsOptions;
   readonly #rows = new Map<string, RotationRow>();
-  readonly #problems = new Map<string, string>();
+  readonly #problems = new Map<string, Blocker>();
   readonly #waits = new WeakMap<RotationRow, Wait>();
   /** The overlap or `keep` period of each key's current step. */
   readonly #periods = new Map<string, WatchedPeriod>();
@@ -188,12 +197,12 @@ export class Rotations {
   }
 
   /** Describes who would block activation now, even during the overlap. Omits peers' callers. */
-  blockingConsumers({ key, version, step, isPaused }: Rotation): string {
+  activationBlocker({ key, version, step, isPaused }: Rotation): Blocker | undefined {
     const { catalog, logKey } = this.#options;
     const row = this.#rows.get(key);
-    if (row === undefined || step !== 'activate' || isPaused || key === logKey?.key) return '';
-    if (catalog.find(key, version)?.state !== 'pre-activation') return '';
-    return awaitedConfirmation(row, this.#options) || awaitedConsumers(row, this.#options);
+    if (row === undefined || step !== 'activate' || isPaused || key === logKey?.key) return undefined;
+    if (catalog.find(key, version)?.state !== 'pre-activation') return undefined;
+    return awaitedConfirmation(row, this.#options) ?? awaitedConsumers(row, this.#options);
   }
 
   /** False if the version is already confirmed or active. @throws Failure CONFLICT if no rotation will activate it */
@@ -422,15 +431,36 @@ export class Rotations {
     return row;
   }
 
-  #noteOf(row: RotationRow) {
+  #noteOf(row: RotationRow): Omit<LeaderNote, 'about'> {
     const note = this.#shared?.noteOf(row);
-    return note ?? { awaited: '', ...this.#waits.get(row), problem: this.#problems.get(row.key) ?? '' };
+    if (note !== undefined) return note;
+    const blocker = this.#problems.get(row.key);
+    return {
+      awaited: '',
+      ...this.#waits.get(row),
+      problem: problemText(blocker),
+      ...(blocker && { blocker }),
+    };
   }
 
   #describe(row: RotationRow): Rotation {
-    const { awaited, problem, until = dueAt(row) } = this.#noteOf(row);
-    const [isPaused, isOver] = [this.#isPaused(row), !this.#rows.has(row.key)];
-    return { ...row, isPaused, awaited, step: row.step as Step, dueAt: until, problem, isOver };
+    const { awaited, problem, blocker, until = dueAt(row) } = this.#noteOf(row);
+    const isPaused = this.#isPaused(row);
+    return {
+      ...row,
+      isPaused,
+      awaited,
+      step: row.step as Step,
+      dueAt: until,
+      problem,
+      blocker: isPaused ? this.#pauseOf(row) : blocker,
+      isOver: !this.#rows.has(row.key),
+    };
+  }
+
+  #pauseOf({ isPaused, plan }: RotationRow): Blocker {
+    const pausedPlan = this.#options.isPlanPaused?.(plan) ? plan : undefined;
+    return { id: 'rotation-paused', fact: 'it is paused', isKeyPaused: isPaused, pausedPlan };
   }
 
   #isPaused({ isPaused, plan }: RotationRow): boolean {
@@ -510,11 +540,11 @@ export class Rotations {
     if (waitMs > 0) return { kind: 'early', waitMs };
     // With an uncertain clock, the waiting period may not really have passed.
     if (!Number.isFinite(clock.uncertaintyMs())) {
-      return { kind: 'blocked', error: new Failure('CONFLICT', 'the clock is uncertain') };
+      return { kind: 'blocked', error: new Blocked(UNCERTAIN_CLOCK) };
     }
     const leftMs = this.#periods.get(row.key)?.leftMs() ?? 0;
-    const postponed = postponement(dueAt(row), leftMs, clock);
-    if (postponed !== '') return { kind: 'blocked', error: new Failure('CONFLICT', postponed) };
+    const postponed = clockBlocker(dueAt(row), leftMs, clock);
+    if (postponed !== undefined) return { kind: 'blocked', error: new Blocked(postponed) };
     if (leftMs > 0) return { kind: 'early', waitMs: leftMs };
     return undefined;
   }
@@ -538,14 +568,14 @@ export class Rotations {
   #retryLater(row: RotationRow, error: unknown): void {
     const { log, cluster } = this.#options;
     const { key, step } = row;
-    const problem = problemOf(error);
-    const isNew = this.#problems.get(key) !== problem;
+    const blocker = blockerOf(error, problemOf(error));
+    const isNew = problemText(this.#problems.get(key)) !== problemText(blocker);
     if (isNew) log('warn', 'a rotation waits', { key, step, why: errorForLog(error) });
-    if (error instanceof Unaware && error.isStopped && !this.#stopped.has(row)) {
+    if (blocker.id === 'rotation-stopped' && !this.#stopped.has(row)) {
       this.#stopped.add(row);
       this.#options.onStopped?.(row);
     }
-    this.#problems.set(key, problem);
+    this.#problems.set(key, blocker);
     if (isNew) {
       this.#options.onChange?.(key);
       cluster?.announce();
@@ -559,7 +589,7 @@ export class Rotations {
   }
 
   #announce(row: RotationRow): void {
-    const todo = awaitedConfirmation(row, this.#options);
+    const todo = problemText(awaitedConfirmation(row, this.#options));
     if (todo === '' || this.#announced.get(row.key) === row.version) return;
     this.#announced.set(row.key, row.version);
     this.#options.onUnconfirmed?.(row, todo);

@@ -5,8 +5,9 @@ import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { ANNA, actingFor, withCredential } from '../../../test/fakes/attested.ts';
 import { API, callerOf, callFor, OTHER } from '../../../test/fakes/key-use-fixture.ts';
 import { RotatingFixture } from '../../../test/fakes/rotating-fixture.ts';
+import { warningsOf } from '../../common/alarms/alarm.ts';
 import { checkKeyState } from '../../keyuse/key-checks.ts';
-import { rotationWarnings } from '../../server/status/rotations.ts';
+import { rotationAlarms } from '../../server/status/rotations.ts';
 
 const key = 'web/tls';
 const MINUTE = 60_000;
@@ -39,7 +40,7 @@ const verify = ({ version, signature }) =>
   });
 const confirm = (who = API, version = 2) =>
   broker.keys.keyUse.confirmation.confirm(callerOf(who), callFor(), { key, version });
-const warnings = () => rotationWarnings(broker.rotating.rotations).join('\n');
+const warnings = () => warningsOf(rotationAlarms(broker.rotating.rotations, Date.now())).join('\n');
 const UNUSABLE = { reason: 'KEY_UNUSABLE' };
 
 async function rotateAndConfirm() {

@@ -7,8 +7,9 @@ import type { RotationPolicy } from '../../../policy/decision.ts';
 import { lastmile } from '../../common/command-hint.ts';
 import { pruningTime } from '../../common/schedule-clock.ts';
 import type { RotationRow } from '../../state/tables/rotation-rows.ts';
+import { Blocked, type Blocker } from '../blockers/blocker.ts';
 import type { KeyVersion } from '../key-catalog.ts';
-import { isPastWaitLimit, namesOf, pausedOrResumed, Unaware } from './consumer-wait.ts';
+import { isPastWaitLimit, namesOf, pausedOrResumed } from './consumer-wait.ts';
 import { WAIT_LIMIT_MS } from './plan-rotation.ts';
 import { dueAt } from './rotation-state.ts';
 import type { RotationStepOptions } from './rotation-steps.ts';
@@ -16,7 +17,7 @@ import type { RotationStepOptions } from './rotation-steps.ts';
 /** The shortest time without a signature after which a workload counts as having left a version. */
 const MIN_QUIET_MS = 30_000;
 
-type Options = Pick<RotationStepOptions, 'catalog' | 'terms' | 'missingIssuerCertificate'>;
+type Options = Pick<RotationStepOptions, 'catalog' | 'terms' | 'clock' | 'missingIssuerCertificate'>;
 
 /** The mark names the version, so that it lapses if the version is replaced. */
 export function confirmed(row: RotationRow): RotationRow {
@@ -50,26 +51,35 @@ export function withWaitLimit(row: RotationRow, { terms }: Options): RotationRow
   return { ...row, waitMs: row.waitMs ?? terms(row.key)?.rotation.waitLimitMs ?? WAIT_LIMIT_MS };
 }
 
-/** Says who must do what before the activation, or returns ''. */
-export function awaitedConfirmation(row: RotationRow, options: Options): string {
+/** Says who must do what before the activation, if anything. */
+export function awaitedConfirmation(row: RotationRow, options: Options): Blocker | undefined {
   const next = row.step === 'activate' ? options.catalog.find(row.key, row.version) : undefined;
   const uncertified = next?.state === 'pre-activation' && options.missingIssuerCertificate?.(next);
   if (uncertified) return uncertified;
   const { needs, confirmedBy = [] } = unconfirmed(row, options) ?? {};
-  if (needs === undefined) return '';
+  if (needs === undefined) return undefined;
   const { key, version } = row;
   const task =
     needs === 'certificate'
-      ? `version ${version} needs a certificate: ${lastmile`keys csr ${key} --like CERTIFICATE`} writes the request. Once it is installed`
-      : `version ${version} must be distributed: ${lastmile`keys show ${key}`} prints its public key. Once every verifier has it`;
+      ? `${lastmile`keys csr ${key} --like CERTIFICATE`} writes the request. Once it is installed`
+      : `${lastmile`keys show ${key}`} prints its public key. Once every verifier has it`;
   const workloads =
     confirmedBy.length === 0 ? '' : `${namesOf(confirmedBy.map(({ text }) => text))} confirms, or `;
-  return `${task}, ${workloads}an operator runs ${lastmile`keys confirm ${key}@${version} --reason '…'`}`;
+  const untilMs = dueAt(row);
+  const isExpected = confirmedBy.length > 0 && options.clock.now() < untilMs;
+  return {
+    id: isExpected ? 'rotation-awaits-confirmation' : 'rotation-needs-confirmation',
+    version,
+    needs,
+    untilMs,
+    fact: `version ${version} ${needs === 'certificate' ? 'needs a certificate' : 'must be distributed'}`,
+    advice: `: ${task}, ${workloads}an operator runs ${lastmile`keys confirm ${key}@${version} --reason '…'`}`,
+  };
 }
 
 /**
  * A workload still signs with `old` if it pinned it within the `keep` period, counted back from now and capped by the
- * wait limit. @throws Unaware; Failure if a peer does not respond
+ * wait limit. @throws Blocked; Failure if a peer does not respond
  */
 export async function waitForSigners(
   row: RotationRow,
@@ -88,11 +98,10 @@ export async function waitForSigners(
     .filter((workload) => !freezes.isWorkloadFrozen(workload))
     .sort();
   if (signers.length === 0) return;
-  const limit = isOver
-    ? 'the wait limit has passed'
-    : `waiting until ${new Date(dueAt(row) + waitMs).toISOString()}`;
-  throw new Unaware(
-    `version ${old.version} still signs for ${namesOf(signers)}: switch each to version ${row.version}; ${limit}; ${lastmile`keys deactivate ${key}@${old.version} --reason '…'`} ends its use now`,
-    isOver,
-  );
+  const untilMs = dueAt(row) + waitMs;
+  const limit = isOver ? 'the wait limit has passed' : `waiting until ${new Date(untilMs).toISOString()}`;
+  const fact = `version ${old.version} still signs for ${namesOf(signers)}`;
+  const advice = `: switch each to version ${row.version}; ${limit}; ${lastmile`keys deactivate ${key}@${old.version} --reason '…'`} ends its use now`;
+  if (isOver) throw new Blocked({ id: 'rotation-stopped', fact, advice });
+  throw new Blocked({ id: 'rotation-awaits-signers', fact, advice, version: old.version, untilMs });
 }

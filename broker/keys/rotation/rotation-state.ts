@@ -1,8 +1,10 @@
 /** Defines a key rotation's state: its next step, and when that is due. */
 
-import { lastmile } from '../../common/command-hint.ts';
+import { lastmile, lastmileLine } from '../../common/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { RotationRow } from '../../state/tables/rotation-rows.ts';
+import type { Blocker } from '../blockers/blocker.ts';
+import type { BlockedTask } from '../blockers/blocker-remedies.ts';
 import type { KeyVersion } from '../key-catalog.ts';
 
 /** The steps, in order; each is idempotent. `queued` means that a bulk plan has not started the key yet. */
@@ -14,6 +16,8 @@ export interface Rotation extends RotationRow {
   readonly dueAt: number;
   /** Why the step is blocked. Empty if it is not. */
   readonly problem: string;
+  /** The cause of a pause, of `problem`, or of a wait that the clock prolongs. */
+  readonly blocker?: Blocker | undefined;
   /** Describes an expected wait, which causes no warning. */
   readonly awaited: string;
   readonly isOver: boolean;
@@ -27,6 +31,16 @@ function resumeCommands({ key, plan }: Pick<RotationRow, 'key' | 'plan'>): strin
 /** Every warning that a paused rotation causes must say how to resume it, because a restore pauses it unasked. */
 export function pausedHint(rotation: Pick<RotationRow, 'key' | 'plan'>): string {
   return `it is paused until you run ${resumeCommands(rotation)}`;
+}
+
+export function blockedRotation(key: string, blocker: Blocker): BlockedTask {
+  if (blocker.id !== 'key-change-frozen') return { subject: key, blocker };
+  const elsewhere = {
+    command: lastmileLine`keys prepare ${key} --token OTHER --reason '…'`,
+    when: 'the token must stay frozen',
+    note: 'create the next version without it',
+  };
+  return { subject: key, blocker, steps: [elsewhere] };
 }
 
 export function alreadyRotating({ key, plan, step }: RotationRow): Failure {

@@ -5,12 +5,12 @@ import { auditedBrokerChange } from '../../audit/entry/audited-change.ts';
 import type { AuditLog, EntryValue } from '../../audit/entry/entry.ts';
 import type { VersionUse, VersionUses } from '../../audit/entry/version-use.ts';
 import { lastmile } from '../../common/command-hint.ts';
-import { Failure } from '../../common/errors/failure.ts';
-import { isFutureDated, postponement, type ScheduleClock } from '../../common/schedule-clock.ts';
+import { isFutureDated, type ScheduleClock } from '../../common/schedule-clock.ts';
 import type { Cluster } from '../../state/cluster/cluster.ts';
 import type { Freezes } from '../../state/freezes.ts';
 import type { KeySetAgeStore } from '../../state/tables/key-set-age-rows.ts';
 import type { RotationRow } from '../../state/tables/rotation-rows.ts';
+import { Blocked, type Blocker, clockBlocker, frozenBlocker, problemText } from '../blockers/blocker.ts';
 import type { SharedUses } from '../cluster/shared-uses.ts';
 import type { KeyConsumers } from '../consumers/key-consumers.ts';
 import type { KeyAdministration } from '../key-administration.ts';
@@ -39,7 +39,7 @@ export interface RotationStepOptions {
   /** True if activating this key's versions needs approval but importing them does not. */
   readonly isImportUnchecked: (key: string) => boolean;
   /** Says what to do if `next` belongs to an issuer and has no certificate in the policy. */
-  readonly missingIssuerCertificate?: (next: KeyVersion) => string | undefined;
+  readonly missingIssuerCertificate?: (next: KeyVersion) => Blocker | undefined;
   readonly keySetAges: KeySetAgeStore;
   readonly cluster: Pick<Cluster, 'hold'> | undefined;
   readonly audit: Pick<AuditLog, 'append'>;
@@ -56,7 +56,11 @@ export interface Wait {
   readonly awaited: string;
   /** Unix milliseconds. Absent if unknown. */
   readonly until?: number;
+  /** Set if the clock prolongs the wait. */
+  readonly blocker?: Blocker;
 }
+
+type TimedWait = Wait & { readonly until: number };
 
 /** The longest `publish.maxAge` that a policy may set. */
 const MAX_CACHE_MS = 86_400_000;
@@ -109,13 +113,15 @@ export const ROTATION_STEPS: Record<
       requireUsable(next);
       // Approving a rotation, or a policy that rotates, does not approve an imported key.
       if (isImported(next) && options.isImportUnchecked(row.key)) {
-        throw new Failure(
-          'CONFLICT',
-          `its next version was imported and needs its own approval: ${lastmile`keys activate ${row.key}@${row.version} --reason '…'`}`,
-        );
+        throw new Blocked({
+          id: 'rotation-needs-approval',
+          version: row.version,
+          fact: 'its next version was imported and needs its own approval',
+          advice: `: ${lastmile`keys activate ${row.key}@${row.version} --reason '…'`}`,
+        });
       }
       const missing = awaitedConfirmation(row, options);
-      if (missing !== '') throw new Failure('CONFLICT', missing);
+      if (missing !== undefined) throw new Blocked(missing);
       await waitForConsumers(row, options);
       requireAccepted(next, catalog, terms(row.key), row.overruleWorkloads ? undefined : options.consumers);
       const windows = row.by === AUTOMATIC ? terms(row.key)?.rotation.windows : undefined;
@@ -129,7 +135,7 @@ export const ROTATION_STEPS: Record<
   async deactivate(row, options) {
     const { catalog, clock } = options;
     const uses = await usesOfReplaced(row, options);
-    let first: Required<Wait> | undefined;
+    let first: TimedWait | undefined;
     for (const earlier of replacedBy(row.version, catalog.versions(row.key))) {
       const made = outputOfVersion(earlier, uses);
       // Its output has an unknown lifetime, so an operator must deactivate it.
@@ -147,11 +153,9 @@ export const ROTATION_STEPS: Record<
       if (isDue) {
         // Require the new version to stay active. It could be revoked concurrently, leaving none.
         await applyTransition('deactivate', earlier, row, options, row.version);
-      } else if (first === undefined || made.expiresAt < first.until)
-        first = {
-          awaited: awaitedExpiry(earlier, made.expiresAt, clock),
-          until: made.expiresAt,
-        };
+      } else if (first === undefined || made.expiresAt < first.until) {
+        first = awaitedExpiry(earlier, made.expiresAt, clock);
+      }
     }
     return first ?? 'over';
   },
@@ -166,10 +170,11 @@ function requireUsable(next: KeyVersion | undefined): void {
   if (isInService(next.state) || next.state === 'suspended') return;
   const end = lastmile`keys rotation roll-back ${next.name} --reason '…'`;
   const start = lastmile`keys rotate ${next.name} --reason '…'`;
-  throw new Failure(
-    'CONFLICT',
-    `${next.id} is ${next.state}: end the rotation with ${end}, and start another with ${start}`,
-  );
+  throw new Blocked({
+    id: 'rotation-version-lost',
+    fact: `${next.id} is ${next.state}`,
+    advice: `: end the rotation with ${end}, and start another with ${start}`,
+  });
 }
 
 /** @throws Failure CONFLICT if the step depends on when output expires, and a former member's log is awaited */
@@ -185,15 +190,16 @@ async function usesOfReplaced(
     const waitsForExpiry =
       row.keepMs === undefined ? outputOfVersion(earlier, uses).isAllExpiring : signsCrls;
     const awaited = waitsForExpiry ? await sharedUses.awaitedLog(earlier) : undefined;
-    if (awaited !== undefined) throw new Failure('CONFLICT', awaited);
+    if (awaited !== undefined) throw new Blocked(awaited);
   }
   return uses;
 }
 
-function awaitedExpiry({ version }: KeyVersion, expiresAt: number, clock: ScheduleClock): string {
+function awaitedExpiry({ version }: KeyVersion, expiresAt: number, clock: ScheduleClock): TimedWait {
   const awaited = `the last JWT or certificate of version ${version} to expire`;
-  const postponed = postponement(expiresAt, expiresAt - clock.earliestNow(), clock);
-  return postponed === '' ? awaited : `${awaited} (${postponed})`;
+  const blocker = clockBlocker(expiresAt, expiresAt - clock.earliestNow(), clock);
+  if (blocker === undefined) return { awaited, until: expiresAt };
+  return { awaited: `${awaited} (${problemText(blocker)})`, until: expiresAt, blocker };
 }
 
 /** A scheduled rotation may have begun before the disk's snapshot was taken, or while a token was unreachable. */
@@ -239,11 +245,10 @@ async function prepareNext(row: RotationRequest, options: RotationStepOptions): 
     requireCreatingRole(holders);
     // The frozen token may be the one that the key was stolen from.
     const frozen = holders.find(({ name }) => options.freezes.isFrozen('token', name));
-    if (frozen !== undefined)
-      throw new Failure(
-        'CONFLICT',
-        `token ${frozen.name} is frozen: ${lastmile`keys prepare KEY --token OTHER --reason '…'`} creates the next version without it`,
-      );
+    if (frozen !== undefined) {
+      const advice = `: ${lastmile`keys prepare KEY --token OTHER --reason '…'`} creates the next version without it`;
+      throw new Blocked({ ...frozenBlocker('token', frozen.name), advice });
+    }
     // Check before the audit entry, because the step is retried until the absent member returns.
     const hold = options.cluster?.hold;
     if (hold !== undefined) throw hold;

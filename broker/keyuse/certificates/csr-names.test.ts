@@ -4,7 +4,8 @@ import { afterAll, afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { ROOT } from '../../../test/fakes/certificate-fixture.ts';
 import { ParentCa } from '../../../test/fakes/parent-ca.ts';
 import { RotatingFixture } from '../../../test/fakes/rotating-fixture.ts';
-import { rotationWarnings } from '../../server/status/rotations.ts';
+import { warningsOf } from '../../common/alarms/alarm.ts';
+import { rotationAlarms } from '../../server/status/rotations.ts';
 import { issuerCsrs } from './issuer-csr.ts';
 
 const key = 'web/tls';
@@ -97,7 +98,9 @@ it('rotating a CA key warns that the new version needs a certificate, and caller
   const issuer = await ca.certifyKey(broker.keys.catalog.find(key, 1).objects[0].publicKey);
   Object.assign(broker.keys.policy, { certificateProfiles: [{ ...ROOT, issuer }] });
   await broker.admin('RotateKey', { key, reason: 'test' });
-  expect(rotationWarnings(broker.rotating.rotations).join()).toContain('`lastmile keys csr web/tls`');
+  expect(warningsOf(rotationAlarms(broker.rotating.rotations, Date.now())).join()).toContain(
+    '`lastmile keys csr web/tls`',
+  );
   expect(broker.notices).toMatchObject([{ type: 'rotation.waiting', key, version: 2, needs: 'certificate' }]);
   await expect(csr({ dnsNames: ['web'] })).rejects.toThrow('is an issuer');
   expect(await printed({})).toContain('CA:TRUE');

@@ -7,6 +7,7 @@ import { afterEach, describe, expect, it } from 'vitest';
 import { policyOf } from '../../../test/fakes/key-use-fixture.ts';
 import { type KeysBroker, KeysCluster } from '../../../test/fakes/keys-cluster.ts';
 import { MemoryCluster, once } from '../../../test/fakes/memory-cluster.ts';
+import { warningsOf } from '../../common/alarms/alarm.ts';
 import { NO_PEERS, SharedUses } from '../../keys/cluster/shared-uses.ts';
 import { partOfOutstanding } from '../../keys/consumers/outstanding-ciphertexts.ts';
 import { Replica } from '../../state/cluster/replica.ts';
@@ -238,7 +239,7 @@ it("scheduled retirement waits for the log, says how to end the wait, and then c
     return isRetired(version('jwt'));
   };
   expect(await isRetiredAfter(0)).toBe(false);
-  expect([retiring.schedule.warnings(), a.audit.of('method')]).toEqual([
+  expect([warningsOf(retiring.schedule.alarms()), a.audit.of('method')]).toEqual([
     [expect.stringContaining('cluster final-log DIR')],
     [],
   ]);

@@ -1,10 +1,12 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { expectAlarm } from '../../../test/fakes/alarms.ts';
 import { CertificateFixture, DAY, issue, NOW, ROOT, SELF } from '../../../test/fakes/certificate-fixture.ts';
 import { typedSigner } from '../../../test/fakes/typed-signer.ts';
+import { warningsOf } from '../../common/alarms/alarm.ts';
 import type { KeyVersion } from '../../keys/key-catalog.ts';
 import {
   checkNextIssuerKey,
-  issuerKeyWarnings,
+  issuerKeyAlarms,
   issuerRemainingRatio,
   issuerValidityPeriods,
   issuerWarnings,
@@ -144,14 +146,19 @@ describe('an issuer with a key pair per token', () => {
   it("warns, naming the profile and key, if a token's key has no certificate", async () => {
     const third = typedSigner('ES256');
     const one = fixture.web({ issuer: fixture.rootPem });
-    const [told] = issuerKeyWarnings(one, several(fixture.root, next, third));
+    const [told] = warningsOf([
+      await expectAlarm(
+        'profile-issuer-key-uncertified',
+        issuerKeyAlarms(one, several(fixture.root, next, third)),
+      ),
+    ]);
     expect(told).toBe(
       'the certificate profile `web`: ca/workloads#1 is a different key on each of its tokens, and the issuer has certificates for 1 of the 3: the other tokens cannot issue; get a certificate for each key that `lastmile public-key ca/workloads --all` prints',
     );
     const all = [fixture.rootPem, await certificate(0, 90, next), await certificate(0, 90, third)].join('');
-    expect(issuerKeyWarnings(fixture.web({ issuer: all }), several(fixture.root, next, third))).toEqual([]);
-    expect(issuerKeyWarnings(one, several(next, third))).toEqual([]);
-    expect(issuerKeyWarnings(fixture.web({ issuer: 'self' }), several(next, third))).toEqual([]);
+    expect(issuerKeyAlarms(fixture.web({ issuer: all }), several(fixture.root, next, third))).toEqual([]);
+    expect(issuerKeyAlarms(one, several(next, third))).toEqual([]);
+    expect(issuerKeyAlarms(fixture.web({ issuer: 'self' }), several(next, third))).toEqual([]);
   });
 });
 

@@ -7,8 +7,11 @@ import { createHash, X509Certificate } from 'node:crypto';
 import type { CertificateProfile } from '../../../policy/decision.ts';
 import { formatDuration } from '../../../policy/names/duration.ts';
 import { isProfileFor } from '../../../policy/tenant.ts';
-import { lastmile } from '../../common/command-hint.ts';
+import { type Alarm, alarm, warningsOf } from '../../common/alarms/alarm.ts';
+import type { Remedy } from '../../common/alarms/remedy.ts';
+import { lastmile, lastmileLine } from '../../common/command-hint.ts';
 import { pastedDer } from '../../common/text/pem.ts';
+import { type Blocker, problemText } from '../../keys/blockers/blocker.ts';
 import type { KeyCatalog } from '../../keys/key-catalog.ts';
 import type { PerTokenKeys } from '../../keys/public-keys.ts';
 
@@ -31,48 +34,103 @@ interface IssuerKey {
 
 /** Warn when this fraction of the usable lifetime remains, as for other certificates. */
 const WARNING_FRACTION = 1 / 3;
+/** The threshold of the alert LastmileCertificateAboutToEnd. */
+const CRITICAL_FRACTION = 0.1;
 const DAY_MS = 86_400_000;
 /** Caches each profile's parsed issuer for the lifetime of its policy. */
 const known = new WeakMap<CertificateProfile, readonly IssuerKey[]>();
 
-/** Returns the issuer warnings that `policy check` and `status` show. `now` is in milliseconds. */
-export function issuerWarnings(profile: CertificateProfile, now: number): readonly string[] {
-  return [...termWarnings(profile, now), ...identifierWarnings(profile)];
+/** `now` is in milliseconds. */
+export function issuerAlarms(profile: CertificateProfile, now: number): Alarm[] {
+  const ofTerms = issuerKeys(profile).flatMap((key) => termAlarm(profile, key, now) ?? []);
+  return [...ofTerms, ...identifierAlarms(profile)];
 }
 
-function identifierWarnings(profile: CertificateProfile): readonly string[] {
+/** Returns the texts of `issuerAlarms`, as `policy check` shows them. */
+export function issuerWarnings(profile: CertificateProfile, now: number): readonly string[] {
+  return warningsOf(issuerAlarms(profile, now));
+}
+
+function issuerSetting({ id }: CertificateProfile): string {
+  return `policy:certificateProfiles[${id}].issuer`;
+}
+
+function identifierAlarms(profile: CertificateProfile): Alarm[] {
+  const setting = issuerSetting(profile);
   return issuerKeys(profile)
     .filter(({ identifiers }) => identifiers.size > 1)
-    .map(
-      ({ subject, identifiers }) =>
-        `the certificate profile \`${profile.id}\`: certificates of one key of ${subject} have different subject key identifiers (${[...identifiers].join(', ')}), so a certificate issued under one does not chain through the other; have the parent CA keep the identifier, or keep distributing both`,
-    );
+    .map(({ subject, identifiers }) => {
+      const summary = `the certificate profile \`${profile.id}\`: certificates of one key of ${subject} have different subject key identifiers (${[...identifiers].join(', ')}), so a certificate issued under one does not chain through the other`;
+      return alarm('profile-issuer-identifiers-differ', {
+        about: [profile.id],
+        summary,
+        remedy: [
+          { setting, note: 'replace the renewed certificate with one that keeps the identifier' },
+          {
+            setting,
+            when: 'the parent CA cannot keep the identifier',
+            note: 'distribute both, and remove the earlier one once all that it issued has expired',
+          },
+        ],
+        warning: `${summary}; have the parent CA keep the identifier, or keep distributing both`,
+      });
+    });
 }
 
-function termWarnings(profile: CertificateProfile, now: number): readonly string[] {
-  const keys = issuerKeys(profile);
-  const isAlone = keys.length === 1;
-  return keys.flatMap(({ subject, terms }) => {
-    const which = `the certificate profile \`${profile.id}\`: the issuer's certificate${subject === '' ? '' : ` of ${subject}`}`;
-    const what = isAlone ? 'nothing can be issued' : 'nothing can be issued with its key';
-    const { end, lifetimeMs, next } = coverage(terms, now);
-    if (end === undefined && next !== undefined)
-      return [`${which} is not valid before ${at(next)}: until then ${what}`];
-    if (end === undefined)
-      return [
-        `${which} expired at ${at(Math.max(...terms.map(({ notAfter }) => notAfter)))}: ${what} until you add a renewed one`,
-      ];
-    const left = end - now;
-    const usualMs = defaultLifetimeMs(profile);
-    if (usableFraction(profile, left, lifetimeMs) >= WARNING_FRACTION) return [];
-    const already =
-      left < usualMs
-        ? `, and requests are already refused unless they ask for a shorter lifetime than ${formatDuration(usualMs)}`
-        : `, and requests for the default lifetime are refused from ${at(end - usualMs)}`;
-    return [
-      `${which} expires at ${at(end)}, in ${formatRemaining(left)}: then ${what}${already}; add a renewed one`,
-    ];
-  });
+function termAlarm(
+  profile: CertificateProfile,
+  { subject, terms }: IssuerKey,
+  now: number,
+): Alarm | undefined {
+  const about = [profile.id];
+  const which = `the certificate profile \`${profile.id}\`: the issuer's certificate${subject === '' ? '' : ` of ${subject}`}`;
+  const what =
+    issuerKeys(profile).length === 1 ? 'nothing can be issued' : 'nothing can be issued with its key';
+  const { end, lifetimeMs, next } = coverage(terms, now);
+  if (end === undefined && next !== undefined) {
+    const summary = `${which} is not valid before ${at(next)}: until then ${what}`;
+    const sooner = {
+      setting: issuerSetting(profile),
+      when: 'it must issue sooner',
+      note: 'add a certificate that is valid now',
+    };
+    return alarm('profile-issuer-not-yet-valid', { about, summary, remedy: [sooner, { untilMs: next }] });
+  }
+  const remedy = renewal(profile);
+  if (end === undefined) {
+    const summary = `${which} expired at ${at(Math.max(...terms.map(({ notAfter }) => notAfter)))}: ${what}`;
+    return alarm('profile-issuer-expired', {
+      about,
+      summary,
+      remedy,
+      warning: `${summary} until you add a renewed one`,
+    });
+  }
+  const left = end - now;
+  const usualMs = defaultLifetimeMs(profile);
+  const fraction = usableFraction(profile, left, lifetimeMs);
+  if (fraction >= WARNING_FRACTION) return undefined;
+  const already =
+    left < usualMs
+      ? `, and requests are already refused unless they ask for a shorter lifetime than ${formatDuration(usualMs)}`
+      : `, and requests for the default lifetime are refused from ${at(end - usualMs)}`;
+  const summary = `${which} expires at ${at(end)}, in ${formatRemaining(left)}: then ${what}${already}`;
+  const id = fraction < CRITICAL_FRACTION ? 'profile-issuer-about-to-expire' : 'profile-issuer-expiring';
+  return alarm(id, { about, summary, remedy, warning: `${summary}; add a renewed one` });
+}
+
+function renewal(profile: CertificateProfile): Remedy {
+  const setting = issuerSetting(profile);
+  const add = { setting, note: 'add a renewed certificate' };
+  if (issuerKeys(profile).length === 1) return [add];
+  return [
+    add,
+    {
+      setting,
+      when: 'its key is replaced, and all that it issued has expired',
+      note: 'remove the certificate instead',
+    },
+  ];
 }
 
 function defaultLifetimeMs({ validity }: CertificateProfile): number {
@@ -115,18 +173,22 @@ export function issuerValidityPeriods(profile: CertificateProfile, now: number):
 }
 
 /** With a different issuer key on each token, a token whose key lacks a certificate cannot sign for the profile. */
-export function issuerKeyWarnings(
-  profile: CertificateProfile,
-  keys: readonly PerTokenKeys[],
-): readonly string[] {
+export function issuerKeyAlarms(profile: CertificateProfile, keys: readonly PerTokenKeys[]): Alarm[] {
   const certified = new Set(issuerKeys(profile).map(({ sha256 }) => sha256));
   return keys.flatMap(({ id, publicKeys }) => {
     const there = publicKeys.filter((spki) => certified.has(digest(spki))).length;
     const key = id.slice(0, id.lastIndexOf('#'));
     if (there === 0 || there === publicKeys.length || !isProfileFor(profile, key)) return [];
-    return [
-      `the certificate profile \`${profile.id}\`: ${id} is a different key on each of its tokens, and the issuer has certificates for ${there} of the ${publicKeys.length}: the other tokens cannot issue; get a certificate for each key that ${lastmile`public-key ${key} --all`} prints`,
-    ];
+    const summary = `the certificate profile \`${profile.id}\`: ${id} is a different key on each of its tokens, and the issuer has certificates for ${there} of the ${publicKeys.length}: the other tokens cannot issue`;
+    return alarm('profile-issuer-key-uncertified', {
+      about: [profile.id],
+      summary,
+      remedy: [
+        { command: lastmileLine`public-key ${key} --all`, note: 'print the keys' },
+        { setting: issuerSetting(profile), note: 'add a certificate for each key' },
+      ],
+      warning: `${summary}; get a certificate for each key that ${lastmile`public-key ${key} --all`} prints`,
+    });
   });
 }
 
@@ -136,12 +198,24 @@ export function checkNextIssuerKey(
   next: PerTokenKeys,
   earlier: readonly Uint8Array[],
 ): string | undefined {
+  return problemText(nextIssuerKeyBlocker(profiles, next, earlier)) || undefined;
+}
+
+export function nextIssuerKeyBlocker(
+  profiles: readonly CertificateProfile[],
+  next: PerTokenKeys,
+  earlier: readonly Uint8Array[],
+): Blocker | undefined {
   const key = next.id.slice(0, next.id.lastIndexOf('#'));
   for (const profile of profiles.filter((one) => isProfileFor(one, key))) {
     const certified = new Set(issuerKeys(profile).map(({ sha256 }) => sha256));
     if (!earlier.some((spki) => certified.has(digest(spki)))) continue;
     if (next.publicKeys.some((spki) => certified.has(digest(spki)))) continue;
-    return `the certificate profile \`${profile.id}\` has no certificate for ${next.id}: ${lastmile`keys csr ${key}`} writes the request for the parent CA; add the resulting certificate to the issuer's others (to replace a self-signed root, create a new key instead)`;
+    return {
+      id: 'rotation-needs-issuer-certificate',
+      fact: `the certificate profile \`${profile.id}\` has no certificate for ${next.id}`,
+      advice: `: ${lastmile`keys csr ${key}`} writes the request for the parent CA; add the resulting certificate to the issuer's others (to replace a self-signed root, create a new key instead)`,
+    };
   }
   return undefined;
 }

@@ -1,5 +1,3 @@
-// @module-tag heavy
-
 import { mkdir, mkdtemp, readFile, rename, rm, symlink, truncate, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -74,13 +72,13 @@ describe('the active policy', () => {
   it('warns about rules that match no existing key', async () => {
     const keys = ['payments/other'];
     const held = await open({ knownKeys: keys });
-    expect(await held.ruleWarnings()).toEqual(['the rule `signs` matches no existing key']);
+    expect(await held.ruleIssues()).toMatchObject([{ message: 'the rule `signs` matches no existing key' }]);
     keys.push('payments/jwt');
-    expect(await held.ruleWarnings()).toEqual([]);
+    expect(await held.ruleIssues()).toEqual([]);
     await writeFile(file, policy('sign').replace('payments/jwt', 'payments/*/*'));
     await held.reload();
-    expect(await held.ruleWarnings()).toHaveLength(1);
-    expect(await (await open()).ruleWarnings()).toEqual([]);
+    expect(await held.ruleIssues()).toHaveLength(1);
+    expect(await (await open()).ruleIssues()).toEqual([]);
   });
 
   it('warns about key management methods that a lifecycle rule leaves without an approval requirement', async () => {
@@ -88,8 +86,8 @@ describe('the active policy', () => {
       '{ id: new, methods: [Admin.CreateKey], quorum: { approvals: 1, of: security, within: 1d } }';
     await writeFile(file, `${UNGOVERNED}lifecycle: [${rule}]\n`);
     const held = await open({ knownKeys: ['k'] });
-    expect(await held.ruleWarnings()).toEqual([
-      expect.stringMatching(/`new` leaves .*DestroyKeyVersion unguarded/),
+    expect(await held.ruleIssues()).toMatchObject([
+      { message: expect.stringMatching(/`new` leaves .*DestroyKeyVersion unguarded/) },
     ]);
   });
 

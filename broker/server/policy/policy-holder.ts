@@ -15,6 +15,7 @@ import type { PolicyProposal } from '../../api/control/policy-service.ts';
 import { loadPolicyCode } from '../../api/wire/certificate-code.ts';
 import type { ChangeApprovals, Clearance } from '../../approvals/governed-change.ts';
 import { AuditError } from '../../audit/entry/entry.ts';
+import type { Alarm } from '../../common/alarms/alarm.ts';
 import { commandName } from '../../common/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import { WatchedFiles } from '../../common/fs/watched-files.ts';
@@ -56,7 +57,8 @@ import {
   type PolicyToRead,
   readPolicy,
 } from './reader.ts';
-import { fallbackWarning, heldFileMessage, nothingToServeError, type RecoveryHold } from './recovery-hold.ts';
+import { heldFileMessage, nothingToServeError, type RecoveryHold } from './recovery-hold.ts';
+import { FileRefusal, fallbackAlarm, type RefusalCause, refusalAlarm } from './refusal-alarms.ts';
 
 interface PolicyHolderOptions {
   readonly file: string;
@@ -123,7 +125,7 @@ export class PolicyHolder {
   #superseded: string | undefined;
   /** In a cluster, the file's hash at startup, or when it last had the active policy. */
   #uneditedHash: string | undefined;
-  #refusal = '';
+  #refusal: { readonly id: RefusalCause; readonly message: string } | undefined;
   /** Why the last activated policy could not be written to the file, or empty. */
   #writeError = '';
   #loadedAt = new Date().toISOString();
@@ -132,8 +134,8 @@ export class PolicyHolder {
   readonly #changes = new SerialWork();
   /** Issues in the active policy that would be errors in a new one. */
   #tolerated: readonly SourceIssue[] = [];
-  /** Caches the result of `ruleWarnings` until its inputs change. */
-  #ruleWarnings: { readonly cacheKey: string; readonly rules: readonly string[] } = {
+  /** Caches the result of `ruleIssues` until its inputs change. */
+  #ruleIssues: { readonly cacheKey: string; readonly rules: readonly SourceIssue[] } = {
     cacheKey: '',
     rules: [],
   };
@@ -206,7 +208,7 @@ export class PolicyHolder {
   setEvidenceSources(evidenceSources: KnownNames['evidenceSources']): void {
     this.#options = { ...this.#options, evidenceSources };
     void this.#changes.enqueue(async () => {
-      if (this.#refusal === '') return;
+      if (this.#refusal === undefined) return;
       this.#seenHash = this.#policy.hash;
       this.#reloadSoon(0);
     });
@@ -227,7 +229,19 @@ export class PolicyHolder {
 
   /** Why the latest policy file is not active, or empty if it is. */
   get refusal(): string {
-    return this.#refusal;
+    return this.#refusal?.message ?? '';
+  }
+
+  refusalAlarms(): Alarm[] {
+    if (this.#refusal === undefined) return [];
+    const facts = {
+      file: this.#options.file,
+      offered: this.#seenHash,
+      active: this.#policy.hash,
+      isGoverned: this.#policy.governance !== undefined,
+      isShared: this.#clusterHash !== undefined,
+    };
+    return [refusalAlarm(this.#refusal.id, facts)];
   }
 
   /** True from a recovery until the file has the active policy. Meanwhile the file cannot bring back an earlier one. */
@@ -244,14 +258,15 @@ export class PolicyHolder {
   }
 
   /** Warns if a recovery could not make the latest policy active, until an operator decides. */
-  async recoveryWarnings(): Promise<readonly string[]> {
+  async recoveryAlarms(): Promise<Alarm[]> {
     const { hold, history } = this.#options;
     const { hash } = this.#policy;
     const latest = hold.latest(hash);
     if (latest === hash) return [];
     const text = await history.read(latest).catch(() => undefined);
-    const effect = this.isSuperseded ? '; until then, every workload is refused' : '';
-    return [fallbackWarning(hash, latest, text !== undefined) + effect];
+    return [
+      fallbackAlarm(hash, latest, { isStored: text !== undefined, refusesWorkloads: this.isSuperseded }),
+    ];
   }
 
   /** In a cluster, records that an operator has chosen the active policy. */
@@ -288,7 +303,7 @@ export class PolicyHolder {
         hash = policyHash(bytes);
         const policy = await this.#applyFile(bytes, hash);
         if (hash === policy.hash) await this.#endHold();
-        this.#refusal = '';
+        this.#refusal = undefined;
         this.#seenHash = hash;
         return policy;
       } catch (cause) {
@@ -297,11 +312,11 @@ export class PolicyHolder {
           throw cause;
         }
         const why = messageOf(cause);
-        if (this.#refusal === '' || this.#seenHash !== hash) {
+        if (this.#refusal === undefined || this.#seenHash !== hash) {
           this.#options.log('error', 'changed policy refused: the previous policy stays active', { why });
           this.#recordRefusal({ offered: hash, why: why.slice(0, 512) });
         }
-        this.#refusal = why;
+        this.#refusal = cause instanceof FileRefusal ? cause : { id: 'policy-file-invalid', message: why };
         this.#seenHash = hash;
         throw new Failure('REQUEST_INVALID', `policy refused, the previous policy stays active: ${why}`, {
           cause,
@@ -314,7 +329,9 @@ export class PolicyHolder {
     if (this.#clusterHash !== undefined) {
       const isCurrent = hash === this.#clusterHash || hash === this.#policy.hash;
       if (isCurrent || this.#uneditedHash === undefined) this.#uneditedHash = hash;
-      if (!isCurrent && !(await this.#isLeftBehind(hash))) throw new Error(CLUSTER_FILE_MESSAGE);
+      if (!isCurrent && !(await this.#isLeftBehind(hash))) {
+        throw new FileRefusal('policy-file-differs-from-cluster', CLUSTER_FILE_MESSAGE);
+      }
       return this.#policy;
     }
     const { hold, history } = this.#options;
@@ -322,10 +339,15 @@ export class PolicyHolder {
       // The recovery may have known only the hash, and an activation by hash needs the text.
       await history.keep(bytes);
       if (hold.isDismissed(hash)) return this.#policy;
-      throw new Error(heldFileMessage(hash, this.#policy.hash, this.#policy.governance !== undefined));
+      throw new FileRefusal(
+        'policy-file-held',
+        heldFileMessage(hash, this.#policy.hash, this.#policy.governance !== undefined),
+      );
     }
     if (hash === this.#policy.hash) return this.#policy;
-    if (this.#policy.governance !== undefined) throw new Error(GOVERNED_FILE_MESSAGE);
+    if (this.#policy.governance !== undefined) {
+      throw new FileRefusal('policy-file-needs-approval', GOVERNED_FILE_MESSAGE);
+    }
     return this.#replaceBy({ bytes, by: '' });
   }
 
@@ -416,23 +438,21 @@ export class PolicyHolder {
   }
 
   /** Warns of unguarded lifecycle methods, and of rules that match no key, which workloads cannot tell from a denial. */
-  async ruleWarnings(): Promise<readonly string[]> {
+  async ruleIssues(): Promise<readonly SourceIssue[]> {
     const knownKeys = this.#options.names?.().knownKeys;
     if (knownKeys === undefined) return [];
     const { hash } = this.#policy;
     const cacheKey = `${hash} ${knownKeys.join(' ')}`;
-    if (this.#ruleWarnings.cacheKey !== cacheKey) {
+    if (this.#ruleIssues.cacheKey !== cacheKey) {
       const bytes = await this.#options.history.read(hash);
       const { file, administrators, trustDomain } = this.#options;
       const options = { file, administrators, trustDomain, knownKeys };
       const warnings =
         bytes === undefined ? [] : (await this.#parse({ bytes, options, before: undefined })).loaded.warnings;
-      const rules = warnings
-        .filter(({ path }) => /\.keys$|^lifecycle.*\.methods$/.test(path))
-        .map(({ message }) => message);
-      this.#ruleWarnings = { cacheKey, rules };
+      const rules = warnings.filter(({ path }) => /\.keys$|^lifecycle.*\.methods$/.test(path));
+      this.#ruleIssues = { cacheKey, rules };
     }
-    return this.#ruleWarnings.rules;
+    return this.#ruleIssues.rules;
   }
 
   /** Newest first; `limit` is 1 to 1000. */
@@ -471,7 +491,7 @@ export class PolicyHolder {
       try {
         if (this.isHeld) return await this.#activateDuringHold({ bytes, by, recheck }, hash);
         const policy = await this.#replaceBy({ bytes, by, recheck }, () => this.#writeFile(bytes));
-        this.#refusal = this.#writeError;
+        this.#reportWriteError();
         // If the write failed, the file is unchanged and `#seenHash` still describes it.
         if (this.#writeError === '') this.#seenHash = hash;
         return policy;
@@ -482,6 +502,11 @@ export class PolicyHolder {
         });
       }
     });
+  }
+
+  #reportWriteError(): void {
+    const message = this.#writeError;
+    this.#refusal = message === '' ? undefined : { id: 'policy-file-unwritable', message };
   }
 
   /** The file may be read-only, because the hold keeps it from undoing the activation. */
@@ -498,7 +523,7 @@ export class PolicyHolder {
     await hold.decide(inFile);
     if (inFile === hash) await this.#endHold();
     else if (!hold.holds(inFile, hash)) return policy;
-    this.#refusal = '';
+    this.#refusal = undefined;
     this.#seenHash = inFile;
     return policy;
   }
@@ -514,7 +539,7 @@ export class PolicyHolder {
       await requireWritable(this.#options.file);
       const bytes = edit(before);
       const policy = await this.#replaceBy({ bytes, by, recheck }, () => this.#writeFile(bytes));
-      this.#refusal = this.#writeError;
+      this.#reportWriteError();
       if (this.#writeError !== '') return policy;
       this.#seenHash = policy.hash;
       await this.#endHold();

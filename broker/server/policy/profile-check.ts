@@ -4,9 +4,10 @@ import { type LoadedPolicy, loadComposed, MAX_POLICY_BYTES } from '../../../poli
 import type { YamlPath } from '../../../policy/source/source.ts';
 import type { SourceIssue } from '../../../policy/source/source-issue.ts';
 import { type ComposedPolicy, composePolicy } from '../../../policy/tenants/compose.ts';
+import { warningsOf } from '../../common/alarms/alarm.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { PerTokenKeys } from '../../keys/public-keys.ts';
-import { issuerKeyWarnings, issuerWarnings } from './issuer-validity.ts';
+import { issuerKeyAlarms, issuerWarnings } from './issuer-validity.ts';
 
 interface ProfileFindings {
   /** Any issue rejects the policy, which would otherwise fail at the first issuance. */
@@ -62,7 +63,7 @@ export async function profileFindings(
       });
     const notes = [
       ...(now === undefined ? [] : issuerWarnings(profile, now)),
-      ...issuerKeyWarnings(profile, several),
+      ...warningsOf(issuerKeyAlarms(profile, several)),
     ];
     for (const message of notes) warnings.push({ path: [...path, 'issuer'], message });
   }

@@ -105,11 +105,6 @@ export function heldFileMessage(file: string, active: string, isGoverned: boolea
   ].join('\n');
 }
 
-export function fallbackWarning(active: string, latest: string, isStored: boolean): string {
-  const apply = isStored ? `run ${activation(latest)}` : 'find its text and apply it again';
-  return `policy: the recovery left ${active} active, which is superseded by ${latest}: to keep the active policy, run ${activation(active)}; to use the other, ${apply}`;
-}
-
 export function nothingToServeError(path: string, latest: string): StateError {
   return new StateError(
     `${path} has a policy that was superseded before the recovery, and no stored policy is active: put the text of ${latest} into that file (the policies directory of the state or of a backup may have it), or add a comment to the file to activate its old rules deliberately`,

@@ -15,6 +15,7 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { ALICE, ONE as GOVERNED, hashOf, People } from '../../../test/fakes/governance-fixture.ts';
 import { SMALLEST_CONFIG } from '../../../test/fakes/smallest-config.ts';
+import { warningsOf } from '../../common/alarms/alarm.ts';
 import { KeyCatalog } from '../../keys/key-catalog.ts';
 import { Replica } from '../../state/cluster/replica.ts';
 import { openState } from '../../state/open-state.ts';
@@ -274,11 +275,11 @@ describe('with policy changes after the backup', () => {
   it("warns that the backup's own policy is superseded, until an operator keeps it", async () => {
     await restoreWith(STORED, { log: at('old-log') });
     expect(await start()).toEqual(green(STORED));
-    expect(await holder.recoveryWarnings()).toEqual([
+    expect(warningsOf(await holder.recoveryAlarms())).toEqual([
       expect.stringContaining(`superseded by ${hashOf(LAST)}`),
     ]);
     await activate(STORED);
-    expect(await holder.recoveryWarnings()).toEqual([]);
+    expect(warningsOf(await holder.recoveryAlarms())).toEqual([]);
   });
 
   it("does not start on a superseded file if the kept log's policy has no text", async () => {
@@ -320,7 +321,9 @@ describe("a former member's state", () => {
     makeReadOnly();
     await leaveWith(STORED);
     await start();
-    expect(await holder.recoveryWarnings()).toEqual([expect.stringContaining(`--hash ${hashOf(LATER)}`)]);
+    expect(warningsOf(await holder.recoveryAlarms())).toEqual([
+      expect.stringContaining(`--hash ${hashOf(LATER)}`),
+    ]);
     await activate(LATER);
     expect(await start()).toEqual(green(LATER));
   });

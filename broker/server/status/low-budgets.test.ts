@@ -1,9 +1,11 @@
 import { expect, it } from 'vitest';
-import { lowBudgetWarnings } from './low-budgets.ts';
+import { expectAlarm } from '../../../test/fakes/alarms.ts';
+import { warningsOf } from '../../common/alarms/alarm.ts';
+import { lowBudgetAlarms } from './low-budgets.ts';
 
 it('warns instead of failing the status if the budgets cannot be read', async () => {
   const low = () => Promise.reject(new Error('database disk image is malformed'));
-  expect(await lowBudgetWarnings({ low })).toEqual([
+  expect(warningsOf([await expectAlarm('budgets-unreadable', await lowBudgetAlarms({ low }))])).toEqual([
     'the budgets cannot be read: database disk image is malformed',
   ]);
 });

@@ -1,28 +1,82 @@
 /** Warns before a budget is exhausted. */
 
-import { lastmile } from '../../common/command-hint.ts';
+import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
+import type { Remedy } from '../../common/alarms/remedy.ts';
+import { lastmile, lastmileLine } from '../../common/command-hint.ts';
 import { messageOf } from '../../common/unknown.ts';
 import type { BudgetSurvey } from '../../keyuse/enforcement/rate-limits/budget-survey.ts';
 
+const LIMITS = 'policy:rules[].limits';
 const SHOWN = 3;
+/** A budget can have a counter for each workload and key. */
+const MAX_READ = 1000;
 
-export async function lowBudgetWarnings(budgets: Pick<BudgetSurvey, 'low'>): Promise<readonly string[]> {
+type LowCounters = Awaited<ReturnType<BudgetSurvey['low']>>;
+type Counter = LowCounters['counters'][number];
+
+export async function lowBudgetAlarms(budgets: Pick<BudgetSurvey, 'low'>): Promise<Alarm[]> {
   try {
-    return warningsOf(await budgets.low(SHOWN));
+    return alarmsOf(await budgets.low(MAX_READ));
   } catch (error) {
-    return [`the budgets cannot be read: ${messageOf(error)}`];
+    const summary = `the budgets cannot be read: ${messageOf(error)}`;
+    const remedy: Remedy = [
+      { page: 'docs/runbooks/alerts.md#restart-the-broker', note: "repair the state's disk, and restart" },
+      { page: 'docs/guides/backup-restore.md#restore-only-the-state', when: 'state.db is damaged' },
+    ];
+    return [alarm('budgets-unreadable', { summary, remedy })];
   }
 }
 
-function warningsOf({ counters, omitted }: Awaited<ReturnType<BudgetSurvey['low']>>): readonly string[] {
-  const found = counters.map(({ limit, subject, left, max, unit, resetsAt, isLost }) => {
-    const budget = subject === '' ? `the budget ${limit}` : `the budget ${limit} for ${subject}`;
-    if (isLost) return `${budget} is used up, because its count was lost: ${lostCountAdvice(resetsAt)}`;
-    const orWait = resetsAt === '' ? '' : `, or wait until ${resetsAt}`;
-    return `${budget} has ${left} of ${max} ${unit} left: raise its \`max\` in the policy, or remove the rule${orWait}`;
+function alarmsOf({ counters, omitted }: LowCounters): Alarm[] {
+  const found = counters.slice(0, SHOWN).map(counterAlarm);
+  const others = counters.slice(SHOWN);
+  if (others.length === 0) return found;
+  const count = others.length + omitted;
+  const more = alarm('budget-low', {
+    about: [...new Set(others.map(({ limit }) => limit))],
+    summary: `more budgets are low: ${count} besides those shown`,
+    remedy: [
+      { command: lastmileLine`policy limits`, note: 'list them' },
+      { page: 'docs/runbooks/alerts.md#lastmilebudgetlow' },
+    ],
+    warning: `more budgets are low: ${lastmile`policy limits`} lists the other ${count}`,
   });
-  if (omitted > 0) found.push(`more budgets are low: ${lastmile`policy limits`} lists the other ${omitted}`);
-  return found;
+  return [...found, more];
+}
+
+function counterAlarm({ limit, subject, left, max, unit, resetsAt, isLost }: Counter): Alarm {
+  const about = [limit];
+  const budget = subject === '' ? `the budget ${limit}` : `the budget ${limit} for ${subject}`;
+  if (isLost) {
+    const summary = `${budget} is used up, because its count was lost`;
+    const warning = `${summary}: ${lostCountAdvice(resetsAt)}`;
+    return alarm('budget-count-lost', { about, summary, remedy: lostCountRemedy(limit, resetsAt), warning });
+  }
+  const summary = `${budget} has ${left} of ${max} ${unit} left`;
+  const raise = {
+    setting: LIMITS,
+    when: 'the use is expected',
+    note: `raise the \`max\` of ${limit}, or remove the rule`,
+  };
+  const orWait = resetsAt === '' ? '' : `, or wait until ${resetsAt}`;
+  return alarm('budget-low', {
+    about,
+    summary,
+    remedy: resetsAt === '' ? [raise] : [raise, { untilMs: Date.parse(resetsAt) }],
+    warning: `${summary}: raise its \`max\` in the policy, or remove the rule${orWait}`,
+  });
+}
+
+function lostCountRemedy(limit: string, resetsAt: string): Remedy {
+  if (resetsAt === '')
+    return [{ setting: LIMITS, note: `rename the limit ${limit} or its rule, or remove it` }];
+  return [
+    {
+      page: 'docs/guides/backup-restore.md#bridge-a-calendar-budget',
+      when: 'the budget is needed before its next period',
+    },
+    { untilMs: Date.parse(resetsAt) },
+  ];
 }
 
 /** A calendar limit keeps its name and `max`, which all later periods need. */

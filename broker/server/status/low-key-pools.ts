@@ -1,7 +1,8 @@
 /** Warns before a key pool is empty. */
 
 import type { PolicySet } from '../../../policy/decision.ts';
-import { lastmileLine } from '../../common/command-hint.ts';
+import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
+import { type CommandLine, lastmileLine } from '../../common/command-hint.ts';
 import type { KeyCatalog } from '../../keys/key-catalog.ts';
 import type { KeyPools, PoolSummary } from '../../keys/pools/key-pools.ts';
 import { listed } from './listed.ts';
@@ -33,23 +34,39 @@ export function lowKeyPools(
     .filter(({ keys }) => policy.isClaimable(keys.at(-1)?.key ?? ''));
 }
 
-export function lowKeyPoolWarnings(
-  low: readonly LowPool[],
-  catalog: Pick<KeyCatalog, 'versions'>,
-): readonly string[] {
+export function lowKeyPoolAlarms(low: readonly LowPool[], catalog: Pick<KeyCatalog, 'versions'>): Alarm[] {
   const found = low.slice(0, SHOWN_POOLS).map((one) => {
     const left = one.unused === 1 ? `1 unused ${one.type} key` : `${one.unused} unused ${one.type} keys`;
-    return `the key pool ${one.pool} has ${left}, and programs cannot generate keys once it is empty: run ${fillCommand(one, catalog)}`;
+    const summary = `the key pool ${one.pool} has ${left}, and programs cannot generate keys once it is empty`;
+    const command = fillCommand(one, catalog);
+    return alarm('key-pool-low', {
+      about: [one.pool],
+      summary,
+      remedy: [{ command }],
+      warning: `${summary}: run \`${command}\``,
+    });
   });
-  const others = low.slice(SHOWN_POOLS).map(({ pool }) => pool);
-  if (others.length > 0) found.push(`other key pools are low too: ${listed(others)}`);
-  return found;
+  const next = low[SHOWN_POOLS];
+  if (next === undefined) return found;
+  const about = low.slice(SHOWN_POOLS).map(({ pool }) => pool);
+  const others = alarm('key-pool-low', {
+    about,
+    summary: `other key pools are low too: ${listed(about)}`,
+    remedy: [
+      { command: fillCommand(next, catalog) },
+      { command: lastmileLine`keys pool list`, note: 'list the rest' },
+    ],
+  });
+  return [...found, others];
 }
 
 /** Repeats the settings of the pool's newest key. */
-function fillCommand({ pool, type, keys, needed }: LowPool, catalog: Pick<KeyCatalog, 'versions'>): string {
+function fillCommand(
+  { pool, type, keys, needed }: LowPool,
+  catalog: Pick<KeyCatalog, 'versions'>,
+): CommandLine {
   const newest = keys.flatMap(({ key }) => catalog.versions(key)).at(-1);
   const options = (newest?.algorithms ?? ['ALGORITHM']).map((name) => ` --algorithm ${name}`);
   if (type.startsWith('rsa')) options.push(` --modulus-bits ${type.slice('rsa'.length)}`);
-  return `\`${lastmileLine`keys pool fill ${pool}`}${options.join('')} --size ${needed * 3}\``;
+  return `${lastmileLine`keys pool fill ${pool}`}${options.join('')} --size ${needed * 3}`;
 }

@@ -1,7 +1,8 @@
 import { expect, it } from 'vitest';
 import { compilePolicy } from '../../../policy/decide/compile.ts';
 import { GROUPS, policyOf, QUORUM, RULE } from '../../../test/fakes/quorum-policy.ts';
-import { quorumWarnings } from './quorums.ts';
+import { warningsOf } from '../../common/alarms/alarm.ts';
+import { quorumAlarms } from './quorums.ts';
 
 const policy = compilePolicy(
   policyOf(
@@ -27,7 +28,7 @@ it.each([
 ])(
   'with the approvers %j frozen, warns that these rules can no longer reach their quorum: %s',
   (frozen: string[], named) => {
-    const warnings = quorumWarnings(policy, ({ id }) => frozen.includes(id));
+    const warnings = warningsOf(quorumAlarms(policy, ({ id }) => frozen.includes(id)));
     expect(warnings).toEqual(named === undefined ? [] : [expect.stringContaining(`for: ${named} (docs/`)]);
   },
 );

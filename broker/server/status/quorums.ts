@@ -3,13 +3,20 @@
 import type { PolicySet } from '../../../policy/decision.ts';
 import type { Approver } from '../../../policy/quorum.ts';
 import { branchesOf, nearestBranch, seatCount } from '../../../policy/rule/seats.ts';
+import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
+import type { Remedy } from '../../common/alarms/remedy.ts';
+import { type CommandLine, lastmileLine } from '../../common/command-hint.ts';
+import type { Freezes } from '../../state/freezes.ts';
 
 const MAX_LISTED = 8;
+const RUNBOOK = 'docs/runbooks/approver-keys-lost.md';
 
-export function quorumWarnings(
+type FreezeCheck = Freezes['isApproverFrozen'];
+
+export function quorumAlarms(
   policy: Pick<PolicySet, 'quorums' | 'approvers' | 'groupMembers'>,
-  isFrozen: (approver: Approver) => boolean,
-): readonly string[] {
+  isFrozen: FreezeCheck,
+): Alarm[] {
   const short = policy.quorums.flatMap(({ rule, quorum }) => {
     const { groups, methods } = quorum;
     const tally = (people: readonly Approver[]) => {
@@ -22,11 +29,27 @@ export function quorumWarnings(
       .flatMap((id) => policy.approvers.get(id) ?? [])
       .filter((approver) => approver.keys.some(({ method }) => methods.includes(method)));
     const left = tally(able.filter((approver) => !isFrozen(approver)));
-    return left.lacking > tally(able).lacking ? `${rule} (${left.text})` : [];
+    if (left.lacking <= tally(able).lacking) return [];
+    return { rule, text: `${rule} (${left.text})`, frozen: able.filter(isFrozen) };
   });
   if (short.length === 0) return [];
+  const shown = short.slice(0, MAX_LISTED).map(({ text }) => text);
   const rest = short.length > MAX_LISTED ? ` and ${short.length - MAX_LISTED} more` : '';
-  return [
-    `so many approvers are frozen that no quorum is left for: ${short.slice(0, MAX_LISTED).join(', ')}${rest} (docs/runbooks/approver-keys-lost.md)`,
+  const summary = `so many approvers are frozen that no quorum is left for: ${shown.join(', ')}${rest}`;
+  const approvers = [...new Set(short.flatMap(({ frozen }) => frozen))].slice(0, MAX_LISTED);
+  const remedy: Remedy = [
+    { page: RUNBOOK, when: "an approver's key is lost or stolen" },
+    ...approvers.map((approver) => ({
+      command: unfreezeCommand(approver, isFrozen),
+      when: 'the reason for the freeze has ended',
+    })),
   ];
+  const about = short.map(({ rule }) => rule);
+  return [alarm('quorum-frozen', { about, summary, remedy, warning: `${summary} (${RUNBOOK})` })];
+}
+
+/** A freeze of an approver's SPIFFE ID stops their votes too. */
+function unfreezeCommand({ id, spiffeId }: Approver, isFrozen: FreezeCheck): CommandLine {
+  if (spiffeId === undefined || isFrozen({ id })) return lastmileLine`unfreeze approver ${id} --reason '…'`;
+  return lastmileLine`unfreeze workload ${spiffeId} --reason '…'`;
 }

@@ -1,20 +1,38 @@
-/** Builds status warnings for key rotations that are blocked or waiting for clients. */
+/** Raises alarms for key rotations that are blocked or waiting for clients. */
 
-import { lastmile } from '../../common/command-hint.ts';
+import type { Alarm } from '../../common/alarms/alarm.ts';
+import { lastmile, lastmileLine } from '../../common/command-hint.ts';
+import { problemText } from '../../keys/blockers/blocker.ts';
+import { blockerAlarms } from '../../keys/blockers/blocker-alarms.ts';
 import type { Rotations } from '../../keys/rotation/key-rotation.ts';
+import { blockedRotation } from '../../keys/rotation/rotation-state.ts';
 
 const MAX_LISTED = 3;
 
-export function rotationWarnings(
-  rotations: Pick<Rotations, 'list' | 'blockingConsumers'>,
-): readonly string[] {
+export function rotationAlarms(
+  rotations: Pick<Rotations, 'list' | 'activationBlocker'>,
+  now: number,
+): Alarm[] {
   // Blocked rotations first.
   const all = rotations.list().toSorted((a, b) => Number(b.problem !== '') - Number(a.problem !== ''));
   const waiting = all.flatMap((rotation) => {
-    const why = rotation.problem || rotations.blockingConsumers(rotation);
-    return why === '' ? [] : [`the rotation of ${rotation.key} waits: ${why}`];
+    const blocker = rotation.problem === '' ? rotations.activationBlocker(rotation) : rotation.blocker;
+    if (blocker === undefined) return [];
+    return { ...blockedRotation(rotation.key, blocker), why: rotation.problem || problemText(blocker) };
   });
-  const more = waiting.length - MAX_LISTED;
-  const lines = [...waiting.slice(0, MAX_LISTED), ...(more > 0 ? [`${more} more rotations wait`] : [])];
-  return lines.map((line) => `${line}; ${lastmile`keys rotation list`}`);
+  const list = lastmile`keys rotation list`;
+  const listed = waiting.slice(0, MAX_LISTED).flatMap((task) =>
+    blockerAlarms([task], now, {
+      summary: () => `the rotation of ${task.subject} waits: ${task.blocker.fact}`,
+      warning: `the rotation of ${task.subject} waits: ${task.why}; ${list}`,
+    }),
+  );
+  const more = waiting.slice(MAX_LISTED);
+  const others = blockerAlarms(more, now, {
+    summary: (tasks) =>
+      `${tasks.length} more rotations wait, such as that of ${tasks[0].subject}: ${tasks[0].blocker.fact}`,
+    warning: `${more.length} more rotations wait; ${list}`,
+    details: { command: lastmileLine`keys rotation list`, note: 'list them' },
+  });
+  return [...listed, ...others];
 }

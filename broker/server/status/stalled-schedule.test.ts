@@ -1,5 +1,6 @@
 import { expect, it } from 'vitest';
-import { stalledSchedule, stalledScheduleWarnings } from './stalled-schedule.ts';
+import { warningsOf } from '../../common/alarms/alarm.ts';
+import { stalledScheduleAlarms } from './stalled-schedule.ts';
 
 const DAY = 86_400_000;
 const NOW = 1_800_000_000_000;
@@ -17,15 +18,26 @@ interface Situation {
   readonly ageDays?: number;
   readonly keys?: number;
   readonly heldUntil?: number;
+  readonly unknown?: object[];
   readonly windows?: object;
   readonly rotation?: object;
   readonly destruction?: object;
 }
 
 /** Every key rotates after 30 days. */
-function sourcesOf({ ageDays = 1, keys = 1, heldUntil = 0, windows, rotation, destruction }: Situation) {
+function sourcesOf({
+  ageDays = 1,
+  keys = 1,
+  heldUntil = 0,
+  unknown = [],
+  windows,
+  rotation,
+  destruction,
+}: Situation) {
   return {
+    unknownVersions: { known: () => unknown },
     catalog: {
+      versions: () => [{ version: 1 }],
       names: () => Array.from({ length: keys }, (_, i) => `app/${i}`),
       find: () => ({ createdAt: new Date(NOW - ageDays * DAY).toISOString() }),
     },
@@ -35,9 +47,11 @@ function sourcesOf({ ageDays = 1, keys = 1, heldUntil = 0, windows, rotation, de
     },
     destructions: { list: () => (destruction ? [{ key: 'app/0', version: 1, ...destruction }] : []) },
     policy: { current: { keyTerms: () => ({ rotation: { everyMs: 30 * DAY, windows } }) } },
-    enforcement: { clock: { now: () => NOW } },
-  } as unknown as Parameters<typeof stalledSchedule>[0];
+    enforcement: { clock: { now: () => NOW, uncertaintyMs: () => 0 } },
+  } as unknown as Parameters<typeof stalledScheduleAlarms>[0];
 }
+
+const alarms = (situation: Situation) => stalledScheduleAlarms(sourcesOf(situation));
 
 it.each<[string, Situation]>([
   ['a key that has just become due', { ageDays: 30 }],
@@ -46,7 +60,7 @@ it.each<[string, Situation]>([
   ['an activation that waits for its window', { rotation: { dueAt: NOW - DAY, awaited: 'the window' } }],
   ['a destruction in its waiting period', { destruction: { dueAt: NOW + DAY } }],
 ])('does not report %s', (_, situation) => {
-  expect(stalledScheduleWarnings(sourcesOf(situation))).toEqual([]);
+  expect(warningsOf(alarms(situation))).toEqual([]);
 });
 
 it.each<[string, Situation]>([
@@ -59,18 +73,18 @@ it.each<[string, Situation]>([
   ['an overdue destruction', { destruction: { dueAt: NOW - DAY } }],
   ['a destruction from the future', { destruction: { dueAt: NOW + 365 * DAY, isFutureDated: true } }],
 ])('reports %s once', (_, situation) => {
-  expect(stalledSchedule(sourcesOf(situation))).toEqual([expect.stringContaining('app/0')]);
+  expect(alarms(situation).flatMap(({ about }) => about)).toEqual([expect.stringContaining('app/0')]);
 });
 
 it('names the restore only while it postpones an overdue rotation', () => {
-  const [held] = stalledSchedule(sourcesOf({ ageDays: 31, heldUntil: NOW + DAY }));
+  const [held] = warningsOf(alarms({ ageDays: 31, heldUntil: NOW + DAY }));
   expect(held).toContain(`a restore postpones it until ${new Date(NOW + DAY).toISOString()}`);
-  const [released] = stalledSchedule(sourcesOf({ ageDays: 31, heldUntil: NOW }));
+  const [released] = warningsOf(alarms({ ageDays: 31, heldUntil: NOW }));
   expect(released).not.toContain('restore');
 });
 
 it('names only the first of many keys', () => {
-  const [warning = ''] = stalledScheduleWarnings(sourcesOf({ ageDays: 31, keys: 3000 }));
+  const [warning = ''] = warningsOf(alarms({ ageDays: 31, keys: 3000 }));
   expect(warning).toContain('and 2995 more');
   expect(warning.match(/`lastmile keys rotate /g)).toHaveLength(5);
 });

@@ -1,85 +1,104 @@
 /** Finds the scheduled rotations and destructions that are overdue, held or dated in the future. */
 
 import type { KeyPolicy } from '../../../policy/decision.ts';
-import { lastmile } from '../../common/command-hint.ts';
+import type { Alarm } from '../../common/alarms/alarm.ts';
+import { lastmile, lastmileLine } from '../../common/command-hint.ts';
 import { isFutureDated } from '../../common/schedule-clock.ts';
-import type { Destructions } from '../../keys/destruction/destructions.ts';
+import { type Blocker, UNCERTAIN_CLOCK } from '../../keys/blockers/blocker.ts';
+import { blockerAlarms } from '../../keys/blockers/blocker-alarms.ts';
+import type { BlockedTask } from '../../keys/blockers/blocker-remedies.ts';
+import type { Destruction, Destructions } from '../../keys/destruction/destructions.ts';
 import type { KeyCatalog } from '../../keys/key-catalog.ts';
 import { isInTheWay } from '../../keys/rotation/automatic-rotation.ts';
 import type { Rotations } from '../../keys/rotation/key-rotation.ts';
 import { AUTOMATIC } from '../../keys/rotation/plan-rotation.ts';
-import { pausedHint } from '../../keys/rotation/rotation-state.ts';
+import { blockedRotation, pausedHint, type Rotation } from '../../keys/rotation/rotation-state.ts';
+import type { UnknownVersions } from '../../keys/unknown/unknown-versions.ts';
+import { blockedDestruction } from './destructions.ts';
 
 /** Allows for polling, and for a change of leader. */
 const GRACE_MS = 300_000;
 const MAX_LISTED = 5;
 
 interface ScheduleSources {
-  readonly catalog: Pick<KeyCatalog, 'names' | 'find'>;
+  readonly catalog: Pick<KeyCatalog, 'names' | 'find' | 'versions'>;
+  readonly unknownVersions: Pick<UnknownVersions, 'known'>;
   readonly rotations: Pick<Rotations, 'of' | 'scheduleOf'>;
   readonly destructions: Pick<Destructions, 'list'>;
   readonly policy: { readonly current: { keyTerms(key: string): KeyPolicy | undefined } };
-  readonly enforcement: { readonly clock: { now(): number } };
+  readonly enforcement: { readonly clock: { now(): number; uncertaintyMs(): number } };
 }
 
-/** Returns one description for each. It compares dates, so it also finds work that no broker attempts. */
-export function stalledSchedule(sources: ScheduleSources): readonly string[] {
+interface StalledTask extends BlockedTask {
+  readonly description: string;
+  /** Follows the description in the warning. */
+  readonly hint?: string;
+}
+
+const UNEXPLAINED: Blocker = { id: 'schedule-stalled', fact: '' };
+const FUTURE_DATED: Blocker = { id: 'schedule-future-dated', fact: '' };
+
+/** It compares dates, so it also finds work that no broker attempts. An alarm has the ID of the cause, if one is known. */
+export function stalledScheduleAlarms(sources: ScheduleSources): Alarm[] {
   const now = sources.enforcement.clock.now();
-  const stalled: string[] = [];
-  for (const { key, version, dueAt, isFutureDated } of sources.destructions.list()) {
-    const what = `the destruction of ${key}@${version}`;
-    if (isFutureDated) stalled.push(`${what} is dated ${format(dueAt)}, beyond its waiting period`);
-    else if (now > dueAt + GRACE_MS) stalled.push(`${what} was due at ${format(dueAt)}`);
-  }
-  for (const key of sources.catalog.names()) {
-    const why = stalledStep(key, sources) ?? stalledStart(key, sources);
-    if (why !== undefined) stalled.push(`the rotation of ${key} ${why}`);
-  }
-  return stalled;
-}
-
-export function stalledScheduleWarnings(sources: ScheduleSources): readonly string[] {
-  const stalled = stalledSchedule(sources);
-  if (stalled.length === 0) return [];
-  const more = stalled.length > MAX_LISTED ? `; and ${stalled.length - MAX_LISTED} more` : '';
-  return [
-    `the schedule is stalled: ${stalled.slice(0, MAX_LISTED).join('; ')}${more}; first check the clock, the other warnings, ${lastmile`keys unknown`} and ${lastmile`keys rotation list`}`,
-  ];
-}
-
-/** Some obstacles, such as a lost log or a higher count of ciphertexts, end only if the destruction is cancelled. */
-export function destructionWarnings({ destructions, catalog }: ScheduleSources): readonly string[] {
-  const blocked = destructions.list().filter(({ problem }) => problem !== '');
-  return blocked.map(({ key, version, problem }) => {
-    const warning = `${key}#${version} is not destroyed yet: ${problem}`;
-    if (catalog.find(key, version)?.state !== 'destroy-scheduled') return warning;
-    return `${warning}; ${lastmile`keys resume ${key}@${version} --reason '…'`} cancels the destruction`;
+  const stalled = [
+    ...sources.destructions.list().map((destruction) => stalledDestruction(destruction, now)),
+    ...[...sources.catalog.names()].map((key) => stalledStep(key, sources) ?? stalledStart(key, sources)),
+  ].filter((task) => task !== undefined);
+  const all = sentenceOf(stalled.map(({ description, hint = '' }) => description + hint));
+  return blockerAlarms(stalled, now, {
+    summary: (tasks) => sentenceOf(tasks.map(withCause)),
+    warning: `${all}; first check the clock, the other warnings, ${lastmile`keys unknown`} and ${lastmile`keys rotation list`}`,
   });
+}
+
+function withCause({ description, blocker: { fact } }: StalledTask): string {
+  return fact === '' ? description : `${description} (${fact})`;
+}
+
+function sentenceOf(stalled: readonly string[]): string {
+  const more = stalled.length > MAX_LISTED ? `; and ${stalled.length - MAX_LISTED} more` : '';
+  return `the schedule is stalled: ${stalled.slice(0, MAX_LISTED).join('; ')}${more}`;
+}
+
+function stalledDestruction(destruction: Destruction, now: number): StalledTask | undefined {
+  const { key, version, dueAt, blocker = UNEXPLAINED } = destruction;
+  const what = `the destruction of ${key}@${version}`;
+  if (destruction.isFutureDated) {
+    const description = `${what} is dated ${format(dueAt)}, beyond its waiting period`;
+    return { ...blockedDestruction(destruction, FUTURE_DATED), description };
+  }
+  if (now <= dueAt + GRACE_MS) return undefined;
+  return { ...blockedDestruction(destruction, blocker), description: `${what} was due at ${format(dueAt)}` };
 }
 
 function stalledStep(
   key: string,
   { rotations, enforcement: { clock } }: ScheduleSources,
-): string | undefined {
+): StalledTask | undefined {
   const rotation = rotations.of(key);
   if (rotation === undefined) return undefined;
-  if (isFutureDated(rotation.since, clock))
-    return `has a step dated ${format(rotation.since)}, in the future`;
+  if (isFutureDated(rotation.since, clock)) {
+    return stalledRotation(key, `has a step dated ${format(rotation.since)}, in the future`, FUTURE_DATED);
+  }
   if (rotation.by !== AUTOMATIC) return undefined;
   if (clock.now() <= rotation.dueAt + GRACE_MS) return undefined;
   const awaitsWindow = rotation.step === 'activate' && rotation.awaited !== '' && rotation.problem === '';
   if (awaitsWindow) return undefined;
   const late = `was due to ${rotation.step} a version at ${format(rotation.dueAt)}`;
-  return rotation.isPaused ? `${late}, but ${pausedHint(rotation)}` : late;
+  return { ...stalledRotation(key, late, rotation.blocker ?? UNEXPLAINED), hint: hintOf(rotation) };
 }
 
-function stalledStart(key: string, sources: ScheduleSources): string | undefined {
+function stalledStart(key: string, sources: ScheduleSources): StalledTask | undefined {
   const { clock } = sources.enforcement;
   const { everyMs, windows } = sources.policy.current.keyTerms(key)?.rotation ?? {};
   const inUse = sources.catalog.find(key, 0);
   if (everyMs === undefined || inUse === undefined) return undefined;
   const createdAt = Date.parse(inUse.createdAt);
-  if (isFutureDated(createdAt, clock)) return `counts from ${inUse.createdAt}, in the future`;
+  if (isFutureDated(createdAt, clock)) {
+    const steps = [{ command: lastmileLine`keys rotate ${key} --reason '…'`, when: 'the date is right' }];
+    return { ...stalledRotation(key, `counts from ${inUse.createdAt}, in the future`, FUTURE_DATED), steps };
+  }
   const rotation = sources.rotations.of(key);
   const isProceeding = rotation?.isPaused === false && rotation.problem === '';
   if (isProceeding && isInTheWay(rotation)) return undefined;
@@ -88,16 +107,39 @@ function stalledStart(key: string, sources: ScheduleSources): string | undefined
   if (lateMs <= GRACE_MS) return undefined;
   // Windows repeat every week, so after that one has been missed.
   if (windows !== undefined && lateMs <= 7 * 86_400_000 + GRACE_MS) return undefined;
-  const late = `was due at ${format(dueAt)}`;
-  if (rotation === undefined) return `${late}${howToStart(key, sources)}`;
-  return rotation.isPaused ? `${late}, but ${pausedHint(rotation)}` : late;
+  const blocker = rotation?.blocker ?? startBlocker(key, sources);
+  const hint = rotation === undefined ? howToStart(key, blocker) : hintOf(rotation);
+  return { ...stalledRotation(key, `was due at ${format(dueAt)}`, blocker), hint };
 }
 
-function howToStart(key: string, { rotations, enforcement: { clock } }: ScheduleSources): string {
-  const advice = ` (${lastmile`keys rotate ${key} --reason '…'`} starts it)`;
+function stalledRotation(key: string, what: string, blocker: Blocker): StalledTask {
+  return { ...blockedRotation(key, blocker), description: `the rotation of ${key} ${what}` };
+}
+
+function startBlocker(key: string, sources: ScheduleSources): Blocker {
+  const { rotations, catalog, unknownVersions } = sources;
+  const { clock } = sources.enforcement;
   // Only a restore moves the schedule's date past the policy's.
   const { dueAt } = rotations.scheduleOf(key);
-  return Date.parse(dueAt) > clock.now() ? `, but a restore postpones it until ${dueAt}${advice}` : advice;
+  const untilMs = Date.parse(dueAt);
+  if (untilMs > clock.now()) {
+    return { id: 'rotation-postponed-by-restore', fact: `a restore postpones it until ${dueAt}`, untilMs };
+  }
+  if (!Number.isFinite(clock.uncertaintyMs())) return UNCERTAIN_CLOCK;
+  const newest = catalog.versions(key).at(-1)?.version ?? 0;
+  if (unknownVersions.known(key).some(({ version }) => version > newest)) {
+    return { id: 'rotation-held-by-unknown-version', fact: 'a token has an unknown newer version' };
+  }
+  return { id: 'rotation-overdue', fact: '' };
+}
+
+function hintOf(rotation: Rotation): string {
+  return rotation.isPaused ? `, but ${pausedHint(rotation)}` : '';
+}
+
+function howToStart(key: string, { id, fact }: Blocker): string {
+  const advice = ` (${lastmile`keys rotate ${key} --reason '…'`} starts it)`;
+  return id === 'rotation-postponed-by-restore' ? `, but ${fact}${advice}` : advice;
 }
 
 const format = (time: number): string => new Date(time).toISOString();

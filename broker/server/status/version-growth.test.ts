@@ -2,9 +2,10 @@ import { generateKeyPairSync } from 'node:crypto';
 import { afterAll, expect, it } from 'vitest';
 import { compilePolicy } from '../../../policy/decide/compile.ts';
 import { KeyUseFixture } from '../../../test/fakes/key-use-fixture.ts';
+import { warningsOf } from '../../common/alarms/alarm.ts';
 import type { KeyVersion } from '../../keys/key-catalog.ts';
 import type { KeyState } from '../../keys/key-state.ts';
-import { versionGrowthWarnings } from './version-growth.ts';
+import { versionGrowthAlarms } from './version-growth.ts';
 
 const fixture = new KeyUseFixture(['a']);
 afterAll(() => fixture.close());
@@ -25,9 +26,11 @@ function versions(
   });
 }
 
-function warnings(all: readonly KeyVersion[], terms = 'rotation: { every: 30d }') {
+const warnings = (all: readonly KeyVersion[], terms?: string) => warningsOf(alarms(all, terms));
+
+function alarms(all: readonly KeyVersion[], terms = 'rotation: { every: 30d }') {
   const text = `version: 1\nkeys: [{ id: app, keys: ["app/*"], ${terms} }]\n`;
-  return versionGrowthWarnings(all, fixture.keys, compilePolicy(Buffer.from(text), { hash: 'h' }));
+  return versionGrowthAlarms(all, fixture.keys, compilePolicy(Buffer.from(text), { hash: 'h' }));
 }
 
 it('warns at three quarters of the keys that a reader accepts, counting only published ones', () => {

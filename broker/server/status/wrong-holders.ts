@@ -1,6 +1,7 @@
 /** Warns about bearer tokens and credentials that were presented by a party other than their holder. */
 
-import { lastmile } from '../../common/command-hint.ts';
+import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
+import { lastmile, lastmileLine } from '../../common/command-hint.ts';
 import type { RequestCounter } from '../../common/telemetry/request-counter.ts';
 
 const DESCRIPTIONS = {
@@ -17,11 +18,24 @@ export function wrongHolders(requests: RequestCounter): Readonly<Record<string, 
   return Object.fromEntries(Object.keys(DESCRIPTIONS).map((reason) => [reason, timesOf(reason)]));
 }
 
-export function wrongHolderWarnings(requests: RequestCounter): readonly string[] {
+export function wrongHolderAlarms(requests: RequestCounter): Alarm[] {
   const counts = wrongHolders(requests);
   return Object.entries(DESCRIPTIONS).flatMap(([reason, what]) => {
     const times = counts[reason];
     if (times === 0) return [];
-    return `${what} and refused (${reason}, ${times} since the start): it was stolen, or its workload changed keys; see ${lastmile`audit query --decision deny`}`;
+    const summary = `${what} and refused (${reason}, ${times} since the start): it was stolen, or its workload changed keys`;
+    return alarm('credential-wrong-holder', {
+      summary,
+      remedy: [
+        { command: lastmileLine`audit query --decision deny`, note: 'see whose it was' },
+        { page: 'docs/runbooks/workload-compromised.md', when: 'the workload has not changed keys' },
+        {
+          page: 'docs/runbooks/alerts.md#restart-the-broker',
+          when: 'each refusal is explained or contained',
+          note: 'reset the count',
+        },
+      ],
+      warning: `${summary}; see ${lastmile`audit query --decision deny`}`,
+    });
   });
 }

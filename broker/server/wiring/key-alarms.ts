@@ -1,21 +1,25 @@
 /** Collects the alarms about the life cycle of keys. */
 
 import type { Alarm } from '../../common/alarms/alarm.ts';
-import { lowKeyPools, lowKeyPoolWarnings } from '../status/low-key-pools.ts';
-import { rotationWarnings } from '../status/rotations.ts';
-import { destructionWarnings, stalledScheduleWarnings } from '../status/stalled-schedule.ts';
-import { versionGrowthWarnings } from '../status/version-growth.ts';
+import { adoptedKeyAlarms } from '../status/adopted-keys.ts';
+import { destructionAlarms } from '../status/destructions.ts';
+import { lowKeyPoolAlarms, lowKeyPools } from '../status/low-key-pools.ts';
+import { rotationAlarms } from '../status/rotations.ts';
+import { stalledScheduleAlarms } from '../status/stalled-schedule.ts';
+import { versionGrowthAlarms } from '../status/version-growth.ts';
 import type { BrokerComponents } from './parts.ts';
 
-export function keyAlarms(parts: BrokerComponents): (Alarm | string)[] {
-  const { catalog, keys, policy } = parts;
-  const found: (Alarm | string)[] = [];
-  found.push(...versionGrowthWarnings(catalog.all(), keys, policy.current));
-  found.push(...lowKeyPoolWarnings(lowKeyPools(parts.keyUse.pools, policy.current), catalog));
-  found.push(...stalledScheduleWarnings(parts));
-  found.push(...rotationWarnings(parts.rotations), ...parts.plans.warnings());
-  found.push(...destructionWarnings(parts));
-  found.push(...parts.retiring.schedule.warnings());
-
-  return found;
+export function keyAlarms(parts: BrokerComponents): Alarm[] {
+  const { catalog, keys, policy, rotations } = parts;
+  const now = parts.enforcement.clock.now();
+  return [
+    ...adoptedKeyAlarms(catalog, rotations),
+    ...versionGrowthAlarms(catalog.all(), keys, policy.current),
+    ...lowKeyPoolAlarms(lowKeyPools(parts.keyUse.pools, policy.current), catalog),
+    ...stalledScheduleAlarms(parts),
+    ...rotationAlarms(rotations, now),
+    ...parts.plans.alarms(),
+    ...destructionAlarms(parts.destructions, now),
+    ...parts.retiring.schedule.alarms(),
+  ];
 }

@@ -1,76 +1,41 @@
 /** Collects the alarms about the policy, budgets and approvals. */
 
-import { formatSourceIssue } from '../../../policy/source/source-issue.ts';
 import type { Alarm } from '../../common/alarms/alarm.ts';
-import { lastmile } from '../../common/command-hint.ts';
-import { messageOf } from '../../common/unknown.ts';
 import { perTokenKeysIn } from '../../keys/public-keys.ts';
-import { issuerKeyWarnings, issuerWarnings } from '../policy/issuer-validity.ts';
-import { lowBudgetWarnings } from '../status/low-budgets.ts';
-import { quorumWarnings } from '../status/quorums.ts';
-import { wrongHolderWarnings } from '../status/wrong-holders.ts';
+import { issuerAlarms, issuerKeyAlarms } from '../policy/issuer-validity.ts';
+import { approvalAlarms } from '../status/approvals.ts';
+import { lowBudgetAlarms } from '../status/low-budgets.ts';
+import { idleRuleAlarms, observingAlarms, outdatedPolicyAlarms } from '../status/policy-rules.ts';
+import { quorumAlarms } from '../status/quorums.ts';
+import { wrongHolderAlarms } from '../status/wrong-holders.ts';
 import type { BrokerComponents } from './parts.ts';
 
-const SHOWN_RULES = 8;
+export function policyAlarms(parts: BrokerComponents): Alarm[] {
+  const { policy, freezes } = parts;
+  const now = parts.enforcement.clock.now();
+  return [
+    ...policy.refusalAlarms(),
+    ...wrongHolderAlarms(parts.requests),
+    ...approvalAlarms(parts.approvals, now),
+    ...quorumAlarms(policy.current, (approver) => freezes.isApproverFrozen(approver)),
+    ...outdatedPolicyAlarms(policy.tolerated),
+    ...profileAlarms(parts, now),
+    ...observingAlarms(policy.current, now),
+  ];
+}
 
-export function policyAlarms(parts: BrokerComponents): (Alarm | string)[] {
-  const { config, catalog, policy, clusterPolicy, approvals, enforcement } = parts;
-  const found: (Alarm | string)[] = [];
-  if (policy.refusal !== '')
-    found.push(
-      `the policy file was not applied: the ${clusterPolicy === undefined ? 'previous' : "cluster's"} policy is active (see policyRefusal)`,
-    );
-  found.push(...wrongHolderWarnings(parts.requests));
-  const { stopped } = approvals;
-  if (stopped !== undefined)
-    found.push(
-      `approvals are stopped: ${stopped}; investigate, then run ${lastmile`approvals accept-state --reason '…'`}`,
-    );
-  found.push(...quorumWarnings(policy.current, (approver) => parts.freezes.isApproverFrozen(approver)));
+export async function ruleAlarms({ policy, config }: BrokerComponents): Promise<Alarm[]> {
+  return [...(await policy.recoveryAlarms()), ...(await idleRuleAlarms(policy, config.policy))];
+}
+
+export function budgetAlarms(parts: BrokerComponents): Promise<Alarm[]> {
+  return lowBudgetAlarms(parts.budgets);
+}
+
+function profileAlarms({ config, catalog, policy }: BrokerComponents, now: number): Alarm[] {
   const several = perTokenKeysIn(catalog);
-  for (const issue of policy.tolerated)
-    found.push(`in the active policy, which an older version accepted: ${formatSourceIssue(issue)}`);
-  for (const profile of policy.current.certificateProfiles) {
-    const ofIssuer = [
-      ...issuerWarnings(profile, enforcement.clock.now()),
-      ...issuerKeyWarnings(profile, several),
-    ];
-    found.push(...ofIssuer.map((warning) => `${config.policy}: ${warning}`));
-  }
-  for (const { rule, until } of policy.current.observing) {
-    const end = new Date(until).toISOString();
-    found.push(
-      enforcement.clock.now() < until
-        ? `the rule ${rule} only observes, until ${end}: it refuses nothing`
-        : `the rule ${rule} was to observe until ${end} and is now enforced: update the policy to match`,
-    );
-  }
-
-  return found;
-}
-
-export async function ruleAlarms(parts: BrokerComponents): Promise<(Alarm | string)[]> {
-  const found: (Alarm | string)[] = [];
-  found.push(...(await parts.policy.recoveryWarnings()), ...(await policyWarnings(parts)));
-  return found;
-}
-
-export async function budgetAlarms(parts: BrokerComponents): Promise<(Alarm | string)[]> {
-  const found: (Alarm | string)[] = [];
-  found.push(...(await lowBudgetWarnings(parts.budgets)));
-  return found;
-}
-
-async function policyWarnings(parts: BrokerComponents): Promise<readonly string[]> {
-  const { policy, config } = parts;
-  let idle: readonly string[];
-  try {
-    idle = await policy.ruleWarnings();
-  } catch (error) {
-    return [`policy: cannot check whether the keys that it names exist: ${messageOf(error)}`];
-  }
-  if (idle.length === 0) return [];
-  const rest = idle.length - SHOWN_RULES;
-  const shown = `${idle.slice(0, SHOWN_RULES).join('; ')}${rest <= 0 ? '' : ` and ${rest} more`}`;
-  return [`policy: ${shown}; ${lastmile`policy check --online ${config.policy}`} says where`];
+  const inFile = (text: string): string => `${config.policy}: ${text}`;
+  return policy.current.certificateProfiles
+    .flatMap((profile) => [...issuerAlarms(profile, now), ...issuerKeyAlarms(profile, several)])
+    .map((one) => ({ ...one, summary: inFile(one.summary), warning: inFile(one.warning) }));
 }

@@ -13,7 +13,7 @@ import { KeySetAgeRows } from '../../state/tables/key-set-age-rows.ts';
 import { PlanRows } from '../../state/tables/plan-rows.ts';
 import { RestoreRows } from '../../state/tables/restore-rows.ts';
 import { RotationRows } from '../../state/tables/rotation-rows.ts';
-import { checkNextIssuerKey } from '../policy/issuer-validity.ts';
+import { checkNextIssuerKey, nextIssuerKeyBlocker } from '../policy/issuer-validity.ts';
 import type { PolicyHolder } from '../policy/policy-holder.ts';
 
 type RotationDependencies = Pick<
@@ -99,7 +99,7 @@ export async function openRotationComponents({
         (method) => policy.current.lifecycleQuorum(method, key) === undefined,
       ),
     missingIssuerCertificate: (next) =>
-      checkNextIssuerKey(
+      nextIssuerKeyBlocker(
         policy.current.certificateProfiles,
         { id: next.id, publicKeys: distinctPublicKeys(next) },
         needs.catalog

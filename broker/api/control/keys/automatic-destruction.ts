@@ -5,6 +5,7 @@ import { auditedChange } from '../../../audit/entry/audited-change.ts';
 import type { AuditLog, EntryValue } from '../../../audit/entry/entry.ts';
 import { commandName } from '../../../common/command-hint.ts';
 import { Failure } from '../../../common/errors/failure.ts';
+import { Blocked } from '../../../keys/blockers/blocker.ts';
 import type { Destructions } from '../../../keys/destruction/destructions.ts';
 import { settingsOf } from '../../../keys/key-catalog.ts';
 import type { DueDestruction } from '../../../keys/retirement/retirement-schedule.ts';
@@ -66,9 +67,13 @@ export class AutomaticDestruction {
 
   async #take(id: string, requirement: ChangeRequirement): ReturnType<ChangeApprovals['take']> {
     const { approvals, clock } = this.#options;
-    const waiting = new Failure(
+    const waiting = new Blocked(
+      {
+        id: 'retirement-needs-approval',
+        fact: `the destruction of ${id} needs approval, which the broker requests daily`,
+        advice: `: see ${commandName('approvals list')}`,
+      },
       'APPROVAL_REQUIRED',
-      `the destruction of ${id} needs approval, which the broker requests daily: see ${commandName('approvals list')}`,
     );
     const askedAt = this.#askedAt.get(id);
     const hasAsked = askedAt !== undefined && Math.abs(clock.now() - askedAt) < ASK_AGAIN_MS;

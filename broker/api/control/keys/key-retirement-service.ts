@@ -1,6 +1,7 @@
 /** Implements the Admin RPC that retires a key's old versions, one page per call. */
 
 import { Failure } from '../../../common/errors/failure.ts';
+import { problemText } from '../../../keys/blockers/blocker.ts';
 import { type KeyCatalog, type KeyVersion, settingsOf } from '../../../keys/key-catalog.ts';
 import { isDestroyedOrDestroying } from '../../../keys/key-state.ts';
 import {
@@ -63,7 +64,10 @@ async function reasonsToLeave(
 ): Promise<ReadonlyMap<KeyVersion, string | undefined>> {
   const reasons = new Map<KeyVersion, string | undefined>();
   for (const one of versions) {
-    reasons.set(one, retirement.obstacle(one) ?? (await retirement.awaitedLog(one)));
+    reasons.set(
+      one,
+      retirement.obstacle(one) ?? (problemText(await retirement.awaitedLog(one)) || undefined),
+    );
   }
   const candidates = versions.filter((one) => reasons.get(one) === undefined);
   for (const [one, since] of await retirement.unneededSince(candidates)) {

@@ -1,6 +1,7 @@
 /** Implements the Admin RPCs that start, list, pause, resume and roll back key rotations. */
 
 import { Failure } from '../../../common/errors/failure.ts';
+import { problemText } from '../../../keys/blockers/blocker.ts';
 import type { KeyConsumers } from '../../../keys/consumers/key-consumers.ts';
 import type { KeyCatalog } from '../../../keys/key-catalog.ts';
 import type { Rotations } from '../../../keys/rotation/key-rotation.ts';
@@ -17,7 +18,7 @@ export interface RotationServices extends KeyApprovalServices {
     Rotations,
     | 'scheduleOf'
     | 'begin'
-    | 'blockingConsumers'
+    | 'activationBlocker'
     | 'confirm'
     | 'list'
     | 'of'
@@ -36,7 +37,10 @@ export function serveKeyRotations(
 ): void {
   const { rotations } = services;
   const describe = (rotation: Rotation) =>
-    describeRotation({ ...rotation, problem: rotation.problem || rotations.blockingConsumers(rotation) });
+    describeRotation({
+      ...rotation,
+      problem: rotation.problem || problemText(rotations.activationBlocker(rotation)),
+    });
 
   serve('Admin', 'ListRotations', () => ({ rotations: rotations.list().map(describe) }));
 

@@ -2,4 +2,151 @@
 
 import type { AlarmKinds } from './kind.ts';
 
-export const POLICY_ALARMS = {} as const satisfies AlarmKinds;
+export const POLICY_ALARMS = {
+  'policy-file-invalid': {
+    severity: 'warning',
+    about: 'files',
+    cause: 'The policy file is invalid or unreadable, so the previous policy stays active.',
+    ends: 'Correct the file, or put the active policy back.',
+  },
+  'policy-file-needs-approval': {
+    severity: 'warning',
+    about: 'files',
+    cause: 'The policy file has changed, but `governance` requires approval.',
+    ends: 'Propose and activate the file, or put the active policy back.',
+  },
+  'policy-file-differs-from-cluster': {
+    severity: 'warning',
+    about: 'files',
+    cause: "A member's policy file differs from the cluster's policy.",
+    ends: 'Propose and activate the file, or put the active policy back.',
+  },
+  'policy-file-held': {
+    severity: 'warning',
+    about: 'files',
+    cause: 'The policy file has a policy that was superseded before a recovery.',
+    ends: 'Activate one of the two policies by its hash.',
+  },
+  'policy-file-unwritable': {
+    severity: 'warning',
+    about: 'files',
+    cause: 'The broker activated a policy, but could not write it to the policy file.',
+    ends: 'Put the active policy into the file.',
+  },
+  'policy-superseded': {
+    severity: 'critical',
+    about: 'policy hashes',
+    cause: 'A recovery could not activate the latest policy, so a standalone broker refuses every workload.',
+    ends: 'Activate one of the two policies by its hash.',
+  },
+  'policy-outdated': {
+    severity: 'warning',
+    about: 'places in the policy',
+    cause: 'The active policy has an error that an older release accepted.',
+    ends: 'Correct the policy.',
+  },
+  'policy-unchecked': {
+    severity: 'warning',
+    cause: 'The broker cannot check whether the keys that the policy names exist.',
+    ends: 'Repair the state directory, or restart the broker.',
+  },
+  'rule-matches-no-key': {
+    severity: 'warning',
+    about: 'places in the policy',
+    cause: 'An entry of the policy matches no existing key.',
+    ends: 'Create the key, or correct or remove the entry.',
+  },
+  'rule-omits-methods': {
+    severity: 'warning',
+    about: 'places in the policy',
+    cause: 'A `lifecycle` rule can be bypassed with methods that it does not name.',
+    ends: 'Add those methods to the rule.',
+  },
+  'rule-observing': {
+    severity: 'info',
+    about: 'rules',
+    cause: 'A rule is in its dry run, and refuses nothing.',
+    ends: 'The dry run ends at the time that the rule sets.',
+  },
+  'rule-observation-ended': {
+    severity: 'warning',
+    about: 'rules',
+    cause: 'A rule is enforced because its dry run has ended, but the policy still says that it observes.',
+    ends: 'Update the rule.',
+  },
+  'profile-issuer-not-yet-valid': {
+    severity: 'warning',
+    about: 'certificate profiles',
+    cause: "An issuer's certificate is not valid yet.",
+    ends: 'Wait, or add a certificate that is valid now.',
+  },
+  'profile-issuer-expiring': {
+    severity: 'warning',
+    about: 'certificate profiles',
+    cause: "An issuer's certificate has less than a third of its usable lifetime left.",
+    ends: 'Add a renewed certificate.',
+  },
+  'profile-issuer-about-to-expire': {
+    severity: 'critical',
+    about: 'certificate profiles',
+    cause: "An issuer's certificate has less than a tenth of its usable lifetime left.",
+    ends: 'Add a renewed certificate.',
+  },
+  'profile-issuer-expired': {
+    severity: 'critical',
+    about: 'certificate profiles',
+    cause: "An issuer's certificate has expired.",
+    ends: 'Add a renewed certificate, or remove that of a replaced key.',
+  },
+  'profile-issuer-identifiers-differ': {
+    severity: 'warning',
+    about: 'certificate profiles',
+    cause: 'Certificates of one issuer key have different subject key identifiers.',
+    ends: 'Have the parent CA keep the identifier, or remove the earlier certificate once nothing chains through it.',
+  },
+  'profile-issuer-key-uncertified': {
+    severity: 'warning',
+    about: 'certificate profiles',
+    cause: 'An issuer has a different key on each token, and some have no certificate.',
+    ends: 'Add a certificate for each key.',
+  },
+  'budget-low': {
+    severity: 'warning',
+    about: 'limits',
+    cause: 'A budget is nearly or fully used.',
+    ends: 'Raise its `max`, remove its rule, or wait for its next period.',
+  },
+  'budget-count-lost': {
+    severity: 'warning',
+    about: 'limits',
+    cause: 'A budget counts as used up because its count was lost.',
+    ends: 'Start a new counter, or wait for its next period.',
+  },
+  'budgets-unreadable': {
+    severity: 'warning',
+    cause: "The budgets' counters cannot be read from the state.",
+    ends: 'Repair the disk, or restore the state.',
+  },
+  'approvals-stopped': {
+    severity: 'critical',
+    cause: 'The approvals in the state contradict the audit log, so requests that need a quorum are refused.',
+    ends: 'Investigate, and run `approvals accept-state`.',
+  },
+  'approvals-waiting': {
+    severity: 'warning',
+    cause: 'An approval request has been pending for over four hours.',
+    ends: 'The request is approved, rejected or withdrawn, or it expires.',
+  },
+  'quorum-frozen': {
+    severity: 'warning',
+    about: 'rules',
+    cause: 'So many approvers are frozen that a rule cannot reach its quorum.',
+    ends: 'Replace their keys, and unfreeze them.',
+  },
+  'credential-wrong-holder': {
+    severity: 'critical',
+    cause:
+      "Since the start, a credential or a bearer token was presented with another key than its holder's.",
+    ends: 'Investigate, and then restart the broker.',
+  },
+} as const satisfies AlarmKinds;

@@ -7,6 +7,7 @@ import { Failure } from '../../../common/errors/failure.ts';
 import { isRolledBack } from '../../../state/tables/key-rows.ts';
 import type { PlanRow } from '../../../state/tables/plan-rows.ts';
 import { isSupersedable, type RotationRow } from '../../../state/tables/rotation-rows.ts';
+import { problemText } from '../../blockers/blocker.ts';
 import type { KeyVersion } from '../../key-catalog.ts';
 import { newestOwn } from '../../new-key-request.ts';
 import { earliestUse } from '../../provenance.ts';
@@ -178,7 +179,7 @@ function outlookOf(
       `a workload names this version and has to be given the next: ${lastmile`keys consumers KEY`}`,
   ].filter(Boolean);
   const waits = [
-    rotationBlocker(rotation, affectedToken(selection.texts), known.history, known),
+    problemText(rotationBlocker(rotation, affectedToken(selection.texts), known.history, known)),
     rotation.waitMs !== undefined && who !== '' && `${who} to see the next version`,
   ].filter(Boolean);
   const outlook = people.length > 0 ? 'needs-person' : waits.length > 0 ? 'waits' : 'by-itself';

@@ -1,10 +1,13 @@
 /** Derives a bulk rotation's progress from the catalog and the rotations, so a crash cannot make it wrong. */
 
-import { lastmile } from '../../../common/command-hint.ts';
+import { type Alarm, alarm } from '../../../common/alarms/alarm.ts';
+import { lastmile, lastmileLine } from '../../../common/command-hint.ts';
 import type { PlanKey, PlanRow, PlanTerms } from '../../../state/tables/plan-rows.ts';
+import { type Blocker, problemText } from '../../blockers/blocker.ts';
+import { blockerAlarms } from '../../blockers/blocker-alarms.ts';
 import type { FirmwareHistory } from '../../tokens/firmware-history.ts';
 import type { Rotation } from '../rotation-state.ts';
-import { pausedHint } from '../rotation-state.ts';
+import { blockedRotation, pausedHint } from '../rotation-state.ts';
 import { estimateCompletion, type KeyGenerationTime } from './estimate.ts';
 import { affectedToken } from './selectors.ts';
 import { type PlanSources, unsuitableReason } from './sources.ts';
@@ -13,6 +16,8 @@ interface KeyProgress extends PlanKey {
   /** `not-replaced` means that the rotation was rolled back or cancelled, or that the new version is unsuitable too. */
   readonly state: 'queued' | 'under-way' | 'waits' | 'replaced' | 'not-replaced';
   readonly why: string;
+  /** Set while it waits. */
+  readonly blocker?: Blocker | undefined;
   /** Set until the next version is active. */
   readonly rotation?: Rotation;
 }
@@ -28,7 +33,7 @@ export interface Progress extends PlanTerms {
 /** @param obstacles why each queued key cannot start, by key name */
 export function progressOf(
   plan: PlanRow,
-  obstacles: ReadonlyMap<string, string>,
+  obstacles: ReadonlyMap<string, Blocker>,
   generationTime: KeyGenerationTime,
   history: FirmwareHistory | undefined,
   { catalog, rotations, clock }: PlanSources,
@@ -53,13 +58,7 @@ export function progressOf(
         why: `the version in use now is ${flaw}: start the plan once more, with --again`,
       };
     }
-    const isQueued = rotation.step === 'queued';
-    const why = rotation.isPaused
-      ? 'an operator: it is paused'
-      : isQueued
-        ? (obstacles.get(one.key) ?? '')
-        : rotation.problem;
-    return { ...one, rotation, why, state: why !== '' ? 'waits' : isQueued ? 'queued' : 'under-way' };
+    return { ...one, rotation, ...stateOf(rotation, obstacles.get(one.key)) };
   });
   const open = keys.flatMap(({ rotation }) => rotation ?? []);
   const toMake = open
@@ -77,23 +76,50 @@ export function progressOf(
   };
 }
 
+function stateOf(
+  { isPaused, step, problem, blocker }: Rotation,
+  obstacle: Blocker | undefined,
+): Pick<KeyProgress, 'state' | 'why' | 'blocker'> {
+  if (isPaused) return { state: 'waits', why: 'an operator: it is paused', blocker };
+  if (problem !== '') return { state: 'waits', why: problem, blocker };
+  if (step !== 'queued') return { state: 'under-way', why: '' };
+  if (obstacle === undefined) return { state: 'queued', why: '' };
+  return { state: 'waits', why: problemText(obstacle), blocker: obstacle };
+}
+
 export function isLate({ open, deadline, endsAt }: Progress): boolean {
   return open > 0 && deadline > 0 && endsAt > deadline;
 }
 
-export function warningsOf(plan: Progress): readonly string[] {
-  const { id, keys, open, deadline } = plan;
+export function planAlarms(plan: Progress, now: number): Alarm[] {
+  return [...(isLate(plan) ? [lateAlarm(plan)] : []), ...waitingAlarms(plan, now)];
+}
+
+function lateAlarm({ id, keys, open, deadline }: Progress): Alarm {
+  const summary = `rotation plan ${id} misses its deadline, ${new Date(deadline).toISOString()}: ${open} of ${keys.length} keys are not replaced yet`;
+  return alarm('rotation-plan-late', {
+    about: [id],
+    summary,
+    remedy: [
+      { command: lastmileLine`rotate status ${id}`, note: 'see what each key waits for' },
+      { page: 'docs/runbooks/alerts.md#a-plan-is-late', note: 'finish the remaining rotations' },
+      { command: lastmileLine`rotate cancel ${id} --reason '…'`, when: 'the rotation is no longer wanted' },
+    ],
+    warning: `${summary}; ${lastmile`rotate status ${id}`}`,
+  });
+}
+
+function waitingAlarms({ id, keys }: Progress, now: number): Alarm[] {
   const waiting = keys.filter(({ state }) => state === 'waits');
-  const found: string[] = [];
-  if (isLate(plan)) {
-    found.push(
-      `misses its deadline, ${new Date(deadline).toISOString()}: ${open} of ${keys.length} keys are not replaced yet`,
-    );
-  }
   const [first] = waiting;
-  if (first !== undefined) {
-    const why = first.rotation?.isPaused ? pausedHint(first.rotation) : first.why;
-    found.push(`waits with ${waiting.length} of ${keys.length} keys: ${why}`);
-  }
-  return found.map((text) => `rotation plan ${id} ${text}; ${lastmile`rotate status ${id}`}`);
+  if (first === undefined) return [];
+  const why = first.rotation?.isPaused ? pausedHint(first.rotation) : first.why;
+  const waitsWith = (count: number): string =>
+    `rotation plan ${id} waits with ${count} of ${keys.length} keys`;
+  const tasks = waiting.flatMap(({ key, blocker }) => (blocker ? blockedRotation(key, blocker) : []));
+  return blockerAlarms(tasks, now, {
+    summary: (group) => `${waitsWith(group.length)}: ${group[0].blocker.fact}`,
+    warning: `${waitsWith(waiting.length)}: ${why}; ${lastmile`rotate status ${id}`}`,
+    details: { command: lastmileLine`rotate status ${id}`, note: "follow the plan's progress" },
+  });
 }

@@ -3,6 +3,7 @@
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { RotatingFixture } from '../../../../test/fakes/rotating-fixture.ts';
 import { AuditError } from '../../../audit/entry/entry.ts';
+import { warningsOf } from '../../../common/alarms/alarm.ts';
 import type { StartRotationPlanResponse__Output as Started } from '../../../proto/gen/lastmile/v1/StartRotationPlanResponse.ts';
 import { PlanRows } from '../../../state/tables/plan-rows.ts';
 import { RestoreRows } from '../../../state/tables/restore-rows.ts';
@@ -181,13 +182,13 @@ describe('a bulk rotation plan', () => {
     broker.firmwareIs('7.9', '7.7');
     await broker.pass(MINUTE);
     expect(broker.states('app/a')).toEqual(['active']);
-    expect(broker.rotating.plans.warnings()).toEqual([
+    expect(warningsOf(broker.rotating.plans.alarms())).toEqual([
       expect.stringContaining('3 of 3 keys: token two to be updated'),
     ]);
     broker.firmwareIs('7.9', '7.9');
     await broker.pass(MINUTE);
     expect(states(plan)).toEqual(['replaced', 'replaced', 'replaced']);
-    expect([broker.rotating.plans.warnings(), (await evaluate(OLD)).groups]).toEqual([[], []]);
+    expect([warningsOf(broker.rotating.plans.alarms()), (await evaluate(OLD)).groups]).toEqual([[], []]);
     await expect(start(OLD)).rejects.toMatchObject({ reason: 'CONFLICT' });
   });
 
@@ -283,7 +284,7 @@ describe('a bulk rotation plan', () => {
     expect(broker.notices).toEqual([]);
     await broker.pass(2 * MINUTE);
     expect(broker.notices).toMatchObject([{ type: 'rotation.late', plan }]);
-    expect(broker.rotating.plans.warnings()[0]).toContain('misses its deadline');
+    expect(warningsOf(broker.rotating.plans.alarms())[0]).toContain('misses its deadline');
   });
 
   it.each(
@@ -301,7 +302,7 @@ describe('a bulk rotation plan', () => {
       };
       await start('app/*');
       await broker.pass(MINUTE);
-      expect(broker.rotating.plans.warnings().join()).toContain('the disk is full');
+      expect(warningsOf(broker.rotating.plans.alarms()).join()).toContain('the disk is full');
       broker.keys.log.rejection = () => undefined;
       await broker.pass(MINUTE);
       for (const key of KEYS) expect(broker.states(key)).toEqual(['deactivated', 'active']);

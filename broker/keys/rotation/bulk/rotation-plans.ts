@@ -3,6 +3,7 @@
  * time, so it resumes after a crash.
  */
 
+import { type Alarm, alarm } from '../../../common/alarms/alarm.ts';
 import { lastmile } from '../../../common/command-hint.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import { SerialWork } from '../../../common/serial-work.ts';
@@ -17,10 +18,11 @@ import {
   type PlanTerms,
 } from '../../../state/tables/plan-rows.ts';
 import type { RotationRow } from '../../../state/tables/rotation-rows.ts';
+import type { Blocker } from '../../blockers/blocker.ts';
 import { FirmwareHistory } from '../../tokens/firmware-history.ts';
 import { type KeyGenerationTime, measureKeyGeneration } from './estimate.ts';
 import { type ForecastQuery, forecast, type KeyForecast } from './forecast.ts';
-import { isLate, type Progress, progressOf, warningsOf } from './progress.ts';
+import { isLate, type Progress, planAlarms, progressOf } from './progress.ts';
 import { affectedToken } from './selectors.ts';
 import { type PlanSources, rotationBlocker } from './sources.ts';
 
@@ -46,7 +48,7 @@ const MEASURE_MS = 60_000;
 export class RotationPlans {
   readonly #options: RotationPlansOptions;
   #plans: ReadonlyMap<string, PlanRow> = new Map();
-  readonly #obstacles = new Map<string, string>();
+  readonly #obstacles = new Map<string, Blocker>();
   readonly #unstoredPauses = new Set<string>();
   readonly #late = new Set<string>();
   #history: { readonly generation: number; readonly value: FirmwareHistory } | undefined;
@@ -91,8 +93,14 @@ export class RotationPlans {
     );
   }
 
-  warnings(): readonly string[] {
-    return [...(this.#problem === '' ? [] : [this.#problem]), ...this.#open().flatMap(warningsOf)];
+  alarms(): Alarm[] {
+    const ofPlans = this.#open().flatMap((plan) => planAlarms(plan, this.#options.clock.now()));
+    if (this.#problem === '') return ofPlans;
+    const failing = alarm('rotation-plans-failing', {
+      summary: this.#problem,
+      remedy: [{ page: 'docs/runbooks/alerts.md#a-key-change-is-blocked', note: 'remove the cause' }],
+    });
+    return [failing, ...ofPlans];
   }
 
   /** @throws AuditError if the log cannot be read; the abort reason of `signal` */

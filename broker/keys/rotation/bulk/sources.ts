@@ -6,6 +6,7 @@ import { lastmile } from '../../../common/command-hint.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import type { Freezes } from '../../../state/freezes.ts';
 import type { RotationRow } from '../../../state/tables/rotation-rows.ts';
+import { type Blocker, blockerOf, frozenBlocker } from '../../blockers/blocker.ts';
 import type { KeyConsumers } from '../../consumers/key-consumers.ts';
 import type { KeyAdministration } from '../../key-administration.ts';
 import type { KeyCatalog, KeyVersion } from '../../key-catalog.ts';
@@ -48,26 +49,36 @@ export function rotationBlocker(
   isAffected: ReturnType<typeof affectedToken>,
   history: FirmwareHistory,
   { catalog, administration, freezes, terms }: PlanSources,
-): string | undefined {
+): Blocker | undefined {
   const versions = catalog.versions(key);
   // A compromised version needs a successor. One that an operator suspended or deactivated does not.
   if (
     catalog.find(key, 0) === undefined &&
     newestOwn(versions.filter(({ state }) => state !== 'pre-activation'))?.compromisedAt === ''
-  )
-    return `an operator: it was taken out of use; ${lastmile`keys rotation roll-back KEY --reason '…'`} takes it out of the plan`;
+  ) {
+    return {
+      id: 'rotation-key-out-of-use',
+      fact: 'an operator: it was taken out of use',
+      advice: `; ${lastmile`keys rotation roll-back KEY --reason '…'`} takes it out of the plan`,
+    };
+  }
   const next = newestOwn(versions);
   if (next?.state === 'pre-activation') {
     const flaw = unsuitableReason(next, algorithm, isAffected, history);
-    return (
-      flaw &&
-      `an operator: its next version already exists and is ${flaw}: revoke it with ${lastmile`keys compromise KEY@VERSION --reason '…'`}`
-    );
+    if (flaw === undefined) return undefined;
+    return {
+      id: 'rotation-version-unsuitable',
+      version: next.version,
+      fact: `an operator: its next version already exists and is ${flaw}`,
+      advice: `: revoke it with ${lastmile`keys compromise KEY@VERSION --reason '…'`}`,
+    };
   }
   try {
     const { holders } = administration.checkNext(key, [], algorithm, { spread: terms(key)?.rotation.spread });
     const frozen = holders.find(({ name }) => freezes.isFrozen('token', name));
-    if (frozen !== undefined) return `token ${frozen.name}, which is frozen`;
+    if (frozen !== undefined) {
+      return { ...frozenBlocker('token', frozen.name), fact: `token ${frozen.name}, which is frozen` };
+    }
     if (isAffected === undefined) return undefined;
     // Use the audit log instead of the token's own report, because the next plan will use the log.
     const unfit = holders.filter(({ knownSerial = '' }) => {
@@ -76,9 +87,10 @@ export function rotationBlocker(
     });
     if (unfit.length === 0) return undefined;
     const names = unfit.map(({ name }) => `token ${name}`).sort();
-    return `${names.join(' and ')} to be updated or replaced: a version created there now would be affected too`;
+    const fact = `${names.join(' and ')} to be updated or replaced: a version created there now would be affected too`;
+    return { id: 'rotation-token-affected', fact };
   } catch (error) {
-    if (error instanceof Failure) return error.message;
+    if (error instanceof Failure) return blockerOf(error, error.message);
     throw error;
   }
 }

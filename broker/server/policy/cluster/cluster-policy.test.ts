@@ -139,10 +139,12 @@ describe('the policy of a cluster', () => {
     await history.PolicyHistory.open(directory);
     await (await RecoveryHold.open(directory)).begin([], hashOf(ONE), hashOf(NONE));
     await all.start([a]);
-    expect(await a.policy.holder.recoveryWarnings()).toEqual([expect.stringContaining(hashOf(NONE))]);
+    expect(warningsOf(await a.policy.holder.recoveryAlarms())).toEqual([
+      expect.stringContaining(hashOf(NONE)),
+    ]);
     expect(a.policy.holder.isSuperseded).toBe(false);
     await a.activate(ONE);
-    expect(await a.policy.holder.recoveryWarnings()).toEqual([]);
+    expect(warningsOf(await a.policy.holder.recoveryAlarms())).toEqual([]);
   });
 
   it("uses the founding broker's policy, and ignores local files at startup and reload", async () => {

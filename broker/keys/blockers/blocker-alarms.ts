@@ -1,0 +1,54 @@
+/** Turns blocked rotations, destructions and retirements into alarms, one for each cause. */
+
+import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
+import type { Remedy, Step } from '../../common/alarms/remedy.ts';
+import { lastmileLine } from '../../common/command-hint.ts';
+import { type BlockedTask, remedyOf } from './blocker-remedies.ts';
+
+/** How many tasks of one alarm get their own steps. */
+const MAX_ADVISED = 5;
+
+type Group<Task> = readonly [Task, ...Task[]];
+
+interface Wording<Task> {
+  /** Describes the tasks that have one cause. */
+  readonly summary: (tasks: Group<Task>) => string;
+  readonly warning: string;
+  /** Shows more about the tasks. */
+  readonly details?: Step;
+}
+
+export function blockerAlarms<Task extends BlockedTask>(
+  tasks: readonly Task[],
+  now: number,
+  { summary, warning, details }: Wording<Task>,
+): Alarm[] {
+  return [...Map.groupBy(tasks, ({ blocker }) => blocker.id)].flatMap(([id, [first, ...others]]) => {
+    if (first === undefined) return [];
+    const group: Group<Task> = [first, ...others];
+    const remedy = jointRemedy(group, now);
+    return alarm(id, {
+      about: group.map(({ subject }) => subject).filter((subject) => subject !== ''),
+      summary: summary(group),
+      remedy: details === undefined ? remedy : [...remedy, details],
+      warning,
+    });
+  });
+}
+
+function jointRemedy(tasks: Group<BlockedTask>, now: number): Remedy {
+  // The alarm lasts until the last of its tasks has continued.
+  const untilMs = Math.max(...tasks.map(({ blocker }) => ('untilMs' in blocker ? blocker.untilMs : 0)));
+  const remedyFor = (task: BlockedTask): Remedy =>
+    remedyOf('untilMs' in task.blocker ? { ...task, blocker: { ...task.blocker, untilMs } } : task, now);
+  const [first, ...others] = tasks;
+  const steps: [Step, ...Step[]] = [...remedyFor(first)];
+  for (const step of others.slice(0, MAX_ADVISED - 1).flatMap(remedyFor)) {
+    if (!steps.some((known) => JSON.stringify(known) === JSON.stringify(step))) steps.push(step);
+  }
+  // A wait that follows the first task's commands must follow those of the others too.
+  if (!('untilMs' in steps[0])) steps.sort((a, b) => Number('untilMs' in a) - Number('untilMs' in b));
+  if (tasks.length > MAX_ADVISED)
+    steps.push({ command: lastmileLine`status`, note: 'get the steps for the rest' });
+  return steps;
+}

@@ -1,0 +1,47 @@
+/** Raises an alarm for keys that an adoption left without an active version. */
+
+import { isPoolKeyName } from '../../../policy/names/pool-key-name.ts';
+import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
+import { lastmileLine } from '../../common/command-hint.ts';
+import type { KeyCatalog, KeyVersion } from '../../keys/key-catalog.ts';
+import { abbreviateNames } from '../../keys/rotation/algorithm-switch.ts';
+import type { Rotations } from '../../keys/rotation/key-rotation.ts';
+import { isRetired } from '../../state/tables/key-rows.ts';
+
+const MAX_ADVISED = 5;
+
+export function adoptedKeyAlarms(
+  catalog: Pick<KeyCatalog, 'names' | 'versions'>,
+  rotations: Pick<Rotations, 'of'>,
+): Alarm[] {
+  const keys = [...catalog.names()].filter(
+    (key) => !isPoolKeyName(key) && lacksSuccessor(catalog.versions(key)),
+  );
+  if (keys.length === 0) return [];
+  const steps = keys.slice(0, MAX_ADVISED).flatMap((key) => {
+    const rotate = { command: lastmileLine`keys rotate ${key} --reason '…'` };
+    if (rotations.of(key) === undefined) return [rotate];
+    // A restore may have brought back a paused rotation, which would refuse a new one.
+    return [{ command: lastmileLine`keys rotation roll-back ${key} --reason '…'` }, rotate];
+  });
+  if (keys.length > MAX_ADVISED) steps.push({ command: lastmileLine`keys list` });
+  return [
+    alarm('key-inactive-after-adoption', {
+      about: keys,
+      summary: `keys have no active version, because an adopted version only decrypts and verifies: ${abbreviateNames(keys)}`,
+      remedy: [
+        { page: 'docs/guides/retire-keys.md#stop-using-an-adopted-key', when: 'the key is no longer wanted' },
+        ...steps,
+      ],
+      warning: '',
+    }),
+  ];
+}
+
+/** An operator who suspends, retires or destroys a version has decided about the key. */
+function lacksSuccessor(versions: readonly KeyVersion[]): boolean {
+  const newest = versions.findLast(({ state }) => state !== 'pre-activation');
+  if (newest?.provenance !== 'adopted') return false;
+  if (newest.state !== 'deactivated' || isRetired(newest)) return false;
+  return !versions.some(({ state }) => state === 'active' || state === 'suspended');
+}

@@ -1,0 +1,84 @@
+/** Raises alarms for entries of the active policy that are outdated, have no effect, or only observe. */
+
+import type { PolicySet } from '../../../policy/decision.ts';
+import { formatSourceIssue, type SourceIssue } from '../../../policy/source/source-issue.ts';
+import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
+import type { Remedy } from '../../common/alarms/remedy.ts';
+import { lastmileLine } from '../../common/command-hint.ts';
+import { messageOf } from '../../common/unknown.ts';
+import type { PolicyHolder } from '../policy/policy-holder.ts';
+
+const SHOWN_RULES = 8;
+
+const CORRECTIONS = {
+  'rule-matches-no-key': 'create the key, or correct or remove the entry',
+  'rule-omits-methods': 'add the missing methods',
+};
+
+export function outdatedPolicyAlarms(tolerated: readonly SourceIssue[]): Alarm[] {
+  return tolerated.map((issue) =>
+    alarm('policy-outdated', {
+      about: [issue.path],
+      summary: `in the active policy, which an older version accepted: ${formatSourceIssue(issue)}`,
+      remedy: [{ setting: `policy:${issue.path}`, note: 'correct it, and activate the policy' }],
+    }),
+  );
+}
+
+export function observingAlarms({ observing }: Pick<PolicySet, 'observing'>, now: number): Alarm[] {
+  return observing.map(({ rule, until }) => {
+    const about = [rule];
+    const end = new Date(until).toISOString();
+    if (now < until) {
+      const summary = `the rule ${rule} only observes, until ${end}: it refuses nothing`;
+      return alarm('rule-observing', { about, summary, remedy: [{ untilMs: until }] });
+    }
+    const summary = `the rule ${rule} was to observe until ${end} and is now enforced`;
+    return alarm('rule-observation-ended', {
+      about,
+      summary,
+      remedy: [{ setting: `policy:rules[${rule}].mode`, note: 'remove it and `until`' }],
+      warning: `${summary}: update the policy to match`,
+    });
+  });
+}
+
+export async function idleRuleAlarms(
+  policy: Pick<PolicyHolder, 'ruleIssues'>,
+  file: string,
+): Promise<Alarm[]> {
+  let issues: readonly SourceIssue[];
+  try {
+    issues = await policy.ruleIssues();
+  } catch (error) {
+    const summary = `policy: cannot check whether the keys that it names exist: ${messageOf(error)}`;
+    const remedy: Remedy = [
+      { page: 'docs/runbooks/alerts.md#restart-the-broker', note: 'remove that cause, and restart' },
+    ];
+    return [alarm('policy-unchecked', { summary, remedy })];
+  }
+  const command = lastmileLine`policy check --online ${file}`;
+  return [...Map.groupBy(issues, idOf)].map(([id, group]) => {
+    const about = [...new Set(group.map(({ path }) => path))];
+    const edits = about
+      .slice(0, SHOWN_RULES)
+      .map((path) => ({ setting: `policy:${path}`, note: CORRECTIONS[id] }));
+    return alarm(id, {
+      about,
+      summary: sentenceOf(group),
+      remedy: [{ command, note: 'find the lines' }, ...edits],
+      warning: `${sentenceOf(issues)}; \`${command}\` says where`,
+    });
+  });
+}
+
+function idOf({ path }: SourceIssue): keyof typeof CORRECTIONS {
+  if (path.endsWith('.methods')) return 'rule-omits-methods';
+  return 'rule-matches-no-key';
+}
+
+function sentenceOf(issues: readonly SourceIssue[]): string {
+  const shown = issues.slice(0, SHOWN_RULES).map(({ message }) => message);
+  const rest = issues.length - shown.length;
+  return `policy: ${shown.join('; ')}${rest === 0 ? '' : ` and ${rest} more`}`;
+}
