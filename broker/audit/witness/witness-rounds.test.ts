@@ -1,4 +1,5 @@
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
+import { expectAlarm, expectRemedy } from '../../../test/fakes/alarms.ts';
 import { AuditLogFixture, draftOf, ORIGIN } from '../../../test/fakes/audit-log-fixture.ts';
 import { FakeClock } from '../../../test/fakes/fake-clock.ts';
 import { FakeStorage } from '../../../test/fakes/fake-storage.ts';
@@ -257,4 +258,32 @@ test('a round that throws does not stop later rounds', async () => {
   await turn();
   await growAndSubmit(1);
   expect(rounds.witnessed?.treeSize).toBe(log.size);
+});
+
+test('raises an alarm for each fault of a witness, until it is repaired', async () => {
+  const alarms = () => growAndSubmit(1).then(() => rounds.alarms());
+  b.isDown = c.isDown = true;
+  await expectRemedy('witness-quorum-missing', alarms, () => {
+    b.isDown = false;
+  });
+  await expectRemedy('witness-failing', alarms, () => {
+    c.isDown = false;
+  });
+  const next = makeLogSigner(ORIGIN);
+  b.logKeys = [fixture.signer.verifierKey];
+  log.setSigner(fixture.signer, next);
+  await expectRemedy('witness-lacks-next-key', alarms, () => b.logKeys.push(next.verifierKey));
+  instead['c'] = async () => ({ status: 409, body: '999999\n' });
+  expect((await expectAlarm('witness-conflict', await alarms())).about).toEqual(['c']);
+});
+
+test('witnesses that have never cosigned are a fault, and not the risk of having none', async () => {
+  a.isDown = b.isDown = c.isDown = true;
+  await startAnew();
+  expect(rounds.alarms()).toMatchObject([
+    {
+      id: 'witness-quorum-missing',
+      warning: 'log is not witnessed: it proves nothing against the holder of its key',
+    },
+  ]);
 });

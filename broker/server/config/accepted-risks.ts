@@ -13,11 +13,17 @@ export const BROKER_RISKS = ['log-not-witnessed', 'shared-user'] as const;
 export const TOKEN_RISKS = ['token-without-usage-log', 'token-not-hardware'] as const;
 const RISKS: readonly string[] = [...BROKER_RISKS, ...TOKEN_RISKS];
 
+/** A switch such as `no`, which would accept the risk, is no reason. Neither is the remedy's placeholder. */
+function isReason(text: string): boolean {
+  if (/^(true|false|yes|no|on|off|reason)$/i.test(text)) return false;
+  return /[\p{L}\p{N}]/u.test(text);
+}
+
 const reason = z
   .string()
   .trim()
   .max(500)
-  .refine((text) => /[\p{L}\p{N}]/u.test(text), 'needs a reason: say why the risk is acceptable')
+  .refine(isReason, 'needs a reason: say why the risk is acceptable')
   .refine(
     (text) => !/[\p{Cc}\p{Zl}\p{Zp}\p{Bidi_Control}]/u.test(text),
     'must be one line without control characters',

@@ -2,6 +2,7 @@ import { chmodSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
+import { expectAlarm, expectRemedy } from '../../../test/fakes/alarms.ts';
 import { FakeLog } from '../../../test/fakes/fake-log.ts';
 import { createTestPki } from '../../../test/fakes/pki.ts';
 import { SMALLEST_CONFIG } from '../../../test/fakes/smallest-config.ts';
@@ -109,8 +110,14 @@ it.each([
 ])('rejects the whole configuration reload if the file has %s', async (_what, text, why) => {
   write(text);
   await expectRefused(why);
-  write(FIRST);
-  await held.reload('alice');
+  await expectRemedy(
+    'configuration-rejected',
+    () => held.alarms(),
+    () => {
+      write(FIRST);
+      return held.reload('alice');
+    },
+  );
   expect(warningsOf(held.alarms())).toEqual([]);
 });
 
@@ -156,6 +163,7 @@ it('warns if a component has reverted to its old settings, and reapplies them at
     revertedSettings: () => (steps.length === 0 ? ['it went back'] : []),
   });
   expect(warningsOf(held.alarms())).toEqual([expect.stringContaining('it went back')]);
+  await expectAlarm('configuration-not-applied', held.alarms());
   await held.reload('alice');
   expect(warningsOf(held.alarms())).toEqual([]);
 });

@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setImmediate as settled } from 'node:timers/promises';
 import { expect, test } from 'vitest';
+import { expectRemedy } from '../../../test/fakes/alarms.ts';
 import { FakeLog } from '../../../test/fakes/fake-log.ts';
 import { FakeIssuer } from '../../../test/fakes/issuers.ts';
 import {
@@ -175,4 +176,14 @@ test('cached JWKS keys handed over during an upgrade still expire at their origi
   expect(cache.keys).toHaveLength(1);
   clock.advance(1);
   expect(cache.keys).toEqual([]);
+});
+
+test("an issuer's alarms end once its JWK Set is back", async () => {
+  const { reloader, served } = await openIssuers();
+  const alarms = () => reloader.poll().then(() => reloader.alarms());
+  const repair = () => served.set('gitlab', gitlab.jwks);
+  served.delete('gitlab');
+  await expectRemedy('jwks-stale', alarms, repair);
+  served.set('gitlab', jwks());
+  await expectRemedy('jwks-unusable', alarms, repair);
 });

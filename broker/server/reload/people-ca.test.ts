@@ -3,6 +3,7 @@ import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, test } from 'vitest';
+import { expectRemedy } from '../../../test/fakes/alarms.ts';
 import { createTestPki, type TestPki } from '../../../test/fakes/pki.ts';
 import { SMALLEST_CONFIG } from '../../../test/fakes/smallest-config.ts';
 import { warningsOf } from '../../common/alarms/alarm.ts';
@@ -75,6 +76,11 @@ test.each([
     await expect(verify(role, people, path)).rejects.toMatchObject(UNTRUSTED);
     expect((await verify(role, own, path)).spiffeId.id).toBe(id(path));
     expect(warningsOf(tls.alarms()).join()).toContain('is also in the trust bundle');
+    await expectRemedy(
+      'people-ca-overlaps',
+      () => tls.alarms(),
+      () => put('bundle.pem', own.rootPem).then(() => tls.poll()),
+    );
   },
 );
 

@@ -5,8 +5,9 @@ import { access } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it, onTestFinished, vi } from 'vitest';
+import { expectRemedy } from '../../../test/fakes/alarms.ts';
 import type { ConfiguredPathKind } from '../../common/config/paths.ts';
-import { readOnlyPathWarnings } from './read-only-paths.ts';
+import { readOnlyPathAlarms } from './read-only-paths.ts';
 
 vi.mock('node:fs/promises', { spy: true });
 
@@ -24,6 +25,8 @@ beforeEach(() => {
 });
 afterEach(() => void vi.unstubAllEnvs());
 
+const readOnlyPathWarnings = async (...sources) =>
+  (await readOnlyPathAlarms(...sources)).map(({ warning }) => warning);
 const warningsOf = (kind: ConfiguredPathKind, path: string) =>
   readOnlyPathWarnings({ places: [{ kind, key: 'setting', yaml: [], path }], tokens: [] });
 
@@ -75,4 +78,14 @@ it("always names a token's known store, and other paths of its worker only if th
   const { uid, gid } = statSync(directory);
   const workers = new Map([['b', { uid, gid, groups: [] }]]);
   expect(await readOnlyPathWarnings(config('generic'), workers)).toEqual(naming(directory));
+});
+
+it('ends each alarm once its fix is applied', async () => {
+  const place = { kind: 'log-directory', key: 'setting', yaml: [], path: '/usr' };
+  const alarms = () => readOnlyPathAlarms({ places: [place], tokens: [] });
+  await expectRemedy('path-read-only', alarms, ({ about }) => sandbox(...about, '/var/lib/lastmile/archive'));
+  place.path = '/home/no-such-user/archive';
+  await expectRemedy('path-hidden', alarms, () => {
+    place.path = '/var/lib/lastmile/archive';
+  });
 });

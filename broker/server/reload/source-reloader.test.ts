@@ -3,6 +3,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, test } from 'vitest';
+import { expectAlarm, expectRemedy } from '../../../test/fakes/alarms.ts';
 import { createIntel } from '../../../test/fakes/enclaves.ts';
 import { configWith } from '../../../test/fakes/issuers-fixture.ts';
 import { createTestPki } from '../../../test/fakes/pki.ts';
@@ -90,6 +91,7 @@ test.each([
     expect(warningsOf(reloader.alarms())).toEqual([
       expect.stringContaining('its previous files stay active'),
     ]);
+    await expectAlarm('evidence-files-rejected', reloader.alarms());
 
     reloader.close();
     await expect(open(true)).rejects.toThrow(problem);
@@ -97,9 +99,15 @@ test.each([
     expect(reloader.sources).toEqual([]);
     expect(warningsOf(reloader.alarms())).toEqual([expect.stringContaining('its evidence is refused')]);
 
-    put('roots', pem);
-    put('collateral', JSON.stringify(collateral));
-    await reloader.poll();
+    await expectRemedy(
+      'evidence-source-unusable',
+      () => reloader.alarms(),
+      () => {
+        put('roots', pem);
+        put('collateral', JSON.stringify(collateral));
+        return reloader.poll();
+      },
+    );
     expect([reloader.sources, warningsOf(reloader.alarms())]).toEqual([[valid], []]);
   },
 );

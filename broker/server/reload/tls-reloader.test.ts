@@ -3,6 +3,7 @@ import { chmod, mkdir, mkdtemp, rename, rm, symlink, writeFile } from 'node:fs/p
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeAll, beforeEach, describe, expect, test, vi } from 'vitest';
+import { expectRemedy } from '../../../test/fakes/alarms.ts';
 import { createTestPki, type IssuedSvid, type TestPki } from '../../../test/fakes/pki.ts';
 import { SMALLEST_CONFIG } from '../../../test/fakes/smallest-config.ts';
 import { warningsOf } from '../../common/alarms/alarm.ts';
@@ -365,6 +366,50 @@ describe('expiry warnings', () => {
     now += HOUR * 0.9;
     expect(warnings().filter((warning) => warning.startsWith('trust_bundle'))).toEqual([
       expect.stringContaining('and no other root of the bundle lasts longer'),
+    ]);
+  });
+});
+
+describe('alarms', () => {
+  const alarms = () => tls.poll().then(() => tls.alarms());
+
+  test('a rejected file and an unused block last until the file is repaired', async () => {
+    await open();
+    await put('broker.pem', 'hello');
+    await expectRemedy('tls-file-rejected', alarms, () => putPair(first));
+    await put('bundle.pem', `${old.rootPem}\n${next.rootPem.replaceAll(/^/gm, '  ')}`);
+    await expectRemedy('trust-material-skipped', alarms, () => put('bundle.pem', old.rootPem));
+  });
+
+  test('a certificate gets more severe as it ages, until it is replaced', async () => {
+    const start = now + HOUR;
+    const issue = (from: number) =>
+      old.issue({ spiffeId: ID, notBefore: new Date(from), notAfter: new Date(from + 100 * HOUR) });
+    const root = await createTestPki({ trustDomain: 'example.org', notAfter: new Date(now + 900 * HOUR) });
+    await put('bundle.pem', root.rootPem);
+    await putPair(await issue(start));
+    await open();
+    await expectRemedy('tls-certificate-not-yet-valid', alarms, ({ remedy }) => {
+      now = remedy[1].untilMs;
+    });
+    const replaceAt = async (hours: number) => {
+      now = start + hours * HOUR;
+      await putPair(await issue(start));
+      await open();
+      return async () => putPair(await issue(now));
+    };
+    await expectRemedy('tls-certificate-renewable', alarms, await replaceAt(70));
+    await expectRemedy('tls-certificate-expiring', alarms, await replaceAt(76));
+    await expectRemedy('tls-certificate-about-to-expire', alarms, await replaceAt(91));
+    await expectRemedy('tls-certificate-expired', alarms, await replaceAt(101));
+  });
+
+  test('a short-lived root needs nobody before it has expired', async () => {
+    await open();
+    now += 0.9 * HOUR;
+    expect(tls.alarms().map(({ about, severity }) => `${about} ${severity}`)).toEqual([
+      'broker.certificate critical',
+      'trust_bundle info',
     ]);
   });
 });

@@ -5,7 +5,7 @@ import type { Step } from '../../common/alarms/remedy.ts';
 import { lastmileLine } from '../../common/command-hint.ts';
 import type { JwksCache } from '../../identity/oidc/jwks-cache.ts';
 
-export const RELOAD: Step = { command: lastmileLine`config reload` };
+const RELOAD: Step = { command: lastmileLine`config reload` };
 export const REPLACE_FILE =
   'docs/guides/rotate-credentials.md#tls-certificates-trust-bundles-and-webhook-secrets';
 

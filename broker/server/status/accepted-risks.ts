@@ -29,7 +29,7 @@ export function withAcceptedRisks(alarms: readonly Alarm[], risks: AcceptedRisks
 function acceptanceOf({ id, about }: Alarm, risks: AcceptedRisks): Acceptance | undefined {
   const ofBroker = BROKER_RISKS.find((risk) => risk === id);
   if (ofBroker !== undefined) return { reason: risks[ofBroker], instruction: 'set it to your reason' };
-  const ofToken = TOKEN_RISKS.find((risk: string) => risk === id);
+  const ofToken = TOKEN_RISKS.find((risk) => risk === id);
   if (ofToken === undefined) return undefined;
   const [token, ...others] = about;
   if (token === undefined || others.length > 0) return undefined;

@@ -1,5 +1,6 @@
 import { X509Certificate } from 'node:crypto';
 import { expect, it } from 'vitest';
+import { expectAlarm } from '../../../test/fakes/alarms.ts';
 import { createTestPki } from '../../../test/fakes/pki.ts';
 import { unreachableReasons } from './reachability.ts';
 
@@ -10,15 +11,20 @@ const ca = await pki.intermediate(days(10, 20));
 const leaf = await ca.issue({ spiffeId: 'spiffe://example.org/lastmile', ...days(5, 25) });
 const other = await createTestPki({ trustDomain: 'other.example', ...days(12, 14) });
 
-function reasons(at: number, { roots = [pki.rootPem], allowsSelfSigned = false, listening = [true] } = {}) {
+function outages(at: number, { roots = [pki.rootPem], allowsSelfSigned = false, listening = [true] } = {}) {
   const tls = {
     chain: leaf.chain.map((der) => new X509Certificate(der)),
     bundles: roots.map((pem) => ({ roots: [new X509Certificate(pem)] })),
   };
   const gateways = listening.map((isListening, i) => ({ name: `gateway-${i + 1}`, isListening }));
   gateways.push({ name: 'control-gateway', isListening: true });
-  return unreachableReasons({ tls, allowsSelfSigned, gateways }, day(at).getTime()).join('\n');
+  return unreachableReasons({ tls, allowsSelfSigned, gateways }, day(at).getTime());
 }
+
+const reasons = (...facts) =>
+  outages(...facts)
+    .map(({ reason }) => reason)
+    .join('\n');
 
 it('reports a leaf or an intermediate outside its validity period', () => {
   expect(reasons(15)).toBe('');
@@ -42,4 +48,12 @@ it('needs one valid root in any trust domain, unless workloads may connect witho
 it('needs one workload gateway', () => {
   expect(reasons(15, { listening: [false, false] })).toMatch(/^no workload gateway/);
   expect(reasons(15, { listening: [false, true] })).toBe('');
+});
+
+it('raises a critical alarm for each reason, and adds no warning', async () => {
+  const alarms = outages(31, { listening: [false] }).map(({ alarm }) => alarm);
+  expect(alarms).toMatchObject(Array(3).fill({ severity: 'critical', warning: '' }));
+  await expectAlarm('broker-certificate-invalid', alarms);
+  await expectAlarm('no-valid-trust-root', alarms);
+  await expectAlarm('gateways-down', alarms);
 });

@@ -1,7 +1,14 @@
 /** Finds the reasons why no workload can connect to a running broker. */
 
 import type { X509Certificate } from 'node:crypto';
+import { alarm } from '../../common/alarms/alarm.ts';
+import type { Step } from '../../common/alarms/remedy.ts';
+import { lastmileLine } from '../../common/command-hint.ts';
 import { validityStage } from '../../identity/x509/lifetime.ts';
+import { REPLACE_FILE } from '../reload/trust-alarms.ts';
+import type { Outage } from './serving.ts';
+
+const CHECK_CLOCK: Step = { page: 'docs/runbooks/wrong-clock.md', when: "the system's time is wrong" };
 
 interface Sources {
   readonly tls: {
@@ -19,22 +26,38 @@ interface Sources {
 export function unreachableReasons(
   { tls, allowsSelfSigned, gateways }: Sources,
   now: number,
-): readonly string[] {
-  const found: string[] = [];
+): readonly Outage[] {
+  const found: Outage[] = [];
   const roots = tls.bundles.flatMap((bundle) => bundle.roots).filter((root) => isValid(root, now));
   const invalid = firstInvalidOnPath(tls.chain, roots, now);
   if (invalid !== undefined) {
     const which = invalid === tls.chain[0] ? 'it' : 'a CA certificate in its chain';
     const period = `from ${invalid.validFrom} to ${invalid.validTo}`;
-    found.push(
-      `the broker's certificate is not valid: ${which} lasts ${period}; check the system's time, or replace the certificate`,
-    );
+    const summary = `the broker's certificate is not valid: ${which} lasts ${period}`;
+    const renew = { command: lastmileLine`ca renew`, when: 'the bootstrap CA issued it' };
+    const remedy = [CHECK_CLOCK, renew, { page: REPLACE_FILE, note: 'replace the certificate' }] as const;
+    found.push({
+      reason: `${summary}; check the system's time, or replace the certificate`,
+      alarm: alarm('broker-certificate-invalid', { summary, remedy, warning: '' }),
+    });
   }
-  if (roots.length === 0 && !allowsSelfSigned)
-    found.push("no trust root is valid: check the system's time, or add a current root to the trust bundle");
+  if (roots.length === 0 && !allowsSelfSigned) {
+    const summary = 'no trust root is valid';
+    const note = 'add a current root to the trust bundle';
+    const remedy = [CHECK_CLOCK, { page: REPLACE_FILE, note }] as const;
+    found.push({
+      reason: `${summary}: check the system's time, or ${note}`,
+      alarm: alarm('no-valid-trust-root', { summary, remedy, warning: '' }),
+    });
+  }
   const forWorkloads = gateways.filter(({ name }) => name.startsWith('gateway-'));
-  if (forWorkloads.length > 0 && !forWorkloads.some(({ isListening }) => isListening))
-    found.push('no workload gateway is running: the broker is restarting them');
+  if (forWorkloads.length > 0 && !forWorkloads.some(({ isListening }) => isListening)) {
+    const summary = 'no workload gateway is running: the broker is restarting them';
+    const remedy = [
+      { page: 'docs/runbooks/alerts.md#lastmilegatewayrestarting', note: 'remove the cause of their exits' },
+    ] as const;
+    found.push({ reason: summary, alarm: alarm('gateways-down', { summary, remedy, warning: '' }) });
+  }
   return found;
 }
 

@@ -1,6 +1,7 @@
 import { describe, expect, test } from 'vitest';
 import { TOKEN_STATES, type TokenState } from '../../../hsm-adapters/adapter.ts';
-import { notServingReasons } from './serving.ts';
+import { expectAlarm } from '../../../test/fakes/alarms.ts';
+import { notServingAlarms, notServingReasons } from './serving.ts';
 
 const judge = (
   states: readonly TokenState[],
@@ -31,3 +32,18 @@ describe('notServingReasons', () => {
     expect(judge(['ready'], { isClosing: true })).toEqual(['the broker is shutting down']);
   });
 });
+
+test.each(TOKEN_STATES)(
+  'raises critical alarms for a shutdown and a frozen token that is %s',
+  async (state) => {
+    const alarms = notServingAlarms({
+      isClosing: true,
+      auditFailure: undefined,
+      tokens: [{ name: 'a', state }],
+      isTokenFrozen: () => true,
+    });
+    expect(alarms).toMatchObject(Array(2).fill({ severity: 'critical', warning: '' }));
+    await expectAlarm('broker-stopping', alarms);
+    await expectAlarm('no-token-serves', alarms);
+  },
+);

@@ -2,17 +2,27 @@
 
 import { accessSync, constants } from 'node:fs';
 import { dirname } from 'node:path';
+import type { ChildUser } from '../../../hsm-adapters/processes/child-process.ts';
 import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
 import { shellWord } from '../../common/command-hint.ts';
 import type { LastmileConfig } from '../config/config.ts';
 
-export function sharedUserAlarm({ isolation }: LastmileConfig): Alarm {
+/** @param workers the users of the token workers, which are undefined if they run as the broker's own */
+export function sharedUserAlarm(
+  { isolation }: LastmileConfig,
+  workers: readonly (ChildUser | undefined)[],
+): Alarm {
   const note = 'start the broker as root, and each gets a user of its own';
   if (isolation.mode !== 'shared') {
     const summary = 'processes not isolated';
+    const becomeRoot = { page: 'docs/guides/harden.md#process-isolation', note } as const;
+    const separateOwners = {
+      page: 'docs/reference/isolation.md#the-user-of-a-token-worker',
+      note: "give each token's files an owner of their own, and restart the broker",
+    } as const;
     return alarm('shared-user', {
       summary,
-      remedy: [{ page: 'docs/guides/harden.md#process-isolation', note }],
+      remedy: [workers.includes(undefined) ? becomeRoot : separateOwners],
       warning: `${summary}: ${note}`,
     });
   }

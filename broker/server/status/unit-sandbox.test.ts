@@ -3,8 +3,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import type { TokenInfo } from '../../../hsm-adapters/adapter.ts';
+import { expectAlarm } from '../../../test/fakes/alarms.ts';
 import { warningsOf } from '../../common/alarms/alarm.ts';
-import { hiddenBusAlarms, revealedSocketWarnings } from './unit-sandbox.ts';
+import { hiddenBusAlarms, revealedSocketAlarms } from './unit-sandbox.ts';
 
 const HIDDEN = 0;
 const VISIBLE = 0o700;
@@ -35,10 +36,10 @@ it.each([
   expect(warningsOf(hiddenBusAlarms({ ...FAILED, ...change }, run({ dbus: HIDDEN })))).toEqual([]);
 });
 
-it("asks for a restart if systemd's socket has reappeared", () => {
-  expect(revealedSocketWarnings(run({ dbus: HIDDEN, 'systemd/private': VISIBLE }))).toEqual([
-    expect.stringContaining('systemctl restart lastmile'),
-  ]);
+it("asks for a restart if systemd's socket has reappeared", async () => {
+  const alarms = revealedSocketAlarms(run({ dbus: HIDDEN, 'systemd/private': VISIBLE }));
+  expect(alarms).toMatchObject([{ warning: expect.stringContaining('systemctl restart lastmile') }]);
+  await expectAlarm('sandbox-socket-visible', alarms);
 });
 
 it.each([
@@ -46,5 +47,5 @@ it.each([
   ['is absent', { dbus: HIDDEN }],
   ['was not meant to be hidden', { dbus: VISIBLE, 'systemd/private': VISIBLE }],
 ])("asks for no restart if systemd's socket %s", (_, modes) => {
-  expect(revealedSocketWarnings(run(modes))).toEqual([]);
+  expect(revealedSocketAlarms(run(modes))).toEqual([]);
 });

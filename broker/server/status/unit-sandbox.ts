@@ -44,7 +44,8 @@ export function revealedSocketAlarms(run = '/run'): readonly Alarm[] {
   if (visibility(`${run}/systemd/private`) !== 'visible') return [];
   const summary =
     "systemd has recreated its control socket, so a compromised broker could leave the unit's sandbox";
-  const note = 'run `systemctl restart lastmile` to hide it again';
+  const restart = 'systemctl restart lastmile';
+  const note = `run \`${restart}\` to hide it again`;
   return [
     alarm('sandbox-socket-visible', {
       summary,

@@ -595,23 +595,23 @@ async function assembleCore(
     refusedHandshakes: services.refusedHandshakes,
     requests: new RequestCounter(),
     control,
-    notServing: () =>
-      notServingReasons({
-        isClosing: isClosing || control?.isDraining === true,
-        auditFailure: audit.failure?.message,
-        unreachable: unreachableReasons(
-          {
-            tls,
-            allowsSelfSigned: configuration.current.attestation.selfSigned,
-            gateways: report?.gatewayProcesses() ?? [],
-          },
-          Date.now(),
-        ),
-        overdueSinks: sinks.obstacles(),
-        staleView: freshness?.isBeyondGrace() === true ? graceExceededMessage(freshness) : undefined,
-        tokens: tokens.all,
-        isTokenFrozen: (name) => freezes.isFrozen('token', name),
-      }),
+    notServing: () => notServingReasons(parts.servingSources()),
+    servingSources: () => ({
+      isClosing: isClosing || control?.isDraining === true,
+      auditFailure: audit.failure?.message,
+      unreachable: unreachableReasons(
+        {
+          tls,
+          allowsSelfSigned: configuration.current.attestation.selfSigned,
+          gateways: report?.gatewayProcesses() ?? [],
+        },
+        Date.now(),
+      ),
+      overdueSinks: sinks.obstacles(),
+      staleView: freshness?.isBeyondGrace() === true ? graceExceededMessage(freshness) : undefined,
+      tokens: tokens.all,
+      isTokenFrozen: (name) => freezes.isFrozen('token', name),
+    }),
   };
   alertOnCopies(parts);
   await sinks.settled(SINKS_LIMIT_MS.start);

@@ -5,6 +5,7 @@ import { isLoggedIn } from '../../keys/token-keys.ts';
 import { readOnlyPathAlarms } from '../reload/read-only-paths.ts';
 import { logWriteAlarms, retentionAlarms } from '../status/audit-log.ts';
 import { diskSpaceAlarms } from '../status/disks.ts';
+import { notServingAlarms } from '../status/serving.ts';
 import { metricsFileAlarms, sharedUserAlarm } from '../status/shared-user.ts';
 import type { BrokerComponents } from './parts.ts';
 
@@ -17,6 +18,7 @@ export function hostAlarms(parts: BrokerComponents): Alarm[] {
   const { config, configuration, users } = parts;
   const { audit } = parts.signedLog;
   return [
+    ...notServingAlarms(parts.servingSources()),
     ...logWriteAlarms(audit),
     ...retentionAlarms(audit.retention, signsWithinMs(parts)),
     ...parts.tls.alarms(),
@@ -24,7 +26,7 @@ export function hostAlarms(parts: BrokerComponents): Alarm[] {
     ...configuration.alarms(),
     ...parts.issuers.alarms(),
     ...(config.profile === 'development' ? [DEVELOPMENT] : []),
-    ...(users.isIsolated(parts.tokens.users) ? [] : [sharedUserAlarm(config)]),
+    ...(users.isIsolated(parts.tokens.users) ? [] : [sharedUserAlarm(config, parts.tokens.users)]),
     ...metricsFileAlarms(configuration.current),
   ];
 }

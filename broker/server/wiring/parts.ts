@@ -43,6 +43,7 @@ import type { StaleFileDetector } from '../reload/stale-files.ts';
 import type { TlsReloader } from '../reload/tls-reloader.ts';
 import type { ClientCertificates } from '../status/client-certificates.ts';
 import type { RefusedHandshakes } from '../status/refused-handshakes.ts';
+import type { ServingSources } from '../status/serving.ts';
 import type { AttestationComponents } from './attestation.ts';
 import type { EmergencyUses } from './emergency-uses.ts';
 import type { FirstLogKey } from './first-log-key.ts';
@@ -130,4 +131,5 @@ export interface BrokerComponents extends KeysOnTokens {
   readonly control: BrokerControl | undefined;
   /** Returns the reasons why key use is stopped, or an empty list while serving. */
   readonly notServing: () => readonly string[];
+  readonly servingSources: () => ServingSources;
 }

@@ -51,8 +51,8 @@ Relative paths start at the file's directory. Write durations as \`500ms\`, \`10
 Keys marked *live* can be [reloaded](../guides/reload-configuration.md). A running broker rejects a file that changes any other key, and
 names that key.
 
-Keys marked *governed* decide who can authenticate. If the policy has \`governance\`, adding or changing one needs a restart, and an upgrade does not count as one.
-A reload can still remove an administrator, a renewing workload, a trust domain or a source of evidence, and turn off \`self_signed\` or \`jwt_svid\`. It cannot remove \`people_ca\`.
+Keys marked *governed* decide who can authenticate, or accept a risk. If the policy has \`governance\`, adding or changing one needs a restart, and an upgrade does not count as one.
+A reload can still remove an accepted risk, an administrator, a renewing workload, a trust domain or a source of evidence, and turn off \`self_signed\` or \`jwt_svid\`. It cannot remove \`people_ca\`.
 \`workload_api\` is governed only while it supplies a bundle. The content of the files that these keys name is not governed.
 
 ${keyTable(CONFIG_SCHEMA, howItChanges)}

@@ -1,10 +1,13 @@
-import { readFile, writeFile } from 'node:fs/promises';
-import { join } from 'node:path';
+import { appendFile, readFile, writeFile } from 'node:fs/promises';
+import { join, resolve } from 'node:path';
 import { describe, expect, it } from 'vitest';
+import { parseDocument } from 'yaml';
+import { commandsOf, expectAlarm, expectRemedy } from '../../fakes/alarms.ts';
 import { type RunningInstance, runLastmile, startInstance } from '../../fakes/instance.ts';
 import { operator, type Status, status, workload } from '../../fakes/instance-clients.ts';
+import { editYaml, reload } from '../../fakes/instance-config.ts';
 
-/** `status` warns when the processes are not isolated from each other. */
+/** `status` warns when the processes are not isolated from each other, until an operator accepts that risk. */
 
 const WARNING = 'processes not isolated';
 
@@ -60,4 +63,51 @@ describe('isolation.mode', () => {
       });
     },
   );
+});
+
+it('an operator accepts the standing risks, and ends faults with their remedies', async () => {
+  await withMode('shared', async (instance) => {
+    await using admin = await operator(instance);
+    const alarms = async () => (await status(admin)).alarms;
+    const open = async () => (await alarms()).filter(({ needsPerson }) => needsPerson);
+    const run = (...words: string[]) => runLastmile([...words, '--instance', instance.directory]);
+    const follow = async (alarm) => {
+      for (const words of commandsOf(alarm)) await run(...words);
+    };
+    const at = (name: string) => join(instance.directory, name);
+    const file = parseDocument(await readFile(at('lastmile.yaml'), 'utf8'));
+    const set = async (key: string, value: unknown) => {
+      await editYaml(instance, (yaml) => yaml.setIn(key.split('.'), value));
+      await reload(admin);
+    };
+
+    expect(file.has('accepted_risks')).toBe(false);
+    await expectAlarm('development-instance', await alarms());
+    await expectAlarm('log-not-witnessed', await open());
+    for (const { remedy, about } of await open())
+      await set([remedy.at(-1).setting, ...about].join('.'), 'a trial');
+    expect(await run('status', '--check')).toContain('accepted: shared-user: a trial');
+    expect(await run('audit', 'query', '--operation', 'configure', '--json')).toContain(
+      'accepted_risks.shared-user: (none) -> a trial',
+    );
+
+    const { tokens } = file.toJS();
+    for (const { name } of tokens) await run('freeze', 'token', name, '--reason', 'test');
+    await expectRemedy('no-token-serves', open, follow);
+
+    await appendFile(
+      resolve(instance.directory, tokens[0].directory ?? '.', tokens[0].environment.SOFTHSM2_CONF),
+      '\n',
+    );
+    await expectRemedy('module-file-changed', open, async () => {
+      for (const one of await open()) await follow(one);
+    });
+
+    await set('attestation.audience', 'https://lastmile.example.org');
+    await set('attestation.jwt_svid', true);
+    await expectRemedy('jwt-svid-keys-missing', open, ({ remedy }) => set(remedy[1].setting, false));
+
+    await set('accepted_risks', {});
+    await expectAlarm('shared-user', await open());
+  });
 });

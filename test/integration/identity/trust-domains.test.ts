@@ -11,6 +11,7 @@ import { connect as connectTls } from 'node:tls';
 import { afterAll, beforeAll, expect, test, vi } from 'vitest';
 import { connect } from '../../../broker/client/client.ts';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
+import { expectAlarm } from '../../fakes/alarms.ts';
 import { bundleEndpoint, bundleJson, jwtKey, x509Key } from '../../fakes/bundles.ts';
 import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
 import {
@@ -145,6 +146,7 @@ test('an empty bundle trusts no client, and cannot be rolled back to the previou
   await instance.says(/closed connections whose authority was removed/);
   await open!.closed;
   await warns('no authority of partner.org');
+  await expectAlarm('trust-bundle-empty', (await status(admin)).alarms);
   await putFile(instance, 'partner.json', bundleJson([x509Key(theirs)], 1));
   await expect(reload(admin)).rejects.toThrow('trust bundle rollback');
   expect(await enter(theirs, PARTNER)).toBeUndefined();
@@ -202,6 +204,7 @@ test("the broker warns but keeps serving if the Workload API is down, or sends a
   const roots = read('pki/ca.crt') + oursNext.rootPem;
   agent.set({ x509Bundles: { 'example.org': roots + ours.rootPem } });
   await warns('example.org: trust bundle rollback');
+  await expectAlarm('trust-source-failing', (await status(admin)).alarms);
   expect(await enter(ours, PAYMENTS)).toBeUndefined();
   agent.send('FetchX509SVID', {});
   await warns('it holds no X.509-SVID');

@@ -6,9 +6,10 @@ import { execFileSync, spawnSync } from 'node:child_process';
 import { appendFileSync, mkdirSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { expectRemedy } from '../../fakes/alarms.ts';
 import type { Guide } from '../../fakes/guide.ts';
 import { startInstance } from '../../fakes/instance.ts';
-import { BILLING, operator, workload } from '../../fakes/instance-clients.ts';
+import { BILLING, operator, status, workload } from '../../fakes/instance-clients.ts';
 import { canMount } from '../../fakes/mounting.ts';
 import { findings, Load, publicKeyOf, wholeLog } from '../../fault/broker/harness.ts';
 import { dataOf, moveData, OnCall } from './on-call.ts';
@@ -17,6 +18,11 @@ const MIB = 1024 * 1024;
 let at: OnCall;
 let runbook: Guide;
 let data: string | undefined;
+
+async function alarms() {
+  await using admin = await operator(at.instance);
+  return (await status(admin)).alarms;
+}
 
 const dump = (): string => join(data!, 'core.4711');
 const fill = () => spawnSync('dd', ['if=/dev/zero', `of=${dump()}`, 'bs=1M', 'oflag=append', 'conv=notrunc']);
@@ -32,7 +38,7 @@ describe.skipIf(!canMount())(
             '-t',
             'tmpfs',
             '-o',
-            'size=100m,mode=0700',
+            'size=300m,mode=0700',
             'lastmile-test',
             dataOf(directory),
           ]);
@@ -52,7 +58,7 @@ describe.skipIf(!canMount())(
 
     it('`status` warns when free space falls below 64 MiB, while signing still works', async () => {
       expect(await at.types('status')).not.toContain('the disk of');
-      appendFileSync(dump(), Buffer.alloc(50 * MIB));
+      appendFileSync(dump(), Buffer.alloc(250 * MIB));
       await runbook.follow('Below 64 MiB');
       await at.signs();
     });
@@ -74,8 +80,10 @@ describe.skipIf(!canMount())(
           readdirSync(join(data!, 'audit/incoming')).length,
           'files of failed attempts',
         ).toBeLessThanOrEqual(4);
-        await runbook.follow('2.');
-        await at.until(({ state }) => state === 'serving');
+        await expectRemedy('log-unwritable', alarms, async () => {
+          await runbook.follow('2.');
+          await at.until(({ state }) => state === 'serving');
+        });
         await load.more(10);
       } finally {
         await load.stop();

@@ -29,12 +29,15 @@ const SAFE_TO_LOWER = keys(`
   jwks_refresh jwks_max_age (issuers|hardware).0.require strength max_lifetime rebind rebinds_per_hour ek_certificate
   tcb_statuses measures_workload .*interval public_tiles refusal_.* first_entry max_lag tokens.0.groups delay
   learning_period acknowledge_pinned signals..* tls never_promoted grace accept isolation.mode
-  max_connections_per_address max_requests_per_workload pin.sealed chat.context renewal.lifetime`);
+  max_connections_per_address max_requests_per_workload pin.sealed chat.context renewal.lifetime
+  accepted_risks..*`);
 const SAFE_TO_RAISE = keys(`
-  ^profile min_tcb..* crls keep timeout mandatory events give_up_after enabled otlp.metrics pin.sealed`);
+  ^profile min_tcb..* crls keep timeout mandatory events give_up_after enabled otlp.metrics pin.sealed
+  accepted_risks..*`);
 const SAFE_TO_REMOVE = keys(`
   (trust_domains|issuers|hardware|statements|members).1 pages retention hardware.0.spiffe_id extra_.*
-  ek_certificate tcb_statuses measures_workload never_promoted accept isolation.mode move_(from|to)`);
+  ek_certificate tcb_statuses measures_workload never_promoted accept isolation.mode move_(from|to)
+  accepted_risks..*`);
 const SAFE_TO_ADD = keys(`
   evidence ek_file min_tcb.* crls repository_id data_id witnesses pin.sealed tokens.0.require.* metrics_file
   sinks.1`);

@@ -1,0 +1,95 @@
+import { expect, it } from 'vitest';
+import { parse } from 'yaml';
+import { SMALLEST_CONFIG } from '../../../test/fakes/smallest-config.ts';
+import { alarm, needsPerson } from '../../common/alarms/alarm.ts';
+import { ALARM_KINDS } from '../../common/alarms/kinds/table.ts';
+import { parseConfig } from '../config/config.ts';
+import { authenticationSettings, checkGovernedSettings } from '../config/governed-settings.ts';
+import { compareSettings } from '../config/security-drift.ts';
+import { securitySettings } from '../config/security-settings.ts';
+import { settingAt } from '../config/setting-tree.ts';
+import { withAcceptedRisks } from './accepted-risks.ts';
+
+function config(risks, names = ['a', 'b']) {
+  const tokens = names.map((name) => ({ name, module: '/m.so', label: name, pin: { file: 'pin' } }));
+  const text = JSON.stringify({ ...parse(SMALLEST_CONFIG), tokens, accepted_risks: risks });
+  return parseConfig(Buffer.from(text), { file: '/nowhere/lastmile.yaml' });
+}
+
+const raised = (id, ...about) => alarm(id, { about, summary: id, remedy: [{ untilMs: 1 }] });
+const software = (reasons) => ({ 'token-not-hardware': reasons });
+const ALL = {
+  'log-not-witnessed': 'why',
+  'shared-user': 'why',
+  'token-without-usage-log': { a: 'why' },
+  ...software({ a: 'why' }),
+};
+
+it('accepts exactly the kinds that are marked as acceptable', () => {
+  const { acceptedRisks } = config(ALL);
+  for (const [id, kind] of Object.entries(ALARM_KINDS)) {
+    const one = raised(id, 'a');
+    if ('isAcceptable' in kind) {
+      expect(withAcceptedRisks([one], acceptedRisks)).toEqual([{ ...one, accepted: 'why' }]);
+      const [{ remedy }] = withAcceptedRisks([one], undefined);
+      expect(remedy).toMatchObject([{ untilMs: 1 }, { when: 'you accept this risk' }]);
+      expect(settingAt(remedy[1].setting)).toBeDefined();
+    } else {
+      expect(withAcceptedRisks([one], { ...acceptedRisks, [id]: 'why' })).toEqual([one]);
+      expect(() => config({ [id]: 'why' })).toThrow(`\`${id}\` cannot be accepted`);
+    }
+  }
+});
+
+it('accepts a risk only for the named token', () => {
+  const alarms = [['a'], ['b'], ['constructor'], ['a', 'b'], []].map((about) =>
+    raised('token-not-hardware', ...about),
+  );
+  expect(withAcceptedRisks(alarms, config(ALL).acceptedRisks).map(needsPerson)).toEqual([
+    false,
+    true,
+    true,
+    true,
+    true,
+  ]);
+});
+
+it.each([
+  [{ 'shared-user': ' ' }, 'needs a reason'],
+  [{ 'shared-user': '…' }, 'needs a reason'],
+  [{ 'shared-user': null }, 'is empty'],
+  [{ 'shared-user': 'true' }, 'needs a reason'],
+  [{ 'shared-user': 'a\nHealthy' }, 'must be one line'],
+  [{ 'shared-user': 'a'.repeat(501) }, 'at most 500'],
+  [{ '*': 'why' }, 'unknown field'],
+  [software('why'), 'a mapping'],
+  [software({ a: '' }), 'needs a reason'],
+  [software({ a: 'REASON' }), 'needs a reason'],
+  [software({ '*': 'why' }), 'is a wildcard'],
+  [software({ c: 'why' }), /no token is named `c`.*remove this entry too/],
+])('rejects an invalid acceptance (case %#)', (risks, message) => {
+  expect(() => config(risks)).toThrow(message);
+});
+
+it('under governance, refuses each new acceptance, and lets a token leave with its own', () => {
+  const reasons = (from, to) => checkGovernedSettings(authenticationSettings(from), to);
+  const both = config(software({ a: 'why', b: 'why' }));
+  expect(reasons(config(undefined), config(ALL))).toHaveLength(4);
+  expect(reasons(config(ALL), both)).toEqual([
+    expect.stringContaining('token-not-hardware.b silences an alarm'),
+  ]);
+  expect(reasons(both, config(software({ a: 'why' }), ['a', 'c']))).toEqual([]);
+  expect(reasons(config(ALL), config(undefined))).toEqual([]);
+});
+
+it('reports accepting as weaker, withdrawing as stronger, and no drift from a release without the setting', () => {
+  const settings = (risks) => securitySettings(config(risks), () => '');
+  const drift = (from, to) => compareSettings(from, to).map(({ direction }) => direction);
+  const none = settings(undefined);
+  expect(drift(none, settings(ALL))).toEqual(Array(4).fill('weaker'));
+  expect(drift(settings(ALL), none)).toEqual(Array(4).fill('stronger'));
+  expect(drift(settings(software({ a: 'why' })), settings(software({ b: 'why' })))).toEqual(['weaker']);
+  const older = Object.fromEntries(Object.entries(none).filter(([key]) => !key.startsWith('accepted_risks')));
+  expect(drift(older, none)).toEqual([]);
+  expect(drift(older, settings(ALL))).toEqual(Array(4).fill('changed'));
+});
