@@ -180,8 +180,9 @@ export class Retention {
 
   async #isObstacleGone(): Promise<boolean> {
     const obstacle = this.#obstacle;
-    if (obstacle?.cause === 'unsigned')
+    if (obstacle?.cause === 'unsigned') {
       return (this.#options.publisher.checkpoint?.treeSize ?? 0) >= obstacle.size;
+    }
     if (obstacle?.cause !== 'held') return false;
     const holds = (await this.#holds?.()) ?? {};
     return Object.values(holds).every((leaf) => leaf >= obstacle.size);

@@ -77,8 +77,9 @@ export function checkAcceptedRisks(document: Document, findings: Findings): void
 
 function tokenFinding(name: string, names: readonly string[]): FileFinding {
   if (names.includes(name)) return undefined;
-  if (/[*?]/.test(name))
+  if (/[*?]/.test(name)) {
     return `${quoteSource(name)} is a wildcard: accept the risk for each token by its name`;
+  }
   return `no token is named ${quoteSource(name)}: correct the name or, if you removed the token, remove this entry too, which needs no restart`;
 }
 

@@ -38,8 +38,9 @@ function bundleSources({ trustDomains, workloadApi }: Config): Entry[] {
 /** Each item of a list is an entry of its own, so that it can be removed. */
 function governedAsWritten(node: SettingNode, key: string, written: unknown): Entry[] {
   const governedAs = node.reload.kind === 'governed' ? node.reload.as : undefined;
-  if (governedAs === 'entries')
+  if (governedAs === 'entries') {
     return [...childValues(written)].map(([name, value]) => [`${key}.${name}`, value]);
+  }
   if (governedAs === 'written' && node.kind !== 'list') return [[key, written]];
   if (node.kind === 'value') return [];
   return [...childValues(written)].flatMap(([name, value]) =>

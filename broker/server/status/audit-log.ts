@@ -11,8 +11,9 @@ const UNBLOCK = 'docs/guides/audit-retention.md#if-pruning-is-blocked';
 export function logWriteAlarms({ failure, checkpointWriteFailure }: Sequencer): Alarm[] {
   if (failure !== undefined) {
     const summary = `audit log: ${failure.message}: key use is stopped`;
-    if (failure.reason !== 'AUDIT_INCONSISTENT')
+    if (failure.reason !== 'AUDIT_INCONSISTENT') {
       return [alarm('log-unwritable', { summary, remedy: [REPAIR_DISK] })];
+    }
     const remedy = [
       {
         page: 'docs/guides/harden.md#if-the-audit-log-is-inconsistent-at-startup',

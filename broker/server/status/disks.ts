@@ -43,8 +43,9 @@ async function alarmsOf(what: Disk, directory: string): Promise<Alarm[]> {
   const remedy = [
     { page: RUNBOOK, note: `free some space, until ${ALMOST_FULL_BYTES / MIB} MiB are free` },
   ] as const;
-  if (free >= DEFAULT_LIMITS.reservedBytes)
+  if (free >= DEFAULT_LIMITS.reservedBytes) {
     return [alarm('disk-almost-full', { about, summary: space, remedy, warning: '' })];
+  }
   const summary = `${space}: ${CONSEQUENCES[what]}`;
   return [
     alarm('disk-almost-full', {
