@@ -9,7 +9,7 @@ import { type ProcessContext, type Serving, stopServing } from './serving.ts';
  */
 export async function stopExcluded(
   serving: Serving,
-  { message, rejoins }: Exclusion,
+  { refusal: { message }, rejoins }: Exclusion,
   context: ProcessContext,
 ): Promise<void> {
   const { link, log } = context;

@@ -17,7 +17,7 @@ export function anchorsOf(path: string, level = '#+'): string[] {
   );
 }
 
-async function expectUsableStep({ command, setting, untilMs, page }): Promise<void> {
+export async function expectUsableStep({ command, setting, untilMs, page }): Promise<void> {
   expect([command, setting, untilMs, page].filter(Boolean)).toHaveLength(1);
   if (command) {
     const { parse } = await import('../conformance/lastmile-program.ts');

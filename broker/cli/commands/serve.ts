@@ -2,6 +2,8 @@
 
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
+import { stepText } from '../../common/alarms/remedy-text.ts';
+import { CliError } from '../../common/errors/cli-error.ts';
 import { instanceOption, jsonOption } from '../shared/common-options.ts';
 import type { CliContext } from '../shared/context.ts';
 import { tasks } from '../shared/local-tasks.ts';
@@ -22,11 +24,18 @@ export function addServe(program: Command, context: CliContext): void {
     .addHelpText('after', '\nExample:\n  lastmile serve --config /etc/lastmile/lastmile.yaml\n')
     .action((flags: Flags, asGiven: Command) => {
       if (flags.config !== undefined) rejectUnusedOptions(asGiven, ['instance'], '--config takes precedence');
-      return tasks.serve(
+      const config =
         flags.config === undefined
           ? resolve(context.cwd, flags.instance, 'lastmile.yaml')
-          : resolve(context.cwd, flags.config),
-        context.stdout,
-      );
+          : resolve(context.cwd, flags.config);
+      return tasks.serve(config, context.stdout).catch((error: unknown) => rethrowWithRemedy(error, config));
     });
+}
+
+async function rethrowWithRemedy(error: unknown, configFile: string): Promise<never> {
+  if (!(error instanceof CliError)) throw error;
+  const refusal = await tasks.startRefusalOf(error, configFile);
+  if (refusal === undefined) throw error;
+  const advice = refusal.remedy.map(stepText).join('\n      ');
+  throw new CliError(error.exitCode, refusal.problem, { advice, cause: error });
 }

@@ -6,6 +6,7 @@ const backups = async () => (await import('../../server/backup/backups.ts')).BAC
 
 export const tasks = {
   serve: lazy(async () => (await import('../../server/serve.ts')).serve),
+  startRefusalOf: lazy(async () => (await import('../../state/start-refusal.ts')).startRefusalOf),
   acceptLog: lazy(async () => (await import('../../server/backup/accept-log.ts')).acceptLog),
   createBackup: lazy(async () => (await backups()).create),
   addBackupToSeries: lazy(async () => (await backups()).addToSeries),

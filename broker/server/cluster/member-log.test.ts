@@ -144,7 +144,7 @@ describe('a reverted member', () => {
     await b.start();
     expect(b.member.cluster.isUncompared).toBe(true);
     await a.start();
-    expect((await b.member.cluster.excluded).message).toMatch(REVERTED);
+    expect((await b.member.cluster.excluded).refusal.message).toMatch(REVERTED);
   });
 
   test('that starts cut off stops later, writes nothing, and dates the gap from the snapshot', async () => {
@@ -156,7 +156,7 @@ describe('a reverted member', () => {
     b.aheadMs = 1000;
     await b.use(9);
     b.member.line.isCut = false;
-    expect((await b.member.cluster.excluded).message).toMatch(REVERTED);
+    expect((await b.member.cluster.excluded).refusal.message).toMatch(REVERTED);
     await all.stop(b.member);
     expect(b.member.cluster.viewAgeMs()).toBe(Number.POSITIVE_INFINITY);
     expect(heartbeatOf(b)).toBe(evidence);
@@ -209,10 +209,12 @@ describe('a reverted member', () => {
     b.aheadMs = 1000;
     await b.revertTo(b.storage);
     expect(await b.log.refusalFor(mark)).toBeUndefined();
-    expect(await b.log.refusalFor({ ...mark, log: { ...mark.log, root: 'another' } })).toMatch(REVERTED);
+    expect((await b.log.refusalFor({ ...mark, log: { ...mark.log, root: 'another' } })).message).toMatch(
+      REVERTED,
+    );
     await b.openLog(snapshot);
     await b.use(9);
-    expect(await b.log.refusalFor(mark)).toMatch(REVERTED);
+    expect((await b.log.refusalFor(mark)).message).toMatch(REVERTED);
   });
 });
 

@@ -8,14 +8,14 @@ import { allEntries, firstEntries } from '../../audit/query/queries.ts';
 import type { Sequencer } from '../../audit/sequencer.ts';
 import { FileStorage } from '../../audit/write/file-storage.ts';
 import { readIfPresent } from '../../audit/write/storage.ts';
-import { lastmile } from '../../common/command-hint.ts';
 import { replaceFile } from '../../common/fs/replace-file.ts';
 import { LOG_MARK, type LogMark, type OwnLog } from '../../state/cluster/log-marks.ts';
+import { revertedRefusal } from '../../state/cluster/remedies.ts';
 import { StateError } from '../../state/sqlite/database.ts';
+import type { StartRefusal } from '../../state/start-refusal.ts';
 
 const MARKS_FILE = 'log-marks.json';
 const SAVED = z.object({ cluster: z.string(), marks: z.record(z.string(), LOG_MARK) });
-const ADVICE = `Restore the newest copy of its data, or accept the loss, which is audited: ${lastmile`audit accept --reason '…'`}. See docs/runbooks/snapshot-reverted.md`;
 
 /** The fields that a `log.accept` entry records about a reverted log. */
 interface Revert {
@@ -47,9 +47,9 @@ export class MemberLog implements OwnLog {
     return this.#reported;
   }
 
-  async refusalFor(mark: LogMark): Promise<string | undefined> {
+  async refusalFor(mark: LogMark): Promise<StartRefusal | undefined> {
     const finding = await this.#findingFor(mark);
-    return finding && `${finding}. ${ADVICE}`;
+    return finding === undefined ? undefined : revertedRefusal(finding);
   }
 
   /** Returns the revert that a run of the broker has found, unless it has been accepted or undone since. */
@@ -71,7 +71,7 @@ export class MemberLog implements OwnLog {
   /** @throws StateError */
   async requireNoOpenRevert(): Promise<void> {
     const revert = await this.openRevert();
-    if (revert !== undefined) throw new StateError(`${revert.finding}. ${ADVICE}`);
+    if (revert !== undefined) throw revertedRefusal(revert.finding);
   }
 
   async #findingFor(mark: LogMark): Promise<string | undefined> {

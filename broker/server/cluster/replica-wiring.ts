@@ -18,7 +18,7 @@ import { ClusterStatus } from '../status/cluster-status.ts';
 
 interface Base {
   readonly store: StateStore;
-  readonly cluster: (Cluster & ClusterRepair) | undefined;
+  readonly cluster: Cluster | undefined;
   readonly audit: Pick<Sequencer, 'append'>;
   readonly log: Log;
 }
@@ -31,10 +31,7 @@ interface Parts {
   readonly notServing: () => readonly string[];
 }
 
-export function recordReplicaVersionInEntries(
-  audit: Sequencer,
-  cluster: (Cluster & ClusterRepair) | undefined,
-): void {
+export function recordReplicaVersionInEntries(audit: Sequencer, cluster: Cluster | undefined): void {
   if (cluster !== undefined) audit.view = () => ({ version: cluster.version, ageMs: cluster.viewAgeMs() });
 }
 

@@ -5,8 +5,8 @@ import type { Clearance } from '../../approvals/governed-change.ts';
 import { canonicalize } from '../../audit/entry/canonical.ts';
 import type { Appended, AuditError, EntryDraft, EntryValue } from '../../audit/entry/entry.ts';
 import { BOUNDS } from '../../audit/entry/entry-format.ts';
-import { lastmile } from '../../common/command-hint.ts';
 import { StateError } from '../../state/sqlite/database.ts';
+import { acceptLogStep, RESTORE_OR_ACCEPT_LOG, StartRefusal } from '../../state/start-refusal.ts';
 import type { KnownPolicies, KnownPolicy } from '../../state/tables/policy-rows.ts';
 import type { PolicyHistoryStore } from './history.ts';
 
@@ -167,9 +167,10 @@ export async function lastActivatedPolicy(
   if (dispute === undefined) return logged;
   throw (
     audit.failure ??
-    new StateError(
-      `${dispute}. Restore the log or the state from a copy, or run ${lastmile`audit accept --reason '…'`} to continue with the log's policy, which is audited`,
-    )
+    new StartRefusal(dispute, [
+      { page: RESTORE_OR_ACCEPT_LOG, note: 'restore the log or the state from a copy' },
+      acceptLogStep("continue with the log's policy"),
+    ])
   );
 }
 

@@ -2,6 +2,7 @@
 
 import type { Failure } from '../../common/errors/failure.ts';
 import type { RowsClass } from '../sqlite/database.ts';
+import type { StartRefusal } from '../start-refusal.ts';
 import type { Absence, UsedWindow } from '../tables/absence-rows.ts';
 import type { LastHeartbeat } from '../tables/member-rows.ts';
 import type { Call, CallOf } from './call.ts';
@@ -50,7 +51,7 @@ export interface RejectedChange {
 
 /** Why a broker must stop. With `rejoins`, it is still a member, and its next start rejoins or says what to do. */
 export interface Exclusion {
-  readonly message: string;
+  readonly refusal: StartRefusal;
   readonly rejoins: boolean;
 }
 

@@ -1,6 +1,7 @@
 /** Defines what a heartbeat says about its sender's audit log, and how a member consults its own log. */
 
 import { z } from 'zod';
+import type { StartRefusal } from '../start-refusal.ts';
 
 const count = z.int().nonnegative();
 
@@ -19,7 +20,7 @@ export type LogMark = z.infer<typeof LOG_MARK>;
 export interface OwnLog {
   report(): LogMark['log'];
   /** Returns why the broker must not run, if the log lacks entries of `mark` and does not record that loss. */
-  refusalFor(mark: LogMark): Promise<string | undefined>;
+  refusalFor(mark: LogMark): Promise<StartRefusal | undefined>;
   /** Returns the heartbeat number up to which the log records a loss, or 0. Later heartbeats must have higher ones. */
   acceptedBeat(): Promise<number>;
   /** Returns the saved marks by origin, or none if they belong to another cluster. */

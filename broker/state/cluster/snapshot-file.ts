@@ -8,8 +8,10 @@ import { pipeline } from 'node:stream/promises';
 import { Worker } from 'node:worker_threads';
 import { createGunzip, createGzip } from 'node:zlib';
 import { removeStateCopy, StateError, StateStore } from '../sqlite/database.ts';
-import { MemberRows, removalNotice } from '../tables/member-rows.ts';
+import { StartRefusal } from '../start-refusal.ts';
+import { MemberRows } from '../tables/member-rows.ts';
 import { PIECE_BYTES, type Position } from './journal.ts';
+import { divergedRefusal, removedRefusal } from './remedies.ts';
 import { type Abandonment, Replica } from './replica.ts';
 
 /** Uses this file's own extension, so that it works both from source and from a build. */
@@ -168,9 +170,10 @@ function requireAllRecords(own: Replica, snapshot: Replica, reader: string): voi
   const ahead = own.authors().find((origin) => own.numberOf(origin) > snapshot.numberOf(origin));
   if (ahead === undefined) return;
   const removal = new MemberRows(snapshot.store).all().find(({ origin }) => origin === reader)?.removal;
-  if (removal !== undefined) throw new StateError(removalNotice(reader, removal.at));
-  throw new StateError(
-    `the cluster has continued without records from ${ahead} that this broker has seen: see docs/runbooks/database-restored.md`,
+  if (removal !== undefined) throw removedRefusal(reader, removal.at);
+  throw divergedRefusal(
+    reader,
+    `the cluster has continued without records from ${ahead} that this broker has seen`,
   );
 }
 
@@ -181,8 +184,9 @@ function requireKnownMembers(own: StateStore, snapshot: StateStore): void {
     const row = theirs.get(origin);
     const isKept = row?.publicKey === publicKey && (removal === undefined || row.removal !== undefined);
     if (isKept) continue;
-    throw new StateError(
-      `the snapshot in the shared database contradicts what this broker knows of ${origin}: see docs/runbooks/database-restored.md`,
+    throw new StartRefusal(
+      `the snapshot in the shared database contradicts what this broker knows of ${origin}`,
+      [{ page: 'docs/runbooks/database-restored.md' }],
     );
   }
 }

@@ -162,8 +162,3 @@ function rowOf({ origin, publicKey }: ListedMember, addedBy: string): MemberRow 
 function conflict(message: string): Failure {
   return new Failure('CONFLICT', message);
 }
-
-/** Tells a removed broker why it stops. */
-export function removalNotice(origin: string, at: number): string {
-  return `${origin} was removed from the cluster on ${new Date(at).toISOString()}, which is final: keep its audit log, and see docs/runbooks/broker-lost.md`;
-}

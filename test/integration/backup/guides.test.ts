@@ -21,6 +21,7 @@ import { decodeJwt } from 'jose';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import type { LastmileClient } from '../../../broker/client/client.ts';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
+import { expectRemedy } from '../../fakes/alarms.ts';
 import { Guide } from '../../fakes/guide.ts';
 import { type RunningInstance, serveInstance, startInstance } from '../../fakes/instance.ts';
 import {
@@ -261,10 +262,13 @@ it('a restore keeps freezes and policy governance, voids approvals, treats budge
 
 it("after the runbook's steps, all ciphertexts decrypt, encryption resumes, and a replay guard has its last value from the audit sink", async () => {
   await runbook.next('4.');
-  await runbook.follow('5.');
   const isWarned = async () =>
     (await status(admin)).warnings.some((text) => text.includes('encryption is disabled'));
-  await until('the plan has ended', async () => !(await isWarned()), 60_000);
+  const alarms = async () => (await status(admin)).alarms;
+  await expectRemedy('restore-encryption-disabled', alarms, async () => {
+    await runbook.follow('5.');
+    await until('the plan has ended', async () => !(await isWarned()), 60_000);
+  });
   const { versions } = await admin.admin('GetKey', { key: DATA });
   expect(versions.map(({ replicas }) => replicas.length)).toEqual([2, 2, 2]);
   await encrypt();

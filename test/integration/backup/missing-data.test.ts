@@ -3,6 +3,7 @@
 import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
+import { commandsOf, expectRemedy } from '../../fakes/alarms.ts';
 import { serveInstance, startInstance } from '../../fakes/instance.ts';
 import { PAYMENTS, workload } from '../../fakes/instance-clients.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
@@ -59,10 +60,15 @@ it('a broker without its data alerts and keeps records locked, or refuses to sta
   expect(await lastmile('status')).toContain('history is missing');
   await expectLockAndGap();
   await lastmile('policy simulate policy.yaml', 5);
+  const alarms = async () => JSON.parse(await lastmile('status --json')).alarms;
+  await expectRemedy('history-missing', alarms, async (alarm) => {
+    await instance.end();
+    await lastmile(`${QUERY} --directory audit`, 5);
+    await lastmile(commandsOf(alarm).at(-1).join(' '));
+    await lastmile(`${QUERY} --directory audit`);
+    await start();
+  });
   await instance.end();
-  await lastmile(`${QUERY} --directory audit`, 5);
-  await lastmile(`${DISCARD} --nothing-lost`);
-  await lastmile(`${QUERY} --directory audit`);
 
   loseData();
   await editYaml(instance, (yaml) => yaml.set('data_id', id));

@@ -53,7 +53,7 @@ async function copies(): Promise<readonly string[]> {
 
 it('the broker refuses to start if its audit log was replaced by an older copy, and suggests `audit accept`', async () => {
   expect(await serving()).toMatch(
-    /the audit log is inconsistent.*\nnext: leave the directory untouched.*`lastmile audit accept --reason '…'`/,
+    /the audit log is inconsistent.*\nnext: leave the directory untouched.*\n +if .*`lastmile audit accept --config \S+lastmile.yaml --reason '…'`/,
   );
 });
 

@@ -5,6 +5,7 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
+import { expectRemedy } from '../../fakes/alarms.ts';
 import { startInstance } from '../../fakes/instance.ts';
 import { OnCall } from './on-call.ts';
 
@@ -19,7 +20,8 @@ it('status shows long downtime as unseen time until an operator accepts the cloc
   await at.start();
   expect(await at.types('status')).toMatch(/unseen time: +30 days.*clock accept/);
   const runbook = at.open('wrong-clock.md');
-  await runbook.follow();
+  const alarms = async () => JSON.parse(await at.types('status --json')).alarms;
+  await expectRemedy('clock-unseen-time', alarms, () => runbook.follow());
   expect(runbook.left()).toEqual([]);
   expect(await at.types('status')).not.toContain('unseen time');
 });

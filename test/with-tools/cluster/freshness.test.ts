@@ -169,7 +169,7 @@ test('a member whose disk was reverted starts only after `audit accept`, and the
   await b.start();
   await b.stop();
   await copy('snapshot', '.');
-  await expect(b.start()).rejects.toThrow(/data was reverted.*lastmile audit accept/);
+  await expect(b.start()).rejects.toThrow(/data was reverted.*lastmile audit accept/s);
   const offline = (line: string) =>
     runLastmile([...line.split(' '), '--reason', 'drill', '--instance', b.directory]);
   await expect(offline('cluster leave')).rejects.toThrow('data was reverted');

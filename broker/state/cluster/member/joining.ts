@@ -112,7 +112,7 @@ async function resume(parts: JoinOptions, cluster: string, poll: JournalPoll): P
 }
 
 function refuseRevertedLog({ logComparison }: JoinOptions): void {
-  if (logComparison?.refusal !== undefined) throw new StateError(logComparison.refusal);
+  if (logComparison?.refusal !== undefined) throw logComparison.refusal;
 }
 
 /**

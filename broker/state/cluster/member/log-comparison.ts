@@ -9,6 +9,7 @@
 import { randomUUID } from 'node:crypto';
 import { z } from 'zod';
 import type { Log } from '../../../common/telemetry/log.ts';
+import type { StartRefusal } from '../../start-refusal.ts';
 import { LOG_MARK, type LogMark, type OwnLog } from '../log-marks.ts';
 import type { Peers } from './peers.ts';
 import type { Statement } from './statements.ts';
@@ -42,7 +43,7 @@ export class LogComparison {
   /** The highest heartbeat number that this origin is known to have used. */
   lastBeat = 0;
   /** Why this broker must not run, once a mark has shown that its log lacks entries. */
-  refusal: string | undefined;
+  refusal: StartRefusal | undefined;
 
   constructor(origin: string, ownLog: OwnLog, log: Log) {
     this.#origin = origin;

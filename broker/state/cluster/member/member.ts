@@ -4,7 +4,7 @@ import type { KeyObject } from 'node:crypto';
 import { Failure } from '../../../common/errors/failure.ts';
 import type { Log } from '../../../common/telemetry/log.ts';
 import { requireCapability } from '../../capabilities/members.ts';
-import { type ReplicatedCalls, type RowsClass, StateError, type StateStore } from '../../sqlite/database.ts';
+import type { ReplicatedCalls, RowsClass, StateStore } from '../../sqlite/database.ts';
 import { FIRST_USE_TABLES } from '../../sqlite/first-use-tables.ts';
 import { type Absence, AbsenceRows, holdFailure, type UsedWindow } from '../../tables/absence-rows.ts';
 import type { LastHeartbeat } from '../../tables/member-rows.ts';
@@ -19,6 +19,7 @@ import { Replica } from '../replica.ts';
 import { recordedExclusion } from './exclusion.ts';
 import { foundOrJoin, type JoinOptions, lossDeclaration } from './joining.ts';
 import { LogComparison } from './log-comparison.ts';
+import { AWAITED_REPORT } from './missing-snapshot.ts';
 import type { GapReview, MembershipReview } from './record-applier.ts';
 import { Roster } from './roster.ts';
 import { unavailable } from './sender.ts';
@@ -69,6 +70,7 @@ export class Member implements Cluster, ClusterRepair, ReplicatedCalls {
     this.#journal = journal;
     this.#replica = replica;
     this.#syncLoop = syncLoop;
+    this.report(AWAITED_REPORT, () => (syncLoop.replicator.asks === undefined ? undefined : this.awaited()));
   }
 
   /** Founds or joins the cluster if needed, and catches up. The ports of `store` then replicate. @throws StateError */
@@ -87,7 +89,7 @@ export class Member implements Cluster, ClusterRepair, ReplicatedCalls {
     const replica = new Replica(store);
     const roster = new Roster(replica, options.members);
     const removal = roster.removed(options.origin) && recordedExclusion(roster, options.origin);
-    if (removal !== undefined) throw new StateError(removal);
+    if (removal !== undefined) throw removal;
     const statements = new Statements(options.origin, options.privateKey, () => roster.members());
     const logComparison = ownLog && new LogComparison(options.origin, ownLog, options.log);
     const parts = {
@@ -120,7 +122,7 @@ export class Member implements Cluster, ClusterRepair, ReplicatedCalls {
     await syncLoop.start();
     if (syncLoop.exclusion !== undefined) {
       await syncLoop.close();
-      throw new StateError(syncLoop.exclusion.message);
+      throw syncLoop.exclusion.refusal;
     }
     // If the first poll started a snapshot, wait for it: the next broker needs it to join.
     if (isNew) await syncLoop.compactor.settled();

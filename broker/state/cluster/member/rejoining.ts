@@ -11,6 +11,7 @@ import { WindowSightingRows } from '../../tables/window-sighting-rows.ts';
 import { type Call, callOf, decodeCall, encodeCall } from '../call.ts';
 import type { Page, Position } from '../journal.ts';
 import { resendingOf } from '../lost-calls.ts';
+import { divergedRefusal } from '../remedies.ts';
 import type { Replica } from '../replica.ts';
 import { adoptSnapshot, type SnapshotParts } from './snapshots.ts';
 
@@ -34,8 +35,9 @@ export async function rejoin(parts: SnapshotParts, cluster: string, fork: Positi
     replacesFork: (snapshot) => {
       const epochs = newAbsences(replica, snapshot, origin);
       if (epochs.length === 0) {
-        throw new StateError(
-          'the snapshot in the shared database does not show that the cluster went on without this broker: see docs/runbooks/database-restored.md',
+        throw divergedRefusal(
+          origin,
+          'the snapshot in the shared database does not show that the cluster went on without this broker',
         );
       }
       const lost = ownCallsAfter(parts, cluster, fork, snapshot.numberOf(origin));

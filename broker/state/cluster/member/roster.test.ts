@@ -94,7 +94,7 @@ describe('a cluster that has switched over', () => {
   test('a removed member stops, and does not start again even without the database', async () => {
     await change(a, 'remove', 'c');
     expect(await c.cluster.excluded).toEqual({
-      message: expect.stringContaining('c was removed'),
+      refusal: expect.objectContaining({ message: expect.stringContaining('c was removed') }),
       rejoins: false,
     });
     expect(c.cluster.viewAgeMs()).toBe(Number.POSITIVE_INFINITY);

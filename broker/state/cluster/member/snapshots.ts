@@ -1,12 +1,12 @@
 /** The leader publishes snapshots so that the journal can be pruned, and a new or lagging broker installs one. */
 
 import { setTimeout as sleep } from 'node:timers/promises';
-import { lastmile } from '../../../common/command-hint.ts';
 import { StateError } from '../../sqlite/database.ts';
-import { compactionFailuresOf } from '../cluster.ts';
+import { StartRefusal } from '../../start-refusal.ts';
 import type { Journal, JournalPoll, Signed } from '../journal.ts';
 import type { Replica } from '../replica.ts';
 import { type ForkReplacement, installSnapshot, SnapshotContent, takeSnapshot } from '../snapshot-file.ts';
+import { missingSnapshotRemedy } from './missing-snapshot.ts';
 import { Peers } from './peers.ts';
 import type { Roster } from './roster.ts';
 import type { Statement, Statements } from './statements.ts';
@@ -128,52 +128,13 @@ async function waitForSnapshot(
     if (typeof found !== 'string') return found;
     if (peers.list().some(({ isLive, reports }) => isLive && reports[PUBLISHING_REPORT] === true)) continue;
     if (waitedMs >= snapshotWaitMs) {
-      const { origin } = statements;
-      const hint = peersHint(peers, origin) ?? missingSnapshotHint(roster, origin, poll);
-      throw new StateError(
-        `the shared database has no current snapshot after ${snapshotWaitMs / 1000} s (it ${found}): ${hint}`,
+      throw new StartRefusal(
+        `the shared database has no current snapshot after ${snapshotWaitMs / 1000} s (it ${found})`,
+        missingSnapshotRemedy(statements.origin, peers, roster, poll),
       );
     }
     waitedMs += POLL_MS;
   }
-}
-
-/** Returns undefined unless a running member reports why it publishes no snapshot. */
-function peersHint(peers: Peers, origin: string): string | undefined {
-  if (isRecovering(peers)) return recoveryHint(origin);
-  const [failure] = compactionFailuresOf(peers.list());
-  return failure && `${failure}; then start this broker again`;
-}
-
-/** True if a running member is in rollback recovery, during which no member publishes a snapshot. */
-function isRecovering(peers: Peers): boolean {
-  return peers.heartbeats.some(
-    ({ origin, asks, hasParted }) => asks !== undefined && !hasParted && peers.isLive(origin),
-  );
-}
-
-function recoveryHint(origin: string): string {
-  return `the other members create none until they have recovered from a database rollback; ${goOnHint(origin)}`;
-}
-
-/** A broker that needs a snapshot cannot answer the members, so they may be waiting for each other. */
-function goOnHint(origin: string): string {
-  const goOn = lastmile`cluster go-on --without ${origin} --reason '…'`;
-  return `if their status says that they wait for this broker, run ${goOn} at one of them (docs/runbooks/database-restored.md), then start this broker again`;
-}
-
-function missingSnapshotHint(roster: Roster, origin: string, { snapshot, heartbeats }: JournalPoll): string {
-  const retry = 'start an existing member, which creates one, then start this broker again';
-  if (!roster.isRecorded) return retry;
-  const isUnknown = (signed: Signed): boolean => !roster.members().has(signed.origin);
-  if (snapshot !== undefined && isUnknown(snapshot.statement)) {
-    return `${retry}; if its signer is a member that was added while this broker was away, this broker cannot verify it: run ${lastmile`cluster remove ${origin} --reason '…'`} at another member, and add a new broker (docs/runbooks/broker-lost.md)`;
-  }
-  // This broker cannot verify an unknown member's heartbeat, so it cannot tell whether that member is recovering.
-  if (heartbeats.some(isUnknown)) {
-    return `${retry}; members that were added while this broker was away may already be running; ${goOnHint(origin)}`;
-  }
-  return retry;
 }
 
 /** Adds the checks of a broker that installs the snapshot. Its own list of members may predate a removal. */

@@ -181,7 +181,7 @@ export class SyncLoop {
   }
 
   get #cutOffBy(): Obstacle | undefined {
-    if (this.exclusion !== undefined) return obstacleOf('excluded', this.exclusion.message);
+    if (this.exclusion !== undefined) return obstacleOf('excluded', this.exclusion.refusal.message);
     return this.#connectionProblem ?? this.#inconsistency ?? this.#unconfirmedStart;
   }
 
@@ -389,7 +389,7 @@ export class SyncLoop {
     this.heartbeatSender.continueAfter(logComparison.lastBeat);
     if (logComparison.refusal === undefined) return;
     this.isUncompared = true;
-    this.#exclude({ message: logComparison.refusal, rejoins: true });
+    this.#exclude({ refusal: logComparison.refusal, rejoins: true });
   }
 
   #endComparison(): void {
@@ -560,7 +560,7 @@ export class SyncLoop {
 
   /** Like `goOn`, but the caller must check that the record took effect. @throws Failure */
   async sendRepair(calls: readonly Call[]): Promise<void> {
-    const obstacle = this.exclusion?.message ?? this.replicator.fault?.message;
+    const obstacle = this.exclusion?.refusal.message ?? this.replicator.fault?.message;
     if (obstacle !== undefined) throw new Failure('CONFLICT', obstacle);
     await this.#endRecovery(calls);
   }
