@@ -41,13 +41,14 @@ const PARENTS: Readonly<Record<string, string>> = {
 };
 const NAVIGATION = {
   '/': 'Overview',
+  '/alarms': 'Alarms',
   '/workload': 'Workloads',
   '/key': 'Keys',
   '/findings': 'Findings',
   '/impact': 'Impact',
   '/search': 'Search',
 };
-const WITHOUT_PERIOD = ['/entry', '/finding', '/find'];
+const WITHOUT_PERIOD = ['/alarms', '/entry', '/finding', '/find'];
 
 /** Adds the two features that need a script: copying a command and dropping a file. */
 export const SCRIPT = `

@@ -1,5 +1,6 @@
 /** Maps the console's addresses to its views. */
 
+import { alarms } from './views/alarms.ts';
 import { entry } from './views/entry.ts';
 import { find } from './views/find.ts';
 import { finding, findings } from './views/findings.ts';
@@ -12,6 +13,7 @@ import { workload } from './views/workload.ts';
 
 export const ROUTES: ReadonlyMap<string, View> = new Map([
   ['/', overview],
+  ['/alarms', alarms],
   ['/workload', workload],
   ['/key', key],
   ['/findings', findings],

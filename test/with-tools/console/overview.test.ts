@@ -10,6 +10,7 @@ import { editYaml } from '../../fakes/instance-config.ts';
 import { openConsole } from './console-fixture.ts';
 
 const KEY = 'payments/console';
+const REASON = 'the <b>SIEM</b> keeps a copy';
 let instance: RunningInstance;
 let opened: Awaited<ReturnType<typeof openConsole>>;
 const section = (name) => opened.page.locator('section', { has: opened.page.getByRole('heading', { name }) });
@@ -18,6 +19,7 @@ beforeAll(async () => {
   instance = await startInstance({
     async prepare(directory) {
       await allowPayments(directory, 'console', KEY);
+      await editYaml({ directory }, (yaml) => yaml.set('accepted_risks', { 'log-not-witnessed': REASON }));
       await editYaml(
         { directory },
         (yaml) => yaml.setIn(['roles', 0, 'allow', 'methods'], ['Audit.*']),
@@ -78,6 +80,16 @@ test('copies a command and changes the period by keyboard', async () => {
   expect(await section('Uses and denials').textContent()).toContain('No activity');
 });
 
+test('the overview links to the alarms, which show their remedies and the accepted risks', async () => {
+  const { page, go, follow, checkLayouts } = opened;
+  await go('/');
+  expect(await section('Alarms').textContent()).toMatch(/\d alarms need a person/);
+  await follow(() => page.getByRole('link', { name: 'Show all alarms' }).click());
+  await checkLayouts('alarms');
+  expect(await section('rotation-paused').textContent()).toContain(`lastmile keys rotation resume ${KEY}`);
+  expect(await section('Accepted risks').textContent()).toContain(`log-not-witnessed: ${REASON}`);
+});
+
 test("the browser does not send the console's session cookie to another server on the same host", async () => {
   await using other = createServer((request, response) => response.end(`cookie: ${request.headers.cookie}`));
   await once(other.listen(0, '127.0.0.1'), 'listening');
@@ -90,7 +102,7 @@ test('the console shows an auditor the key use count, and "Not available to your
   const auditor = await openConsole(instance, ['--as', 'auditor']);
   try {
     expect(await auditor.page.locator('.stats .value').first().textContent()).toBe('3');
-    expect(await auditor.page.getByText('Not available to your role').count()).toBe(2);
+    expect(await auditor.page.getByText('Not available to your role').count()).toBe(3);
   } finally {
     await auditor.close();
   }

@@ -1,4 +1,4 @@
-/** The Overview: activity in the period, and the current findings, tokens and rotations. */
+/** The Overview: activity in the period, and the current alarms, findings, tokens and rotations. */
 
 import { lastmileLine } from '../../../common/command-hint.ts';
 import type { ListFindingsResponse__Output } from '../../../proto/gen/lastmile/v1/ListFindingsResponse.ts';
@@ -7,6 +7,7 @@ import { command, notice, paragraph } from '../../document/builders.ts';
 import type { Block, Document, Inline, Stat, Tone } from '../../document/document.ts';
 import { formatCount, formatPeriod, formatTime } from '../../document/format.ts';
 import { keyLink, searchLink, workloadLink } from '../../document/links.ts';
+import { alarmBlocks } from './alarms.ts';
 import { findingTable, markersOf } from './findings.ts';
 import { headline } from './headline.ts';
 import * as part from './parts.ts';
@@ -23,7 +24,7 @@ export async function overview(request: ViewRequest): Promise<Document> {
   let history: ListFindingsResponse__Output['findings'] = [];
   const totals = await activity(log, {}, period);
   const allowed = part.usesOf(totals);
-  const [workloads, keys, findings, tokens, rotations] = await Promise.all([
+  const [workloads, keys, findings, tokens, rotations, alarms] = await Promise.all([
     part.usageBy(log, allowed, 'workload'),
     part.usageBy(log, { ...allowed, allOf: [...(allowed.allOf ?? []), { not: { key: '' } }] }, 'key'),
     panel(async () => {
@@ -36,6 +37,7 @@ export async function overview(request: ViewRequest): Promise<Document> {
     }),
     panel(() => tokenBlocks(request)),
     panel(() => rotationBlocks(request)),
+    panel(() => alarmBlocks(request)),
   ]);
   const share = PERCENT.format(totals.denials / Math.max(1, totals.uses + totals.denials + totals.rejected));
   const [uses, denials, ...rejections] = part.activityStats(totals);
@@ -56,6 +58,7 @@ export async function overview(request: ViewRequest): Promise<Document> {
     gaps: [...totals.gaps, ...(detector?.problems ?? [])],
     sections: [
       { blocks: [...(await panel(() => headline(request, history))), { type: 'stats', stats }] },
+      { title: 'Alarms', blocks: alarms },
       { title: 'Uses and denials', blocks: [{ ...totals.timeline, markers, markerName: 'Open findings' }] },
       { title: 'Open findings', blocks: findings },
       { title: 'Busiest workloads', half: true, blocks: [busiest(workloads, workloadLink)] },

@@ -1,0 +1,72 @@
+/** The Alarms view and its panel in the Overview, which show what `lastmile status` opens with. */
+
+import { stepPurpose, stepText } from '../../../common/alarms/remedy-text.ts';
+import type { GetStatusResponse__Output as Status } from '../../../proto/gen/lastmile/v1/GetStatusResponse.ts';
+import type { RemedyStep__Output as Step } from '../../../proto/gen/lastmile/v1/RemedyStep.ts';
+import { code, command, notice, paragraph } from '../../document/builders.ts';
+import type { Block, Document, Inline, Section, Tone } from '../../document/document.ts';
+import {
+  type AlarmGroup,
+  acceptedText,
+  alarmsIn,
+  groupAlarms,
+  healthText,
+  isHealthy,
+} from '../../shared/alarms.ts';
+import type { ViewRequest } from './view.ts';
+
+const TONES: Readonly<Record<string, Tone>> = { critical: 'bad', warning: 'warning' };
+const MAX_IN_OVERVIEW = 3;
+
+export async function alarms({ client }: ViewRequest): Promise<Document> {
+  const status = await client.admin('GetStatus', {});
+  const { open = [], accepted = [] } = Object.groupBy(groupAlarms(alarmsIn(status)), (one) =>
+    one.accepted === '' ? 'open' : 'accepted',
+  );
+  const sections: Section[] = [{ blocks: [verdict(status)] }, ...open.map(alarmSection)];
+  if (accepted.length > 0) {
+    sections.push({ title: 'Accepted risks', blocks: [{ type: 'list', items: accepted.map(acceptedText) }] });
+  }
+  return { title: 'Alarms', subtitle: `The present state of ${status.origin}`, gaps: [], sections };
+}
+
+export async function alarmBlocks({ client }: ViewRequest): Promise<Block[]> {
+  const status = await client.admin('GetStatus', {});
+  const groups = groupAlarms(alarmsIn(status));
+  if (groups.length === 0) return [verdict(status)];
+  const worst = groups.filter(({ needsPerson }) => needsPerson).slice(0, MAX_IN_OVERVIEW);
+  const link = paragraph({ text: 'Show all alarms and their remedies', href: '/alarms' });
+  return [verdict(status), ...worst.map(summaryBlock), link];
+}
+
+function verdict(status: Status): Block {
+  const others =
+    status.brokers.length > 1 ? ` This covers only ${status.origin}, not the other members.` : '';
+  return notice(toneOf(status), `${healthText(status)}.${others}`);
+}
+
+function toneOf(status: Status): Tone {
+  if (isHealthy(status)) return 'good';
+  if (status.state !== 'serving') return 'bad';
+  return status.alarms.some(({ severity }) => severity === 'critical') ? 'bad' : 'warning';
+}
+
+function alarmSection(group: AlarmGroup): Section {
+  const { id, count, remedy } = group;
+  const title = count > 1 ? `${id} (${count} alarms)` : id;
+  return { title: title || 'Warning', blocks: [summaryBlock(group), ...remedy.map(stepBlock)] };
+}
+
+function summaryBlock({ severity, summary }: AlarmGroup): Block {
+  return paragraph([{ text: severity, tone: TONES[severity] }, ' ', withCode(summary)]);
+}
+
+function stepBlock(step: Step, index: number): Block {
+  if (step.command === '') return paragraph(withCode(`${index + 1}. ${stepText(step)}`));
+  return command(withCode(`${index + 1}. ${stepPurpose(step) || 'run'}`), step.command);
+}
+
+/** Shows the text between backticks as code. */
+function withCode(text: string): Inline {
+  return text.split(/`([^`]+)`/).map((part, index) => (index % 2 === 0 ? part : code(part)));
+}
