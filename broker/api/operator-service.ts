@@ -68,7 +68,8 @@ export interface OperatorServices
   readonly sharedUses: DestructionServices['sharedUses'];
   readonly certificates: CertificateServices['certificates'];
   /** Returns a GetStatusResponse without `clock`, `tokens` and `freezes`, which are added here. */
-  readonly status: () => Promise<ResponseOf<'Admin', 'GetStatus'>>;
+  /** Waits at most `waitMs` for the checks that read a disk. */
+  readonly status: (waitMs: number) => Promise<ResponseOf<'Admin', 'GetStatus'>>;
   readonly logKeyName: string;
   readonly plans: PlanServices['plans'];
   readonly storedPolicy?: StoredPolicy;
@@ -99,8 +100,8 @@ export interface OperatorServices
 export function operatorHandlers(services: OperatorServices): ReadonlyMap<string, Handler> {
   const handlers = new Map<string, Handler>();
   const methods = operatorMethods(services, handlers);
-  methods.serve('Admin', 'GetStatus', async ({ listRenewals }) => ({
-    ...(await services.status()),
+  methods.serve('Admin', 'GetStatus', async ({ listRenewals }, _permission, call) => ({
+    ...(await services.status(Math.max(0, call.answerBy - performance.now()))),
     clock: describeClock(services.clock),
     tokens: describeTokens(services),
     freezes: describeFreezes(services),

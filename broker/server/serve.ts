@@ -1,7 +1,7 @@
 /** Implements `lastmile serve`: starts the broker, handles signals and shuts down gracefully. */
 
 import { realpathSync } from 'node:fs';
-import { inPlainWords } from '../audit/tlog/reconciled/record.ts';
+import type { Alarm } from '../common/alarms/alarm.ts';
 import { formatAddress } from '../common/config/values.ts';
 import { CliError, EXIT } from '../common/errors/cli-error.ts';
 import { createLog, type Log, withMinimumLevel } from '../common/telemetry/log.ts';
@@ -15,6 +15,7 @@ import { waitForStopSignal } from './process/signals.ts';
 import { closeSockets, openSockets, type Sockets } from './process/sockets.ts';
 import { activatedSockets, systemdNotifier } from './process/systemd.ts';
 import { type ProcessContext, type Serving, startServing, stopLimitOf, stopServing } from './serving.ts';
+import { logStartupAlarms } from './status/startup-banner.ts';
 import { stopExcluded } from './stop-excluded.ts';
 import { UpgradeControl } from './upgrade/control.ts';
 import { SupervisorLink } from './upgrade/link.ts';
@@ -30,7 +31,7 @@ import { watchRejectedFiles } from './wiring/rejected-files.ts';
 export interface Service {
   /** The bound `address:port` for each key under `listen`. */
   readonly addresses: { readonly workloads: string; readonly control: string };
-  readonly warnings: readonly string[];
+  readonly alarms: readonly Alarm[];
   /** Resolves when no broker is left. */
   readonly ended: Promise<unknown>;
   hangUp(): void;
@@ -71,7 +72,7 @@ export async function startService(configPath: string, log: Log): Promise<Servic
   const ended = supervisor.keep(run(serving, context).finally(() => context.metricsListener?.close()));
   return {
     addresses,
-    warnings: serving.core.warnings().map(inPlainWords),
+    alarms: serving.core.alarms(),
     ended,
     hangUp: () => supervisor.hangUp(),
     stop: async () => {
@@ -155,7 +156,7 @@ async function serveUnderSupervisor(configPath: string, start: Start, log: Log):
         ? await startServing(config, context, true)
         : await takeOver(config, offer, context);
     if (serving === undefined) return;
-    for (const warning of serving.core.warnings()) log('warn', inPlainWords(warning));
+    logStartupAlarms(serving.core.alarms(), log);
     if (offer !== undefined) await Promise.race([peer.gone, link.stopped]);
     await context.control.conclude(serving.core.audit, '');
     await run(serving, context);
@@ -198,7 +199,7 @@ export async function serve(configPath: string, stdout: { write(text: string): u
   );
   const starting = startService(configPath, log);
   const service = await starting;
-  for (const warning of service.warnings) log('warn', warning);
+  logStartupAlarms(service.alarms, log);
   stdout.write(`${JSON.stringify({ serving: service.addresses })}\n`);
   await Promise.race([stopped, service.ended]);
   await service.stop();

@@ -1,13 +1,19 @@
 /** One sample of every metric. */
 
+import { alarm } from '../../broker/common/alarms/alarm.ts';
 import type { MetricSources } from '../../broker/common/telemetry/metric-table.ts';
 import { RequestCounter } from '../../broker/common/telemetry/request-counter.ts';
 
+const SOFTWARE = alarm('token-not-hardware', {
+  summary: 'software token',
+  remedy: [{ page: 'docs/guides/replace-an-hsm.md' }],
+});
 const requests = new RequestCounter();
 requests.count('KeyUse.Sign', 'OK');
 requests.count('KeyUse.Sign', 'OK');
 requests.count('KeyUse.Sign', 'POLICY_DENIED');
 export const sources: MetricSources = {
+  alarms: async () => [SOFTWARE, SOFTWARE, { ...SOFTWARE, accepted: 'a trial' }],
   isHistoryMissing: () => false,
   requests: () => requests.all(),
   refusedHandshakes: () => new Map([['no-certificate', 3]]),

@@ -66,6 +66,7 @@ export function operatorServicesOf(
     peersWithoutKeyFreezes: () => [],
     membersWithoutCutOffs: () => [],
     hasUnsent: () => false,
+    alarms: () => [],
     securitySettings: () => ({}),
     grantedApprovals: () => [],
     trustDomains: () => ['example.org'],

@@ -4,6 +4,8 @@
  */
 
 import type { Attributes } from '@opentelemetry/api';
+import type { Alarm } from '../alarms/alarm.ts';
+import { ALARM_KINDS } from '../alarms/kinds/table.ts';
 import { VERSION } from './version.ts';
 
 interface Sample {
@@ -13,6 +15,7 @@ interface Sample {
 
 /** The functions that supply the metrics at collection time. Counters run from the broker's start. */
 export interface MetricSources {
+  readonly alarms: () => Promise<readonly Alarm[]>;
   readonly cluster?: (() => ClusterMetrics) | undefined;
   readonly isHistoryMissing: () => boolean;
   readonly requests: () => Iterable<{
@@ -402,6 +405,11 @@ export function metricTable(sources: MetricSources): readonly Metric[] {
     '1 if the broker started without data but found signs of an earlier broker, until an operator decides',
     () => [{ value: Number(sources.isHistoryMissing()) }],
   );
+  gauge(
+    'lastmile.alarms',
+    'Alarms in the status report, by ID and severity, without accepted risks',
+    async () => countAlarms(await sources.alarms()),
+  );
   gauge('lastmile.problems', 'Warnings in the status report, by component', () =>
     labelled('part', sources.problems()),
   );
@@ -501,6 +509,16 @@ export function metricTable(sources: MetricSources): readonly Metric[] {
     { value: process.memoryUsage.rss() },
   ]);
   return table;
+}
+
+/** Every ID has a series from the start, so that a missing series never means health. */
+function countAlarms(alarms: readonly Alarm[]): readonly Sample[] {
+  const open = alarms.filter(({ accepted }) => accepted === undefined);
+  const byId = Map.groupBy(open, ({ id }): string => id);
+  return Object.entries(ALARM_KINDS).map(([id, { severity }]) => ({
+    value: byId.get(id)?.length ?? 0,
+    attributes: { id, severity },
+  }));
 }
 
 function labelled(label: string, values: Readonly<Record<string, number | boolean>>): readonly Sample[] {

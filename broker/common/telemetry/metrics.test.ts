@@ -42,6 +42,8 @@ describe('Metrics', () => {
       'lastmile_requests_total{method="KeyUse.Sign",outcome="OK"}': 2,
       'lastmile_requests_total{method="KeyUse.Sign",outcome="POLICY_DENIED"}': 1,
       'lastmile_handshakes_refused_total{reason="no-certificate"}': 3,
+      'lastmile_alarms{id="token-not-hardware",severity="warning"}': 2,
+      'lastmile_alarms{id="log-unwritable",severity="critical"}': 0,
       lastmile_keys_unusable: 1,
       lastmile_keys_short: 4,
       'lastmile_anomaly_findings{signal="canary"}': 2,

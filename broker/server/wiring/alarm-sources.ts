@@ -1,6 +1,7 @@
 /** Lists everything that raises alarms. */
 
-import type { Alarm } from '../../common/alarms/alarm.ts';
+import { withAcceptedRisks } from '../status/accepted-risks.ts';
+import type { AlarmSources } from '../status/alarm-collector.ts';
 import type { ClusterStatus } from '../status/cluster-status.ts';
 import { clientAlarms } from './client-alarms.ts';
 import { clusterAlarms, repairAlarms, stateAlarms } from './cluster-alarms.ts';
@@ -11,30 +12,29 @@ import type { BrokerComponents } from './parts.ts';
 import { budgetAlarms, policyAlarms, ruleAlarms } from './policy-alarms.ts';
 import { custodyAlarms, tokenAlarms } from './token-alarms.ts';
 
-type Found = readonly (Alarm | string)[];
-
-/** These answer from memory. */
-export const ALARM_SOURCES: readonly ((
-  parts: BrokerComponents,
-  cluster: ClusterStatus | undefined,
-) => Found)[] = [
-  clusterAlarms,
-  hostAlarms,
-  clientAlarms,
-  tokenAlarms,
-  featureAlarms,
-  custodyAlarms,
-  stateAlarms,
-  keyAlarms,
-  policyAlarms,
-  witnessAlarms,
-];
-
-/** These read a disk or the state. */
-export const SLOW_ALARM_SOURCES: readonly ((parts: BrokerComponents) => Promise<Found>)[] = [
-  diskAlarms,
-  repairAlarms,
-  fileAlarms,
-  ruleAlarms,
-  budgetAlarms,
-];
+export function alarmSources(parts: BrokerComponents, cluster: ClusterStatus | undefined): AlarmSources {
+  return {
+    quick: {
+      'the cluster': () => clusterAlarms(parts, cluster),
+      'the host': () => hostAlarms(parts),
+      clients: () => clientAlarms(parts),
+      tokens: () => tokenAlarms(parts),
+      'optional features': () => featureAlarms(parts),
+      'key custody': () => custodyAlarms(parts),
+      'the state': () => stateAlarms(parts),
+      keys: () => keyAlarms(parts),
+      'the policy': () => policyAlarms(parts),
+      witnesses: () => witnessAlarms(parts),
+    },
+    slow: {
+      disks: () => diskAlarms(parts),
+      repairs: () => repairAlarms(parts),
+      files: () => fileAlarms(parts),
+      rules: () => ruleAlarms(parts),
+      budgets: () => budgetAlarms(parts),
+    },
+    version: () => `${parts.policy.current.hash} ${parts.manifest.current}`,
+    accept: (alarms) => withAcceptedRisks(alarms, parts.configuration.current.acceptedRisks),
+    steadyNow: () => parts.enforcement.clock.steadyNow(),
+  };
+}

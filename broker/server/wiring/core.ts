@@ -1,6 +1,7 @@
 /** Defines the `Core` that `openCore` returns for serving, upgrading and initialising a broker. */
 
 import type { Sequencer } from '../../audit/sequencer.ts';
+import type { Alarm } from '../../common/alarms/alarm.ts';
 import type { Metrics } from '../../common/telemetry/metrics.ts';
 import type { StateStore } from '../../state/sqlite/database.ts';
 import type { Writer } from '../upgrade/relay.ts';
@@ -17,7 +18,8 @@ export interface Core extends BrokerComponents, Omit<GatewayBackend, keyof Broke
   readonly config: BrokerComponents['config'];
   readonly audit: Sequencer;
   readonly metrics: Pick<Metrics, 'text'>;
-  readonly warnings: () => readonly string[];
+  /** The alarms that need no disk access, for the startup banner. */
+  readonly alarms: () => readonly Alarm[];
   /** Implements `lastmile config reload`. @throws Failure, AuditError */
   readonly reload: (by: string) => Promise<unknown>;
   /** Audits the runtime manifest, which request entries refer to. */
@@ -52,7 +54,7 @@ export function createCore(
       return configuration.current;
     },
     audit,
-    warnings: () => report.warnings(),
+    alarms: () => report.alarms.fromMemory(),
     reload: (by) => reloadAll(parts, by),
     announce: () => parts.manifest.announce(),
     pages: () =>

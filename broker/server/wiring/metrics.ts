@@ -62,6 +62,7 @@ function sourcesOf(parts: BrokerComponents, report: StatusReport): MetricSources
     ...features,
     ...cluster,
     ...clientMetrics(parts),
+    alarms: () => report.alarms.recent(),
     cluster: report.cluster?.metrics.bind(report.cluster),
     requests: () => requests.all(),
     refusedHandshakes: () =>

@@ -103,7 +103,8 @@ export function createRouter(
         generation: () => parts.manifest.current,
         logKeyName: config.audit.key,
         ...trails,
-        status: () => report.status(),
+        status: (waitMs) => report.status(waitMs),
+        alarms: () => report.alarms.fromMemory(),
         reconciler: parts.reconciling.reconciler,
         anomalies: parts.anomalies,
         attestation: {

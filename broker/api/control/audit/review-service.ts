@@ -4,6 +4,8 @@ import { OPERATIONS } from '../../../../policy/operations.ts';
 import type { ApprovalService } from '../../../approvals/approval-service.ts';
 import { canonicalize } from '../../../audit/entry/canonical.ts';
 import type { EntryValue } from '../../../audit/entry/entry.ts';
+import type { Alarm } from '../../../common/alarms/alarm.ts';
+import { ALARM_KINDS } from '../../../common/alarms/kinds/table.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import type { KeyCatalog } from '../../../keys/key-catalog.ts';
 import { canPerform } from '../../../keyuse/key-checks.ts';
@@ -18,6 +20,7 @@ export interface ReviewServices {
   readonly policies: () => PolicyVersions;
   readonly administrators: () => readonly string[];
   readonly securitySettings: () => Readonly<Record<string, string>>;
+  readonly alarms: () => readonly Alarm[];
   readonly grantedApprovals: ApprovalService['granted'];
   readonly clock: OperatorClock;
 }
@@ -42,6 +45,10 @@ export function serveReviews({ serve, auditRead }: OperatorMethods, services: Re
       policy,
       administrators: services.administrators(),
       settings: services.securitySettings(),
+      risks: services
+        .alarms()
+        .filter(({ id }) => ALARM_KINDS[id].isAcceptable)
+        .map(({ id, about, summary, accepted = '' }) => ({ id, about, summary, accepted })),
       abilities: abilitiesIn(services.catalog),
       frozen: services.freezes.list().map(({ kind, subject }) => ({ kind, subject })),
       granted: services.grantedApprovals().map(({ id, act }) => ({

@@ -221,3 +221,20 @@ it('neither passes nor fails a key whose second replica is untested', () => {
   const report = reportAfter(({ version }) => Object.assign(version.replicas[1], { state: 'untested' }));
   expect(notPassed(report)).toMatchObject([{ check: 'replicas', result: 'unknown' }]);
 });
+
+it.each([
+  ['log-not-witnessed', [], 'witness'],
+  ['shared-user', [], 'process-isolation'],
+  ['token-without-usage-log', ['a'], 'usage-counts'],
+  ['token-not-hardware', ['1'], 'software-token'],
+])(
+  'the alarm %s fails its check even if it is accepted, and the report gives the reason',
+  (id, about, check) => {
+    const reportWith = (accepted) =>
+      reportAfter(({ broker }) => Object.assign(broker.access, { risks: [{ id, about, accepted }] }));
+    const report = reportWith('only a trial');
+    expect(notPassed(report)).toMatchObject([{ check, result: 'fail' }]);
+    expect(JSON.stringify(postureDocument(report))).toContain('only a trial');
+    expect(reportWith('')).toMatchObject({ rows: report.rows, acceptedRisks: [] });
+  },
+);

@@ -5,6 +5,7 @@ import { isReservedKeyName } from '../../../../policy/names/key-name.ts';
 import { isPoolKeyName } from '../../../../policy/names/pool-key-name.ts';
 import { isForEmergencies } from '../../../../policy/terms/emergency.ts';
 import { acceptedGapId } from '../../../audit/query/log-start.ts';
+import type { AlarmId } from '../../../common/alarms/kinds/table.ts';
 import { commandName } from '../../../common/command-hint.ts';
 import { restoreNote } from '../../../incident/findings/records.ts';
 import { DEFAULT_MARK } from '../../../server/config/security-drift.ts';
@@ -79,6 +80,20 @@ export function detectorProblems(detector: Broker['detector']): Record<'gaps' | 
   return { gaps, notes };
 }
 
+/**
+ * True if the broker raises this alarm. An accepted risk still fails its check: only a baseline accepts a failure.
+ * The checks also keep their own evidence, because brokers up to release 0.6.0 send no alarms.
+ */
+function hasRisk({ access }: Broker, id: AlarmId, token?: string): boolean {
+  const risks = access?.risks?.filter((risk) => risk.id === id) ?? [];
+  return risks.some(({ about }) => token === undefined || about.includes(token));
+}
+
+function softwareTokens(broker: Broker): NonNullable<Broker['tokens']> {
+  const { tokens = [] } = broker;
+  return tokens.filter(({ name, software }) => software || hasRisk(broker, 'token-not-hardware', name));
+}
+
 /** False only if the broker's settings show that it has no issuer of JWTs. */
 function mayAcceptJwts({ access }: Broker): boolean {
   const settings = access?.settings ?? {};
@@ -106,20 +121,21 @@ function openFindings(
   return [...due, [origin, { unknown }]];
 }
 
-/** Gives no row if the mode is not reported, or is the development profile's `auto`. */
-function processIsolation({ origin, access }: Broker): ReturnType<Check> {
+/** Without the alarm, gives no row if the mode is not reported, or is the development profile's `auto`. */
+function processIsolation(broker: Broker): ReturnType<Check> {
+  const { origin, access } = broker;
   if (access === undefined) return undefined;
   const mode = access.settings?.['isolation.mode']?.replace(DEFAULT_MARK, '');
-  if (mode === '"users"') {
-    return [[origin, { caveat: 'each child process has its own user, but the broker process runs as root' }]];
+  if (hasRisk(broker, 'shared-user') || mode === '"shared"') {
+    return [
+      [
+        origin,
+        'its processes share one user, so native code in any of them can read the PINs and change the state and the audit log',
+      ],
+    ];
   }
-  if (mode !== '"shared"') return [];
-  return [
-    [
-      origin,
-      'its processes share one user, so native code in any of them can read the PINs and change the state and the audit log',
-    ],
-  ];
+  if (mode !== '"users"') return [];
+  return [[origin, { caveat: 'each child process has its own user, but the broker process runs as root' }]];
 }
 
 /** Baselines store these names, so never rename one. */
@@ -206,7 +222,7 @@ export const CHECKS: Readonly<Record<string, Check>> = {
   'software-token': eachKey((_, versions, { brokers }) => {
     const serials = new Set(versions.flatMap(replicasOf).map(({ serial }) => serial));
     const known = brokers.flatMap(({ tokens = [] }) => tokens);
-    const soft = known.find(({ knownSerial, software }) => software && serials.has(knownSerial));
+    const soft = brokers.flatMap(softwareTokens).find(({ knownSerial }) => serials.has(knownSerial));
     if (soft !== undefined)
       return `token ${soft.name} ${soft.custody === 'software' ? 'is a software token' : 'is not known to keep keys in hardware'}`;
     if (brokers.some(({ tokens }) => tokens === undefined)) return undefined;
@@ -224,16 +240,20 @@ export const CHECKS: Readonly<Record<string, Check>> = {
     ]),
   ),
   'process-isolation': eachBroker(processIsolation),
-  witness: eachBroker(({ origin, checkpoint }) => {
+  witness: eachBroker((broker) => {
+    const { origin, checkpoint } = broker;
+    const failure = 'no quorum of witnesses cosigned its latest checkpoint';
+    if (hasRisk(broker, 'log-not-witnessed')) return [[origin, failure]];
     const isCosigned = checkpoint
       ?.split('\n')
       .some((line) => line.startsWith('— ') && !line.startsWith(`— ${origin} `));
-    return [[origin, checkpoint && !isCosigned && 'no quorum of witnesses cosigned its latest checkpoint']];
+    return [[origin, checkpoint && !isCosigned && failure]];
   }),
-  'usage-counts': eachBroker(({ origin, reconciled }) =>
-    reconciled?.tokens.map(({ name, source, until }) => [
-      `token ${name} at ${origin}`,
-      (source === '' || until === '') && 'it gives no usage count, so direct use of its keys goes unnoticed',
+  'usage-counts': eachBroker((broker) =>
+    broker.reconciled?.tokens.map(({ name, source, until }) => [
+      `token ${name} at ${broker.origin}`,
+      (hasRisk(broker, 'token-without-usage-log', name) || source === '' || until === '') &&
+        'it gives no usage count, so direct use of its keys goes unnoticed',
     ]),
   ),
   detection: eachBroker(({ origin, detector }) => [

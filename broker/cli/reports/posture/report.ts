@@ -45,6 +45,7 @@ export function postureReport(
     gaps: gapsOf(facts, snapshot, new Set(open.map(({ check }) => check))),
     checks: [...Object.keys(CHECKS), 'policy-drift', 'settings-drift'],
     rows,
+    acceptedRisks: facts.brokers.flatMap(acceptedRisksOf),
     changes: changes ?? null,
     remedies: {
       failures: remediesFor(changes?.newFailures ?? failuresIn(rows), origins.length > 1),
@@ -53,6 +54,12 @@ export function postureReport(
     hints: [...baselineHints(earlier, snapshot), ...problemsOf(facts, 'notes')],
     snapshot,
   };
+}
+
+function acceptedRisksOf({ origin, access }: PostureFacts['brokers'][number]) {
+  return (access?.risks ?? [])
+    .filter(({ accepted }) => accepted !== '')
+    .map(({ id, about, summary, accepted }) => ({ origin, id, about, summary, reason: accepted }));
 }
 
 function failuresIn(rows: readonly PostureRow[]): PostureRow[] {
@@ -96,6 +103,7 @@ export function postureDocument({
   generatedAt,
   gaps,
   rows,
+  acceptedRisks,
   changes,
   remedies,
   hints,
@@ -115,6 +123,12 @@ export function postureDocument({
       '': [notice(length > 0 ? 'bad' : calm, lead), hints.map((hint) => notice('warning', hint))],
       [changes ? 'New failures' : 'Failures']: listed(failures),
       'What to do': [list(remedies.failures)],
+      'Risks that the configuration accepts': table(acceptedRisks, {
+        Broker: ({ origin }) => origin,
+        Alarm: ({ id }) => id,
+        Token: ({ about }) => about.join(', '),
+        Reason: ({ reason }) => reason,
+      }),
       'Other changes since the baseline': listed(changes?.otherChanges),
       'Failures of a kind that the baseline accepts': listed(changes?.similarFailures),
       Fixed: listed(changes?.fixed),

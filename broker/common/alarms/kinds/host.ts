@@ -3,6 +3,12 @@
 import type { AlarmKinds } from './kind.ts';
 
 export const HOST_ALARMS = {
+  'alarm-check-failed': {
+    severity: 'warning',
+    about: 'groups of alarms',
+    cause: 'A check failed or did not finish in time, so its alarms may be missing or outdated.',
+    ends: 'The check succeeds again, usually once its disk responds.',
+  },
   'log-unwritable': {
     severity: 'critical',
     cause: 'The audit log cannot be written, so key use is stopped.',

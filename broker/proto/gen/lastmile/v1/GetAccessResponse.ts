@@ -47,6 +47,20 @@ export interface _lastmile_v1_GetAccessResponse_Granted__Output {
   'notAfter': (string);
 }
 
+export interface _lastmile_v1_GetAccessResponse_Risk {
+  'id'?: (string);
+  'about'?: (string)[];
+  'summary'?: (string);
+  'accepted'?: (string);
+}
+
+export interface _lastmile_v1_GetAccessResponse_Risk__Output {
+  'id': (string);
+  'about': (string)[];
+  'summary': (string);
+  'accepted': (string);
+}
+
 export interface GetAccessResponse {
   'policy'?: (Buffer | Uint8Array | string);
   'administrators'?: (string)[];
@@ -55,6 +69,7 @@ export interface GetAccessResponse {
   'granted'?: (_lastmile_v1_GetAccessResponse_Granted)[];
   'now'?: (string);
   'settings'?: ({[key: string]: string});
+  'risks'?: (_lastmile_v1_GetAccessResponse_Risk)[];
 }
 
 export interface GetAccessResponse__Output {
@@ -65,4 +80,5 @@ export interface GetAccessResponse__Output {
   'granted': (_lastmile_v1_GetAccessResponse_Granted__Output)[];
   'now': (string);
   'settings': ({[key: string]: string});
+  'risks': (_lastmile_v1_GetAccessResponse_Risk__Output)[];
 }

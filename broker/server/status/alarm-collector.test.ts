@@ -1,0 +1,94 @@
+import { afterEach, beforeEach, expect, it, vi } from 'vitest';
+import { expectAlarm } from '../../../test/fakes/alarms.ts';
+import { alarm } from '../../common/alarms/alarm.ts';
+import { AlarmCollector } from './alarm-collector.ts';
+
+const FAULT = alarm('log-unwritable', { summary: 'full', remedy: [{ page: 'docs/runbooks/disk-full.md' }] });
+const KEPT = ['log-unwritable', 'alarm-check-failed'];
+const idsOf = (alarms) => alarms.map(({ id }) => id);
+
+beforeEach(() => void vi.useFakeTimers());
+afterEach(() => void vi.useRealTimers());
+
+function setUp() {
+  const quick = vi.fn(() => []);
+  const slow = vi.fn(async () => []);
+  const version = vi.fn(() => 'one');
+  const collector = new AlarmCollector({
+    quick: { tokens: quick },
+    slow: { disks: slow },
+    version,
+    accept: (alarms) => alarms,
+    steadyNow: () => Date.now(),
+  });
+  return { quick, slow, version, collector };
+}
+
+async function idsAfter(milliseconds, asking) {
+  await vi.advanceTimersByTimeAsync(milliseconds);
+  return idsOf(await asking);
+}
+
+it.each(['quick', 'slow'])(
+  'keeps the alarms of a %s source that throws, until it answers again',
+  async (kind) => {
+    const { collector, [kind]: source } = setUp();
+    source.mockReturnValueOnce([FAULT]).mockImplementationOnce(() => {
+      throw new Error('EIO');
+    });
+    await collector.current(1000);
+    const found = await collector.current(1000);
+    expect(idsOf(found)).toEqual(KEPT);
+    expect((await expectAlarm('alarm-check-failed', found)).summary).toContain('EIO');
+    expect(await collector.current(1000)).toEqual([]);
+  },
+);
+
+it('reads a slow source for scrapes only every 30 seconds, or after a change of policy', async () => {
+  const { collector, slow, version } = setUp();
+  for (let scrape = 0; scrape < 7; scrape++) await idsAfter(5000, collector.recent());
+  expect(slow).toHaveBeenCalledTimes(2);
+  version.mockReturnValue('two');
+  slow.mockResolvedValue([FAULT]);
+  expect(await collector.recent()).toEqual([FAULT]);
+});
+
+it('gives the next scrape what `status` has just shown', async () => {
+  const { collector, slow } = setUp();
+  await collector.recent();
+  slow.mockResolvedValue([FAULT]);
+  expect(await collector.current(1000)).toEqual([FAULT]);
+  expect(await collector.recent()).toEqual([FAULT]);
+});
+
+it.each(['current', 'recent'])(
+  '`%s` reports a source that hangs, and starts no second read',
+  async (method) => {
+    const { collector, slow } = setUp();
+    const hung = Promise.withResolvers();
+    slow.mockResolvedValueOnce([FAULT]).mockReturnValueOnce(hung.promise);
+    await idsAfter(30_000, collector.recent());
+    expect(await idsAfter(20_000, collector.recent())).toEqual([FAULT.id]);
+    expect(await idsAfter(1000, collector[method](1000))).toEqual(KEPT);
+    expect(slow).toHaveBeenCalledTimes(2);
+    hung.resolve([]);
+    expect(await collector.current(1000)).toEqual([]);
+  },
+);
+
+it('does not take a source that has never answered for healthy', async () => {
+  const { collector, slow } = setUp();
+  slow.mockReturnValue(Promise.withResolvers().promise);
+  expect(await idsAfter(1000, collector.recent())).toEqual(['alarm-check-failed']);
+});
+
+it('does not answer `status` from a read that began before it', async () => {
+  const { collector, slow } = setUp();
+  const early = Promise.withResolvers();
+  slow.mockReturnValueOnce(early.promise).mockResolvedValue([FAULT]);
+  await idsAfter(1000, collector.recent());
+  const asked = [collector.current(1000), collector.current(1000)];
+  early.resolve([]);
+  expect(await Promise.all(asked)).toEqual([[FAULT], [FAULT]]);
+  expect(slow).toHaveBeenCalledTimes(2);
+});

@@ -1,0 +1,143 @@
+/** Collects the alarms from their sources, for `status`, the metrics and the startup banner. */
+
+import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
+import { messageOf } from '../../common/unknown.ts';
+import { waitAtMost } from '../process/timeout.ts';
+
+type Alarms = readonly Alarm[];
+
+export interface AlarmSources {
+  /** These answer from memory. Each key completes "the alarms about …". */
+  readonly quick: Readonly<Record<string, () => Alarms>>;
+  /** These read a disk or the state. */
+  readonly slow: Readonly<Record<string, () => Promise<Alarms>>>;
+  /** When this changes, the answers of the slow sources are outdated. */
+  readonly version: () => string;
+  readonly accept: (alarms: Alarms) => Alarms;
+  readonly steadyNow: () => number;
+}
+
+const REFRESH_MS = 30_000;
+const SCRAPE_WAIT_MS = 1_000;
+const HUNG_MS = 20_000;
+const NO_ANSWER = 'the check has not finished in time';
+
+/** A source that throws or hangs keeps its last alarms and raises one more, so its failure turns nothing green. */
+export class AlarmCollector {
+  readonly #sources: AlarmSources;
+  readonly #quick: readonly (() => Alarms)[];
+  readonly #slow: readonly SlowCheck[];
+
+  constructor(sources: AlarmSources) {
+    this.#sources = sources;
+    this.#quick = Object.entries(sources.quick).map(([name, read]) => quickCheck(name, read));
+    this.#slow = Object.entries(sources.slow).map(([name, read]) => new SlowCheck(name, read, sources));
+  }
+
+  /** Omits the slow sources. */
+  fromMemory(): Alarms {
+    return this.#with([]);
+  }
+
+  /** Reads every source anew, and waits at most `limitMs`. */
+  async current(limitMs: number): Promise<Alarms> {
+    return this.#with(
+      await Promise.all(this.#slow.map((check) => check.current(Math.min(limitMs, HUNG_MS)))),
+    );
+  }
+
+  /** Reuses the slow sources' answers for 30 seconds. These are never older than what `current` last returned. */
+  async recent(): Promise<Alarms> {
+    return this.#with(await Promise.all(this.#slow.map((check) => check.recent())));
+  }
+
+  #with(slow: readonly Alarms[]): Alarms {
+    return this.#sources.accept([...this.#quick.flatMap((check) => check()), ...slow.flat()]);
+  }
+}
+
+function quickCheck(name: string, read: () => Alarms): () => Alarms {
+  let found: Alarms = [];
+  return () => {
+    try {
+      found = read();
+      return found;
+    } catch (error) {
+      return [...found, checkFailed(name, messageOf(error))];
+    }
+  };
+}
+
+/** Runs one read at a time, because a read of a hung disk occupies a thread. */
+class SlowCheck {
+  readonly #name: string;
+  readonly #read: () => Promise<Alarms>;
+  readonly #sources: AlarmSources;
+  #found: Alarms = [];
+  #problem: string | undefined = NO_ANSWER;
+  #started = { at: -Infinity, version: '' };
+  #running: Promise<void> | undefined;
+  #queued: Promise<void> | undefined;
+
+  constructor(name: string, read: () => Promise<Alarms>, sources: AlarmSources) {
+    this.#name = name;
+    this.#read = read;
+    this.#sources = sources;
+  }
+
+  async current(limitMs: number): Promise<Alarms> {
+    const finished = this.#runAnew().then(() => true);
+    if (!(await waitAtMost(limitMs, finished))) this.#problem = NO_ANSWER;
+    return this.#alarms();
+  }
+
+  async recent(): Promise<Alarms> {
+    const age = this.#sources.steadyNow() - this.#started.at;
+    if (this.#running !== undefined) {
+      if (age >= HUNG_MS) this.#problem = NO_ANSWER;
+    } else if (age >= REFRESH_MS || this.#started.version !== this.#sources.version()) {
+      await waitAtMost(SCRAPE_WAIT_MS, this.#run());
+    }
+    return this.#alarms();
+  }
+
+  #alarms(): Alarms {
+    if (this.#problem === undefined) return this.#found;
+    return [...this.#found, checkFailed(this.#name, this.#problem)];
+  }
+
+  /** A read that is under way may have missed the caller's last change, so another follows it. */
+  #runAnew(): Promise<void> {
+    if (this.#running === undefined) return this.#run();
+    this.#queued ??= this.#running.then(() => {
+      this.#queued = undefined;
+      return this.#run();
+    });
+    return this.#queued;
+  }
+
+  #run(): Promise<void> {
+    this.#running ??= this.#refresh().finally(() => {
+      this.#running = undefined;
+    });
+    return this.#running;
+  }
+
+  async #refresh(): Promise<void> {
+    try {
+      this.#started = { at: this.#sources.steadyNow(), version: this.#sources.version() };
+      this.#found = await this.#read();
+      this.#problem = undefined;
+    } catch (error) {
+      this.#problem = messageOf(error);
+    }
+  }
+}
+
+function checkFailed(name: string, why: string): Alarm {
+  return alarm('alarm-check-failed', {
+    about: [name],
+    summary: `the alarms about ${name} may be missing or outdated: ${why}`,
+    remedy: [{ page: 'docs/runbooks/alerts.md#an-alarm-check-fails' }],
+  });
+}
