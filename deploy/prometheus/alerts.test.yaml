@@ -3,6 +3,51 @@
 rule_files: [alerts.yaml]
 evaluation_interval: 1m
 tests:
+  - name: LastmileCriticalAlarm
+    interval: 1m
+    input_series:
+      - series: 'lastmile_alarms{id="renewal-expired",severity="critical",job="lastmile",instance="bad"}'
+        values: "1x60"
+      - series: 'lastmile_alarms{id="renewal-expired",severity="critical",job="lastmile",instance="near"}'
+        values: "1x2 0x60"
+      - series: 'lastmile_alarms{id="renewal-stopped",severity="warning",job="lastmile",instance="near"}'
+        values: "1x60"
+      - series: 'lastmile_alarms{id="credential-copied",severity="critical",job="lastmile",instance="near"}'
+        values: "1x60"
+    promql_expr_test:
+      - expr: 'count by (instance, severity) (ALERTS{alertname="LastmileCriticalAlarm",alertstate="firing"})'
+        eval_time: 2m
+      - expr: 'count by (instance, severity) (ALERTS{alertname="LastmileCriticalAlarm",alertstate="firing"})'
+        eval_time: 3m
+        exp_samples: [{ labels: '{instance="bad",severity="critical"}', value: 1 }]
+  - name: LastmileWarningAlarm
+    interval: 1m
+    input_series:
+      - series: 'lastmile_alarms{id="renewal-stopped",severity="warning",job="lastmile",instance="bad"}'
+        values: "1x60"
+      - series: 'lastmile_alarms{id="renewal-stopped",severity="warning",job="lastmile",instance="near"}'
+        values: "1x14 0x60"
+      - series: 'lastmile_alarms{id="anomalies-on-member",severity="info",job="lastmile",instance="near"}'
+        values: "1x60"
+    promql_expr_test:
+      - expr: 'count by (instance, severity) (ALERTS{alertname="LastmileWarningAlarm",alertstate="firing"})'
+        eval_time: 14m
+      - expr: 'count by (instance, severity) (ALERTS{alertname="LastmileWarningAlarm",alertstate="firing"})'
+        eval_time: 15m
+        exp_samples: [{ labels: '{instance="bad",severity="warning"}', value: 1 }]
+  - name: LastmileCredentialCopied
+    interval: 1m
+    input_series:
+      - series: 'lastmile_alarms{id="credential-copied",severity="critical",job="lastmile",instance="bad"}'
+        values: "0 1x60"
+      - series: 'lastmile_alarms{id="anomaly-notice",severity="warning",job="lastmile",instance="near"}'
+        values: "1x60"
+    promql_expr_test:
+      - expr: 'count by (instance, severity) (ALERTS{alertname="LastmileCredentialCopied",alertstate="firing"})'
+        eval_time: 0m
+      - expr: 'count by (instance, severity) (ALERTS{alertname="LastmileCredentialCopied",alertstate="firing"})'
+        eval_time: 1m
+        exp_samples: [{ labels: '{instance="bad",severity="critical"}', value: 1 }]
   - name: LastmileDown
     interval: 1m
     input_series:

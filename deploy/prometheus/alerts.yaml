@@ -2,6 +2,32 @@
 # `critical`: key operations are failing or about to fail, or a key may be compromised. `warning`: can wait until the next working day.
 # `runbook` is relative to the Lastmile installation directory.
 groups:
+  # These cover every alarm that needs a person, including those that later releases add. A rule of another group may
+  # report the same fault, so group notifications by `instance` and `severity` (docs/guides/monitoring.md#alerts).
+  - name: lastmile-alarms
+    rules:
+      # Waits as long as LastmileClockWrong, and leaves a theft to LastmileCredentialCopied, which does not wait.
+      - alert: LastmileCriticalAlarm
+        expr: lastmile_alarms{severity="critical", id!="credential-copied"} > 0
+        for: 3m
+        labels: { severity: critical }
+        annotations:
+          summary: "The alarm {{ $labels.id }} needs a person: `lastmile status` prints its remedy"
+          runbook: docs/runbooks/alerts.md#lastmilecriticalalarm
+      - alert: LastmileWarningAlarm
+        expr: lastmile_alarms{severity="warning"} > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "The alarm {{ $labels.id }} needs a person: `lastmile status` prints its remedy"
+          runbook: docs/runbooks/alerts.md#lastmilecriticalalarm
+      - alert: LastmileCredentialCopied
+        expr: lastmile_alarms{id="credential-copied"} > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "A copy of a workload's credential is in use"
+          runbook: docs/runbooks/workload-compromised.md
+
   - name: lastmile-service
     rules:
       - alert: LastmileDown

@@ -5,6 +5,7 @@ import { dirname, join } from 'node:path';
 import { expect, test } from 'vitest';
 import { parse } from 'yaml';
 import { REFUSALS } from '../../broker/api/gateway/protocol.ts';
+import { ALARM_KINDS } from '../../broker/common/alarms/kinds/table.ts';
 import { REASONS } from '../../broker/proto/reasons.ts';
 import { TOKEN_STATES } from '../../hsm-adapters/adapter.ts';
 import { anchorsOf } from '../fakes/alarms.ts';
@@ -41,6 +42,22 @@ test('deploy/runbooks/alerts.md keeps the headings that older alert rules link t
 test.each([RUNBOOK, POINTER, 'docs/guides/monitoring.md'])('%s links to sections that exist', (page) => {
   for (const [, path, anchor] of read(page).matchAll(/\]\(([^)#]*)#([^)]+)\)/g))
     expectToResolve(`${path === '' ? page : join(dirname(page), path!)}#${anchor}`);
+});
+
+test('each alarm that needs a person matches one rule of its severity, and no other alarm matches any', () => {
+  const rules = ALERTS.filter(({ expr }) => /^lastmile_alarms\{.*\} > 0$/.test(expr));
+  for (const [id, { severity }] of Object.entries(ALARM_KINDS)) {
+    const series = { id, severity };
+    const matching = rules.filter(({ expr }) =>
+      expr
+        .matchAll(/(\w+)(!?=)"(.*?)"/g)
+        .every(([, label, sign, value]) => (series[label] === value) === (sign === '=')),
+    );
+    expect(
+      matching.map(({ labels }) => labels.severity),
+      id,
+    ).toEqual(severity === 'info' ? [] : [severity]);
+  }
 });
 
 test('each alert has a test for promtool', () => {

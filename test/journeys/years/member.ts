@@ -48,7 +48,14 @@ export class Member {
       'openssl req -x509 -days 3650 -newkey ed25519 -noenc -subj /CN=localhost -addext subjectAltName=DNS:localhost ' +
         '-keyout /etc/lastmile/keys.key -out /etc/lastmile/keys.crt',
     );
-    site.editConfig(({ audit, listen }) => {
+    site.editConfig((config) => {
+      const { audit, listen, tokens } = config;
+      const ofToken = { [tokens[0].name]: 'it is SoftHSM2' };
+      config.accepted_risks = {
+        'log-not-witnessed': 'a test',
+        'token-without-usage-log': ofToken,
+        'token-not-hardware': ofToken,
+      };
       audit.origin = this.origin;
       listen.metrics = '127.0.0.1:0';
       listen.publication = {

@@ -5,35 +5,30 @@
  * Prometheus, which scrapes an instance that has run the demo. The tests run in order.
  */
 
-import { type ChildProcess, execFile, spawn, spawnSync } from 'node:child_process';
-import { once } from 'node:events';
-import { copyFileSync, readFileSync, writeFileSync } from 'node:fs';
+import { execFile, spawnSync } from 'node:child_process';
+import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { parse } from 'yaml';
 import { ALERTS } from '../../fakes/alert-rules.ts';
-import { freePort } from '../../fakes/free-port.ts';
 import { Guide } from '../../fakes/guide.ts';
 import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
 import { operator, refusal, status, tokenOf, workload } from '../../fakes/instance-clients.ts';
 import { editYaml, putFile } from '../../fakes/instance-config.ts';
+import { PROMETHEUS_BIN as BIN, startPrometheus } from '../../fakes/prometheus.ts';
 import { probe } from '../../fakes/scraper.ts';
 import { FakeWitness, witnessPolicyText } from '../../fakes/witness.ts';
 
 const ROOT = fileURLToPath(new URL('../../../', import.meta.url));
-/** Unpacked by `deploy/bootstrap.sh --all`. */
-const BIN = join(ROOT, 'node_modules/.prometheus/usr/bin');
 const LISTENER = '127.0.0.1:9464';
 /** These alerts depend on the test machine. */
 const OF_THE_MACHINE = /Clock|Disk|Slow/;
 
 const witness = new FakeWitness('w');
 let instance: RunningInstance;
-let prometheus: ChildProcess;
-let api: string;
+let prometheus: Awaited<ReturnType<typeof startPrometheus>>;
 let page: Guide;
 let runbook: Guide;
 
@@ -59,29 +54,7 @@ beforeAll(async () => {
   page = new Guide('docs/guides/monitoring.md', { cwd: ROOT, env, fill }).without('Tracing');
   runbook = new Guide('docs/runbooks/alerts.md', { cwd: directory, env, fill });
 
-  copyFileSync(join(ROOT, 'deploy/prometheus/alerts.yaml'), join(directory, 'alerts.yaml'));
-  const shipped = readFileSync(join(ROOT, 'deploy/prometheus/prometheus.yaml'), 'utf8');
-  writeFileSync(
-    join(directory, 'prometheus.yaml'),
-    shipped.replaceAll(LISTENER, fill[LISTENER]).replaceAll('15s', '500ms'),
-  );
-  const address = `127.0.0.1:${await freePort()}`;
-  api = `http://${address}/api/v1`;
-  prometheus = spawn(
-    join(BIN, 'prometheus'),
-    ['--config.file=prometheus.yaml', '--storage.tsdb.path=tsdb', `--web.listen-address=${address}`],
-    { cwd: directory, stdio: ['ignore', 'ignore', 'pipe'] },
-  );
-  await once(prometheus, 'spawn');
-  let said = '';
-  await new Promise<void>((resolve, reject) =>
-    createInterface({ input: prometheus.stderr! })
-      .on('line', (line) => {
-        said += `${line}\n`;
-        if (line.includes('Server is ready')) resolve();
-      })
-      .on('close', () => reject(new Error(`Prometheus has ended:\n${said}`))),
-  );
+  prometheus = await startPrometheus(directory, metricsPort);
   await promisify(execFile)(process.execPath, [
     join(ROOT, 'broker/cli/commands/demo/demo-client.ts'),
     directory,
@@ -89,18 +62,12 @@ beforeAll(async () => {
 });
 
 afterAll(async () => {
-  if (prometheus?.kill('SIGKILL')) await once(prometheus, 'close');
+  await prometheus?.stop();
   await instance?.stop();
   witness.close();
 });
 
-async function query(expression: string): Promise<readonly { readonly metric: Record<string, string> }[]> {
-  const response = await fetch(`${api}/query?${new URLSearchParams({ query: expression })}`);
-  const { error, data } = (await response.json()) as { error?: string; data: { result: [] } };
-  if (error !== undefined) throw new Error(`${expression}: ${error}`);
-  return data.result;
-}
-
+const query = (expression: string) => prometheus.query(expression);
 const soon = <T>(ask: () => Promise<T>) => expect.poll(ask, { timeout: 45_000, interval: 200 });
 
 async function withoutSeries(expressions: readonly string[]): Promise<readonly string[]> {
@@ -161,8 +128,13 @@ test('every query of the dashboard returns numbers while the broker signs and de
   }).toEqual([]);
 });
 
-test('a healthy broker raises only the alerts for its missing backup and its unreachable sink', async () => {
-  await soon(activeAlerts).toEqual(['LastmileBackupOld', 'LastmileSinkBehind']);
+test('a healthy broker raises only the alerts for its missing backup, its unreachable sink and its standing risks', async () => {
+  await soon(activeAlerts).toEqual(['LastmileBackupOld', 'LastmileSinkBehind', 'LastmileWarningAlarm']);
+  await using admin = await operator(instance);
+  const needed = (await status(admin)).alarms.filter(({ needsPerson }) => needsPerson);
+  const alerted = async () => new Set((await query('ALERTS{id!=""}')).map(({ metric }) => metric['id']));
+  await soon(alerted).toEqual(new Set(needed.map(({ id }) => id)));
+  await page.follow('Alarms');
 });
 
 test('an invalid policy, a lost witness and drained tokens raise their alerts', async () => {
@@ -181,7 +153,9 @@ test('an invalid policy, a lost witness and drained tokens raise their alerts', 
     return await activeAlerts();
   }).toEqual(
     expect.arrayContaining(
-      ['FileNotInForce', 'NotServing', 'RequestsFailing', 'WitnessProblem'].map((name) => `Lastmile${name}`),
+      ['CriticalAlarm', 'FileNotInForce', 'NotServing', 'RequestsFailing', 'WitnessProblem'].map(
+        (name) => `Lastmile${name}`,
+      ),
     ),
   );
   page.shows('Health checks', (await probe(instance, '/readyz'))[1]);
@@ -195,7 +169,7 @@ test('every alert uses existing series and evaluates without an error', async ()
   const ofOne = ALERTS.filter(({ expr }) => !expr.includes('lastmile_cluster_'));
   const compared = ofOne.map(({ expr }) => expr.replaceAll(/ (==|<|>) /g, ' $1 bool '));
   await soon(() => withoutSeries(compared)).toEqual([]);
-  const { data } = (await (await fetch(`${api}/rules`)).json()) as {
+  const { data } = (await (await fetch(`${prometheus.api}/rules`)).json()) as {
     data: { groups: { rules: { health: string }[] }[] };
   };
   expect(data.groups.flatMap(({ rules }) => rules.map(({ health }) => health))).toEqual(
