@@ -11,6 +11,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { connect } from 'node:tls';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import type { LastmileClient } from '../../broker/client/client.ts';
+import { startPrometheus } from '../fakes/prometheus.ts';
 import { YubiHsm } from './devices/yubihsm.ts';
 import { eventually, type Site, spiffeId } from './harness/site.ts';
 import { softHsmToken, vendorToken } from './harness/tokens.ts';
@@ -108,6 +109,30 @@ describe('on SoftHSM2', () => {
 
   it('the "Go to production" tutorial works as written and produces a valid signature', () =>
     followTutorial(site, softHsmToken(site, 'payments', 0)));
+
+  it('the tutorial leaves no alert pending in Prometheus, and only because it accepted the standing risks', async () => {
+    const prometheus = await startPrometheus(site.path('root'), site.broker!.metricsPort!);
+    onTestFinished(() => prometheus.stop());
+    // The test machine's own disk may be filling.
+    const active = () => prometheus.query('ALERTS{alertname!="LastmileDiskFilling"}');
+    const config = '/etc/lastmile/lastmile.yaml';
+    await site.run(
+      `cp ${config} accepted.yaml; sed -i /log-not-witnessed:/d ${config}; lastmile config reload`,
+    );
+    for (const flags of ['--check', '--check --certificates']) {
+      expect(await site.attempt(`lastmile status ${flags}`)).toMatchObject({
+        code: 1,
+        err: expect.stringContaining('1 alarm needs a person: log-not-witnessed'),
+      });
+    }
+    const pending = { alertname: 'LastmileWarningAlarm', id: 'log-not-witnessed' };
+    await eventually(async () => expect(await active()).toMatchObject([{ metric: pending }]));
+
+    await site.run(`cp accepted.yaml ${config}; lastmile config reload; lastmile status --check`);
+    await eventually(async () => expect(await active()).toEqual([]));
+    expect(await prometheus.query('up == 1')).toHaveLength(1);
+    expect(await site.run('lastmile audit posture')).toContain('witnesses follow after the pilot');
+  });
 
   it('renews every certificate under load with no failed request, while the CA is off the host', async () => {
     expect((await site.attempt('lastmile ca renew')).err).toContain('there is no CA');

@@ -2,6 +2,7 @@
 
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { agentPage } from './agent.ts';
+import { alarmsPage } from './alarms.ts';
 import { cliPage } from './cli.ts';
 import { CONFIG_SCHEMA, configurationPage, POLICY_SCHEMA } from './configuration.ts';
 import { errorsPage } from './errors.ts';
@@ -14,6 +15,7 @@ export const GENERATED: Record<string, string> = {
   'deploy/lastmile.schema.json': `${JSON.stringify(CONFIG_SCHEMA, null, 2)}\n`,
   'deploy/policy.schema.json': `${JSON.stringify(POLICY_SCHEMA, null, 2)}\n`,
   'docs/reference/agent.md': page(agentPage()),
+  'docs/reference/alarms.md': page(alarmsPage()),
   'docs/reference/cli.md': page(cliPage()),
   'docs/reference/configuration.md': page(configurationPage()),
   'docs/reference/errors.md': page(errorsPage()),

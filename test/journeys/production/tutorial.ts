@@ -45,6 +45,8 @@ export async function followTutorial(site: Site, token: Token): Promise<void> {
   const tutorial = await openTutorial(site, token);
   expect(await tutorial.next('2.')).toContain(`HSM profile ${token.profile}.`);
   await site.run('rm ~/token.pin');
+  // `--for systemd` would enable the listener.
+  await site.run("sed -i '/^listen:/a\\  metrics: 127.0.0.1:0' /etc/lastmile/lastmile.yaml");
   await tutorial.follow();
   expect(tutorial.left()).toEqual([]);
 

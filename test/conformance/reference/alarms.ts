@@ -1,0 +1,55 @@
+/** Generates the alarms reference from the table of alarm kinds. */
+
+import { SEVERITIES } from '../../../broker/common/alarms/kinds/kind.ts';
+import { ALARM_KINDS } from '../../../broker/common/alarms/kinds/table.ts';
+import { code, table } from './markdown.ts';
+
+const INTRODUCTIONS = {
+  critical: '## Critical\n\nKey use fails or is about to fail, or a key or a credential may be compromised.',
+  warning: '## Warning\n\nThese alarms need a person, but can wait until the next working day.',
+  info: "## Info\n\nThese alarms end by themselves, or state an operator's choice. They fire no alert, and pass `status --check`.",
+};
+
+function section(severity: keyof typeof INTRODUCTIONS): string {
+  const rows = Object.entries(ALARM_KINDS)
+    .filter(([, kind]) => kind.severity === severity)
+    .sort(([a], [b]) => (a < b ? -1 : 1))
+    .map(([id, { about = '', cause, ends, isAcceptable }]) => [
+      code(id),
+      about,
+      cause,
+      isAcceptable ? `${ends} This is an [acceptable risk](../guides/accept-a-risk.md).` : ends,
+    ]);
+  return `${INTRODUCTIONS[severity]}\n\n${table(['ID', 'About', 'Cause', 'What ends it'], rows)}`;
+}
+
+const FIELDS = [
+  ['id', 'An ID from this page. IDs never change, and later releases add more'],
+  ['severity', SEVERITIES.map(code).join(', ')],
+  ['about', 'The names of what the alarm is about, as commands take them. Empty for the broker itself'],
+  ['summary', 'One sentence for people. Its wording may change'],
+  ['needsPerson', 'False if the severity is `info`, or the risk is accepted'],
+  ['accepted', 'The reason for which the risk is accepted, or empty'],
+  [
+    'remedy',
+    'The steps, in order. Each sets one of `command`, `setting`, `page` and `untilMs`, and may have a `note`',
+  ],
+  ['remedy[].setting', 'A key of `lastmile.yaml` or, after `policy:`, of the policy'],
+  ['remedy[].page', 'A section of the manual, relative to the installation directory'],
+  ['remedy[].untilMs', 'The latest time at which the alarm ends by itself, in Unix milliseconds'],
+  ['remedy[].when', 'If not empty, follow the step only if a person finds this to be true'],
+].map(([name, meaning]) => [code(name), meaning]);
+
+export function alarmsPage(): string {
+  return `# Alarms
+
+\`lastmile status\` prints each alarm with its ID, its severity and the steps that end it.
+[Monitoring](../guides/monitoring.md#alarms) covers exit codes, the metric and the alerts.
+
+${SEVERITIES.map(section).join('\n')}
+## JSON
+
+\`lastmile status --json\` lists the alarms under \`alarms\`, worst first. Prefer them to the texts under \`warnings\`, which omit some alarms.
+
+${table(['Field', 'Meaning'], FIELDS)}`;
+}
