@@ -45,11 +45,17 @@ export function neededText(alarms: readonly Alarm[]): string {
 export function groupAlarms(alarms: readonly Alarm[]): AlarmGroup[] {
   const groups = new Map<string, AlarmGroup>();
   for (const one of alarms) {
-    const key = JSON.stringify([one.id, one.needsPerson, one.accepted || one.summary]);
+    // A spread would lose the unset fields, which a decoded message inherits.
+    const { id, severity, summary, needsPerson, accepted } = one;
+    const key = JSON.stringify([id, needsPerson, accepted || summary]);
     const { about = [], remedy = [], count = 0 } = groups.get(key) ?? {};
     const known = new Set(remedy.map(stepText));
     groups.set(key, {
-      ...one,
+      id,
+      severity,
+      summary,
+      needsPerson,
+      accepted,
       about: [...new Set([...about, ...one.about])],
       remedy: [...remedy, ...one.remedy.filter((step) => !known.has(stepText(step)))],
       count: count + 1,
