@@ -79,7 +79,7 @@ import type { BrokerComponents, PreopenedComponents } from './parts.ts';
 import type { Platform } from './platform.ts';
 import { openPolicy } from './policy.ts';
 import { followConfiguration } from './reload.ts';
-import { alertOnCopies, RENEWAL } from './renewal.ts';
+import { alertOnCopies } from './renewal.ts';
 import { startRetention } from './retention.ts';
 import { openRetirement } from './retirement.ts';
 import { openRotationComponents } from './rotation.ts';
@@ -192,7 +192,7 @@ export async function openCore(
   opened.use(onTokens.unknownVersions);
   opened.adopt(setInterval(retryOnTokens, SELF_TEST_RETRY_MS).unref(), clearInterval);
   const features = await openFeatures('afterKeyUse', opened, { ...services, ...deciding, ...uses });
-  const callers = await openCallers(services, uses);
+  const callers = await openCallers(services, keyUse);
   // Await here, or the stacks would be disposed before `assembleCore` takes them over.
   return await assembleCore(services, {
     ...uses,
@@ -418,9 +418,8 @@ async function openKeyUse(
   const logEvidence = new LogEvidence({ catalog, reader, clock, refusedDecryptions, cluster, peerQueries });
   const minDecrypt = await MinDecryptVersions.open(portOf(MinDecryptRows, store), catalog, cluster, writes);
   const certificateStatus = opened.use(new CertificateStatus({ store, cluster, catalog }));
-  const { renewal } = opened.adopt(await RENEWAL.open({ ...services, clock }), RENEWAL.close);
   const keyUse: KeyUse = new KeyUse({
-    renewalLines: renewal.lines,
+    renewalLines: services.renewal.lines,
     certificateStatus,
     needsOrigin: (planned) => needsOrigin(planned, tls.bundles, tls.peoplePrefix),
     onIssued: (certificate) => certificates().issued(certificate),
@@ -467,7 +466,6 @@ async function openKeyUse(
     refusedDecryptions,
     keyUse,
     certificateStatus,
-    renewal,
   };
 }
 
@@ -498,11 +496,9 @@ async function startLogSigning(services: Services) {
 }
 
 /** Opens attestation and the record of client certificates. */
-async function openCallers(
-  services: Services,
-  { keyUse, renewal }: Pick<BrokerComponents, 'keyUse' | 'renewal'>,
-) {
-  const { config, log, tls, issuers, opened, deciding, evidence, configuration, manifest } = services;
+async function openCallers(services: Services, keyUse: KeyUse) {
+  const { config, log, tls, issuers, opened, deciding, evidence, configuration, manifest, renewal } =
+    services;
   const { policy, freezes, clock } = deciding;
   const attesting = opened.use(
     openAttestation({

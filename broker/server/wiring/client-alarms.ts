@@ -2,8 +2,7 @@
 
 import type { Alarm } from '../../common/alarms/alarm.ts';
 import type { BrokerComponents } from './parts.ts';
-import { RENEWAL } from './renewal.ts';
 
 export function clientAlarms(parts: BrokerComponents): Alarm[] {
-  return [...parts.clientCertificates.alarms(), ...RENEWAL.alarms(parts)];
+  return parts.clientCertificates.alarms();
 }

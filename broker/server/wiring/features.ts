@@ -11,6 +11,7 @@ import { loadCoreOptions } from './optional-features.ts';
 import type { BrokerComponents } from './parts.ts';
 import { PUBLICATION } from './publication.ts';
 import { RECONCILIATION } from './reconciliation.ts';
+import { RENEWAL } from './renewal.ts';
 import { TELEMETRY } from './telemetry.ts';
 
 /** By the stage of startup, in the order of opening. They close in reverse, before the audit log and the state. */
@@ -18,7 +19,7 @@ const FEATURES = {
   /** Approvals and witnesses send through these. */
   beforeApprovals: [EGRESS],
   /** These must see every key use, from the first to the last. */
-  beforeKeyUse: [RECONCILIATION],
+  beforeKeyUse: [RECONCILIATION, RENEWAL],
   /** These open before the first request, and may use keys themselves. */
   afterKeyUse: [CERTIFICATES, PUBLICATION, ANOMALIES, TELEMETRY],
 } as const;
