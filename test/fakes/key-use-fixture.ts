@@ -220,6 +220,7 @@ export class KeyUseFixture {
   /** Builds `Certificates` as a broker starting on this state would. */
   certificatesIn(store: StateStore): Certificates {
     return new Certificates({
+      freezes: this.freezes,
       store: asPort(new CertificateRows(store)),
       status: new CertificateStatus({ store, cluster: undefined, catalog: this.catalog }),
       crlStore: asPort(new CrlRows(store)),

@@ -6,15 +6,20 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
 import { compilePolicy } from '../../../policy/decide/compile.ts';
 import { AgedLog, DAY_MS } from '../../../test/fakes/aged-log.ts';
+import { commandsOf, expectAlarm, expectRemedy } from '../../../test/fakes/alarms.ts';
 import { AuditLogFixture, draftOf } from '../../../test/fakes/audit-log-fixture.ts';
 import { id, withTenants } from '../../../test/fakes/tenant-policy.ts';
 import type { Sequencer } from '../../audit/sequencer.ts';
+import { warningsOf } from '../../common/alarms/alarm.ts';
 import { openAnomalyMonitor } from '../../server/wiring/anomalies.ts';
 import { Freezes } from '../../state/freezes.ts';
 import { RestrictionWrites } from '../../state/restriction-writes.ts';
+import { anomalyAlarms } from './alarms.ts';
 import { type AnomalyDetectionConfig, anomalyDetectionSchema } from './config.ts';
 import { freezeWorkload } from './freeze.ts';
-import { AnomalyMonitor } from './monitor.ts';
+import { AnomalyMonitor, loadDetectorCode } from './monitor.ts';
+
+await loadDetectorCode();
 
 const policy = compilePolicy(
   withTenants({
@@ -484,4 +489,75 @@ test('an anomaly that another broker declared as expected is reported if it recu
   const leaf = await use({ key: 'second' });
   await rebuilt.check();
   expect(notified).toEqual([`first-use-${leaf}`]);
+});
+
+test('a canary is more severe than a first use, and each alarm names its own findings but no workload', async () => {
+  const monitor = await learnt();
+  await use({ key: 'second' });
+  for (let i = 0; i < 7; i++) await use(CANARY, `thief-${i}`);
+  await monitor.check();
+  const alarms = anomalyAlarms(monitor, settings);
+  const [first, ...canaries] = monitor.findings().map((one) => one.id);
+  expect(await expectAlarm('anomaly-notice', alarms)).toMatchObject({ severity: 'warning', about: [first] });
+  const canary = await expectAlarm('canary-requested', alarms);
+  expect(canary).toMatchObject({ severity: 'critical', about: canaries });
+  expect(commandsOf(canary).at(-1)).toEqual([
+    'findings',
+    'acknowledge',
+    ...canaries.slice(0, 5),
+    '--reason',
+    'advised',
+  ]);
+  expect(warningsOf(alarms)).toEqual([
+    'open anomaly findings on this broker: 8 (alerts: 7); see `lastmile findings list`',
+  ]);
+  expect(JSON.stringify(alarms)).not.toMatch(/spiffe:|decoy/);
+});
+
+test('a new key from a new network raises a critical alarm', async () => {
+  const monitor = await learnt({ peer: '10.1.0.1:1' });
+  await use({ key: 'second', peer: '192.0.2.1:3' });
+  await monitor.check();
+  expect((await expectAlarm('anomaly-alert', anomalyAlarms(monitor, settings))).severity).toBe('critical');
+});
+
+test('a detector that cannot read the index raises an alarm until it can', async () => {
+  const monitor = await start();
+  await use();
+  const failing = vi.spyOn(audit.reader, 'indexBlock').mockRejectedValue(new Error('EIO'));
+  await expectRemedy(
+    'anomaly-detection-stalled',
+    () => monitor.check().then(() => anomalyAlarms(monitor, settings)),
+    () => failing.mockRestore(),
+  );
+});
+
+test('baselines survive a restart while detection is off', async () => {
+  const monitor = await learnt();
+  await monitor.check();
+  configure({}, { enabled: false });
+  await monitor.check();
+  await start();
+  const restarted = await start();
+  configure({});
+  await restarted.check();
+  await use();
+  await use({ key: 'second' });
+  await restarted.check();
+  expect(restarted.findings()).toMatchObject([{ signal: 'first-use', key: 'second' }]);
+});
+
+test("a cluster member reports a peer's missing baselines and its open findings", async () => {
+  configure({ 'first-use': 'freeze' });
+  const peer = { origin: 'b', isLive: true, silentMs: 0, reports: {} };
+  const cluster = { origin: 'a', peers: () => [peer], report: vi.fn(), announce: vi.fn(), watch: vi.fn() };
+  const monitor = await start({ cluster });
+  const alarms = () => monitor.check().then(() => anomalyAlarms(monitor, settings));
+  await expectAlarm('anomaly-baselines-unshared', await alarms());
+  const [name, report] = cluster.report.mock.calls[0];
+  peer.reports = { [name]: { ...report(), run: 'other', open: 2, alerts: 1 } };
+  await expectAlarm('anomalies-on-member', await alarms());
+  expect(warningsOf(await alarms())).toEqual([
+    'cluster: open anomaly findings on b: 2 (alerts: 1); see `lastmile findings list`',
+  ]);
 });

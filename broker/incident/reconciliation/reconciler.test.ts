@@ -1,14 +1,17 @@
 import { appendFileSync, copyFileSync, mkdtempSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { UseMeter, WorkerMeter } from '../../../hsm-adapters/supervisor/use-meter.ts';
+import { expectAlarm, expectRemedy } from '../../../test/fakes/alarms.ts';
 import { AuditLogFixture, draftOf } from '../../../test/fakes/audit-log-fixture.ts';
+import { warningsOf } from '../../common/alarms/alarm.ts';
 import type { KeyVersion } from '../../keys/key-catalog.ts';
+import { problemsOf, reconciliationAlarms, sharedCountAlarm } from './alarms.ts';
 import type { UsageCountSource } from './config.ts';
 import { Reconciler } from './reconciler.ts';
 import { recordNeededFrom } from './records.ts';
-import { problemsOf } from './warnings.ts';
+import { TokenAccount } from './token-account.ts';
 
 const GRACE_MS = 1000;
 /** Keys are named after their CKA_ID. */
@@ -36,6 +39,8 @@ function versionOf(ckaId: string, more: Partial<KeyVersion> = {}): KeyVersion {
 const line = (ckaId = KEY, serial = 'S1'): string => `2026-03-01T12:00:00Z ${serial} ${ckaId} sign\n`;
 const tokenLogs = (text = line()): void => appendFileSync(file, text);
 
+const log = vi.fn((_level, message) => expect.fail(message));
+
 async function start() {
   const audit = await fixture.open();
   const meter = new UseMeter();
@@ -62,7 +67,7 @@ async function start() {
     firstLeaf: audit.size,
     isSuccessor: false,
     onFindings: (findings) => told.push(...findings.map(({ kind }) => kind)),
-    log: (_level, message) => expect.fail(message),
+    log,
     now: () => fixture.clock.now(),
   });
   audit.onSequenced = (entry) => reconciler.entered(entry);
@@ -292,4 +297,55 @@ describe('reconciliation across restarts', () => {
       expect(await round()).toEqual(['around-the-broker aa 1']);
     },
   );
+});
+
+describe('reconciliation alarms', () => {
+  const alarms = () => reconciliationAlarms(broker.reconciler);
+  const afterRound = () => round().then(alarms);
+
+  it('shows few of many findings, but each kind', async () => {
+    const ids = Array.from({ length: 50 }, (_, i) => i.toString(16).padStart(32, '0'));
+    versions.push(...ids.map((id) => versionOf(id)));
+    tokenLogs(ids.map((id) => line(id)).join(''));
+    await round();
+    tokenLogs('garbled\n');
+    await expectAlarm('reconciliation-mismatch', await afterRound());
+    expect(alarms()).toHaveLength(7);
+    expect(warningsOf(alarms()).slice(5)).toEqual([
+      'open reconciliation findings: 51; `lastmile audit reconcile` lists them',
+    ]);
+  });
+
+  it('gives an unreadable count and a short count their own remedies, and one warning', async () => {
+    await broker.use('');
+    await round();
+    renameSync(file, `${file}.away`);
+    expect(warningsOf(await afterRound())).toEqual([
+      expect.stringMatching(/cannot be read.*; its count lacks/),
+    ]);
+    await expectRemedy('usage-count-unreadable', afterRound, () => renameSync(`${file}.away`, file));
+    await expectRemedy('usage-count-short', afterRound, () => tokenLogs());
+  });
+
+  it('reports an overdue round and a silent worker', async () => {
+    fixture.clock.jump(86_400_000);
+    await expectAlarm('reconciliation-overdue', alarms());
+    vi.spyOn(broker.metered, 'count').mockReturnValueOnce(new Promise(() => undefined));
+    await expectAlarm('reconciliation-worker-silent', await afterRound());
+    expect(await afterRound()).toEqual([]);
+  });
+
+  it('reports an unreadable last record until a restart', async () => {
+    await restart('in order', () => {
+      log.mockImplementationOnce((_level, message) => expect(message).toContain('cannot resume'));
+      vi.spyOn(TokenAccount.prototype, 'restore').mockImplementationOnce(() => {
+        throw new Error('damaged');
+      });
+    });
+    await expectRemedy('reconciliation-not-resumed', afterRound, () => restart('in order'));
+  });
+
+  it('names the settings for a count that brokers share', async () => {
+    await expectAlarm('usage-count-shared', [sharedCountAlarm('a')]);
+  });
 });

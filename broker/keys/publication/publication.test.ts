@@ -4,8 +4,10 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import type { Algorithm, KeyPurpose } from '../../../hsm-adapters/algorithms.ts';
 import { compilePolicy } from '../../../policy/decide/compile.ts';
 import type { PolicySet } from '../../../policy/decision.ts';
+import { expectAlarm } from '../../../test/fakes/alarms.ts';
 import { FakeClock } from '../../../test/fakes/fake-clock.ts';
 import { file } from '../../../test/fakes/quorum-policy.ts';
+import { warningsOf } from '../../common/alarms/alarm.ts';
 import type { StaticDocument } from '../../proto/static-document.ts';
 import { type KeyVersion, publishKey } from '../key-catalog.ts';
 import type { KeyState } from '../key-state.ts';
@@ -227,7 +229,8 @@ describe('the published JWKS', () => {
   it('warns if the policy lists a verifier of the key that does not accept its algorithm', async () => {
     policy = published({ verifiers: [{ audience: 'bank', algorithms: ['EdDSA'] }] });
     await changeTo(key('pay/jwt#1'));
-    expect(publication.warnings).toEqual(['pay/jwt signs ES256, and bank accepts Ed25519']);
+    await expectAlarm('verifier-algorithm-mismatch', publication.alarms());
+    expect(warningsOf(publication.alarms())).toEqual(['pay/jwt signs ES256, and bank accepts Ed25519']);
   });
 });
 
@@ -249,7 +252,8 @@ describe('the key status list', () => {
     signing = () => Promise.reject(new Error('no token'));
     await changeTo({ ...catalog[0]!, state: 'compromised', compromisedAt: '2026-02-02T00:00:00.000Z' });
     expect([kidsAt('/pay/jwks.json'), (await list())?.keys[0]?.status]).toEqual([[], 'active']);
-    expect(publication.warnings).toEqual([expect.stringContaining('no token')]);
+    await expectAlarm('key-status-unsigned', publication.alarms());
+    expect(warningsOf(publication.alarms())).toEqual([expect.stringContaining('no token')]);
     clock.advance(6_000);
     await settled();
     await changeTo(...catalog, key('pay/next#1'));
@@ -259,7 +263,7 @@ describe('the key status list', () => {
     signing = async () => undefined;
     clock.advance(5_000);
     await settled();
-    expect([(await list())?.keys.length, publication.warnings]).toEqual([2, []]);
+    expect([(await list())?.keys.length, warningsOf(publication.alarms())]).toEqual([2, []]);
   });
 
   it('stops publishing an outdated list of key states if the token hangs while signing its replacement', async () => {
@@ -280,10 +284,11 @@ describe('served documents', () => {
     clock.advance(60_000);
     await settled();
     expect([vouched, served]).toEqual([2, before]);
-    expect(publication.warnings[0]).toContain('the served documents will expire');
+    await expectAlarm('publication-stale', publication.alarms());
+    expect(warningsOf(publication.alarms())[0]).toContain('the served documents will expire');
     await changeTo(key('pay/jwt#1'));
     clock.advance(2_000);
-    expect([vouched, publication.warnings]).toEqual([3, []]);
+    expect([vouched, warningsOf(publication.alarms())]).toEqual([3, []]);
   });
 
   it('serves nothing if the policy publishes no keys', async () => {
@@ -308,11 +313,15 @@ describe('publication in a cluster', () => {
     const before = vouched;
     clock.advance(4000);
     await settled();
-    expect([vouched, publication.warnings]).toEqual([before, [expect.stringContaining('cluster.grace')]]);
+    await expectAlarm('publication-stale', publication.alarms());
+    expect([vouched, warningsOf(publication.alarms())]).toEqual([
+      before,
+      [expect.stringContaining('cluster.grace')],
+    ]);
     inCluster.isStale = false;
     clock.advance(4000);
     await settled();
-    expect([vouched > before, publication.warnings]).toEqual([true, []]);
+    expect([vouched > before, warningsOf(publication.alarms())]).toEqual([true, []]);
   });
 });
 
@@ -335,7 +344,7 @@ it('signs no key status list while the clocks differ', async () => {
   step.refusal = new Error('the clocks differ');
   await changeTo(key('pay/jwt#2'));
   expect(find('/key-status.jwt')).toBe(before);
-  expect(publication.warnings).toEqual([expect.stringContaining('the clocks differ')]);
+  expect(warningsOf(publication.alarms())).toEqual([expect.stringContaining('the clocks differ')]);
 });
 
 it.each([86_400_000, -86_400_000])(

@@ -1,6 +1,7 @@
 // @module-tag heavy
 
 import { afterAll, afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
+import { commandsOf, expectAlarm, expectRemedy } from '../../../test/fakes/alarms.ts';
 import { formatEntry } from '../../../test/fakes/entry-text.ts';
 import { IssuingFixture, issuingPolicy } from '../../../test/fakes/issuing-fixture.ts';
 import { API, callerOf, failureOf, OTHER, policyOf } from '../../../test/fakes/key-use-fixture.ts';
@@ -29,7 +30,8 @@ afterEach(async () => {
 afterAll(() => parent[Symbol.dispose]());
 
 const number = (): number => ca.certificates.crls()[0]!.number;
-const warnings = (): string => ca.certificates.warnings().join('\n');
+const alarms = () => ca.certificates.alarms();
+const warnings = (): string => warningsOf(alarms()).join('\n');
 
 it.each(['ES256', 'RS256', 'PS256', 'Ed25519'])(
   'OpenSSL rejects only the revoked certificate: %s',
@@ -131,11 +133,22 @@ describe('revocation and CRLs of an issuing CA key', () => {
         'good',
         expect.stringContaining('lacks later revocations'),
       ]);
+const [command] = commandsOf(await expectAlarm('crl-unsigned', alarms()));
+expect(command.slice(0, 3).join(' ')).toBe(why === 'frozen' ? 'unfreeze key ca' : 'keys resume ca@1');
       await resume();
       await ca.pass(0);
       expect([await ca.verdict(leaf), warnings()]).toEqual(['revoked', '']);
     },
   );
+
+it('reports a failing certificate store until it works again', async () => {
+  const failing = vi.spyOn(ca.certificates.keys, 'of').mockRejectedValue(new Error('EIO'));
+  await ca.pass(0);
+  await expectRemedy('certificate-store-failing', alarms, async () => {
+    failing.mockRestore();
+    await ca.pass(0);
+  });
+});
 
   it('retries CRL signing with a delay after token failures', async () => {
     for (const token of ca.tokens) token.fault = () => ({ reason: 'TOKEN_UNREACHABLE', performed: 'no' });
@@ -161,7 +174,7 @@ describe('revocation and CRLs of an issuing CA key', () => {
         '404',
         expect.stringContaining('none is served'),
       ]);
-      await ca.pass(30 * 24 * HOUR);
+      await expectRemedy('crl-missing', alarms, ({ remedy }) => ca.pass(remedy.at(-1).untilMs - ca.clock.now()));
       expect(warnings()).toBe('');
     },
   );
@@ -188,6 +201,7 @@ describe('revocation and CRLs of an issuing CA key', () => {
       '404',
       expect.stringContaining('revoke --issuer ca@1'),
     ]);
+await expectAlarm('crl-issuer-compromised', alarms());
     await ca.revoke({ selection: { key: 'ca', version: 1 }, reasonCode: 'cACompromise' });
     expect([await ca.verdict(leaf), warnings()]).toEqual(['404', '']);
   });

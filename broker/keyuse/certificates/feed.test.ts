@@ -1,10 +1,12 @@
 // @module-tag heavy
 
 import { afterAll, afterEach, beforeEach, expect, it } from 'vitest';
+import { expectAlarm } from '../../../test/fakes/alarms.ts';
 import { IssuingFixture } from '../../../test/fakes/issuing-fixture.ts';
 import { ParentCa, renewalPathOf } from '../../../test/fakes/parent-ca.ts';
 import { RenewalInfo } from '../../api/gateway/child/publication/renewal-info.ts';
 import { StaticDocuments } from '../../api/gateway/child/publication/static-documents.ts';
+import { warningsOf } from '../../common/alarms/alarm.ts';
 
 const DAY = 86_400_000;
 const parent = await ParentCa.make();
@@ -101,13 +103,18 @@ it("a renewal information lookup returns 503, not 404, for a certificate that di
   ca.replaceGateway(new StaticDocuments(() => 0, new RenewalInfo(1)));
   const second = await ca.issue();
   await ca.pass(0);
-  expect([ask().status, ask(second).status, ca.certificates.warnings()]).toEqual([
+  expect([ask().status, ask(second).status, warningsOf(ca.certificates.alarms())]).toEqual([
     '200',
     '503',
     [expect.stringContaining('no capacity')],
   ]);
+  await expectAlarm('renewal-info-dropped', ca.certificates.alarms());
   await ca.pass(31 * DAY);
   const third = await ca.issue();
   await ca.pass(0);
-  expect([ask(third).status, ask(second).status, ca.certificates.warnings()]).toEqual(['200', '404', []]);
+  expect([ask(third).status, ask(second).status, warningsOf(ca.certificates.alarms())]).toEqual([
+    '200',
+    '404',
+    [],
+  ]);
 });

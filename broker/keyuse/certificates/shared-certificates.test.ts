@@ -1,11 +1,13 @@
 // @module-tag heavy
 
 import { afterAll, afterEach, beforeEach, expect, it } from 'vitest';
+import { expectAlarm } from '../../../test/fakes/alarms.ts';
 import { IssuingFixture } from '../../../test/fakes/issuing-fixture.ts';
 import { cutOff } from '../../../test/fakes/keys-cluster.ts';
 import { MemoryCluster, type MemoryMember, once } from '../../../test/fakes/memory-cluster.ts';
 import { ParentCa } from '../../../test/fakes/parent-ca.ts';
 import { scheduleClock } from '../../../test/fakes/schedule-clock.ts';
+import { warningsOf } from '../../common/alarms/alarm.ts';
 import { portOf } from '../../state/sqlite/port.ts';
 import { CertificateRows } from '../../state/tables/certificate-rows.ts';
 import { CrlRows } from '../../state/tables/crl-rows.ts';
@@ -106,7 +108,8 @@ it('issues a certificate during a database outage, and shares it with the other 
   await cutOff(b);
   const leaf = await at(b).issue();
   await b.certificates.close();
-  expect(b.certificates.warnings()).toEqual([
+  await expectAlarm('certificates-unreplicated', b.certificates.alarms());
+  expect(warningsOf(b.certificates.alarms())).toEqual([
     expect.stringContaining('could not be replicated to the other brokers'),
   ]);
   b = await open(b, 5);
@@ -145,4 +148,10 @@ it("writes nothing to the cluster's shared database while no CRL is due for rene
   for (const { certificates } of [a, b])
     await Promise.all([certificates.refresh(false), certificates.settled()]);
   expect(all.database.head.version).toBe(version);
+});
+
+it('a member reports a CRL that the leader dated in the future', async () => {
+  ca.clock.jump(-3_600_000);
+  await b.certificates.refresh(false);
+  expect((await expectAlarm('crl-future-dated', b.certificates.alarms())).about).toEqual(['ca@1']);
 });

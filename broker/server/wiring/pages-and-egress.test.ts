@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest';
+import { expectAlarm } from '../../../test/fakes/alarms.ts';
 import { chatMessage } from '../../api/egress/child/chat.ts';
 import {
   MAX_NOTIFICATION_BYTES,
@@ -6,8 +7,12 @@ import {
   parseNotification,
   serializeNotification,
 } from '../../api/egress/notification.ts';
+import { egressAlarms } from '../../api/egress/parent/egress-alarms.ts';
 import type { ApprovalNotification } from '../../approvals/views/approval-view.ts';
-import { egressWarnings, toNotice } from './pages-and-egress.ts';
+import { warningsOf } from '../../common/alarms/alarm.ts';
+import { toNotice } from './pages-and-egress.ts';
+
+const egressWarnings = (status) => warningsOf(egressAlarms(status));
 
 const NOTICE: ApprovalNotification = {
   id: '0123456789abcdef0123456789abcdef:opened:1795248000000',
@@ -120,4 +125,15 @@ test.each([null, 'text', { reason: {} }])('refuses the chat details %j', (chat) 
 test('a chat message separates the votes that no longer count', () => {
   const { text } = chatMessage('slack', toNotice({ ...NOTICE, approvals: 1, lostVotes: ['bob'] }, undefined));
   expect(text).toContain('Votes: 1 of 2\nApproved by: somebody\nVotes that no longer count: bob\n');
+});
+
+test('an egress process that is not ready needs a person only once its planned start is overdue', async () => {
+  const status = { isReady: false, untaken: 0, lost: 2, failing: [] };
+  const readyByMs = Date.now() + 20_000;
+  expect(await expectAlarm('egress-starting', egressAlarms({ ...status, readyByMs }))).toMatchObject({
+    severity: 'info',
+    remedy: [{ untilMs: readyByMs }],
+  });
+  await expectAlarm('egress-down', egressAlarms({ ...status, readyByMs: Date.now() - 1 }));
+  await expectAlarm('notifications-lost', egressAlarms(status));
 });

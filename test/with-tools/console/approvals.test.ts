@@ -11,6 +11,7 @@ import type { ApprovalRequirement } from '../../../broker/approvals/request/appr
 import { verifyVote } from '../../../broker/approvals/signatures/vote-signature.ts';
 import { Failure } from '../../../broker/common/errors/failure.ts';
 import { parseConfig } from '../../../broker/server/config/config.ts';
+import { loadEgressCode } from '../../../broker/server/reload/egress-reloader.ts';
 import { openPagesAndEgress, type PagesAndEgress } from '../../../broker/server/wiring/pages-and-egress.ts';
 import { roleUsers } from '../../../hsm-adapters/processes/isolation.ts';
 import { readApproverKey } from '../../../policy/load/approver-key.ts';
@@ -72,6 +73,7 @@ tokens:
   - { name: first, module: /lib/m.so, label: first, pin: { file: pin } }
 `;
   const config = parseConfig(new TextEncoder().encode(yaml), { file: join(directory, 'lastmile.yaml') });
+  await loadEgressCode();
   pagesAndEgress = openPagesAndEgress(config, roleUsers(), () => undefined);
   options['relyingParty'] = pagesAndEgress.party;
   options['notify'] = pagesAndEgress.notify;

@@ -1,4 +1,6 @@
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
+import { expectRemedy } from '../../../../test/fakes/alarms.ts';
+import { warningsOf } from '../../../common/alarms/alarm.ts';
 import { OtlpQueue } from './otlp-queue.ts';
 
 beforeEach(() => void vi.useFakeTimers());
@@ -25,14 +27,18 @@ it('sends one request at a time to a slow collector, and drops and counts the ol
   const { queue, posts, answer, add } = open();
   for (let batch = 1; batch <= 100; batch++) add(batch);
   expect(posts).toHaveLength(1);
-  expect(queue.warnings()).toEqual([
+  expect(warningsOf(queue.alarms())).toEqual([
     expect.stringMatching(/960 spans were dropped.*lower telemetry.traces.ratio/),
   ]);
   for (let i = 0; i < 4; i++) await answer({ rejected: 0 });
   expect(posts.map(({ batch }) => batch)).toEqual([1, 98, 99, 100]);
   expect(queue.counts).toEqual({ exported: 40, dropped: { 'queue-full': 960, rejected: 0 } });
-  await vi.advanceTimersByTimeAsync(300_001);
-  expect(queue.warnings()).toEqual([]);
+  await expectRemedy(
+    'telemetry-dropped',
+    () => queue.alarms(),
+    ({ remedy }) => vi.advanceTimersByTimeAsync(remedy.at(-1).untilMs - Date.now()),
+  );
+  expect(warningsOf(queue.alarms())).toEqual([]);
 });
 
 it('backs off during an hour-long collector outage, logs only its start and end, and then exports the queued traces', async () => {
@@ -42,7 +48,7 @@ it('backs off during an hour-long collector outage, logs only its start and end,
     await answer({ failure: 'ECONNREFUSED' }, 1000);
   }
   expect(posts.length).toBeLessThan(3600 / 4);
-  expect(queue.warnings()).toEqual([
+  expect(warningsOf(queue.alarms())).toEqual([
     expect.stringMatching(/does not accept traces: ECONNREFUSED; .*; start it/),
   ]);
   await answer({ failure: 'ECONNREFUSED' });
@@ -75,7 +81,7 @@ it('never counts more trace spans as dropped than it sent, even if the sending p
   await vi.advanceTimersByTimeAsync(10_000);
   for (const nonsense of [null, 7, { rejected: '1' }, { failure: '\x1b[2J', status: {}, retryAfterMs: 'x' }])
     await answer(nonsense, 10_000);
-  expect(queue.warnings()[0]).toContain('traces: ?[2J;');
+  expect(warningsOf(queue.alarms())[0]).toContain('traces: ?[2J;');
   await answer({ rejected: 2 ** 50 });
   expect(queue.counts).toEqual({ exported: 0, dropped: { 'queue-full': 0, rejected: 10 } });
 });
@@ -86,7 +92,24 @@ it('neither retries nor warns about a failed trace batch if the queue was cleare
   add(2);
   queue.clear();
   await answer({ failure: 'ECONNREFUSED' }, 60_000);
-  expect(queue.warnings()).toEqual([]);
+  expect(warningsOf(queue.alarms())).toEqual([]);
   add(3);
   expect(posts.map(({ batch }) => batch)).toEqual([1, 3]);
 });
+
+it.each([401, 413])(
+  'reports a collector that answers %i until it accepts a batch, however long the broker is idle',
+  async (status) => {
+    const { queue, answer, add } = open();
+    add(1);
+    await answer({ failure: 'refused', status }, 3_600_000);
+    await expectRemedy(
+      'telemetry-rejected',
+      () => queue.alarms(),
+      async () => {
+        add(2);
+        await answer({ rejected: 0 });
+      },
+    );
+  },
+);

@@ -6,15 +6,19 @@ import { mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
+import { expectAlarm, expectRemedy } from '../../../../../test/fakes/alarms.ts';
 import { AuditLogFixture, draftOf } from '../../../../../test/fakes/audit-log-fixture.ts';
 import { sinkOf } from '../../../../../test/fakes/sinks.ts';
 import type { Sequencer } from '../../../../audit/sequencer.ts';
+import { warningsOf } from '../../../../common/alarms/alarm.ts';
 import { DeliveryError } from '../../child/outbound/delivery-error.ts';
 import { BatchQueue } from '../../child/sinks/batch-queue.ts';
 import { Sender } from '../../child/sinks/sender.ts';
 import type { SinkConfig } from '../../sink-protocol.ts';
 import type { FeedSources } from './sink-feed.ts';
-import { Sinks } from './sinks.ts';
+import { loadSinkCode, Sinks } from './sinks.ts';
+
+await loadSinkCode();
 
 let fixture: AuditLogFixture;
 let log: Sequencer;
@@ -82,9 +86,14 @@ it('warns about audit entries that a sink rejects, and continues without resendi
   await grow(5);
   await caughtUp();
   expect(received).toEqual(range(0));
-  expect(sinks.warnings()).toEqual([
+  expect(warningsOf(sinks.alarms())).toEqual([
     expect.stringMatching(/^sink siem: the collector rejected 2 of the entries 0 to \d+, .*: "too old"$/),
   ]);
+  await expectRemedy(
+    'sink-entries-rejected',
+    () => sinks.alarms(),
+    () => start().then(caughtUp),
+  );
 });
 
 it('sends audit entries to a sink once and in order across a restart, whether or not a checkpoint covers them yet', async () => {
@@ -107,12 +116,18 @@ it('an unreachable audit sink has a bounded queue, blocks log pruning but not ke
   await until({ state: 'failing' });
   fixture.clock.jump(61_000);
   expect([batchFiles().length, running.neededFrom(), running.isStoppingKeyUse]).toEqual([1, 0, false]);
-  expect(running.warnings()).toEqual([
+  expect(warningsOf(running.alarms())).toEqual([
     'sink siem is failing: ECONNREFUSED; 1001 entries are waiting, the oldest for 61 s',
   ]);
-  isDown = false;
-  await caughtUp();
-  expect([received, running.neededFrom(), running.warnings()]).toEqual([range(0), log.size, []]);
+  await expectRemedy(
+    'sink-behind',
+    () => running.alarms(),
+    async () => {
+      isDown = false;
+      await caughtUp();
+    },
+  );
+  expect([received, running.neededFrom(), warningsOf(running.alarms())]).toEqual([range(0), log.size, []]);
 });
 
 const DAMAGE: Record<string, (files: readonly string[]) => void> = {
@@ -199,18 +214,28 @@ it('reports how many entries were pruned while a sink was not configured', async
   Object.defineProperty(log.reader, 'prunedBefore', { value: 256 });
   const running = await start();
   await caughtUp();
-  expect([received, running.warnings()]).toEqual([
+  expect([received, warningsOf(running.alarms())]).toEqual([
     [0, ...range(256)],
     [expect.stringContaining('is missing 255 entries')],
   ]);
+  await expectRemedy(
+    'sink-entries-pruned',
+    () => sinks.alarms(),
+    () => start().then(caughtUp),
+  );
 });
 
 it('a mandatory audit sink blocks key use until it first reports status and while it lags beyond maxLag, even after a restart', async () => {
   isDown = true;
   let running = await start({ isMandatory: true });
+  const atStart = running.alarms();
   expect(running.isStoppingKeyUse).toBe(true);
   await until({ state: 'failing' });
   expect(running.isStoppingKeyUse).toBe(false);
+  expect(await expectAlarm('sink-stops-key-use', atStart)).toMatchObject({
+    severity: 'critical',
+    warning: '',
+  });
   fixture.clock.jump(60_001);
   expect(running.isStoppingKeyUse).toBe(true);
   running = await start({ isMandatory: true });
@@ -218,6 +243,10 @@ it('a mandatory audit sink blocks key use until it first reports status and whil
   expect(running.obstacles()).toEqual([expect.stringContaining('the mandatory sink siem is failing')]);
   isDown = false;
   await caughtUp();
+  expect(await expectAlarm('sink-stops-key-use', atStart)).toMatchObject({
+    severity: 'critical',
+    warning: '',
+  });
   fixture.clock.jump(60_001);
   expect(running.isStoppingKeyUse, 'an idle log').toBe(false);
 });
@@ -244,3 +273,13 @@ it.each([
     expect(running.neededFrom()).toBe(1);
   },
 );
+
+it('the settings that the alarms of a sink name end those alarms', async () => {
+  const reset = () => sinks.configure([sinkOf()]);
+  await start({ firstLeaf: 1000 });
+  await expectRemedy('sink-starts-beyond-log', () => sinks.alarms(), reset);
+  isDown = true;
+  await start({ isMandatory: true });
+  await until({ state: 'failing' });
+  await expectRemedy('sink-stops-key-use', () => sinks.alarms(), reset);
+});
