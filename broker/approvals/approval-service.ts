@@ -420,7 +420,9 @@ export class ApprovalService implements Approvals, ChangeApprovals {
   }
 
   #requireState(): void {
-    if (this.#timer === undefined) throw new Failure('BUSY', 'the approval service has not started yet');
+    if (this.#timer === undefined) {
+      throw new Failure('BUSY', 'the approval service has not started yet', { because: 'broker-restarting' });
+    }
     if (this.#stopped !== undefined)
       throw new Failure('BUSY', 'approvals are stopped until an operator reviews and accepts their state');
     this.#options.others?.requireClusterWritable();

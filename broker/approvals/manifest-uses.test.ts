@@ -44,7 +44,7 @@ describe('an approval of a checksum list', () => {
     expect([...fixture.lists]).toEqual([LIST]);
     expect([await sign('c'), await sign('a'), await sign('a')]).toEqual([4, 1, 3]);
     for (const text of ['a', 'c'])
-      expect((await failureOf(sign(text))).metadata).toEqual({ signed_under: id });
+      expect((await failureOf(sign(text))).metadata).toEqual({ signed_under: id, cause: 'approval-terms' });
     expect(await sign('b')).toBe(2);
     expect((await fixture.seen(id)).state).toBe('used');
   });

@@ -150,10 +150,10 @@ export async function awaitStore<T>(answer: Promise<T>): Promise<T> {
 
 export function asFailure(cause: unknown): Failure {
   if (cause instanceof Failure) return cause;
-  const message = isDiskFull(cause)
-    ? describeWriteFailure(cause)
-    : 'the approval state is temporarily unavailable';
-  return new Failure('BUSY', message, { cause });
+  if (isDiskFull(cause)) {
+    return new Failure('BUSY', describeWriteFailure(cause), { because: 'disk-full', cause });
+  }
+  return new Failure('BUSY', 'the approval state is temporarily unavailable', { cause });
 }
 
 /** Returns the leaf index. @throws Failure AUDIT_UNAVAILABLE, AUDIT_INCONSISTENT */
@@ -172,6 +172,7 @@ export async function appendApprovalEntry(
 /** The metadata lets `sign-files` ask for a new approval of such files. */
 export function alreadySignedFailure(id: string): Failure {
   return new Failure('POLICY_DENIED', `approval ${id} has already been used for this file`, {
+    because: 'approval-terms',
     metadata: { signed_under: id },
   });
 }

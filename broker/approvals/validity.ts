@@ -37,8 +37,11 @@ export class Validity {
   /** @throws Failure BUSY if the clock uncertainty exceeds the policy's limit */
   now(): number {
     const { clock } = this.#options;
-    if (clock.uncertaintyMs() > this.#options.policy().maxClockDoubtMs)
-      throw new Failure('BUSY', 'the clock is too uncertain to determine whether approvals have expired');
+    if (clock.uncertaintyMs() > this.#options.policy().maxClockDoubtMs) {
+      throw new Failure('BUSY', 'the clock is too uncertain to determine whether approvals have expired', {
+        because: 'clock-uncertain',
+      });
+    }
     return clock.now();
   }
 

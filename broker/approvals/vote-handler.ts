@@ -80,13 +80,16 @@ export class VoteHandler {
         throw new Failure(
           'POLICY_DENIED',
           `\`${person}\` ${rejectionReason}${shortage ? `; ${shortage}` : ''}`,
+          { because: 'approval-terms' },
         );
       }
       const { key, verification } = await votes.keyOf(person, signature, open);
       const problem =
         checkApproverKey(person, key, open.quorum, context) ??
         checkUserPresence({ signature }, verification, open.quorum);
-      if (problem !== undefined) throw new Failure('POLICY_DENIED', `\`${person}\` ${problem}`);
+      if (problem !== undefined) {
+        throw new Failure('POLICY_DENIED', `\`${person}\` ${problem}`, { because: 'approval-terms' });
+      }
       // Check again: a rejection may have arrived during signature verification.
       await this.#requireVotable(this.#options.approvals.get(id), id, by);
       const kept = this.#dated(storedSignature(signature), person, open);
@@ -202,8 +205,11 @@ export class VoteHandler {
       // Include approvals whose last use is in flight, so that releasing that use cannot reopen them.
       const open = await this.#requireVotable(this.#unsettled(id), id, by);
       const rejectionReason = checkApproverEligibility(by.approver, open.quorum, open.act, votes.context());
-      if (rejectionReason !== undefined)
-        throw new Failure('POLICY_DENIED', `\`${by.approver}\` ${rejectionReason}`);
+      if (rejectionReason !== undefined) {
+        throw new Failure('POLICY_DENIED', `\`${by.approver}\` ${rejectionReason}`, {
+          because: 'approval-terms',
+        });
+      }
       return this.#end(open, 'rejected', reason, by, by.approver);
     });
   }
@@ -216,11 +222,13 @@ export class VoteHandler {
     const open = this.#unsettled(id);
     if (open === undefined || (!isOperator && open.act.requester !== by.spiffeId)) throw noSuchApproval();
     // Otherwise one operator could veto a governed change, such as their own removal.
-    if (isOperator && ![ANY, ...KEY_USES].includes(open.act.operation))
+    if (isOperator && ![ANY, ...KEY_USES].includes(open.act.operation)) {
       throw new Failure(
         'POLICY_DENIED',
         'only its requester can withdraw a governance or lifecycle request: ask an approver to reject it',
+        { because: 'approval-terms' },
       );
+    }
     // A withdrawal also starts a cooldown. Otherwise repeated requests could flood approvers with notifications.
     return this.#end(open, 'withdrawn', isOperator ? BY_AN_OPERATOR : BY_THE_REQUESTER, by, undefined);
   }

@@ -458,7 +458,14 @@ describe('usage errors', () => {
 });
 
 describe('error reports', () => {
-  it.each([...REASONS, ...CLIENT_REASONS])(
+  const WITHOUT_COMMON_STEP = ['CONFLICT', 'OPERATION_UNSUPPORTED'];
+
+  it.each(WITHOUT_COMMON_STEP)('guesses no next step for %s without a cause', (reason) => {
+    const report = failureReportOf(new LastmileError(reason, 'what happened', { performed: 'no' }));
+    expect([report.exitCode, formatReport(report)]).toEqual([1, `error: ${reason}: what happened\n`]);
+  });
+
+  it.each([...REASONS, ...CLIENT_REASONS].filter((reason) => !WITHOUT_COMMON_STEP.includes(reason)))(
     'prints a suggested next step for the error reason %s',
     (reason) => {
       const report = failureReportOf(new LastmileError(reason, 'what happened', { performed: 'no' }));

@@ -5,6 +5,7 @@ import type { RequestContext } from '../../policy/names/request-context.ts';
 import { parseSpiffeId } from '../../policy/names/spiffe-id.ts';
 import { auditFailure } from '../audit/entry/audit-failure.ts';
 import { Failure } from '../common/errors/failure.ts';
+import type { Cause } from '../proto/causes.ts';
 import type { Caller } from './caller.ts';
 import { callerFields } from './caller-facts.ts';
 import { checkCutOffs } from './cut-off-check.ts';
@@ -51,7 +52,6 @@ export class CallerValidator {
   /** Returns the failure if the caller is no longer valid, otherwise undefined. Audits no denial. */
   rejectionReason(caller: Caller): Failure | undefined {
     const { identity, isDistrusted, over } = caller;
-    const { freezes } = this.#options;
     const { credential } = identity;
     if (this.#hasExpired(credential)) {
       if (credential.type === 'issued') return credentialExpired();
@@ -67,27 +67,33 @@ export class CallerValidator {
     if (revocation !== undefined) return credentialRevoked(revocation);
     const ended = credential.lineage && this.#checkCertificates(credential.lineage);
     if (ended !== undefined) return ended;
-    if (isOriginFrozen(freezes, identity))
-      return new Failure(
-        'CREDENTIAL_FROZEN',
-        'the login or credential that requested your certificate is frozen: ask your security team',
-      );
-    if (
-      freezes.isFrozen('workload', identity.spiffeId.id) ||
-      freezes.isFrozen('trust-domain', identity.spiffeId.trustDomain) ||
-      this.#isFrozenItself(credential) ||
-      this.#hasFrozenEvidence(credential)
-    ) {
-      return new Failure('CREDENTIAL_FROZEN', 'this identity is frozen: ask your security team');
+    return this.#checkFreezes(identity) ?? this.#options.renewalLines?.check(caller);
+  }
+
+  #checkFreezes(identity: Caller['identity']): Failure | undefined {
+    const { freezes } = this.#options;
+    const { spiffeId, credential } = identity;
+    if (freezes.isFrozen('workload', spiffeId.id)) return frozen('this identity');
+    if (freezes.isFrozen('trust-domain', spiffeId.trustDomain)) return frozen('this identity');
+    // A cut-off comes with freezes of the old keys. Their holder needs a new key, and must not wait for an unfreeze.
+    const cutOff = checkCutOffs(freezes, identity);
+    if (cutOff !== undefined) return cutOff;
+    if (isOriginFrozen(freezes, identity)) {
+      return frozen('the login or credential that requested your certificate');
     }
-    return checkCutOffs(freezes, identity) ?? this.#options.renewalLines?.check(caller);
+    if (this.#isFrozenItself(credential)) return frozen('this key or credential', 'credential-frozen');
+    if (this.#hasFrozenEvidence(credential)) return frozen('this identity');
+    return undefined;
   }
 
   #checkCertificates({ certificates, origin }: Lineage): Failure | undefined {
     for (const certificate of certificates.concat(origin.flatMap((requester) => requester.certificates))) {
       const problem = this.#options.certificateStatus?.problemOf(certificate);
-      if (problem !== undefined)
-        return new Failure('SVID_UNTRUSTED', `your certificate, or one that it derives from, ${problem}`);
+      if (problem !== undefined) {
+        return new Failure('SVID_UNTRUSTED', `your certificate, or one that it derives from, ${problem}`, {
+          because: 'certificate-status',
+        });
+      }
     }
     return undefined;
   }
@@ -165,4 +171,8 @@ export function credentialExpired(): Failure {
 
 export function credentialRevoked(why: string): Failure {
   return new Failure('CREDENTIAL_REVOKED', `your credential was revoked because ${why}: attest again`);
+}
+
+function frozen(what: string, because: Cause = 'frozen'): Failure {
+  return new Failure('CREDENTIAL_FROZEN', `${what} is frozen: ask your security team`, { because });
 }

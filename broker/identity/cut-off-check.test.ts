@@ -168,3 +168,27 @@ it('keeps a freeze that was repeated after the one that the caller read', async 
   expect(await change('Unfreeze', API, { kind: 'workload', since: TIME })).toBe('REQUEST_INVALID');
   expect(broker.freezes.isFrozen('workload', API)).toBe(true);
 });
+
+it('tells a frozen key about the cut-off, once its workload is unfrozen', async () => {
+  const old = await dated(AT);
+  const request = { key: 'app/k', algorithm: 'ES256', message: Buffer.from('pay') };
+  const cause = async () => (await broker.call(old, 'Sign', request)).metadata.cause;
+  await change('Freeze', credentialKeyOf(createPublicKey(old.key)), { kind: 'credential' });
+  expect(await cause()).toBe('credential-frozen');
+  await change('Freeze', API, { kind: 'workload' });
+  await change('Freeze');
+  expect(await cause()).toBe('frozen');
+  await change('Unfreeze', API, { kind: 'workload' });
+  expect(await cause()).toBe('cut-off');
+});
+
+it('blames an outage, not the members, if it cannot tell whether they enforce cut-offs', async () => {
+  const services = operatorServicesOf(broker, {
+    membersWithoutCutOffs: () => ['b'],
+    clusterObstacle: () => ({ cause: 'database-unreachable', message: 'no database' }),
+  });
+  const request = { kind: 'cut-off', subject: `${API}@${TIME}`, reason: 'INC-1' };
+  await expect(callAdmin(services, 'Freeze', request)).rejects.toMatchObject({
+    metadata: { cause: 'database-unreachable' },
+  });
+});

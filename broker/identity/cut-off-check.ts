@@ -33,6 +33,7 @@ function refusal(what: string, { workload, time }: CutOff): Failure {
   return new Failure(
     'CREDENTIAL_FROZEN',
     `${what} is not dated after ${time}, the cut-off of ${workload}: get a new one, for a new key. An issuer may backdate by up to an hour, so retry later or ask your security team to admit a new certificate. A JWT needs \`iat\``,
+    { because: 'cut-off' },
   );
 }
 

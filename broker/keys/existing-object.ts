@@ -70,11 +70,13 @@ export async function readAttributes(
 }
 
 function requireGivenKey(given: Uint8Array | undefined, attributes: ObjectAttributes): void {
-  if (given !== undefined && !sameBytes(given, attributes.publicKey))
+  if (given !== undefined && !sameBytes(given, attributes.publicKey)) {
     throw new Failure(
       'KEY_UNUSABLE',
       `the given public key does not match the object: ${PUBLIC_KEY_SOURCES[attributes.publicKeyFrom]} has a different one`,
+      { because: 'object-unsuitable' },
     );
+  }
 }
 
 /** Returns the attributes that the object would have after narrowing. Never calls the token. @throws Failure */
@@ -86,8 +88,13 @@ export function afterNarrowing(
 ): ObjectAttributes {
   refuseOwned(catalog, token, attributes);
   const needed = purpose === 'encrypt' ? 'decrypt' : 'sign';
-  if (!attributes.usages.includes(needed))
-    throw new Failure('KEY_UNUSABLE', `the object cannot ${needed}: narrowing would leave it with no usages`);
+  if (!attributes.usages.includes(needed)) {
+    throw new Failure(
+      'KEY_UNUSABLE',
+      `the object cannot ${needed}: narrowing would leave it with no usages`,
+      { because: 'object-unsuitable' },
+    );
+  }
   const changes = narrowingChanges(attributes, purpose);
   const usages = attributes.usages.filter((usage) => !changes.includes(usage));
   return { ...attributes, usages, sensitive: true, extractable: false };
@@ -101,8 +108,11 @@ export function predictNarrowing(
 ): readonly string[] {
   const changes = narrowingChanges(attributes, purpose);
   const profile = profileOf(token);
-  if (profile?.crossedUsages === true)
-    throw new Failure('OPERATION_UNSUPPORTED', `${profile.name} does not keep separate usage flags`);
+  if (profile?.crossedUsages === true) {
+    throw new Failure('OPERATION_UNSUPPORTED', `${profile.name} does not keep separate usage flags`, {
+      because: 'token-unsupported',
+    });
+  }
   // An omitted CKA_MODIFIABLE reads as false, whatever its value.
   if (attributes.modifiable || profile?.omits.includes('CKA_MODIFIABLE') === true) {
     return [...new Set([...unneededUsages(attributes, purpose), ...changes])];
@@ -111,6 +121,7 @@ export function predictNarrowing(
     throw new Failure(
       'KEY_UNUSABLE',
       `it needs changes to ${changes.join(', ')}${narrowingHint('bound', attributes, purpose)}`,
+      { because: 'object-unsuitable' },
     );
   }
   return unneededUsages(attributes, purpose).filter((usage) => attributes.publicUsages?.includes(usage));
@@ -147,8 +158,13 @@ export function refuseOwned(
   token: TokenAdapter,
   { ckaId, publicKey, spec }: ObjectAttributes,
 ): void {
-  if (ckaId === '')
-    throw new Failure('KEY_UNUSABLE', 'the object has no CKA_ID: give it one, so that it can be found again');
+  if (ckaId === '') {
+    throw new Failure(
+      'KEY_UNUSABLE',
+      'the object has no CKA_ID: give it one, so that it can be found again',
+      { because: 'object-unsuitable' },
+    );
+  }
   for (const version of [...catalog.withCkaId(ckaId), ...catalog.withPublicKey(publicKey)]) {
     const isOwner = everyObject(version).some(
       (object) =>
@@ -196,6 +212,7 @@ const CANNOT_NARROW_HINT = `use the vendor's tools to make a copy with fewer fla
 function rethrowWithHint(error: unknown): never {
   if (!(error instanceof AdapterError) || error.reason !== 'KEY_UNUSABLE') throw error;
   throw new Failure('KEY_UNUSABLE', `${error.message}: ${CANNOT_NARROW_HINT}`, {
+    because: 'object-unsuitable',
     performed: error.performed,
     cause: error,
   });
@@ -206,8 +223,8 @@ export function narrowingHint(provenance: string, attributes: ObjectAttributes, 
   if (provenance !== 'bound' || changes.length === 0) return '';
   const isAdoptable =
     changes.length === excessUsages(attributes, purpose).length && !exposesWrappedKeys(attributes, purpose);
-  const asIs = isAdoptable ? '; `--as-is` imports it unchanged' : '';
+  const asIs = isAdoptable ? `; ${commandName('keys import --as-is')} imports it unchanged` : '';
   return attributes.modifiable
-    ? `; \`--narrow\` removes that permanently${asIs}`
+    ? `; ${commandName('keys import --narrow')} removes that permanently${asIs}`
     : `${asIs}; the object cannot be modified: ${CANNOT_NARROW_HINT}`;
 }

@@ -136,6 +136,7 @@ export class EncryptionCounter {
       throw new Failure(
         'KEY_UNUSABLE',
         'the key has made the 2^32 encryptions that AES-GCM allows: create a new version',
+        { because: 'key-exhausted' },
       );
     }
     if (reserved - count < WARN_ENCRYPTIONS && reserved >= WARN_ENCRYPTIONS) this.#onWarning(id, reserved);

@@ -273,7 +273,7 @@ describe("importing a token object that permits more operations than the key's p
       const refused = await failureOf(fixture.administration.importKey(bound({ algorithms: [algorithm] })));
       expect(refused).toMatchObject({ reason: 'KEY_UNUSABLE', performed: 'no' });
       expect(refused.message).toBe(
-        'one: it may also decrypt, wrap: a key has one purpose; `--narrow` removes that permanently; `--as-is` imports it unchanged',
+        'one: it may also decrypt, wrap: a key has one purpose; `lastmile keys import --narrow` removes that permanently; `lastmile keys import --as-is` imports it unchanged',
       );
       expect(fixture.token.count('sign')).toBe(0);
     },

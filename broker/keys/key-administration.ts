@@ -11,6 +11,7 @@ import { profileOf } from '../../hsm-adapters/profiles/token-profile.ts';
 import { excessUsages, usagesToRecord } from '../../hsm-adapters/usages.ts';
 import { isPoolKeyName } from '../../policy/names/pool-key-name.ts';
 import type { Alarm } from '../common/alarms/alarm.ts';
+import { lastmile } from '../common/command-hint.ts';
 import { toOperatorFailure } from '../common/errors/adapter-failure.ts';
 import { Failure } from '../common/errors/failure.ts';
 import { SerialWork } from '../common/serial-work.ts';
@@ -185,10 +186,14 @@ export class KeyAdministration {
     return this.#serialize(async () => {
       this.#shared?.requireNoneAbsent();
       const { name, number, purpose } = request;
-      if (this.#catalog.find(name, number) !== undefined)
-        throw new Failure('CONFLICT', `${name}#${number} exists already`);
-      if (this.#catalog.versions(name).some((version) => version.purpose !== purpose))
-        throw new Failure('CONFLICT', `the other versions of ${name} do not ${purpose}`);
+      if (this.#catalog.find(name, number) !== undefined) {
+        throw new Failure('CONFLICT', `${name}#${number} exists already`, { because: 'key-state' });
+      }
+      if (this.#catalog.versions(name).some((version) => version.purpose !== purpose)) {
+        throw new Failure('CONFLICT', `the other versions of ${name} do not ${purpose}`, {
+          because: 'key-state',
+        });
+      }
       for (const { token, attributes } of replicas) refuseOwned(this.#catalog, token, attributes);
       return this.#adopt(request, replicas, 'adopted', state, recheck).catch((error) => {
         throw toOperatorFailure(error);
@@ -238,11 +243,13 @@ export class KeyAdministration {
     requireAlgorithmSupport(next, tokens);
     requireCreatingRole(tokens);
     // The next log key cannot be imported, so this rotation would stay blocked.
-    if (profileOf(tokens[0]!)?.makes.includes(next.spec.type) === false)
+    if (profileOf(tokens[0]!)?.makes.includes(next.spec.type) === false) {
       throw new Failure(
         'OPERATION_UNSUPPORTED',
-        `token ${token} cannot generate the next log key: name another token with --token`,
+        `token ${token} cannot generate the next log key: name another token with ${lastmile`audit rotate-key --token TOKEN --reason '…'`}`,
+        { because: 'token-unsupported' },
       );
+    }
     return [next, tokens];
   }
 
@@ -430,14 +437,17 @@ export class KeyAdministration {
       throw new Failure(
         'KEY_UNUSABLE',
         `the object may also ${excess.join(', ')}, and ${exact.name} must only sign: create a new key, or import one without those usages`,
+        { because: 'object-unsuitable' },
       );
     }
     if (exact.name === this.#place.logKey) return exact;
-    if (exposesWrappedKeys(attributes, exact.purpose))
+    if (exposesWrappedKeys(attributes, exact.purpose)) {
       throw new Failure(
         'KEY_UNUSABLE',
         `the object may also wrap or unwrap, so workloads could decrypt the keys that were wrapped for it${narrowingHint('bound', attributes, exact.purpose)}`,
+        { because: 'object-unsuitable' },
       );
+    }
     return { ...exact, extraUsages };
   }
 
@@ -513,7 +523,9 @@ export class KeyAdministration {
       request.extraUsages !== undefined && isUnreadable
         ? ''
         : narrowingHint(provenance, attributes, request.purpose);
-    throw new Failure('KEY_UNUSABLE', `${token.name}: ${difference}${hint}`);
+    throw new Failure('KEY_UNUSABLE', `${token.name}: ${difference}${hint}`, {
+      because: 'object-unsuitable',
+    });
   }
 
   async #adopt(

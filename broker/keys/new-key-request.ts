@@ -152,8 +152,11 @@ export function requireRotatable(
   }
   refusePoolKeyRotation(name);
   if (algorithm !== '') checkRenewalCaAlgorithm(name, algorithm);
-  if (newest.state === 'pre-activation')
-    throw new Failure('CONFLICT', `${newest.id} is prepared already, and not active yet`);
+  if (newest.state === 'pre-activation') {
+    throw new Failure('CONFLICT', `${newest.id} is prepared already, and not active yet`, {
+      because: 'key-state',
+    });
+  }
   return newest;
 }
 
@@ -283,11 +286,15 @@ export function requireAlgorithmSupport(
     const lacking = algorithms.find((algorithm) => !info!.algorithms.includes(algorithm));
     // The renewal CA is never Ed25519, so only the log key gets this hint.
     const hint =
-      isReservedKeyName(key) && lacking === 'Ed25519' ? '; use --algorithm ES256 for the log key' : '';
-    if (lacking !== undefined)
+      isReservedKeyName(key) && lacking === 'Ed25519'
+        ? `; use ES256 for the log key: ${lastmile`audit rotate-key --token ${name} --algorithm ES256 --reason '…'`}, or for its first version ${lastmile`keys create ${key} --purpose sign --algorithm ES256 --token ${name}`}`
+        : '';
+    if (lacking !== undefined) {
       throw new Failure(
         'OPERATION_UNSUPPORTED',
         `${lacking}: token ${name} (${info!.model}) does not support it${hint}`,
+        { because: 'token-unsupported' },
       );
+    }
   }
 }

@@ -34,13 +34,16 @@ export async function withNewObject<T>(
   throw new Failure(
     'OPERATION_UNSUPPORTED',
     "no unused CKA_ID is left: raise `id_bytes` in the token's overrides",
+    { because: 'setting-conflict' },
   );
 }
 
 /** @throws Failure OPERATION_UNSUPPORTED if this broker's login on one of the tokens cannot create keys */
 export function requireCreatingRole(tokens: readonly TokenAdapter[]): void {
   const [restriction] = tokens.flatMap((token) => roleRestriction(token) ?? []);
-  if (restriction !== undefined) throw new Failure('OPERATION_UNSUPPORTED', restriction);
+  if (restriction !== undefined) {
+    throw new Failure('OPERATION_UNSUPPORTED', restriction, { because: 'token-unsupported' });
+  }
 }
 
 /** A YubiHSM 2 also refuses the ID of an object that no search finds, such as one in another domain. */

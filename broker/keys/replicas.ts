@@ -160,5 +160,6 @@ export function holdersOf(version: KeyVersion, keys: Tokens): readonly string[] 
   throw new Failure(
     'CONFLICT',
     `a software token has replaced the device that held ${version.id}, and gets the key only if you name it: choose the tokens with ${lastmile`keys prepare ${version.name} --token TOKEN --reason '…'`}`,
+    { because: 'token-state' },
   );
 }

@@ -36,7 +36,7 @@ describe('a software token alongside an HSM', () => {
       await expect(fixture.create(key, 'Ed25519')).rejects.toMatchObject({ reason: 'TOKEN_UNREACHABLE' });
       for (const token of [a, b]) Object.assign(token.info, { algorithms: ['ES256'] });
       await expect(fixture.create(key, 'Ed25519')).rejects.toThrow(
-        /only with --token soft.*token a .*does not support it/,
+        /lastmile keys create .* --token soft.*token a .*does not support it/,
       );
       expect(soft.objects).toEqual([]);
     },

@@ -3,6 +3,7 @@
 import { isServing, type TokenAdapter } from '../../hsm-adapters/adapter.ts';
 import { needsKeyPerToken } from '../../hsm-adapters/algorithms.ts';
 import { mustBeNamed, profileOf, roleRestriction } from '../../hsm-adapters/profiles/token-profile.ts';
+import { lastmile } from '../common/command-hint.ts';
 import { Failure } from '../common/errors/failure.ts';
 import { Blocked, tokenBlocker } from './blockers/blocker.ts';
 import type { KeyVersion } from './key-catalog.ts';
@@ -21,7 +22,7 @@ interface Tokens {
  * @throws Failure OPERATION_UNSUPPORTED if there is none; CONFLICT for a residency violation
  */
 export function ableTokens(
-  { name, algorithms, spec }: NewKeyRequest,
+  { name, purpose, algorithms, spec }: NewKeyRequest,
   { tokens, regions }: Tokens,
 ): readonly TokenAdapter[] {
   const obstacle = (token: TokenAdapter): string | undefined => {
@@ -33,13 +34,16 @@ export function ableTokens(
     if (profileOf(token)?.makes.includes(spec.type) === false)
       return `token ${token.name} cannot generate ${spec.type} keys: create the key with the vendor's tools and import it`;
     return mustBeNamed(token, tokens)
-      ? `token ${token.name} is a software token, so it gets the key only with --token ${token.name}`
+      ? `token ${token.name} is a software token, so it gets the key only if you name it, as in ${lastmile`keys create ${name} --purpose ${purpose} --algorithm ${algorithms} --token ${token.name}`}`
       : undefined;
   };
   const homes = regions.homes(name, tokens, false);
   const able = homes.filter((token) => obstacle(token) === undefined);
-  if (able.length === 0 && homes.length > 0)
-    throw new Failure('OPERATION_UNSUPPORTED', homes.map(obstacle).join('; '));
+  if (able.length === 0 && homes.length > 0) {
+    throw new Failure('OPERATION_UNSUPPORTED', homes.map(obstacle).join('; '), {
+      because: 'token-unsupported',
+    });
+  }
   return able;
 }
 
@@ -124,6 +128,8 @@ export function tokensFor(
     const advice = `: ${away.advice ?? 'try again when it serves'}`;
     throw new Blocked({ ...tokenBlocker(away), advice }, 'TOKEN_UNREACHABLE');
   }
-  if (chosen.length === 0) throw new Failure('TOKEN_UNREACHABLE', 'no token is configured');
+  if (chosen.length === 0) {
+    throw new Failure('TOKEN_UNREACHABLE', 'no token is configured', { because: 'setting-conflict' });
+  }
   return chosen;
 }

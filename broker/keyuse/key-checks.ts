@@ -176,7 +176,7 @@ export function noActiveVersion(
   if (expectsSuccessor(key, catalog))
     return new ActivationPending('BUSY', 'a new version of the key is being activated');
   return state === undefined
-    ? new Failure('KEY_UNUSABLE', 'no version of the key is active')
+    ? new Failure('KEY_UNUSABLE', 'no version of the key is active', { because: 'key-state' })
     : unusable(state);
 }
 
@@ -193,10 +193,10 @@ export function expectsSuccessor(
 }
 
 const unusable = (state: KeyState): Failure =>
-  new Failure('KEY_UNUSABLE', `this version of the key is ${state}`);
+  new Failure('KEY_UNUSABLE', `this version of the key is ${state}`, { because: 'key-state' });
 
 export function keyFrozen(): Failure {
-  return new Failure('KEY_UNUSABLE', 'the key is frozen: ask your security team');
+  return new Failure('KEY_UNUSABLE', 'the key is frozen: ask your security team', { because: 'frozen' });
 }
 
 /** Passes each state or purpose refusal to `onRefusal`. If that returns and no algorithm fits, returns undefined. */

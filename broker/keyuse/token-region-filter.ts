@@ -40,8 +40,11 @@ export class TokenRegionFilter {
 
   /** Runs just before a send: the policy or the token's region may have changed during a wait. @throws Failure */
   recheck(version: KeyVersion | undefined, token: TokenAdapter): void {
-    if (version !== undefined && !this.#keys.regions.admits(version.name, token))
-      throw new Failure('TOKEN_UNREACHABLE', 'the key has just been pinned to another region: try again');
+    if (version !== undefined && !this.#keys.regions.admits(version.name, token)) {
+      throw new Failure('TOKEN_UNREACHABLE', 'the key has just been pinned to another region: try again', {
+        because: 'changed-concurrently',
+      });
+    }
   }
 
   #isRestricted(version: KeyVersion | undefined): boolean {

@@ -19,7 +19,7 @@ export function notDurable(outcome: string, cause: unknown): Failure {
   return new Failure(
     'AUDIT_UNAVAILABLE',
     `${outcome}, but ${describeWriteFailure(cause)}: the change is in effect, and the write is retried; until it succeeds, only the audit log keeps the change over a restart`,
-    { performed: 'yes', metadata: { durable: 'no' }, cause },
+    { because: 'state-unwritable', performed: 'yes', metadata: { durable: 'no' }, cause },
   );
 }
 

@@ -191,6 +191,7 @@ const VERIFIER_BASE = [
   'broker/common/errors/failure',
   'broker/identity/verifier/child/',
   'broker/identity/verifier/protocol',
+  'broker/proto/causes',
   'hsm-adapters/processes/',
 ];
 

@@ -11,9 +11,12 @@ export interface Advice {
   /** The first words of commands that bypass the hint helpers. */
   readonly strays: readonly string[];
   readonly options: readonly string[];
+  /** The options that are not part of a command from the hint helpers. */
+  readonly bareOptions: readonly string[];
 }
 
 const TAGGED = /(?<![.\w'])(?:lastmile|lastmileLine)`([^`]*)`/g;
+const OPTION = /(?<![\w-])--[a-z][a-z0-9-]+/g;
 const NAMED = /\bcommandName\('([^']*)'\)/g;
 /** Examples in `--help` and in files that `init` writes. Other tests check them in their rendered form. */
 const EXAMPLE = /(?:\\n|^) {2}(?:(?:[^\n\\]|\\')*\| )?lastmile [^\n\\]*|^#.* {2,}lastmile .*$/gm;
@@ -35,6 +38,7 @@ export function adviceIn(source: string): Advice {
     strays: [...rest.matchAll(/\blastmile ([a-z-]+)/g)]
       .filter((match) => TOP.has(match[1]!))
       .map(([stray]) => stray),
-    options: [...code.matchAll(/(?<![\w-])--[a-z][a-z0-9-]+/g)].map(([option]) => option),
+    options: code.match(OPTION) ?? [],
+    bareOptions: rest.match(OPTION) ?? [],
   };
 }

@@ -65,6 +65,7 @@ export function operatorServicesOf(
     formerMembers: undefined,
     peersWithoutKeyFreezes: () => [],
     membersWithoutCutOffs: () => [],
+    clusterObstacle: () => undefined,
     hasUnsent: () => false,
     alarms: () => [],
     securitySettings: () => ({}),

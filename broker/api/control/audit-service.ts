@@ -2,6 +2,7 @@
 
 import { isKeyName } from '../../../policy/names/key-name.ts';
 import { compileScope } from '../../../policy/rule/scope.ts';
+import { causeOfAuditError } from '../../audit/entry/audit-failure.ts';
 import { AuditError } from '../../audit/entry/entry.ts';
 import type { HeadsHistory } from '../../audit/heads/heads-history.ts';
 import { startFrom } from '../../audit/query/log-start.ts';
@@ -108,7 +109,9 @@ export function serveAudit({ serve, auditRead }: OperatorMethods, services: Audi
       );
     const { leafIndex, entry } = entries[0];
     const content = await services.evidence.read(entry).catch((cause: unknown) => {
-      throw cause instanceof AuditError ? new Failure(cause.reason, cause.message, { cause }) : cause;
+      throw cause instanceof AuditError
+        ? new Failure(cause.reason, cause.message, { because: causeOfAuditError(cause), cause })
+        : cause;
     });
     return { kind: entry.detail?.['kind'], content, leafIndex, workload: entry.subject };
   });
@@ -152,6 +155,7 @@ export function serveAudit({ serve, auditRead }: OperatorMethods, services: Audi
       throw new Failure(
         'POLICY_DENIED',
         'your role has a scope: reading whole entry bundles needs an unscoped role',
+        { because: 'role-scoped' },
       );
     }
     if (isPrivate) await auditRead(permission, { tile: truncateForAudit(path) });
@@ -165,7 +169,7 @@ export function serveAudit({ serve, auditRead }: OperatorMethods, services: Audi
         throw new Failure('REQUEST_INVALID', 'path is not a valid tile path', { cause });
       if (!(cause instanceof AuditError)) throw cause;
       const metadata = cause.cause instanceof UnreadableError ? { unreadable: cause.cause.path } : {};
-      throw new Failure(cause.reason, cause.message, { cause, metadata });
+      throw new Failure(cause.reason, cause.message, { because: causeOfAuditError(cause), cause, metadata });
     }
     if (content === undefined) throw new Failure('REQUEST_INVALID', 'there is no such tile');
     const end = maxBytes === 0 ? content.length : Math.min(content.length, offset + maxBytes);

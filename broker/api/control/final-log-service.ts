@@ -44,7 +44,9 @@ export function serveFinalLogs(
     const { formerMembers } = services;
     requireReason(reason);
     if (formerMembers === undefined) {
-      throw new Failure('CONFLICT', 'this broker is standalone: lastmile.yaml has no `cluster`');
+      throw new Failure('CONFLICT', 'this broker is standalone: lastmile.yaml has no `cluster`', {
+        because: 'standalone',
+      });
     }
     requireValid(request);
     const page = request.totals.map(checkedTotals);

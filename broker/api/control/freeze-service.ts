@@ -14,6 +14,8 @@ import type { TokenKeys } from '../../keys/token-keys.ts';
 import type { FreezeRequest__Output } from '../../proto/gen/lastmile/v1/FreezeRequest.ts';
 import type { UnfreezeRequest__Output } from '../../proto/gen/lastmile/v1/UnfreezeRequest.ts';
 import { isHardware } from '../../proto/hardware-kinds.ts';
+import { supportUnknown } from '../../state/capabilities/members.ts';
+import type { Obstacle } from '../../state/cluster/obstacle.ts';
 import { CUT_OFF, cutOffSubject, MAX_ADMITTED_KEYS, parseCutOff } from '../../state/cut-offs.ts';
 import { FREEZE_KINDS, type FreezeKind, type Freezes, keySubject } from '../../state/freezes.ts';
 import type { FreezeRow } from '../../state/tables/freeze-rows.ts';
@@ -40,6 +42,7 @@ export interface FreezeServices {
   readonly peersWithoutKeyFreezes: () => readonly string[];
   /** Returns the origins of the members, also stopped ones, that have not announced that they enforce cut-offs. */
   readonly membersWithoutCutOffs: () => readonly string[];
+  readonly clusterObstacle: () => Obstacle | undefined;
 }
 
 const KINDS: readonly FreezeKind[] = [...FREEZE_KINDS, CUT_OFF];
@@ -291,9 +294,12 @@ function enforceableCutOff(services: FreezeServices, subject: string): string {
   }
   const older = services.membersWithoutCutOffs();
   if (older.length === 0) return subject;
+  const obstacle = services.clusterObstacle();
+  if (obstacle !== undefined) throw supportUnknown('cut-off', obstacle);
   throw new Failure(
     'CONFLICT',
     `not every member has announced support for cut-offs: upgrade and start ${older.join(', ')}, or remove a lost member`,
+    { because: 'member-outdated' },
   );
 }
 

@@ -31,8 +31,11 @@ export function serveRepairs(
 ): void {
   const requireCluster = (reason: string): Repairs => {
     requireReason(reason);
-    if (repairs === undefined)
-      throw new Failure('CONFLICT', 'this broker is standalone: lastmile.yaml has no `cluster`');
+    if (repairs === undefined) {
+      throw new Failure('CONFLICT', 'this broker is standalone: lastmile.yaml has no `cluster`', {
+        because: 'standalone',
+      });
+    }
     return repairs;
   };
 

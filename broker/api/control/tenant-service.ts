@@ -65,6 +65,7 @@ export function serveTenants({ serve, change, position }: OperatorMethods, servi
     throw new Failure(
       'CONFLICT',
       'the active policy is missing from the stored policies: an operator must restore their directory from a backup',
+      { because: 'policy-unavailable' },
     );
   }
 
@@ -81,7 +82,7 @@ export function serveTenants({ serve, change, position }: OperatorMethods, servi
       if (issues.length === 0) return own(warnings);
       throw own(issues).length > 0
         ? new PolicyError(own(issues))
-        : new Failure('CONFLICT', CONFLICTS_WITH_POLICY);
+        : new Failure('CONFLICT', CONFLICTS_WITH_POLICY, { because: 'setting-conflict' });
     } catch (cause) {
       if (!(cause instanceof PolicyError)) throw cause;
       throw new Failure(
@@ -103,6 +104,7 @@ export function serveTenants({ serve, change, position }: OperatorMethods, servi
       throw new Failure(
         'BUSY',
         `a tenant may change its file at most ${MAX_CHANGES_AN_HOUR} times an hour: freezes still work`,
+        { because: 'tenant-quota' },
       );
     }
     let before = '';
@@ -113,7 +115,9 @@ export function serveTenants({ serve, change, position }: OperatorMethods, servi
       const current = fileOf(bytes, file.tenant) ?? new Uint8Array();
       replaced ??= current;
       // A retry must not undo a concurrent change of the same file.
-      if (Buffer.compare(current, replaced) !== 0) throw new EditConflict('CONFLICT', CHANGED_MEANWHILE);
+      if (Buffer.compare(current, replaced) !== 0) {
+        throw new EditConflict('CONFLICT', CHANGED_MEANWHILE, { because: 'changed-concurrently' });
+      }
       before = policy().hash;
       return withTenantFile(bytes, file);
     };
@@ -126,7 +130,9 @@ export function serveTenants({ serve, change, position }: OperatorMethods, servi
       const gains = reportedGains(policies(), { before, after: next.hash }, reader);
       return { policyHash: next.hash, gains, unchanged: next.hash === before };
     } catch (cause) {
-      throw cause instanceof PolicyError ? new Failure('CONFLICT', CONFLICTS_WITH_POLICY, { cause }) : cause;
+      throw cause instanceof PolicyError
+        ? new Failure('CONFLICT', CONFLICTS_WITH_POLICY, { because: 'setting-conflict', cause })
+        : cause;
     }
   }
 

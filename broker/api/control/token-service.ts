@@ -105,6 +105,7 @@ function requireStranded(services: LossSources, name: string, stranded: number):
     soleKeys.length === 0
       ? `every key on token ${name} is also served by another token: none is stranded`
       : `${soleKeys.length === 1 ? '1 key has' : `${soleKeys.length} keys have`} no other token in service: ${listed}; switch to versions on another token (${lastmile`keys prepare KEY --token OTHER --reason '…'`}, then activate the new version and deactivate the old one; data encrypted by an earlier version needs that version until it is re-encrypted), or ${lastmile`tokens drain ${name} --stranded ${soleKeys.length} --reason '…'`}`,
+    { because: 'data-at-risk' },
   );
 }
 

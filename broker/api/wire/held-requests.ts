@@ -39,7 +39,12 @@ export class HeldRequests implements Routing {
       (this.#bytes.get(spiffeId) ?? 0) + size > MAX_BYTES_PER_WORKLOAD ||
       this.#allBytes + size > MAX_BYTES
     ) {
-      refuse(reply, new Failure('BUSY', 'too many requests are waiting for this broker to start: try again'));
+      refuse(
+        reply,
+        new Failure('BUSY', 'too many requests are waiting for this broker to start: try again', {
+          because: 'broker-restarting',
+        }),
+      );
       return;
     }
     this.#count(spiffeId, size);

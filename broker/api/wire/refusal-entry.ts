@@ -1,5 +1,6 @@
 /** Audits denials that no handler records, namely undecodable requests and invalid credentials or proofs. */
 
+import { causeOfAuditError } from '../../audit/entry/audit-failure.ts';
 import { AuditError, type AuditLog, type EntryKind } from '../../audit/entry/entry.ts';
 import { asFailure, Failure } from '../../common/errors/failure.ts';
 import type { Log } from '../../common/telemetry/log.ts';
@@ -60,9 +61,14 @@ export async function recordRefusal(
 
 export function failureOf(error: unknown): Failure {
   if (!(error instanceof AuditError)) return asFailure(error);
-  if (error.reason === 'CONFLICT') return new Failure(error.reason, error.message, { cause: error });
+  if (error.reason === 'CONFLICT') {
+    return new Failure(error.reason, error.message, { because: causeOfAuditError(error), cause: error });
+  }
   // The request failed only because the audit log's own key could not sign.
   if (error.reason === 'KEY_UNUSABLE' || error.reason === 'TOKEN_UNREACHABLE')
     return new Failure(error.reason, error.message, { metadata: { key_of: 'log' }, cause: error });
-  return new Failure(error.reason, 'the audit log cannot be written, so nothing is done', { cause: error });
+  return new Failure(error.reason, 'the audit log cannot be written, so nothing is done', {
+    because: causeOfAuditError(error),
+    cause: error,
+  });
 }

@@ -161,7 +161,7 @@ export class Router {
         new Failure(
           'TOKEN_UNREACHABLE',
           'this broker stopped before the result was available: retry with the same request_id',
-          { performed: 'unknown' },
+          { because: 'broker-restarting', performed: 'unknown' },
         ),
       );
       this.cancel(reply);
@@ -352,7 +352,8 @@ export class Router {
   #dispatchAttestation(own: OpenRequest, connected: ConnectedPeer, caller?: Caller): Promise<Uint8Array> {
     const { method, request } = own;
     const { attestation, renewCertificate } = this.#options;
-    const notServed = (): Failure => new Failure('OPERATION_UNSUPPORTED', 'method is not served here');
+    const notServed = (): Failure =>
+      new Failure('OPERATION_UNSUPPORTED', 'method is not served here', { because: 'method-not-served' });
     if (method.name === 'RenewCertificate') {
       if (renewCertificate === undefined) throw notServed();
       return renewCertificate(connected, this.#newCall(own), request.payload);
@@ -387,7 +388,11 @@ export class Router {
       method.service === 'KeyUse'
         ? this.#options.keyUse[method.name as Exclude<keyof RouterOptions['keyUse'], 'signStream'>]
         : this.#options.operators.get(method.path);
-    if (handler === undefined) throw new Failure('OPERATION_UNSUPPORTED', 'method is not served here');
+    if (handler === undefined) {
+      throw new Failure('OPERATION_UNSUPPORTED', 'method is not served here', {
+        because: 'method-not-served',
+      });
+    }
     const around =
       method.service === 'KeyUse' ? undefined : this.#options.clusterMiddleware?.(method, handler);
     return (around ?? handler)(caller, this.#newCall(own), request.payload);

@@ -1,6 +1,7 @@
 /** Builds a page of one subject's audit trail, for both Audit.Export and KeyUse.GetTrail. */
 
 import { parseInstant } from '../../../policy/names/instant.ts';
+import { causeOfAuditError } from '../../audit/entry/audit-failure.ts';
 import { AuditError } from '../../audit/entry/entry.ts';
 import { type ExportedLog, type ExportQuery, exportPage } from '../../audit/export/export-page.ts';
 import { ExportError } from '../../audit/export/page-token.ts';
@@ -52,6 +53,8 @@ export async function trailPage(source: TrailSource, query: ExportQuery, disclos
   } catch (cause) {
     const isCallerVisible =
       cause instanceof ExportError || (cause instanceof AuditError && cause.reason === 'AUDIT_INCONSISTENT');
-    throw isCallerVisible ? new Failure(cause.reason, cause.message, { cause }) : cause;
+    if (!isCallerVisible) throw cause;
+    const because = causeOfAuditError(cause);
+    throw new Failure(cause.reason, cause.message, { because, cause });
   }
 }

@@ -16,6 +16,9 @@ import type { Failure } from '../../common/errors/failure.ts';
 import type { Call } from '../../keyuse/idempotency/call.ts';
 import { codec } from '../../proto/codec.ts';
 import type { KeyUseMethod } from '../../proto/methods.ts';
+import { unavailable } from '../../state/cluster/obstacle-failures.ts';
+import { holdFailure } from '../../state/tables/absence-rows.ts';
+import { wireStatus } from '../wire/status.ts';
 import { keyUseHandlers } from './key-use-service.ts';
 
 type Reply = Readonly<Record<string, unknown>>;
@@ -413,4 +416,44 @@ it.each([
   const ciphertext = Buffer.concat([Buffer.from('lastmile-envelope-v4\n')], bytes);
   const failure = await failureOf(ask(method, { key: 'app/box', ciphertext }));
   expect(failure).toMatchObject({ reason, message: expect.stringContaining(call) });
+});
+
+describe("an error's cause", () => {
+  /** Returns what a unary call and a stream both send. */
+  async function refusalOf(key: string) {
+    const request = { key, algorithm: 'ES256', message: MESSAGE };
+    const [{ error }] = await stream({ requestId: 'r', sign: request });
+    const [unary, streamed] = [wireStatus(await failureOf(ask('Sign', request))), error].map(
+      ({ code, message, details }) => ({
+        code,
+        message,
+        ...codec('google.rpc.ErrorInfo').decode(details[0].value),
+      }),
+    );
+    expect(streamed).toEqual(unary);
+    return unary;
+  }
+
+  it.each([
+    ['member-absent', holdFailure([{ origin: 'secret-member' }])],
+    ['database-unreachable', unavailable({ cause: 'database-unreachable', message: 'secret-host:5432' })],
+    ['state-unwritable', unavailable({ cause: 'replica-unwritable', message: '/secret/state.db' })],
+  ])('reaches a workload as the code %s, without names', async (cause, failure) => {
+    await fixture.create('app/k', 'ES256');
+    vi.spyOn(fixture.keyUse.callerValidator, 'rejectionReason').mockReturnValue(failure);
+    const refusal = await refusalOf('app/k');
+    expect(refusal.metadata).toEqual({ cause, performed: 'no' });
+    expect(JSON.stringify(refusal)).not.toContain('secret');
+  });
+
+  it('does not tell an unknown key from a forbidden one, even if that is frozen', async () => {
+    await fixture.create('app/k', 'ES256');
+    await fixture.create('forbidden/k', 'ES256');
+    vi.spyOn(fixture.freezes, 'isFrozen').mockImplementation((kind) => kind === 'key');
+    expect((await refusalOf('app/k')).metadata.cause).toBe('frozen');
+    const forbidden = await refusalOf('forbidden/k');
+    expect(forbidden.metadata).toEqual({ performed: 'no' });
+    expect(await refusalOf('forbidden/none')).toEqual(forbidden);
+    expect(await refusalOf('app/none')).toEqual(forbidden);
+  });
 });

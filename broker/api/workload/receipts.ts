@@ -2,6 +2,7 @@
 
 import { RecentCache } from '../../../policy/names/recent-cache.ts';
 import { citedApproval } from '../../approvals/audit/used-approval.ts';
+import { causeOfAuditError } from '../../audit/entry/audit-failure.ts';
 import { AuditError, type EntryDraft } from '../../audit/entry/entry.ts';
 import type { LogReader } from '../../audit/reader/log-reader.ts';
 import { leafHash } from '../../audit/tlog/hash.ts';
@@ -108,11 +109,14 @@ async function approvalOf(source: ReceiptSource, use: EntryDraft, leafIndex: num
 function unreadable(cause: unknown): never {
   if (!(cause instanceof AuditError)) throw cause;
   throw new Failure(cause.reason, 'the approval cannot be read from the audit log: ask an auditor', {
+    because: causeOfAuditError(cause),
     cause,
   });
 }
 
 function required(bytes: Uint8Array | undefined, name: string): Uint8Array {
   if (bytes !== undefined) return bytes;
-  throw new Failure('CONFLICT', `the audit log no longer has ${name}, which the approval needs`);
+  throw new Failure('CONFLICT', `the audit log no longer has ${name}, which the approval needs`, {
+    because: 'entries-pruned',
+  });
 }

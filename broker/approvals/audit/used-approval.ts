@@ -64,11 +64,13 @@ export function useRecord(
     votes: votes.map(({ leafIndex }) => leafIndex),
     signatures: signaturesDigest(votes.map(({ signature }) => signature)),
   };
-  if (Buffer.byteLength(JSON.stringify(record)) > MAX_RECORD_BYTES)
+  if (Buffer.byteLength(JSON.stringify(record)) > MAX_RECORD_BYTES) {
     throw new Failure(
       'POLICY_DENIED',
       'the rule requires more approvals than fit in an audit entry: require fewer',
+      { because: 'approval-terms' },
     );
+  }
   return record;
 }
 

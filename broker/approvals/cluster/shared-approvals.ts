@@ -5,6 +5,7 @@ import { Failure } from '../../common/errors/failure.ts';
 import { pruningTime } from '../../common/schedule-clock.ts';
 import { membersWithout } from '../../state/capabilities/members.ts';
 import type { Cluster } from '../../state/cluster/cluster.ts';
+import { publicCauseOf } from '../../state/cluster/obstacle-failures.ts';
 import type { StateStore } from '../../state/sqlite/database.ts';
 import { type Port, portOf } from '../../state/sqlite/port.ts';
 import {
@@ -107,13 +108,13 @@ export class SharedApprovals implements ClusterApprovals {
   }
 
   requireClusterWritable(): void {
-    const { writeBlockedReason } = this.#cluster;
-    if (writeBlockedReason !== undefined)
-      throw new Failure(
-        'STATE_UNAVAILABLE',
-        "approvals are replicated, and this broker cannot currently write to the cluster's shared state",
-        { performed: 'no', cause: new Error(writeBlockedReason) },
-      );
+    const { obstacle } = this.#cluster;
+    if (obstacle === undefined) return;
+    throw new Failure(
+      'STATE_UNAVAILABLE',
+      "approvals are replicated, and this broker cannot currently write to the cluster's shared state",
+      { because: publicCauseOf(obstacle), cause: new Error(obstacle.message) },
+    );
   }
 
   refresh(): Promise<void> {
@@ -194,6 +195,7 @@ export class SharedApprovals implements ClusterApprovals {
       throw new Failure(
         'BUSY',
         'a broker of this cluster is too old for rules with `bind` or `covers: manifest`: ask an operator to upgrade it',
+        { because: 'member-outdated' },
       );
     }
   }

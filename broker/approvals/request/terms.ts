@@ -58,7 +58,9 @@ export function termsOf(
       ? { requester }
       : { requester, onBehalfOf: { subject: onBehalfOf.subject, priorActors: onBehalfOf.priorActors } };
   const binding = quorum.bind && bindClaims(quorum.bind, approvalRequirement.claimSets ?? []);
-  if (binding?.problem !== undefined) throw new Failure('POLICY_DENIED', binding.problem);
+  if (binding?.problem !== undefined) {
+    throw new Failure('POLICY_DENIED', binding.problem, { because: 'approval-terms' });
+  }
   const who = { ...chain, ...(binding?.bound && { bound: binding.bound }) };
   // A standing grant is bound to the context too, so its uses cannot move to another artefact or ticket.
   const signed = signedContext(approvalRequirement);
@@ -84,8 +86,11 @@ export function termsOf(
   const { content } = listing ?? approvalRequirement;
   const problem = listing ? undefined : contentProblem(content, approvalRequirement.attachment);
   if (problem !== undefined) throw new Failure('REQUEST_INVALID', `cannot request approval: ${problem}`);
-  if (content.kind === 'not-shown' && !quorum.blind)
-    throw new Failure('POLICY_DENIED', 'approvers cannot review a bare digest: send the message instead');
+  if (content.kind === 'not-shown' && !quorum.blind) {
+    throw new Failure('POLICY_DENIED', 'approvers cannot review a bare digest: send the message instead', {
+      because: 'approval-terms',
+    });
+  }
   if (context || binding || seats) requireFitsInDocument({ who, context, content, ...seats });
   return {
     ...who,
@@ -148,15 +153,21 @@ export function listingOf({
   | (Manifest & { readonly list: Uint8Array; readonly lines: readonly number[] })
   | undefined {
   if (allowance.quorum?.covers !== 'manifest') return undefined;
-  if (manifest === undefined)
+  if (manifest === undefined) {
     throw new Failure(
       'POLICY_DENIED',
       'the rule approves lists of files: use the `sign-files` command, or send `manifest`',
+      { because: 'approval-terms' },
     );
+  }
   try {
     const parsed = parseManifest(manifest.list);
     const lines = parsed.linesOf(manifest.input);
-    if (lines.length === 0) throw new Failure('POLICY_DENIED', 'the content to sign is not in the list');
+    if (lines.length === 0) {
+      throw new Failure('POLICY_DENIED', 'the content to sign is not in the list', {
+        because: 'approval-terms',
+      });
+    }
     return { ...parsed, list: manifest.list, lines };
   } catch (cause) {
     throw cause instanceof ManifestError ? new Failure('REQUEST_INVALID', cause.message, { cause }) : cause;

@@ -141,7 +141,8 @@ describe('keys', () => {
     const seen: unknown[] = [];
     shell.broker.answers.set('CompromiseKeyVersion', (request) => {
       seen.push(request);
-      if (request['key'] === 'app/b') throw refusal('CONFLICT', 'no', 'app/b#1 is destroyed');
+      if (request['key'] === 'app/b')
+        throw refusal('CONFLICT', 'no', 'app/b#1 is destroyed', { cause: 'key-state' });
       return { version: KEY, log: LOG, active: request['key'] === 'app/c' ? 0 : 4 };
     });
     expect((await shell.run(['keys', 'compromise', 'app/a', '--reason', 'x'])).code).toBe(2);

@@ -6,6 +6,7 @@ import type { ControlClient } from '../../client/control-client.ts';
 import { isRetryable, LastmileError } from '../../client/transport/errors.ts';
 import { lastmile } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
+import type { Cause } from '../../proto/causes.ts';
 import { type ConnectionFlags, withConnection, withControlClient } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
 import { fields, json, printable, write } from '../shared/output.ts';
@@ -55,7 +56,11 @@ async function replace(context: CliContext, client: ControlClient, flags: Flags)
     throw new LastmileError(
       'CONFLICT',
       `${program} did not take over: ${now.problem}. ${serves} as before; fix the problem, then run ${again}`,
-      { code: 'FAILED_PRECONDITION', performed: 'no' },
+      {
+        code: 'FAILED_PRECONDITION',
+        performed: 'no',
+        metadata: { cause: 'upgrade-refused' satisfies Cause },
+      },
     );
   }
   const text = fields([

@@ -1,6 +1,8 @@
 import { expect, it } from 'vitest';
+import { createTestPki } from '../../../test/fakes/pki.ts';
 import { LastmileError } from '../../client/transport/errors.ts';
-import { failureReportOf } from './failure.ts';
+import { loadSvid } from '../../client/transport/svid.ts';
+import { failureReportOf, reportJson } from './failure.ts';
 
 it.each([
   ['RATE_LIMITED', { attempts_left: '0' }, 'this record is locked'],
@@ -12,7 +14,43 @@ it.each([
   ['RATE_LIMITED', { retry_after: '2s' }, 'try again in 2 seconds'],
   ['RATE_LIMITED', { retry_after: '0.02s' }, 'try again in 1 second'],
   ['RATE_LIMITED', { retry_after: '2584711.478s' }, 'try again in 30 days'],
+  ['BUSY', { clock: 'outvoted' }, 'lastmile clock show'],
+  ['BUSY', { cause: 'token-overloaded' }, 'too few sessions'],
+  ['STATE_UNAVAILABLE', { cause: 'member-absent' }, 'start the absent member'],
+  ['CONFLICT', { cause: 'database-unreachable' }, "cannot reach the cluster's database"],
+  ['CREDENTIAL_FROZEN', { cause: 'cut-off' }, 'lastmile ca renew NAME --new-key'],
 ] as const)('the hint for %s with %j says "%s"', (reason, metadata, hint) => {
   const error = new LastmileError(reason, 'failed', { performed: 'no', metadata });
   expect(failureReportOf(error)?.advice).toContain(hint);
 });
+
+it.each([{}, { cause: 'of-a-later-release' }, { cause: 'constructor' }])(
+  'blames nothing for the metadata %j',
+  (metadata) => {
+    const error = new LastmileError('STATE_UNAVAILABLE', 'failed', { performed: 'no', metadata });
+    expect(failureReportOf(error).advice).toBe(
+      'try again later; an operator can find the cause with `lastmile status`',
+    );
+  },
+);
+
+it("does not use the reason's hint for a cause that has none, and keeps the JSON key", () => {
+  const metadata = { cause: 'records-locked' };
+  const error = new LastmileError('RATE_LIMITED', 'failed', { performed: 'no', metadata });
+  expect(reportJson(failureReportOf(error))).toMatchObject({ error: { advice: '', metadata } });
+});
+
+it.each(['certificateFile', 'keyFile', 'trustBundleFile'])(
+  'says what is wrong with the PEM text in %s',
+  async (part) => {
+    const pki = await createTestPki({ trustDomain: 'example.org' });
+    const { certificatePem, keyPem } = await pki.issue({ spiffeId: 'spiffe://example.org/api' });
+    const files = { certificateFile: certificatePem, keyFile: keyPem, trustBundleFile: certificatePem };
+    const adviceFor = async (text: string) =>
+      (await loadSvid({ ...files, [part]: text }).catch(failureReportOf)).advice;
+    for (const separator of ['', ' ', '\\n']) {
+      expect(await adviceFor(files[part].replaceAll('\n', separator))).toContain('restore the line breaks');
+    }
+    expect(await adviceFor(files[part].slice(0, 80))).toContain('correct the file or the PEM text');
+  },
+);

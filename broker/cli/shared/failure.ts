@@ -5,6 +5,8 @@ import { commandName, lastmile } from '../../common/command-hint.ts';
 import { CliError, EXIT, type ExitCode } from '../../common/errors/cli-error.ts';
 import { formatWait } from '../../common/format-span.ts';
 import { InputFileError } from '../../common/text/decode.ts';
+import { causeOf } from '../../proto/causes.ts';
+import { CAUSE_HINTS } from './cause-hints.ts';
 import { type CliCallerType, callerTypeOf } from './connection.ts';
 import { explainCommand } from './denied-request.ts';
 import { printable } from './output.ts';
@@ -22,14 +24,17 @@ interface FailureReport {
   readonly requestId?: string;
   /** The broker's details, such as `limit` and `retry_after`. */
   readonly metadata?: LastmileError['metadata'];
-  readonly advice?: string;
+  readonly advice?: string | undefined;
   readonly explain?: string | undefined;
 }
 
 const EXPLAIN = `${lastmile`attest --explain`} shows the claims that were sent`;
 
-/** The hint for each reason. Hints assume no knowledge of the policy or of the broker's internals. */
-export const REASON_HINTS: Readonly<Record<LastmileReason, string>> = {
+/**
+ * The hint for an error without a known cause, as from an older broker. It must hold for every cause of its reason, and
+ * assumes no knowledge of the policy or of the broker's internals.
+ */
+export const REASON_HINTS: Readonly<Record<LastmileReason, string | undefined>> = {
   SVID_MISSING:
     'check the paths in the client profile, or in --certificate, --private-key and --trust-bundle; with `workloadApi`, check that the agent is running and has an entry for this process',
   SVID_INVALID:
@@ -59,23 +64,23 @@ export const REASON_HINTS: Readonly<Record<LastmileReason, string>> = {
   PROOF_MISMATCH: 'create a proof for this exact request',
   PROOF_EXPIRED: 'create a new proof, and check the clock',
   PROOF_REPLAYED: 'create a new proof for each attempt',
-  CREDENTIAL_FROZEN: `an operator has frozen it, and can see the reason with ${lastmile`freezes`}`,
+  CREDENTIAL_FROZEN: `an operator can see the freeze or cut-off, and its reason, with ${lastmile`freezes`}`,
   POLICY_DENIED: `ask the security team; ${commandName('policy explain')} shows them the cause (a nonexistent key gives the same error), and ${lastmile`keys mine`} lists the keys that you may use`,
   APPROVAL_REQUIRED: 'more approvals are needed before this may run',
   RATE_LIMITED: 'unless the error gives a time, waiting does not help: ask an operator to raise the limit',
   REQUEST_INVALID: 'correct the request; `--help` has an example',
-  CONFLICT: 'review the current state, which the message describes, before you try again',
+  CONFLICT: undefined,
   CIPHERTEXT_REJECTED:
     'check the key, the associated data and the encryption context, and that the file is complete',
-  BUSY: 'try again; if this persists, the tokens have too few sessions for the load',
+  BUSY: `try again; if this persists, ask an operator to check ${lastmile`status`}`,
   KEY_UNUSABLE: `an operator can diagnose the key with ${lastmile`keys show KEY`}`,
-  OPERATION_UNSUPPORTED: 'no token that holds this key supports the operation; use another algorithm or key',
+  OPERATION_UNSUPPORTED: undefined,
   TOKEN_UNREACHABLE: `an operator can find the unreachable token with ${lastmile`tokens list`}`,
   TOKEN_LOGIN_BLOCKED: `an operator must find the token with ${lastmile`tokens list`}, correct its stored PIN, and run ${lastmile`tokens unblock TOKEN --reason '…'`}`,
-  AUDIT_UNAVAILABLE: `the broker cannot write to its audit log or to a mandatory sink, and uses no keys until it can; an operator can find the cause with ${lastmile`status`}`,
+  AUDIT_UNAVAILABLE: `an operator can find the cause with ${lastmile`status`}`,
   AUDIT_INCONSISTENT:
     'the audit log is corrupt or truncated; leave its directory untouched and contact the security team',
-  STATE_UNAVAILABLE: `this broker cannot reach the cluster's shared state: try again, or use another broker; an operator can find the cause with ${lastmile`status`}`,
+  STATE_UNAVAILABLE: `try again later; an operator can find the cause with ${lastmile`status`}`,
   DEADLINE_EXCEEDED: 'try again with a longer --timeout',
   CANCELLED: 'the call was cancelled',
   INTERNAL: "the cause is in the broker's log",
@@ -91,12 +96,12 @@ export const REASON_HINTS: Readonly<Record<LastmileReason, string>> = {
 export const INCONSISTENT_LOG_HINT = `leave the directory untouched and investigate the cause; ${commandName('audit verify --directory')} lists every problem. Restore a complete copy of the audit log, or accept its current state, which is audited: ${lastmile`audit accept --reason '…'`}`;
 
 /** Replaces `REASON_HINTS` for operators, auditors and approvers, who use no keys and whose errors state the cause. */
-const OPERATORS_ADVICE: { readonly [reason in LastmileReason]?: string } = {
+const OPERATORS_ADVICE: typeof REASON_HINTS = {
+  ...REASON_HINTS,
   POLICY_DENIED:
     'select your identity with --as: operators and auditors need a role in the policy, approvers must be enrolled in it, and a workload cannot be any of these',
   REQUEST_INVALID: 'fix the problem that the message describes; `--help` has an example',
-  KEY_UNUSABLE: `no key was created or bound: fix the object as the message describes, or create another key with ${commandName('keys create')}`,
-  OPERATION_UNSUPPORTED: `${commandName('doctor')} tests what a token supports; select another token with --token`,
+  KEY_UNUSABLE: undefined,
   AUDIT_INCONSISTENT: INCONSISTENT_LOG_HINT,
   SVID_UNTRUSTED: `${REASON_HINTS.SVID_UNTRUSTED}; with single sign-on, run ${commandName('login')} again, or check \`people_ca\``,
   TOKEN_UNREACHABLE: `${lastmile`tokens list`} shows which token is unreachable, and why`,
@@ -169,7 +174,7 @@ export function failureReportOf(error: unknown): FailureReport | undefined {
   };
 }
 
-function adviceFor({ reason, metadata }: LastmileError, callerType: CliCallerType): string {
+function adviceFor({ reason, metadata }: LastmileError, callerType: CliCallerType): string | undefined {
   const { request_id: requestId, key_of: keyOf, attempts_left: attemptsLeft } = metadata;
   if (keyOf === 'log')
     return `a problem with the log key stops neither key use nor auditing: ${lastmile`status`} shows its cause and how to fix it`;
@@ -190,7 +195,7 @@ function adviceFor({ reason, metadata }: LastmileError, callerType: CliCallerTyp
   if (metadata['cooldown'] === 'rejected') {
     return `an approver's rejection is final, so address its reason first; to open a new request, ${advise(reason, callerType, metadata)}`;
   }
-  if (metadata['policy'] === 'superseded') return `an operator finds the commands with ${lastmile`status`}`;
+  if (metadata['policy'] === 'superseded') return CAUSE_HINTS['policy-superseded'];
   if (metadata['window'] === 'closed') {
     return 'repeat the request at a time that the rule allows; if there is none, an operator must correct the rule or the clock';
   }
@@ -201,11 +206,21 @@ function adviceFor({ reason, metadata }: LastmileError, callerType: CliCallerTyp
 function advise(
   reason: LastmileReason,
   callerType: CliCallerType,
-  { retry_after: retryAfter, approval, link, profile, clock, state = 'open' }: LastmileError['metadata'],
-): string {
+  metadata: LastmileError['metadata'],
+): string | undefined {
+  const { retry_after: retryAfter, clock } = metadata;
   if (retryAfter !== undefined) return `try again in ${formatWait(Number.parseFloat(retryAfter) * 1000)}`;
-  if (clock === 'needs-accept') return `an operator can compare the clocks with ${lastmile`clock show`}`;
+  if (clock === 'needs-accept' || clock === 'outvoted') return CAUSE_HINTS['clock-uncertain'];
   if (clock !== undefined) return 'try again in a minute';
+  const cause = causeOf({ metadata });
+  return cause === undefined ? reasonHint(reason, callerType, metadata) : CAUSE_HINTS[cause];
+}
+
+function reasonHint(
+  reason: LastmileReason,
+  callerType: CliCallerType,
+  { approval, link, profile, state = 'open' }: LastmileError['metadata'],
+): string | undefined {
   if (reason === 'APPROVAL_REQUIRED' && state !== 'open')
     return 'this request is closed: repeating the command asks the approvers again';
   if (reason === 'APPROVAL_REQUIRED' && approval !== undefined)
@@ -216,7 +231,7 @@ function advise(
     return "the provider accepted you, but the broker did not: ask an operator to compare your groups and the profile's `login` block with the policy, and with `attestation` in lastmile.yaml";
   if (reason === 'POLICY_DENIED' && callerType === 'operator-as-workload')
     return 'operators and auditors cannot use keys: select a workload with --as';
-  return (callerType === 'operator' ? OPERATORS_ADVICE[reason] : undefined) ?? REASON_HINTS[reason];
+  return callerType === 'operator' ? OPERATORS_ADVICE[reason] : REASON_HINTS[reason];
 }
 
 const PERFORMED_TEXT: Readonly<
@@ -234,7 +249,8 @@ const PERFORMED_TEXT: Readonly<
 };
 
 export function reportJson({ exitCode: _, isOperators: __, ...error }: FailureReport): object {
-  return { error };
+  // Scripts may rely on `advice` in every error that has a reason.
+  return { error: error.reason === undefined ? error : { ...error, advice: error.advice ?? '' } };
 }
 
 export function formatReport(report: FailureReport): string {

@@ -18,9 +18,8 @@ import {
   shownPath,
   withoutSecretPath,
 } from '../../common/text/secret-path.ts';
-import { LastmileError } from '../transport/errors.ts';
 import type { SelfSigned } from '../transport/identity-options.ts';
-import { readPem, type SvidOrigin } from '../transport/svid.ts';
+import { pemFaultOf, readPem, type SvidOrigin, unusablePem } from '../transport/svid.ts';
 
 const DAY_MS = 86_400_000;
 
@@ -73,7 +72,7 @@ async function loadOrCreateKey(file: string): Promise<KeyObject> {
     return key;
   } catch (cause) {
     const text = `cannot read or create a P-256 key in \`${shownPath(file)}\`: ${(cause as Error).message}`;
-    throw new LastmileError('SVID_INVALID', text, { code: 'UNAUTHENTICATED', performed: 'no', cause });
+    throw unusablePem(pemFaultOf(file), text, cause);
   }
 }
 

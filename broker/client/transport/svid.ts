@@ -4,6 +4,7 @@ import { createHash, createPrivateKey, type KeyObject, X509Certificate } from 'n
 import { createSecureContext, type SecureContext } from 'node:tls';
 import { InputFileError } from '../../common/text/decode.ts';
 import { readPemSource, shownPath } from '../../common/text/secret-path.ts';
+import type { Cause } from '../../proto/causes.ts';
 import { LastmileError } from './errors.ts';
 
 /** Paths of the PEM files for the workload's X.509-SVID, or the PEM text itself. To renew the SVID, replace the files. */
@@ -60,11 +61,27 @@ const MAX_PEM_BYTES = 4 << 20;
 /** How long an SVID is cached before the origin is read again. */
 const CHECK_EVERY_MS = 1000;
 
-function refused(reason: 'SVID_MISSING' | 'SVID_INVALID' | 'SVID_EXPIRED' | 'SVID_NOT_YET_VALID') {
+function refused(reason: 'SVID_MISSING' | 'SVID_EXPIRED' | 'SVID_NOT_YET_VALID') {
   return (message: string, cause?: unknown): LastmileError =>
     new LastmileError(reason, message, { code: 'UNAUTHENTICATED', performed: 'no', cause });
 }
-const invalid = refused('SVID_INVALID');
+
+/** The error for the client's own certificate, key or trust bundle, which no broker has seen. */
+export function unusablePem(because: Cause, message: string, cause?: unknown): LastmileError {
+  const metadata = { cause: because };
+  return new LastmileError('SVID_INVALID', message, {
+    code: 'UNAUTHENTICATED',
+    performed: 'no',
+    metadata,
+    cause,
+  });
+}
+
+/** Returns why `pem` could not be parsed. */
+export function pemFaultOf(pem: Buffer | string): Cause {
+  const isOneLine = /-----BEGIN [^\n]*-----END /.test(pem.toString());
+  return isOneLine ? 'pem-without-line-breaks' : 'pem-malformed';
+}
 
 interface Contents extends Pems {
   readonly fingerprint: string;
@@ -102,8 +119,9 @@ export async function readPem(file: string, what: string): Promise<Buffer> {
     // Concatenated files can have a byte-order mark before each block.
     return Buffer.from((await readPemSource(file, MAX_PEM_BYTES)).replaceAll('\ufeff', ''));
   } catch (cause) {
-    if (cause instanceof InputFileError)
-      throw invalid(`the ${what} is not a PEM file: ${cause.message}`, cause);
+    if (cause instanceof InputFileError) {
+      throw unusablePem('pem-malformed', `the ${what} is not a PEM file: ${cause.message}`, cause);
+    }
     const code = (cause as NodeJS.ErrnoException).code ?? 'error';
     throw refused('SVID_MISSING')(`cannot read the ${what} \`${shownPath(file)}\`: ${code}`, cause);
   }
@@ -113,12 +131,12 @@ function certificates(pem: Buffer, file: string): X509Certificate[] {
   const blocks = pem.toString('latin1').match(PEM_CERTIFICATE) ?? [];
   if (blocks.length === 0) {
     const why = pem.includes('-----BEGIN CERTIFICATE') ? ': it is indented, commented out or truncated' : '';
-    throw invalid(`\`${file}\` holds no PEM certificate${why}`);
+    throw unusablePem(pemFaultOf(pem), `\`${file}\` holds no PEM certificate${why}`);
   }
   try {
     return blocks.map((block) => new X509Certificate(block));
   } catch (cause) {
-    throw invalid(`\`${file}\` holds a certificate that cannot be parsed`, cause);
+    throw unusablePem(pemFaultOf(pem), `\`${file}\` holds a certificate that cannot be parsed`, cause);
   }
 }
 
@@ -129,10 +147,11 @@ function parse(contents: Contents, files: SvidFiles): Svid {
   try {
     privateKey = createPrivateKey(contents.key);
   } catch (cause) {
-    throw invalid(`\`${files.keyFile}\` holds no private key in PEM`, cause);
+    throw unusablePem(pemFaultOf(contents.key), `\`${files.keyFile}\` holds no private key in PEM`, cause);
   }
   if (!chain[0]!.checkPrivateKey(privateKey)) {
-    throw invalid(
+    throw unusablePem(
+      'key-mismatch',
       `\`${files.keyFile}\` is not the private key of the certificate in \`${files.certificateFile}\``,
     );
   }
@@ -154,7 +173,7 @@ function secureContextOf(contents: Contents, files: SvidFiles): SecureContext {
     return createSecureContext({ cert, key, ca, minVersion: 'TLSv1.3' });
   } catch (cause) {
     const text = `OpenSSL does not accept \`${files.certificateFile}\`, \`${files.keyFile}\` or \`${files.trustBundleFile}\``;
-    throw invalid(`${text}: ${(cause as Error).message}`, cause);
+    throw unusablePem('pem-malformed', `${text}: ${(cause as Error).message}`, cause);
   }
 }
 

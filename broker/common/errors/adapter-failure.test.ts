@@ -21,6 +21,12 @@ const TOLD: Readonly<Record<AdapterReason, readonly [Reason, again: boolean]>> =
   CANCELLED: ['CANCELLED', false],
 };
 
+const CAUSES: Partial<Record<AdapterReason, string>> = {
+  SESSION_LIMIT: 'token-overloaded',
+  QUEUE_FULL: 'token-overloaded',
+  OPERATION_UNSUPPORTED: 'token-unsupported',
+};
+
 describe.each(Object.entries(TOLD) as [AdapterReason, readonly [Reason, boolean]][])(
   'translating the token error %s into a client error',
   (reason, [told, again]) => {
@@ -34,7 +40,7 @@ describe.each(Object.entries(TOLD) as [AdapterReason, readonly [Reason, boolean]
         const failure = toFailure(error);
         expect(failure).toMatchObject({ reason: told, performed, cause: error });
         expect(failure.message).not.toMatch(/CKR_|secret detail|0x/);
-        expect(failure.metadata).toEqual({});
+        expect(failure.metadata).toEqual({ cause: CAUSES[reason] });
         expect(isRetryableAdapterError(error)).toBe(again);
       },
     );

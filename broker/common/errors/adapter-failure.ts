@@ -7,11 +7,12 @@ import {
   MessageTooLong,
   type TokenAdapter,
 } from '../../../hsm-adapters/adapter.ts';
+import type { Cause } from '../../proto/causes.ts';
 import type { Reason } from '../../proto/reasons.ts';
 import { Failure } from './failure.ts';
 
 /** Callers get a reason and a fixed message, never a CKR name. */
-const PUBLIC_FAILURES: Readonly<Record<AdapterReason, { reason: Reason; text: string }>> = {
+const PUBLIC_FAILURES: Readonly<Record<AdapterReason, { reason: Reason; text: string; because?: Cause }>> = {
   REQUEST_INVALID: {
     reason: 'REQUEST_INVALID',
     text: 'the token does not accept this input for this algorithm',
@@ -30,12 +31,13 @@ const PUBLIC_FAILURES: Readonly<Record<AdapterReason, { reason: Reason; text: st
     text: "the token's login is blocked: an operator must unblock it",
   },
   SESSION_LOST: { reason: 'TOKEN_UNREACHABLE', text: 'the session with the token was lost' },
-  SESSION_LIMIT: { reason: 'BUSY', text: 'the token has no free session' },
-  QUEUE_FULL: { reason: 'BUSY', text: 'too much work is waiting for the token' },
+  SESSION_LIMIT: { reason: 'BUSY', text: 'the token has no free session', because: 'token-overloaded' },
+  QUEUE_FULL: { reason: 'BUSY', text: 'too much work is waiting for the token', because: 'token-overloaded' },
   TOKEN_UNREACHABLE: { reason: 'TOKEN_UNREACHABLE', text: 'no token that holds the key can be reached' },
   OPERATION_UNSUPPORTED: {
     reason: 'OPERATION_UNSUPPORTED',
     text: 'no token that holds the key supports this operation',
+    because: 'token-unsupported',
   },
   INVARIANT_BROKEN: { reason: 'INTERNAL', text: 'internal error' },
   DEADLINE_EXCEEDED: { reason: 'DEADLINE_EXCEEDED', text: 'the deadline passed' },
@@ -49,6 +51,12 @@ const REFUSALS: Readonly<Partial<Record<AdapterReason, string>>> = {
   SESSION_LIMIT: 'the token refused the request, and may be busy or over its quota',
 };
 
+function causeOfAdapterError(error: AdapterError): Cause | undefined {
+  if (error instanceof MessageTooLong) return undefined;
+  if (error instanceof DeviceRefusal && error.reason in REFUSALS) return 'token-refused';
+  return PUBLIC_FAILURES[error.reason].because;
+}
+
 export function toFailure(error: unknown): Failure {
   if (error instanceof Failure) return error;
   if (error instanceof AdapterError) {
@@ -56,6 +64,7 @@ export function toFailure(error: unknown): Failure {
     const refusal = error instanceof DeviceRefusal ? REFUSALS[error.reason] : undefined;
     return new Failure(reason, error instanceof MessageTooLong ? error.message : (refusal ?? text), {
       performed: error.performed,
+      because: causeOfAdapterError(error),
       ...(error instanceof MessageTooLong && { metadata: { max_message_bytes: String(error.limit) } }),
       cause: error,
     });
@@ -103,6 +112,6 @@ export function toOperatorFailure(error: unknown, writing?: TokenAdapter): Failu
     writing !== undefined && isStorageSuspect
       ? `token ${writing.name}: ${detail}: the key was not created; check that the token responds and that its storage is not full or read-only, then create it again`
       : `${error instanceof DeviceRefusal ? 'the token refused the request: ' : ''}${detail}`,
-    { performed, cause: error },
+    { performed, because: causeOfAdapterError(error), cause: error },
   );
 }

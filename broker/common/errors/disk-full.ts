@@ -23,5 +23,9 @@ export function describeWriteFailure(cause: unknown): string {
 export function explainDiskFull(failure: Failure): Failure {
   if (failure.reason !== 'INTERNAL' || !isDiskFull(failure)) return failure;
   const { performed, cause } = failure;
-  return new Failure('STATE_UNAVAILABLE', describeWriteFailure(failure), { performed, cause });
+  return new Failure('STATE_UNAVAILABLE', describeWriteFailure(failure), {
+    because: 'disk-full',
+    performed,
+    cause,
+  });
 }

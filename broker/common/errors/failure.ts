@@ -1,6 +1,16 @@
 /** A refusal or error that is returned to the caller. Any layer may throw it. */
 
+import { type Cause, causeOf } from '../../proto/causes.ts';
 import type { Performed, Reason } from '../../proto/reasons.ts';
+
+interface FailureOptions {
+  readonly performed?: Performed;
+  readonly metadata?: Record<string, string>;
+  /** Decides the caller's next step, and is sent as `metadata.cause`. */
+  readonly because?: Cause | undefined;
+  /** The underlying error, which is never sent. */
+  readonly cause?: unknown;
+}
 
 export class Failure extends Error {
   override readonly name = 'Failure';
@@ -9,16 +19,18 @@ export class Failure extends Error {
   /** Sent in ErrorInfo, so it must contain only values that the caller may see. */
   readonly metadata: Readonly<Record<string, string>>;
 
-  constructor(
-    reason: Reason,
-    message: string,
-    options: { performed?: Performed; metadata?: Record<string, string>; cause?: unknown } = {},
-  ) {
+  constructor(reason: Reason, message: string, options: FailureOptions = {}) {
     super(message, options.cause === undefined ? undefined : { cause: options.cause });
     this.reason = reason;
     this.performed = options.performed ?? 'no';
-    this.metadata = options.metadata ?? {};
+    const { metadata = {}, because = inheritedCause(reason, options.cause) } = options;
+    this.metadata = because === undefined ? metadata : { ...metadata, cause: because };
   }
+}
+
+/** A failure that rewords another keeps its cause. One with another reason may be hiding it on purpose. */
+function inheritedCause(reason: Reason, wrapped: unknown): Cause | undefined {
+  return wrapped instanceof Failure && wrapped.reason === reason ? causeOf(wrapped) : undefined;
 }
 
 interface UnmetRequirements {
@@ -59,5 +71,7 @@ export function asFailure(error: unknown): Failure {
 
 /** The request was not performed, and can be retried at the replacement broker. */
 export function brokerShuttingDown(): Failure {
-  return new Failure('BUSY', 'this broker is shutting down or being replaced: send the request again');
+  return new Failure('BUSY', 'this broker is shutting down or being replaced: send the request again', {
+    because: 'broker-restarting',
+  });
 }

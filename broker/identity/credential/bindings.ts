@@ -46,6 +46,7 @@ export function createBearerBinder(
     const bound = await bind(claims).catch((cause: unknown) => {
       if (cause instanceof Failure) throw cause;
       throw new Failure('AUDIT_UNAVAILABLE', 'the state cannot be written, so no bearer token is bound', {
+        because: 'state-unwritable',
         cause,
       });
     });

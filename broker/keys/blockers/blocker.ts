@@ -7,6 +7,7 @@ import { z } from 'zod';
 import { lastmile } from '../../common/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import { CLOCK_SLACK_MS, type ScheduleClock } from '../../common/schedule-clock.ts';
+import type { Cause } from '../../proto/causes.ts';
 import type { Reason } from '../../proto/reasons.ts';
 
 /** It becomes an argument of a command, so it must not look like an option. */
@@ -85,11 +86,52 @@ export function problemText(blocker: Blocker | undefined): string {
   return blocker === undefined ? '' : `${blocker.fact}${blocker.advice ?? ''}`;
 }
 
+/** The cause that the caller of a blocked request gets. */
+const PUBLIC_CAUSES: Readonly<Record<Blocker['id'], Cause | undefined>> = {
+  'key-change-frozen': 'frozen',
+  'key-change-token-draining': 'token-state',
+  'key-change-token-down': 'token-state',
+  'key-change-token-missing': 'token-state',
+  'rotation-token-affected': 'token-state',
+  'rotation-replica-replaced': 'object-unsuitable',
+  'key-change-postponed': 'clock-uncertain',
+  'key-change-clock-uncertain': 'clock-uncertain',
+  'schedule-future-dated': 'clock-uncertain',
+  'key-change-awaits-member': 'member-silent',
+  'key-change-awaits-upgrade': 'member-outdated',
+  'key-change-awaits-final-log': 'data-at-risk',
+  'destruction-has-gaps': 'data-at-risk',
+  'destruction-loses-data': 'data-at-risk',
+  'destruction-still-read': 'data-at-risk',
+  'rotation-paused': 'rotation-waiting',
+  'rotation-awaits-clients': 'rotation-waiting',
+  'rotation-awaits-signers': 'rotation-waiting',
+  'rotation-awaits-confirmation': 'rotation-waiting',
+  'rotation-needs-confirmation': 'rotation-waiting',
+  'rotation-postponed-by-restore': 'rotation-waiting',
+  'rotation-needs-approval': 'rotation-waiting',
+  'rotation-refused-by-clients': 'rotation-waiting',
+  'rotation-stopped': 'rotation-waiting',
+  'rotation-needs-issuer-certificate': 'rotation-waiting',
+  'rotation-version-suspended': 'key-state',
+  'rotation-version-unsuitable': 'key-state',
+  'rotation-version-lost': 'key-state',
+  'rotation-key-out-of-use': 'key-state',
+  'rotation-held-by-unknown-version': 'key-state',
+  'rotation-refused-by-policy': 'setting-conflict',
+  'retirement-needs-approval': 'approval-terms',
+  // These only describe another error, or a delay.
+  'key-change-awaits-cluster': undefined,
+  'key-change-blocked': undefined,
+  'rotation-overdue': undefined,
+  'schedule-stalled': undefined,
+};
+
 export class Blocked extends Failure {
   readonly blocker: Blocker;
 
   constructor(blocker: Blocker, reason: Reason = 'CONFLICT') {
-    super(reason, problemText(blocker));
+    super(reason, problemText(blocker), { because: PUBLIC_CAUSES[blocker.id] });
     this.blocker = blocker;
   }
 }

@@ -9,6 +9,7 @@ import { randomUUID } from 'node:crypto';
 import { z } from 'zod';
 import { Failure } from '../../common/errors/failure.ts';
 import type { Cluster, Peer } from '../../state/cluster/cluster.ts';
+import { publicCauseOf } from '../../state/cluster/obstacle-failures.ts';
 import { Blocked } from '../blockers/blocker.ts';
 import { waitForCluster } from './leader-tasks.ts';
 
@@ -95,10 +96,13 @@ export class PeerQueries implements Disposable {
     }
     queryOptions.signal?.throwIfAborted();
     // Check our own database connection first: without it, every peer appears to be down.
-    if (cluster.writeBlockedReason !== undefined)
+    const { obstacle } = cluster;
+    if (obstacle !== undefined) {
       throw new Failure('STATE_UNAVAILABLE', `cannot ask the other brokers ${topic.words}`, {
-        cause: new Error(cluster.writeBlockedReason),
+        because: publicCauseOf(obstacle),
+        cause: new Error(obstacle.message),
       });
+    }
     const down = asked().find((peer) => !peer.isLive && answerOf(peer) === undefined);
     if (down !== undefined) {
       throw missingResponse(

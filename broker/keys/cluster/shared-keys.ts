@@ -136,10 +136,12 @@ export class SharedKeys implements OtherBrokers, Disposable {
     } catch (cause) {
       // If another broker's record won, the store applied it before it rejected ours.
       if (!(cause instanceof Failure)) await catalog.reload(version.name);
-      if (!(cause instanceof Failure) && catalog.find(version.name, version.version) !== undefined)
+      if (!(cause instanceof Failure) && catalog.find(version.name, version.version) !== undefined) {
         throw new Failure('CONFLICT', `${version.id} was created at another broker at the same time`, {
+          because: 'changed-concurrently',
           cause,
         });
+      }
       if (!(cause instanceof Failure) || cause.performed !== 'unknown') throw cause;
       throw new Failure(
         cause.reason,
@@ -158,11 +160,13 @@ export class SharedKeys implements OtherBrokers, Disposable {
     if (this.#options.catalog.find(next.name, 0) === undefined) return;
     const answers = [...(await this.#ask(next, ANSWER_MS))];
     const lacking = answers.filter(([, { isProven, usesKey }]) => usesKey && !isProven);
-    if (lacking.length > 0)
+    if (lacking.length > 0) {
       throw new Failure(
         'CONFLICT',
         `${next.id} is not activated: broker ${lacking.map(([origin]) => origin).join(', ')} uses the key, but none of its tokens has verified this version`,
+        { because: 'token-state' },
       );
+    }
   }
 
   /**
@@ -177,10 +181,15 @@ export class SharedKeys implements OtherBrokers, Disposable {
 
   /** @throws Failure CONFLICT if a live peer still has a token for the key; STATE_UNAVAILABLE */
   async requireLost(name: string): Promise<void> {
-    for (const version of this.#options.catalog.versions(name).filter(({ state }) => isInService(state)))
-      for (const [origin, answer] of await this.#ask(version, ANSWER_MS))
-        if (!answer.isLost)
-          throw new Failure('CONFLICT', `${version.id} is not lost: broker ${origin} has a token for it`);
+    for (const version of this.#options.catalog.versions(name).filter(({ state }) => isInService(state))) {
+      for (const [origin, answer] of await this.#ask(version, ANSWER_MS)) {
+        if (!answer.isLost) {
+          throw new Failure('CONFLICT', `${version.id} is not lost: broker ${origin} has a token for it`, {
+            because: 'token-state',
+          });
+        }
+      }
+    }
   }
 
   /** @throws Failure CONFLICT if a live peer still has the token; STATE_UNAVAILABLE */
@@ -188,8 +197,13 @@ export class SharedKeys implements OtherBrokers, Disposable {
     for (const [origin, has] of await this.peerQueries.query(HAS_TOKEN, serial, {
       of: 'live',
       limitMs: ANSWER_MS,
-    }))
-      if (has) throw new Failure('CONFLICT', `broker ${origin} has a token with that serial: it is not gone`);
+    })) {
+      if (has) {
+        throw new Failure('CONFLICT', `broker ${origin} has a token with that serial: it is not gone`, {
+          because: 'token-state',
+        });
+      }
+    }
   }
 
   [Symbol.dispose](): void {
@@ -201,8 +215,11 @@ export class SharedKeys implements OtherBrokers, Disposable {
   async #requireNewest(name: string, expected: number): Promise<void> {
     await this.catchUp();
     const newest = this.#options.catalog.versions(name).at(-1);
-    if (newest !== undefined && newest.version !== expected)
-      throw new Failure('CONFLICT', `${newest.id} was created at another broker at the same time`);
+    if (newest !== undefined && newest.version !== expected) {
+      throw new Failure('CONFLICT', `${newest.id} was created at another broker at the same time`, {
+        because: 'changed-concurrently',
+      });
+    }
   }
 
   #ask({ name, version }: KeyVersion, limitMs: number) {

@@ -214,7 +214,11 @@ export class SharedUses {
     const { origin } = query;
     const asking = { of: 'listed', only: [origin], limitMs: COUNT_MS, signal } as const;
     const page = (await this.#peerQueries.query(DIGESTS, query, asking)).get(origin);
-    if (!page) throw new Failure('CONFLICT', `broker ${origin} left the cluster during the count: try again`);
+    if (!page) {
+      throw new Failure('CONFLICT', `broker ${origin} left the cluster during the count: try again`, {
+        because: 'changed-concurrently',
+      });
+    }
     return page;
   }
 

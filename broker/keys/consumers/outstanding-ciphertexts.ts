@@ -3,6 +3,7 @@
 import { ENCRYPTING } from '../../../policy/operations.ts';
 import { isSharedDataKey } from '../../audit/entry/entry-details.ts';
 import type { Entry } from '../../audit/entry/entry-format.ts';
+import { lastmile } from '../../common/command-hint.ts';
 import type { KeyVersion } from '../key-catalog.ts';
 import { isImported } from '../provenance.ts';
 import { digestAsNumber, hasSubset, sumOf } from './digest-sums.ts';
@@ -308,9 +309,9 @@ export class Count {
 }
 
 /** Explains why the count cannot reach zero. Empty if the version has no shared data key. */
-export function sharingReason({ shared }: Outstanding): string {
+export function sharingReason(id: string, { shared, total }: Outstanding): string {
   if (shared === undefined) return '';
-  return `the log does not show how many values use each shared data key (${shared} in all). Those keys stay in the count: re-encrypt all your data, and then destroy the version with --abandon and the total`;
+  return `the log does not show how many values use each shared data key (${shared} in all). Those keys stay in the count: re-encrypt all your data, and then destroy the version with ${lastmile`keys destroy ${id} --abandon ${total} --reason '…'`}`;
 }
 
 /** Explains why ciphertexts may exist that this log does not record. Empty if all were created through this broker. */

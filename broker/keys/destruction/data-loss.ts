@@ -77,13 +77,18 @@ export function requireComplete(
   gaps: readonly CountGap[],
   without: readonly string[],
   uncounted: readonly UncountedMember[] = [],
+  requested?: AcceptedLoss,
 ): void {
   const open = gaps.filter(({ id }) => !without.includes(id));
   if (open.length === 0) return;
   const what = `${name}@${version} may have ciphertexts`;
   const reasons = `, because ${reasonsOf(open)}`;
-  const advice =
-    '. Re-encrypt all your data. Then, to accept the loss of any that remain, destroy the version with --despite-gaps';
+  // A scheduled destruction has no request. Its alarm has the commands.
+  const how =
+    requested === undefined
+      ? '--despite-gaps'
+      : destroyCommand(`${name}@${version}`, { ...requested, despiteGaps: true });
+  const advice = `. Re-encrypt all your data. Then, to accept the loss of any that remain, destroy the version with ${how}`;
   const awaited = uncounted.find(({ origin, isAwaited }) => isAwaited && !without.includes(origin));
   if (awaited === undefined) {
     throw new Blocked({
@@ -104,7 +109,7 @@ export async function checkDataLoss(
   sources: DataLossSources,
   signal: AbortSignal,
 ): Promise<CheckedLoss> {
-  const { abandoned, without = [], despiteGaps = false } = accepted;
+  const { without = [], despiteGaps = false } = accepted;
   const { reader, sharedUses, clock } = sources;
   const id = `${current.name}@${current.version}`;
   const isTrusted = current.compromisedAt === '';
@@ -115,28 +120,37 @@ export async function checkDataLoss(
     throw new Failure(
       'CONFLICT',
       `a JWT or certificate of ${id} is valid until ${new Date(expiresAt).toISOString()}: wait until then, or revoke the version with ${lastmile`keys compromise ${id} --reason '…'`}`,
+      { because: 'data-at-risk' },
     );
   }
   const outstanding = await outstandingIn(sources, current, [], signal);
   const { reads } = outstanding;
-  if (!despiteGaps) requireComplete(current, outstanding.gaps, without);
+  if (!despiteGaps) requireComplete(current, outstanding.gaps, without, [], accepted);
   const countGaps = outstanding.gaps.map((gap) => gap.id);
   const gaps = [...outstanding.gaps, ...gapsBeyond(reads, countGaps)];
   const needless = without.find((named) => !gaps.some((gap) => gap.id === named));
   if (needless !== undefined) {
-    throw new Failure('CONFLICT', `the count for ${id} does not lack ${needless}: omit --without`);
+    const command = destroyCommand(id, {
+      ...accepted,
+      without: without.filter((named) => named !== needless),
+    });
+    throw new Failure('CONFLICT', `the count for ${id} does not lack ${needless}: run ${command}`, {
+      because: 'data-at-risk',
+    });
   }
-  requireAbandoned(id, outstanding, abandoned);
+  requireAbandoned(id, outstanding, accepted);
   requireUnread(id, reads, accepted);
   return { gaps, reads: reads.stopping, readWarning: readWarning(id, reads, clock) };
 }
 
-function requireAbandoned(id: string, outstanding: Outstanding, abandoned: number): void {
+function requireAbandoned(id: string, outstanding: Outstanding, accepted: AcceptedLoss): void {
   const { total, movedElsewhere = 0 } = outstanding;
-  if (total === abandoned) return;
-  const sharing = sharingReason(outstanding);
+  if (total === accepted.abandoned) return;
+  const sharing = sharingReason(id, outstanding);
   if (sharing !== '') {
-    throw new Failure('CONFLICT', `${id} counts ${total} ciphertexts, and there may be more: ${sharing}`);
+    throw new Failure('CONFLICT', `${id} counts ${total} ciphertexts, and there may be more: ${sharing}`, {
+      because: 'data-at-risk',
+    });
   }
   const atMost =
     movedElsewhere === 0 ? '' : ` (up to ${movedElsewhere} of them were re-encrypted at another broker)`;
@@ -144,7 +158,8 @@ function requireAbandoned(id: string, outstanding: Outstanding, abandoned: numbe
     'CONFLICT',
     total === 0
       ? `${id} has no outstanding ciphertexts: do not abandon any`
-      : `${total} ciphertexts would be lost with ${id}${atMost}: see ${lastmile`keys outstanding ${id}`}, and re-encrypt them, or abandon exactly ${total}`,
+      : `${total} ciphertexts would be lost with ${id}${atMost}: see ${lastmile`keys outstanding ${id}`}, and re-encrypt them, or abandon exactly ${total} with ${destroyCommand(id, { ...accepted, abandoned: total })}`,
+    { because: 'data-at-risk' },
   );
 }
 
@@ -161,6 +176,7 @@ function requireUnread(id: string, reads: RecentReads, accepted: AcceptedLoss): 
   throw new Failure(
     'CONFLICT',
     `${id} ${readProblem(read, gaps)}. A read counts for 30 days, or until the next rewrap. To accept the loss of any data that still needs the version, run ${command}`,
+    { because: 'data-at-risk' },
   );
 }
 

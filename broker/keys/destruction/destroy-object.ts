@@ -44,20 +44,24 @@ export async function destroyObject(
         return error.message;
       },
     );
-    if (finding !== undefined)
+    if (finding !== undefined) {
       throw new Failure(
         'CONFLICT',
         `a different object has its CKA_ID on token ${token.name} and was not destroyed: ${finding}`,
+        { because: 'object-unsuitable' },
       );
+    }
     await recorded(() => token.administration.destroyBound(REF, object.publicKey));
   });
-  if (wasThere && (await withObject(token, held)))
-    throw new Failure('CONFLICT', `the object is still on token ${token.name}`);
+  if (wasThere && (await withObject(token, held))) {
+    throw new Failure('CONFLICT', `the object is still on token ${token.name}`, { because: 'token-state' });
+  }
   for (const other of others) if (await withObject(token, other)) return wasThere;
   if (others.length === 0) return wasThere;
   throw new Failure(
     'CONFLICT',
     `token ${token.name} finds none of its keys: cannot confirm that this one is destroyed`,
+    { because: 'token-state' },
   );
 }
 

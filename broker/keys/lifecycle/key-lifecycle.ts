@@ -133,8 +133,11 @@ export class KeyLifecycle {
       const at = isMarked ? rollbackTime(new Date().toISOString()) : undefined;
       const changed = await this.#catalog.changeStates([current], to, others, step, at);
       if (changed !== undefined) return changed[0]!;
-      if (step !== undefined)
-        throw new Failure('CONFLICT', `${current.id} or its rotation has changed at another broker`);
+      if (step !== undefined) {
+        throw new Failure('CONFLICT', `${current.id} or its rotation has changed at another broker`, {
+          because: 'changed-concurrently',
+        });
+      }
     }
   }
 
@@ -173,7 +176,7 @@ export class KeyLifecycle {
     const fact = `${name}#${remaining} is not active: ${id} is kept in use`;
     if (state === 'suspended')
       throw new Blocked({ id: 'rotation-version-suspended', fact, version: remaining });
-    throw new Failure('CONFLICT', fact);
+    throw new Failure('CONFLICT', fact, { because: 'key-state' });
   }
 
   #requireServed(version: KeyVersion): void {
@@ -182,7 +185,7 @@ export class KeyLifecycle {
     const holders = version.objects.flatMap(({ tokenSerial }) => this.#keys.tokenOf(tokenSerial) ?? []);
     const away = holders.find((token) => !isServing(token));
     if (away !== undefined) throw new Blocked({ ...tokenBlocker(away), fact });
-    throw new Failure('CONFLICT', fact);
+    throw new Failure('CONFLICT', fact, { because: 'token-state' });
   }
 
   /**
@@ -204,18 +207,22 @@ export class KeyLifecycle {
       transition === 'deactivate' &&
       current.state === 'pre-activation' &&
       tokensMissingVersion(current, this.#keys).length > 0;
-    if (!isDiscarded && !isAllowed(transition, current))
+    if (!isDiscarded && !isAllowed(transition, current)) {
       throw new Failure(
         'CONFLICT',
         `${current.id} is ${isRolledBack(current) ? 'rolled back' : current.state}${transitionHint(current, transition)}`,
+        { because: 'key-state' },
       );
+    }
     if (remaining !== 0) this.#requireActive(current, remaining);
     if (transition !== 'activate') return current;
     this.#refuseReplaced(current);
     this.#requireServed(current);
     const earlier = this.#catalog.versions(name).filter((one) => one.version < version);
     const rejectionReason = this.#activationBlocker(current, earlier);
-    if (rejectionReason !== undefined) throw new Failure('CONFLICT', rejectionReason);
+    if (rejectionReason !== undefined) {
+      throw new Failure('CONFLICT', rejectionReason, { because: 'key-state' });
+    }
     return current;
   }
 }

@@ -65,6 +65,7 @@ export class MinDecryptVersions {
     return new Failure(
       'KEY_UNUSABLE',
       `version ${version} is below the key's min_decrypt_version, ${this.of(name)}; an operator can allow it with ${lowerCommand(name, version)}`,
+      { because: 'key-state' },
     );
   }
 
@@ -87,7 +88,9 @@ export class MinDecryptVersions {
         way === 'raise'
           ? `${lowerCommand(key, to)} lowers`
           : `${lastmile`keys min-decrypt-version ${id} --reason '…'`} raises`;
-      throw new Failure('CONFLICT', `min_decrypt_version of ${key} is ${now}: ${other} it`);
+      throw new Failure('CONFLICT', `min_decrypt_version of ${key} is ${now}: ${other} it`, {
+        because: 'key-state',
+      });
     }
     const active = versions.find(({ version, state }) => version < to && state === 'active');
     if (way === 'raise' && active !== undefined) {
@@ -95,6 +98,7 @@ export class MinDecryptVersions {
       throw new Failure(
         'CONFLICT',
         `${id} still encrypts: once a later version is active, ${lastmile`keys deactivate ${id} --reason '…'`}`,
+        { because: 'key-state' },
       );
     }
     return now;
@@ -117,8 +121,11 @@ export class MinDecryptVersions {
     if (to < from) await storeOnce();
     else if (this.#isShared) await storeOnce().catch((error: unknown) => this.#failUnshared(key, error));
     else await this.#writes.restrict({ about, outcome: `${about} is ${to}`, apply, write });
-    if (this.of(key) !== to)
-      throw new Failure('CONFLICT', `${about} is ${this.of(key)} by now: run the command again`);
+    if (this.of(key) !== to) {
+      throw new Failure('CONFLICT', `${about} is ${this.of(key)} by now: run the command again`, {
+        because: 'changed-concurrently',
+      });
+    }
   }
 
   /** Adds to a failed write that this broker enforces the raise all the same. The call stays safe to retry. */

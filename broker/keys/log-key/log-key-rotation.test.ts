@@ -302,7 +302,7 @@ describe('ES256 log keys', () => {
 
   it('suggests ES256 for a token without EdDSA', async () => {
     Object.assign(fixture.keys.tokens[1]!.info, { algorithms: ['ES256'] });
-    await expect(rotate()).rejects.toThrow('use --algorithm ES256');
+    await expect(rotate()).rejects.toThrow(/lastmile audit rotate-key --token \S+ --algorithm ES256/);
   });
 });
 

@@ -50,6 +50,7 @@ export function logKeySteps(options: LogKeyOptions): LogKeySteps {
     throw new Failure(
       'CONFLICT',
       `the log has no key that can sign for its successor: create one with ${lastmile`keys create ${key} --purpose sign --algorithm Ed25519`} ${OR_ES256} and distribute it to verifiers`,
+      { because: 'key-state' },
     );
   };
 
@@ -57,7 +58,11 @@ export function logKeySteps(options: LogKeyOptions): LogKeySteps {
     const method = state === 'active' ? 'Admin.ActivateKeyVersion' : 'Admin.DeactivateKeyVersion';
     return auditedKeyChange(method, requester, { version: version.version, state }, options, async () => {
       const [changed] = (await catalog.changeStates([version], state)) ?? [];
-      if (changed === undefined) throw new Failure('CONFLICT', `${version.id} has changed meanwhile`);
+      if (changed === undefined) {
+        throw new Failure('CONFLICT', `${version.id} has changed meanwhile`, {
+          because: 'changed-concurrently',
+        });
+      }
       return changed;
     });
   };
@@ -92,11 +97,12 @@ export function logKeySteps(options: LogKeyOptions): LogKeySteps {
       const token = named || holdersOf(version, keys)[0]!;
       const [nextAlgorithm] = administration.checkNextLogKey(token, algorithm)[0].algorithms;
       const cachedMs = STATUS_MAX_AGE_SECONDS * 1000;
-      if (overlapMs < cachedMs && !isUrgent && options.isPublishing())
+      if (overlapMs < cachedMs && !isUrgent && options.isPublishing()) {
         throw new Failure(
           'REQUEST_INVALID',
-          `verifiers may keep /jwks.json for ${formatDuration(cachedMs)}: a shorter overlap needs --no-wait`,
+          `verifiers may keep /jwks.json for ${formatDuration(cachedMs)}: a shorter overlap needs ${lastmile`audit rotate-key --token ${token} --algorithm ${String(nextAlgorithm)} --overlap ${Math.ceil(overlapMs / 1000)}s --no-wait --reason '…'`}`,
         );
+      }
       return {
         ...URGENT,
         key,
@@ -156,11 +162,13 @@ export function logKeySteps(options: LogKeyOptions): LogKeySteps {
         next?.state === 'pre-activation'
           ? !isLost(next, keys) && (await signers.isHandedTo(next))
           : next?.state === 'active';
-      if (next !== undefined && isFinal)
+      if (next !== undefined && isFinal) {
         throw new Failure(
           'CONFLICT',
           `${next.id} has taken over, and a retired key cannot be restored: rotate again with ${lastmile`audit rotate-key --reason '…'`}`,
+          { because: 'key-state' },
         );
+      }
       await retireOthers(row);
     },
   };

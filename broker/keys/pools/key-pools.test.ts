@@ -73,7 +73,10 @@ it.each(['cut off', 'held'])(
       a.line.isCut = true;
       await once(a, () => a.cluster.writeBlockedReason !== undefined);
     }
-    expect(() => pools.requireSupport()).toThrow(expect.objectContaining({ reason: 'STATE_UNAVAILABLE' }));
+    const metadata = { cause: state === 'held' ? 'member-absent' : 'database-unreachable' };
+    expect(() => pools.requireSupport()).toThrow(
+      expect.objectContaining({ reason: 'STATE_UNAVAILABLE', metadata }),
+    );
   },
 );
 

@@ -5,7 +5,7 @@ import { operationsReturning } from '../../../policy/operations.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import { membersWithout, requireCapability } from '../../state/capabilities/members.ts';
 import type { Cluster } from '../../state/cluster/cluster.ts';
-import { unavailable } from '../../state/cluster/member/sender.ts';
+import { unavailable } from '../../state/cluster/obstacle-failures.ts';
 import type { Freezes } from '../../state/freezes.ts';
 import type { StateStore } from '../../state/sqlite/database.ts';
 import { type Port, portOf } from '../../state/sqlite/port.ts';
@@ -37,9 +37,7 @@ interface KeyPoolsOptions {
   readonly catalog: Pick<KeyCatalog, 'find' | 'versions' | 'names' | 'namesWithin'>;
   readonly keys: TokenKeys;
   readonly freezes: Pick<Freezes, 'isFrozen'>;
-  readonly cluster:
-    | Pick<Cluster, 'peers' | 'isSwitchedOver' | 'confirmed' | 'writeBlockedReason' | 'hold'>
-    | undefined;
+  readonly cluster: Pick<Cluster, 'peers' | 'isSwitchedOver' | 'confirmed' | 'obstacle' | 'hold'> | undefined;
 }
 
 /** Reads come from the local state by primary key, and only for pool keys. */
@@ -97,19 +95,26 @@ export class KeyPools {
     if (!SIGNING.has(operation) || !isPoolKeyName(version.name)) return undefined;
     const found = this.stateOf(version.name);
     if (found.state !== 'claimed' || found.workload !== workload) {
-      return new Failure('KEY_UNUSABLE', 'this is a pool key, and this workload holds no claim on it');
+      return new Failure('KEY_UNUSABLE', 'this is a pool key, and this workload holds no claim on it', {
+        because: 'key-pool',
+      });
     }
     if (found.version === version.version) return undefined;
     return new Failure(
       'KEY_UNUSABLE',
       `only the claimed version of this pool key signs: name version ${found.version}`,
+      { because: 'key-pool' },
     );
   }
 
   #claimProblem(key: string): Failure | undefined {
-    if (!isPoolKeyName(key)) return new Failure('KEY_UNUSABLE', 'this is not a pool key');
+    if (!isPoolKeyName(key)) {
+      return new Failure('KEY_UNUSABLE', 'this is not a pool key', { because: 'key-pool' });
+    }
     const { state } = this.stateOf(key);
-    return state === 'unclaimed' ? undefined : new Failure('KEY_UNUSABLE', `this pool key is ${state}`);
+    return state === 'unclaimed'
+      ? undefined
+      : new Failure('KEY_UNUSABLE', `this pool key is ${state}`, { because: 'key-pool' });
   }
 
   /** An older member would stop at the record, and let anyone sign. @throws Failure CONFLICT, STATE_UNAVAILABLE */
@@ -118,8 +123,8 @@ export class KeyPools {
     if (cluster === undefined) return;
     if (membersWithout(cluster, 'claim-key').length === 0) return;
     // An outage or a failover can hide the heartbeat of a member that does support claims.
-    const { writeBlockedReason, hold } = cluster;
-    if (writeBlockedReason !== undefined) throw unavailable(writeBlockedReason);
+    const { obstacle, hold } = cluster;
+    if (obstacle !== undefined) throw unavailable(obstacle);
     if (hold !== undefined) throw hold;
     requireCapability(cluster, 'claim-key');
   }

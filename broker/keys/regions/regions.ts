@@ -38,6 +38,7 @@ export class Regions {
     throw new Failure(
       'CONFLICT',
       `${key} has \`residency: ${this.residencyOf(key)}\`, and ${others.join(', ')}: name tokens of that region`,
+      { because: 'setting-conflict' },
     );
   }
 }

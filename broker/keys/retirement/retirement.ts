@@ -87,10 +87,16 @@ export class Retirement {
   /** Durable when it resolves. @throws Failure CONFLICT if the version has changed, or an older broker runs */
   async retire(version: KeyVersion): Promise<KeyVersion> {
     const obstacle = problemText(await this.awaitedLog(version)) || this.obstacle(version);
-    if (obstacle !== undefined) throw new Failure('CONFLICT', `${version.id} is not retired: ${obstacle}`);
+    if (obstacle !== undefined) {
+      throw new Failure('CONFLICT', `${version.id} is not retired: ${obstacle}`, { because: 'data-at-risk' });
+    }
     const at = retirementTime(version.stateSince);
     const changed = await this.#options.catalog.changeStates([version], 'deactivated', [], undefined, at);
-    if (changed?.[0] === undefined) throw new Failure('CONFLICT', `${version.id} has changed meanwhile`);
+    if (changed?.[0] === undefined) {
+      throw new Failure('CONFLICT', `${version.id} has changed meanwhile`, {
+        because: 'changed-concurrently',
+      });
+    }
     return changed[0];
   }
 }

@@ -211,15 +211,18 @@ export class Rotations {
     const { catalog, terms } = this.#options;
     const [row, state] = [this.#rows.get(key), catalog.find(key, version)?.state];
     if (state === 'active') return false;
-    if (terms(key)?.rotation.needs === undefined)
+    if (terms(key)?.rotation.needs === undefined) {
       throw new Failure(
         'CONFLICT',
         `${key} needs no confirmation, because the policy sets no \`rotation.needs\` for it`,
+        { because: 'nothing-to-do' },
       );
+    }
     if (state === 'pre-activation' && row?.version === version) return !isConfirmed(row);
     throw new Failure(
       'CONFLICT',
       `no rotation waits for version ${version} of ${key}; ${lastmile`keys show ${key}`} lists its versions`,
+      { because: 'nothing-to-do' },
     );
   }
 
@@ -423,11 +426,13 @@ export class Rotations {
 
   #rowOf(key: string): RotationRow {
     const row = this.#rows.get(key);
-    if (row === undefined)
+    if (row === undefined) {
       throw new Failure(
         'CONFLICT',
         `${key} is not rotating; ${lastmile`keys show ${key}`} lists its versions`,
+        { because: 'nothing-to-do' },
       );
+    }
     return row;
   }
 
@@ -618,7 +623,9 @@ export class Rotations {
     if (this.#shared !== undefined) await this.#reload([key]);
     else if (isDone) this.#remember(key, row);
     const why = this.#shared === undefined ? 'ended' : 'changed at another broker: check it again';
-    if (!isDone) throw new Failure('CONFLICT', `the rotation of ${key} has ${why}`);
+    if (!isDone) {
+      throw new Failure('CONFLICT', `the rotation of ${key} has ${why}`, { because: 'changed-concurrently' });
+    }
   }
 
   #remember(key: string, row: RotationRow | undefined): void {

@@ -21,10 +21,11 @@ export function rollbackTarget(next: KeyVersion, { catalog, minDecrypt }: Source
     throw new Failure(
       'CONFLICT',
       `no earlier version of ${key} is active, so the rotation cannot be rolled back`,
+      { because: 'key-state' },
     );
   }
   const refusal = (why: string): Failure =>
-    new Failure('CONFLICT', `the rotation of ${key} cannot be rolled back: ${why}`);
+    new Failure('CONFLICT', `the rotation of ${key} cannot be rolled back: ${why}`, { because: 'key-state' });
   // An imported version never encrypted here, so a rollback to it only undoes the start of a migration.
   if (before.decryptOnly && !isImported(before)) {
     const rotate = lastmile`keys rotate ${key} --reason '…'`;

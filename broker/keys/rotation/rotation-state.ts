@@ -52,6 +52,7 @@ export function alreadyRotating({ key, plan, step }: RotationRow): Failure {
   return new Failure(
     'CONFLICT',
     `${key} is already rotating${plan === '' ? '' : `, by plan ${plan}`}: ${lastmile`keys rotation show ${key}`} shows what it waits for, ${way}`,
+    { because: 'change-in-progress' },
   );
 }
 

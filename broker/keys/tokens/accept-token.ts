@@ -23,8 +23,11 @@ export async function acceptToken(
     throw invalid(`the token that waits to be accepted as ${name} has serial ${token.unrecognisedSerial}`);
   const named = device?.replace(/[^/]+(?=\/\w+$)/, (firmware) => vendorFirmware({ ...token.info, firmware }));
   const isNamed = named === undefined ? serial !== token.knownSerial : named === deviceText(token.info!);
-  if (!isNamed)
-    throw new Failure('CONFLICT', `that does not match what token ${name} reports: ${token.advice}`);
+  if (!isNamed) {
+    throw new Failure('CONFLICT', `that does not match what token ${name} reports: ${token.advice}`, {
+      because: 'token-state',
+    });
+  }
   const owner = tokens.find((other) => other !== token && other.knownSerial === serial);
   if (owner !== undefined)
     throw invalid(

@@ -323,8 +323,11 @@ export class ConfiguredTokens {
     const token = this.#named(name);
     return this.#writes.inTurn(DRAINS, async () => {
       // Firmware and mode are compared only while drained, so the next broker would log in to the changed device.
-      if (token.unrecognisedSerial !== undefined && token.unrecognisedSerial === token.knownSerial)
-        throw new Failure('CONFLICT', `token ${name} stays drained: ${token.advice}`);
+      if (token.unrecognisedSerial !== undefined && token.unrecognisedSerial === token.knownSerial) {
+        throw new Failure('CONFLICT', `token ${name} stays drained: ${token.advice}`, {
+          because: 'token-state',
+        });
+      }
       await this.#writes.allow(`drain ${name}`, async () => {
         await this.workers.shared?.tokens.undrain(token);
         await this.#store.removeDrain(name);

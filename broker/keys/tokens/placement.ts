@@ -28,8 +28,9 @@ export function noUsableTokenFailure(version: KeyVersion | undefined, keys: Toke
   if (holders.some((token) => token !== undefined && isServing(token) && keys.isRefuted(token, version.id))) {
     return new Failure('KEY_UNUSABLE', 'catalog and token disagree about the key: tell your operator');
   }
-  if (holders.some((token) => token !== undefined && isServing(token) && keys.isRefused(token, version.id)))
-    return new Failure('KEY_UNUSABLE', KEY_REFUSED);
+  if (holders.some((token) => token !== undefined && isServing(token) && keys.isRefused(token, version.id))) {
+    return new Failure('KEY_UNUSABLE', KEY_REFUSED, { because: 'token-refused' });
+  }
   if (holders.length > 0 && holders.every((token) => token?.state === 'blocked')) {
     return new Failure('TOKEN_LOGIN_BLOCKED', "the token's login is blocked: an operator must unblock it");
   }

@@ -19,12 +19,16 @@ interface Copy {
  */
 export async function findCopy(keys: TokenKeys, token: TokenAdapter, version: KeyVersion): Promise<Copy> {
   const { name, state, knownSerial: serial, advice = 'try again when it serves' } = token;
-  if (isDestroyedOrDestroying(version.state))
-    throw new Failure('CONFLICT', `${version.id} is ${version.state}, permanently`);
+  if (isDestroyedOrDestroying(version.state)) {
+    throw new Failure('CONFLICT', `${version.id} is ${version.state}, permanently`, { because: 'key-state' });
+  }
   if (!isLoggedIn(token) || serial === undefined)
     throw new Failure('TOKEN_UNREACHABLE', `token ${name} is ${state}: ${advice}`);
-  if (keys.tokenOf(serial) !== token)
-    throw new Failure('CONFLICT', `token ${name} has the serial of another token`);
+  if (keys.tokenOf(serial) !== token) {
+    throw new Failure('CONFLICT', `token ${name} has the serial of another token`, {
+      because: 'token-state',
+    });
+  }
   const isHere = ({ tokenSerial }: TokenObject): boolean => tokenSerial === serial;
   if (version.takenOff.some(isHere))
     throw new Failure(
@@ -38,19 +42,22 @@ export async function findCopy(keys: TokenKeys, token: TokenAdapter, version: Ke
     const examined = await keys.examine(token, version, original);
     if (examined.finding === undefined) return { version, original, serial };
     if (examined.isTransient) throw new Failure('TOKEN_UNREACHABLE', `token ${name}: ${examined.finding}`);
-    if (examined.isMissing)
+    if (examined.isMissing) {
       throw new Failure(
         'KEY_UNUSABLE',
         `token ${name} has no object with the CKA_ID of ${version.id}, ${original.ckaId}`,
         {
+          because: 'object-unsuitable',
           metadata: { found: 'nothing' },
         },
       );
+    }
     findings.add(examined.finding);
   }
   throw new Failure(
     'KEY_UNUSABLE',
     `the object of ${version.id} on token ${name} is not bound: ${[...findings].join('; ')}`,
+    { because: 'object-unsuitable' },
   );
 }
 
@@ -62,11 +69,13 @@ export async function bindCopy(
   if (original.tokenSerial !== serial) await catalog.addReplica(version, original, serial);
   const now = catalog.find(version.name, version.version)!;
   const object = now.objects.find(({ tokenSerial }) => tokenSerial === serial);
-  if (object === undefined || isDestroyedOrDestroying(now.state))
+  if (object === undefined || isDestroyedOrDestroying(now.state)) {
     throw new Failure(
       'CONFLICT',
       `${now.id} is being destroyed, or its object on that token belongs to another key`,
+      { because: 'key-state' },
     );
+  }
   // If the token has gone offline since, its next login runs the self-test.
   await keys.selfTestNow(now, object);
   return now;

@@ -58,13 +58,20 @@ export class TenantPool extends TokenPool {
     if (tenant === undefined || !subject.startsWith('spiffe://')) return super.choose(...request);
     const account = this.#account(tenant);
     const { sessions, rate } = tenant.limits;
-    if (account.left < 1)
-      throw new Failure('BUSY', `the tenant of this key has used its ${rate} operations a second: slow down`);
-    if (account.waiting.size >= MAX_WAITING)
+    if (account.left < 1) {
+      throw new Failure(
+        'BUSY',
+        `the tenant of this key has used its ${rate} operations a second: slow down`,
+        { because: 'tenant-quota' },
+      );
+    }
+    if (account.waiting.size >= MAX_WAITING) {
       throw new Failure(
         'BUSY',
         `too much work waits for the ${sessions} sessions of this key's tenant: slow down`,
+        { because: 'tenant-quota' },
       );
+    }
     account.left--;
     if (account.taken < sessions && account.waiting.size === 0) return this.#enter(account, request);
     account.sweep ??= setInterval(() => this.#sweep(account), SWEEP_MS);

@@ -171,10 +171,14 @@ export class TokenPool {
       this.#queues.set(placement, queue);
     }
     if (now + this.#leastWaitMs(queue, subject, candidates, now) > context.deadline) {
-      throw new Failure('BUSY', 'so much work waits for the token that the deadline cannot be met');
+      throw new Failure('BUSY', 'so much work waits for the token that the deadline cannot be met', {
+        because: 'token-overloaded',
+      });
     }
     if (this.#waiting >= MAX_WAITING || queue.items.lengthOf(subject) >= MAX_WAITING_PER_WORKLOAD) {
-      throw new Failure('BUSY', 'too much work is waiting for the token: slow down and try again');
+      throw new Failure('BUSY', 'too much work is waiting for the token: slow down and try again', {
+        because: 'token-overloaded',
+      });
     }
     if (queue.items.size === 0) {
       queue.given = Math.max(queue.given, this.#given);

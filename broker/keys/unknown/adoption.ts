@@ -50,45 +50,53 @@ export async function planAdoption(
       `this audit log was never handed over to that version, so it cannot be adopted: run ${lastmile`keys unknown ${key} --dismiss --reason '…'`}`,
     );
   }
-  if (catalog.find(key, version) !== undefined)
+  if (catalog.find(key, version) !== undefined) {
     throw new Failure(
       'CONFLICT',
       `another key has taken the number of ${key}#${version}: keep the object, and see docs/runbooks/snapshot-reverted.md`,
+      { because: 'key-state' },
     );
+  }
   // The broker gives all replicas of a version one CKA_ID.
-  if (objects.some((object) => object.ckaId !== ckaId))
+  if (objects.some((object) => object.ckaId !== ckaId)) {
     throw new Failure(
       'CONFLICT',
-      'objects with different CKA_IDs claim this number: choose one with --cka-id',
+      `objects with different CKA_IDs claim this number: choose one with ${lastmile`keys unknown ${key} --adopt --cka-id HEX --reason '…'`}`,
+      { because: 'object-unsuitable' },
     );
+  }
   const names = objects.map(({ token }) => token.name);
   const replicas: ObjectOnToken[] = [];
   for (const token of tokensFor(key, keys, names))
     replicas.push({ token, attributes: await administration.readObject(token, { ckaId, kind }) });
   const [first] = replicas as [ObjectOnToken];
-  const settings = settingsFor(catalog.versions(key), first.attributes, algorithms);
+  const settings = settingsFor(key, catalog.versions(key), first.attributes, algorithms);
   checkRenewalCaAlgorithm(key, settings.algorithms.join());
   for (const replica of replicas) {
     const { token, attributes } = replica;
     refuseOwned(catalog, token, attributes);
     const problem = attributeProblem({ ...settings, provenance: 'adopted' }, attributes);
-    if (problem !== undefined) throw new Failure('KEY_UNUSABLE', `${token.name}: ${problem}`);
-    requireSamePublicKey(first, replica);
+    if (problem !== undefined) {
+      throw new Failure('KEY_UNUSABLE', `${token.name}: ${problem}`, { because: 'object-unsuitable' });
+    }
+    requireSamePublicKey(key, first, replica);
   }
   return { request: { ...settings, name: key, number: version }, replicas };
 }
 
 /** Secret keys pass here. Their self-test compares them, because all replicas get the same reference value. */
-function requireSamePublicKey(one: ObjectOnToken, other: ObjectOnToken): void {
+function requireSamePublicKey(key: string, one: ObjectOnToken, other: ObjectOnToken): void {
   if (needsKeyPerToken(one.attributes.spec)) return;
   if (sameBytes(one.attributes.publicKey, other.attributes.publicKey)) return;
   throw new Failure(
     'KEY_UNUSABLE',
-    `tokens ${one.token.name} and ${other.token.name} hold different keys: choose one with --token`,
+    `tokens ${one.token.name} and ${other.token.name} hold different keys: choose one with ${lastmile`keys unknown ${key} --adopt --token TOKEN --reason '…'`}`,
+    { because: 'object-unsuitable' },
   );
 }
 
 function settingsFor(
+  key: string,
   versions: readonly KeyVersion[],
   { spec }: ObjectAttributes,
   given: readonly string[],
@@ -97,11 +105,12 @@ function settingsFor(
   const fits = (algorithm: Algorithm): boolean => specSatisfies(spec, specFor(algorithm, bits));
   const sibling = versions.findLast(({ algorithms }) => algorithms.every(fits));
   const possible = ALGORITHMS.filter(fits);
-  if (sibling === undefined && given.length === 0 && possible.length !== 1)
+  if (sibling === undefined && given.length === 0 && possible.length !== 1) {
     throw new Failure(
       'REQUEST_INVALID',
-      `the object is ${specText(spec)}, unlike any known version of the key: name its algorithm with --algorithm`,
+      `the object is ${specText(spec)}, unlike any known version of the key: name its algorithm with ${lastmile`keys unknown ${key} --adopt --algorithm ALGORITHM --reason '…'`}`,
     );
+  }
   const algorithms = sibling?.algorithms ?? (given.length > 0 ? given : possible);
   const settings = settingsFrom({ purpose: versions[0]?.purpose ?? '', algorithms, verify: '' }, bits);
   if (!settings.algorithms.every(fits))

@@ -3,6 +3,7 @@
 import { isIP } from 'node:net';
 import { AsnConvert } from '@peculiar/asn1-schema';
 import { Certificate, GeneralName, type Name, SubjectAlternativeName } from '@peculiar/asn1-x509';
+import { lastmile } from '../../common/command-hint.ts';
 import { invalid } from '../typed/invalid.ts';
 import { checkText } from './issuance/certificate-names.ts';
 import { SUBJECT_ATTRIBUTES, type SubjectAttribute } from './issuance/certificate-profile.ts';
@@ -41,7 +42,9 @@ const DNS_NAME = /^(?=.{1,253}$)(\*\.)?[\w-]{1,63}(\.[\w-]{1,63})*$/;
 export function requestedTemplate({ like, subject, dnsNames }: CsrNames): CsrTemplate | undefined {
   const isNamed = subject.length + dnsNames.length > 0;
   if (like.length === 0 && !isNamed) return undefined;
-  if (like.length > 0 && isNamed) throw invalid('--like copies all names, so omit --subject and --dns');
+  if (like.length > 0 && isNamed) {
+    throw invalid('the CSR copies all names from the certificate, so give no subject or DNS name');
+  }
   const [name, others] = isNamed
     ? [nameOf(subject.map(attributeOf)), dnsNames.map((dNSName) => new GeneralName({ dNSName }))]
     : namesIn(like);
@@ -51,7 +54,9 @@ export function requestedTemplate({ like, subject, dnsNames }: CsrNames): CsrTem
   const texts = attributes.map(({ type, value }) => {
     const text = value.utf8String ?? value.printableString ?? value.ia5String ?? value.teletexString ?? '';
     if (ATTRIBUTE.test(type) && /^\P{C}{1,255}$/u.test(text)) return `${LABELS.get(type) ?? type}=${text}`;
-    throw invalid(`the subject's attribute ${type.slice(0, 64)} cannot be copied: use --subject and --dns`);
+    throw invalid(
+      `the subject's attribute ${type.slice(0, 64)} cannot be copied: use ${lastmile`keys csr KEY --subject CN=NAME --dns NAME`}`,
+    );
   });
   const alternativeNames = others.map(textOf).join(', ').slice(0, 1024);
   // The extension is critical if the subject is empty (RFC 5280, section 4.2.1.6).
@@ -71,20 +76,23 @@ function attributeOf(text: string): { type: SubjectAttribute; value: string } {
 }
 
 function namesIn(der: Uint8Array): [Name, GeneralName[]] {
-  if (der.length > 65_536) throw invalid('the certificate for --like is over 64 KiB');
+  if (der.length > 65_536) throw invalid('the certificate to copy is over 64 KiB');
   try {
     const { subject, extensions } = AsnConvert.parse(der, Certificate).tbsCertificate;
     const found = extensions?.find(({ extnID }) => extnID === ALTERNATIVE_NAMES);
     return [subject, found ? [...AsnConvert.parse(found.extnValue, SubjectAlternativeName)] : []];
   } catch (error) {
-    throw invalid('--like needs an X.509 certificate', error);
+    throw invalid('copying names needs an X.509 certificate', error);
   }
 }
 
 function textOf({ dNSName, iPAddress, rfc822Name, uniformResourceIdentifier }: GeneralName): string {
   const text = dNSName ?? iPAddress ?? rfc822Name ?? uniformResourceIdentifier;
-  if (text === undefined)
-    throw invalid('only DNS names, URIs, and IP and email addresses can be copied: use --subject and --dns');
+  if (text === undefined) {
+    throw invalid(
+      `only DNS names, URIs, and IP and email addresses can be copied: use ${lastmile`keys csr KEY --subject CN=NAME --dns NAME`}`,
+    );
+  }
   if (iPAddress ? isIP(text) : (dNSName ? DNS_NAME : /^[!-~]{1,2048}$/).test(text)) return text;
   throw invalid(`the name ${JSON.stringify(text.slice(0, 64))} is malformed`);
 }

@@ -48,34 +48,40 @@ export async function issuerCsrs(
   const issuers = ofKey.flatMap(issuersOf);
   const templates = templatesOf(ofKey, versions).map(issuerTemplate);
   const requested = names && requestedTemplate(names);
-  if (templates.length > 0 && requested !== undefined)
+  if (templates.length > 0 && requested !== undefined) {
     throw new Failure(
       'REQUEST_INVALID',
-      `${key} is an issuer, so its names come from the policy: omit --like, --subject and --dns`,
+      `${key} is an issuer, so its names come from the policy: run ${lastmile`keys csr ${key}`}`,
     );
+  }
   if (templates.length === 0 && needsCertificate) {
-    if (requested === undefined)
+    if (requested === undefined) {
       throw new Failure(
         'REQUEST_INVALID',
-        'the CSR needs names: add --like CERTIFICATE, or --subject and --dns',
+        `the CSR needs names: run ${lastmile`keys csr ${key} --like CERTIFICATE`}, or ${lastmile`keys csr ${key} --subject CN=NAME --dns NAME`}`,
       );
+    }
     templates.push(requested);
   }
-  if (templates.length === 0)
+  if (templates.length === 0) {
     throw new Failure(
       'CONFLICT',
       `no certificate profile has a certificate of ${key} as its issuer, so there is no name to copy into the CSR: for a CA's first certificate, see docs/guides/issue-certificates.md; for any other key, set \`rotation.needs: certificate\` in the policy`,
+      { because: 'setting-conflict' },
     );
+  }
   const version = versions.findLast((one) =>
     wanted === 0 ? one.state === 'pre-activation' : one.version === wanted,
   );
   if (version === undefined && wanted !== 0)
     throw new Failure('REQUEST_INVALID', `${key} has no version ${wanted}`);
-  if (version === undefined)
+  if (version === undefined) {
     throw new Failure(
       'CONFLICT',
       `${key} has no next version yet: create one with ${lastmile`keys rotate ${key} --reason '…'`}, or name the active version, as in ${key}@${versions.findLast(({ state }) => state === 'active')?.version ?? 'VERSION'}`,
+      { because: 'key-state' },
     );
+  }
   const jose = version.algorithms[0]!;
   // Rejects an algorithm that cannot sign certificates, before the key is used.
   algorithmIdentifier(jose);

@@ -17,6 +17,7 @@ import type { Caller } from '../../identity/caller.ts';
 import { FACTS } from '../../keys/algorithms.ts';
 import type { KeyVersion } from '../../keys/key-catalog.ts';
 import type { KeyState } from '../../keys/key-state.ts';
+import type { Cause } from '../../proto/causes.ts';
 import { Call } from '../idempotency/call.ts';
 import { describeSignature, type SignatureCheck } from '../operations/signature-check.ts';
 import { describeContent } from '../request-validation.ts';
@@ -81,7 +82,8 @@ export interface SignedRenewal extends SignedMessage {
   readonly recheck: () => void;
 }
 
-const conflict = (text: string): Failure => new Failure('CONFLICT', text);
+const conflict = (text: string, because: Cause = 'key-state'): Failure =>
+  new Failure('CONFLICT', text, { because });
 
 export class IssuerSigning {
   readonly #parts: StepParts;
@@ -105,10 +107,12 @@ export class IssuerSigning {
     // A suspended version keeps signing CRLs while another is active. Suspending the last one stops the issuer.
     const isStopped = state === 'suspended' && catalog.find(name, 0) === undefined;
     if (!STATES[operation].includes(state) || isStopped) return conflict(`${id} is ${state}`);
-    if (freezes.isFrozen('key', name))
+    if (freezes.isFrozen('key', name)) {
       return conflict(
         `${name} is frozen: run ${lastmile`unfreeze key ${name} --reason '…'`} to lift the freeze`,
+        'frozen',
       );
+    }
     return operation === 'sign-csr' ? undefined : this.#parts.clock.datingFailure?.();
   }
 

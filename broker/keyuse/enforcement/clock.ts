@@ -297,12 +297,15 @@ export class BrokerClock {
     if (this.#outvoted !== undefined) return outvotedFailure(this.#outvoted.byMs, offsetMs);
     if (Math.abs(offsetMs) <= MAX_CLOCK_OFFSET_MS) return undefined;
     const problem = describeStep(offsetMs);
-    if (this.#isAdoptable())
+    if (this.#isAdoptable()) {
       return new Failure('BUSY', `${problem}: the broker recovers by itself after a steady minute`, {
+        because: 'clock-uncertain',
         metadata: { clock: 'adopting' },
       });
+    }
     const accept = lastmile`clock accept --reason '…'`;
     return new Failure('BUSY', `${problem}: an operator must check the system time and run ${accept}`, {
+      because: 'clock-uncertain',
       metadata: { clock: 'needs-accept' },
     });
   }
@@ -476,7 +479,7 @@ function outvotedFailure(byMs: number, offsetMs: number): Failure {
   return new Failure(
     'BUSY',
     `${describeOutvoted(byMs, offsetMs)}: correct the system time, and the broker recovers by itself; if no majority is running to confirm the correction, run ${accept}`,
-    { metadata: { clock: 'outvoted' } },
+    { because: 'clock-uncertain', metadata: { clock: 'outvoted' } },
   );
 }
 

@@ -103,11 +103,15 @@ export class GuessCounter {
     if ((await state.refusal(claims)) === undefined)
       throw new Failure('BUSY', 'another request has just released its attempt');
     const remedy = 'an operator must raise `decryptionEpoch` in the policy';
-    if (isNew && (await budgets.used(tally, key)) === MAX_RECORDS)
-      throw new Failure('KEY_UNUSABLE', `the key counts attempts for too many ciphertexts: ${remedy}`);
+    if (isNew && (await budgets.used(tally, key)) === MAX_RECORDS) {
+      throw new Failure('KEY_UNUSABLE', `the key counts attempts for too many ciphertexts: ${remedy}`, {
+        because: 'records-locked',
+      });
+    }
     throw new Failure(
       'RATE_LIMITED',
       `the key's ciphertexts are locked, because their counters were lost: ${remedy}`,
+      { because: 'records-locked' },
     );
   }
 }

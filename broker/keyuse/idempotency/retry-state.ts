@@ -329,11 +329,14 @@ export function resultOfAnotherRun(): Failure {
   return new Failure(
     'POLICY_DENIED',
     'the result for this request_id belongs to another run: choose a new id',
+    { because: 'request-id-reused' },
   );
 }
 
 export function retryContentDiffers(): Failure {
-  return new Failure('POLICY_DENIED', 'a retry must use the identical bytes');
+  return new Failure('POLICY_DENIED', 'a retry must use the identical bytes', {
+    because: 'request-id-reused',
+  });
 }
 
 /** An attempt with an unknown outcome, stored before the send in case the broker stops before the response. */

@@ -136,7 +136,7 @@ export class KeyClaims {
     const decision = access.decide(use);
     if (earlier.state === 'released') {
       const text = 'the key that this request_id claimed has been released: send a new request_id';
-      throw new Refused(use, new Failure('KEY_UNUSABLE', text), decision);
+      throw new Refused(use, new Failure('KEY_UNUSABLE', text, { because: 'key-pool' }), decision);
     }
     return { key, version, leafIndex: await access.repeat(use, decision, version) };
   }
@@ -169,7 +169,9 @@ export class KeyClaims {
     if ('workload' in found && found.workload === caller.identity.spiffeId.id) return found;
     throw new Refused(
       use,
-      new Failure('KEY_UNUSABLE', 'only the workload that claimed a key can release it'),
+      new Failure('KEY_UNUSABLE', 'only the workload that claimed a key can release it', {
+        because: 'key-pool',
+      }),
     );
   }
 }
@@ -203,5 +205,6 @@ function emptyPool({ pool, algorithm, rsaBits }: ClaimRequest): Failure {
   return new Failure(
     'KEY_UNUSABLE',
     `the pool ${pool} has no unused ${kind} key that this workload may use: ask an operator to run ${commandName('keys pool fill')}`,
+    { because: 'key-pool' },
   );
 }

@@ -105,7 +105,11 @@ export function readCiphertext(
     // Otherwise a policy rollback or a mistyped key pattern would allow unlimited guesses.
     if (needsGuessLimit(parsed.header) && parts.policy().guessLimitOf(key) === undefined) {
       const message = 'the ciphertext is guess-limited: set `maxDecryptions` for its key in the policy again';
-      throw new Refused(use, new Failure('KEY_UNUSABLE', message), permitted.decision);
+      throw new Refused(
+        use,
+        new Failure('KEY_UNUSABLE', message, { because: 'setting-conflict' }),
+        permitted.decision,
+      );
     }
     const associatedData =
       parsed.algorithm === 'A256GCM'

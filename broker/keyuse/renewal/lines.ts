@@ -88,6 +88,7 @@ export class RenewalLines implements Disposable {
       return new Failure(
         'SVID_UNTRUSTED',
         `your line of renewals has ended, because ${end}: ask an operator for a certificate for a new key`,
+        { because: 'renewal-ended' },
       );
     }
     if (credential.keySha256 === undefined) return undefined;
@@ -120,6 +121,7 @@ export class RenewalLines implements Disposable {
       return new Failure(
         'CREDENTIAL_FROZEN',
         'a key in your line of renewals is frozen: ask your security team',
+        { because: 'credential-frozen' },
       );
     }
     const renewal = history.get(key);

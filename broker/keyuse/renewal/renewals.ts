@@ -175,6 +175,7 @@ export class Renewals {
     return new Failure(
       'EVIDENCE_REPLAYED',
       'another key has already replaced this certificate, so someone else has a copy of it: tell your security team. Each host needs its own certificate',
+      { because: 'renewal-forked' },
     );
   }
 

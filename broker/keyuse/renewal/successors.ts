@@ -81,6 +81,7 @@ export class Successors {
     } catch (cause) {
       if (cause instanceof Failure) throw cause;
       throw new Failure('AUDIT_UNAVAILABLE', 'the state cannot be written: retry with the same key', {
+        because: 'state-unwritable',
         cause,
       });
     }

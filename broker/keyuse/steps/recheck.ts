@@ -44,7 +44,9 @@ export function recheckWithoutRule(
 /** Applies only before a request first uses its key. */
 export function checkSinks({ sinks }: StepParts): Failure | undefined {
   if (sinks?.isStoppingKeyUse !== true) return undefined;
-  return new Failure('AUDIT_UNAVAILABLE', 'a mandatory sink of the audit log is behind');
+  return new Failure('AUDIT_UNAVAILABLE', 'a mandatory sink of the audit log is behind', {
+    because: 'sink-behind',
+  });
 }
 
 function checkRequest(parts: StepParts, use: Use): Failure | undefined {

@@ -85,7 +85,11 @@ export class RecordAccess {
       await this.#audited(use, change, async () => {
         const changed = recheck(parts, permitted, reservation);
         if (changed instanceof Failure) throw changed.reason === 'KEY_UNUSABLE' ? lostRace() : changed;
-        if (changed !== undefined) throw new Failure('BUSY', 'the policy has just changed: try again');
+        if (changed !== undefined) {
+          throw new Failure('BUSY', 'the policy has just changed: try again', {
+            because: 'changed-concurrently',
+          });
+        }
         if (!(await parts.keyPools.take(claim))) throw lostRace();
       });
     } catch (error) {
@@ -106,5 +110,5 @@ export class RecordAccess {
 }
 
 function lostRace(): Failure {
-  return new LostRace('CONFLICT', 'the key is no longer unused');
+  return new LostRace('CONFLICT', 'the key is no longer unused', { because: 'changed-concurrently' });
 }

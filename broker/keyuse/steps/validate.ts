@@ -70,7 +70,7 @@ function supersededPolicyFailure(): Failure {
   return new Failure(
     'STATE_UNAVAILABLE',
     'this broker was recovered, and waits for an operator to choose its policy',
-    { metadata: { policy: 'superseded' } },
+    { because: 'policy-superseded', metadata: { policy: 'superseded' } },
   );
 }
 

@@ -84,17 +84,21 @@ export class FormerMembers implements FormerUses, Disposable {
       throw new Failure(
         'CONFLICT',
         `the cluster cannot record a final log before ${lastmile`cluster switch-over --reason '…'`}`,
+        { because: 'not-switched-over' },
       );
     }
     const member = (await this.list()).find((one) => one.origin === origin);
     if (member === undefined) {
-      throw new Failure('CONFLICT', `${origin} is not a former member of this cluster`);
+      throw new Failure('CONFLICT', `${origin} is not a former member of this cluster`, {
+        because: 'membership-mismatch',
+      });
     }
     const { heartbeatSize = 0 } = member;
     if (root !== '' && size < heartbeatSize) {
       throw new Failure(
         'CONFLICT',
         `the copy has ${size} entries, but the last heartbeat of ${origin} reported ${heartbeatSize}`,
+        { because: 'membership-mismatch' },
       );
     }
     if (cluster === undefined) {

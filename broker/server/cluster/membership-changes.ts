@@ -104,6 +104,7 @@ export class MembershipChanges implements MembershipControl {
     throw new Failure(
       'CONFLICT',
       `the cluster has not switched over: upgrade every member and run ${lastmile`cluster switch-over --reason '…'`}, or edit cluster.members on every broker`,
+      { because: 'not-switched-over' },
     );
   }
 
@@ -130,13 +131,17 @@ export class MembershipChanges implements MembershipControl {
     if (rowsAfter(rows, change) === rows) return note({ isChanged: false });
     if (firstList.length > 0) this.#requireIdenticalLists(removedBy(change));
     const policy = await acceptedPolicy(store, this.#options.ownText);
-    if (policy === undefined) throw new Failure('CONFLICT', 'the cluster has no policy yet');
+    if (policy === undefined) {
+      throw new Failure('CONFLICT', 'the cluster has no policy yet', { because: 'policy-unavailable' });
+    }
     const asked = membershipRequest(change, member.id);
     const requirement = governanceRequirement(policy, asked);
     await withApproval({ approvals, requirement, note, recheck }, async (clearance) => {
       const approval = await signedApproval(this.#options.votes, clearance);
       const problem = await checkShownApproval(policy, approval, () => asked);
-      if (problem !== undefined) throw new Failure('CONFLICT', `the change of membership ${problem}`);
+      if (problem !== undefined) {
+        throw new Failure('CONFLICT', `the change of membership ${problem}`, { because: 'change-rejected' });
+      }
       clearance.recheck();
       await portOf(MemberRows, store).change({ ...change, approval });
     });
@@ -156,6 +161,7 @@ export class MembershipChanges implements MembershipControl {
     throw new Failure(
       'CONFLICT',
       `the first change records cluster.members, but ${differing.join(', ')} has not reported the same list as this broker: make the lists identical, then reload or start each broker`,
+      { because: 'membership-mismatch' },
     );
   }
 

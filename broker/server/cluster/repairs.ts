@@ -7,7 +7,7 @@ import { messageOf } from '../../common/unknown.ts';
 import { requireCapability } from '../../state/capabilities/members.ts';
 import type { Cluster, ClusterRepair } from '../../state/cluster/cluster.ts';
 import type { StateStore } from '../../state/sqlite/database.ts';
-import { AbsenceRows, type UsedWindow } from '../../state/tables/absence-rows.ts';
+import { AbsenceRows, goOnCommand, type UsedWindow } from '../../state/tables/absence-rows.ts';
 import { usedWindowsOf, WindowRows } from '../../state/tables/window-rows.ts';
 import { lifetimeAllowancesOf, loadValidPolicy, planExhaustion } from '../recovery/exhaust.ts';
 import { failedGoOnPreview, goOnPreview, type RateLimitEffect } from '../status/absence-alarms.ts';
@@ -27,11 +27,13 @@ export function repairsOf({ cluster, store, policyText, onRecordsLost }: RepairP
 
   async function activePolicy(): Promise<LoadedPolicy> {
     const text = await policyText();
-    if (text === undefined)
+    if (text === undefined) {
       throw new Failure(
         'CONFLICT',
         'this broker does not have the text of the active policy, so its budgets and guards are unknown: use another broker',
+        { because: 'policy-unavailable' },
       );
+    }
     if (loaded === undefined || Buffer.compare(loaded.text, text) !== 0) {
       loaded = { text, policy: loadValidPolicy(text, 'the active policy') };
     }
@@ -51,11 +53,13 @@ export function repairsOf({ cluster, store, policyText, onRecordsLost }: RepairP
       );
     }
     const others = awaited.filter((origin) => !origins.includes(origin));
-    if (others.length > 0)
+    if (others.length > 0) {
       throw new Failure(
         'CONFLICT',
-        `the cluster is also waiting for ${others.join(', ')}: start it, or name it with --without`,
+        `the cluster is also waiting for ${others.join(', ')}: start it, or give up its records too with ${goOnCommand([...origins, ...others])}`,
+        { because: 'member-absent' },
       );
+    }
   }
 
   /** An absent member cannot have used an approval that was requested after the majority went on. */
@@ -68,7 +72,8 @@ export function repairsOf({ cluster, store, policyText, onRecordsLost }: RepairP
   /** Checks only the serving members. A lost one's heartbeat may be lost too, and a starting one's lists nothing. */
   function requirePoolSupport(): void {
     const peers = () => cluster.peers().filter(({ isLive, reports }) => isLive && 'status' in reports);
-    requireCapability({ peers, isSwitchedOver: cluster.isSwitchedOver }, 'claim-key');
+    // The repair is what ends the obstacle, so an old member is the only thing in its way.
+    requireCapability({ peers, isSwitchedOver: cluster.isSwitchedOver, obstacle: undefined }, 'claim-key');
   }
 
   function plan(policy: LoadedPolicy): ReturnType<typeof planExhaustion> {

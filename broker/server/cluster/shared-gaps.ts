@@ -47,10 +47,13 @@ export class SharedGaps implements GapRecord, Disposable {
       throw new Failure(
         'CONFLICT',
         `the cluster cannot accept a gap before ${lastmile`cluster switch-over --reason '…'`}`,
+        { because: 'not-switched-over' },
       );
     }
     const policy = await acceptedPolicy(store);
-    if (policy === undefined) throw new Failure('CONFLICT', 'the cluster has no policy yet');
+    if (policy === undefined) {
+      throw new Failure('CONFLICT', 'the cluster has no policy yet', { because: 'policy-unavailable' });
+    }
     return { gaps: this.#rows.all(), policy };
   }
 

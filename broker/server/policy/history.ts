@@ -151,6 +151,6 @@ export async function requireWritable(file: string): Promise<void> {
     await access(dirname(await realpath(file)), constants.W_OK);
   } catch (cause) {
     const why = 'the broker cannot write its policy file: send the change to the team that deploys that file';
-    throw new Failure('CONFLICT', why, { cause });
+    throw new Failure('CONFLICT', why, { because: 'setting-conflict', cause });
   }
 }

@@ -535,7 +535,9 @@ export class PolicyHolder {
   amend(edit: (active: Uint8Array) => Uint8Array, by: string, recheck?: () => void): Promise<PolicySet> {
     return this.#changes.enqueue(async () => {
       const before = await readPolicyFile(this.#options.file);
-      if (policyHash(before) !== this.#policy.hash) throw new Failure('CONFLICT', UNAPPLIED_CHANGE_MESSAGE);
+      if (policyHash(before) !== this.#policy.hash) {
+        throw new Failure('CONFLICT', UNAPPLIED_CHANGE_MESSAGE, { because: 'change-in-progress' });
+      }
       await requireWritable(this.#options.file);
       const bytes = edit(before);
       const policy = await this.#replaceBy({ bytes, by, recheck }, () => this.#writeFile(bytes));
@@ -606,8 +608,11 @@ export class PolicyHolder {
   /** If this throws, the active policy is unchanged. */
   async #replaceBy(request: PolicyRequest, write?: () => Promise<void>): Promise<PolicySet> {
     const hash = policyHash(request.bytes);
-    if (this.#clusterHash !== undefined)
-      throw new Failure('CONFLICT', 'a broker in a cluster cannot change its policy independently');
+    if (this.#clusterHash !== undefined) {
+      throw new Failure('CONFLICT', 'a broker in a cluster cannot change its policy independently', {
+        because: 'setting-conflict',
+      });
+    }
     this.#writeError = '';
     if (hash === this.#policy.hash) {
       await write?.();

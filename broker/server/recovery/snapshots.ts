@@ -46,8 +46,11 @@ export function stateSnapshots(directory: string, store: StateStore, audit: Sequ
   let isTaking = false;
   return {
     async take() {
-      if (isTaking)
-        throw new Failure('CONFLICT', 'another backup is copying the state: try again when it has finished');
+      if (isTaking) {
+        throw new Failure('CONFLICT', 'another backup is copying the state: try again when it has finished', {
+          because: 'change-in-progress',
+        });
+      }
       isTaking = true;
       const file = `snapshot-${randomBytes(8).toString('hex')}`;
       const path = join(directory, file);
@@ -63,7 +66,10 @@ export function stateSnapshots(directory: string, store: StateStore, audit: Sequ
         const why = isDiskFull(cause)
           ? 'its disk has no space for a second copy: free some'
           : messageOf(cause);
-        throw new Failure('CONFLICT', `the state cannot be copied in ${directory}: ${why}`, { cause });
+        throw new Failure('CONFLICT', `the state cannot be copied in ${directory}: ${why}`, {
+          because: 'state-unwritable',
+          cause,
+        });
       } finally {
         isTaking = false;
       }

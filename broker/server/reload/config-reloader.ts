@@ -168,7 +168,9 @@ export class ConfigReloader {
   /** @returns the failure if the file is rejected */
   #reloadIfChanged(by: string, isRequested: boolean): Promise<Failure | undefined> {
     return this.#queue.inTurn('file', async () => {
-      if (this.#watched === undefined) return new Failure('BUSY', 'the broker is starting or stopping');
+      if (this.#watched === undefined) {
+        return new Failure('BUSY', 'the broker is starting or stopping', { because: 'broker-restarting' });
+      }
       const content = await readContent(this.#current.file, MAX_CONFIG_BYTES);
       const { sha256 } = content;
       if (sha256 === this.#current.sha256) {
@@ -231,7 +233,7 @@ export class ConfigReloader {
       note({ why });
       log('error', 'changed configuration rejected: the previous one stays active', { why });
       const message = `${before.file} was rejected, and the configuration of ${this.#last.since} stays active: ${why}`;
-      throw new Failure('CONFLICT', message, { cause });
+      throw new Failure('CONFLICT', message, { because: 'setting-conflict', cause });
     }
     // Commit in one event-loop turn, so that no request sees a partial change, and the runtime manifest precedes every
     // entry written under the new configuration.

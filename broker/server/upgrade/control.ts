@@ -186,7 +186,9 @@ export class UpgradeControl implements BrokerControl {
 
   async #rollbackProblems(effect: RollbackRule['effect']): Promise<string[]> {
     if (this.#target === undefined) return [];
-    if (this.storedData === undefined) throw new Failure('BUSY', 'the state is not open yet');
+    if (this.storedData === undefined) {
+      throw new Failure('BUSY', 'the state is not open yet', { because: 'broker-restarting' });
+    }
     return await this.#target.problems(effect, this.storedData);
   }
 
@@ -216,6 +218,8 @@ export class UpgradeControl implements BrokerControl {
   }
 
   #conflict(why: string): Failure {
-    return new Failure('CONFLICT', `${this.#options.program} (${VERSION}) is still serving; ${why}`);
+    return new Failure('CONFLICT', `${this.#options.program} (${VERSION}) is still serving; ${why}`, {
+      because: 'upgrade-refused',
+    });
   }
 }

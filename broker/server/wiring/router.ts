@@ -99,6 +99,7 @@ export function createRouter(
         otherAddresses: () => peerAddresses(parts.cluster),
         peersWithoutKeyFreezes: () => membersWithout(parts.cluster, 'key freezes'),
         membersWithoutCutOffs: () => membersWithout(parts.cluster, 'cut-off'),
+        clusterObstacle: () => parts.cluster?.obstacle,
         heads: audit.heads,
         generation: () => parts.manifest.current,
         logKeyName: config.audit.key,

@@ -1,7 +1,8 @@
 import { expect, it } from 'vitest';
 import type { LoadedPolicy } from '../../../policy/load/load.ts';
+import { MemoryCluster, once } from '../../../test/fakes/memory-cluster.ts';
 import type { Peer } from '../cluster/cluster.ts';
-import { announceCapabilities, introducedTerms, membersWithout } from './members.ts';
+import { announceCapabilities, introducedTerms, membersWithout, requireCapability } from './members.ts';
 import { CAPABILITY_NAMES } from './table.ts';
 
 const LISTED_BY_0_4 = ['retire', 'rotation.spread'];
@@ -98,4 +99,22 @@ it('lets a policy introduce `bind`, because only its requests wait for an older 
     'quorum.any',
     'quorum.wait',
   ]);
+});
+
+it('advises an upgrade only while it can read the heartbeats', async () => {
+  await using members = new MemoryCluster(['a', 'b']);
+  const a = await members.start('a');
+  const check = async () => requireCapability(a.cluster, 'claim-key');
+  await expect(check()).rejects.toMatchObject({
+    reason: 'CONFLICT',
+    message: expect.stringContaining('upgrade and start b'),
+    metadata: { cause: 'member-outdated' },
+  });
+  a.line.isCut = true;
+  await once(a, () => a.cluster.obstacle !== undefined);
+  await expect(check()).rejects.toMatchObject({
+    reason: 'CONFLICT',
+    message: expect.not.stringContaining('upgrade'),
+    metadata: { cause: 'database-unreachable' },
+  });
 });

@@ -4,6 +4,8 @@ import type { LoadedPolicy } from '../../../policy/load/load.ts';
 import { commandName } from '../../common/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { Cluster, Peer } from '../cluster/cluster.ts';
+import type { Obstacle } from '../cluster/obstacle.ts';
+import { publicCauseOf } from '../cluster/obstacle-failures.ts';
 import type { CapabilityRow } from './row.ts';
 import { CAPABILITIES, CAPABILITY_NAMES, type Capability, isAnnounced, isInPolicy } from './table.ts';
 
@@ -33,19 +35,30 @@ export function membersWithout(
     .map(({ origin }) => origin);
 }
 
-/** @throws Failure CONFLICT if a member is too old for the capability */
+/** @throws Failure CONFLICT if a member is too old for the capability, or this broker cannot tell */
 export function requireCapability(
-  cluster: Pick<Cluster, 'peers' | 'isSwitchedOver'> | undefined,
+  cluster: Pick<Cluster, 'peers' | 'isSwitchedOver' | 'obstacle'> | undefined,
   name: Capability,
 ): void {
   if (cluster === undefined) return;
   const lacking = membersWithout(cluster, name);
   if (lacking.length === 0) return;
+  if (cluster.obstacle !== undefined) throw supportUnknown(name, cluster.obstacle);
   throw new Failure(
     'CONFLICT',
     CAPABILITIES[name].neededBy === 'running members'
       ? `broker ${lacking[0]} runs a version of Lastmile that does not support \`${name}\`: upgrade all brokers first`
       : `not every member has announced support for \`${name}\`: upgrade and start ${lacking.join(', ')}, or remove a lost member ${howToRemove(cluster)}`,
+    { because: 'member-outdated' },
+  );
+}
+
+/** An outage or a failover can hide the heartbeats in which members announce their capabilities. */
+export function supportUnknown(name: Capability, obstacle: Obstacle): Failure {
+  return new Failure(
+    'CONFLICT',
+    `this broker cannot confirm that every member supports \`${name}\` while the cluster state is unavailable`,
+    { because: publicCauseOf(obstacle) },
   );
 }
 

@@ -31,5 +31,6 @@ export function staleReplicaFailure(): Failure {
   return new Failure(
     'STATE_UNAVAILABLE',
     "this broker's replica of the cluster state is too stale for this request",
+    { because: 'replica-stale' },
   );
 }

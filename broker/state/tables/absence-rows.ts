@@ -74,6 +74,7 @@ export function holdFailure(absences: readonly Pick<Absence, 'origin'>[]): Failu
     'STATE_UNAVAILABLE',
     'this waits for a broker that is absent since a database failover',
     {
+      because: 'member-absent',
       performed: 'no',
       cause: new Error(
         `start ${origins.join(' and ')}, or give up the remaining budgets with ${goOnCommand(origins)}`,

@@ -63,13 +63,16 @@ export class FinalLogRows {
       throw new Failure(
         'CONFLICT',
         `the final log of ${origin} is already recorded with ${earlier.size} entries, and only a longer one replaces it`,
+        { because: 'membership-mismatch' },
       );
     }
     const stored = this.#store
       .sql('SELECT count(*) AS count FROM cluster_final_totals WHERE origin = ? AND root = ?')
       .get(origin, root);
     if (stored?.['count'] !== versions) {
-      throw new Failure('CONFLICT', 'some totals of the log have not arrived: repeat the command');
+      throw new Failure('CONFLICT', 'some totals of the log have not arrived: repeat the command', {
+        because: 'state-syncing',
+      });
     }
     this.#store.sql('DELETE FROM cluster_final_totals WHERE origin = ? AND root <> ?').run(origin, root);
     this.#store

@@ -160,5 +160,5 @@ function rowOf({ origin, publicKey }: ListedMember, addedBy: string): MemberRow 
 }
 
 function conflict(message: string): Failure {
-  return new Failure('CONFLICT', message);
+  return new Failure('CONFLICT', message, { because: 'membership-mismatch' });
 }

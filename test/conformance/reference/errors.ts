@@ -3,9 +3,11 @@
 import { readFileSync } from 'node:fs';
 import { status } from '@grpc/grpc-js';
 import { wireStatus } from '../../../broker/api/wire/status.ts';
+import { CAUSE_HINTS } from '../../../broker/cli/shared/cause-hints.ts';
 import { REASON_HINTS } from '../../../broker/cli/shared/failure.ts';
 import { CLIENT_REASONS } from '../../../broker/client/transport/errors.ts';
 import { Failure } from '../../../broker/common/errors/failure.ts';
+import { CAUSES, type Cause } from '../../../broker/proto/causes.ts';
 import { REASONS } from '../../../broker/proto/reasons.ts';
 import { isTransient } from '../../../broker/proto/retry-delay.ts';
 import { code, table } from './markdown.ts';
@@ -13,6 +15,8 @@ import { code, table } from './markdown.ts';
 const SOURCE = ['proto/reasons.ts', 'client/transport/errors.ts']
   .map((path) => readFileSync(new URL(`../../../broker/${path}`, import.meta.url), 'utf8'))
   .join('');
+
+const SEE_MESSAGE = 'see the message';
 
 function meaningOf(reason: string): string {
   const found = new RegExp(`/\\*\\*((?:(?!\\*/)[^])*)\\*/\\n  '${reason}',`).exec(SOURCE);
@@ -42,14 +46,31 @@ ${table(
     code(reason),
     status[wireStatus(new Failure(reason, '')).code],
     meaningOf(reason),
-    REASON_HINTS[reason],
+    REASON_HINTS[reason] ?? SEE_MESSAGE,
   ]),
 )}
 ## Reasons from the SDK and the CLI
 
 ${table(
   ['Reason', 'Meaning', 'Next step'],
-  CLIENT_REASONS.map((reason) => [code(reason), meaningOf(reason), REASON_HINTS[reason]]),
+  CLIENT_REASONS.map((reason) => [code(reason), meaningOf(reason), REASON_HINTS[reason] ?? SEE_MESSAGE]),
+)}
+## Causes
+
+One reason can have causes that need different next steps, so many errors also carry a code in \`metadata.cause\`. The CLI then prints the
+cause's next step instead of the reason's. The code is in the \`ErrorInfo\` of unary calls and of stream responses, and in the error's
+metadata in the TypeScript, Go, Java and Python libraries.
+
+A code names no member, token or path, and the denial of an unknown or forbidden key has none. Brokers up to 0.6.0 send no cause, and later
+releases may add codes: if the code is missing or unknown, use the reason. The cause does not change whether you can [retry](#retries).
+
+${table(
+  ['Cause', 'Meaning', 'Next step'],
+  (Object.keys(CAUSES) as Cause[]).map((cause) => [
+    code(cause),
+    CAUSES[cause],
+    CAUSE_HINTS[cause] ?? SEE_MESSAGE,
+  ]),
 )}
 ## Retries
 

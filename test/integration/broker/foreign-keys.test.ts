@@ -145,7 +145,9 @@ describe('a key with overly permissive attributes', () => {
     const spki = await place({ make: 'pair', type: 'ec', ckaId });
     const refused = await refusal(bring({ key: 'legacy/wide', ckaId }));
     expect(refused).toMatchObject({ reason: 'KEY_UNUSABLE', performed: 'no' });
-    expect(refused.message).toMatch(/it may also decrypt, unwrap:.*`--narrow` removes that/);
+    expect(refused.message).toMatch(
+      /it may also decrypt, unwrap:.*`lastmile keys import --narrow` removes that/,
+    );
     expect(await lastImport()).toMatchObject({ performed: 'no', object: { ckaId } });
     const shown = await runLastmile([
       ...['keys', 'import', 'legacy/wide', '--purpose', 'sign', '--algorithm', 'ES256', '--token', 'a'],

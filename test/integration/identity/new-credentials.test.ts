@@ -120,7 +120,7 @@ it("ends an open stream, a renewed old key, a standby's unseen key and an unused
   expect(JSON.parse(await lastmile('freezes --json'))).toHaveLength(1);
 
   const printed = await lastmile(`${unfreeze} --admit pki/admitted.crt`);
-  expect((await refusal(stream.sign(SIGN))).reason).toBe(FROZEN);
+  expect(await refusal(stream.sign(SIGN))).toMatchObject({ reason: FROZEN, metadata: { cause: 'cut-off' } });
   await stream.end();
   thief.close();
   const ca = { certificatePem: read('ca.crt'), keyPem: read('ca.key') };

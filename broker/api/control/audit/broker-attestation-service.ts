@@ -78,18 +78,22 @@ export function serveBrokerAttestation(
   serve('Audit', 'AttestBroker', async (request, permission, call) => {
     const nonce = request.nonce.subarray(0, BROKER_NONCE_BYTES).toString('hex');
     await auditRead(permission, { nonce });
-    if (permission.decision.scope !== undefined)
+    if (permission.decision.scope !== undefined) {
       throw new Failure(
         'POLICY_DENIED',
         'your role has a scope: the runtime manifest needs an unscoped role',
+        { because: 'role-scoped' },
       );
+    }
     checkRequest(request);
     const source = broker.source();
-    if (source === undefined)
+    if (source === undefined) {
       throw new Failure(
         'OPERATION_UNSUPPORTED',
         'this broker has no hardware evidence: set `broker.evidence` in its lastmile.yaml',
+        { because: 'setting-conflict' },
       );
+    }
     const [{ openTpm }, { runCommand }] = await loadEvidenceCode();
     const { kind } = source;
     const { tpmCredentialBlob: credentialBlob, tpmEncryptedSecret: encryptedSecret, tpmPcrs: pcrs } = request;

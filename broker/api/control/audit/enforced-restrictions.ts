@@ -23,7 +23,11 @@ export function enforcedRestrictions(
 ): boolean[] {
   if (restrictions.length === 0) return [];
   if (decision.scope !== undefined) {
-    throw new Failure('POLICY_DENIED', 'your role has a scope: checking restrictions needs an unscoped role');
+    throw new Failure(
+      'POLICY_DENIED',
+      'your role has a scope: checking restrictions needs an unscoped role',
+      { because: 'role-scoped' },
+    );
   }
   if (restrictions.length > MAX_RESTRICTIONS) {
     throw new Failure('REQUEST_INVALID', `one call checks at most ${MAX_RESTRICTIONS} restrictions`);

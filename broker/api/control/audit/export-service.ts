@@ -38,11 +38,13 @@ export function serveExport(
     const inScope = compileScope(permission.decision.scope)({ subject: workload });
     await flushRefusals();
     await auditRead(permission, { ...trailReadDetail(query), ...(inScope ? {} : { outOfScope: true }) });
-    if (!inScope)
+    if (!inScope) {
       throw new Failure(
         'POLICY_DENIED',
         "a bundle contains all of a workload's entries, and your role's scope does not cover them",
+        { because: 'role-scoped' },
       );
+    }
     const page = await trailPage(services, query, disclosureTo(permission, services), call);
     return {
       ...page,

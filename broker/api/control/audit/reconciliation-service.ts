@@ -51,11 +51,13 @@ export function serveReconciliation(
 
 /** Rejects scoped roles, because the counts cover all workloads and name every key. */
 function requireNoScope({ decision, method }: Permission): void {
-  if (decision.scope !== undefined)
+  if (decision.scope !== undefined) {
     throw new Failure(
       'POLICY_DENIED',
       `${method} covers all keys and workloads: it needs a role without a scope`,
+      { because: 'role-scoped' },
     );
+  }
 }
 
 function describe(finding: Finding) {

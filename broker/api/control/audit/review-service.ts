@@ -29,18 +29,22 @@ const MAX_SUMMARY_BYTES = 16_384;
 
 export function serveReviews({ serve, auditRead }: OperatorMethods, services: ReviewServices): void {
   serve('Audit', 'GetAccess', async (_request, permission) => {
-    if (permission.decision.scope !== undefined)
+    if (permission.decision.scope !== undefined) {
       throw new Failure(
         'POLICY_DENIED',
         'your role has a scope: reading the whole policy and all keys needs an unscoped role',
+        { because: 'role-scoped' },
       );
+    }
     await auditRead(permission, {});
     const policy = await services.policies().read('');
-    if (policy === undefined)
+    if (policy === undefined) {
       throw new Failure(
         'CONFLICT',
         'the active policy is missing from the stored policies: restore their directory from a backup',
+        { because: 'policy-unavailable' },
       );
+    }
     return {
       policy,
       administrators: services.administrators(),

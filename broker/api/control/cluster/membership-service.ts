@@ -47,7 +47,9 @@ export function serveMembership(
   const requireCluster = (reason: string): MembershipControl => {
     requireReason(reason);
     if (membership === undefined) {
-      throw new Failure('CONFLICT', 'this broker is standalone: lastmile.yaml has no `cluster`');
+      throw new Failure('CONFLICT', 'this broker is standalone: lastmile.yaml has no `cluster`', {
+        because: 'standalone',
+      });
     }
     return membership;
   };

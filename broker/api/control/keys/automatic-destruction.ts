@@ -57,7 +57,11 @@ export class AutomaticDestruction {
         await auditedChange(audit, { ...entry, policy: policy().hash, detail }, async (note) => {
           note(approval);
           recheck();
-          if (!isStillDue()) throw new Failure('CONFLICT', `${id} or its settings have changed meanwhile`);
+          if (!isStillDue()) {
+            throw new Failure('CONFLICT', `${id} or its settings have changed meanwhile`, {
+              because: 'changed-concurrently',
+            });
+          }
           note({ settings: settingsOf(await destructions.begin(request, recheck)) });
         });
       },

@@ -69,11 +69,13 @@ function keyRequirement(
   const [allowance, other] = requiredApprovalRules(policy, method, key);
   if (allowance === undefined) return undefined;
   // An approval belongs to one rule, and its approvers cannot substitute for those of another rule.
-  if (other !== undefined)
+  if (other !== undefined) {
     throw new Failure(
       'POLICY_DENIED',
       `the steps of this operation need different approvers: add a lifecycle rule for ${method}`,
+      { because: 'approval-terms' },
     );
+  }
   const content = shownContent('key', canonicalize({ key, ...wanted }));
   if (Buffer.byteLength(JSON.stringify(content)) > MAX_SHOWN_BYTES)
     throw new Failure('REQUEST_INVALID', 'the request is too large to show to approvers');
@@ -104,7 +106,9 @@ export async function withApprovalOf<T>(
   const recheck = (): void => {
     request.recheck?.();
     if (hasSameRules(decided, policy(), request.key)) return;
-    throw new Failure('CONFLICT', "the key's lifecycle rules changed during this request: send it again");
+    throw new Failure('CONFLICT', "the key's lifecycle rules changed during this request: send it again", {
+      because: 'changed-concurrently',
+    });
   };
   return withApproval({ approvals: approvals?.(), requirement, note, recheck }, change);
 }

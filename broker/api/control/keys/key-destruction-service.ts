@@ -54,7 +54,8 @@ export function serveKeyDestruction(
       const uncountedMembers = uncounted.map(({ origin }) => origin);
       return { ...counts, unseen: reasonsOf(gaps), historyIncomplete: true, uncountedMembers };
     }
-    const caveat = sharingReason(counted) || undercountReason(version) || unseen;
+    const caveat =
+      sharingReason(`${version.name}@${version.version}`, counted) || undercountReason(version) || unseen;
     if (caveat === '' && tooOld.length > 0) return { ...counts, unseen: upgradeAdvice(tooOld) };
     return { ...counts, unseen: caveat };
   });

@@ -47,8 +47,11 @@ export function nextAlgorithm(
   const [next] = nextKey(model, algorithm).algorithms;
   const { algorithms, id, state } = model;
   if (next === undefined || algorithms.includes(next)) return {};
-  if (state === 'pre-activation')
-    throw new Failure('CONFLICT', `${id} is already prepared for ${algorithms.join(', ')}`);
+  if (state === 'pre-activation') {
+    throw new Failure('CONFLICT', `${id} is already prepared for ${algorithms.join(', ')}`, {
+      because: 'key-state',
+    });
+  }
   const terms = policy().keyTerms(key);
   const { publication, rotation } = terms ?? {};
   const audience = audienceRejection(next, terms);

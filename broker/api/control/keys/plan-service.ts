@@ -76,6 +76,7 @@ export function servePlans({ serve, change, position }: OperatorMethods, service
           throw new Failure(
             'CONFLICT',
             'the policy changed while the plan was starting: start the plan again',
+            { because: 'changed-concurrently' },
           );
         });
         if (taken.length === 0) throw concurrentRotation();
@@ -155,11 +156,13 @@ function parseSettings(
     isAgain: again,
     requestFor: (key) => {
       const rules = rulesOf(key, services.policy());
-      if (rules.length > 1)
+      if (rules.length > 1) {
         throw new Failure(
           'POLICY_DENIED',
           'the steps of this operation need different approvers: add a lifecycle rule for Admin.RotateKey',
+          { because: 'approval-terms' },
         );
+      }
       const agreement = rules.length === 0 ? undefined : `needs approval under lifecycle rule ${rules[0]}`;
       return {
         ...who,
@@ -206,7 +209,9 @@ function* batches(keys: readonly KeyForecast[], policy: PolicySet): Generator<re
 }
 
 function concurrentRotation(): Failure {
-  return new Failure('CONFLICT', 'another rotation started concurrently');
+  return new Failure('CONFLICT', 'another rotation started concurrently', {
+    because: 'changed-concurrently',
+  });
 }
 
 function notStartedReason({ reason, metadata, message }: Failure): string {
@@ -217,10 +222,14 @@ function notStartedReason({ reason, metadata, message }: Failure): string {
 
 function nothingSelected(leftOut: readonly KeyForecast[]): Failure {
   const [first] = leftOut;
-  if (first === undefined)
-    return new Failure('CONFLICT', 'no key is selected: no version in use matches the selectors');
+  if (first === undefined) {
+    return new Failure('CONFLICT', 'no key is selected: no version in use matches the selectors', {
+      because: 'nothing-to-do',
+    });
+  }
   return new Failure(
     'CONFLICT',
     `no key is selected: ${commandName('rotate plan')} lists the ${leftOut.length} that are left out, such as ${first.version.name}: ${first.why}`,
+    { because: 'nothing-to-do' },
   );
 }

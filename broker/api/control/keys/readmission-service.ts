@@ -44,6 +44,7 @@ export function serveReadmission(
     throw new Failure(
       'CONFLICT',
       `token ${name} is frozen: ${lastmile`unfreeze token ${name} --reason '…'`} first`,
+      { because: 'frozen' },
     );
   };
 

@@ -206,6 +206,7 @@ async function selected(
   throw new Failure(
     'CONFLICT',
     `an object is not an unknown version of ${key}, or its token is unavailable: list them again with ${commandName('keys unknown')}`,
+    { because: 'object-unsuitable' },
   );
 }
 

@@ -174,11 +174,13 @@ export class Confinement {
     const rejectionReason = confined.check(request, tenant, this.#services);
     if (rejectionReason !== undefined) return call.refuse(rejectionReason);
     const own = [...this.#inFlight].filter((other) => other.tenant.id === tenant.id);
-    if (own.length >= MAX_CALLS || (confined.isExclusive && own.some((other) => other.method === method)))
+    if (own.length >= MAX_CALLS || (confined.isExclusive && own.some((other) => other.method === method))) {
       throw new Failure(
         'BUSY',
         'other calls of your tenant are in progress: try again when they have finished',
+        { because: 'tenant-quota' },
       );
+    }
     this.#inFlight.add(call);
     try {
       const answer = await call.run();

@@ -29,6 +29,7 @@ function contain(logs: object[], { admitted = [], ...listed } = {}) {
     if (method === 'ListFreezes') {
       return { freezes: [FREEZE], enforcesCutOffs: true, membersWithoutCutOffs: [], ...listed };
     }
+    if (method === 'GetStatus') return { brokers: [{ obstacle: listed.obstacle ?? '' }] };
     changes.push([method, kind, subject, since].join(' ').trim());
     return { log: null };
   };
@@ -95,6 +96,7 @@ it('spares an admitted key, and says how to release another that was first used 
 it.each([
   [{ enforcesCutOffs: false }, 'later version of Lastmile on the broker'],
   [{ membersWithoutCutOffs: ['b'] }, 'later version of Lastmile on b'],
+  [{ membersWithoutCutOffs: ['b'], obstacle: 'no database' }, 'nothing was changed: no database'],
   [{ freezes: [] }, 'is not frozen'],
   [{ admitted: ['k1'] }, 'before the freeze'],
 ])('changes nothing with %j', async (more, message) => {

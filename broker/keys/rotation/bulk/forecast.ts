@@ -2,7 +2,7 @@
 
 import { isLogKeyName } from '../../../../policy/names/key-name.ts';
 import type { VersionUse } from '../../../audit/entry/version-use.ts';
-import { lastmile } from '../../../common/command-hint.ts';
+import { commandName, lastmile } from '../../../common/command-hint.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import { isRolledBack } from '../../../state/tables/key-rows.ts';
 import type { PlanRow } from '../../../state/tables/plan-rows.ts';
@@ -119,10 +119,12 @@ function* forecastKey(
       return `not in use yet, and a rotation would activate it: revoke it with ${lastmile`keys compromise KEY@VERSION --reason '…'`}`;
     if (version !== catalog.find(key, 0))
       return `already replaced, but still active for callers that pin it: ${lastmile`keys deactivate KEY@VERSION --reason '…'`}`;
-    if (planned !== undefined && planned.version < version.version && !(isSure && selection.isOfPast))
-      return `plan ${planned.id} with the same selectors has replaced it; --again does it once more`;
-    if (!isSure && !query.withUnknown)
-      return 'cannot tell whether it is affected: it was created elsewhere, another log may have its uses, or its token reported too little; --with-unknown includes it';
+    if (planned !== undefined && planned.version < version.version && !(isSure && selection.isOfPast)) {
+      return `plan ${planned.id} with the same selectors has replaced it; ${commandName('rotate start --again')} does it once more`;
+    }
+    if (!isSure && !query.withUnknown) {
+      return `cannot tell whether it is affected: it was created elsewhere, another log may have its uses, or its token reported too little; ${commandName('rotate start --with-unknown')} includes it`;
+    }
     if (next.state === 'pre-activation' && selection.isOfPast && isAffected(next) === true)
       return `its next version already exists and is affected too: revoke it with ${lastmile`keys compromise KEY@VERSION --reason '…'`}`;
     if (rotation === undefined || isSupersedable(rotation)) return undefined;

@@ -1,7 +1,7 @@
 /** Derives a bulk rotation's progress from the catalog and the rotations, so a crash cannot make it wrong. */
 
 import { type Alarm, alarm } from '../../../common/alarms/alarm.ts';
-import { lastmile, lastmileLine } from '../../../common/command-hint.ts';
+import { commandName, lastmile, lastmileLine } from '../../../common/command-hint.ts';
 import type { PlanKey, PlanRow, PlanTerms } from '../../../state/tables/plan-rows.ts';
 import { type Blocker, problemText } from '../../blockers/blocker.ts';
 import { blockerAlarms } from '../../blockers/blocker-alarms.ts';
@@ -55,7 +55,7 @@ export function progressOf(
       return {
         ...one,
         state: 'not-replaced',
-        why: `the version in use now is ${flaw}: start the plan once more, with --again`,
+        why: `the version in use now is ${flaw}: start the plan once more, with ${commandName('rotate start --again')}`,
       };
     }
     return { ...one, rotation, ...stateOf(rotation, obstacles.get(one.key)) };

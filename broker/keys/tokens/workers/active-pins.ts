@@ -161,11 +161,13 @@ export class ActivePins {
   /** Stores and applies a change. Call `record` afterwards. @throws errors from the store; Failure CONFLICT */
   async put(before: PinRow, change: Partial<PinRow>): Promise<void> {
     const row = { ...before, ...change, number: before.number + 1 };
-    if (!(await this.#options.store.put(row)))
+    if (!(await this.#options.store.put(row))) {
       throw new Failure(
         'CONFLICT',
         `the PIN plan of serial ${row.serial} was changed concurrently; see ${lastmile`status`}`,
+        { because: 'changed-concurrently' },
       );
+    }
     this.#rows.set(row.serial, row);
     this.#unrecorded.add(row.serial);
   }

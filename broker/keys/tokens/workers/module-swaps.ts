@@ -131,7 +131,11 @@ export class ModuleSwaps {
       const why = this.#obstacle(token);
       return why === undefined ? [] : `token ${token.name}: ${why}`;
     });
-    if (obstacles.length > 0) throw new Failure('CONFLICT', `no module is swapped: ${obstacles.join('; ')}`);
+    if (obstacles.length > 0) {
+      throw new Failure('CONFLICT', `no module is swapped: ${obstacles.join('; ')}`, {
+        because: 'token-state',
+      });
+    }
     this.#begin(all, trialMs);
     return all;
   }

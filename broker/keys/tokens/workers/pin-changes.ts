@@ -324,7 +324,7 @@ export class PinChanges {
 export const NO_NEXT_PIN = `the active configuration has no \`next_pin\` for it: set the new PIN's source in lastmile.yaml, then run ${lastmile`config reload`}`;
 
 export function conflict({ name }: SwappingToken, why: string): Failure {
-  return new Failure('CONFLICT', `nothing is changed for token ${name}: ${why}`);
+  return new Failure('CONFLICT', `nothing is changed for token ${name}: ${why}`, { because: 'token-state' });
 }
 
 export function absentNextPinProblem({ name, current }: SwappingToken): string | undefined {

@@ -73,7 +73,7 @@ export class SwappingToken extends ReplaceableToken {
         const why = messageOf(error);
         await this.#failed('worker-refused', why);
         const kept = this.current === old ? 'its worker and its settings' : 'its settings';
-        throw new Failure('CONFLICT', `token ${this.name} keeps ${kept}: ${why}`);
+        throw new Failure('CONFLICT', `token ${this.name} keeps ${kept}: ${why}`, { because: 'token-state' });
       } finally {
         this.#candidate = undefined;
       }
@@ -92,8 +92,11 @@ export class SwappingToken extends ReplaceableToken {
   /** @throws Failure CONFLICT if it would drop a login that it could not reestablish */
   override async reconnect(): Promise<void> {
     const why = isLoggedIn(this) ? this.#options.workerLoginBlocker(this.current.config) : undefined;
-    if (why !== undefined)
-      throw new Failure('CONFLICT', `token ${this.name} keeps its session, and is not read again: ${why}`);
+    if (why !== undefined) {
+      throw new Failure('CONFLICT', `token ${this.name} keeps its session, and is not read again: ${why}`, {
+        because: 'token-state',
+      });
+    }
     await super.reconnect();
   }
 

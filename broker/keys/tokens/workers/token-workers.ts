@@ -150,12 +150,18 @@ export class TokenWorkers {
     const row = this.#options.pins.rowOf(config);
     const { step, old, next } = row;
     const why = hasChanged(row) && pinName(pin) === next ? nextPinRewriteProblem(row, config) : undefined;
-    if (why !== undefined) throw new Failure('CONFLICT', `token ${name} keeps its \`pin\`: ${why.text}`);
-    if (step === 'changing' && (pinName(pin) !== old || pinName(nextPin) !== next))
+    if (why !== undefined) {
+      throw new Failure('CONFLICT', `token ${name} keeps its \`pin\`: ${why.text}`, {
+        because: 'token-state',
+      });
+    }
+    if (step === 'changing' && (pinName(pin) !== old || pinName(nextPin) !== next)) {
       throw new Failure(
         'CONFLICT',
         `token ${name} keeps \`pin\` and \`next_pin\` while its PIN is being changed; see ${lastmile`status`}`,
+        { because: 'change-in-progress' },
       );
+    }
   }
 
   /** Returns the rollback settings, keeping a PIN accepted since, because the earlier one may now be wrong. */
@@ -239,7 +245,9 @@ export class TokenWorkers {
     ];
     for (const [kind, path] of places) {
       const rejectionReason = configuredPathProblem({ kind, path, key: '', yaml: [] }, this.#options.config);
-      if (rejectionReason !== undefined) throw new Failure('CONFLICT', rejectionReason);
+      if (rejectionReason !== undefined) {
+        throw new Failure('CONFLICT', rejectionReason, { because: 'token-state' });
+      }
     }
   }
 }

@@ -126,5 +126,7 @@ function checkSpiffe(profile: CertificateProfile, { uri }: RequestedNames): void
 }
 
 function unusable(problem: string): Failure {
-  return new Failure('KEY_UNUSABLE', `the profile cannot be used: ${problem}`);
+  return new Failure('KEY_UNUSABLE', `the profile cannot be used: ${problem}`, {
+    because: 'setting-conflict',
+  });
 }

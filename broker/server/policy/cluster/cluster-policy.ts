@@ -157,7 +157,9 @@ export class ClusterPolicy implements AsyncDisposable {
       return { hash };
     } catch (cause) {
       if (!(cause instanceof Failure) || cause instanceof EditConflict) throw cause;
-      throw cause.reason === 'CONFLICT' ? new Failure('CONFLICT', TENANT_CONFLICT_MESSAGE, { cause }) : cause;
+      throw cause.reason === 'CONFLICT'
+        ? new Failure('CONFLICT', TENANT_CONFLICT_MESSAGE, { because: 'setting-conflict', cause })
+        : cause;
     }
   }
 

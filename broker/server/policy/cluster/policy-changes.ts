@@ -3,7 +3,7 @@
 import { randomUUID } from 'node:crypto';
 import type { PolicyProposal } from '../../../api/control/policy-service.ts';
 import type { ChangeApprovals, Clearance } from '../../../approvals/governed-change.ts';
-import { commandName } from '../../../common/command-hint.ts';
+import { commandName, lastmile } from '../../../common/command-hint.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import { SerialWork } from '../../../common/serial-work.ts';
 import { requireCapability } from '../../../state/capabilities/members.ts';
@@ -83,7 +83,9 @@ export class ClusterPolicyChanges {
         const activation = await this.#tryAmend(edit, requester);
         if (activation !== undefined) return activation;
       }
-      throw new Failure('BUSY', 'other policy changes keep coming first, so nothing was changed');
+      throw new Failure('BUSY', 'other policy changes keep coming first, so nothing was changed', {
+        because: 'changed-concurrently',
+      });
     });
   }
 
@@ -99,7 +101,10 @@ export class ClusterPolicyChanges {
     // `edit` authorises the caller by this broker's policy, so that must be the one that it edits.
     if (this.#options.holder.current.hash !== active.hash) {
       await this.#follower.catchUp().catch((cause: unknown) => {
-        throw new Failure('CONFLICT', "this broker cannot enforce the cluster's policy", { cause });
+        throw new Failure('CONFLICT', "this broker cannot enforce the cluster's policy", {
+          because: 'policy-unavailable',
+          cause,
+        });
       });
       return undefined;
     }
@@ -132,7 +137,7 @@ export class ClusterPolicyChanges {
     );
     await this.#follower.catchUp().catch((cause: unknown) => {
       const message = `the cluster has activated the policy, but this broker does not enforce it yet: ${commandName('status')} shows why`;
-      throw new Failure('STATE_UNAVAILABLE', message, { performed: 'yes', cause });
+      throw new Failure('STATE_UNAVAILABLE', message, { because: 'state-syncing', performed: 'yes', cause });
     });
     return activation;
   }
@@ -143,21 +148,25 @@ export class ClusterPolicyChanges {
     { bytes, policy, differences, requirement, possibleGain: gain }: PolicyChange,
     { by, why, rollout, isAmendment }: ActivationRequest,
   ): (clearance: Clearance) => Promise<Activation> {
+    const atOnce = lastmile`policy activate --hash ${policy.hash} --at-once --reason '…'`;
     const chosen = rollout ?? (gain === undefined ? 'at-once' : undefined);
-    if (chosen === undefined)
+    if (chosen === undefined) {
       throw new Failure(
         'REQUEST_INVALID',
-        `this policy may grant new access (${gain}), so it needs a staged rollout: pass --stage 1,all, or --at-once`,
+        `this policy may grant new access (${gain}), so it needs a staged rollout: run ${lastmile`policy activate --hash ${policy.hash} --stage 1,all --reason '…'`}, or skip the stages with ${atOnce}`,
       );
+    }
     const plan = chosen === 'at-once' ? undefined : chosen;
     const way = plan !== undefined ? 'staged' : gain === undefined ? 'narrower' : 'at-once';
     const overtakes = way === 'narrower' && !isAmendment;
     if (!overtakes) refuseDuringStage(latest);
-    if (way === 'staged' && !this.#options.cluster.peers().some(({ isLive }) => isLive))
+    if (way === 'staged' && !this.#options.cluster.peers().some(({ isLive }) => isLive)) {
       throw new Failure(
         'CONFLICT',
-        'no other broker is running to compare a stage with: start one, or pass --at-once',
+        `no other broker is running to compare a stage with: start one, or run ${atOnce}`,
+        { because: 'member-silent' },
       );
+    }
     const { origin } = this.#options.cluster;
     const asked = { id: randomUUID(), hash: policy.hash, before: active.hash, way, by, why, origin } as const;
     // Use base64, because truncation may have split a character.
@@ -169,7 +178,7 @@ export class ClusterPolicyChanges {
       const activation = { ...asked, ...firstDifferences(differences), agreement };
       // Do not publish an activation that the other brokers would reject.
       const lack = await this.#options.chain.rejectionReason(active, activation, latest.number + 1);
-      if (lack !== undefined) throw new Failure('CONFLICT', lack);
+      if (lack !== undefined) throw new Failure('CONFLICT', lack, { because: 'change-rejected' });
       if (approval !== undefined) this.#follower.approvals.set(activation.id, approval);
       await this.#commit(latest.inForce, activation, { plan, overtakes, bytes, recheck });
       return activation;
@@ -199,8 +208,11 @@ export class ClusterPolicyChanges {
     if (reading.loaded.issues.length > 0) return reading;
     // Only for a new term, so that a member that has not started yet never blocks other changes.
     for (const term of reading.introduced ?? []) requireCapability(this.#options.cluster, term);
-    if (!reading.isCompared)
-      throw new Failure('CONFLICT', 'this broker cannot read the active policy: use another broker');
+    if (!reading.isCompared) {
+      throw new Failure('CONFLICT', 'this broker cannot read the active policy: use another broker', {
+        because: 'policy-unavailable',
+      });
+    }
     return reading;
   }
 
@@ -225,6 +237,7 @@ export class ClusterPolicyChanges {
         throw new ConcurrentActivation(
           'CONFLICT',
           `${by} has activated ${hash} at ${origin} in the meantime: that policy is now active`,
+          { because: 'changed-concurrently' },
         );
       }
       if (!overtakes) refuseDuringStage(latest);
@@ -249,9 +262,11 @@ function changed(
 
 function refuseDuringStage(latest: ActivationRecord): void {
   const staged = activeStage(latest)?.activation;
-  if (staged !== undefined)
+  if (staged !== undefined) {
     throw new Failure(
       'CONFLICT',
       `${latest.inForce.hash} is active, and ${staged.by} is staging ${staged.hash}: wait for the rollout to finish, or cancel it with ${commandName('policy abort')}`,
+      { because: 'change-in-progress' },
     );
+  }
 }

@@ -82,7 +82,9 @@ export class StagedRollout {
     for (let isDone = false; !isDone; ) {
       const [latest] = await store.from(await store.freshNumber());
       const stage = latest && activeStage(latest);
-      if (stage === undefined) throw new Failure('CONFLICT', 'no policy is being staged');
+      if (stage === undefined) {
+        throw new Failure('CONFLICT', 'no policy is being staged', { because: 'nothing-to-do' });
+      }
       isDone = await store.change(
         withNextStage(latest!, { ...stage, outcome: 'aborted', finding: `by ${by}: ${why}` }),
       );

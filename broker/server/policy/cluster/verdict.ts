@@ -2,6 +2,7 @@
 
 import { z } from 'zod';
 import { formatDuration } from '../../../../policy/names/duration.ts';
+import { commandName } from '../../../common/command-hint.ts';
 import type { Stage } from '../../../state/tables/activation-rows.ts';
 
 const amount = z.number().min(0);
@@ -92,7 +93,7 @@ export function judgeRollout(
     const { nowDenied, requests } = surprised.report!.foreseen!;
     return {
       is: 'back',
-      why: `a simulation at ${surprised.origin} denies ${nowDenied} of its last ${requests} requests, which the active policy allows: pass --expect-denials if that is intended`,
+      why: `a simulation at ${surprised.origin} denies ${nowDenied} of its last ${requests} requests, which the active policy allows: if that is intended, stage it again with ${commandName('policy activate --expect-denials')}`,
     };
   }
   const verdict = stage.step === 0 ? judgePreparation(stage, liveBrokers) : judgeStep(stage, liveBrokers);
@@ -142,7 +143,7 @@ function judgeStep(stage: Stage, liveBrokers: readonly BrokerStageStatus[]): Rol
   if (ours.requests < minRequests)
     return {
       is: 'back',
-      why: `too little traffic to show anything: ${ours.requests} requests at ${at} in ${formatDuration(holdMs)}, and --min-requests is ${minRequests}`,
+      why: `too little traffic to show anything: ${ours.requests} requests at ${at} in ${formatDuration(holdMs)}, and the rollout needs ${minRequests}, which ${commandName('policy activate --min-requests 0')} waives`,
     };
   const isTimed = Math.min(ours.served, theirs.served) >= LATENCY.served;
   const latency = isTimed

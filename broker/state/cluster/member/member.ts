@@ -13,7 +13,8 @@ import type { Cluster, ClusterRepair, Exclusion, FormerMember, Peer, RejectedCha
 import { heldCallFailure } from '../holds.ts';
 import { type Durability, type Journal, JournalError } from '../journal.ts';
 import type { OwnLog } from '../log-marks.ts';
-import type { Obstacle } from '../obstacle.ts';
+import { type Obstacle, obstacleOf } from '../obstacle.ts';
+import { blockedRepair, syncing, unavailable } from '../obstacle-failures.ts';
 import { nameOfPort, SHARED_PORTS, stepOf } from '../ports.ts';
 import { Replica } from '../replica.ts';
 import { recordedExclusion } from './exclusion.ts';
@@ -22,7 +23,6 @@ import { LogComparison } from './log-comparison.ts';
 import { AWAITED_REPORT } from './missing-snapshot.ts';
 import type { GapReview, MembershipReview } from './record-applier.ts';
 import { Roster } from './roster.ts';
-import { unavailable } from './sender.ts';
 import type { SnapshotParts } from './snapshots.ts';
 import { type Members, Statements } from './statements.ts';
 import { SyncLoop } from './sync-loop.ts';
@@ -144,8 +144,8 @@ export class Member implements Cluster, ClusterRepair, ReplicatedCalls {
     // Encode only once, because a parameter may be an iterator.
     const text = encodeCall(call);
     if (step === 'restrict') syncLoop.sender.keep(text);
-    const writeBlockedReason = step === 'restrict' ? syncLoop.cutOff : syncLoop.writeBlockedReason;
-    if (writeBlockedReason !== undefined) throw unavailable(writeBlockedReason);
+    const obstacle = step === 'restrict' ? syncLoop.cutOff : syncLoop.obstacle;
+    if (obstacle !== undefined) throw unavailable(obstacle);
     const held = step === 'restrict' ? undefined : heldCallFailure(this.#replica.store, call);
     if (held !== undefined) throw held;
     const outcome = syncLoop.sender.add(text, step);
@@ -165,7 +165,9 @@ export class Member implements Cluster, ClusterRepair, ReplicatedCalls {
     const syncLoop = this.#syncLoop;
     return syncLoop.afterPoll(() => {
       if (syncLoop.cutOff !== undefined) throw unavailable(syncLoop.cutOff);
-      if (!syncLoop.sender.isSettled) throw unavailable('the outcome of an earlier commit is not known yet');
+      if (!syncLoop.sender.isSettled) {
+        throw unavailable(syncing('the outcome of an earlier commit is not known yet'));
+      }
     });
   }
 
@@ -287,8 +289,9 @@ export class Member implements Cluster, ClusterRepair, ReplicatedCalls {
 
   async catchUp(): Promise<void> {
     await this.#read();
-    if (!(await this.#syncLoop.followers.notify()))
-      throw unavailable('a change made at another broker has not been applied here');
+    if (!(await this.#syncLoop.followers.notify())) {
+      throw unavailable(syncing('a change made at another broker has not been applied here'));
+    }
   }
 
   async confirmed(withinMs = CONFIRM_MS): ReturnType<Cluster['confirmed']> {
@@ -352,14 +355,18 @@ export class Member implements Cluster, ClusterRepair, ReplicatedCalls {
     const syncLoop = this.#syncLoop;
     return this.#operate(() => {
       if (!this.awaitsRecords) {
-        throw new Failure(
-          'CONFLICT',
-          syncLoop.replicator.fault?.message ?? 'no database rollback is suspected, and no broker is awaited',
-        );
+        const { fault } = syncLoop.replicator;
+        if (fault !== undefined) throw blockedRepair(fault);
+        throw new Failure('CONFLICT', 'no database rollback is suspected, and no broker is awaited', {
+          because: 'nothing-to-do',
+        });
       }
       const others = this.awaited().filter((origin) => !origins.includes(origin));
-      if (others.length > 0)
-        throw new Failure('CONFLICT', `the cluster is also waiting for ${others.join(', ')}`);
+      if (others.length > 0) {
+        throw new Failure('CONFLICT', `the cluster is also waiting for ${others.join(', ')}`, {
+          because: 'member-absent',
+        });
+      }
       return this.#giveUpRecords(origins, alongside, windows);
     });
   }
@@ -383,7 +390,7 @@ export class Member implements Cluster, ClusterRepair, ReplicatedCalls {
     const start = { ...this.#replica.position, epoch, since: Date.now() };
     await syncLoop.sendRepair([...alongside, callOf(AbsenceRows, 'begin', unrecorded, start), skip]);
     if (!unrecorded.every(isRecorded)) {
-      throw unavailable('the shared database has not confirmed the record', 'unknown');
+      throw unavailable(syncing('the shared database has not confirmed the record'), 'unknown');
     }
     // Brokers take a record with `begin` for a majority's, which gives no records up. That needs a second one.
     return syncLoop.goOn([]);
@@ -392,8 +399,7 @@ export class Member implements Cluster, ClusterRepair, ReplicatedCalls {
   rewriteJournal(): Promise<void> {
     const { replicator } = this.#syncLoop;
     return this.#operate(async ({ epoch, head }) => {
-      if (replicator.fault?.cause === 'other-cluster')
-        throw new Failure('CONFLICT', replicator.fault.message);
+      if (replicator.fault?.cause === 'other-cluster') throw blockedRepair(replicator.fault);
       const { cluster } = replicator;
       await this.#journal.rewrite({ epoch, headVersion: head.version, cluster, base: this.#replica.base });
     });
@@ -420,7 +426,8 @@ export class Member implements Cluster, ClusterRepair, ReplicatedCalls {
       await this.#syncLoop.afterPoll(task);
     } catch (error) {
       if (!(error instanceof JournalError)) throw error;
-      throw unavailable(error.message, error.kind === 'unknown' ? 'unknown' : 'no');
+      const obstacle = obstacleOf('database-unreachable', error.message);
+      throw unavailable(obstacle, error.kind === 'unknown' ? 'unknown' : 'no');
     }
   }
 

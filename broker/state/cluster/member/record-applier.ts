@@ -143,7 +143,10 @@ export class RecordApplier {
     for (const call of calls) {
       const gapProblem = await this.#gapProblem(call, origin);
       if (gapProblem !== undefined) {
-        refusals.set(call, new Failure('CONFLICT', `the acceptance ${gapProblem}`));
+        refusals.set(
+          call,
+          new Failure('CONFLICT', `the acceptance ${gapProblem}`, { because: 'change-rejected' }),
+        );
       }
       if (!isCallOf(call, MemberRows, 'change')) continue;
       const [change] = call.parameters;
@@ -152,7 +155,10 @@ export class RecordApplier {
       if (why === undefined) continue;
       this.#options.log('error', 'a change of membership was rejected', { broker: origin, why });
       this.#options.roster.rejectedChange = { broker: origin, why, at: Date.now() };
-      refusals.set(call, new Failure('CONFLICT', `the change of membership ${why}`));
+      refusals.set(
+        call,
+        new Failure('CONFLICT', `the change of membership ${why}`, { because: 'change-rejected' }),
+      );
     }
     return refusals;
   }

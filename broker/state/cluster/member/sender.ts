@@ -6,9 +6,9 @@
  * record has a higher sequence number, so the abandoned one has no effect if it arrives later.
  */
 
-import { Failure } from '../../../common/errors/failure.ts';
 import { type Call, encodeCall } from '../call.ts';
 import { recordId, type Signed } from '../journal.ts';
+import { type Interruption, unavailable } from '../obstacle-failures.ts';
 import type { Step } from '../ports.ts';
 import type { Replica } from '../replica.ts';
 import type { Applied } from './record-applier.ts';
@@ -166,7 +166,7 @@ export class Sender {
   }
 
   /** Rejects the queued calls that match `isRefused`. Restrictions stay in the outbox. */
-  refuseWaiting(why: string, isRefused: (step: WriteStep) => boolean = () => true): void {
+  refuseWaiting(why: Interruption, isRefused: (step: WriteStep) => boolean = () => true): void {
     this.#waiting = this.#waiting.filter(({ step, caller }) => {
       if (!isRefused(step)) return true;
       this.#hasUnsent ||= step === 'restrict';
@@ -175,7 +175,7 @@ export class Sender {
     });
   }
 
-  giveUp(why: string): void {
+  giveUp(why: Interruption): void {
     const { outgoing } = this;
     if (outgoing === undefined) return;
     this.outgoing = undefined;
@@ -185,12 +185,4 @@ export class Sender {
     for (const { step, caller } of outgoing.waiting)
       caller?.reject(unavailable(why, outgoing.wasSent && step !== 'spend' ? 'unknown' : 'no'));
   }
-}
-
-/** Workloads see this failure too, so the database's address and error appear only in the cause. */
-export function unavailable(why: string, performed: 'no' | 'unknown' = 'no'): Failure {
-  return new Failure('STATE_UNAVAILABLE', 'this broker cannot change the cluster state at the moment', {
-    performed,
-    cause: new Error(why),
-  });
 }

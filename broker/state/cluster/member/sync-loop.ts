@@ -1,13 +1,13 @@
 /** Runs a broker's database loop, one call at a time: poll the journal, send records, send a heartbeat. */
 
 import { setTimeout as sleep } from 'node:timers/promises';
-import { Failure } from '../../../common/errors/failure.ts';
 import type { Log } from '../../../common/telemetry/log.ts';
 import { AbsenceRows } from '../../tables/absence-rows.ts';
 import { type Call, callOf, encodeCall } from '../call.ts';
 import { COMPACTION_REPORT, type Exclusion, LEADS_LAST_REPORT } from '../cluster.ts';
 import { type Durability, JournalError, type JournalPoll, type Replication } from '../journal.ts';
 import { type Obstacle, obstacleOf } from '../obstacle.ts';
+import { blockedRepair, syncing, unavailable } from '../obstacle-failures.ts';
 import { stepOf } from '../ports.ts';
 import type { ReplicaMetadata } from '../replica.ts';
 import { BINDING_MS, CleanStops } from './clean-stops.ts';
@@ -20,7 +20,7 @@ import { Peers } from './peers.ts';
 import type { Applied, GapReview, MembershipReview } from './record-applier.ts';
 import { RemovedSenders } from './removed-senders.ts';
 import { Replicator } from './replicator.ts';
-import { type Outgoing, Sender, unavailable } from './sender.ts';
+import { type Outgoing, Sender } from './sender.ts';
 import { PUBLISHING_REPORT, type SnapshotParts } from './snapshots.ts';
 
 interface ExchangeOptions extends SnapshotParts {
@@ -176,11 +176,7 @@ export class SyncLoop {
   }
 
   /** The reason why nothing can be sent, not even a restriction. */
-  get cutOff(): string | undefined {
-    return this.#cutOffBy?.message;
-  }
-
-  get #cutOffBy(): Obstacle | undefined {
+  get cutOff(): Obstacle | undefined {
     if (this.exclusion !== undefined) return obstacleOf('excluded', this.exclusion.refusal.message);
     return this.#connectionProblem ?? this.#inconsistency ?? this.#unconfirmedStart;
   }
@@ -207,7 +203,7 @@ export class SyncLoop {
   }
 
   get obstacle(): Obstacle | undefined {
-    if (this.#cutOffBy !== undefined) return this.#cutOffBy;
+    if (this.cutOff !== undefined) return this.cutOff;
     return this.#replication && this.#obstacleIn(this.#replication);
   }
 
@@ -230,7 +226,7 @@ export class SyncLoop {
     const obstacle = this.#obstacleIn(replication);
     if (obstacle === undefined) return;
     this.#replication = replication;
-    this.sender.giveUp(obstacle.message);
+    this.sender.giveUp(obstacle);
   }
 
   get isLeader(): boolean {
@@ -271,8 +267,7 @@ export class SyncLoop {
 
   /** Runs `task` after the next poll to start, with no other call in progress. @throws Failure STATE_UNAVAILABLE */
   afterPoll<T>(task: (poll: JournalPoll) => T | Promise<T>): Promise<T> {
-    if (this.#connectionProblem !== undefined)
-      return Promise.reject(unavailable(this.#connectionProblem.message));
+    if (this.#connectionProblem !== undefined) return Promise.reject(unavailable(this.#connectionProblem));
     const { promise, resolve, reject } = Promise.withResolvers<T>();
     this.#tasks.push({ run: async (poll) => resolve(await task(poll)), reject });
     this.#pollSoon();
@@ -321,21 +316,24 @@ export class SyncLoop {
     } catch (error) {
       const obstacle = obstacleOfError(error);
       this.#failed(obstacle);
-      for (const { reject } of tasks) reject(unavailable(obstacle.message));
+      for (const { reject } of tasks) reject(unavailable(obstacle));
     }
     if (isPolling) for (const watcher of this.watchers) queueMicrotask(watcher);
   }
 
   #failed(obstacle: Obstacle): void {
     const why = obstacle.message;
-    if (this.#connectionProblem === undefined || this.durability === undefined)
-      if (why !== this.#connectionProblem?.message)
+    if (this.#connectionProblem === undefined || this.durability === undefined) {
+      if (why !== this.#connectionProblem?.message) {
         this.#options.log('error', 'the shared database is unavailable', { why });
+      }
+    }
     this.#connectionProblem = obstacle;
-    this.sender.refuseWaiting(why);
+    this.sender.refuseWaiting(obstacle);
     const { outgoing } = this.sender;
-    if (outgoing !== undefined && (!outgoing.wasSent || now() - outgoing.since >= SETTLE_MS))
-      this.sender.giveUp(why);
+    if (outgoing !== undefined && (!outgoing.wasSent || now() - outgoing.since >= SETTLE_MS)) {
+      this.sender.giveUp(obstacle);
+    }
     this.#due.poll =
       now() + Math.min(this.#options.pollIntervalMs, outgoing === undefined ? 2.5 * RETRY_MS : RETRY_MS);
   }
@@ -400,7 +398,7 @@ export class SyncLoop {
 
   /** A call from before a failover was not checked against the absences that the new epoch may record. */
   #leaveEpoch(): void {
-    const why = 'the shared database has failed over or was restored';
+    const why = syncing('the shared database has failed over or was restored');
     this.#epochSince = now();
     this.sender.refuseWaiting(why);
     this.sender.giveUp(why);
@@ -474,8 +472,9 @@ export class SyncLoop {
   #updateInconsistency(): void {
     const inconsistency = this.#findInconsistency();
     const why = inconsistency?.message;
-    if (why !== undefined && why !== this.#inconsistency?.message && this.replicator.asks === undefined)
+    if (why !== undefined && why !== this.#inconsistency?.message && this.replicator.asks === undefined) {
       this.#options.log('error', 'the shared database is inconsistent and is not used', { why });
+    }
     this.#inconsistency = inconsistency;
   }
 
@@ -517,14 +516,14 @@ export class SyncLoop {
   }
 
   async #send(): Promise<void> {
-    const { sender, cutOff, writeBlockedReason } = this;
+    const { sender, cutOff, obstacle } = this;
     if (cutOff !== undefined) {
       sender.refuseWaiting(cutOff);
       sender.giveUp(cutOff);
       return;
     }
-    if (writeBlockedReason !== undefined) {
-      sender.refuseWaiting(writeBlockedReason, (step) => step !== 'restrict');
+    if (obstacle !== undefined) {
+      sender.refuseWaiting(obstacle, (step) => step !== 'restrict');
     }
     if (sender.hasWork) await this.#append(sender.next(this.replicator.cluster, now()));
   }
@@ -555,19 +554,19 @@ export class SyncLoop {
   async goOn(alongside: readonly Call[]): Promise<void> {
     const { replicator } = this;
     await this.sendRepair(alongside);
-    if (replicator.doubt !== undefined) throw unavailable(replicator.doubt.message, 'unknown');
+    if (replicator.doubt !== undefined) throw unavailable(replicator.doubt, 'unknown');
   }
 
   /** Like `goOn`, but the caller must check that the record took effect. @throws Failure */
   async sendRepair(calls: readonly Call[]): Promise<void> {
-    const obstacle = this.exclusion?.refusal.message ?? this.replicator.fault?.message;
-    if (obstacle !== undefined) throw new Failure('CONFLICT', obstacle);
+    if (this.exclusion !== undefined) throw blockedRepair(obstacleOf('excluded', this.exclusion.refusal.message));
+    if (this.replicator.fault !== undefined) throw blockedRepair(this.replicator.fault);
     await this.#endRecovery(calls);
   }
 
   async #endRecovery(calls: readonly Call[]): Promise<void> {
     const { replicator, sender } = this;
-    const why = 'the rollback recovery is ending';
+    const why = syncing('the rollback recovery is ending');
     sender.giveUp(why);
     try {
       await this.#append(sender.recoveryEndRecord(replicator.cluster, now(), replicator.epoch, calls));
@@ -633,8 +632,8 @@ export class SyncLoop {
         error: String(error),
       });
     }
-    const why = 'this broker is shutting down';
-    this.#connectionProblem = obstacleOf('stopping', why);
+    const why = obstacleOf('stopping', 'this broker is shutting down');
+    this.#connectionProblem = why;
     this.sender.refuseWaiting(why);
     this.sender.giveUp(why);
     for (const { reject } of this.#tasks.splice(0)) reject(unavailable(why));

@@ -1,0 +1,69 @@
+/** The next step for each cause of an error. */
+
+import { commandName, lastmile } from '../../common/command-hint.ts';
+import type { Cause } from '../../proto/causes.ts';
+
+const STATUS = lastmile`status`;
+
+/** A hint must hold for every error with its cause. It is undefined where only the message can give the next step. */
+export const CAUSE_HINTS: Readonly<Record<Cause, string | undefined>> = {
+  'database-unreachable': `this broker cannot reach the cluster's database: try again, or use another broker; an operator can find the cause with ${STATUS}`,
+  'database-not-durable': `an operator must give the database a connected synchronous standby; ${STATUS} shows what it lacks`,
+  'database-inconsistent': `an operator must reconcile the database with the brokers; ${STATUS} shows the steps`,
+  'state-syncing': `this usually ends within seconds; if it persists, an operator can find the cause with ${STATUS}`,
+  'state-unwritable':
+    "an operator must check that the broker's state directory is writable, and that its disk has space",
+  'disk-full': "an operator must free space on the broker's host: see docs/runbooks/disk-full.md",
+  'replica-stale': `use another broker, or try again later; ${STATUS} shows an operator why this broker is behind`,
+  'member-absent': `an operator must start the absent member, or give up its records if it is lost; ${STATUS} names it and gives the command`,
+  'member-silent': `${STATUS} shows which members are running, and their versions`,
+  'member-outdated': `${STATUS} shows an operator each member's version; docs/guides/upgrade.md shows how to upgrade one`,
+  'member-excluded': `use another broker; this broker's operational log tells an operator why it is excluded`,
+  'membership-mismatch': `${STATUS} lists the members`,
+  'not-switched-over': undefined,
+  standalone: 'connect to a member of a cluster, or set one up with docs/guides/cluster.md',
+  'broker-restarting': 'try again in a few seconds, or use another broker',
+
+  'changed-concurrently': 'another change came first: repeat the command if you still need it',
+  'change-in-progress': undefined,
+  'nothing-to-do': undefined,
+  'change-rejected': undefined,
+  'setting-conflict': undefined,
+  'policy-unavailable': undefined,
+  'policy-superseded': `an operator finds the commands with ${STATUS}`,
+  'upgrade-refused': undefined,
+  'data-at-risk': undefined,
+  'clock-uncertain': `an operator can compare the clocks with ${lastmile`clock show`}`,
+
+  'key-state': `an operator can see the state of each version with ${lastmile`keys show KEY`}`,
+  'key-exhausted': `an operator must run ${lastmile`keys rotate KEY --reason '…'`}`,
+  'key-pool': undefined,
+  'rotation-waiting': undefined,
+  'object-unsuitable': undefined,
+  'token-state': `${lastmile`tokens list`} shows the state of each token`,
+  'token-unsupported': `use another algorithm, or a key on another token; an operator can test what a token supports with ${commandName('doctor')}`,
+  'token-overloaded': 'try again; if this persists, the tokens have too few sessions for the load',
+  'token-refused': "if this persists, an operator must check the key's permissions and the quotas on the HSM",
+  'method-not-served':
+    'check that the address belongs to the correct listener, and that the broker has this feature',
+  'tenant-quota': 'send fewer requests, and try again later',
+
+  'entries-pruned': 'an auditor may have them in an archive: see docs/guides/audit-retention.md',
+  'sink-behind': `key use resumes when the sink has caught up; ${STATUS} shows an operator which sink is behind, and why`,
+
+  frozen: `an operator can see who froze it, and why, with ${lastmile`freezes`}`,
+  'credential-frozen': `the freeze covers this key or credential, not the whole workload: ask for a credential for a new key; an operator can see the reason with ${lastmile`freezes`}`,
+  'cut-off': `replace the key and its certificate or token. With the bootstrap CA, an operator runs ${lastmile`ca renew NAME --new-key`} on the broker's host`,
+  'certificate-status': undefined,
+  'renewal-ended': 'see docs/guides/renew-automatically.md#start-again',
+  'renewal-forked': `your security team finds the next steps with ${lastmile`findings list`}`,
+  'role-scoped': 'ask someone whose role has no scope to run this command',
+  'approval-terms': undefined,
+  'request-id-reused': 'use a new request ID for each new request',
+  'records-locked': undefined,
+
+  'pem-malformed': 'correct the file or the PEM text that the message names; nothing was sent to the broker',
+  'pem-without-line-breaks':
+    "restore the line breaks: write each as `\\n` in JSON, and put a shell variable in double quotes; or give a file's path instead",
+  'key-mismatch': 'use the certificate and the private key that were issued together',
+};
