@@ -53,17 +53,17 @@ export async function tokenPathsOf({
   return [...stores, file, ...(named === undefined ? [] : [{ ...storeAt(named), isTokens: true as const }])];
 }
 
+export function currentUser(): ChildUser {
+  return { uid: process.getuid?.() ?? 0, gid: process.getgid?.() ?? 0, groups: process.getgroups?.() ?? [] };
+}
+
 /** `user` defaults to this process's user. Pass `write` to check that a token can be created. */
 export async function findAccessProblems(
   token: TokenLocation,
   user: ChildUser | undefined,
   purpose: 'read' | 'write' = 'read',
 ): Promise<readonly FileAccessProblem[]> {
-  const ourselves = {
-    uid: process.getuid?.() ?? 0,
-    gid: process.getgid?.() ?? 0,
-    groups: process.getgroups?.() ?? [],
-  };
+  const ourselves = currentUser();
   const who = user ?? ourselves;
   const found = new Map<string, FileAccessProblem>();
   const add = (accessProblem: FileAccessProblem | undefined): void => {

@@ -53,6 +53,17 @@ const LEAST_MESSAGE_BYTES = 256;
 /** One algorithm for each key type that `keys create` replicates, the most widely supported first. */
 const REPLICATED = ['ES256', 'A256GCM', 'HS256', 'RS256', 'Ed25519'] as const;
 
+function unfixableFinding(name: string, { cause, why }: Refusal): string {
+  if (cause === 'storage') {
+    return `the token creates session keys, but cannot store keys (${why}): check that its storage is writable and has space, and that this user may create keys`;
+  }
+  const what =
+    cause === 'read-back'
+      ? `creates ${name} keys, but they fail the read-back`
+      : `refuses to create ${name} keys`;
+  return `the token ${what} (${why}), and no override helps; \`keys import\` may accept a key from the vendor’s tools`;
+}
+
 /** Adopts a fix only after the failing operation has succeeded with it. */
 export class OverrideSearch {
   /** The configured profile with the fixes adopted so far. */
@@ -108,16 +119,8 @@ export class OverrideSearch {
         await setImmediate();
         return keys.tryTemplate(this.#with(fixes), kind);
       });
-      if ('why' in found) {
-        const what =
-          found.cause === 'read-back'
-            ? `creates ${name} keys, but they fail the read-back`
-            : `refuses to create ${name} keys`;
-        unfixable.set(
-          name,
-          `the token ${what} (${found.why}), and no override helps; \`keys import\` may accept a key from the vendor’s tools`,
-        );
-      } else this.adopt(found);
+      if ('why' in found) unfixable.set(name, unfixableFinding(name, found));
+      else this.adopt(found);
     }
     return [...unfixable.values()];
   }

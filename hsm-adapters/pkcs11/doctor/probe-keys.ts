@@ -29,8 +29,11 @@ export interface ProbeKey {
 
 export interface Refusal {
   readonly why: string;
-  /** `read-back`: the token accepted the template, but the key's attributes are unreadable or differ from it. */
-  readonly cause: 'template' | 'read-back' | 'other';
+  /**
+   * `read-back`: the token accepted the template, but the key's attributes are unreadable or differ from it.
+   * `storage`: the token creates the key only as a session object.
+   */
+  readonly cause: 'template' | 'read-back' | 'storage' | 'other';
 }
 
 /** Vendors refuse a template with any code, except these, which describe the device or the user. */

@@ -67,3 +67,8 @@ test('reports a key whose attributes cannot be read back as a read-back failure,
   const { unfixable } = await search(() => true, token);
   expect(unfixable).toEqual([expect.stringContaining('creates ml-dsa keys, but they fail the read-back')]);
 });
+
+test("blames the token's storage, not CKA_TOKEN, if it creates only session keys", async () => {
+  const { unfixable } = await search((one) => one.get(CKA.TOKEN) !== true);
+  expect(unfixable).toEqual([expect.stringMatching(/cannot store keys .*CKR_DEVICE_ERROR/)]);
+});

@@ -82,7 +82,7 @@ export async function searchTemplate(
       ),
       async (fixes) => (await create([...accepted, ...fixes])) === undefined,
     );
-    if (more === undefined) return mismatch;
+    if (more === undefined) return unfixableCause(first, accepted, mismatch);
     found = [...accepted, ...more];
   }
   if (!found.includes(SHORT_LABELS)) return found;
@@ -90,6 +90,13 @@ export async function searchTemplate(
   return upTo(
     await longest(UNIQUE_LABEL_BYTES, 255, async (bytes) => (await create(upTo(bytes))) === undefined),
   );
+}
+
+/** Without CKA_TOKEN, the search itself has asked for a session key. That mismatch is no fault of the token. */
+function unfixableCause(first: Refusal, accepted: Fixes, mismatch: Refusal): Refusal {
+  const omitted = accepted.flatMap(({ set }) => set?.templates ?? []);
+  if (!omitted.some(({ attribute }) => attribute === 'CKA_TOKEN')) return mismatch;
+  return { why: first.why, cause: 'storage' };
 }
 
 function leaveOut(name: string, where: Pick<TemplateChange, 'object' | 'keys' | 'purpose'>): Fix {

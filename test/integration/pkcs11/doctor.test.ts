@@ -48,6 +48,17 @@ test('doctor warns of a second line in the PIN file', async () => {
   expect(warnings).toEqual([expect.stringContaining('has several lines')]);
 });
 
+test('doctor names the directory of an unwritable token, and the commands that repair it', async () => {
+  const { pinFile } = makeToken(directory, 'one', user);
+  const store = join(tokens, readdirSync(tokens)[0] ?? '');
+  chmodSync(store, 0o500);
+  const report = await diagnose(options({ label: 'one', pinFile }));
+  expect(report.findings[0]).toContain(`cannot create keys in ${store}`);
+  expect(JSON.stringify(report)).not.toContain('CKA_TOKEN');
+  for (const [, command] of report.findings[0].matchAll(/`(.*?)`/g)) execFileSync('sh', ['-c', command]);
+  expect(statSync(store).mode & 0o700).toBe(0o700);
+}, 120_000);
+
 describe('doctor distinguishes an unreadable token from a missing one', () => {
   test('reports an unreadable token directory with its owner and mode', async () => {
     makeToken(directory, 'one', user);

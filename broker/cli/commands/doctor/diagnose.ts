@@ -16,7 +16,7 @@ import { environmentFinding } from '../../../server/config/checks.ts';
 import type { DoctorOptions, DoctorReport, DoctorToken } from '../../shared/doctor-report.ts';
 import { checkAdvice } from './acceptance.ts';
 import { examineToken } from './examination.ts';
-import { accessProblems, hostFindings } from './host.ts';
+import { accessProblems, hostFindings, unwritableStoreFindings } from './host.ts';
 import { runDoctorPhase } from './phases.ts';
 import { FILE_ACCESS_HINT, findingsOf, INITIALISE_HINT, recommendedConfig } from './recommendations.ts';
 import {
@@ -86,6 +86,7 @@ export async function diagnose(options: DoctorOptions): Promise<DoctorReport> {
     initOptions: options.config === undefined ? accepted?.initOptions : undefined,
     overrides: overrides && toWritten(overrides),
     findings: [
+      ...unwritableStoreFindings(target, suggested, verdict),
       ...findingsOf(target, profile, inventory, closed, examined),
       ...notes,
       ...(checked?.findings ?? []),

@@ -205,7 +205,7 @@ function requireVerdict({ verdict }: DoctorReport): void {
     throw new CliError(EXIT.failed, `cannot tell whether a broker can use this token: ${verdict.why}`, {
       advice: isKeyRefused
         ? 'name another key, or correct the attributes that the verdict lists'
-        : 'if the token is read-only or full, name an existing key with --key-label or --key-id',
+        : 'see the findings; if the token is read-only or full, name an existing key with --key-label or --key-id',
     });
   }
 }

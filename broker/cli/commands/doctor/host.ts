@@ -5,10 +5,13 @@ import { resolve } from 'node:path';
 import type { Profile, ProfileOverrides } from '../../../../hsm-adapters/profiles/profile.ts';
 import { findProfile, PROFILES } from '../../../../hsm-adapters/profiles/profiles.ts';
 import {
+  currentUser,
   type FileAccessProblem,
   findAccessProblems,
   tokenPathsOf,
 } from '../../../../hsm-adapters/supervisor/token-files.ts';
+import type { DoctorVerdict } from '../../shared/doctor-report.ts';
+import { unwritableTokenWarning } from '../../shared/token-store.ts';
 import type { DoctorTarget } from './target.ts';
 
 const MAX_CONFIGURATION_BYTES = 65_536;
@@ -86,4 +89,16 @@ export async function hostFindings(target: DoctorTarget, { name, host }: Profile
       'the module links libcrypto, and with `deep_bind: false` it runs on Node’s OpenSSL instead of its own: remove that override, unless the module fails without it',
     );
   return findings;
+}
+
+/** Says nothing once a key was created, because the unwritable directories then belong to other tokens. */
+export function unwritableStoreFindings(
+  target: DoctorTarget,
+  profile: string,
+  verdict: DoctorVerdict | undefined,
+): string[] {
+  if (verdict?.keys !== 'created') return [];
+  if (verdict.algorithms.some(({ failedAt }) => failedAt !== 'create')) return [];
+  const warning = unwritableTokenWarning({ ...target, profile, user: target.user ?? currentUser() });
+  return warning === undefined ? [] : [warning];
 }

@@ -22,6 +22,7 @@ import { StateStore } from '../../../state/sqlite/database.ts';
 import { KnownTokenRows } from '../../../state/tables/token-rows.ts';
 import type { DoctorOptions } from '../../shared/doctor-report.ts';
 import { hasGroup } from '../../shared/host-groups.ts';
+import { defaultStoreGroups } from '../../shared/token-store.ts';
 import type { ModuleLaunchOptions } from './phases.ts';
 import type { TokenSettings } from './recommendations.ts';
 import { requireOnlyLogin } from './shared-login.ts';
@@ -74,7 +75,8 @@ async function targetFromOptions(options: DoctorOptions): Promise<DoctorTarget> 
     groups: [],
     user: worker && { ...worker, ...options.user },
   };
-  return withHostSettings(target, { groups });
+  const storeGroups = defaultStoreGroups({ ...place, groups, user: options.user });
+  return withHostSettings(target, { groups: [...groups, ...storeGroups] });
 }
 
 function pinOf({ login, pinFile }: DoctorOptions): DoctorTarget['pin'] {

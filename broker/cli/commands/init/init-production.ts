@@ -207,7 +207,7 @@ function devicesOf({ device, image }: ProductionFlags, asGiven: Command): readon
 
 /** Adds the group of the module's default token store, and warns if the worker still cannot create keys there. */
 async function withTokenAccess(context: CliContext, options: ProductionOptions): Promise<ProductionOptions> {
-  const { defaultStoreGroups, unwritableTokenWarning } = await import('./module-access.ts');
+  const { defaultStoreGroups, unwritableTokenWarning } = await import('../../shared/token-store.ts');
   const token = { ...options, directory: options.moduleDirectory };
   const groups = [...(options.groups ?? []), ...defaultStoreGroups(token)];
   const warning = unwritableTokenWarning({ ...token, groups });

@@ -1,7 +1,7 @@
 import { chmodSync, chownSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, describe, expect, test } from 'vitest';
-import { unwritableTokenWarning } from './module-access.ts';
+import { unwritableTokenWarning } from '../../shared/token-store.ts';
 import { systemdPlatform } from './systemd.ts';
 import type { ProductionSettings } from './templates.ts';
 
