@@ -3,6 +3,7 @@
 import { ML_DSA } from '../algorithms.ts';
 import { generic } from './generic.ts';
 import type { Profile } from './profile.ts';
+import { GENERIC_CODES } from './return-codes.ts';
 
 /**
  * Based on the module's source (Nitrokey/nethsm-pkcs11). Not tested against a real device. Custody is unknown, because the
@@ -11,6 +12,7 @@ import type { Profile } from './profile.ts';
 export const nethsm: Profile = {
   ...generic,
   name: 'nethsm',
+  lostDeviceCodes: GENERIC_CODES,
   module: 'Nitrokey NetHSM',
   tested: 'untested on hardware',
   transport: { kind: 'authenticated and encrypted', says: 'HTTPS, unless danger_insecure_cert is set' },

@@ -2,6 +2,7 @@
 
 import { ML_DSA } from '../algorithms.ts';
 import type { Profile } from './profile.ts';
+import { GENERIC_CODES } from './return-codes.ts';
 
 /**
  * NSS softokn 3.87 is Firefox's software token, which stores keys in its own database. Use it only for development and
@@ -9,6 +10,7 @@ import type { Profile } from './profile.ts';
  */
 export const nss: Profile = {
   name: 'nss',
+  lostDeviceCodes: GENERIC_CODES,
   module: 'NSS softokn 3.87',
   tested: 'run',
   custody: 'software',

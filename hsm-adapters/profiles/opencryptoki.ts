@@ -2,10 +2,12 @@
 
 import { ML_DSA } from '../algorithms.ts';
 import type { Profile } from './profile.ts';
+import { GENERIC_CODES } from './return-codes.ts';
 
 /** The software token of openCryptoki 3.8 supports only RSA and HMAC, and locks after wrong PINs. */
 export const opencryptoki: Profile = {
   name: 'opencryptoki',
+  lostDeviceCodes: GENERIC_CODES,
   module: 'openCryptoki 3.8.1, swtok',
   tested: 'run',
   custody: 'software',

@@ -3,6 +3,7 @@
 import { ML_DSA } from '../algorithms.ts';
 import { generic } from './generic.ts';
 import type { Profile } from './profile.ts';
+import { GENERIC_CODES } from './return-codes.ts';
 
 /**
  * Based on the module's source (OpenSC/OpenSC). Not tested against a real card. Custody is unknown, because the same
@@ -11,6 +12,7 @@ import type { Profile } from './profile.ts';
 export const opensc: Profile = {
   ...generic,
   name: 'opensc',
+  lostDeviceCodes: GENERIC_CODES,
   module: 'OpenSC with a SmartCard-HSM or Nitrokey HSM 2',
   tested: 'untested on hardware',
   transport: { kind: 'local', says: 'a card reader on this machine, through pcscd' },

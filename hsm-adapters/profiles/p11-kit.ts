@@ -9,6 +9,7 @@ import type { Profile } from './profile.ts';
  */
 export const p11Kit: Profile = {
   name: 'p11-kit',
+  lostDeviceCodes: ['CKR_DEVICE_ERROR'],
   module: 'p11-kit-client 0.24.1 in front of SoftHSM 2.6.1',
   tested: 'run',
   custody: 'software',

@@ -40,6 +40,8 @@ export interface Profile {
    * as TOKEN_UNREACHABLE uses no PIN retry, and one listed as TOKEN_LOGIN_BLOCKED means a wrong PIN.
    */
   readonly refinements: Readonly<Record<string, AdapterReason>>;
+  /** Generic codes that mean a lost device, not a quota, if every call returns them. A new worker then starts at once. */
+  readonly lostDeviceCodes?: readonly string[];
   /**
    * Generic codes that the module also returns for a bad ciphertext. They become CIPHERTEXT_REJECTED if the key still
    * decrypts a known-good ciphertext.

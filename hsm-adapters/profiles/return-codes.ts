@@ -1,6 +1,23 @@
 /** Lists the standard CKR_ codes with their default meanings, which a profile's `refinements` override. */
 
-import type { AdapterReason } from '../adapter.ts';
+import { type AdapterReason, mayMeanOverload } from '../adapter.ts';
+
+export const GENERIC_CODES: readonly string[] = [
+  'CKR_GENERAL_ERROR',
+  'CKR_FUNCTION_FAILED',
+  'CKR_DEVICE_ERROR',
+];
+
+/** True if a healthy device may answer every call with this failure until a quota's window ends. */
+export function mayMeanQuota(
+  { ckr = '', reason }: { readonly ckr?: string | undefined; readonly reason: AdapterReason },
+  lostDeviceCodes: readonly string[] = [],
+): boolean {
+  if (!mayMeanOverload(ckr)) return false;
+  // `refinements` can declare that a generic code means a broken connection.
+  if (reason === 'SESSION_LOST') return false;
+  return !lostDeviceCodes.includes(ckr);
+}
 
 type Row = readonly [code: number, name: string, reason: AdapterReason, beforeUse?: 'before-use'];
 

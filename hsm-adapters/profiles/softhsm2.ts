@@ -6,6 +6,7 @@ import type { Profile } from './profile.ts';
 /** SoftHSM 2.6.1 has no PIN lockout. It stores keys in files and holds them in the worker's memory. */
 export const softhsm2: Profile = {
   name: 'softhsm2',
+  lostDeviceCodes: ['CKR_GENERAL_ERROR'],
   module: 'SoftHSM 2.6.1',
   tested: 'run',
   custody: 'software',

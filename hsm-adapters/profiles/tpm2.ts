@@ -2,10 +2,12 @@
 
 import { ML_DSA } from '../algorithms.ts';
 import type { Profile } from './profile.ts';
+import { GENERIC_CODES } from './return-codes.ts';
 
 /** tpm2-pkcs11 1.9 with a TPM 2.0. Keys never leave the chip. It is slow, and wrong PINs lock the whole TPM. */
 export const tpm2: Profile = {
   name: 'tpm2',
+  lostDeviceCodes: GENERIC_CODES,
   module: 'tpm2-pkcs11 1.9.0',
   tested: 'run',
   custody: 'unknown',

@@ -3,11 +3,13 @@
 import { ML_DSA } from '../algorithms.ts';
 import { generic } from './generic.ts';
 import type { Profile } from './profile.ts';
+import { GENERIC_CODES } from './return-codes.ts';
 
 /** Based on the module's source (Yubico/yubihsm-shell). Not tested against a real device. */
 export const yubihsm: Profile = {
   ...generic,
   name: 'yubihsm',
+  lostDeviceCodes: GENERIC_CODES,
   module: 'YubiHSM 2',
   tested: 'untested on hardware',
   custody: 'hardware',

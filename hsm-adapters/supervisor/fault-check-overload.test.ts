@@ -3,6 +3,7 @@ import { FakeTimers } from '../../test/fakes/fake-token-worker.ts';
 import { AdapterError, type AdapterReason, MAX_ATTEMPTS, RepeatedRejection } from '../adapter.ts';
 import { cloudhsm } from '../profiles/cloudhsm.ts';
 import { BUSY_MS, FaultCheck } from './fault-check.ts';
+import { QUOTA_WINDOW_MS } from './quota-window.ts';
 
 const CALLER = { deadline: Number.POSITIVE_INFINITY };
 const error = (reason: AdapterReason, ckr?: string, performed: 'no' | 'unknown' = 'unknown') =>
@@ -50,6 +51,7 @@ beforeEach(async () => {
   const operations = {
     sign: ({ data }) => device(data),
     decrypt: ({ sealed }) => device(sealed),
+    probe: () => device(Buffer.from('probe')),
     encrypt: (_object, plaintext) => device(plaintext),
   };
   check = new FaultCheck(operations, cloudhsm, timers, (_error, needsWorker) => {
@@ -98,7 +100,7 @@ it.each([
 
 it('blames no input just after every call has failed', async () => {
   answer = () => THROTTLED;
-  expect((await decrypt('valid')).reason).toBe('TOKEN_UNREACHABLE');
+  expect((await decrypt('valid')).reason).toBe('SESSION_LIMIT');
   rejectBad(THROTTLED);
   expect((await decrypt('bad')).reason).toBe('SESSION_LIMIT');
 });
@@ -115,7 +117,7 @@ it('blames no key and replaces no worker while the token is busy', async () => {
   answer = () => THROTTLED;
   for (let i = 0; i < 5; i++) await decrypt('valid');
   expect(restarts).toBe(0);
-  timers.advance(BUSY_MS);
+  timers.advance(QUOTA_WINDOW_MS);
   await decrypt('valid');
   expect(restarts).toBe(1);
 });
@@ -170,3 +172,44 @@ it.each([undefined, () => Promise.reject(new Error('exhausted'))])(
     expect(calls).toEqual(['row', 'canary 1']);
   },
 );
+
+const probe = () => check.probe(CALLER).catch((failure) => failure);
+
+it.each([
+  ['requests', () => decrypt('valid')],
+  ['only probes', probe],
+])('keeps the worker through several quota windows that refuse every call, with %s', async (_, call) => {
+  for (let minute = 0; minute < 3; minute++) {
+    answer = () => THROTTLED;
+    for (let second = 0; second < 60; second++) {
+      expect((await call()).reason).toBe('SESSION_LIMIT');
+      timers.advance(1000);
+    }
+    script();
+    expect(await call()).not.toBeInstanceOf(Error);
+  }
+  expect(restarts).toBe(0);
+});
+
+it('replaces the worker once refusals outlast any quota, although its probes pass', async () => {
+  answer = (input) => (input === 'probe' ? undefined : THROTTLED);
+  for (const _ of [1, 2]) {
+    await decrypt('valid');
+    await probe();
+    timers.advance(QUOTA_WINDOW_MS / 2);
+  }
+  expect([(await decrypt('valid')).reason, restarts]).toEqual(['TOKEN_UNREACHABLE', 1]);
+});
+
+it('does not add up refusals that are further apart than a quota window', async () => {
+  answer = () => THROTTLED;
+  await decrypt('valid');
+  timers.advance(QUOTA_WINDOW_MS + 1);
+  expect((await decrypt('valid')).reason).toBe('SESSION_LIMIT');
+});
+
+it('does not wait for a quota if `refinements` says that the code means a lost session', async () => {
+  answer = () => error('SESSION_LOST', 'CKR_DEVICE_ERROR');
+  for (const _ of [1, 2, 3]) expect((await decrypt('valid')).reason).toBe('TOKEN_UNREACHABLE');
+  expect(restarts).toBe(1);
+});

@@ -121,6 +121,8 @@ it('blames a key for CKR_FUNCTION_REJECTED only if its self-test is rejected too
 });
 
 it('marks a token degraded if a request fails and all keys fail their self-tests, and kills its worker the third time', async () => {
+  // This device has no quota.
+  supervised = await serve(openToken({ config: { profile: 'opensc' } }));
   for (const object of [7, 8]) await passSelfTest(object);
   for (let i = 0; i < 2; i++) expect((await request('fails', 'fails')).reason).toBe('TOKEN_UNREACHABLE');
   expect(health()).toEqual(['degraded', []]);

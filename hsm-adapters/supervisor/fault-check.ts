@@ -17,6 +17,8 @@ import {
 } from '../adapter.ts';
 import type { Timers } from '../processes/child-process.ts';
 import type { Profile } from '../profiles/profile.ts';
+import { mayMeanQuota } from '../profiles/return-codes.ts';
+import { QuotaWindow } from './quota-window.ts';
 
 type Operations = Pick<TokenAdapter, 'sign' | 'encrypt' | 'decrypt' | 'random' | 'probe'>;
 type KnownGood = (context: OperationContext) => Promise<unknown>;
@@ -69,6 +71,7 @@ type FaultListener = (error: AdapterError, needsWorker: boolean) => void;
  *
  * - If the key's own passes, the device refused the request.
  * - If only another key's passes, the device refused the key.
+ * - If none passes and the code may mean a quota, the token is busy, until that has lasted for `QUOTA_WINDOW_MS`.
  * - Otherwise the token has failed. Nothing else counts towards its circuit breaker or replaces its worker.
  *
  * An overloaded device refuses calls at random, so one answer decides none of these. An input is blamed, and a replay
@@ -85,6 +88,9 @@ export class FaultCheck implements Operations {
   /** Keys whose replay has failed come last. */
   #knownGood = new Map<ObjectRef, KnownGood>();
   #faultsInRow = 0;
+  /** Outlasts a login, because a new worker does not renew a quota. */
+  readonly #quota = new QuotaWindow();
+  #isProbeRefused = false;
   /** The error of the latest fault, until a key operation succeeds. */
   #lastFault: AdapterError | undefined;
   /** The latest refusal of valid input. */
@@ -134,10 +140,17 @@ export class FaultCheck implements Operations {
       .catch((error: unknown) => this.#failed(error, context.deadline, 'SESSION_LIMIT'));
   }
 
-  probe(context: OperationContext): Promise<unknown> {
-    return this.#operations
-      .probe(context)
-      .catch((error: unknown) => this.#failed(error, context.deadline, 'SESSION_LIMIT'));
+  async probe(context: OperationContext): Promise<unknown> {
+    try {
+      const answer = await this.#operations.probe(context);
+      // On an idle token, no key operation shows that the window has ended. A probe that always passes shows nothing.
+      if (this.#isProbeRefused) this.#quota.end();
+      this.#isProbeRefused = false;
+      return answer;
+    } catch (error) {
+      this.#isProbeRefused ||= hasCode(error);
+      return await this.#failed(error, context.deadline, 'SESSION_LIMIT');
+    }
   }
 
   administered<T>(result: Promise<T>): Promise<T> {
@@ -169,6 +182,7 @@ export class FaultCheck implements Operations {
   }
 
   #recovered(): void {
+    this.#quota.end();
     if (this.#lastFault !== undefined) this.#refusedValidInput(this.#lastFault);
     this.#lastFault = undefined;
     this.#faultsInRow = 0;
@@ -302,12 +316,7 @@ export class FaultCheck implements Operations {
   ): Promise<AdapterError> {
     const { own, token } = await this.#test(error, object);
     const isFull = error.reason === 'SESSION_LIMIT';
-    if (token === 'failed' && !isFull) {
-      this.#lastFault = error;
-      this.#faultsInRow++;
-      this.#onFault(error, this.#needsWorker(error));
-      return new AdapterError('TOKEN_UNREACHABLE', error.message, error);
-    }
+    if (token === 'failed' && !isFull) return this.#refusedEverything(error);
     if (token === 'passed') this.#recovered();
     if (own === 'failed' || token === 'failed') this.#onFault(error, false);
     if (isFull) return error;
@@ -315,6 +324,22 @@ export class FaultCheck implements Operations {
     if (object !== undefined && own !== 'passed') return new DeviceRefusal('KEY_UNUSABLE', error);
     // A key operation that never started has not seen the input.
     return new DeviceRefusal(own === 'passed' && error.performed === 'no' ? 'SESSION_LIMIT' : refusal, error);
+  }
+
+  #refusedEverything(error: AdapterError): AdapterError {
+    this.#lastFault = error;
+    this.#faultsInRow++;
+    if (this.#mayBeOverQuota(error)) {
+      this.#onFault(error, false);
+      return new DeviceRefusal('SESSION_LIMIT', error);
+    }
+    this.#onFault(error, this.#needsWorker(error));
+    return new AdapterError('TOKEN_UNREACHABLE', error.message, error);
+  }
+
+  #mayBeOverQuota(error: AdapterError): boolean {
+    if (!mayMeanQuota(error, this.#profile.lostDeviceCodes)) return false;
+    return this.#quota.refused(this.#timers.now());
   }
 
   #needsWorker({ ckr }: AdapterError): boolean {

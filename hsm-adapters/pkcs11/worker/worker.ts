@@ -13,6 +13,7 @@ import {
 import { FrameError, TIMED } from '../../processes/frame-channel.ts';
 import type { Profile } from '../../profiles/profile.ts';
 import { findProfile, PROFILE_NAMES } from '../../profiles/profiles.ts';
+import { mayMeanQuota } from '../../profiles/return-codes.ts';
 import { type WorkerFailure, WorkerFrame, type WorkerStart } from '../../protocol/worker-frames.ts';
 import { ckrName, ckrReason } from '../cryptoki/ckr.ts';
 import { CkrError, type Cryptoki, type SessionHandle, type SlotHandle } from '../cryptoki/cryptoki.ts';
@@ -231,7 +232,7 @@ function logIn({ cryptoki, profile, token, info, pin, change }: Loaded): void {
       },
       healthListener: {
         gone,
-        suspect: () => suspect(cryptoki, token),
+        suspect: () => suspect(cryptoki, token, profile),
       },
       random: new TokenRandom(cryptoki),
     });
@@ -300,10 +301,14 @@ function answerCount({ admission, calls, lookups }: Serving, payload: Buffer): v
 }
 
 /** Exits if the token does not respond. Otherwise the supervisor's `FaultCheck` finds the cause of the failure. */
-function suspect(cryptoki: Cryptoki, token: FoundToken): void {
-  const lost = (error: unknown) =>
-    // Ask for a new worker regardless of the return code, vendor codes included.
-    gone({ ...failureOf(error), reason: 'TOKEN_UNREACHABLE' });
+function suspect(cryptoki: Cryptoki, token: FoundToken, profile: Profile): void {
+  const lost = (error: unknown): void => {
+    const failure = failureOf(error);
+    const reason = profile.refinements[failure.ckr ?? ''] ?? failure.reason;
+    // A quota may cover this call too. `FaultCheck` replaces the worker if the refusals outlast its window.
+    if (mayMeanQuota({ ckr: failure.ckr, reason }, profile.lostDeviceCodes)) return;
+    gone({ ...failure, reason: 'TOKEN_UNREACHABLE' });
+  };
   if (!cryptoki.isRemote) {
     try {
       repeatReadSync(() => cryptoki.tokenInfo(token.slot));

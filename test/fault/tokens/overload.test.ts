@@ -187,6 +187,29 @@ it.each(PROFILE_NAMES)(
   },
 );
 
+it.each([
+  ['cloudhsm', ckr('CKR_FUNCTION_FAILED')],
+  ['kmsp11', ckr('CKR_DEVICE_ERROR')],
+  ['generic', 0x8000_0004],
+  ['softhsm2', ckr('CKR_FUNCTION_FAILED')],
+])(
+  'a %s token whose quota refuses every call answers BUSY, and keeps its worker',
+  async (profile, failureCode) => {
+    const { broker, token, device, algorithms } = await start(profile, ['ES256', 'HS256', 'A256GCM']);
+    const requests = [() => broker.keyUse.random.draw(callerOf(), callFor(), 32)];
+    for (const algorithm of algorithms) requests.push(...(await requestsFor(broker, algorithm)));
+    device.set({ failingPercent: 100, failureCode, failingFunctions: CALLS });
+    for (const request of [...requests, ...requests]) {
+      await expect(request()).rejects.toMatchObject({ reason: 'BUSY' });
+      await broker.tick();
+    }
+    await broker.pool.marks.settled();
+    device.set({ failingFunctions: undefined });
+    for (const request of requests) await request();
+    expect([token.restarts, token.loginGeneration]).toEqual([0, 1]);
+  },
+);
+
 it('counts every repeated encryption against its key, and reconciles the repeats', async () => {
   const { broker, module, meter, encrypt } = await startWithAesKey('cloudhsm');
   const take = vi.spyOn(EncryptionCounter.prototype, 'take');
