@@ -1,7 +1,8 @@
-import { mkdtempSync, readdirSync, rmSync } from 'node:fs';
+import { mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
+import { expectRemedy } from '../../test/fakes/alarms.ts';
 import { KeyUseFixture } from '../../test/fakes/key-use-fixture.ts';
 import { warningsOf } from '../common/alarms/alarm.ts';
 import { KeyRows } from '../state/tables/key-rows.ts';
@@ -73,8 +74,14 @@ it('warns of a key object that a crash left on an offline token, and deletes it 
   fixture.token.setState('down');
   const started = await start();
   expect([objects(), warningsOf(started.alarms())]).toEqual([[2, 1], [expect.stringContaining('app/k#2')]]);
-  fixture.token.setState('ready');
-  await started.removeLeftovers();
+  await expectRemedy(
+    'leftover-not-removed',
+    () => started.alarms(),
+    async () => {
+      fixture.token.setState('ready');
+      await started.removeLeftovers();
+    },
+  );
   expect([objects(), warningsOf(started.alarms())]).toEqual([[1, 1], []]);
 });
 
@@ -92,9 +99,14 @@ it('in a cluster, warns about but keeps a leftover token object, because another
   await started.prepareNext(KEY, []);
   await started.removeLeftovers();
   expect([objects(), warningsOf(started.alarms()).length]).toEqual([[3, 3], 2]);
-  for (const token of fixture.tokens)
-    await token.administration.destroy({ ckaId: token.objects[1]!, kind: 'private' });
-  await started.removeLeftovers();
+  await expectRemedy(
+    'leftover-may-be-used',
+    () => started.alarms(),
+    async ({ about: [, ckaId] }) => {
+      for (const token of fixture.tokens) await token.administration.destroy({ ckaId, kind: 'private' });
+      await started.removeLeftovers();
+    },
+  );
   expect([objects(), warningsOf(started.alarms())]).toEqual([[2, 2], []]);
 });
 
@@ -119,4 +131,17 @@ it("does not hide a clone's copy of a leftover object from the search for unknow
   expect(unfinished.has(ckaId, 2)).toBe(true);
   fixture.token.knownSerial = 'clone';
   expect(unfinished.has(ckaId, 2)).toBe(false);
+});
+
+it('reports a damaged list of unfinished objects until it is deleted', async () => {
+  writeFileSync(join(directory, 'unfinished-objects.json'), '[{');
+  const started = await start();
+  await expectRemedy(
+    'leftover-list-unusable',
+    () => started.alarms(),
+    async ({ about: [file] }) => {
+      rmSync(file);
+      await started.removeLeftovers();
+    },
+  );
 });

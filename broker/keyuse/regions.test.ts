@@ -2,6 +2,7 @@
 
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { diffPolicies } from '../../policy/diff/diff.ts';
+import { expectAlarm } from '../../test/fakes/alarms.ts';
 import type { FakeToken } from '../../test/fakes/fake-token.ts';
 import { API, callerOf, callFor, KeyUseFixture, policyOf } from '../../test/fakes/key-use-fixture.ts';
 import { warningsOf } from '../common/alarms/alarm.ts';
@@ -99,6 +100,7 @@ describe('a key replicated to all regions', () => {
       'token us holds app/k#1 outside the allowed resid',
       'token ap holds app/k#1 outside the allowed resid',
     ]);
+    await expectAlarm('key-outside-residency', residencyAlarms(fixture.catalog, fixture.keys));
   });
 
   test("does not count a token outside the key's required region (`residency`) as a fallback", () => {

@@ -1,6 +1,7 @@
 // @module-tag heavy
 
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
+import { expectAlarm } from '../../../test/fakes/alarms.ts';
 import { AuditLogFixture, draftOf, ORIGIN } from '../../../test/fakes/audit-log-fixture.ts';
 import { RotatingFixture } from '../../../test/fakes/rotating-fixture.ts';
 import { AuditError, type AuditLog } from '../../audit/entry/entry.ts';
@@ -164,6 +165,7 @@ it("keeps the old key while the new key's token is down", async () => {
   await expectKeys([1]);
   expect(fixture.rotating.rotations.of(key)?.problem).toContain('no token can verify');
   expect(warningsOf(logKeyAlarms(key, fixture.keys)).join()).toContain('only lastmile/log#1 signs');
+  await expectAlarm('log-key-next-unavailable', logKeyAlarms(key, fixture.keys));
   await rollBack();
   await expectKeys([1]);
 });

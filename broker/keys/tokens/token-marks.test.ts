@@ -1,5 +1,6 @@
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { AdapterError } from '../../../hsm-adapters/adapter.ts';
+import { expectAlarm } from '../../../test/fakes/alarms.ts';
 import type { CallKind, FakeToken, TokenFault } from '../../../test/fakes/fake-token.ts';
 import {
   callerOf,
@@ -74,7 +75,8 @@ describe('a token that refuses to encrypt', () => {
     expect(token.count('decrypt')).toBeGreaterThan(0);
   });
 
-  it('is named in the status', () => {
+  it('is named in the status', async () => {
+    await expectAlarm('token-marked', markAlarms(fixture.tokens, marks));
     expect(warningsOf(markAlarms(fixture.tokens, marks))).toEqual([
       expect.stringContaining('token one fails to encrypt A256GCM with 1 '),
     ]);

@@ -1,4 +1,5 @@
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
+import { expectAlarm } from '../../../test/fakes/alarms.ts';
 import { RotatingFixture } from '../../../test/fakes/rotating-fixture.ts';
 import { warningsOf } from '../../common/alarms/alarm.ts';
 import { unknownVersionAlarms } from '../../server/status/unknown-versions.ts';
@@ -181,6 +182,7 @@ describe('a scheduled rotation', () => {
     expect(warningsOf(unknownVersionAlarms(unknown, 'lastmile/log')).join()).toContain(
       'cannot list token one',
     );
+    await expectAlarm('token-unlisted', unknownVersionAlarms(unknown, 'lastmile/log', true));
   });
 });
 
@@ -194,6 +196,7 @@ describe('the background listing', () => {
     expect(warningsOf(unknownVersionAlarms(unknown, 'lastmile/log')).join()).toMatch(
       /app\/k.*freezes and guess counts.*keys unknown/,
     );
+    await expectAlarm('key-versions-unknown', unknownVersionAlarms(unknown, 'lastmile/log', true));
     fixture.keys.token.remove(ckaId);
     fixture.keys.token.login();
     await tick();

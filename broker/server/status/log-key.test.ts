@@ -1,4 +1,5 @@
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { expectAlarm } from '../../../test/fakes/alarms.ts';
 import { makeMaterial } from '../../../test/fakes/fake-token-crypto.ts';
 import { failureOf, KeyUseFixture } from '../../../test/fakes/key-use-fixture.ts';
 import { warningsOf } from '../../common/alarms/alarm.ts';
@@ -20,6 +21,7 @@ describe('the audit log key', () => {
     expect(warnings()).toContain(
       'it has no key; `lastmile keys create lastmile/log --purpose sign --algorithm Ed25519`',
     );
+    await expectAlarm('log-key-missing', logKeyAlarms(LOG_KEY, fixture));
     await fixture.create(LOG_KEY, 'Ed25519');
     expect(warnings()).toBe('');
   });
@@ -29,6 +31,7 @@ describe('the audit log key', () => {
     fixture.token.drain();
     expect(warnings()).toBe('');
     fixture.token.setState('down');
+    await expectAlarm('log-key-unavailable', logKeyAlarms(LOG_KEY, fixture));
     expect(warnings()).toBe(
       'the log is not signed now: token one is down; entries are still written, and will be signed when the key is available again; if it is permanently lost, see docs/runbooks/log-key-lost.md',
     );
@@ -47,6 +50,7 @@ describe('the audit log key', () => {
     await fixture.token.accept('serial-new');
     await fixture.keys.settled();
     expect(warnings()).toMatch(/^the log is not signed any more, its key is lost: no configured token has/);
+    await expectAlarm('log-key-lost', logKeyAlarms(LOG_KEY, fixture));
 
     const second = await fixture.create(LOG_KEY, 'Ed25519', { tokens: ['two'] });
     expect(second).toMatchObject({ id: 'lastmile/log#2', state: 'active' });
@@ -81,6 +85,17 @@ describe('the audit log key', () => {
     expect(warnings()).toContain('the log is not signed now');
     const again = await failureOf(fixture.create(LOG_KEY, 'Ed25519', { tokens: ['two'] }));
     expect(again.message).toContain('exists already');
+  });
+
+  it('advises ES256 if no token has EdDSA', async () => {
+    for (const { info } of fixture.tokens) Object.assign(info, { algorithms: ['ES256'] });
+    expect(logKeyAlarms(LOG_KEY, fixture)[0].remedy[0].command).toContain('--algorithm ES256');
+  });
+
+  it('advises importing the next version if all are retired', async () => {
+    await fixture.catalog.changeStates([await fixture.create(LOG_KEY, 'Ed25519')], 'deactivated');
+    const { remedy } = await expectAlarm('log-key-retired', logKeyAlarms(LOG_KEY, fixture));
+    expect(remedy[1].command).toContain("--token one --label 'lastmile/log#2'");
   });
 
   const imported = (source: ImportKeyOptions['source']): Promise<unknown> =>

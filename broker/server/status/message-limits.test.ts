@@ -1,5 +1,6 @@
 import { X509Certificate } from 'node:crypto';
 import { afterEach, beforeEach, expect, it } from 'vitest';
+import { expectAlarm } from '../../../test/fakes/alarms.ts';
 import { issue, ROOT, SELF } from '../../../test/fakes/certificate-fixture.ts';
 import { KeyUseFixture } from '../../../test/fakes/key-use-fixture.ts';
 import { typedSigner } from '../../../test/fakes/typed-signer.ts';
@@ -29,6 +30,8 @@ it.each([
     limitMessages();
     expect(warningsOf(messageLimitAlarms(fixture, undefined, []))).toEqual([]);
     expect(warningsOf(messageLimitAlarms(fixture, LOG_KEY, []))).toEqual(expected);
+    if (algorithm === 'Ed25519')
+      await expectAlarm('status-list-size-limited', messageLimitAlarms(fixture, LOG_KEY, []));
   },
 );
 
@@ -43,4 +46,8 @@ it('warns about an Ed25519 issuer key only if it signs a CRL', async () => {
   expect(
     warningsOf(messageLimitAlarms(sources, undefined, [{ ...ROOT, issuer, crl: { validity: 3600 } }])),
   ).toEqual([expect.stringMatching(/ca\/root#1, and cannot sign the CRL/)]);
+  await expectAlarm(
+    'crl-size-limited',
+    messageLimitAlarms(sources, undefined, [{ ...ROOT, issuer, crl: { validity: 3600 } }]),
+  );
 });

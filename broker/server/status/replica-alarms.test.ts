@@ -1,4 +1,5 @@
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { commandsOf, expectAlarm } from '../../../test/fakes/alarms.ts';
 import type { FakeToken } from '../../../test/fakes/fake-token.ts';
 import { KeyUseFixture } from '../../../test/fakes/key-use-fixture.ts';
 import { warningsOf } from '../../common/alarms/alarm.ts';
@@ -41,6 +42,9 @@ describe('token and replica warnings', () => {
     expect(states('app/both')).toEqual(['one live', 'two away']);
     expect(warnings()).toContain('no token can use: app/there#1; ');
     expect(warnings()).not.toContain('keys destroy');
+    expect(commandsOf(await expectAlarm('key-unusable', replicaAlarms(fixture))).flat()).not.toContain(
+      'destroy',
+    );
     expect(warnings()).toMatch(
       /token two is blocked: .*serial-new; keys that are missing a replica: app\/both#1, app\/there#1/,
     );
@@ -50,6 +54,8 @@ describe('token and replica warnings', () => {
     await fixture.keys.settled();
     expect(states('app/both')).toEqual(['one live', 'serial-two gone']);
     expect(warnings()).toContain('token two holds no key');
+    await expectAlarm('token-empty', replicaAlarms(fixture));
+    await expectAlarm('device-gone', replicaAlarms(fixture));
     expect(warnings()).toContain(
       'no configured token has serial serial-two, which held replicas of: app/both#1',
     );
@@ -57,6 +63,10 @@ describe('token and replica warnings', () => {
 
     await fixture.administration.takeOff('serial-two', []);
     expect(states('app/both')).toEqual(['one live', 'serial-two taken-off']);
+    expect(commandsOf(await expectAlarm('key-short-of-replicas', replicaAlarms(fixture)))[0].join(' ')).toBe(
+      'keys bind app/both@1 --token two --reason advised',
+    );
+    expect((await expectAlarm('key-lost', replicaAlarms(fixture))).about).toEqual(['app/there@1']);
     expect(warnings()).toMatch(/keys with fewer replicas .*: app\/both#1 \(1 of 2\); .*`lastmile keys bind /);
     expect(warnings()).toContain('no token can use: app/there#1; ');
     expect(warnings()).toContain(
@@ -104,9 +114,27 @@ describe('token and replica warnings', () => {
     fixture.tokens[1]!.login();
     await fixture.keys.settled();
     expect(states('app/k')).toEqual(['one live', 'two unusable']);
+    await expectAlarm('replica-missing', replicaAlarms(fixture));
     expect(warnings()).toContain('token two cannot use: app/k#1; `lastmile tokens status two` says why');
     expect(warnings()).toMatch(/`lastmile tokens readmit two .*`lastmile keys destroy /);
     expect(countReplicaShortages(fixture)).toEqual({ unusable: 0, short: 1 });
+  });
+
+  it('advises a retest, not a destruction, for a key that its token refuses', async () => {
+    const { id } = await fixture.create('app/k', 'ES256');
+    fixture.keys.refused(fixture.keys.bindings(id)[0], id, 'no permission');
+    const found = await expectAlarm('replica-failing', replicaAlarms(fixture));
+    expect(commandsOf(found).map(([, verb]) => verb)).toEqual(['status', 'readmit']);
+  });
+
+  it('names every lost version, gives commands for a few, and destroys none without a condition', async () => {
+    for (let i = 0; i < 20; i++) await fixture.create(`app/k${i}`, 'ES256', { tokens: ['one'] });
+    fixture.token.initialiseAgain('serial-new');
+    await fixture.token.accept('serial-new');
+    const { about, remedy } = await expectAlarm('key-lost', replicaAlarms(fixture));
+    expect(about).toHaveLength(20);
+    const changes = remedy.filter(({ command }) => command?.includes('--reason'));
+    expect(changes.map(({ when }) => typeof when)).toEqual(new Array(8).fill('string'));
   });
 
   it('truncates a long key list and counts the rest', async () => {

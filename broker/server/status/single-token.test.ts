@@ -1,4 +1,5 @@
 import { afterEach, beforeEach, expect, it } from 'vitest';
+import { expectAlarm } from '../../../test/fakes/alarms.ts';
 import { KeyUseFixture } from '../../../test/fakes/key-use-fixture.ts';
 import { warningsOf } from '../../common/alarms/alarm.ts';
 import { Regions } from '../../keys/regions/regions.ts';
@@ -24,6 +25,9 @@ it('names the keys on a single token, except the log key and pool keys, although
     expect.stringMatching(/: app\/ed; .*keys prepare/),
   ]);
   expect(warnings(false)).toEqual([]);
+  const alarms = singleTokenAlarms(fixture.catalog, fixture.keys, () => true, new Set());
+  await expectAlarm('key-on-single-token', alarms);
+  await expectAlarm('key-pair-on-single-token', alarms);
 });
 
 it.each<[string, () => unknown]>([
@@ -43,4 +47,13 @@ it.each<[string, () => unknown]>([
   arrange();
   expect(holders().map(({ name }) => name)).toEqual(['a']);
   expect(warnings()).toEqual([]);
+});
+
+it('needs nobody only while a rotation is about to activate a version on several tokens', async () => {
+  const alarms = (...rotating: string[]) =>
+    singleTokenAlarms(fixture.catalog, fixture.keys, () => true, new Set(rotating));
+  await expectAlarm('key-on-single-token', alarms('app/one'));
+  await fixture.administration.prepareNext('app/one', ['a', 'b']);
+  await expectAlarm('key-on-single-token', alarms());
+  await expectAlarm('key-spreading', alarms('app/one'));
 });

@@ -20,7 +20,8 @@ function run(modes: Readonly<Record<string, number>>): string {
   return directory;
 }
 
-it('names D-Bus for a token that was never reached, only if the unit hides it', () => {
+it('names D-Bus for a token that was never reached, only if the unit hides it', async () => {
+  await expectAlarm('token-bus-hidden', hiddenBusAlarms(FAILED, run({ dbus: HIDDEN })));
   expect(warningsOf(hiddenBusAlarms(FAILED, run({ dbus: HIDDEN })))).toEqual([
     expect.stringContaining('D-Bus'),
   ]);

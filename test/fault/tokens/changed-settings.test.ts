@@ -15,6 +15,7 @@ import { FreezeRows } from '../../../broker/state/tables/freeze-rows.ts';
 import type { TokenConfig } from '../../../hsm-adapters/adapter.ts';
 import { WorkerFrame } from '../../../hsm-adapters/protocol/worker-frames.ts';
 import { createTokenAdapter } from '../../../hsm-adapters/supervisor/token-supervisor.ts';
+import { expectAlarm } from '../../fakes/alarms.ts';
 import { digestOf, installNextVersion } from '../../fakes/changing-tokens.ts';
 import { FakeLog } from '../../fakes/fake-log.ts';
 import { FAKE_CONFIG, FAKE_INFO, FakeWorker } from '../../fakes/fake-token-worker.ts';
@@ -256,6 +257,8 @@ it('defers loading an updated PKCS#11 module until paused token logins resume, a
   for (const _ of [1, 2]) await modules.poll();
   expect([modules.isPending(token), modules.problem(token)]).toEqual([false, '']);
   expect(warningsOf(tokens.workers.alarms()).join()).toContain('new module file waits');
+  await expectAlarm('pin-logins-held', tokens.workers.alarms());
+  await expectAlarm('module-swap-held', tokens.workers.alarms());
   expect(() => modules.swap([token])).toThrow(/logins are held.*tokens release/);
   await pins.release(token, 'pin');
   await vi.waitUntil(() => token.info?.moduleSha256 === digest, 30_000);
@@ -264,4 +267,12 @@ it('defers loading an updated PKCS#11 module until paused token logins resume, a
   await vi.waitUntil(() => keys.proofs > 4, 30_000);
   await tokens.workers.close();
   expect(pins.describe(token).step).toBe('changed');
+});
+
+it('asks an operator to swap the module of a token with a shared login', async () => {
+  const token = await open();
+  token.current.config = { ...token.current.config, overrides: { sharedLogin: true } };
+  installNextVersion(at('m.so'));
+  for (const _ of [1, 2]) await tokens.workers.modules.poll();
+  await expectAlarm('module-swap-manual', tokens.workers.alarms());
 });

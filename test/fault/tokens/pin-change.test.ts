@@ -21,6 +21,7 @@ import { asPort } from '../../../broker/state/sqlite/port.ts';
 import { PinRows } from '../../../broker/state/tables/pin-rows.ts';
 import type { PinReference } from '../../../hsm-adapters/adapter.ts';
 import { createTokenAdapter } from '../../../hsm-adapters/supervisor/token-supervisor.ts';
+import { expectAlarm } from '../../fakes/alarms.ts';
 import { PIN_LINES, SWAP_LINES } from '../../fakes/change-steps.ts';
 import { installNextVersion } from '../../fakes/changing-tokens.ts';
 import { FakeLog } from '../../fakes/fake-log.ts';
@@ -117,6 +118,7 @@ const failed = (why: RegExp) => ({ step: 'none', problem: expect.stringMatching(
 it('a confirmed PIN change runs once without failing any request, after which a repeat of it and the old PIN are rejected', async () => {
   await offer({ kind: 'command', argv: ['/bin/cat', next] });
   const waiting = await ended(workers.pins.change(token, false));
+  await expectAlarm('pin-change-waiting', workers.alarms());
   expect([waiting.advice, module.calls('C_SetPIN')]).toEqual([
     expect.stringContaining(`tokens hold ${soft.serial}`),
     0,
@@ -126,6 +128,7 @@ it('a confirmed PIN change runs once without failing any request, after which a 
   await expect(workers.pins.change(token, true)).rejects.toMatchObject({ reason: 'CONFLICT' });
   await expect(workers.pins.hold(token)).rejects.toMatchObject({ reason: 'CONFLICT' });
   expect(await first).toMatchObject(DONE);
+  await expectAlarm('pin-setting-outdated', workers.alarms());
   await expect(ended()).rejects.toThrow(/nothing is changed.*already.*set `pin` to that source/);
   expect(module.calls('C_SetPIN')).toBe(1);
   expect((await load).flatMap(({ failure }) => failure ?? [])).toEqual([]);
@@ -142,6 +145,7 @@ it.each<[string, () => unknown, RegExp]>([
 ])("keeps the token's current PIN when the new PIN %s", async (_, prepare, why) => {
   prepare();
   expect(await ended()).toMatchObject(failed(why));
+  await expectAlarm('pin-change-failed', workers.alarms());
 });
 
 it('uses one login attempt to find out whether the PIN changed after C_SetPIN crashes or returns a device error', async () => {
@@ -172,6 +176,8 @@ it('a PIN change resumes after a full disk at each step, and calls C_SetPIN only
   expect(module.calls('C_SetPIN')).toBe(calls);
   audit.rejection = () => undefined;
   expect(await ended()).toMatchObject({ step: 'changing', problem: expect.stringContaining('disk full') });
+  await expectAlarm('pin-changing', workers.alarms());
+  await expectAlarm('pin-change-stuck', workers.alarms());
   await expect(token.replaceWorker()).rejects.toThrow('logins are held');
   await expect(offer(undefined)).rejects.toThrow('while its PIN is being changed');
   fullAt = 'done';
@@ -203,6 +209,7 @@ it('refuses a PIN change if the active `next_pin` file was overwritten, and reco
   writeFileSync(next, 'secret-again');
   await expect(ended()).rejects.toThrow(/nothing is changed.*was rewritten.*--use pin/);
   expect(warningsOf(workers.alarms()).join()).toContain('was rewritten');
+  await expectAlarm('pin-source-unusable', workers.alarms());
   process.kill(token.worker!.pid, 'SIGKILL');
   await becomes(token, ({ state }) => state === 'blocked');
   writeFileSync(`${soft.directory}/pin-${round - 1}`, inUse);
@@ -274,6 +281,7 @@ it('loads a changed module automatically, but not during a PIN change or while w
     expect.stringContaining(module.module),
     logins,
   ]);
+  await expectAlarm('module-swap-failed', workers.alarms());
   chmodSync(module.module, 0o755);
   chmodSync(module.environment['FAULTY_CONTROL']!, 0o644);
   for (const _ of [1, 2]) await workers.modules.poll();

@@ -1,6 +1,7 @@
 // @module-tag long
 // @module-tag starts-first
 
+import { commandsOf, expectRemedy } from '../../fakes/alarms.ts';
 import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
@@ -200,5 +201,51 @@ describe('a token with other firmware than lastmile.yaml requires', () => {
     expect(await logins()).toBe(before);
     await restart(requiring(`>=${firmware}`));
     expect((await status(client)).tokens).toMatchObject([{ state: 'ready' }, { state: 'ready' }]);
+  });
+});
+
+describe('the remedies of token alarms', () => {
+  const alarms = async () => (await status(client)).alarms;
+  const run = (line: string) => lastmile(...line.split(' '));
+  const untilGone = ({ id }) => untilStatus(client, (now) => now.alarms.every((one) => one.id !== id));
+  /** Runs every command, because each test has made all of their conditions true. */
+  async function follow(alarm): Promise<void> {
+    for (const command of commandsOf(alarm)) await lastmile(...command);
+    await untilGone(alarm);
+  }
+
+  it('end a drain, a hold and a key on a single token', async () => {
+    await run('tokens drain b --reason test');
+    await expectRemedy('token-drained', alarms, follow);
+    await run('keys create app/sole --purpose encrypt --algorithm A256GCM --token b');
+    await run('tokens drain b --stranded 1 --reason test');
+    await expectRemedy('key-unusable', alarms, follow);
+    await expectRemedy('key-on-single-token', alarms, follow);
+    await run('keys create app/ed --purpose sign --algorithm Ed25519 --token b');
+    await expectRemedy('key-pair-on-single-token', alarms, follow);
+    await run('tokens hold b --reason test');
+    await expectRemedy('pin-logins-held', alarms, (held) =>
+      follow({ ...held, remedy: held.remedy.filter(({ when }) => !when.includes('next_pin')) }),
+    );
+  });
+
+  it('return a replaced device to service, with a new log key', async () => {
+    await run('keys create app/sole --purpose encrypt --algorithm A256GCM --token a');
+    await restart(async () => void (await initialiseAgain(at('a'))));
+    // The command exits 1, because the log key is lost.
+    await expectRemedy('token-unrecognised', alarms, (found) => expect(follow(found)).rejects.toThrow('lastmile/log'));
+    await expectRemedy('log-key-lost', alarms, follow);
+    await expectRemedy('key-lost', alarms, follow);
+    await expectRemedy('device-gone', alarms, follow);
+  });
+
+  it('end the alarm about a shared label', async () => {
+    const serial = await serialOf('b');
+    await restart(async () => void (await addToken(at('b'))));
+    await expectRemedy('token-label-shared', alarms, async (found) => {
+      const file = join(instance.directory, 'lastmile.yaml');
+      await writeFile(file, (await readFile(file, 'utf8')).replace('label: lastmile-b', `serial: "${serial}"`));
+      await follow({ ...found, remedy: found.remedy.slice(0, 2) });
+    });
   });
 });

@@ -19,6 +19,7 @@ import fc from 'fast-check';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import { parse } from 'yaml';
 import { custodyOf } from '../../../../hsm-adapters/supervisor/pin-custody.ts';
+import { expectAlarm } from '../../../../test/fakes/alarms.ts';
 import { runsOf } from '../../../../test/fakes/property-runs.ts';
 import { SMALLEST_CONFIG } from '../../../../test/fakes/smallest-config.ts';
 import { typeIn } from '../../../../test/fakes/terminal.ts';
@@ -119,6 +120,8 @@ it.each([
   expect(warningsOf(sealedPinAlarms(token))).toEqual([]);
   rmSync(at(file));
   expect(warningsOf(sealedPinAlarms(token))).toEqual([expect.stringMatching(warning)]);
+  if (source === 'pin') await expectAlarm('pin-sealed', sealedPinAlarms(token));
+  else await expectAlarm('pin-next-sealed-file-missing', sealedPinAlarms(token));
 });
 
 it('custodians who give their shares at the same time unseal the PIN', async () => {

@@ -5,6 +5,7 @@
 import { writeFileSync } from 'node:fs';
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
 import { custodyFile, sealId } from '../../../../hsm-adapters/supervisor/pin-custody.ts';
+import { expectAlarm } from '../../../../test/fakes/alarms.ts';
 import { once } from '../../../../test/fakes/memory-cluster.ts';
 import { type DeviceBroker, SharedDevice } from '../../../../test/fakes/shared-device.ts';
 import { warningsOf } from '../../../common/alarms/alarm.ts';
@@ -106,6 +107,7 @@ describe.each([true, false])(
       await until(() =>
         expect(warnings(a)).toMatch(/rejected the PIN of file:\S+ at c.*tokens unblock token-of-a/),
       );
+      await expectAlarm('pin-rejected-at-member', a.tokens.workers.alarms());
       expect(states(a, b)).toEqual(['ready', 'ready']);
     });
 
@@ -311,6 +313,7 @@ describe('PIN changes', () => {
     await until(() =>
       expect([c.token.state, warnings(c)]).toEqual(['blocked', expect.stringContaining('cannot tell')]),
     );
+    await expectAlarm('pin-change-not-followed', c.tokens.workers.alarms());
     device.write('c', 'pin', 'new');
     await plans(c).release(c.token, 'pin');
     await areDone(c);
@@ -338,6 +341,7 @@ describe('PIN changes', () => {
       await until(() => expect(warnings(b)).toContain('a is changing its PIN, and is not responding'));
       a.crashWorker();
       await killed;
+      await expectAlarm('pin-changer-silent', b.tokens.workers.alarms());
       b.crashWorker();
       await allAre('blocked', b);
       [a] = (await device.start({ a: NEXT })) as [DeviceBroker];
