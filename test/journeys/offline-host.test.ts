@@ -216,7 +216,7 @@ describe.runIf(IS_ROOT)('an offline HSM host (needs root)', { timeout: 600_000 }
     it("names the guide's drop-in for a PIN command that needs D-Bus, and signs with it", async () => {
       await run(`sed -i '2c busctl --system status >/dev/null || exit' /etc/lastmile/pin.sh
         systemctl restart lastmile`);
-      expect(await run('lastmile status || true')).toContain('see "D-Bus" in docs/guides/install-systemd.md');
+      expect(await run('lastmile status || true')).toContain('docs/guides/install-systemd.md#d-bus');
 
       const dropIn = host.guide('docs/guides/install-systemd.md').take('D-Bus');
       await run(`echo '${dropIn}' >/etc/systemd/system/lastmile.service.d/override.conf
