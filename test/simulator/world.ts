@@ -256,8 +256,8 @@ export class World implements AsyncDisposable {
     else await host.stop();
   }
 
-  /** Returns the broker's message if it refuses to start. */
-  async start(host: Host): Promise<string | undefined> {
+  /** Returns the broker's error if it refuses to start. */
+  async start(host: Host): Promise<Error | undefined> {
     if (host.broker !== undefined) return undefined;
     const { situation, clocks } = this.model;
     if (host.clockErrorMs !== 0) clocks.wrongStarts++;
@@ -268,7 +268,7 @@ export class World implements AsyncDisposable {
       const isOnlyDown = situation.troubles.every(
         (trouble) => trouble === 'stopped' || trouble === 'crashed',
       );
-      if (isOnlyDown) this.model.verdicts.violation('does-not-start', refusal);
+      if (isOnlyDown) this.model.verdicts.violation('does-not-start', refusal.message);
       situation.begin('stopped', host.name);
       return refusal;
     }

@@ -1,7 +1,7 @@
 /** What happens to a cluster's database, and to the brokers' links to it. */
 
 import { sleep } from '../deployment/virtual-time.ts';
-import { warningsOf } from '../model/alarms.ts';
+import { alarmsOf } from '../model/alarms.ts';
 import { hasSucceeded } from '../model/outcome.ts';
 import { HSM_TROUBLES, type Trouble } from '../model/situation.ts';
 import { MINUTE, SECOND } from '../model/terms.ts';
@@ -30,9 +30,9 @@ function databaseEvent(weight: number, trouble: Trouble, happen: (turn: Turn) =>
   });
 }
 
-/** Every member's `status` must show `text` while the fault lasts, and none may show it afterwards. */
+/** Every member's `status` must raise the alarm `id` while the fault lasts, and none may raise it afterwards. */
 function reportedFault(
-  text: string,
+  id: string,
   set: (turn: Turn, isOn: boolean) => void,
   during?: (turn: Turn) => Promise<void>,
 ): Action {
@@ -46,10 +46,10 @@ function reportedFault(
       await sleep(REPORT_MS);
       for (const host of deployment.running) {
         const { response } = await deployment.network.call(host, 'operator', 'Admin.GetStatus', {});
-        if (warningsOf(response).some((warning) => warning.includes(text)) === isOn) continue;
+        if (alarmsOf(response).some((alarm) => alarm.id === id) === isOn) continue;
         model.verdicts.violation(
           isOn ? 'false-answer' : 'alarm-stays',
-          `the status of ${host.name} is wrong about: ${text}`,
+          `the status of ${host.name} is wrong about ${id}`,
         );
       }
       if (isOn) await during?.(turn);
@@ -68,12 +68,12 @@ export const DATABASE: Actions = {
   ),
   vacuum: databaseEvent(1.5, 'vacuum', ({ world }) => world.deployment.database.vacuum()),
 
-  'refuse-snapshots': reportedFault(REFUSAL, ({ world: { deployment } }, isOn) => {
+  'refuse-snapshots': reportedFault('cluster-compaction-failing', ({ world: { deployment } }, isOn) => {
     deployment.database.snapshotRefusal = isOn ? REFUSAL : undefined;
     if (isOn) deployment.database.content.snapshot = undefined;
   }),
   subscribe: reportedFault(
-    SUBSCRIBER,
+    'cluster-standby-asynchronous',
     ({ world: { deployment } }, isOn) => {
       deployment.database.durability = isOn ? 'asynchronous' : 'single';
       deployment.database.unpromotableQuorum = isOn ? { message: SUBSCRIBER, hasStandby: true } : undefined;

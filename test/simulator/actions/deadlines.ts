@@ -1,6 +1,6 @@
 /** Actions that wait until just before something is due, and then until just after. */
 
-import { warningsOf } from '../model/alarms.ts';
+import { alarmsOf } from '../model/alarms.ts';
 import { WINDOWS } from '../model/clocks.ts';
 import { DESTROY_AFTER, HOUR, KEYS, MINUTE } from '../model/terms.ts';
 import type { World } from '../world.ts';
@@ -9,12 +9,12 @@ import { produce } from './data.ts';
 import { race, signing } from './spending.ts';
 
 /** Scheduled work may be late, but then `status` must say so. */
-export async function requireWarning(world: World, about: string, text: string): Promise<void> {
+export async function requireAlarm(world: World, about: string, text: string): Promise<void> {
   for (const host of world.deployment.running) {
     const { answer } = await world.command(host, 'status');
-    if (warningsOf(answer).some((warning) => warning.includes(about))) return;
+    if (alarmsOf(answer).some((alarm) => alarm.about.includes(about))) return;
   }
-  world.model.verdicts.violation('overdue', `${text}, and no warning says why`);
+  world.model.verdicts.violation('overdue', `${text}, and no alarm says why`);
 }
 
 /** Returns the version with which each broker makes a MAC or a ciphertext. */
@@ -45,7 +45,7 @@ export const DESTRUCTION_DEADLINES: Actions = {
       hsms.some(({ info, objects }) => info.serial === tokenSerial && objects.includes(ckaId)),
     );
     const { state } = (await world.versions(host, due.name)).find((one) => one.name === name);
-    if (state !== 'destroyed') await requireWarning(world, due.id, `${name} is not destroyed`);
+    if (state !== 'destroyed') await requireAlarm(world, name, `${name} is not destroyed`);
     else if (isOnHsm) verdicts.violation('false-answer', `${name} is shown as destroyed, but an HSM has it`);
     return isDestroyed;
   }),
@@ -71,7 +71,7 @@ export const ROTATION_DEADLINES: Actions = {
     }
     for (const ms of [10 * MINUTE, 2 * MINUTE]) await world.pass(ms);
     const isDone = (await versionsInUse(turn, operation)).every((version) => version >= next.version);
-    if (!isDone) await requireWarning(world, key, `${next.name} has not taken over`);
+    if (!isDone) await requireAlarm(world, key, `${next.name} has not taken over`);
     return isDone;
   }),
 };

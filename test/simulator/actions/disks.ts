@@ -1,11 +1,11 @@
 /** Backups, restores and reverted disks. */
 
 import { readFileSync, rmSync } from 'node:fs';
-import { adviceIn } from '../model/alarms.ts';
 import { KEYS } from '../model/terms.ts';
 import type { World } from '../world.ts';
 import { type Actions, action } from './action.ts';
 import { startAlone } from './members.ts';
+import { adviceIn } from './remedies.ts';
 
 /** A member needs a backup from its present cluster. */
 export function canRestoreState({ deployment, backup, branchedAt }: World): boolean {

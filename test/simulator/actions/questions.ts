@@ -2,12 +2,12 @@
 
 import { idOf } from '../deployment/policy.ts';
 import { START, sleep } from '../deployment/virtual-time.ts';
-import { checkAlarms, warningsOf } from '../model/alarms.ts';
+import { alarmsOf, checkAlarms } from '../model/alarms.ts';
 import { Answer, sum } from '../model/answers.ts';
 import { DAY, KEYS, MINUTE, POOL, RETENTION_DAYS, ROTATE_EVERY } from '../model/terms.ts';
 import type { KeyVersion, World } from '../world.ts';
 import { type Actions, action } from './action.ts';
-import { requireWarning } from './deadlines.ts';
+import { requireAlarm } from './deadlines.ts';
 import { pickKey } from './keys.ts';
 
 const SINCE_THE_START = `--since ${new Date(START - 7 * DAY).toISOString()}`;
@@ -172,7 +172,7 @@ export const QUESTIONS: Actions = {
     const isAnswered = await checkStatus(world);
     const newest = world.deployment.hosts[0].versions(KEYS.jwt).at(-1);
     const isDue = newest.state === 'active' && now() - Date.parse(newest.stateSince) > ROTATE_EVERY + DAY;
-    if (isDue) await requireWarning(world, KEYS.jwt, `${KEYS.jwt} is not rotated`);
+    if (isDue) await requireAlarm(world, KEYS.jwt, `${KEYS.jwt} is not rotated`);
     return isAnswered;
   }),
 
@@ -183,8 +183,9 @@ export const QUESTIONS: Actions = {
     const { answer } = await world.command(host, 'status');
     if (answer === undefined) return false;
     const silent = hosts.filter(({ broker, isPartitioned }) => broker === undefined || isPartitioned);
-    const names = host.isPartitioned ? ['database'] : silent.map(({ origin }) => origin);
-    const hidden = names.filter((name) => !warningsOf(answer).some((warning) => warning.includes(name)));
+    const names = host.isPartitioned ? ['cluster-database-unreachable'] : silent.map(({ origin }) => origin);
+    const shown = alarmsOf(answer).flatMap(({ id, about }) => [id, ...about]);
+    const hidden = names.filter((name) => !shown.includes(name));
     for (const { name, state } of answer.tokens) {
       if (hsms[name]?.condition === 'unreachable' && state === 'ready') hidden.push(`token ${name}`);
     }

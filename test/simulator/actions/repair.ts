@@ -1,21 +1,29 @@
-/** Ends every accident, follows the advice that the brokers print, and checks that all is well again. */
+/** Ends every accident, follows the remedies of the brokers' alarms, and checks that all is well again. */
 
 import type { Host } from '../deployment/host.ts';
-import { isPostponement, warningsOf } from '../model/alarms.ts';
+import { sleep } from '../deployment/virtual-time.ts';
+import { type Alarm, alarmsOf, describeAlarm } from '../model/alarms.ts';
 import { DATABASE_TROUBLES } from '../model/situation.ts';
-import { DAY, HOUR, KEYS, MINUTE } from '../model/terms.ts';
-import type { World } from '../world.ts';
+import { KEYS, MINUTE } from '../model/terms.ts';
+import { SETTLE_MS, type World } from '../world.ts';
 import { type Actions, action } from './action.ts';
-import { follow } from './advice.ts';
 import { produce, readEachVersion, signJwt } from './data.ts';
 import { settleDoubts } from './doubts.ts';
 import { ROTATED_KEYS } from './keys.ts';
 import { settleFormerMembers } from './members.ts';
 import { tryRestricted } from './probes.ts';
 import { checkStatus } from './questions.ts';
+import { follow, REFUSES_TO_START } from './remedies.ts';
 
-/** How long the operator waits after each round of advice. Some of it starts a rotation or a destruction. */
-const PATIENCE_MS = [0, 2 * MINUTE, 2 * MINUTE, 2 * HOUR, 25 * HOUR, 8 * DAY, 2 * HOUR, 0];
+/** One remedy can lead to another alarm, and an alarm about many things gives the commands for the first few. */
+const MAX_ROUNDS = 20;
+/** These also end by themselves, which would hide that their command did nothing. */
+const NOT_WAITED_OUT = ['clock-stepped', 'key-change-postponed', 'rotation-postponed-by-restore'];
+
+interface Raised {
+  readonly host: Host;
+  readonly alarm: Alarm;
+}
 
 async function repairMachines(world: World): Promise<void> {
   const { hosts, hsms } = world.deployment;
@@ -59,47 +67,91 @@ export async function liftRestrictions(world: World, host: Host): Promise<void> 
   }
 }
 
-async function complaintsOf(world: World, host: Host): Promise<string[]> {
+async function alarmsAt(world: World, host: Host): Promise<Alarm[]> {
   const refusal = await world.start(host);
-  if (refusal !== undefined) return [`the broker does not start: ${refusal}`];
-  const { answer, printed } = await world.command(host, 'status');
-  if (answer === undefined) return [printed];
-  // Other advice would end this warning later, and hide that it outlasted its cause.
-  for (const key of /encryption is disabled for ([^:]*)/.exec(printed)?.[1].split(', ') ?? []) {
-    if (host.versions(key).findLast(({ state }) => state === 'active')?.decryptOnly) continue;
-    world.model.verdicts.violation('false-alarm', `status says that ${key} cannot encrypt, but it can`);
+  if (refusal !== undefined) {
+    return [{ id: REFUSES_TO_START, about: [], summary: refusal.message, remedy: refusal.remedy ?? [] }];
   }
-  return [...warningsOf(answer), ...(answer.notServing ?? [])];
+  const { answer, printed } = await world.command(host, 'status');
+  if (answer === undefined) return [{ id: 'no status', about: [], summary: printed, remedy: [] }];
+  const { verdicts } = world.model;
+  const alarms = alarmsOf(answer);
+  if (answer.state !== 'serving' && !answer.alarms.some(({ severity }) => severity === 'critical')) {
+    verdicts.violation('false-answer', `no critical alarm says: ${answer.notServing}`);
+  }
+  // Another remedy would end this alarm later, and hide that it outlasted its cause.
+  for (const key of alarms.find(({ id }) => id === 'restore-encryption-disabled')?.about ?? []) {
+    if (host.versions(key).findLast(({ state }) => state === 'active')?.decryptOnly) continue;
+    verdicts.violation('false-alarm', `status says that ${key} cannot encrypt, but it can`);
+  }
+  return alarms;
 }
 
-/** Returns the warnings that remain. */
-async function followAdvice(world: World): Promise<string[]> {
-  let remaining: string[] = [];
-  let advisedHoursAgo: string[] = [];
-  for (const patienceMs of PATIENCE_MS) {
-    await world.restartExcluded();
-    await settleFormerMembers(world, world.deployment.hosts[0]);
-    await liftRestrictions(world, world.deployment.hosts[0]);
-    remaining = [];
-    for (const host of world.deployment.hosts) {
-      const complaints = await complaintsOf(world, host);
-      for (const complaint of complaints) await follow(world, host, complaint);
-      remaining.push(...complaints);
+/** Follows each broker's remedies once, without their waits. */
+async function followOnce(world: World): Promise<Raised[]> {
+  await world.restartExcluded();
+  await settleFormerMembers(world, world.deployment.hosts[0]);
+  await liftRestrictions(world, world.deployment.hosts[0]);
+  const raised: Raised[] = [];
+  for (const host of world.deployment.hosts) {
+    for (const alarm of await alarmsAt(world, host)) {
+      await follow({ world, host, alarm });
+      raised.push({ host, alarm });
     }
-    if (remaining.length === 0) break;
-    // More waiting would end a postponement too, and hide that its advice did nothing.
-    const stale = remaining.filter((text) => isPostponement(text) && advisedHoursAgo.includes(text));
-    if (stale.length > 0) return stale;
-    if (patienceMs >= HOUR) advisedHoursAgo = remaining;
-    await world.pass(patienceMs);
   }
-  return remaining;
+  return raised;
+}
+
+const nameOf = ({ host, alarm }: Raised) => `${host.name} ${alarm.id} ${alarm.about}`;
+
+function waitsOf(raised: Raised) {
+  const { id, remedy } = raised.alarm;
+  return remedy
+    .filter(({ untilMs, when }) => untilMs > 0 && (when || !NOT_WAITED_OUT.includes(id)))
+    .map(({ untilMs, when }) => ({ name: nameOf(raised), untilMs: Number(untilMs), isPromise: !when }));
+}
+
+/** Returns the alarms that remain. The operator waits only once the commands change nothing, and only as told. */
+async function followRemedies(world: World): Promise<Alarm[]> {
+  let before: Raised[] = [];
+  /** The alarms whose remedies said that they would have ended by now. */
+  let due: string[] = [];
+  const retried = new Set<string>();
+  for (let round = 0; round < MAX_ROUNDS; round++) {
+    const raised = await followOnce(world);
+    const late = raised.filter((one) => due.includes(nameOf(one)));
+    if (raised.length === 0 || late.length > 0) return late.map(({ alarm }) => alarm);
+    const isStuck = raised.map(nameOf).join() === before.map(nameOf).join();
+    before = raised;
+    due = [];
+    if (!isStuck) {
+      retried.clear();
+      await sleep(SETTLE_MS);
+      continue;
+    }
+    const waits = raised.flatMap(waitsOf).filter(({ name, isPromise }) => isPromise || !retried.has(name));
+    if (waits.length === 0) break;
+    const untilMs = Math.min(...waits.map((wait) => wait.untilMs));
+    await waitUntil(world, untilMs);
+    const ended = waits.filter((wait) => wait.untilMs <= world.model.now());
+    due = ended.filter(({ isPromise }) => isPromise).map(({ name }) => name);
+    for (const { name } of ended) retried.add(name);
+  }
+  return before.map(({ alarm }) => alarm);
+}
+
+/** A broker does nothing during a jump in time, so the end of the wait passes in several. */
+async function waitUntil(world: World, untilMs: number): Promise<void> {
+  for (const leftMs of [2 * MINUTE, MINUTE, MINUTE / 2, 0]) {
+    const ms = untilMs - leftMs - world.model.now();
+    if (ms > 0) await world.pass(ms);
+  }
 }
 
 /** A cluster reports the key versions of lost records only after it has given its members time to record them. */
-async function followLateAdvice(world: World): Promise<string[]> {
+async function followLateRemedies(world: World): Promise<Alarm[]> {
   for (const ms of [MINUTE, MINUTE]) await world.pass(ms);
-  const remaining = await followAdvice(world);
+  const remaining = await followRemedies(world);
   const { answer } = await world.command(world.deployment.hosts[0], 'keys unknown');
   if (remaining.length === 0 && answer?.objects.length > 0) {
     world.model.verdicts.violation(
@@ -125,10 +177,10 @@ export const REPAIRS: Actions = {
       }
       for (const host of world.deployment.running) await tryRestricted(world, host);
     }
-    const remaining = await followAdvice(world);
+    const remaining = await followRemedies(world);
     const mayLackRecords = situation.hasAny(...DATABASE_TROUBLES);
-    if (remaining.length === 0 && mayLackRecords) remaining.push(...(await followLateAdvice(world)));
-    for (const warning of new Set(remaining)) verdicts.violation('alarm-stays', warning);
+    if (remaining.length === 0 && mayLackRecords) remaining.push(...(await followLateRemedies(world)));
+    for (const text of new Set(remaining.map(describeAlarm))) verdicts.violation('alarm-stays', text);
     if (remaining.length > 0) return false;
     situation.endAll();
     world.model.backedUpVersions = undefined;

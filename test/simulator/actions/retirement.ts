@@ -1,11 +1,11 @@
 /** Services and operators who move their data to a new version, so that the old one can be destroyed. */
 
-import { adviceIn } from '../model/alarms.ts';
 import { hasSucceeded } from '../model/outcome.ts';
 import { DAY, KEYS, MINUTE, RECENT_READ } from '../model/terms.ts';
 import { type Actions, action, type Turn } from './action.ts';
 import { produce, read, rewrap } from './data.ts';
 import { ROTATED_KEYS } from './keys.ts';
+import { adviceIn } from './remedies.ts';
 
 /** Returns the last two deactivated versions of each key. */
 function retired({ host }: Turn) {

@@ -23,7 +23,7 @@ export async function setUp(world: World, brokers: number): Promise<void> {
   const host = world.deployment.buildHost(world.revisePolicy({}).text);
   world.setHosts([host]);
   const refusal = await world.start(host);
-  if (refusal !== undefined) throw new Error(refusal);
+  if (refusal !== undefined) throw refusal;
   host.dataId = readFileSync(host.path('data/state/data-id'), 'utf8').trim();
   host.writeConfiguration();
   for (const line of FIRST_COMMANDS) {

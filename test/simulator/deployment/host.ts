@@ -3,6 +3,7 @@
 import { cpSync, mkdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { stringify } from 'yaml';
+import { startRefusalOf } from '../../../broker/state/start-refusal.ts';
 import { createTestPki } from '../../fakes/pki.ts';
 import { RETENTION_DAYS } from '../model/terms.ts';
 import { BrokerProcess } from './broker-process.ts';
@@ -107,8 +108,8 @@ export class Host {
     this.write('lastmile.yaml', stringify(configuration));
   }
 
-  /** Returns the broker's message if it refuses to start. */
-  async start(): Promise<string | undefined> {
+  /** Returns the broker's error if it refuses to start. */
+  async start(): Promise<Error | undefined> {
     this.writeConfiguration();
     const broker = new BrokerProcess(this);
     try {
@@ -116,7 +117,7 @@ export class Host {
     } catch (error) {
       broker.hasExited = true;
       this.log(`does not start: ${error.stack}`);
-      return error.message;
+      return startRefusalOf(error, this.path('lastmile.yaml')) ?? error;
     }
     this.broker = broker;
     return undefined;
