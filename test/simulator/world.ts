@@ -73,6 +73,8 @@ export class World implements AsyncDisposable {
   backup: Backup | undefined;
   /** The model's `order` at the last revert, restore or leave. An earlier backup's state does not fit today's log. */
   branchedAt = 0;
+  /** The model's `order` when the operator last followed the remedies. */
+  repairedAt = 0;
   readonly snapshots = new Map<Host, Copy & { readonly at: number }>();
   /** The former members whose logs are not recorded as final yet. */
   formerMembers: { readonly host: Host; readonly isLost: boolean }[] = [];

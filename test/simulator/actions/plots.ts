@@ -298,7 +298,7 @@ export const PLOTS: readonly Plot[] = [
     'minutes-pass',
     ...PROBE,
   ),
-  plot([1], ['renew'], 'renew', 'renew', SHOCK, 'renew-copy'),
+  plot([1], ['renew'], 'renew', 'renew', SHOCK, 'renew-copy', 'renew', 'stop-renewing'),
 ];
 
 /** Consecutive seeds go through this list, so that a few minutes try every plot on a new deployment. */

@@ -103,6 +103,7 @@ export const PRECONDITIONS: Readonly<Record<string, Precondition>> = {
   'stage-policy': all(isCluster, canWrite),
   revoke: ({ model }) => model.uses.some(({ fields, response }) => fields.profile === 'leaf' && response),
   'renew-copy': all(isHealthy, hasRenewal),
+  'stop-renewing': all(isHealthy, hasRenewal),
   'rotate-renewal-ca': hasRenewal,
   govern: canWrite,
   'repeat-change': all(canWrite, hasRestriction('require', 'lifecycle')),

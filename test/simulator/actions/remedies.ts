@@ -36,12 +36,16 @@ const JUDGEMENTS: Record<string, Judgement> = {
     !world.deployment.running.some(({ origin }) => operands.includes(origin)),
   'findings acknowledge': ({ alarm }, operands) =>
     operands.includes('--misuse') === (alarm.id === 'credential-copied'),
-  'freeze credential': always,
+  // A stopped host is out of service, and an expired one is gone.
+  'ca dismiss': only('renewal-stopped'),
+  'freeze credential': only('renewal-expired'),
   'keys bind': always,
   'keys confirm': always,
   'keys deactivate': (at, operands) =>
     at.alarm.id === 'key-versions-stay-active' || wasDestroyed(at, operands),
   'keys destroy': wasDestroyed,
+  // It fails on a token that lacks the key.
+  'keys import': always,
   'keys prepare': always,
   'keys resume': only('schedule-future-dated'),
   'keys rotate': only(
@@ -134,8 +138,8 @@ async function restart({ world, host }: Case): Promise<void> {
 }
 
 async function approveOpenRequests({ world, host }: Case): Promise<void> {
-  const { response } = await world.deployment.network.call(host, 'operator', 'Approvals.List', {});
-  const open = response?.approvals.filter(({ state }) => state === 'open') ?? [];
+  const { answer = [] } = await world.command(host, 'approvals list');
+  const open = answer.filter(({ state }) => state === 'open');
   for (const { id } of open) await vote({ world, host }, id, Object.keys(APPROVERS));
 }
 

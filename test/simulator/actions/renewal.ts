@@ -6,7 +6,8 @@ import { RENEWAL_CA_KEY } from '../../../policy/names/key-name.ts';
 import { keyDigest, newKeyPem, renewalRequest } from '../../fakes/renewal-request.ts';
 import { bootstrapCertificates, type Host } from '../deployment/host.ts';
 import { sleep } from '../deployment/virtual-time.ts';
-import { MINUTE } from '../model/terms.ts';
+import { alarmsOf } from '../model/alarms.ts';
+import { DAY, HOUR, MINUTE } from '../model/terms.ts';
 import { SETTLE_MS, type World } from '../world.ts';
 import { type Actions, action } from './action.ts';
 
@@ -19,6 +20,8 @@ interface Line {
   /** What the last renewal superseded, and the model's `order` at that time. */
   copy?: PemPair & { readonly order: number };
   isCopyUsed?: true;
+  /** True if the broker may have issued a certificate that the host never received. */
+  isInterrupted?: boolean;
 }
 
 const lines = new WeakMap<World, Line>();
@@ -60,6 +63,19 @@ async function hasAlert(world: World, host: Host, line: Line): Promise<boolean> 
   return printed.includes(line.firstKey);
 }
 
+async function checkAlarm(world: World, { firstKey }: Line, id: string | undefined): Promise<void> {
+  await sleep(SETTLE_MS);
+  for (const member of world.deployment.running) {
+    const { answer } = await world.command(member, 'status');
+    const shown = alarmsOf(answer).find(({ about }) => about.includes(firstKey))?.id;
+    if (shown === id) continue;
+    world.model.verdicts.violation(
+      'false-answer',
+      `${member.name} shows ${shown} for a line, instead of ${id}`,
+    );
+  }
+}
+
 export const RENEWAL: Actions = {
   renew: action(3, async ({ world, host, pick }) => {
     const { model } = world;
@@ -87,6 +103,7 @@ export const RENEWAL: Actions = {
     // The service goes on using its certificate, which an unanswered renewal may have superseded days ago.
     const caller = new X509Certificate(line.current.certificatePem);
     await world.deployment.network.call(host, caller, 'Attestation.GetIdentity', {});
+    line.isInterrupted = true;
     const isResponseLost = pick([false, true]);
     if (isResponseLost) await ask(world, host, line.current, line.pendingKey);
     const retriesLater = isResponseLost && pick([false, true]);
@@ -109,6 +126,7 @@ export const RENEWAL: Actions = {
     line.copy = { ...line.current, order: ++model.order };
     line.current = { certificatePem: response.certificate, keyPem: line.pendingKey };
     line.pendingKey = newKeyPem();
+    line.isInterrupted = false;
     if (model.situation.isHealthy && !line.isCopyUsed && (await hasAlert(world, host, line)))
       model.verdicts.violation('false-alarm', 'a certificate that nobody copied raised an alert');
     return true;
@@ -129,6 +147,24 @@ export const RENEWAL: Actions = {
     for (const member of world.deployment.running) {
       if ((await ask(world, member, line.current, line.pendingKey)).response)
         model.verdicts.violation('restriction-lost', `${member.name} renewed a frozen line`);
+    }
+    return true;
+  }),
+
+  /** The host's timer breaks. Every member must say so before the certificate expires, and still afterwards. */
+  'stop-renewing': action(1, async ({ world, host, pick }) => {
+    const { model } = world;
+    const line = liveLine(world);
+    if (line?.copy === undefined || line.isInterrupted || line.copy.order <= world.branchedAt) return false;
+    // A repair dismisses a stopped line.
+    if (!model.situation.isHealthy || line.copy.order <= world.repairedAt) return false;
+    const expiresAt = new X509Certificate(line.current.certificatePem).validToDate.getTime();
+    await world.pass(Math.max(0, expiresAt - HOUR - model.now()));
+    await checkAlarm(world, line, 'renewal-stopped');
+    await world.pass(DAY);
+    await checkAlarm(world, line, 'renewal-expired');
+    if (pick([false, true]) && (await world.change(host, `ca dismiss ${line.firstKey}`))) {
+      await checkAlarm(world, line, undefined);
     }
     return true;
   }),

@@ -113,6 +113,7 @@ function waitsOf(raised: Raised) {
 
 /** Returns the alarms that remain. The operator waits only once the commands change nothing, and only as told. */
 async function followRemedies(world: World): Promise<Alarm[]> {
+  world.repairedAt = ++world.model.order;
   let before: Raised[] = [];
   /** The alarms whose remedies said that they would have ended by now. */
   let due: string[] = [];

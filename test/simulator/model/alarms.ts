@@ -62,7 +62,7 @@ const DELAYS = [
 ];
 
 export function alarmsOf({ alarms }): Alarm[] {
-  return alarms.filter(({ id }) => !FACTS.includes(id));
+  return alarms.filter(({ id }) => !FACTS.includes(id)).map((alarm) => ({ about: [], ...alarm }));
 }
 
 export function describeAlarm({ id, summary }: Alarm): string {
