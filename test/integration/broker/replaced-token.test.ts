@@ -1,12 +1,12 @@
 // @module-tag long
 // @module-tag starts-first
 
-import { commandsOf, expectRemedy } from '../../fakes/alarms.ts';
 import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
+import { commandsOf, expectRemedy } from '../../fakes/alarms.ts';
 import { type RunningInstance, runLastmile, startInstance } from '../../fakes/instance.ts';
 import { operator, status, untilStatus, workload } from '../../fakes/instance-clients.ts';
 import { addToken, initialiseAgain, wipe } from '../../fakes/instance-tokens.ts';
@@ -233,7 +233,9 @@ describe('the remedies of token alarms', () => {
     await run('keys create app/sole --purpose encrypt --algorithm A256GCM --token a');
     await restart(async () => void (await initialiseAgain(at('a'))));
     // The command exits 1, because the log key is lost.
-    await expectRemedy('token-unrecognised', alarms, (found) => expect(follow(found)).rejects.toThrow('lastmile/log'));
+    await expectRemedy('token-unrecognised', alarms, (found) =>
+      expect(follow(found)).rejects.toThrow('lastmile/log'),
+    );
     await expectRemedy('log-key-lost', alarms, follow);
     await expectRemedy('key-lost', alarms, follow);
     await expectRemedy('device-gone', alarms, follow);
@@ -244,7 +246,10 @@ describe('the remedies of token alarms', () => {
     await restart(async () => void (await addToken(at('b'))));
     await expectRemedy('token-label-shared', alarms, async (found) => {
       const file = join(instance.directory, 'lastmile.yaml');
-      await writeFile(file, (await readFile(file, 'utf8')).replace('label: lastmile-b', `serial: "${serial}"`));
+      await writeFile(
+        file,
+        (await readFile(file, 'utf8')).replace('label: lastmile-b', `serial: "${serial}"`),
+      );
       await follow({ ...found, remedy: found.remedy.slice(0, 2) });
     });
   });
