@@ -11,7 +11,7 @@ export interface AlarmGroup extends Alarm {
 
 /** Worst first. Brokers up to release 0.6.0 send only texts, so each of those counts as needing a person. */
 export function alarmsIn({ alarms, warnings }: Pick<Status, 'alarms' | 'warnings'>): Alarm[] {
-  if (alarms.length > 0) return alarms;
+  if (alarms.length > 0) return alarms.map(withEveryField);
   return warnings.map((warning) => ({
     id: '',
     severity: 'warning',
@@ -21,6 +21,11 @@ export function alarmsIn({ alarms, warnings }: Pick<Status, 'alarms' | 'warnings
     needsPerson: true,
     accepted: '',
   }));
+}
+
+/** A decoded message loses its unset fields in a spread, and its empty lists in JSON. */
+function withEveryField({ id, severity, about, summary, remedy, needsPerson, accepted }: Alarm): Alarm {
+  return { id, severity, about, summary, remedy, needsPerson, accepted };
 }
 
 export function isHealthy(status: Status): boolean {
@@ -45,17 +50,11 @@ export function neededText(alarms: readonly Alarm[]): string {
 export function groupAlarms(alarms: readonly Alarm[]): AlarmGroup[] {
   const groups = new Map<string, AlarmGroup>();
   for (const one of alarms) {
-    // A spread would lose the unset fields, which a decoded message inherits.
-    const { id, severity, summary, needsPerson, accepted } = one;
-    const key = JSON.stringify([id, needsPerson, accepted || summary]);
+    const key = JSON.stringify([one.id, one.needsPerson, one.accepted || one.summary]);
     const { about = [], remedy = [], count = 0 } = groups.get(key) ?? {};
     const known = new Set(remedy.map(stepText));
     groups.set(key, {
-      id,
-      severity,
-      summary,
-      needsPerson,
-      accepted,
+      ...one,
       about: [...new Set([...about, ...one.about])],
       remedy: [...remedy, ...one.remedy.filter((step) => !known.has(stepText(step)))],
       count: count + 1,

@@ -14,19 +14,28 @@ const POLICY_PREFIX = 'policy:';
 
 /** Returns one line, which the caller must escape. */
 export function stepText(step: AnyStep): string {
-  return [stepPurpose(step), actionOf(step)].filter((part) => part !== '').join(': ');
+  const { setting, note } = step;
+  // A setting's note says what to do with it, so it follows the name.
+  const parts = setting ? [clauses(step, editOf(setting)), note] : [stepPurpose(step), actionOf(step)];
+  return parts.filter(Boolean).join(': ');
 }
 
 /** Returns the condition and the note, which precede the action. Empty if the step has neither. */
-export function stepPurpose({ when, note }: AnyStep): string {
-  return [when && `if ${when}`, note].filter(Boolean).join(', ');
+export function stepPurpose(step: AnyStep): string {
+  return clauses(step, step.note);
 }
 
-function actionOf({ command, setting, untilMs, page }: AnyStep): string {
+function clauses({ when }: AnyStep, main: string | undefined): string {
+  return [when && `if ${when}`, main].filter(Boolean).join(', ');
+}
+
+function editOf(setting: string): string {
+  if (!setting.startsWith(POLICY_PREFIX)) return `edit \`${setting}\` in lastmile.yaml`;
+  return `edit \`${setting.slice(POLICY_PREFIX.length)}\` in the policy`;
+}
+
+function actionOf({ command, untilMs, page }: AnyStep): string {
   if (command) return `run \`${command}\``;
-  if (setting?.startsWith(POLICY_PREFIX))
-    return `edit \`${setting.slice(POLICY_PREFIX.length)}\` in the policy`;
-  if (setting) return `edit \`${setting}\` in lastmile.yaml`;
   if (untilMs) return `wait until ${new Date(untilMs).toJSON()} at the latest`;
   if (page) return `see ${page}`;
   // A later release may add a kind of step.

@@ -5,7 +5,7 @@ import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
-import { allowPayments, operator, refusal, workload } from '../../fakes/instance-clients.ts';
+import { allowPayments, operator, refusal, status, tokenOf, workload } from '../../fakes/instance-clients.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
 import { openConsole } from './console-fixture.ts';
 
@@ -82,11 +82,16 @@ test('copies a command and changes the period by keyboard', async () => {
 
 test('the overview links to the alarms, which show their remedies and the accepted risks', async () => {
   const { page, go, follow, checkLayouts } = opened;
+  await using admin = await operator(instance);
+  const stranded = tokenOf(await status(admin), 'b').soleKeys.length;
+  await admin.admin('DrainToken', { token: 'b', reason: 'planned', stranded });
   await go('/');
   expect(await section('Alarms').textContent()).toMatch(/\d alarms need a person/);
   await follow(() => page.getByRole('link', { name: 'Show all alarms' }).click());
   await checkLayouts('alarms');
-  expect(await section('rotation-paused').textContent()).toContain(`lastmile keys rotation resume ${KEY}`);
+  expect(await section('token-drained').allTextContents()).toEqual([
+    expect.stringContaining('lastmile tokens undrain b'),
+  ]);
   expect(await section('Accepted risks').textContent()).toContain(`log-not-witnessed: ${REASON}`);
 });
 

@@ -36,8 +36,8 @@ it('prints the verdict, each summary once with its steps, and accepted risks on 
     'warning: down [token-down, critical, 2 alarms]',
     '  see docs/runbooks/hsm-down.md',
     '  if it is back, check it: run `lastmile tokens list`',
-    '  correct it: edit `tokens[a].module` in lastmile.yaml',
-    '  remove it: edit `rules[a]` in the policy',
+    '  edit `tokens[a].module` in lastmile.yaml: correct it',
+    '  edit `rules[a]` in the policy: remove it',
     'warning: it waits [waiting, info]',
     '  wait until 1970-01-01T00:00:01.000Z at the latest',
     'accepted: soft (a, b): a trial',
@@ -72,4 +72,13 @@ it('lets no summary, step or reason forge a line', async () => {
     { ...accepted(forged), accepted: forged },
   ];
   expect((await status({ alarms })).lines).toHaveLength(4);
+});
+
+it('--json always has `alarms` with every field, even from a broker that sends only warnings', async () => {
+  const alarmsOf = async (answer) => JSON.parse((await status(answer, '--json')).out).alarms;
+  expect(await alarmsOf({})).toEqual([]);
+  expect(await alarmsOf({ alarms: [WAITING] })).toEqual([
+    { ...WAITING, about: [], needsPerson: false, accepted: '' },
+  ]);
+  expect(await alarmsOf({ warnings: ['old'] })).toMatchObject([{ summary: 'old', needsPerson: true }]);
 });

@@ -39,7 +39,8 @@ export function clusterText({ brokers, durability, canSwitchOver }: Status): rea
 
 /** @throws CliError unless every broker is known to be serving */
 export async function showAllBrokers({ stdout }: CliContext, status: Status, isJson: boolean): Promise<void> {
-  const { alarms, brokers, durability, canSwitchOver } = status;
+  const { brokers, durability, canSwitchOver } = status;
+  const alarms = alarmsIn(status);
   // Programs expect only these texts under `warnings`. `alarms` and the text output have every alarm.
   const warnings = status.warnings.filter((warning) => warning.startsWith('cluster: '));
   await write(

@@ -4,7 +4,7 @@ import { type Command, Option } from 'commander';
 import { formatDuration } from '../../../../policy/names/duration.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { GetStatusResponse__Output } from '../../../proto/gen/lastmile/v1/GetStatusResponse.ts';
-import { healthText } from '../../shared/alarms.ts';
+import { alarmsIn, healthText } from '../../shared/alarms.ts';
 import { type ConnectionFlags, withConnection, withControlClient } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { lazy } from '../../shared/lazy.ts';
@@ -61,7 +61,12 @@ async function runStatus(context: CliContext, flags: Flags): Promise<void> {
 
 function showStatus(context: CliContext, flags: Flags, status: GetStatusResponse__Output): Promise<void> {
   if (flags.all && status.brokers.length > 0) return showAllBrokers(context, status, flags.json === true);
-  return write(context.stdout, flags.json ? json(status) : statusText(status));
+  return write(context.stdout, flags.json ? statusJson(status) : statusText(status));
+}
+
+/** The message's own JSON omits empty lists, but scripts iterate over `alarms`. */
+function statusJson(status: GetStatusResponse__Output): string {
+  return json({ ...JSON.parse(json(status)), alarms: alarmsIn(status) });
 }
 
 const MIB = 1024 * 1024;

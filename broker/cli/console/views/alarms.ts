@@ -15,7 +15,7 @@ import {
 } from '../../shared/alarms.ts';
 import type { ViewRequest } from './view.ts';
 
-const TONES: Readonly<Record<string, Tone>> = { critical: 'bad', warning: 'warning' };
+const TONES: Readonly<Record<string, Tone>> = { critical: 'bad', warning: 'warning', info: 'good' };
 const MAX_IN_OVERVIEW = 3;
 
 export async function alarms({ client }: ViewRequest): Promise<Document> {
