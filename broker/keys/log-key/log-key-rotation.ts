@@ -100,7 +100,7 @@ export function logKeySteps(options: LogKeyOptions): LogKeySteps {
       if (overlapMs < cachedMs && !isUrgent && options.isPublishing()) {
         throw new Failure(
           'REQUEST_INVALID',
-          `verifiers may keep /jwks.json for ${formatDuration(cachedMs)}: a shorter overlap needs ${lastmile`audit rotate-key --token ${token} --algorithm ${String(nextAlgorithm)} --overlap ${Math.ceil(overlapMs / 1000)}s --no-wait --reason '…'`}`,
+          `verifiers may keep /jwks.json for ${formatDuration(cachedMs)}: a shorter overlap needs ${lastmile`audit rotate-key --token ${token} --algorithm ${String(nextAlgorithm)} --overlap ${Math.max(1, Math.ceil(overlapMs / 1000))}s --no-wait --reason '…'`}`,
         );
       }
       return {

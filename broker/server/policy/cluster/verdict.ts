@@ -140,11 +140,12 @@ function judgeStep(stage: Stage, liveBrokers: readonly BrokerStageStatus[]): Rol
   const { holdMs, minRequests } = stage.plan;
   if (staged.some(({ report }) => report!.heldMs < holdMs))
     return { is: 'wait', why: `it is held at ${at} for ${formatDuration(holdMs)}` };
-  if (ours.requests < minRequests)
+  if (ours.requests < minRequests) {
     return {
       is: 'back',
       why: `too little traffic to show anything: ${ours.requests} requests at ${at} in ${formatDuration(holdMs)}, and the rollout needs ${minRequests}, which ${commandName('policy activate --min-requests 0')} waives`,
     };
+  }
   const isTimed = Math.min(ours.served, theirs.served) >= LATENCY.served;
   const latency = isTimed
     ? `a request takes ${typicalMs(ours).toFixed(1)} ms at ${at}, ${typicalMs(theirs).toFixed(1)} ms at the others`
