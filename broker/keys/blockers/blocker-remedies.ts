@@ -60,7 +60,7 @@ function stepsFor(blocker: Blocker, key: string, retry: Step): Remedy {
         retry,
       ];
     case 'key-change-postponed':
-      return [acceptClock(blocker.leader), waitFor(blocker)];
+      return [acceptClock(blocker.leader), retry, waitFor(blocker)];
     case 'key-change-clock-uncertain':
       return [WRONG_CLOCK, retry];
     case 'key-change-awaits-member':

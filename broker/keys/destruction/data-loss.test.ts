@@ -3,8 +3,10 @@
 import { hash } from 'node:crypto';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import { ABSENCE } from '../../../test/fakes/absences.ts';
+import { commandsOf, expectAlarm } from '../../../test/fakes/alarms.ts';
 import { type KeysBroker, KeysCluster } from '../../../test/fakes/keys-cluster.ts';
 import { once } from '../../../test/fakes/memory-cluster.ts';
+import { destructionAlarms } from '../../server/status/destructions.ts';
 import { portOf } from '../../state/sqlite/port.ts';
 import { AbsenceRows } from '../../state/tables/absence-rows.ts';
 import { checkDataLoss } from './data-loss.ts';
@@ -101,6 +103,7 @@ it('a due destruction waits for an absent member without an audit entry, and the
   all.clock.jump(8 * 86_400_000);
   a = await all.start('a', { store: a.store });
   await once(a, () => /absent since a database failover/.test(a.destructions.list()[0]!.problem));
+  await expectAlarm('key-change-awaits-cluster', destructionAlarms(a.destructions, Date.now()));
   expect([all.token.objects.length, a.audit.of('method')]).toEqual([1, []]);
   await portOf(AbsenceRows, b.store).end('gone', [ABSENCE.epoch]);
   await all.stop(a);
@@ -118,6 +121,11 @@ it('a non-leader broker shows why the leader cannot carry out a scheduled key de
     b,
     () => !b.cluster.isLeader && /1 ciphertexts would be lost/.test(b.destructions.list()[0]!.problem),
   );
+  const alarm = await expectAlarm('destruction-loses-data', destructionAlarms(b.destructions, Date.now()));
+  expect(commandsOf(alarm).map((words) => words.join(' '))).toEqual([
+    'keys resume k@1 --reason advised',
+    'keys destroy k@1 --abandon 1 --reason advised',
+  ]);
   expect(all.token.objects).toHaveLength(1);
 });
 
@@ -155,10 +163,13 @@ it('waits for the upgrade of a broker that reports neither gaps nor refusals', a
   b.cluster.report('features', () => []);
   await b.destructions.begin(asked);
   await expectHeld(/^upgrade b/);
+  await expectAlarm('key-change-awaits-upgrade', destructionAlarms(a.destructions, Date.now()));
 });
 
 it("waits if another broker's log loses entries during the waiting period", async () => {
   await b.destructions.begin(asked);
   b.ownLog.gaps.push({ cause: 'lost', interval: { until: '2030' } });
   await expectHeld(/the audit log b has lost entries/);
+  const alarm = await expectAlarm('destruction-has-gaps', destructionAlarms(a.destructions, Date.now()));
+  expect(commandsOf(alarm)[1]).toContain('--despite-gaps');
 });

@@ -2,11 +2,13 @@
 
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { AdapterError } from '../../../hsm-adapters/adapter.ts';
+import { commandsOf, expectAlarm } from '../../../test/fakes/alarms.ts';
 import { API, callerOf, callFor, failureOf, KeyUseFixture } from '../../../test/fakes/key-use-fixture.ts';
 import { logEvidenceOf } from '../../../test/fakes/log-evidence.ts';
 import { scheduleClock } from '../../../test/fakes/schedule-clock.ts';
 import type { Entry } from '../../audit/entry/entry-format.ts';
 import { gapsIn } from '../../audit/history/log-gaps.ts';
+import { destructionAlarms } from '../../server/status/destructions.ts';
 import { CAPABILITIES } from '../../state/capabilities/table.ts';
 import { asPort } from '../../state/sqlite/port.ts';
 import { AcceptedReadRows } from '../../state/tables/accepted-read-rows.ts';
@@ -115,6 +117,7 @@ const held = (key = KEY): readonly boolean[] => {
   return objects.map(({ tokenSerial, ckaId }) => fixture.tokenOf(tokenSerial).objects.includes(ckaId));
 };
 const problem = (): string | undefined => destructions.list()[0]?.problem;
+const alarms = () => destructionAlarms(destructions, now);
 /** Advances the clock and lets due work finish. */
 async function pass(ms: number): Promise<void> {
   now += ms;
@@ -227,6 +230,9 @@ describe('scheduled destruction of a key version', () => {
     await fixture.freezes.put(freeze);
     await pass(WEEK);
     expect([stateOf(), held(), problem()]).toEqual([state, left, `${kind} ${subject} is frozen`]);
+    const commands = commandsOf(await expectAlarm('key-change-frozen', alarms()));
+    expect(commands[0]).toEqual(['unfreeze', kind, subject, '--reason', 'advised']);
+    expect(commands.flat().includes('resume')).toBe(state === 'destroy-scheduled');
     await fixture.freezes.lift(freeze);
     await pass(0);
     expect([stateOf(), held()]).toEqual(['destroyed', [false, false]]);
@@ -380,6 +386,7 @@ describe('destruction on each token', () => {
     two.setState('down');
     await pass(WEEK);
     expect([stateOf(), held(), problem()]).toEqual(['destroying', [false, true], 'token two is down']);
+    await expectAlarm('key-change-token-down', alarms());
     // A token that is already done is not checked again.
     one.setState('down');
     await restart();
@@ -397,6 +404,7 @@ describe('destruction on each token', () => {
     token.knownSerial = undefined;
     await pass(WEEK);
     expect(problem()).toMatch(/^no configured token has serial serial-one; .*keys take-off serial-one/);
+    await expectAlarm('key-change-token-missing', alarms());
     const { taken } = await catalog.takeOff('serial-one', ['app/alone']);
     expect(taken).toMatchObject([{ id: 'app/alone#1', objects: [] }]);
     await pass(0);
@@ -410,6 +418,7 @@ describe('destruction on each token', () => {
     await pass(WEEK);
     expect([stateOf(), held()]).toEqual(['destroying', [true, false]]);
     expect(problem()).toContain('a different object has its CKA_ID on token one and was not destroyed');
+    await expectAlarm('key-change-blocked', alarms());
     const { size } = fixture.log;
     await pass(HOUR);
     expect(fixture.log.size).toBe(size);

@@ -1,6 +1,7 @@
 // @module-tag heavy
 
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
+import { expectRemedy } from '../../../test/fakes/alarms.ts';
 import { People } from '../../../test/fakes/approvers.ts';
 import { policyOf } from '../../../test/fakes/key-use-fixture.ts';
 import { type KeysBroker, KeysCluster } from '../../../test/fakes/keys-cluster.ts';
@@ -178,8 +179,15 @@ it('requests the approval of a destruction once a day, and schedules it once app
   expect([published(), a.states('k'), people.asked.length]).toEqual([[], ['deactivated'], 1]);
   expect(warningsOf(retiring.schedule.alarms())).toEqual([expect.stringContaining('k#1 needs approval')]);
   await pass(0.5);
-  people.approve(people.asked[1]);
-  await pass(0.1);
+  await expectRemedy(
+    'retirement-needs-approval',
+    () => retiring.schedule.alarms(),
+    async ({ about }) => {
+      expect(about).toEqual(['k']);
+      people.approve(people.asked[1]);
+      await pass(0.1);
+    },
+  );
   expect([a.states('k'), warningsOf(retiring.schedule.alarms())]).toEqual([['destroy-scheduled'], []]);
   expect(a.audit.of('method').at(-1)).toMatchObject({ detail: { approval: { id: 'a-1' } } });
 });

@@ -1,5 +1,7 @@
 import { afterEach, beforeEach, expect, it } from 'vitest';
+import { expectAlarm, expectRemedy } from '../../../test/fakes/alarms.ts';
 import { RotatingFixture } from '../../../test/fakes/rotating-fixture.ts';
+import { rotationAlarms } from '../../server/status/rotations.ts';
 
 const key = 'app/a';
 const HOUR = 3_600_000;
@@ -16,6 +18,7 @@ afterEach(() => broker.close());
 const admin = (method: string, more: object = {}) => broker.admin(method, { key, reason: 'x', ...more });
 const inUse = () => `${broker.inUse(key)} ${broker.keys.catalog.find(key, 0)?.algorithms}`;
 const problem = () => broker.rotating.rotations.of(key)?.problem;
+const alarms = () => rotationAlarms(broker.rotating.rotations, Date.now());
 const workloadObjects = () =>
   broker.keys.consumers.looked('spiffe://example.org/shop', {}, key, 2, ['ES256']);
 const bankTakes = (algorithms: string) =>
@@ -29,8 +32,10 @@ it('does not activate a key version with a new algorithm while the policy lists 
   await broker.pass(HOUR);
   expect([inUse(), problem()]).toEqual(['1 ES256', expect.stringContaining('bank accepts ES256')]);
   await expect(admin('ActivateKeyVersion', { version: 2 })).rejects.toThrow('bank accepts ES256');
-  bankTakes('ES256, ES384');
-  await broker.pass(HOUR);
+  await expectRemedy('rotation-refused-by-policy', alarms, async () => {
+    bankTakes('ES256, ES384');
+    await broker.pass(HOUR);
+  });
   expect(inUse()).toBe('2 ES384');
 });
 
@@ -44,6 +49,7 @@ it.each([
     workloadObjects();
     await broker.pass(HOUR);
     expect([inUse(), problem()]).toEqual(['1 ES256', expect.stringMatching(/shop.*keys activate app\/a@2/)]);
+    await expectAlarm('rotation-refused-by-clients', alarms());
     await admin(method, { version });
     await broker.pass(HOUR);
     expect([inUse(), problem()]).toEqual(['2 ES384', undefined]);

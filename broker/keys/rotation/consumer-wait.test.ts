@@ -2,6 +2,7 @@
 
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import type { KeyPolicy } from '../../../policy/decision.ts';
+import { commandsOf, expectAlarm, expectRemedy } from '../../../test/fakes/alarms.ts';
 import { KeyUseFixture } from '../../../test/fakes/key-use-fixture.ts';
 import { withoutUses } from '../../../test/fakes/rotating-fixture.ts';
 import { scheduleClock } from '../../../test/fakes/schedule-clock.ts';
@@ -55,6 +56,7 @@ afterEach(async () => {
 
 const current = (): number | undefined => fixture.catalog.find(KEY, 0)?.version;
 const problem = (): string | undefined => rotations.list()[0]?.problem;
+const alarms = () => rotationAlarms(rotations, now);
 async function pass(ms: number): Promise<void> {
   now += ms;
   await vi.advanceTimersByTimeAsync(ms);
@@ -92,6 +94,14 @@ describe('a rotation', () => {
     await options.lifecycle.change('activate', KEY, 2);
     await pass(15_000);
     expect([current(), warningsOf(rotationAlarms(rotations, Date.now()))]).toEqual([2, []]);
+  });
+
+  it('needs a person only once the time in its alarm has passed', async () => {
+    consumers.looked(VERIFIER, {}, KEY, 1);
+    await rotations.begin(asked);
+    await expectRemedy('rotation-awaits-clients', alarms, ({ remedy }) => pass(remedy[0].untilMs - now));
+    const alarm = await expectAlarm('rotation-stopped', alarms());
+    expect(commandsOf(alarm)).toEqual([['keys', 'rotation', 'resume', KEY, '--reason', 'advised']]);
   });
 
   it('pauses and names the workloads that have not fetched the new public key by the deadline, and completes when resumed', async () => {

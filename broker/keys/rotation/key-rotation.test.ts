@@ -4,10 +4,12 @@
 
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import type { KeyPolicy } from '../../../policy/decision.ts';
+import { expectAlarm, expectRemedy } from '../../../test/fakes/alarms.ts';
 import { awkward } from '../../../test/fakes/awkward-store.ts';
 import { failureOf, isSettled, KeyUseFixture } from '../../../test/fakes/key-use-fixture.ts';
 import { withoutUses } from '../../../test/fakes/rotating-fixture.ts';
 import { scheduleClock } from '../../../test/fakes/schedule-clock.ts';
+import { rotationAlarms } from '../../server/status/rotations.ts';
 import { RestrictionWrites } from '../../state/restriction-writes.ts';
 import { asPort } from '../../state/sqlite/port.ts';
 import { ConsumerRows } from '../../state/tables/consumer-rows.ts';
@@ -220,7 +222,14 @@ describe('a rotation', () => {
     await pass(60_000);
     expect(states()).toEqual(['active', 'active']);
     expect(rotations.of(KEY)?.problem).toMatch(/postponed until.*clock accept/);
-    await pass(2 * HOUR);
+    await expectRemedy(
+      'key-change-postponed',
+      () => rotationAlarms(rotations, now),
+      ({ remedy }) => {
+        expect(remedy.at(-1).untilMs).toBeGreaterThanOrEqual(now + 2 * HOUR - 60_000);
+        return pass(2 * HOUR);
+      },
+    );
     expect(states()).toEqual(['deactivated', 'active']);
   });
 
@@ -269,6 +278,7 @@ describe('a rotation', () => {
     uncertaintyMs = Number.POSITIVE_INFINITY;
     await pass(2 * HOUR);
     expect([current(), rotations.list()]).toMatchObject([1, [{ problem: 'the clock is uncertain' }]]);
+    await expectAlarm('key-change-clock-uncertain', rotationAlarms(rotations, now));
     uncertaintyMs = 0;
     await pass(60_000);
     expect(current()).toBe(2);
@@ -356,6 +366,7 @@ describe('rotation settings in the policy', () => {
     await fixture.catalog.changeStates([fixture.catalog.find(KEY, 2)], 'deactivated');
     await pass(HOUR);
     expect(rotations.of(KEY).problem).toContain(`keys rotation roll-back ${KEY}`);
+    await expectAlarm('rotation-version-lost', rotationAlarms(rotations, now));
     await rotations.rollBack(KEY);
     expect(rotations.of(KEY)).toBeUndefined();
   });

@@ -1,7 +1,6 @@
-// @module-tag heavy
-
 import { hash } from 'node:crypto';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
+import { expectAlarm, expectRemedy } from '../../../test/fakes/alarms.ts';
 import { ANNA, actingFor, withCredential } from '../../../test/fakes/attested.ts';
 import { API, callerOf, callFor, OTHER } from '../../../test/fakes/key-use-fixture.ts';
 import { RotatingFixture } from '../../../test/fakes/rotating-fixture.ts';
@@ -40,7 +39,8 @@ const verify = ({ version, signature }) =>
   });
 const confirm = (who = API, version = 2) =>
   broker.keys.keyUse.confirmation.confirm(callerOf(who), callFor(), { key, version });
-const warnings = () => warningsOf(rotationAlarms(broker.rotating.rotations, Date.now())).join('\n');
+const alarms = () => rotationAlarms(broker.rotating.rotations, Date.now());
+const warnings = () => warningsOf(alarms()).join('\n');
 const UNUSABLE = { reason: 'KEY_UNUSABLE' };
 
 async function rotateAndConfirm() {
@@ -71,6 +71,10 @@ describe('activating a key version that first needs a certificate or distributio
     expect(warnings()).toMatch(
       /version 2 needs a certificate.*keys csr.*sa\/api confirms.*keys confirm web\/tls@2/,
     );
+    await expectRemedy('rotation-awaits-confirmation', alarms, ({ remedy }) =>
+      broker.pass(remedy[0].untilMs - Date.now()),
+    );
+    await expectAlarm('rotation-needs-confirmation', alarms());
     await broker.pass(5 * MINUTE);
     expect(broker.notices).toMatchObject([
       { type: 'rotation.waiting', key, version: 2, needs: 'certificate' },
@@ -166,6 +170,7 @@ describe('deactivating the old version after a rotation', () => {
     await admin('SuspendKeyVersion', { version: 2 });
     await keepSigning(2);
     expect(warnings()).toContain('web/tls#1 is kept in use');
+    await expectAlarm('rotation-version-suspended', alarms());
   });
 
   it('says how to start again if the new version is compromised and was not replaced', async () => {

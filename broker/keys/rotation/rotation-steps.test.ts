@@ -1,6 +1,8 @@
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { expectAlarm } from '../../../test/fakes/alarms.ts';
 import { API } from '../../../test/fakes/key-use-fixture.ts';
 import { RotatingFixture } from '../../../test/fakes/rotating-fixture.ts';
+import { rotationAlarms } from '../../server/status/rotations.ts';
 
 const KEY = 'app/jwt';
 const MINUTE = 60_000;
@@ -214,4 +216,5 @@ keys: [{ id: k, keys: [${KEY}], rotation: { afterUses: 1, overlap: 1s } }]
     1,
     expect.stringContaining('was imported'),
   ]);
+  await expectAlarm('rotation-needs-approval', rotationAlarms(broker.rotating.rotations, Date.now()));
 });

@@ -2,9 +2,11 @@
 
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import { planOfKeys } from '../../../test/conformance/state/rotation-store.ts';
+import { expectAlarm } from '../../../test/fakes/alarms.ts';
 import { policyOf } from '../../../test/fakes/key-use-fixture.ts';
 import { cutOff, type KeysBroker, KeysCluster } from '../../../test/fakes/keys-cluster.ts';
 import { once } from '../../../test/fakes/memory-cluster.ts';
+import { rotationAlarms } from '../../server/status/rotations.ts';
 
 const HOUR = 3_600_000;
 const asked = { key: 'k', by: 'alice', reason: 'old' };
@@ -63,6 +65,7 @@ it.each(['generate', 'sign'] as const)(
     expect(all.token.objects).toHaveLength(2);
     // Only the stopped broker knows how the old version was used there.
     await waits(b, 'broker a has not reported its uses of the key: it is not running');
+    await expectAlarm('key-change-awaits-member', rotationAlarms(b.rotations, Date.now()));
     a = await all.start('a', { store: a.store });
     await reached(b, 'deactivated', 'active');
     await once(b, () => b.rotations.of('k') === undefined);
@@ -91,6 +94,7 @@ it('a rotation waits until a workload at a non-leader broker fetches the new ver
   b.consumers.looked('api', connection, 'k', 1);
   await b.rotations.begin({ ...asked, overlapMs: 0 });
   await waits(b, 'api has not fetched version 2');
+  await expectAlarm('rotation-awaits-clients', rotationAlarms(b.rotations, Date.now()));
   b.consumers.looked('api', connection, 'k', 2);
   all.clock.advance(5000);
   await reached(b, 'active', 'active');
@@ -107,6 +111,7 @@ it("accepts a rotation confirmation at any broker, and keeps the old version whi
   b.consumers.used('api', {}, 'k', 1, true, false);
   await b.rotations.confirm('k', 2);
   await waits(b, 'version 1 still signs for api');
+  await expectAlarm('rotation-awaits-signers', rotationAlarms(b.rotations, Date.now()));
   expect(a.states('k')).toEqual(['active', 'active']);
   all.clock.jump(60_000);
   a.rotations.recheck();

@@ -1,7 +1,8 @@
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
-import { expectAlarm } from '../../../test/fakes/alarms.ts';
+import { commandsOf, expectAlarm } from '../../../test/fakes/alarms.ts';
 import { RotatingFixture } from '../../../test/fakes/rotating-fixture.ts';
 import { warningsOf } from '../../common/alarms/alarm.ts';
+import { adoptedKeyAlarms } from '../../server/status/adopted-keys.ts';
 import { unknownVersionAlarms } from '../../server/status/unknown-versions.ts';
 import { KeyAdministration } from '../key-administration.ts';
 import { rotationBlocker } from '../rotation/bulk/sources.ts';
@@ -108,6 +109,23 @@ describe('a new version', () => {
     await fixture.pass(0);
     await fixture.pass(2000);
     expect(fixture.inUse(KEY)).toBe(2);
+  });
+
+  it('asks to rotate a key that an adoption leaves without an active version, unless it is then given up', async () => {
+    const { catalog, administration } = fixture.keys;
+    const alarms = () => adoptedKeyAlarms(catalog, fixture.rotating.rotations);
+    place(`${KEY}#2`);
+    await tick();
+    const { request, replicas } = await planAdoption(fixture.keys, unknown.known(KEY), []);
+    await administration.adoptUnknown(request, replicas, 'deactivated');
+    expect(alarms()).toEqual([]);
+    await catalog.restrict(catalog.find(KEY, 1), 'deactivated');
+    const alarm = await expectAlarm('key-inactive-after-adoption', alarms());
+    expect(commandsOf(alarm)).toEqual([['keys', 'rotate', KEY, '--reason', 'advised']]);
+    await fixture.admin('RotateKey', { key: KEY, reason: 'advised' });
+    expect([fixture.inUse(KEY), alarms()]).toEqual([3, []]);
+    await catalog.restrict(catalog.find(KEY, 3), 'deactivated');
+    expect(alarms()).toEqual([]);
   });
 
   it('replaces a compromised version in a bulk plan although a newer one was adopted', async () => {

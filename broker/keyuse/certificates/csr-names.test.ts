@@ -1,6 +1,7 @@
 import { execFileSync } from 'node:child_process';
 import { X509Certificate } from 'node:crypto';
 import { afterAll, afterEach, beforeEach, expect, it, vi } from 'vitest';
+import { expectAlarm } from '../../../test/fakes/alarms.ts';
 import { ROOT } from '../../../test/fakes/certificate-fixture.ts';
 import { ParentCa } from '../../../test/fakes/parent-ca.ts';
 import { RotatingFixture } from '../../../test/fakes/rotating-fixture.ts';
@@ -100,6 +101,10 @@ it('rotating a CA key warns that the new version needs a certificate, and caller
   await broker.admin('RotateKey', { key, reason: 'test' });
   expect(warningsOf(rotationAlarms(broker.rotating.rotations, Date.now())).join()).toContain(
     '`lastmile keys csr web/tls`',
+  );
+  await expectAlarm(
+    'rotation-needs-issuer-certificate',
+    rotationAlarms(broker.rotating.rotations, Date.now()),
   );
   expect(broker.notices).toMatchObject([{ type: 'rotation.waiting', key, version: 2, needs: 'certificate' }]);
   await expect(csr({ dnsNames: ['web'] })).rejects.toThrow('is an issuer');

@@ -2,12 +2,13 @@
 
 import { X509Certificate } from 'node:crypto';
 import { afterAll, afterEach, beforeEach, expect, it, vi } from 'vitest';
+import { expectAlarm } from '../../../test/fakes/alarms.ts';
 import { ROOT, spkiOf } from '../../../test/fakes/certificate-fixture.ts';
 import { failureOf, isSettled, KeyUseFixture } from '../../../test/fakes/key-use-fixture.ts';
 import { ParentCa } from '../../../test/fakes/parent-ca.ts';
 import { AuditError } from '../../audit/entry/entry.ts';
 import { distinctPublicKeys } from '../../keys/public-keys.ts';
-import { issuerWarnings } from '../../server/policy/issuer-validity.ts';
+import { issuerAlarms, issuerWarnings } from '../../server/policy/issuer-validity.ts';
 import { parseCsr } from './issuance/csr.ts';
 import { issuerCsrs } from './issuer-csr.ts';
 
@@ -66,6 +67,10 @@ it("a renewal CSR requests the current subject key identifier, and a warning app
     await parent.openssl`x509 -new -subj /O=Example/CN=issuing -force_pubkey ${publicKey} -extfile ${extensions} -CA root.pem -CAkey root.key -days 900`;
   const renewed = await parent.certify((await ask(1)).requests[0]!.der);
   expect(await parent.openssl`x509 -in ${renewed} -noout -ext subjectKeyIdentifier`).toContain('0A:0B:0C:0D');
+  await expectAlarm(
+    'profile-issuer-identifiers-differ',
+    issuerAlarms({ ...ROOT, issuer: first + renewed }, Date.now()),
+  );
   expect(warnings(renewed)).toEqual([expect.stringContaining('0a0b0c0d')]);
   expect(warnings(await parent.certifyKey(publicKey))).toEqual([]);
 });

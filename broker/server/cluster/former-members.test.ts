@@ -4,6 +4,7 @@
 
 import { createPublicKey, hash } from 'node:crypto';
 import { afterEach, describe, expect, it } from 'vitest';
+import { expectAlarm } from '../../../test/fakes/alarms.ts';
 import { policyOf } from '../../../test/fakes/key-use-fixture.ts';
 import { type KeysBroker, KeysCluster } from '../../../test/fakes/keys-cluster.ts';
 import { MemoryCluster, once } from '../../../test/fakes/memory-cluster.ts';
@@ -15,6 +16,7 @@ import { portOf } from '../../state/sqlite/port.ts';
 import { EarlierMemberRows } from '../../state/tables/earlier-member-rows.ts';
 import { isRetired } from '../../state/tables/key-rows.ts';
 import { MemberRows } from '../../state/tables/member-rows.ts';
+import { rotationAlarms } from '../status/rotations.ts';
 import { openRetirement } from '../wiring/retirement.ts';
 import { FormerMembers } from './former-members.ts';
 import { publicKeyText } from './member-key.ts';
@@ -254,6 +256,7 @@ it("a rotation does not deactivate a version by the survivors' JWTs alone", asyn
   a.ownLog.uses.push({ ...JWTS, uses: 1, unexpiring: 0, expiresAt: 1 });
   await a.rotations.begin({ key: 'jwt', by: 'alice', reason: 'old', overlapMs: 0 });
   await once(a, () => a.rotations.of('jwt')?.problem.includes('cluster final-log') === true);
+  await expectAlarm('key-change-awaits-final-log', rotationAlarms(a.rotations, Date.now()));
   expect(a.states('jwt')).toEqual(['active', 'active']);
 });
 

@@ -1,11 +1,12 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { expectAlarm } from '../../../test/fakes/alarms.ts';
+import { expectAlarm, expectRemedy } from '../../../test/fakes/alarms.ts';
 import { CertificateFixture, DAY, issue, NOW, ROOT, SELF } from '../../../test/fakes/certificate-fixture.ts';
 import { typedSigner } from '../../../test/fakes/typed-signer.ts';
 import { warningsOf } from '../../common/alarms/alarm.ts';
 import type { KeyVersion } from '../../keys/key-catalog.ts';
 import {
   checkNextIssuerKey,
+  issuerAlarms,
   issuerKeyAlarms,
   issuerRemainingRatio,
   issuerValidityPeriods,
@@ -53,6 +54,25 @@ describe('issuer expiry in a certificate profile', () => {
     expect(ends(10)).toEqual([days(200), days(30)]);
     expect(ends(500)).toEqual([days(400), days(30)]);
     expect(ends(250), 'in the gap, none is valid').toEqual([days(200), days(30)]);
+  });
+
+  it('ends each alarm by the wait or the renewed certificate that it asks for', async () => {
+    let issuer = await certificate(0, 90);
+    let now = days(-1);
+    const alarms = () => issuerAlarms(fixture.web({ issuer }), now);
+    const renew = (from: number) => async () => {
+      issuer += await certificate(from, from + 90);
+    };
+    await expectRemedy('profile-issuer-not-yet-valid', alarms, ({ remedy }) => {
+      now = remedy[1].untilMs;
+    });
+    now = days(70);
+    await expectRemedy('profile-issuer-expiring', alarms, renew(70));
+    now = days(155);
+    await expectRemedy('profile-issuer-about-to-expire', alarms, renew(155));
+    now = days(300);
+    await expectRemedy('profile-issuer-expired', alarms, renew(300));
+    expect(alarms()).toEqual([]);
   });
 
   it("warns in the last third of the issuer's lifetime, and after expiry", async () => {

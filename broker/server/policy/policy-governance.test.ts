@@ -3,6 +3,7 @@
 import { rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { commandsOf, expectAlarm } from '../../../test/fakes/alarms.ts';
 import { awkward } from '../../../test/fakes/awkward-store.ts';
 import {
   ALICE,
@@ -50,6 +51,10 @@ describe('policy file edits under governance', () => {
     expect(held.current.hash).toBe(hashOf(ONE));
     expect(held.refusal).toContain('propose it');
     expect(fixture.log.entries.filter(({ decision }) => decision === 'allow')).toHaveLength(1);
+    const alarm = await expectAlarm('policy-file-needs-approval', held.refusalAlarms());
+    expect(commandsOf(alarm).at(-1)).toContain(hashOf(TWO));
+    await held.activate(commandsOf(alarm)[0][3], 'alice');
+    expect(held.refusalAlarms()).toEqual([]);
   });
 
   it('keeps the active policy if the policy file drops `governance`, is invalid or is missing', async () => {

@@ -3,12 +3,14 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import type { KnownNames } from '../../../policy/load/lint-rules.ts';
+import { expectAlarm, expectRemedy } from '../../../test/fakes/alarms.ts';
 import { FakePolicyLog } from '../../../test/fakes/fake-policy-log.ts';
 import { ALICE, hashOf, UNGOVERNED } from '../../../test/fakes/governance-fixture.ts';
 import { AuditError } from '../../audit/entry/entry.ts';
 import { StateStore } from '../../state/sqlite/database.ts';
 import { asPort } from '../../state/sqlite/port.ts';
 import { PolicyRows } from '../../state/tables/policy-rows.ts';
+import { idleRuleAlarms, outdatedPolicyAlarms } from '../status/policy-rules.ts';
 import { PolicyHistory } from './history.ts';
 import { type CompiledPolicy, compileActivePolicy, PolicyHolder } from './policy-holder.ts';
 import { RecoveryHold } from './recovery-hold.ts';
@@ -89,6 +91,7 @@ describe('the active policy', () => {
     expect(await held.ruleIssues()).toMatchObject([
       { message: expect.stringMatching(/`new` leaves .*DestroyKeyVersion unguarded/) },
     ]);
+    await expectAlarm('rule-omits-methods', await idleRuleAlarms(held, file));
   });
 
   it('keeps the active policy and does not read a file over the size limit', async () => {
@@ -187,8 +190,14 @@ describe('the active policy', () => {
     await writeFile(file, NEVER.replace('[sign]', '[sign, verify]'));
     await expect(held.reload()).rejects.toThrow('is never equal to a string');
     expect(held.current.hash).toBe(hashOf(NEVER));
-    await writeFile(file, ONE);
-    await held.reload();
+    await expectRemedy(
+      'policy-outdated',
+      () => outdatedPolicyAlarms(held.tolerated),
+      async () => {
+        await writeFile(file, ONE);
+        await held.reload();
+      },
+    );
     expect(held.tolerated).toEqual([]);
     // The diff is audited even though the previous policy would no longer load.
     expect(log.entries.at(-1)?.detail).toMatchObject({

@@ -4,6 +4,7 @@ import { readdir, readFile, rename, rm, symlink, writeFile } from 'node:fs/promi
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it, test } from 'vitest';
 import { parse } from 'yaml';
+import { expectAlarm } from '../../../test/fakes/alarms.ts';
 import {
   ALICE,
   BOB,
@@ -305,6 +306,7 @@ describe('policy proposals', () => {
     await held.activate(hashOf(TWO), ALICE);
     expect(held.current.hash).toBe(hashOf(TWO));
     expect(held.refusal).toContain('cannot be written');
+    await expectAlarm('policy-file-unwritable', held.refusalAlarms());
   });
 
   it('keeps warning that the policy file could not be written until that file changes', async () => {

@@ -81,13 +81,16 @@ function remedyOf(id: RefusalCause, refused: RefusedFile): Remedy {
 /** A standalone broker writes an activated policy to the file, and keeps the text that this replaces. */
 function revert({ file, active, isShared }: RefusedFile): Remedy {
   if (isShared) return overwrite(file);
-  return [{ command: activation(active), when: KEEP, note: 'write it back to the file' }];
+  return [
+    { command: activation(active), when: KEEP, note: 'write it back to the file' },
+    ...overwrite(file, 'the broker cannot write the file'),
+  ];
 }
 
-function overwrite(file: string): Remedy {
+function overwrite(file: string, when: string = KEEP): Remedy {
   return [
-    { command: lastmileLine`policy show --out ${file}`, when: KEEP, note: "run it on this broker's host" },
-    { command: lastmileLine`policy reload`, when: KEEP },
+    { command: lastmileLine`policy show --out ${file}`, when, note: "run it on this broker's host" },
+    { command: lastmileLine`policy reload`, when },
   ];
 }
 

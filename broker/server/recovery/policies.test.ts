@@ -13,6 +13,7 @@ import {
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { commandsOf, expectAlarm } from '../../../test/fakes/alarms.ts';
 import { ALICE, ONE as GOVERNED, hashOf, People } from '../../../test/fakes/governance-fixture.ts';
 import { SMALLEST_CONFIG } from '../../../test/fakes/smallest-config.ts';
 import { warningsOf } from '../../common/alarms/alarm.ts';
@@ -233,6 +234,8 @@ it("under governance, returning to the file's policy still needs approval", asyn
   await restoreWith(OLD);
   expect(await start()).toEqual(held(GOVERNED));
   expect(holder.refusal).toContain('policy propose');
+  const alarm = await expectAlarm('policy-file-held', holder.refusalAlarms());
+  expect(commandsOf(alarm).at(-1)).toContain(hashOf(OLD));
   await expect(activate(OLD)).rejects.toMatchObject({ reason: 'APPROVAL_REQUIRED' });
   people.approve((await holder.propose(undefined, ALICE)).approval);
   expect(await activate(OLD)).toEqual(green(OLD));
@@ -278,6 +281,7 @@ describe('with policy changes after the backup', () => {
     expect(warningsOf(await holder.recoveryAlarms())).toEqual([
       expect.stringContaining(`superseded by ${hashOf(LAST)}`),
     ]);
+    await expectAlarm('policy-superseded', await holder.recoveryAlarms());
     await activate(STORED);
     expect(warningsOf(await holder.recoveryAlarms())).toEqual([]);
   });

@@ -20,7 +20,12 @@ export function adoptedKeyAlarms(
   if (keys.length === 0) return [];
   const steps = keys.slice(0, MAX_ADVISED).flatMap((key) => {
     const rotate = { command: lastmileLine`keys rotate ${key} --reason '…'` };
-    if (rotations.of(key) === undefined) return [rotate];
+    const rotation = rotations.of(key);
+    if (rotation === undefined) return [rotate];
+    // It is creating the version, and has its own alarm if that is blocked.
+    if (rotation.step === 'prepare' && !rotation.isPaused) {
+      return [{ command: lastmileLine`keys rotation show ${key}` }];
+    }
     // A restore may have brought back a paused rotation, which would refuse a new one.
     return [{ command: lastmileLine`keys rotation roll-back ${key} --reason '…'` }, rotate];
   });

@@ -9,3 +9,16 @@ it('warns instead of failing the status if the budgets cannot be read', async ()
     'the budgets cannot be read: database disk image is malformed',
   ]);
 });
+
+it('says when a lost count ends, and joins the budgets after the third', async () => {
+  const resetsAt = '2030-01-01T00:00:00.000Z';
+  const counters = [...'abcde'].map((limit) => ({ limit, subject: '', resetsAt, isLost: true }));
+  const alarms = await lowBudgetAlarms({ low: async () => ({ counters, omitted: 1 }) });
+  expect((await expectAlarm('budget-count-lost', alarms)).remedy).toContainEqual({
+    untilMs: Date.parse(resetsAt),
+  });
+  expect(await expectAlarm('budget-low', alarms)).toMatchObject({
+    about: ['d', 'e'],
+    warning: expect.stringContaining('the other 3'),
+  });
+});

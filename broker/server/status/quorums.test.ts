@@ -1,5 +1,6 @@
 import { expect, it } from 'vitest';
 import { compilePolicy } from '../../../policy/decide/compile.ts';
+import { commandsOf, expectAlarm } from '../../../test/fakes/alarms.ts';
 import { GROUPS, policyOf, QUORUM, RULE } from '../../../test/fakes/quorum-policy.ts';
 import { warningsOf } from '../../common/alarms/alarm.ts';
 import { quorumAlarms } from './quorums.ts';
@@ -32,3 +33,11 @@ it.each([
     expect(warnings).toEqual(named === undefined ? [] : [expect.stringContaining(`for: ${named} (docs/`)]);
   },
 );
+
+it('names the approvers to unfreeze', async () => {
+  const alarm = await expectAlarm(
+    'quorum-frozen',
+    quorumAlarms(policy, ({ id }) => id === 'ben'),
+  );
+  expect(commandsOf(alarm)).toEqual([['unfreeze', 'approver', 'ben', '--reason', 'advised']]);
+});

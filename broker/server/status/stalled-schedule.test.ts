@@ -1,5 +1,7 @@
 import { expect, it } from 'vitest';
+import { expectAlarm } from '../../../test/fakes/alarms.ts';
 import { warningsOf } from '../../common/alarms/alarm.ts';
+import { frozenBlocker } from '../../keys/blockers/blocker.ts';
 import { stalledScheduleAlarms } from './stalled-schedule.ts';
 
 const DAY = 86_400_000;
@@ -45,7 +47,10 @@ function sourcesOf({
       of: () => rotation && { ...step, ...rotation },
       scheduleOf: () => ({ dueAt: new Date(heldUntil).toISOString() }),
     },
-    destructions: { list: () => (destruction ? [{ key: 'app/0', version: 1, ...destruction }] : []) },
+    destructions: {
+      list: () =>
+        destruction ? [{ key: 'app/0', version: 1, done: [], isCancellable: true, ...destruction }] : [],
+    },
     policy: { current: { keyTerms: () => ({ rotation: { everyMs: 30 * DAY, windows } }) } },
     enforcement: { clock: { now: () => NOW, uncertaintyMs: () => 0 } },
   } as unknown as Parameters<typeof stalledScheduleAlarms>[0];
@@ -87,4 +92,23 @@ it('names only the first of many keys', () => {
   const [warning = ''] = warningsOf(alarms({ ageDays: 31, keys: 3000 }));
   expect(warning).toContain('and 2995 more');
   expect(warning.match(/`lastmile keys rotate /g)).toHaveLength(5);
+});
+
+it('tells the known causes of late work from unexplained lateness', async () => {
+  const late = { dueAt: NOW - DAY };
+  const frozen = { ...late, problem: 'frozen', blocker: frozenBlocker('token', 'a') };
+  await expectAlarm('key-change-frozen', alarms({ rotation: frozen }));
+  await expectAlarm('key-change-frozen', alarms({ destruction: frozen }));
+  await expectAlarm('rotation-postponed-by-restore', alarms({ ageDays: 31, heldUntil: NOW + DAY }));
+  await expectAlarm('rotation-held-by-unknown-version', alarms({ ageDays: 31, unknown: [{ version: 2 }] }));
+  await expectAlarm('schedule-future-dated', alarms({ ageDays: -1 }));
+  await expectAlarm('schedule-future-dated', alarms({ destruction: { ...late, isFutureDated: true } }));
+  await expectAlarm('rotation-overdue', alarms({ ageDays: 31 }));
+  await expectAlarm('schedule-stalled', alarms({ rotation: late }));
+  const mixed = alarms({ rotation: frozen, destruction: late });
+  expect(mixed).toMatchObject([
+    { id: 'schedule-stalled', about: ['app/0@1'] },
+    { id: 'key-change-frozen', about: ['app/0'] },
+  ]);
+  expect(warningsOf(mixed)).toHaveLength(1);
 });

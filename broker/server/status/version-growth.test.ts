@@ -1,6 +1,7 @@
 import { generateKeyPairSync } from 'node:crypto';
 import { afterAll, expect, it } from 'vitest';
 import { compilePolicy } from '../../../policy/decide/compile.ts';
+import { expectAlarm } from '../../../test/fakes/alarms.ts';
 import { KeyUseFixture } from '../../../test/fakes/key-use-fixture.ts';
 import { warningsOf } from '../../common/alarms/alarm.ts';
 import type { KeyVersion } from '../../keys/key-catalog.ts';
@@ -78,4 +79,10 @@ it('stays short with 3,000 versions', () => {
   const found = warnings(all.flat(), 'publish: { as: app }');
   expect(found).toHaveLength(4);
   expect(found.join().length).toBeLessThan(1600);
+});
+
+it('names the large key set and the full token', async () => {
+  const found = alarms(versions(192, 'deactivated'), RETIRING);
+  expect((await expectAlarm('key-set-large', found)).about).toEqual(['app']);
+  expect((await expectAlarm('key-versions-fill-token', found)).about).toEqual(['a']);
 });

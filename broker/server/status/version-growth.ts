@@ -82,7 +82,7 @@ function retirement(keys: readonly string[]): Remedy {
       note: 'set it to the longest time for which signatures are verified',
     },
     ...keys.slice(0, MAX_ADVISED).map((key) => ({
-      command: lastmileLine`keys retire ${key} --older-than 0s --reason '…'`,
+      command: lastmileLine`keys retire ${key} --older-than 1s --reason '…'`,
       when: 'nobody verifies the signatures of its deactivated versions',
     })),
     ...listing(keys.length),

@@ -93,7 +93,8 @@ it("refuses workloads under the backup's policy if the log shows a later one, un
   expect((await sign()).err).toMatch(/STATE_UNAVAILABLE.*choose its policy.*finds the commands/s);
   const status = await run('status');
   expect(status).toContain('every workload is refused');
-  const [, keep = ''] = /to keep the active policy, run `lastmile (.*?)`/.exec(status) ?? [];
+  const [, keep = ''] =
+    /the active policy is the right one.*?lastmile (policy activate .*?'…')/s.exec(status) ?? [];
   await run(...keep.split(' '));
   expect(await sign()).toMatchObject({ code: 0 });
 });

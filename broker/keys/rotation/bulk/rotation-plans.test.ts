@@ -1,6 +1,5 @@
-// @module-tag heavy
-
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
+import { commandsOf, expectAlarm, expectRemedy } from '../../../../test/fakes/alarms.ts';
 import { RotatingFixture } from '../../../../test/fakes/rotating-fixture.ts';
 import { AuditError } from '../../../audit/entry/entry.ts';
 import { warningsOf } from '../../../common/alarms/alarm.ts';
@@ -185,8 +184,14 @@ describe('a bulk rotation plan', () => {
     expect(warningsOf(broker.rotating.plans.alarms())).toEqual([
       expect.stringContaining('3 of 3 keys: token two to be updated'),
     ]);
-    broker.firmwareIs('7.9', '7.9');
-    await broker.pass(MINUTE);
+    await expectRemedy(
+      'rotation-token-affected',
+      () => broker.rotating.plans.alarms(),
+      async () => {
+        broker.firmwareIs('7.9', '7.9');
+        await broker.pass(MINUTE);
+      },
+    );
     expect(states(plan)).toEqual(['replaced', 'replaced', 'replaced']);
     expect([warningsOf(broker.rotating.plans.alarms()), (await evaluate(OLD)).groups]).toEqual([[], []]);
     await expect(start(OLD)).rejects.toMatchObject({ reason: 'CONFLICT' });
@@ -278,6 +283,29 @@ describe('a bulk rotation plan', () => {
     expect(inUse()[0]).toBe(2);
   });
 
+  it("gives each waiting key its own cause's alarm, under one warning", async () => {
+    await start(OLD);
+    await broker.admin('PrepareKeyVersion', { key: 'app/b', reason });
+    await broker.pass(MINUTE);
+    const alarms = broker.rotating.plans.alarms();
+    expect(commandsOf(await expectAlarm('rotation-version-unsuitable', alarms))[0]).toContain('app/b@2');
+    expect(alarms.map(({ about }) => about)).toEqual([['app/a', 'app/c'], ['app/b']]);
+    expect(warningsOf(alarms)).toEqual([expect.stringContaining('3 of 3 keys')]);
+  });
+
+  it('raises an alarm while it cannot start any key', async () => {
+    const release = vi.spyOn(broker.rotating.rotations, 'release').mockRejectedValue(new Error('disk full'));
+    await start('app/*');
+    await expectRemedy(
+      'rotation-plans-failing',
+      () => broker.rotating.plans.alarms(),
+      async () => {
+        release.mockRestore();
+        await broker.pass(MINUTE);
+      },
+    );
+  });
+
   it('warns once, as soon as the deadline cannot be met', async () => {
     const { plan } = await start(OLD, { overlapSeconds: 300, deadline: '2030-01-07T12:10:00Z' });
     await broker.pass(4 * MINUTE);
@@ -285,6 +313,7 @@ describe('a bulk rotation plan', () => {
     await broker.pass(2 * MINUTE);
     expect(broker.notices).toMatchObject([{ type: 'rotation.late', plan }]);
     expect(warningsOf(broker.rotating.plans.alarms())[0]).toContain('misses its deadline');
+    await expectAlarm('rotation-plan-late', broker.rotating.plans.alarms());
   });
 
   it.each(

@@ -156,6 +156,7 @@ describe('the policy of a cluster', () => {
       hashOf(ONE),
       expect.stringContaining('a file cannot change'),
     ]);
+    await expectAlarm('policy-file-differs-from-cluster', b.policy.holder.refusalAlarms());
     expect(b.recorded('activate')).toMatchObject([{ after: hashOf(ONE), way: 'founded', origin: 'a' }]);
 
     writeFileSync(a.file, TWO);
