@@ -19,6 +19,13 @@ const STRICT = `
     freshness: 2s
 `;
 
+const ACCEPTED_RISKS = {
+  'log-not-witnessed': 'a test',
+  'shared-user': 'a test',
+  'token-without-usage-log': { a: 'SoftHSM2', b: 'SoftHSM2' },
+  'token-not-hardware': { a: 'SoftHSM2', b: 'SoftHSM2' },
+};
+
 let cluster: RunningCluster;
 let a: ClusterBroker;
 let b: ClusterBroker;
@@ -26,7 +33,10 @@ beforeAll(async () => {
   cluster = await startCluster({
     brokers: 2,
     prepare: (directory) => appendFile(join(directory, 'policy.yaml'), STRICT),
-    configure: (yaml, i) => i === 1 && yaml.setIn(['listen', 'metrics'], '127.0.0.1:0'),
+    configure: (yaml, i) => {
+      yaml.set('accepted_risks', yaml.createNode(ACCEPTED_RISKS));
+      if (i === 1) yaml.setIn(['listen', 'metrics'], '127.0.0.1:0');
+    },
   });
   [a, b] = cluster.brokers as [ClusterBroker, ClusterBroker];
 });
@@ -43,6 +53,15 @@ async function outcome(at: ClusterBroker, name: 'payments' | 'billing' = 'paymen
     (error: { readonly reason: string }) => error.reason,
   );
 }
+
+test('a healthy cluster passes `status --check` at every member', async () => {
+  for (const member of [a, b]) {
+    await soon(() => member.type('status --check')).toMatchObject({
+      code: 0,
+      out: expect.stringMatching(/^Healthy/),
+    });
+  }
+});
 
 test('every broker that confirms a freeze enforces it', async () => {
   await soon(async () => (await a.type('status --all')).code).toBe(0);
@@ -86,6 +105,7 @@ test('a broker cut off from the database refuses requests that need current stat
   expect(err).toMatch(new RegExp(`not confirmed by ${b.origin}: .* for about \\d+ min\\n`));
   expect(code).toBe(5);
   expect((await b.type('status')).out).toMatch(/warning: cluster: the local replica is \d+ s old/);
+  expect((await b.type('status --check')).code).toBe(1);
   await soon(async () => (await a.type('status --all')).err).toContain(`${b.origin} is silent`);
 });
 
