@@ -29,8 +29,9 @@ export function outvotedAlarm(summary: string, warning: string): Alarm {
 /** @param adoptedAt the system time at which the broker adopts the step, if it may */
 export function steppedAlarm(summary: string, warning: string, adoptedAt: number | undefined): Alarm {
   const remedy: [Step, ...Step[]] = [...CHECK_AND_ACCEPT];
-  if (adoptedAt !== undefined)
+  if (adoptedAt !== undefined) {
     remedy.push({ untilMs: adoptedAt, note: 'let the broker recover by itself after a steady minute' });
+  }
   return alarm('clock-stepped', { summary, warning, remedy });
 }
 

@@ -322,8 +322,9 @@ export class BrokerClock {
     const warning = this.datingFailure()?.message;
     if (warning === undefined) return uncertain;
     const offsetMs = this.offsetMs();
-    if (this.#outvoted !== undefined)
+    if (this.#outvoted !== undefined) {
       return [outvotedAlarm(describeOutvoted(this.#outvoted.byMs, offsetMs), warning)];
+    }
     const steadyAt = Math.ceil(this.#offsetMs + this.#driftMs + this.#jumpedAt + STEADY_MS);
     return [
       steppedAlarm(describeStep(offsetMs), warning, this.#isAdoptable() ? steadyAt : undefined),
@@ -335,8 +336,9 @@ export class BrokerClock {
     const { wall, monotonic } = this.#readBoth();
     const drift = wall - (this.#offsetMs + monotonic);
     if (!Number.isFinite(drift)) throw new TypeError('a clock returned a non-finite time');
-    if (this.#offsetMs + monotonic - this.#startedAt > BOOT_CORRECTION_MS && !this.#isBootCorrected())
+    if (this.#offsetMs + monotonic - this.#startedAt > BOOT_CORRECTION_MS && !this.#isBootCorrected()) {
       this.#downtimeMs = 0;
+    }
     const byMs = drift - this.#driftMs;
     if (Math.abs(byMs) > this.#toleranceMs) {
       // Smaller steps do not update the drift, so they accumulate until they count as a jump.

@@ -101,34 +101,38 @@ export class StateDifferences {
   /** Returns the alarms for `status`, or none if the state and the log agreed. */
   alarms(): Alarm[] {
     const found: Alarm[] = [];
-    if (this.isAheadOfLog)
+    if (this.isAheadOfLog) {
       found.push(
         recoveryAlarm(
           'state-ahead-of-log',
           'the state has seen more entries than the log has: an older copy of the log was restored, or the log was accepted as it is',
         ),
       );
-    if (this.hasDivergedFromLog)
+    }
+    if (this.hasDivergedFromLog) {
       found.push(
         recoveryAlarm(
           'state-ahead-of-log',
           'the state has seen different entries than the log has: one of them was restored from a copy, and the log was replayed',
         ),
       );
-    if (this.unreadBefore > 0)
+    }
+    if (this.unreadBefore > 0) {
       found.push(
         recoveryAlarm(
           'state-replay-incomplete',
           `the archive lacks entries before ${this.unreadBefore}: if the two histories diverge before that, the state may allow access that those entries blocked`,
         ),
       );
-    if (this.lacksPrunedUsage)
+    }
+    if (this.lacksPrunedUsage) {
       found.push(
         recoveryAlarm(
           'state-replay-incomplete',
           'limits were recounted without pruned entries that the archive lacks: a limit whose period is longer than the log retention may allow too much',
         ),
       );
+    }
     if (this.isEmpty) return found;
     const words = { ...DIFFERENCES, ...NOT_RESTORED };
     const said = (kinds: readonly (DifferenceKind | NotRestoredKind)[]): string =>

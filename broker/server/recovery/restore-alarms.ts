@@ -51,8 +51,9 @@ function rotationSteps(keyCount: number, rotations: readonly RotationRow[], now:
   // At `deactivate`, a rotation's new version is the one that cannot encrypt.
   const pending = rotations.filter(({ step }) => step !== 'deactivate');
   if (pending.length < keyCount) steps.push({ command: ROTATE });
-  if (rotations.length > 0)
+  if (rotations.length > 0) {
     steps.push({ command: lastmileLine`keys rotation list`, note: 'see what each rotation waits for' });
+  }
   const untilMs = Math.max(...pending.filter(({ isPaused }) => !isPaused).map(activationDeadline));
   if (untilMs > now) steps.push({ untilMs, note: 'let the rotations activate their new versions' });
   return steps;

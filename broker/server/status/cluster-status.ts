@@ -107,8 +107,9 @@ export class ClusterStatus implements Disposable {
     const stale = stalenessAlarm(freshness, remedy);
     const found: Alarm[] = [];
     if (blocked !== undefined) found.push(blocked);
-    if (cluster.isUncompared)
+    if (cluster.isUncompared) {
       found.push(clusterAlarm('cluster-not-synchronised', { summary: UNCOMPARED, remedy }));
+    }
     found.push(...absenceAlarms(cluster.absences(), awaited));
     if (stale !== undefined) found.push(stale);
     if (unsentCount > 0 && blocked !== undefined) found.push(pendingAlarm(unsentCount, remedy));
@@ -159,8 +160,9 @@ export function graceExceededMessage(freshness: Pick<Freshness, 'graceMs' | 'div
 function stalenessAlarm(freshness: Freshness, remedy: Remedy): Alarm | undefined {
   const ageMs = freshness.ageMs();
   const graceMs = freshness.graceMs();
-  if (ageMs > graceMs)
+  if (ageMs > graceMs) {
     return clusterAlarm('cluster-grace-exceeded', { summary: graceExceededMessage(freshness), remedy });
+  }
   if (ageMs < STALE_REPLICA_MS) return undefined;
   const summary = `the local replica is ${roughly(ageMs)} old: restrictions added at other brokers since then are not enforced here; rules with a shorter \`freshness\` allow nothing, and rules without limits, guards or approvals keep working for ${roughly(graceMs - ageMs)}`;
   if (ageMs <= graceMs / 2) return clusterAlarm('cluster-replica-stale', { summary, remedy });

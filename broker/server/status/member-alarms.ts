@@ -112,8 +112,9 @@ export function clockSkewAlarms(cluster: Cluster): Alarm[] {
   if (first === undefined) return [];
   const isAlone =
     off.length > 1 && live.every(({ skewMs }) => Math.abs(skewMs - first.skewMs) < MAX_CLOCK_SKEW_MS);
-  if (isAlone)
+  if (isAlone) {
     return [skewAlarm(cluster.origin, `this broker's clock is ${skew(-first.skewMs)} those of all others`)];
+  }
   return off.map(({ origin, skewMs }) =>
     skewAlarm(origin, `the clock of ${origin} is ${skew(skewMs)} this broker's`),
   );

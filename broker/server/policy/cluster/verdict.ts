@@ -98,16 +98,18 @@ export function judgeRollout(
   }
   const verdict = stage.step === 0 ? judgePreparation(stage, liveBrokers) : judgeStep(stage, liveBrokers);
   const away = brokers.filter(({ isGone }) => isGone).map(({ origin }) => origin);
-  if (verdict.is === 'all' && away.length > 0)
+  if (verdict.is === 'all' && away.length > 0) {
     return { is: 'all', why: `${verdict.why}; not active at ${away.join(', ')} until it reconnects` };
+  }
   const isOverdue = waitedMs > (stage.step === 0 ? 0 : stage.plan.holdMs) + REPORT_TIMEOUT_MS;
   return verdict.is === 'wait' && isOverdue ? { is: 'back', why: `timed out: ${verdict.why}` } : verdict;
 }
 
 function judgePreparation(stage: Stage, liveBrokers: readonly BrokerStageStatus[]): RolloutVerdict {
   const late = liveBrokers.find(({ report }) => report?.foreseen === undefined);
-  if (late !== undefined)
+  if (late !== undefined) {
     return { is: 'wait', why: `${late.origin} has not read and simulated the policy yet` };
+  }
   if (liveBrokers.length < 2) return { is: 'back', why: 'no other broker is running to compare with' };
   const { nowDenied, requests } = sumOfSimulations(liveBrokers);
   return advance(stage, liveBrokers, `a simulation denies ${nowDenied} more of ${requests} recent requests`);
@@ -129,17 +131,20 @@ function judgeStep(stage: Stage, liveBrokers: readonly BrokerStageStatus[]): Rol
     share(theirs.denied, theirs.requests) + share(simulated.nowDenied, simulated.requests),
     share(simulated.denied, simulated.requests),
   );
-  if (isHigher(ours.denied, ours.requests, denials))
+  if (isHigher(ours.denied, ours.requests, denials)) {
     return {
       is: 'back',
       why: `${compared('denied')}, ${simulated.denied} of ${simulated.requests} in a simulation`,
     };
-  if (isHigher(ours.failed, ours.requests, share(theirs.failed, theirs.requests)))
+  }
+  if (isHigher(ours.failed, ours.requests, share(theirs.failed, theirs.requests))) {
     return { is: 'back', why: compared('failed') };
+  }
 
   const { holdMs, minRequests } = stage.plan;
-  if (staged.some(({ report }) => report!.heldMs < holdMs))
+  if (staged.some(({ report }) => report!.heldMs < holdMs)) {
     return { is: 'wait', why: `it is held at ${at} for ${formatDuration(holdMs)}` };
+  }
   if (ours.requests < minRequests) {
     return {
       is: 'back',
@@ -150,8 +155,9 @@ function judgeStep(stage: Stage, liveBrokers: readonly BrokerStageStatus[]): Rol
   const latency = isTimed
     ? `a request takes ${typicalMs(ours).toFixed(1)} ms at ${at}, ${typicalMs(theirs).toFixed(1)} ms at the others`
     : 'too few served to compare latency';
-  if (isTimed && typicalMs(ours) > 2 * typicalMs(theirs) + LATENCY.slackMs)
+  if (isTimed && typicalMs(ours) > 2 * typicalMs(theirs) + LATENCY.slackMs) {
     return { is: 'back', why: latency };
+  }
   return advance(stage, liveBrokers, `${compared('denied')}; ${compared('failed')}; ${latency}`);
 }
 

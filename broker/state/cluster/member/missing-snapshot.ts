@@ -40,8 +40,9 @@ export function missingSnapshotRemedy(
     ];
   }
   const [failure] = compactionFailuresOf(peers.list());
-  if (failure !== undefined)
+  if (failure !== undefined) {
     return [{ page: 'docs/reference/cluster-operations.md#database-size', note: failure }, START_AGAIN];
+  }
   return [START_A_MEMBER, ...unknownMemberSteps(origin, roster, poll)];
 }
 
@@ -72,7 +73,8 @@ function unknownMemberSteps(
     return [START_AGAIN, ...replacementSteps(origin, when)];
   }
   // This broker cannot verify an unknown member's heartbeat, so it cannot tell whether that member is recovering.
-  if (heartbeats.some(isUnknown))
+  if (heartbeats.some(isUnknown)) {
     return [goOnAt('a member that was added while this broker was away', [origin]), START_AGAIN];
+  }
   return [START_AGAIN];
 }

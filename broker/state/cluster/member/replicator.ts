@@ -93,12 +93,13 @@ export class Replicator {
 
   /** Explains why the replica may be missing records. Undefined if no rollback is suspected. */
   get doubt(): Obstacle | undefined {
-    if (this.isBehindLog)
+    if (this.isBehindLog) {
       return obstacleOf(
         'behind-log',
         `this broker's audit log refers to version ${this.#seenVersion} of the cluster state, but its replica and the database end earlier`,
         SEE_RUNBOOK,
       );
+    }
     if (this.asks === undefined) return undefined;
     const behind = this.#peerBehindItsLog();
     if (behind !== undefined && this.awaited().length === 0) {
@@ -177,8 +178,9 @@ export class Replicator {
 
   /** Starts rollback recovery with a new challenge, because earlier answers may predate the latest rollback. */
   beginRollbackRecovery(why: string): void {
-    if (this.asks === undefined)
+    if (this.asks === undefined) {
       this.#options.log('warn', 'the shared database may have lost records', { why });
+    }
     this.asks = randomUUID();
     this.answers = [];
     if (!this.#remembered.isInDoubt) this.remember({ isInDoubt: true });
@@ -243,8 +245,9 @@ export class Replicator {
   #answerChallenges(): void {
     const { peers } = this.#options;
     this.answers = peers.heartbeats.flatMap(({ asks }) => asks ?? []);
-    if (this.asks !== undefined && this.awaited().length === 0 && this.#peerBehindItsLog() === undefined)
+    if (this.asks !== undefined && this.awaited().length === 0 && this.#peerBehindItsLog() === undefined) {
       this.#endRecovery();
+    }
   }
 
   /**
