@@ -23,7 +23,7 @@ describe.runIf(IS_ROOT)('the renewal timer under real systemd (needs root)', () 
   /** Returns the unit's state once the command has ended, and its journal. */
   async function runUnit(): Promise<[string, string]> {
     await machine.run(`systemctl restart ${UNIT}`);
-    await expect.poll(() => shown('MainPID'), SOON).toBe('0');
+    await expect.poll(() => shown('SubState'), SOON).toMatch(/^(dead|failed)$/);
     const journal = await machine.run(`journalctl --sync; journalctl --unit ${UNIT} --output cat`);
     return [await shown('SubState'), journal];
   }
@@ -71,10 +71,30 @@ describe.runIf(IS_ROOT)('the renewal timer under real systemd (needs root)', () 
     },
   );
 
-  test('retries while the broker is down, but not with an invalid profile', async () => {
+  const retryTimers = () => machine.run("systemctl list-timers --no-legend 'lastmile-renew-retry-*'");
+
+  test('shows as failed while the broker is down, and retries until it succeeds', async () => {
     await machine.run('systemctl stop broker');
-    expect(await runUnit()).toEqual(['auto-restart', expect.stringContaining('BROKER_UNREACHABLE')]);
+    expect(await runUnit()).toEqual(['failed', expect.stringContaining('BROKER_UNREACHABLE')]);
+    expect(await machine.run('systemctl --failed')).toContain(`${UNIT}.service`);
+    expect(await retryTimers()).toContain('14min');
+
+    const dropIn = `/etc/systemd/system/${UNIT}.service.d`;
+    await machine.run(`mkdir ${dropIn}; printf '[Service]\\nEnvironment=RETRY_AFTER=2s\\n' >${dropIn}/soon.conf
+      systemctl daemon-reload; systemctl start ${UNIT}`);
+    const failures = () =>
+      machine.run(`journalctl --sync; journalctl --unit ${UNIT} | grep -c 'Failed with result'`);
+    await expect.poll(async () => Number(await failures()), SOON).toBeGreaterThanOrEqual(3);
+    const before = readFileSync(inside(KEY), 'utf8');
+    await machine.run('systemctl start broker');
+    await expect.poll(() => shown('SubState'), SOON).toBe('dead');
+    expect(readFileSync(inside(KEY), 'utf8')).not.toBe(before);
+    await machine.run(`rm -r ${dropIn}; systemctl daemon-reload`);
+  });
+
+  test('does not retry with an invalid profile', async () => {
     await machine.run('echo { >/etc/lastmile/client/orders.json');
     expect(await runUnit()).toEqual(['failed', expect.stringContaining('is not JSON')]);
+    expect(await retryTimers()).toBe('');
   });
 });
