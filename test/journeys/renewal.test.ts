@@ -5,13 +5,14 @@
 
 import { hash, X509Certificate } from 'node:crypto';
 import { existsSync, mkdirSync, statSync } from 'node:fs';
-import { afterAll, beforeAll, expect, it } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { commandsOf, expectAlarm, expectRemedy } from '../fakes/alarms.ts';
 import { Driver } from './clients/driver.ts';
 import { keepSigning } from './clients/load.ts';
 import { INSTALLERS, inEach, LANGUAGES, SIGN } from './clients/set-up.ts';
 import { eventually, spiffeId } from './harness/site.ts';
 import { Deployment, timerCommand } from './renewal/deployment.ts';
-import { HOUR } from './years/host-clock.ts';
+import { DAY, HOUR } from './years/host-clock.ts';
 import type { Member } from './years/member.ts';
 
 const opened = new AsyncDisposableStack();
@@ -177,6 +178,135 @@ it('raises no alert for a host that missed its response and retries after a long
   await deployment.ready();
   await host.run(`${signing('late')} --instance late`);
   expect(await deployment.findings()).toEqual([]);
+});
+
+it("prints the command that ends the line of a replaced key on the broker's own host", async () => {
+  await addRenewing('near');
+  for (let round = 0; round < 2; round += 1) await broker.run(timerCommand('near'));
+  await deployment.deliver('near', 'stolen');
+  const { renewals } = await broker.json('status --certificates');
+  const { firstKey } = renewals.find(({ workload }) => workload === spiffeId('workload/near'));
+  const [{ endLine }] = (await broker.json('ca renew near --new-key')).certificates;
+  expect(endLine).toContain(firstKey);
+  await broker.site.run(endLine);
+  expect((await host.attempt(`${signing('near')} --instance stolen`)).err).toContain('CREDENTIAL_FROZEN');
+  await broker.run(timerCommand('near'));
+});
+
+describe('two hosts of one workload', () => {
+  const ID = spiffeId('workload/pair');
+  const renewAt = (instance: string) => host.run(`${timerCommand('pair')} --instance ${instance}`);
+  const alarms = async () => (await broker.json('status')).alarms.filter(({ about }) => about?.includes(ID));
+  let east: string;
+
+  async function expectLines(...states: string[]) {
+    const { code, out } = await broker.attempt('status --certificates --json --timeout 60');
+    const { renewals } = JSON.parse(out);
+    expect(renewals.map(({ state }) => state)).toEqual(states);
+    const failing = states.filter((state) => ['stopped', 'expired'].includes(state));
+    expect((await alarms()).map(({ id }) => id)).toEqual(failing.map((state) => `renewal-${state}`));
+    expect(code).toBe(failing.length > 0 ? 1 : 0);
+    return renewals;
+  }
+
+  async function addHost(name: string): Promise<void> {
+    await broker.local(`ca issue ${ID} --out ${name}/pair.pem`);
+    await deployment.deliver('pair', name);
+    await host.site.run(`cp ${broker.site.path(name)}/* ${name}/client`);
+    await renewAt(name);
+  }
+
+  async function passDays(days: number, ...renewing: string[]): Promise<void> {
+    deployment.pass(days * DAY);
+    await deployment.ready();
+    for (const name of renewing) await renewAt(name);
+  }
+
+  async function runAdvised(alarm, word: string): Promise<string> {
+    const { code, err } = await broker.attempt(commandsOf(alarm).find((words) => words.includes(word)));
+    expect(code, err).toBe(0);
+    return err;
+  }
+
+  it('are listed with their last renewal and expiry', async () => {
+    broker.site.editConfig((config) => {
+      config.renewal = { workloads: [] };
+    });
+    await broker.run('config reload');
+    await addRenewing('pair');
+    await deployment.deliver('pair', 'east');
+    await renewAt('east');
+    await addHost('west');
+    const [line] = await expectLines('renewing', 'renewing');
+    east = line.firstKey;
+    const { validToDate } = new X509Certificate(host.site.read('east/client/pair.pem'));
+    expect(Math.abs(Date.parse(line.expires) - validToDate.getTime())).toBeLessThan(60_000);
+    expect(await broker.run('status --certificates')).toMatch(
+      new RegExp(
+        `${ID} +renewing +${line.lastRenewal.slice(0, 16)}Z +${line.expires.slice(0, 16)}Z +${east}`,
+      ),
+    );
+    expect((await broker.attempt(`ca dismiss ${east} --reason early`)).err).toContain('REQUEST_INVALID');
+  });
+
+  it('fire a shipped alert for only the one that stops', async () => {
+    await passDays(6, 'west');
+    await expectLines('stopped', 'renewing');
+    expect(await expectAlarm('renewal-stopped', await alarms())).toMatchObject({ about: [ID, east] });
+    await deployment.until(async () => {
+      expect(await deployment.firingAlerts()).toContain('CertificateExpiring at main');
+    });
+  });
+
+  it('can be dismissed only by an operator, which is audited and hides no later stop', async () => {
+    const control = `--control 127.0.0.1:${broker.site.broker.controlPort}`;
+    const denied = await broker.attempt(`ca dismiss ${east} --reason mine --as orders ${control}`);
+    expect(denied.err).toContain('POLICY_DENIED');
+    await expectRemedy('renewal-stopped', alarms, (alarm) => runAdvised(alarm, 'dismiss'));
+    const audited = await broker.run('audit query --operation Admin.DismissCertificates --json');
+    for (const fact of [spiffeId('operator'), 'advised', east]) expect(audited).toContain(fact);
+    await broker.run(`ca dismiss ${east} --undo --reason mistake`);
+    await expectLines('stopped', 'renewing');
+    await broker.run(`ca dismiss ${east} --reason off`);
+    await expectLines('renewing', 'dismissed');
+    await renewAt('east');
+    await passDays(5, 'west');
+    await expectLines('stopped', 'renewing');
+  });
+
+  it('stay red after the expiry, through a longer lifetime, a restart and a new host', async () => {
+    await passDays(3, 'west');
+    broker.site.editConfig((config) => {
+      config.renewal.lifetime = '30d';
+    });
+    await broker.run('config reload');
+    await addHost('north');
+    await broker.site.stop('SIGKILL');
+    await deployment.start();
+    await expectLines('expired', 'renewing', 'renewing');
+    await deployment.until(async () => {
+      expect(await deployment.firingAlerts()).toContain('CertificateAboutToEnd at main');
+    });
+  });
+
+  it('turn green once the expired one has started again, and neither is accused', async () => {
+    await expectRemedy('renewal-expired', alarms, async (alarm) => {
+      expect(await runAdvised(alarm, '--new-key')).toContain(`lastmile freeze credential ${east}`);
+      // The first files never reach the host.
+      expect(await runAdvised(alarm, '--new-key')).toContain(`lastmile freeze credential ${east}`);
+      await expectLines('expired', 'renewing', 'renewing');
+      await deployment.deliver('pair', 'east');
+      await renewAt('east');
+    });
+    await expectLines('renewing', 'renewing', 'renewing', 'replaced');
+    await passDays(8, 'east', 'north');
+    await expectRemedy('renewal-expired', alarms, (alarm) => runAdvised(alarm, 'freeze'));
+    for (const name of ['east', 'north']) await host.run(`${signing('pair')} --instance ${name}`);
+    expect((await deployment.findings()).map(({ signal }) => signal)).not.toContain('copied-credential');
+    await deployment.until(async () => {
+      expect((await broker.probe('/metrics'))[1]).not.toContain('source="renewals"');
+    });
+  });
 });
 
 it('needs one restart under governance, and ends a renewal only once the removal is approved', async () => {

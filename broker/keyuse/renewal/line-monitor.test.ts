@@ -4,9 +4,11 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { expectAlarm } from '../../../test/fakes/alarms.ts';
+import { MemoryCluster, once } from '../../../test/fakes/memory-cluster.ts';
 import { scheduleClock } from '../../../test/fakes/schedule-clock.ts';
 import { warningsOf } from '../../common/alarms/alarm.ts';
 import { lineAlarms } from '../../server/status/renewal-alarms.ts';
+import { announceCapabilities, membersWithout } from '../../state/capabilities/members.ts';
 import { CAPABILITIES } from '../../state/capabilities/table.ts';
 import { openState } from '../../state/open-state.ts';
 import { LifetimeHistory } from './lifetime-history.ts';
@@ -18,11 +20,11 @@ const START = Date.UTC(2030, 0);
 const workload = 'spiffe://example.org/app';
 const keyOf = (host: string, number = 0) => hash('sha256', `${host} ${number}`);
 
-async function open() {
+async function open(replica?) {
   const directory = await mkdtempDisposable(join(tmpdir(), 'lastmile-line-monitor-'));
-  const store = await openState(directory.path, () => undefined);
+  const store = replica ?? (await openState(directory.path, () => undefined));
   onTestFinished(() => {
-    store.close();
+    if (replica === undefined) store.close();
     return directory.remove();
   });
   const world = { day: 0, frozen: '', cutOffs: [], lifetimeMs: 7 * DAY, hasAccess: true };
@@ -166,4 +168,27 @@ it('names every stopped line in a few alarms', async () => {
     `a host of ${workload} has stopped renewing, and its certificate expires 2030-01-08T00:00:00.000Z: check its timer; if the host is gone, run \`lastmile freeze credential ${about[1]} --reason '…'\``,
   );
   expect(warningsOf(alarms).slice(5)).toEqual(['hosts that have stopped renewing: 8 in all']);
+});
+
+it('gives every member the same verdict, and refuses only a dismissal beside an older member', async () => {
+  await using all = new MemoryCluster(['a', 'b']);
+  const [a, b] = await all.startAll();
+  const here = await open(a.store);
+  const there = await open(b.store);
+  await here.renew('a');
+  await b.cluster.catchUp();
+  for (const { world } of [here, there]) world.day = 8;
+  const expired = there.monitor.failing();
+  expect(expired).toMatchObject([{ state: 'expired' }]);
+  await expect(here.monitor.dismiss(expired)).rejects.toMatchObject({ reason: 'CONFLICT' });
+
+  announceCapabilities(b.cluster);
+  b.cluster.announce();
+  await once(a, () => membersWithout(a.cluster, 'Admin.DismissCertificates').length === 0);
+  await here.monitor.dismiss(expired);
+  await b.cluster.catchUp();
+  expect(there.monitor.failing()).toEqual([]);
+  await here.monitor.undoDismissals(expired);
+  await b.cluster.catchUp();
+  expect(there.monitor.failing()).toEqual(expired);
 });

@@ -7,6 +7,7 @@ import { afterAll, beforeAll, expect, it } from 'vitest';
 import { createCa, issueX509Svid } from '../../../broker/server/dev/pki.ts';
 import { StateStore } from '../../../broker/state/sqlite/database.ts';
 import { KeyRows } from '../../../broker/state/tables/key-rows.ts';
+import { commandsOf, expectRemedy } from '../../fakes/alarms.ts';
 import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
 import { typeIn } from '../../fakes/terminal.ts';
 
@@ -118,4 +119,9 @@ it('status and metrics report expiring client certificates until they are replac
   expect(await due()).toEqual(ids);
   await run('keys mine --as payments');
   expect(await due()).toEqual([ids[0]]);
+  await expectRemedy(
+    'client-certificate-expiring',
+    async () => JSON.parse((await run('status --json')).out).alarms,
+    (alarm) => run(commandsOf(alarm).at(-1).join(' ')),
+  );
 });

@@ -10,6 +10,7 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { unaryMethod } from '../../../broker/client/unary-method.ts';
 import { compareSettings } from '../../../broker/server/config/security-drift.ts';
 import { createCa, issueX509Svid, type PemPair, reissueCertificate } from '../../../broker/server/dev/pki.ts';
+import { commandsOf, expectRemedy } from '../../fakes/alarms.ts';
 import { MAIN, startInstance } from '../../fakes/instance.ts';
 import {
   entries,
@@ -120,7 +121,12 @@ describe('the renewal CA', () => {
       (await attempt(`keys import ${CA} --purpose sign --algorithm ES256 --token a --label x`)).err,
     ).toContain('cannot be imported');
     const { warnings } = await admin.admin('GetStatus', {});
-    await run(/without the renewal CA: run `lastmile (.*?)`/.exec(warnings.join())[1]);
+    expect(warnings.join()).toContain(`without the renewal CA: run \`lastmile keys create ${CA}`);
+    await expectRemedy(
+      'renewal-ca-missing',
+      async () => (await admin.admin('GetStatus', {})).alarms,
+      (alarm) => run(commandsOf(alarm)[0].join(' ')),
+    );
     expect((await attempt(`keys rotate ${CA} --algorithm ES384 --reason test`)).code).not.toBe(0);
   });
 });
@@ -339,6 +345,46 @@ describe('a copy', () => {
       .poll(() => client.getChannel().getConnectivityState(false), PATIENCE)
       .toBe(connectivityState.IDLE);
     await configure({});
+  });
+});
+
+describe('a broker that starts with renewal off', () => {
+  it('refuses renewed certificates, keeps its alerts about copies, and renews after a reload', async () => {
+    const first = await issue();
+    const second = await renew(first);
+    await ask(first);
+    await expect.poll(() => alertsOf(first), PATIENCE).toHaveLength(1);
+    await configure({ workloads: [] });
+    admin.close();
+    await instance.end();
+    instance = await instance.serveAgain();
+    admin = await operator(instance);
+    expect(await use(second)).toBe('no connection');
+    expect(await ask(await issue())).toMatchObject({
+      outcome: 'POLICY_DENIED',
+      details: expect.stringContaining('has not opted in'),
+    });
+    await expect.poll(() => alertsOf(first), PATIENCE).toHaveLength(1);
+    await configure({});
+    expect(await use(await renew(second))).toBe('ok');
+    expect((await ask(first)).outcome).toBe('EVIDENCE_REPLAYED');
+  });
+});
+
+describe('a dismissal', () => {
+  const KEY = 'a'.repeat(64);
+  it.each([
+    [{ reason: ' ' }, 'a reason is required'],
+    [{ names: [] }, '1 to 20 names'],
+    [{ names: Array(21).fill(KEY) }, '1 to 20 names'],
+    [{ names: [idOf('app')] }, 'is neither the first key'],
+    [{ undo: true }, 'not the first key of a dismissed line'],
+    [{ replacedBy: 'b' }, 'hex SHA-256'],
+    [{ replacedBy: KEY }, 'cannot replace itself'],
+    [{ replacedBy: KEY, undo: true }, 'either undo or'],
+  ])('is refused for bad input (%#)', async (change, why) => {
+    const request = { names: [KEY], reason: 'test', ...change };
+    await expect(admin.admin('DismissCertificates', request)).rejects.toThrow(why);
   });
 });
 

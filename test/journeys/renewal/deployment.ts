@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { expect, vi } from 'vitest';
 import { REPOSITORY } from '../../with-tools/deploy/releases.ts';
 import { softHsmToken } from '../harness/tokens.ts';
+import { firingAlerts } from '../years/alerts.ts';
 import { Member } from '../years/member.ts';
 
 const UNIT = readFileSync(join(REPOSITORY, 'deploy/systemd/lastmile-renew@.service'), 'utf8');
@@ -62,6 +63,16 @@ export class Deployment {
       instance=$(realpath ${instance})
       cd ${this.broker.site.path('/etc/lastmile')}
       cp --parents client/${name}{.json,.pem,_key.pem} svid/svid_bundle.pem "$instance"`);
+  }
+
+  async firingAlerts(): Promise<string[]> {
+    const { broker } = this;
+    const { clock } = await broker.json('status');
+    return firingAlerts({
+      east: broker,
+      now: () => new Date(clock.now),
+      atEach: async (ask) => [await ask(broker)],
+    });
   }
 
   async findings(): Promise<{ id: string; signal: string }[]> {

@@ -18,7 +18,7 @@ const INTERVALS = 14;
  * Returns the alerts that fire if the brokers stay as they are now, as `ALERT at MEMBER`.
  * Counters stand still meanwhile, so rules about rates stay silent.
  */
-export async function firingAlerts(cluster: Cluster): Promise<string[]> {
+export async function firingAlerts(cluster: Pick<Cluster, 'atEach' | 'now' | 'east'>): Promise<string[]> {
   const series = await cluster.atEach((member) => scrape(member, cluster.now()));
   const interval = `${INTERVAL_MINUTES}m`;
   const query = { expr: 'ALERTS{alertstate="firing"}', eval_time: `${INTERVALS * INTERVAL_MINUTES}m` };

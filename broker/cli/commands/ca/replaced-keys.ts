@@ -35,10 +35,12 @@ export async function reportReplacedKey(
     }
     return undefined;
   }
-  const firstKey = firstKeyOf(old);
-  await ask((client) => recordReplacement(client, firstKey, next)).catch((error: unknown) => {
+  const oldKey = firstKeyOf(old);
+  const recorded = await ask((client) => recordReplacement(client, oldKey, next)).catch((error: unknown) => {
     context.warn?.(`the broker reports the previous line of ${file} until you end it: ${messageOf(error)}`);
+    return undefined;
   });
+  const firstKey = recorded ?? oldKey;
   if (freezes.some(({ subject, credentialKeys }) => [subject, ...credentialKeys].includes(firstKey))) {
     return undefined;
   }
@@ -57,18 +59,19 @@ function firstKeyOf(certificate: X509Certificate): string {
   return credentialKeyOf(certificate.publicKey);
 }
 
-/** Also takes over a line whose earlier replacement never reached its host. */
+/** Returns the stopped line's first key. That is not `oldKey` if an earlier replacement never reached the host. */
 async function recordReplacement(
   client: ControlClient,
   oldKey: string,
   next: X509Certificate,
-): Promise<void> {
+): Promise<string | undefined> {
   const { renewals } = await client.admin('GetStatus', { listRenewals: true });
   const names = (renewals?.lines ?? [])
     .filter(({ state }) => state === 'stopped' || state === 'expired')
     .filter(({ firstKey, replacedBy }) => firstKey === oldKey || replacedBy === oldKey)
     .map(({ firstKey }) => firstKey);
-  if (names.length === 0) return;
+  if (names.length === 0) return undefined;
   const replacedBy = credentialKeyOf(next.publicKey);
   await client.admin('DismissCertificates', { names, replacedBy, reason: 'a new key was certified' });
+  return names[0];
 }
