@@ -17,7 +17,7 @@ import { isFileMissing, replaceFile } from '../common/fs/replace-file.ts';
 import { kindOf } from './expected-attributes.ts';
 import type { KeyCatalog } from './key-catalog.ts';
 import { ownershipLabel } from './new-object.ts';
-import { isLoggedIn, type TokenKeys } from './token-keys.ts';
+import { isLoggedIn, SELF_TEST_RETRY_MS, type TokenKeys } from './token-keys.ts';
 
 const FILE = 'unfinished-objects.json';
 const RUNBOOK = 'docs/guides/maintain-tokens.md#leftovers-of-an-interrupted-key-creation';
@@ -84,7 +84,8 @@ export class UnfinishedObjects {
     const current = this.#raised.filter(
       ({ ckaId }) => ckaId === undefined || catalog.withCkaId(ckaId).length === 0,
     );
-    return current.map(({ record }) => record);
+    const nextSweep = { untilMs: Date.now() + 2 * SELF_TEST_RETRY_MS, when: 'the cause has ended' };
+    return current.map(({ record }): Alarm => ({ ...record, remedy: [...record.remedy, nextSweep] }));
   }
 
   /** Durably records the objects. Call it before any token. @throws Failure */
