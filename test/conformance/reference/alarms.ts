@@ -36,7 +36,7 @@ const FIELDS = [
   ],
   ['remedy[].setting', 'A key of `lastmile.yaml` or, after `policy:`, of the policy'],
   ['remedy[].page', 'A section of the manual, relative to the installation directory'],
-  ['remedy[].untilMs', 'The latest time at which the alarm ends by itself, in Unix milliseconds'],
+  ['remedy[].untilMs', 'The latest time at which the alarm ends by itself: Unix milliseconds, as a string'],
   ['remedy[].when', 'If not empty, follow the step only if a person finds this to be true'],
 ].map(([name, meaning]) => [code(name), meaning]);
 

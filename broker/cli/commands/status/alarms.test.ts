@@ -78,7 +78,7 @@ it('--json always has `alarms` with every field, even from a broker that sends o
   const alarmsOf = async (answer) => JSON.parse((await status(answer, '--json')).out).alarms;
   expect(await alarmsOf({})).toEqual([]);
   expect(await alarmsOf({ alarms: [WAITING] })).toEqual([
-    { ...WAITING, about: [], needsPerson: false, accepted: '' },
+    { ...WAITING, remedy: [{ untilMs: '1000' }], about: [], needsPerson: false, accepted: '' },
   ]);
   expect(await alarmsOf({ warnings: ['old'] })).toMatchObject([{ summary: 'old', needsPerson: true }]);
 });
