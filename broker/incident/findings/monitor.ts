@@ -134,13 +134,13 @@ export class AnomalyMonitor implements AsyncDisposable {
       summary: () => this.#summary(),
       item: (id) => this.patterns.get(id) ?? this.#detector?.learned(id, cluster.origin),
       merge: (sender, startedAt, items) => {
-        for (const item of items)
-          if (
+        for (const item of items) {
+          const isNew =
             'until' in item
               ? this.patterns.put(item)
-              : this.#detector?.adopt(item, startedAt, sender, cluster.origin)
-          )
-            this.#hasAdopted = true;
+              : this.#detector?.adopt(item, startedAt, sender, cluster.origin);
+          if (isNew) this.#hasAdopted = true;
+        }
       },
     });
     this.sharing = sharing;
@@ -428,8 +428,9 @@ export class AnomalyMonitor implements AsyncDisposable {
 
   async #readBlock(detector: AnomalyDetector, size: number, firstDetected: number): Promise<void> {
     const { prunedBefore } = this.#reader;
-    if (Math.max(this.#next, firstDetected) < prunedBefore)
+    if (Math.max(this.#next, firstDetected) < prunedBefore) {
       this.#noteGap(`entries before #${prunedBefore} were pruned before the anomaly detector read them`);
+    }
     this.#next = Math.max(this.#next, prunedBefore);
     if (this.#next >= size) return;
     const isHistory = this.#next < firstDetected;

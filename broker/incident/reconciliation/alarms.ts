@@ -113,8 +113,9 @@ function findingAlarm(finding: Finding): Alarm {
     note: `take the action for \`${kind}\``,
   };
   const close = acknowledge(token, EXPLAINED);
-  if (kind !== 'around-the-broker')
+  if (kind !== 'around-the-broker') {
     return alarm('reconciliation-mismatch', { ...facts, remedy: [respond, close] });
+  }
   const contain: Step = {
     page: 'docs/runbooks/key-compromised.md',
     when: 'none of your own tools made the calls',

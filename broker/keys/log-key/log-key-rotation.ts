@@ -16,7 +16,7 @@ import type { KeyAdministration } from '../key-administration.ts';
 import type { KeyCatalog, KeyVersion } from '../key-catalog.ts';
 import { isInService } from '../key-state.ts';
 import { OR_ES256 } from '../log-key-algorithm.ts';
-import { STATUS_MAX_AGE_SECONDS } from '../publication/key-status.ts';
+import { STATUS_MAX_AGE_SECONDS } from '../publication/key-set.ts';
 import { holdersOf, isLost } from '../replicas.ts';
 import { OVERLAP_OF_SIGNATURES_MS, URGENT } from '../rotation/plan-rotation.ts';
 import { auditedKeyChange, type LogKeySteps } from '../rotation/rotation-steps.ts';

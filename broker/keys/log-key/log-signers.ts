@@ -30,7 +30,8 @@ import { ecdsaToDer, sha256 } from '../algorithms.ts';
 import { everyObject, type KeyCatalog, type KeyVersion, type TokenObject } from '../key-catalog.ts';
 import { isInService } from '../key-state.ts';
 import { logKeyAlgorithm } from '../log-key-algorithm.ts';
-import { STATUS_MAX_AGE_SECONDS, type StatementSigner } from '../publication/key-status.ts';
+import { STATUS_MAX_AGE_SECONDS } from '../publication/key-set.ts';
+import type { StatementSigner } from '../publication/key-status.ts';
 import { isLost } from '../replicas.ts';
 import { type Binding, isLoggedIn, type TokenKeys } from '../token-keys.ts';
 

@@ -9,6 +9,9 @@ import { everyObject, type KeyVersion, publishKey } from '../key-catalog.ts';
 import { isWithdrawn, type KeyState } from '../key-state.ts';
 import { distinctPublicKeys } from '../public-keys.ts';
 
+/** How long a verifier may cache the key status list and the log key. */
+export const STATUS_MAX_AGE_SECONDS = 60;
+
 /** A public key as verifiers see it, in any state. */
 interface KeyWithState extends VerifyingKey {
   readonly version: KeyVersion;

@@ -15,12 +15,11 @@ import { sha256Text } from '../algorithms.ts';
 import type { KeyVersion } from '../key-catalog.ts';
 import { isWithdrawn, type KeyState } from '../key-state.ts';
 import { logKeyAlgorithm } from '../log-key-algorithm.ts';
-import { type PublishedKey, verifyingKey } from './key-set.ts';
+import { type PublishedKey, STATUS_MAX_AGE_SECONDS, verifyingKey } from './key-set.ts';
 
 /** A list's lifetime. It is renewed halfway through, and cached only briefly. */
 const LIST_LIFETIME_MS = 3_600_000;
 const RENEW_MS = LIST_LIFETIME_MS / 2;
-export const STATUS_MAX_AGE_SECONDS = 60;
 const RETRY_MS = 5_000;
 /** How long an outdated list is still served while its replacement is signed. */
 const OUTDATED_GRACE_MS = 10_000;

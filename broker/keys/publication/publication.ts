@@ -17,14 +17,10 @@ import {
   keySetDocuments,
   type PublishedKey,
   publishedKeys,
+  STATUS_MAX_AGE_SECONDS,
   verifyingKey,
 } from './key-set.ts';
-import {
-  KeyStatusList,
-  type KeyStatusListOptions,
-  keyStatuses,
-  STATUS_MAX_AGE_SECONDS,
-} from './key-status.ts';
+import { KeyStatusList, type KeyStatusListOptions, keyStatuses } from './key-status.ts';
 
 const CONFIRM_INTERVAL_MS = 2_000;
 const RUNBOOK = 'docs/runbooks/alerts.md#published-keys-or-crls-are-stale';

@@ -133,22 +133,22 @@ describe('revocation and CRLs of an issuing CA key', () => {
         'good',
         expect.stringContaining('lacks later revocations'),
       ]);
-const [command] = commandsOf(await expectAlarm('crl-unsigned', alarms()));
-expect(command.slice(0, 3).join(' ')).toBe(why === 'frozen' ? 'unfreeze key ca' : 'keys resume ca@1');
+      const [command] = commandsOf(await expectAlarm('crl-unsigned', alarms()));
+      expect(command.slice(0, 3).join(' ')).toBe(why === 'frozen' ? 'unfreeze key ca' : 'keys resume ca@1');
       await resume();
       await ca.pass(0);
       expect([await ca.verdict(leaf), warnings()]).toEqual(['revoked', '']);
     },
   );
 
-it('reports a failing certificate store until it works again', async () => {
-  const failing = vi.spyOn(ca.certificates.keys, 'of').mockRejectedValue(new Error('EIO'));
-  await ca.pass(0);
-  await expectRemedy('certificate-store-failing', alarms, async () => {
-    failing.mockRestore();
+  it('reports a failing certificate store until it works again', async () => {
+    const failing = vi.spyOn(ca.certificates.keys, 'of').mockRejectedValue(new Error('EIO'));
     await ca.pass(0);
+    await expectRemedy('certificate-store-failing', alarms, async () => {
+      failing.mockRestore();
+      await ca.pass(0);
+    });
   });
-});
 
   it('retries CRL signing with a delay after token failures', async () => {
     for (const token of ca.tokens) token.fault = () => ({ reason: 'TOKEN_UNREACHABLE', performed: 'no' });
@@ -174,7 +174,9 @@ it('reports a failing certificate store until it works again', async () => {
         '404',
         expect.stringContaining('none is served'),
       ]);
-      await expectRemedy('crl-missing', alarms, ({ remedy }) => ca.pass(remedy.at(-1).untilMs - ca.clock.now()));
+      await expectRemedy('crl-missing', alarms, ({ remedy }) =>
+        ca.pass(remedy.at(-1).untilMs - ca.clock.now()),
+      );
       expect(warnings()).toBe('');
     },
   );
@@ -201,7 +203,7 @@ it('reports a failing certificate store until it works again', async () => {
       '404',
       expect.stringContaining('revoke --issuer ca@1'),
     ]);
-await expectAlarm('crl-issuer-compromised', alarms());
+    await expectAlarm('crl-issuer-compromised', alarms());
     await ca.revoke({ selection: { key: 'ca', version: 1 }, reasonCode: 'cACompromise' });
     expect([await ca.verdict(leaf), warnings()]).toEqual(['404', '']);
   });

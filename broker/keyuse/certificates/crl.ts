@@ -346,10 +346,12 @@ export class Crl {
     const { key } = this.owner;
     const when = 'the key is safe to use';
     const steps: Step[] = [];
-    if (this.#options.freezes?.isFrozen('key', key))
+    if (this.#options.freezes?.isFrozen('key', key)) {
       steps.push({ command: lastmileLine`unfreeze key ${key} --reason '…'`, when });
-    if (this.signer?.version.state === 'suspended')
+    }
+    if (this.signer?.version.state === 'suspended') {
       steps.push({ command: lastmileLine`keys resume ${this.#id} --reason '…'`, when });
+    }
     return steps;
   }
 }

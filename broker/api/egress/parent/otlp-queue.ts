@@ -195,14 +195,17 @@ const THEN = `then ${lastmile`config reload`}`;
 const RELOAD: Step = { command: lastmileLine`config reload` };
 
 function hintFor(status: number | undefined): Hint {
-  if (status === undefined)
+  if (status === undefined) {
     return atBroker(
       'start it, or correct url (OTLP/HTTP, usually port 4318), ca or certificate in telemetry.otlp',
     );
-  if (status === 401 || status === 403)
+  }
+  if (status === 401 || status === 403) {
     return atBroker('correct headers_file or certificate in telemetry.otlp');
-  if (status === 404 || (status >= 300 && status < 400))
+  }
+  if (status === 404 || (status >= 300 && status < 400)) {
     return atBroker('give it a pipeline for them, or correct telemetry.otlp.url');
+  }
   return atCollector(status === 413 ? 'configure it to accept requests of 2 MiB' : "see the collector's log");
 }
 

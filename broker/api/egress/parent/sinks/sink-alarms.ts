@@ -61,8 +61,9 @@ function lagAlarms(feed: SinkFeed): Alarm[] {
   const isStarting = status.state === 'starting';
   if (isStarting && !isMandatory) return [];
   const repair: Step = { page: 'docs/runbooks/alerts.md#lastmilesinkbehind', note: 'repair the receiver' };
-  if (!isMandatory)
+  if (!isMandatory) {
     return [alarm('sink-behind', { about: [name], summary: describeSink(status), remedy: [repair] })];
+  }
   const consequence = feed.isOverdue ? 'key use is stopped' : `key use stops at ${maxLagMs / 1000} s`;
   const summary = `${describeSink(status)}; ${consequence}`;
   const when = 'keys must be used before the receiver is repaired';
