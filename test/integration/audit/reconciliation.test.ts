@@ -2,6 +2,7 @@
 
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
+import { commandsOf, expectRemedy } from '../../fakes/alarms.ts';
 import { CKA_USAGE_COUNT, CountingCryptoki, ckaIdOf } from '../../fakes/counting-cryptoki.ts';
 import { type RunningInstance, runLastmile, startInstance } from '../../fakes/instance.ts';
 import {
@@ -171,4 +172,25 @@ it('reports a token without a usage counter in `status` and `audit verify`', asy
   expect(verified).toMatch(/^cannot detect direct HSM access: .* token b$/m);
   expect(verified).toContain(`token a was compared with its log ${shim.log}`);
   expect(verified.match(/^finding: direct HSM access/gm)).toHaveLength(5);
+});
+
+it('the alarms about a bypass outlast the usage log, and end by their remedies', async () => {
+  const alarms = async () => (await status(admin)).alarms;
+  const setCounts = async (tokens) => {
+    await editYaml(instance, (yaml) => yaml.setIn(['reconciliation', 'tokens'], tokens));
+    await reload(admin);
+  };
+  await signAround('a');
+  await reconcile();
+  await setCounts([]);
+  await expectRemedy('reconciliation-findings-open', alarms, (total) =>
+    expectRemedy('broker-bypassed', alarms, async (bypass) => {
+      expect(bypass).toMatchObject({ severity: 'critical', about: ['a'] });
+      expect(commandsOf(bypass)).toEqual(commandsOf(total).slice(1));
+      await lastmile('operator', ...commandsOf(bypass)[0]);
+    }),
+  );
+  await expectRemedy('token-without-usage-log', alarms, () =>
+    setCounts(TOKENS.map((name) => ({ name, log: shim.log }))),
+  );
 });

@@ -2,13 +2,17 @@ import { mkdirSync, mkdtempSync, readdirSync, readFileSync, renameSync, rmdirSyn
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, beforeEach, expect, test, vi } from 'vitest';
+import { Sinks } from '../../../broker/api/egress/parent/sinks/sinks.ts';
 import { KeyUse } from '../../../broker/api/workload/key-use.ts';
 import { ApprovalService } from '../../../broker/approvals/approval-service.ts';
 import { Sequencer } from '../../../broker/audit/sequencer.ts';
 import { SignatureVerifier } from '../../../broker/common/crypto/signature-verifier.ts';
+import { Reconciler } from '../../../broker/incident/reconciliation/reconciler.ts';
 import { ConfiguredTokens } from '../../../broker/keys/tokens/configured-tokens.ts';
 import { TokenProbe } from '../../../broker/keys/tokens/token-health.ts';
+import { Certificates } from '../../../broker/keyuse/certificates/certificates.ts';
 import { loadConfig } from '../../../broker/server/config/config.ts';
+import { EgressReloader } from '../../../broker/server/reload/egress-reloader.ts';
 import { RefusedHandshakes } from '../../../broker/server/status/refused-handshakes.ts';
 import { openCore } from '../../../broker/server/wiring/broker.ts';
 import type { Core } from '../../../broker/server/wiring/core.ts';
@@ -24,9 +28,13 @@ const PARTS = [
   Sequencer,
   StateRecovery,
   RefusedHandshakes,
+  EgressReloader,
+  Sinks,
   ApprovalService,
+  Reconciler,
   KeyUse,
   TokenProbe,
+  Certificates,
 ] as const;
 
 const parent = mkdtempSync(join(tmpdir(), 'lastmile-opening-'));
@@ -39,9 +47,9 @@ beforeEach(() => {
   closed = [];
   for (const { prototype } of PARTS as readonly { readonly prototype: { close(): unknown } }[]) {
     const { close } = prototype;
-    vi.spyOn(prototype, 'close').mockImplementation(function (this: unknown) {
+    vi.spyOn(prototype, 'close').mockImplementation(function (this: unknown, ...args) {
       closed.push(prototype.constructor.name);
-      return close.call(this);
+      return close.apply(this, args);
     });
   }
   return () => vi.restoreAllMocks();

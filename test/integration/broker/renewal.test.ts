@@ -275,7 +275,7 @@ describe('a renewal', () => {
 });
 
 describe('a copy', () => {
-  it('is refused a second key across a restart, and raises one alert whose advice stops only its line', async () => {
+  it('is refused a second key across a restart, and raises one alert whose advice stops only its line, even with anomaly detection off', async () => {
     const first = await issue();
     const otherHost = await renew(await issue());
     const second = await renew(first);
@@ -283,6 +283,7 @@ describe('a copy', () => {
     expect(await alertsOf(first)).toEqual([]);
     admin.close();
     await instance.end();
+    await editYaml(instance, (yaml) => yaml.setIn(['anomaly_detection', 'enabled'], false));
     instance = await instance.serveAgain();
     admin = await operator(instance);
     const reissued = {
@@ -303,8 +304,17 @@ describe('a copy', () => {
       'CREDENTIAL_FROZEN',
       'ok',
     ]);
-    await run(`findings acknowledge ${id} --reason replaced`);
+    await expectRemedy(
+      'credential-copied',
+      async () => (await admin.admin('GetStatus', {})).alarms,
+      async (found) => {
+        expect(found).toMatchObject({ severity: 'critical', about: [id] });
+        await run(commandsOf(found).at(-1).join(' '));
+      },
+    );
     expect(await alertsOf(first)).toEqual([]);
+    await editYaml(instance, (yaml) => yaml.deleteIn(['anomaly_detection', 'enabled']));
+    await reload(admin);
   });
 
   it('loses a race', async () => {

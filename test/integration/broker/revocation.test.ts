@@ -4,8 +4,9 @@ import { spawnSync } from 'node:child_process';
 import type { X509Certificate } from 'node:crypto';
 import { cpSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { afterAll, beforeAll, expect, test } from 'vitest';
+import { afterAll, beforeAll, expect, test, vi } from 'vitest';
 import type { LastmileClient } from '../../../broker/client/client.ts';
+import { commandsOf, expectAlarm, expectRemedy } from '../../fakes/alarms.ts';
 import { MAIN, type RunningInstance } from '../../fakes/instance.ts';
 import { operator, status, workload } from '../../fakes/instance-clients.ts';
 import { type IssuingCa, issuingCa } from '../../fakes/issuing-ca.ts';
@@ -70,8 +71,14 @@ test('OpenSSL rejects a revoked certificate as soon as the command returns', asy
   const issuer = { key: 'payments/ca', version: 1, reason: 'incident' };
   await admin.admin('SuspendKeyVersion', issuer);
   for (const _ of [1, 2]) expect(run(guide[0]!, 1)).toContain('cannot sign a CRL');
-  await admin.admin('ResumeKeyVersion', issuer);
-  run();
+  await expectRemedy(
+    'crl-unsigned',
+    async () => (await status(admin)).alarms,
+    (found) => {
+      for (const command of commandsOf(found)) run(`lastmile ${command.join(' ')}`);
+      run();
+    },
+  );
   leaves.push((await ca.issue()).leaf);
   expect(await verdicts()).toBe('revoked revoked revoked good');
 });
@@ -98,7 +105,17 @@ test('a restarted publication gateway serves the CRLs and renewal information ag
     (await status(admin)).processes.find(({ role }) => role === 'publication-gateway')!.pid;
   const killed = await pid();
   expect(killed).toBeGreaterThan(0);
-  process.kill(killed, 'SIGKILL');
+  process.kill(killed, 'SIGSTOP');
+  const creating = admin.admin('CreateKey', { key: 'minted/new', purpose: 'sign', algorithms: ['ES256'] });
+  try {
+    await vi.waitFor(
+      async () => expectAlarm('publication-gateway-behind', (await status(admin)).alarms),
+      30_000,
+    );
+  } finally {
+    process.kill(killed, 'SIGKILL');
+  }
+  await creating;
   await until('it has ended', async () => (await pid()) !== killed);
   await until('CRLs are served', async () => (await verdicts()) === 'revoked revoked revoked good');
   const response = await fetch(`${origin()}${renewalPathOf(leaves[3]!)}`);
@@ -127,4 +144,14 @@ test('revocations persist and the cRLNumber still increases after an older state
   await until('CRLs are served', async () => (await verdicts()) === 'revoked revoked revoked good revoked');
   expect(await number()).toBeGreaterThan(before);
   expect(instance.output()).toContain('an issued certificate, a revocation of a certificate');
+});
+
+test('the printed command ends the alarm about a compromised issuer', async () => {
+  await using admin = await operator(instance);
+  const alarms = async () => (await status(admin)).alarms;
+  run('lastmile keys compromise payments/ca@1 --reason stolen');
+  await vi.waitFor(async () => expectAlarm('crl-issuer-compromised', await alarms()), 30_000);
+  await expectRemedy('crl-issuer-compromised', alarms, (found) => {
+    for (const command of commandsOf(found)) run(`lastmile ${command.join(' ')}`);
+  });
 });

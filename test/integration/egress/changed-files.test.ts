@@ -2,10 +2,12 @@ import { chmodSync, mkdtempSync, renameSync, rmSync, symlinkSync, writeFileSync 
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it, vi } from 'vitest';
+import { egressAlarms } from '../../../broker/api/egress/parent/egress-alarms.ts';
 import { parseConfig } from '../../../broker/server/config/config.ts';
 import { createDevelopmentCa, issueX509Svid } from '../../../broker/server/dev/pki.ts';
-import { EgressReloader } from '../../../broker/server/reload/egress-reloader.ts';
+import { EgressReloader, loadEgressCode } from '../../../broker/server/reload/egress-reloader.ts';
 import { roleUsers, treeRoot } from '../../../hsm-adapters/processes/isolation.ts';
+import { expectRemedy } from '../../fakes/alarms.ts';
 import { FakeLog } from '../../fakes/fake-log.ts';
 import { SMALLEST_CONFIG } from '../../fakes/smallest-config.ts';
 import { isSignedWith, type Receiver, startReceiver } from './receiver.ts';
@@ -57,6 +59,7 @@ beforeAll(async () => {
   roots = ca.certificatePem;
   put('roots', (await createDevelopmentCa('example.org', Date.now())).certificatePem);
   put('secret', OLD);
+  await loadEgressCode();
   egressReloader = new EgressReloader(configOf('secret'), {
     queueDirectory: join(directory, 'queue'),
     user: roleUsers().courier,
@@ -74,8 +77,15 @@ afterAll(async () => {
 it("delivers queued notifications once the receiver's root CA is added", async () => {
   const waiting = told();
   await vi.waitFor(() => expect(egressReloader.egress!.status().failing).toHaveLength(1), 20_000);
-  put('roots', roots);
-  expect(await waiting).toEqual([OLD]);
+  await expectRemedy(
+    'notifications-failing',
+    () => egressAlarms(egressReloader.egress.status()),
+    async () => {
+      put('roots', roots);
+      expect(await waiting).toEqual([OLD]);
+      await vi.waitFor(() => expect(egressReloader.egress.status().queued).toBe(0), 20_000);
+    },
+  );
   expect(audit.entries).toMatchObject([
     { operation: 'renew-courier', detail: { files: [join(directory, 'roots')] } },
   ]);
@@ -98,9 +108,15 @@ it('rejects an invalid webhook CA or secret file on reload, and keeps delivering
 });
 
 it('signs webhooks with both the old and new secret during a secret rotation, and loses or duplicates no notification', async () => {
-  put('secret', `${OLD}\n${NEW}\n`);
-  for (let signed = [OLD] as readonly string[]; signed.length < 2; signed = await told())
-    expect(signed).toEqual([OLD]);
+  await expectRemedy(
+    'egress-files-rejected',
+    () => egressReloader.alarms(),
+    async () => {
+      put('secret', `${OLD}\n${NEW}\n`);
+      for (let signed = [OLD] as readonly string[]; signed.length < 2; signed = await told())
+        expect(signed).toEqual([OLD]);
+    },
+  );
   expect(egressReloader.refusals()).toEqual([]);
   put('other', NEW);
   await (await egressReloader.prepare(configOf('other')))!.commit();

@@ -1,10 +1,12 @@
 // @module-tag from-sources
 
 import { once } from 'node:events';
-import { chmodSync, cpSync, existsSync, mkdtempSync, rmSync } from 'node:fs';
+import { chmodSync, cpSync, existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { type AddressInfo, createServer } from 'node:net';
 import { join } from 'node:path';
 import { describe, expect, onTestFinished, test } from 'vitest';
+import { defaultModules, linesOf } from '../../conformance/reference/loaded-code.ts';
+import { commandsOf, expectAlarm, expectRemedy } from '../../fakes/alarms.ts';
 import { freePort } from '../../fakes/free-port.ts';
 import { MAIN } from '../../fakes/instance.ts';
 import { editYaml, putFile } from '../../fakes/instance-config.ts';
@@ -36,7 +38,7 @@ function expectOnly(features: readonly Feature[], loads: readonly Load[]): void 
     .soft(
       distinct(unlisted.map(({ module }) => packageOf(module) ?? module)),
       `a production broker with the features [${features.join(', ')}] loaded these packages and files. Remove the import, ` +
-        'load it with its feature (broker/server/wiring/optional-features.ts), or list it in test/integration/isolation/broker-code.ts',
+        'load it with its feature (broker/server/wiring/features.ts), or list it in test/integration/isolation/broker-code.ts',
     )
     .toEqual([]);
 }
@@ -76,6 +78,16 @@ async function closingServer(): Promise<string> {
   return `127.0.0.1:${(server.address() as AddressInfo).port}`;
 }
 
+const LIVE = ['anomalies', 'egress', 'metrics', 'otlp', 'reconciliation', 'renewal', 'sinks'] as const;
+
+function turnOnLiveFeatures(yaml, peer: string): void {
+  yaml.set('anomaly_detection', { enabled: true });
+  yaml.set('telemetry', { otlp: { url: `http://${peer}` }, traces: { ratio: 1 } });
+  yaml.setIn(['audit', 'sinks'], [{ name: 'siem', format: 'otlp', url: `http://${peer}` }]);
+  yaml.set('reconciliation', { tokens: [{ name: yaml.getIn(['tokens', 0, 'name']), log: 'uses.log' }] });
+  yaml.set('renewal', { workloads: ['spiffe://prod.example/hosts/app'] });
+}
+
 // Production's process isolation needs root.
 describe.runIf(process.getuid?.() === 0)('the code that a production broker loads', () => {
   describe.each([
@@ -91,19 +103,28 @@ describe.runIf(process.getuid?.() === 0)('the code that a production broker load
       for (const line of ['status', 'keys list', 'audit list', 'audit verify']) await broker.run(line);
       const later = broker.takeLoads();
       expect(onMainThread(later)).toEqual([]);
-      expectOnly([], onMainThread(atStart));
+      expectOnly(['anomalies'], onMainThread(atStart));
       // A thread is bundled into one file, so the policy reader contains its checks of certificate profiles.
       const all = [...atStart, ...later];
-      expectOnly(program === MAIN ? ['certificates'] : [], all);
+      expectOnly(program === MAIN ? ['anomalies', 'certificates'] : ['anomalies'], all);
       expect(all.map(({ module }) => module)).toContain('broker/server/policy/reader-thread.ts');
       if (program !== SOURCES) return;
 
-      expectAllOf([], all);
+      expectAllOf(['anomalies'], all);
+      const own = distinct(all.map(({ module }) => module)).filter(
+        (module) => packageOf(module) === undefined,
+      );
+      // The count leaves out the launcher.
+      expect(Math.abs(linesOf(own) - linesOf(defaultModules())), 'the count in architecture.md').toBeLessThan(
+        1000,
+      );
     });
 
     test('optional features load their listed code at startup, and a cluster its database client', async () => {
       await using broker = await ObservedBroker.create();
       const peer = await closingServer();
+      const publication = `127.0.0.1:${await freePort()}`;
+      await putFile(broker, 'uses.log', '');
       const listen = { metrics: `127.0.0.1:${await freePort()}`, pages: `127.0.0.1:${await freePort()}` };
       await editYaml(broker, (yaml) => {
         yaml.setIn(['listen', 'metrics'], listen.metrics);
@@ -114,7 +135,8 @@ describe.runIf(process.getuid?.() === 0)('the code that a production broker load
           key: 'svid/svid_key.pem',
         });
         yaml.setIn(['broker', 'evidence'], { from: 'command', kind: 'snp', command: ['/usr/bin/false'] });
-        yaml.set('telemetry', { otlp: { url: `http://${peer}` }, traces: { ratio: 1 } });
+        yaml.setIn(['listen', 'publication'], { ...yaml.toJS().listen.pages, address: publication });
+        turnOnLiveFeatures(yaml, peer);
       });
       await editYaml(broker, (yaml) => yaml.set('certificateProfiles', PROFILES), 'policy.yaml');
       await broker.serve(program);
@@ -124,7 +146,7 @@ describe.runIf(process.getuid?.() === 0)('the code that a production broker load
       await broker.run(ISSUE);
       const later = broker.takeLoads();
       expect(onMainThread(later)).toEqual([]);
-      expectOnly(['certificates', 'evidence', 'metrics', 'pages'], [...atStart, ...later]);
+      expectOnly([...LIVE, 'certificates', 'evidence', 'pages', 'publication'], [...atStart, ...later]);
 
       // The integration suite has no PostgreSQL, so this start fails after it has loaded the cluster's code.
       await broker.end();
@@ -144,11 +166,18 @@ describe.runIf(process.getuid?.() === 0)('the code that a production broker load
     });
   });
 
-  test('a policy change and a reload load their features, and an upgraded broker loads only listed code', async () => {
+  test('a policy change and a reload turn features on and off, and an upgraded broker loads only those that are on', async () => {
     await using broker = await ObservedBroker.create();
+    await editYaml(broker, (yaml) => yaml.set('anomaly_detection', { enabled: false }));
     await broker.serve(MAIN);
     await broker.onboard();
-    const [first] = broker.takeLoads();
+    const alarms = async () => JSON.parse(await broker.run('status --json')).alarms;
+    const ids = async () => (await alarms()).map(({ id }) => id);
+    await broker.setPolicy('keys', [{ id: 'decoy', keys: ['first'], canary: true, publish: { as: 'app' } }]);
+    await expectAlarm('publication-not-configured', await alarms());
+    const whileOff = onMainThread(broker.takeLoads());
+    expectOnly([], whileOff);
+    const [first] = whileOff;
     await broker.setPolicy('certificateProfiles', PROFILES);
     expect(entriesOf(onMainThread(broker.takeLoads()))).toEqual(
       expect.arrayContaining(OPTIONAL.certificates.own),
@@ -157,7 +186,27 @@ describe.runIf(process.getuid?.() === 0)('the code that a production broker load
     await broker.run('config reload');
     expect(entriesOf(broker.takeLoads())).toContain('@opentelemetry/sdk-node');
 
+    const peer = await closingServer();
+    const before = readFileSync(join(broker.directory, 'lastmile.yaml'), 'utf8');
+    await putFile(broker, 'uses.log', '');
+    await editYaml(broker, (yaml) => turnOnLiveFeatures(yaml, peer));
+    await broker.run('config reload');
+    expect(entriesOf(broker.takeLoads())).toEqual(
+      expect.arrayContaining(LIVE.flatMap((name) => OPTIONAL[name].own)),
+    );
+    const ofLive = ['renewal-ca-missing', 'sink-behind', 'telemetry-rejected'];
+    await expect
+      .poll(() => broker.sign().then(ids), { timeout: 60_000, interval: 500 })
+      .toEqual(expect.arrayContaining([...ofLive, 'canary-requested']));
+    await putFile(broker, 'lastmile.yaml', before);
+    await broker.run('config reload');
+    expect((await ids()).filter((id) => ofLive.includes(id))).toEqual([]);
+    broker.takeLoads();
+
     await broker.run('upgrade --reason test');
+    // The new process keeps the finding without loading the detector.
+    await expect.poll(ids, { timeout: 60_000 }).toContain('canary-requested');
+    await expectRemedy('canary-requested', alarms, (found) => broker.run(commandsOf(found).at(-1).join(' ')));
     await broker.run(ISSUE);
     const upgraded = broker.takeLoads();
     expect(upgraded.some(({ pid }) => pid !== first?.pid)).toBe(true);

@@ -17,7 +17,10 @@ export const ALWAYS: BrokerCode = {
     'broker/main',
     'deploy/launcher/',
     ...under('broker/api/', 'operator-service control/ wire/ workload/'),
-    ...under('broker/api/egress/', 'notification protocol parent/'),
+    ...under(
+      'broker/api/egress/',
+      'notification protocol parent/egress-alarms parent/sinks/sink-alarms parent/sinks/sinks',
+    ),
     ...under('broker/api/gateway/', 'protocol refusal parent/'),
     ...under('broker/', 'approvals/ audit/ common/ identity/ keys/ keyuse/ proto/ state/'),
     // The workload listener derives the renewal CA's roots from the key catalog, without waiting.
@@ -69,6 +72,35 @@ export const NEVER: readonly string[] = [
 
 /** Loaded only if lastmile.yaml or the policy turns the feature on. */
 export const OPTIONAL = {
+  // On by default.
+  anomalies: {
+    own: [
+      ...under('broker/incident/anomaly/', 'detector finding-set network workload'),
+      ...under('broker/incident/findings/', 'feed sharing'),
+    ],
+    packages: [],
+  },
+  egress: { own: ['broker/api/egress/parent/'], packages: [] },
+  sinks: { own: ['broker/api/egress/parent/sinks/'], packages: [] },
+  otlp: {
+    own: [
+      'broker/api/egress/parent/otlp-queue',
+      'broker/server/wiring/otlp-exporter',
+      ...under('broker/common/telemetry/traces/', 'sampler span-batch'),
+    ],
+    packages: [],
+  },
+  publication: {
+    own: [
+      'broker/api/gateway/parent/publication-gateway',
+      'broker/server/wiring/publication-service',
+      ...under('broker/keys/publication/', 'key-status publication'),
+      ...under('broker/keyuse/certificates/', 'crl feed'),
+    ],
+    packages: [],
+  },
+  reconciliation: { own: ['broker/incident/reconciliation/token-log'], packages: [] },
+  renewal: { own: ['broker/keyuse/renewal/renewals'], packages: [] },
   certificates: {
     own: under('broker/keyuse/certificates/', 'csr-names find-certificates issuance/ issuer-csr tbs-crl'),
     packages: [],
