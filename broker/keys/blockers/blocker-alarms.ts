@@ -48,7 +48,8 @@ function jointRemedy(tasks: Group<BlockedTask>, now: number): Remedy {
   }
   // A wait that follows the first task's commands must follow those of the others too.
   if (!('untilMs' in steps[0])) steps.sort((a, b) => Number('untilMs' in a) - Number('untilMs' in b));
-  if (tasks.length > MAX_ADVISED)
+  if (tasks.length > MAX_ADVISED) {
     steps.push({ command: lastmileLine`status`, note: 'get the steps for the rest' });
+  }
   return steps;
 }

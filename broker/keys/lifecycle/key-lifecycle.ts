@@ -174,8 +174,9 @@ export class KeyLifecycle {
     const state = this.#catalog.find(name, remaining)?.state;
     if (state === 'active') return;
     const fact = `${name}#${remaining} is not active: ${id} is kept in use`;
-    if (state === 'suspended')
+    if (state === 'suspended') {
       throw new Blocked({ id: 'rotation-version-suspended', fact, version: remaining });
+    }
     throw new Failure('CONFLICT', fact, { because: 'key-state' });
   }
 

@@ -60,8 +60,9 @@ export function awaitedConsumers(
   const hasOthers = all.some((one) => one.hasOthers);
   const isOver = isPastWaitLimit(row, clock.now());
   const goesOn = terms(key)?.rotation.afterLimit === 'activate';
-  if ((workloads.length === 0 && !hasOthers) || (goesOn && isPastWaitLimit(row, pruningTime(clock))))
+  if ((workloads.length === 0 && !hasOthers) || (goesOn && isPastWaitLimit(row, pruningTime(clock)))) {
     return undefined;
+  }
   const who = [namesOf(workloads), hasOthers ? 'untracked workloads' : ''].filter(Boolean).join(', ');
   const what = `${who} ${workloads.length === 1 && !hasOthers ? 'has' : 'have'} not fetched version ${version}`;
   if (isOver) {

@@ -68,8 +68,9 @@ function counterAlarm({ limit, subject, left, max, unit, resetsAt, isLost }: Cou
 }
 
 function lostCountRemedy(limit: string, resetsAt: string): Remedy {
-  if (resetsAt === '')
+  if (resetsAt === '') {
     return [{ setting: LIMITS, note: `rename the limit ${limit} or its rule, or remove it` }];
+  }
   return [
     {
       page: 'docs/guides/backup-restore.md#bridge-a-calendar-budget',
