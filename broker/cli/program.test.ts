@@ -250,6 +250,7 @@ describe('help', async () => {
       'ca issue',
       'ca renew',
       'ca auto-renew',
+      'ca dismiss',
       'ca sign',
       'ca replace',
       'ca passphrase',
