@@ -648,9 +648,9 @@ class TokenSupervisor implements PinChanger {
     if (failure.reason === 'TOKEN_UNREACHABLE' && this.#phase.kind === 'starting') this.#checkFileAccess();
     this.#log(`the worker is exiting: ${text}`);
     if (failure.reason === 'TOKEN_LOGIN_BLOCKED' && this.#phase.kind === 'serving') this.#pinChanged(text);
-    else if (failure.reason === 'TOKEN_LOGIN_BLOCKED')
+    else if (failure.reason === 'TOKEN_LOGIN_BLOCKED') {
       this.#block('login', this.#gate.unusablePinProblem(text));
-    else if (mayMeanOverload(failure.ckr)) this.#replaceWorker(text);
+    } else if (mayMeanOverload(failure.ckr)) this.#replaceWorker(text);
     else if (failure.reason === 'INVARIANT_BROKEN') this.#leaveService(text);
     else this.#replaceWorker(text);
   }

@@ -29,19 +29,27 @@ export function messageLimitAlarms(
   const withCrl = profiles.filter(({ crl }) => crl !== undefined);
   for (const version of catalog.all()) {
     if (!isInService(version.state)) continue;
-    for (const { tokenSerial, publicKey } of version.objects) {
-      const token = keys.tokenOf(tokenSerial);
-      if (token === undefined) continue;
-      const limit = profileOf(token)?.maxMessageBytes;
-      if (limit === undefined) continue;
-      if (!signsWholeMessages(version, keys)) continue;
-      const cause = `token ${token.name} signs at most ${limit} bytes with ${version.id}`;
+    for (const { cause, publicKey } of limitedReplicas(version, keys)) {
       if (version.name === statusListKey) found.push(statusListAlarm(version, cause));
       const profile = withCrl.find((one) => isIssuerKey(one, publicKey));
       if (profile !== undefined) found.push(crlAlarm(version, cause, profile));
     }
   }
   return found;
+}
+
+function limitedReplicas(
+  version: KeyVersion,
+  keys: Sources['keys'],
+): { cause: string; publicKey: Uint8Array }[] {
+  return version.objects.flatMap(({ tokenSerial, publicKey }) => {
+    const token = keys.tokenOf(tokenSerial);
+    if (token === undefined) return [];
+    const limit = profileOf(token)?.maxMessageBytes;
+    if (limit === undefined) return [];
+    if (!signsWholeMessages(version, keys)) return [];
+    return { cause: `token ${token.name} signs at most ${limit} bytes with ${version.id}`, publicKey };
+  });
 }
 
 function statusListAlarm(version: KeyVersion, cause: string): Alarm {

@@ -91,8 +91,9 @@ function alarmsOf(
   return [...groups].map(([isSpreading, group]) => {
     const about = group.map(({ name }) => name);
     const facts = { about, summary: `${opening}: ${listed(about)}`, warning };
-    if (!isSpreading)
+    if (!isSpreading) {
       return alarm(id, { ...facts, remedy: [KEEP_ONE, ...stepsForFirst(group, spreadSteps)] });
+    }
     const note = 'let their rotations activate the next versions, which are on several tokens';
     return alarm('key-spreading', {
       ...facts,
@@ -107,8 +108,9 @@ function spreadSteps({ name, tokens, isPerToken, isSpreadSet, isPrepared, isRota
   const conditions = isRotating ? ['its current rotation has ended'] : [];
   if (isPerToken) conditions.push('its verifiers accept one public key for each token');
   // Replication gives up the guarantee that the key never left its token, so the policy or a person must choose it.
-  else if (!isSpreadSet)
+  else if (!isSpreadSet) {
     conditions.push('the key may be replicated, which rotation.spread allows for every rotation');
+  }
   const condition = conditions.length === 0 ? {} : { when: conditions.join(', and ') };
   if (isSpreadSet && !isPerToken) return [{ command: rotate, ...condition }];
   return [

@@ -40,8 +40,9 @@ function decisionSteps(keys: readonly string[], logKey: string, isCluster: boole
   if (isCluster) steps.push({ page: `${RUNBOOK}#an-interrupted-key-creation`, when: IS_LEFTOVER });
   // A version of the log key cannot be adopted.
   const logKeys = keys.filter((key) => isLogKeyName(key, logKey));
-  for (const key of logKeys)
+  for (const key of logKeys) {
     steps.push({ command: lastmileLine`keys unknown ${key} --dismiss --reason '…'`, when });
+  }
   if (keys.length > logKeys.length) {
     steps.push({
       command: lastmileLine`keys unknown --adopt --reason '…'`,

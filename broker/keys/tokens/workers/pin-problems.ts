@@ -22,8 +22,9 @@ export function planProblem(pins: ActivePins, config: TokenConfig): PinProblem |
   }
   if (row.step === 'waiting') return waitingProblem(config.name, row);
   const blocker = pins.loginProblem(config);
-  if (blocker !== undefined)
+  if (blocker !== undefined) {
     return { id: row.isHeld ? 'pin-logins-held' : 'pin-source-unusable', ...blocker };
+  }
   if (!hasChanged(row) || row.old !== pinName(config.pin)) return undefined;
   const summary = `its PIN is now the one in ${row.next}`;
   const note = 'set `pin` to that source in lastmile.yaml, and remove `next_pin`';
