@@ -11,6 +11,7 @@ import { failIfListing, isListing } from './shared/caveats.ts';
 import { Confirmations } from './shared/confirmations.ts';
 import type { CliContext } from './shared/context.ts';
 import { deniedAs } from './shared/denied-request.ts';
+import type { Omission } from './shared/omissions.ts';
 import { json, printable, printableLines, write } from './shared/output.ts';
 import { ProgressLine } from './shared/progress.ts';
 import { enterInstanceAsRoot } from './shared/root-instance.ts';
@@ -121,6 +122,7 @@ export async function runCli(context: CliContext, argv: readonly string[]): Prom
   };
   let invoked: Command | undefined;
   let hasCaveat = false;
+  const omissions: Omission[] = [];
   const onCaveat = (caveat: string): void => {
     hasCaveat = true;
     warn(caveat);
@@ -135,6 +137,7 @@ export async function runCli(context: CliContext, argv: readonly string[]): Prom
       ...failure?.json,
       ...confirmations.json(),
       ...(isJson && warnings.size > 0 ? { warnings: [...warnings] } : {}),
+      ...(omissions.length > 0 && { omissions }),
     };
     if (Object.keys(report).length === 0) return;
     const text = isJson ? json(report) : confirmations.text() + escapeQuotedLines(failure?.text ?? '', argv);
@@ -147,6 +150,7 @@ export async function runCli(context: CliContext, argv: readonly string[]): Prom
       warn,
       onCaveat,
       onStaleness,
+      onOmissions: (more: readonly Omission[]) => omissions.push(...more),
       onConfirmation: confirmations.record,
       onProgress: progress.update,
     };

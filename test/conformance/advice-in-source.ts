@@ -20,13 +20,20 @@ const OPTION = /(?<![\w-])--[a-z][a-z0-9-]+/g;
 const NAMED = /\bcommandName\('([^']*)'\)/g;
 /** Examples in `--help` and in files that `init` writes. Other tests check them in their rendered form. */
 const EXAMPLE = /(?:\\n|^) {2}(?:(?:[^\n\\]|\\')*\| )?lastmile [^\n\\]*|^#.* {2,}lastmile .*$/gm;
+/** The examples of a command that the runner declares. */
+const EXAMPLES = /\bexamples: \[(?:.*\],$|[\s\S]*?^ *\],$)/gm;
 /** The label that identifies the objects that `doctor` creates on a token. */
 const LABEL = /'lastmile doctor(, associated data)?'|"lastmile doctor"/g;
 const TOP: ReadonlySet<string> = new Set(VERBS.map(({ path }) => path.split(' ')[0]!));
 
 export function adviceIn(source: string): Advice {
   const code = withoutComments(source);
-  const rest = code.replace(TAGGED, '').replace(NAMED, '').replace(EXAMPLE, '').replace(LABEL, '');
+  const rest = code
+    .replace(EXAMPLES, '')
+    .replace(TAGGED, '')
+    .replace(NAMED, '')
+    .replace(EXAMPLE, '')
+    .replace(LABEL, '');
   return {
     lines: [...code.matchAll(TAGGED)].map((match) => `lastmile ${match[1]!.replace(/\$\{[^}]*\}/g, '{}')}`),
     names: [

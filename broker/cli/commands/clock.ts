@@ -4,50 +4,36 @@ import type { Command } from 'commander';
 import { lastmile } from '../../common/command-hint.ts';
 import { formatSpan } from '../../common/format-span.ts';
 import type { ClockStatus__Output } from '../../proto/gen/lastmile/v1/ClockStatus.ts';
-import { type ConnectionFlags, withConnection, withControlClient } from '../shared/connection.ts';
+import { CONTROL } from '../runner/connections.ts';
+import { commandsOf } from '../runner/runner.ts';
 import type { CliContext } from '../shared/context.ts';
-import { fields, json, write } from '../shared/output.ts';
-
-interface AcceptFlags extends ConnectionFlags {
-  readonly reason: string;
-}
+import { fields } from '../shared/output.ts';
 
 export function addClock(program: Command, context: CliContext): void {
   const clock = program
     .command('clock')
     .description('Manage the clock that the broker uses for time windows and expiry.');
-  const show = clock
-    .command('show')
-    .description(
+  const add = commandsOf(clock, context);
+  add('show', {
+    description:
       'Show the broker’s time, the system time, the clock uncertainty and the unseen time. For operators.',
-    )
-    .addHelpText('after', '\nExample:\n  lastmile clock show\n')
-    .action(async (flags: ConnectionFlags) => {
-      const { clock: now } = await withControlClient(context, flags, (client) =>
-        client.admin('GetStatus', {}),
-      );
-      await write(context.stdout, flags.json === true ? json(now) : clockText(now));
-    });
-  withConnection(show, context);
-  const accept = clock
-    .command('accept')
-    .description(
+    examples: ['lastmile clock show'],
+    connection: CONTROL,
+    run: async (client) => (await client.admin('GetStatus', {})).clock,
+    text: clockText,
+  });
+  add('accept', {
+    description:
       'Confirm that the system time is correct. Use it after the clock has jumped, a start with a wrong date, or downtime of over a day. Dated signatures, time windows and approvals resume, and postponed destruction and pruning proceed. Compare the time with an independent clock first. For operators.',
-    )
-    .requiredOption('--reason <text>', 'how you verified the time; recorded in the audit log')
-    .addHelpText('after', '\nExample:\n  lastmile clock accept --reason "NTP was down, INC-12; compared"\n')
-    .action(async (flags: AcceptFlags) => {
-      const { clock: now, log } = await withControlClient(context, flags, (client) =>
-        client.admin('AcceptClock', { reason: flags.reason }),
-      );
-      await write(
-        context.stdout,
-        flags.json === true
-          ? json({ clock: now, log })
-          : `${clockText(now)}${fields([['log entry', log?.leafIndex]])}`,
-      );
-    });
-  withConnection(accept, context);
+    options: {
+      '--reason <text>': { help: 'how you verified the time; recorded in the audit log', required: true },
+    },
+    examples: ['lastmile clock accept --reason "NTP was down, INC-12; compared"'],
+    connection: CONTROL,
+    run: (client, { flags: { reason } }) => client.admin('AcceptClock', { reason }),
+    json: ({ clock, log }) => ({ clock, log }),
+    text: ({ clock, log }) => clockText(clock) + fields([['log entry', log?.leafIndex]]),
+  });
 }
 
 function clockText(clock: ClockStatus__Output | null | undefined): string {

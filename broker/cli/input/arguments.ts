@@ -56,3 +56,8 @@ export function requestId(text: string): string {
     throw new InvalidArgumentError('Give 16 to 64 bytes that are unique to this request, such as a UUID.');
   return text;
 }
+
+/** Declares an option that may be given several times, or not at all. */
+export function repeatable(help: string) {
+  return { help, parse: collect, default: [], defaultText: 'none' };
+}

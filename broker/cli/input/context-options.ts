@@ -1,36 +1,42 @@
 /** Defines the options that set a request's context. */
 
-import { type Command, InvalidArgumentError, Option } from 'commander';
-import { CONTEXT_FIELDS, type ContextField, contextProblem } from '../../proto/context-limits.ts';
+import { type Command, InvalidArgumentError } from 'commander';
+import { type ContextField, contextProblem } from '../../proto/context-limits.ts';
+import { addOptions } from '../shared/options.ts';
 
 export const CONTEXT_HEADING = 'Request context options:';
 
-const HELP: Readonly<Record<ContextField, string>> = {
-  tool: 'the program that uses the key',
-  artefact: 'the object of the operation, such as a file name',
-  reason: 'why the key is used',
-  ticket: 'a reference to a change or an incident',
-};
+export const STATEMENT_OPTIONS = {
+  '--statement <file>': {
+    help: 'signed in-toto statement to present, such as build provenance (repeatable)',
+    parse: (file: string, earlier: readonly string[] = []) => [...earlier, file],
+  },
+  '--statement-subject <digest>': 'use only this subject of a statement, as sha256:HEX',
+} as const;
+
+const FIELD_OPTIONS = {
+  '--tool <text>': fieldOption('tool', 'the program that uses the key'),
+  '--artefact <text>': fieldOption('artefact', 'the object of the operation, such as a file name'),
+  '--reason <text>': fieldOption('reason', 'why the key is used'),
+  '--ticket <text>': fieldOption('ticket', 'a reference to a change or an incident'),
+} satisfies Record<`--${ContextField} <text>`, unknown>;
 
 /** Read the result with `contextOf(flags)`. */
+export const CONTEXT_OPTIONS = { ...FIELD_OPTIONS, ...STATEMENT_OPTIONS } as const;
+
+function fieldOption(field: ContextField, help: string) {
+  const parse = (text: string): string => {
+    const problem = contextProblem({ [field]: text });
+    if (problem !== undefined) throw new InvalidArgumentError(`The ${problem}.`);
+    return text;
+  };
+  return { help, parse, group: CONTEXT_HEADING };
+}
+
 export function withContextOptions(command: Command): Command {
-  for (const field of CONTEXT_FIELDS) {
-    const option = new Option(`--${field} <text>`, HELP[field]).argParser((text: string) => {
-      const problem = contextProblem({ [field]: text });
-      if (problem !== undefined) throw new InvalidArgumentError(`The ${problem}.`);
-      return text;
-    });
-    command.addOption(option.helpGroup(CONTEXT_HEADING));
-  }
-  return withStatementOptions(command);
+  return addOptions(command, CONTEXT_OPTIONS);
 }
 
 export function withStatementOptions(command: Command): Command {
-  return command
-    .option(
-      '--statement <file>',
-      'signed in-toto statement to present, such as build provenance (repeatable)',
-      (file: string, earlier: readonly string[] = []) => [...earlier, file],
-    )
-    .option('--statement-subject <digest>', 'use only this subject of a statement, as sha256:HEX');
+  return addOptions(command, STATEMENT_OPTIONS);
 }

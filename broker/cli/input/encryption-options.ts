@@ -21,6 +21,10 @@ export function encryptionContextOption(description: string): Option {
   return new Option('--encryption-context <name=value>', `${description} (repeatable)`).argParser(addPair);
 }
 
+export function encryptionContextOptions(description: string) {
+  return { '--encryption-context <name=value>': { help: `${description} (repeatable)`, parse: addPair } };
+}
+
 function addPair(text: string, earlier: EncryptionContext = {}): EncryptionContext {
   const [, name, value = ''] = /^([^=]*)=(.*)$/s.exec(text) ?? [];
   if (name === undefined) throw new InvalidArgumentError('expected NAME=VALUE, such as customer=acme');

@@ -1,7 +1,8 @@
 /** Reads lists of values in the forms that people type and tools export: lines, CSV, JSON and JSON Lines. */
 
-import { type Command, Option } from 'commander';
+import type { Command } from 'commander';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
+import { addOptions } from '../shared/options.ts';
 
 export interface ListFlags {
   readonly column?: string;
@@ -25,17 +26,17 @@ export interface ListKind {
   readonly isValue?: (text: string) => boolean;
 }
 
+export const LIST_OPTIONS = {
+  '--column <name|n>': 'the CSV column or JSON member that holds the values of a list',
+  '--list-format <name>': {
+    help: 'how to read an ambiguous list: one value per line, or one per separated field',
+    choices: ['lines', 'values'],
+    conflicts: ['column'],
+  },
+} as const;
+
 export function withListOptions(command: Command): Command {
-  return command
-    .option('--column <name|n>', 'the CSV column or JSON member that holds the values of a list')
-    .addOption(
-      new Option(
-        '--list-format <name>',
-        'how to read an ambiguous list: one value per line, or one per separated field',
-      )
-        .choices(['lines', 'values'])
-        .conflicts('column'),
-    );
+  return addOptions(command, LIST_OPTIONS);
 }
 
 /** Makes `run_id`, `runId` and `Run ID` compare equal. */

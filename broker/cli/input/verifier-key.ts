@@ -9,7 +9,7 @@ import { lastmile } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { GetCheckpointResponse__Output } from '../../proto/gen/lastmile/v1/GetCheckpointResponse.ts';
 import type { CliContext } from '../shared/context.ts';
-import { collect } from './arguments.ts';
+import { collect, repeatable } from './arguments.ts';
 import { readTextFile } from './files.ts';
 import { type ListKind, parseList } from './list.ts';
 
@@ -21,6 +21,11 @@ const VERIFIER_KEYS: ListKind = {
   wholeLine: (value) => (isKey(value) ? { value } : undefined),
   isValue: isKey,
 };
+
+/** Each key is trusted for the log until a key list retires it. */
+export function verifierKeyOptions(help: string) {
+  return { '--verifier-key <vkey>': repeatable(help) };
+}
 
 /** Creates the repeatable `--verifier-key` option. Each key is trusted for the log until a key list retires it. */
 export function verifierKeyOption(description: string): Option {

@@ -23,6 +23,11 @@ interface GivenTrust {
   readonly witnessPolicy: WitnessPolicy | undefined;
 }
 
+export const WITNESS_POLICY = {
+  '--witness-policy <file>':
+    'witnesses that must have cosigned (c2sp.org/tlog-policy); its log lines can replace --verifier-key',
+} as const;
+
 export function witnessPolicyOption(): Option {
   return new Option(
     '--witness-policy <file>',

@@ -13,3 +13,9 @@ export function instanceOption(context: CliContext): Option {
 export function jsonOption(): Option {
   return new Option('--json', 'print JSON');
 }
+
+export const REASON = {
+  '--reason <text>': { help: 'reason to record in the audit log', required: true },
+} as const;
+
+export const OUT = { '--out <file>': 'output file (default: standard output)' } as const;

@@ -4,9 +4,10 @@ import type { Readable, Writable } from 'node:stream';
 import type { Command } from 'commander';
 import type { connectControl } from '../../client/control-client.ts';
 import type { Confirmation__Output } from '../../proto/gen/lastmile/v1/Confirmation.ts';
+import type { Omission } from './omissions.ts';
 
 export interface CliContext {
-  readonly stdout: Writable & { readonly isTTY?: boolean };
+  readonly stdout: Writable & { readonly isTTY?: boolean; readonly columns?: number };
   readonly stderr: Writable & { readonly isTTY?: boolean; readonly columns?: number };
   readonly stdin: Readable & { readonly isTTY?: boolean };
   readonly env: Readonly<Record<string, string | undefined>>;
@@ -23,6 +24,10 @@ export interface CliContext {
   readonly onStaleness?: (warning: string) => void;
   /** Set by `runCli`. Prints a warning on standard error, once; with `--json`, under `warnings` when the command ends. */
   readonly warn?: (warning: string) => void;
+  /** Set by the runner. Adds to what the result leaves out, and replaces an earlier omission of the same things. */
+  readonly omit?: (omission: Omission) => void;
+  /** Set by `runCli`. Reports on standard error what a JSON array, which can get no new key, leaves out. */
+  readonly onOmissions?: (omissions: readonly Omission[]) => void;
   /** Set by `runCli`. Tells a terminal how far a long command is; progress.ts lists those commands. */
   readonly onProgress?: (detail: string) => void;
 }

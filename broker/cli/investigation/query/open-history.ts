@@ -7,8 +7,9 @@ import { intercepted, withOrigin } from '../../../audit/query/multi-log.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
 import { LastmileError } from '../../../client/transport/errors.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
-import { collect } from '../../input/arguments.ts';
+import { collect, repeatable } from '../../input/arguments.ts';
 import { logFromBroker, logFromDirectory, toLogReadError } from '../../input/log-entries.ts';
+import type { Connection } from '../../runner/connections.ts';
 import {
   flagsForOtherBroker,
   listedBrokers,
@@ -45,6 +46,21 @@ export function withLogOptions(command: Command, context: CliContext): Command {
     .option('--index <file>', "store the copy's index in this file, to speed up later queries");
   return withConnection(command, context, 30);
 }
+
+export const ALSO = {
+  '--also <log>': repeatable(
+    "another log to include, such as another broker's or one from before a restore: host:port of a control listener, a client profile, or a directory (must contain a slash); repeatable",
+  ),
+};
+
+/** Reads the logs of the client profile's brokers, or a copy that `--directory` names. */
+export const HISTORY: Connection<HistoryFlags, OpenHistory> = {
+  addOptions: withLogOptions,
+  open: (context, flags, use, command) => withHistory(context, flags, command, use),
+};
+
+/** Like `HISTORY`, for a command that needs a running broker. */
+export const LIVE_HISTORY: Connection<HistoryFlags, OpenHistory> = { ...HISTORY, addOptions: withConnection };
 
 export function alsoOption(): Option {
   return new Option(

@@ -1,0 +1,105 @@
+/** Prints a command's result in the chosen format, together with what it leaves out. */
+
+import { writeOutput } from '../input/files.ts';
+import type { CliContext } from '../shared/context.ts';
+import { type Omission, omissionLines } from '../shared/omissions.ts';
+import { json, printable, printableLines, write } from '../shared/output.ts';
+
+type Piece = string | Uint8Array;
+/** Strings are escaped for terminals, and bytes are exact. An iterable is written piece by piece. */
+export type Output = Piece | Iterable<Piece> | AsyncIterable<Piece>;
+
+type View<Result, Input, Shown> = (result: Result, input: Input) => Shown | Promise<Shown>;
+
+export interface Views<Result, Input> {
+  /** The result for people. */
+  readonly text?: View<Result, Input, Output>;
+  /** Replaces `text` on a terminal, with about one screen. It gives the command `--details`. */
+  readonly brief?: View<Result, Input, string>;
+  /** The value that `--json` prints. By default, the result itself. Undefined prints nothing. */
+  readonly json?: View<Result, Input, unknown>;
+  /** The values of `--format` that are for programs. With any other value, `text` prints the result. */
+  readonly formats?: Readonly<Record<string, View<Result, Input, Output>>>;
+  /** Selects the format, if more than `--json` and `--format` does. */
+  readonly format?: (input: Input) => string;
+  /** The command's product, such as a signature. It goes to `--out`, or to standard output unless `--json` is given. */
+  readonly data?: View<Result, Input, Output | undefined>;
+  /** Sends the formatted result itself to `--out`, as a report does. */
+  readonly printsToOut?: true;
+  /** Makes the file of `--out` readable only by its owner. */
+  readonly isPrivate?: true;
+  /** Called after any streamed output has ended. A count of 0 is no omission. */
+  readonly omissions?: (result: Result, input: Input) => readonly Omission[];
+}
+
+interface OutputFlags {
+  readonly json?: boolean;
+  readonly format?: string;
+  readonly out?: string;
+  readonly details?: boolean;
+}
+
+interface Printing<Result, Input> {
+  readonly views: Views<Result, Input>;
+  readonly input: Input;
+  readonly context: CliContext;
+  readonly flags: OutputFlags;
+  readonly omissions: () => readonly Omission[];
+}
+
+export async function printResult<Result, Input>(
+  result: Result,
+  printing: Printing<Result, Input>,
+): Promise<void> {
+  const { views, input, context, flags } = printing;
+  const format = flags.json === true ? 'json' : (views.format?.(input) ?? flags.format ?? 'text');
+  const mode = views.isPrivate ? 0o600 : 0o644;
+  if (flags.out !== undefined || format !== 'json') {
+    const data = await views.data?.(result, input);
+    if (data !== undefined) await writeOutput(context, flags.out, bytesOf(data), mode);
+  }
+  const file = views.printsToOut && flags.out !== '-' ? flags.out : undefined;
+  await writeOutput(context, file, formatted(result, format, file, printing), mode);
+  if (file !== undefined && flags.json !== true) await write(context.stderr, `wrote ${printable(file)}\n`);
+}
+
+async function* formatted<Result, Input>(
+  result: Result,
+  format: string,
+  file: string | undefined,
+  printing: Printing<Result, Input>,
+): AsyncIterable<Uint8Array> {
+  if (format === 'json') return yield* bytesOf(await jsonText(result, printing));
+  const { views, input, context, flags, omissions } = printing;
+  const isBrief =
+    context.stdout.isTTY === true &&
+    file === undefined &&
+    flags.details !== true &&
+    flags.format === undefined;
+  const forPeople = (isBrief ? views.brief : undefined) ?? views.text;
+  const view = views.formats?.[format] ?? forPeople;
+  yield* bytesOf((await view?.(result, input)) ?? '');
+  const lines = omissionLines(omissions());
+  const isText = view === forPeople && views.data === undefined;
+  if (isText) yield* bytesOf(lines);
+  else if (lines !== '') await write(context.stderr, lines);
+}
+
+async function jsonText<Result, Input>(result: Result, printing: Printing<Result, Input>): Promise<string> {
+  const { views, input, context } = printing;
+  const value = views.json === undefined ? result : await views.json(result, input);
+  const text = value === undefined ? '' : json(value);
+  const omissions = printing.omissions();
+  if (omissions.length === 0) return text;
+  // Parsed again, because a protobuf message has its own `toJSON`.
+  if (text.startsWith('{')) return json({ ...JSON.parse(text), omissions });
+  context.onOmissions?.(omissions);
+  return text;
+}
+
+async function* bytesOf(output: Output): AsyncIterable<Uint8Array> {
+  const pieces = typeof output === 'string' || output instanceof Uint8Array ? [output] : output;
+  for await (const piece of pieces) {
+    if (piece.length > 0) yield typeof piece === 'string' ? Buffer.from(printableLines(piece)) : piece;
+  }
+}
