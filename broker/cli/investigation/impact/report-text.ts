@@ -5,7 +5,7 @@ import type { Expiring, ImpactReport } from '../../../incident/impact/report.ts'
 import { plainText } from '../../document/builders.ts';
 import { formatCount as number } from '../../document/format.ts';
 import { conclusionOf } from './conclusion.ts';
-import { fittedTable, list, paragraph, wrappedFields } from './layout.ts';
+import { fittedTable, list, paragraph, wrappedFields } from '../../shared/layout.ts';
 import { changesIn, mustBeWithdrawn, nextSteps } from './next-steps.ts';
 import { STATUS_LABELS, second, type Table, tablesOf } from './tables.ts';
 

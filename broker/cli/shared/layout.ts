@@ -1,7 +1,7 @@
 /** Lays out paragraphs, fields, tables and commands in 100 columns, without dropping any text. */
 
-import { shellWord } from '../../../common/command-hint.ts';
-import { printable, table } from '../../shared/output.ts';
+import { shellWord } from '../../common/command-hint.ts';
+import { printable, table } from './output.ts';
 
 const COLUMNS = 100;
 const COMMAND_INDENT = '      ';
@@ -61,17 +61,18 @@ export function fittedTable(head: readonly string[], rows: readonly (readonly st
   return [undefined, ...rows].map((row, i) => `  ${lines[i]}\n${below(row).join('')}`).join('');
 }
 
-/** A command at the end of an item gets its own lines. */
 export function list(title: string, items: readonly string[]): string {
-  const texts = items.map((item) => {
-    const [, text = item, command] = /^(.*?:) `(lastmile .*)`$/s.exec(item) ?? [];
-    return paragraph('  - ', text) + (command === undefined ? '' : commandLines(printable(command)));
-  });
-  return items.length === 0 ? '' : `${title}\n${texts.join('')}`;
+  return items.length === 0 ? '' : `${title}\n${items.map((item) => listItem(item)).join('')}`;
+}
+
+/** A command at the end of an item gets its own lines. @param shorten applies to the text before that command */
+export function listItem(item: string, shorten = (text: string): string => text): string {
+  const [, text = item, command] = /^(.*?:) `(lastmile .*)`$/s.exec(item) ?? [];
+  return paragraph('  - ', shorten(text)) + (command === undefined ? '' : commandLines(printable(command)));
 }
 
 /** Uses the shell's line continuation, so the lines can be pasted. Indenting the rest of a split word would end it. */
-function commandLines(command: string): string {
+export function commandLines(command: string): string {
   const fits = (line: string): boolean => widthOf(line) <= COMMAND_COLUMNS;
   const words = (command.match(/(?:\\'|'[^']*'|[^ '])+/g) ?? []).map((word) => {
     if (fits(word)) return word;

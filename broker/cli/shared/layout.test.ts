@@ -1,6 +1,6 @@
 import { execFileSync } from 'node:child_process';
 import { expect, it } from 'vitest';
-import { lastmile } from '../../../common/command-hint.ts';
+import { lastmile } from '../../common/command-hint.ts';
 import { fittedTable, list } from './layout.ts';
 
 const widest = (text) => Math.max(...text.split('\n').map(({ length }) => length));
