@@ -1,7 +1,7 @@
 import { execFileSync } from 'node:child_process';
 import { expect, it } from 'vitest';
 import { lastmile } from '../../common/command-hint.ts';
-import { fittedTable, list } from './layout.ts';
+import { fittedTable, list, prose } from './layout.ts';
 
 const widest = (text) => Math.max(...text.split('\n').map(({ length }) => length));
 
@@ -24,4 +24,13 @@ it('moves a column that does not fit below its row, and keeps all of its text', 
   expect(widest(text)).toBeLessThanOrEqual(100);
   expect(text).toMatch(/^ {2}ENTRY +DIGEST\n {2}#1 +f{64}\n {4}WORKLOAD:/);
   expect(text.replace(/\s/g, '')).toContain(id);
+});
+
+it('gives a long command inside a sentence its own lines, which a shell can read', () => {
+  const name = `${'long/'.repeat(30)}it's \`x\``;
+  const text = prose('  ', `Run ${lastmile`findings show ${name}`}, then wait.`);
+  const [, pasted] = /^ {2}Run\n(.*)\n {2}then wait\.\n$/s.exec(text);
+  expect(widest(text)).toBeLessThanOrEqual(100);
+  const words = execFileSync('sh', ['-c', `lastmile() { printf '%s\\n' "$@"; }\n${pasted}`]).toString();
+  expect(words).toBe(`findings\nshow\n${name}\n`);
 });

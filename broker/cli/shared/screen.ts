@@ -1,6 +1,7 @@
 /** Fits a report on one screen: its gaps, its conclusion, and as much of each list as there is room for. */
 
-import { listItem, paragraph, wrappedFields } from './layout.ts';
+import { listItem, prose, wordsOf, wrappedFields } from './layout.ts';
+import { printable } from './output.ts';
 
 export interface ScreenList {
   readonly title: string;
@@ -24,9 +25,9 @@ export interface Screen {
 }
 
 const SCREEN_LINES = 36;
-const MAX_GAPS = 3;
-/** About five lines, and three. */
-const PARAGRAPH_LENGTH = 420;
+const FEW = 3;
+/** About six lines, and three. */
+const PARAGRAPH_LENGTH = 500;
 const ITEM_LENGTH = 280;
 const LEAD = 'Conclusion: ';
 
@@ -35,8 +36,10 @@ export function screenText(screen: Screen): string {
     .filter(({ items }) => items.length > 0)
     .map((list) => ({ ...list, shown: list.least ?? 1 }));
   const head = headText(screen);
-  const summary = wrappedFields((screen.summary ?? []).map(([name, value]) => [name, cut(value, ITEM_LENGTH)]));
-  const foot = paragraph('', `--details adds ${screen.details}.`, 2);
+  const summary = wrappedFields(
+    (screen.summary ?? []).map(([name, value]) => [name, cut(value, ITEM_LENGTH)]),
+  );
+  const foot = prose('', `--details adds ${screen.details}.`, 2);
   const text = (): string => [head, ...lists.map(listText), summary, foot].filter(Boolean).join('\n');
   // The lists take turns, so that a long one cannot crowd out the others.
   for (let turn = 0; turn < SCREEN_LINES; turn++) {
@@ -48,39 +51,58 @@ export function screenText(screen: Screen): string {
   return text();
 }
 
-/** Names the first few distinct values, as in `a, b, c and 12 more`. */
-export function someOf(names: Iterable<string>, most = 3): string {
+/** Names the first few distinct values, as in `a, b, c and 12 more`. @param total their number, if `names` has only some */
+export function someOf(names: Iterable<string>, most: number = FEW, total?: number): string {
   const all = [...new Set(names)];
-  const shown = all.slice(0, most).join(', ');
-  return all.length > most ? `${shown} and ${all.length - most} more` : shown;
+  const shown = all.slice(0, most);
+  const rest = (total ?? all.length) - shown.length;
+  return rest > 0 ? `${shown.join(', ')} and ${rest} more` : shown.join(', ');
+}
+
+/** Groups rows into items such as `canary (12)`, largest first. A row without a count is one. */
+export function tally<Row extends object>(rows: readonly Row[], nameOf: (row: Row) => string): string[] {
+  const countOf = (row: Row): number => ('count' in row ? Number(row.count) : 1);
+  return [...Map.groupBy(rows, nameOf)]
+    .map(([name, own]) => ({ name, count: own.reduce((sum, row) => sum + countOf(row), 0) }))
+    .sort((a, b) => b.count - a.count)
+    .map(({ name, count }) => `${name} (${count.toLocaleString('en-US')})`);
+}
+
+/** Returns the first few distinct lines, and one that counts the others. */
+export function firstLines(lines: readonly string[]): string[] {
+  const all = [...new Set(lines)];
+  return all.length > FEW ? [...all.slice(0, FEW), more(all.length - FEW)] : all;
 }
 
 function headText({ gaps = [], conclusion }: Screen): string {
-  const distinct = [...new Set(gaps)];
-  const shown = distinct.slice(0, MAX_GAPS).map((gap) => cut(gap, ITEM_LENGTH));
-  if (distinct.length > MAX_GAPS) shown.push(more(distinct.length - MAX_GAPS));
   return [
-    ...shown.map((gap) => paragraph('INCOMPLETE: ', gap)),
+    ...firstLines(gaps).map((gap) => prose('INCOMPLETE: ', cut(gap, ITEM_LENGTH))),
     ...conclusion
       .filter(Boolean)
-      .map((text, i) => paragraph((i === 0 ? LEAD : '').padEnd(LEAD.length), cut(text, PARAGRAPH_LENGTH))),
+      .map((text, i) => prose((i === 0 ? LEAD : '').padEnd(LEAD.length), cut(text, PARAGRAPH_LENGTH))),
   ].join('');
 }
 
 function listText({ title, items, shown }: ScreenList & { readonly shown: number }): string {
-  const lines = items.slice(0, shown).map((item) => listItem(item, (text) => cut(text, ITEM_LENGTH)));
+  const lines = items
+    .slice(0, shown)
+    .map((item) => listItem(item, (prefix, text) => prose(prefix, cut(text, ITEM_LENGTH))));
   const rest = items.length > shown ? `  ${more(items.length - shown)}\n` : '';
-  return `${paragraph('', title, 4)}${lines.join('')}${rest}`;
+  return `${prose('', title, 4)}${lines.join('')}${rest}`;
 }
 
 function more(count: number): string {
   return `and ${count} more; --details lists them`;
 }
 
-/** Cuts between words, and outside backticks, so that no part of a name or command passes for the whole. */
+/** Cuts between words, so that no part of a name or command passes for the whole. */
 function cut(text: string, length: number): string {
-  if (text.length <= length) return text;
-  const mark = ' [more in --details]';
-  const words = text.slice(0, length - mark.length).replace(/ \S*$/, '');
-  return words.replace(/ ?`lastmile[^`]*$/, '') + mark;
+  if (printable(text).length <= length) return text;
+  const mark = '[more in --details]';
+  let kept = '';
+  for (const word of wordsOf(printable(text))) {
+    if (kept.length + word.length + mark.length >= length) break;
+    kept += `${word} `;
+  }
+  return kept + mark;
 }

@@ -8,13 +8,13 @@ import { severityOf } from '../../../incident/anomaly/severity.ts';
 import type { AnomalyFinding__Output } from '../../../proto/gen/lastmile/v1/AnomalyFinding.ts';
 import type { ListFindingsResponse__Output } from '../../../proto/gen/lastmile/v1/ListFindingsResponse.ts';
 import { patternText, responseText, severityText } from '../../document/finding-text.ts';
-import { paragraph, wrappedFields } from '../../shared/layout.ts';
 import { brokerQueries } from '../../investigation/query/broker-queries.ts';
 import { withCluster } from '../../investigation/query/cluster.ts';
 import type { Broker } from '../../investigation/query/cluster-client.ts';
 import { type ConnectionFlags, withConnection } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { isDenial } from '../../shared/denied-request.ts';
+import { paragraph, wrappedFields } from '../../shared/layout.ts';
 import { json, printable, write } from '../../shared/output.ts';
 import { addExpectedFindings } from './expected-findings.ts';
 
