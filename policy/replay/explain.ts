@@ -35,7 +35,8 @@ export function describeRuleDenial(rule: string, missing?: readonly string[]): s
   return rule === '' ? 'no rule allows it' : `the rule ${rule} denies it`;
 }
 
-const SHOWN_VERDICTS = 20;
+/** The caller of `explainText` reports any further rules as omitted. */
+export const SHOWN_VERDICTS = 20;
 
 /** @param hasAllRules false if `considered` may omit rules of the policy */
 export function explainText(explained: ExplainedRequest, hasAllRules = true): string {
@@ -54,8 +55,6 @@ export function explainText(explained: ExplainedRequest, hasAllRules = true): st
     const whom = verdict.forSubject === true ? 'for the subject, ' : '';
     lines.push(`  ${verdict.effect.padEnd(5)} ${verdict.rule}  ${whom}${finding}`);
   }
-  const rest = considered.length - SHOWN_VERDICTS;
-  if (rest > 0) lines.push(`  and ${rest} more ${rest === 1 ? 'rule' : 'rules'}, further from matching`);
   return `${lines.join('\n')}\n`;
 }
 

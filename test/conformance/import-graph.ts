@@ -123,7 +123,7 @@ const IMPORTERS: Record<string, string[]> = {
       'init/',
       'pin/',
       'policy/overlay-policy.ts',
-      'policy/policy.ts',
+      'policy/policy-check.ts',
       'restore.ts',
       'serve.ts',
       'status/certificates.ts',

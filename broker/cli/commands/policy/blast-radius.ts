@@ -10,17 +10,14 @@ import { matchesPattern, spiffeIdSegments } from '../../../../policy/rule/patter
 import { spiffeIdOrUndefined } from '../../../../policy/rule/scope.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { seconds } from '../../input/arguments.ts';
-import { type Access, reviewedPolicy, section } from '../../investigation/query/reviewed-policy.ts';
-import { type ConnectionFlags, withConnection, withControlClient } from '../../shared/connection.ts';
+import { type Access, reviewedPolicy } from '../../investigation/query/reviewed-policy.ts';
+import { CONTROL } from '../../runner/connections.ts';
+import { commandsOf } from '../../runner/runner.ts';
 import type { CliContext } from '../../shared/context.ts';
-import { json, printable, write } from '../../shared/output.ts';
+import { printable, table } from '../../shared/output.ts';
+import { omitFromText } from './text-cuts.ts';
 
-interface Flags extends ConnectionFlags {
-  /** Seconds. */
-  readonly within?: number;
-  readonly policy?: string;
-}
-
+const MAX_ROWS = 50;
 const MAX_SECONDS = 7 * 86_400;
 /** Irreversible harm comes first: a disclosed plaintext or data key cannot be revoked. */
 const BY_SEVERITY = new Set([
@@ -33,33 +30,35 @@ const BY_SEVERITY = new Set([
 ]);
 
 export function addBlastRadius(policy: Command, context: CliContext): void {
-  const command = policy
-    .command('blast-radius')
-    .summary('estimate the damage that a compromised workload could do')
-    .description(
+  commandsOf(policy, context)('blast-radius', {
+    summary: 'estimate the damage that a compromised workload could do',
+    description:
       "Show an upper bound on the operations that an attacker with a workload's identity could perform in the next hour. It accounts for rules, existing keys, freezes and granted approvals. Requires a role that can read the whole audit log.",
-    )
-    .argument('<workload...>', 'SPIFFE ID of each workload')
-    .option('--within <duration>', 'length of the period, up to 7d; default 1h', seconds)
-    .option('--policy <file>', 'evaluate this policy instead of the active one')
-    .addHelpText(
-      'after',
-      '\nExample:\n  lastmile policy blast-radius spiffe://example.org/ns/payments/sa/api\n',
-    )
-    .action(async (names: readonly string[], flags: Flags) => {
-      const { within = 3600 } = flags;
+    arguments: { '<workload...>': 'SPIFFE ID of each workload' },
+    options: {
+      '--within <duration>': { help: 'length of the period, up to 7d; default 1h', parse: seconds },
+      '--policy <file>': 'evaluate this policy instead of the active one',
+    },
+    examples: ['lastmile policy blast-radius spiffe://example.org/ns/payments/sa/api'],
+    connection: CONTROL,
+    prepare({ args, flags: { within = 3600 } }) {
       if (within > MAX_SECONDS) throw new CliError(EXIT.usage, '--within is at most 7d');
-      const ids = names.map(workloadId);
-      const access = await withControlClient(context, flags, (client) => client.audit('GetAccess', {}));
+      return { within, ids: args.workload.map(workloadId) };
+    },
+    async run(client, { flags, prepared: { within, ids } }) {
+      const access = await client.audit('GetAccess', {});
       const { loaded, hash } = await reviewedPolicy(context, flags.policy, access);
       const permissions = new Permissions(loaded, access.abilities);
       const period = { from: Date.parse(access.now), to: Date.parse(access.now) + within * 1000 };
       const workloads = ids.map((id) => radiusOf(id, permissions, access, period));
-      const report = { policy: hash, from: access.now, to: new Date(period.to).toISOString(), workloads };
-      const text = `${report.from} to ${report.to}, policy ${hash}\n${workloads.map(radiusText).join('')}\nThe bounds assume that all limits are unused. Rows with the same rule may share a limit.\n`;
-      await write(context.stdout, flags.json === true ? json(report) : text);
-    });
-  withConnection(command, context);
+      return { policy: hash, from: access.now, to: new Date(period.to).toISOString(), workloads };
+    },
+    text: ({ from, to, policy: hash, workloads }, { context }) => [
+      `${from} to ${to}, policy ${hash}\n`,
+      ...workloads.map((radius) => radiusText(context, radius)),
+      '\nThe bounds assume that all limits are unused. Rows with the same rule may share a limit.\n',
+    ],
+  });
 }
 
 function workloadId(text: string): SpiffeId {
@@ -100,14 +99,13 @@ function radiusOf(id: SpiffeId, permissions: Permissions, access: Access, period
   return { workload: id.id, roles, alone, approved, withApprovers, stopped };
 }
 
-function radiusText({
-  workload,
-  roles,
-  alone,
-  approved,
-  withApprovers,
-  stopped,
-}: ReturnType<typeof radiusOf>): string {
+function radiusText(context: CliContext, radius: ReturnType<typeof radiusOf>): string {
+  const { workload, roles, alone, approved, withApprovers, stopped } = radius;
+  function section<Row>(title: string, head: string[], rows: Row[], cells: (row: Row) => string[]): string {
+    if (rows.length === 0) return '';
+    omitFromText(context, `rows of "${title}" for ${workload}`, rows, MAX_ROWS);
+    return `\n${title} (${rows.length}):\n${table(head, rows.slice(0, MAX_ROWS).map(cells))}`;
+  }
   const head = ['OPERATION', 'KEY', 'AT MOST', 'OPEN', 'RULE', 'ONLY WITH'];
   const cells = ({
     operation,

@@ -2,7 +2,7 @@
 
 import { InvalidArgumentError } from 'commander';
 import type { Attested } from '../../../../policy/names/attested.ts';
-import { type ExplainedRequest, explainText } from '../../../../policy/replay/explain.ts';
+import type { ExplainedRequest } from '../../../../policy/replay/explain.ts';
 import { decodeInputs } from '../../../../policy/replay/replay-inputs.ts';
 import type { EntryDraft } from '../../../audit/entry/entry.ts';
 import { lastmile } from '../../../common/command-hint.ts';
@@ -11,13 +11,27 @@ import type { ExplainPolicyResponse__Output } from '../../../proto/gen/lastmile/
 import { type Cluster, withCluster } from '../../investigation/query/cluster.ts';
 import type { ConnectionFlags } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
-import { fields, json, printable, write } from '../../shared/output.ts';
+import { fields } from '../../shared/output.ts';
 
-export interface EntryReference {
+interface EntryReference {
   /** For a counted request, the entry of the first similar denial, if there is one. */
   readonly leaf: number | undefined;
   readonly origin: string | undefined;
   readonly isCounted: boolean;
+}
+
+interface LoggedRequest {
+  readonly leaf: number;
+  readonly origin: string;
+  readonly isCounted: boolean;
+  readonly entry: EntryDraft & { time: string };
+}
+
+export interface Explanation {
+  readonly explained: ExplainedRequest;
+  readonly logged?: LoggedRequest;
+  /** Says what the audit log lacks. It is thrown once the explanation is printed. */
+  readonly incomplete?: CliError;
 }
 
 export function entryReference(text: string): EntryReference {
@@ -34,10 +48,10 @@ export async function explainEntry(
   context: CliContext,
   flags: ConnectionFlags,
   { leaf, origin, isCounted }: EntryReference,
-): Promise<void> {
+): Promise<Explanation> {
   if (leaf === undefined) throw onlyCounted(undefined);
   const page = await withCluster(context, flags, (cluster) => readEntry(cluster, leaf, origin));
-  const entry: EntryDraft & { time: string } = JSON.parse(String(page.entries[0]!.entry));
+  const entry: LoggedRequest['entry'] = JSON.parse(String(page.entries[0]!.entry));
   if (entry.kind === 'refusals') throw onlyCounted(entry.detail?.['first']);
   if (entry.kind !== 'key-use')
     throw new CliError(
@@ -46,17 +60,14 @@ export async function explainEntry(
     );
   if (!page.explanation)
     throw new CliError(EXIT.failed, `${page.origin} runs an older version, which cannot explain entries`);
-  const explained = explainedOf(page.explanation);
-  const heading = `${leaf}@${page.origin}, ${entry.time}${isCounted ? ' (an earlier request)' : ''}`;
-  await write(
-    context.stdout,
-    flags.json === true
-      ? json({ ...explained, origin: page.origin, counted: isCounted, entry })
-      : `${printable(explainText(explained, false), '\n')}\n${requestText(heading, entry)}`,
-  );
-  if (isCounted) throw onlyCounted(leaf);
-  if (page.explanation.gap)
-    throw new CliError(EXIT.incomplete, `the explanation is incomplete: ${page.explanation.gap}`);
+  const found = {
+    explained: explainedOf(page.explanation),
+    logged: { leaf, origin: page.origin, isCounted, entry },
+  };
+  if (isCounted) return { ...found, incomplete: onlyCounted(leaf) };
+  const { gap } = page.explanation;
+  if (!gap) return found;
+  return { ...found, incomplete: new CliError(EXIT.incomplete, `the explanation is incomplete: ${gap}`) };
 }
 
 export function explainedOf(response: ExplainPolicyResponse__Output): ExplainedRequest {
@@ -106,7 +117,7 @@ function onlyCounted(first: unknown): CliError {
   });
 }
 
-function requestText(heading: string, entry: EntryDraft): string {
+export function requestText({ leaf, origin, isCounted, entry }: LoggedRequest): string {
   const { subject, operation, key, algorithm } = entry;
   const attested = entry.attested as Attested | undefined;
   const inputs = decodeInputs(entry.inputs)?.decisionInputs;
@@ -117,7 +128,7 @@ function requestText(heading: string, entry: EntryDraft): string {
     );
   const evidence = [attested?.evidence ?? [], attested?.onBehalfOf?.evidence ?? []].flat();
   return fields([
-    ['entry', heading],
+    ['entry', `${leaf}@${origin}, ${entry.time}${isCounted ? ' (an earlier request)' : ''}`],
     ['workload', subject],
     ['on behalf of', attested?.onBehalfOf?.subject],
     ['request', [operation, key, algorithm].filter(Boolean).join(' ')],

@@ -6,9 +6,10 @@ import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { replaceFile } from '../../../common/fs/replace-file.ts';
 import { policyHash, readPolicyFile } from '../../../server/policy/history.ts';
-import { type ConnectionFlags, withControlClient } from '../../shared/connection.ts';
+import type { Input } from '../../runner/runner.ts';
+import type { ConnectionFlags } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
-import { json, printable, write } from '../../shared/output.ts';
+import { printable } from '../../shared/output.ts';
 import { applyCommand, readOverlay } from '../../site/overlay.ts';
 import { stepsText } from '../../site/remaining-steps.ts';
 import { askSite, isStoredPolicy, mustPropose, platformDocument } from '../../site/site.ts';
@@ -25,58 +26,37 @@ interface OverlayPolicy {
 
 /** Makes no request unless the instance is an overlay. */
 export async function overlayPolicy(
-  context: CliContext,
-  flags: ConnectionFlags,
+  client: ControlClient,
+  { context, flags }: Input<unknown, ConnectionFlags>,
 ): Promise<OverlayPolicy | undefined> {
   if (readOverlay(resolve(context.cwd, flags.instance)) === undefined) return undefined;
-  return withControlClient(context, flags, async (client) => {
-    const site = await askSite(context, flags.instance, client);
-    if (site.overlay === undefined) return undefined;
-    const { content: active, recoveryHold } = await client.admin('GetPolicy', {});
-    const file = site.config.policy;
-    const isFileAuthoritative = !mustPropose(site, platformDocument(active));
-    return {
-      file,
-      content: await readPolicyFile(file),
-      apply: applyCommand(site.overlay),
-      isFileAuthoritative,
-      recoveryHold,
-    };
-  });
+  const site = await askSite(context, flags.instance, client);
+  if (site.overlay === undefined) return undefined;
+  const { content: active, recoveryHold } = await client.admin('GetPolicy', {});
+  const file = site.config.policy;
+  const isFileAuthoritative = !mustPropose(site, platformDocument(active));
+  return {
+    file,
+    content: await readPolicyFile(file),
+    apply: applyCommand(site.overlay),
+    isFileAuthoritative,
+    recoveryHold,
+  };
 }
-
-type ActivateFlags = ConnectionFlags & { readonly hash: string; readonly detach?: boolean };
 
 /** The pod cannot write its policy file, so a rollback goes through the overlay. */
-export async function restoreInOverlay(
-  context: CliContext,
-  flags: ActivateFlags,
-  overlay: OverlayPolicy,
-): Promise<void> {
+export async function restoreInOverlay(client: ControlClient, hash: string, overlay: OverlayPolicy) {
   const { file } = overlay;
-  const changed = policyHash(overlay.content) !== flags.hash;
-  await withControlClient(context, flags, async (client) => {
-    const { content } = await client.admin('GetPolicy', { policyHash: flags.hash });
-    if (!(await isStoredPolicy(client, overlay.content))) {
-      throw new CliError(EXIT.failed, `${file} has edits that were never active, so nothing was changed`, {
-        advice: `move them elsewhere, or discard them with ${lastmile`policy show --out ${file}`}`,
-      });
-    }
-    await replaceFile(file, content);
-  });
+  const { content } = await client.admin('GetPolicy', { policyHash: hash });
+  if (!(await isStoredPolicy(client, overlay.content))) {
+    throw new CliError(EXIT.failed, `${file} has edits that were never active, so nothing was changed`, {
+      advice: `move them elsewhere, or discard them with ${lastmile`policy show --out ${file}`}`,
+    });
+  }
+  await replaceFile(file, content);
   const nextSteps = [overlay.apply];
   const text = `Wrote the policy to ${printable(file)}.\n${stepsText(new Set(nextSteps))}`;
-  await write(context.stdout, flags.json ? json({ policyHash: flags.hash, nextSteps, changed }) : text);
-}
-
-export async function recordActivation(
-  context: CliContext,
-  flags: ActivateFlags,
-  { file }: OverlayPolicy,
-): Promise<void> {
-  const update = lastmile`policy show --out ${file}`;
-  if (flags.detach) return context.warn?.(`when the rollout completes, run ${update}`);
-  await withControlClient(context, flags, (client) => recordInOverlay(context, client, file, flags.hash));
+  return { text, outcome: { policyHash: hash, nextSteps, changed: policyHash(overlay.content) !== hash } };
 }
 
 /** After an activation by hash, updates the file unless it has other edits. */
@@ -99,11 +79,12 @@ export async function recordInOverlay(
 
 /** Warns if the instance has a policy file that the broker does not read. @throws CliError if it is an overlay's */
 export async function checkReloaded(
-  context: CliContext,
-  flags: ConnectionFlags,
+  client: ControlClient,
+  input: Input<unknown, ConnectionFlags>,
   activeHash: string,
 ): Promise<void> {
-  const overlay = await overlayPolicy(context, flags);
+  const { context, flags } = input;
+  const overlay = await overlayPolicy(client, input);
   if (overlay === undefined) {
     const file = resolve(context.cwd, flags.instance, 'policy.yaml');
     const content = await readPolicyFile(file).catch(() => undefined);

@@ -1,6 +1,6 @@
 /** Defines `lastmile policy simulate` and `policy suggest`, which replay a broker's audit log or a copy of it. */
 
-import { type Command, Option } from 'commander';
+import type { Command } from 'commander';
 import { Simulation, type SimulationReport } from '../../../../policy/replay/replay.ts';
 import { SuggestionBuilder } from '../../../../policy/replay/suggest.ts';
 import type { Entry } from '../../../audit/entry/entry-format.ts';
@@ -11,31 +11,44 @@ import { acceptsLoss, lostHistoryAfter, restoreIn } from '../../../audit/query/l
 import { mergeByTime } from '../../../audit/query/multi-log.ts';
 import type { AcceptedGap, Coverage, LogLoss, LogQueries, LogStart } from '../../../audit/query/queries.ts';
 import { collect } from '../../input/arguments.ts';
-import { writeOutput } from '../../input/files.ts';
 import { entriesSince, withReadProgress } from '../../input/log-entries.ts';
 import { policyOf } from '../../input/policy-file.ts';
 import { timeOrAgo } from '../../input/time.ts';
 import { incompleteText, requireComplete } from '../../investigation/query/gap-output.ts';
 import { originOfFiles } from '../../investigation/query/log-copy.ts';
 import {
-  alsoOption,
+  ALSO,
   type HistoryFlags,
+  LIVE_HISTORY,
+  type OpenHistory,
   selectsOneBroker,
-  withHistory,
 } from '../../investigation/query/open-history.ts';
 import type { OpenLog } from '../../investigation/query/open-log.ts';
-import { withConnection } from '../../shared/connection.ts';
+import type { Connection } from '../../runner/connections.ts';
+import { commandsOf, type Input } from '../../runner/runner.ts';
+import { OUT } from '../../shared/common-options.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { identify, type MemberAnswer } from '../../shared/members.ts';
-import { fields, json, printable, table, write } from '../../shared/output.ts';
+import type { FlagsOf } from '../../shared/options.ts';
+import { fields, printable, table } from '../../shared/output.ts';
+import { omitFromText } from './text-cuts.ts';
 
-interface ReplayFlags extends HistoryFlags {
-  readonly since: string;
-}
+/** A replay reads the entries themselves, and so needs no index of an archive. */
+const ENTRIES: Connection<HistoryFlags, OpenHistory> = {
+  ...LIVE_HISTORY,
+  open: (context, flags, use, command) =>
+    LIVE_HISTORY.open(context, { ...flags, skipsArchives: true }, use, command),
+};
 
-interface SuggestFlags extends ReplayFlags {
-  readonly workload: readonly string[];
-  readonly out?: string;
+const DIRECTORY = {
+  '--directory <dir>':
+    "read the audit log from this directory (the broker's or a copy) instead of calling the broker",
+};
+
+/** A function, because the default depends on the current time. */
+function periodOptions() {
+  const help = 'start of the period: RFC 3339 with an offset, or an age such as 12h or 30d';
+  return { '--since <time>': { help, parse: timeOrAgo, default: timeOrAgo('30d'), defaultText: '30d' } };
 }
 
 export function addPolicyReplays(policy: Command, context: CliContext): void {
@@ -44,81 +57,81 @@ export function addPolicyReplays(policy: Command, context: CliContext): void {
 }
 
 function addSimulate(policy: Command, context: CliContext): void {
-  const command = policy
-    .command('simulate')
-    .description(
+  commandsOf(policy, context)('simulate', {
+    description:
       'Replay logged requests against a new policy. Lists the decisions that would change by workload, key and rule, with their audit entries. Limits are counted from the first replayed request. Exits with code 0 even if decisions change. Requires read access to the whole audit log.',
-    )
-    .argument('<new>', 'policy file')
-    .addOption(
-      new Option(
-        '--since <time>',
-        'start of the period: RFC 3339 with an offset, or an age such as 12h or 30d',
-      )
-        .argParser(timeOrAgo)
-        .default(timeOrAgo('30d'), '30d'),
-    )
-    .option(
-      '--directory <dir>',
-      "read the audit log from this directory (the broker's or a copy) instead of calling the broker",
-    )
-    .addOption(alsoOption())
-    .addHelpText('after', '\nExample:\n  lastmile policy simulate policy.new.yaml --since 30d\n')
-    .action(async (file: string, flags: ReplayFlags, asGiven: Command) => {
-      const simulation = new Simulation(await policyOf(context, file));
-      const { gaps, found: logCount } = await forEachEntry(context, flags, asGiven, (entry) =>
-        simulation.add(entry),
-      );
-      const report = simulation.report();
-      const text = incompleteText(gaps) + simulationText(report) + (logCount > 1 ? SEVERAL_LOGS : '');
-      await write(context.stdout, flags.json === true ? json({ ...report, gaps }) : text);
-      requireComplete(gaps);
-    });
-  withConnection(command, context);
+    arguments: { '<new>': 'policy file' },
+    options: { ...periodOptions(), ...DIRECTORY, ...ALSO },
+    examples: ['lastmile policy simulate policy.new.yaml --since 30d'],
+    connection: ENTRIES,
+    prepare: ({ args }) => policyOf(context, args.new),
+    async run(opened, input) {
+      const simulation = new Simulation(input.prepared);
+      const { gaps, found: logCount } = await forEachEntry(opened, input, (entry) => simulation.add(entry));
+      return { report: simulation.report(), gaps, logCount };
+    },
+    text({ report, gaps, logCount }, { context }) {
+      omitFromText(context, 'rows of changed decisions', report.flips, MAX_ROWS);
+      omitFromText(context, 'rows of requests that cannot be replayed', report.unreplayed, MAX_ROWS);
+      return incompleteText(gaps) + simulationText(report) + (logCount > 1 ? SEVERAL_LOGS : '');
+    },
+    json: ({ report, gaps }) => ({ ...report, gaps }),
+    omissions: ({ report: { otherFlips, cannotReplay, unreplayed } }) => [
+      {
+        what: 'changed requests that only the totals count',
+        count: otherFlips,
+        advice: 'shorten the period with --since',
+      },
+      {
+        what: 'requests that only "cannot replay" counts',
+        count: unreplayed.reduce((rest, { requests }) => rest - requests, cannotReplay),
+      },
+    ],
+    verdict: ({ gaps }) => requireComplete(gaps),
+  });
 }
 
 function addSuggest(policy: Command, context: CliContext): void {
-  const command = policy
-    .command('suggest')
-    .description(
+  commandsOf(policy, context)('suggest', {
+    description:
       'Generate a starter policy that allows exactly the logged requests. Requires read access to the whole audit log.',
-    )
-    .addOption(
-      new Option(
-        '--since <time>',
-        'start of the period: RFC 3339 with an offset, or an age such as 12h or 30d',
-      )
-        .argParser(timeOrAgo)
-        .default(timeOrAgo('30d'), '30d'),
-    )
-    .option('--workload <spiffe-id>', "use only this workload's requests (repeatable)", collect, [])
-    .option(
-      '--directory <dir>',
-      "read the audit log from this directory (the broker's or a copy) instead of calling the broker",
-    )
-    .option('--out <file>', 'output file (default: standard output)')
-    .addOption(alsoOption())
-    .addHelpText(
-      'after',
-      '\nExample:\n  lastmile policy suggest --since 30d --workload spiffe://example.org/ns/payments/sa/api\n',
-    )
-    .action(async (flags: SuggestFlags, asGiven: Command) => {
-      const builder = new SuggestionBuilder(flags.workload.length === 0 ? {} : { workloads: flags.workload });
-      const { gaps } = await forEachEntry(context, flags, asGiven, (entry) => builder.add(entry));
-      const suggestion = builder.suggest();
-      if (flags.json === true) await write(context.stdout, json(suggestion));
-      if (flags.out !== undefined) await writeOutput(context, flags.out, [Buffer.from(suggestion.yaml)]);
-      else if (flags.json !== true) await write(context.stdout, printable(suggestion.yaml, '\n'));
-      requireComplete(gaps);
-    });
-  withConnection(command, context);
+    options: {
+      ...periodOptions(),
+      '--workload <spiffe-id>': {
+        help: "use only this workload's requests (repeatable)",
+        parse: collect,
+        default: [],
+      },
+      ...DIRECTORY,
+      ...OUT,
+      ...ALSO,
+    },
+    examples: ['lastmile policy suggest --since 30d --workload spiffe://example.org/ns/payments/sa/api'],
+    connection: ENTRIES,
+    async run(opened, input) {
+      const workloads = input.flags.workload;
+      const builder = new SuggestionBuilder(workloads.length === 0 ? {} : { workloads });
+      const { gaps } = await forEachEntry(opened, input, (entry) => builder.add(entry));
+      return { suggestion: builder.suggest(), gaps };
+    },
+    data: ({ suggestion: { yaml } }, { flags }) =>
+      flags.out === undefined ? printable(yaml, '\n') : Buffer.from(yaml),
+    json: ({ suggestion }) => suggestion,
+    omissions: ({ suggestion }) => [
+      {
+        what: 'allowed requests that these rules would deny',
+        count: suggestion.uncovered,
+        advice: "see the policy's comments",
+      },
+    ],
+    verdict: ({ gaps }) => requireComplete(gaps),
+  });
 }
 
 /** Passes the period's entries of every broker to `take`, by time. Returns the number of logs. */
 async function forEachEntry(
-  context: CliContext,
-  flags: ReplayFlags,
-  command: Command,
+  { history }: OpenHistory,
+  { context, flags }: Input<unknown, HistoryFlags & FlagsOf<ReturnType<typeof periodOptions>>>,
   take: (entry: unknown) => void,
 ): Promise<Answer<number>> {
   // A role may be able to read the entries, but not to query them.
@@ -154,9 +167,7 @@ async function forEachEntry(
   }
   const ofCluster = flags.also?.length ? 'all-entries' : 'visible-entries';
   const about = selectsOneBroker(flags) ? 'selected-logs' : ofCluster;
-  const answer = await withHistory(context, { ...flags, skipsArchives: true }, command, ({ history }) =>
-    history.ask(replay, { about, since: flags.since, reported }),
-  );
+  const answer = await history.ask(replay, { about, since: flags.since, reported });
   if (hasUnknownPeers && !selectsOneBroker(flags)) answer.gaps.push(deniedGap(UNKNOWN_PEERS));
   return answer;
 }
@@ -207,10 +218,6 @@ function simulationText(report: SimulationReport): string {
       `\n${table(['CHANGE', 'REQUESTS', 'WORKLOAD', 'OPERATION', 'KEY', 'RULE', 'ENTRIES', 'WHY'], rows)}`,
     );
   }
-  const more = Math.max(0, report.flips.length - MAX_ROWS);
-  if (more > 0) parts.push(`and ${more} more; use --json to list all\n`);
-  if (report.otherFlips > 0)
-    parts.push(`and ${report.otherFlips} more changed requests that are not itemised\n`);
   if (report.unreplayed.length > 0) {
     const rows = report.unreplayed
       .slice(0, MAX_ROWS)

@@ -1,57 +1,48 @@
 /** Defines `lastmile policy stage` and `policy abort`, and the staged rollout options of `policy activate`. */
 
 import { setTimeout as sleep } from 'node:timers/promises';
-import { type Command, InvalidArgumentError, Option } from 'commander';
-import type { PolicyGains } from '../../../../policy/diff/gains.ts';
+import { type Command, InvalidArgumentError } from 'commander';
 import { formatDuration } from '../../../../policy/names/duration.ts';
+import type { ControlClient } from '../../../client/control-client.ts';
 import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { ActivatePolicyRequest } from '../../../proto/gen/lastmile/v1/ActivatePolicyRequest.ts';
 import type { PolicyStage__Output } from '../../../proto/gen/lastmile/v1/PolicyStage.ts';
 import { count, seconds } from '../../input/arguments.ts';
-import { type ConnectionFlags, withConnection, withControlClient } from '../../shared/connection.ts';
+import { CONTROL } from '../../runner/connections.ts';
+import { commandsOf } from '../../runner/runner.ts';
+import { REASON } from '../../shared/common-options.ts';
 import type { CliContext } from '../../shared/context.ts';
-import { fields, json, printable, table, write } from '../../shared/output.ts';
-import { gainsFieldIfAny } from '../../shared/policy-gains.ts';
-
-export interface RolloutFlags {
-  readonly stage?: readonly number[];
-  readonly hold?: number;
-  readonly minRequests?: number;
-  readonly expectDenials?: boolean;
-  readonly detach?: boolean;
-  readonly atOnce?: boolean;
-}
+import type { FlagsOf } from '../../shared/options.ts';
+import { fields, printable, table, write } from '../../shared/output.ts';
 
 export const HOLD_SECONDS = 600;
 export const MIN_REQUESTS = 100;
 const MAX_UINT32 = 2 ** 32 - 1;
 const POLL_MS = 500;
 
-export function withRollout(command: Command): Command {
-  return command
-    .option(
-      '--stage <steps>',
-      'roll out to a cluster in stages, giving the number of brokers at each step, such as `1,all` or `1,3,all`',
-      steps,
-    )
-    .option('--hold <time>', 'how long to observe each step (default: 10m)', seconds)
-    .option(
-      '--min-requests <n>',
-      `roll back if a step sees fewer requests than this (default: ${MIN_REQUESTS})`,
-      count,
-    )
-    .option('--expect-denials', 'continue even if a simulation of recent requests finds new denials')
-    .option('--detach', 'exit once the rollout has started; it continues in the background')
-    .addOption(
-      new Option('--at-once', 'activate on all brokers of a cluster without a staged rollout').conflicts(
-        'stage',
-      ),
-    );
-}
+export const ROLLOUT_OPTIONS = {
+  '--stage <steps>': {
+    help: 'roll out to a cluster in stages, giving the number of brokers at each step, such as `1,all` or `1,3,all`',
+    parse: steps,
+  },
+  '--hold <time>': { help: 'how long to observe each step (default: 10m)', parse: seconds },
+  '--min-requests <n>': {
+    help: `roll back if a step sees fewer requests than this (default: ${MIN_REQUESTS})`,
+    parse: count,
+  },
+  '--expect-denials': 'continue even if a simulation of recent requests finds new denials',
+  '--detach': 'exit once the rollout has started; it continues in the background',
+  '--at-once': {
+    help: 'activate on all brokers of a cluster without a staged rollout',
+    conflicts: ['stage'],
+  },
+} as const;
 
 /** @throws CliError if a rollout option is given without `--stage` */
-export function rolloutOf(flags: RolloutFlags): Pick<ActivatePolicyRequest, 'stages' | 'atOnce'> {
+export function rolloutOf(
+  flags: FlagsOf<typeof ROLLOUT_OPTIONS>,
+): Pick<ActivatePolicyRequest, 'stages' | 'atOnce'> {
   const { stage, hold, minRequests, expectDenials, detach, atOnce } = flags;
   if (stage === undefined) {
     if ([hold, minRequests, expectDenials, detach].some((flag) => flag !== undefined))
@@ -75,65 +66,49 @@ function steps(text: string): readonly number[] {
 }
 
 export function addPolicyStages(policy: Command, context: CliContext): void {
-  const show = policy
-    .command('stage')
-    .description("Show the status of a cluster's latest staged rollout. For operators.")
-    .option(
-      '--watch',
-      'wait until the rollout ends; exit with code 1 unless the policy is then active on all brokers',
-    )
-    .addHelpText('after', '\nExample:\n  lastmile policy stage --watch\n')
-    .action(async (flags: ConnectionFlags & { readonly watch?: boolean }) => {
-      const { stage } = await withControlClient(context, flags, (client) =>
-        client.admin('GetPolicyStage', {}),
-      );
-      if (stage) await followStage(context, flags, stage, flags.watch === true);
-      else
-        await write(
-          context.stdout,
-          flags.json === true ? json({ stage }) : 'no policy has been staged yet\n',
-        );
-    });
-  withConnection(show, context);
-  const abort = policy
-    .command('abort')
-    .description('Abort a staged rollout and restore the previous policy on all brokers. For operators.')
-    .requiredOption('--reason <text>', 'reason to record in the audit log')
-    .addHelpText('after', '\nExample:\n  lastmile policy abort --reason "CHG-7 is called off"\n')
-    .action(async (flags: ConnectionFlags & { readonly reason: string }) => {
-      const { stage, log } = await withControlClient(context, flags, (client) =>
-        client.admin('AbortPolicyStage', { reason: flags.reason }),
-      );
-      await write(
-        context.stdout,
-        flags.json === true ? json({ stage, log, changed: true }) : stageText(stage!),
-      );
-    });
-  withConnection(abort, context);
+  const command = commandsOf(policy, context);
+  command('stage', {
+    description: "Show the status of a cluster's latest staged rollout. For operators.",
+    options: {
+      '--watch':
+        'wait until the rollout ends; exit with code 1 unless the policy is then active on all brokers',
+    },
+    examples: ['lastmile policy stage --watch'],
+    connection: CONTROL,
+    async run(client, { flags }) {
+      const { stage } = await client.admin('GetPolicyStage', {});
+      return { stage: stage && flags.watch ? await waitForRollout(context, client, stage) : stage };
+    },
+    text: ({ stage }) => stageText(stage),
+    verdict({ stage }, { flags }) {
+      if (stage && flags.watch) requireCompleted(stage);
+    },
+  });
+  command('abort', {
+    description: 'Abort a staged rollout and restore the previous policy on all brokers. For operators.',
+    options: REASON,
+    examples: ['lastmile policy abort --reason "CHG-7 is called off"'],
+    connection: CONTROL,
+    async run(client, { flags: { reason } }) {
+      const { stage, log } = await client.admin('AbortPolicyStage', { reason });
+      return { stage, log, changed: true };
+    },
+    text: ({ stage }) => stageText(stage),
+  });
 }
 
-/** With `isWatching`, waits for the rollout to end, and throws `CliError` if it does not complete. */
-export async function followStage(
-  context: CliContext,
-  flags: ConnectionFlags,
-  first: PolicyStage__Output,
-  isWatching: boolean,
-  { gains, changed }: { readonly gains?: PolicyGains | undefined; readonly changed?: true } = {},
-): Promise<void> {
-  if (flags.json !== true) await write(context.stdout, fields([gainsFieldIfAny(gains)]));
-  const stage = isWatching ? await waitForRollout(context, flags, first) : first;
-  await write(context.stdout, flags.json === true ? json({ stage, gains, changed }) : stageText(stage));
-  if (isWatching && stage.state !== 'completed')
-    throw new CliError(EXIT.failed, `the policy was not activated: ${stage.state}, ${stage.finding}`);
+export function requireCompleted({ state, finding }: PolicyStage__Output): void {
+  if (state === 'completed') return;
+  throw new CliError(EXIT.failed, `the policy was not activated: ${state}, ${finding}`);
 }
 
 function isInProgress({ state }: PolicyStage__Output): boolean {
   return state === 'preparing' || state === 'holding';
 }
 
-async function waitForRollout(
+export async function waitForRollout(
   context: CliContext,
-  flags: ConnectionFlags,
+  client: ControlClient,
   first: PolicyStage__Output,
 ): Promise<PolicyStage__Output> {
   if (!isInProgress(first)) return first;
@@ -141,22 +116,21 @@ async function waitForRollout(
     context.stderr,
     `the rollout continues if this command exits: follow it on any broker with ${lastmile`policy stage --watch`}\n`,
   );
-  return withControlClient(context, flags, async (client) => {
-    let reportedStep: number | undefined;
-    let stage = first;
-    while (isInProgress(stage)) {
-      if (stage.step !== reportedStep) await write(context.stderr, `${printable(stepText(stage))}\n`);
-      reportedStep = stage.step;
-      await sleep(POLL_MS);
-      const next = (await client.admin('GetPolicyStage', {})).stage;
-      if (next?.id !== first.id)
-        throw new CliError(EXIT.failed, 'the rollout has ended, and another has started', {
-          advice: `${lastmile`policy history`} shows the active policy`,
-        });
-      stage = next;
+  let reportedStep: number | undefined;
+  let stage = first;
+  while (isInProgress(stage)) {
+    if (stage.step !== reportedStep) await write(context.stderr, `${printable(stepText(stage))}\n`);
+    reportedStep = stage.step;
+    await sleep(POLL_MS);
+    const next = (await client.admin('GetPolicyStage', {})).stage;
+    if (next?.id !== first.id) {
+      throw new CliError(EXIT.failed, 'the rollout has ended, and another has started', {
+        advice: `${lastmile`policy history`} shows the active policy`,
+      });
     }
-    return stage;
-  });
+    stage = next;
+  }
+  return stage;
 }
 
 function stepText({ step, steps: all, holdSeconds, brokers, finding }: PolicyStage__Output): string {
@@ -165,7 +139,8 @@ function stepText({ step, steps: all, holdSeconds, brokers, finding }: PolicySta
   return `${finding}; step ${step} of ${all.length}: active on ${at} for ${formatDuration(holdSeconds * 1000)}`;
 }
 
-function stageText(stage: PolicyStage__Output): string {
+export function stageText(stage: PolicyStage__Output | null): string {
+  if (!stage) return 'no policy has been staged yet\n';
   const text = fields([
     ['policy', stage.policyHash],
     ['replaces', stage.before],

@@ -270,6 +270,19 @@ describe('policy versions', () => {
     );
   });
 
+  it.each([
+    ['1', HASH, [{ what: 'older activations', advice: 'raise --limit' }]],
+    ['1', '', undefined],
+    ['2', HASH, undefined],
+  ])(
+    'history --limit %s says whether it leaves out the activation of %j',
+    async (limit, before, omissions) => {
+      shell.answers('ListPolicies', { policyHash: HASH, activations: [{ policyHash: HASH, before }] });
+      const { out } = await shell.run(['policy', 'history', '--limit', limit, '--json']);
+      expect(JSON.parse(out).omissions).toEqual(omissions);
+    },
+  );
+
   it('`policy show` outputs the stored policy file byte for byte', async () => {
     const content = Buffer.from(`# caf\u00e9\r\n${POLICY}`);
     shell.answers('GetPolicy', { policyHash: HASH, content, inForce: false });
