@@ -27,6 +27,9 @@ const confirmed = codec<never, Confirmed__Output>('lastmile.v1.Confirmed');
 /** The part of `Transport` that the control client needs. */
 type ControlTransport = Pick<Transport, 'unary' | 'close'>;
 
+/** `rpc` is a name such as `Admin.GetStatus`. */
+export type ResponseObserver = (rpc: string, request: unknown, response: unknown) => void;
+
 /** Returns a client for the control listener. Throws the same errors as `connect` in client.ts. */
 export async function connectControl(options: ConnectOptions): Promise<ControlClient> {
   const observed = {
@@ -48,6 +51,8 @@ export class ControlClient implements AsyncDisposable {
   onCaveat: ((caveat: string) => void) | undefined;
   /** In a cluster, reports that a response is from a broker without its database, before the call resolves. Must not throw. */
   onStaleness: ((warning: string) => void) | undefined;
+  /** Receives each response, before the call resolves. Must not throw. */
+  onResponse: ResponseObserver | undefined;
   /** The DER certificate that the broker presented on the latest connection. */
   brokerCertificate: Buffer | undefined;
 
@@ -89,6 +94,7 @@ export class ControlClient implements AsyncDisposable {
     const method = unaryMethod<In & object, Out & object>(service, name, messages);
     const decode = (bytes: Uint8Array): Out & object => {
       const answer = method.response.decode(bytes);
+      this.onResponse?.(`${service}.${name}`, request, answer);
       if (!this.onConfirmation && !this.onCaveat && !this.onStaleness) return answer;
       const { confirmation, caveat, staleness } = confirmed.decode(bytes);
       if (confirmation) this.onConfirmation?.(confirmation);

@@ -15,10 +15,10 @@ export interface Views<Result, Input> {
   /** The result for people. */
   readonly text?: View<Result, Input, Output>;
   /** Replaces `text` on a terminal, with about one screen. It gives the command `--details`. */
-  readonly brief?: View<Result, Input, string>;
+  readonly brief?: View<Result, Input, Output>;
   /** The value that `--json` prints. By default, the result itself. Undefined prints nothing. */
   readonly json?: View<Result, Input, unknown>;
-  /** The values of `--format` that are for programs. With any other value, `text` prints the result. */
+  /** The values of `--format` that are for programs; `text` prints any other. A stream gives its `--json` here too. */
   readonly formats?: Readonly<Record<string, View<Result, Input, Output>>>;
   /** Selects the format, if more than `--json` and `--format` does. */
   readonly format?: (input: Input) => string;
@@ -28,6 +28,8 @@ export interface Views<Result, Input> {
   readonly printsToOut?: true;
   /** Makes the file of `--out` readable only by its owner. */
   readonly isPrivate?: true;
+  /** Totals and hints, which follow the output on standard error. `--json` has none. */
+  readonly footer?: View<Result, Input, string>;
   /** Called after any streamed output has ended. A count of 0 is no omission. */
   readonly omissions?: (result: Result, input: Input) => readonly Omission[];
 }
@@ -44,6 +46,8 @@ interface Printing<Result, Input> {
   readonly input: Input;
   readonly context: CliContext;
   readonly flags: OutputFlags;
+  /** False if `--format` has its default. */
+  readonly isFormatGiven: boolean;
   readonly omissions: () => readonly Omission[];
 }
 
@@ -60,6 +64,8 @@ export async function printResult<Result, Input>(
   }
   const file = views.printsToOut && flags.out !== '-' ? flags.out : undefined;
   await writeOutput(context, file, formatted(result, format, file, printing), mode);
+  const footer = format === 'json' ? undefined : await views.footer?.(result, input);
+  if (footer) await write(context.stderr, footer);
   if (file !== undefined && flags.json !== true) await write(context.stderr, `wrote ${printable(file)}\n`);
 }
 
@@ -69,13 +75,14 @@ async function* formatted<Result, Input>(
   file: string | undefined,
   printing: Printing<Result, Input>,
 ): AsyncIterable<Uint8Array> {
-  if (format === 'json') return yield* bytesOf(await jsonText(result, printing));
-  const { views, input, context, flags, omissions } = printing;
+  const { views, input, context, flags, isFormatGiven, omissions } = printing;
+  const isDocument = format === 'json' && views.formats?.[format] === undefined;
+  if (isDocument) return yield* bytesOf(await jsonText(result, printing));
   const isBrief =
     context.stdout.isTTY === true &&
     file === undefined &&
     flags.details !== true &&
-    flags.format === undefined;
+    !isFormatGiven;
   const forPeople = (isBrief ? views.brief : undefined) ?? views.text;
   const view = views.formats?.[format] ?? forPeople;
   yield* bytesOf((await view?.(result, input)) ?? '');

@@ -13,6 +13,7 @@ import {
   type Options,
 } from '../shared/options.ts';
 import { write } from '../shared/output.ts';
+import { cutObserver } from './broker-cuts.ts';
 import type { Connection } from './connections.ts';
 import { printResult, type Views } from './printing.ts';
 
@@ -107,7 +108,8 @@ async function execute<A, O, Flags, Client, Prepared, Result>(
   declared: Declaration<A, O, Flags, Client, Prepared, Result>,
 ): Promise<void> {
   const noticed = new Map<string, Omission>();
-  const context: CliContext = { ...outer, omit: (omission) => noticed.set(omission.what, omission) };
+  const omit = (omission: Omission): unknown => noticed.set(omission.what, omission);
+  const context: CliContext = { ...outer, omit, onResponse: cutObserver(omit) };
   const flags = command.opts<FlagsOf<O> & Flags & { readonly json?: boolean }>();
   const say = async (text: string): Promise<void> => {
     if (flags.json !== true) await write(context.stdout, text);
@@ -118,10 +120,11 @@ async function execute<A, O, Flags, Client, Prepared, Result>(
   const answer = async (client: Client): Promise<void> => {
     const result = await declared.run(client, input);
     const omissions = (): Omission[] => {
-      for (const omission of declared.omissions?.(result, input) ?? []) noticed.set(omission.what, omission);
+      for (const omission of declared.omissions?.(result, input) ?? []) omit(omission);
       return [...noticed.values()].filter(({ count }) => count !== 0);
     };
-    await printResult(result, { views: declared, input, context, flags, omissions });
+    const isFormatGiven = command.getOptionValueSource('format') === 'cli';
+    await printResult(result, { views: declared, input, context, flags, isFormatGiven, omissions });
     declared.verdict?.(result, input);
   };
   await declared.connection.open(context, flags, answer, command);

@@ -163,6 +163,7 @@ export async function openControlClient(context: CliContext, flags: ConnectionFl
   client.onConfirmation = context.onConfirmation;
   client.onCaveat = context.onCaveat;
   client.onStaleness = context.onStaleness;
+  client.onResponse = context.onResponse;
   return client;
 }
 

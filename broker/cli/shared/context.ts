@@ -2,7 +2,7 @@
 
 import type { Readable, Writable } from 'node:stream';
 import type { Command } from 'commander';
-import type { connectControl } from '../../client/control-client.ts';
+import type { connectControl, ResponseObserver } from '../../client/control-client.ts';
 import type { Confirmation__Output } from '../../proto/gen/lastmile/v1/Confirmation.ts';
 import type { Omission } from './omissions.ts';
 
@@ -26,6 +26,8 @@ export interface CliContext {
   readonly warn?: (warning: string) => void;
   /** Set by the runner. Adds to what the result leaves out, and replaces an earlier omission of the same things. */
   readonly omit?: (omission: Omission) => void;
+  /** Set by the runner. Reports to `omit` the responses that a broker cut short. */
+  readonly onResponse?: ResponseObserver | undefined;
   /** Set by `runCli`. Reports on standard error what a JSON array, which can get no new key, leaves out. */
   readonly onOmissions?: (omissions: readonly Omission[]) => void;
   /** Set by `runCli`. Tells a terminal how far a long command is; progress.ts lists those commands. */

@@ -1,0 +1,57 @@
+/** Keeps commands from going around the runner, and responses from being cut short without its notice. */
+
+import protobuf from 'protobufjs';
+import { expect, test } from 'vitest';
+import { cutObserver } from '../../broker/cli/runner/broker-cuts.ts';
+import { declaredMethods, messageType } from '../../broker/proto/codec.ts';
+
+/** Matches the names, in snake case, that say that a response lacks something. */
+const CUT_FIELD =
+  /(^|_)(omitted|truncated|more|continue|continuation|page_token|next_page|cursor|left_off|left_out|remaining|incomplete|partial|capped|skipped|unlisted)(_|$)/;
+
+const POSITION = 'a position in an endless stream';
+const QUERY = 'commands ask for a few entries on purpose; `firstEntries` and `allPages` continue a short page';
+const GAINS = 'an undecided comparison, which policy-gains.ts prints as the first gain';
+
+/** The fields with such a name that the runner does not report, and why. */
+const UNREPORTED: Record<string, string> = {
+  'QueryResponse.continueBefore': QUERY,
+  'QueryResponse.continueFrom': QUERY,
+  'TailResponse.continueFrom': POSITION,
+  'ListApprovalsResponse.cursor': POSITION,
+  'WatchApprovalsResponse.cursor': POSITION,
+  'WatchKeysResponse.cursor': POSITION,
+  'WatchKeysResponse.leftOff': '`keys watch` never ends, so it prints this at once',
+  'GetTrailResponse.nextPageToken': 'a bundle without its last page does not verify',
+  'ReadTileResponse.remaining': 'the rest of a file, which does not verify without it',
+  'PolicyGains.isIncomplete': GAINS,
+  'PublicationStatus.leftOut': 'a whole list of the keys that are not published',
+  'GetOutstandingResponse.historyIncomplete': 'a gap, which sets the exit code',
+};
+
+/** Yields each such field at any depth, with a message in which only that field is set. */
+function* cutFields(type: protobuf.Type, parents: protobuf.Type[] = []) {
+  if (parents.includes(type)) return;
+  for (const { name, repeated, resolvedType } of type.fieldsArray) {
+    const holding = (value) => type.create({ [name]: repeated ? [value] : value });
+    const snakeCase = name.replace(/[A-Z]/g, '_$&').toLowerCase();
+    if (CUT_FIELD.test(snakeCase)) yield { field: `${type.name}.${name}`, message: holding(1) };
+    if (!(resolvedType instanceof protobuf.Type)) continue;
+    for (const { field, message } of cutFields(resolvedType, [...parents, type])) {
+      yield { field, message: holding(message) };
+    }
+  }
+}
+
+test('the runner reports each field that cuts a response short', () => {
+  const unreported = new Set<string>();
+  for (const { service, name, responseType } of declaredMethods()) {
+    for (const { field, message } of cutFields(messageType(responseType))) {
+      const omissions = [];
+      cutObserver((omission) => omissions.push(omission))(`${service}.${name}`, {}, message);
+      if (omissions.length === 0) unreported.add(field);
+    }
+  }
+  const advice = 'add its RPC to broker/cli/runner/broker-cuts.ts';
+  expect([...unreported].sort(), advice).toEqual(Object.keys(UNREPORTED).sort());
+});
