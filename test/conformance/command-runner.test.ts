@@ -10,7 +10,8 @@ const CUT_FIELD =
   /(^|_)(omitted|truncated|more|continue|continuation|page_token|next_page|cursor|left_off|left_out|remaining|incomplete|partial|capped|skipped|unlisted)(_|$)/;
 
 const POSITION = 'a position in an endless stream';
-const QUERY = 'commands ask for a few entries on purpose; `firstEntries` and `allPages` continue a short page';
+const QUERY =
+  'commands ask for a few entries on purpose; `firstEntries` and `allPages` continue a short page';
 const GAINS = 'an undecided comparison, which policy-gains.ts prints as the first gain';
 
 /** The fields with such a name that the runner does not report, and why. */
@@ -24,6 +25,8 @@ const UNREPORTED: Record<string, string> = {
   'WatchKeysResponse.leftOff': '`keys watch` never ends, so it prints this at once',
   'GetTrailResponse.nextPageToken': 'a bundle without its last page does not verify',
   'ReadTileResponse.remaining': 'the rest of a file, which does not verify without it',
+  'ListTokenObjectsResponse.cursor': 'a search stops at its match, and `inventory` reads every page',
+  'GetReadmissionResponse.cursor': '`tokens readmit` reads every page, or says why it could not',
   'PolicyGains.isIncomplete': GAINS,
   'PublicationStatus.leftOut': 'a whole list of the keys that are not published',
   'GetOutstandingResponse.historyIncomplete': 'a gap, which sets the exit code',

@@ -18,7 +18,7 @@ async function printed(calls, declared = {}) {
   });
   const responses = calls.map((call) => call[3]);
   const unary = async ({ response }) => response.decode(response.encode(responses.shift()));
-  const connectControl = async () => new ControlClient({ unary, close() {} });
+  const connectControl = async () => new ControlClient({ unary, close: () => undefined });
   const program = new Command();
   commandsOf(program, { stdout, env: {}, cwd: '/', connectControl })('ask', {
     description: '',

@@ -79,15 +79,12 @@ async function* formatted<Result, Input>(
   const isDocument = format === 'json' && views.formats?.[format] === undefined;
   if (isDocument) return yield* bytesOf(await jsonText(result, printing));
   const isBrief =
-    context.stdout.isTTY === true &&
-    file === undefined &&
-    flags.details !== true &&
-    !isFormatGiven;
+    context.stdout.isTTY === true && file === undefined && flags.details !== true && !isFormatGiven;
   const forPeople = (isBrief ? views.brief : undefined) ?? views.text;
   const view = views.formats?.[format] ?? forPeople;
   yield* bytesOf((await view?.(result, input)) ?? '');
   const lines = omissionLines(omissions());
-  const isText = view === forPeople && views.data === undefined;
+  const isText = views.formats?.[format] === undefined && views.data === undefined;
   if (isText) yield* bytesOf(lines);
   else if (lines !== '') await write(context.stderr, lines);
 }
