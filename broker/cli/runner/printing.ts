@@ -96,7 +96,9 @@ async function jsonText<Result, Input>(result: Result, printing: Printing<Result
   const omissions = printing.omissions();
   if (omissions.length === 0) return text;
   // Parsed again, because a protobuf message has its own `toJSON`.
-  if (text.startsWith('{')) return json({ ...JSON.parse(text), omissions });
+  const object = text.startsWith('{') ? JSON.parse(text) : undefined;
+  // `inventory` has a key of this name with another meaning.
+  if (object !== undefined && !('omissions' in object)) return json({ ...object, omissions });
   context.onOmissions?.(omissions);
   return text;
 }
