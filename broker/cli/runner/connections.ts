@@ -34,6 +34,12 @@ export const WORKLOAD: Connection<ConnectionFlags, LastmileClient> = {
   open: (context, flags, use) => withWorkloadClient(context, flags, use),
 };
 
+/** Adds only the options, for a command that chooses the brokers or the settings of its connections. */
+export const OWN_CONNECTIONS: Connection<ConnectionFlags, undefined> = {
+  addOptions: withConnection,
+  open: (_context, _flags, use) => use(undefined),
+};
+
 /** Connects for the duration of `use`. */
 export type Connect<Client> = <T>(use: (client: Client) => Promise<T>) => Promise<T>;
 

@@ -24,6 +24,8 @@ export interface Views<Result, Input> {
   readonly format?: (input: Input) => string;
   /** The command's product, such as a signature. It goes to `--out`, or to standard output unless `--json` is given. */
   readonly data?: View<Result, Input, Output | undefined>;
+  /** Prints the result before `data`, so that it appears even if `--out` cannot be written. */
+  readonly writesDataLast?: true;
   /** Sends the formatted result itself to `--out`, as a report does. */
   readonly printsToOut?: true;
   /** Makes the file of `--out` readable only by its owner. */
@@ -58,14 +60,17 @@ export async function printResult<Result, Input>(
   const { views, input, context, flags } = printing;
   const format = flags.json === true ? 'json' : (views.format?.(input) ?? flags.format ?? 'text');
   const mode = views.isPrivate ? 0o600 : 0o644;
-  if (flags.out !== undefined || format !== 'json') {
+  const writeData = async (): Promise<void> => {
+    if (flags.out === undefined && format === 'json') return;
     const data = await views.data?.(result, input);
     if (data !== undefined) await writeOutput(context, flags.out, bytesOf(data), mode);
-  }
+  };
+  if (!views.writesDataLast) await writeData();
   const file = views.printsToOut && flags.out !== '-' ? flags.out : undefined;
   await writeOutput(context, file, formatted(result, format, file, printing), mode);
   const footer = format === 'json' ? undefined : await views.footer?.(result, input);
   if (footer) await write(context.stderr, footer);
+  if (views.writesDataLast) await writeData();
   if (file !== undefined && flags.json !== true) await write(context.stderr, `wrote ${printable(file)}\n`);
 }
 

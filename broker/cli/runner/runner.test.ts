@@ -73,6 +73,19 @@ test('prints the result and closes the connection although the verdict fails', a
   expect(seen).toMatchObject({ stdout: 'a\n', events: ['open', 'close'], error: { message: 'refused' } });
 });
 
+test('waits for a verdict that is asynchronous', async () => {
+  expect((await run({ ...LISTING, verdict: async () => refuse() })).error).toMatchObject({
+    message: 'refused',
+  });
+});
+
+test('writes the data before the JSON, unless the command asks for it last', async () => {
+  const declared = { ...LISTING, json: () => 1, data: () => 'data' };
+  const argv = ['--json', '--out', '-'];
+  expect((await run(declared, argv)).stdout).toBe('data1\n');
+  expect((await run({ ...declared, writesDataLast: true }, argv)).stdout).toBe('1\ndata');
+});
+
 test('escapes terminal sequences in text, but not in bytes', async () => {
   expect((await run({ ...LISTING, text: () => '\u001b[2J' })).stdout).not.toContain('\u001b');
   expect((await run({ ...LISTING, text: () => Buffer.from('\u001b') })).stdout).toBe('\u001b');

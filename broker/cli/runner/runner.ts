@@ -59,7 +59,7 @@ interface Declaration<
   readonly verdict?: (
     result: NoInfer<Result>,
     input: Given & { readonly prepared: NoInfer<Prepared> },
-  ) => void;
+  ) => unknown;
 }
 
 /** A command with `--limit` does not compile until it says what that leaves out. */
@@ -125,7 +125,7 @@ async function execute<A, O, Flags, Client, Prepared, Result>(
     };
     const isFormatGiven = command.getOptionValueSource('format') === 'cli';
     await printResult(result, { views: declared, input, context, flags, isFormatGiven, omissions });
-    declared.verdict?.(result, input);
+    await declared.verdict?.(result, input);
   };
   await declared.connection.open(context, flags, answer, command);
 }
