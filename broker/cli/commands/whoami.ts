@@ -5,5 +5,5 @@ import type { CliContext } from '../shared/context.ts';
 import { defineShow } from './identity/identity.ts';
 
 export function addWhoami(program: Command, context: CliContext): void {
-  defineShow(program.command('whoami'), context, 'whoami');
+  defineShow(program, context, 'whoami', 'whoami');
 }

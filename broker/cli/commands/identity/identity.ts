@@ -2,16 +2,14 @@
 
 import type { Command } from 'commander';
 import type { AppraisedEvidence, ConnectOptions, Identity } from '../../../client/client.ts';
-import { withStatementOptions } from '../../input/context-options.ts';
-import {
-  type ConnectionFlags,
-  loginCertificate,
-  withConnection,
-  withWorkloadClient,
-} from '../../shared/connection.ts';
+import { STATEMENT_OPTIONS } from '../../input/context-options.ts';
+import { ANSWER, type Answer } from '../../runner/answer.ts';
+import { OWN_CONNECTIONS } from '../../runner/connections.ts';
+import { commandsOf } from '../../runner/runner.ts';
+import { loginCertificate, withWorkloadClient } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { lazy } from '../../shared/lazy.ts';
-import { fields, json, table, write } from '../../shared/output.ts';
+import { fields, table } from '../../shared/output.ts';
 
 const renewOwnCertificate = lazy(async () => (await import('./renew.ts')).renewOwnCertificate);
 
@@ -22,37 +20,37 @@ export function withProof({ proof }: ConnectOptions): Partial<ConnectOptions> {
 
 export function addIdentity(program: Command, context: CliContext): void {
   const identity = program.command('identity').description('Show your identity, or renew your certificate.');
-  defineShow(identity.command('show'), context, 'identity show');
-  const renew = identity
-    .command('renew')
-    .description(
+  defineShow(identity, context, 'show', 'identity show');
+  commandsOf(identity, context)('renew', {
+    description:
       "Renew your certificate, with a new key. Replaces the profile's files without failing a running client's call, and is safe to repeat. Run it every day on the service's host, after an operator has run `ca auto-renew`.",
-    )
-    .addHelpText('after', '\nExample:\n  lastmile identity renew --as orders\n')
-    .action((flags: ConnectionFlags) => renewOwnCertificate(context, flags));
-  withConnection(renew, context, 30);
+    examples: ['lastmile identity renew --as orders'],
+    connection: OWN_CONNECTIONS,
+    timeoutSeconds: 30,
+    run: (_, { flags }) => renewOwnCertificate(context, flags),
+    ...ANSWER,
+  });
 }
 
-export function defineShow(command: Command, context: CliContext, path: string): void {
-  command
-    .summary('show your identity and the rules that apply to it')
-    .description(
+export function defineShow(parent: Command, context: CliContext, name: string, path: string): void {
+  commandsOf(parent, context)(name, {
+    summary: 'show your identity and the rules that apply to it',
+    description:
       'Show your identity and the rules that apply to it. Prints your SPIFFE ID, its roles and evidence, the claims that rules can inspect, and each matching allow rule with any requirements that you do not meet. For a person’s login, prints what its certificate holds.',
-    )
-    .addHelpText('after', `\nExample:\n  lastmile ${path} --as payments\n`)
-    .action(async (flags: ConnectionFlags) => {
-      const certificate = loginCertificate(context, flags);
-      if (certificate !== undefined) return await showLogin(context, flags, certificate);
+    options: STATEMENT_OPTIONS,
+    examples: [`lastmile ${path} --as payments`],
+    connection: OWN_CONNECTIONS,
+    prepare: ({ flags }) => loginCertificate(context, flags),
+    async run(_, { flags, prepared: certificate }): Promise<Answer> {
+      if (certificate !== undefined) return await describeLogin(certificate);
       const identity = await withWorkloadClient(context, flags, (client) => client.identity(), withProof);
-      await write(
-        context.stdout,
-        flags.json === true ? json(identity) : identityTexts(identity, true).join('\n'),
-      );
-    });
-  withConnection(withStatementOptions(command), context);
+      return { json: identity, text: () => identityTexts(identity, true).join('\n') };
+    },
+    ...ANSWER,
+  });
 }
 
-async function showLogin(context: CliContext, flags: ConnectionFlags, certificate: string): Promise<void> {
+async function describeLogin(certificate: string): Promise<Answer> {
   const { savedLogin } = await import('../login/saved-login.ts');
   const login = savedLogin(certificate);
   const text = fields([
@@ -62,7 +60,7 @@ async function showLogin(context: CliContext, flags: ConnectionFlags, certificat
     ['valid until', `${login.notAfter.toISOString()}, unless it was frozen or revoked`],
     ['evidence', login.evidence.flatMap(evidenceLines)],
   ]);
-  await write(context.stdout, flags.json === true ? json(login) : text);
+  return { json: login, text: () => text };
 }
 
 export function identityTexts(identity: Identity, inDetail: boolean): string[] {

@@ -13,10 +13,11 @@ import { messageOf } from '../../../common/unknown.ts';
 import type { RenewCertificateRequest } from '../../../proto/gen/lastmile/v1/RenewCertificateRequest.ts';
 import type { RenewCertificateResponse__Output as Renewal } from '../../../proto/gen/lastmile/v1/RenewCertificateResponse.ts';
 import { renewalSigningInput, signWithKey } from '../../../proto/key-signature.ts';
+import type { Answer } from '../../runner/answer.ts';
 import { type ConnectionFlags, connectOptions, selectedProfile } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { adviseOn } from '../../shared/failure.ts';
-import { fields, json, write } from '../../shared/output.ts';
+import { fields } from '../../shared/output.ts';
 import { readCertificate, spiffeIdIn } from '../ca/authority/identity-files.ts';
 import { CertificateStore } from './certificate-store.ts';
 import { actAsOwner } from './file-owner.ts';
@@ -38,7 +39,7 @@ const ADVICE: { readonly [reason in LastmileReason]?: string } = {
   BROKER_UNREACHABLE: 'check `target` in the profile, and repeat the command before the certificate expires',
 };
 
-export async function renewOwnCertificate(context: CliContext, flags: ConnectionFlags): Promise<void> {
+export async function renewOwnCertificate(context: CliContext, flags: ConnectionFlags): Promise<Answer> {
   const options = connectOptions(context, flags, 'target');
   const files = renewableFiles(options);
   const paths = { certificate: files.certificateFile, key: files.keyFile };
@@ -62,7 +63,10 @@ export async function renewOwnCertificate(context: CliContext, flags: Connection
   }
   const changed = await new CertificateStore(paths).renew(certify, flags.timeout).catch(explain);
 
-  await report(context, flags, paths.certificate, changed);
+  return { ...report(paths.certificate, changed), verdict: () => requireStoredRoots(bundleProblem) };
+}
+
+function requireStoredRoots(bundleProblem: string | undefined): void {
   if (bundleProblem === undefined) return;
   throw new CliError(EXIT.incomplete, `cannot store the broker's changed roots: ${bundleProblem}`, {
     advice: "make `trustBundle` a file that this command can replace, or copy the broker's bundle by hand",
@@ -128,7 +132,7 @@ function explain(error: unknown): never {
   });
 }
 
-function report(context: CliContext, flags: ConnectionFlags, file: string, changed: boolean): Promise<void> {
+function report(file: string, changed: boolean): Answer {
   const certificate = readCertificate(file);
   const spiffeId = spiffeIdIn(certificate);
   const expires = certificate.validToDate.toISOString();
@@ -137,5 +141,5 @@ function report(context: CliContext, flags: ConnectionFlags, file: string, chang
     ['certificate', changed ? `renewed ${file}` : `another process has just replaced ${file}`],
     ['valid until', expires],
   ]);
-  return write(context.stdout, flags.json ? json({ spiffeId, certificate: file, expires, changed }) : text);
+  return { json: { spiffeId, certificate: file, expires, changed }, text: () => text };
 }

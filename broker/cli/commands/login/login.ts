@@ -6,6 +6,8 @@ import type { Command } from 'commander';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { replaceFile } from '../../../common/fs/replace-file.ts';
 import { messageOf } from '../../../common/unknown.ts';
+import type { Connection } from '../../runner/connections.ts';
+import { commandsOf } from '../../runner/runner.ts';
 import { instanceOption, jsonOption } from '../../shared/common-options.ts';
 import {
   CLI_ATTEMPTS,
@@ -15,29 +17,32 @@ import {
   withCallerType,
 } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
-import { json, write } from '../../shared/output.ts';
 import { requireProfileField } from '../../shared/profile.ts';
 
-interface Flags extends ConnectionFlags {
-  readonly device?: boolean;
-}
+/** A login connects only once the provider has issued its token, and takes every address from the client profile. */
+const LOGIN: Connection<ConnectionFlags, undefined> = {
+  addOptions: (command, context) =>
+    command
+      .addOption(instanceOption(context))
+      .option('--as <name>', 'client profile to log in: client/<name>.json in the instance directory')
+      .addOption(timeoutOption(30))
+      .addOption(jsonOption()),
+  open: (_context, _flags, use) => withCallerType('login', () => use(undefined)),
+};
 
 export function addLogin(program: Command, context: CliContext): void {
-  program
-    .command('login')
-    .description(
+  commandsOf(program, context)('login', {
+    description:
       "Log in with your company's OpenID provider, and save a short-lived certificate for a client profile that has a `login` block.",
-    )
-    .option('--device', 'enter a code in a browser on another machine')
-    .addOption(instanceOption(context))
-    .option('--as <name>', 'client profile to log in: client/<name>.json in the instance directory')
-    .addOption(timeoutOption(30))
-    .addOption(jsonOption())
-    .addHelpText('after', '\nExample:\n  lastmile login --as sso-auditor\n')
-    .action((flags: Flags) => withCallerType('login', () => logIn(context, flags)));
+    options: { '--device': 'enter a code in a browser on another machine' },
+    examples: ['lastmile login --as sso-auditor'],
+    connection: LOGIN,
+    run: (_, { flags }) => logIn(context, flags, flags.device === true),
+    text: ({ spiffeId, expires }) => `logged in as ${spiffeId} until ${expires}\n`,
+  });
 }
 
-async function logIn(context: CliContext, flags: Flags): Promise<void> {
+async function logIn(context: CliContext, flags: ConnectionFlags, usesDevice: boolean) {
   const profile = readProfile(context, flags, 'control');
   const { login } = profile;
   if (login === undefined)
@@ -55,7 +60,7 @@ async function logIn(context: CliContext, flags: Flags): Promise<void> {
     import('./provider.ts'),
     import('../../../client/client.ts'),
   ]);
-  const idToken = await fetchIdToken(context, login, flags.device === true);
+  const idToken = await fetchIdToken(context, login, usesDevice);
   await using client = await connect({ ...broker, evidence: [{ from: 'callback', get: () => idToken }] });
   const { spiffeId: loginId } = await client.identity();
   const spiffeId = `${login.prefix}/${loginId.split('/').at(-1)}`;
@@ -76,6 +81,5 @@ async function logIn(context: CliContext, flags: Flags): Promise<void> {
     throw new CliError(EXIT.failed, `cannot save the login: ${messageOf(cause)}`, { cause });
   }
   const expires = new X509Certificate(pem).validToDate.toISOString();
-  const text = `logged in as ${spiffeId} until ${expires}\n`;
-  await write(context.stdout, flags.json ? json({ spiffeId, loginId, expires, certificate, key }) : text);
+  return { spiffeId, loginId, expires, certificate, key };
 }
