@@ -2,10 +2,12 @@
 
 import type { Command } from 'commander';
 import type { Identity, ShownEvidence } from '../../client/client.ts';
-import { withStatementOptions } from '../input/context-options.ts';
-import { type ConnectionFlags, withConnection, withWorkloadClient } from '../shared/connection.ts';
+import { STATEMENT_OPTIONS } from '../input/context-options.ts';
+import { OWN_CONNECTIONS } from '../runner/connections.ts';
+import { commandsOf } from '../runner/runner.ts';
+import { type ConnectionFlags, withWorkloadClient } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
-import { fields, json, printableLines, write } from '../shared/output.ts';
+import { fields, printableLines } from '../shared/output.ts';
 import { suggestedRule } from '../shared/suggested-rule.ts';
 import { identityTexts, withProof } from './identity/identity.ts';
 
@@ -13,50 +15,63 @@ const RULE_HEADING =
   '# To require these measurements, add this to `rules` in the policy, and set `keys` and `operations`:';
 
 export function addAttest(program: Command, context: CliContext): void {
-  const command = program
-    .command('attest')
-    .description(
+  commandsOf(program, context)('attest', {
+    description:
       "Send the client profile's evidence to the broker and print the attestation result. The credential is not printed or stored, because every other command attests automatically.",
-    )
-    .option(
-      '--explain',
-      'also print the matching rules, a rule that pins the hardware evidence, and the claims of each JWT sent even if it is rejected',
-    )
-    .addHelpText('after', '\nExample:\n  lastmile attest --as payments --explain\n')
-    .action(async (flags: ConnectionFlags & { readonly explain?: boolean }) => {
-      const isExplained = flags.explain === true;
-      // Deduplicate, because a retry sends the same JWTs again.
-      const sent = new Map<string, ShownEvidence>();
-      let identity: Identity | undefined;
-      try {
-        identity = await withWorkloadClient(
-          context,
-          flags,
-          (client) => client.identity(),
-          (options) => ({
-            ...withProof(options),
-            evidence: options.evidence ?? [],
-            onEvidence: (jwt) => isExplained && sent.set(`${jwt.of} ${jwt.source}`, jwt),
-          }),
-        );
-      } finally {
-        const jwts = [...sent.values()];
-        const suggested = isExplained && identity ? suggestedRule(identity) : undefined;
-        const parts = [
-          ...jwts.map(sentText),
-          ...(identity === undefined ? [] : identityTexts(identity, isExplained)),
-          ...(suggested === undefined ? [] : [`${RULE_HEADING}\n${printableLines(suggested)}`]),
-        ];
-        if (parts.length > 0)
-          await write(
-            context.stdout,
-            flags.json === true
-              ? json({ ...identity, sent: isExplained ? jwts : undefined, suggestedRule: suggested })
-              : parts.join('\n'),
-          );
-      }
-    });
-  withConnection(withStatementOptions(command), context);
+    options: {
+      '--explain':
+        'also print the matching rules, a rule that pins the hardware evidence, and the claims of each JWT sent even if it is rejected',
+      ...STATEMENT_OPTIONS,
+    },
+    examples: ['lastmile attest --as payments --explain'],
+    connection: OWN_CONNECTIONS,
+    run: (_, { flags }) => attest(context, flags, flags.explain === true),
+    text: ({ sent, identity, suggested }, { flags }) =>
+      [
+        ...sent.map(sentText),
+        ...(identity === undefined ? [] : identityTexts(identity, flags.explain === true)),
+        ...(suggested === undefined ? [] : [`${RULE_HEADING}\n${printableLines(suggested)}`]),
+      ].join('\n'),
+    json({ sent, identity, suggested }, { flags }) {
+      if (identity === undefined && sent.length === 0) return undefined;
+      return { ...identity, sent: flags.explain === true ? sent : undefined, suggestedRule: suggested };
+    },
+    verdict({ identity, error }) {
+      if (identity === undefined) throw error;
+    },
+  });
+}
+
+interface Attempt {
+  readonly sent: readonly ShownEvidence[];
+  readonly identity?: Identity;
+  readonly suggested?: string | undefined;
+  /** Set instead of `identity`, and thrown once the JWTs that were sent are printed. */
+  readonly error?: unknown;
+}
+
+async function attest(context: CliContext, flags: ConnectionFlags, isExplained: boolean): Promise<Attempt> {
+  // Deduplicate, because a retry sends the same JWTs again.
+  const sent = new Map<string, ShownEvidence>();
+  try {
+    const identity = await withWorkloadClient(
+      context,
+      flags,
+      (client) => client.identity(),
+      (options) => ({
+        ...withProof(options),
+        evidence: options.evidence ?? [],
+        onEvidence: (jwt) => isExplained && sent.set(`${jwt.of} ${jwt.source}`, jwt),
+      }),
+    );
+    return {
+      sent: [...sent.values()],
+      identity,
+      suggested: isExplained ? suggestedRule(identity) : undefined,
+    };
+  } catch (error) {
+    return { sent: [...sent.values()], error };
+  }
 }
 
 function sentText({ of, kind, source, header, claims }: ShownEvidence): string {

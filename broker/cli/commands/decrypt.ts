@@ -3,68 +3,58 @@
 import type { Command } from 'commander';
 import type { DecryptInput, LastmileClient } from '../../client/client.ts';
 import type { ByteSource } from '../../client/envelope/byte-source.ts';
-import { MAX_CIPHERTEXT_BYTES, openCiphertext, type ReaderSettings } from '../../client/envelope/envelope.ts';
+import { MAX_CIPHERTEXT_BYTES, openCiphertext } from '../../client/envelope/envelope.ts';
 import { EnvelopeError } from '../../client/envelope/frames.ts';
 import { commandName } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import {
   authenticatedFields,
-  type EncryptionFlags,
-  encryptionContextOption,
-  type RawFlags,
+  checkRawOptions,
+  encryptionContextOptions,
+  RAW_OPTIONS,
   rawFields,
-  withRawOptions,
 } from '../input/encryption-options.ts';
 import { openInput, writeOutput } from '../input/files.ts';
-import {
-  callWithApproval,
-  type KeyUseRequestFlags,
-  withKeyUseRequestOptions,
-} from '../input/request-options.ts';
-import { type ConnectionFlags, withConnection, withWorkloadClient } from '../shared/connection.ts';
+import { callWithApproval, KEY_USE_OPTIONS } from '../input/request-options.ts';
+import { WORKLOAD } from '../runner/connections.ts';
+import { commandsOf } from '../runner/runner.ts';
 import type { CliContext } from '../shared/context.ts';
-import { json, write } from '../shared/output.ts';
-
-interface Flags extends ConnectionFlags, KeyUseRequestFlags, EncryptionFlags, RawFlags, ReaderSettings {
-  readonly out?: string;
-}
+import type { FlagsOf } from '../shared/options.ts';
 
 const OWNER_ONLY = 0o600;
 
+const OPTIONS = {
+  '--associated-data <text>': 'associated data that was used for encryption',
+  ...encryptionContextOptions('pair that was used for encryption'),
+  '--refuse-aes-envelope-v3': 'reject an envelope of version 3 under an AES key, which may be forged',
+  '--out <file>': 'output file, readable only by its owner (default: standard output)',
+  ...RAW_OPTIONS,
+  ...KEY_USE_OPTIONS,
+} as const;
+
+type Flags = FlagsOf<typeof OPTIONS>;
+
 export function addDecrypt(program: Command, context: CliContext): void {
-  const command = program
-    .command('decrypt')
-    .description(
-      `Decrypt the output of ${commandName('encrypt')}. With --out, the file is created only after all of it is authenticated. On standard output, a large file is streamed as each part is authenticated, and exit code 4 means that the rest was missing or corrupt.`,
-    )
-    .argument('<key>', 'key name, such as payments/data')
-    .argument('[file]', 'file to decrypt (default or -: standard input)')
-    .option('--associated-data <text>', 'associated data that was used for encryption')
-    .addOption(encryptionContextOption('pair that was used for encryption'))
-    .option(
-      '--refuse-aes-envelope-v3',
-      'reject an envelope of version 3 under an AES key, which may be forged',
-    )
-    .option('--out <file>', 'output file, readable only by its owner (default: standard output)')
-    .addHelpText(
-      'after',
-      '\nExample:\n  lastmile decrypt payments/data report.pdf.lm --as payments --out report.pdf\n',
-    )
-    .action(async (key: string, file: string | undefined, flags: Flags) => {
+  commandsOf(program, context)('decrypt', {
+    description: `Decrypt the output of ${commandName('encrypt')}. With --out, the file is created only after all of it is authenticated. On standard output, a large file is streamed as each part is authenticated, and exit code 4 means that the rest was missing or corrupt.`,
+    arguments: {
+      '<key>': 'key name, such as payments/data',
+      '[file]': 'file to decrypt (default or -: standard input)',
+    },
+    options: OPTIONS,
+    examples: ['lastmile decrypt payments/data report.pdf.lm --as payments --out report.pdf'],
+    connection: WORKLOAD,
+    prepare({ flags }) {
+      checkRawOptions(flags);
       if (flags.json === true && (flags.out === undefined || flags.out === '-')) {
         throw new CliError(EXIT.usage, '--json needs --out, because the JSON does not include the plaintext');
       }
-      const bytes = await withWorkloadClient(context, flags, (client) =>
-        writeOutput(
-          context,
-          flags.out,
-          decrypted(context, client, key, openInput(context, file), flags),
-          OWNER_ONLY,
-        ),
-      );
-      if (flags.json === true) await write(context.stdout, json({ key, bytes }));
-    });
-  withConnection(withKeyUseRequestOptions(withRawOptions(command)), context);
+    },
+    async run(client, { args: { key, file }, flags }) {
+      const plaintext = decrypted(context, client, key, openInput(context, file), flags);
+      return { key, bytes: await writeOutput(context, flags.out, plaintext, OWNER_ONLY) };
+    },
+  });
 }
 
 async function* decrypted(

@@ -8,57 +8,54 @@ import { commandName, lastmile } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { count } from '../input/arguments.ts';
 import { writeOutput } from '../input/files.ts';
-import { verifierKeyOption } from '../input/verifier-key.ts';
-import { readTrustOptions, type TrustFlags, witnessPolicyOption } from '../input/witness-policy.ts';
+import { verifierKeyOptions } from '../input/verifier-key.ts';
+import { readTrustOptions, WITNESS_POLICY } from '../input/witness-policy.ts';
 import { fetchReceipt, isOtherLog, proofOf, warnIfUnapproved, writeProof } from '../proof/fetch-proof.ts';
+import { OWN_CONNECTIONS } from '../runner/connections.ts';
+import { commandsOf } from '../runner/runner.ts';
 import { checkReceipt, checkReceiptWitnesses } from '../shared/check-receipt.ts';
-import {
-  type ConnectionFlags,
-  readProfile,
-  withConnection,
-  withWorkloadClient,
-} from '../shared/connection.ts';
+import { OUT } from '../shared/common-options.ts';
+import { type ConnectionFlags, readProfile, withWorkloadClient } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
-import { json, printable, write } from '../shared/output.ts';
+import type { FlagsOf } from '../shared/options.ts';
+import { printable } from '../shared/output.ts';
 import { requireProfileField } from '../shared/profile.ts';
 
-interface Flags extends ConnectionFlags, TrustFlags {
-  readonly out?: string;
-  readonly entry?: string;
-  readonly proof?: string;
-}
+const OPTIONS = {
+  ...OUT,
+  '--entry <file>': "write the entry's exact bytes to this file",
+  '--proof <file>': 'save the receipt with its approval request and votes, for a deploy gate',
+  ...verifierKeyOptions("the audit log's verifier key (C2SP signed note) or @FILE, from a trusted source"),
+  ...WITNESS_POLICY,
+} as const;
+
+type Flags = FlagsOf<typeof OPTIONS> & ConnectionFlags;
 
 export function addReceipt(program: Command, context: CliContext): void {
-  const command = program
-    .command('receipt')
-    .description(
-      `Get the receipt for one of your own audit entries. The receipt (c2sp.org/tlog-proof@v1) includes the witnesses' cosignatures. --verifier-key verifies it locally, and --witness-policy also verifies the cosignatures. Exits with code 4 if verification fails. Auditors use ${commandName('audit show')} instead.`,
-    )
-    .argument(
-      '<leaf>',
-      "leaf index of the entry, from the operation's result; in a cluster, LEAF@ORIGIN",
-      logPosition,
-    )
-    .option('--out <file>', 'output file (default: standard output)')
-    .option('--entry <file>', "write the entry's exact bytes to this file")
-    .option('--proof <file>', 'save the receipt with its approval request and votes, for a deploy gate')
-    .addOption(
-      verifierKeyOption("the audit log's verifier key (C2SP signed note) or @FILE, from a trusted source"),
-    )
-    .addOption(witnessPolicyOption())
-    .addHelpText(
-      'after',
-      '\nExample:\n  lastmile receipt 17 --as payments --out 17.tlog-proof --entry 17.json\n',
-    )
-    .action(async (position: LogPosition, flags: Flags) => {
-      const { leafIndex } = position;
+  commandsOf(program, context)('receipt', {
+    description: `Get the receipt for one of your own audit entries. The receipt (c2sp.org/tlog-proof@v1) includes the witnesses' cosignatures. --verifier-key verifies it locally, and --witness-policy also verifies the cosignatures. Exits with code 4 if verification fails. Auditors use ${commandName('audit show')} instead.`,
+    arguments: {
+      '<leaf>': {
+        help: "leaf index of the entry, from the operation's result; in a cluster, LEAF@ORIGIN",
+        parse: logPosition,
+      },
+    },
+    options: OPTIONS,
+    examples: ['lastmile receipt 17 --as payments --out 17.tlog-proof --entry 17.json'],
+    connection: OWN_CONNECTIONS,
+    async prepare({ flags }) {
       const { verifierKeys, witnessPolicy } = await readTrustOptions(context, flags);
-      if (witnessPolicy !== undefined && verifierKeys === undefined)
+      if (witnessPolicy !== undefined && verifierKeys === undefined) {
         throw new CliError(
           EXIT.usage,
           'a witness policy needs a verifier key, because witnesses cosign many logs',
           { advice: 'give --verifier-key, or add a log line to the witness policy' },
         );
+      }
+      return { verifierKeys, witnessPolicy };
+    },
+    async run(_, { args: { leaf: position }, flags, prepared: { verifierKeys, witnessPolicy } }) {
+      const { leafIndex } = position;
       const receiptOf = await findReceipt(context, flags, position);
       const { receipt, entry } = receiptOf;
       // For an entry with a failed attempt, release 0.5.0 returns just the leaf hash.
@@ -67,18 +64,14 @@ export function addReceipt(program: Command, context: CliContext): void {
         verifierKeys === undefined ? undefined : checkReceipt(receipt, leaf, leafIndex, verifierKeys);
       const witnessing = checkReceiptWitnesses(receipt, witnessPolicy);
       await saveParts(context, flags, leafIndex, receiptOf);
-      if (flags.json === true) {
-        await write(
-          context.stdout,
-          json({ leafIndex, receipt, entry: Buffer.from(entry).toString('utf8'), treeSize, witnessing }),
-        );
-      }
-      if (flags.out !== undefined) await writeOutput(context, flags.out, [Buffer.from(receipt)]);
-      else if (flags.json !== true && flags.proof === undefined) {
-        await write(context.stdout, printable(receipt, '\n'));
-      }
-    });
-  withConnection(command, context);
+      return { leafIndex, receipt, entry: Buffer.from(entry).toString('utf8'), treeSize, witnessing };
+    },
+    data({ receipt }, { flags }) {
+      if (flags.out !== undefined) return Buffer.from(receipt);
+      return flags.proof === undefined ? printable(receipt, '\n') : undefined;
+    },
+    writesDataLast: true,
+  });
 }
 
 /** Writes the files of `--entry` and `--proof`. */

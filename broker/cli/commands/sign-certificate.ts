@@ -1,96 +1,77 @@
 /** Defines `lastmile sign-certificate`, which issues a certificate under one of the policy's certificate profiles. */
 
-import { type Command, InvalidArgumentError, Option } from 'commander';
+import { type Command, InvalidArgumentError } from 'commander';
 import type { CertificateApplicant } from '../../client/client.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { decodeText } from '../../common/text/decode.ts';
-import { collect, optionalVersion, positiveInteger, seconds } from '../input/arguments.ts';
+import { repeatable, seconds } from '../input/arguments.ts';
 import { derItems } from '../input/der-items.ts';
-import { readFileBytes, writeOutput } from '../input/files.ts';
-import {
-  callWithApproval,
-  type KeyUseRequestFlags,
-  withKeyUseRequestOptions,
-} from '../input/request-options.ts';
-import { type ConnectionFlags, withConnection, withWorkloadClient } from '../shared/connection.ts';
+import { readFileBytes } from '../input/files.ts';
+import { ALGORITHM, KEY_VERSION, selectedKey } from '../input/key-options.ts';
+import { callWithApproval, KEY_USE_OPTIONS } from '../input/request-options.ts';
+import { WORKLOAD } from '../runner/connections.ts';
+import { commandsOf } from '../runner/runner.ts';
 import type { CliContext } from '../shared/context.ts';
-import { json, write } from '../shared/output.ts';
+import type { FlagsOf } from '../shared/options.ts';
 
 interface Attribute {
   readonly type: string;
   readonly value: string;
 }
 
-interface Flags extends ConnectionFlags, KeyUseRequestFlags {
-  readonly profile: string;
-  readonly lifetime?: number;
-  readonly publicKey?: string;
-  readonly self?: boolean;
-  readonly kid?: string;
-  readonly subject: readonly Attribute[];
-  readonly dns: readonly string[];
-  readonly uri: readonly string[];
-  readonly email: readonly string[];
-  readonly ip: readonly string[];
-  readonly algorithm?: string;
-  readonly keyVersion?: number;
-  readonly out?: string;
-}
-
 const MAX_INPUT_BYTES = 32 * 1024;
 
+const SAN = repeatable('subject alternative name, when there is no CSR (repeatable)');
+
+const OPTIONS = {
+  '--profile <id>': { help: "ID of a profile in the policy's `certificateProfiles`", required: true },
+  '--lifetime <duration>': { help: "validity period, such as 24h (default: the profile's)", parse: seconds },
+  '--public-key <file>': 'certify this public key (SubjectPublicKeyInfo, PEM or DER) instead of a CSR',
+  '--self': 'issue a self-signed certificate for the signing key instead of using a CSR',
+  '--kid <kid>': 'with --self: the public key to certify, if the key differs per token',
+  '--subject <type=value>': {
+    help: 'subject attribute, such as CN=api, when there is no CSR (repeatable)',
+    parse: attribute,
+    default: [],
+  },
+  '--dns <name>': SAN,
+  '--uri <uri>': SAN,
+  '--email <address>': SAN,
+  '--ip <address>': SAN,
+  ...ALGORITHM,
+  ...KEY_VERSION,
+  '--out <file>': 'output file for the PEM certificate (default: standard output)',
+  ...KEY_USE_OPTIONS,
+} as const;
+
+type Flags = FlagsOf<typeof OPTIONS>;
+
 export function addSignCertificate(program: Command, context: CliContext): void {
-  const command = program
-    .command('sign-certificate')
-    .description(
+  commandsOf(program, context)('sign-certificate', {
+    description:
       "Issue an X.509 certificate from a CSR, under one of the policy's certificate profiles. Some profiles also accept a bare --public-key with names, or a self-signed certificate with --self.",
-    )
-    .argument('<key>', 'key name of the issuer, such as ca/workloads')
-    .argument('[csr]', 'CSR file (PKCS#10, PEM or DER)')
-    .requiredOption('--profile <id>', "ID of a profile in the policy's `certificateProfiles`")
-    .option('--lifetime <duration>', "validity period, such as 24h (default: the profile's)", seconds)
-    .option(
-      '--public-key <file>',
-      'certify this public key (SubjectPublicKeyInfo, PEM or DER) instead of a CSR',
-    )
-    .option('--self', 'issue a self-signed certificate for the signing key instead of using a CSR')
-    .option('--kid <kid>', 'with --self: the public key to certify, if the key differs per token')
-    .option(
-      '--subject <type=value>',
-      'subject attribute, such as CN=api, when there is no CSR (repeatable)',
-      attribute,
-      [],
-    )
-    .addOption(sanOption('--dns <name>'))
-    .addOption(sanOption('--uri <uri>'))
-    .addOption(sanOption('--email <address>'))
-    .addOption(sanOption('--ip <address>'))
-    .option('--algorithm <name>', 'JOSE algorithm name; required if the key has several')
-    .option('--key-version <n>', 'key version to use (default: the active version)', positiveInteger)
-    .option('--out <file>', 'output file for the PEM certificate (default: standard output)')
-    .addHelpText(
-      'after',
-      '\nExample:\n  lastmile sign-certificate payments/ca --self --profile root --subject CN=payments-ca --as payments --out ca.pem\n\nAfter you add a certificate profile with ca.pem as its issuer to the policy:\n  lastmile sign-certificate payments/ca api.csr --profile web-server --as payments --out api.pem\n',
-    )
-    .action(async (key: string, csr: string | undefined, flags: Flags) => {
-      const applicant = await applicantOf(context, csr, flags);
-      const input = {
-        key,
-        ...optionalVersion(flags.keyVersion),
-        ...(flags.algorithm === undefined ? {} : { algorithm: flags.algorithm }),
-        ...(flags.lifetime === undefined ? {} : { lifetimeSeconds: flags.lifetime }),
-        profile: flags.profile,
-        ...applicant,
-      };
-      const signed = await withWorkloadClient(context, flags, (client) =>
-        callWithApproval(context, flags, (options) => client.signCertificate(input, options)),
-      );
-      if (flags.out !== undefined || flags.json !== true) {
-        await writeOutput(context, flags.out, [Buffer.from(signed.pem)]);
-      }
-      if (flags.json === true) await write(context.stdout, json({ key, ...signed }));
-    });
-  withConnection(withKeyUseRequestOptions(command), context);
+    arguments: {
+      '<key>': 'key name of the issuer, such as ca/workloads',
+      '[csr]': 'CSR file (PKCS#10, PEM or DER)',
+    },
+    options: OPTIONS,
+    examples: [
+      'lastmile sign-certificate payments/ca --self --profile root --subject CN=payments-ca --as payments --out ca.pem',
+    ],
+    notes:
+      'After you add a certificate profile with ca.pem as its issuer to the policy:\n  lastmile sign-certificate payments/ca api.csr --profile web-server --as payments --out api.pem',
+    connection: WORKLOAD,
+    prepare: async ({ args: { key, csr }, flags }) => ({
+      ...selectedKey(key, flags),
+      ...(flags.lifetime === undefined ? {} : { lifetimeSeconds: flags.lifetime }),
+      profile: flags.profile,
+      ...(await applicantOf(context, csr, flags)),
+    }),
+    run: (client, { flags, prepared }) =>
+      callWithApproval(context, flags, (options) => client.signCertificate(prepared, options)),
+    data: ({ pem }) => Buffer.from(pem),
+    json: (signed, { args: { key } }) => ({ key, ...signed }),
+  });
 }
 
 async function applicantOf(
@@ -139,12 +120,6 @@ async function pemOrDer(context: CliContext, file: string, label: string): Promi
       },
     );
   return decodeText(content, file).replaceAll(/^[ \t]*#.*/gm, '');
-}
-
-function sanOption(flags: string): Option {
-  return new Option(flags, 'subject alternative name, when there is no CSR (repeatable)')
-    .argParser(collect)
-    .default([], 'none');
 }
 
 function attribute(text: string, previous: readonly Attribute[]): Attribute[] {

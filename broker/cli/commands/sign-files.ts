@@ -8,10 +8,11 @@ import type { CallOptions, LastmileClient, Signed } from '../../client/client.ts
 import { readStatements } from '../../client/identity/statements.ts';
 import { LastmileError } from '../../client/transport/errors.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
-import { optionalVersion, positiveInteger } from '../input/arguments.ts';
+import { optionalVersion } from '../input/arguments.ts';
 import { hashOf, MAX_MESSAGE_BYTES, soleAlgorithm } from '../input/content.ts';
-import { type Encoding, encodeResult, encodingOption } from '../input/encoding.ts';
+import { ENCODING, encodeResult } from '../input/encoding.ts';
 import { readFileBytes, writeOutput } from '../input/files.ts';
+import { ALGORITHM, KEY_VERSION } from '../input/key-options.ts';
 import {
   hashFiles,
   hashNameOf,
@@ -21,28 +22,17 @@ import {
   requireUnchanged,
   selectFiles,
 } from '../input/release-files.ts';
-import {
-  callWithApproval,
-  type KeyUseRequestFlags,
-  withKeyUseRequestOptions,
-} from '../input/request-options.ts';
+import { callWithApproval, KEY_USE_OPTIONS } from '../input/request-options.ts';
 import { proofOfSignature, warnIfUnapproved, writeProof } from '../proof/fetch-proof.ts';
-import { type ConnectionFlags, withConnection, withWorkloadClient } from '../shared/connection.ts';
+import { WORKLOAD } from '../runner/connections.ts';
+import { commandsOf, type Input } from '../runner/runner.ts';
 import type { CliContext } from '../shared/context.ts';
-import { json, printable, write } from '../shared/output.ts';
-
-interface Flags extends ConnectionFlags, KeyUseRequestFlags {
-  readonly list?: string;
-  readonly outDir?: string;
-  readonly algorithm?: string;
-  readonly keyVersion?: number;
-  readonly der?: boolean;
-  readonly proof?: boolean;
-  readonly encoding?: Encoding;
-}
+import type { FlagsOf } from '../shared/options.ts';
+import { printable, write } from '../shared/output.ts';
 
 interface Release {
   readonly context: CliContext;
+  readonly say: Input['say'];
   readonly flags: Flags;
   readonly client: LastmileClient;
   readonly key: string;
@@ -64,53 +54,57 @@ interface SignedFile {
   result: FileResult;
 }
 
+const OPTIONS = {
+  '--list <file>': 'checksum list to approve, from sha256sum, shasum, sha256 or Get-FileHash',
+  '--out-dir <directory>': 'where to write the signatures (default: beside each file)',
+  ...ALGORITHM,
+  ...KEY_VERSION,
+  '--der': 'encode ECDSA signatures as DER, which openssl expects (default: r‖s)',
+  '--proof': 'also write FILE.proof: the receipt, approval request and votes, for a deploy gate',
+  ...ENCODING,
+  ...KEY_USE_OPTIONS,
+} as const;
+
+type Flags = FlagsOf<typeof OPTIONS>;
+
 export function addSignFiles(program: Command, context: CliContext): void {
-  const command = program
-    .command('sign-files')
-    .description(
+  commandsOf(program, context)('sign-files', {
+    description:
       'Sign up to 2,000 files, and write FILE.sig for each. Under a rule with `covers: manifest`, one approval covers them all. Exit code 4 if a file differs from the list.',
-    )
-    .argument('<key>', 'key name, such as release/files')
-    .argument('[files...]', 'files to sign (default: all in --list)')
-    .option('--list <file>', 'checksum list to approve, from sha256sum, shasum, sha256 or Get-FileHash')
-    .option('--out-dir <directory>', 'where to write the signatures (default: beside each file)')
-    .option('--algorithm <name>', 'JOSE algorithm name; required if the key has several')
-    .option('--key-version <n>', 'key version to use (default: the active version)', positiveInteger)
-    .option('--der', 'encode ECDSA signatures as DER, which openssl expects (default: r‖s)')
-    .option('--proof', 'also write FILE.proof: the receipt, approval request and votes, for a deploy gate')
-    .addOption(encodingOption())
-    .addHelpText(
-      'after',
-      '\nExample:\n  lastmile sign-files payments/jwt README.md --as payments --der --wait-for-approval 30m\n',
-    )
-    .action(async (key: string, names: string[], flags: Flags) => {
+    arguments: {
+      '<key>': 'key name, such as release/files',
+      '[files...]': 'files to sign (default: all in --list)',
+    },
+    options: OPTIONS,
+    examples: ['lastmile sign-files payments/jwt README.md --as payments --der --wait-for-approval 30m'],
+    connection: WORKLOAD,
+    async prepare({ args: { files: names }, flags }) {
       if (names.length === 0 && flags.list === undefined)
         throw new CliError(EXIT.usage, 'name the files to sign, or give --list');
-      const given = flags.list === undefined ? undefined : await readList(context, flags.list);
-      await withWorkloadClient(context, flags, async (client) => {
-        // An approval covers one version, and a rotation during the job must not split the release between two.
-        const keyVersion =
-          flags.keyVersion ?? (await client.getPublicKey({ key, all: true, passive: true })).version;
-        const algorithm = await soleAlgorithm(client, key, keyVersion, flags.algorithm);
-        const inputs = names.filter((name) => !isEarlierOutput(name, names, flags));
-        const listed = given ?? (await hashFiles(context, inputs, hashOf(algorithm) ?? 'sha256'));
-        const files = given && inputs.length > 0 ? selectFiles(context, given, inputs) : listed;
-        const requestId = flags.requestId ?? randomUUID();
-        const release = { context, flags: { ...flags, requestId, keyVersion }, client, key, algorithm };
-        const manifest = manifestOf(listed);
-        await checkFiles(release, files, listed);
-        const signed = await signAll(
-          release,
-          await unprovenFirst(release, files),
-          manifest,
-          files.length === listed.length,
-        );
-        if (flags.proof === true) await saveProofs(release, signed);
-        const results = signed.map(({ result }) => result);
-        if (flags.json === true) await write(context.stdout, json({ key, algorithm, files: results }));
-      });
-    });
-  withConnection(withKeyUseRequestOptions(command), context);
+      return flags.list === undefined ? undefined : await readList(context, flags.list);
+    },
+    async run(client, { args: { key, files: names }, flags, prepared: given, say }) {
+      // An approval covers one version, and a rotation during the job must not split the release between two.
+      const keyVersion =
+        flags.keyVersion ?? (await client.getPublicKey({ key, all: true, passive: true })).version;
+      const algorithm = await soleAlgorithm(client, key, keyVersion, flags.algorithm);
+      const inputs = names.filter((name) => !isEarlierOutput(name, names, flags));
+      const listed = given ?? (await hashFiles(context, inputs, hashOf(algorithm) ?? 'sha256'));
+      const files = given && inputs.length > 0 ? selectFiles(context, given, inputs) : listed;
+      const requestId = flags.requestId ?? randomUUID();
+      const release = { context, say, flags: { ...flags, requestId, keyVersion }, client, key, algorithm };
+      const manifest = manifestOf(listed);
+      await checkFiles(release, files, listed);
+      const signed = await signAll(
+        release,
+        await unprovenFirst(release, files),
+        manifest,
+        files.length === listed.length,
+      );
+      if (flags.proof === true) await saveProofs(release, signed);
+      return { key, algorithm, files: signed.map(({ result }) => result) };
+    },
+  });
 }
 
 /** `dist/*` also matches the signatures and proofs of an earlier attempt. */
@@ -207,7 +201,7 @@ async function signAll(
 }
 
 async function signOne(
-  { context, flags, client, key, algorithm }: Release,
+  { context, say, flags, client, key, algorithm }: Release,
   file: ReleaseFile,
   manifest: Buffer,
 ): Promise<FileResult> {
@@ -244,17 +238,13 @@ async function signOne(
   if (calls > 1) await requireUnchanged(context, file);
   const out = outputPath(file, flags, 'sig');
   await writeOutput(context, out, [encodeResult(context, signed.signature, flags.encoding, out)]);
-  if (flags.json !== true)
-    await write(
-      context.stdout,
-      `${printable(out)} (version ${signed.version}, entry ${signed.log.leafIndex})\n`,
-    );
+  await say(`${printable(out)} (version ${signed.version}, entry ${signed.log.leafIndex})\n`);
   return { file: file.path, digest: file.digest, out, ...signed };
 }
 
 /** Runs after the last signature, so that one checkpoint of the audit log covers every receipt. */
 async function saveProofs(release: Release, files: readonly SignedFile[]): Promise<void> {
-  const { context, flags, client } = release;
+  const { context, say, flags, client } = release;
   for (const signed of files) {
     const proof = await proofOfSignature(context, client, signed.result, async () => {
       signed.result = await signOne(release, signed.file, signed.manifest);
@@ -264,7 +254,7 @@ async function saveProofs(release: Release, files: readonly SignedFile[]): Promi
     const out = outputPath(signed.file, flags, 'proof');
     await writeProof(context, out, proof);
     signed.result = { ...signed.result, proof: out };
-    if (flags.json !== true) await write(context.stdout, `${printable(out)}\n`);
+    await say(`${printable(out)}\n`);
   }
 }
 

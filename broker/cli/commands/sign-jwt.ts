@@ -1,28 +1,17 @@
 /** Defines `lastmile sign-jwt`, which signs a set of claims as a JWT. */
 
-import { type Command, Option } from 'commander';
+import type { Command } from 'commander';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { decodeText } from '../../common/text/decode.ts';
-import { optionalVersion, positiveInteger, seconds } from '../input/arguments.ts';
-import { inputName, openInput, readAtMost, writeOutput } from '../input/files.ts';
-import {
-  callWithApproval,
-  type KeyUseRequestFlags,
-  withKeyUseRequestOptions,
-} from '../input/request-options.ts';
-import { type ConnectionFlags, withConnection, withWorkloadClient } from '../shared/connection.ts';
+import { seconds } from '../input/arguments.ts';
+import { inputName, openInput, readAtMost } from '../input/files.ts';
+import { ALGORITHM, KEY_VERSION, selectedKey } from '../input/key-options.ts';
+import { callWithApproval, KEY_USE_OPTIONS } from '../input/request-options.ts';
+import { WORKLOAD } from '../runner/connections.ts';
+import { commandsOf } from '../runner/runner.ts';
+import { OUT } from '../shared/common-options.ts';
 import type { CliContext } from '../shared/context.ts';
-import { json, write } from '../shared/output.ts';
-
-interface Flags extends ConnectionFlags, KeyUseRequestFlags {
-  readonly lifetime?: number;
-  readonly payload?: boolean;
-  readonly type?: string;
-  readonly notBefore?: 'now' | 'none';
-  readonly algorithm?: string;
-  readonly keyVersion?: number;
-  readonly out?: string;
-}
+import type { FlagsOf } from '../shared/options.ts';
 
 const MAX_CLAIMS_BYTES = 16 * 1024;
 
@@ -46,55 +35,53 @@ async function readContent(
   return { claims, lifetimeSeconds: lifetime, ...(notBefore && { notBefore }) };
 }
 
+const OPTIONS = {
+  '--lifetime <duration>': {
+    help: 'time from `iat` to `exp`, such as 15m; required without --payload',
+    parse: seconds,
+  },
+  '--payload': {
+    help: 'sign the input unchanged, with its own `iat`, `nbf` and `exp`; the rule must set `jwt.finishedPayload`',
+    conflicts: ['lifetime', 'notBefore'],
+  },
+  '--type <typ>': '`typ` header parameter, such as at+jwt (default: JWT)',
+  '--not-before <when>': {
+    help: "whether to set `nbf` to the signing time (default: the policy's setting, or none)",
+    choices: ['now', 'none'],
+  },
+  ...ALGORITHM,
+  ...KEY_VERSION,
+  ...OUT,
+  ...KEY_USE_OPTIONS,
+} as const;
+
+type Flags = FlagsOf<typeof OPTIONS>;
+
 export function addSignJwt(program: Command, context: CliContext): void {
-  const command = program
-    .command('sign-jwt')
-    .description(
+  commandsOf(program, context)('sign-jwt', {
+    description:
       'Sign a JSON object of claims as a JWT. The broker adds the header, `iat`, `exp`, `jti` and, if requested, `nbf`. Rules can inspect the claims.',
-    )
-    .argument('<key>', 'key name, such as payments/jwt')
-    .argument('[file]', 'JSON file of claims (default or -: standard input)')
-    .option(
-      '--lifetime <duration>',
-      'time from `iat` to `exp`, such as 15m; required without --payload',
-      seconds,
-    )
-    .addOption(
-      new Option(
-        '--payload',
-        'sign the input unchanged, with its own `iat`, `nbf` and `exp`; the rule must set `jwt.finishedPayload`',
-      ).conflicts(['lifetime', 'notBefore']),
-    )
-    .option('--type <typ>', '`typ` header parameter, such as at+jwt (default: JWT)')
-    .addOption(
-      new Option(
-        '--not-before <when>',
-        "whether to set `nbf` to the signing time (default: the policy's setting, or none)",
-      ).choices(['now', 'none']),
-    )
-    .option('--algorithm <name>', 'JOSE algorithm name; required if the key has several')
-    .option('--key-version <n>', 'key version to use (default: the active version)', positiveInteger)
-    .option('--out <file>', 'output file (default: standard output)')
-    .addHelpText(
-      'after',
-      '\nExamples:\n  lastmile sign-jwt payments/statements claims.json --lifetime 15m --as payments\n  echo \'{"aud":"https://bank.example"}\' | lastmile sign-jwt payments/statements --lifetime 15m --as payments\n  lastmile sign-jwt payments/statements payload.json --payload --as payments\n\nIf a rule limits uses, set --request-id to make retries idempotent:\n  lastmile sign-jwt payments/statements claims.json --lifetime 15m --as payments --request-id 7d444840-9dc0-11d1-b245-5ffdce74fad2\n',
-    )
-    .action(async (key: string, file: string | undefined, flags: Flags) => {
-      const content = await readContent(context, file, flags);
-      const input = {
-        key,
-        ...optionalVersion(flags.keyVersion),
-        ...(flags.algorithm === undefined ? {} : { algorithm: flags.algorithm }),
-        ...(flags.type === undefined ? {} : { type: flags.type }),
-        ...content,
-      };
-      const signed = await withWorkloadClient(context, flags, (client) =>
-        callWithApproval(context, flags, (options) => client.signJwt(input, options)),
-      );
-      if (flags.out !== undefined || flags.json !== true) {
-        await writeOutput(context, flags.out, [Buffer.from(`${signed.jwt}\n`)]);
-      }
-      if (flags.json === true) await write(context.stdout, json({ key, ...signed }));
-    });
-  withConnection(withKeyUseRequestOptions(command), context);
+    arguments: {
+      '<key>': 'key name, such as payments/jwt',
+      '[file]': 'JSON file of claims (default or -: standard input)',
+    },
+    options: OPTIONS,
+    examples: [
+      'lastmile sign-jwt payments/statements claims.json --lifetime 15m --as payments',
+      'echo \'{"aud":"https://bank.example"}\' | lastmile sign-jwt payments/statements --lifetime 15m --as payments',
+      'lastmile sign-jwt payments/statements payload.json --payload --as payments',
+    ],
+    notes:
+      'If a rule limits uses, set --request-id to make retries idempotent:\n  lastmile sign-jwt payments/statements claims.json --lifetime 15m --as payments --request-id 7d444840-9dc0-11d1-b245-5ffdce74fad2',
+    connection: WORKLOAD,
+    prepare: async ({ args: { key, file }, flags }) => ({
+      ...selectedKey(key, flags),
+      ...(flags.type === undefined ? {} : { type: flags.type }),
+      ...(await readContent(context, file, flags)),
+    }),
+    run: (client, { flags, prepared }) =>
+      callWithApproval(context, flags, (options) => client.signJwt(prepared, options)),
+    data: ({ jwt }) => Buffer.from(`${jwt}\n`),
+    json: (signed, { args: { key } }) => ({ key, ...signed }),
+  });
 }

@@ -5,77 +5,86 @@ import { resolve } from 'node:path';
 import type { Command } from 'commander';
 import type { LastmileClient, Signed } from '../../client/client.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
-import { optionalVersion, positiveInteger } from '../input/arguments.ts';
+import { optionalVersion } from '../input/arguments.ts';
 import { signedContent, soleAlgorithm } from '../input/content.ts';
-import { type Encoding, encodeResult, encodingOption } from '../input/encoding.ts';
-import { openInput, writeOutput } from '../input/files.ts';
-import {
-  callWithApproval,
-  type KeyUseRequestFlags,
-  withKeyUseRequestOptions,
-} from '../input/request-options.ts';
+import { ENCODING, encodeResult, warnIfEncodingUnused } from '../input/encoding.ts';
+import { openInput } from '../input/files.ts';
+import { ALGORITHM, KEY_VERSION } from '../input/key-options.ts';
+import { callWithApproval, KEY_USE_OPTIONS } from '../input/request-options.ts';
 import { proofOfSignature, warnIfUnapproved, writeProof } from '../proof/fetch-proof.ts';
-import { type ConnectionFlags, withConnection, withWorkloadClient } from '../shared/connection.ts';
+import { type Connection, WORKLOAD } from '../runner/connections.ts';
+import { commandsOf } from '../runner/runner.ts';
+import { OUT } from '../shared/common-options.ts';
+import { type ConnectionFlags, withWorkloadClient } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
 import { deniedAs } from '../shared/denied-request.ts';
-import { json, write } from '../shared/output.ts';
+import type { FlagsOf } from '../shared/options.ts';
 import { inTrace } from '../shared/tracing.ts';
-import { rejectUnusedOptions } from '../shared/unused-options.ts';
 
-interface Flags extends ConnectionFlags, KeyUseRequestFlags {
-  readonly algorithm?: string;
-  readonly keyVersion?: number;
-  readonly digest?: boolean;
-  readonly der?: boolean;
-  readonly out?: string;
-  readonly proof?: string;
-  readonly encoding?: Encoding;
-  readonly trace?: boolean;
+const OPTIONS = {
+  ...ALGORITHM,
+  ...KEY_VERSION,
+  '--digest': 'treat the input as a precomputed digest',
+  '--der': 'encode an ECDSA signature as DER, which openssl expects (default: r‖s)',
+  ...OUT,
+  '--proof <file>': 'also save the receipt, approval request and votes, for a deploy gate',
+  ...ENCODING,
+  '--trace': 'start an OpenTelemetry trace, export it to OTEL_EXPORTER_OTLP_ENDPOINT and print its ID',
+  ...KEY_USE_OPTIONS,
+} as const;
+
+type Flags = FlagsOf<typeof OPTIONS>;
+
+interface Outcome {
+  readonly algorithm: string;
+  readonly signed: Signed;
+  /** The approval is spent, so the signature is saved before this is thrown. */
+  readonly proofError?: unknown;
 }
 
+const TRACEABLE: Connection<ConnectionFlags & Pick<Flags, 'trace'>, LastmileClient> = {
+  ...WORKLOAD,
+  open(context, flags, use) {
+    if (flags.trace !== true) return withWorkloadClient(context, flags, use);
+    return inTrace(context, 'sign', (more) => withWorkloadClient(context, flags, use, () => more));
+  },
+};
+
 export function addSign(program: Command, context: CliContext): void {
-  const command = program
-    .command('sign')
-    .description(
+  commandsOf(program, context)('sign', {
+    description:
       'Sign a file or standard input. Input larger than 1 MiB is hashed locally, and the broker signs the digest.',
-    )
-    .argument('<key>', 'key name, such as payments/jwt')
-    .argument('[file]', 'file to sign (default or -: standard input)')
-    .option('--algorithm <name>', 'JOSE algorithm name; required if the key has several')
-    .option('--key-version <n>', 'key version to use (default: the active version)', positiveInteger)
-    .option('--digest', 'treat the input as a precomputed digest')
-    .option('--der', 'encode an ECDSA signature as DER, which openssl expects (default: r‖s)')
-    .option('--out <file>', 'output file (default: standard output)')
-    .option('--proof <file>', 'also save the receipt, approval request and votes, for a deploy gate')
-    .addOption(encodingOption())
-    .option(
-      '--trace',
-      'start an OpenTelemetry trace, export it to OTEL_EXPORTER_OTLP_ENDPOINT and print its ID',
-    )
-    .addHelpText(
-      'after',
-      '\nExample:\n  lastmile sign payments/jwt README.md --as payments --der --out README.sig\n  openssl dgst -sha256 -verify key.pem -signature README.sig README.md\n',
-    )
-    .action(async (key: string, file: string | undefined, flags: Flags, asGiven: Command) => {
-      if (flags.json === true && flags.out === undefined)
-        rejectUnusedOptions(asGiven, ['encoding'], '--json always encodes bytes as base64');
-      checkProofPath(context, file, flags);
-      const sign = async (client: LastmileClient): Promise<void> => {
-        const algorithm = await soleAlgorithm(client, key, flags.keyVersion, flags.algorithm);
-        const content = await signedContent(openInput(context, file), algorithm, flags.digest === true);
-        const input = {
-          key,
-          ...optionalVersion(flags.keyVersion),
-          algorithm,
-          ...content,
-          signatureFormat: flags.der === true ? ('der' as const) : ('raw' as const),
-        };
-        await signAndSave(context, flags, client, input);
-      };
-      if (flags.trace !== true) await withWorkloadClient(context, flags, sign);
-      else await inTrace(context, 'sign', (more) => withWorkloadClient(context, flags, sign, () => more));
-    });
-  withConnection(withKeyUseRequestOptions(command), context);
+    arguments: {
+      '<key>': 'key name, such as payments/jwt',
+      '[file]': 'file to sign (default or -: standard input)',
+    },
+    options: OPTIONS,
+    examples: [
+      'lastmile sign payments/jwt README.md --as payments --der --out README.sig',
+      'openssl dgst -sha256 -verify key.pem -signature README.sig README.md',
+    ],
+    connection: TRACEABLE,
+    prepare({ args, flags, command }) {
+      warnIfEncodingUnused(command, flags);
+      checkProofPath(context, args.file, flags);
+    },
+    async run(client, { args: { key, file }, flags }) {
+      const algorithm = await soleAlgorithm(client, key, flags.keyVersion, flags.algorithm);
+      const content = await signedContent(openInput(context, file), algorithm, flags.digest === true);
+      return await signWithProof(context, flags, client, {
+        key,
+        ...optionalVersion(flags.keyVersion),
+        algorithm,
+        ...content,
+        signatureFormat: flags.der === true ? 'der' : 'raw',
+      });
+    },
+    data: ({ signed }, { flags }) => encodeResult(context, signed.signature, flags.encoding, flags.out),
+    json: ({ algorithm, signed }, { args: { key } }) => ({ key, algorithm, ...signed }),
+    verdict(outcome) {
+      if ('proofError' in outcome) throw outcome.proofError;
+    },
+  });
 }
 
 function checkProofPath({ cwd }: CliContext, file: string | undefined, { proof, out }: Flags): void {
@@ -86,13 +95,13 @@ function checkProofPath({ cwd }: CliContext, file: string | undefined, { proof, 
   }
 }
 
-async function signAndSave(
+async function signWithProof(
   context: CliContext,
   flags: Flags,
   client: LastmileClient,
   input: Parameters<LastmileClient['sign']>[0] & { readonly algorithm: string },
-): Promise<void> {
-  const { key, algorithm } = input;
+): Promise<Outcome> {
+  const { algorithm } = input;
   // Fetching a proof can repeat the request, which must then have the same idempotency key.
   const request = flags.proof === undefined ? flags : { requestId: randomUUID(), ...flags };
   const sign = (): Promise<Signed> =>
@@ -100,21 +109,16 @@ async function signAndSave(
       deniedAs({ algorithm }),
     );
   let signed = await sign();
+  if (flags.proof === undefined) return { algorithm, signed };
   try {
-    if (flags.proof === undefined) return;
     const proof = await proofOfSignature(context, client, signed, async () => {
       signed = await sign();
       return signed;
     });
     warnIfUnapproved(context, proof);
     await writeProof(context, flags.proof, proof);
-  } finally {
-    // The approval is spent, so the signature is saved even without its proof.
-    if (flags.out !== undefined || flags.json !== true) {
-      await writeOutput(context, flags.out, [
-        encodeResult(context, signed.signature, flags.encoding, flags.out),
-      ]);
-    }
-    if (flags.json === true) await write(context.stdout, json({ key, algorithm, ...signed }));
+    return { algorithm, signed };
+  } catch (proofError) {
+    return { algorithm, signed, proofError };
   }
 }

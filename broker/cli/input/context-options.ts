@@ -36,7 +36,3 @@ function fieldOption(field: ContextField, help: string) {
 export function withContextOptions(command: Command): Command {
   return addOptions(command, CONTEXT_OPTIONS);
 }
-
-export function withStatementOptions(command: Command): Command {
-  return addOptions(command, STATEMENT_OPTIONS);
-}

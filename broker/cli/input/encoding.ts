@@ -1,14 +1,26 @@
 /** Implements `--encoding`, which selects the output format of short binary results. */
 
-import { Option } from 'commander';
+import type { Command } from 'commander';
 import type { CliContext } from '../shared/context.ts';
+import { rejectUnusedOptions } from '../shared/unused-options.ts';
 
-export type Encoding = 'binary' | 'base64' | 'base64url' | 'hex';
+const ENCODINGS = ['binary', 'base64', 'base64url', 'hex'] as const;
 
-export function encodingOption(): Option {
-  return new Option('--encoding <name>', 'output encoding; default: binary, or base64 on a terminal').choices(
-    ['binary', 'base64', 'base64url', 'hex'],
-  );
+type Encoding = (typeof ENCODINGS)[number];
+
+export const ENCODING = {
+  '--encoding <name>': {
+    help: 'output encoding; default: binary, or base64 on a terminal',
+    choices: ENCODINGS,
+  },
+} as const;
+
+export function warnIfEncodingUnused(
+  command: Command,
+  flags: { readonly json?: boolean; readonly out?: string },
+): void {
+  if (flags.json !== true || flags.out !== undefined) return;
+  rejectUnusedOptions(command, ['encoding'], '--json always encodes bytes as base64');
 }
 
 /** Encodes a result for output. A terminal receives raw bytes only with an explicit `--encoding binary`. */

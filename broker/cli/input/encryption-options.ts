@@ -1,6 +1,6 @@
 /** Defines the options for an encryption context and for ciphertexts that Lastmile did not produce. */
 
-import { type Command, InvalidArgumentError, Option } from 'commander';
+import { InvalidArgumentError, Option } from 'commander';
 import type { DecryptInput } from '../../client/client.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { type EncryptionContext, encryptionContextProblem } from '../../proto/context-limits.ts';
@@ -42,22 +42,20 @@ export function authenticatedFields({ associatedData = '', encryptionContext }: 
   return { associatedData: Buffer.from(associatedData), ...(encryptionContext && { encryptionContext }) };
 }
 
-export function withRawOptions(command: Command): Command {
-  const ivBytes = new Option('--iv-bytes <n>', 'with --raw, the length of the IV (default: 12)');
-  return command
-    .option(
-      '--raw',
-      'read data that Lastmile did not encrypt: AES-GCM IV, ciphertext and tag, or one RSA-OAEP block',
-    )
-    .option('--key-version <n>', 'with --raw, the key version that decrypts', positiveInteger)
-    .addOption(ivBytes.choices(['12', '13', '14', '15', '16']))
-    .hook('preAction', () => {
-      const flags = command.opts<RawFlags>();
-      if (flags.raw && flags.keyVersion === undefined)
-        throw new CliError(EXIT.usage, '--raw needs --key-version, because the data does not name its key');
-      if (!flags.raw && (flags.keyVersion ?? flags.ivBytes) !== undefined)
-        throw new CliError(EXIT.usage, '--key-version and --iv-bytes need --raw');
-    });
+export const RAW_OPTIONS = {
+  '--raw': 'read data that Lastmile did not encrypt: AES-GCM IV, ciphertext and tag, or one RSA-OAEP block',
+  '--key-version <n>': { help: 'with --raw, the key version that decrypts', parse: positiveInteger },
+  '--iv-bytes <n>': {
+    help: 'with --raw, the length of the IV (default: 12)',
+    choices: ['12', '13', '14', '15', '16'],
+  },
+} as const;
+
+export function checkRawOptions(flags: RawFlags): void {
+  if (flags.raw && flags.keyVersion === undefined)
+    throw new CliError(EXIT.usage, '--raw needs --key-version, because the data does not name its key');
+  if (!flags.raw && (flags.keyVersion ?? flags.ivBytes) !== undefined)
+    throw new CliError(EXIT.usage, '--key-version and --iv-bytes need --raw');
 }
 
 /** Returns the request fields for a raw record. Without an IV, the broker takes the first 12 bytes of an AES record. */

@@ -1,43 +1,34 @@
 /** Handles the options that key-use commands share: the idempotency key, context, waiting for approval, and emergency access. */
 
 import { randomBytes } from 'node:crypto';
-import type { Command } from 'commander';
-import { contextOf, type RequestContext } from '../../../policy/names/request-context.ts';
+import { contextOf } from '../../../policy/names/request-context.ts';
 import { awaitApproval } from '../../client/approval-wait.ts';
 import type { CallOptions } from '../../client/client.ts';
 import { LastmileError } from '../../client/transport/errors.ts';
 import type { CliContext } from '../shared/context.ts';
 import { noteDenial } from '../shared/denied-request.ts';
+import type { FlagsOf } from '../shared/options.ts';
 import { printable, write } from '../shared/output.ts';
 import { requestId, seconds } from './arguments.ts';
-import { withContextOptions } from './context-options.ts';
+import { CONTEXT_OPTIONS } from './context-options.ts';
 
-export interface KeyUseRequestFlags extends RequestContext {
-  readonly emergency?: boolean;
-  /** Seconds. */
-  readonly waitForApproval?: number;
-  readonly requestId?: string;
+export function requestIdOptions(help: string) {
+  return { '--request-id <id>': { help, parse: requestId } };
 }
 
-export function withRequestId(
-  command: Command,
-  help = 'idempotency key of 16 to 64 bytes: a retry that the broker recognises by it is not charged twice',
-): Command {
-  return command.option('--request-id <id>', help, requestId);
-}
+export const KEY_USE_OPTIONS = {
+  ...requestIdOptions(
+    'idempotency key of 16 to 64 bytes: a retry that the broker recognises by it is not charged twice',
+  ),
+  ...CONTEXT_OPTIONS,
+  '--wait-for-approval <duration>': {
+    help: 'if the request needs approval, wait up to this long, such as 15m',
+    parse: seconds,
+  },
+  '--emergency': 'break-glass: use an emergency rule, which triggers notifications; say why with --reason',
+} as const;
 
-export function withKeyUseRequestOptions(command: Command): Command {
-  return withContextOptions(withRequestId(command))
-    .option(
-      '--wait-for-approval <duration>',
-      'if the request needs approval, wait up to this long, such as 15m',
-      seconds,
-    )
-    .option(
-      '--emergency',
-      'break-glass: use an emergency rule, which triggers notifications; say why with --reason',
-    );
-}
+export type KeyUseRequestFlags = FlagsOf<typeof KEY_USE_OPTIONS>;
 
 /** If the outcome is unknown, the error's `request_id` metadata holds the idempotency key for a retry, unless no retry can repeat the result. */
 export async function callWithApproval<T>(

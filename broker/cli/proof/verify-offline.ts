@@ -1,11 +1,12 @@
-/** Implements `lastmile verify --trust`: reads the gate's files, and prints what the proof shows. */
+/** Implements `lastmile verify --trust`: reads the gate's files, and reports what the proof shows. */
 
 import { hash } from 'node:crypto';
 import { approvalDocument, approvalId, describeRequester } from '../../approvals/request/approval-request.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { inputName, openInput, readFileBytes } from '../input/files.ts';
+import type { Answer } from '../runner/answer.ts';
 import type { CliContext } from '../shared/context.ts';
-import { fields, json, write } from '../shared/output.ts';
+import { fields } from '../shared/output.ts';
 import { type ApprovedFile, checkRelease, GateRefusal } from './gate.ts';
 import { readProof } from './proof-file.ts';
 import { MAX_TRUST_BYTES, parseTrust } from './trust-file.ts';
@@ -18,12 +19,11 @@ interface GateInput {
   readonly trustFile: string;
   /** `NAME=VALUE` pairs. */
   readonly claims: readonly string[];
-  readonly isJson: boolean;
 }
 
-/** @throws CliError with exit code 4 if the gate refuses, or 2 if an input is unreadable */
-export async function verifyOffline(context: CliContext, input: GateInput): Promise<void> {
-  const { key, signature, trustFile, isJson } = input;
+/** The verdict is exit code 4 if the gate refuses. @throws CliError with exit code 2 if an input is unreadable */
+export async function verifyOffline(context: CliContext, input: GateInput): Promise<Answer> {
+  const { key, signature, trustFile } = input;
   const claims = input.claims.map(parseClaim);
   const trust = parseTrust(await readFileBytes(context, trustFile, MAX_TRUST_BYTES), trustFile);
   if (trust.key !== key) {
@@ -36,15 +36,20 @@ export async function verifyOffline(context: CliContext, input: GateInput): Prom
   const file = openInput(context, input.file);
   try {
     const result = resultOf(await checkRelease({ file, signature, proof, claims }, trust));
-    await write(context.stdout, isJson ? json(result) : describe(result, inputName(input.file)));
+    return { json: result, text: () => describe(result, inputName(input.file)) };
   } catch (cause) {
     if (!(cause instanceof GateRefusal)) throw cause;
-    if (isJson) await write(context.stdout, json({ key, valid: false, problem: cause.message }));
-    throw new CliError(EXIT.unverified, `${inputName(input.file)} is refused: ${cause.message}`, {
-      advice:
-        'do not deploy it; if keys or rules have changed, write the trust file again from the reviewed policy',
-      cause,
-    });
+    return {
+      json: { key, valid: false, problem: cause.message },
+      text: () => '',
+      verdict() {
+        throw new CliError(EXIT.unverified, `${inputName(input.file)} is refused: ${cause.message}`, {
+          advice:
+            'do not deploy it; if keys or rules have changed, write the trust file again from the reviewed policy',
+          cause,
+        });
+      },
+    };
   }
 }
 

@@ -5,28 +5,18 @@ import type { LastmileClient, LogPosition } from '../../../client/client.ts';
 import { sealEnvelope } from '../../../client/envelope/envelope.ts';
 import { commandName } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
-import { optionalVersion, positiveInteger } from '../../input/arguments.ts';
+import { optionalVersion } from '../../input/arguments.ts';
 import { generateEnvelopeKey, ignoreTooLong } from '../../input/data-key.ts';
 import { KeyVersions } from '../../input/data-key-versions.ts';
-import {
-  authenticatedFields,
-  type EncryptionFlags,
-  encryptionContextOption,
-} from '../../input/encryption-options.ts';
+import { authenticatedFields, encryptionContextOptions } from '../../input/encryption-options.ts';
 import { openInput, writeOutput } from '../../input/files.ts';
-import {
-  callWithApproval,
-  type KeyUseRequestFlags,
-  withKeyUseRequestOptions,
-} from '../../input/request-options.ts';
-import { type ConnectionFlags, withConnection, withWorkloadClient } from '../../shared/connection.ts';
+import { KEY_VERSION } from '../../input/key-options.ts';
+import { callWithApproval, KEY_USE_OPTIONS } from '../../input/request-options.ts';
+import { WORKLOAD } from '../../runner/connections.ts';
+import { commandsOf } from '../../runner/runner.ts';
+import { OUT } from '../../shared/common-options.ts';
 import type { CliContext } from '../../shared/context.ts';
-import { json, write } from '../../shared/output.ts';
-
-interface Flags extends ConnectionFlags, KeyUseRequestFlags, EncryptionFlags {
-  readonly keyVersion?: number;
-  readonly out?: string;
-}
+import type { FlagsOf } from '../../shared/options.ts';
 
 const MAX_DIRECT_BYTES = 65_536;
 
@@ -37,40 +27,44 @@ interface Sealed {
   readonly bytes: number;
 }
 
+const OPTIONS = {
+  ...KEY_VERSION,
+  '--associated-data <text>': 'data to authenticate but not store; decryption needs the same value',
+  ...encryptionContextOptions('pair that decryption must repeat; rules see it and the audit log keeps it'),
+  ...OUT,
+  ...KEY_USE_OPTIONS,
+} as const;
+
+type Flags = FlagsOf<typeof OPTIONS>;
+
 export function addEncrypt(program: Command, context: CliContext): void {
-  const command = program
-    .command('encrypt')
-    .description(
-      `Encrypt a file or standard input. The token encrypts up to 64 KiB directly, or less if its HSM has a lower limit. An RSA key takes a few hundred bytes, without associated data. Other input becomes an envelope: it is encrypted locally with a data key that the token generates and wraps. Anyone with an RSA public key can make an envelope for it. ${commandName('decrypt')} reads both formats.`,
-    )
-    .argument('<key>', 'key name, such as payments/data')
-    .argument('[file]', 'file to encrypt (default or -: standard input)')
-    .option('--key-version <n>', 'key version to use (default: the active version)', positiveInteger)
-    .option('--associated-data <text>', 'data to authenticate but not store; decryption needs the same value')
-    .addOption(
-      encryptionContextOption('pair that decryption must repeat; rules see it and the audit log keeps it'),
-    )
-    .option('--out <file>', 'output file (default: standard output)')
-    .addHelpText(
-      'after',
-      '\nExample:\n  lastmile encrypt payments/data report.pdf --as payments --out report.pdf.lm\n  lastmile decrypt payments/data report.pdf.lm --as payments --out report.pdf\n',
-    )
-    .action(async (key: string, file: string | undefined, flags: Flags) => {
+  commandsOf(program, context)('encrypt', {
+    description: `Encrypt a file or standard input. The token encrypts up to 64 KiB directly, or less if its HSM has a lower limit. An RSA key takes a few hundred bytes, without associated data. Other input becomes an envelope: it is encrypted locally with a data key that the token generates and wraps. Anyone with an RSA public key can make an envelope for it. ${commandName('decrypt')} reads both formats.`,
+    arguments: {
+      '<key>': 'key name, such as payments/data',
+      '[file]': 'file to encrypt (default or -: standard input)',
+    },
+    options: OPTIONS,
+    examples: [
+      'lastmile encrypt payments/data report.pdf --as payments --out report.pdf.lm',
+      'lastmile decrypt payments/data report.pdf.lm --as payments --out report.pdf',
+    ],
+    connection: WORKLOAD,
+    prepare({ flags }) {
       const toStdout = flags.out === undefined || flags.out === '-';
-      if (flags.json === true && toStdout)
+      if (flags.json === true && toStdout) {
         throw new CliError(
           EXIT.usage,
           '--json needs --out, because the JSON does not include the ciphertext',
         );
+      }
       if (toStdout && context.stdout.isTTY === true) {
         throw new CliError(EXIT.usage, 'cannot write binary ciphertext to a terminal: use --out or a pipe');
       }
-      const sealed = await withWorkloadClient(context, flags, (client) =>
-        encryptTo(context, client, key, file, flags),
-      );
-      if (flags.json === true) await write(context.stdout, json({ key, ...sealed }));
-    });
-  withConnection(withKeyUseRequestOptions(command), context);
+    },
+    run: (client, { args: { key, file }, flags }) => encryptTo(context, client, key, file, flags),
+    json: (sealed, { args: { key } }) => ({ key, ...sealed }),
+  });
 }
 
 async function encryptTo(

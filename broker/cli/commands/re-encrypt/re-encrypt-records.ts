@@ -6,7 +6,6 @@ import type { DecryptInput } from '../../../client/client.ts';
 import { ByteSource } from '../../../client/envelope/byte-source.ts';
 import { assertAccepted, readHeader, rewrappedHeader } from '../../../client/envelope/envelope.ts';
 import { EnvelopeError } from '../../../client/envelope/frames.ts';
-import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { splitLines } from '../../../common/text/read-lines.ts';
 import { parseCiphertext, TAG_BYTES } from '../../../keys/ciphertext.ts';
 import { nonEmptyContext } from '../../../proto/context-limits.ts';
@@ -34,7 +33,7 @@ import {
   rowOf,
 } from './record-lines.ts';
 
-export interface RecordFlags extends ReEncryptFlags {
+interface RecordFlags extends ReEncryptFlags {
   readonly inputEncoding?: InputEncoding;
   readonly outputEncoding?: OutputEncoding;
 }
@@ -43,8 +42,8 @@ const HEX_ADVICE = 'the record looks like hex, but was read as base64: add --inp
 const BASE64URL_WARNING =
   'warning: base64url records were printed in base64; to keep base64url, add --output-encoding base64url\n';
 
-/** Prints the results in input order. A record that fails is reported, and does not stop the others. */
-export async function reEncryptRecords(run: ReEncryptRun<RecordFlags>, concurrency: number): Promise<void> {
+/** Prints the results in input order, and returns how many records failed. A failure does not stop the others. */
+export async function reEncryptRecords(run: ReEncryptRun<RecordFlags>, concurrency: number): Promise<number> {
   const { context, flags } = run;
   const counts = { done: 0, nulls: 0, failed: 0 };
   let hasChangedAlphabet = false;
@@ -97,7 +96,7 @@ export async function reEncryptRecords(run: ReEncryptRun<RecordFlags>, concurren
   if (hasChangedAlphabet) await write(context.stderr, BASE64URL_WARNING);
   const { done, nulls, failed } = counts;
   await write(context.stderr, `${done} re-encrypted${nulls > 0 ? `, ${nulls} null` : ''}\n`);
-  if (failed > 0) throw new CliError(EXIT.failed, `${failed} could not be re-encrypted`);
+  return failed;
 }
 
 interface InputRecord {

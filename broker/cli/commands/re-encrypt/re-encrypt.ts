@@ -4,30 +4,27 @@ import { randomUUID } from 'node:crypto';
 import type { Dirent } from 'node:fs';
 import { readdir, realpath, stat } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
-import { type Command, Option } from 'commander';
+import type { Command } from 'commander';
 import { EnvelopeError } from '../../../client/envelope/frames.ts';
 import { commandName } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { isFileMissing } from '../../../common/fs/replace-file.ts';
-import { encryptionContextOption, withRawOptions } from '../../input/encryption-options.ts';
+import { checkRawOptions, encryptionContextOptions, RAW_OPTIONS } from '../../input/encryption-options.ts';
 import { canCopyAttributes } from '../../input/file-attributes.ts';
 import { TEMPORARY_FILE_NAME } from '../../input/files.ts';
-import { withKeyUseRequestOptions } from '../../input/request-options.ts';
-import { type ConnectionFlags, withConnection, withWorkloadClient } from '../../shared/connection.ts';
+import { KEY_USE_OPTIONS } from '../../input/request-options.ts';
+import { WORKLOAD } from '../../runner/connections.ts';
+import { commandsOf } from '../../runner/runner.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { failureReportOf, formatReport } from '../../shared/failure.ts';
-import { json, printable, write } from '../../shared/output.ts';
+import type { FlagsOf } from '../../shared/options.ts';
+import { printable, write } from '../../shared/output.ts';
 import { rejectUnusedOptions } from '../../shared/unused-options.ts';
 import { ProgressFile } from './progress-file.ts';
 import { type FileRun, type Outcome, reEncryptFile } from './re-encrypt-file.ts';
-import { type RecordFlags, reEncryptRecords } from './re-encrypt-records.ts';
+import { reEncryptRecords } from './re-encrypt-records.ts';
 import { ReEncryptRun } from './re-encrypt-run.ts';
 import { INPUT_ENCODINGS, OUTPUT_ENCODINGS } from './record-encodings.ts';
-
-interface Flags extends ConnectionFlags, RecordFlags {
-  readonly records?: boolean;
-  readonly progressFile?: string;
-}
 
 interface Counts {
   reEncrypted: number;
@@ -39,6 +36,14 @@ interface Counts {
   skipped: number;
 }
 
+interface Totals {
+  /** Absent with `--records`, where standard output carries only the records. */
+  readonly counts?: Counts;
+  readonly failed: number;
+  /** Symbolic links that were not followed. */
+  readonly links: number;
+}
+
 const CONCURRENCY = 16;
 const PROGRESS_EVERY = 1000;
 const SKIPPED = {
@@ -46,111 +51,109 @@ const SKIPPED = {
   temporary: 'a temporary file of a running or interrupted command',
 } as const;
 
+const OPTIONS = {
+  '--key <name>': 're-encrypt only files that use this key; required with --raw and --records',
+  '--associated-data <text>': 'associated data that was used for encryption',
+  ...encryptionContextOptions('pair that was used for encryption, or with --raw or --add-context one to add'),
+  '--add-context': "add the encryption context to Lastmile's ciphertexts that have none",
+  '--new-data-key':
+    'give each envelope a new data key, even if its key version is active; also needs decrypt and generate-data-key',
+  '--envelope-version <n>': {
+    help: 'with --new-data-key and an AES key, write this version, which readers before 0.6.0 cannot open; default: version 4 stays, and the rest becomes version 2',
+    choices: ['4'],
+  },
+  '--refuse-aes-envelope-v3':
+    'neither read nor write an envelope of version 3 under an AES key, which may be forged',
+  '--progress-file <file>':
+    'with --new-data-key, record the finished files here, and skip those of an earlier run',
+  '--records': 'read JSON lines with `id` and `ciphertext` from standard input, and print the new ones',
+  '--input-encoding <name>': {
+    help: 'with --records, the encoding of values without a prefix; default: base64',
+    choices: INPUT_ENCODINGS,
+  },
+  '--output-encoding <name>': {
+    help: 'with --records; default: hex, bytea and vault stay, and the rest becomes base64',
+    choices: OUTPUT_ENCODINGS,
+  },
+  ...RAW_OPTIONS,
+  ...KEY_USE_OPTIONS,
+} as const;
+
+type Flags = FlagsOf<typeof OPTIONS>;
+
 export function addReEncrypt(program: Command, context: CliContext): void {
-  const command = program
-    .command('re-encrypt')
-    .description(
-      `Re-encrypt files in place with the active version of their key. Works on the output of ${commandName('encrypt')}, and keeps an envelope's data key unless you pass --new-data-key. It receives the plaintext only then, or if a file is too long for the new version's HSM and must become an envelope. Directories are searched recursively, and other files are ignored. Exits with code 5 if a symbolic link points outside the given paths. It is safe to run again after an interruption: finished files are skipped, with --new-data-key only if --progress-file lists them.`,
-    )
-    .argument('[path...]', 'files and directories to re-encrypt')
-    .option('--key <name>', 're-encrypt only files that use this key; required with --raw and --records')
-    .option('--associated-data <text>', 'associated data that was used for encryption')
-    .addOption(
-      encryptionContextOption('pair that was used for encryption, or with --raw or --add-context one to add'),
-    )
-    .option('--add-context', "add the encryption context to Lastmile's ciphertexts that have none")
-    .option(
-      '--new-data-key',
-      'give each envelope a new data key, even if its key version is active; also needs decrypt and generate-data-key',
-    )
-    .addOption(
-      new Option(
-        '--envelope-version <n>',
-        'with --new-data-key and an AES key, write this version, which readers before 0.6.0 cannot open; default: version 4 stays, and the rest becomes version 2',
-      ).choices(['4']),
-    )
-    .option(
-      '--refuse-aes-envelope-v3',
-      'neither read nor write an envelope of version 3 under an AES key, which may be forged',
-    )
-    .option(
-      '--progress-file <file>',
-      'with --new-data-key, record the finished files here, and skip those of an earlier run',
-    )
-    .option(
-      '--records',
-      'read JSON lines with `id` and `ciphertext` from standard input, and print the new ones',
-    )
-    .addOption(
-      new Option(
-        '--input-encoding <name>',
-        'with --records, the encoding of values without a prefix; default: base64',
-      ).choices(INPUT_ENCODINGS),
-    )
-    .addOption(
-      new Option(
-        '--output-encoding <name>',
-        'with --records; default: hex, bytea and vault stay, and the rest becomes base64',
-      ).choices(OUTPUT_ENCODINGS),
-    )
-    .addHelpText('after', '\nExample:\n  lastmile re-encrypt archive/ --key payments/data --as payments\n')
-    .action(async (paths: readonly string[], given: Flags, asGiven: Command) => {
-      // All requests derive from one id, so that every failure advises the same --request-id.
-      const flags = { ...given, requestId: given.requestId ?? randomUUID() };
-      checkModes(flags, paths);
-      if (flags.records) {
-        return withWorkloadClient(context, flags, (client) =>
-          reEncryptRecords(new ReEncryptRun(context, client, flags), CONCURRENCY),
-        );
-      }
+  commandsOf(program, context)('re-encrypt', {
+    description: `Re-encrypt files in place with the active version of their key. Works on the output of ${commandName('encrypt')}, and keeps an envelope's data key unless you pass --new-data-key. It receives the plaintext only then, or if a file is too long for the new version's HSM and must become an envelope. Directories are searched recursively, and other files are ignored. Exits with code 5 if a symbolic link points outside the given paths. It is safe to run again after an interruption: finished files are skipped, with --new-data-key only if --progress-file lists them.`,
+    arguments: { '[path...]': 'files and directories to re-encrypt' },
+    options: OPTIONS,
+    examples: ['lastmile re-encrypt archive/ --key payments/data --as payments'],
+    connection: WORKLOAD,
+    async prepare({ args, flags, command }) {
+      checkRawOptions(flags);
+      checkModes(flags, args.path);
+      if (flags.records) return undefined;
       rejectUnusedOptions(
-        asGiven,
+        command,
         ['inputEncoding', 'outputEncoding'],
         'only --records reads and writes text',
       );
       if (flags.addContext && flags.encryptionContext === undefined)
         throw new CliError(EXIT.usage, '--add-context needs --encryption-context');
-      const counts: Counts = { reEncrypted: 0, upToDate: 0, others: 0, failed: 0, skipped: 0 };
-      let links = 0;
-      const progress = await openProgress(context, flags);
-      await withWorkloadClient(context, flags, async (client) => {
-        const keys = await client.listKeys();
-        const active = new Map(keys.map(({ key, activeVersion }) => [key, activeVersion]));
-        const run = new ReEncryptRun(context, client, flags);
-        const files = filesIn(context, paths);
-        const worker = async (): Promise<void> => {
-          for (let next = await files.next(); next.done !== true; next = await files.next()) {
-            const found = next.value;
-            if (found.skip !== undefined) {
-              counts.skipped++;
-              if (found.skip === 'link') links++;
-              await write(context.stderr, `${printable(found.path)}: skipped: ${SKIPPED[found.skip]}\n`);
-              continue;
-            }
-            await count(context, counts, found.path, () => reEncrypt({ run, active, progress }, found));
-          }
-        };
-        await Promise.all(Array.from({ length: CONCURRENCY }, worker));
-      });
-      const { reEncrypted, upToDate, others, failed, skipped } = counts;
-      if (reEncrypted > 0 && !(await canCopyAttributes()))
-        await write(
-          context.stderr,
-          'warning: GNU cp is missing, so ACLs and extended attributes were not kept\n',
-        );
-      await write(
-        context.stdout,
-        flags.json === true
-          ? json(counts)
-          : `${reEncrypted} re-encrypted, ${upToDate} already up to date, ${others} ignored${skipped > 0 ? `, ${skipped} skipped` : ''}\n`,
-      );
+      return await openProgress(context, flags);
+    },
+    async run(client, { args, flags, prepared: progress }): Promise<Totals> {
+      // All requests derive from one id, so that every failure advises the same --request-id.
+      const run = new ReEncryptRun(context, client, { ...flags, requestId: flags.requestId ?? randomUUID() });
+      if (flags.records) return { failed: await reEncryptRecords(run, CONCURRENCY), links: 0 };
+      return await reEncryptFiles(run, args.path, progress);
+    },
+    text: ({ counts }) => (counts === undefined ? '' : countsText(counts)),
+    json: ({ counts }) => counts,
+    verdict({ failed, links }) {
       if (failed > 0) throw new CliError(EXIT.failed, `${failed} could not be re-encrypted`);
-      if (links > 0)
-        throw new CliError(EXIT.incomplete, `symbolic links that were not followed: ${links}`, {
-          advice: 'files behind them may still use an old key version: add each link as an argument',
-        });
-    });
-  withConnection(withKeyUseRequestOptions(withRawOptions(command)), context);
+      if (links === 0) return;
+      throw new CliError(EXIT.incomplete, `symbolic links that were not followed: ${links}`, {
+        advice: 'files behind them may still use an old key version: add each link as an argument',
+      });
+    },
+  });
+}
+
+async function reEncryptFiles(
+  run: ReEncryptRun,
+  paths: readonly string[],
+  progress: ProgressFile | undefined,
+): Promise<Totals> {
+  const { context, client } = run;
+  const counts: Counts = { reEncrypted: 0, upToDate: 0, others: 0, failed: 0, skipped: 0 };
+  let links = 0;
+  const keys = await client.listKeys();
+  const active = new Map(keys.map(({ key, activeVersion }) => [key, activeVersion]));
+  const files = filesIn(context, paths);
+  const worker = async (): Promise<void> => {
+    for (let next = await files.next(); next.done !== true; next = await files.next()) {
+      const found = next.value;
+      if (found.skip !== undefined) {
+        counts.skipped++;
+        if (found.skip === 'link') links++;
+        await write(context.stderr, `${printable(found.path)}: skipped: ${SKIPPED[found.skip]}\n`);
+        continue;
+      }
+      await count(context, counts, found.path, () => reEncrypt({ run, active, progress }, found));
+    }
+  };
+  await Promise.all(Array.from({ length: CONCURRENCY }, worker));
+  if (counts.reEncrypted > 0 && !(await canCopyAttributes())) {
+    await write(
+      context.stderr,
+      'warning: GNU cp is missing, so ACLs and extended attributes were not kept\n',
+    );
+  }
+  return { counts, failed: counts.failed, links };
+}
+
+function countsText({ reEncrypted, upToDate, others, skipped }: Counts): string {
+  return `${reEncrypted} re-encrypted, ${upToDate} already up to date, ${others} ignored${skipped > 0 ? `, ${skipped} skipped` : ''}\n`;
 }
 
 /** Processes one file and counts the outcome. A failure is reported, and does not stop the other files. */
