@@ -40,6 +40,7 @@ export class ExportingLog implements AsyncDisposable {
   readonly signer: CheckpointSigner;
   /** Policy texts and evidence, by their names. */
   readonly kept = new Map<string, Uint8Array>();
+  readonly storage = new FakeStorage();
   log!: Sequencer;
   now = minute(0);
   /** The size of each exported page, in bytes. */
@@ -54,7 +55,7 @@ export class ExportingLog implements AsyncDisposable {
     const clock = { ...systemClock, now: () => Date.parse(opened.now) };
     const { signer } = opened;
     opened.log = await openAuditLog({
-      storage: new FakeStorage(),
+      storage: opened.storage,
       origin,
       indexPath: ':memory:',
       signer,

@@ -1,33 +1,24 @@
 /** Defines `--origins` and `--origins-key`, and verifies the signed list of origins. */
 
-import { type Command, Option } from 'commander';
 import { TlogError } from '../../audit/tlog/hash.ts';
 import { type OriginList, verifyOriginList } from '../../audit/tlog/heads/origins.ts';
 import { parseVerifierKey } from '../../audit/tlog/note.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { CliContext } from '../shared/context.ts';
-import { collect } from './arguments.ts';
+import type { FlagsOf } from '../shared/options.ts';
+import { repeatable } from './arguments.ts';
 import { readTextFile } from './files.ts';
 import { readVerifierKeys } from './verifier-key.ts';
 
 const MAX_LIST_BYTES = 1024 * 1024;
 
-export interface OriginsFlags {
-  readonly origins?: string;
-  readonly originsKey: readonly string[];
-}
+export const ORIGINS_KEY = {
+  '--origins-key <vkey>': repeatable('the key that signed the list of origins, or @FILE'),
+};
 
-export function withOrigins(command: Command): Command {
-  return command
-    .option('--origins <file>', 'the signed list of all logs and their keys')
-    .addOption(originsKeyOption());
-}
+export const ORIGINS = { '--origins <file>': 'the signed list of all logs and their keys', ...ORIGINS_KEY };
 
-export function originsKeyOption(): Option {
-  return new Option('--origins-key <vkey>', 'the key that signed the list of origins, or @FILE')
-    .argParser(collect)
-    .default([], 'none');
-}
+export type OriginsFlags = FlagsOf<typeof ORIGINS>;
 
 /** @throws CliError with exit code 2 if only one of the two options is given, or 4 if the list does not verify */
 export async function readOriginsOption(

@@ -32,14 +32,11 @@ export function verifierKeyOption(description: string): Option {
   return new Option('--verifier-key <vkey>', description).argParser(collect).default([], 'none');
 }
 
-export function earlierKeyOption(): Option {
-  return new Option(
-    '--earlier-key <vkey>',
+export const EARLIER_KEY = {
+  '--earlier-key <vkey>': repeatable(
     'a lost earlier key of the log, or @FILE; trusted only for the --checkpoint files that it signed',
-  )
-    .argParser(collect)
-    .default([], 'none');
-}
+  ),
+};
 
 /** Falls back to the last signed checkpoint if the log's key cannot sign. @throws LastmileError if there is none */
 export async function newestCheckpoint(client: ControlClient): Promise<GetCheckpointResponse__Output> {

@@ -1,6 +1,5 @@
 /** Defines `--witness-policy`, which names the witnesses that a verifier requires. */
 
-import { Option } from 'commander';
 import { TlogError } from '../../audit/tlog/hash.ts';
 import {
   MAX_WITNESS_POLICY_BYTES,
@@ -27,13 +26,6 @@ export const WITNESS_POLICY = {
   '--witness-policy <file>':
     'witnesses that must have cosigned (c2sp.org/tlog-policy); its log lines can replace --verifier-key',
 } as const;
-
-export function witnessPolicyOption(): Option {
-  return new Option(
-    '--witness-policy <file>',
-    'witnesses that must have cosigned (c2sp.org/tlog-policy); its log lines can replace --verifier-key',
-  );
-}
 
 export async function readTrustOptions(context: CliContext, flags: TrustFlags): Promise<GivenTrust> {
   const verifierKeys = await readVerifierKeys(context, flags.verifierKey);

@@ -266,6 +266,7 @@ describe('reconciliation across restarts', () => {
     expect(await round()).toEqual([]);
     expect((await fixture.verify()).reconciliation).toMatchObject({
       findings: 300,
+      omitted: 280,
       lines: expect.arrayContaining(['280 more reconciliation findings are not shown']),
     });
   });

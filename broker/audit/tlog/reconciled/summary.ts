@@ -76,15 +76,23 @@ export class ReconciliationSummary {
       }
   }
 
+  /** The number of findings that `lines` does not list. If there are any, its last line says so. */
+  get omitted(): number {
+    return this.findings - this.#listed().length;
+  }
+
+  #listed(): readonly string[] {
+    return [...this.#earlier.slice(0, SHOWN_FINDINGS), ...this.#shown];
+  }
+
   /** The lines contain untrusted log content, so escape them for terminals. */
   lines(): readonly string[] {
     const tokens = this.#tokens.size === 0 ? ['not observable'] : [...this.#tokens.values()];
-    const shown = [...this.#earlier.slice(0, SHOWN_FINDINGS), ...this.#shown];
-    const more = this.findings - shown.length;
+    const more = this.omitted;
     return [
       `${WORKER_FAULTS}: ${this.#workersUntil === undefined ? 'no reconciliation recorded' : `last compared ${this.#workersUntil}`}`,
       ...tokens.map((state) => `${BROKER_BYPASS}: ${state}`),
-      ...shown,
+      ...this.#listed(),
       ...(more === 0 ? [] : [`${more} more reconciliation findings are not shown`]),
     ];
   }

@@ -60,7 +60,11 @@ export interface LogReport extends WitnessReport {
   readonly verdict: Verdict;
   readonly isSound: boolean;
   /** Unaudited key use that reconciliation reported. The verdict covers only integrity and ignores this. */
-  readonly reconciliation: { readonly findings: number; readonly lines: readonly string[] };
+  readonly reconciliation: {
+    readonly findings: number;
+    readonly lines: readonly string[];
+    readonly omitted: number;
+  };
   /** The first findings of each kind, for display. */
   readonly findings: readonly Finding[];
   readonly leftOut: Partial<Record<FindingKind, number>>;
@@ -200,7 +204,7 @@ export async function verifyLog(options: VerifyLogOptions): Promise<LogReport> {
       .map(({ name, held }) => ({ name, treeSize: held.head.treeSize })),
     ...witnessReport,
     verdict,
-    reconciliation: { findings: reconciled.findings, lines: reconciled.lines() },
+    reconciliation: { findings: reconciled.findings, lines: reconciled.lines(), omitted: reconciled.omitted },
     isSound: verdict === 'sound',
     findings: findings.shown,
     leftOut: findings.leftOut,

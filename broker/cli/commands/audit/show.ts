@@ -15,13 +15,14 @@ import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { LoggedEntry__Output } from '../../../proto/gen/lastmile/v1/LoggedEntry.ts';
 import { count } from '../../input/arguments.ts';
 import { readFileBytes, writeOutput } from '../../input/files.ts';
-import { reportedVerifierKeys, verifierKeyOption } from '../../input/verifier-key.ts';
-import { readTrustOptions, type TrustFlags, witnessPolicyOption } from '../../input/witness-policy.ts';
+import { reportedVerifierKeys, verifierKeyOptions } from '../../input/verifier-key.ts';
+import { readTrustOptions, WITNESS_POLICY } from '../../input/witness-policy.ts';
 import type { Entry } from '../../investigation/query/entry-table.ts';
+import { CONTROL } from '../../runner/connections.ts';
+import { commandsOf } from '../../runner/runner.ts';
 import { checkReceipt, checkReceiptWitnesses } from '../../shared/check-receipt.ts';
-import { type ConnectionFlags, withConnection, withControlClient } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
-import { fields, json, printable, write } from '../../shared/output.ts';
+import { fields, json, printable } from '../../shared/output.ts';
 import {
   contentIfAvailable,
   fetchStoredPolicy,
@@ -30,12 +31,6 @@ import {
   verifyEntryApproval,
 } from './approvals/audit-approvals.ts';
 import { withReceipt } from './storage/external-entry.ts';
-
-interface ShowFlags extends ConnectionFlags, TrustFlags {
-  readonly entry?: string;
-  readonly receipt?: string;
-  readonly policy?: string;
-}
 
 interface ProvenEntry {
   readonly entry: Entry;
@@ -53,61 +48,62 @@ function parseEntry(logged: LoggedEntry__Output): Entry {
 }
 
 export function addAuditShow(audit: Command, context: CliContext): void {
-  const command = audit
-    .command('show')
-    .summary('show and verify one entry')
-    .description(
+  commandsOf(audit, context)('show', {
+    summary: 'show and verify one entry',
+    description:
       'Show one entry after verifying its inclusion in the signed checkpoint. If it used an approval, also verify that enrolled approvers signed a request for exactly this operation. Exit code 4 if a check fails, 5 if a check cannot be run.',
-    )
-    .argument('<leaf>', 'leaf index of the entry', count)
-    .option('--entry <file>', 'file with the exact entry, to prove an entry that the broker has pruned')
-    .option('--receipt <file>', 'write the receipt (c2sp.org/tlog-proof@v1) to this file')
-    .addOption(
-      verifierKeyOption(
+    arguments: { '<leaf>': { help: 'leaf index of the entry', parse: count } },
+    options: {
+      '--entry <file>': 'file with the exact entry, to prove an entry that the broker has pruned',
+      '--receipt <file>': 'write the receipt (c2sp.org/tlog-proof@v1) to this file',
+      ...verifierKeyOptions(
         'trusted verifier key of the log, or @FILE; default: the key that the broker reports',
       ),
-    )
-    .addOption(witnessPolicyOption())
-    .option(
-      '--policy <file>',
-      'the policy that the entry names, to verify approvals if you may not read it from the broker',
-    )
-    .addHelpText('after', '\nExample:\n  lastmile audit show 17 --receipt 17.tlog-proof\n')
-    .action(async (leafIndex: number, flags: ShowFlags) => {
+      ...WITNESS_POLICY,
+      '--policy <file>':
+        'the policy that the entry names, to verify approvals if you may not read it from the broker',
+    },
+    examples: ['lastmile audit show 17 --receipt 17.tlog-proof'],
+    connection: CONTROL,
+    async prepare({ flags }) {
       const { verifierKeys: given, witnessPolicy } = await readTrustOptions(context, flags);
       const policy =
         flags.policy === undefined ? undefined : await readFileBytes(context, flags.policy, MAX_POLICY_BYTES);
-      const shown = await withControlClient(context, flags, async (client) => {
-        const verifierKeys = given ?? reportedVerifierKeys(await client.audit('GetCheckpoint', {}));
-        const read = async (leaf: number): Promise<ProvenEntry> => {
-          const { entry: logged, receipt } =
-            flags.entry !== undefined && leaf === leafIndex
-              ? await withReceipt(context, client, flags.entry, leaf)
-              : await client.audit('GetEntry', { leafIndex: leaf });
-          if (!logged) throw new CliError(EXIT.failed, `the log has no entry ${leaf}`);
-          const treeSize = checkReceipt(receipt, leafHash(logged.entry), leaf, verifierKeys);
-          return {
-            entry: parseEntry(logged),
-            receipt,
-            treeSize,
-            witnessing: checkReceiptWitnesses(receipt, witnessPolicy),
-          };
+      return { given, witnessPolicy, policy };
+    },
+    async run(client, { args: { leaf: leafIndex }, flags, prepared: { given, witnessPolicy, policy } }) {
+      const verifierKeys = given ?? reportedVerifierKeys(await client.audit('GetCheckpoint', {}));
+      const read = async (leaf: number): Promise<ProvenEntry> => {
+        const { entry: logged, receipt } =
+          flags.entry !== undefined && leaf === leafIndex
+            ? await withReceipt(context, client, flags.entry, leaf)
+            : await client.audit('GetEntry', { leafIndex: leaf });
+        if (!logged) throw new CliError(EXIT.failed, `the log has no entry ${leaf}`);
+        const treeSize = checkReceipt(receipt, leafHash(logged.entry), leaf, verifierKeys);
+        return {
+          entry: parseEntry(logged),
+          receipt,
+          treeSize,
+          witnessing: checkReceiptWitnesses(receipt, witnessPolicy),
         };
-        const proven = await read(leafIndex);
-        const approval = await verifyEntryApproval(
-          { leafIndex, entry: proven.entry },
-          {
-            origin: originOf(proven.receipt),
-            entry: async (leaf) => ({ leafIndex: leaf, entry: (await read(leaf)).entry }),
-            policy: async (hash) =>
-              policy === undefined ? await fetchStoredPolicy(client, hash) : givenPolicy(policy, hash),
-            evidence: (digest) => contentIfAvailable(client.audit('GetEvidence', { digest })),
-          },
-        );
-        return { ...proven, approval };
-      });
-      const { entry, receipt, treeSize, approval, witnessing } = shown;
-      if (flags.receipt !== undefined) await writeOutput(context, flags.receipt, [Buffer.from(receipt)]);
+      };
+      const proven = await read(leafIndex);
+      const approval = await verifyEntryApproval(
+        { leafIndex, entry: proven.entry },
+        {
+          origin: originOf(proven.receipt),
+          entry: async (leaf) => ({ leafIndex: leaf, entry: (await read(leaf)).entry }),
+          policy: async (hash) =>
+            policy === undefined ? await fetchStoredPolicy(client, hash) : givenPolicy(policy, hash),
+          evidence: (digest) => contentIfAvailable(client.audit('GetEvidence', { digest })),
+        },
+      );
+      if (flags.receipt !== undefined) {
+        await writeOutput(context, flags.receipt, [Buffer.from(proven.receipt)]);
+      }
+      return { leafIndex, ...proven, approval, approvals: approval?.votes ?? [] };
+    },
+    text({ entry, treeSize, approval, witnessing }, { prepared: { given } }) {
       const trusted = given === undefined ? ', verified with the key that the broker reports' : '';
       const cosigned = witnessing === undefined ? '' : `${printable(describeQuorumResult(witnessing))}\n`;
       const digests = fields(
@@ -116,14 +112,12 @@ export function addAuditShow(audit: Command, context: CliContext): void {
           describeDigest(entry[side] as DigestedContent | undefined),
         ]),
       );
-      const text = `${json(entry)}${digests}${approval === undefined ? '' : formatApprovalCheck(approval)}included in the signed checkpoint of ${treeSize} entries${trusted}\n${cosigned}`;
-      await write(
-        context.stdout,
-        flags.json === true ? json({ leafIndex, ...shown, approvals: approval?.votes ?? [] }) : text,
-      );
+      return `${json(entry)}${digests}${approval === undefined ? '' : formatApprovalCheck(approval)}included in the signed checkpoint of ${treeSize} entries${trusted}\n${cosigned}`;
+    },
+    verdict({ approval }) {
       if (approval !== undefined) requireValidApproval(approval);
-    });
-  withConnection(command, context);
+    },
+  });
 }
 
 /** @throws CliError with exit code 2: a wrong or re-encoded file is no evidence against the entry */

@@ -15,9 +15,10 @@ import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { readTextFile } from '../../input/files.ts';
 import { readTrustOptions, type TrustFlags } from '../../input/witness-policy.ts';
 import type { OpenLog } from '../../investigation/query/open-log.ts';
+import type { Answer } from '../../runner/answer.ts';
 import { checkReceipt, checkReceiptWitnesses } from '../../shared/check-receipt.ts';
 import type { CliContext } from '../../shared/context.ts';
-import { json, table, write } from '../../shared/output.ts';
+import { table } from '../../shared/output.ts';
 import type { KeyFacts } from './collect.ts';
 
 export interface Receipt {
@@ -135,12 +136,8 @@ function receiptsIn(text: string, file: string): Receipt[] {
   }
 }
 
-/** Implements `audit verify --dossier`. Prints the proven entries, because the rest of a dossier is not signed. */
-export async function verifyDossier(
-  context: CliContext,
-  file: string,
-  flags: TrustFlags & { readonly json?: boolean },
-): Promise<void> {
+/** Implements `audit verify --dossier`. Lists the proven entries, because the rest of a dossier is not signed. */
+export async function verifyDossier(context: CliContext, file: string, flags: TrustFlags): Promise<Answer> {
   const { verifierKeys, witnessPolicy } = await readTrustOptions(context, flags);
   if (verifierKeys === undefined)
     throw new CliError(EXIT.usage, 'a dossier can only be verified with a key from a trusted source', {
@@ -167,5 +164,5 @@ export async function verifyDossier(
 ${entries.length} receipts are valid: these entries are in the signed audit log.
 The dossier's text is not signed. Compare it with these entries, which --json prints in full.
 `;
-  await write(context.stdout, flags.json === true ? json({ entries }) : text);
+  return { json: { entries }, text: () => text };
 }

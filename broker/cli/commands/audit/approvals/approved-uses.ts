@@ -61,8 +61,7 @@ export class ApprovedUses {
   text(): string {
     const text = this.groups.map(groupText).join('');
     if (text === '' || this.#listsAll) return text;
-    const more = this.omitted === 0 ? '' : `Uses of other approvals, not shown: ${this.omitted}. `;
-    return `${text}\n${more}To list every approved use, add --approvals to ${commandName('audit verify')}.\n`;
+    return `${text}\nTo list every approved use, add --approvals to ${commandName('audit verify')}.\n`;
   }
 }
 

@@ -6,22 +6,15 @@ import { CliError, EXIT } from '../../../../common/errors/cli-error.ts';
 import { SerialWork } from '../../../../common/serial-work.ts';
 import { messageOf } from '../../../../common/unknown.ts';
 import { isDefaultMeasurement } from '../../../../proto/default-measurements.ts';
-import { readVerifierKeys, verifierKeyOption } from '../../../input/verifier-key.ts';
-import {
-  type ConnectionFlags,
-  listedBrokers,
-  withConnection,
-  withControlClient,
-} from '../../../shared/connection.ts';
+import { readVerifierKeys, verifierKeyOptions } from '../../../input/verifier-key.ts';
+import { OWN_CONNECTIONS } from '../../../runner/connections.ts';
+import { commandsOf } from '../../../runner/runner.ts';
+import { type ConnectionFlags, listedBrokers, withControlClient } from '../../../shared/connection.ts';
 import type { CliContext } from '../../../shared/context.ts';
 import { askMembers } from '../../../shared/members.ts';
-import { fields, json, printable, write } from '../../../shared/output.ts';
+import type { FlagsOf } from '../../../shared/options.ts';
+import { fields, printable } from '../../../shared/output.ts';
 import type { BrokerAppraisal } from './broker-appraiser.ts';
-
-interface Flags extends ConnectionFlags {
-  readonly expect: string;
-  readonly verifierKey: readonly string[];
-}
 
 interface Outcome extends Partial<BrokerAppraisal> {
   readonly address?: string | undefined;
@@ -29,23 +22,31 @@ interface Outcome extends Partial<BrokerAppraisal> {
   readonly problems: readonly string[];
 }
 
+const OPTIONS = {
+  '--expect <file>': {
+    help: 'YAML file with one source in the format of attestation.hardware',
+    required: true,
+  },
+  ...verifierKeyOptions(
+    'trusted verifier key of the log, or @FILE; default: the key that the evidence covers',
+  ),
+} as const;
+
+type Flags = FlagsOf<typeof OPTIONS> & ConnectionFlags;
+
 export function addAttestBroker(audit: Command, context: CliContext): void {
-  const command = audit
-    .command('attest-broker')
-    .summary("verify each broker's hardware evidence")
-    .description(
+  commandsOf(audit, context)('attest-broker', {
+    summary: "verify each broker's hardware evidence",
+    description:
       "Verify fresh hardware evidence from each broker in the client profile. It must cover this connection's TLS key, the audit log's key and the runtime manifest. Exit code 4 on a mismatch, 5 if a broker has no evidence or a cluster member was not checked.",
-    )
-    .requiredOption('--expect <file>', 'YAML file with one source in the format of attestation.hardware')
-    .addOption(
-      verifierKeyOption(
-        'trusted verifier key of the log, or @FILE; default: the key that the evidence covers',
-      ),
-    )
-    .addHelpText('after', '\nExample:\n  lastmile audit attest-broker --expect brokers.yaml\n')
-    .action(async (flags: Flags) => {
-      const brokers = await attestEach(context, flags);
-      await write(context.stdout, flags.json === true ? json({ brokers }) : brokers.map(describe).join('\n'));
+    options: OPTIONS,
+    examples: ['lastmile audit attest-broker --expect brokers.yaml'],
+    connection: OWN_CONNECTIONS,
+    timeoutSeconds: 60,
+    run: (_, { context, flags }) => attestEach(context, flags),
+    text: (brokers) => brokers.map(describe).join('\n'),
+    json: (brokers) => ({ brokers }),
+    verdict(brokers) {
       const named = (wanted: Outcome['result']) =>
         brokers
           .filter(({ result }) => result === wanted)
@@ -54,8 +55,8 @@ export function addAttestBroker(audit: Command, context: CliContext): void {
       if (named('mismatch'))
         throw new CliError(EXIT.unverified, `attestation failed for ${named('mismatch')}`);
       if (named('unchecked')) throw new CliError(EXIT.incomplete, `not checked: ${named('unchecked')}`);
-    });
-  withConnection(command, context, 60);
+    },
+  });
 }
 
 /** Checks every address, even if two claim the same origin: one of them could be a relay. */

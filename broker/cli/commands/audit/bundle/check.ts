@@ -103,6 +103,8 @@ const MAX_ROWS = 500;
 /** Counts a subject's requests by operation, key, rule and outcome. Rows beyond `MAX_ROWS` merge into one `*` row. */
 export class Activity {
   readonly #byOutcome = new Map<string, Map<string, ActivityRow>>();
+  /** The number of entries that the `*` rows stand for. */
+  merged = 0;
 
   readonly add = ({ entry }: BundledEntry): void => {
     const outcome = outcomeOf(entry);
@@ -110,7 +112,10 @@ export class Activity {
     this.#byOutcome.set(outcome, rows);
     const version = entry['version'] === undefined ? '' : `#${entry['version']}`;
     let cells = [`${entry['operation']}`, `${entry['key'] ?? '-'}${version}`, `${entry['rule'] || '-'}`];
-    if (rows.size >= MAX_ROWS && !rows.has(cells.join('\n'))) cells = ['*', '*', '*'];
+    if (rows.size >= MAX_ROWS && !rows.has(cells.join('\n'))) {
+      cells = ['*', '*', '*'];
+      this.merged++;
+    }
     const [operation = '', key = '', rule = ''] = cells;
     const id = cells.join('\n');
     const row = rows.get(id) ?? { operation, key, outcome, rule, count: 0 };

@@ -1,11 +1,15 @@
 import { writeFileSync } from 'node:fs';
 import { afterAll, expect, it, onTestFinished } from 'vitest';
+import { jwsVoter } from '../../../../../test/fakes/bundle-voters.ts';
 import { CommandLine } from '../../../../../test/fakes/command-line.ts';
 import { ExportingLog, minute } from '../../../../../test/fakes/exporting-log.ts';
+import { refusal } from '../../../../../test/fakes/fake-broker.ts';
 import { makeLogSigner } from '../../../../../test/fakes/log-signer.ts';
 import { SETTLE } from '../../../../../test/fakes/quorum-policy.ts';
 import { signNote } from '../../../../audit/publish/signers.ts';
 import { formatOriginList } from '../../../../audit/tlog/heads/origins.ts';
+import { FINDING_OPERATION } from '../../../../audit/tlog/reconciled/record.ts';
+import { readIfPresent } from '../../../../audit/write/storage.ts';
 
 const shell = await CommandLine.start();
 afterAll(() => shell.stop());
@@ -97,6 +101,7 @@ it('`audit mine` reads each target once, and exits 5 if a broker or a listed log
   expect(all.code, all.err).toBe(0);
   expect(JSON.parse(all.out)).toMatchObject({
     total: 5,
+    omissions: [{ what: 'older entries', count: 3 }],
     entries: [{ entry: { time: minute(4) } }, { entry: { time: minute(3) } }],
   });
   expect((await run(`audit verify own.bundle ${key}`)).code).toBe(0);
@@ -108,4 +113,42 @@ it('`audit mine` reads each target once, and exits 5 if a broker or a listed log
   const partial = await run(`${mine} ${own},${peer.target} --verifier-key ${a.signer.verifierKey}`);
   expect(partial).toMatchObject({ code: 5, err: expect.stringContaining(`${peer.target} was not read`) });
   expect(JSON.parse(partial.out)).toMatchObject({ total: 3, verdict: 'incomplete' });
+});
+
+it('`audit verify` says what the summary of a bundle leaves out', async () => {
+  await using fixture = await ExportingLog.open();
+  const voter = jwsVoter();
+  for (let at = 0; at < 22; at++) {
+    fixture.now = minute(at);
+    await fixture.approvedUse([voter]);
+  }
+  await Promise.all(Array.from({ length: 503 }, (_, n) => fixture.use({ decision: 'deny', key: `k${n}` })));
+  writeFileSync(shell.path('long.bundle'), await fixture.bundle());
+  const verify = ['audit', 'verify', 'long.bundle', '--verifier-key', fixture.signer.verifierKey];
+  const merged = { what: expect.stringContaining('* rows'), count: 3 };
+  expect((await shell.run(verify)).out).toContain('not included: uses of other approvals (2)\n');
+  expect(JSON.parse((await shell.run([...verify, '--json'])).out)).toMatchObject({
+    approvedUsesOmitted: 2,
+    omissions: [{ count: 2 }, merged],
+  });
+  expect(JSON.parse((await shell.run([...verify, '--approvals', '--json'])).out).omissions).toEqual([merged]);
+});
+
+it('`audit verify` says how many findings of each kind it does not list', async () => {
+  await using fixture = await ExportingLog.open();
+  for (let at = 30; at > 0; at--) {
+    fixture.now = minute(at * 60);
+    await fixture.use({ kind: 'token', operation: FINDING_OPERATION, detail: { finding: 'count-broken' } });
+  }
+  const { reader } = fixture.log;
+  const { note: checkpoint } = await reader.witnessedCheckpoint();
+  shell.answers('GetCheckpoint', { checkpoint, verifierKey: fixture.signer.verifierKey });
+  shell.broker.answers.set('ReadTile', async ({ path }) => {
+    const content = await readIfPresent(fixture.storage, path);
+    if (content === undefined) throw refusal('REQUEST_INVALID', 'no', 'the log has no such file');
+    return { content };
+  });
+  const { out } = await shell.run(['audit', 'verify']);
+  expect(out.match(/.*more reconciliation.*/g)).toEqual(['not included: more reconciliation findings (10)']);
+  expect(out).toMatch(/^not included: more findings of the kind clock \(\d+\)$/m);
 });

@@ -6,55 +6,61 @@ import type { BundledEntry } from '../../../../audit/tlog/bundle/section.ts';
 import type { ProvenBundle } from '../../../../audit/tlog/bundle/verify-bundle.ts';
 import { positiveInteger } from '../../../input/arguments.ts';
 import { readChunks, writeOutput } from '../../../input/files.ts';
-import { type OriginsFlags, readOriginsOption, withOrigins } from '../../../input/origins.ts';
+import { ORIGINS, readOriginsOption } from '../../../input/origins.ts';
 import { timeOrAgo } from '../../../input/time.ts';
-import { verifierKeyOption } from '../../../input/verifier-key.ts';
-import { type TrustFlags, witnessPolicyOption } from '../../../input/witness-policy.ts';
+import { verifierKeyOptions } from '../../../input/verifier-key.ts';
+import { WITNESS_POLICY } from '../../../input/witness-policy.ts';
 import { entryTable } from '../../../investigation/query/entry-table.ts';
 import { requireComplete } from '../../../investigation/query/gap-output.ts';
-import { type ConnectionFlags, withConnection } from '../../../shared/connection.ts';
+import { ANSWER, type Answer } from '../../../runner/answer.ts';
+import { OWN_CONNECTIONS } from '../../../runner/connections.ts';
+import { commandsOf } from '../../../runner/runner.ts';
+import type { ConnectionFlags } from '../../../shared/connection.ts';
 import type { CliContext } from '../../../shared/context.ts';
-import { fields, json, write } from '../../../shared/output.ts';
+import type { FlagsOf } from '../../../shared/options.ts';
+import { fields } from '../../../shared/output.ts';
 import { checkBundle, gapsOfBundle } from './check.ts';
 import { bundlePath, fetchBundle, PAGE_TIMEOUT_SECONDS, requireOrderedPeriod } from './fetch.ts';
 import { withOwnLogs } from './own-logs.ts';
 import { lacksOfOrigins, ownStatements } from './statements.ts';
-import { hasKeys, readBundleTrust, requireValidBundle } from './verify.ts';
-import { acceptWithheldOption, formatEntryCount, type WithheldFlags } from './withheld.ts';
+import { hasKeys, invalidBundle, readBundleTrust } from './verify.ts';
+import { ACCEPT_WITHHELD, formatEntryCount } from './withheld.ts';
 
-interface Flags extends ConnectionFlags, TrustFlags, OriginsFlags, WithheldFlags {
-  readonly from?: string;
-  readonly to?: string;
-  readonly limit: number;
-  readonly out?: string;
-}
+const OPTIONS = {
+  '--from <time>': {
+    help: 'start of the period: RFC 3339, or a time ago such as 15m, 2h or 7d; default 1h',
+    parse: timeOrAgo,
+  },
+  '--to <time>': { help: 'end of the period, exclusive; default and maximum: now', parse: timeOrAgo },
+  '--limit <n>': {
+    help: 'number of entries to print; all are verified',
+    parse: positiveInteger,
+    default: 50,
+  },
+  '--out <file>': { help: 'save all entries and their proofs as an audit bundle', parse: bundlePath },
+  ...verifierKeyOptions('verifier key of a log, or @FILE; default: the keys that the brokers report'),
+  ...WITNESS_POLICY,
+  ...ACCEPT_WITHHELD,
+  ...ORIGINS,
+} as const;
+
+type Flags = FlagsOf<typeof OPTIONS> & ConnectionFlags;
 
 export function addAuditMine(audit: Command, context: CliContext): void {
-  const command = audit
-    .command('mine')
-    .summary("show the calling workload's own entries")
-    .description(
+  commandsOf(audit, context)('mine', {
+    summary: "show the calling workload's own entries",
+    description:
       "Show the calling workload's entries at each broker of its target list, newest first, after verifying that none is missing. No role is required. Denials, failed decryptions and requests on behalf of another subject are only counted, because their entries reveal more than the caller's response did. Exit code 4 if the proof is invalid, and 5 if a log is missing. Withheld items do not change the exit code, but audit verify on the saved trail exits 5 if they may include a key use.",
-    )
-    .option(
-      '--from <time>',
-      'start of the period: RFC 3339, or a time ago such as 15m, 2h or 7d; default 1h',
-      timeOrAgo,
-    )
-    .option('--to <time>', 'end of the period, exclusive; default and maximum: now', timeOrAgo)
-    .option('--limit <n>', 'number of entries to print; all are verified', positiveInteger, 50)
-    .option('--out <file>', 'save all entries and their proofs as an audit bundle', bundlePath)
-    .addOption(
-      verifierKeyOption('verifier key of a log, or @FILE; default: the keys that the brokers report'),
-    )
-    .addOption(witnessPolicyOption())
-    .addOption(acceptWithheldOption())
-    .addHelpText('after', '\nExample:\n  lastmile audit mine --as payments --from 24h\n')
-    .action((flags: Flags) => showTrail(context, flags));
-  withConnection(withOrigins(command), context, PAGE_TIMEOUT_SECONDS);
+    options: OPTIONS,
+    examples: ['lastmile audit mine --as payments --from 24h'],
+    connection: OWN_CONNECTIONS,
+    timeoutSeconds: PAGE_TIMEOUT_SECONDS,
+    run: (_, { flags }) => readTrail(context, flags),
+    ...ANSWER,
+  });
 }
 
-async function showTrail(context: CliContext, flags: Flags): Promise<void> {
+async function readTrail(context: CliContext, flags: Flags): Promise<Answer> {
   const trust = await readBundleTrust(context, flags);
   const isKeyFromBroker = !hasKeys(trust);
   const origins = (await readOriginsOption(context, flags))?.note;
@@ -70,13 +76,18 @@ async function showTrail(context: CliContext, flags: Flags): Promise<void> {
     const effectiveTrust = isKeyFromBroker ? { ...trust, verifierKeys: namedKeys } : trust;
     return { checked: await checkBundle(bundle, effectiveTrust, newest.add), unread };
   });
-  const proven = await requireValidBundle(context, flags, checked);
-  const missing = unreadGaps(lacksOfOrigins(proven).map((what) => `it lacks ${what}`));
-  const gaps = [...gapsOfBundle(proven), ...unread, ...missing];
-  const report: ProvenBundle = gaps.length === 0 ? proven : { ...proven, verdict: 'incomplete' };
+  if (checked.verdict === 'changed') return invalidBundle(checked);
+  const missing = unreadGaps(lacksOfOrigins(checked).map((what) => `it lacks ${what}`));
+  const gaps = [...gapsOfBundle(checked), ...unread, ...missing];
+  const report: ProvenBundle = gaps.length === 0 ? checked : { ...checked, verdict: 'incomplete' };
   const trail = { ...trailOf(report, newest.entries, isKeyFromBroker, acceptWithheld), gaps };
-  await write(context.stdout, flags.json === true ? json(trail) : trailText(trail));
-  requireComplete(gaps, () => adviceFor(gaps, proven));
+  const older = trail.total - trail.entries.length;
+  return {
+    json: trail,
+    text: () => trailText(trail),
+    omissions: [{ what: 'older entries', count: older, advice: 'use --limit or --out for the rest' }],
+    verdict: () => requireComplete(gaps, () => adviceFor(gaps, checked)),
+  };
 }
 
 function adviceFor(gaps: readonly Gap[], { logs }: ProvenBundle): string[] {
@@ -142,14 +153,10 @@ function trailText({
   doesNotProve,
   entries,
 }: ReturnType<typeof trailOf>): string {
-  const cut =
-    entries.length < total
-      ? `; the newest ${entries.length} are shown, use --limit or --out for the rest`
-      : '';
   const summary = fields([
     ['subject', subject],
     ['period', `${from} to ${to}`],
-    ['entries', `${total}${cut}`],
+    ['entries', total],
     [
       'withheld',
       withheld === 0

@@ -1,6 +1,5 @@
 /** Implements `lastmile audit verify BUNDLE`, which verifies a bundle offline and reports the limits of the proof. */
 
-import type { Command } from 'commander';
 import type { LogStart } from '../../../../audit/query/queries.ts';
 import type { BundleReport, BundleTrust, ProvenBundle } from '../../../../audit/tlog/bundle/verify-bundle.ts';
 import { lastmile } from '../../../../common/command-hint.ts';
@@ -9,19 +8,18 @@ import { readChunks } from '../../../input/files.ts';
 import { readVerifierKeys } from '../../../input/verifier-key.ts';
 import { readTrustOptions, type TrustFlags } from '../../../input/witness-policy.ts';
 import { requireComplete } from '../../../investigation/query/gap-output.ts';
+import type { Answer } from '../../../runner/answer.ts';
 import type { CliContext } from '../../../shared/context.ts';
-import { fields, json, table, write } from '../../../shared/output.ts';
-import { rejectConnectionOptions, rejectUnusedOptions } from '../../../shared/unused-options.ts';
+import { fields, table } from '../../../shared/output.ts';
 import { ApprovedUses } from '../approvals/approved-uses.ts';
 import { bundleBytes } from './bundle-file.ts';
 import { Activity, checkBundle, gapsOfBundle } from './check.ts';
 import { type Statements, statementsOf } from './statements.ts';
 import { requireCompleteBundle, type WithheldFlags } from './withheld.ts';
 
-export interface BundleFlags extends TrustFlags, WithheldFlags {
+interface BundleFlags extends TrustFlags, WithheldFlags {
   readonly originsKey: readonly string[];
   readonly approvals?: boolean;
-  readonly json?: boolean;
 }
 
 export async function readBundleTrust(context: CliContext, flags: BundleFlags): Promise<BundleTrust> {
@@ -35,86 +33,83 @@ export async function readBundleTrust(context: CliContext, flags: BundleFlags): 
 export const hasKeys = (trust: BundleTrust): boolean =>
   (trust.verifierKeys ?? trust.originsKeys) !== undefined;
 
-export async function verifyBundleCommand(
+export async function verifyTrustedBundle(
   context: CliContext,
   file: string,
   flags: BundleFlags,
-  asGiven: Command,
-): Promise<void> {
-  rejectConnectionOptions(asGiven, 'a bundle is verified without a broker');
-  rejectUnusedOptions(
-    asGiven,
-    ['directory', 'checkpoint', 'earlierKey'],
-    'it applies to a whole log, not a bundle',
-  );
+): Promise<Answer> {
   const trust = await readBundleTrust(context, flags);
   if (!hasKeys(trust))
     throw new CliError(EXIT.usage, 'a bundle can only be verified with a key from a trusted source', {
       advice: `give --verifier-key, which ${lastmile`audit verifier-key`} shows, or --origins-key`,
     });
-  await verifyAndReportBundle(context, file, flags, trust);
+  return await verifyBundleFile(context, file, flags, trust);
 }
 
 /**
  * Uses `namedKeys`, which the brokers reported, only if `trust` has no keys. `starts` is keyed by origin.
- * @throws CliError with exit code 4 if the bundle is invalid, or 5 if it is incomplete
+ * The verdict is exit code 4 if the bundle is invalid, or 5 if it is incomplete.
  */
-export async function verifyAndReportBundle(
+export async function verifyBundleFile(
   context: CliContext,
   file: string,
   flags: BundleFlags,
   trust: BundleTrust,
   namedKeys: readonly string[] = [],
   starts?: ReadonlyMap<string, LogStart>,
-): Promise<void> {
+): Promise<Answer> {
   const isKeyFromBroker = !hasKeys(trust);
   const activity = new Activity();
   const approved = new ApprovedUses(flags.approvals === true);
   const effectiveTrust = isKeyFromBroker ? { ...trust, verifierKeys: namedKeys } : trust;
-  const proven = await requireValidBundle(
-    context,
-    flags,
-    await checkBundle(bundleBytes(readChunks(context, file), file), effectiveTrust, (entry, approval) => {
+  const proven = await checkBundle(
+    bundleBytes(readChunks(context, file), file),
+    effectiveTrust,
+    (entry, approval) => {
       activity.add(entry);
       if (approval !== undefined) approved.add(entry, approval);
-    }),
+    },
   );
+  if (proven.verdict === 'changed') return invalidBundle(proven);
   const gaps = gapsOfBundle(proven, starts);
   const report: ProvenBundle = gaps.length === 0 ? proven : { ...proven, verdict: 'incomplete' };
   const statements = statementsOf(report, isKeyFromBroker, gaps, flags.acceptWithheld === true);
-  await write(
-    context.stdout,
-    flags.json === true
-      ? json({
-          ...report,
-          isKeyFromBroker,
-          ...statements,
-          activity: activity.rows,
-          approvals: approved.groups,
-          approvedUsesOmitted: approved.omitted,
-        })
-      : reportText(report, statements) + activityText(activity) + approved.text(),
-  );
-  requireComplete(gaps);
-  requireCompleteBundle(proven, flags);
+  return {
+    json: {
+      ...report,
+      isKeyFromBroker,
+      ...statements,
+      activity: activity.rows,
+      approvals: approved.groups,
+      approvedUsesOmitted: approved.omitted,
+    },
+    text: () => reportText(report, statements) + activityText(activity) + approved.text(),
+    omissions: [
+      { what: 'uses of other approvals', count: approved.omitted },
+      { what: 'operations, keys and rules of the entries in the * rows', count: activity.merged },
+    ],
+    verdict() {
+      requireComplete(gaps);
+      requireCompleteBundle(proven, flags);
+    },
+  };
 }
 
-/** @throws CliError with exit code 4, after printing the failure */
-export async function requireValidBundle(
-  context: CliContext,
-  flags: { readonly json?: boolean },
-  report: BundleReport,
-): Promise<ProvenBundle> {
-  if (report.verdict !== 'changed') return report;
-  const text = fields([
-    ['result', 'INVALID'],
-    ['part', `${report.part}, at line ${report.line}`],
-    ['problem', report.message],
-  ]);
-  await write(context.stdout, flags.json === true ? json(report) : text);
-  throw new CliError(EXIT.unverified, 'bundle verification failed: do not rely on its contents', {
-    advice: 'check the keys and witnesses that you gave; if they are correct, call the security team',
-  });
+export function invalidBundle(report: Exclude<BundleReport, ProvenBundle>): Answer {
+  return {
+    json: report,
+    text: () =>
+      fields([
+        ['result', 'INVALID'],
+        ['part', `${report.part}, at line ${report.line}`],
+        ['problem', report.message],
+      ]),
+    verdict() {
+      throw new CliError(EXIT.unverified, 'bundle verification failed: do not rely on its contents', {
+        advice: 'check the keys and witnesses that you gave; if they are correct, call the security team',
+      });
+    },
+  };
 }
 
 function reportText(

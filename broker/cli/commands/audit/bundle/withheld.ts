@@ -1,6 +1,5 @@
 /** Reports what an audit bundle withholds, and defines the option that accepts it. */
 
-import { Option } from 'commander';
 import {
   type BundledLog,
   type ProvenBundle,
@@ -8,17 +7,13 @@ import {
   withholdsActivity,
 } from '../../../../audit/tlog/bundle/verify-bundle.ts';
 import { CliError, EXIT } from '../../../../common/errors/cli-error.ts';
+import type { FlagsOf } from '../../../shared/options.ts';
 
-export interface WithheldFlags {
-  readonly acceptWithheld?: boolean;
-}
+export const ACCEPT_WITHHELD = {
+  '--accept-withheld': 'report withheld key uses, evidence and approvals as notes, instead of exiting with 5',
+} as const;
 
-export function acceptWithheldOption(): Option {
-  return new Option(
-    '--accept-withheld',
-    'report withheld key uses, evidence and approvals as notes, instead of exiting with 5',
-  );
-}
+export type WithheldFlags = FlagsOf<typeof ACCEPT_WITHHELD>;
 
 export const formatEntryCount = (count: number): string => `${count} ${count === 1 ? 'entry' : 'entries'}`;
 

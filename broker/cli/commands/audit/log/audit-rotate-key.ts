@@ -5,60 +5,47 @@ import { commandName, lastmile } from '../../../../common/command-hint.ts';
 import type { Rotation__Output } from '../../../../proto/gen/lastmile/v1/Rotation.ts';
 import { KEY_GENERATION_SECONDS } from '../../../../proto/methods.ts';
 import { delay } from '../../../input/arguments.ts';
-import { type ConnectionFlags, withConnection, withControlClient } from '../../../shared/connection.ts';
+import { CONTROL } from '../../../runner/connections.ts';
+import { commandsOf } from '../../../runner/runner.ts';
+import { REASON } from '../../../shared/common-options.ts';
 import type { CliContext } from '../../../shared/context.ts';
-import { fields, json, write } from '../../../shared/output.ts';
-
-interface Flags extends ConnectionFlags {
-  readonly reason: string;
-  readonly token?: string;
-  readonly algorithm?: string;
-  readonly overlap?: number;
-  readonly wait: boolean;
-}
+import { fields } from '../../../shared/output.ts';
 
 export function addAuditRotateKey(audit: Command, context: CliContext): void {
-  const command = audit
-    .command('rotate-key')
-    .summary('rotate the key that signs the log')
-    .description(
-      `Rotate the key that signs the audit log. Both keys sign checkpoints during the overlap. The old key then signs a handover to the new key and is retired. The broker completes the rotation in the background; use ${commandName('keys rotation')} to view it, pause it or roll it back. For operators.`,
-    )
-    .requiredOption('--reason <text>', 'reason to record in the audit log')
-    .option('--token <name>', "token to create the new key on (default: the current key's token)")
-    .option('--algorithm <name>', "Ed25519, or ES256 for a token without EdDSA (default: the current key's)")
-    .option('--overlap <duration>', 'how long both keys sign, such as 15m, 8h or 30d (default: 1d)', delay)
-    .option(
-      '--no-wait',
-      'allow an overlap shorter than one minute, the time that verifiers may cache /jwks.json',
-    )
-    .addHelpText(
-      'after',
-      "\nExample:\n  lastmile audit rotate-key --token b --overlap 7d --reason 'a year old'\n",
-    )
-    .action(async (flags: Flags) => {
-      const { reason, token = '', algorithm = '', overlap, wait } = flags;
-      const request = {
+  commandsOf(audit, context)('rotate-key', {
+    summary: 'rotate the key that signs the log',
+    description: `Rotate the key that signs the audit log. Both keys sign checkpoints during the overlap. The old key then signs a handover to the new key and is retired. The broker completes the rotation in the background; use ${commandName('keys rotation')} to view it, pause it or roll it back. For operators.`,
+    options: {
+      ...REASON,
+      '--token <name>': "token to create the new key on (default: the current key's token)",
+      '--algorithm <name>': "Ed25519, or ES256 for a token without EdDSA (default: the current key's)",
+      '--overlap <duration>': {
+        help: 'how long both keys sign, such as 15m, 8h or 30d (default: 1d)',
+        parse: delay,
+      },
+      '--no-wait': 'allow an overlap shorter than one minute, the time that verifiers may cache /jwks.json',
+    },
+    examples: ["lastmile audit rotate-key --token b --overlap 7d --reason 'a year old'"],
+    connection: CONTROL,
+    timeoutSeconds: KEY_GENERATION_SECONDS,
+    run: (client, { flags: { reason, token = '', algorithm = '', overlap, wait } }) =>
+      client.admin('RotateLogKey', {
         reason,
         token,
         algorithm,
         noWait: !wait,
         ...(overlap === undefined ? {} : { overlapSeconds: overlap }),
-      };
-      const answer = await withControlClient(context, flags, (client) =>
-        client.admin('RotateLogKey', request),
-      );
-      const text = fields([
+      }),
+    text: (answer) =>
+      fields([
         ...progress(answer.rotation!),
         ...answer.verifierKeys.map((key) => ['active key', key] as const),
         [
           'verifiers',
           `${commandName('audit verify')} follows the handover from the old key; other tools need the new key`,
         ],
-      ]);
-      await write(context.stdout, flags.json === true ? json(answer) : text);
-    });
-  withConnection(command, context, KEY_GENERATION_SECONDS);
+      ]),
+  });
 }
 
 function progress({ key, version, step, dueAt, problem }: Rotation__Output): (readonly [string, string])[] {

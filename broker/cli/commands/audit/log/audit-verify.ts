@@ -1,6 +1,6 @@
 /** Implements `lastmile audit verify`, which verifies a whole audit log through a broker or from a directory. */
 
-import { type Command, Option } from 'commander';
+import type { Command } from 'commander';
 import { parseTreeHead } from '../../../../audit/tlog/checkpoint.ts';
 import { TlogError } from '../../../../audit/tlog/hash.ts';
 import { parseNote } from '../../../../audit/tlog/note.ts';
@@ -12,9 +12,10 @@ import {
   type VerifyLogOptions,
   verifyLog,
 } from '../../../../audit/tlog/verify/verify-log.ts';
+import type { ControlClient } from '../../../../client/control-client.ts';
 import { lastmile } from '../../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../../common/errors/cli-error.ts';
-import { collect } from '../../../input/arguments.ts';
+import { repeatable } from '../../../input/arguments.ts';
 import { readTextFile } from '../../../input/files.ts';
 import {
   logFromBroker,
@@ -22,31 +23,27 @@ import {
   UNREADABLE_HINT,
   withReadProgress,
 } from '../../../input/log-entries.ts';
-import { originsKeyOption } from '../../../input/origins.ts';
+import { ORIGINS_KEY } from '../../../input/origins.ts';
 import {
-  earlierKeyOption,
+  EARLIER_KEY,
   newestCheckpoint,
   readVerifierKeys,
   reportedVerifierKeys,
-  verifierKeyOption,
+  verifierKeyOptions,
 } from '../../../input/verifier-key.ts';
-import { readTrustOptions, witnessPolicyOption } from '../../../input/witness-policy.ts';
+import { readTrustOptions, WITNESS_POLICY } from '../../../input/witness-policy.ts';
 import { verifyDossier } from '../../../reports/dossier/receipts.ts';
-import { type ConnectionFlags, withConnection, withControlClient } from '../../../shared/connection.ts';
+import { ANSWER, type Answer } from '../../../runner/answer.ts';
+import { CONTROL, type Connect, onDemand } from '../../../runner/connections.ts';
+import { commandsOf } from '../../../runner/runner.ts';
 import type { CliContext } from '../../../shared/context.ts';
-import { fields, json, printable, write } from '../../../shared/output.ts';
+import type { FlagsOf } from '../../../shared/options.ts';
+import { fields, printable } from '../../../shared/output.ts';
 import { rejectConnectionOptions, rejectUnusedOptions } from '../../../shared/unused-options.ts';
-import { type BundleFlags, verifyBundleCommand } from '../bundle/verify.ts';
-import { acceptWithheldOption } from '../bundle/withheld.ts';
+import { verifyTrustedBundle } from '../bundle/verify.ts';
+import { ACCEPT_WITHHELD } from '../bundle/withheld.ts';
 
 const MAX_CHECKPOINT_BYTES = 1024 * 1024;
-
-interface Flags extends ConnectionFlags, BundleFlags {
-  readonly directory?: string;
-  readonly dossier?: string;
-  readonly earlierKey: readonly string[];
-  readonly checkpoint: readonly string[];
-}
 
 interface Verification {
   readonly report: LogReport;
@@ -54,88 +51,115 @@ interface Verification {
   readonly missingFileHint: string;
 }
 
+const OPTIONS = {
+  '--approvals': "list each of a bundle's approved uses, with its approvers and bound claims",
+  ...ACCEPT_WITHHELD,
+  '--directory <dir>': "a copy of the log, or the broker's audit directory",
+  '--dossier <file>': 'verify the receipts in this key dossier offline instead',
+  ...verifierKeyOptions(
+    'verifier key of the log, or @FILE; key lists are followed from it; required without a broker',
+  ),
+  ...WITNESS_POLICY,
+  ...ORIGINS_KEY,
+  ...EARLIER_KEY,
+  '--checkpoint <file>': repeatable(
+    'a checkpoint that you stored earlier, which the log must extend; repeatable',
+  ),
+} as const;
+
+type Flags = FlagsOf<typeof OPTIONS>;
+
 export function addAuditVerify(audit: Command, context: CliContext): void {
-  const command = audit
-    .command('verify')
-    .summary('verify the whole log or an audit bundle')
-    .description(
+  commandsOf(audit, context)('verify', {
+    summary: 'verify the whole log or an audit bundle',
+    description:
       "Verify the whole audit log: recompute the tiles from the entries, check the signed checkpoint, and check that no subject's entries are missing. With --directory no broker is needed, and the log may grow during the check. Exit code 4 if the log is invalid, 5 if it is valid but incomplete, such as a partial copy.",
-    )
-    .argument('[bundle]', 'verify this audit bundle offline instead, and report the limits of its proof')
-    .option('--approvals', "list each of a bundle's approved uses, with its approvers and bound claims")
-    .addOption(acceptWithheldOption())
-    .option('--directory <dir>', "a copy of the log, or the broker's audit directory")
-    .option('--dossier <file>', 'verify the receipts in this key dossier offline instead')
-    .addOption(
-      verifierKeyOption(
-        'verifier key of the log, or @FILE; key lists are followed from it; required without a broker',
-      ),
-    )
-    .addOption(witnessPolicyOption())
-    .addOption(originsKeyOption())
-    .addOption(earlierKeyOption())
-    .addOption(
-      new Option(
-        '--checkpoint <file>',
-        'a checkpoint that you stored earlier, which the log must extend; repeatable',
-      )
-        .argParser(collect)
-        .default([], 'none'),
-    )
-    .addHelpText(
-      'after',
-      '\nExamples:\n  lastmile audit verify\n  lastmile audit verify payments.bundle --verifier-key @log.vkey\n  lastmile audit verify --dossier dossier.html --verifier-key @log.vkey\n  lastmile audit verify --directory /mnt/evidence/log --verifier-key @log.vkey --checkpoint kept/checkpoint.2026-11-01\n',
-    )
-    .action(async (bundle: string | undefined, flags: Flags, asGiven: Command) => {
-      if (flags.dossier !== undefined) {
-        if (bundle !== undefined) throw new CliError(EXIT.usage, 'give either a bundle or --dossier');
-        rejectConnectionOptions(asGiven, 'a dossier is verified without a broker');
-        rejectUnusedOptions(
-          asGiven,
-          ['directory', 'checkpoint', 'earlierKey', 'originsKey', 'approvals', 'acceptWithheld'],
-          'it does not apply to a dossier',
-        );
-        return await verifyDossier(context, flags.dossier, flags);
+    arguments: { '[bundle]': 'verify this audit bundle offline instead, and report the limits of its proof' },
+    options: OPTIONS,
+    examples: [
+      'lastmile audit verify',
+      'lastmile audit verify payments.bundle --verifier-key @log.vkey',
+      'lastmile audit verify --dossier dossier.html --verifier-key @log.vkey',
+      'lastmile audit verify --directory /mnt/evidence/log --verifier-key @log.vkey --checkpoint kept/checkpoint.2026-11-01',
+    ],
+    connection: onDemand(CONTROL),
+    prepare: ({ args, flags, command }) => checkOptions(args.bundle, flags, command),
+    async run(connect, { args: { bundle }, flags }) {
+      if (flags.dossier !== undefined) return await verifyDossier(context, flags.dossier, flags);
+      if (bundle !== undefined) return await verifyTrustedBundle(context, bundle, flags);
+      if (flags.directory !== undefined) {
+        return answerOf(await verifyDirectory(context, flags, flags.directory));
       }
-      if (bundle !== undefined) return await verifyBundleCommand(context, bundle, flags, asGiven);
-      rejectUnusedOptions(
-        asGiven,
-        ['originsKey', 'approvals', 'acceptWithheld'],
-        'it applies only to a bundle',
-      );
-      if (flags.directory !== undefined)
-        rejectConnectionOptions(asGiven, '--directory does not contact a broker');
-      const verification =
-        flags.directory === undefined
-          ? await verifyOnline(context, flags)
-          : await verifyDirectory(context, flags, flags.directory);
-      const { report, isKeyFromBroker } = verification;
-      await write(
-        context.stdout,
-        flags.json === true ? json({ ...report, isKeyFromBroker }) : reportText(verification),
-      );
-      if (report.verdict === 'changed')
-        throw new CliError(EXIT.unverified, 'audit log verification failed', {
-          advice: 'preserve all files, and call the security team',
-        });
-      if (report.verdict === 'incomplete')
-        throw new CliError(
-          EXIT.incomplete,
-          'the audit log is incomplete; the parts that are present are valid',
-          {
-            advice: report.findings.some(({ kind }) => kind === 'unreadable-file')
-              ? UNREADABLE_HINT
-              : verification.missingFileHint,
-          },
-        );
-    });
-  withConnection(command, context);
+      return answerOf(await verifyOnline(context, flags, connect));
+    },
+    ...ANSWER,
+  });
 }
 
-async function verifyOnline(context: CliContext, flags: Flags): Promise<Verification> {
+function checkOptions(bundle: string | undefined, flags: Flags, asGiven: Command): void {
+  if (flags.dossier !== undefined) {
+    if (bundle !== undefined) throw new CliError(EXIT.usage, 'give either a bundle or --dossier');
+    rejectConnectionOptions(asGiven, 'a dossier is verified without a broker');
+    rejectUnusedOptions(
+      asGiven,
+      ['directory', 'checkpoint', 'earlierKey', 'originsKey', 'approvals', 'acceptWithheld'],
+      'it does not apply to a dossier',
+    );
+    return;
+  }
+  if (bundle !== undefined) {
+    rejectConnectionOptions(asGiven, 'a bundle is verified without a broker');
+    rejectUnusedOptions(
+      asGiven,
+      ['directory', 'checkpoint', 'earlierKey'],
+      'it applies to a whole log, not a bundle',
+    );
+    return;
+  }
+  rejectUnusedOptions(asGiven, ['originsKey', 'approvals', 'acceptWithheld'], 'it applies only to a bundle');
+  if (flags.directory !== undefined)
+    rejectConnectionOptions(asGiven, '--directory does not contact a broker');
+}
+
+function answerOf(verification: Verification): Answer {
+  const { report, isKeyFromBroker } = verification;
+  return {
+    json: { ...report, isKeyFromBroker },
+    text: () => reportText(verification),
+    omissions: [
+      ...Object.entries(report.leftOut).map(([kind, count]) => ({
+        what: `more findings of the kind ${kind}`,
+        count,
+      })),
+      { what: 'more reconciliation findings', count: report.reconciliation.omitted },
+    ],
+    verdict: () => requireValidLog(verification),
+  };
+}
+
+function requireValidLog({ report, missingFileHint }: Verification): void {
+  if (report.verdict === 'changed') {
+    throw new CliError(EXIT.unverified, 'audit log verification failed', {
+      advice: 'preserve all files, and call the security team',
+    });
+  }
+  if (report.verdict === 'incomplete') {
+    throw new CliError(EXIT.incomplete, 'the audit log is incomplete; the parts that are present are valid', {
+      advice: report.findings.some(({ kind }) => kind === 'unreadable-file')
+        ? UNREADABLE_HINT
+        : missingFileHint,
+    });
+  }
+}
+
+async function verifyOnline(
+  context: CliContext,
+  flags: Flags,
+  connect: Connect<ControlClient>,
+): Promise<Verification> {
   const { verifierKeys: given, witnessPolicy } = await readTrustOptions(context, flags);
   const before = await readStoredCheckpoints(context, flags);
-  return await withControlClient(context, flags, async (client) => {
+  return await connect(async (client) => {
     const named = reportedVerifierKeys(await newestCheckpoint(client));
     const log = withReadProgress(context, logFromBroker(client));
     const report = await verifyLog({ ...log, verifierKeys: given ?? named, witnessPolicy, ...before });
@@ -241,9 +265,9 @@ function reportText({ report, isKeyFromBroker }: Verification): string {
     const where = leafIndex === undefined ? '' : ` (entry ${leafIndex})`;
     return `${severity}: ${printable(message)}${where}\n`;
   });
-  const leftOut = Object.entries(report.leftOut).map(
-    ([kind, count]) => `${count} more findings of the kind ${kind} are not shown\n`,
-  );
-  const reconciled = report.reconciliation.lines.map((line) => `${printable(inPlainWords(line))}\n`);
-  return summary + reconciled.join('') + findings.join('') + leftOut.join('');
+  const { lines, omitted } = report.reconciliation;
+  // The runner reports the omission, which the last line would repeat.
+  const listed = omitted === 0 ? lines : lines.slice(0, -1);
+  const reconciled = listed.map((line) => `${printable(inPlainWords(line))}\n`);
+  return summary + reconciled.join('') + findings.join('');
 }

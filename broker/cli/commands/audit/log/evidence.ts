@@ -4,36 +4,41 @@ import { hash, X509Certificate } from 'node:crypto';
 import type { Command } from 'commander';
 import { CliError, EXIT } from '../../../../common/errors/cli-error.ts';
 import { isHardware } from '../../../../proto/hardware-kinds.ts';
-import { writeOutput } from '../../../input/files.ts';
-import { type ConnectionFlags, withConnection, withControlClient } from '../../../shared/connection.ts';
+import { CONTROL } from '../../../runner/connections.ts';
+import { commandsOf } from '../../../runner/runner.ts';
 import type { CliContext } from '../../../shared/context.ts';
-import { json, printable, write } from '../../../shared/output.ts';
+import { json, printable } from '../../../shared/output.ts';
 
 export function addAuditEvidence(audit: Command, context: CliContext): void {
-  const command = audit
-    .command('evidence')
-    .summary('show the evidence that a workload presented')
-    .description(
+  commandsOf(audit, context)('evidence', {
+    summary: 'show the evidence that a workload presented',
+    description:
       "Show the evidence that a workload presented: a certificate, the header and claims of a JWT, an in-toto statement, a list of files to sign, or hardware evidence in base64. The broker does not store the JWT's signature, so it cannot be replayed. Exit code 4 if the evidence does not match the digest.",
-    )
-    .argument('<digest>', 'SHA-256 of the evidence in hex, as it appears in entries')
-    .option('--out <file>', 'write the exact bytes of the evidence to this file')
-    .addHelpText('after', '\nExample:\n  lastmile audit evidence "$DIGEST"\n')
-    .action(async (digest: string, flags: ConnectionFlags & { readonly out?: string }) => {
-      const { kind, content, leafIndex, workload } = await withControlClient(context, flags, (client) =>
-        client.audit('GetEvidence', { digest }),
-      );
-      if (hash('sha256', content) !== digest)
+    arguments: { '<digest>': 'SHA-256 of the evidence in hex, as it appears in entries' },
+    options: { '--out <file>': 'write the exact bytes of the evidence to this file' },
+    examples: ['lastmile audit evidence "$DIGEST"'],
+    connection: CONTROL,
+    async run(client, { args: { digest } }) {
+      const evidence = await client.audit('GetEvidence', { digest });
+      if (hash('sha256', evidence.content) !== digest) {
         throw new CliError(EXIT.unverified, 'the broker sent evidence that does not match this digest');
-      if (flags.out !== undefined) await writeOutput(context, flags.out, [content]);
+      }
+      return evidence;
+    },
+    data: ({ content }, { flags }) => (flags.out === undefined ? undefined : content),
+    text({ kind, content, workload, leafIndex }) {
       const shown = decoded(kind, Buffer.from(content));
       const text = `${kind} presented by ${workload}; log entry ${leafIndex}\n${shown.certificate ?? shown.list ?? json(shown)}`;
-      await write(
-        context.stdout,
-        flags.json === true ? json({ digest, kind, workload, leafIndex, ...shown }) : printable(text, '\n'),
-      );
-    });
-  withConnection(command, context);
+      return printable(text, '\n');
+    },
+    json: ({ kind, content, workload, leafIndex }, { args: { digest } }) => ({
+      digest,
+      kind,
+      workload,
+      leafIndex,
+      ...decoded(kind, Buffer.from(content)),
+    }),
+  });
 }
 
 function decoded(

@@ -1,94 +1,98 @@
 /** Implements `lastmile audit monitor`, which checks audit logs from another machine without trusting their brokers. */
 
 import { resolve } from 'node:path';
-import { type Command, InvalidArgumentError, Option } from 'commander';
+import { type Command, InvalidArgumentError } from 'commander';
 import { parseDuration } from '../../../../../policy/names/duration.ts';
 import { kindsOf } from '../../../../audit/tlog/monitor/alarms.ts';
 import { LogMonitor } from '../../../../audit/tlog/monitor/log-monitor.ts';
 import { CliError, EXIT } from '../../../../common/errors/cli-error.ts';
-import { collect, seconds } from '../../../input/arguments.ts';
-import { withOrigins } from '../../../input/origins.ts';
-import { verifierKeyOption } from '../../../input/verifier-key.ts';
-import { witnessPolicyOption } from '../../../input/witness-policy.ts';
-import { withConnection } from '../../../shared/connection.ts';
+import { repeatable, seconds } from '../../../input/arguments.ts';
+import { ORIGINS } from '../../../input/origins.ts';
+import { verifierKeyOptions } from '../../../input/verifier-key.ts';
+import { WITNESS_POLICY } from '../../../input/witness-policy.ts';
+import { OWN_CONNECTIONS } from '../../../runner/connections.ts';
+import { commandsOf } from '../../../runner/runner.ts';
+import type { ConnectionFlags } from '../../../shared/connection.ts';
 import type { CliContext } from '../../../shared/context.ts';
+import type { FlagsOf } from '../../../shared/options.ts';
 import { json, printable, write } from '../../../shared/output.ts';
 import { rejectUnusedOptions } from '../../../shared/unused-options.ts';
 import { MonitorStore } from './monitor-store.ts';
-import { type LogFlags, monitoredLogs } from './monitored-logs.ts';
+import { type MonitoredLog, monitoredLogs } from './monitored-logs.ts';
 import { type MonitorEvent, watch } from './watch.ts';
 
-interface Flags extends LogFlags {
-  readonly state: string;
-  /** Milliseconds, as is `grace`. */
-  readonly interval: number;
-  readonly grace?: number;
-  /** Seconds. */
-  readonly maxSilence?: number;
-  readonly once?: boolean;
-  readonly acknowledge?: string;
-  readonly forget?: string;
-}
+const OPTIONS = {
+  '--state <file>': {
+    help: "file that stores the monitor's verified state; created if missing",
+    required: true,
+  },
+  ...verifierKeyOptions('verifier key of a log, or @FILE; repeatable'),
+  ...ORIGINS,
+  ...WITNESS_POLICY,
+  '--broker <origin=profile>': repeatable("read this log through that client profile's broker"),
+  '--directory <origin=dir>': repeatable('read this log from a copy; origin= is optional for a single log'),
+  '--interval <duration>': {
+    help: "time between checks; match the brokers' audit.checkpoint_interval",
+    parse: milliseconds,
+    default: 1000,
+    defaultText: '1s',
+  },
+  '--grace <duration>': {
+    help: 'time allowed for cosignatures to arrive; default: the interval',
+    parse: milliseconds,
+  },
+  '--max-silence <duration>': {
+    help: "maximum time without a new entry; default: the broker's audit.heads_interval",
+    parse: seconds,
+  },
+  '--once': 'check new entries once and exit',
+  '--acknowledge <origin>': { help: "clear this log's persistent alarms and exit", conflicts: ['forget'] },
+  '--forget <origin>': "delete this log's state and exit, so that the next run accepts its current history",
+} as const;
+
+type Flags = FlagsOf<typeof OPTIONS> & ConnectionFlags;
 
 export function addAuditMonitor(audit: Command, context: CliContext): void {
-  const several = (flags: string, description: string) =>
-    new Option(flags, description).argParser(collect).default([], 'none');
-  const command = audit
-    .command('monitor')
-    .summary('verify logs continuously and raise alarms')
-    .description(
+  commandsOf(audit, context)('monitor', {
+    summary: 'verify logs continuously and raise alarms',
+    description:
       'Verify audit logs continuously from another machine, recomputing the Merkle tree and the per-subject chains and chain heads. Raises alarms for omitted or misdated entries, forks, rollbacks, silent brokers and missing witness cosignatures. Prints one line per event, also with --json. With --once, exit code 4 if an alarm is active.',
-    )
-    .requiredOption('--state <file>', "file that stores the monitor's verified state; created if missing")
-    .addOption(verifierKeyOption('verifier key of a log, or @FILE; repeatable'));
-  withOrigins(command)
-    .addOption(witnessPolicyOption())
-    .addOption(several('--broker <origin=profile>', "read this log through that client profile's broker"))
-    .addOption(
-      several('--directory <origin=dir>', 'read this log from a copy; origin= is optional for a single log'),
-    )
-    .addOption(
-      new Option('--interval <duration>', "time between checks; match the brokers' audit.checkpoint_interval")
-        .argParser(milliseconds)
-        .default(1000, '1s'),
-    )
-    .option(
-      '--grace <duration>',
-      'time allowed for cosignatures to arrive; default: the interval',
-      milliseconds,
-    )
-    .option(
-      '--max-silence <duration>',
-      "maximum time without a new entry; default: the broker's audit.heads_interval",
-      seconds,
-    )
-    .option('--once', 'check new entries once and exit')
-    .addOption(
-      new Option('--acknowledge <origin>', "clear this log's persistent alarms and exit").conflicts('forget'),
-    )
-    .option(
-      '--forget <origin>',
-      "delete this log's state and exit, so that the next run accepts its current history",
-    )
-    .addHelpText(
-      'after',
-      '\nExamples:\n  lastmile audit monitor --state monitor.db --as auditor --verifier-key @log.vkey\n  lastmile audit monitor --state monitor.db --origins origins.txt --origins-key @origins.vkey --broker example.org/a=auditor-a --directory example.org/b=/mnt/b --once\n',
-    )
-    .action(async (flags: Flags) => {
-      const origin = flags.acknowledge ?? flags.forget;
-      if (origin === undefined) return await follow(context, flags, command);
+    options: OPTIONS,
+    examples: [
+      'lastmile audit monitor --state monitor.db --as auditor --verifier-key @log.vkey',
+      'lastmile audit monitor --state monitor.db --origins origins.txt --origins-key @origins.vkey --broker example.org/a=auditor-a --directory example.org/b=/mnt/b --once',
+    ],
+    connection: OWN_CONNECTIONS,
+    async prepare({ flags, command }) {
+      if ((flags.acknowledge ?? flags.forget) === undefined) {
+        return await monitoredLogs(context, flags, command);
+      }
       const own = ['state', 'json', 'acknowledge', 'forget'];
       const others = command.options
         .map((option) => option.attributeName())
         .filter((name) => !own.includes(name));
       rejectUnusedOptions(command, others, 'no log is read');
+      return [];
+    },
+    async run(_, { flags, prepared: logs }) {
+      const origin = flags.acknowledge ?? flags.forget;
+      if (origin === undefined) return await follow(context, flags, logs);
       await clear(context, flags, origin);
-    });
-  withConnection(command, context);
+      return [];
+    },
+    // `eventPrinter` has printed each event, because an alarm must appear before the state is saved.
+    json: () => undefined,
+    verdict(activeAlarms) {
+      if (activeAlarms.length === 0) return;
+      throw new CliError(EXIT.unverified, `active alarms: ${activeAlarms.join(', ')}`, {
+        advice: 'keep the --state file; docs/guides/verify-audit-log.md explains each alarm',
+      });
+    },
+  });
 }
 
-async function follow(context: CliContext, flags: Flags, command: Command): Promise<void> {
-  const logs = await monitoredLogs(context, flags, command);
+/** Returns the alarms that are active at the end. */
+async function follow(context: CliContext, flags: Flags, logs: readonly MonitoredLog[]): Promise<string[]> {
   using store = new MonitorStore(resolve(context.cwd, flags.state));
   const { interval: intervalMs, grace: graceMs = intervalMs, once = false } = flags;
   const maxSilenceMs = flags.maxSilence && flags.maxSilence * 1000;
@@ -118,10 +122,7 @@ async function follow(context: CliContext, flags: Flags, command: Command): Prom
   });
   const activeAlarms = (await Promise.all(watches)).flat();
   failed.signal.throwIfAborted();
-  if (activeAlarms.length > 0)
-    throw new CliError(EXIT.unverified, `active alarms: ${activeAlarms.join(', ')}`, {
-      advice: 'keep the --state file; docs/guides/verify-audit-log.md explains each alarm',
-    });
+  return activeAlarms;
 }
 
 async function clear(context: CliContext, flags: Flags, origin: string): Promise<void> {

@@ -14,7 +14,7 @@ import { type ConnectionFlags, withControlClient } from '../../../shared/connect
 import type { CliContext } from '../../../shared/context.ts';
 import { rejectConnectionOptions, rejectUnusedOptions } from '../../../shared/unused-options.ts';
 
-export interface LogFlags extends ConnectionFlags, TrustFlags, OriginsFlags {
+interface LogFlags extends ConnectionFlags, TrustFlags, OriginsFlags {
   readonly broker: readonly string[];
   readonly directory: readonly string[];
 }
@@ -24,7 +24,7 @@ export type Source = (
   use: (log: PublishedLog, publish?: () => Promise<unknown>) => Promise<void>,
 ) => Promise<void>;
 
-interface MonitoredLog extends Pick<MonitorOptions, 'origin' | 'keys' | 'witnessPolicy' | 'listed'> {
+export interface MonitoredLog extends Pick<MonitorOptions, 'origin' | 'keys' | 'witnessPolicy' | 'listed'> {
   readonly source: Source;
 }
 

@@ -19,35 +19,35 @@ import {
   selectsOneBroker,
   withHistory,
 } from '../../../investigation/query/open-history.ts';
-import { type ConnectionFlags, withConnection, withControlClient } from '../../../shared/connection.ts';
+import { CONTROL, type Connection } from '../../../runner/connections.ts';
+import { commandsOf } from '../../../runner/runner.ts';
+import type { ConnectionFlags } from '../../../shared/connection.ts';
 import type { CliContext } from '../../../shared/context.ts';
-import { json, printable, table, write } from '../../../shared/output.ts';
+import { printable, table } from '../../../shared/output.ts';
 
 const LEGEND = `Calls since the broker started. OWN: self-tests, canaries, checkpoints. UNREPORTED: by a worker that died. EXCUSED: failed or earlier requests.
 The columns cover slightly different periods, so they may differ; the results below account for that.
 `;
 
+const RUNNING_BROKERS: Connection<ConnectionFlags, OpenHistory> = {
+  ...CONTROL,
+  open: (context, flags, use) => withHistory(context, { ...flags, skipsArchives: true }, undefined, use),
+};
+
 export function addAuditReconcile(audit: Command, context: CliContext): void {
-  const reconcile = audit
-    .command('reconcile')
-    .summary('compare the log with worker and HSM counts')
-    .description(
+  commandsOf(audit, context)('reconcile', {
+    summary: 'compare the log with worker and HSM counts',
+    description:
       'Compare the audit log now with the worker counters, and with each token’s own usage count where available. Exit code 4 if a finding is open, 5 if a configured count cannot be fully compared. Requires an unscoped auditor role.',
-    )
-    .addHelpText('after', '\nExample:\n  lastmile audit reconcile\n')
-    .action(async (flags: ConnectionFlags) => {
-      const { each, gaps } = await withHistory(
-        context,
-        { ...flags, skipsArchives: true },
-        undefined,
-        (opened) => reconcileAll(opened, flags),
-      );
-      const answer = merged(each.map((one) => one.answer));
+    examples: ['lastmile audit reconcile'],
+    connection: RUNNING_BROKERS,
+    run: (opened, { flags }) => reconcileAll(opened, flags),
+    text({ each, gaps }) {
       const texts = each.map((one) => (one.origin && lines([`${one.origin}:`])) + reportText(one.answer));
-      await write(
-        context.stdout,
-        flags.json === true ? json({ ...answer, gaps }) : incompleteText(gaps) + texts.join('\n'),
-      );
+      return incompleteText(gaps) + texts.join('\n');
+    },
+    json: ({ each, gaps }) => ({ ...merged(each.map((one) => one.answer)), gaps }),
+    verdict({ each, gaps }) {
       for (const { address, answer: own } of each) {
         const token = own.findings[0]?.token;
         if (token === undefined) continue;
@@ -59,32 +59,32 @@ export function addAuditReconcile(audit: Command, context: CliContext): void {
         });
       }
       requireComplete(gaps);
-      if (answer.problems.length > 0)
+      if (each.some(({ answer }) => answer.problems.length > 0)) {
         throw new CliError(EXIT.incomplete, 'no findings, but some counts could not be compared');
-    });
-  withConnection(reconcile, context);
+      }
+    },
+  });
 
-  const acknowledge = audit
-    .command('acknowledge')
-    .summary("close a token's reconciliation findings")
-    .description(
+  commandsOf(audit, context)('acknowledge', {
+    summary: "close a token's reconciliation findings",
+    description:
       "Close a token's open reconciliation findings, and stop waiting for calls that are missing from its usage count. The findings stay in the audit log. For operators.",
-    )
-    .argument('<token>', 'name or serial of the token')
-    .requiredOption('--reason <text>', 'explanation of the findings, recorded in the audit log')
-    .addHelpText('after', '\nExample:\n  lastmile audit acknowledge a --reason "key ceremony, CHG-12"\n')
-    .action(async (token: string, flags: ConnectionFlags & { readonly reason: string }) => {
-      const answer = await withControlClient(context, flags, (client) =>
-        client.admin('AcknowledgeFindings', { token, reason: flags.reason }),
-      );
+    arguments: { '<token>': 'name or serial of the token' },
+    options: {
+      '--reason <text>': { help: 'explanation of the findings, recorded in the audit log', required: true },
+    },
+    examples: ['lastmile audit acknowledge a --reason "key ceremony, CHG-12"'],
+    connection: CONTROL,
+    run: (client, { args: { token }, flags: { reason } }) =>
+      client.admin('AcknowledgeFindings', { token, reason }),
+    text(answer) {
       const closed = answer.findings.map(({ text }) => `acknowledged: ${text}`);
-      const text = lines([
+      return lines([
         ...(closed.length === 0 ? ['no finding was open'] : closed),
         `log entry ${answer.log?.leafIndex}`,
       ]);
-      await write(context.stdout, flags.json === true ? json(answer) : text);
-    });
-  withConnection(acknowledge, context);
+    },
+  });
 }
 
 /** Each broker compares only its own log and workers. One broker's failure must not hide another's finding. */
