@@ -20,7 +20,7 @@ const UNREPORTED: Record<string, string> = {
   'QueryResponse.continueFrom': QUERY,
   'TailResponse.continueFrom': POSITION,
   'ListApprovalsResponse.cursor': POSITION,
-  'WatchApprovalsResponse.cursor': POSITION,
+  'WatchResponse.cursor': POSITION,
   'WatchKeysResponse.cursor': POSITION,
   'WatchKeysResponse.leftOff': '`keys watch` never ends, so it prints this at once',
   'GetTrailResponse.nextPageToken': 'a bundle without its last page does not verify',

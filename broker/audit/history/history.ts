@@ -67,17 +67,28 @@ export class History<Log extends NamedLog = NamedLog> {
     question: Question | ((found: T) => Question),
   ): Promise<Answer<T>> {
     const seen = new Map<string, Reported>();
+    const logs = this.#observed(seen);
+    const [first] = logs;
+    const found = await read(first === undefined || this.isMerged ? mergedLog(logs) : first.log, logs);
+    const asked = typeof question === 'function' ? question(found) : question;
+    return { found, gaps: await this.gaps({ reported: seen, ...asked }) };
+  }
+
+  /** Like `ask`, for an answer that is printed while it is read. `read` ends by returning the question. */
+  async *stream<T>(read: (logs: readonly Log[]) => AsyncGenerator<T, Question>): AsyncGenerator<T, Gap[]> {
+    const seen = new Map<string, Reported>();
+    const asked = yield* read(this.#observed(seen));
+    return await this.gaps({ reported: seen, ...asked });
+  }
+
+  #observed(seen: Map<string, Reported>): Log[] {
     // The responses report their coverage. That saves a query, which the caller's role may not even allow.
     const observe: Interceptor = async (origin, query) => {
       const response = await query();
       seen.set(origin, { ...response, scoped: response.scoped || seen.get(origin)?.scoped === true });
       return response;
     };
-    const logs = this.#logs.map((one) => intercepted(one, observe));
-    const [first] = logs;
-    const found = await read(first === undefined || this.isMerged ? mergedLog(logs) : first.log, logs);
-    const asked = typeof question === 'function' ? question(found) : question;
-    return { found, gaps: await this.gaps({ reported: seen, ...asked }) };
+    return this.#logs.map((one) => intercepted(one, observe));
   }
 
   /** Gathers a report, which asks about several periods and lists the gaps of each. It cites every log by its origin. */

@@ -106,12 +106,7 @@ async function addRepeats(
   by: readonly Dimension[],
   { maxSummaries, ...range }: CountOptions,
 ): Promise<string | undefined> {
-  const candidates: Filter = {
-    ...narrowed(filter, SUMMARIES),
-    until: filter.until && delayed(filter.until),
-    // A mixed count has its reasons in `detail`.
-    reason: filter.reason === undefined ? undefined : [filter.reason, ''].flat(),
-  };
+  const candidates = summariesFor(filter);
   if ((await countAll(log, candidates, [], range)).total === 0) return undefined;
   let read = 0;
   try {
@@ -129,6 +124,16 @@ async function addRepeats(
   return undefined;
 }
 
+/** Matches the `refusals` entries that may stand for requests that match `filter`. */
+export function summariesFor(filter: Filter): Filter {
+  return {
+    ...narrowed(filter, SUMMARIES),
+    until: filter.until && delayed(filter.until),
+    // A mixed count has its reasons in `detail`.
+    reason: filter.reason === undefined ? undefined : [filter.reason, ''].flat(),
+  };
+}
+
 /** RFC 3339 ends with the year 9999. */
 function delayed(until: string): string {
   const later = new Date(Date.parse(until) + MAX_DELAY_MS);
@@ -136,7 +141,7 @@ function delayed(until: string): string {
 }
 
 /** Repeats have no times of their own. If they span a bound of the period, all count, so that none is hidden. */
-function repeatsIn(entry: Entry, filter: Filter, by: readonly Dimension[]): RequestGroup[] {
+export function repeatsIn(entry: Entry, filter: Filter, by: readonly Dimension[]): RequestGroup[] {
   const { from, repeatedFrom = from, to } = entry.detail ?? {};
   const since = filter.since ? Date.parse(filter.since) : 0;
   const until = filter.until ? Date.parse(filter.until) : Number.POSITIVE_INFINITY;

@@ -51,6 +51,10 @@ it('signs only with a vote from each team, and proves that offline', async () =>
   expect((await type(`${SIGN} --wait-for-approval 1s`)).err).toContain('(open seats: engineering:1)');
   expect(await approve('eve')).toContain('the request is approved');
   expect((await type(`${SIGN} --json`)).code).toBe(0);
+  const csv = await type('audit query --kind key-use --decision allow --format csv --as auditor');
+  expect(csv.out).toMatch(/,(eve sam|sam eve),/);
+  const tail = 'audit tail --kind key-use --decision allow --limit 1 --format csv --as auditor';
+  expect((await type(tail)).out).toBe(csv.out);
 
   await type(`audit bundle --workload ${PAYMENTS} --from 1h --as auditor --out bundle`);
   await type('audit verifier-key --as auditor --out log.vkey');

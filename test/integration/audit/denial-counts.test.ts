@@ -21,6 +21,10 @@ it('a count, a report and a backup each have every denial at once', async () => 
   const count = ['audit', 'query', '--key', 'no/key', '--count-by', 'key'];
 
   await denyTwice();
+  expect(await lastmileJson(instance, [...count, '--kind', 'key-use'])).toMatchObject({
+    total: 1,
+    omissions: [{ count: 1 }],
+  });
   expect(await lastmileJson(instance, count)).toMatchObject({ groups: [{ denied: 2 }] });
   await denyTwice();
   const report = await lastmileJson(instance, ['audit', 'report', '--since', '1h']);

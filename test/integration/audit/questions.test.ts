@@ -62,7 +62,7 @@ afterAll(() => instance?.stop());
 it('`audit query` shows the total number of matches and how to get the next page, and --all exports each entry once', async () => {
   const first = await type(`audit query ${RELEASES} --limit 2`);
   expect(first.err).toContain(`2 of ${SIGNED} entries`);
-  const second = await done(`audit query ${RELEASES} --json ${/--before \d+/.exec(first.err)}`);
+  const second = await done(`audit query ${RELEASES} --json ${/--before \d+/.exec(first.out)}`);
   expect(JSON.parse(second)).toMatchObject({ total: SIGNED - 2, isTotalExact: true, scoped: false });
   const all = records(await done(`audit query ${RELEASES} --all --oldest-first --format jsonl`));
   expect([all.length, new Set(all.map(({ leaf }) => leaf)).size]).toEqual([SIGNED, SIGNED]);

@@ -133,7 +133,7 @@ describe('a signed file', () => {
       },
     ]);
     expect((await find('--signature', rpm(OURS), '--format', 'csv')).out).toMatch(
-      /failed,approvers,commit,content\s+made,app,.*,not checked\s+$/,
+      /failed,approvers,commit,content\s+(made,app,.*,not checked\s+){2}$/,
     );
   });
 

@@ -7,9 +7,10 @@ import type { Filter } from '../../../audit/query/filter.ts';
 import { type Coverage, firstEntries, type LogQueries } from '../../../audit/query/queries.ts';
 import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
-import { withListOptions } from '../../input/list.ts';
+import { LIST_OPTIONS } from '../../input/list.ts';
 import { timeOrAgo } from '../../input/time.ts';
 import { attributor, ownLog } from '../../investigation/find/attribution.ts';
+import { findingSummary, findingsSummary } from '../../investigation/find/findings-summary.ts';
 import {
   findingRows,
   findingText,
@@ -20,76 +21,92 @@ import {
   uncheckedText,
 } from '../../investigation/find/findings-text.ts';
 import { type Finding, isMade, isPartial, lookUp, VERDICTS } from '../../investigation/find/lookup.ts';
-import {
-  readSearchItems,
-  type SearchItem,
-  type SearchItemFlags,
-} from '../../investigation/find/search-items.ts';
-import { type Format, formatOption } from '../../investigation/query/entry-records.ts';
-import { filterFromOptions, withFilterOptions } from '../../investigation/query/filter-options.ts';
+import { readSearchItems, type SearchItem } from '../../investigation/find/search-items.ts';
+import { unreadApprovers } from '../../investigation/query/approvers.ts';
+import { FORMAT } from '../../investigation/query/entry-records.ts';
+import { FILTER_OPTIONS, filterFromOptions } from '../../investigation/query/filter-options.ts';
 import {
   coverageText,
   requireComplete,
   requireCompleteListing,
 } from '../../investigation/query/gap-output.ts';
-import {
-  alsoOption,
-  type HistoryFlags,
-  type OpenHistory,
-  withHistory,
-  withLogOptions,
-} from '../../investigation/query/open-history.ts';
+import { ALSO, HISTORY, type OpenHistory } from '../../investigation/query/open-history.ts';
+import { commandsOf } from '../../runner/runner.ts';
 import type { CliContext } from '../../shared/context.ts';
-import { json, write } from '../../shared/output.ts';
+import { json } from '../../shared/output.ts';
 
-interface Flags extends HistoryFlags, SearchItemFlags {
-  readonly format: Format;
-  readonly since?: string;
+interface Search {
+  readonly sought: readonly SearchItem[];
+  readonly within: Filter;
+  readonly keepsAll: boolean;
 }
 
 export function addAuditFind(audit: Command, context: CliContext): void {
-  const command = audit
-    .command('find')
-    .summary('trace a signature or signed file to its entry')
-    .description(
+  commandsOf(audit, context)('find', {
+    summary: 'trace a signature or signed file to its entry',
+    description:
       'Check whether this broker produced a signature or signed a file, and show the workload, time, rule, approvers, commit, evidence and software involved. The content of a JAR, APK, Authenticode, CMS or rpm file is not checked. Filters restrict the entries that can match. Exit code 4 if an item did not come from this broker, 5 if the log is inconclusive, as when a broker of the cluster was not read, or if --file finds only a signature or a wrapped data key inside the file.',
-    )
-    .option(
-      '--signature <files...>',
-      'signature files: raw or DER (binary, hex or base64), JWS, DSSE envelope, OpenPGP, X.509 or SSH certificate, or CRL; or a signed JAR, APK, EXE, MSI, CMS or rpm file',
-    )
-    .option('--file <files...>', 'files that were signed or named in an in-toto statement, or ciphertexts')
-    .option('--digest <digests...>', 'SHA-256 digests of such files, in hex or base64')
-    .option('--digests <files...>', 'lists of digests: sha256sum output, CSV or JSON; - for standard input')
-    .option('--since <time>', 'search only from this time: RFC 3339, or a time ago such as 7d', timeOrAgo)
-    .addOption(formatOption())
-    .addOption(alsoOption())
-    .addHelpText(
-      'after',
-      '\nExamples:\n  lastmile audit find --signature README.sig\n  lastmile audit find --signature app.jar\n  lastmile audit find --file README.md --key payments/jwt\n',
-    )
-    .action(async (flags: Flags) => {
-      const within = { ...filterFromOptions(command), since: flags.since };
-      const sought = await readSearchItems(context, flags);
-      const { findings, generations, ...coverage } = await withHistory(context, flags, command, (opened) =>
-        search(opened, sought, within),
-      );
-      if (flags.json === true) await write(context.stdout, json({ findings, generations, ...coverage }));
-      else {
-        await write(context.stdout, findingsText(findings, generations, flags));
-        await write(flags.format === 'table' ? context.stdout : context.stderr, uncheckedText(findings));
-        await write(context.stderr, summaryText(findings, coverage));
-      }
-      requireAllFound(context, findings, coverage.gaps, flags.since);
-    });
-  withLogOptions(withFilterOptions(withListOptions(command)), context);
+    examples: [
+      'lastmile audit find --signature README.sig',
+      'lastmile audit find --signature app.jar',
+      'lastmile audit find --file README.md --key payments/jwt',
+    ],
+    options: {
+      '--signature <files...>':
+        'signature files: raw or DER (binary, hex or base64), JWS, DSSE envelope, OpenPGP, X.509 or SSH certificate, or CRL; or a signed JAR, APK, EXE, MSI, CMS or rpm file',
+      '--file <files...>': 'files that were signed or named in an in-toto statement, or ciphertexts',
+      '--digest <digests...>': 'SHA-256 digests of such files, in hex or base64',
+      '--digests <files...>': 'lists of digests: sha256sum output, CSV or JSON; - for standard input',
+      '--since <time>': {
+        help: 'search only from this time: RFC 3339, or a time ago such as 7d',
+        parse: timeOrAgo,
+      },
+      '--format <name>': FORMAT,
+      ...ALSO,
+      ...LIST_OPTIONS,
+      ...FILTER_OPTIONS,
+    },
+    connection: HISTORY,
+    prepare: async ({ flags, command }): Promise<Search> => ({
+      within: { ...filterFromOptions(command), since: flags.since },
+      sought: await readSearchItems(context, flags),
+      keepsAll: flags.format === 'csv',
+    }),
+    run: (opened, { prepared }) => search(opened, prepared),
+    text({ findings, generations }, { flags }) {
+      const only = soleFinding(findings, flags.digests);
+      const text = only ? findingText(only, generations) : findingRows(problemsLast(findings), 'table');
+      return text + uncheckedText(findings);
+    },
+    brief({ findings }, { flags }) {
+      const only = soleFinding(findings, flags.digests);
+      const text = only ? findingSummary(only) : findingsSummary(problemsLast(findings));
+      return text + uncheckedText(findings);
+    },
+    formats: {
+      jsonl: ({ findings }) => findings.map((finding) => json(finding, 0)),
+      csv: ({ findings }) => findingRows(findings, 'csv'),
+    },
+    omissions: ({ findings }) => [
+      {
+        what: 'later entries of the same workload, key and outcome',
+        count: findings.reduce((sum, { count, entries }) => sum + count - entries.length, 0),
+        advice: '--format csv lists them',
+      },
+      ...unreadApprovers(findings.flatMap(({ attributions }) => attributions)),
+    ],
+    footer: ({ findings, ...coverage }, { flags }) =>
+      (flags.format === 'table' ? '' : uncheckedText(findings)) + summaryText(findings, coverage),
+    verdict: ({ findings, gaps }, { flags }) => requireAllFound(context, findings, gaps, flags.since),
+  });
 }
 
-async function search({ history, brokers }: OpenHistory, sought: readonly SearchItem[], within: Filter) {
+async function search({ history, brokers }: OpenHistory, asked: Search) {
+  const { sought, within } = asked;
   // Whoever names several logs of a running cluster asks about all of it.
   const ifAllFound = history.isMerged && brokers.length > 0 ? 'visible-entries' : 'matches';
   const { found, gaps } = await history.ask(
-    (log) => trace(log, sought, within),
+    (log) => trace(log, asked),
     ({ findings }) => ({
       about: findings.some(({ verdict }) => verdict === 'not-found') ? 'all-entries' : ifAllFound,
       since: within.since,
@@ -106,15 +123,11 @@ async function search({ history, brokers }: OpenHistory, sought: readonly Search
   return { ...found, findings, gaps };
 }
 
-async function trace(log: LogQueries, sought: readonly SearchItem[], within: Filter) {
-  const found = await lookUp(log, sought, within);
-  const attribute = attributor(log);
-  const findings = [];
-  for (const finding of found.findings) {
-    const attributions = [];
-    for (const entry of finding.entries) attributions.push(await attribute(entry));
-    findings.push({ ...finding, attributions });
-  }
+async function trace(log: LogQueries, { sought, within, keepsAll }: Search) {
+  const found = await lookUp(log, sought, within, { keepsAll });
+  const entries = found.findings.flatMap((finding) => finding.entries);
+  const attribute = await attributor(log, entries);
+  const findings = found.findings.map((one) => ({ ...one, attributions: one.entries.map(attribute) }));
   return { ...found, findings, generations: await generationsOf(log, findings) };
 }
 
@@ -143,19 +156,17 @@ async function generationsOf(log: LogQueries, findings: readonly Finding[]): Pro
   return generations;
 }
 
-function findingsText(
+/** A list of digests gets a table even if it has one line. */
+function soleFinding(
   findings: readonly JudgedFinding[],
-  generations: Generations,
-  { format, digests }: Flags,
-): string {
-  if (format === 'jsonl') return findings.map((finding) => json(finding, 0)).join('');
-  if (format === 'csv') return findingRows(findings, format);
-  if (findings.length === 1 && digests === undefined) return findingText(findings[0]!, generations);
-  // Print problems last, so that they stay on screen after a long table.
-  return findingRows(
-    findings.toSorted((a, b) => VERDICTS.indexOf(a.verdict) - VERDICTS.indexOf(b.verdict)),
-    format,
-  );
+  lists: readonly string[] | undefined,
+): JudgedFinding | undefined {
+  return findings.length === 1 && lists === undefined ? findings[0] : undefined;
+}
+
+/** Problems then stay on screen after a long table. */
+function problemsLast(findings: readonly JudgedFinding[]): JudgedFinding[] {
+  return findings.toSorted((a, b) => VERDICTS.indexOf(a.verdict) - VERDICTS.indexOf(b.verdict));
 }
 
 function summaryText(findings: readonly JudgedFinding[], coverage: Coverage): string {

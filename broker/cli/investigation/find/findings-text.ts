@@ -93,7 +93,7 @@ function rowsOf(finding: JudgedFinding, format: 'table' | 'csv') {
   });
 }
 
-function approversText(attribution: Attribution | undefined): string {
+export function approversText(attribution: Attribution | undefined): string {
   const { approvers = [], unreadVotes = [] } = attribution ?? {};
   return [...approvers, ...unreadVotes.map((leaf) => `unknown (you cannot read entry ${leaf})`)].join(', ');
 }
@@ -110,12 +110,13 @@ export function findingRows(findings: readonly JudgedFinding[], format: 'table' 
   );
 }
 
+export function headingOf(finding: JudgedFinding): string {
+  return `${printable(finding.name)}: ${labelOf(finding)}${EXPLANATIONS[finding.verdict]}`;
+}
+
 export function findingText(finding: JudgedFinding, generations: Generations): string {
-  const { name, verdict, count, entries, attributions } = finding;
-  const cut =
-    count > entries.length ? ` (${count} entries; the first of each workload, key and outcome follows)` : '';
-  const head = `${printable(name)}: ${labelOf(finding)}${EXPLANATIONS[verdict]}${cut}\n`;
-  return [head, ...entries.map((entry, i) => entryText(entry, generations, attributions[i]))].join('\n');
+  const uses = finding.entries.map((entry, i) => entryText(entry, generations, finding.attributions[i]));
+  return [`${headingOf(finding)}\n`, ...uses].join('\n');
 }
 
 function entryText(entry: Entry, generations: Generations, attribution: Attribution | undefined): string {

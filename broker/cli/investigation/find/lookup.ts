@@ -24,7 +24,7 @@ export interface Finding {
   readonly name: string;
   verdict: Verdict;
   count: number;
-  /** The first entry per workload, key and outcome, so that an attacker's single use stands out. */
+  /** By default, the first entry per workload, key, outcome and approval, so that an attacker's single use stands out. */
   readonly entries: Entry[];
 }
 
@@ -38,6 +38,7 @@ export async function lookUp(
   log: LogQueries,
   sought: readonly SearchItem[],
   within: Filter,
+  { keepsAll = false }: { readonly keepsAll?: boolean } = {},
 ): Promise<Coverage & { readonly findings: readonly Finding[] }> {
   const all = sought.map((item) => {
     const finding: Finding = { name: item.name, verdict: 'not-found', count: 0, entries: [] };
@@ -64,8 +65,9 @@ export async function lookUp(
       };
       for (const { entry } of entries) {
         const digests = [entry.input?.sha256, entry.output?.sha256, ...valuesOf(entry, 'artifact')];
-        for (const { item, finding } of new Set(digests.flatMap((digest) => byDigest.get(digest) ?? [])))
-          addMatch(finding, verdictOf(item, entry), entry);
+        for (const { item, finding } of new Set(digests.flatMap((digest) => byDigest.get(digest) ?? []))) {
+          addMatch(finding, verdictOf(item, entry), entry, keepsAll);
+        }
       }
     }
   }
@@ -129,7 +131,7 @@ function contentVerdict(sought: SearchItem, entry: Entry, hasInput: boolean): Ve
   return isClaimed && !hasInput ? 'claimed' : 'made';
 }
 
-function addMatch(finding: Finding, verdict: Verdict, entry: Entry): void {
+function addMatch(finding: Finding, verdict: Verdict, entry: Entry, keepsAll: boolean): void {
   if (verdict === 'not-found') return;
   // Whoever made a signature or data key inside the file must not be listed as a signer of the whole file.
   if (isPartial(verdict) && isMade(finding.verdict)) return;
@@ -139,7 +141,10 @@ function addMatch(finding: Finding, verdict: Verdict, entry: Entry): void {
   }
   if (VERDICTS.indexOf(verdict) < VERDICTS.indexOf(finding.verdict)) finding.verdict = verdict;
   finding.count++;
-  const isAlike = ({ subject, key, reason }: Entry) =>
-    subject === entry.subject && key === entry.key && reason === entry.reason;
-  if (!finding.entries.some(isAlike)) finding.entries.push(entry);
+  if (keepsAll || !finding.entries.some((kept) => areAlike(kept, entry))) finding.entries.push(entry);
+}
+
+function areAlike(one: Entry, other: Entry): boolean {
+  if (one.subject !== other.subject || one.key !== other.key || one.reason !== other.reason) return false;
+  return valuesOf(one, 'approval')[0] === valuesOf(other, 'approval')[0];
 }

@@ -44,16 +44,6 @@ it("`audit query --count-by workload` counts allowed and denied entries separate
   );
 });
 
-it.each([
-  ['--kind key-use --count-by workload', true],
-  ['--kind key-use --kind refusals --count-by workload', false],
-  ['--kind key-use --decision allow --count-by workload', false],
-  ['--kind key-use --count', false],
-])('`audit query %s` says if its denials lack the repeats', async (line, isNoted) => {
-  const { err } = await query(line);
-  expect(err.includes('add --kind refusals')).toBe(isNoted);
-});
-
 it('counts rejected ciphertexts in a column of their own', async () => {
   const line = '--key recovery --count-by key';
   expect((await query(line)).out).toMatch(/CIPHERTEXTS REJECTED\n.* 1\n/);

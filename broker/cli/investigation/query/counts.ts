@@ -1,9 +1,8 @@
 /** Formats the counts of `audit query`. */
 
 import type { Dimension } from '../../../audit/query/dimensions.ts';
-import type { Filter } from '../../../audit/query/filter.ts';
 import type { Group } from '../../../audit/query/queries.ts';
-import { mayMatchRepeats, type RequestGroup } from '../../../audit/query/request-counts.ts';
+import type { RequestGroup } from '../../../audit/query/request-counts.ts';
 import { csvRecord, json, table } from '../../shared/output.ts';
 import type { EntryFormat } from './entry-records.ts';
 
@@ -40,13 +39,6 @@ export function denialsNote(rows: readonly Row[]): string {
     return `these entries stand for ${rows[0].denied} denied requests; --count-by reason lists them\n`;
   }
   return 'denied counts requests: one entry can stand for many repeats, and waits for approval and failures such as BUSY are not denials\n';
-}
-
-/** Warns if the table shows denials, but `--kind` excludes the entries that count their repeats. */
-export function repeatsNote(rows: readonly Row[], filter: Filter): string {
-  if (mayMatchRepeats(filter)) return '';
-  if (!rows.some(({ values, denied }) => values.length > 0 && denied > 0)) return '';
-  return 'denied leaves out repeated denials; to count them, add --kind refusals\n';
 }
 
 export function namedRows(rows: readonly Row[], by: readonly Dimension[]): object[] {

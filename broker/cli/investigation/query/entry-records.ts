@@ -1,12 +1,12 @@
 /** Formats audit entries as JSON Lines, CSV or OCSF events. */
 
-import { Option } from 'commander';
 import { ocsfLine } from '../../../api/egress/ocsf/event.ts';
 import { FIELDS, type Field, isContextDimension, valuesOf } from '../../../audit/query/dimensions.ts';
 import type { LoggedEntry } from '../../../audit/query/queries.ts';
 import { csvRecord, json } from '../../shared/output.ts';
+import { type Approvers, type ApproversByEntry, NO_APPROVERS } from './approvers.ts';
 
-export type Format = 'table' | 'jsonl' | 'csv';
+type Format = 'table' | 'jsonl' | 'csv';
 /** Only entries have an OCSF form. */
 export type EntryFormat = Format | 'ocsf';
 
@@ -27,35 +27,39 @@ export const CSV_HEADER: string = csvRecord([
   ...CONTEXT_COLUMNS,
 ]);
 
-export function formatOption(...more: readonly EntryFormat[]): Option {
-  return new Option('--format <name>', 'output format')
-    .choices(['table', 'jsonl', 'csv', ...more])
-    .default('table')
-    .conflicts('json');
+export const FORMAT = {
+  help: 'output format',
+  choices: ['table', 'jsonl', 'csv'],
+  default: 'table',
+  conflicts: ['json'],
+} as const;
+
+export const ENTRY_FORMAT = { ...FORMAT, choices: [...FORMAT.choices, 'ocsf'] } as const;
+
+interface RecordSource {
+  /** The entry's log, which an OCSF event names. */
+  readonly origin: string | undefined;
+  /** Only CSV needs them. */
+  readonly approvers: ApproversByEntry | undefined;
 }
 
-/** @param origin the entries' log, which an OCSF event names */
-export function entryRecords(
-  entries: readonly LoggedEntry[],
+export function entryRecord(
+  logged: LoggedEntry,
   format: Exclude<EntryFormat, 'table'>,
-  origin?: string,
+  { origin, approvers }: RecordSource,
 ): string {
-  if (format === 'ocsf') {
-    return entries.map(({ bytes }) => `${ocsfLine(Buffer.from(bytes).toString(), origin)}\n`).join('');
-  }
-  return entries.map((logged) => (format === 'csv' ? entryRecord(logged) : json(logged.entry, 0))).join('');
+  if (format === 'ocsf') return `${ocsfLine(Buffer.from(logged.bytes).toString(), origin)}\n`;
+  if (format === 'csv') return csvRow(logged, approvers?.get(logged.entry) ?? NO_APPROVERS);
+  return json(logged.entry, 0);
 }
 
-function entryRecord({ leafIndex, entry }: LoggedEntry): string {
+function csvRow({ leafIndex, entry }: LoggedEntry, { approvers, unreadVotes }: Approvers): string {
+  const voters = [...approvers, ...unreadVotes.map((leaf) => `unknown(${leaf})`)];
+  const cell = (field: Field): string =>
+    [...valuesOf(entry, field), ...(field === 'approver' ? voters : [])].join(' ');
   // Use hex, like sha256sum. Base64url may start with a minus sign, which a spreadsheet treats as a formula.
   const digests = [entry.input, entry.output].map((content) =>
     Buffer.from(content?.sha256 ?? '', 'base64url').toString('hex'),
   );
-  return csvRecord([
-    leafIndex,
-    entry.time,
-    ...COLUMNS.map((field) => valuesOf(entry, field).join(' ')),
-    ...digests,
-    ...CONTEXT_COLUMNS.map((field) => valuesOf(entry, field).join(' ')),
-  ]);
+  return csvRecord([leafIndex, entry.time, ...COLUMNS.map(cell), ...digests, ...CONTEXT_COLUMNS.map(cell)]);
 }

@@ -1,8 +1,10 @@
 import { Command } from 'commander';
 import { expect, test } from 'vitest';
-import { filterFromOptions, withFilterOptions } from './filter-options.ts';
+import { addOptions } from '../../shared/options.ts';
+import { FILTER_OPTIONS, filterFromOptions } from './filter-options.ts';
 
-const command = (...args: string[]) => withFilterOptions(new Command()).parse(args, { from: 'user' });
+const command = (...args: string[]) =>
+  addOptions(new Command(), FILTER_OPTIONS).parse(args, { from: 'user' });
 
 test('the help of --file-digest and of --artefact each names the other', () => {
   const help = (flag: string) => command().options.find(({ flags }) => flags.startsWith(flag))!.description;

@@ -14,6 +14,7 @@ import {
 import { conditionsOf, type Filter } from '../../../audit/query/filter.ts';
 import { checkDimensionValue } from '../../../audit/query/values.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import type { Options } from '../../shared/options.ts';
 import { digestBytes } from './digests.ts';
 
 type Row = readonly [flags: string, help: string, normalise?: (text: string) => string | undefined];
@@ -69,21 +70,26 @@ const OPTIONS: Readonly<Record<Exclude<Field, 'encryption'> | DigestDimension, R
 
 const HEADING = 'Filters (all must match; repeat an option to match any of its values):';
 
-export function withFilterOptions(command: Command): Command {
-  for (const [flags, help, normalise] of Object.values(OPTIONS)) {
-    const option = new Option(flags, help).argParser((text, earlier: readonly string[] = []) => {
-      // Reject an empty value, so that an unset shell variable cannot silently change the query.
-      if (text === '') throw new InvalidArgumentError('Give a value.');
-      return [...earlier, normalise?.(text) ?? text];
-    });
-    command.addOption(option.helpGroup(HEADING));
-  }
-  for (const option of [
-    new Option('--claim <name=value>', 'claim in the evidence from --issuer'),
-    new Option('--encryption-context <name=value>', "pair in the request's encryption context"),
-  ])
-    command.addOption(option.argParser(pair).helpGroup(HEADING));
-  return command;
+const BY_SPELLING: Options = {
+  ...Object.fromEntries(Object.values(OPTIONS).map((row) => [row[0], optionOf(row)])),
+  '--claim <name=value>': { help: 'claim in the evidence from --issuer', parse: pair, group: HEADING },
+  '--encryption-context <name=value>': {
+    help: "pair in the request's encryption context",
+    parse: pair,
+    group: HEADING,
+  },
+};
+
+/** These add nothing to the type of a command's flags. Read them with `filterFromOptions`. */
+export const FILTER_OPTIONS: Record<never, never> = BY_SPELLING;
+
+function optionOf([, help, normalise]: Row): Options[string] {
+  const parse = (text: string, earlier: readonly string[] = []): string[] => {
+    // Reject an empty value, so that an unset shell variable cannot silently change the query.
+    if (text === '') throw new InvalidArgumentError('Give a value.');
+    return [...earlier, normalise?.(text) ?? text];
+  };
+  return { help, parse, group: HEADING };
 }
 
 /** Accepts the same spellings as the dimension's option. @throws CliError for a value that no entry can have */

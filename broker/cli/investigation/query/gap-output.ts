@@ -6,6 +6,7 @@ import type { Coverage } from '../../../audit/query/queries.ts';
 import { commandName } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { CliContext } from '../../shared/context.ts';
+import { paragraph } from '../../shared/layout.ts';
 import { printable } from '../../shared/output.ts';
 import { SET_ARCHIVE } from './archive-location.ts';
 
@@ -30,6 +31,12 @@ export function omittedLogsText(origins: readonly string[]): string {
 /** Returns the lines that open a text report, so that no conclusion stands above its caveat. */
 export function incompleteText(gaps: readonly Gap[]): string {
   return gaps.map(({ message }) => `INCOMPLETE: ${printable(message)}\n`).join('');
+}
+
+/** Like `incompleteText`, for the summary of a listing with `found` rows. */
+export function incompleteSummary(gaps: readonly Gap[], found: number): string {
+  const { blocking } = verdictOf(gaps, claimOf(found));
+  return blocking.map(({ message }) => paragraph('INCOMPLETE: ', message)).join('');
 }
 
 /**

@@ -6,56 +6,51 @@ import { CliError, EXIT } from '../../../../common/errors/cli-error.ts';
 import { logFromDirectory } from '../../../input/log-entries.ts';
 import { withIndexedCopy } from '../../../investigation/query/log-copy.ts';
 import {
+  HISTORY,
   type HistoryFlags,
   rejectUnusedLogOptions,
-  withLogOptions,
 } from '../../../investigation/query/open-history.ts';
-import { withControlClient } from '../../../shared/connection.ts';
+import { CONTROL, type Connection, onDemand } from '../../../runner/connections.ts';
+import { commandsOf } from '../../../runner/runner.ts';
 import type { CliContext } from '../../../shared/context.ts';
-import { json, write } from '../../../shared/output.ts';
+import { write } from '../../../shared/output.ts';
 import { positionText } from '../../../shared/progress.ts';
 
+/** Has the options of a history, but opens none: the index may be too damaged for that. */
+const INDEX_HOLDER: Connection<HistoryFlags, ControlClient> = { ...CONTROL, addOptions: HISTORY.addOptions };
+
 export function addAuditReindex(audit: Command, context: CliContext): void {
-  const command = audit
-    .command('reindex')
-    .summary('rebuild the query index')
-    .description(
+  commandsOf(audit, context)('reindex', {
+    summary: 'rebuild the query index',
+    description:
       "Rebuild the query index from the audit log. Operators can rebuild a broker's index while it keeps serving requests and queries. With --directory, rebuild the index of a copy.",
-    )
-    .addHelpText(
-      'after',
-      '\nExamples:\n  lastmile audit reindex\n  lastmile audit reindex --directory /mnt/evidence/log --index log.index\n',
-    )
-    .action(async (flags: HistoryFlags) => {
-      if (flags.directory !== undefined && flags.index === undefined)
-        throw new CliError(
-          EXIT.usage,
-          'the index of a copy needs its own file, because the copy is never modified',
-          {
-            advice: 'give --index FILE',
-          },
-        );
+    examples: [
+      'lastmile audit reindex',
+      'lastmile audit reindex --directory /mnt/evidence/log --index log.index',
+    ],
+    connection: onDemand(INDEX_HOLDER),
+    prepare({ flags, command }) {
+      if (flags.directory !== undefined && flags.index === undefined) {
+        const message = 'the index of a copy needs its own file, because the copy is never modified';
+        throw new CliError(EXIT.usage, message, { advice: 'give --index FILE' });
+      }
       rejectUnusedLogOptions(command, flags);
+    },
+    async run(connect, { flags: { directory, index } }) {
       const begun = performance.now();
-      const logSize = await rebuild(context, flags);
-      const seconds = Math.round((performance.now() - begun) / 100) / 10;
-      await write(
-        context.stdout,
-        flags.json === true
-          ? json({ logSize, seconds })
-          : `rebuilt the index of a log of ${logSize} entries in ${seconds} s\n`,
-      );
-    });
-  withLogOptions(command, context);
+      const logSize =
+        directory === undefined
+          ? await connect((client) => rebuildAtBroker(context, client))
+          : await rebuildCopy(context, directory, index);
+      return { logSize, seconds: Math.round((performance.now() - begun) / 100) / 10 };
+    },
+    text: ({ logSize, seconds }) => `rebuilt the index of a log of ${logSize} entries in ${seconds} s\n`,
+  });
 }
 
 /** Returns the size of the log. */
-function rebuild(context: CliContext, flags: HistoryFlags): Promise<number> {
-  if (flags.directory === undefined) {
-    return withControlClient(context, flags, (client) => rebuildAtBroker(context, client));
-  }
-  const files = logFromDirectory(context, flags.directory);
-  return withIndexedCopy(context, files, flags.index, async ({ index, source }) => {
+function rebuildCopy(context: CliContext, directory: string, file: string | undefined): Promise<number> {
+  return withIndexedCopy(context, logFromDirectory(context, directory), file, async ({ index, source }) => {
     await index.rebuild(source);
     return source.size();
   });

@@ -1,31 +1,46 @@
 /** Implements `lastmile audit tail`, which prints recent entries and follows new ones. */
 
 import { setTimeout as sleep } from 'node:timers/promises';
-import { type Command, Option } from 'commander';
+import type { Command } from 'commander';
 import { type Filter, TAIL_CALLS_FILTER } from '../../../../audit/query/filter.ts';
 import { firstEntries, type LoggedEntry } from '../../../../audit/query/queries.ts';
 import type { ControlClient } from '../../../../client/control-client.ts';
 import { LastmileError } from '../../../../client/transport/errors.ts';
 import { count, positiveInteger } from '../../../input/arguments.ts';
+import { type ApproversByEntry, approversOf } from '../../../investigation/query/approvers.ts';
 import { brokerQueries, filterMessage, loggedEntry } from '../../../investigation/query/broker-queries.ts';
 import {
   CSV_HEADER,
+  ENTRY_FORMAT,
   type EntryFormat,
-  entryRecords,
-  formatOption,
+  entryRecord,
 } from '../../../investigation/query/entry-records.ts';
 import { entryTable } from '../../../investigation/query/entry-table.ts';
-import { filterFromOptions, withFilterOptions } from '../../../investigation/query/filter-options.ts';
+import { FILTER_OPTIONS, filterFromOptions } from '../../../investigation/query/filter-options.ts';
 import { coverageText } from '../../../investigation/query/gap-output.ts';
-import { type ConnectionFlags, withConnection, withControlClient } from '../../../shared/connection.ts';
+import { CONTROL } from '../../../runner/connections.ts';
+import { commandsOf } from '../../../runner/runner.ts';
 import type { CliContext } from '../../../shared/context.ts';
+import type { FlagsOf } from '../../../shared/options.ts';
 import { printable, write } from '../../../shared/output.ts';
 
-interface Flags extends ConnectionFlags {
-  readonly last: number;
-  readonly fromLeaf?: number;
-  readonly limit?: number;
-  readonly format: EntryFormat;
+const OPTIONS = {
+  '--last <n>': { help: 'number of earlier entries to print first', parse: count, default: 10 },
+  '--from-leaf <leaf>': { help: 'start at this leaf index instead', parse: count, conflicts: ['last'] },
+  '--limit <n>': { help: 'exit after this many entries', parse: positiveInteger },
+  '--format <name>': ENTRY_FORMAT,
+  ...FILTER_OPTIONS,
+} as const;
+
+interface Batch {
+  readonly entries: readonly LoggedEntry[];
+  readonly approvers: ApproversByEntry | undefined;
+}
+
+interface Tail {
+  readonly origin: string | undefined;
+  readonly batches: AsyncIterable<Batch>;
+  readonly limit: number;
 }
 
 /** Errors that a broker restart or upgrade can cause. */
@@ -40,34 +55,35 @@ const TRANSIENT: ReadonlySet<string> = new Set([
 const PAUSE_MS = 500;
 
 export function addAuditTail(audit: Command, context: CliContext): void {
-  const command = audit
-    .command('tail')
-    .summary('follow new entries')
-    .description(
+  commandsOf(audit, context)('tail', {
+    summary: 'follow new entries',
+    description:
       "Print the latest entries, then each new one, until interrupted. No entry is skipped or repeated, even across a broker restart, except that the entries for tail's own calls are hidden. --json prints JSON Lines.",
-    )
-    .option('--last <n>', 'number of earlier entries to print first', count, 10)
-    .addOption(
-      new Option('--from-leaf <leaf>', 'start at this leaf index instead').argParser(count).conflicts('last'),
-    )
-    .option('--limit <n>', 'exit after this many entries', positiveInteger)
-    .addOption(formatOption('ocsf'))
-    .addHelpText('after', '\nExample:\n  lastmile audit tail --kind key-use --last 5 --limit 1\n')
-    .action(async (flags: Flags) => {
-      const filter = filterFromOptions(command);
-      await withControlClient(context, flags, (client) => printTail(context, client, filter, flags));
-    });
-  withConnection(withFilterOptions(command), context, 30);
+    examples: ['lastmile audit tail --kind key-use --last 5 --limit 1'],
+    options: OPTIONS,
+    connection: CONTROL,
+    timeoutSeconds: 30,
+    prepare: ({ command }) => filterFromOptions(command),
+    run: (client, { flags, prepared }) => startTail(context, client, prepared, flags),
+    text: (tail) => tailText(tail, 'table'),
+    formats: {
+      json: (tail) => tailText(tail, 'jsonl'),
+      jsonl: (tail) => tailText(tail, 'jsonl'),
+      csv: (tail) => tailText(tail, 'csv'),
+      ocsf: (tail) => tailText(tail, 'ocsf'),
+    },
+    // `--limit` ends a stream that has no end of its own, so it cuts no list.
+    omissions: () => [],
+  });
 }
 
-async function printTail(
+async function startTail(
   context: CliContext,
   client: ControlClient,
   filter: Filter,
-  flags: Flags,
-): Promise<void> {
-  const { last, fromLeaf, limit = Number.POSITIVE_INFINITY } = flags;
-  const format = flags.json === true ? 'jsonl' : flags.format;
+  flags: FlagsOf<typeof OPTIONS>,
+): Promise<Tail> {
+  const { last, fromLeaf, format, limit = Number.POSITIVE_INFINITY } = flags;
   const before = last === 0 || fromLeaf !== undefined ? 0 : undefined;
   const earlier = await firstEntries(
     brokerQueries(client),
@@ -79,15 +95,31 @@ async function printTail(
     context.stderr,
     `following from entry ${from}\n${coverageText({ ...earlier, prunedBefore: 0 })}`,
   );
-  if (format === 'csv') await write(context.stdout, CSV_HEADER);
+  return { origin: earlier.origin, batches: follow(context, client, filter, from, format), limit };
+}
+
+async function* tailText({ origin, batches, limit }: Tail, format: EntryFormat): AsyncGenerator<string> {
+  if (format === 'csv') yield CSV_HEADER;
   let shown = 0;
-  for await (const batch of follow(context, client, filter, from)) {
-    const entries = batch.slice(0, limit - shown);
-    const text = format === 'table' ? entryTable(entries) : entryRecords(entries, format, earlier.origin);
-    await write(context.stdout, format === 'table' && shown > 0 ? text.slice(text.indexOf('\n') + 1) : text);
+  for await (const { entries: all, approvers } of batches) {
+    const entries = all.slice(0, limit - shown);
+    if (format === 'table') {
+      const text = entryTable(entries);
+      yield shown > 0 ? text.slice(text.indexOf('\n') + 1) : text;
+    } else yield entries.map((logged) => entryRecord(logged, format, { origin, approvers })).join('');
     shown += entries.length;
     if (shown === limit) return;
   }
+}
+
+async function batchOf(
+  client: ControlClient,
+  entries: readonly LoggedEntry[],
+  format: EntryFormat,
+): Promise<Batch> {
+  if (format !== 'csv') return { entries, approvers: undefined };
+  const log = brokerQueries(client);
+  return { entries, approvers: await approversOf(entries.map(({ entry }) => ({ entry, log }))) };
 }
 
 async function* follow(
@@ -95,7 +127,8 @@ async function* follow(
   client: ControlClient,
   filter: Filter,
   from: number,
-): AsyncGenerator<readonly LoggedEntry[]> {
+  format: EntryFormat,
+): AsyncGenerator<Batch> {
   let isUnreachable = false;
   for (let fromLeaf = from; ; ) {
     try {
@@ -106,7 +139,7 @@ async function* follow(
       if (isUnreachable) await write(stderr, 'the broker is reachable again\n');
       isUnreachable = false;
       if (prunedBefore > fromLeaf) await write(stderr, coverageText({ prunedBefore, scoped: false }));
-      if (entries.length > 0) yield entries.map(loggedEntry);
+      if (entries.length > 0) yield await batchOf(client, entries.map(loggedEntry), format);
       fromLeaf = continueFrom;
       if (continueFrom >= logSize) await sleep(PAUSE_MS);
     } catch (error) {

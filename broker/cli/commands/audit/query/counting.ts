@@ -1,0 +1,90 @@
+/** Counts the entries of `lastmile audit query`. */
+
+import type { History } from '../../../../audit/history/history.ts';
+import { unreadGaps } from '../../../../audit/history/verdict.ts';
+import type { Dimension } from '../../../../audit/query/dimensions.ts';
+import type { Filter } from '../../../../audit/query/filter.ts';
+import { type NamedLog, totalOf } from '../../../../audit/query/multi-log.ts';
+import type { LeafRange } from '../../../../audit/query/queries.ts';
+import { countRequests, GroupSums } from '../../../../audit/query/request-counts.ts';
+import { countsText, denialsNote, namedRows, rowsOf } from '../../../investigation/query/counts.ts';
+import { coverageText, incompleteSummary } from '../../../investigation/query/gap-output.ts';
+import { excludedRepeats, mergedRepeats } from '../../../investigation/query/merged-repeats.ts';
+import { printable } from '../../../shared/output.ts';
+import {
+  entriesText,
+  mergedCoverage,
+  type QueryAnswer,
+  type QueryFlags,
+  questionOf,
+  type WithOrigin,
+} from './query-answer.ts';
+import { usersSummary } from './users-summary.ts';
+
+export async function countEntries(
+  history: History,
+  filter: Filter,
+  flags: QueryFlags,
+): Promise<QueryAnswer> {
+  const isUsers = flags.users === true && flags.countBy === undefined;
+  const by: readonly Dimension[] = isUsers ? ['workload', 'key'] : (flags.countBy ?? []);
+  const range = { from: flags.fromLeaf, before: flags.before };
+  const answer = await history.ask(
+    (_log, logs) => countIn(logs, filter, by, range),
+    ({ each }) => questionOf(flags, totalOf(each)),
+  );
+  const { each, groups, omissions } = answer.found;
+  const total = totalOf(each);
+  const gaps = [...answer.gaps, ...unreadGaps(each.flatMap(({ shortfall }) => shortfall || []))];
+  const hasLeaves = !history.isMerged;
+  const rows = rowsOf(groups, by, hasLeaves);
+  const summary = hasLeaves && each[0] ? countSummary(each[0]) : mergedCountSummary(each);
+  const hasLeafRange = (range.from ?? range.before) !== undefined;
+  return {
+    output: () => countsText(rows, by, { format: flags.format, total, hasLeaves }),
+    ...(isUsers && {
+      brief: () => incompleteSummary(gaps, total) + usersSummary(rows, filter, hasLeafRange),
+    }),
+    json: () => ({ groups: namedRows(rows, by), ...summary.fields, gaps }),
+    footer: () => summary.text + denialsNote(rows),
+    omissions,
+    gaps,
+    found: total,
+  };
+}
+
+async function countIn(
+  logs: readonly NamedLog[],
+  filter: Filter,
+  by: readonly Dimension[],
+  range: LeafRange,
+) {
+  const each = await Promise.all(
+    logs.map(async ({ origin, log }) => ({ ...(await countRequests(log, filter, by, range)), origin })),
+  );
+  const groups = new GroupSums(each.flatMap((one) => one.groups)).list();
+  const hasRefusals = groups.some(({ requests, allowed }) => requests > allowed);
+  const omissions = await excludedRepeats(logs, filter, range, hasRefusals);
+  // Groups show their repeats under `denied`, but a total alone does not.
+  if (by.length === 0) omissions.push(...mergedRepeats((groups[0]?.requests ?? 0) - totalOf(each)));
+  return { each, groups, omissions };
+}
+
+type Counted = WithOrigin<Awaited<ReturnType<typeof countRequests>>>;
+
+function countSummary({ groups, shortfall: _shortfall, origin: _origin, start: _start, ...fields }: Counted) {
+  const isOverlapping = groups.reduce((sum, { count }) => sum + count, 0) > fields.total;
+  const overlap = isOverlapping ? '; an entry with several values counts under each' : '';
+  const text = `${entriesText(fields.total)} in a log of ${fields.logSize}${overlap}\n${coverageText(fields)}`;
+  return { fields, text };
+}
+
+function mergedCountSummary(each: readonly Counted[]) {
+  const total = totalOf(each);
+  const parts = each.map((one) => `${one.total} in ${printable(one.origin)}`);
+  const { fields, text } = mergedCoverage(each);
+  return {
+    fields: { total, ...fields },
+    text: `${total} in ${each.length} logs: ${parts.join(', ')}\n${text}`,
+  };
+}

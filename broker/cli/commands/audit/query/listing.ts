@@ -1,0 +1,188 @@
+/** Lists the entries of `lastmile audit query`, a batch at a time, so that an export needs little memory. */
+
+import type { History, Question } from '../../../../audit/history/history.ts';
+import type { Gap } from '../../../../audit/history/verdict.ts';
+import { requestsIn } from '../../../../audit/query/denials.ts';
+import type { Filter } from '../../../../audit/query/filter.ts';
+import { mergeByTime, type NamedLog, totalOf } from '../../../../audit/query/multi-log.ts';
+import {
+  allPages,
+  firstEntries,
+  type LoggedEntry,
+  type LogQueries,
+  MAX_LIMIT,
+  type Page,
+} from '../../../../audit/query/queries.ts';
+import { approversOf, unreadApprovers } from '../../../investigation/query/approvers.ts';
+import { CSV_HEADER, entryRecord } from '../../../investigation/query/entry-records.ts';
+import { entryTable } from '../../../investigation/query/entry-table.ts';
+import { spellingHint } from '../../../investigation/query/filter-options.ts';
+import { coverageText } from '../../../investigation/query/gap-output.ts';
+import { excludedRepeats, mergedRepeats } from '../../../investigation/query/merged-repeats.ts';
+import type { Omission } from '../../../shared/omissions.ts';
+import { csvRecord, json } from '../../../shared/output.ts';
+import {
+  entriesText,
+  mergedCoverage,
+  type QueryAnswer,
+  type QueryFlags,
+  questionOf,
+  type WithOrigin,
+} from './query-answer.ts';
+
+type Row = WithOrigin<LoggedEntry> & { readonly log: LogQueries };
+
+export class Listing implements QueryAnswer {
+  readonly omissions: Omission[] = [];
+  gaps: readonly Gap[] = [];
+  found = 0;
+  readonly #history: History;
+  readonly #filter: Filter;
+  readonly #flags: QueryFlags;
+  /** The last page of each log. */
+  readonly #pages: WithOrigin<Page>[] = [];
+
+  constructor(history: History, filter: Filter, flags: QueryFlags) {
+    this.#history = history;
+    this.#filter = filter;
+    this.#flags = flags;
+  }
+
+  async *output(): AsyncGenerator<string> {
+    const origin = this.#history.isMerged ? 'origin,' : '';
+    // Printed with the first batch, so that a query that fails at once prints nothing.
+    let header = this.#flags.format === 'csv' ? origin + CSV_HEADER : '';
+    for await (const rows of this.#batches()) {
+      yield header + (await this.#text(rows));
+      header = '';
+    }
+  }
+
+  async json(): Promise<object> {
+    const batches = [];
+    for await (const batch of this.#batches()) batches.push(batch);
+    const rows = batches.flat();
+    return { entries: rows.map((row) => this.#listed(row)), ...this.#summary().fields, gaps: this.gaps };
+  }
+
+  footer(): string {
+    return this.#summary().text + (this.found === 0 ? spellingHint(this.#filter) : '');
+  }
+
+  async *#batches(): AsyncGenerator<readonly Row[]> {
+    this.gaps = yield* this.#history.stream((logs) => this.#read(logs));
+  }
+
+  async *#read(logs: readonly NamedLog[]): AsyncGenerator<readonly Row[], Question> {
+    const flags = this.#flags;
+    const sources = logs.map((one, i) => this.#rowsOf(one, i));
+    const rows: Row[] = [];
+    let requests = 0;
+    let hasRefusals = false;
+    for await (const row of mergeByTime(sources, flags.oldestFirst === true)) {
+      if (flags.all && rows.length === MAX_LIMIT) yield rows.splice(0);
+      rows.push(row);
+      this.found += 1;
+      for (const { count } of requestsIn(row.entry)) requests += count;
+      hasRefusals ||= row.entry.decision === 'deny';
+      if (this.found === flags.limit && !flags.all) break;
+    }
+    yield rows;
+    this.omissions.push(...this.#cut());
+    const range = { from: flags.fromLeaf, before: flags.before };
+    const since = shownSince(rows, flags);
+    this.omissions.push(...(await excludedRepeats(logs, { ...this.#filter, since }, range, hasRefusals)));
+    // The other formats show the number in each `refusals` entry.
+    if (flags.format === 'csv') this.omissions.push(...mergedRepeats(requests - this.found));
+    return { ...questionOf(flags, this.found), since };
+  }
+
+  async *#rowsOf({ log, origin: known }: NamedLog, position: number): AsyncGenerator<Row> {
+    const { all, limit, fromLeaf: from, before, oldestFirst = false } = this.#flags;
+    const request = { from, before, oldestFirst };
+    const pages = all
+      ? allPages(log, this.#filter, request)
+      : [await firstEntries(log, this.#filter, { ...request, limit, withTotal: true })];
+    for await (const page of pages) {
+      const origin = known || (page.origin ?? '');
+      this.#pages[position] = { ...page, origin };
+      for (const entry of page.entries) yield { ...entry, origin, log };
+    }
+  }
+
+  #listed({ origin, leafIndex, entry }: Row) {
+    return { ...(this.#history.isMerged && { origin }), leafIndex, entry };
+  }
+
+  async #text(rows: readonly Row[]): Promise<string> {
+    const { format } = this.#flags;
+    if (rows.length === 0) return '';
+    if (format === 'table') return entryTable(rows.map((row) => this.#listed(row)));
+    const approvers = format === 'csv' ? await approversOf(rows) : undefined;
+    this.omissions.push(...unreadApprovers(approvers?.values() ?? []));
+    const { isMerged } = this.#history;
+    const records = rows.map(({ origin, ...logged }) => {
+      if (isMerged && format === 'jsonl') return json({ origin, ...logged.entry }, 0);
+      const record = entryRecord(logged, format, { origin, approvers });
+      return isMerged && format === 'csv' ? `${csvRecord([origin]).trimEnd()},${record}` : record;
+    });
+    return records.join('');
+  }
+
+  #totals(): Pick<Page, 'total' | 'isTotalExact'> {
+    if (this.#flags.all) return { total: this.found, isTotalExact: true };
+    return { total: totalOf(this.#pages), isTotalExact: this.#pages.every((page) => page.isTotalExact) };
+  }
+
+  #cut(): Omission[] {
+    const { total, isTotalExact } = this.#totals();
+    const count = total - this.found;
+    if (count === 0 && this.#pages.every(({ rest }) => rest === undefined)) return [];
+    const what = this.#flags.oldestFirst ? 'newer entries' : 'older entries';
+    const all = this.#flags.json ? '--all --format jsonl' : '--all';
+    const advice = `continue with ${this.#nextPage()}, or use ${all}`;
+    if (isTotalExact) return [{ what, count, advice }];
+    return [{ what: count > 0 ? what : `any ${what}`, advice }];
+  }
+
+  #nextPage(): string {
+    const { oldestFirst } = this.#flags;
+    if (this.#history.isMerged) return oldestFirst ? '--since' : '--until';
+    const rest = this.#pages[0]?.rest;
+    return oldestFirst ? `--from-leaf ${rest?.from}` : `--before ${rest?.before}`;
+  }
+
+  #summary(): { readonly fields: object; readonly text: string } {
+    const [page] = this.#pages;
+    if (page !== undefined && !this.#history.isMerged) return pageSummary(this.found, page);
+    const { total, isTotalExact } = this.#totals();
+    const bound = isTotalExact ? '' : 'at least ';
+    const more = this.found < total || !isTotalExact ? ` of ${bound}${total}` : '';
+    const coverage = mergedCoverage(this.#pages);
+    return {
+      fields: { total, isTotalExact, ...coverage.fields },
+      text: `${this.found}${more} in ${this.#pages.length} logs, ordered by timestamp\n${coverage.text}`,
+    };
+  }
+}
+
+function pageSummary(shown: number, page: Page) {
+  const { entries: _entries, origin: _origin, start: _start, rest, ...numbers } = page;
+  return {
+    fields: { ...numbers, continueFrom: rest?.from ?? 0, continueBefore: rest?.before ?? 0 },
+    text: `${shownText(shown, page)}, in a log of ${page.logSize}\n${coverageText(page)}`,
+  };
+}
+
+function shownText(shown: number, { total, isTotalExact, rest }: Page): string {
+  if (rest === undefined) return `${entriesText(shown)} and no more`;
+  if (isTotalExact) return `${shown} of ${entriesText(total)}`;
+  return `${shown} of at least ${entriesText(total)} (--count has the number)`;
+}
+
+/** Only entries that are newer than its oldest one could change a full page of the newest entries. */
+function shownSince(rows: readonly Row[], { since, limit, all, oldestFirst }: QueryFlags) {
+  const oldest = rows.at(-1);
+  if (all || oldestFirst || rows.length < limit || oldest === undefined) return since;
+  return new Date(Date.parse(oldest.entry.time) + 1).toJSON() ?? since;
+}

@@ -1,0 +1,50 @@
+/** Summarises the results of `audit find` for a terminal: who signed, and who approved. */
+
+import { citedApproval } from '../../../approvals/audit/used-approval.ts';
+import type { Entry } from '../../../audit/entry/entry-format.ts';
+import { valuesOf } from '../../../audit/query/dimensions.ts';
+import { originOf } from '../../../audit/query/multi-log.ts';
+import { fittedTable, paragraph, wrappedFields } from '../../shared/layout.ts';
+import type { Attribution } from './attribution.ts';
+import { approversText, headingOf, type JudgedFinding, labelOf } from './findings-text.ts';
+
+export function findingSummary(finding: JudgedFinding): string {
+  const heading = paragraph('', headingOf(finding), 2);
+  if (finding.entries.length === 0) return heading;
+  const uses = finding.entries.map((entry, i) => useText(entry, finding.attributions[i]));
+  return [
+    heading,
+    ...uses,
+    '--details adds the evidence, the token, the software and how to prove it.\n',
+  ].join('\n');
+}
+
+export function findingsSummary(findings: readonly JudgedFinding[]): string {
+  const rows = findings.flatMap((finding) => {
+    const item = [labelOf(finding), finding.name];
+    if (finding.entries.length === 0) return [[...item, '', '', '']];
+    return finding.entries.map(({ key = '', subject }, i) => [
+      ...item,
+      approversText(finding.attributions[i]) || '-',
+      key,
+      subject,
+    ]);
+  });
+  return fittedTable(['VERDICT', 'NAME', 'APPROVED BY', 'KEY', 'WORKLOAD'], rows);
+}
+
+function useText(entry: Entry, attribution: Attribution | undefined): string {
+  const origin = originOf(entry);
+  return wrappedFields([
+    ['approved by', approversText(attribution) || 'nobody: this use cites no approval'],
+    ['emergency', citedApproval(entry)?.emergency ? 'yes' : ''],
+    ['requested by', entry.subject],
+    ['on behalf of', valuesOf(entry, 'onBehalfOf')],
+    ['when', entry.time],
+    ['failed', entry.reason ? `${entry.reason}; key used: ${entry.performed}` : ''],
+    ['key', `${entry.key}, version ${entry.version}`],
+    ['rule', valuesOf(entry, 'rule').join(', ')],
+    ['commit', [...new Set(attribution?.commits.map(({ commit }) => commit))]],
+    ['entry', origin ? `${entry.leaf} in ${origin}` : String(entry.leaf)],
+  ]);
+}
