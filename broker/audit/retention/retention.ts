@@ -72,6 +72,7 @@ export class Retention {
   #swept = 0;
   /** The setting under which all earlier bundles were compressed. */
   #backfilled: Compression | undefined;
+  #hasRun = false;
   #isStopped = false;
 
   constructor(options: RetentionOptions) {
@@ -81,6 +82,11 @@ export class Retention {
 
   get obstacle(): Obstacle | undefined {
     return this.#obstacle;
+  }
+
+  /** False while an obstacle would be unknown, because no round has finished since the start. */
+  get isChecked(): boolean {
+    return this.#hasRun || this.#settings === undefined;
   }
 
   /** When the obstacle is next checked, in milliseconds since the epoch. */
@@ -133,6 +139,7 @@ export class Retention {
         this.#options.onWarning('old entries of the audit log could not be archived', error);
       });
       this.#obstacle = this.#met;
+      this.#hasRun = true;
       await this.#backfill();
     });
   }

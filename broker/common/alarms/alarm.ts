@@ -14,6 +14,10 @@ export interface Alarm {
   readonly remedy: Remedy;
   /** Its text in `warnings`, which programs match. Several alarms may share one. Empty if it has none. */
   readonly warning: string;
+  /** The `warning` of another record about the same cause, which was folded into this one. */
+  readonly foldedWarning?: string;
+  /** How many things it stands for, if a metric counts them and `about` does not list each. */
+  readonly count?: number;
   /** The reason for which the configuration accepts this standing risk. */
   readonly accepted?: string;
 }
@@ -39,5 +43,6 @@ function rankOf({ severity, accepted }: Alarm): number {
 
 /** Returns the texts for a `warnings` field or the operational log. */
 export function warningsOf(alarms: readonly Alarm[]): string[] {
-  return [...new Set(alarms.map(({ warning }) => warning))].filter((warning) => warning !== '');
+  const all = alarms.flatMap(({ warning, foldedWarning = '' }) => [foldedWarning, warning]);
+  return [...new Set(all)].filter((warning) => warning !== '');
 }

@@ -77,6 +77,7 @@ function responseSteps(id: FindingAlarmId, findings: readonly string[]): Step[] 
     when: 'the misuse has been stopped',
   };
   if (id === 'credential-copied') {
+    // The freeze command names the line's first key, which `status --certificates` maps to the hidden workload.
     const note = 'freeze and replace the credential, with the commands in the finding';
     return [{ page: 'docs/concepts/renewal.md#how-a-copy-is-detected', note }, asMisuse];
   }
@@ -106,15 +107,17 @@ function memberAlarms({ sharing }: AnomalyMonitor): Alarm[] {
   });
 }
 
-function baselineAlarms({ sharing }: AnomalyMonitor, { signals }: AnomalyDetectionConfig): Alarm[] {
+function baselineAlarms(monitor: AnomalyMonitor, { signals }: AnomalyDetectionConfig): Alarm[] {
+  const { sharing } = monitor;
   const { canary: _, ...actions } = signals;
   if (sharing === undefined || !Object.values(actions).includes('freeze')) return [];
-  return sharing.unread().map(({ origin }) => {
+  return sharing.unread().map(({ origin, isLive }) => {
     const summary = `only canaries freeze workloads until ${origin} has shared its anomaly baselines`;
+    const facts = { about: [origin], summary, warning: `${summary}: start or upgrade it` };
+    const untilMs = isLive ? monitor.baselinesDueAt(origin) : undefined;
+    if (untilMs !== undefined) return alarm('anomaly-baselines-loading', { ...facts, remedy: [{ untilMs }] });
     return alarm('anomaly-baselines-unshared', {
-      about: [origin],
-      summary,
-      warning: `${summary}: start or upgrade it`,
+      ...facts,
       remedy: [{ page: CLUSTER_PAGE, note: `start or upgrade ${origin}` }],
     });
   });

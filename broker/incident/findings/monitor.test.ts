@@ -553,6 +553,10 @@ test("a cluster member reports a peer's missing baselines and its open findings"
   const cluster = { origin: 'a', peers: () => [peer], report: vi.fn(), announce: vi.fn(), watch: vi.fn() };
   const monitor = await start({ cluster });
   const alarms = () => monitor.check().then(() => anomalyAlarms(monitor, settings));
+  await expectRemedy('anomaly-baselines-loading', alarms, ({ severity, remedy: [{ untilMs }] }) => {
+    expect(severity).toBe('info');
+    fixture.clock.jump(untilMs - fixture.clock.now());
+  });
   await expectAlarm('anomaly-baselines-unshared', await alarms());
   const [name, report] = cluster.report.mock.calls[0];
   peer.reports = { [name]: { ...report(), run: 'other', open: 2, alerts: 1 } };

@@ -60,6 +60,7 @@ const SAVE_INTERVAL_MS = 600_000;
 const SAVE_MS_PER_WORKLOAD = 12;
 /** How long a start waits for the peers' baselines, and an operator's change for the peers to read it. */
 const PEER_WAIT_MS = { receiving: 20_000, sending: 3000 };
+const FIRST_EXCHANGE_MS = 120_000;
 const MAX_SHARED_FREEZES = 200;
 const STALLED_AFTER_MS = 60_000;
 const GAP_SHOWN_MS = 7 * 86_400_000;
@@ -99,6 +100,7 @@ export class AnomalyMonitor implements AsyncDisposable {
   readonly #ended = new AbortController();
   /** Raised or repeated findings that are not recorded yet. They wait here while the log is unwritable. */
   readonly #pending = new Set<Finding>();
+  readonly #baselinesDue = new Map<string, number>();
   #records = new FindingRecords([], () => undefined);
   /** Undefined until the snapshot is loaded, and while `needsDetector` is false. */
   #detector: AnomalyDetector | undefined;
@@ -119,6 +121,7 @@ export class AnomalyMonitor implements AsyncDisposable {
   #failure: string | undefined;
   #progressAt = performance.now();
   #saved = { next: -1, at: Number.NEGATIVE_INFINITY };
+  #loading: Promise<void> | undefined;
   #checking: Promise<void> | undefined;
   #timer: NodeJS.Timeout | undefined;
 
@@ -156,6 +159,19 @@ export class AnomalyMonitor implements AsyncDisposable {
     void this.check();
   }
 
+  get isLoaded(): boolean {
+    return this.#settings !== undefined;
+  }
+
+  /** Resolves once the findings from before the start are known. Waits for no peer and no replay of requests. */
+  load(): Promise<void> {
+    this.#loading ??= this.#load(this.#options.settings()).catch((error: unknown) => {
+      this.#loading = undefined;
+      throw error;
+    });
+    return this.#loading;
+  }
+
   /** Reads the entries that are durable now. Never rejects: a failure shows in `status` and is retried. */
   async check(): Promise<void> {
     await this.#checking;
@@ -169,7 +185,7 @@ export class AnomalyMonitor implements AsyncDisposable {
   async [Symbol.asyncDispose](): Promise<void> {
     clearInterval(this.#timer);
     this.#ended.abort();
-    await this.#checking;
+    await Promise.allSettled([this.#checking, this.#loading]);
     this.#watch?.[Symbol.dispose]();
   }
 
@@ -209,6 +225,14 @@ export class AnomalyMonitor implements AsyncDisposable {
   /** Applies an entry that matches `RECORD_ENTRIES`, even while the detector is off or behind. */
   async apply(leafIndex: number): Promise<void> {
     this.#applyEntry(parseEntry((await this.#reader.getEntry(leafIndex))!), this.#records);
+  }
+
+  /** Returns the time by which a running peer should have sent its baselines, unless that time has passed. */
+  baselinesDueAt(origin: string): number | undefined {
+    const now = this.#options.now();
+    const dueAt = this.#baselinesDue.get(origin) ?? now + FIRST_EXCHANGE_MS;
+    this.#baselinesDue.set(origin, dueAt);
+    return now < dueAt ? dueAt : undefined;
   }
 
   /** Waits briefly for the live peers to read this broker's changes. */
@@ -268,9 +292,9 @@ export class AnomalyMonitor implements AsyncDisposable {
     if (this.#ended.signal.aborted) return;
     this.#progressAt = performance.now();
     try {
+      if (!this.isLoaded) await this.load();
       const settings = this.#options.settings();
-      if (this.#settings === undefined) await this.#load(settings);
-      else if (!isDeepStrictEqual(settings, this.#settings)) this.#reconfigure(settings);
+      if (!isDeepStrictEqual(settings, this.#settings)) this.#reconfigure(settings);
       await this.#recordPending(settings);
       await this.#exchange();
       await this.#saveIfDue();
@@ -304,6 +328,8 @@ export class AnomalyMonitor implements AsyncDisposable {
     const { sharing } = this;
     if (sharing === undefined) return;
     sharing.exchange(this.#isReady);
+    // Start each peer's time now, and not when somebody first asks.
+    for (const { origin, isLive } of sharing.unread()) if (isLive) this.baselinesDueAt(origin);
     const isReady = this.#isReady;
     if (this.#waitedAs === isReady) return;
     this.#waitedAs = isReady;

@@ -46,11 +46,13 @@ export class Reconciler {
   silent: readonly string[] = [];
   /** The error that prevented restoring earlier balances and findings, if any. */
   lostState: string | undefined;
+  /** Resolves once earlier balances and findings are restored, or `lostState` is set. */
+  readonly restored: Promise<true>;
+  isRestored = false;
   readonly #options: ReconcilerOptions;
   readonly #now: () => number;
   readonly #accounts = new Map<string, TokenAccount>();
   readonly #closing = new AbortController();
-  readonly #restored: Promise<true>;
   readonly #reported = new WeakSet<Finding>();
   readonly #queue = new SerialWork();
   #nextRound: Promise<void> | undefined;
@@ -66,15 +68,18 @@ export class Reconciler {
     this.#options = options;
     this.#now = options.now ?? (() => performance.now());
     this.#roundAt = this.#now();
-    this.#restored = this.#restore()
+    this.restored = this.#restore()
       .catch((error: unknown) => {
         if (this.#closing.signal.aborted) return;
         this.lostState = String(error);
         for (const account of this.#accounts.values()) account.interrupt();
         options.log('error', 'reconciliation cannot resume from its last record', { error: this.lostState });
       })
-      .then(() => true);
-    void this.#enqueue(() => this.#restored);
+      .then(() => {
+        this.isRestored = true;
+        return true;
+      });
+    void this.#enqueue(() => this.restored);
   }
 
   /** The accounts of configured tokens, and of removed tokens that have open findings. */
@@ -172,7 +177,7 @@ export class Reconciler {
   async close(proofsEnded: Promise<void>): Promise<void> {
     clearInterval(this.#timer);
     const [isRestored, isQuiet] = await Promise.all([
-      resultWithin(CLOSING_MS, this.#restored),
+      resultWithin(CLOSING_MS, this.restored),
       resultWithin(
         CLOSING_MS,
         proofsEnded.then(() => true),

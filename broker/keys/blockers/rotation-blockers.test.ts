@@ -2,7 +2,9 @@ import { expect, it, onTestFinished } from 'vitest';
 import { commandsOf, expectAlarm } from '../../../test/fakes/alarms.ts';
 import { RotatingFixture } from '../../../test/fakes/rotating-fixture.ts';
 import { rotationAlarms } from '../../server/status/rotations.ts';
+import { keyMetrics } from '../../server/wiring/key-metrics.ts';
 import { LeaderNotes } from '../cluster/leader-tasks.ts';
+import { olderLeadersWait } from '../rotation/rollout-wait.ts';
 import { clockBlocker, frozenBlocker, problemText } from './blocker.ts';
 import { blockerAlarms } from './blocker-alarms.ts';
 
@@ -68,4 +70,26 @@ it('names the token whose object for the next version was replaced', async () =>
     rotationAlarms(broker.rotating.rotations, Date.now()),
   );
   expect(commandsOf(alarm)).toEqual([['tokens', 'readmit', 'one', '--reason', 'advised']]);
+});
+
+it('recognises the planned waits of a 0.6.0 leader, but not its other problems', () => {
+  const versions = [1, 2].map((version) => ({ version, state: 'active', algorithms: [] }));
+  const row = { key: 'k', version: 2, step: 'activate', since: 0, overlapMs: 0, keepMs: 0, waitMs: HOUR };
+  const wait = 'waiting until 1970-01-01T01:00:00.000Z';
+  expect(olderLeadersWait(row, `api has not fetched version 2; ${wait}, when…`, versions)).toEqual({
+    id: 'rotation-awaits-clients',
+    fact: 'api has not fetched version 2',
+    version: 2,
+    untilMs: HOUR,
+  });
+  expect(
+    olderLeadersWait({ ...row, step: 'deactivate' }, `version 1 still signs for api; ${wait}; …`, versions),
+  ).toMatchObject({ id: 'rotation-awaits-signers', version: 1 });
+  expect(olderLeadersWait(row, 'token a is frozen', versions)).toBeUndefined();
+});
+
+it('does not count a planned wait for clients as a stopped rotation', () => {
+  const list = () =>
+    ['rotation-awaits-clients', 'rotation-stopped'].map((id) => ({ problem: id, blocker: { id } }));
+  expect(keyMetrics({ rotations: { list } }).rotations()).toEqual({ running: 1, paused: 0, stopped: 1 });
 });

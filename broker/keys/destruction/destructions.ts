@@ -107,6 +107,8 @@ const POLL_MS = 15_000;
 const MAX_BACKOFF_MS = 3_600_000;
 
 export class Destructions {
+  /** False while blockers are unknown, because no poll has finished since the start. */
+  isChecked = false;
   readonly #options: DestructionsOptions;
   #rows: readonly DestructionRow[] = [];
   readonly #problems = new Map<string, Blocker>();
@@ -282,6 +284,8 @@ export class Destructions {
       this.#rows = await store.all();
     } catch (error) {
       log('error', 'cannot check scheduled key destructions', { error: String(error) });
+    } finally {
+      this.isChecked = true;
     }
   }
 

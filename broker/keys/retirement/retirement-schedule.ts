@@ -45,6 +45,8 @@ const RETRY_MS = 8000;
 const MAX_LISTED = 5;
 
 export class RetirementSchedule implements AsyncDisposable {
+  /** False while blockers are unknown, because no run has finished since the start. */
+  isChecked = false;
   readonly #options: ScheduleOptions;
   /** Saves queries. Any change of state replaces the `KeyVersion`, and so drops its entry. */
   readonly #unneededSince = new WeakMap<KeyVersion, number>();
@@ -63,6 +65,7 @@ export class RetirementSchedule implements AsyncDisposable {
   run(): Promise<void> {
     this.#running ??= this.#runAll().finally(() => {
       this.#running = undefined;
+      this.isChecked = true;
     });
     return this.#running;
   }

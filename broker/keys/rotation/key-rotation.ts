@@ -26,7 +26,14 @@ import { rotationSchedule, startDueRotations } from './automatic-rotation.ts';
 import { awaitedConsumers } from './consumer-wait.ts';
 import { type LostVersion, planRotation, type RotationRequest, restarted, URGENT } from './plan-rotation.ts';
 import { rollbackTarget } from './rollback-target.ts';
-import { awaitedConfirmation, confirmed, isConfirmed, withPause, withWaitLimit } from './rollout-wait.ts';
+import {
+  awaitedConfirmation,
+  confirmed,
+  isConfirmed,
+  olderLeadersWait,
+  withPause,
+  withWaitLimit,
+} from './rollout-wait.ts';
 import { alreadyRotating, dueAt, type Rotation, type Step } from './rotation-state.ts';
 import {
   applyTransition,
@@ -97,6 +104,8 @@ export class Rotations {
   readonly #work = new SerialWork();
   /** Serializes non-urgent key generation, so that a compromised key's successor waits behind at most one other key. */
   readonly #background = new SerialWork();
+  /** The keys that were rotating at the start, until their first attempt has ended. */
+  readonly #unchecked = new Set<string>();
   #shared: SharedRotations | undefined;
   #policyTimer: NodeJS.Timeout | undefined;
   #isClosed = false;
@@ -108,6 +117,7 @@ export class Rotations {
   static async open(options: RotationsOptions): Promise<Rotations> {
     const rotations = new Rotations(options);
     await rotations.#reload();
+    for (const key of rotations.#rows.keys()) rotations.#unchecked.add(key);
     if (options.cluster !== undefined) rotations.#share(options.cluster);
     rotations.#schedulePolicyCheck(0);
     options.consumers.follow((key) => {
@@ -119,6 +129,11 @@ export class Rotations {
       else if (row !== undefined && row.version > 0) rotations.#wake(key, 0);
     });
     return rotations;
+  }
+
+  /** False while a rotation's blocker is unknown, because it has not been attempted since the start. */
+  get isChecked(): boolean {
+    return this.#unchecked.size === 0;
   }
 
   scheduleOf(key: string): ReturnType<typeof rotationSchedule> {
@@ -438,6 +453,10 @@ export class Rotations {
 
   #noteOf(row: RotationRow): Omit<LeaderNote, 'about'> {
     const note = this.#shared?.noteOf(row);
+    if (note?.blocker?.id === 'key-change-blocked') {
+      const wait = olderLeadersWait(row, note.problem, this.#options.catalog.versions(row.key));
+      return { ...note, blocker: wait ?? note.blocker };
+    }
     if (note !== undefined) return note;
     const blocker = this.#problems.get(row.key);
     return {
@@ -505,6 +524,7 @@ export class Rotations {
         // Do not await between the check and the timer that it asks for, which would replace a `#wake` in between.
         const checked = this.#checkStep(row);
         const outcome = checked.kind === 'due' ? await this.#attemptStep(row, checked) : checked;
+        this.#unchecked.delete(key);
         switch (outcome.kind) {
           case 'advanced':
             continue;
@@ -629,6 +649,7 @@ export class Rotations {
   }
 
   #remember(key: string, row: RotationRow | undefined): void {
+    if (row === undefined) this.#unchecked.delete(key);
     if (row === undefined) this.#announced.delete(key);
     if (row === undefined) this.#rows.delete(key);
     else this.#rows.set(key, row);

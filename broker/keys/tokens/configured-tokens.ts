@@ -319,6 +319,11 @@ export class ConfiguredTokens {
     });
   }
 
+  /** Returns when the token's drain was stored, in Unix milliseconds. */
+  drainedAt(name: string): number | undefined {
+    return new KnownTokenRows(this.#options.store).drainedAt(name);
+  }
+
   undrain(name: string): Promise<void> {
     const token = this.#named(name);
     return this.#writes.inTurn(DRAINS, async () => {

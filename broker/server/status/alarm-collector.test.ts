@@ -13,15 +13,19 @@ afterEach(() => void vi.useRealTimers());
 function setUp() {
   const quick = vi.fn(() => []);
   const slow = vi.fn(async () => []);
+  const local = vi.fn(() => []);
+  const load = vi.fn(async () => undefined);
   const version = vi.fn(() => 'one');
   const collector = new AlarmCollector({
     quick: { tokens: quick },
     slow: { disks: slow },
+    local: { 'the installation': local },
+    loading: { findings: load },
     version,
     accept: (alarms) => alarms,
     steadyNow: () => Date.now(),
   });
-  return { quick, slow, version, collector };
+  return { quick, slow, local, load, version, collector };
 }
 
 async function idsAfter(milliseconds, asking) {
@@ -91,4 +95,33 @@ it('does not answer `status` from a read that began before it', async () => {
   early.resolve([]);
   expect(await Promise.all(asked)).toEqual([[FAULT], [FAULT]]);
   expect(slow).toHaveBeenCalledTimes(2);
+});
+
+it('answers `status` only once the earlier findings are loaded, or says that they are not', async () => {
+  const { collector, quick, load } = setUp();
+  const loading = Promise.withResolvers();
+  load.mockReturnValue(loading.promise);
+  expect(await idsAfter(1000, collector.current(1000))).toEqual(['alarm-check-failed']);
+  const asked = collector.current(1000);
+  await vi.advanceTimersByTimeAsync(500);
+  quick.mockReturnValue([FAULT]);
+  loading.resolve();
+  expect(await asked).toEqual([FAULT]);
+});
+
+it('reads local files for each `status` and the banner, but not for each scrape', async () => {
+  const { collector, local } = setUp();
+  for (let scrape = 0; scrape < 5; scrape++) await idsAfter(5000, collector.recent());
+  expect(local).toHaveBeenCalledOnce();
+  local.mockReturnValue([FAULT]);
+  expect([collector.immediate(), await collector.current(1000)]).toEqual([[FAULT], [FAULT]]);
+});
+
+it('gives two metrics of one scrape the same answer from one read', async () => {
+  const { collector, slow } = setUp();
+  slow.mockImplementation(() => new Promise((resolve) => setTimeout(resolve, 100, [FAULT])));
+  const asked = Promise.all([collector.recentOf('disks'), collector.recent()]);
+  await vi.advanceTimersByTimeAsync(100);
+  expect(await asked).toEqual([[FAULT], [FAULT]]);
+  expect(slow).toHaveBeenCalledOnce();
 });

@@ -11,6 +11,10 @@ export interface AlarmSources {
   readonly quick: Readonly<Record<string, () => Alarms>>;
   /** These read a disk or the state. */
   readonly slow: Readonly<Record<string, () => Promise<Alarms>>>;
+  /** These read a few local files synchronously. A scrape treats them as slow. */
+  readonly local: Readonly<Record<string, () => Alarms>>;
+  /** Each resolves once a quick source has loaded what it knew before the start. */
+  readonly loading: Readonly<Record<string, () => Promise<unknown>>>;
   /** When this changes, the answers of the slow sources are outdated. */
   readonly version: () => string;
   readonly accept: (alarms: Alarms) => Alarms;
@@ -26,29 +30,43 @@ const NO_ANSWER = 'the check has not finished in time';
 export class AlarmCollector {
   readonly #sources: AlarmSources;
   readonly #quick: readonly (() => Alarms)[];
+  readonly #local: readonly (() => Alarms)[];
   readonly #slow: readonly SlowCheck[];
+  readonly #loading: readonly SlowCheck[];
 
   constructor(sources: AlarmSources) {
     this.#sources = sources;
     this.#quick = Object.entries(sources.quick).map(([name, read]) => quickCheck(name, read));
-    this.#slow = Object.entries(sources.slow).map(([name, read]) => new SlowCheck(name, read, sources));
+    this.#local = Object.entries(sources.local).map(([name, read]) => quickCheck(name, read));
+    this.#slow = Object.entries({ ...sources.local, ...sources.slow }).map(
+      ([name, read]) => new SlowCheck(name, async () => read(), sources),
+    );
+    this.#loading = Object.entries(sources.loading).map(
+      ([name, load]) => new SlowCheck(name, () => load().then(() => []), sources),
+    );
   }
 
   /** Omits the slow sources. */
-  fromMemory(): Alarms {
-    return this.#with([]);
+  immediate(): Alarms {
+    return this.#with(this.#local.map((check) => check()));
   }
 
   /** Reads every source anew, and waits at most `limitMs`. */
   async current(limitMs: number): Promise<Alarms> {
-    return this.#with(
-      await Promise.all(this.#slow.map((check) => check.current(Math.min(limitMs, HUNG_MS)))),
-    );
+    const checks = [...this.#loading, ...this.#slow];
+    return this.#with(await Promise.all(checks.map((check) => check.current(Math.min(limitMs, HUNG_MS)))));
   }
 
   /** Reuses the slow sources' answers for 30 seconds. These are never older than what `current` last returned. */
   async recent(): Promise<Alarms> {
     return this.#with(await Promise.all(this.#slow.map((check) => check.recent())));
+  }
+
+  /** Returns one slow source's part of `recent`. */
+  async recentOf(source: string): Promise<Alarms> {
+    const check = this.#slow.find(({ name }) => name === source);
+    if (check === undefined) throw new TypeError(`${source} is not a slow source of alarms`);
+    return await check.recent();
   }
 
   #with(slow: readonly Alarms[]): Alarms {
@@ -70,7 +88,7 @@ function quickCheck(name: string, read: () => Alarms): () => Alarms {
 
 /** Runs one read at a time, because a read of a hung disk occupies a thread. */
 class SlowCheck {
-  readonly #name: string;
+  readonly name: string;
   readonly #read: () => Promise<Alarms>;
   readonly #sources: AlarmSources;
   #found: Alarms = [];
@@ -80,7 +98,7 @@ class SlowCheck {
   #queued: Promise<void> | undefined;
 
   constructor(name: string, read: () => Promise<Alarms>, sources: AlarmSources) {
-    this.#name = name;
+    this.name = name;
     this.#read = read;
     this.#sources = sources;
   }
@@ -95,6 +113,7 @@ class SlowCheck {
     const age = this.#sources.steadyNow() - this.#started.at;
     if (this.#running !== undefined) {
       if (age >= HUNG_MS) this.#problem = NO_ANSWER;
+      if (age < SCRAPE_WAIT_MS) await waitAtMost(SCRAPE_WAIT_MS - age, this.#running);
     } else if (age >= REFRESH_MS || this.#started.version !== this.#sources.version()) {
       await waitAtMost(SCRAPE_WAIT_MS, this.#run());
     }
@@ -103,7 +122,7 @@ class SlowCheck {
 
   #alarms(): Alarms {
     if (this.#problem === undefined) return this.#found;
-    return [...this.#found, checkFailed(this.#name, this.#problem)];
+    return [...this.#found, checkFailed(this.name, this.#problem)];
   }
 
   /** A read that is under way may have missed the caller's last change, so another follows it. */

@@ -20,8 +20,10 @@ async function pass(ms: number): Promise<void> {
 
 async function firstRound(holds = {}): Promise<void> {
   log.retention.start(async () => holds);
+  expect(log.retention.isChecked).toBe(false);
   await pass(60_000);
   await expect.poll(() => pass(100).then(alarms), SOON).not.toEqual([]);
+  expect(log.retention.isChecked).toBe(true);
 }
 
 const expectPruned = () => expect.poll(() => pass(500).then(() => log.reader.prunedBefore), SOON).toBe(256);

@@ -12,6 +12,7 @@ import type { Cluster, Peer } from '../../state/cluster/cluster.ts';
 import { freshnessOf } from '../../state/cluster/freshness.ts';
 import { obstacleOf } from '../../state/cluster/obstacle.ts';
 import { ClusterStatus, graceExceededMessage } from './cluster-status.ts';
+import { rejectedChangeAlarms, removedWriterAlarms } from './member-alarms.ts';
 
 let all: MemoryCluster;
 let a: MemoryMember;
@@ -147,13 +148,17 @@ test("reports a removed broker's write and a rejected change of membership for a
       rejectedChange: { broker: 'b', why: 'has no approval', at },
     };
   };
-  expect(warnings(seen(0))).toEqual([
+  const incidents = (ageMs: number) => [
+    ...removedWriterAlarms(seen(ageMs)),
+    ...rejectedChangeAlarms(seen(ageMs)),
+  ];
+  expect(warningsOf(incidents(0))).toEqual([
     expect.stringMatching(/removed broker c wrote .* change the database password/),
     expect.stringMatching(/membership from b was rejected, because it has no approval/),
   ]);
-  await expectAlarm('cluster-removed-member-writes', alarms(seen(0)));
-  await expectAlarm('cluster-membership-change-rejected', alarms(seen(0)));
-  expect(warnings(seen(3_600_000))).toEqual([]);
+  await expectAlarm('cluster-removed-member-writes', incidents(0));
+  await expectAlarm('cluster-membership-change-rejected', incidents(0));
+  expect(incidents(3_600_000)).toEqual([]);
   const count = (ageMs: number) => {
     Object.defineProperty(a.cluster, 'removedWriters', {
       value: seen(ageMs).removedWriters,

@@ -24,7 +24,6 @@ import {
   blockedMemberAlarm,
   clockSkewAlarms,
   downMemberAlarm,
-  rejectedChangeAlarms,
   removedWriterAlarms,
   roughly,
 } from './member-alarms.ts';
@@ -118,12 +117,7 @@ export class ClusterStatus implements Disposable {
     found.push(...databaseRuleAlarms(policy().allowRules, freshness.graceMs()));
     // Heartbeats travel through the database, so a broker with a stale replica cannot tell whether its peers are down.
     if (stale === undefined) found.push(...peerAlarms(cluster));
-    return [
-      ...found,
-      ...removedWriterAlarms(cluster),
-      ...rejectedChangeAlarms(cluster),
-      ...clockSkewAlarms(cluster),
-    ];
+    return [...found, ...clockSkewAlarms(cluster)];
   }
 
   metrics(): ClusterMetrics {

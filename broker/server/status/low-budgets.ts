@@ -27,6 +27,14 @@ export async function lowBudgetAlarms(budgets: Pick<BudgetSurvey, 'low'>): Promi
   }
 }
 
+/** Returns undefined if the budgets could not be read. */
+export function lowCounterCount(alarms: readonly Alarm[]): number | undefined {
+  if (alarms.some(({ id }) => id === 'budgets-unreadable')) return undefined;
+  return alarms
+    .filter(({ id }) => id === 'budget-low' || id === 'budget-count-lost')
+    .reduce((sum, { count = 1 }) => sum + count, 0);
+}
+
 function alarmsOf({ counters, omitted }: LowCounters): Alarm[] {
   const found = counters.slice(0, SHOWN).map(counterAlarm);
   const others = counters.slice(SHOWN);
@@ -41,7 +49,7 @@ function alarmsOf({ counters, omitted }: LowCounters): Alarm[] {
     ],
     warning: `more budgets are low: ${lastmile`policy limits`} lists the other ${count}`,
   });
-  return [...found, more];
+  return [...found, { ...more, count }];
 }
 
 function counterAlarm({ limit, subject, left, max, unit, resetsAt, isLost }: Counter): Alarm {

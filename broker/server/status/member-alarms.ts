@@ -54,6 +54,14 @@ export function rejectedChangeAlarms({ rejectedChange }: Cluster): Alarm[] {
   ];
 }
 
+/** Judges one of the two alarms above after a restart, when only its record is left. */
+export function isIncidentOpen({ id, about, remedy }: Alarm, cluster: Cluster): boolean {
+  const isRecent = remedy.some((step) => 'untilMs' in step && Date.now() < step.untilMs);
+  if (!isRecent) return false;
+  if (id !== 'cluster-membership-change-rejected') return true;
+  return [cluster, ...cluster.peers()].some(({ origin }) => about.includes(origin));
+}
+
 /** @param peer a member that is not live */
 export function downMemberAlarm({ origin, silentMs, hasStopped }: Peer, cluster: Cluster): Alarm {
   const about = [origin];

@@ -27,6 +27,7 @@ interface Sources {
   readonly tokens: readonly TokenAdapter[];
   readonly catalog: Pick<KeyCatalog, 'all' | 'find' | 'versions' | 'logKey'>;
   readonly keys: Pick<TokenKeys, 'tokenOf' | 'bindings' | 'report' | 'isUntested' | 'isRefuted' | 'tokens'>;
+  readonly drainedAt?: (token: string) => number | undefined;
 }
 
 interface VersionReplicas {
@@ -138,7 +139,9 @@ function alarmsForToken(
 ): Alarm[] {
   const concerned = holdings.filter(({ replicas }) => replicas.some((replica) => replica.token === token));
   const short = isServing(token) ? [] : concerned.map(({ version }) => version.id);
-  const found = [...tokenStateAlarms(token, short), ...sharedLabelAlarms(token)];
+  const isMissed = token.state === 'draining' && concerned.some(({ version }) => needsToken(version));
+  const missedSince = isMissed ? sources.drainedAt?.(token.name) : undefined;
+  const found = [...tokenStateAlarms(token, short, missedSince), ...sharedLabelAlarms(token)];
   if (!isServing(token)) return [...found, ...hiddenBusAlarms(token)];
   found.push(...failedSelfTestAlarms(token, sources));
   if (concerned.length === 0 && holdings.length > 0) found.push(emptyTokenAlarm(token.name));

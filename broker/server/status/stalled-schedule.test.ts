@@ -2,7 +2,8 @@ import { expect, it } from 'vitest';
 import { expectAlarm } from '../../../test/fakes/alarms.ts';
 import { warningsOf } from '../../common/alarms/alarm.ts';
 import { frozenBlocker } from '../../keys/blockers/blocker.ts';
-import { stalledScheduleAlarms } from './stalled-schedule.ts';
+import { destructionAlarms } from './destructions.ts';
+import { stalledScheduleAlarms, withoutRepeats } from './stalled-schedule.ts';
 
 const DAY = 86_400_000;
 const NOW = 1_800_000_000_000;
@@ -111,4 +112,15 @@ it('tells the known causes of late work from unexplained lateness', async () => 
     { id: 'key-change-frozen', about: ['app/0'] },
   ]);
   expect(warningsOf(mixed)).toHaveLength(1);
+});
+
+it('counts a task that is both blocked and overdue as one alarm, and keeps both warnings', () => {
+  const blocker = frozenBlocker('key', 'app/0');
+  const sources = sourcesOf({ destruction: { dueAt: NOW - DAY, blocker, problem: blocker.fact } });
+  const stalled = stalledScheduleAlarms(sources);
+  const blocked = destructionAlarms(sources.destructions, NOW);
+  const joined = withoutRepeats(stalled, blocked);
+  expect(joined).toMatchObject([{ id: 'key-change-frozen', summary: expect.stringContaining('was due') }]);
+  expect(warningsOf(joined).sort()).toEqual(warningsOf([...stalled, ...blocked]).sort());
+  expect(withoutRepeats(stalled, [])).toEqual(stalled);
 });

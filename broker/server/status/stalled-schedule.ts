@@ -52,6 +52,18 @@ export function stalledScheduleAlarms(sources: ScheduleSources): Alarm[] {
   });
 }
 
+/** Returns both lists, but folds an alarm of `stalled` into `blocked` if that has its cause and all its tasks. */
+export function withoutRepeats(stalled: readonly Alarm[], blocked: readonly Alarm[]): Alarm[] {
+  const named = new Set(blocked.flatMap(({ id, about }) => about.map((name) => `${id} ${name}`)));
+  const repeats = stalled.filter(({ id, about }) => about.every((name) => named.has(`${id} ${name}`)));
+  const joined = blocked.map((one) => {
+    const repeat = repeats.find(({ id, about: [first = ''] }) => id === one.id && one.about.includes(first));
+    if (repeat === undefined) return one;
+    return { ...one, summary: `${one.summary}; ${repeat.summary}`, foldedWarning: repeat.warning };
+  });
+  return [...stalled.filter((one) => !repeats.includes(one)), ...joined];
+}
+
 function withCause({ description, blocker: { fact } }: StalledTask): string {
   return fact === '' ? description : `${description} (${fact})`;
 }

@@ -84,3 +84,12 @@ it('has one record for each token that is not hardware, and one warning for each
     'cannot determine whether the keys are in hardware: b',
   ]);
 });
+
+it('needs a person once a drain has left keys short of a replica for as long as LastmileKeysShort allows', async () => {
+  const token = new FakeToken('one');
+  token.setState('draining');
+  const after = (minutes) => tokenStateAlarms(token, ['k#1'], Date.now() - minutes * 60_000);
+  expect(after(29).map(needsPerson)).toEqual([false]);
+  const found = await expectAlarm('token-drained-long', after(31));
+  expect([needsPerson(found), found.warning]).toEqual([true, after(29)[0].warning]);
+});

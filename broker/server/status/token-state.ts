@@ -14,17 +14,27 @@ const BLOCKS = {
   stranger: 'token-unrecognised',
 } as const;
 
+/** As long as the rule LastmileKeysShort waits. */
+const LONG_DRAIN_MS = 30 * 60_000;
+
 interface Cause {
   readonly id: AlarmId;
   readonly why: string | undefined;
   readonly remedy: Remedy;
 }
 
-/** `shortVersions` has the ids of the versions that lack a replica because of the state. */
-export function tokenStateAlarms(token: TokenAdapter, shortVersions: readonly string[]): Alarm[] {
+/**
+ * @param shortVersions the ids of the versions that lack a replica because of the state
+ * @param missedSince the time of the token's drain, if a version still needs the token
+ */
+export function tokenStateAlarms(
+  token: TokenAdapter,
+  shortVersions: readonly string[],
+  missedSince?: number,
+): Alarm[] {
   const { name, state, advice } = token;
   if (state === 'ready') return [];
-  const { id, why, remedy } = causeOf(token);
+  const { id, why, remedy } = causeOf(token, missedSince);
   const short =
     shortVersions.length === 0 ? '' : `; keys that are missing a replica: ${listed(shortVersions)}`;
   const sentence = (detail: string | undefined): string =>
@@ -32,15 +42,22 @@ export function tokenStateAlarms(token: TokenAdapter, shortVersions: readonly st
   return [alarm(id, { about: [name], summary: sentence(why), remedy, warning: sentence(advice) })];
 }
 
-function causeOf({ name, state, problem, blockedBy = 'login' }: TokenAdapter): Cause {
+function causeOf(
+  { name, state, problem, blockedBy = 'login' }: TokenAdapter,
+  missedSince: number | undefined,
+): Cause {
   const page = 'docs/runbooks/hsm-down.md#steps';
   if (state === 'draining') {
     const command = lastmileLine`tokens undrain ${name} --reason '…'`;
-    return {
-      id: 'token-drained',
-      why: 'taken out of service by an operator',
-      remedy: [{ command, when: 'the token may serve again' }],
-    };
+    const undrain = { command, when: 'the token may serve again' };
+    const why = 'taken out of service by an operator';
+    const isLong = missedSince !== undefined && Date.now() - missedSince >= LONG_DRAIN_MS;
+    if (!isLong) return { id: 'token-drained', why, remedy: [undrain] };
+    const retire = {
+      page: 'docs/guides/replace-an-hsm.md#retire-the-old-token',
+      when: 'it is being replaced',
+    } as const;
+    return { id: 'token-drained-long', why, remedy: [undrain, retire] };
   }
   if (state === 'degraded') {
     return {

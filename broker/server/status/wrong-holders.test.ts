@@ -1,7 +1,8 @@
-import { expect, it } from 'vitest';
+import { expect, it, onTestFinished } from 'vitest';
 import { expectAlarm } from '../../../test/fakes/alarms.ts';
+import { AuditLogFixture, draftOf } from '../../../test/fakes/audit-log-fixture.ts';
 import { RequestCounter } from '../../common/telemetry/request-counter.ts';
-import { wrongHolderAlarms } from './wrong-holders.ts';
+import { EarlierWrongHolders, wrongHolderAlarms } from './wrong-holders.ts';
 
 it('raises a critical alarm for a credential that another holder presents', async () => {
   const requests = new RequestCounter();
@@ -10,4 +11,19 @@ it('raises a critical alarm for a credential that another holder presents', asyn
   expect((await expectAlarm('credential-wrong-holder', wrongHolderAlarms(requests))).severity).toBe(
     'critical',
   );
+});
+
+it('finds a refusal from before the start in the audit log, and reports it for an hour', async () => {
+  const fixture = new AuditLogFixture();
+  onTestFinished(() => fixture.close());
+  const audit = await fixture.open();
+  const refuse = (reason, more = {}) => audit.append(draftOf('api', { decision: 'deny', reason, ...more }));
+  await refuse('CREDENTIAL_WRONG_HOLDER');
+  await refuse('EVIDENCE_REPLAYED', { operation: 'Attestation.RenewCertificate' });
+  const earlier = new EarlierWrongHolders(audit.reader, fixture.clock);
+  const requests = new RequestCounter();
+  const [found, ...others] = await earlier.alarms(requests);
+  expect([found.summary, others]).toEqual([expect.stringContaining('CREDENTIAL_WRONG_HOLDER'), []]);
+  fixture.clock.jump(found.remedy.at(-1).untilMs - fixture.clock.now());
+  expect(await earlier.alarms(requests)).toEqual([]);
 });

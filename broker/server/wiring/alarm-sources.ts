@@ -3,16 +3,18 @@
 import { withAcceptedRisks } from '../status/accepted-risks.ts';
 import type { AlarmSources } from '../status/alarm-collector.ts';
 import type { ClusterStatus } from '../status/cluster-status.ts';
+import { EarlierWrongHolders } from '../status/wrong-holders.ts';
 import { clientAlarms } from './client-alarms.ts';
 import { clusterAlarms, repairAlarms, stateAlarms } from './cluster-alarms.ts';
-import { featureAlarms } from './features.ts';
-import { diskAlarms, fileAlarms, hostAlarms, witnessAlarms } from './host-alarms.ts';
+import { featureAlarms, featuresRestored } from './features.ts';
+import { diskAlarms, fileAlarms, hostAlarms, installationAlarms, witnessAlarms } from './host-alarms.ts';
 import { keyAlarms } from './key-alarms.ts';
 import type { BrokerComponents } from './parts.ts';
 import { budgetAlarms, policyAlarms, ruleAlarms } from './policy-alarms.ts';
-import { custodyAlarms, tokenAlarms } from './token-alarms.ts';
+import { custodyAlarms, pinFileAlarms, tokenAlarms } from './token-alarms.ts';
 
 export function alarmSources(parts: BrokerComponents, cluster: ClusterStatus | undefined): AlarmSources {
+  const wrongHolders = new EarlierWrongHolders(parts.signedLog.audit.reader, Date);
   return {
     quick: {
       'the cluster': () => clusterAlarms(parts, cluster),
@@ -32,7 +34,13 @@ export function alarmSources(parts: BrokerComponents, cluster: ClusterStatus | u
       files: () => fileAlarms(parts),
       rules: () => ruleAlarms(parts),
       budgets: () => budgetAlarms(parts),
+      credentials: () => wrongHolders.alarms(parts.requests),
     },
+    local: {
+      'the installation': () => installationAlarms(parts),
+      'sealed PINs': () => pinFileAlarms(parts),
+    },
+    loading: { findings: () => featuresRestored(parts) },
     version: () => `${parts.policy.current.hash} ${parts.manifest.current}`,
     accept: (alarms) => withAcceptedRisks(alarms, parts.configuration.current.acceptedRisks),
     steadyNow: () => parts.enforcement.clock.steadyNow(),

@@ -30,7 +30,11 @@ export const ANOMALIES: Feature<Needs, Pick<BrokerComponents, 'anomalies'>, 'ano
     if (needsDetector(anomalyDetection, cluster !== undefined)) await loadDetectorCode();
   },
   open: (needs) => ({ anomalies: openAnomalyMonitor(needs) }),
-  alarms: ({ anomalies, configuration }) => anomalyAlarms(anomalies, configuration.current.anomalyDetection),
+  restored: ({ anomalies }) => anomalies.load(),
+  alarms({ anomalies, configuration, carried }) {
+    const found = anomalyAlarms(anomalies, configuration.current.anomalyDetection);
+    return carried.untilChecked('anomalies', found, anomalies.isLoaded);
+  },
   metrics: ({ anomalies }) => ({
     anomalies: () => {
       const open = Map.groupBy(anomalies.openFindings(), ({ signal }) => signal);

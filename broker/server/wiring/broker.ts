@@ -56,6 +56,7 @@ import { mayBeJoining } from '../recovery/data-id.ts';
 import { IssuerReloader } from '../reload/issuer-reloader.ts';
 import { StaleFileDetector } from '../reload/stale-files.ts';
 import { TlsReloader } from '../reload/tls-reloader.ts';
+import { CarriedAlarms } from '../status/carried-alarms.ts';
 import { ClientCertificates } from '../status/client-certificates.ts';
 import { graceExceededMessage } from '../status/cluster-status.ts';
 import { RefusedHandshakeLogger } from '../status/handshake-logger.ts';
@@ -66,6 +67,7 @@ import { claimLogFormat, isLogCompressed } from '../upgrade/log-format.ts';
 import { adoptionParts } from './adoption.ts';
 import { approvalService } from './approvals.ts';
 import { openAttestation } from './attestation.ts';
+import { incidentAlarms } from './cluster-alarms.ts';
 import { type Core, createCore } from './core.ts';
 import { EmergencyUses } from './emergency-uses.ts';
 import { openFeatures, type PartsOf } from './features.ts';
@@ -589,6 +591,7 @@ async function assembleCore(
         new VersionSkewMonitor(cluster, { program: await describeProgram(), configuration, tls, tokens }),
     ),
     refusedHandshakes: services.refusedHandshakes,
+    carried: await CarriedAlarms.open(config.state, log),
     requests: new RequestCounter(),
     control,
     notServing: () => notServingReasons(parts.servingSources()),
@@ -614,7 +617,9 @@ async function assembleCore(
   if (cluster !== undefined) opened.use(services.clusterCode?.auditAbsences({ store, cluster, audit, log }));
   report = new StatusReport(parts, opened.use(openClusterStatus(parts)));
   // The metrics file closes while its sources are still open, so that its last write shows the broker as not serving.
-  const metrics = await openMetrics(parts, report, opened);
+  const metrics = await openMetrics(parts, report, opened, { isSuccessor: services.adopted !== undefined });
+  opened.use(parts.carried);
+  opened.use(cluster?.watch(() => void incidentAlarms(parts)));
   opened.defer(issuers.recordTo(audit));
   followConfiguration(parts);
   startRetention(parts, store);

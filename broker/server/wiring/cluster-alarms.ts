@@ -3,10 +3,19 @@
 import type { Alarm } from '../../common/alarms/alarm.ts';
 import { dataIdAlarms } from '../recovery/data-id.ts';
 import type { ClusterStatus } from '../status/cluster-status.ts';
+import { isIncidentOpen, rejectedChangeAlarms, removedWriterAlarms } from '../status/member-alarms.ts';
 import type { BrokerComponents } from './parts.ts';
 
 export function clusterAlarms(parts: BrokerComponents, cluster: ClusterStatus | undefined): Alarm[] {
-  return [cluster, parts.clusterPolicy, parts.versionSkew].flatMap((source) => source?.alarms() ?? []);
+  const found = [cluster, parts.clusterPolicy, parts.versionSkew].flatMap((source) => source?.alarms() ?? []);
+  return [...found, ...incidentAlarms(parts)];
+}
+
+/** Also stores them, because no later check can find them again. */
+export function incidentAlarms({ cluster, carried }: BrokerComponents): Alarm[] {
+  if (cluster === undefined) return [];
+  const found = [...removedWriterAlarms(cluster), ...rejectedChangeAlarms(cluster)];
+  return carried.whileOpen('cluster', found, (earlier) => isIncidentOpen(earlier, cluster));
 }
 
 export function stateAlarms(parts: BrokerComponents): Alarm[] {

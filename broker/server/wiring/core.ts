@@ -18,7 +18,7 @@ export interface Core extends BrokerComponents, Omit<GatewayBackend, keyof Broke
   readonly config: BrokerComponents['config'];
   readonly audit: Sequencer;
   readonly metrics: Pick<Metrics, 'text'>;
-  /** The alarms that need no disk access, for the startup banner. */
+  /** The alarms that need no waiting, for the startup banner. */
   readonly alarms: () => readonly Alarm[];
   /** Implements `lastmile config reload`. @throws Failure, AuditError */
   readonly reload: (by: string) => Promise<unknown>;
@@ -54,7 +54,7 @@ export function createCore(
       return configuration.current;
     },
     audit,
-    alarms: () => report.alarms.fromMemory(),
+    alarms: () => report.alarms.immediate(),
     reload: (by) => reloadAll(parts, by),
     announce: () => parts.manifest.announce(),
     pages: () =>

@@ -16,7 +16,7 @@ const file = (key: string, from: number, to: number) => ({
   notAfter: Date.now() + to * DAY,
 });
 
-function due({ files = [], clients = [], profiles = [], lines = [] }: Record<string, object[]>): string[] {
+function statusOf({ files = [], clients = [], profiles = [], lines = [] }: Record<string, object[]>) {
   const parts = {
     tls: { expiries: () => files },
     clientCertificates: { due: () => clients },
@@ -25,8 +25,10 @@ function due({ files = [], clients = [], profiles = [], lines = [] }: Record<str
     config: { policy: 'policy.yaml' },
     enforcement: { clock: { now: Date.now } },
   };
-  return dueCertificates(parts as never).map(({ name }) => name);
+  return dueCertificates(parts as never);
 }
+
+const due = (sources) => statusOf(sources).due.map(({ name }) => name);
 
 it('lists the broker’s files in the last quarter of their lifetime, and short-lived ones only after expiry', () => {
   const files = [file('good', -74, 26), file('due', -76, 24), file('spire', -6, 1), file('expired', -8, -1)];
@@ -44,4 +46,11 @@ it('lists the issuers in the last quarter of their lifetime', () => {
 
 it('lists the hosts that have stopped renewing', () => {
   expect(due({ lines: [{ workload: 'orders', notAfter: 1 }] })).toEqual(['orders']);
+});
+
+it('says how many clients and hosts do not fit the list', () => {
+  const clients = Array(1002).fill({ id: 'orders' });
+  const lines = Array(1003).fill({ workload: 'orders', notAfter: 1 });
+  const status = statusOf({ clients, lines });
+  expect([status.due.length, status.omitted]).toEqual([2000, 5]);
 });

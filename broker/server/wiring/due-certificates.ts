@@ -10,8 +10,10 @@ import type { BrokerComponents } from './parts.ts';
 /** The list is a part of every status response, which has a size limit. */
 const MAX_OF_A_KIND = 1000;
 
-export function dueCertificates(parts: BrokerComponents): DueCertificate[] {
-  return [...dueFiles(parts), ...dueClients(parts), ...dueIssuers(parts), ...dueRenewals(parts)];
+export function dueCertificates(parts: BrokerComponents): { due: DueCertificate[]; omitted: number } {
+  const kinds = [dueFiles(parts), dueClients(parts), dueIssuers(parts), dueRenewals(parts)];
+  const due = kinds.flatMap((ofKind) => ofKind.slice(0, MAX_OF_A_KIND));
+  return { due, omitted: kinds.flat().length - due.length };
 }
 
 function dueFiles({ tls }: BrokerComponents): DueCertificate[] {
@@ -33,16 +35,13 @@ function dueFiles({ tls }: BrokerComponents): DueCertificate[] {
 }
 
 function dueClients({ clientCertificates }: BrokerComponents): DueCertificate[] {
-  return clientCertificates
-    .due()
-    .slice(0, MAX_OF_A_KIND)
-    .map(({ id, notAfter }) => ({
-      kind: 'client',
-      name: id,
-      file: '',
-      notAfterMs: notAfter,
-      advice: `get a new certificate from its issuer (with the bootstrap CA, ${lastmile`ca issue ${id} --out NEW.pem`}), and install it and its key on the client's host, as the \`certificate\` and \`key\` of its profile`,
-    }));
+  return clientCertificates.due().map(({ id, notAfter }) => ({
+    kind: 'client',
+    name: id,
+    file: '',
+    notAfterMs: notAfter,
+    advice: `get a new certificate from its issuer (with the bootstrap CA, ${lastmile`ca issue ${id} --out NEW.pem`}), and install it and its key on the client's host, as the \`certificate\` and \`key\` of its profile`,
+  }));
 }
 
 function dueIssuers({ policy, catalog, config, enforcement }: BrokerComponents): DueCertificate[] {
@@ -59,14 +58,11 @@ function dueIssuers({ policy, catalog, config, enforcement }: BrokerComponents):
 }
 
 function dueRenewals({ renewal }: BrokerComponents): DueCertificate[] {
-  return renewal.monitor
-    .failing()
-    .slice(0, MAX_OF_A_KIND)
-    .map((line) => ({
-      kind: 'renewal',
-      name: line.workload,
-      file: '',
-      notAfterMs: line.notAfter,
-      advice: lineAlarm(line).warning,
-    }));
+  return renewal.monitor.failing().map((line) => ({
+    kind: 'renewal',
+    name: line.workload,
+    file: '',
+    notAfterMs: line.notAfter,
+    advice: lineAlarm(line).warning,
+  }));
 }

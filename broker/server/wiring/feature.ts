@@ -19,6 +19,8 @@ export interface Feature<Needs, Parts, Metric extends keyof MetricSources = neve
   load?(config: LastmileConfig): Promise<void>;
   /** An upgrade holds requests meanwhile, so this must not wait for a token or a peer. */
   open(needs: Needs): Parts | Promise<Parts>;
+  /** Resolves once `alarms` includes what the feature recorded before this start. `status` waits for it. */
+  restored?(broker: BrokerComponents): Promise<unknown>;
   /** Answers from memory. */
   alarms(broker: BrokerComponents): readonly Alarm[];
   /** The series exist while the feature is off too. */

@@ -60,6 +60,10 @@ export async function openFeatures<At extends Stage>(
   return all as PartsOf<At>;
 }
 
+export async function featuresRestored(broker: BrokerComponents): Promise<void> {
+  await Promise.all(ALL.map((feature) => feature.restored?.(broker)));
+}
+
 export function featureAlarms(broker: BrokerComponents): Alarm[] {
   return ALL.flatMap((feature) => feature.alarms(broker));
 }

@@ -17,18 +17,21 @@ const DEVELOPMENT = alarm('development-instance', {
 export function hostAlarms(parts: BrokerComponents): Alarm[] {
   const { config, configuration, users } = parts;
   const { audit } = parts.signedLog;
+  const ofRetention = retentionAlarms(audit.retention, signsWithinMs(parts));
   return [
     ...notServingAlarms(parts.servingSources()),
     ...logWriteAlarms(audit),
-    ...retentionAlarms(audit.retention, signsWithinMs(parts)),
+    ...parts.carried.untilChecked('retention', ofRetention, audit.retention.isChecked),
     ...parts.tls.alarms(),
-    ...(parts.control?.alarms() ?? []),
     ...configuration.alarms(),
     ...parts.issuers.alarms(),
     ...(config.profile === 'development' ? [DEVELOPMENT] : []),
     ...(users.isIsolated(parts.tokens.users) ? [] : [sharedUserAlarm(config, parts.tokens.users)]),
-    ...metricsFileAlarms(configuration.current),
   ];
+}
+
+export function installationAlarms({ control, configuration }: BrokerComponents): Alarm[] {
+  return [...(control?.alarms() ?? []), ...metricsFileAlarms(configuration.current)];
 }
 
 /** Returns the time to the next signed checkpoint, or undefined while the log cannot be signed. */

@@ -20,6 +20,7 @@ export async function openMetrics(
   parts: BrokerComponents,
   report: StatusReport,
   opened: AsyncDisposableStack,
+  { isSuccessor }: { readonly isSuccessor: boolean },
 ): Promise<Metrics> {
   const { configuration, log } = parts;
   const metrics = new Metrics(sourcesOf(parts, report));
@@ -29,17 +30,17 @@ export async function openMetrics(
     const { metricsFile: file, intervalMs } = configuration.current.telemetry;
     return file === undefined ? undefined : await startMetricsFile({ file, intervalMs, metrics, onFailure });
   };
-  let written = await start();
+  let written = start();
+  // An upgrade holds requests meanwhile, and the first write checks every rule of the policy.
+  if (!isSuccessor) await written;
   configuration.follow(
     ({ telemetry }) => [telemetry.metricsFile, telemetry.intervalMs],
     async () => {
-      const old = written;
-      written = undefined;
-      await old?.close();
-      written = await start();
+      written = written.then((file) => file?.close()).then(start);
+      await written;
     },
   );
-  opened.defer(() => written?.close());
+  opened.defer(async () => (await written)?.close());
   opened.use(sendMetrics(parts, metrics));
   return metrics;
 }
@@ -49,7 +50,7 @@ function sourcesOf(parts: BrokerComponents, report: StatusReport): MetricSources
   const host = hostMetrics(parts);
   const tokens = tokenMetrics(parts);
   const keys = keyMetrics(parts);
-  const policy = policyMetrics(parts);
+  const policy = policyMetrics(parts, report.alarms);
   const features = featureMetrics(parts);
   const cluster = clusterMetrics(parts);
   // Initialise these series so that the failure and overload ratios start at 0 instead of being absent.

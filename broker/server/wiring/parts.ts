@@ -41,6 +41,7 @@ import type { ConfigReloader } from '../reload/config-reloader.ts';
 import type { IssuerReloader } from '../reload/issuer-reloader.ts';
 import type { StaleFileDetector } from '../reload/stale-files.ts';
 import type { TlsReloader } from '../reload/tls-reloader.ts';
+import type { CarriedAlarms } from '../status/carried-alarms.ts';
 import type { ClientCertificates } from '../status/client-certificates.ts';
 import type { RefusedHandshakes } from '../status/refused-handshakes.ts';
 import type { ServingSources } from '../status/serving.ts';
@@ -84,6 +85,7 @@ export interface BrokerComponents extends KeysOnTokens {
   readonly history: MissingHistory;
   /** The state directory's ID, whether or not it is pinned. */
   readonly dataId: string | undefined;
+  readonly carried: CarriedAlarms;
   readonly clientCertificates: ClientCertificates;
   readonly renewal: {
     readonly lines: RenewalLines;

@@ -3,16 +3,22 @@
 import type { MetricSources } from '../../common/telemetry/metric-table.ts';
 import { FREEZE_KINDS } from '../../state/freezes.ts';
 import { issuerRemainingRatio } from '../policy/issuer-validity.ts';
+import type { AlarmCollector } from '../status/alarm-collector.ts';
+import { lowCounterCount } from '../status/low-budgets.ts';
 import { wrongHolders } from '../status/wrong-holders.ts';
 import type { BrokerComponents } from './parts.ts';
 
-export function policyMetrics(parts: BrokerComponents) {
+export function policyMetrics(parts: BrokerComponents, alarms: AlarmCollector) {
   const { requests, approvals, policy, catalog } = parts;
   const { clock } = parts.enforcement;
+  let lowBudgets = 0;
   return {
     emergencyUses: () => parts.approvals.emergencyUses + parts.emergencyUses.count,
     exhaustedRecords: () => parts.enforcement.enforcer.guesses.exhausted,
-    lowBudgets: () => parts.budgets.recentLowCount(),
+    lowBudgets: async () => {
+      lowBudgets = lowCounterCount(await alarms.recentOf('budgets')) ?? lowBudgets;
+      return lowBudgets;
+    },
     wrongHolders: () => wrongHolders(requests),
     approvals: () => {
       const now = clock.now();

@@ -150,14 +150,7 @@ export class PublicationService {
 
   alarms(): readonly Alarm[] {
     const found = [...this.#publication.alarms()];
-    if (this.#gateway?.isCurrent === false) {
-      found.push(
-        alarm('publication-gateway-behind', {
-          summary: 'its gateway is not serving the current documents yet',
-          remedy: [{ page: 'docs/runbooks/alerts.md#published-keys-or-crls-are-stale' }],
-        }),
-      );
-    }
+    if (this.#gateway?.isCurrent === false) found.push(gatewayAlarm(this.#gateway));
     return prefixed('publication', found);
   }
 
@@ -167,4 +160,16 @@ export class PublicationService {
     const crls = this.#options.certificates.crls();
     return { keySets, leftOut, crls, answers: Object.fromEntries(this.#answers) };
   }
+}
+
+function gatewayAlarm({ loadingMs }: PublicationGateway): Alarm {
+  const summary = 'its gateway is not serving the current documents yet';
+  if (loadingMs > 0) {
+    const untilMs = Math.ceil(Date.now() + loadingMs);
+    return alarm('publication-gateway-loading', { summary, remedy: [{ untilMs }] });
+  }
+  return alarm('publication-gateway-behind', {
+    summary,
+    remedy: [{ page: 'docs/runbooks/alerts.md#published-keys-or-crls-are-stale' }],
+  });
 }

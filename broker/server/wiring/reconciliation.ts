@@ -56,7 +56,9 @@ export const RECONCILIATION: Feature<
     if (reconciliation.tokens.some(({ log }) => log !== undefined)) await loadTokenLogCode();
   },
   open: (needs) => ({ reconciling: openReconciliation(needs) }),
-  alarms: ({ reconciling }) => reconciling.alarms(),
+  restored: ({ reconciling }) => reconciling.reconciler.restored,
+  alarms: ({ reconciling, carried }) =>
+    carried.untilChecked('reconciliation', reconciling.alarms(), reconciling.reconciler.isRestored),
   metrics: ({ reconciling: { reconciler } }) => ({
     reconciliation: () => ({
       findings: reconciler.accounts.flatMap(({ findings }) => findings).length,

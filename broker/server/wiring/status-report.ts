@@ -80,7 +80,7 @@ export class StatusReport {
         ),
       ),
       trustDomains: this.#parts.tls.trustDomains(),
-      certificates: { due: dueCertificates(this.#parts) },
+      certificates: dueCertificates(this.#parts),
       softwareGeneration: manifest.current,
       publication: this.#parts.publication?.status(),
     });

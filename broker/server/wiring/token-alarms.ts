@@ -16,9 +16,6 @@ import type { BrokerComponents } from './parts.ts';
 export function tokenAlarms(parts: BrokerComponents): Alarm[] {
   const { catalog, keys, policy, clusterPolicy } = parts;
   const tokens = parts.tokens.all;
-  // A sealed token has its own alarm.
-  const sealed = new Set(tokens.filter(({ state }) => state === 'sealed').map(({ name }) => name));
-  const unsealed = parts.configuration.current.tokens.filter(({ name }) => !sealed.has(name));
   const rotating = new Set(
     parts.rotations
       .list()
@@ -26,15 +23,20 @@ export function tokenAlarms(parts: BrokerComponents): Alarm[] {
       .map(({ key }) => key),
   );
   return [
-    ...replicaAlarms({ tokens, catalog, keys }),
+    ...replicaAlarms({ tokens, catalog, keys, drainedAt: (name) => parts.tokens.drainedAt(name) }),
     ...parts.tokens.workers.alarms(),
-    ...unsealed.flatMap(sealedPinAlarms),
     ...unknownVersionAlarms(parts.unknownVersions, parts.config.audit.key, clusterPolicy !== undefined),
     ...markAlarms(tokens, parts.pool.marks),
     ...residencyAlarms(catalog, keys),
     ...parts.administration.alarms(),
     ...singleTokenAlarms(catalog, keys, (key) => policy.current.keyTerms(key)?.rotation.spread, rotating),
   ];
+}
+
+export function pinFileAlarms({ tokens, configuration }: BrokerComponents): Alarm[] {
+  // A sealed token has its own alarm.
+  const sealed = new Set(tokens.all.filter(({ state }) => state === 'sealed').map(({ name }) => name));
+  return configuration.current.tokens.filter(({ name }) => !sealed.has(name)).flatMap(sealedPinAlarms);
 }
 
 export function custodyAlarms(parts: BrokerComponents): Alarm[] {

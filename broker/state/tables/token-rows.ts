@@ -135,6 +135,12 @@ export class KnownTokenRows {
     return this.#store.sql(sql).all(name) as unknown as DeviceRow[];
   }
 
+  /** Returns when the configured token `name` was drained, in Unix milliseconds. */
+  drainedAt(name: string): number | undefined {
+    const row = this.#store.sql('SELECT at FROM token_drain WHERE name = ?').get(name);
+    return row && Date.parse(String(row['at']));
+  }
+
   /** Returns the configured names that this device has had. */
   namesOf(serial: string): readonly string[] {
     const rows = this.#store.sql('SELECT name FROM token_device WHERE serial = ?').all(serial);

@@ -304,6 +304,10 @@ describe('a copy', () => {
       'CREDENTIAL_FROZEN',
       'ok',
     ]);
+    admin.close();
+    await instance.end();
+    instance = await instance.serveAgain();
+    admin = await operator(instance);
     await expectRemedy(
       'credential-copied',
       async () => (await admin.admin('GetStatus', {})).alarms,

@@ -108,10 +108,9 @@ test('a restarted publication gateway serves the CRLs and renewal information ag
   process.kill(killed, 'SIGSTOP');
   const creating = admin.admin('CreateKey', { key: 'minted/new', purpose: 'sign', algorithms: ['ES256'] });
   try {
-    await vi.waitFor(
-      async () => expectAlarm('publication-gateway-behind', (await status(admin)).alarms),
-      30_000,
-    );
+    const alarms = async () => (await status(admin)).alarms;
+    await vi.waitFor(async () => await expectAlarm('publication-gateway-loading', await alarms()), 30_000);
+    await vi.waitFor(async () => await expectAlarm('publication-gateway-behind', await alarms()), 30_000);
   } finally {
     process.kill(killed, 'SIGKILL');
   }

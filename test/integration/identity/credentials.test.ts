@@ -157,6 +157,14 @@ it('a workload can still sign with its existing credential after a live upgrade 
   expect(await sign('job')).toBe('');
 });
 
+it('the upgraded broker still reports the credentials that a thief presented before', async () => {
+  const { alarms } = JSON.parse(await lastmile('status --json'));
+  expect(alarms.filter(({ id }) => id === 'credential-wrong-holder')).toMatchObject([
+    { summary: expect.stringContaining('EVIDENCE_REPLAYED') },
+    { summary: expect.stringContaining('CREDENTIAL_WRONG_HOLDER') },
+  ]);
+});
+
 it('an OIDC token stays bound to the client key that first presented it after an older state database is restored', async () => {
   await instance.end();
   await rm(join(instance.directory, 'state/state.db-wal'), { force: true });

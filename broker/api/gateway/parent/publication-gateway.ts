@@ -32,6 +32,8 @@ import { LogFileHandler, type ReadLogFile } from './log-file-handler.ts';
 const PART_BYTES = 1 << 20;
 /** Limits how long an unresponsive process can keep serving a withdrawn document. */
 const ACK_TIMEOUT_MS = 10_000;
+/** A healthy process loads new documents well within this time. */
+const LOADING_MS = 5_000;
 const DRAIN_MS = 1_000;
 
 interface PublicationGatewayOptions {
@@ -58,6 +60,7 @@ export class PublicationGateway {
   #latest: Buffer | undefined;
   #unacknowledged: { readonly documents: Buffer; readonly limit: NodeJS.Timeout } | undefined;
   #served: Buffer | undefined;
+  #loadedBy = 0;
   #whenCurrent: (() => void)[] = [];
   #logFiles: LogFileHandler | undefined;
   #outlet: SendCertificateUpdate | undefined;
@@ -101,6 +104,7 @@ export class PublicationGateway {
       throw new Error(
         `the documents to publish are ${wanted.length} bytes long, more than the gateway accepts`,
       );
+    if (this.isCurrent) this.#loadedBy = performance.now() + LOADING_MS;
     this.#latest = wanted;
     const current = new Promise<void>((resolve) => this.#whenCurrent.push(resolve));
     this.#sendLatest();
@@ -133,6 +137,11 @@ export class PublicationGateway {
 
   get isCurrent(): boolean {
     return this.#latest !== undefined && this.#served === this.#latest;
+  }
+
+  /** How much longer the process may take to load a routine change. Not positive if it is late, or serves nothing. */
+  get loadingMs(): number {
+    return this.#served === undefined ? 0 : this.#loadedBy - performance.now();
   }
 
   renewCertificates(tls: TlsMaterial): Promise<void> {

@@ -187,7 +187,7 @@ export const CLUSTER_ALARMS = {
     severity: 'critical',
     about: 'members',
     cause: 'A member sent a malformed or unauthorised change of membership.',
-    ends: 'That member is removed, an hour passes, or this broker restarts.',
+    ends: 'That member is removed, or an hour passes.',
   },
   'cluster-policy-rejected': {
     severity: 'critical',

@@ -33,6 +33,12 @@ export const FEATURE_ALARMS = {
     cause: 'Another cluster member has open anomaly findings.',
     ends: 'Acknowledge them at that member.',
   },
+  'anomaly-baselines-loading': {
+    severity: 'info',
+    about: 'members',
+    cause: 'A broker has just started, and only canaries freeze workloads until the baselines are exchanged.',
+    ends: 'It ends within two minutes.',
+  },
   'anomaly-baselines-unshared': {
     severity: 'warning',
     about: 'members',
@@ -220,6 +226,11 @@ export const FEATURE_ALARMS = {
     severity: 'warning',
     cause: 'The broker cannot publish the current keys, so the served documents will expire.',
     ends: 'Reconnect the broker to its cluster, or publish fewer keys.',
+  },
+  'publication-gateway-loading': {
+    severity: 'info',
+    cause: 'The publication gateway is loading documents that have just changed.',
+    ends: 'It ends within five seconds.',
   },
   'publication-gateway-behind': {
     severity: 'warning',

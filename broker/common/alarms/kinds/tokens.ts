@@ -21,6 +21,12 @@ export const TOKEN_ALARMS = {
     cause: 'An operator has drained a token.',
     ends: 'The token is undrained, readmitted or removed.',
   },
+  'token-drained-long': {
+    severity: 'warning',
+    about: 'tokens',
+    cause: 'A drain has left key versions without one of their replicas for 30 minutes.',
+    ends: 'The token is undrained, readmitted or retired.',
+  },
   'token-sealed': {
     severity: 'critical',
     about: 'tokens',

@@ -145,13 +145,13 @@ describe('low budgets', () => {
   ])('%s', async (_, limit, subject, used, count) => {
     const { survey, use } = open(limited(limit, WILDCARDS));
     use(subject, used);
-    expect(await survey.recentLowCount()).toBe(count);
+    expect((await survey.low(10)).counters).toHaveLength(count);
   });
 
   it('exclude a dry run', async () => {
     const { survey, use } = open(limited(LIFE, { mode: 'observe', until: '2027-04-12T00:00:00Z' }));
     use('app/k', 100);
-    expect(await survey.recentLowCount()).toBe(0);
+    expect((await survey.low(10)).counters).toHaveLength(0);
   });
 
   it.each([
@@ -163,17 +163,6 @@ describe('low budgets', () => {
     const { survey, use, state } = open(limited(MONTH));
     use('app/k', used);
     state.now = Date.parse(`2027-${time}Z`);
-    expect(await survey.recentLowCount()).toBe(count);
-  });
-
-  it('are counted again after 30 seconds, or at once under a new policy', async () => {
-    const { survey, use, state } = open(limited(LIFE));
-    expect(await survey.recentLowCount()).toBe(0);
-    use('app/k', 90);
-    expect(await survey.recentLowCount()).toBe(0);
-    state.now += 30_000;
-    expect(await survey.recentLowCount()).toBe(1);
-    state.policy = compilePolicy(limited({ ...LIFE, max: 200 }), { hash: 'b' });
-    expect(await survey.recentLowCount()).toBe(0);
+    expect((await survey.low(10)).counters).toHaveLength(count);
   });
 });

@@ -13,10 +13,10 @@ import type { ChargedPeriod, PeriodSelector } from './period-selector.ts';
 import { isWatchedBudget, watchedSubjects } from './watched-budgets.ts';
 
 interface BudgetSurveyOptions {
-  readonly policy: () => Pick<PolicySet, 'hash' | 'budgets'>;
+  readonly policy: () => Pick<PolicySet, 'budgets'>;
   readonly usage: BudgetUsage;
   readonly periods: Pick<PeriodSelector, 'select'>;
-  readonly clock: { now(): number; steadyNow(): number };
+  readonly clock: { now(): number };
   readonly cluster: Pick<Cluster, 'catchUp'> | undefined;
   readonly hasActiveVersion: (key: string) => boolean;
 }
@@ -28,13 +28,11 @@ interface Counters {
 }
 
 const LOW_FROM_SHARE = 0.8;
-const RECOUNT_MS = 30_000;
 const SLICE_MS = 2;
 
 /** Requests do nothing for it. It reads the stored counters in short slices, so that they do not wait for it either. */
 export class BudgetSurvey {
   readonly #options: BudgetSurveyOptions;
-  #recent: { readonly hash: string; readonly at: number; readonly count: number } | undefined;
 
   constructor(options: BudgetSurveyOptions) {
     this.#options = options;
@@ -61,20 +59,6 @@ export class BudgetSurvey {
   low(most: number): Promise<Counters> {
     const watched = this.#options.policy().budgets().filter(isWatchedBudget);
     return this.#survey(this.#pages(watched, ''), ({ isLow }) => isLow, most);
-  }
-
-  /** Counts the low counters, at most every 30 seconds under one policy. */
-  async recentLowCount(): Promise<number> {
-    const { hash } = this.#options.policy();
-    const at = this.#options.clock.steadyNow();
-    if (this.#recent?.hash === hash && at - this.#recent.at < RECOUNT_MS) return this.#recent.count;
-    // A failure would lose the whole scrape. The status reports it.
-    const count = await this.low(0).then(
-      ({ omitted }) => omitted,
-      () => this.#recent?.count ?? 0,
-    );
-    this.#recent = { hash, at, count };
-    return count;
   }
 
   async #catchUp(): Promise<boolean> {

@@ -4,8 +4,10 @@ import type { DueCertificate as _lastmile_v1_DueCertificate, DueCertificate__Out
 
 export interface CertificateStatus {
   'due'?: (_lastmile_v1_DueCertificate)[];
+  'omitted'?: (number);
 }
 
 export interface CertificateStatus__Output {
   'due': (_lastmile_v1_DueCertificate__Output)[];
+  'omitted': (number);
 }

@@ -1,0 +1,112 @@
+/**
+ * Carries the alarms whose causes are known only in memory across a restart, which would otherwise end them.
+ * It is a local file, because a table would stop the rollback of every broker that has such an alarm.
+ */
+
+import { readFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { z } from 'zod';
+import { type Alarm, alarm, needsPerson } from '../../common/alarms/alarm.ts';
+import { ALARM_KINDS, type AlarmId } from '../../common/alarms/kinds/table.ts';
+import type { Remedy } from '../../common/alarms/remedy.ts';
+import { isFileMissing, replaceFile } from '../../common/fs/replace-file.ts';
+import { SerialWork } from '../../common/serial-work.ts';
+import type { Log } from '../../common/telemetry/log.ts';
+
+/** Covers the latest first check, which is that of retention after a minute. */
+const RECHECK_MS = 120_000;
+
+const STEPS = z.array(z.record(z.string(), z.union([z.string(), z.number()]))).min(1);
+const STORED_ALARM = z
+  .object({
+    id: z.custom<AlarmId>((id) => Object.hasOwn(ALARM_KINDS, String(id))),
+    about: z.array(z.string()),
+    summary: z.string(),
+    warning: z.string(),
+    remedy: z.custom<Remedy>((steps) => STEPS.safeParse(steps).success),
+  })
+  .transform(({ id, ...facts }) => alarm(id, facts));
+const STORED = z.record(z.string(), z.array(STORED_ALARM));
+
+type BySource = Record<string, readonly Alarm[]>;
+
+export class CarriedAlarms implements AsyncDisposable {
+  readonly #file: string;
+  readonly #log: Log;
+  readonly #saving = new SerialWork();
+  readonly #recheckedBy = performance.now() + RECHECK_MS;
+  /** What the previous broker left, and has not ended yet. */
+  #earlier: BySource = {};
+  #stored: BySource = {};
+  #isClosed = false;
+
+  private constructor(directory: string, log: Log) {
+    this.#file = join(directory, 'alarms.json');
+    this.#log = log;
+  }
+
+  static async open(directory: string, log: Log): Promise<CarriedAlarms> {
+    const opened = new CarriedAlarms(directory, log);
+    try {
+      opened.#stored = STORED.parse(JSON.parse(await readFile(opened.#file, 'utf8')));
+      opened.#earlier = { ...opened.#stored };
+    } catch (error) {
+      if (!isFileMissing(error)) opened.#warn(error);
+    }
+    return opened;
+  }
+
+  /** Adds the source's earlier alarms until it has checked again. Their steps may be outdated, so they say to wait. */
+  untilChecked(source: string, found: readonly Alarm[], isChecked: boolean): Alarm[] {
+    const leftMs = this.#recheckedBy - performance.now();
+    const remedy: Remedy = [
+      { untilMs: Math.ceil(Date.now() + leftMs), note: 'let the restarted broker check it again' },
+    ];
+    const earlier = this.#carry(source, found, () => !isChecked && leftMs > 0);
+    return [...found, ...earlier.map((one) => ({ ...one, remedy }))];
+  }
+
+  /** Adds the source's earlier alarms for as long as `isOpen` is true of them. */
+  whileOpen(source: string, found: readonly Alarm[], isOpen: (earlier: Alarm) => boolean): Alarm[] {
+    return [...found, ...this.#carry(source, found, isOpen)];
+  }
+
+  /** Dispose of it first, so that it stores no alarm that the shutdown itself causes. */
+  [Symbol.asyncDispose](): Promise<void> {
+    this.#isClosed = true;
+    return this.#saving.settled();
+  }
+
+  #carry(source: string, found: readonly Alarm[], isOpen: (earlier: Alarm) => boolean): readonly Alarm[] {
+    const earlier = (this.#earlier[source] ?? [])
+      .filter(isOpen)
+      .filter((one) => !found.some((other) => identityOf(other) === identityOf(one)));
+    this.#earlier[source] = earlier;
+    this.#store(source, [...found.filter(needsPerson), ...earlier]);
+    return earlier;
+  }
+
+  #store(source: string, alarms: readonly Alarm[]): void {
+    if (this.#isClosed) return;
+    if (contentOf(alarms) === contentOf(this.#stored[source] ?? [])) return;
+    this.#stored[source] = alarms;
+    void this.#saving
+      .enqueue(() => replaceFile(this.#file, JSON.stringify(this.#stored)))
+      .catch((error: unknown) => this.#warn(error));
+  }
+
+  #warn(error: unknown): void {
+    this.#log('warn', 'cannot keep alarms across a restart', { error: String(error) });
+  }
+}
+
+function identityOf({ id, about }: Alarm): string {
+  return `${id} ${about.join(' ')}`;
+}
+
+/** Omits the conditional steps, because the time of a retry changes at each read. */
+function contentOf(alarms: readonly Alarm[]): string {
+  return JSON.stringify(
+    alarms.map((one) => [identityOf(one), one.summary, one.remedy.filter(({ when }) => when === undefined)]),
+  );
+}
