@@ -25,7 +25,7 @@ it('keys consumers shows whether each workload has fetched the next version', as
     'not needed',
     'has not fetched 3',
     'fetched 3',
-    'More workloads use this key than the broker tracks.',
+    'not included: workloads beyond the number that the broker tracks; `lastmile audit query --key app/a --users` lists all logged users',
   ]);
   expect(lines[0]).toMatch(/^signer +2026-12-01T00:00:00.000Z +2,1 /);
 });

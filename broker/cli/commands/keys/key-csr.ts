@@ -1,87 +1,89 @@
 /** Defines `lastmile keys csr`, which writes a CSR for a key's next version. */
 
 import { X509Certificate } from 'node:crypto';
-import { type Command, Option } from 'commander';
+import type { Command } from 'commander';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
-import { collect } from '../../input/arguments.ts';
+import { repeatable } from '../../input/arguments.ts';
 import { derItems } from '../../input/der-items.ts';
 import { readFileBytes, writeOutput } from '../../input/files.ts';
-import { applyToEach } from '../../shared/apply-to-each.ts';
-import { type ConnectionFlags, withConnection, withControlClient } from '../../shared/connection.ts';
+import { CONTROL } from '../../runner/connections.ts';
+import { changeEach, EACH_OUTCOME } from '../../runner/each-subject.ts';
+import { commandsOf } from '../../runner/runner.ts';
 import type { CliContext } from '../../shared/context.ts';
+import type { FlagsOf } from '../../shared/options.ts';
 import { printable } from '../../shared/output.ts';
 import { parseKeyVersionArgument } from './key-lifecycle.ts';
 
-interface Flags extends ConnectionFlags {
-  readonly outDir: string;
-  readonly like?: string;
-  readonly subject: string[];
-  readonly dns: string[];
-}
+const OPTIONS = {
+  '--out-dir <directory>': {
+    help: 'output directory; files have names such as payments+ca@2.csr',
+    default: '.',
+  },
+  '--like <certificate>':
+    'copy the subject and alternative names from the first certificate in this file (PEM or DER)',
+  '--subject <type=value>': repeatable('subject attribute, such as CN=api (repeatable)'),
+  '--dns <name>': repeatable('DNS name (repeatable)'),
+} as const;
+
+type Flags = FlagsOf<typeof OPTIONS>;
 
 export function addKeyCsr(keys: Command, context: CliContext): void {
-  const csr = keys
-    .command('csr')
-    .description(
+  commandsOf(keys, context)('csr', {
+    description:
       "Create a CSR for a key's next version. A key with `rotation.needs: certificate` takes --like, or --subject and --dns. For an issuing key, the CSR (PKCS#10, PEM) has the subject and extensions of the current certificate, and the rotation continues once you add the parent CA's certificate for it to the certificate profile. For operators.",
-    )
-    .argument(
-      '<key...>',
-      "key names; to renew an active version's certificate, add the version, as in payments/ca@1",
-    )
-    .option('--out-dir <directory>', 'output directory; files have names such as payments+ca@2.csr', '.')
-    .option(
-      '--like <certificate>',
-      'copy the subject and alternative names from the first certificate in this file (PEM or DER)',
-    )
-    .addOption(repeatable('--subject <type=value>', 'subject attribute, such as CN=api'))
-    .addOption(repeatable('--dns <name>', 'DNS name'))
-    .addHelpText('after', '\nExample:\n  lastmile keys csr payments/ca\n')
-    .action(async (ids: readonly string[], flags: Flags) => {
-      const names = {
-        ...(flags.like !== undefined && { like: await firstCertificate(context, flags.like) }),
-        ...(flags.subject.length + flags.dns.length > 0 && { subject: flags.subject, dnsNames: flags.dns }),
-      };
+    arguments: {
+      '<key...>': "key names; to renew an active version's certificate, add the version, as in payments/ca@1",
+    },
+    options: OPTIONS,
+    examples: ['lastmile keys csr payments/ca'],
+    connection: CONTROL,
+    async prepare({ args, flags }) {
+      const names = await requestedNames(context, flags);
+      for (const id of args.key) parseKeyOrVersion(id);
+      return names;
+    },
+    run(client, input) {
+      const { args, flags, prepared: names } = input;
       const todo =
         Object.keys(names).length > 0
           ? 'have your CA certify it, and install the certificate'
           : 'have the parent CA certify it, and add the certificate to `issuer` of the profile';
-      const wanted = new Map(
-        ids.map((id) => [id, /[@#]/.test(id) ? parseKeyVersionArgument(id) : { key: id }]),
-      );
-      await withControlClient(context, flags, (client) =>
-        applyToEach(
-          context,
-          flags.json === true,
-          [...wanted.keys()],
-          async (id) => {
-            const asked = wanted.get(id)!;
-            const { version, requests, log } = await client.admin('CreateCsr', { ...asked, ...names });
-            // Key names cannot contain a plus sign, so file names cannot collide.
-            const stem = `${flags.outDir}/${asked.key.replaceAll('/', '+')}@${version}`;
-            const files = requests.map(({ der, subject, kid }, i) => {
-              return {
-                file: `${stem}${requests.length > 1 ? `.${i + 1}` : ''}.csr`,
-                subject,
-                kid,
-                pem: pemOf(der),
-              };
-            });
-            for (const { file, pem } of files) await writeOutput(context, file, [Buffer.from(pem)]);
-            return { key: asked.key, version, requests: files, log };
-          },
-          ({ requests }) =>
-            requests
-              .map(({ file, subject }) => printable(`${file}: ${subject || 'no subject'}; ${todo}`))
-              .join('\n'),
-        ),
-      );
-    });
-  withConnection(csr, context);
+      return changeEach(input, [...new Set(args.key)], {
+        async change(id) {
+          const asked = parseKeyOrVersion(id);
+          const { version, requests, log } = await client.admin('CreateCsr', { ...asked, ...names });
+          // Key names cannot contain a plus sign, so file names cannot collide.
+          const stem = `${flags.outDir}/${asked.key.replaceAll('/', '+')}@${version}`;
+          const files = requests.map(({ der, subject, kid }, i) => {
+            return {
+              file: `${stem}${requests.length > 1 ? `.${i + 1}` : ''}.csr`,
+              subject,
+              kid,
+              pem: pemOf(der),
+            };
+          });
+          for (const { file, pem } of files) await writeOutput(context, file, [Buffer.from(pem)]);
+          return { key: asked.key, version, requests: files, log };
+        },
+        line: ({ requests }) =>
+          requests
+            .map(({ file, subject }) => printable(`${file}: ${subject || 'no subject'}; ${todo}`))
+            .join('\n'),
+      });
+    },
+    ...EACH_OUTCOME,
+  });
 }
 
-function repeatable(flags: string, description: string): Option {
-  return new Option(flags, `${description} (repeatable)`).argParser(collect).default([], 'none');
+function parseKeyOrVersion(id: string): { readonly key: string; readonly version?: number } {
+  return /[@#]/.test(id) ? parseKeyVersionArgument(id) : { key: id };
+}
+
+async function requestedNames(context: CliContext, { like, subject, dns }: Flags) {
+  return {
+    ...(like !== undefined && { like: await firstCertificate(context, like) }),
+    ...(subject.length + dns.length > 0 && { subject, dnsNames: dns }),
+  };
 }
 
 /** Parses it here, so that a private key given by mistake is never sent. */

@@ -4,25 +4,19 @@ import type { Command } from 'commander';
 import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { destroyCommand } from '../../../keys/destruction/destroy-command.ts';
+import type { DestroyKeyVersionResponse__Output } from '../../../proto/gen/lastmile/v1/DestroyKeyVersionResponse.ts';
 import type { GetOutstandingResponse__Output } from '../../../proto/gen/lastmile/v1/GetOutstandingResponse.ts';
 import { collect, positiveInteger } from '../../input/arguments.ts';
-import { applyToEach } from '../../shared/apply-to-each.ts';
-import { type ConnectionFlags, withConnection, withControlClient } from '../../shared/connection.ts';
+import { CONTROL } from '../../runner/connections.ts';
+import { changeEach, EACH_OUTCOME } from '../../runner/each-subject.ts';
+import { commandsOf } from '../../runner/runner.ts';
+import { REASON } from '../../shared/common-options.ts';
 import type { CliContext } from '../../shared/context.ts';
-import { json, printable, table, write } from '../../shared/output.ts';
-import { parseKeyVersionArgument } from './key-lifecycle.ts';
+import { printable, table, write } from '../../shared/output.ts';
+import { distinctVersions, parseKeyVersionArgument } from './key-lifecycle.ts';
 
 const SHARED_OBJECT =
   '. Warning: this key was on the token before it was imported. Other applications may still use it directly, which the audit log does not show, and they will lose it too';
-
-interface DestroyFlags extends ConnectionFlags {
-  readonly reason: string;
-  readonly abandon?: number;
-  readonly without: string[];
-  readonly despiteGaps?: boolean;
-  readonly despiteReads?: boolean;
-  readonly acceptReads?: boolean;
-}
 
 export function addKeyDestruction(keys: Command, context: CliContext): void {
   addOutstanding(keys, context);
@@ -30,30 +24,20 @@ export function addKeyDestruction(keys: Command, context: CliContext): void {
 }
 
 function addOutstanding(keys: Command, context: CliContext): void {
-  const outstanding = keys
-    .command('outstanding')
-    .description(
+  commandsOf(keys, context)('outstanding', {
+    description:
       'Count the ciphertexts that still depend on a key version. They have not been re-encrypted, and would be lost if the version were destroyed. Counts come from the audit log and are grouped by workload. For a compromised version, it also counts the data keys that were only rewrapped. For an encryption or MAC version, it shows the last read. Exit code 5 if a gap in the audit log can hide ciphertexts, or a read that would stop a destruction. For operators.',
-    )
-    .argument('<key@version>', 'key version, such as payments/data@1')
-    .addHelpText(
-      'after',
-      '\nAn audit log with many millions of entries takes more than 5 seconds to scan. Raise --timeout, up to limits.max_deadline in lastmile.yaml.\n\nExample:\n  lastmile keys outstanding payments/data@1\n',
-    )
-    .action(async (id: string, flags: ConnectionFlags) => {
-      const wanted = parseKeyVersionArgument(id);
-      const found = await withControlClient(context, flags, (client) =>
-        client.admin('GetOutstanding', wanted),
-      );
-      await write(
-        context.stdout,
-        flags.json === true
-          ? json(found)
-          : outstandingText(wanted.key, found) + exposureText(wanted.key, found) + lastReadText(id, found),
-      );
-      requireComplete(id, found);
-    });
-  withConnection(outstanding, context);
+    arguments: { '<key@version>': 'key version, such as payments/data@1' },
+    examples: ['lastmile keys outstanding payments/data@1'],
+    notes:
+      'An audit log with many millions of entries takes more than 5 seconds to scan. Raise --timeout, up to limits.max_deadline in lastmile.yaml.',
+    connection: CONTROL,
+    prepare: ({ args }) => parseKeyVersionArgument(args['key@version']),
+    run: (client, { prepared }) => client.admin('GetOutstanding', prepared),
+    text: (found, { args, prepared: { key } }) =>
+      outstandingText(key, found) + exposureText(key, found) + lastReadText(args['key@version'], found),
+    verdict: (found, { args }) => requireComplete(args['key@version'], found),
+  });
 }
 
 /** The answer claims that there are no more ciphertexts or reads, so an accepted gap fails it too. */
@@ -99,39 +83,41 @@ function exposureText(key: string, { exposedDataKeys }: GetOutstandingResponse__
 }
 
 function addDestroy(keys: Command, context: CliContext): void {
-  const destroy = keys
-    .command('destroy')
-    .description(
+  commandsOf(keys, context)('destroy', {
+    description:
       'Schedule a deactivated or compromised key version for destruction. The version is disabled immediately, and destroyed on all its tokens after a week, or after the delay that the policy sets. Fails if ciphertexts still depend on it, if it was read in the last 30 days and after its replacement and last rewrap, or if a gap in the audit history may hide either. For operators.',
-    )
-    .argument('<key@version...>', 'key versions, such as payments/jwt@1')
-    .requiredOption('--reason <text>', 'reason to record in the audit log')
-    .option(
-      '--abandon <number>',
-      'accept the loss of this many ciphertexts, as counted by `keys outstanding`',
-      positiveInteger,
-    )
-    .option(
-      '--without <origin>',
-      'accept the loss of whatever this former cluster member encrypted, which cannot be counted (repeatable)',
-      collect,
-      [],
-    )
-    .option(
-      '--despite-gaps',
-      'accept the loss of data whose ciphertexts or reads a gap in the audit history may hide',
-    )
-    .option('--accept-reads', 'accept the loss of the data that was read with the version so far')
-    .option(
-      '--despite-reads',
-      'destroy the version even if callers try to decrypt or verify a MAC with it during the waiting period',
-    )
-    .addHelpText(
-      'after',
-      `\nExamples:\n  lastmile keys destroy payments/jwt@1 --reason 'replaced a year ago'\n  lastmile keys destroy payments/data@1 --abandon 12 --reason 'test data'\n`,
-    )
-    .action(async (ids: readonly string[], flags: DestroyFlags) => {
-      const { reason, abandon = 0, without, despiteGaps, despiteReads, acceptReads } = flags;
+    arguments: { '<key@version...>': 'key versions, such as payments/jwt@1' },
+    options: {
+      ...REASON,
+      '--abandon <number>': {
+        help: 'accept the loss of this many ciphertexts, as counted by `keys outstanding`',
+        parse: positiveInteger,
+      },
+      '--without <origin>': {
+        help: 'accept the loss of whatever this former cluster member encrypted, which cannot be counted (repeatable)',
+        parse: collect,
+        default: [],
+      },
+      '--despite-gaps':
+        'accept the loss of data whose ciphertexts or reads a gap in the audit history may hide',
+      '--accept-reads': 'accept the loss of the data that was read with the version so far',
+      '--despite-reads':
+        'destroy the version even if callers try to decrypt or verify a MAC with it during the waiting period',
+    },
+    examples: [
+      "lastmile keys destroy payments/jwt@1 --reason 'replaced a year ago'",
+      "lastmile keys destroy payments/data@1 --abandon 12 --reason 'test data'",
+    ],
+    connection: CONTROL,
+    prepare({ args, flags }) {
+      const ids = distinctVersions(args['key@version']);
+      if (flags.abandon !== undefined && ids.length > 1) {
+        throw new CliError(EXIT.usage, '--abandon applies to a single key version: specify only one');
+      }
+      return ids;
+    },
+    async run(client, input) {
+      const { reason, abandon = 0, without, despiteGaps, despiteReads, acceptReads } = input.flags;
       const accepted = {
         reason,
         abandon,
@@ -140,24 +126,23 @@ function addDestroy(keys: Command, context: CliContext): void {
         ...(despiteReads && { despiteReads }),
         ...(acceptReads && { acceptReads }),
       };
-      const wanted = new Map(ids.map((id) => [id, parseKeyVersionArgument(id)]));
-      if (abandon > 0 && wanted.size > 1)
-        throw new CliError(EXIT.usage, '--abandon applies to a single key version: specify only one');
-      await withControlClient(context, flags, (client) =>
-        applyToEach(
-          context,
-          flags.json === true,
-          [...wanted.keys()],
-          (id) => client.admin('DestroyKeyVersion', { ...parseKeyVersionArgument(id), ...accepted }),
-          ({ version, unseen }, id) =>
-            `${printable(id)} is disabled, and will be destroyed on its tokens after ${version?.destroyAt}${version?.destroyPostponed ? ` (${printable(version.destroyPostponed)})` : ''}; to cancel before then, run ${lastmile`keys resume ${id} --reason '…'`}${unseen === '' ? '' : `. The count of lost ciphertexts may be incomplete: ${printable(unseen)}`}${version?.provenance === 'bound' ? SHARED_OBJECT : ''}`,
-          async (scheduled) => {
-            for (const { readWarning } of scheduled) {
-              if (readWarning) await write(context.stderr, `warning: ${printable(readWarning)}\n`);
-            }
-          },
-        ),
-      );
-    });
-  withConnection(destroy, context);
+      const outcomes = await changeEach(input, input.prepared, {
+        change: (id) => client.admin('DestroyKeyVersion', { ...parseKeyVersionArgument(id), ...accepted }),
+        line: scheduledText,
+      });
+      for (const { readWarning } of outcomes.changed) {
+        if (readWarning) await write(context.stderr, `warning: ${printable(readWarning)}\n`);
+      }
+      return outcomes;
+    },
+    ...EACH_OUTCOME,
+  });
+}
+
+function scheduledText({ version, unseen }: DestroyKeyVersionResponse__Output, id: string): string {
+  const postponed = version?.destroyPostponed ? ` (${printable(version.destroyPostponed)})` : '';
+  const doubt =
+    unseen === '' ? '' : `. The count of lost ciphertexts may be incomplete: ${printable(unseen)}`;
+  const shared = version?.provenance === 'bound' ? SHARED_OBJECT : '';
+  return `${printable(id)} is disabled, and will be destroyed on its tokens after ${version?.destroyAt}${postponed}; to cancel before then, run ${lastmile`keys resume ${id} --reason '…'`}${doubt}${shared}`;
 }

@@ -1,20 +1,22 @@
 /** Defines `lastmile keys prepare`, `keys uses` and the commands that change a key version's state. */
 
 import type { Command } from 'commander';
-import { claimOf, type Gap, verdictOf } from '../../../audit/history/verdict.ts';
+import { claimOf, verdictOf } from '../../../audit/history/verdict.ts';
 import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { AdminMethod } from '../../../proto/methods.ts';
 import { KEY_GENERATION_SECONDS } from '../../../proto/methods.ts';
 import { collect } from '../../input/arguments.ts';
 import { requireComplete } from '../../investigation/query/gap-output.ts';
-import { alsoOption, type HistoryFlags, withHistory } from '../../investigation/query/open-history.ts';
-import { applyToEach } from '../../shared/apply-to-each.ts';
-import { type ConnectionFlags, withConnection, withControlClient } from '../../shared/connection.ts';
+import { ALSO, LIVE_HISTORY, withHistory } from '../../investigation/query/open-history.ts';
+import { CONTROL } from '../../runner/connections.ts';
+import { changeEach, EACH_OUTCOME } from '../../runner/each-subject.ts';
+import { commandsOf } from '../../runner/runner.ts';
+import { REASON } from '../../shared/common-options.ts';
 import type { CliContext } from '../../shared/context.ts';
-import { json, printable, write } from '../../shared/output.ts';
+import { printable } from '../../shared/output.ts';
 import { fetchKeyUses, usesText } from './key-uses.ts';
-import { type NextAlgorithmFlags, withNextAlgorithm } from './next-algorithm.ts';
+import { NEXT_ALGORITHM } from './next-algorithm.ts';
 
 interface StateCommand {
   readonly method: Exclude<
@@ -75,16 +77,10 @@ const STATE_COMMANDS: Readonly<Record<string, StateCommand>> = {
   },
 };
 
-interface StateFlags extends ConnectionFlags {
-  readonly reason: string;
-  readonly stillDecrypt?: boolean;
-  readonly since?: string;
-}
-
-const SINCE = [
-  '--since <time>',
-  'count uses since this time: RFC 3339, or an age such as 2h or 7d (default: since activation)',
-] as const;
+const SINCE = {
+  '--since <time>':
+    'count uses since this time: RFC 3339, or an age such as 2h or 7d (default: since activation)',
+} as const;
 
 export function addKeyLifecycle(keys: Command, context: CliContext): void {
   addPrepare(keys, context);
@@ -94,111 +90,84 @@ export function addKeyLifecycle(keys: Command, context: CliContext): void {
 }
 
 function addConfirm(keys: Command, context: CliContext): void {
-  const command = keys
-    .command('confirm')
-    .description(
+  commandsOf(keys, context)('confirm', {
+    description:
       "Confirm that a rotation's next version has its certificate or is distributed. The rotation then activates it after the overlap. For keys with `rotation.needs`.",
-    )
-    .argument('<key@version...>', 'key versions, such as web/tls@2')
-    .requiredOption('--reason <text>', 'reason to record in the audit log')
-    .addHelpText('after', "\nExample:\n  lastmile keys confirm web/tls@2 --reason 'certificate installed'\n")
-    .action((ids: readonly string[], { reason, ...flags }: StateFlags) =>
-      withControlClient(context, flags, (client) =>
-        applyToEach(
-          context,
-          flags.json === true,
-          ids,
-          async (id) => {
-            const named = parseKeyVersionArgument(id);
-            return { ...named, ...(await client.admin('ConfirmRotation', { ...named, reason })) };
-          },
-          ({ key, version }) =>
-            `${printable(key)}@${version} is confirmed; ${lastmile`keys rotation list`} shows any other wait`,
-        ),
-      ),
-    );
-  withConnection(command, context);
+    arguments: { '<key@version...>': 'key versions, such as web/tls@2' },
+    options: REASON,
+    examples: ["lastmile keys confirm web/tls@2 --reason 'certificate installed'"],
+    connection: CONTROL,
+    run: (client, input) =>
+      changeEach(input, input.args['key@version'], {
+        async change(id) {
+          const named = parseKeyVersionArgument(id);
+          return {
+            ...named,
+            ...(await client.admin('ConfirmRotation', { ...named, reason: input.flags.reason })),
+          };
+        },
+        line: ({ key, version }) =>
+          `${printable(key)}@${version} is confirmed; ${lastmile`keys rotation list`} shows any other wait`,
+      }),
+    ...EACH_OUTCOME,
+  });
 }
 
 function addUses(keys: Command, context: CliContext): void {
-  const command = keys
-    .command('uses')
-    .description(
+  commandsOf(keys, context)('uses', {
+    description:
       "Count a key version's uses by workload and operation. Counts come from the audit log. Exits with code 5 if the period begins before the log does, or a former cluster member's log is missing. For auditors.",
-    )
-    .argument('<key@version...>', 'key versions, such as payments/jwt@1')
-    .option(...SINCE)
-    .addOption(alsoOption())
-    .addHelpText('after', '\nExample:\n  lastmile keys uses payments/jwt@1 --since 30d\n')
-    .action(
-      async (ids: readonly string[], flags: HistoryFlags & { readonly since?: string }, asGiven: Command) => {
-        const gaps: Gap[] = [];
-        await withHistory(context, flags, asGiven, ({ history }) =>
-          applyToEach(
-            context,
-            flags.json === true,
-            ids,
-            async (id) => {
-              const uses = await fetchKeyUses(history, parseKeyVersionArgument(id), flags.since);
-              gaps.push(...verdictOf(uses.gaps, claimOf(uses.totals.length)).blocking);
-              return uses;
-            },
-            usesText,
-          ),
-        );
-        requireComplete(gaps);
-      },
-    );
-  withConnection(command, context);
+    arguments: { '<key@version...>': 'key versions, such as payments/jwt@1' },
+    options: { ...SINCE, ...ALSO },
+    examples: ['lastmile keys uses payments/jwt@1 --since 30d'],
+    connection: LIVE_HISTORY,
+    run: ({ history }, input) =>
+      changeEach(input, input.args['key@version'], {
+        change: (id) => fetchKeyUses(history, parseKeyVersionArgument(id), input.flags.since),
+        line: usesText,
+      }),
+    json: EACH_OUTCOME.json,
+    verdict(outcomes) {
+      EACH_OUTCOME.verdict(outcomes);
+      requireComplete(
+        outcomes.changed.flatMap(({ gaps, totals }) => verdictOf(gaps, claimOf(totals.length)).blocking),
+      );
+    },
+  });
 }
 
 function addPrepare(keys: Command, context: CliContext): void {
-  const command = keys
-    .command('prepare')
-    .description(
+  commandsOf(keys, context)('prepare', {
+    description:
       "Create a key's next version without activating it. It inherits the settings of the newest version. Its public key is published, but it signs nothing until it is activated. For operators.",
-    )
-    .argument('<key>', 'key name')
-    .option(
-      '--token <name>',
-      "token to create it on (repeatable); defaults to the newest version's tokens, except software tokens if it is also on an HSM",
-      collect,
-      [],
-    )
-    .requiredOption('--reason <text>', 'reason to record in the audit log')
-    .addHelpText('after', `\nExample:\n  lastmile keys prepare payments/statements --reason 'a year old'\n`)
-    .action(
-      async (
-        key: string,
-        flags: ConnectionFlags &
-          NextAlgorithmFlags & { readonly token: readonly string[]; readonly reason: string },
-      ) => {
-        const { reason, algorithm, verifiersChecked, overruleWorkloads } = flags;
-        const { version, log } = await withControlClient(context, flags, (client) =>
-          client.admin('PrepareKeyVersion', {
-            key,
-            tokens: [...flags.token],
-            reason,
-            algorithm,
-            verifiersChecked,
-            overruleWorkloads,
-          }),
-        );
-        const id = `${key}@${version?.version}`;
-        const hasPublicKey = (version?.publicKeys ?? 0) > 0;
-        const when = hasPublicKey
-          ? `Once every verifier has its public key (${lastmile`public-key ${key} --key-version ${String(version?.version)}`})`
-          : 'To start using it';
-        await write(
-          context.stdout,
-          flags.json === true
-            ? json({ version, log })
-            : `${printable(id)} was created and passed its self-test, but is not active yet. ${when}, run ${lastmile`keys activate ${id} --reason '…'`}\n`,
-        );
+    arguments: { '<key>': 'key name' },
+    options: {
+      '--token <name>': {
+        help: "token to create it on (repeatable); defaults to the newest version's tokens, except software tokens if it is also on an HSM",
+        parse: collect,
+        default: [],
       },
-    );
-  withNextAlgorithm(command);
-  withConnection(command, context, KEY_GENERATION_SECONDS);
+      ...REASON,
+      ...NEXT_ALGORITHM,
+    },
+    examples: ["lastmile keys prepare payments/statements --reason 'a year old'"],
+    connection: CONTROL,
+    timeoutSeconds: KEY_GENERATION_SECONDS,
+    run(client, { args: { key }, flags }) {
+      const { token: tokens, reason, algorithm, verifiersChecked, overruleWorkloads } = flags;
+      const request = { key, tokens, reason, algorithm, verifiersChecked, overruleWorkloads };
+      return client.admin('PrepareKeyVersion', request);
+    },
+    json: ({ version, log }) => ({ version, log }),
+    text({ version }, { args: { key } }) {
+      const id = `${key}@${version?.version}`;
+      const hasPublicKey = (version?.publicKeys ?? 0) > 0;
+      const when = hasPublicKey
+        ? `Once every verifier has its public key (${lastmile`public-key ${key} --key-version ${String(version?.version)}`})`
+        : 'To start using it';
+      return `${printable(id)} was created and passed its self-test, but is not active yet. ${when}, run ${lastmile`keys activate ${id} --reason '…'`}\n`;
+    },
+  });
 }
 
 /** Describes the key's default version, unless that is the version that the command changed. */
@@ -213,45 +182,46 @@ function defaultVersionText(
 }
 
 function addStateCommand(keys: Command, context: CliContext, name: string, verb: StateCommand): void {
-  const command = keys
-    .command(name)
-    .description(`${verb.description} For operators.`)
-    .argument('<key@version...>', 'key versions, such as payments/jwt@2')
-    .requiredOption('--reason <text>', 'reason to record in the audit log')
-    .addHelpText('after', `\nExample:\n  lastmile keys ${name} ${verb.example}\n`)
-    .action(async (ids: readonly string[], flags: StateFlags) => {
+  commandsOf(keys, context)(name, {
+    description: `${verb.description} For operators.`,
+    arguments: { '<key@version...>': 'key versions, such as payments/jwt@2' },
+    options: {
+      ...REASON,
+      ...(name === 'compromise' && SINCE),
+      ...(verb.stillDecrypt !== undefined && { '--still-decrypt': verb.stillDecrypt }),
+    },
+    examples: [`lastmile keys ${name} ${verb.example}`],
+    connection: CONTROL,
+    prepare: ({ args }) => distinctVersions(args['key@version']),
+    run(client, input) {
+      const { flags } = input;
       const stillDecrypt = flags.stillDecrypt === true;
-      const wanted = new Map(ids.map((id) => [id, parseKeyVersionArgument(id)]));
-      await withControlClient(context, flags, (client) =>
-        applyToEach(
-          context,
-          flags.json === true,
-          [...wanted.keys()],
-          (id) =>
-            client.admin(verb.method, {
-              ...wanted.get(id)!,
-              reason: flags.reason,
-              ...(stillDecrypt ? { stillDecrypt } : {}),
-            }),
-          ({ version, active }, id) =>
-            `${verb.outcome(id.replace('#', '@'), stillDecrypt, version?.state ?? '')}${defaultVersionText(wanted.get(id)!, active)}`,
-          name === 'compromise'
-            ? {
-                name: 'uses',
-                ask: (_outcome, id) =>
-                  withHistory(context, { ...flags, skipsArchives: true }, undefined, ({ history }) =>
-                    fetchKeyUses(history, wanted.get(id)!, flags.since),
-                  ),
-                textOf: usesText,
-                later: (id) => lastmile`keys uses ${id}`,
-              }
-            : undefined,
-        ),
-      );
-    });
-  if (name === 'compromise') command.option(...SINCE);
-  if (verb.stillDecrypt !== undefined) command.option('--still-decrypt', verb.stillDecrypt);
-  withConnection(command, context);
+      const settings = { reason: flags.reason, ...(stillDecrypt && { stillDecrypt }) };
+      const uses = {
+        name: 'uses',
+        ask: (_outcome: unknown, id: string) =>
+          withHistory(input.context, { ...flags, skipsArchives: true }, undefined, ({ history }) =>
+            fetchKeyUses(history, parseKeyVersionArgument(id), flags.since),
+          ),
+        textOf: usesText,
+        later: (id: string) => lastmile`keys uses ${id}`,
+      };
+      return changeEach(input, input.prepared, {
+        change: (id) => client.admin(verb.method, { ...parseKeyVersionArgument(id), ...settings }),
+        line: ({ version, active }, id) =>
+          verb.outcome(id.replace('#', '@'), stillDecrypt, version?.state ?? '') +
+          defaultVersionText(parseKeyVersionArgument(id), active),
+        followUp: name === 'compromise' ? uses : undefined,
+      });
+    },
+    ...EACH_OUTCOME,
+  });
+}
+
+/** Checks every argument before the first one is sent. @throws CliError if one names no version */
+export function distinctVersions(ids: readonly string[]): string[] {
+  for (const id of ids) parseKeyVersionArgument(id);
+  return [...new Set(ids)];
 }
 
 /** Parses `payments/jwt@2`, and also `payments/jwt#2`, the form that the audit log and `keys list` use. */

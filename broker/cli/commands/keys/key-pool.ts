@@ -15,21 +15,34 @@ import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { PoolKeyStatus__Output } from '../../../proto/gen/lastmile/v1/PoolKeyStatus.ts';
 import { KEY_GENERATION_SECONDS } from '../../../proto/methods.ts';
 import { collect, positiveInteger } from '../../input/arguments.ts';
-import { type ConnectionFlags, withConnection, withControlClient } from '../../shared/connection.ts';
+import { CONTROL } from '../../runner/connections.ts';
+import { commandsOf } from '../../runner/runner.ts';
 import type { CliContext } from '../../shared/context.ts';
-import { json, table, write } from '../../shared/output.ts';
+import type { FlagsOf } from '../../shared/options.ts';
+import { table, write } from '../../shared/output.ts';
 import { createKeyIfAbsent } from './create-if-absent.ts';
 
 const DEFAULT_SIZE = 8;
 /** Guards a token's memory against a typing mistake. */
 const MAX_SIZE = 1000;
 
-interface FillFlags extends ConnectionFlags {
-  readonly algorithm: readonly string[];
-  readonly token: readonly string[];
-  readonly modulusBits?: number;
-  readonly size: number;
-}
+const FILL_OPTIONS = {
+  '--algorithm <name>': {
+    help: 'JOSE algorithm name (repeatable for RSA keys)',
+    parse: collect,
+    default: [],
+    required: true,
+  },
+  '--size <n>': { help: 'number of unused keys to have', parse: positiveInteger, default: DEFAULT_SIZE },
+  '--modulus-bits <n>': { help: 'RSA key size: 2048 (default), 3072 or 4096', parse: positiveInteger },
+  '--token <name>': {
+    help: 'token to create them on (repeatable); Ed25519 needs a single one',
+    parse: collect,
+    default: [],
+  },
+} as const;
+
+type FillFlags = FlagsOf<typeof FILL_OPTIONS>;
 
 /** What `fill` tops up. */
 interface Wanted {
@@ -48,33 +61,25 @@ export function addKeyPool(keys: Command, context: CliContext): void {
 }
 
 function addFill(parent: Command, context: CliContext): void {
-  const command = parent
-    .command('fill')
-    .summary('top up a pool with unused keys')
-    .description(
+  commandsOf(parent, context)('fill', {
+    summary: 'top up a pool with unused keys',
+    description:
       'Create signing keys until a pool has enough unused ones. Idempotent. A workload claims them under a rule with `claim-key`. For operators.',
-    )
-    .argument('<pool>', 'name prefix, such as dns/keys')
-    .requiredOption('--algorithm <name>', 'JOSE algorithm name (repeatable for RSA keys)', collect, [])
-    .option('--size <n>', 'number of unused keys to have', positiveInteger, DEFAULT_SIZE)
-    .option('--modulus-bits <n>', 'RSA key size: 2048 (default), 3072 or 4096', positiveInteger)
-    .option('--token <name>', 'token to create them on (repeatable); Ed25519 needs a single one', collect, [])
-    .addHelpText('after', '\nExample:\n  lastmile keys pool fill dns/keys --algorithm ES256 --size 4\n')
-    .action(async (pool: string, flags: FillFlags) => {
-      const wanted = wantedBy(pool, flags);
-      const onKey = async (position: string): Promise<void> => {
+    arguments: { '<pool>': 'name prefix, such as dns/keys' },
+    options: FILL_OPTIONS,
+    examples: ['lastmile keys pool fill dns/keys --algorithm ES256 --size 4'],
+    connection: CONTROL,
+    timeoutSeconds: KEY_GENERATION_SECONDS,
+    prepare: ({ args, flags }) => wantedBy(args.pool, flags),
+    run: (client, { flags, prepared }) =>
+      fill(client, prepared, async (position) => {
         if (context.stderr.isTTY === true) context.onProgress?.(position);
         else if (flags.json !== true) await write(context.stderr, `generating key ${position}\n`);
-      };
-      const result = await withControlClient(context, flags, (client) => fill(client, wanted, onKey));
-      const changed = result.created.length > 0;
-      const text = `${wanted.pool} has ${result.unused} unused ${wanted.type} keys (${result.created.length} new)\n`;
-      await write(
-        context.stdout,
-        flags.json === true ? json({ pool: wanted.pool, ...result, changed }) : text,
-      );
-    });
-  withConnection(command, context, KEY_GENERATION_SECONDS);
+      }),
+    json: (result, { prepared: { pool } }) => ({ pool, ...result, changed: result.created.length > 0 }),
+    text: ({ unused, created }, { prepared: { pool, type } }) =>
+      `${pool} has ${unused} unused ${type} keys (${created.length} new)\n`,
+  });
 }
 
 function wantedBy(given: string, flags: FillFlags): Wanted {
@@ -133,21 +138,19 @@ async function fill(
 }
 
 function addList(parent: Command, context: CliContext): void {
-  const command = parent
-    .command('list')
-    .summary('list pool keys and their claims')
-    .description("List pool keys, with each claim's workload and the program's ID and label. For operators.")
-    .argument('[pool]', 'name prefix; defaults to all pools')
-    .addHelpText('after', '\nExample:\n  lastmile keys pool list\n')
-    .action(async (pool: string | undefined, flags: ConnectionFlags) => {
-      const { poolKeys } = await withControlClient(context, flags, (client) =>
-        client.admin('ListKeyVersions', {}),
-      );
+  commandsOf(parent, context)('list', {
+    summary: 'list pool keys and their claims',
+    description: "List pool keys, with each claim's workload and the program's ID and label. For operators.",
+    arguments: { '[pool]': 'name prefix; defaults to all pools' },
+    examples: ['lastmile keys pool list'],
+    connection: CONTROL,
+    async run(client, { args: { pool } }) {
+      const { poolKeys } = await client.admin('ListKeyVersions', {});
       const prefix = pool === undefined ? '' : pool.replace(/\/?$/, '/');
-      const shown = poolKeys.filter(({ key }) => key.startsWith(prefix));
-      await write(context.stdout, flags.json === true ? json(shown) : claimTable(shown));
-    });
-  withConnection(command, context);
+      return poolKeys.filter(({ key }) => key.startsWith(prefix));
+    },
+    text: claimTable,
+  });
 }
 
 function claimTable(keys: readonly PoolKeyStatus__Output[]): string {

@@ -2,27 +2,30 @@
 
 import type { Command } from 'commander';
 import { isKeyName } from '../../../../policy/names/key-name.ts';
+import type { ControlClient } from '../../../client/control-client.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { VersionRetirement__Output } from '../../../proto/gen/lastmile/v1/VersionRetirement.ts';
 import { seconds } from '../../input/arguments.ts';
-import {
-  asOperator,
-  type ConnectionFlags,
-  withConnection,
-  withControlClient,
-} from '../../shared/connection.ts';
+import { CONTROL } from '../../runner/connections.ts';
+import { commandsOf } from '../../runner/runner.ts';
+import { asOperator } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { failureReportOf, formatReport } from '../../shared/failure.ts';
-import { json, printable, write } from '../../shared/output.ts';
+import type { FlagsOf } from '../../shared/options.ts';
+import { printable } from '../../shared/output.ts';
 
-type Client = Parameters<Parameters<typeof withControlClient>[2]>[0];
+const OPTIONS = {
+  '--older-than <duration>': {
+    help: 'time since the version was deactivated and its last JWT or certificate expired, such as 30d',
+    parse: seconds,
+    required: true,
+  },
+  '--destroy': 'also schedule their destruction, as `keys destroy` does',
+  '--dry-run': 'show what would happen, and change nothing',
+  '--reason <text>': 'reason to record in the audit log; required without --dry-run',
+} as const;
 
-interface RetireFlags extends ConnectionFlags {
-  readonly olderThan: number;
-  readonly destroy?: true;
-  readonly dryRun?: true;
-  readonly reason?: string;
-}
+type RetireFlags = FlagsOf<typeof OPTIONS>;
 
 /** The text of each outcome in a real run and in a dry run. */
 const OUTCOMES = {
@@ -44,45 +47,38 @@ interface Result {
 const MAX_SECONDS = 3650 * 86_400;
 
 export function addKeyRetirement(keys: Command, context: CliContext): void {
-  const retire = keys
-    .command('retire')
-    .description(
+  commandsOf(keys, context)('retire', {
+    description:
       'Stop publishing old versions of signing keys. Says why it leaves a version. Never changes decryption, MAC or log keys. For operators.',
-    )
-    .argument('[key...]', 'key names; by default, all keys')
-    .requiredOption(
-      '--older-than <duration>',
-      'time since the version was deactivated and its last JWT or certificate expired, such as 30d',
-      seconds,
-    )
-    .option('--destroy', 'also schedule their destruction, as `keys destroy` does')
-    .option('--dry-run', 'show what would happen, and change nothing')
-    .option('--reason <text>', 'reason to record in the audit log; required without --dry-run')
-    .addHelpText(
-      'after',
-      `\nExamples:\n  lastmile keys retire --older-than 30d --dry-run\n  lastmile keys retire payments/jwt --older-than 90d --destroy --reason 'yearly clean-up'\n`,
-    )
-    .action(async (names: readonly string[], flags: RetireFlags) => {
-      checkArguments(names, flags);
+    arguments: { '[key...]': 'key names; by default, all keys' },
+    options: OPTIONS,
+    examples: [
+      'lastmile keys retire --older-than 30d --dry-run',
+      "lastmile keys retire payments/jwt --older-than 90d --destroy --reason 'yearly clean-up'",
+    ],
+    connection: CONTROL,
+    prepare: ({ args, flags }) => checkArguments(args.key, flags),
+    async run(client, { args: { key: names }, flags, say }) {
       const dryRun = flags.dryRun === true;
       const versions: Result[] = [];
-      await withControlClient(context, flags, async (client) => {
-        for (const key of new Set(names.length > 0 ? names : await keysWithOldVersions(client)))
-          for await (const result of retireKey(client, key, flags)) {
-            versions.push(result);
-            if (flags.json !== true) await write(context.stdout, lineOf(result, dryRun));
-          }
-      });
-      if (flags.json === true) await write(context.stdout, json({ dryRun, versions }));
-      else if (versions.length === 0) await write(context.stdout, 'There are no old versions.\n');
+      for (const key of new Set(names.length > 0 ? names : await keysWithOldVersions(client))) {
+        for await (const result of retireKey(client, key, flags)) {
+          versions.push(result);
+          await say(lineOf(result, dryRun));
+        }
+      }
+      return { dryRun, versions };
+    },
+    text: ({ versions }) => (versions.length === 0 ? 'There are no old versions.\n' : ''),
+    verdict({ versions }) {
       const failed = versions.filter(({ outcome }) => outcome === 'failed').length;
-      if (failed > 0)
-        throw new CliError(
-          EXIT.failed,
-          `${failed} of ${versions.length} failed; the command is safe to repeat`,
-        );
-    });
-  withConnection(retire, context);
+      if (failed === 0) return;
+      throw new CliError(
+        EXIT.failed,
+        `${failed} of ${versions.length} failed; the command is safe to repeat`,
+      );
+    },
+  });
 }
 
 function checkArguments(names: readonly string[], { dryRun, reason = '', olderThan }: RetireFlags): void {
@@ -97,14 +93,14 @@ function checkArguments(names: readonly string[], { dryRun, reason = '', olderTh
     throw new CliError(EXIT.usage, 'give a --reason for the audit log, or use --dry-run');
 }
 
-async function keysWithOldVersions(client: Client): Promise<readonly string[]> {
+async function keysWithOldVersions(client: ControlClient): Promise<readonly string[]> {
   const { keys } = await client.admin('ListKeyVersions', {});
   return [...Map.groupBy(keys, ({ key }) => key)]
     .filter(([, versions]) => versions.length > 1 || !versions[0]?.state.startsWith('active'))
     .map(([key]) => key);
 }
 
-async function* retireKey(client: Client, key: string, flags: RetireFlags): AsyncGenerator<Result> {
+async function* retireKey(client: ControlClient, key: string, flags: RetireFlags): AsyncGenerator<Result> {
   const { olderThan: olderThanSeconds, reason = '', dryRun = false } = flags;
   const request = { key, olderThanSeconds, reason, dryRun, afterVersion: 0 };
   try {
@@ -123,7 +119,7 @@ async function* retireKey(client: Client, key: string, flags: RetireFlags): Asyn
 
 /** Destroys through the RPC of `keys destroy`, so that its role, checks and approvals apply. */
 async function finish(
-  client: Client,
+  client: ControlClient,
   key: string,
   { version, wasRetired, leftBecause, keepBecause }: VersionRetirement__Output,
   { destroy, dryRun, reason = '' }: RetireFlags,

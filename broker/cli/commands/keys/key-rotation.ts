@@ -5,15 +5,13 @@ import { commandName, lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { Rotation__Output } from '../../../proto/gen/lastmile/v1/Rotation.ts';
 import { KEY_GENERATION_SECONDS } from '../../../proto/methods.ts';
-import { applyToEach } from '../../shared/apply-to-each.ts';
-import { type ConnectionFlags, withConnection, withControlClient } from '../../shared/connection.ts';
+import { CONTROL } from '../../runner/connections.ts';
+import { changeEach, EACH_OUTCOME } from '../../runner/each-subject.ts';
+import { commandsOf } from '../../runner/runner.ts';
+import { REASON } from '../../shared/common-options.ts';
 import type { CliContext } from '../../shared/context.ts';
-import { fields, json, printable, table, write } from '../../shared/output.ts';
-import { type RotationFlags, rotationSettings, withRotationOptions } from './rotation-options.ts';
-
-interface RotateFlags extends ConnectionFlags, RotationFlags {
-  readonly reason: string;
-}
+import { fields, printable, table } from '../../shared/output.ts';
+import { ROTATION_OPTIONS, rotationSettings } from './rotation-options.ts';
 
 const CHANGES = {
   pause: ['PauseRotation', 'Pause a rotation until `resume`.'],
@@ -25,91 +23,79 @@ const CHANGES = {
 } as const;
 
 export function addKeyRotation(keys: Command, context: CliContext): void {
-  const rotate = keys
-    .command('rotate')
-    .description(
+  commandsOf(keys, context)('rotate', {
+    description:
       'Rotate a key to a new version. The broker creates the version, publishes its public key, activates it after the overlap, and deactivates the previous version after --keep. These steps run in the background. For operators.',
-    )
-    .argument('<key...>', `key names; to select keys by token, age or firmware, use ${commandName('rotate')}`)
-    .requiredOption('--reason <text>', 'reason to record in the audit log')
-    .addHelpText(
-      'after',
-      `\nExamples:\n  lastmile keys rotate payments/jwt --reason 'a year old' --keep 7d\n  lastmile keys rotate payments/jwt --algorithm ES384 --verifiers-checked 'the bank has said so' --reason 'longer keys'\n`,
-    )
-    .action(async (names: readonly string[], flags: RotateFlags) => {
-      const settings = { ...rotationSettings(flags), reason: flags.reason };
-      await withControlClient(context, flags, (client) =>
-        applyToEach(
-          context,
-          flags.json === true,
-          names,
-          async (key) => (await client.admin('RotateKey', { ...settings, key })).rotation,
-          describeStarted,
-        ),
-      );
-    });
-  withRotationOptions(rotate);
-  withConnection(rotate, context, KEY_GENERATION_SECONDS);
+    arguments: {
+      '<key...>': `key names; to select keys by token, age or firmware, use ${commandName('rotate')}`,
+    },
+    options: { ...REASON, ...ROTATION_OPTIONS },
+    examples: [
+      "lastmile keys rotate payments/jwt --reason 'a year old' --keep 7d",
+      "lastmile keys rotate payments/jwt --algorithm ES384 --verifiers-checked 'the bank has said so' --reason 'longer keys'",
+    ],
+    connection: CONTROL,
+    timeoutSeconds: KEY_GENERATION_SECONDS,
+    run(client, input) {
+      const settings = { ...rotationSettings(input.flags), reason: input.flags.reason };
+      return changeEach(input, input.args.key, {
+        change: async (key) => (await client.admin('RotateKey', { ...settings, key })).rotation,
+        line: describeStarted,
+      });
+    },
+    ...EACH_OUTCOME,
+  });
 
   const rotation = keys.command('rotation').description('Manage rotations in progress. For operators.');
-  const list = rotation
-    .command('list')
-    .description('List rotations in progress and what each is waiting for.')
-    .addHelpText('after', '\nExample:\n  lastmile keys rotation list\n')
-    .action(async (flags: ConnectionFlags) => {
-      const { rotations } = await withControlClient(context, flags, (client) =>
-        client.admin('ListRotations', {}),
-      );
-      const rows = rotations.map((one) => [one.key, one.version, one.step, one.dueAt, waitsFor(one), one.by]);
-      const text = table(['KEY', 'NEXT VERSION', 'NEXT STEP', 'DUE', 'WAITING FOR', 'STARTED BY'], rows);
-      await write(context.stdout, flags.json === true ? json(rotations) : text);
-    });
-  withConnection(list, context);
-  const show = rotation
-    .command('show')
-    .description("Show the progress of one key's rotation.")
-    .argument('<key>', 'key name')
-    .addHelpText('after', '\nExample:\n  lastmile keys rotation show payments/jwt\n')
-    .action(async (key: string, flags: ConnectionFlags) => {
-      const { rotations } = await withControlClient(context, flags, (client) =>
-        client.admin('ListRotations', {}),
-      );
+  commandsOf(rotation, context)('list', {
+    description: 'List rotations in progress and what each is waiting for.',
+    examples: ['lastmile keys rotation list'],
+    connection: CONTROL,
+    run: async (client) => (await client.admin('ListRotations', {})).rotations,
+    text: (rotations) =>
+      table(
+        ['KEY', 'NEXT VERSION', 'NEXT STEP', 'DUE', 'WAITING FOR', 'STARTED BY'],
+        rotations.map((one) => [one.key, one.version, one.step, one.dueAt, waitsFor(one), one.by]),
+      ),
+  });
+  commandsOf(rotation, context)('show', {
+    description: "Show the progress of one key's rotation.",
+    arguments: { '<key>': 'key name' },
+    examples: ['lastmile keys rotation show payments/jwt'],
+    connection: CONTROL,
+    async run(client, { args: { key } }) {
+      const { rotations } = await client.admin('ListRotations', {});
       const one = rotations.find((candidate) => candidate.key === key);
-      if (one === undefined)
-        throw new CliError(EXIT.failed, `${printable(key)} has no rotation in progress`, {
-          advice: `${lastmile`keys show ${key}`} lists its versions`,
-        });
+      if (one !== undefined) return one;
+      throw new CliError(EXIT.failed, `${printable(key)} has no rotation in progress`, {
+        advice: `${lastmile`keys show ${key}`} lists its versions`,
+      });
+    },
+    text(one) {
       const more = fields([
         ['started by', one.by],
         ['reason', one.reason],
         ['plan', one.plan],
-        ['consumers', lastmile`keys consumers ${key}`],
+        ['consumers', lastmile`keys consumers ${one.key}`],
       ]);
-      await write(context.stdout, flags.json === true ? json(one) : `${describe(one)}\n${more}`);
-    });
-  withConnection(show, context);
+      return `${describe(one)}\n${more}`;
+    },
+  });
   for (const [name, [method, description]] of Object.entries(CHANGES)) {
-    const command = rotation
-      .command(name)
-      .description(description)
-      .argument('<key...>', 'key names')
-      .requiredOption('--reason <text>', 'reason to record in the audit log')
-      .addHelpText(
-        'after',
-        `\nExample:\n  lastmile keys rotation ${name} payments/jwt --reason 'ticket 4711'\n`,
-      )
-      .action(async (names: readonly string[], { reason, ...flags }: RotateFlags) => {
-        await withControlClient(context, flags, (client) =>
-          applyToEach(
-            context,
-            flags.json === true,
-            names,
-            async (key) => (await client.admin(method, { key, reason })).rotation,
-            describe,
-          ),
-        );
-      });
-    withConnection(command, context, name === 'resume' ? KEY_GENERATION_SECONDS : undefined);
+    commandsOf(rotation, context)(name, {
+      description,
+      arguments: { '<key...>': 'key names' },
+      options: REASON,
+      examples: [`lastmile keys rotation ${name} payments/jwt --reason 'ticket 4711'`],
+      connection: CONTROL,
+      ...(name === 'resume' && { timeoutSeconds: KEY_GENERATION_SECONDS }),
+      run: (client, input) =>
+        changeEach(input, input.args.key, {
+          change: async (key) => (await client.admin(method, { key, reason: input.flags.reason })).rotation,
+          line: describe,
+        }),
+      ...EACH_OUTCOME,
+    });
   }
 }
 

@@ -1,6 +1,6 @@
 /** Defines `lastmile keys unknown`, which lists, adopts or dismisses key versions that only the tokens have. */
 
-import { type Command, Option } from 'commander';
+import type { Command } from 'commander';
 import { isLogKeyName } from '../../../../policy/names/key-name.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
 import { lastmile } from '../../../common/command-hint.ts';
@@ -8,74 +8,75 @@ import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { AdoptUnknownVersionsResponse__Output as Adopted } from '../../../proto/gen/lastmile/v1/AdoptUnknownVersionsResponse.ts';
 import type { ListUnknownVersionsResponse__Output as Listing } from '../../../proto/gen/lastmile/v1/ListUnknownVersionsResponse.ts';
 import { MAX_UNKNOWN_OBJECTS } from '../../../proto/methods.ts';
-import { applyToEach } from '../../shared/apply-to-each.ts';
-import {
-  asOperator,
-  type ConnectionFlags,
-  withConnection,
-  withControlClient,
-} from '../../shared/connection.ts';
+import { CONTROL } from '../../runner/connections.ts';
+import { changeEach, EACH_OUTCOME, type Outcomes } from '../../runner/each-subject.ts';
+import { commandsOf, type Input } from '../../runner/runner.ts';
+import { asOperator } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { logKeyFor } from '../../shared/log-key-name.ts';
-import { json, printable, table, write } from '../../shared/output.ts';
+import type { FlagsOf } from '../../shared/options.ts';
+import { printable, table, write } from '../../shared/output.ts';
 import { parseKeyVersionArgument } from './key-lifecycle.ts';
 
-interface UnknownFlags extends ConnectionFlags {
-  readonly adopt?: true;
-  readonly dismiss?: true;
-  readonly reason?: string;
-  readonly ckaId?: string;
-  readonly token?: string;
-  readonly algorithm?: readonly string[];
-  readonly withDismissed?: true;
-  readonly allowIncomplete?: true;
-}
+const OPTIONS = {
+  '--adopt': { help: 'add the objects to the catalog as deactivated versions', conflicts: ['dismiss'] },
+  '--dismiss': 'stop reporting the objects, and leave them on their tokens',
+  '--reason <text>': 'reason to record in the audit log',
+  '--cka-id <hex>': 'select only the objects with this CKA_ID',
+  '--token <name>': 'select only the objects on this token',
+  '--with-dismissed': 'include dismissed objects',
+  '--algorithm <name>': {
+    help: 'algorithm of objects that fit no known version of their key (repeatable)',
+    parse: (name: string, earlier: readonly string[] = []) => [...earlier, name],
+  },
+  '--allow-incomplete': 'adopt without the replicas on tokens that cannot be searched',
+} as const;
 
+type UnknownFlags = FlagsOf<typeof OPTIONS>;
+type UnknownInput = Input<{ readonly key: readonly string[] }, UnknownFlags>;
 type Objects = Listing['objects'];
 
+interface Result {
+  readonly listing: Listing;
+  /** Set with `--adopt` or `--dismiss`. */
+  readonly outcomes?: Outcomes;
+  readonly refused?: number;
+}
+
 export function addKeyUnknown(keys: Command, context: CliContext): void {
-  const unknown = keys
-    .command('unknown')
-    .description(
+  commandsOf(keys, context)('unknown', {
+    description:
       'List, adopt or dismiss key versions that only the tokens have. They appear after a reverted snapshot or a restore. Adopted versions keep their numbers and replicas, and only decrypt and verify. Both changes need the approvals of an import. Exits 5 if a token could not be searched. For operators.',
-    )
-    .argument('[key...]', 'keys or versions, such as payments/data@2 (default: all keys in the catalog)')
-    .addOption(
-      new Option('--adopt', 'add the objects to the catalog as deactivated versions').conflicts('dismiss'),
-    )
-    .option('--dismiss', 'stop reporting the objects, and leave them on their tokens')
-    .option('--reason <text>', 'reason to record in the audit log')
-    .option('--cka-id <hex>', 'select only the objects with this CKA_ID')
-    .option('--token <name>', 'select only the objects on this token')
-    .option('--with-dismissed', 'include dismissed objects')
-    .option(
-      '--algorithm <name>',
-      'algorithm of objects that fit no known version of their key (repeatable)',
-      (name, earlier: readonly string[] = []) => [...earlier, name],
-    )
-    .option('--allow-incomplete', 'adopt without the replicas on tokens that cannot be searched')
-    .addHelpText(
-      'after',
-      "\nExample:\n  lastmile keys unknown payments/data --adopt --reason 'snapshot reverted, INC-81'\n",
-    )
-    .action(async (names: readonly string[], flags: UnknownFlags) => {
+    arguments: { '[key...]': 'keys or versions, such as payments/data@2 (default: all keys in the catalog)' },
+    options: OPTIONS,
+    examples: ["lastmile keys unknown payments/data --adopt --reason 'snapshot reverted, INC-81'"],
+    connection: CONTROL,
+    // The search lists every token, and in a cluster gives peers five seconds to record a new object.
+    timeoutSeconds: 30,
+    prepare({ flags }) {
       const isChange = flags.adopt === true || flags.dismiss === true;
       if (isChange && !flags.reason?.trim())
         throw new CliError(EXIT.usage, '--adopt and --dismiss need --reason');
-      await withControlClient(context, flags, async (client) => {
-        const listing = await list(client, names, flags);
-        if (flags.adopt && !flags.allowIncomplete)
-          requireComplete(listing, 'nothing was adopted: bring the token back, or add --allow-incomplete');
-        if (!flags.json && (!isChange || listing.objects.length === 0))
-          await write(context.stdout, listingText(listing));
-        if (flags.json && !isChange) await write(context.stdout, json(listing));
-        if (flags.adopt) await adopt(context, client, listing.objects, flags, names.length > 0);
-        if (flags.dismiss) await dismiss(context, client, listing.objects, flags);
-        requireComplete(listing, 'run this again when the token is back');
-      });
-    });
-  // The search lists every token, and in a cluster gives peers five seconds to record a new object.
-  withConnection(unknown, context, 30);
+    },
+    async run(client, input): Promise<Result> {
+      const { args, flags } = input;
+      const listing = await list(client, args.key, flags);
+      if (flags.dismiss) return { listing, outcomes: await dismiss(client, listing.objects, input) };
+      if (!flags.adopt) return { listing };
+      if (!flags.allowIncomplete) {
+        requireComplete(listing, 'nothing was adopted: bring the token back, or add --allow-incomplete');
+      }
+      const outcomes = await adopt(client, listing.objects, input);
+      return { listing, outcomes, refused: outcomes.changed.flatMap(({ refused = [] }) => refused).length };
+    },
+    json: ({ listing, outcomes }) => outcomes?.all ?? listing,
+    text: ({ listing, outcomes }) => (outcomes && listing.objects.length > 0 ? '' : listingText(listing)),
+    verdict({ listing, outcomes, refused = 0 }) {
+      if (outcomes) EACH_OUTCOME.verdict(outcomes);
+      if (refused > 0) throw new CliError(EXIT.failed, `${refused} of the versions could not be adopted`);
+      requireComplete(listing, 'run this again when the token is back');
+    },
+  });
 }
 
 async function list(client: ControlClient, names: readonly string[], flags: UnknownFlags): Promise<Listing> {
@@ -135,37 +136,29 @@ function requestsFor(groups: Iterable<Objects>): Map<string, { key: string; obje
   );
 }
 
-async function dismiss(context: CliContext, client: ControlClient, all: Objects, flags: UnknownFlags) {
+function dismiss(client: ControlClient, all: Objects, input: UnknownInput): Promise<Outcomes> {
   const requests = requestsFor(all.map((object) => [object]));
-  await applyToEach(
-    context,
-    flags.json === true,
-    [...requests.keys()],
-    async (name) => {
+  return changeEach(input, [...requests.keys()], {
+    async change(name) {
       const request = requests.get(name)!;
       const { log } = await client.admin('DismissUnknownVersions', {
         ...request,
-        reason: flags.reason ?? '',
+        reason: input.flags.reason ?? '',
       });
       return { ...request, log };
     },
-    ({ objects }) =>
+    line: ({ objects }) =>
       objects
         .map(({ key, version, token }) =>
           printable(`${key}@${version} is dismissed, and stays on token ${token}`),
         )
         .join('\n'),
-  );
+  });
 }
 
-async function adopt(
-  context: CliContext,
-  client: ControlClient,
-  all: Objects,
-  flags: UnknownFlags,
-  isNamed: boolean,
-) {
-  const unnamed = isNamed ? [] : all;
+async function adopt(client: ControlClient, all: Objects, input: UnknownInput) {
+  const { args, flags, context } = input;
+  const unnamed = args.key.length > 0 ? [] : all;
   const logKey = await logKeyFor(client, unnamed);
   const skipped = new Set(unnamed.map(({ key }) => key).filter((key) => isLogKeyName(key, logKey)));
   for (const key of skipped)
@@ -176,20 +169,14 @@ async function adopt(
   const objects = all.filter(({ key }) => !skipped.has(key));
   const requests = requestsFor(Map.groupBy(objects, ({ key, version }) => `${key}@${version}`).values());
   const common = { algorithms: [...(flags.algorithm ?? [])], reason: flags.reason ?? '' };
-  let refused = 0;
-  await applyToEach(
-    context,
-    flags.json === true,
-    [...requests.keys()],
-    async (name) => {
+  return changeEach(input, [...requests.keys()], {
+    async change(name) {
       const request = requests.get(name)!;
       const response = await client.admin('AdoptUnknownVersions', { ...request, ...common });
-      refused += response.refused.length;
       return { key: request.key, ...response };
     },
-    adoptionText,
-  );
-  if (refused > 0) throw new CliError(EXIT.failed, `${refused} of the versions could not be adopted`);
+    line: adoptionText,
+  });
 }
 
 function adoptionText({ key, versions, refused, recordsLocked }: Adopted & { key: string }): string {

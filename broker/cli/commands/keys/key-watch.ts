@@ -1,83 +1,98 @@
 /** Defines `lastmile keys watch`, which streams changes to the keys that a workload may use. */
 
 import type { Command } from 'commander';
-import type { WatchedKey, WatchedVersion } from '../../../client/client.ts';
+import type { LastmileClient, WatchedKey, WatchedVersion } from '../../../client/client.ts';
 import { collect, positiveInteger } from '../../input/arguments.ts';
-import { type ConnectionFlags, withConnection, withWorkloadClient } from '../../shared/connection.ts';
+import { WORKLOAD } from '../../runner/connections.ts';
+import { commandsOf } from '../../runner/runner.ts';
 import type { CliContext } from '../../shared/context.ts';
+import { omissionLines } from '../../shared/omissions.ts';
 import { json, printable, write } from '../../shared/output.ts';
 
-interface WatchFlags extends ConnectionFlags {
-  readonly count?: number;
-  readonly accepts: readonly string[];
+interface Changes {
+  /** The keys to which the workload has lost access. */
+  readonly gone: readonly WatchedKey[];
+  readonly changed: readonly { readonly key: WatchedKey; readonly versions: readonly WatchedVersion[] }[];
 }
 
 export function addKeyWatch(keys: Command, context: CliContext): void {
-  const command = keys
-    .command('watch')
-    .summary('watch for changes to the keys that your workload may use')
-    .description(
+  commandsOf(keys, context)('watch', {
+    summary: 'watch for changes to the keys that your workload may use',
+    description:
       'Watch for changes to the keys that a workload may use. Prints the current versions, then each change until it is stopped. A new version is announced before it is activated. For workloads.',
-    )
-    .argument('[key...]', 'key names (default: all keys that you may use)')
-    .option(
-      '--accepts <algorithm>',
-      'report to operators that your verifier accepts this algorithm (repeatable)',
-      collect,
-      [],
-    )
-    .option('--count <n>', 'exit after this many lines', positiveInteger)
-    .addHelpText('after', '\nExample:\n  lastmile keys watch payments/jwt --as payments\n')
-    .action(async (names: readonly string[], flags: WatchFlags) => {
-      await withWorkloadClient(context, flags, async (client) => {
-        let left = flags.count ?? Number.POSITIVE_INFINITY;
-        let known: ReadonlyMap<string, WatchedKey> | undefined;
-        for await (const { keys: now, leftOff } of client.watchKeys({
-          keys: names,
-          accepts: flags.accepts,
-          deadlineMs: flags.timeout,
-        })) {
-          if (leftOff > 0)
-            await write(context.stderr, `${leftOff} more keys are not being watched: specify them by name\n`);
-          if (known === undefined) {
-            for (const name of names.filter((one) => !now.some(({ key }) => key === one)))
-              await write(context.stderr, `${printable(name)}: no such key is available to you yet\n`);
-          }
-          const lines = changes(known ?? new Map(), now, flags.json === true).slice(0, left);
-          await write(context.stdout, lines.map((line) => `${line}\n`).join(''));
-          left -= lines.length;
-          if (left === 0) return;
-          known = new Map(now.map((key) => [key.key, key]));
-        }
-      });
-    });
-  withConnection(command, context);
+    arguments: { '[key...]': 'key names (default: all keys that you may use)' },
+    options: {
+      '--accepts <algorithm>': {
+        help: 'report to operators that your verifier accepts this algorithm (repeatable)',
+        parse: collect,
+        default: [],
+      },
+      '--count <n>': { help: 'exit after this many lines', parse: positiveInteger },
+    },
+    examples: ['lastmile keys watch payments/jwt --as payments'],
+    connection: WORKLOAD,
+    async run(client, { args: { key: names }, flags: { accepts, timeout } }) {
+      return changesIn(client.watchKeys({ keys: names, accepts, deadlineMs: timeout }), names, context);
+    },
+    text: (changes, { flags }) => firstLines(changes, textLines, flags.count),
+    formats: { json: (changes, { flags }) => firstLines(changes, jsonLines, flags.count) },
+  });
 }
 
-/** Returns a line per changed version. JSON has a line per changed key, with no versions if access was lost. */
-function changes(
-  known: ReadonlyMap<string, WatchedKey>,
-  now: readonly WatchedKey[],
-  isJson: boolean,
-): readonly string[] {
-  const gone = [...known.values()].filter(({ key }) => !now.some((one) => one.key === key));
-  const changed = now.map((key) => {
+async function* changesIn(
+  updates: ReturnType<LastmileClient['watchKeys']>,
+  names: readonly string[],
+  { stderr }: CliContext,
+): AsyncGenerator<Changes> {
+  let known: ReadonlyMap<string, WatchedKey> | undefined;
+  for await (const { keys, leftOff: count } of updates) {
+    // The stream may never end, so this cannot wait for the runner.
+    if (count > 0)
+      await write(stderr, omissionLines([{ what: 'more keys', count, advice: 'name them to watch them' }]));
+    const now = new Map(keys.map((key) => [key.key, key]));
+    const missing = known === undefined ? names.filter((name) => !now.has(name)) : [];
+    for (const name of missing)
+      await write(stderr, `${printable(name)}: no such key is available to you yet\n`);
+    yield compare(known ?? new Map(), now);
+    known = now;
+  }
+}
+
+function compare(known: ReadonlyMap<string, WatchedKey>, now: ReadonlyMap<string, WatchedKey>): Changes {
+  const gone = [...known.values()].filter(({ key }) => !now.has(key));
+  const all = [...now.values()].map((key) => {
     const before = new Set(known.get(key.key)?.versions.map((version) => JSON.stringify(version)));
     return { key, versions: key.versions.filter((version) => !before.has(JSON.stringify(version))) };
   });
-  if (isJson) {
-    return [
-      ...gone.map((key) => json({ ...key, versions: [] }, 0).trimEnd()),
-      ...changed.filter(({ versions }) => versions.length > 0).map(({ key }) => json(key, 0).trimEnd()),
-    ];
+  return { gone, changed: all.filter(({ versions }) => versions.length > 0) };
+}
+
+async function* firstLines(
+  stream: AsyncIterable<Changes>,
+  linesOf: (changes: Changes) => string[],
+  count = Number.POSITIVE_INFINITY,
+): AsyncGenerator<string> {
+  let left = count;
+  for await (const changes of stream) {
+    const lines = linesOf(changes).slice(0, left);
+    yield lines.join('');
+    left -= lines.length;
+    if (left === 0) return;
   }
+}
+
+function jsonLines({ gone, changed }: Changes): string[] {
+  return [...gone.map((key) => json({ ...key, versions: [] }, 0)), ...changed.map(({ key }) => json(key, 0))];
+}
+
+function textLines({ gone, changed }: Changes): string[] {
   return [
-    ...gone.map(({ key }) => `${printable(key)}: no longer available to you`),
+    ...gone.map(({ key }) => `${printable(key)}: no longer available to you\n`),
     ...changed.flatMap(({ key: { key }, versions }) => versions.map((version) => line(key, version))),
   ];
 }
 
 function line(key: string, { version, state, usedFrom }: WatchedVersion): string {
   const when = usedFrom === undefined ? '' : `, active no earlier than ${usedFrom.toISOString()}`;
-  return `${printable(key)} version ${version}: ${printable(state)}${when}`;
+  return `${printable(key)} version ${version}: ${printable(state)}${when}\n`;
 }

@@ -1,6 +1,6 @@
 /** Defines `lastmile keys`, which creates, imports and lists keys and manages their lifecycle. */
 
-import { type Command, Option } from 'commander';
+import type { Command } from 'commander';
 import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { ImportKeyRequest } from '../../../proto/gen/lastmile/v1/ImportKeyRequest.ts';
@@ -9,49 +9,70 @@ import type { Replica__Output } from '../../../proto/gen/lastmile/v1/Replica.ts'
 import { KEY_GENERATION_SECONDS } from '../../../proto/methods.ts';
 import { collect, positiveInteger } from '../../input/arguments.ts';
 import { readFileBytes, readTextFile } from '../../input/files.ts';
-import {
-  type ConnectionFlags,
-  withConnection,
-  withControlClient,
-  withWorkloadClient,
-} from '../../shared/connection.ts';
+import { CONTROL, WORKLOAD } from '../../runner/connections.ts';
+import { commandsOf } from '../../runner/runner.ts';
+import { REASON } from '../../shared/common-options.ts';
 import type { CliContext, Invocation } from '../../shared/context.ts';
 import { groupCommands, type HelpGroups } from '../../shared/help-groups.ts';
 import { warnAboutImport } from '../../shared/import-warnings.ts';
-import { fields, json, printable, table, write } from '../../shared/output.ts';
+import type { FlagsOf } from '../../shared/options.ts';
+import { fields, printable, table, write } from '../../shared/output.ts';
 import { addSubcommands, type Subcommands } from '../../shared/subcommands.ts';
 import { rejectUnusedOptions } from '../../shared/unused-options.ts';
 import { createKeyIfAbsent, findImported } from './create-if-absent.ts';
 import { scheduleText } from './rotation-schedule.ts';
 
-interface CreateFlags extends ConnectionFlags {
-  readonly purpose: string;
-  readonly algorithm: readonly string[];
-  readonly token: readonly string[];
-  readonly modulusBits?: number;
-  readonly ifAbsent?: boolean;
-  readonly verify?: string;
-  readonly rawSigning?: boolean;
-}
+const KEY_TYPE = {
+  '--purpose <name>': {
+    help: "the key's only permitted purpose",
+    choices: ['sign', 'encrypt', 'mac'],
+    required: true,
+  },
+  '--algorithm <name>': {
+    help: 'JOSE algorithm name (repeatable for RSA keys)',
+    parse: collect,
+    default: [],
+    required: true,
+  },
+} as const;
 
-interface ImportFlags extends ConnectionFlags {
-  readonly purpose: string;
-  readonly algorithm: readonly string[];
-  readonly token: string;
-  readonly ckaId?: string;
-  readonly label?: string;
-  readonly wrapped?: string;
-  readonly unwrappingKey?: string;
-  readonly mechanism?: string;
-  readonly publicKey?: string;
-  readonly narrow?: boolean;
-  readonly dryRun?: boolean;
-  readonly asIs?: boolean;
-  readonly ifAbsent?: boolean;
-  readonly next?: boolean;
-  readonly verify?: string;
-  readonly rawSigning?: boolean;
-}
+const KEY_CHECKS = {
+  '--verify <mode>': {
+    help: "how often the broker verifies the token's results; sampled and never are only for ECDSA and symmetric keys",
+    choices: ['always', 'sampled', 'never'],
+  },
+  '--raw-signing': 'allow signing raw messages and digests even if a typed signing rule names the key',
+} as const;
+
+const IMPORT_OPTIONS = {
+  ...KEY_TYPE,
+  '--token <name>': { help: 'token that holds or will unwrap the key', required: true },
+  '--cka-id <hex>': 'select an existing object by CKA_ID',
+  '--label <label>': 'select an existing object by CKA_LABEL',
+  '--wrapped <file>': 'file that contains the wrapped key',
+  '--unwrapping-key <hex>': 'CKA_ID of the unwrapping key',
+  '--mechanism <name>': {
+    help: 'key wrapping mechanism',
+    choices: ['rsa-oaep-sha1', 'rsa-oaep-sha256', 'aes-kw', 'aes-kwp'],
+  },
+  '--public-key <file>':
+    'PEM public key to verify the import against; needed for a wrapped private key, or if the token has no matching public key object or certificate',
+  '--narrow':
+    "permanently remove an existing object's usages that exceed --purpose, if the object is modifiable",
+  '--dry-run': 'with --narrow: print the changes, and neither make them nor import the key',
+  '--as-is': {
+    help: "accept an existing object's usages that exceed --purpose, and leave it unchanged; the broker still allows only --purpose",
+    conflicts: ['narrow', 'wrapped'],
+  },
+  '--next': 'import as the next version of an existing key; it is self-tested, but unused until activated',
+  '--if-absent': {
+    help: 'succeed if this object was already imported under this name',
+    conflicts: ['dryRun'],
+  },
+  ...KEY_CHECKS,
+} as const;
+
+type ImportFlags = FlagsOf<typeof IMPORT_OPTIONS>;
 
 const MAX_WRAPPED_BYTES = 64 * 1024;
 
@@ -105,222 +126,134 @@ export async function addKeys(program: Command, context: CliContext, { typed }: 
 }
 
 function addList(keys: Command, context: CliContext): void {
-  const command = keys
-    .command('list')
-    .description('List all keys and their versions. For operators.')
-    .addHelpText('after', '\nExample:\n  lastmile keys list\n')
-    .action(async (flags: ConnectionFlags) => {
-      const { keys: versions } = await withControlClient(context, flags, (client) =>
-        client.admin('ListKeyVersions', {}),
-      );
-      await write(context.stdout, flags.json === true ? json(versions) : keyTable(versions));
-    });
-  withConnection(command, context);
+  commandsOf(keys, context)('list', {
+    description: 'List all keys and their versions. For operators.',
+    examples: ['lastmile keys list'],
+    connection: CONTROL,
+    run: async (client) => (await client.admin('ListKeyVersions', {})).keys,
+    text: keyTable,
+  });
 }
 
 function addMine(keys: Command, context: CliContext): void {
-  const command = keys
-    .command('mine')
-    .alias('usable')
-    .summary('list the keys that your workload may use')
-    .description('List the keys that a workload may use, with the allowed operations. For workloads.')
-    .addHelpText('after', '\nExample:\n  lastmile keys mine --as payments\n')
-    .action(async (flags: ConnectionFlags) => {
-      const usable = await withWorkloadClient(context, flags, (client) => client.listKeys());
-      const rows = usable.map((k) => [
-        k.key,
-        k.activeVersion,
-        k.purpose,
-        k.algorithms.join(','),
-        k.operations.join(','),
-      ]);
-      const text = table(['KEY', 'VERSION', 'PURPOSE', 'ALGORITHMS', 'OPERATIONS'], rows);
-      await write(context.stdout, flags.json === true ? json(usable) : text);
-    });
-  withConnection(command, context);
+  commandsOf(keys, context)('mine', {
+    aliases: ['usable'],
+    summary: 'list the keys that your workload may use',
+    description: 'List the keys that a workload may use, with the allowed operations. For workloads.',
+    examples: ['lastmile keys mine --as payments'],
+    connection: WORKLOAD,
+    run: (client) => client.listKeys(),
+    text: (usable) =>
+      table(
+        ['KEY', 'VERSION', 'PURPOSE', 'ALGORITHMS', 'OPERATIONS'],
+        usable.map((k) => [
+          k.key,
+          k.activeVersion,
+          k.purpose,
+          k.algorithms.join(','),
+          k.operations.join(','),
+        ]),
+      ),
+  });
 }
 
 function addShow(keys: Command, context: CliContext): void {
-  const command = keys
-    .command('show')
-    .description('Show a key, its versions and its rotation schedule. For operators.')
-    .argument('<key>', 'key name')
-    .addHelpText('after', '\nExample:\n  lastmile keys show payments/jwt\n')
-    .action(async (key: string, flags: ConnectionFlags) => {
-      const { versions, rotationSchedule } = await withControlClient(context, flags, (client) =>
-        client.admin('GetKey', { key }),
-      );
-      if (flags.json === true) {
-        return await write(
-          context.stdout,
-          json(versions.map((version) => ({ ...version, rotationSchedule }))),
-        );
-      }
+  commandsOf(keys, context)('show', {
+    description: 'Show a key, its versions and its rotation schedule. For operators.',
+    arguments: { '<key>': 'key name' },
+    examples: ['lastmile keys show payments/jwt'],
+    connection: CONTROL,
+    run: (client, { args }) => client.admin('GetKey', args),
+    json: ({ versions, rotationSchedule }) => versions.map((version) => ({ ...version, rotationSchedule })),
+    text({ versions, rotationSchedule }, { args }) {
       const sections = versions.map(keyText);
-      if (rotationSchedule) sections.push(scheduleText(key, rotationSchedule));
-      await write(context.stdout, sections.join('\n'));
-    });
-  withConnection(command, context);
-}
-
-function purposeOption(): Option {
-  return new Option('--purpose <name>', "the key's only permitted purpose")
-    .choices(['sign', 'encrypt', 'mac'])
-    .makeOptionMandatory();
-}
-
-function verifyOption(): Option {
-  return new Option(
-    '--verify <mode>',
-    "how often the broker verifies the token's results; sampled and never are only for ECDSA and symmetric keys",
-  ).choices(['always', 'sampled', 'never']);
-}
-
-function rawSigningOption(): Option {
-  return new Option(
-    '--raw-signing',
-    'allow signing raw messages and digests even if a typed signing rule names the key',
-  );
+      if (rotationSchedule) sections.push(scheduleText(args.key, rotationSchedule));
+      return sections.join('\n');
+    },
+  });
 }
 
 function addCreate(keys: Command, context: CliContext): void {
-  const command = keys
-    .command('create')
-    .description('Create a non-extractable key on one or more tokens. For operators.')
-    .argument('<key>', 'key name, such as payments/jwt')
-    .addOption(purposeOption())
-    .requiredOption('--algorithm <name>', 'JOSE algorithm name (repeatable for RSA keys)', collect, [])
-    .option(
-      '--token <name>',
-      'token to create it on (repeatable); defaults to all capable tokens, except software tokens beside an HSM; Ed25519 and ML-DSA get a different key on each token',
-      collect,
-      [],
-    )
-    .option('--modulus-bits <n>', 'RSA key size: 2048 (default), 3072 or 4096', positiveInteger)
-    .option('--if-absent', 'succeed if the key exists with the same purpose, algorithms and size')
-    .addOption(verifyOption())
-    .addOption(rawSigningOption())
-    .addHelpText(
-      'after',
-      '\nExample:\n  lastmile keys create orders/receipts --purpose sign --algorithm ES256\n',
-    )
-    .action(async (key: string, flags: CreateFlags) => {
-      const wanted = {
-        key,
-        purpose: flags.purpose,
-        algorithms: [...flags.algorithm],
-        tokens: [...flags.token],
-        modulusBits: flags.modulusBits ?? 0,
-        verify: flags.verify ?? '',
-        rawSigning: flags.rawSigning === true,
-      };
-      const result = await withControlClient(context, flags, (client) =>
-        flags.ifAbsent === true ? createKeyIfAbsent(client, wanted) : client.admin('CreateKey', wanted),
-      );
+  commandsOf(keys, context)('create', {
+    description: 'Create a non-extractable key on one or more tokens. For operators.',
+    arguments: { '<key>': 'key name, such as payments/jwt' },
+    options: {
+      ...KEY_TYPE,
+      '--token <name>': {
+        help: 'token to create it on (repeatable); defaults to all capable tokens, except software tokens beside an HSM; Ed25519 and ML-DSA get a different key on each token',
+        parse: collect,
+        default: [],
+      },
+      '--modulus-bits <n>': { help: 'RSA key size: 2048 (default), 3072 or 4096', parse: positiveInteger },
+      '--if-absent': 'succeed if the key exists with the same purpose, algorithms and size',
+      ...KEY_CHECKS,
+    },
+    examples: ['lastmile keys create orders/receipts --purpose sign --algorithm ES256'],
+    connection: CONTROL,
+    timeoutSeconds: KEY_GENERATION_SECONDS,
+    async run(client, { args: { key }, flags }) {
+      const wanted = { ...settingsOf(key, flags), tokens: flags.token, modulusBits: flags.modulusBits ?? 0 };
+      const result = await (flags.ifAbsent
+        ? createKeyIfAbsent(client, wanted)
+        : client.admin('CreateKey', wanted));
       const { versions, log } = result;
       if (log === null)
         await write(context.stderr, `note: ${printable(key)} exists already, and is unchanged\n`);
-      await write(
-        context.stdout,
-        flags.json === true
-          ? json({ ...result, versions, log, changed: log !== null })
-          : versions.map(keyText).join('\n'),
-      );
       const [created] = versions;
       if (created !== undefined && created.publicKeys > 1)
-        await write(
-          context.stderr,
-          `note: the tokens cannot replicate ${printable(created.algorithms.join(', '))}, so ${printable(created.key)} consists of ${created.publicKeys} keys, one per token. Give verifiers all of them: ${lastmile`public-key ${created.key} --format jwks`}. A CA needs a certificate for each. To get a single key, select one token with --token.\n`,
-        );
-    });
-  withConnection(command, context, KEY_GENERATION_SECONDS);
+        await write(context.stderr, severalKeysNote(created));
+      return { ...result, versions, log, changed: log !== null };
+    },
+    text: ({ versions }) => versions.map(keyText).join('\n'),
+  });
+}
+
+function settingsOf(key: string, flags: FlagsOf<typeof KEY_TYPE & typeof KEY_CHECKS>) {
+  const { purpose, algorithm: algorithms, verify = '', rawSigning = false } = flags;
+  return { key, purpose, algorithms, verify, rawSigning };
+}
+
+function severalKeysNote(created: KeyVersion__Output): string {
+  return `note: the tokens cannot replicate ${printable(created.algorithms.join(', '))}, so ${printable(created.key)} consists of ${created.publicKeys} keys, one per token. Give verifiers all of them: ${lastmile`public-key ${created.key} --format jwks`}. A CA needs a certificate for each. To get a single key, select one token with --token.\n`;
 }
 
 function addImport(keys: Command, context: CliContext): void {
-  const command = keys
-    .command('import')
-    .description(
+  commandsOf(keys, context)('import', {
+    description:
       'Import an existing or wrapped key. Binds an object that is already on a token, or unwraps a key that was wrapped for that token. The broker never sees the plaintext key. For operators.',
-    )
-    .argument('<key>', 'name for the imported key')
-    .addOption(purposeOption())
-    .requiredOption('--algorithm <name>', 'JOSE algorithm name (repeatable for RSA keys)', collect, [])
-    .requiredOption('--token <name>', 'token that holds or will unwrap the key')
-    .option('--cka-id <hex>', 'select an existing object by CKA_ID')
-    .option('--label <label>', 'select an existing object by CKA_LABEL')
-    .option('--wrapped <file>', 'file that contains the wrapped key')
-    .option('--unwrapping-key <hex>', 'CKA_ID of the unwrapping key')
-    .addOption(
-      new Option('--mechanism <name>', 'key wrapping mechanism').choices([
-        'rsa-oaep-sha1',
-        'rsa-oaep-sha256',
-        'aes-kw',
-        'aes-kwp',
-      ]),
-    )
-    .option(
-      '--public-key <file>',
-      'PEM public key to verify the import against; needed for a wrapped private key, or if the token has no matching public key object or certificate',
-    )
-    .option(
-      '--narrow',
-      "permanently remove an existing object's usages that exceed --purpose, if the object is modifiable",
-    )
-    .option('--dry-run', 'with --narrow: print the changes, and neither make them nor import the key')
-    .addOption(
-      new Option(
-        '--as-is',
-        "accept an existing object's usages that exceed --purpose, and leave it unchanged; the broker still allows only --purpose",
-      ).conflicts(['narrow', 'wrapped']),
-    )
-    .option(
-      '--next',
-      'import as the next version of an existing key; it is self-tested, but unused until activated',
-    )
-    .addOption(
-      new Option('--if-absent', 'succeed if this object was already imported under this name').conflicts(
-        'dryRun',
-      ),
-    )
-    .addOption(verifyOption())
-    .addOption(rawSigningOption())
-    .addHelpText(
-      'after',
-      '\nExamples:\n  lastmile keys import legacy/sign --purpose sign --algorithm RS256 --token a --label old-signing-key --as-is\n  lastmile keys import legacy/sign --purpose sign --algorithm RS256 --token a --label old-signing-key --narrow --dry-run\n  lastmile keys import legacy/mint --purpose sign --algorithm ES256 --token a --cka-id b003 --public-key key.pem\n  lastmile keys import moved/sign --purpose sign --algorithm ES256 --token a --wrapped key.bin --unwrapping-key 01a0 --mechanism aes-kwp --public-key key.pem\n',
-    )
-    .action(async (key: string, flags: ImportFlags, asGiven: Command) => {
-      const source = await importSource(context, flags, asGiven);
-      const request = {
-        key,
-        purpose: flags.purpose,
-        algorithms: [...flags.algorithm],
-        token: flags.token,
-        verify: flags.verify ?? '',
-        rawSigning: flags.rawSigning === true,
-        next: flags.next === true,
-        asIs: flags.asIs === true,
-        ...source,
-      };
-      const { version, wouldNarrow, log } = await withControlClient(context, flags, async (client) => {
-        const imported = flags.ifAbsent === true ? await findImported(client, request) : undefined;
-        if (imported === undefined) return client.admin('ImportKey', request);
-        if (flags.wrapped !== undefined && imported.publicKeyPem === '') {
-          context.warn?.(`keeping ${key}: a secret key cannot be compared with ${flags.wrapped}`);
-        }
-        return { version: imported, wouldNarrow: [], log: null };
-      });
-      if (flags.dryRun === true)
-        return write(
-          context.stdout,
-          flags.json === true ? json({ wouldNarrow, log }) : dryRunText(wouldNarrow),
-        );
-      await write(
-        context.stdout,
-        flags.json === true ? json({ version, log, changed: log !== null }) : keyText(version),
-      );
-      await warnAboutImport(context, version);
-    });
-  withConnection(command, context, KEY_GENERATION_SECONDS);
+    arguments: { '<key>': 'name for the imported key' },
+    options: IMPORT_OPTIONS,
+    examples: [
+      'lastmile keys import legacy/sign --purpose sign --algorithm RS256 --token a --label old-signing-key --as-is',
+      'lastmile keys import legacy/sign --purpose sign --algorithm RS256 --token a --label old-signing-key --narrow --dry-run',
+      'lastmile keys import legacy/mint --purpose sign --algorithm ES256 --token a --cka-id b003 --public-key key.pem',
+      'lastmile keys import moved/sign --purpose sign --algorithm ES256 --token a --wrapped key.bin --unwrapping-key 01a0 --mechanism aes-kwp --public-key key.pem',
+    ],
+    connection: CONTROL,
+    timeoutSeconds: KEY_GENERATION_SECONDS,
+    prepare: async ({ args, flags, command }) => ({
+      ...settingsOf(args.key, flags),
+      token: flags.token,
+      next: flags.next === true,
+      asIs: flags.asIs === true,
+      ...(await importSource(context, flags, command)),
+    }),
+    async run(client, { flags, prepared: request }) {
+      const earlier = flags.ifAbsent ? await findImported(client, request) : undefined;
+      if (flags.wrapped !== undefined && earlier?.publicKeyPem === '') {
+        context.warn?.(`keeping ${request.key}: a secret key cannot be compared with ${flags.wrapped}`);
+      }
+      const result = earlier
+        ? { version: earlier, wouldNarrow: [], log: null }
+        : await client.admin('ImportKey', request);
+      if (!flags.dryRun) await warnAboutImport(context, result.version);
+      return result;
+    },
+    json: ({ version, wouldNarrow, log }, { flags }) =>
+      flags.dryRun ? { wouldNarrow, log } : { version, log, changed: log !== null },
+    text: ({ version, wouldNarrow }, { flags }) =>
+      flags.dryRun ? dryRunText(wouldNarrow) : keyText(version),
+  });
 }
 
 function dryRunText(changes: readonly string[]): string {
@@ -334,48 +267,30 @@ function dryRunText(changes: readonly string[]): string {
   return `--narrow ${plan}Dry run: nothing was changed or imported.\n`;
 }
 
-interface TakeOffFlags extends ConnectionFlags {
-  readonly key: readonly string[];
-  readonly reason: string;
-}
-
 function addTakeOff(keys: Command, context: CliContext): void {
-  const command = keys
-    .command('take-off')
-    .description(
+  commandsOf(keys, context)('take-off', {
+    description:
       "Remove a decommissioned token from its keys' replica lists. A replica is kept if it is a key's only one. Signatures that the token made still verify. For operators.",
-    )
-    .argument('<serial>', 'serial number of the decommissioned token')
-    .option(
-      '--key <name>',
-      'remove the replica of this key only (repeatable); defaults to all keys',
-      collect,
-      [],
-    )
-    .requiredOption('--reason <text>', 'reason to record in the audit log')
-    .addHelpText(
-      'after',
-      '\nExample:\n  lastmile keys take-off 91aa03c4f6b27e58 --reason "HSM 2 returned to its maker, ticket 4711"\n',
-    )
-    .action(async (serial: string, flags: TakeOffFlags) => {
-      const { takenOff, kept, log } = await withControlClient(context, flags, (client) =>
-        client.admin('TakeOffReplicas', {
-          tokenSerial: serial,
-          keys: [...flags.key],
-          reason: flags.reason,
-        }),
-      );
-      await write(
-        context.stdout,
-        flags.json === true
-          ? json({ takenOff, kept, log })
-          : fields([
-              ['removed', takenOff.join(', ') || 'none'],
-              ['kept (only replica)', kept.join(', ')],
-            ]),
-      );
-    });
-  withConnection(command, context);
+    arguments: { '<serial>': 'serial number of the decommissioned token' },
+    options: {
+      '--key <name>': {
+        help: 'remove the replica of this key only (repeatable); defaults to all keys',
+        parse: collect,
+        default: [],
+      },
+      ...REASON,
+    },
+    examples: ['lastmile keys take-off 91aa03c4f6b27e58 --reason "HSM 2 returned to its maker, ticket 4711"'],
+    connection: CONTROL,
+    run: (client, { args, flags }) =>
+      client.admin('TakeOffReplicas', { tokenSerial: args.serial, keys: flags.key, reason: flags.reason }),
+    json: ({ takenOff, kept, log }) => ({ takenOff, kept, log }),
+    text: ({ takenOff, kept }) =>
+      fields([
+        ['removed', takenOff.join(', ') || 'none'],
+        ['kept (only replica)', kept.join(', ')],
+      ]),
+  });
 }
 
 async function importSource(

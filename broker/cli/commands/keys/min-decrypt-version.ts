@@ -3,56 +3,48 @@
 import type { Command } from 'commander';
 import type { ControlClient } from '../../../client/control-client.ts';
 import { lastmile } from '../../../common/command-hint.ts';
-import { applyToEach } from '../../shared/apply-to-each.ts';
-import { type ConnectionFlags, withConnection, withControlClient } from '../../shared/connection.ts';
+import { CONTROL } from '../../runner/connections.ts';
+import { changeEach, EACH_OUTCOME } from '../../runner/each-subject.ts';
+import { commandsOf } from '../../runner/runner.ts';
+import { REASON } from '../../shared/common-options.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { printable, table } from '../../shared/output.ts';
-import { parseKeyVersionArgument } from './key-lifecycle.ts';
+import { distinctVersions, parseKeyVersionArgument } from './key-lifecycle.ts';
 
 export function addMinDecryptVersion(keys: Command, context: CliContext): void {
-  const command = keys
-    .command('min-decrypt-version')
-    .description(
+  commandsOf(keys, context)('min-decrypt-version', {
+    description:
       'Set the oldest key version that may decrypt. Prints the ciphertexts that still depend on older versions. No key is destroyed. For operators.',
-    )
-    .argument('<key@version...>', 'new minimum versions, such as payments/data@2')
-    .option(
-      '--lower',
-      'lower the minimum, so that older versions can decrypt again; otherwise it can only be raised',
-    )
-    .requiredOption('--reason <text>', 'reason to record in the audit log')
-    .addHelpText(
-      'after',
-      `\nExamples:\n  lastmile keys min-decrypt-version payments/data@2 --reason 'the archive is re-encrypted'\n  lastmile keys min-decrypt-version payments/data@1 --lower --reason 'a backup is restored'\n`,
-    )
-    .action(
-      async (
-        ids: readonly string[],
-        flags: ConnectionFlags & { readonly reason: string; readonly lower?: boolean },
-      ) => {
-        const wanted = new Map(ids.map((id) => [id, parseKeyVersionArgument(id)]));
-        const method = flags.lower === true ? 'LowerMinDecryptVersion' : 'RaiseMinDecryptVersion';
-        await withControlClient(context, flags, (client) =>
-          applyToEach(
-            context,
-            flags.json === true,
-            [...wanted.keys()],
-            async (id) => {
-              const asked = wanted.get(id)!;
-              return { ...asked, ...(await client.admin(method, { ...asked, reason: flags.reason })) };
-            },
-            ({ key, version, previous }) => `min_decrypt_version of ${key} is ${version}; it was ${previous}`,
-            {
-              name: 'outstanding',
-              ask: ({ key, versionsBelow }) => outstanding(client, key, versionsBelow),
-              textOf: outstandingText,
-              later: () => lastmile`keys outstanding KEY@VERSION --timeout 30`,
-            },
-          ),
-        );
-      },
-    );
-  withConnection(command, context);
+    arguments: { '<key@version...>': 'new minimum versions, such as payments/data@2' },
+    options: {
+      '--lower':
+        'lower the minimum, so that older versions can decrypt again; otherwise it can only be raised',
+      ...REASON,
+    },
+    examples: [
+      "lastmile keys min-decrypt-version payments/data@2 --reason 'the archive is re-encrypted'",
+      "lastmile keys min-decrypt-version payments/data@1 --lower --reason 'a backup is restored'",
+    ],
+    connection: CONTROL,
+    prepare: ({ args }) => distinctVersions(args['key@version']),
+    run: (client, input) =>
+      changeEach(input, input.prepared, {
+        async change(id) {
+          const method = input.flags.lower ? 'LowerMinDecryptVersion' : 'RaiseMinDecryptVersion';
+          const asked = parseKeyVersionArgument(id);
+          return { ...asked, ...(await client.admin(method, { ...asked, reason: input.flags.reason })) };
+        },
+        line: ({ key, version, previous }) =>
+          `min_decrypt_version of ${key} is ${version}; it was ${previous}`,
+        followUp: {
+          name: 'outstanding',
+          ask: ({ key, versionsBelow }) => outstanding(client, key, versionsBelow),
+          textOf: outstandingText,
+          later: () => lastmile`keys outstanding KEY@VERSION --timeout 30`,
+        },
+      }),
+    ...EACH_OUTCOME,
+  });
 }
 
 async function outstanding(client: ControlClient, key: string, below: readonly number[]) {

@@ -3,6 +3,7 @@
 import type { PlannedKeys__Output } from '../../../proto/gen/lastmile/v1/PlannedKeys.ts';
 import type { RotationForecast__Output } from '../../../proto/gen/lastmile/v1/RotationForecast.ts';
 import type { RotationPlan__Output } from '../../../proto/gen/lastmile/v1/RotationPlan.ts';
+import type { Omission } from '../../shared/omissions.ts';
 import { fields, printable } from '../../shared/output.ts';
 
 const MAX_LISTED = 8;
@@ -18,14 +19,15 @@ const HEADINGS: Readonly<Record<string, string>> = {
 interface DisplayOptions {
   /** List every key instead of truncating long lists. */
   readonly all?: boolean;
+  /** JSON lists every key. */
+  readonly json?: boolean;
   /** RFC 3339. */
   readonly deadline?: string;
 }
 
-export function forecastText(
-  { order, groups, makingMillis, unmeasured, endsAt, outages }: RotationForecast__Output,
-  shown: DisplayOptions,
-): string {
+export function forecastText(forecast: RotationForecast__Output | null, shown: DisplayOptions): string {
+  if (forecast === null) return '';
+  const { order, groups, makingMillis, unmeasured, endsAt, outages } = forecast;
   if (order.length === 0) return `no key is selected\n${groupsText(groups, shown)}`;
   const measured = `${timeText(makingMillis)}, one key at a time, based on past measurements`;
   const isLate = shown.deadline !== undefined && endsAt > shown.deadline;
@@ -80,7 +82,27 @@ function groupsText(groups: readonly PlannedKeys__Output[], shown: DisplayOption
 
 function names(versions: readonly string[], { all }: DisplayOptions): string {
   if (all === true || versions.length <= MAX_LISTED) return versions.join(' ');
-  return `${versions.slice(0, MAX_LISTED).join(' ')} and ${versions.length - MAX_LISTED} more (--all)`;
+  return `${versions.slice(0, MAX_LISTED).join(' ')} and ${versions.length - MAX_LISTED} more`;
+}
+
+export function forecastOmissions(
+  forecast: RotationForecast__Output | null,
+  shown: DisplayOptions,
+  advice: string,
+): Omission[] {
+  if (forecast === null) return [];
+  return cutsIn([forecast.order, ...forecast.groups.map(({ versions }) => versions)], shown, advice);
+}
+
+export function planOmissions(plans: readonly RotationPlan__Output[], shown: DisplayOptions): Omission[] {
+  const lists = plans.flatMap(({ groups }) => groups.map(({ versions }) => versions));
+  return cutsIn(lists, shown, '--all lists them');
+}
+
+function cutsIn(lists: readonly string[][], { all, json }: DisplayOptions, advice: string): Omission[] {
+  if (all || json) return [];
+  if (lists.every(({ length }) => length <= MAX_LISTED)) return [];
+  return [{ what: `keys after the first ${MAX_LISTED} of a list`, advice }];
 }
 
 function keysText(count: number): string {

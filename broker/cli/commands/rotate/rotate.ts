@@ -8,31 +8,41 @@ import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { RotationPlan__Output } from '../../../proto/gen/lastmile/v1/RotationPlan.ts';
 import { positiveInteger } from '../../input/arguments.ts';
 import { parseTime } from '../../input/time.ts';
-import { applyToEach } from '../../shared/apply-to-each.ts';
-import { type ConnectionFlags, withConnection, withControlClient } from '../../shared/connection.ts';
+import { CONTROL } from '../../runner/connections.ts';
+import { changeEach, EACH_OUTCOME } from '../../runner/each-subject.ts';
+import { commandsOf } from '../../runner/runner.ts';
+import { REASON } from '../../shared/common-options.ts';
 import type { CliContext } from '../../shared/context.ts';
-import { json, write } from '../../shared/output.ts';
-import { type RotationFlags, rotationSettings, withRotationOptions } from '../keys/rotation-options.ts';
-import { forecastText, planLine, planText } from './plan-text.ts';
+import type { FlagsOf } from '../../shared/options.ts';
+import { ROTATION_OPTIONS, rotationSettings } from '../keys/rotation-options.ts';
+import { forecastOmissions, forecastText, planLine, planOmissions, planText } from './plan-text.ts';
 
-interface Flags extends ConnectionFlags, RotationFlags {
-  readonly reason: string;
-  readonly atMost?: number;
-  readonly deadline?: string;
-  readonly withUnknown?: boolean;
-  readonly again?: boolean;
-  readonly all?: boolean;
-}
+const ALL = { '--all': 'list every key instead of truncating long lists' } as const;
 
-const SELECTORS = `
-Selectors (quote them for the shell). A key must match one of the names, and its active version must match all other selectors:
+const PLAN_OPTIONS = {
+  ...ROTATION_OPTIONS,
+  '--at-most <keys>': {
+    help: 'maximum number of keys in their overlap period at once (default: unlimited)',
+    parse: positiveInteger,
+  },
+  '--deadline <time>': {
+    help: 'deadline as RFC 3339 or a duration from now; status and webhooks warn if the plan will miss it',
+    parse: deadline,
+  },
+  '--with-unknown': 'include keys for which a match cannot be determined',
+  '--again': 'include keys that a plan with the same selectors has already rotated',
+  ...ALL,
+} as const;
+
+const SELECTOR_ARGUMENTS = { '<selector...>': 'key selectors, described below' } as const;
+
+const SELECTORS = `Selectors (quote them for the shell). A key must match one of the names, and its active version must match all other selectors:
   payments/*                   key name or pattern; ** matches every key
   algorithm=RS256
   token=b                      has a replica on this token
   age>365d                     or made-before=2026-12-01T00:00:00Z
   born-on:firmware<7.8.4       created on a matching token, according to the audit log; also module=sha256:HEX and serial=SERIAL
-  used-on:firmware<7.8.4       used on a matching token
-`;
+  used-on:firmware<7.8.4       used on a matching token`;
 const PLAN_ARGUMENT_HELP = 'plan IDs, or the selectors that a plan was started with';
 
 const CHANGES = {
@@ -48,125 +58,96 @@ export function addRotate(program: Command, context: CliContext): void {
   const rotate = program
     .command('rotate')
     .description('Rotate many keys under one persistent plan. For operators.');
-  const print = (flags: Flags, value: unknown, text: string) =>
-    write(context.stdout, flags.json === true ? json(value) : text);
+  const command = commandsOf(rotate, context);
 
-  withSelectors(rotate.command('plan'))
-    .description(
+  command('plan', {
+    description:
       'Preview a rotation plan without changing anything. Shows the selected keys, their order, the estimated duration and any manual steps.',
-    )
-    .addHelpText(
-      'after',
-      `\nExamples:\n  lastmile rotate plan 'born-on:firmware<7.8.4'\n  lastmile rotate plan 'payments/*' 'age>365d'\n`,
-    )
-    .action(async (selectors: string[], flags: Flags) => {
-      const settings = settingsOf(selectors, flags);
-      const { forecast } = await withControlClient(context, flags, (client) =>
-        client.admin('PlanRotations', { settings }),
-      );
-      await print(flags, forecast, forecastText(forecast!, flags));
-    });
+    arguments: SELECTOR_ARGUMENTS,
+    options: PLAN_OPTIONS,
+    examples: [
+      "lastmile rotate plan 'born-on:firmware<7.8.4'",
+      "lastmile rotate plan 'payments/*' 'age>365d'",
+    ],
+    notes: SELECTORS,
+    connection: CONTROL,
+    run: (client, { args, flags }) =>
+      client.admin('PlanRotations', { settings: settingsOf(args.selector, flags) }),
+    json: ({ forecast }) => forecast,
+    text: ({ forecast }, { flags }) => forecastText(forecast, flags),
+    omissions: ({ forecast }, { flags }) => forecastOmissions(forecast, flags, '--all lists them'),
+  });
 
-  withSelectors(rotate.command('start'))
-    .description(
+  command('start', {
+    description:
       'Start a rotation plan. It runs in the background and survives restarts. A failure for one key does not stop the others.',
-    )
-    .requiredOption('--reason <text>', 'reason to record in the audit log')
-    .addHelpText(
-      'after',
-      `\nExample:\n  lastmile rotate start token=b --overlap 1h --at-most 50 --deadline 8h --reason 'vendor advisory'\n`,
-    )
-    .action(async (selectors: string[], flags: Flags) => {
-      const request = { settings: settingsOf(selectors, flags), reason: flags.reason };
-      const started = await withControlClient(context, flags, (client) =>
-        client.admin('StartRotationPlan', request),
+    arguments: SELECTOR_ARGUMENTS,
+    options: { ...PLAN_OPTIONS, ...REASON },
+    examples: [
+      "lastmile rotate start token=b --overlap 1h --at-most 50 --deadline 8h --reason 'vendor advisory'",
+    ],
+    notes: SELECTORS,
+    connection: CONTROL,
+    run: (client, { args, flags }) =>
+      client.admin('StartRotationPlan', { settings: settingsOf(args.selector, flags), reason: flags.reason }),
+    text: ({ plan, forecast }, { flags }) =>
+      `${forecastText(forecast, flags)}\nplan ${plan} has started: ${lastmile`rotate status ${plan}`}\n`,
+    omissions: ({ plan, forecast }, { flags }) =>
+      forecastOmissions(forecast, flags, `${lastmile`rotate status ${plan} --all`} lists the plan's keys`),
+    verdict({ notBegun }) {
+      if (notBegun === 0) return;
+      throw new CliError(
+        EXIT.failed,
+        `the plan started without ${notBegun} of its keys: see the excluded keys in the output`,
       );
-      const { plan, forecast, notBegun } = started;
-      await print(
-        flags,
-        started,
-        `${forecastText(forecast!, flags)}\nplan ${plan} has started: ${lastmile`rotate status ${plan}`}\n`,
-      );
-      if (notBegun > 0)
-        throw new CliError(
-          EXIT.failed,
-          `the plan started without ${notBegun} of its keys: see the excluded keys in the output`,
-        );
-    });
+    },
+  });
 
-  rotate
-    .command('status')
-    .description('Show the progress of plans and what their keys are waiting for.')
-    .argument(
-      '[plan...]',
-      `${PLAN_ARGUMENT_HELP} (default: all plans, listing keys only for unfinished ones)`,
-    )
-    .option('--all', 'list every key instead of truncating long lists')
-    .addHelpText('after', '\nExample:\n  lastmile rotate status\n')
-    .action(async (which: readonly string[], flags: Flags) => {
-      const plans = await withControlClient(context, flags, async (client) => {
-        const found: RotationPlan__Output[] = [];
-        for (const plan of findPlans((await client.admin('ListRotationPlans', {})).plans, which)) {
-          const isShort = which.length === 0 && plan.open === 0;
-          found.push(
-            ...(isShort ? [plan] : (await client.admin('ListRotationPlans', { plan: plan.id })).plans),
-          );
-        }
-        return found;
-      });
-      await print(
-        flags,
-        plans,
-        plans.map((plan) => planText(plan, flags)).join('\n') || 'there are no plans\n',
-      );
-    });
+  command('status', {
+    description: 'Show the progress of plans and what their keys are waiting for.',
+    arguments: {
+      '[plan...]': `${PLAN_ARGUMENT_HELP} (default: all plans, listing keys only for unfinished ones)`,
+    },
+    options: ALL,
+    examples: ['lastmile rotate status'],
+    connection: CONTROL,
+    async run(client, { args: { plan: which } }) {
+      const found: RotationPlan__Output[] = [];
+      for (const plan of findPlans((await client.admin('ListRotationPlans', {})).plans, which)) {
+        const isShort = which.length === 0 && plan.open === 0;
+        found.push(
+          ...(isShort ? [plan] : (await client.admin('ListRotationPlans', { plan: plan.id })).plans),
+        );
+      }
+      return found;
+    },
+    text: (plans, { flags }) =>
+      plans.map((plan) => planText(plan, flags)).join('\n') || 'there are no plans\n',
+    omissions: (plans, { flags }) => planOmissions(plans, flags),
+  });
 
   for (const [name, [method, description]] of Object.entries(CHANGES)) {
-    rotate
-      .command(name)
-      .description(description)
-      .argument('<plan...>', PLAN_ARGUMENT_HELP)
-      .requiredOption('--reason <text>', 'reason to record in the audit log')
-      .addHelpText('after', `\nExample:\n  lastmile rotate ${name} token=b --reason 'ticket 4711'\n`)
-      .action((which: readonly string[], { reason, ...flags }: Flags) =>
-        withControlClient(context, flags, async (client) => {
-          const ids = findPlans((await client.admin('ListRotationPlans', {})).plans, which).map(
-            ({ id }) => id,
-          );
-          await applyToEach(
-            context,
-            flags.json === true,
-            ids,
-            async (plan) => (await client.admin(method, { plan, reason })).plan!,
-            planLine,
-          );
-        }),
-      );
+    command(name, {
+      description,
+      arguments: { '<plan...>': PLAN_ARGUMENT_HELP },
+      options: REASON,
+      examples: [`lastmile rotate ${name} token=b --reason 'ticket 4711'`],
+      connection: CONTROL,
+      async run(client, input) {
+        const { reason } = input.flags;
+        const { plans } = await client.admin('ListRotationPlans', {});
+        const ids = findPlans(plans, input.args.plan).map(({ id }) => id);
+        return await changeEach(input, ids, {
+          change: async (plan) => (await client.admin(method, { plan, reason })).plan!,
+          line: planLine,
+        });
+      },
+      ...EACH_OUTCOME,
+    });
   }
-  for (const command of rotate.commands) withConnection(command, context);
 }
 
-function withSelectors(command: Command): Command {
-  withRotationOptions(command);
-  return command
-    .argument('<selector...>', 'key selectors, described below')
-    .option(
-      '--at-most <keys>',
-      'maximum number of keys in their overlap period at once (default: unlimited)',
-      positiveInteger,
-    )
-    .option(
-      '--deadline <time>',
-      'deadline as RFC 3339 or a duration from now; status and webhooks warn if the plan will miss it',
-      deadline,
-    )
-    .option('--with-unknown', 'include keys for which a match cannot be determined')
-    .option('--again', 'include keys that a plan with the same selectors has already rotated')
-    .option('--all', 'list every key instead of truncating long lists')
-    .addHelpText('after', SELECTORS);
-}
-
-function settingsOf(selectors: string[], flags: Flags) {
+function settingsOf(selectors: readonly string[], flags: FlagsOf<typeof PLAN_OPTIONS>) {
   const { atMost = 0, withUnknown = false, again = false } = flags;
   return {
     ...rotationSettings(flags),
