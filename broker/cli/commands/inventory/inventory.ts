@@ -1,73 +1,97 @@
 /** Defines `lastmile inventory`, which lists the objects on tokens and adopts unmanaged keys. */
 
-import { type Command, InvalidArgumentError, Option } from 'commander';
+import { type Command, InvalidArgumentError } from 'commander';
 import { isKeyName, isReservedKeyName } from '../../../../policy/names/key-name.ts';
 import { acceptAdvice } from '../../../audit/history/gap-advice.ts';
-import type { History } from '../../../audit/history/history.ts';
 import { unreadGaps } from '../../../audit/history/verdict.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { collect } from '../../input/arguments.ts';
 import { writeOutput } from '../../input/files.ts';
 import { requireCompleteListing } from '../../investigation/query/gap-output.ts';
-import { alsoOption, type HistoryFlags, withHistory } from '../../investigation/query/open-history.ts';
+import { ALSO, LIVE_HISTORY } from '../../investigation/query/open-history.ts';
+import { commandsOf, type Input } from '../../runner/runner.ts';
 import { confirm } from '../../shared/confirm.ts';
-import { asOperator, withConnection } from '../../shared/connection.ts';
+import { asOperator } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { failureReportOf, formatReport, reportJson } from '../../shared/failure.ts';
 import { warnAboutImport } from '../../shared/import-warnings.ts';
+import type { FlagsOf } from '../../shared/options.ts';
 import { json, table, write } from '../../shared/output.ts';
 import { type AdoptionPlan, MAX_PREFIX_LENGTH, planAdoption } from './adoption-plan.ts';
 import { cbomOf } from './cbom.ts';
 import { addUses, type Inventory, readInventory, summarise } from './token-inventory.ts';
 
-interface InventoryFlags extends HistoryFlags {
-  readonly token: readonly string[];
-  readonly cbom?: string;
-  readonly adopt?: boolean;
-  readonly prefix?: string;
-  readonly dryRun?: boolean;
-  readonly yes?: boolean;
+const OPTIONS = {
+  '--token <name>': {
+    help: 'token to list (repeatable); defaults to all tokens',
+    parse: collect,
+    default: [],
+  },
+  '--cbom <file>': 'also write a CycloneDX 1.6 CBOM; with -, print only the CBOM',
+  '--adopt': {
+    help: 'show a plan, then import the unmanaged keys without changing them',
+    conflicts: ['cbom'],
+  },
+  '--prefix <name>': { help: 'with --adopt: prefix of the key names; defaults to adopted', parse: keyPrefix },
+  '--dry-run': 'with --adopt: only show the plan',
+  '--yes': 'with --adopt: do not ask for confirmation',
+  '--also <log>': { ...ALSO['--also <log>'], conflicts: ['adopt'] },
+} as const;
+
+type InventoryFlags = FlagsOf<typeof OPTIONS>;
+
+interface Adoption extends AdoptionPlan {
+  readonly results: { readonly adopted: boolean; readonly [detail: string]: unknown }[];
+  readonly changed: boolean;
 }
 
+type Result = { readonly inventory: Inventory } & (
+  | { readonly kind: 'listing'; readonly isComplete: boolean }
+  | { readonly kind: 'adoption'; readonly adoption: Adoption }
+  | { readonly kind: 'cbom' }
+);
+
 export function addInventory(program: Command, context: CliContext): void {
-  const command = program
-    .command('inventory')
-    .description(
+  commandsOf(program, context)('inventory', {
+    description:
       'List every key and certificate on the tokens, managed or not, with its algorithm, flags, last use and users. For operators.',
-    )
-    .option('--token <name>', 'token to list (repeatable); defaults to all tokens', collect, [])
-    .option('--cbom <file>', 'also write a CycloneDX 1.6 CBOM; with -, print only the CBOM')
-    .addOption(
-      new Option('--adopt', 'show a plan, then import the unmanaged keys without changing them').conflicts(
-        'cbom',
-      ),
-    )
-    .option('--prefix <name>', 'with --adopt: prefix of the key names; defaults to adopted', keyPrefix)
-    .option('--dry-run', 'with --adopt: only show the plan')
-    .option('--yes', 'with --adopt: do not ask for confirmation')
-    .addOption(alsoOption().conflicts('adopt'))
-    .addHelpText(
-      'after',
-      '\nExamples:\n  lastmile inventory --cbom cbom.json\n  lastmile inventory --token a --adopt --prefix legacy\n',
-    )
-    .action(async (flags: InventoryFlags) => {
-      if (flags.adopt !== true && (flags.prefix ?? flags.dryRun ?? flags.yes) !== undefined)
+    options: OPTIONS,
+    examples: ['lastmile inventory --cbom cbom.json', 'lastmile inventory --token a --adopt --prefix legacy'],
+    connection: LIVE_HISTORY,
+    timeoutSeconds: 30,
+    prepare({ flags }) {
+      if (flags.adopt !== true && (flags.prefix ?? flags.dryRun ?? flags.yes) !== undefined) {
         throw new CliError(EXIT.usage, '--prefix, --dry-run and --yes need --adopt');
-      await withHistory(context, flags, command, async ({ history, brokers }) => {
-        const [client, ...peers] = brokers.map((one) => one.client);
-        if (client === undefined) throw new TypeError('the first log of an inventory must be a broker');
-        // The broker that adopts a key must reach its token.
-        const inventory = await readInventory(client, flags.token, flags.adopt ? [] : peers);
-        await (flags.adopt === true
-          ? adopt(context, flags, client, inventory)
-          : list(context, flags, history, inventory));
-        // The objects come from the tokens, and `addUses` concludes nothing from an accepted gap.
-        const gaps = [...unreadGaps(inventory.omissions), ...inventory.gaps];
-        requireCompleteListing(context, gaps, inventory.tokens.length, acceptAdvice);
-      });
-    });
-  withConnection(command, context, 30);
+      }
+    },
+    async run({ history, brokers }, input): Promise<Result> {
+      const { flags } = input;
+      const [client, ...peers] = brokers.map((one) => one.client);
+      if (client === undefined) throw new TypeError('the first log of an inventory must be a broker');
+      // The broker that adopts a key must reach its token.
+      const inventory = await readInventory(client, flags.token, flags.adopt ? [] : peers);
+      if (flags.adopt)
+        return { kind: 'adoption', inventory, adoption: await adopt(client, inventory, input) };
+      const { isComplete } = await addUses(history, inventory);
+      if (flags.cbom !== undefined)
+        await writeOutput(context, flags.cbom, [Buffer.from(json(cbomOf(inventory)))]);
+      if (flags.cbom === '-') return { kind: 'cbom', inventory };
+      return { kind: 'listing', inventory, isComplete };
+    },
+    json(result) {
+      if (result.kind === 'cbom') return undefined;
+      if (result.kind === 'adoption') return result.adoption;
+      return { ...result.inventory, summary: summarise(result.inventory) };
+    },
+    text: (result) => (result.kind === 'listing' ? listingText(result.inventory, result.isComplete) : ''),
+    verdict(result) {
+      if (result.kind === 'adoption') requireAdopted(result.adoption);
+      const { omissions, gaps, tokens } = result.inventory;
+      // The objects come from the tokens, and `addUses` concludes nothing from an accepted gap.
+      requireCompleteListing(context, [...unreadGaps(omissions), ...gaps], tokens.length, acceptAdvice);
+    },
+  });
 }
 
 function keyPrefix(text: string): string {
@@ -78,18 +102,8 @@ function keyPrefix(text: string): string {
   );
 }
 
-async function list(
-  context: CliContext,
-  flags: InventoryFlags,
-  history: History,
-  inventory: Inventory,
-): Promise<void> {
-  const { isComplete } = await addUses(history, inventory);
-  if (flags.cbom !== undefined)
-    await writeOutput(context, flags.cbom, [Buffer.from(json(cbomOf(inventory)))]);
-  if (flags.cbom === '-') return;
+function listingText(inventory: Inventory, isComplete: boolean): string {
   const summary = summarise(inventory);
-  if (flags.json === true) return await write(context.stdout, json({ ...inventory, summary }));
   const rows = inventory.objects.map(({ key, users, certificate, ...one }) => [
     one.token,
     one.kind,
@@ -103,21 +117,17 @@ async function list(
       ? `${certificate.subject}, expires ${certificate.notAfter}`
       : [...one.flags, ...one.unreadFlags.map((flag) => `${flag}?`)].join(','),
   ]);
-  await write(
-    context.stdout,
-    `${table(['TOKEN', 'CLASS', 'LABEL', 'CKA_ID', 'ALGORITHM', 'KEY', 'LAST USE', 'USERS', 'FLAGS'], rows)}
+  return `${table(['TOKEN', 'CLASS', 'LABEL', 'CKA_ID', 'ALGORITHM', 'KEY', 'LAST USE', 'USERS', 'FLAGS'], rows)}
 keys: ${summary.keys} (${summary.managed} managed), certificates: ${summary.certificates}
 not post-quantum: ${summary.notPostQuantum} of ${summary.keys} keys${summary.unclassified === 0 ? '' : `, and ${summary.unclassified} could not be classified`}
-Last use and users cover only requests through the broker.\n`,
-  );
+Last use and users cover only requests through the broker.\n`;
 }
 
 async function adopt(
-  context: CliContext,
-  flags: InventoryFlags,
   client: ControlClient,
   inventory: Inventory,
-): Promise<void> {
+  { context, flags, say }: Input<unknown, InventoryFlags>,
+): Promise<Adoption> {
   const taken = (await client.admin('ListKeyVersions', {})).keys.map(({ key }) => key);
   // A secret key may be a copy of a managed key on any token, not only on those selected.
   const hasSecrets = inventory.objects.some(({ kind, key }) => kind === 'secret-key' && key === '');
@@ -128,35 +138,37 @@ async function adopt(
   const plan = planAdoption(objects, flags.prefix ?? 'adopted', taken, all.omissions.length === 0);
   const isJson = flags.json === true;
   const pending = flags.dryRun === true ? [] : plan.adopt;
-  if (!isJson) await write(context.stdout, planText(plan));
+  await say(planText(plan));
   await confirm(context, {
     isAgreed: flags.yes === true || pending.length === 0,
     question: `${isJson ? planText(plan) : ''}Adopt these keys? The objects on the tokens do not change.`,
     otherwise: 'nothing was adopted',
     advice: 'review the plan with --dry-run, then add --yes',
   });
-  const results: object[] = [];
-  let failed = 0;
+  const results: Adoption['results'] = [];
   for (const { key, purpose, algorithm, token, ckaId } of pending) {
     try {
       const request = { key, purpose, algorithms: [algorithm], token, ckaId, asIs: true };
       const { version, log } = await asOperator(() => client.admin('ImportKey', request));
       results.push({ key, adopted: true, onceExtractable: version?.onceExtractable, log });
-      if (!isJson) await write(context.stdout, `${key}: adopted\n`);
+      await say(`${key}: adopted\n`);
       await warnAboutImport(context, version);
     } catch (error) {
       const report = failureReportOf(error);
       if (report === undefined) throw error;
-      failed += 1;
       results.push({ key, adopted: false, ...reportJson(report) });
       if (!isJson) await write(context.stderr, `${key}: ${formatReport(report)}`);
     }
   }
-  if (isJson) await write(context.stdout, json({ ...plan, results, changed: failed < pending.length }));
-  if (failed > 0)
-    throw new CliError(EXIT.failed, `${failed} of ${pending.length} keys were not adopted`, {
-      advice: 'fix the causes and repeat the command; it leaves adopted keys alone',
-    });
+  return { ...plan, results, changed: results.some(({ adopted }) => adopted) };
+}
+
+function requireAdopted({ results }: Adoption): void {
+  const failed = results.filter(({ adopted }) => !adopted).length;
+  if (failed === 0) return;
+  throw new CliError(EXIT.failed, `${failed} of ${results.length} keys were not adopted`, {
+    advice: 'fix the causes and repeat the command; it leaves adopted keys alone',
+  });
 }
 
 function planText(plan: AdoptionPlan): string {
