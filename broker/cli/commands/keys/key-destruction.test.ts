@@ -16,6 +16,8 @@ it('`keys outstanding` lists ciphertext counts by workload and suggests re-encry
     /\nspiffe:\/\/example.org\/api +12 +2026-12-01T00:00:00.000Z\n12 in total; .*re-encrypt/,
   );
   expect(out).toContain('There may be more: it was used elsewhere before.\n');
+  shell.answers('GetOutstanding', { total: 12, workloads: [{ ...of, workload: '' }] });
+  expect((await shell.run(['keys', 'outstanding', 'app/box@1'])).out).toContain('not included: names of');
   shell.answers('GetOutstanding', { total: 0 });
   expect((await shell.run(['keys', 'outstanding', 'app/box@1'])).out).toBe('0 in total\n');
 });

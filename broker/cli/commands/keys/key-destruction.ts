@@ -12,6 +12,7 @@ import { changeEach, EACH_OUTCOME } from '../../runner/each-subject.ts';
 import { commandsOf } from '../../runner/runner.ts';
 import { REASON } from '../../shared/common-options.ts';
 import type { CliContext } from '../../shared/context.ts';
+import type { Omission } from '../../shared/omissions.ts';
 import { printable, table, write } from '../../shared/output.ts';
 import { distinctVersions, parseKeyVersionArgument } from './key-lifecycle.ts';
 
@@ -36,8 +37,15 @@ function addOutstanding(keys: Command, context: CliContext): void {
     run: (client, { prepared }) => client.admin('GetOutstanding', prepared),
     text: (found, { args, prepared: { key } }) =>
       outstandingText(key, found) + exposureText(key, found) + lastReadText(args['key@version'], found),
+    omissions: ({ workloads }) => mergedWorkloads(workloads),
     verdict: (found, { args }) => requireComplete(args['key@version'], found),
   });
+}
+
+/** The broker names only so many workloads, and sums the rest in one row. */
+export function mergedWorkloads(rows: readonly { readonly workload: string }[]): Omission[] {
+  if (rows.every(({ workload }) => workload !== '')) return [];
+  return [{ what: 'names of the workloads that are summed as (others)' }];
 }
 
 /** The answer claims that there are no more ciphertexts or reads, so an accepted gap fails it too. */

@@ -9,6 +9,7 @@ import { commandsOf } from '../../runner/runner.ts';
 import { REASON } from '../../shared/common-options.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { printable, table } from '../../shared/output.ts';
+import { mergedWorkloads } from './key-destruction.ts';
 import { distinctVersions, parseKeyVersionArgument } from './key-lifecycle.ts';
 
 export function addMinDecryptVersion(keys: Command, context: CliContext): void {
@@ -38,7 +39,12 @@ export function addMinDecryptVersion(keys: Command, context: CliContext): void {
           `min_decrypt_version of ${key} is ${version}; it was ${previous}`,
         followUp: {
           name: 'outstanding',
-          ask: ({ key, versionsBelow }) => outstanding(client, key, versionsBelow),
+          async ask({ key, versionsBelow }) {
+            const found = await outstanding(client, key, versionsBelow);
+            const rows = found.versions.flatMap(({ workloads = [] }) => workloads);
+            for (const omission of mergedWorkloads(rows)) input.context.omit?.(omission);
+            return found;
+          },
           textOf: outstandingText,
           later: () => lastmile`keys outstanding KEY@VERSION --timeout 30`,
         },
