@@ -29,7 +29,11 @@ export const BLOCKER = z.discriminatedUnion('id', [
   variant(['key-change-postponed'], { untilMs, leader: name.optional() }),
   variant(['key-change-awaits-member', 'key-change-awaits-final-log'], { origin: name }),
   variant(['rotation-paused'], { isKeyPaused: z.boolean(), pausedPlan: name.optional() }),
-  variant(['rotation-awaits-clients', 'rotation-awaits-signers'], { version, untilMs }),
+  variant(['rotation-awaits-clients', 'rotation-awaits-signers'], {
+    version,
+    untilMs,
+    goesOn: z.boolean().optional(),
+  }),
   variant(['rotation-awaits-confirmation', 'rotation-needs-confirmation'], {
     version,
     untilMs,

@@ -142,6 +142,7 @@ describe('a rotation', () => {
     await rotations.begin(asked);
     await pass(3 * HOUR - 1);
     expect(current()).toBe(1);
+    expect(rotations.of(KEY)?.blocker).toMatchObject({ id: 'rotation-awaits-clients', goesOn: true });
     await pass(15_000);
     expect(current()).toBe(2);
   });

@@ -77,6 +77,7 @@ export function awaitedConsumers(
     id: 'rotation-awaits-clients',
     version,
     untilMs,
+    ...(goesOn && { goesOn }),
     fact: what,
     advice: `; waiting until ${new Date(untilMs).toISOString()}, when the rotation ${goesOn ? 'continues' : 'stops'}; resuming does not end this wait, but ${lastmile`keys activate ${key}@${version} --reason '…'`} activates it now`,
   };

@@ -36,11 +36,11 @@ export function serveKeyRotations(
   services: RotationServices,
 ): void {
   const { rotations } = services;
-  const describe = (rotation: Rotation) =>
-    describeRotation({
-      ...rotation,
-      problem: rotation.problem || problemText(rotations.activationBlocker(rotation)),
-    });
+  const describe = (rotation: Rotation) => {
+    if (rotation.problem !== '') return describeRotation(rotation);
+    const blocker = rotations.activationBlocker(rotation);
+    return describeRotation({ ...rotation, blocker, problem: problemText(blocker) });
+  };
 
   serve('Admin', 'ListRotations', () => ({ rotations: rotations.list().map(describe) }));
 
@@ -136,7 +136,9 @@ export function describeRotation({
   plan,
   awaited,
   isOver,
+  blocker,
 }: Rotation) {
+  const goesOn = blocker?.id === 'rotation-awaits-clients' && blocker.goesOn;
   return {
     key,
     version,
@@ -148,5 +150,7 @@ export function describeRotation({
     reason,
     plan,
     awaited,
+    ...(blocker && problem !== '' && { problemId: blocker.id }),
+    ...(goesOn && { activatesBy: new Date(blocker.untilMs).toISOString() }),
   };
 }

@@ -5,6 +5,7 @@ import { commandName, lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { Rotation__Output } from '../../../proto/gen/lastmile/v1/Rotation.ts';
 import { KEY_GENERATION_SECONDS } from '../../../proto/methods.ts';
+import { formatTime } from '../../document/format.ts';
 import { CONTROL } from '../../runner/connections.ts';
 import { changeEach, EACH_OUTCOME } from '../../runner/each-subject.ts';
 import { commandsOf } from '../../runner/runner.ts';
@@ -107,10 +108,38 @@ function waitsFor({ key, paused, problem, awaited, plan, step }: Rotation__Outpu
   return step === 'queued' ? `its turn: ${lastmile`rotate status ${plan}`}` : problem || awaited;
 }
 
-/** A rotation with nothing to wait for has ended by the time that the broker responds. */
+/** Gives a healthy rotation one short line. `keys rotation show` has the rest. */
 function describeStarted(rotation: Rotation__Output | null): string {
-  if (rotation?.step !== '') return describe(rotation);
-  return `${printable(rotation.key)} was rotated, and its new version is active; ${lastmile`keys show ${rotation.key}`} shows its versions`;
+  if (rotation === null) return '';
+  const { step, version, problem, paused } = rotation;
+  const key = printable(rotation.key);
+  // A rotation with nothing to wait for has ended by the time that the broker responds.
+  if (step === '') return `${key} was rotated, and its new version is active`;
+  if (paused) return describe(rotation);
+  if (step === 'deactivate' && problem === '')
+    return `${key}@${version} has taken over; the previous version stays active for now`;
+  const when = step === 'activate' ? takeOverText(rotation) : undefined;
+  return when === undefined ? describe(rotation) : `${key}@${version} takes over ${when}`;
+}
+
+/** Returns undefined if the activation needs more than time and the workloads' own actions. */
+function takeOverText({
+  dueAt,
+  problem,
+  problemId,
+  awaited,
+  activatesBy,
+}: Rotation__Output): string | undefined {
+  if (awaited !== '') return undefined;
+  const due = formatTime(dueAt);
+  if (problem === '') return `at ${due} at the earliest`;
+  const isDue = Date.parse(dueAt) <= Date.now();
+  const earliest = isDue ? '' : `, not before ${due}`;
+  if (problemId === 'rotation-awaits-confirmation') return `once a workload has confirmed it${earliest}`;
+  if (problemId !== 'rotation-awaits-clients') return undefined;
+  if (activatesBy === '') return `once its clients have fetched it${earliest}`;
+  if (isDue) return `once its clients have fetched it, by ${formatTime(activatesBy)}`;
+  return `between ${due} and ${formatTime(activatesBy)}`;
 }
 
 function describe(rotation: Rotation__Output | null): string {

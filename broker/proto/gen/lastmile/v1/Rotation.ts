@@ -12,6 +12,8 @@ export interface Rotation {
   'reason'?: (string);
   'plan'?: (string);
   'awaited'?: (string);
+  'problemId'?: (string);
+  'activatesBy'?: (string);
 }
 
 export interface Rotation__Output {
@@ -25,4 +27,6 @@ export interface Rotation__Output {
   'reason': (string);
   'plan': (string);
   'awaited': (string);
+  'problemId': (string);
+  'activatesBy': (string);
 }
