@@ -20,6 +20,7 @@ import {
 import { sha256Text } from './algorithms.ts';
 import { fromRow, type KeyRestriction, keysNamedIn, storedSpec, withRestrictions } from './catalog-rows.ts';
 import { CompromisedKeys } from './compromised-keys.ts';
+import { currentVersion } from './current-version.ts';
 import { isCompromised, isInService, type KeyState } from './key-state.ts';
 
 export type Verification = 'always' | 'sampled' | 'never';
@@ -225,10 +226,7 @@ export class KeyCatalog {
     const versions = this.#byName.get(name);
     if (versions === undefined) return undefined;
     if (version !== 0) return versions.findLast((candidate) => candidate.version === version);
-    const newest = versions.findLast(({ state }) => state === 'active');
-    const has = ({ algorithms }: KeyVersion): boolean => algorithms.some((one) => one === algorithm);
-    if (newest === undefined || algorithm === '' || has(newest)) return newest;
-    return versions.findLast((one) => one.state === 'active' && has(one)) ?? newest;
+    return currentVersion(versions, algorithm);
   }
 
   /** Returns a version number never used under this name, even by versions that a state restore has lost. */

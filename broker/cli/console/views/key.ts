@@ -10,6 +10,7 @@ import type { Filter } from '../../../audit/query/filter.ts';
 import { LastmileError } from '../../../client/transport/errors.ts';
 import { lastmileLine } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import { currentText, currentVersion } from '../../../keys/current-version.ts';
 import type { GetAccessResponse__Output } from '../../../proto/gen/lastmile/v1/GetAccessResponse.ts';
 import type { KeyVersion__Output } from '../../../proto/gen/lastmile/v1/KeyVersion.ts';
 import { activity } from '../../document/activity.ts';
@@ -95,13 +96,16 @@ async function keyList(request: ViewRequest): Promise<Document> {
   const usage = new Map(used.map((row) => [row.name, row]));
   const names = [...new Set([...usage.keys(), ...versions.keys()])].filter(Boolean);
   const none = (key: string, decision: string): Link => countLink(0, { ...totals.requests, key, decision });
-  const Version = (name: string): Inline => {
-    const current = versions.get(name)?.find(({ state }) => state === 'active') ?? versions.get(name)?.at(-1);
-    return current ? [`v${current.version}, ${current.algorithms.join(', ')} `, stateBadge(current)] : '';
+  const currentOf = (name: string): Inline => {
+    const all = versions.get(name) ?? [];
+    const current = currentVersion(all);
+    if (current) return [`v${current.version}, ${current.algorithms.join(', ')} `, stateBadge(current)];
+    const newest = all.at(-1);
+    return newest ? [`none; v${newest.version} is `, stateBadge(newest)] : '';
   };
   const columns = {
     Key: (name: string) => keyLink(name),
-    ...(catalog && { Version }),
+    ...(catalog && { 'Current version': currentOf }),
     Uses: (name: string) => usage.get(name)?.uses ?? none(name, 'allow'),
     Denials: (name: string) => usage.get(name)?.denials ?? none(name, 'deny'),
     ...(totals.rejected > 0 && {
@@ -148,6 +152,7 @@ async function versionsOf({ client, log }: ViewRequest, name: string, allowed: F
   return part.table<KeyVersion__Output>(versions.toReversed(), 'The broker has no key with this name.', {
     Version: ({ version }) => `v${version}`,
     State: stateBadge,
+    Current: (version) => currentText(version, versions),
     Algorithms: ({ algorithms }) => algorithms.join(', '),
     Created: ({ createdAt }) => formatTime(createdAt),
     Origin: ({ provenance }) => provenance,

@@ -527,3 +527,13 @@ it("a key's page says when its requests or budgets are incomplete", async () => 
   answers['ListBudgets'] = { key: 'payments/jwt', counters: [], omitted: 7, isStale: true };
   expect(await text(DETAILS[1])).toMatch(/Only the latest 20.*database is unreachable.*7 more counters/s);
 });
+
+it.each([
+  [['active', 'active', 'pre-activation'], 'v2, ES256'],
+  [['active, frozen', 'suspended, frozen'], 'v1, ES256'],
+  [['deactivated', 'compromised'], 'none; v2 is'],
+])('lists the current version of a key whose versions are %j', async (states, shown) => {
+  const keys = states.map((state, i) => ({ key: 'a/k', version: i + 1, state, algorithms: ['ES256'] }));
+  answers['ListKeyVersions'] = { keys };
+  expect(await text('/key')).toContain(shown);
+});

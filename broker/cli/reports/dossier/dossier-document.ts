@@ -4,6 +4,7 @@ import { messagesOf } from '../../../audit/history/verdict.ts';
 import { performedText } from '../../../audit/query/rejections.ts';
 import { commandName, lastmileLine } from '../../../common/command-hint.ts';
 import type { Span } from '../../../incident/impact/report.ts';
+import { currentText } from '../../../keys/current-version.ts';
 import { code, joined, notice, paragraph } from '../../document/builders.ts';
 import type { Block, Document, Inline, Stat } from '../../document/document.ts';
 import { formatCount, formatTime } from '../../document/format.ts';
@@ -169,6 +170,7 @@ function versionFields(dossier: Dossier, version: KeyFacts['versions'][number]):
   ]);
   return part.fields({
     State: [version.state, destroyAt && `, to be destroyed after ${formatTime(destroyAt, 'second')}`],
+    Current: currentText(version, dossier.versions),
     Origin: ORIGINS[provenance] ?? provenance,
     Added: creation
       ? [when(creation), ' by ', actor(creation)]
