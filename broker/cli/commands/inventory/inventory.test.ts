@@ -1,6 +1,7 @@
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
 import { isKeyName } from '../../../../policy/names/key-name.ts';
 import { CommandLine } from '../../../../test/fakes/command-line.ts';
+import { refusal } from '../../../../test/fakes/fake-broker.ts';
 import { planAdoption } from './adoption-plan.ts';
 import { cbomOf } from './cbom.ts';
 import type { InventoryObject } from './token-inventory.ts';
@@ -127,6 +128,43 @@ describe('lastmile inventory', () => {
     shell.answers('ImportKey', {});
     expect(await changed('--dry-run')).toBe(false);
     expect(await changed('--yes')).toBe(true);
+  });
+
+  it('fits 3,000 versions on one screen, with a line for each key, and keeps every row for --details and pipes', async () => {
+    const versions = Array.from({ length: 3000 }, (_, i) => ({
+      key: `app/k${Math.floor(i / 10)}`,
+      version: (i % 10) + 1,
+      state: 'active',
+    }));
+    const objects = versions.map((one, i) => rsa({ ...one, ckaId: `a${i}`, label: one.key }));
+    shell.answers('ListTokenObjects', { objects: [...objects, rsa({ flags: ['extractable'] })] });
+    shell.answers('ListKeyVersions', {
+      keys: [...versions, { key: 'app/k1', version: 11, state: 'active' }],
+    });
+    const { out } = await shell.run(['inventory'], { isTTY: true });
+    const lines = out.trimEnd().split('\n');
+    expect(lines[0]).toBe('Conclusion: Found 301 keys: 300 managed and 1 unmanaged.');
+    expect(lines.length).toBeLessThanOrEqual(36);
+    expect(lines.filter((line) => line.length > 100)).toEqual([]);
+    expect(out).toContain('lastmile inventory --adopt --dry-run');
+    expect(out).toContain('old: RSA-2048 private-key on a, MAY BE COPIED');
+    expect(out).toContain('app/k0: current version 10, RSA-2048 on a, no logged use');
+    expect(out).toContain('app/k1: current version 11, not in this listing');
+    const piped = (await shell.run(['inventory'])).out;
+    expect(piped.match(/^a +private-key/gm)).toHaveLength(3001);
+    expect((await shell.run(['inventory', '--details'], { isTTY: true })).out).toBe(piped);
+  });
+
+  it('concludes nothing on a terminal from a partial history or an unreadable catalog', async () => {
+    shell.answers('ListTokenObjects', { objects: [rsa({ key: 'app/k', version: 1 })] });
+    shell.answers('Count', { scoped: true });
+    shell.broker.answers.set('ListKeyVersions', () => {
+      throw refusal('POLICY_DENIED', 'no');
+    });
+    const { code, out } = await shell.run(['inventory'], { isTTY: true });
+    expect(code).toBe(5);
+    expect(out).toMatch(/^INCOMPLETE.*app\/k: current version unknown, RSA-2048 on a, use unknown/s);
+    expect(out).not.toContain('no use');
   });
 
   it('reads every page, and counts a key pair once', async () => {

@@ -5,6 +5,7 @@ import { isKeyName, isReservedKeyName } from '../../../../policy/names/key-name.
 import { acceptAdvice } from '../../../audit/history/gap-advice.ts';
 import { unreadGaps } from '../../../audit/history/verdict.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
+import { LastmileError } from '../../../client/transport/errors.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { collect } from '../../input/arguments.ts';
 import { writeOutput } from '../../input/files.ts';
@@ -20,6 +21,7 @@ import type { FlagsOf } from '../../shared/options.ts';
 import { json, table, write } from '../../shared/output.ts';
 import { type AdoptionPlan, MAX_PREFIX_LENGTH, planAdoption } from './adoption-plan.ts';
 import { cbomOf } from './cbom.ts';
+import { inventoryScreen } from './inventory-screen.ts';
 import { addUses, type Inventory, readInventory, summarise } from './token-inventory.ts';
 
 const OPTIONS = {
@@ -47,7 +49,7 @@ interface Adoption extends AdoptionPlan {
 }
 
 type Result = { readonly inventory: Inventory } & (
-  | { readonly kind: 'listing'; readonly isComplete: boolean }
+  | { readonly kind: 'listing'; readonly isComplete: boolean; readonly client: ControlClient }
   | { readonly kind: 'adoption'; readonly adoption: Adoption }
   | { readonly kind: 'cbom' }
 );
@@ -77,7 +79,7 @@ export function addInventory(program: Command, context: CliContext): void {
       if (flags.cbom !== undefined)
         await writeOutput(context, flags.cbom, [Buffer.from(json(cbomOf(inventory)))]);
       if (flags.cbom === '-') return { kind: 'cbom', inventory };
-      return { kind: 'listing', inventory, isComplete };
+      return { kind: 'listing', inventory, isComplete, client };
     },
     json(result) {
       if (result.kind === 'cbom') return undefined;
@@ -85,6 +87,15 @@ export function addInventory(program: Command, context: CliContext): void {
       return { ...result.inventory, summary: summarise(result.inventory) };
     },
     text: (result) => (result.kind === 'listing' ? listingText(result.inventory, result.isComplete) : ''),
+    async brief(result, { flags }) {
+      if (result.kind !== 'listing') return '';
+      const { inventory, isComplete, client } = result;
+      return inventoryScreen(inventory, {
+        isComplete,
+        catalog: await catalogOf(client),
+        selected: flags.token,
+      });
+    },
     verdict(result) {
       if (result.kind === 'adoption') requireAdopted(result.adoption);
       const { omissions, gaps, tokens } = result.inventory;
@@ -100,6 +111,16 @@ function keyPrefix(text: string): string {
   throw new InvalidArgumentError(
     `Give a key name of at most ${MAX_PREFIX_LENGTH} characters outside \`lastmile\`, such as legacy.`,
   );
+}
+
+/** A key's current version may be on a token that was not listed. The inventory itself needs no catalog. */
+async function catalogOf(client: ControlClient) {
+  try {
+    return (await client.admin('ListKeyVersions', {})).keys;
+  } catch (error) {
+    if (error instanceof LastmileError) return [];
+    throw error;
+  }
 }
 
 function listingText(inventory: Inventory, isComplete: boolean): string {

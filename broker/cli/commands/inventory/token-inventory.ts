@@ -126,12 +126,16 @@ export async function addUses(
 }
 
 /** A key pair counts once on each token that holds it. A public key object counts only if it has no private key. */
-export function summarise({ objects }: Inventory): Readonly<Record<SummaryField, number>> {
+export function keyObjects(objects: readonly InventoryObject[]): InventoryObject[] {
   const idOf = ({ token, ckaId }: InventoryObject): string => `${token} ${ckaId}`;
   const pairs = new Set(objects.filter(({ kind }) => kind === 'private-key').map(idOf));
-  const keys = objects.filter((one) =>
+  return objects.filter((one) =>
     one.kind === 'public-key' ? !pairs.has(idOf(one)) : one.kind !== 'certificate',
   );
+}
+
+export function summarise({ objects }: Inventory): Readonly<Record<SummaryField, number>> {
+  const keys = keyObjects(objects);
   return {
     keys: keys.length,
     managed: keys.filter(({ key }) => key !== '').length,
