@@ -124,6 +124,7 @@ describe('help', async () => {
       'keys show',
       'keys consumers',
       'keys dossier',
+      'keys unused',
       'keys create',
       'keys import',
       'keys pool fill',

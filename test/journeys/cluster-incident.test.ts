@@ -26,6 +26,7 @@ const READS = [
   'incident report INC-7',
   'keys dossier web/jwt',
   'keys uses web/jwt@1',
+  'keys unused',
   'inventory',
 ];
 const opened = new AsyncDisposableStack();

@@ -38,8 +38,8 @@ describe('keys', () => {
   it('list prints an aligned table', async () => {
     shell.answers('ListKeyVersions', { keys: [KEY] });
     expect((await shell.run(['keys', 'list'])).out).toBe(
-      'KEY           VERSION  PURPOSE  ALGORITHMS  STATE   REPLICAS  TOKENS                    PROVENANCE\n' +
-        'payments/jwt  1        sign     ES256       active  1/3       a, b (away), 91aa (gone)  replicated\n',
+      'KEY           VERSION  PURPOSE  ALGORITHMS  STATE   REPLICAS  TOKENS                    PROVENANCE  CURRENT\n' +
+        'payments/jwt  1        sign     ES256       active  1/3       a, b (away), 91aa (gone)  replicated  yes\n',
     );
     expect(JSON.parse((await shell.run(['keys', 'list', '--json'])).out)).toMatchObject([KEY]);
   });
@@ -173,9 +173,7 @@ describe('keys', () => {
     };
     shell.answers('RotateKey', { rotation, log: LOG });
     const rotate = await shell.run(['keys', 'rotate', 'app/a', '--reason', 'old', '--keep', '7d']);
-    expect(rotate.out).toBe(
-      'app/a: version 2 is published but not active; it will be activated no earlier than 2026-12-24T08:00:00.000Z\n',
-    );
+    expect(rotate.out).toBe('app/a@2 takes over at 2026-12-24 08:00 UTC at the earliest\n');
     expect(shell.seen).toMatchObject({ key: 'app/a', reason: 'old', keepSeconds: 604_800, noWait: false });
     expect(shell.seen).not.toHaveProperty('_overlapSeconds');
     await shell.run(['keys', 'rotate', 'app/a', '--reason', 'old', '--keep', '0s', '--overlap', '0']);

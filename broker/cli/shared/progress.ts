@@ -49,6 +49,7 @@ const ACTIVITIES: Readonly<Record<string, string>> = {
   'keys import': 'Waiting for the token',
   'keys rotation resume': 'Running the due steps',
   'keys dossier': 'Compiling the dossier',
+  'keys unused': 'Searching the audit log',
   'policy simulate': 'Replaying requests',
   'policy suggest': 'Reading requests',
   're-encrypt': 'Re-encrypting',

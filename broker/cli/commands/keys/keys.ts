@@ -3,6 +3,7 @@
 import type { Command } from 'commander';
 import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import { currentText, currentVersion } from '../../../keys/current-version.ts';
 import type { ImportKeyRequest } from '../../../proto/gen/lastmile/v1/ImportKeyRequest.ts';
 import type { KeyVersion__Output } from '../../../proto/gen/lastmile/v1/KeyVersion.ts';
 import type { Replica__Output } from '../../../proto/gen/lastmile/v1/Replica.ts';
@@ -77,7 +78,7 @@ type ImportFlags = FlagsOf<typeof IMPORT_OPTIONS>;
 const MAX_WRAPPED_BYTES = 64 * 1024;
 
 const HELP_GROUPS: HelpGroups = {
-  'Inspect:': ['list', 'mine', 'watch', 'show', 'consumers', 'dossier', 'uses'],
+  'Inspect:': ['list', 'mine', 'watch', 'show', 'consumers', 'dossier', 'uses', 'unused'],
   'Create and import:': ['create', 'import', 'pool'],
   'Rotate:': ['rotate', 'rotation', 'prepare', 'confirm', 'activate', 'csr'],
   'Respond to an incident:': ['suspend', 'resume', 'compromise'],
@@ -101,6 +102,7 @@ const SUBCOMMANDS: readonly Subcommands[] = [
   [['show'], async () => addShow],
   [['consumers'], async () => (await import('./key-consumers.ts')).addKeyConsumers],
   [['dossier'], async () => (await import('./key-dossier.ts')).addKeyDossier],
+  [['unused'], async () => (await import('./unused/command.ts')).addKeyUnused],
   [['create'], async () => addCreate],
   [['import'], async () => addImport],
   [['pool'], async () => (await import('./key-pool.ts')).addKeyPool],
@@ -131,6 +133,13 @@ function addList(keys: Command, context: CliContext): void {
     examples: ['lastmile keys list'],
     connection: CONTROL,
     run: async (client) => (await client.admin('ListKeyVersions', {})).keys,
+    json(versions) {
+      const current = new Set(
+        [...Map.groupBy(versions, ({ key }) => key).values()].map((same) => currentVersion(same)),
+      );
+      // Parsed again, because a protobuf message has its own `toJSON`.
+      return versions.map((one) => ({ ...JSON.parse(JSON.stringify(one)), current: current.has(one) }));
+    },
     text: keyTable,
   });
 }
@@ -164,9 +173,14 @@ function addShow(keys: Command, context: CliContext): void {
     examples: ['lastmile keys show payments/jwt'],
     connection: CONTROL,
     run: (client, { args }) => client.admin('GetKey', args),
-    json: ({ versions, rotationSchedule }) => versions.map((version) => ({ ...version, rotationSchedule })),
+    json: ({ versions, rotationSchedule }) =>
+      versions.map((version) => ({
+        ...version,
+        current: version === currentVersion(versions),
+        rotationSchedule,
+      })),
     text({ versions, rotationSchedule }, { args }) {
-      const sections = versions.map(keyText);
+      const sections = versions.map((one) => keyText(one, currentText(one, versions)));
       if (rotationSchedule) sections.push(scheduleText(args.key, rotationSchedule));
       return sections.join('\n');
     },
@@ -204,7 +218,7 @@ function addCreate(keys: Command, context: CliContext): void {
         await write(context.stderr, severalKeysNote(created));
       return { ...result, versions, log, changed: log !== null };
     },
-    text: ({ versions }) => versions.map(keyText).join('\n'),
+    text: ({ versions }) => versions.map((one) => keyText(one)).join('\n'),
   });
 }
 
@@ -327,8 +341,9 @@ async function importSource(
 }
 
 function keyTable(versions: readonly KeyVersion__Output[]): string {
+  const byKey = Map.groupBy(versions, ({ key }) => key);
   return table(
-    ['KEY', 'VERSION', 'PURPOSE', 'ALGORITHMS', 'STATE', 'REPLICAS', 'TOKENS', 'PROVENANCE'],
+    ['KEY', 'VERSION', 'PURPOSE', 'ALGORITHMS', 'STATE', 'REPLICAS', 'TOKENS', 'PROVENANCE', 'CURRENT'],
     versions.map((v) => [
       v.key,
       v.version,
@@ -342,6 +357,7 @@ function keyTable(versions: readonly KeyVersion__Output[]): string {
         .map(replicaCell)
         .join(', '),
       v.provenance,
+      currentText(v, byKey.get(v.key) ?? []),
     ]),
   );
 }
@@ -363,7 +379,7 @@ function holdText({ key, version, destroyAt, destroyHeld }: KeyVersion__Output):
   return `${destroyHeld}; ${lastmile`keys resume ${key}@${version} --reason '…'`} cancels the destruction`;
 }
 
-function keyText(v: KeyVersion__Output | null | undefined): string {
+function keyText(v: KeyVersion__Output | null | undefined, current = ''): string {
   if (!v) return '';
   const live = v.replicas.filter(({ state }) => state === 'live').length;
   const text = fields([
@@ -372,6 +388,7 @@ function keyText(v: KeyVersion__Output | null | undefined): string {
     ['purpose', v.purpose],
     ['algorithms', v.algorithms.join(', ')],
     ['state', stateText(v)],
+    ['current', current],
     ['created', v.createdAt],
     ['provenance', v.provenance],
     ['once extractable', v.onceExtractable ? 'yes: a copy may exist outside the token' : ''],
