@@ -73,8 +73,9 @@ export function addInventory(program: Command, context: CliContext): void {
       if (client === undefined) throw new TypeError('the first log of an inventory must be a broker');
       // The broker that adopts a key must reach its token.
       const inventory = await readInventory(client, flags.token, flags.adopt ? [] : peers);
-      if (flags.adopt)
+      if (flags.adopt) {
         return { kind: 'adoption', inventory, adoption: await adopt(client, inventory, input) };
+      }
       const { isComplete } = await addUses(history, inventory);
       if (flags.cbom !== undefined)
         await writeOutput(context, flags.cbom, [Buffer.from(json(cbomOf(inventory)))]);

@@ -116,8 +116,9 @@ function describeStarted(rotation: Rotation__Output | null): string {
   // A rotation with nothing to wait for has ended by the time that the broker responds.
   if (step === '') return `${key} was rotated, and its new version is active`;
   if (paused) return describe(rotation);
-  if (step === 'deactivate' && problem === '')
+  if (step === 'deactivate' && problem === '') {
     return `${key}@${version} has taken over; the previous version stays active for now`;
+  }
   const when = step === 'activate' ? takeOverText(rotation) : undefined;
   return when === undefined ? describe(rotation) : `${key}@${version} takes over ${when}`;
 }

@@ -47,12 +47,14 @@ async function* changesIn(
   let known: ReadonlyMap<string, WatchedKey> | undefined;
   for await (const { keys, leftOff: count } of updates) {
     // The stream may never end, so this cannot wait for the runner.
-    if (count > 0)
+    if (count > 0) {
       await write(stderr, omissionLines([{ what: 'more keys', count, advice: 'name them to watch them' }]));
+    }
     const now = new Map(keys.map((key) => [key.key, key]));
     const missing = known === undefined ? names.filter((name) => !now.has(name)) : [];
-    for (const name of missing)
+    for (const name of missing) {
       await write(stderr, `${printable(name)}: no such key is available to you yet\n`);
+    }
     yield compare(known ?? new Map(), now);
     known = now;
   }

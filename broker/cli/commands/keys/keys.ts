@@ -214,8 +214,9 @@ function addCreate(keys: Command, context: CliContext): void {
       if (log === null)
         await write(context.stderr, `note: ${printable(key)} exists already, and is unchanged\n`);
       const [created] = versions;
-      if (created !== undefined && created.publicKeys > 1)
+      if (created !== undefined && created.publicKeys > 1) {
         await write(context.stderr, severalKeysNote(created));
+      }
       return { ...result, versions, log, changed: log !== null };
     },
     text: ({ versions }) => versions.map((one) => keyText(one)).join('\n'),
