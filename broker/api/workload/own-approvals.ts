@@ -5,10 +5,10 @@ import type { ApprovalView } from '../../approvals/views/approval-view.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { CallerValidator } from '../../identity/caller-validator.ts';
 import { actorOf, isRequester, jobOf } from '../../keyuse/withdrawal.ts';
+import { MAX_OWN_APPROVALS } from '../../proto/list-limits.ts';
 import type { KeyUseHandlers } from '../wire/handler.ts';
 import { methodCodec } from '../wire/messages.ts';
 
-const MAX_LISTED = 1000;
 const NOT_YOURS = 'the approval request does not exist, or belongs to another workload or run';
 
 export function ownApprovalHandlers(
@@ -21,7 +21,7 @@ export function ownApprovalHandlers(
     ListOwnApprovals: async (caller, call, payload) => {
       listCodec.decode(payload);
       await callerValidator.identify(caller, call, 'Approvals.List');
-      const views = await approvals.list((act) => isRequester(caller, act), { limit: MAX_LISTED });
+      const views = await approvals.list((act) => isRequester(caller, act), { limit: MAX_OWN_APPROVALS });
       // The caller may have been frozen meanwhile.
       await callerValidator.identify(caller, call, 'Approvals.List');
       return listCodec.encode({ approvals: views.map(summaryOf) });
