@@ -2,72 +2,72 @@
 
 import type { Command } from 'commander';
 import { parseDuration } from '../../../../policy/names/duration.ts';
-import type { ExpectFindingsRequest } from '../../../proto/gen/lastmile/v1/ExpectFindingsRequest.ts';
+import type { ExpectFindingsResponse__Output as PatternChange } from '../../../proto/gen/lastmile/v1/ExpectFindingsResponse.ts';
 import { positiveInteger } from '../../input/arguments.ts';
 import { absoluteTime } from '../../input/time.ts';
-import { withCluster } from '../../investigation/query/cluster.ts';
-import { type ConnectionFlags, withConnection } from '../../shared/connection.ts';
+import { CLUSTER } from '../../investigation/query/cluster.ts';
+import { commandsOf, type Input } from '../../runner/runner.ts';
 import type { CliContext } from '../../shared/context.ts';
-import { json, printable, write } from '../../shared/output.ts';
+import { printable, write } from '../../shared/output.ts';
 
-type Flags = ConnectionFlags & { readonly reason: string };
-
-export function addExpectedFindings(findings: Command, context: CliContext): void {
-  async function send(flags: Flags, request: ExpectFindingsRequest): Promise<void> {
-    const { id, until, log, pendingOrigins } = await withCluster(context, flags, ({ client }) =>
-      client.admin('ExpectFindings', { ...request, reason: flags.reason }),
-    );
-    const text = `${id} ${request.end ? 'has ended' : `is active until ${until}`}; log entry ${log?.leafIndex}`;
-    await write(
-      context.stdout,
-      flags.json === true ? json({ id, until, log, pendingOrigins }) : `${printable(text)}\n`,
-    );
-    for (const origin of pendingOrigins)
+const PATTERN_CHANGE = {
+  json: ({ id, until, log, pendingOrigins }: PatternChange): object => ({ id, until, log, pendingOrigins }),
+  async verdict({ pendingOrigins }: PatternChange, { context }: Input): Promise<void> {
+    for (const origin of pendingOrigins) {
       await write(
         context.stderr,
         `warning: ${printable(origin)} has not confirmed this; it follows once it is reachable and upgraded\n`,
       );
-  }
+    }
+  },
+};
 
-  const expect = findings
-    .command('expect')
-    .description(
+export function addExpectedFindings(findings: Command, context: CliContext): void {
+  const add = commandsOf(findings, context);
+  add('expect', {
+    description:
       'Mark a pattern as expected: its findings are listed, but neither notify nor freeze. For operators.',
-    )
-    .argument('<signal...>', 'any signals but canary')
-    .requiredOption(
-      '--workload <pattern>',
-      'SPIFFE ID or pattern, as in the policy (repeatable)',
-      (text: string, earlier: string[] = []) => [...earlier, text],
-    )
-    .requiredOption(
-      '--max <n>',
-      'requests in one burst, or new values and workloads in 24 hours',
-      positiveInteger,
-    )
-    .requiredOption(
-      '--until <time>',
-      'expiry within 400 days: a date, a time or a duration such as 90d',
-      expiry,
-    )
-    .requiredOption('--reason <text>', 'explanation, recorded in the audit log')
-    .addHelpText(
-      'after',
-      '\nExample:\n  lastmile findings expect new-network --workload spiffe://example.org/ci --max 200 --until 90d --reason CHG-12\n',
-    )
-    .action((signals: string[], flags: Flags & { workload: string[]; max: number; until: string }) =>
-      send(flags, { signals, workloads: flags.workload, max: flags.max, until: flags.until }),
-    );
-  withConnection(expect, context);
+    arguments: { '<signal...>': 'any signals but canary' },
+    options: {
+      '--workload <pattern>': {
+        help: 'SPIFFE ID or pattern, as in the policy (repeatable)',
+        parse: (text: string, earlier: string[] = []) => [...earlier, text],
+        required: true,
+      },
+      '--max <n>': {
+        help: 'requests in one burst, or new values and workloads in 24 hours',
+        parse: positiveInteger,
+        required: true,
+      },
+      '--until <time>': {
+        help: 'expiry within 400 days: a date, a time or a duration such as 90d',
+        parse: expiry,
+        required: true,
+      },
+      '--reason <text>': { help: 'explanation, recorded in the audit log', required: true },
+    },
+    examples: [
+      'lastmile findings expect new-network --workload spiffe://example.org/ci --max 200 --until 90d --reason CHG-12',
+    ],
+    connection: CLUSTER,
+    run: ({ client }, { args, flags: { workload: workloads, max, until, reason } }) =>
+      client.admin('ExpectFindings', { signals: [...args.signal], workloads, max, until, reason }),
+    text: ({ id, until, log }) =>
+      `${printable(id)} is active until ${printable(until)}; log entry ${log?.leafIndex}\n`,
+    ...PATTERN_CHANGE,
+  });
 
-  const end = findings
-    .command('unexpect')
-    .description('End an expected pattern before it expires. For operators.')
-    .argument('<id>', 'id of the pattern, from `findings list`')
-    .requiredOption('--reason <text>', 'explanation, recorded in the audit log')
-    .addHelpText('after', '\nExample:\n  lastmile findings unexpect expected-0123456789ab --reason CHG-13\n')
-    .action((id: string, flags: Flags) => send(flags, { end: id }));
-  withConnection(end, context);
+  add('unexpect', {
+    description: 'End an expected pattern before it expires. For operators.',
+    arguments: { '<id>': 'id of the pattern, from `findings list`' },
+    options: { '--reason <text>': { help: 'explanation, recorded in the audit log', required: true } },
+    examples: ['lastmile findings unexpect expected-0123456789ab --reason CHG-13'],
+    connection: CLUSTER,
+    run: ({ client }, { args, flags: { reason } }) =>
+      client.admin('ExpectFindings', { end: args.id, reason }),
+    text: ({ id, log }) => `${printable(id)} has ended; log entry ${log?.leafIndex}\n`,
+    ...PATTERN_CHANGE,
+  });
 }
 
 function expiry(text: string): string {

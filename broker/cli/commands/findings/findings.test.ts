@@ -70,3 +70,12 @@ test.each([true, false])(
     expect(normal.includes('lastmile unfreeze workload w')).toBe(frozen);
   },
 );
+
+test('`findings show` counts the occurrences for which it cites no entry', async () => {
+  shell.answers('Query', {});
+  const seen = (count: number) => ({ findings: [{ id: 'canary-1', count, leaves: [1, 2] }] });
+  expect((await run(['show', 'canary-1'], seen(2))).out).not.toContain('not included');
+  expect((await run(['show', 'canary-1'], seen(30))).out).toContain('not included: further occurrences (28)');
+  const { out } = await run(['show', 'canary-1', '--json'], seen(30));
+  expect(JSON.parse(out)).toMatchObject({ id: 'canary-1', omissions: [{ count: 28 }] });
+});

@@ -2,60 +2,56 @@
 
 import type { Command } from 'commander';
 import { firstEntries } from '../../../audit/query/queries.ts';
-import { lastmile, lastmileLine } from '../../../common/command-hint.ts';
+import { commandName, lastmile, lastmileLine } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { severityOf } from '../../../incident/anomaly/severity.ts';
 import type { AnomalyFinding__Output } from '../../../proto/gen/lastmile/v1/AnomalyFinding.ts';
 import type { ListFindingsResponse__Output } from '../../../proto/gen/lastmile/v1/ListFindingsResponse.ts';
 import { patternText, responseText, severityText } from '../../document/finding-text.ts';
 import { brokerQueries } from '../../investigation/query/broker-queries.ts';
-import { withCluster } from '../../investigation/query/cluster.ts';
+import { CLUSTER } from '../../investigation/query/cluster.ts';
 import type { Broker } from '../../investigation/query/cluster-client.ts';
-import { type ConnectionFlags, withConnection } from '../../shared/connection.ts';
+import { commandsOf } from '../../runner/runner.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { isDenial } from '../../shared/denied-request.ts';
 import { paragraph, wrappedFields } from '../../shared/layout.ts';
-import { json, printable, write } from '../../shared/output.ts';
+import { json, printable } from '../../shared/output.ts';
 import { addExpectedFindings } from './expected-findings.ts';
 
 export function addFindings(program: Command, context: CliContext): void {
   const findings = program.command('findings').description('Review the anomalies that the broker detected.');
 
-  const list = findings
-    .command('list')
-    .description(
+  const add = commandsOf(findings, context);
+  add('list', {
+    description:
       'List open findings, newest first, and expected patterns. Exit code 5 if findings may be missing, as when a broker of the cluster was not read. For auditors and operators.',
-    )
-    .option('--workload <id>', 'only findings about this SPIFFE ID')
-    .option('--all', 'include acknowledged and expected findings')
-    .addHelpText('after', '\nExample:\n  lastmile findings list --all\n')
-    .action(async (flags: ConnectionFlags & { readonly workload?: string; readonly all?: boolean }) => {
-      const request = { workload: flags.workload ?? '', includeAcknowledged: flags.all === true };
-      const answer = await withCluster(context, flags, ({ client }) => client.audit('ListFindings', request));
+    options: {
+      '--workload <id>': 'only findings about this SPIFFE ID',
+      '--all': 'include acknowledged and expected findings',
+    },
+    examples: ['lastmile findings list --all'],
+    connection: CLUSTER,
+    run: ({ client }, { flags: { workload = '', all = false } }) =>
+      client.audit('ListFindings', { workload, includeAcknowledged: all }),
+    json: withLists,
+    text(answer, { flags }) {
       const none = noneText(answer, flags.all === true ? 'findings' : 'open findings');
-      const text = `${answer.findings.map(summary).join('\n') || none}\n${wrapped(coverage(answer))}`;
-      await write(context.stdout, flags.json === true ? json(withLists(answer)) : text);
-      requireComplete(answer);
-    });
-  withConnection(list, context);
+      return `${answer.findings.map(summary).join('\n') || none}\n${wrapped(coverage(answer))}`;
+    },
+    verdict: (answer) => requireComplete(answer),
+  });
 
-  const show = findings
-    .command('show')
-    .description('Show one finding, with its entries and the next steps. For auditors and operators.')
-    .argument('<id>', 'id of the finding')
-    .addHelpText('after', '\nExample:\n  lastmile findings show canary-1234\n')
-    .action(async (id: string, flags: ConnectionFlags) => {
-      if (!/^[a-z-]+-\d+(?:@.+)?$/.test(id))
-        throw new CliError(EXIT.usage, 'a finding id looks like canary-1234');
-      const { answer, entries, address } = await withCluster(context, flags, async ({ client, brokers }) => {
-        const answer = await client.audit('ListFindings', { id });
-        const holder = brokers.find(({ origin }) => origin === answer.origin) ?? brokers[0]!;
-        return {
-          answer,
-          entries: await citedEntries(holder, answer.findings[0]?.leaves ?? []),
-          address: brokers.length > 1 ? holder.address : undefined,
-        };
-      });
+  add('show', {
+    description: 'Show one finding, with its entries and the next steps. For auditors and operators.',
+    arguments: { '<id>': 'id of the finding' },
+    examples: ['lastmile findings show canary-1234'],
+    connection: CLUSTER,
+    prepare({ args: { id } }) {
+      if (/^[a-z-]+-\d+(?:@.+)?$/.test(id)) return;
+      throw new CliError(EXIT.usage, 'a finding id looks like canary-1234');
+    },
+    async run({ client, brokers }, { args: { id } }) {
+      const answer = await client.audit('ListFindings', { id });
       const [finding] = answer.findings;
       if (finding === undefined) {
         requireComplete(answer, `${id} was not found, but findings may be missing`);
@@ -63,43 +59,42 @@ export function addFindings(program: Command, context: CliContext): void {
           advice: `list the findings with ${lastmile`findings list --all`}`,
         });
       }
-      await write(
-        context.stdout,
-        flags.json === true
-          ? json({ ...JSON.parse(json(finding)), entries })
-          : details(finding, answer.origin, entries, address),
-      );
-    });
-  withConnection(show, context);
-
-  const acknowledge = findings
-    .command('acknowledge')
-    .description('Close findings. They stay in the audit log, and no freeze is lifted. For operators.')
-    .argument('<id...>', 'ids of the findings')
-    .requiredOption('--reason <text>', 'explanation, recorded in the audit log')
-    .option('--misuse', 'do not learn the behaviour as normal, and report it again')
-    .addHelpText(
-      'after',
-      '\nExample:\n  lastmile findings acknowledge first-use-1234 --reason "planned, CHG-12"\n',
-    )
-    .action(
-      async (
-        ids: string[],
-        flags: ConnectionFlags & { readonly reason: string; readonly misuse?: boolean },
-      ) => {
-        const answer = await withCluster(context, flags, ({ client }) =>
-          client.admin('AcknowledgeAnomalies', { ids, reason: flags.reason, misuse: flags.misuse === true }),
-        );
-        const closed =
-          answer.ids.length === 0 ? 'already acknowledged' : `acknowledged ${answer.ids.join(', ')}`;
-        const text = wrapped([
-          `${closed}; log entry ${answer.log?.leafIndex}`,
-          ...answer.frozenWorkloads.map((id) => `${id} is still frozen: see ${lastmile`freezes`}`),
-        ]);
-        await write(context.stdout, flags.json === true ? json(answer) : text);
+      const holder = brokers.find(({ origin }) => origin === answer.origin) ?? brokers[0]!;
+      const entries = await citedEntries(holder, finding.leaves);
+      const address = brokers.length > 1 ? holder.address : undefined;
+      return { finding, origin: answer.origin, entries, address };
+    },
+    json: ({ finding, entries }) => ({ ...JSON.parse(json(finding)), entries }),
+    text: ({ finding, origin, entries, address }) => details(finding, origin, entries, address),
+    omissions: ({ finding: { count, leaves } }) => [
+      {
+        what: 'further occurrences',
+        count: Math.max(0, count - leaves.length),
+        advice: `search for them with ${commandName('audit query')}`,
       },
-    );
-  withConnection(acknowledge, context);
+    ],
+  });
+
+  add('acknowledge', {
+    description: 'Close findings. They stay in the audit log, and no freeze is lifted. For operators.',
+    arguments: { '<id...>': 'ids of the findings' },
+    options: {
+      '--reason <text>': { help: 'explanation, recorded in the audit log', required: true },
+      '--misuse': 'do not learn the behaviour as normal, and report it again',
+    },
+    examples: ['lastmile findings acknowledge first-use-1234 --reason "planned, CHG-12"'],
+    connection: CLUSTER,
+    run: ({ client }, { args, flags: { reason, misuse = false } }) =>
+      client.admin('AcknowledgeAnomalies', { ids: [...args.id], reason, misuse }),
+    text(answer) {
+      const closed =
+        answer.ids.length === 0 ? 'already acknowledged' : `acknowledged ${answer.ids.join(', ')}`;
+      return wrapped([
+        `${closed}; log entry ${answer.log?.leafIndex}`,
+        ...answer.frozenWorkloads.map((id) => `${id} is still frozen: see ${lastmile`freezes`}`),
+      ]);
+    },
+  });
   addExpectedFindings(findings, context);
 }
 

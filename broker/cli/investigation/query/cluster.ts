@@ -1,11 +1,13 @@
 /** Connects to the brokers in a client profile's `controls` and to their peers, so that one read covers the cluster. */
 
 import { messageOf } from '../../../common/unknown.ts';
+import type { Connection } from '../../runner/connections.ts';
 import {
   asOperator,
   type ConnectionFlags,
   listedBrokers,
   openControlClient,
+  withConnection,
   withControlClient,
 } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
@@ -19,6 +21,12 @@ export interface Cluster {
   readonly missing: readonly string[];
   readonly client: ClusterClient;
 }
+
+/** For a command that asks every member, but searches no history. */
+export const CLUSTER: Connection<ConnectionFlags, Cluster> = {
+  addOptions: withConnection,
+  open: (context, flags, use) => withCluster(context, flags, use),
+};
 
 /** @throws the first broker's error if none responds */
 export function withCluster<T>(
