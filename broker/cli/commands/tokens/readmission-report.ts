@@ -7,6 +7,7 @@ import { type KeyState, stateNeedsToken } from '../../../keys/key-state.ts';
 import type { GetReadmissionResponse__Output } from '../../../proto/gen/lastmile/v1/GetReadmissionResponse.ts';
 import type { MissingVersion__Output as Missing } from '../../../proto/gen/lastmile/v1/MissingVersion.ts';
 import type { Rotation__Output } from '../../../proto/gen/lastmile/v1/Rotation.ts';
+import type { CliContext } from '../../shared/context.ts';
 
 export interface Outcome extends GetReadmissionResponse__Output {
   readonly token: string;
@@ -48,7 +49,12 @@ function groupOfActive(one: Missing, short: readonly Missing[], logKey: string |
   return short.includes(one) ? 'short' : 'rotating';
 }
 
-export function outcomeLines(outcome: Outcome, logKey: string | undefined): readonly string[] {
+export function outcomeLines(
+  context: CliContext,
+  outcome: Outcome,
+  logKey: string | undefined,
+): readonly string[] {
+  const line = lineFormatter(context);
   const { token, state, found, proven, missing, rotations } = outcome;
   const short = unreplacedKeys(outcome, logKey);
   const groups = Object.groupBy(missing, (one) => {
@@ -109,12 +115,17 @@ export function outcomeLines(outcome: Outcome, logKey: string | undefined): read
   ];
 }
 
-/** Returns one line that lists `names`, or none if there are no names. */
-export function line(label: string, names: readonly string[], advice?: string): readonly string[] {
-  if (names.length === 0) return [];
-  const rest =
-    names.length > MAX_LISTED ? ` and ${names.length - MAX_LISTED} more (use --json to list all)` : '';
-  return [
-    `${label}: ${names.slice(0, MAX_LISTED).join(', ')}${rest}${advice === undefined ? '' : `; ${advice}`}`,
-  ];
+/** The returned function lists `names` in one line, or in none if there are no names. It reports the names that it cuts. */
+export function lineFormatter(context: CliContext) {
+  let count = 0;
+  return (label: string, names: readonly string[], advice?: string): readonly string[] => {
+    if (names.length === 0) return [];
+    const cut = Math.max(0, names.length - MAX_LISTED);
+    count += cut;
+    context.omit?.({ what: 'more names in these lists', count, advice: '--json lists all' });
+    const rest = cut === 0 ? '' : ` and ${cut} more`;
+    return [
+      `${label}: ${names.slice(0, MAX_LISTED).join(', ')}${rest}${advice === undefined ? '' : `; ${advice}`}`,
+    ];
+  };
 }

@@ -1,130 +1,128 @@
 /** Defines `lastmile tokens change-pin`, `hold`, `release` and `swap-module`. */
 
 import { setTimeout as pause } from 'node:timers/promises';
-import { type Command, Option } from 'commander';
+import type { Command } from 'commander';
 import type { ControlClient } from '../../../client/control-client.ts';
 import { lastmile, lastmileLine } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { TokenChange__Output } from '../../../proto/gen/lastmile/v1/TokenChange.ts';
 import { delay } from '../../input/arguments.ts';
-import { applyToEach } from '../../shared/apply-to-each.ts';
+import { CONTROL } from '../../runner/connections.ts';
+import { changeEach, EACH_OUTCOME } from '../../runner/each-subject.ts';
+import { commandsOf } from '../../runner/runner.ts';
+import { REASON } from '../../shared/common-options.ts';
 import { confirm } from '../../shared/confirm.ts';
-import { type ConnectionFlags, withConnection, withControlClient } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
-import { printable, write } from '../../shared/output.ts';
+import { printable } from '../../shared/output.ts';
 
-interface Flags extends ConnectionFlags {
-  readonly reason: string;
-  readonly othersHold?: boolean;
-  readonly use: string;
-  /** Seconds. */
-  readonly trial: number;
-}
+const TOKENS = { '<token...>': 'token names from lastmile.yaml, or serial numbers' };
 
 const POLL_MS = 100;
 
 export function addTokenChanges(tokens: Command, context: CliContext): void {
-  const addCommand = (
-    name: string,
-    description: string,
-    example: string,
-    run: (client: ControlClient, words: readonly string[], flags: Flags) => Promise<void>,
-    option?: Option,
-  ): void => {
-    const command = tokens
-      .command(name)
-      .description(description)
-      .argument('<token...>', 'token names from lastmile.yaml, or serial numbers')
-      .requiredOption('--reason <text>', 'reason to record in the audit log')
-      .addHelpText('after', example)
-      .action((words: readonly string[], flags: Flags) =>
-        withControlClient(context, flags, (client) => run(client, words, flags)),
-      );
-    withConnection(option === undefined ? command : command.addOption(option), context);
-  };
-  addCommand(
-    'change-pin',
-    "Change a token's PIN to its `next_pin` from lastmile.yaml. The token's worker is replaced, and the token keeps serving throughout. If the command is interrupted, the broker completes the change.",
-    '\nExample:\n  lastmile tokens change-pin a b --others-hold --reason "an administrator has left"\n',
-    async (client, words, flags) => {
-      let isBehind = false;
-      const change = async (word: string): Promise<TokenChange__Output> => {
-        const changed = await changePin(context, client, word, flags);
-        isBehind ||= changed.othersBehind.length > 0;
-        return changed;
-      };
-      await applyToEach(context, flags.json === true, words, change, changedLines);
-      if (isBehind) throw new CliError(EXIT.incomplete, 'not every broker has switched to the new PIN yet');
+  const add = commandsOf(tokens, context);
+  add('change-pin', {
+    description:
+      "Change a token's PIN to its `next_pin` from lastmile.yaml. The token's worker is replaced, and the token keeps serving throughout. If the command is interrupted, the broker completes the change.",
+    arguments: TOKENS,
+    options: {
+      ...REASON,
+      '--others-hold':
+        'confirm without a prompt that every other broker that uses this PIN has its logins on hold; in a cluster, proceed without unresponsive brokers',
     },
-    new Option(
-      '--others-hold',
-      'confirm without a prompt that every other broker that uses this PIN has its logins on hold; in a cluster, proceed without unresponsive brokers',
-    ),
-  );
-  addCommand(
-    'hold',
-    'Put logins to a token on hold while its PIN is changed elsewhere. The hold survives restarts. Workers that are already logged in keep serving.',
-    '\nExample:\n  lastmile tokens hold b --reason "the other broker changes the PIN"\n',
-    (client, words, { json, reason }) =>
-      applyToEach(
-        context,
-        json === true,
-        words,
-        async (token) => waitForPinChange(client, await client.admin('HoldLogins', { token, reason })),
-        ({ token, pinAdvice }) => printable(`${token}: ${pinAdvice}`),
-      ),
-  );
-  addCommand(
-    'release',
-    'End a login hold or a pending PIN change by stating which PIN is current. A new worker tries that PIN once, and takes over if the login succeeds.',
-    '\nExample:\n  lastmile tokens release b --use pin --reason "the PIN was not changed after all"\n',
-    (client, words, { json, reason, use }) =>
-      applyToEach(
-        context,
-        json === true,
-        words,
-        async (token) =>
-          waitForPinChange(client, await client.admin('ReleaseLogins', { token, reason, use })),
-        (change) => pinLine(`\`${use}\` is correct`, change),
-      ),
-    new Option('--use <setting>', 'setting in lastmile.yaml that refers to the current PIN')
-      .choices(['pin', 'next_pin'])
-      .makeOptionMandatory(),
-  );
-  addCommand(
-    'swap-module',
-    'Reload the PKCS#11 module without downtime. Applies to these tokens and all others that use the same file, one at a time. A new worker self-tests every key and then takes over. If it fails, the old worker keeps serving and the remaining tokens are not changed.',
-    '\nExample:\n  lastmile tokens swap-module a --trial 1s --reason "client library 10.7"\n',
-    async (client, words, { json, reason, trial }) => {
-      const { tokens: all } = await client.admin('SwapModule', {
-        tokens: [...words],
-        reason,
-        trialSeconds: trial,
+    examples: ['lastmile tokens change-pin a b --others-hold --reason "an administrator has left"'],
+    connection: CONTROL,
+    run: (client, input) =>
+      changeEach(input, input.args.token, {
+        change: (token) => changePin(context, client, token, input.flags.reason, input.flags.othersHold),
+        line: changedLines,
+      }),
+    json: EACH_OUTCOME.json,
+    verdict(outcomes) {
+      EACH_OUTCOME.verdict(outcomes);
+      if (outcomes.changed.every(({ othersBehind }) => othersBehind.length === 0)) return;
+      throw new CliError(EXIT.incomplete, 'not every broker has switched to the new PIN yet');
+    },
+  });
+  add('hold', {
+    description:
+      'Put logins to a token on hold while its PIN is changed elsewhere. The hold survives restarts. Workers that are already logged in keep serving.',
+    arguments: TOKENS,
+    options: REASON,
+    examples: ['lastmile tokens hold b --reason "the other broker changes the PIN"'],
+    connection: CONTROL,
+    run(client, input) {
+      const { reason } = input.flags;
+      return changeEach(input, input.args.token, {
+        change: async (token) =>
+          waitForPinChange(client, await client.admin('HoldLogins', { token, reason })),
+        line: ({ token, pinAdvice }) => printable(`${token}: ${pinAdvice}`),
       });
-      if (json !== true) await write(context.stdout, `swapping the module of ${printable(all.join(', '))}\n`);
-      const ended = async (token: string): Promise<TokenChange__Output> => {
-        const change = await pollWhile(client, token, 'swapPending');
-        if (change.swapProblem !== '') throw new CliError(EXIT.failed, change.swapProblem);
-        return change;
-      };
-      await applyToEach(context, json === true, all, ended, ({ token, moduleSha256 }) =>
-        printable(`${token}: serving with module sha256:${moduleSha256}`),
-      );
     },
-    new Option(
-      '--trial <duration>',
-      'how long to keep the old worker on standby after each swap, such as 30s or 5m',
-    )
-      .argParser(delay)
-      .default(30, '30s'),
-  );
+    ...EACH_OUTCOME,
+  });
+  add('release', {
+    description:
+      'End a login hold or a pending PIN change by stating which PIN is current. A new worker tries that PIN once, and takes over if the login succeeds.',
+    arguments: TOKENS,
+    options: {
+      ...REASON,
+      '--use <setting>': {
+        help: 'setting in lastmile.yaml that refers to the current PIN',
+        choices: ['pin', 'next_pin'],
+        required: true,
+      },
+    },
+    examples: ['lastmile tokens release b --use pin --reason "the PIN was not changed after all"'],
+    connection: CONTROL,
+    run(client, input) {
+      const { reason, use } = input.flags;
+      return changeEach(input, input.args.token, {
+        change: async (token) =>
+          waitForPinChange(client, await client.admin('ReleaseLogins', { token, reason, use })),
+        line: (change) => pinLine(`\`${use}\` is correct`, change),
+      });
+    },
+    ...EACH_OUTCOME,
+  });
+  add('swap-module', {
+    description:
+      'Reload the PKCS#11 module without downtime. Applies to these tokens and all others that use the same file, one at a time. A new worker self-tests every key and then takes over. If it fails, the old worker keeps serving and the remaining tokens are not changed.',
+    arguments: TOKENS,
+    options: {
+      ...REASON,
+      '--trial <duration>': {
+        help: 'how long to keep the old worker on standby after each swap, such as 30s or 5m',
+        parse: delay,
+        default: 30,
+        defaultText: '30s',
+      },
+    },
+    examples: ['lastmile tokens swap-module a --trial 1s --reason "client library 10.7"'],
+    connection: CONTROL,
+    async run(client, input) {
+      const { reason, trial: trialSeconds } = input.flags;
+      const swap = await client.admin('SwapModule', { tokens: [...input.args.token], reason, trialSeconds });
+      await input.say(`swapping the module of ${printable(swap.tokens.join(', '))}\n`);
+      return await changeEach(input, swap.tokens, {
+        async change(token) {
+          const change = await pollWhile(client, token, 'swapPending');
+          if (change.swapProblem !== '') throw new CliError(EXIT.failed, change.swapProblem);
+          return change;
+        },
+        line: ({ token, moduleSha256 }) => printable(`${token}: serving with module sha256:${moduleSha256}`),
+      });
+    },
+    ...EACH_OUTCOME,
+  });
 }
 
 async function changePin(
   context: CliContext,
   client: ControlClient,
   token: string,
-  { reason, othersHold = false }: Flags,
+  reason: string,
+  othersHold = false,
 ) {
   const change = await waitForPinChange(
     client,

@@ -12,22 +12,31 @@ import type { KeyVersion__Output as Version } from '../../../proto/gen/lastmile/
 import type { Rotation__Output as Rotation } from '../../../proto/gen/lastmile/v1/Rotation.ts';
 import { KEY_GENERATION_SECONDS } from '../../../proto/methods.ts';
 import { delay } from '../../input/arguments.ts';
-import { type ConnectionFlags, withConnection, withControlClient } from '../../shared/connection.ts';
+import { CONTROL } from '../../runner/connections.ts';
+import { commandsOf } from '../../runner/runner.ts';
+import { REASON } from '../../shared/common-options.ts';
 import type { CliContext } from '../../shared/context.ts';
-import { json, printable, write } from '../../shared/output.ts';
-import { line, REPLACE_POOL_KEYS } from './readmission-report.ts';
+import type { FlagsOf } from '../../shared/options.ts';
+import { printable } from '../../shared/output.ts';
+import { lineFormatter, REPLACE_POOL_KEYS } from './readmission-report.ts';
 
 const GENERATING = { deadlineMs: KEY_GENERATION_SECONDS * 1000 };
 
-interface MoveFlags extends ConnectionFlags {
-  readonly to: string;
-  readonly reason: string;
-  readonly overlap?: number;
-  readonly keep?: number;
-  readonly wait: boolean;
-}
+const OPTIONS = {
+  '--to <token>': { help: 'name of the token that takes over', required: true },
+  ...REASON,
+  '--overlap <duration>': {
+    help: 'time between creating a new version and activating it, such as 15m or 8h (default: as for `keys rotate`)',
+    parse: delay,
+  },
+  '--keep <duration>': {
+    help: 'how long the previous version stays active for requests that pin it',
+    parse: delay,
+  },
+  '--no-wait': 'activate new versions after the overlap even if workloads have not fetched them',
+} as const;
 
-interface Move extends MoveFlags {
+interface Move extends FlagsOf<typeof OPTIONS> {
   readonly client: ControlClient;
   readonly from: string;
 }
@@ -41,38 +50,26 @@ interface Outcome {
 }
 
 export function addMove(tokens: Command, context: CliContext): void {
-  const command = tokens
-    .command('move')
-    .description(
+  commandsOf(tokens, context)('move', {
+    description:
       "Rotate a token's keys, including the log key, onto another token. Each key gets a new version, and keeps its other tokens. Keys that are already on both tokens are skipped. Lists the versions that still need the old token, and the next step for each. It is safe to run again at any point.",
-    )
-    .argument('<token>', 'name of the token to retire')
-    .requiredOption('--to <token>', 'name of the token that takes over')
-    .requiredOption('--reason <text>', 'reason to record in the audit log')
-    .option(
-      '--overlap <duration>',
-      'time between creating a new version and activating it, such as 15m or 8h (default: as for `keys rotate`)',
-      delay,
-    )
-    .option('--keep <duration>', 'how long the previous version stays active for requests that pin it', delay)
-    .option('--no-wait', 'activate new versions after the overlap even if workloads have not fetched them')
-    .addHelpText(
-      'after',
-      "\nExample:\n  lastmile tokens move a --to b --overlap 1d --keep 7d --reason 'a is retired, ticket 4711'\n",
-    )
-    .action(async (from: string, flags: MoveFlags) => {
-      if (from === flags.to) throw new CliError(EXIT.usage, '--to must name another token');
-      const outcome = await withControlClient(context, flags, (client) =>
-        moveKeys({ ...flags, client, from }),
-      );
-      const lines = outcomeLines(from, outcome).map((text) => `${printable(text)}\n`);
-      await write(context.stdout, flags.json === true ? json(outcome) : lines.join(''));
+    arguments: { '<token>': 'name of the token to retire' },
+    options: OPTIONS,
+    examples: ["lastmile tokens move a --to b --overlap 1d --keep 7d --reason 'a is retired, ticket 4711'"],
+    connection: CONTROL,
+    prepare({ args, flags }) {
+      if (args.token === flags.to) throw new CliError(EXIT.usage, '--to must name another token');
+    },
+    run: (client, { args, flags }) => moveKeys({ ...flags, client, from: args.token }),
+    text: (outcome, { args, context }) =>
+      outcomeLines(context, args.token, outcome).map((line) => `${printable(line)}\n`),
+    verdict(outcome, { args: { token: from } }) {
       if (outcome.failed.length === 0) return;
       throw new CliError(EXIT.failed, `not all keys of token ${printable(from)} were rotated`, {
         advice: 'fix the problems listed above, then run the same command again',
       });
-    });
-  withConnection(command, context);
+    },
+  });
 }
 
 async function moveKeys(move: Move): Promise<Outcome> {
@@ -182,7 +179,12 @@ function nextStep(version: Version, rotation: Rotation | undefined): string {
   return `run ${commandName('keys destroy')} once nobody verifies with them`;
 }
 
-function outcomeLines(from: string, { rotated, failed, remaining }: Outcome): readonly string[] {
+function outcomeLines(
+  context: CliContext,
+  from: string,
+  { rotated, failed, remaining }: Outcome,
+): readonly string[] {
+  const line = lineFormatter(context);
   return [
     ...line('rotated', rotated),
     ...failed.map(({ key, why }) => `${key}: ${why}`),

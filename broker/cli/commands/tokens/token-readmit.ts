@@ -10,27 +10,37 @@ import type { GetReadmissionResponse__Output as Readmission } from '../../../pro
 import type { PossibleCopy__Output as Copy } from '../../../proto/gen/lastmile/v1/PossibleCopy.ts';
 import { KEY_GENERATION_SECONDS } from '../../../proto/methods.ts';
 import { delay } from '../../input/arguments.ts';
+import { CONTROL } from '../../runner/connections.ts';
+import { commandsOf } from '../../runner/runner.ts';
+import { REASON } from '../../shared/common-options.ts';
 import { confirm } from '../../shared/confirm.ts';
-import { type ConnectionFlags, withConnection, withControlClient } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { logKeyFor } from '../../shared/log-key-name.ts';
-import { json, printable, write } from '../../shared/output.ts';
+import type { FlagsOf } from '../../shared/options.ts';
+import { printable, write } from '../../shared/output.ts';
 import { type Outcome, outcomeLines, unreplacedKeys } from './readmission-report.ts';
 
-interface ReadmitFlags extends ConnectionFlags {
-  readonly reason: string;
-  readonly accept?: string;
-  readonly overlap?: number;
-  readonly keep?: number;
-  readonly wait: boolean;
-  readonly replace: boolean;
-}
+const OPTIONS = {
+  ...REASON,
+  '--accept <serial/firmware/mode>':
+    'allow the PIN to be sent to this device, as printed by a run without this option',
+  '--no-replace': 'only self-test and bind keys; do not end the drain or rotate keys',
+  '--overlap <duration>': {
+    help: 'time between creating a new version and activating it, such as 15m or 8h (default: as for `keys rotate`); at least maxAge for a published key',
+    parse: delay,
+  },
+  '--keep <duration>': {
+    help: 'how long the previous version stays active for requests that pin it',
+    parse: delay,
+  },
+  '--no-wait': 'activate new versions after the overlap even if workloads have not fetched them',
+} as const;
 
 interface Run {
   readonly context: CliContext;
   readonly client: ControlClient;
   readonly token: string;
-  readonly flags: ReadmitFlags;
+  readonly flags: FlagsOf<typeof OPTIONS>;
 }
 
 const POLL_MS = 200;
@@ -40,43 +50,28 @@ const DOWN_MS = 10_000;
 const MAX_TRIES = 60;
 
 export function addReadmit(tokens: Command, context: CliContext): void {
-  const command = tokens
-    .command('readmit')
-    .description(
+  commandsOf(tokens, context)('readmit', {
+    description:
       "Return a token to service after maintenance, replacement or cloning. Compares its serial number, firmware and mode with the recorded values, and asks before sending the PIN to a device that differs. It then self-tests the token's keys, binds restored or cloned keys, ends the drain, and rotates the keys that the token has lost. It is safe to run again at any point.",
-    )
-    .argument('<token>', 'token name from lastmile.yaml')
-    .requiredOption('--reason <text>', 'reason to record in the audit log')
-    .option(
-      '--accept <serial/firmware/mode>',
-      'allow the PIN to be sent to this device, as printed by a run without this option',
-    )
-    .option('--no-replace', 'only self-test and bind keys; do not end the drain or rotate keys')
-    .option(
-      '--overlap <duration>',
-      'time between creating a new version and activating it, such as 15m or 8h (default: as for `keys rotate`); at least maxAge for a published key',
-      delay,
-    )
-    .option('--keep <duration>', 'how long the previous version stays active for requests that pin it', delay)
-    .option('--no-wait', 'activate new versions after the overlap even if workloads have not fetched them')
-    .addHelpText(
-      'after',
-      "\nExample:\n  lastmile tokens readmit b --overlap 1h --reason 'firmware updated, ticket 4711'\n",
-    )
-    .action(async (token: string, flags: ReadmitFlags) => {
-      const { outcome, logKey } = await withControlClient(context, flags, async (client) => {
-        const outcome = await readmit({ context, client, token, flags });
-        return { outcome, logKey: await logKeyFor(client, outcome.missing) };
-      });
-      const lines = outcomeLines(outcome, logKey).map((line) => `${printable(line)}\n`);
-      await write(context.stdout, flags.json === true ? json(outcome) : lines.join(''));
+    arguments: { '<token>': 'token name from lastmile.yaml' },
+    options: OPTIONS,
+    examples: ["lastmile tokens readmit b --overlap 1h --reason 'firmware updated, ticket 4711'"],
+    connection: CONTROL,
+    async run(client, { args: { token }, flags }) {
+      const outcome = await readmit({ context, client, token, flags });
+      return { outcome, logKey: await logKeyFor(client, outcome.missing) };
+    },
+    json: ({ outcome }) => outcome,
+    text: ({ outcome, logKey }, { context }) =>
+      outcomeLines(context, outcome, logKey).map((line) => `${printable(line)}\n`),
+    verdict({ outcome, logKey }, { args: { token }, flags }) {
       if (outcome.failed.length > 0 || (flags.replace && unreplacedKeys(outcome, logKey).length > 0)) {
         throw new CliError(EXIT.failed, `not all keys of token ${printable(token)} were restored`, {
           advice: 'fix the problems listed above, then run the same command again',
         });
       }
-    });
-  withConnection(command, context);
+    },
+  });
 }
 
 async function readmit(run: Run): Promise<Outcome> {

@@ -115,3 +115,9 @@ it.each([
     expect(await readmit()).toMatchObject({ code, out: expect.stringContaining(text) });
   },
 );
+
+it('`tokens move` counts the names that it cuts from all its lists', async () => {
+  const { out } = await move(Array.from({ length: 18 }, (_, i) => held(`k/${i}`, ['a'])));
+  expect(out.match(/ and 2 more/g)).toHaveLength(2);
+  expect(out).toContain('not included: more names in these lists (4); --json lists all\n');
+});

@@ -62,7 +62,9 @@ describe('tokens', () => {
     shell.answers('ListTokens', { tokens: [{ ...TOKEN, marks: Array(500).fill('encrypt') }] });
     const { out } = await shell.run(['tokens', 'list']);
     expect(out.match(/fails to encrypt/g)).toHaveLength(16);
-    expect(out).toContain('a: and 484 more; `lastmile tokens status a` lists all');
+    expect(out).toContain(
+      'not included: more problems of token a (484); `lastmile tokens status a` lists all',
+    );
   });
 
   it('list prints hints and escapes control characters in labels', async () => {
@@ -156,4 +158,13 @@ describe('tokens', () => {
     expect((await shell.run(['tokens', 'unblock', 'a', '--reason', 'corrected'])).code).toBe(0);
     expect(shell.seen).toMatchObject({ token: 'a', reason: 'corrected' });
   });
+});
+
+it('`status` counts the token problems that its text cuts, and its JSON cuts none', async () => {
+  shell.answers('GetStatus', {
+    state: 'serving',
+    tokens: [{ ...TOKEN, unusableKeys: Array(20).fill('k@1') }],
+  });
+  expect((await shell.run(['status'])).out).toContain('not included: more problems of token a (4)');
+  expect(JSON.parse((await shell.run(['status', '--json'])).out)).not.toHaveProperty('omissions');
 });

@@ -6,136 +6,105 @@ import { commandName, lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { TokenStatus__Output } from '../../../proto/gen/lastmile/v1/TokenStatus.ts';
 import { positiveInteger } from '../../input/arguments.ts';
-import { applyToEach } from '../../shared/apply-to-each.ts';
+import { CONTROL } from '../../runner/connections.ts';
+import { changeEach, EACH_OUTCOME } from '../../runner/each-subject.ts';
+import { commandsOf } from '../../runner/runner.ts';
+import { REASON } from '../../shared/common-options.ts';
 import { confirm } from '../../shared/confirm.ts';
-import { type ConnectionFlags, withConnection, withControlClient } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
-import { fields, json, printable, table, write } from '../../shared/output.ts';
+import { fields, printable, table, write } from '../../shared/output.ts';
 import { whileSelfTestsProgress } from '../../shared/self-test-progress.ts';
 import { addTokenChanges } from './token-changes.ts';
 import { addMove } from './token-move.ts';
 import { addReadmit } from './token-readmit.ts';
-
-interface ReasonFlags extends ConnectionFlags {
-  readonly reason: string;
-}
-
-interface DrainFlags extends ReasonFlags {
-  readonly stranded?: number;
-  readonly wait?: boolean;
-}
 
 const POLL_MS = 200;
 const MAX_NOTES = 16;
 
 export function addTokens(program: Command, context: CliContext): void {
   const tokens = program.command('tokens').description('Manage PKCS#11 tokens. For operators.');
-  const list = tokens
-    .command('list')
-    .description('List all tokens with their state and any action needed.')
-    .addHelpText('after', '\nExample:\n  lastmile tokens list\n')
-    .action(async (flags: ConnectionFlags) => {
-      const { tokens: all } = await withControlClient(context, flags, (client) =>
-        client.admin('ListTokens', {}),
-      );
-      await write(context.stdout, flags.json === true ? json(all) : tokenTable(all));
-    });
-  withConnection(list, context);
-  const status = tokens
-    .command('status')
-    .description('Show the state, worker, load and errors of one token or all tokens.')
-    .argument('[token]', 'token name from lastmile.yaml')
-    .addHelpText('after', '\nExample:\n  lastmile tokens status a\n')
-    .action(async (token: string | undefined, flags: ConnectionFlags) => {
-      const { tokens: all } = await withControlClient(context, flags, (client) =>
-        client.admin('ListTokens', {}),
-      );
-      const wanted = token === undefined ? all : [findToken(all, token)];
-      await write(
-        context.stdout,
-        flags.json === true ? json(wanted) : wanted.map((one) => tokenDetails(one)).join('\n'),
-      );
-    });
-  withConnection(status, context);
-  const drain = tokens
-    .command('drain')
-    .description(
+  const add = commandsOf(tokens, context);
+  add('list', {
+    description: 'List all tokens with their state and any action needed.',
+    examples: ['lastmile tokens list'],
+    connection: CONTROL,
+    run: async (client) => (await client.admin('ListTokens', {})).tokens,
+    text: (all, { context }) => tokenTable(context, all),
+  });
+  add('status', {
+    description: 'Show the state, worker, load and errors of one token or all tokens.',
+    arguments: { '[token]': 'token name from lastmile.yaml' },
+    examples: ['lastmile tokens status a'],
+    connection: CONTROL,
+    async run(client, { args: { token } }) {
+      const { tokens: all } = await client.admin('ListTokens', {});
+      return token === undefined ? all : [findToken(all, token)];
+    },
+    text: (wanted) => wanted.map(tokenDetails).join('\n'),
+  });
+  add('drain', {
+    description:
       'Take a token out of service until `undrain`. Operations in flight finish first. The drain survives restarts.',
-    )
-    .argument('<token>', 'token name from lastmile.yaml')
-    .requiredOption('--reason <text>', 'reason to record in the audit log')
-    .option('--wait', 'wait until all operations in flight have finished')
-    .option(
-      '--stranded <number>',
-      'confirm that this many keys will be left without a serving token',
-      positiveInteger,
-    )
-    .addHelpText(
-      'after',
-      '\nExample:\n  lastmile tokens drain a --wait --reason "firmware update, ticket 4711"\n\nThe command first prints the capacity that will be lost and any keys that have no other token. If there are such keys, it needs confirmation or --stranded.\n',
-    )
-    .action(async (token: string, flags: DrainFlags) => {
-      const { log, inFlight } = await withControlClient(context, flags, async (client) => {
-        const listed = await whileSelfTestsProgress(client, () =>
-          client.admin('ListTokens', { beforeDrain: token }),
-        );
-        const before = findToken(listed.tokens, token);
-        await write(context.stderr, `${lossText(before)}\n`);
-        const stranded = flags.stranded ?? (await confirmStrandedKeys(context, before));
-        const drained = await client.admin('DrainToken', { token, reason: flags.reason, stranded });
-        let left = drained.inFlight;
-        while (flags.wait === true && left > 0) {
-          await pause(POLL_MS);
-          left = findToken((await client.admin('ListTokens', {})).tokens, token).inFlight;
-        }
-        return { log: drained.log, inFlight: left };
-      });
+    arguments: { '<token>': 'token name from lastmile.yaml' },
+    options: {
+      ...REASON,
+      '--wait': 'wait until all operations in flight have finished',
+      '--stranded <number>': {
+        help: 'confirm that this many keys will be left without a serving token',
+        parse: positiveInteger,
+      },
+    },
+    examples: ['lastmile tokens drain a --wait --reason "firmware update, ticket 4711"'],
+    notes:
+      'The command first prints the capacity that will be lost and any keys that have no other token. If there are such keys, it needs confirmation or --stranded.',
+    connection: CONTROL,
+    async run(client, { args: { token }, flags }) {
+      const listed = await whileSelfTestsProgress(client, () =>
+        client.admin('ListTokens', { beforeDrain: token }),
+      );
+      const before = findToken(listed.tokens, token);
+      await write(context.stderr, `${lossText(before)}\n`);
+      const stranded = flags.stranded ?? (await confirmStrandedKeys(context, before));
+      const drained = await client.admin('DrainToken', { token, reason: flags.reason, stranded });
+      let left = drained.inFlight;
+      while (flags.wait === true && left > 0) {
+        await pause(POLL_MS);
+        left = findToken((await client.admin('ListTokens', {})).tokens, token).inFlight;
+      }
+      return { token, inFlight: left, log: drained.log };
+    },
+    text({ token, inFlight }) {
       const left =
         inFlight === 0 ? 'no operations are in flight' : `${inFlight} operations are still in flight`;
-      await write(
-        context.stdout,
-        flags.json === true
-          ? json({ token, inFlight, log })
-          : `${printable(token)} gets no more work; ${left}\n`,
-      );
-    });
-  withConnection(drain, context);
-  const undrain = tokens
-    .command('undrain')
-    .description('Return a drained token to service.')
-    .argument('<token>', 'token name from lastmile.yaml')
-    .requiredOption('--reason <text>', 'reason to record in the audit log')
-    .addHelpText(
-      'after',
-      '\nExample:\n  lastmile tokens undrain a --reason "firmware updated, ticket 4711"\n',
-    )
-    .action(async (token: string, flags: ReasonFlags) => {
-      const { log } = await withControlClient(context, flags, (client) =>
-        client.admin('UndrainToken', { token, reason: flags.reason }),
-      );
-      const text = `${printable(token)} is in service again; ${lastmile`tokens list`} shows its state\n`;
-      await write(context.stdout, flags.json === true ? json({ token, log }) : text);
-    });
-  withConnection(undrain, context);
-  const unblock = tokens
-    .command('unblock')
-    .description(
+      return `${printable(token)} gets no more work; ${left}\n`;
+    },
+  });
+  add('undrain', {
+    description: 'Return a drained token to service.',
+    arguments: { '<token>': 'token name from lastmile.yaml' },
+    options: REASON,
+    examples: ['lastmile tokens undrain a --reason "firmware updated, ticket 4711"'],
+    connection: CONTROL,
+    async run(client, { args: { token }, flags: { reason } }) {
+      const { log } = await client.admin('UndrainToken', { token, reason });
+      return { token, log };
+    },
+    text: ({ token }) =>
+      `${printable(token)} is in service again; ${lastmile`tokens list`} shows its state\n`,
+  });
+  add('unblock', {
+    description:
       "Allow the broker one more attempt with a token's PIN. Correct the PIN first, because tokens lock after repeated failures. If the device itself has changed, use `tokens accept` instead.",
-    )
-    .argument('<token>', 'token name from lastmile.yaml')
-    .requiredOption('--reason <text>', 'reason to record in the audit log')
-    .addHelpText(
-      'after',
-      '\nExample:\n  lastmile tokens unblock a --reason "PIN file corrected, ticket 4711"\n',
-    )
-    .action(async (token: string, flags: ReasonFlags) => {
-      const { log } = await withControlClient(context, flags, (client) =>
-        client.admin('UnblockToken', { token, reason: flags.reason }),
-      );
-      const text = `unblocked ${printable(token)}; ${lastmile`tokens list`} shows whether it logs in\n`;
-      await write(context.stdout, flags.json === true ? json({ token, log }) : text);
-    });
-  withConnection(unblock, context);
+    arguments: { '<token>': 'token name from lastmile.yaml' },
+    options: REASON,
+    examples: ['lastmile tokens unblock a --reason "PIN file corrected, ticket 4711"'],
+    connection: CONTROL,
+    async run(client, { args: { token }, flags: { reason } }) {
+      const { log } = await client.admin('UnblockToken', { token, reason });
+      return { token, log };
+    },
+    text: ({ token }) => `unblocked ${printable(token)}; ${lastmile`tokens list`} shows whether it logs in\n`,
+  });
   addAccept(tokens, context);
   addReadmit(tokens, context);
   addMove(tokens, context);
@@ -143,40 +112,38 @@ export function addTokens(program: Command, context: CliContext): void {
 }
 
 function addAccept(tokens: Command, context: CliContext): void {
-  const accept = tokens
-    .command('accept')
-    .description(
-      `Accept a different device under a token's label. The broker binds each label to one serial number, and sends no PIN to another device until you accept it. The new device does not have the old one's keys: ${commandName('keys list')} shows which keys have lost a replica.`,
-    )
-    .argument('<token=serial...>', 'token name from lastmile.yaml, and the serial number of the new device')
-    .requiredOption('--reason <text>', 'reason to record in the audit log')
-    .addHelpText(
-      'after',
-      '\nExample:\n  lastmile tokens accept a=5d0c8b1f77e02d3a b=91aa03c4f6b27e58 --reason "firmware updated, both initialised again, ticket 4711"\n',
-    )
-    .action(async (pairs: readonly string[], flags: ReasonFlags) => {
-      const wanted = new Map(pairs.map((pair) => [pair, tokenAndSerial(pair)]));
-      await withControlClient(context, flags, (client) =>
-        applyToEach(
-          context,
-          flags.json === true,
-          [...wanted.keys()],
-          async (pair) => {
-            const { token, serial } = wanted.get(pair)!;
-            const { log } = await client.admin('AcceptToken', { token, serial, reason: flags.reason });
-            return { token, serial, log };
-          },
-          ({ token, serial }) =>
-            `${printable(token)} now refers to the token with serial ${printable(serial)}`,
-        ),
-      );
-      if (flags.json !== true)
-        await write(
-          context.stdout,
-          `${lastmile`tokens list`} shows their state, and ${lastmile`keys list`} shows which keys have lost a replica\n`,
-        );
-    });
-  withConnection(accept, context);
+  commandsOf(tokens, context)('accept', {
+    description: `Accept a different device under a token's label. The broker binds each label to one serial number, and sends no PIN to another device until you accept it. The new device does not have the old one's keys: ${commandName('keys list')} shows which keys have lost a replica.`,
+    arguments: {
+      '<token=serial...>': 'token name from lastmile.yaml, and the serial number of the new device',
+    },
+    options: REASON,
+    examples: [
+      'lastmile tokens accept a=5d0c8b1f77e02d3a b=91aa03c4f6b27e58 --reason "firmware updated, both initialised again, ticket 4711"',
+    ],
+    connection: CONTROL,
+    prepare({ args }) {
+      const pairs = [...new Set(args['token=serial'])];
+      // One malformed pair stops the command before any token is accepted.
+      for (const pair of pairs) tokenAndSerial(pair);
+      return pairs;
+    },
+    run: (client, input) =>
+      changeEach(input, input.prepared, {
+        async change(pair) {
+          const { token, serial } = tokenAndSerial(pair);
+          const { log } = await client.admin('AcceptToken', { token, serial, reason: input.flags.reason });
+          return { token, serial, log };
+        },
+        line: ({ token, serial }) =>
+          `${printable(token)} now refers to the token with serial ${printable(serial)}`,
+      }),
+    text({ all, changed }) {
+      if (changed.length < all.length) return '';
+      return `${lastmile`tokens list`} shows their state, and ${lastmile`keys list`} shows which keys have lost a replica\n`;
+    },
+    ...EACH_OUTCOME,
+  });
 }
 
 function tokenAndSerial(pair: string): { readonly token: string; readonly serial: string } {
@@ -188,7 +155,7 @@ function tokenAndSerial(pair: string): { readonly token: string; readonly serial
   return { token: pair.slice(0, at), serial: pair.slice(at + 1) };
 }
 
-export function tokenTable(tokens: readonly TokenStatus__Output[]): string {
+export function tokenTable(context: CliContext, tokens: readonly TokenStatus__Output[]): string {
   const hasRegions = tokens.some(({ region }) => region !== '');
   const text = table(
     [
@@ -221,18 +188,23 @@ export function tokenTable(tokens: readonly TokenStatus__Output[]): string {
   const notes = tokens.flatMap((t) => [
     ...(t.advice === '' ? [] : [`${t.name}: ${t.advice}`]),
     ...(t.untestedKeys === 0 ? [] : [`${t.name}: ${selfTestProgress(t)}`]),
-    ...problemNotes(t.name, 'cannot use', t.unusableKeys),
-    ...problemNotes(t.name, 'fails to', t.marks),
+    ...problemNotes(context, t),
   ]);
   return text + notes.map((note) => `${printable(note)}\n`).join('');
 }
 
 /** One device fault can affect thousands of keys. */
-function problemNotes(token: string, verb: string, problems: readonly string[]): readonly string[] {
-  const notes = problems.slice(0, MAX_NOTES).map((problem) => `${token}: ${verb} ${problem}`);
-  const rest = problems.length - notes.length;
-  if (rest === 0) return notes;
-  return [...notes, `${token}: and ${rest} more; ${lastmile`tokens status ${token}`} lists all`];
+function problemNotes(context: CliContext, { name, unusableKeys, marks }: TokenStatus__Output): string[] {
+  const notes = [
+    ...unusableKeys.slice(0, MAX_NOTES).map((key) => `${name}: cannot use ${key}`),
+    ...marks.slice(0, MAX_NOTES).map((mark) => `${name}: fails to ${mark}`),
+  ];
+  context.omit?.({
+    what: `more problems of token ${name}`,
+    count: unusableKeys.length + marks.length - notes.length,
+    advice: `${lastmile`tokens status ${name}`} lists all`,
+  });
+  return notes;
 }
 
 function selfTestProgress({ keys, unusableKeys, untestedKeys }: TokenStatus__Output): string {
