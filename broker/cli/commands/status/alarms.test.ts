@@ -82,3 +82,12 @@ it('--json always has `alarms` with every field, even from a broker that sends o
   ]);
   expect(await alarmsOf({ warnings: ['old'] })).toMatchObject([{ summary: 'old', needsPerson: true }]);
 });
+
+it('says in JSON when the list of due certificates is at its limit', async () => {
+  shell.answers('GetStatus', {
+    state: 'serving',
+    certificates: { due: Array(1000).fill({ kind: 'client' }) },
+  });
+  expect(JSON.parse((await shell.run(['status', '--json'])).out).omissions).toHaveLength(1);
+  expect((await shell.run(['status'])).out).not.toContain('not included');
+});

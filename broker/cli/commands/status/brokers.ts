@@ -4,9 +4,9 @@ import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { BrokerStatus__Output } from '../../../proto/gen/lastmile/v1/BrokerStatus.ts';
 import type { GetStatusResponse__Output as Status } from '../../../proto/gen/lastmile/v1/GetStatusResponse.ts';
+import type { Answer } from '../../runner/answer.ts';
 import { alarmsIn, healthText, neededText } from '../../shared/alarms.ts';
-import type { CliContext } from '../../shared/context.ts';
-import { fields, json, table, write } from '../../shared/output.ts';
+import { fields, table } from '../../shared/output.ts';
 import { alarmsText } from './alarms.ts';
 
 const DURABILITY: Readonly<Record<string, string>> = {
@@ -37,19 +37,20 @@ export function clusterText({ brokers, durability, canSwitchOver }: Status): rea
   ];
 }
 
-/** @throws CliError unless every broker is known to be serving */
-export async function showAllBrokers({ stdout }: CliContext, status: Status, isJson: boolean): Promise<void> {
+export function allBrokersAnswer(status: Status): Answer {
   const { brokers, durability, canSwitchOver } = status;
   const alarms = alarmsIn(status);
   // Programs expect only these texts under `warnings`. `alarms` and the text output have every alarm.
   const warnings = status.warnings.filter((warning) => warning.startsWith('cluster: '));
-  await write(
-    stdout,
-    isJson ? json({ warnings, alarms, durability, brokers, canSwitchOver }) : allText(status),
-  );
-  const others = brokers.filter((broker) => !isServing(broker));
-  if (others.length > 0)
-    throw new CliError(EXIT.failed, others.map(({ origin, state }) => `${origin} is ${state}`).join(', '));
+  return {
+    text: () => allText(status),
+    json: { warnings, alarms, durability, brokers, canSwitchOver },
+    verdict() {
+      const others = brokers.filter((broker) => !isServing(broker));
+      if (others.length === 0) return;
+      throw new CliError(EXIT.failed, others.map(({ origin, state }) => `${origin} is ${state}`).join(', '));
+    },
+  };
 }
 
 /** Heartbeats carry the state of the other members, but not their alarms. */

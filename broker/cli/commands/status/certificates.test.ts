@@ -126,3 +126,12 @@ it('ignores the stale copy of a workload that renews itself, but not a host that
   certificates = { due: [SEEN] };
   expect(await steps()).toEqual([starting('a host did not start .*#start-again')]);
 });
+
+it.each(['client', 'renewal'])('says when the list of due %s certificates is at its limit', async (kind) => {
+  certificates = { due: Array(999).fill({ ...SEEN, kind, name: 'other' }) };
+  expect(JSON.parse((await run()).out)).not.toHaveProperty('omissions');
+  certificates.due.push({ ...SEEN, kind });
+  expect(JSON.parse((await run()).out).omissions).toMatchObject([
+    { what: `any due ${kind} certificates after the first 1000` },
+  ]);
+});

@@ -5,22 +5,27 @@ import { commandName, lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { fromNow, isOverdue, isShortLived } from '../../../identity/x509/lifetime.ts';
 import type { DueCertificate__Output as DueCertificate } from '../../../proto/gen/lastmile/v1/DueCertificate.ts';
+import type { GetStatusResponse__Output as Status } from '../../../proto/gen/lastmile/v1/GetStatusResponse.ts';
 import type { LastmileConfig } from '../../../server/config/config.ts';
-import { type ConnectionFlags, withControlClient } from '../../shared/connection.ts';
+import type { Answer } from '../../runner/answer.ts';
+import type { ConnectionFlags } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
-import { fields, json, write } from '../../shared/output.ts';
+import { fields } from '../../shared/output.ts';
 import { findSite } from '../ca/authority/ca-connection.ts';
 import { spiffeIdIn } from '../ca/authority/identity-files.ts';
 import { isSelfRenewing } from '../ca/authority/self-renewing.ts';
 import { hasOtherIssuer, isDue, lifetimeOf, withAccess } from '../ca/due.ts';
 import { type Holder, readInventory } from '../ca/holders.ts';
 import { abridged } from '../ca/remote-holders.ts';
+import { omitFurtherDue } from './due-limit.ts';
 import { renewalsJson, renewalsText } from './renewals.ts';
 
-export async function checkCertificates(context: CliContext, flags: ConnectionFlags): Promise<void> {
-  const { certificates, renewals, version } = await withControlClient(context, flags, (client) =>
-    client.admin('GetStatus', { listRenewals: true }),
-  );
+export async function certificatesAnswer(
+  context: CliContext,
+  flags: ConnectionFlags,
+  status: Status,
+): Promise<Answer> {
+  const { certificates, renewals, version } = status;
   if (!certificates) {
     throw new CliError(EXIT.failed, `a broker of release ${version} does not list the certificates in use`, {
       advice: `upgrade it, and until then read the warnings of ${lastmile`status`}`,
@@ -48,12 +53,17 @@ export async function checkCertificates(context: CliContext, flags: ConnectionFl
     ]),
   );
   const text = sections.join('\n') || 'No certificate in use is close to its expiry.\n';
-  await write(
-    context.stdout,
-    flags.json ? json({ due, ...renewalsJson(renewals) }) : text + renewalsText(renewals),
-  );
+  omitFurtherDue(context, status);
+  return {
+    text: () => text + renewalsText(renewals),
+    json: { due, ...renewalsJson(renewals) },
+    verdict: () => requireNoneDue(due.map(({ name }) => name)),
+  };
+}
+
+function requireNoneDue(due: readonly string[]): void {
   if (due.length === 0) return;
-  throw new CliError(EXIT.failed, `certificates to replace: ${abridged(due.map(({ name }) => name))}`, {
+  throw new CliError(EXIT.failed, `certificates to replace: ${abridged(due)}`, {
     advice: `follow the printed steps; a client stays listed until it connects to this broker with its new certificate, and for a day after it last connected with the old one; if it is idle, run ${lastmile`identity show --as PROFILE`} on its host; if nobody needs the certificate, use ${commandName('ca dismiss')}`,
   });
 }

@@ -26,6 +26,5 @@ export function renewalsText(renewals: RenewalLines | null | undefined): string 
     ...[renewedAtMs, notAfterMs].map((ms) => `${iso(ms).slice(0, 16)}Z${mayBeLater ? ' or later' : ''}`),
     firstKey,
   ]);
-  const omitted = renewals.omitted === 0 ? '' : `Less urgent lines that are left out: ${renewals.omitted}\n`;
-  return `\n${table(['WORKLOAD', 'STATE', 'LAST RENEWAL', 'EXPIRES', 'FIRST KEY'], rows)}${omitted}`;
+  return `\n${table(['WORKLOAD', 'STATE', 'LAST RENEWAL', 'EXPIRES', 'FIRST KEY'], rows)}`;
 }

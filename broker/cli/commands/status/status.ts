@@ -1,77 +1,74 @@
 /** Defines `lastmile status`, which shows the broker's health. */
 
-import { type Command, Option } from 'commander';
+import type { Command } from 'commander';
 import { formatDuration } from '../../../../policy/names/duration.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { GetStatusResponse__Output } from '../../../proto/gen/lastmile/v1/GetStatusResponse.ts';
+import type { Answer } from '../../runner/answer.ts';
+import { CONTROL } from '../../runner/connections.ts';
+import { commandsOf } from '../../runner/runner.ts';
 import { alarmsIn, healthText } from '../../shared/alarms.ts';
-import { type ConnectionFlags, withConnection, withControlClient } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { lazy } from '../../shared/lazy.ts';
-import { fields, json, table, write } from '../../shared/output.ts';
+import { fields, json, table } from '../../shared/output.ts';
 import { clockUncertaintyText, unseenTimeText } from '../clock.ts';
 import { freezeTable } from '../freezes.ts';
 import { tokenTable } from '../tokens/tokens.ts';
 import { alarmsText, requireNoAlarm } from './alarms.ts';
-import { clusterText, showAllBrokers } from './brokers.ts';
+import { allBrokersAnswer, clusterText } from './brokers.ts';
+import { omitFurtherDue } from './due-limit.ts';
 
-const checkCertificates = lazy(async () => (await import('./certificates.ts')).checkCertificates);
-
-interface Flags extends ConnectionFlags {
-  readonly check?: boolean;
-  readonly all?: boolean;
-  readonly certificates?: boolean;
-}
+const certificatesAnswer = lazy(async () => (await import('./certificates.ts')).certificatesAnswer);
 
 export function addStatus(program: Command, context: CliContext): void {
-  const command = program
-    .command('status')
-    .description(
+  commandsOf(program, context)('status', {
+    description:
       'Show broker health. Covers its alarms with their remedies, and its state, policy, audit log, processes, trust domains, tokens and freezes. Exits with code 1 if the broker is not serving. For operators.',
-    )
-    .option('--check', 'also exit with code 1 while an alarm of this broker needs a person')
-    .option(
-      '--all',
-      'show every broker in the cluster as of its last heartbeat; exit with code 1 if any is not serving',
-    )
-    .addOption(
-      new Option(
-        '--certificates',
-        'list the certificates in use that expire soon or have expired, which files go where, and every line of renewals; exit with code 1 if any is due',
-      ).conflicts('all'),
-    )
-    .addHelpText('after', '\nExamples:\n  lastmile status\n  lastmile status --check\n')
-    .action((flags: Flags) => runStatus(context, flags));
-  withConnection(command, context);
+    options: {
+      '--check': 'also exit with code 1 while an alarm of this broker needs a person',
+      '--all':
+        'show every broker in the cluster as of its last heartbeat; exit with code 1 if any is not serving',
+      '--certificates': {
+        help: 'list the certificates in use that expire soon or have expired, which files go where, and every line of renewals; exit with code 1 if any is due',
+        conflicts: ['all'],
+      },
+    },
+    examples: ['lastmile status', 'lastmile status --check'],
+    connection: CONTROL,
+    async run(client, { context, flags }) {
+      const status = await client.admin('GetStatus', flags.certificates ? { listRenewals: true } : {});
+      if (flags.certificates) return { status, answer: await certificatesAnswer(context, flags, status) };
+      if (flags.all && status.brokers.length > 0) return { status, answer: allBrokersAnswer(status) };
+      return { status, answer: brokerAnswer(context, status) };
+    },
+    text: ({ answer }) => answer.text(),
+    json: ({ answer }) => answer.json,
+    verdict({ status, answer }, { flags }) {
+      answer.verdict?.();
+      if (flags.certificates && !flags.check) return;
+      if (status.state !== 'serving') {
+        const why = status.notServing.length === 0 ? '' : `: ${status.notServing.join('; ')}`;
+        throw new CliError(EXIT.failed, `the broker is ${status.state}${why}`);
+      }
+      if (flags.check) requireNoAlarm(status);
+    },
+  });
 }
 
-async function runStatus(context: CliContext, flags: Flags): Promise<void> {
-  if (flags.certificates) {
-    await checkCertificates(context, flags);
-    if (!flags.check) return;
-  }
-  const status = await withControlClient(context, flags, (client) => client.admin('GetStatus', {}));
-  if (!flags.certificates) await showStatus(context, flags, status);
-  if (status.state !== 'serving') {
-    const why = status.notServing.length === 0 ? '' : `: ${status.notServing.join('; ')}`;
-    throw new CliError(EXIT.failed, `the broker is ${status.state}${why}`);
-  }
-  if (flags.check) requireNoAlarm(status);
-}
-
-function showStatus(context: CliContext, flags: Flags, status: GetStatusResponse__Output): Promise<void> {
-  if (flags.all && status.brokers.length > 0) return showAllBrokers(context, status, flags.json === true);
-  return write(context.stdout, flags.json ? statusJson(status) : statusText(status));
-}
-
-/** The message's own JSON omits empty lists, but scripts iterate over `alarms`. */
-function statusJson(status: GetStatusResponse__Output): string {
-  return json({ ...JSON.parse(json(status)), alarms: alarmsIn(status) });
+function brokerAnswer(context: CliContext, status: GetStatusResponse__Output): Answer {
+  return {
+    text: () => statusText(context, status),
+    get json() {
+      omitFurtherDue(context, status);
+      // The message's own JSON omits empty lists, but scripts iterate over `alarms`.
+      return { ...JSON.parse(json(status)), alarms: alarmsIn(status) };
+    },
+  };
 }
 
 const MIB = 1024 * 1024;
 
-function statusText(status: GetStatusResponse__Output): string {
+function statusText(context: CliContext, status: GetStatusResponse__Output): string {
   const refused = Object.entries(status.refusedHandshakes ?? {});
   const reads = Object.entries(status.reads ?? {});
   const sections = [
@@ -131,7 +128,7 @@ function statusText(status: GetStatusResponse__Output): string {
     ),
     sinkTable(status.sinks),
     publicationText(status.publication),
-    tokenTable(status.tokens),
+    tokenTable(context, status.tokens),
     freezeTable(status.freezes),
   ];
   return sections.filter((section) => section !== '').join('\n');
