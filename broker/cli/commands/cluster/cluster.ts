@@ -10,8 +10,9 @@ import type {
   PolicyFileReport,
 } from '../../../server/backup/reports.ts';
 import { collect } from '../../input/arguments.ts';
-import { instanceOption, jsonOption } from '../../shared/common-options.ts';
-import { type ConnectionFlags, withConnection, withControlClient } from '../../shared/connection.ts';
+import { CONTROL } from '../../runner/connections.ts';
+import { commandsOf } from '../../runner/runner.ts';
+import { instanceOption, jsonOption, REASON } from '../../shared/common-options.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { tasks } from '../../shared/local-tasks.ts';
 import { fields, json, printable, write } from '../../shared/output.ts';
@@ -73,63 +74,50 @@ function addKey(cluster: Command, context: CliContext): void {
 }
 
 function addGoOn(cluster: Command, context: CliContext): void {
-  const command = cluster
-    .command('go-on')
-    .description(
+  commandsOf(cluster, context)('go-on', {
+    description:
       'Stop waiting for lost brokers after a database failover or restore. Records that only those brokers had are lost, so this voids the approvals that they may have used, exhausts budgets and freezes rules that have guards. See docs/runbooks/database-restored.md. For operators.',
-    )
-    .option('--without <origin>', 'origin of a lost broker (repeatable)', collect, [])
-    .option(
-      '--nothing-lost',
-      'assert that the database has every record, as after VACUUM FULL or the promotion of a synchronous standby; leaves approvals, budgets and rules unchanged',
-    )
-    .requiredOption('--reason <text>', 'reason to record in the audit log')
-    .addHelpText(
-      'after',
-      "\nExample:\n  lastmile cluster go-on --without example.org/lastmile/3 --reason 'its disk is lost, INC-81'\n",
-    )
-    .action(async (flags: ConnectionFlags & Decision & { readonly without: string[] }) => {
-      const { without: origins, nothingLost = false, reason } = flags;
-      const { log, voidApprovals, spentRules, frozenRules, spentPoolKeys } = await withControlClient(
-        context,
-        flags,
-        (client) => client.admin('GoOnWithout', { origins, nothingLost, reason }),
-      );
-      const usedUp = { voidApprovals, spentRules, frozenRules, ...(spentPoolKeys > 0 && { spentPoolKeys }) };
+    options: {
+      '--without <origin>': { help: 'origin of a lost broker (repeatable)', parse: collect, default: [] },
+      '--nothing-lost':
+        'assert that the database has every record, as after VACUUM FULL or the promotion of a synchronous standby; leaves approvals, budgets and rules unchanged',
+      ...REASON,
+    },
+    examples: ["lastmile cluster go-on --without example.org/lastmile/3 --reason 'its disk is lost, INC-81'"],
+    connection: CONTROL,
+    async run(client, { flags: { without: origins, nothingLost = false, reason } }) {
+      const answer = await client.admin('GoOnWithout', { origins, nothingLost, reason });
+      const { log, voidApprovals, spentRules, frozenRules, spentPoolKeys } = answer;
       if (spentRules.length > 0) {
         context.warn?.(
           `all that was left of these budgets is now exhausted, permanently or until their calendar period ends: ${spentRules.join(', ')}; ${lastmile`status`} says how to reopen them`,
         );
       }
-      const next = origins.map((origin) => lastmile`cluster remove ${origin} --reason '…'`).join('; ');
-      await write(
-        context.stdout,
-        flags.json === true ? json({ ...usedUp, log }) : recoveryText(usedUp, log?.leafIndex, next),
-      );
-    });
-  withConnection(command, context);
+      return { voidApprovals, spentRules, frozenRules, ...(spentPoolKeys > 0 && { spentPoolKeys }), log };
+    },
+    text(usedUp, { flags }) {
+      const next = flags.without.map((origin) => lastmile`cluster remove ${origin} --reason '…'`).join('; ');
+      return recoveryText(usedUp, usedUp.log?.leafIndex, next);
+    },
+  });
 }
 
 function addRewriteJournal(cluster: Command, context: CliContext): void {
-  const command = cluster
-    .command('rewrite-journal')
-    .description(
+  commandsOf(cluster, context)('rewrite-journal', {
+    description:
       "Replace the journal in the database with this broker's replica. Use it after rows were forged or deleted. The other brokers then add any later records that they have. Shared state stays read-only until all brokers have responded. For operators.",
-    )
-    .requiredOption('--reason <text>', 'reason to record in the audit log')
-    .addHelpText('after', "\nExample:\n  lastmile cluster rewrite-journal --reason 'a forged row, INC-82'\n")
-    .action(async (flags: ConnectionFlags & Decision) => {
-      const { version, log } = await withControlClient(context, flags, (client) =>
-        client.admin('RewriteJournal', { reason: flags.reason }),
-      );
-      const text = fields([
+    options: REASON,
+    examples: ["lastmile cluster rewrite-journal --reason 'a forged row, INC-82'"],
+    connection: CONTROL,
+    run: (client, { flags: { reason } }) => client.admin('RewriteJournal', { reason }),
+    json: ({ version, log }) => ({ version, log }),
+    text: ({ version, log }) =>
+      fields([
         ['journal', `restored from this broker's replica, up to version ${version}`],
         ['log entry', log?.leafIndex],
         ['next', `${lastmile`status --all`} shows when all brokers have responded`],
-      ]);
-      await write(context.stdout, flags.json === true ? json({ version, log }) : text);
-    });
-  withConnection(command, context);
+      ]),
+  });
 }
 
 function addLeave(cluster: Command, context: CliContext): void {

@@ -5,68 +5,83 @@ import type { ControlClient } from '../../../client/control-client.ts';
 import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { VersionTotals } from '../../../state/tables/final-log-rows.ts';
-import { readVerifierKeys, verifierKeyOption } from '../../input/verifier-key.ts';
+import { readVerifierKeys, verifierKeyOptions } from '../../input/verifier-key.ts';
 import { originIn } from '../../investigation/query/log-copy.ts';
-import { type ConnectionFlags, withConnection, withControlClient } from '../../shared/connection.ts';
+import { CONTROL, type Connect, onDemand } from '../../runner/connections.ts';
+import { commandsOf } from '../../runner/runner.ts';
+import { REASON } from '../../shared/common-options.ts';
 import type { CliContext } from '../../shared/context.ts';
-import { fields, json, write } from '../../shared/output.ts';
+import { fields } from '../../shared/output.ts';
 import { rejectUnusedOptions } from '../../shared/unused-options.ts';
 import { readFinalCopy } from './final-copy.ts';
 
-interface Flags extends ConnectionFlags {
-  readonly reason: string;
-  readonly lost?: string;
-  readonly verifierKey: readonly string[];
+interface LogCopy {
+  readonly directory: string;
+  readonly origin: string;
+  readonly verifierKeys: Awaited<ReturnType<typeof readVerifierKeys>>;
 }
 
 /** Keeps a request, and its journal record, well below the size limit of a message. */
 const PAGE_BYTES = 64 * 1024;
 
-const EXAMPLES = `
-Examples:
-  lastmile cluster final-log /mnt/broker-3/audit --reason 'its host is dead, INC-81'
-  lastmile cluster final-log --lost example.org/lastmile/3 --reason 'its disk is destroyed, INC-81'
-`;
-
 export function addFinalLog(cluster: Command, context: CliContext): void {
-  const command = cluster
-    .command('final-log')
-    .description(
+  commandsOf(cluster, context)('final-log', {
+    description:
       "Record a copy of a former member's audit log as final. The command verifies the copy, and refuses one that ends before the member's last heartbeat. The brokers then count that member's ciphertexts and signatures, and --also accepts the copy as complete. For administrators.",
-    )
-    .argument('[directory]', "the member's audit directory, or a copy that includes segments/")
-    .option('--lost <origin>', 'record instead that no complete copy of this log exists')
-    .addOption(verifierKeyOption("also check the copy's checkpoint with this verifier key, or @FILE"))
-    .requiredOption('--reason <text>', 'reason to record in the audit log')
-    .addHelpText('after', EXAMPLES)
-    .action(async (directory: string | undefined, flags: Flags, asGiven: Command) => {
+    arguments: { '[directory]': "the member's audit directory, or a copy that includes segments/" },
+    options: {
+      '--lost <origin>': 'record instead that no complete copy of this log exists',
+      ...verifierKeyOptions("also check the copy's checkpoint with this verifier key, or @FILE"),
+      ...REASON,
+    },
+    examples: [
+      "lastmile cluster final-log /mnt/broker-3/audit --reason 'its host is dead, INC-81'",
+      "lastmile cluster final-log --lost example.org/lastmile/3 --reason 'its disk is destroyed, INC-81'",
+    ],
+    connection: onDemand(CONTROL),
+    timeoutSeconds: 30,
+    async prepare({ args: { directory }, flags, command }): Promise<LogCopy | { lost: string }> {
       if (directory !== undefined && flags.lost === undefined) {
-        return await recordCopy(context, directory, flags);
+        const origin = await originIn(context, directory);
+        if (origin === undefined)
+          throw new CliError(EXIT.usage, `${directory} is not the directory of a log`);
+        return { directory, origin, verifierKeys: await readVerifierKeys(context, flags.verifierKey) };
       }
       if (directory !== undefined || flags.lost === undefined) {
         throw new CliError(EXIT.usage, 'give either the directory of a log, or --lost ORIGIN');
       }
-      rejectUnusedOptions(asGiven, ['verifierKey'], '--lost reads no log');
-      await recordLoss(context, flags.lost, flags);
-    });
-  withConnection(command, context, 30);
+      rejectUnusedOptions(command, ['verifierKey'], '--lost reads no log');
+      return { lost: flags.lost };
+    },
+    async run(connect, { prepared, context, flags: { reason } }) {
+      if ('lost' in prepared) return await connect((client) => recordLoss(client, prepared.lost, reason));
+      return await recordCopy(context, connect, prepared, reason);
+    },
+    text: (recorded) => ('isLost' in recorded ? lossText(recorded) : copyText(recorded)),
+  });
 }
 
-async function recordCopy(context: CliContext, directory: string, flags: Flags): Promise<void> {
-  const origin = await originIn(context, directory);
-  if (origin === undefined) throw new CliError(EXIT.usage, `${directory} is not the directory of a log`);
-  const verifierKeys = await readVerifierKeys(context, flags.verifierKey);
-  const member = await withControlClient(context, flags, (client) => formerMember(client, origin));
+async function recordCopy(
+  context: CliContext,
+  connect: Connect<ControlClient>,
+  { directory, origin, verifierKeys }: LogCopy,
+  reason: string,
+) {
+  const member = await connect((client) => formerMember(client, origin));
   const { totals, isClosed, ...final } = await readFinalCopy(context, directory, member, verifierKeys);
-  const request = { ...final, origin, reason: flags.reason };
-  const { log } = await withControlClient(context, flags, async (client) => {
+  const request = { ...final, origin, reason };
+  const { log } = await connect(async (client) => {
     const pages = paginate(totals);
     const last = pages.pop() ?? [];
     for (const page of pages) await client.admin('RecordFinalLog', { ...request, totals: page, more: true });
     return await client.admin('RecordFinalLog', { ...request, totals: last, versions: totals.length });
   });
-  const { heartbeatSize } = member;
-  const text = fields([
+  return { origin, ...final, isClosed, heartbeatSize: member.heartbeatSize, versions: totals.length, log };
+}
+
+function copyText(final: Awaited<ReturnType<typeof recordCopy>>): string {
+  const { origin, isClosed, heartbeatSize, versions, log } = final;
+  return fields([
     ['final log', origin],
     ['entries', `${final.size}, ${isClosed ? 'closed' : 'not closed'}`],
     ['root', final.root],
@@ -74,27 +89,26 @@ async function recordCopy(context: CliContext, directory: string, flags: Flags):
       'last heartbeat',
       heartbeatSize > 0 ? `reported ${heartbeatSize} entries` : 'not known, so not compared',
     ],
-    ['key versions', totals.length],
+    ['key versions', versions],
     ['complete since', final.completeSince],
     ['log entry', log?.leafIndex],
     ['next', 'keep the copy, and give it to audit commands with --also'],
   ]);
-  const result = { origin, ...final, isClosed, heartbeatSize, versions: totals.length, log };
-  await write(context.stdout, flags.json === true ? json(result) : text);
 }
 
-async function recordLoss(context: CliContext, origin: string, flags: Flags): Promise<void> {
-  const { log } = await withControlClient(context, flags, (client) =>
-    client.admin('RecordFinalLog', { origin, lost: true, reason: flags.reason }),
-  );
-  const text = fields([
+async function recordLoss(client: ControlClient, origin: string, reason: string) {
+  const { log } = await client.admin('RecordFinalLog', { origin, lost: true, reason });
+  return { origin, isLost: true, log };
+}
+
+function lossText({ origin, log }: Awaited<ReturnType<typeof recordLoss>>): string {
+  return fields([
     ['lost log', origin],
     ['retirement', 'goes on, and ignores the JWTs that this member signed'],
     ['destruction', `needs ${lastmile`keys destroy KEY@VERSION --without ${origin} --reason '…'`}`],
     ['audit answers', 'stay incomplete for the time until it left'],
     ['log entry', log?.leafIndex],
   ]);
-  await write(context.stdout, flags.json === true ? json({ origin, isLost: true, log }) : text);
 }
 
 async function formerMember(client: ControlClient, origin: string) {

@@ -1,27 +1,25 @@
 /** Defines `lastmile cluster add` and `lastmile cluster remove`. */
 
 import { resolve } from 'node:path';
-import { type Command, Option } from 'commander';
+import type { Command } from 'commander';
 import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { AddClusterMemberResponse__Output } from '../../../proto/gen/lastmile/v1/AddClusterMemberResponse.ts';
 import type { ClusterMember__Output } from '../../../proto/gen/lastmile/v1/ClusterMember.ts';
 import type { RemovedClusterMember__Output } from '../../../proto/gen/lastmile/v1/RemovedClusterMember.ts';
-import { type ConnectionFlags, withConnection, withControlClient } from '../../shared/connection.ts';
+import { CONTROL, onDemand } from '../../runner/connections.ts';
+import { commandsOf } from '../../runner/runner.ts';
+import { REASON } from '../../shared/common-options.ts';
 import type { CliContext } from '../../shared/context.ts';
-import { fields, json, printableJson, write } from '../../shared/output.ts';
+import { fields, printableJson } from '../../shared/output.ts';
 import { rejectUnusedOptions } from '../../shared/unused-options.ts';
 
-interface RemoveFlags extends ConnectionFlags {
-  readonly reason: string;
-}
-
-interface AddFlags extends RemoveFlags {
-  readonly origin?: string;
-  readonly publicKey?: string;
-  readonly pod?: string;
-  readonly ifAbsent?: boolean;
-  readonly replaces?: string;
+interface Addition {
+  readonly origin: string;
+  /** Absent if the pod already had a member. */
+  readonly response?: AddClusterMemberResponse__Output;
+  /** The steps that start a new pod. */
+  readonly next?: readonly string[];
 }
 
 const SECRETS = [
@@ -37,103 +35,80 @@ export function memberEntry({ origin, publicKey }: ClusterMember__Output): strin
 }
 
 export function addAddMember(cluster: Command, context: CliContext): void {
-  const command = cluster
-    .command('add')
-    .description(
+  commandsOf(cluster, context)('add', {
+    description:
       "Add a broker to the cluster, and print the lines for its lastmile.yaml. They hold no secret, and no other broker's file changes. Under `governance`, repeat the command once it is approved. For administrators.",
-    )
-    .option('--origin <origin>', "the new broker's audit.origin")
-    .option('--public-key <key>', 'the public key that `cluster key` printed on its host')
-    .option(
-      '--pod <name>',
-      'instead of those two, create an origin and a key for this pod, and edit the Kubernetes overlay in --instance',
-    )
-    .addOption(
-      new Option('--if-absent', 'succeed if --pod already has a member').conflicts(['replaces', 'origin']),
-    )
-    .option('--replaces <origin>', 'also remove this member, as `cluster remove` does')
-    .requiredOption('--reason <text>', 'reason to record in the audit log')
-    .addHelpText(
-      'after',
-      '\nExample:\n  lastmile cluster add --origin example.org/lastmile/4 --public-key KEY --replaces example.org/lastmile/3 --reason INC-81\n',
-    )
-    .action(async (flags: AddFlags, asGiven: Command) => {
-      const { origin, publicKey, pod } = flags;
+    options: {
+      '--origin <origin>': "the new broker's audit.origin",
+      '--public-key <key>': 'the public key that `cluster key` printed on its host',
+      '--pod <name>':
+        'instead of those two, create an origin and a key for this pod, and edit the Kubernetes overlay in --instance',
+      '--if-absent': { help: 'succeed if --pod already has a member', conflicts: ['replaces', 'origin'] },
+      '--replaces <origin>': 'also remove this member, as `cluster remove` does',
+      ...REASON,
+    },
+    examples: [
+      'lastmile cluster add --origin example.org/lastmile/4 --public-key KEY --replaces example.org/lastmile/3 --reason INC-81',
+    ],
+    connection: onDemand(CONTROL),
+    prepare({ flags: { origin, publicKey, pod }, command }) {
       if (pod !== undefined) {
-        rejectUnusedOptions(asGiven, ['origin', 'publicKey'], '--pod creates them');
-        return await addPodMember(context, flags, pod);
+        rejectUnusedOptions(command, ['origin', 'publicKey'], '--pod creates them');
+        return { pod };
       }
       if (origin === undefined || publicKey === undefined) {
         throw new CliError(EXIT.usage, '--origin and --public-key are required, or --pod on Kubernetes');
       }
-      const response = await addMember(context, flags, origin, publicKey);
-      await write(
-        context.stdout,
-        flags.json === true ? json(addedJson(response)) : addedText(origin, response),
-      );
-    });
-  withConnection(command, context);
-}
-
-function addMember(
-  context: CliContext,
-  flags: AddFlags,
-  origin: string,
-  publicKey: string,
-): Promise<AddClusterMemberResponse__Output> {
-  const { replaces, reason } = flags;
-  const change = { added: origin, removes: replaces !== undefined };
-  return withControlClient(confirming(context, change), flags, (client) =>
-    client.admin('AddClusterMember', { origin, publicKey, replaces: replaces ?? '', reason }),
-  );
-}
-
-async function addPodMember(context: CliContext, flags: AddFlags, pod: string): Promise<void> {
-  const { addPod, memberOfPod } = await import('./pods.ts');
-  const present = flags.ifAbsent ? memberOfPod(resolve(context.cwd, flags.instance), pod) : undefined;
-  if (present !== undefined) {
-    const result = { origin: present, next: [], changed: false };
-    return write(context.stdout, flags.json === true ? json(result) : fields([['unchanged', present]]));
-  }
-  const { origin, response, next } = await addPod(
-    resolve(context.cwd, flags.instance),
-    { pod, replaces: flags.replaces },
-    (origin, publicKey) => addMember(context, flags, origin, publicKey),
-  );
-  const text = fields([...addedFields(origin, response), ['to start it', next]]);
-  await write(
-    context.stdout,
-    flags.json === true ? json({ ...addedJson(response), origin, next, changed: true }) : text,
-  );
+      return { origin, publicKey };
+    },
+    async run(connect, { flags, prepared }): Promise<Addition> {
+      const { replaces, reason } = flags;
+      const add = (origin: string, publicKey: string) =>
+        connect((client) => {
+          const change = { added: origin, removes: replaces !== undefined };
+          client.onConfirmation = confirming(context, change).onConfirmation;
+          return client.admin('AddClusterMember', { origin, publicKey, replaces: replaces ?? '', reason });
+        });
+      const { pod, origin, publicKey } = prepared;
+      if (pod === undefined) return { origin, response: await add(origin, publicKey) };
+      const { addPod, memberOfPod } = await import('./pods.ts');
+      const overlay = resolve(context.cwd, flags.instance);
+      const present = flags.ifAbsent ? memberOfPod(overlay, pod) : undefined;
+      if (present !== undefined) return { origin: present };
+      return await addPod(overlay, { pod, replaces }, add);
+    },
+    json({ origin, response, next }) {
+      if (response === undefined) return { origin, next: [], changed: false };
+      if (next === undefined) return addedJson(response);
+      return { ...addedJson(response), origin, next, changed: true };
+    },
+    text({ origin, response, next }) {
+      if (response === undefined) return fields([['unchanged', origin]]);
+      if (next === undefined) return addedText(origin, response);
+      return fields([...addedFields(origin, response), ['to start it', next]]);
+    },
+  });
 }
 
 export function addRemoveMember(cluster: Command, context: CliContext): void {
-  const command = cluster
-    .command('remove')
-    .description(
+  commandsOf(cluster, context)('remove', {
+    description:
       'Remove a broker from the cluster permanently. It stops when it learns of this, and its origin and key cannot be added again. Lists the members that it added, and the secrets to change. Under `governance`, repeat the command once it is approved. For administrators.',
-    )
-    .argument('<origin>', "the broker's audit.origin")
-    .requiredOption('--reason <text>', 'reason to record in the audit log')
-    .addHelpText(
-      'after',
-      "\nExample:\n  lastmile cluster remove example.org/lastmile/3 --reason 'its zone is closed'\n",
-    )
-    .action(async (origin: string, flags: RemoveFlags) => {
-      const { removed, log } = await withControlClient(
-        confirming(context, { removes: true }),
-        flags,
-        (client) => client.admin('RemoveClusterMember', { origin, reason: flags.reason }),
-      );
+    arguments: { '<origin>': "the broker's audit.origin" },
+    options: REASON,
+    examples: ["lastmile cluster remove example.org/lastmile/3 --reason 'its zone is closed'"],
+    connection: CONTROL,
+    async run(client, { args: { origin }, flags }) {
+      client.onConfirmation = confirming(context, { removes: true }).onConfirmation;
+      const { removed, log } = await client.admin('RemoveClusterMember', { origin, reason: flags.reason });
       if (!removed) throw new Error('the response to RemoveClusterMember has no member');
       const { removePod } = await import('./pods.ts');
-      const next = await removePod(resolve(context.cwd, flags.instance), origin);
-      const overlay = next.length === 0 ? [] : [['in Kubernetes', next] as const];
-      const text = fields([...removalFields(removed), ['log entry', log?.leafIndex], ...overlay]);
-      const result = { ...removalJson(removed), log, ...(next.length > 0 && { next }) };
-      await write(context.stdout, flags.json === true ? json(result) : text);
-    });
-  withConnection(command, context);
+      return { removed, log, next: await removePod(resolve(context.cwd, flags.instance), origin) };
+    },
+    json: ({ removed, log, next }) => ({ ...removalJson(removed), log, ...(next.length > 0 && { next }) }),
+    text: ({ removed, log, next }) =>
+      fields([...removalFields(removed), ['log entry', log?.leafIndex], ['in Kubernetes', next]]),
+  });
 }
 
 /**
