@@ -7,8 +7,10 @@ import { commandName, lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { ConfigurationChange__Output } from '../../../proto/gen/lastmile/v1/ConfigurationChange.ts';
 import { readFileBytes } from '../../input/files.ts';
+import { CONTROL } from '../../runner/connections.ts';
+import { commandsOf } from '../../runner/runner.ts';
 import { instanceOption, jsonOption } from '../../shared/common-options.ts';
-import { type ConnectionFlags, withConnection, withControlClient } from '../../shared/connection.ts';
+import type { ConnectionFlags } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { lazy } from '../../shared/lazy.ts';
 import { fields, json, printable, table, write } from '../../shared/output.ts';
@@ -52,41 +54,34 @@ export function addConfig(program: Command, context: CliContext): void {
       },
     );
   addShare(config, context);
-  const diff = config
-    .command('diff')
-    .argument('[file]', 'configuration file (default: the broker’s own file)')
-    .description(
-      `Compare a file with the active configuration. Exits with code 1 if the broker would reject it. To validate the files it refers to, use ${commandName('config check')}. For operators.`,
-    )
-    .addHelpText('after', '\nExample:\n  lastmile config diff\n')
-    .action(async (file: string | undefined, flags: ConnectionFlags) => {
-      const request =
-        file === undefined ? {} : { file, content: await readFileBytes(context, file, MAX_CONFIG_BYTES) };
-      const answer = await withControlClient(context, flags, (client) =>
-        client.admin('DiffConfiguration', request),
+  const add = commandsOf(config, context);
+  add('diff', {
+    description: `Compare a file with the active configuration. Exits with code 1 if the broker would reject it. To validate the files it refers to, use ${commandName('config check')}. For operators.`,
+    arguments: { '[file]': 'configuration file (default: the broker’s own file)' },
+    examples: ['lastmile config diff'],
+    connection: CONTROL,
+    prepare: async ({ args: { file } }) =>
+      file === undefined ? {} : { file, content: await readFileBytes(context, file, MAX_CONFIG_BYTES) },
+    run: (client, { prepared }) => client.admin('DiffConfiguration', prepared),
+    text: ({ changes }) => changeTable(changes) || 'No difference.\n',
+    verdict({ warnings, objections }) {
+      for (const warning of warnings) context.warn?.(warning);
+      if (objections.length === 0) return;
+      throw new CliError(
+        EXIT.failed,
+        `the broker would reject this configuration: ${printable(objections.join('; '))}`,
       );
-      await write(
-        context.stdout,
-        flags.json === true ? json(answer) : changeTable(answer.changes) || 'No difference.\n',
-      );
-      for (const warning of answer.warnings) context.warn?.(warning);
-      if (answer.objections.length > 0)
-        throw new CliError(
-          EXIT.failed,
-          `the broker would reject this configuration: ${printable(answer.objections.join('; '))}`,
-        );
-    });
-  withConnection(diff, context);
-  const reload = config
-    .command('reload')
-    .description(
+    },
+  });
+  add('reload', {
+    description:
       'Reload the configuration and wait until it is applied. Covers lastmile.yaml, the certificates, the trust bundle and the secrets of the egress process. Prints the latest change, even if the broker had already applied it automatically. For operators.',
-    )
-    .addHelpText('after', '\nExample:\n  lastmile config reload\n')
-    .action(async (flags: ConnectionFlags) => {
-      const answer = await withControlClient(context, flags, (client) =>
-        whileSelfTestsProgress(client, () => client.admin('ReloadConfiguration', {})),
-      );
+    examples: ['lastmile config reload'],
+    connection: CONTROL,
+    // Use a longer timeout, because workers may have to start and self-test their keys.
+    timeoutSeconds: 30,
+    run: (client) => whileSelfTestsProgress(client, () => client.admin('ReloadConfiguration', {})),
+    text(answer) {
       const text = fields([
         ['active', answer.sha256],
         ['since', answer.since],
@@ -94,14 +89,15 @@ export function addConfig(program: Command, context: CliContext): void {
         ['log entry', answer.log?.leafIndex],
       ]);
       const more = changeTable(answer.changes) + warningLines(answer.warnings);
-      await write(context.stdout, flags.json === true ? json(answer) : `${text}${more && '\n'}${more}`);
-      if (answer.refusedFiles.length > 0)
-        throw new CliError(EXIT.failed, printable(answer.refusedFiles.join('; ')), {
-          advice: `fix these files, then run ${lastmile`config reload`}`,
-        });
-    });
-  // Use a longer timeout, because workers may have to start and self-test their keys.
-  withConnection(reload, context, 30);
+      return `${text}${more && '\n'}${more}`;
+    },
+    verdict({ refusedFiles }) {
+      if (refusedFiles.length === 0) return;
+      throw new CliError(EXIT.failed, printable(refusedFiles.join('; ')), {
+        advice: `fix these files, then run ${lastmile`config reload`}`,
+      });
+    },
+  });
 }
 
 function addShare(config: Command, context: CliContext): void {
