@@ -6,20 +6,16 @@ import type { ControlClient } from '../../../client/control-client.ts';
 import { commandName } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { loadedPolicy } from '../../input/policy-file.ts';
-import type { ConnectionFlags } from '../../shared/connection.ts';
+import type { Input } from '../../runner/runner.ts';
 import type { CliContext } from '../../shared/context.ts';
-import { fields, json, write } from '../../shared/output.ts';
-import { requireDelivered, stepsText } from '../../site/remaining-steps.ts';
+import { fields } from '../../shared/output.ts';
+import { stepsText } from '../../site/remaining-steps.ts';
 import { createKeyIfAbsent } from '../keys/create-if-absent.ts';
 import { findProfile, profileIdentity } from '../workload/client-files.ts';
 import { type Instance, openInstance, rulePrefix } from '../workload/instance.ts';
 import { planRenewal } from '../workload/renewal-setting.ts';
 import { renewalCaKeys } from './authority/self-renewing.ts';
-
-export interface AutoRenewFlags extends ConnectionFlags {
-  readonly off?: boolean;
-  readonly dryRun?: boolean;
-}
+import type { AutoRenewFlags } from './options.ts';
 
 const DONE = {
   on: `Done. On each workload's host, run: systemctl enable --now lastmile-renew@PROFILE.timer
@@ -29,13 +25,12 @@ Each host needs its own certificate. After its first renewal, the use of any cop
 };
 
 export async function setAutoRenewal(
-  context: CliContext,
   client: ControlClient,
   names: readonly string[],
-  flags: AutoRenewFlags,
-): Promise<void> {
+  { context, flags, say }: Input<unknown, AutoRenewFlags>,
+) {
   const { dryRun = false } = flags;
-  const turn = flags.off ? 'off' : 'on';
+  const turn: keyof typeof DONE = flags.off ? 'off' : 'on';
   const instance = await openInstance(context, flags.instance, client);
   const workloads = [...new Set(names.map((name) => identityOf(instance, name)))];
   if (turn === 'on') requireWorkloads(context, instance, workloads);
@@ -47,20 +42,26 @@ export async function setAutoRenewal(
     ['renewal CA', turn === 'on' ? keyStep : undefined],
     ['renewal', workloads.map((id) => `${setting.changed.includes(id) ? 'turn' : 'keep'} ${turn} for ${id}`)],
   ]);
-  if (!flags.json) await write(context.stdout, plan);
+  await say(plan);
   const changed = isNewKey || setting.changed.length > 0;
-  const result = { key: RENEWAL_CA_KEY, isNewKey, workloads, changed, dryRun };
-  if (dryRun) return write(context.stdout, flags.json ? json(result) : '\nDry run: nothing was changed.\n');
+  const outcome = { key: RENEWAL_CA_KEY, isNewKey, workloads, changed, dryRun };
+  if (dryRun) return { outcome, instance, turn };
 
   if (isNewKey) {
     await createKeyIfAbsent(client, { key: RENEWAL_CA_KEY, purpose: 'sign', algorithms: ['ES256'] });
   }
   await setting.apply();
-  const { steps } = instance;
-  const backup = isNewKey ? 'Create a backup now, because earlier ones lack the renewal CA.\n' : '';
-  const text = `\n${stepsText(steps) || DONE[turn]}${backup}`;
-  await write(context.stdout, flags.json ? json({ ...result, nextSteps: [...steps] }) : text);
-  requireDelivered(instance, steps);
+  return { outcome: { ...outcome, nextSteps: [...instance.steps] }, instance, turn };
+}
+
+export function autoRenewalText({
+  outcome,
+  instance,
+  turn,
+}: Awaited<ReturnType<typeof setAutoRenewal>>): string {
+  if (outcome.dryRun) return '\nDry run: nothing was changed.\n';
+  const backup = outcome.isNewKey ? 'Create a backup now, because earlier ones lack the renewal CA.\n' : '';
+  return `\n${stepsText(instance.steps) || DONE[turn]}${backup}`;
 }
 
 function identityOf(instance: Instance, name: string): string {

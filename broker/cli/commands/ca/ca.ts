@@ -2,23 +2,25 @@
 
 import { existsSync } from 'node:fs';
 import { resolve } from 'node:path';
-import { type Command, Option } from 'commander';
+import type { Command } from 'commander';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { collect, positiveInteger } from '../../input/arguments.ts';
 import { readInput } from '../../input/files.ts';
+import { CONTROL, OWN_CONNECTIONS } from '../../runner/connections.ts';
+import { commandsOf } from '../../runner/runner.ts';
 import { jsonOption } from '../../shared/common-options.ts';
-import { withConnection, withControlClient } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { lazy } from '../../shared/lazy.ts';
-import { fields, json, write } from '../../shared/output.ts';
+import { fields, json, printable, write } from '../../shared/output.ts';
+import { requireDelivered } from '../../site/remaining-steps.ts';
 import { type CaFlags, caFiles, openCa, withCaOptions } from './authority/own-ca.ts';
 import { readPassphrase } from './authority/passphrase.ts';
-import type { AutoRenewFlags } from './auto-renew.ts';
 import { addDismiss } from './dismiss.ts';
-import type { RenewFlags } from './renewal.ts';
-import type { ReplaceFlags } from './replacement.ts';
+import { AUTO_RENEW_OPTIONS, RENEW_OPTIONS, REPLACE_OPTIONS } from './options.ts';
+import { renewalJson, renewalText, requireRenewed } from './renewal-report.ts';
 
 const setAutoRenewal = lazy(async () => (await import('./auto-renew.ts')).setAutoRenewal);
+const autoRenewalText = lazy(async () => (await import('./auto-renew.ts')).autoRenewalText);
 const replaceCa = lazy(async () => (await import('./replacement.ts')).replaceCa);
 const renewInstance = lazy(async () => (await import('./renewal.ts')).renewInstance);
 const signExported = lazy(async () => (await import('./renewal.ts')).signExported);
@@ -102,51 +104,37 @@ export function addCa(program: Command, context: CliContext): void {
       await save(flags, certificate, keyFile, key);
     });
 
-  withConnection(command('renew', '\nExample:\n  lastmile ca renew\n'), context)
-    .description(
+  const add = commandsOf(group, context);
+  add('renew', {
+    description:
       "Renew the instance's certificates without downtime. Covers the broker and every client profile. Skips identities that are frozen, have no access or renew themselves, and certificates from other CAs.",
-    )
-    .addOption(
-      new Option(
-        '--export <file>',
-        'if the CA is on another machine, write the certificates for `ca sign`',
-      ).conflicts(['import', 'days']),
-    )
-    .addOption(
-      new Option('--import <file>', 'install the certificates that `ca sign` wrote').conflicts('days'),
-    )
-    .addOption(
-      new Option('--new-key', 'also replace the private key; a frozen identity must be named').conflicts([
-        'export',
-        'import',
-      ]),
-    )
-    .addOption(
-      new Option('--csr <file>', 'the new key of one identity that keeps its key elsewhere').conflicts([
-        'export',
-        'import',
-      ]),
-    )
-    .addOption(
-      new Option(
-        '--if-due',
-        'renew only certificates in the last third of their lifetime; if there are none, succeed without the CA',
-      ).conflicts(['import', 'csr']),
-    )
-    .argument('[name...]', 'client profiles, SPIFFE IDs or `broker` (default: all)')
-    .action((names: string[], flags: RenewFlags) => renewInstance(context, names, flags));
+    arguments: { '[name...]': 'client profiles, SPIFFE IDs or `broker` (default: all)' },
+    options: RENEW_OPTIONS,
+    examples: ['lastmile ca renew'],
+    connection: OWN_CONNECTIONS,
+    // It connects by itself, with a certificate from the CA if no client profile works.
+    run: (_none, { context, args, flags }) => renewInstance(context, args.name, flags),
+    printsToStderr: ({ flags }) => flags.export === '-',
+    json: renewalJson,
+    text: (renewal, { flags }) => renewalText(renewal, flags),
+    verdict: (renewal, { args }) => requireRenewed(renewal, args.name),
+  });
 
-  withConnection(group.command('auto-renew'), context, 30)
-    .description(
+  add('auto-renew', {
+    description:
       'Let workloads renew their own certificates. Creates the renewal CA in the HSM unless it exists, and adds them to `renewal.workloads`. Their hosts then run `identity renew` every day. Needs no bootstrap CA; under `governance`, needs a restart.',
-    )
-    .argument('<workload...>', 'names or SPIFFE IDs')
-    .option('--off', 'turn renewal off for these workloads, whose renewed certificates stop working at once')
-    .option('--dry-run', 'print the plan and change nothing')
-    .addHelpText('after', '\nExample:\n  lastmile ca auto-renew orders\n')
-    .action((names: string[], flags: AutoRenewFlags) =>
-      withControlClient(context, flags, (client) => setAutoRenewal(context, client, names, flags)),
-    );
+    arguments: { '<workload...>': 'names or SPIFFE IDs' },
+    options: AUTO_RENEW_OPTIONS,
+    examples: ['lastmile ca auto-renew orders'],
+    connection: CONTROL,
+    timeoutSeconds: 30,
+    run: (client, input) => setAutoRenewal(client, input.args.workload, input),
+    json: ({ outcome }) => outcome,
+    text: (result) => autoRenewalText(result),
+    verdict({ outcome, instance }) {
+      if (!outcome.dryRun) requireDelivered(instance, instance.steps);
+    },
+  });
 
   addDismiss(group, context);
 
@@ -163,30 +151,17 @@ export function addCa(program: Command, context: CliContext): void {
       await save(flags, await signExported(context, file, flags));
     });
 
-  withConnection(group.command('replace'), context)
-    .description(
+  add('replace', {
+    description:
       'Replace the bootstrap CA without downtime. Lists the certificates first, and does not need the old CA. Repeat the command to resume it.',
-    )
-    .argument('<new-ca-dir>', 'directory of the new CA, which the first run creates')
-    .option(
-      '--ca-passphrase-file <file>',
-      "file that contains the new CA's passphrase (default: $LASTMILE_CA_PASSPHRASE_FILE, or a prompt)",
-    )
-    .addOption(
-      new Option(
-        '--until <step>',
-        'last step to run (default: trust if other machines may connect, otherwise retire)',
-      ).choices(['trust', 'move', 'retire']),
-    )
-    .option('--dry-run', 'list the certificates, and change nothing')
-    .option(
-      '--move-renewals',
-      'let hosts that renew their own certificates move to the new CA; omit it if the old CA may have leaked',
-    )
-    .option('--force', 'continue even if that locks out clients that have not moved')
-    .option('--yes', 'do not ask for confirmation')
-    .addHelpText('after', '\nExample:\n  lastmile ca replace /media/usb/next-ca\n')
-    .action((directory: string, flags: ReplaceFlags) => replaceCa(context, directory, flags));
+    arguments: { '<new-ca-dir>': 'directory of the new CA, which the first run creates' },
+    options: REPLACE_OPTIONS,
+    examples: ['lastmile ca replace /media/usb/next-ca'],
+    connection: OWN_CONNECTIONS,
+    run: (_none, input) => replaceCa(input.args.newCaDir, input),
+    json: ({ certificates, unreachable, completed }) => ({ certificates, unreachable, completed }),
+    text: ({ next }) => `\n${printable(next, '\n')}\n`,
+  });
 
   withCaOptions(group.command('passphrase'))
     .description("Change the CA's passphrase. Copies of the CA keep the old one.")

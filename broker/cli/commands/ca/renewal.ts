@@ -13,9 +13,8 @@ import type { LastmileConfig } from '../../../server/config/config.ts';
 import { readInput, readTextInput, writeOutput } from '../../input/files.ts';
 import { type ConnectionFlags, withControlClient } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
-import { json, table, write } from '../../shared/output.ts';
+import { table, write } from '../../shared/output.ts';
 import { applyCommand } from '../../site/overlay.ts';
-import { stepsText } from '../../site/remaining-steps.ts';
 import type { Site } from '../../site/site.ts';
 import { findSite, hasIdentity, selectsIdentity, withCaClient } from './authority/ca-connection.ts';
 import {
@@ -30,18 +29,11 @@ import { type CaFlags, isIssuedBy, type OwnCa, openCa, parsed, publicKeyOf } fro
 import { isSelfRenewing, renewalCaKeys } from './authority/self-renewing.ts';
 import { bootstrapRoots, hasOtherIssuer, isDue, withAccess } from './due.ts';
 import { type Holder, install, isValidNow, missingDnsName, readInventory } from './holders.ts';
+import type { RenewFlags } from './options.ts';
 import { abridged, readSightings, unreachable } from './remote-holders.ts';
+import { type Renewal, UNCHECKED } from './renewal-report.ts';
 import { reportReplacedKey } from './replaced-keys.ts';
 import { isInProfile, readStoredPem } from './stored-pem.ts';
-
-export interface RenewFlags extends ConnectionFlags, CaFlags {
-  readonly days?: number;
-  readonly export?: string;
-  readonly import?: string;
-  readonly ifDue?: boolean;
-  readonly newKey?: boolean;
-  readonly csr?: string;
-}
 
 interface Outcome {
   readonly pem?: string;
@@ -50,10 +42,10 @@ interface Outcome {
 }
 type Renewer = (holder: Holder) => Promise<Outcome>;
 
+const NOTHING_DUE: Renewal = { isDue: false, certificates: [], unreachable: [], steps: new Set() };
 const MAX_BYTES = 64 << 20;
 /** The failures that a stopped broker or a certificate's dates cause. Any other failure stops the renewal. */
 const CANNOT_ASK = ['BROKER_UNREACHABLE', 'BROKER_UNTRUSTED', 'SVID_EXPIRED', 'SVID_NOT_YET_VALID'];
-const UNCHECKED = 'the broker must confirm its access';
 
 export async function readCertificates(context: CliContext, file: string): Promise<X509Certificate[]> {
   const text = isInProfile(file) ? readStoredPem(file) : await readTextInput(context, file, MAX_BYTES);
@@ -110,14 +102,14 @@ export async function renewInstance(
   context: CliContext,
   names: readonly string[],
   flags: RenewFlags,
-): Promise<void> {
+): Promise<Renewal> {
   const site = await findSite(context, flags);
   const { config } = site;
   noteBrokersCertificate(context, site, names);
   const inventory = readInventory(context, config);
   const selected = select(inventory.holders, names, flags);
   const holders = flags.ifDue ? await selectDue(context, flags, config, selected, names) : selected;
-  if (flags.ifDue && holders.length === 0) return reportNothingDue(context, flags);
+  if (flags.ifDue && holders.length === 0) return NOTHING_DUE;
   const ca = (flags.export ?? flags.import) === undefined ? await openCa(context, flags) : undefined;
   const changesKey = flags.newKey === true || flags.csr !== undefined;
   const isRecovery = changesKey && names.length > 0;
@@ -184,40 +176,9 @@ export async function renewInstance(
     context.warn?.(
       `not renewed, because this host has no certificate for them: ${abridged(elsewhere)}; renew them on the host that has their profiles, or use \`ca issue\``,
     );
-  const done = flags.export === undefined ? `renewed${changesKey ? ' with a new key' : ''}` : 'exported';
   const steps = deploymentSteps(site, certificates);
-  const changed = certificates.some(({ renewed }) => renewed);
-  const rows = certificates.map(({ file, expires, skipped }) => [
-    file,
-    expires.slice(0, 10),
-    skipped ? `skipped: ${skipped}` : done,
-  ]);
-  await write(
-    flags.export === '-' ? context.stderr : context.stdout,
-    flags.json
-      ? json({ changed, certificates, unreachable: elsewhere, nextSteps: [...steps] })
-      : table(['CERTIFICATE', 'EXPIRES', 'RESULT'], rows) + stepsText(steps),
-  );
-  requireRenewed(certificates, names, answer);
-}
-
-function requireRenewed(
-  certificates: readonly { readonly skipped: string | undefined }[],
-  names: readonly string[],
-  answer: Eligibility | LastmileError,
-): void {
-  if (answer instanceof LastmileError && certificates.some(({ skipped }) => skipped === UNCHECKED))
-    throw new CliError(
-      EXIT.failed,
-      `cannot check which identities are removed or frozen: ${answer.message}`,
-      {
-        advice: 'with the broker running on its renewed certificate, run this command again',
-      },
-    );
-  if (certificates.every(({ skipped }) => skipped))
-    throw new CliError(EXIT.failed, 'no certificate was renewed');
-  if (names.length > 0 && certificates.some(({ skipped }) => skipped))
-    throw new CliError(EXIT.failed, 'some of the named certificates were not renewed');
+  const brokerError = answer instanceof LastmileError ? answer : undefined;
+  return { isDue: true, certificates, unreachable: elsewhere, steps, brokerError };
 }
 
 /** @throws CliError if the user named the broker, but its certificate is not renewed from here */
@@ -262,15 +223,6 @@ async function selectDue(
     flags,
     config,
     due.filter((holder) => !hasOtherIssuer(config, holder)),
-  );
-}
-
-function reportNothingDue(context: CliContext, flags: RenewFlags): Promise<void> {
-  return write(
-    flags.export === '-' ? context.stderr : context.stdout,
-    flags.json
-      ? json({ changed: false, certificates: [], unreachable: [], nextSteps: [] })
-      : 'No certificate on this host is due for renewal.\n',
   );
 }
 

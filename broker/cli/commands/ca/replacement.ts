@@ -15,11 +15,12 @@ import { lastmile, lastmileLine } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { replaceFile } from '../../../common/fs/replace-file.ts';
 import type { LastmileConfig } from '../../../server/config/config.ts';
+import type { Input } from '../../runner/runner.ts';
 import { confirm } from '../../shared/confirm.ts';
-import { type ConnectionFlags, withControlClient } from '../../shared/connection.ts';
+import { withControlClient } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { type Attempt, askMembers, identify, isNoResponse } from '../../shared/members.ts';
-import { json, printable, table, write } from '../../shared/output.ts';
+import { table, write } from '../../shared/output.ts';
 import { applyCommand, applyPodFilesCommand, type Overlay } from '../../site/overlay.ts';
 import { stepsText } from '../../site/remaining-steps.ts';
 import type { Site } from '../../site/site.ts';
@@ -38,6 +39,7 @@ import {
   readInventory,
 } from './holders.ts';
 import { moveRenewals, requireMovedLines } from './move-renewals.ts';
+import type { ReplaceFlags } from './options.ts';
 import {
   abridged,
   authorityOf,
@@ -53,13 +55,12 @@ import { isInProfile, readStoredPem, replaceStoredPem } from './stored-pem.ts';
 
 type Step = 'trust' | 'move' | 'retire';
 
-export interface ReplaceFlags extends ConnectionFlags {
-  readonly caPassphraseFile?: string;
-  readonly until?: Step;
-  readonly dryRun?: boolean;
-  readonly yes?: boolean;
-  readonly force?: boolean;
-  readonly moveRenewals?: boolean;
+interface Replacement {
+  readonly certificates: ReturnType<typeof listing>;
+  readonly unreachable: readonly string[];
+  /** Null in a dry run. */
+  readonly completed: Step | null;
+  readonly next: string;
 }
 
 interface Plan {
@@ -88,7 +89,10 @@ const includes = (roots: readonly X509Certificate[], root: X509Certificate): boo
 const issuerAmong = (roots: readonly X509Certificate[], { old }: Holder) =>
   roots.find((root) => isIssuedBy(old, root.toString()));
 
-export async function replaceCa(context: CliContext, caDir: string, flags: ReplaceFlags): Promise<void> {
+export async function replaceCa(
+  caDir: string,
+  { context, flags, say }: Input<unknown, ReplaceFlags>,
+): Promise<Replacement> {
   if (caDir === '') throw new CliError(EXIT.usage, "the new CA's directory must not be empty text");
   const site = await findSite(context, flags);
   requireBrokersFiles(site);
@@ -114,18 +118,14 @@ export async function replaceCa(context: CliContext, caDir: string, flags: Repla
     ]),
     ...elsewhere.map((id) => [id, 'not on this host', 'move it on its host, or use `ca issue`']),
   ];
-  if (!flags.json || !(flags.yes || flags.dryRun))
-    await write(
-      flags.json ? context.stderr : context.stdout,
-      table(['IDENTITY', 'CERTIFICATE', 'PLAN'], rows),
-    );
-  const report = (completed: Step | null, text: string) =>
-    write(
-      context.stdout,
-      flags.json ? json({ certificates, unreachable: elsewhere, completed }) : `\n${printable(text, '\n')}\n`,
-    );
-  if (flags.dryRun)
-    return report(null, `Nothing was changed. Without --dry-run, this would ${EFFECTS[until]}.`);
+  const planText = table(['IDENTITY', 'CERTIFICATE', 'PLAN'], rows);
+  await say(planText);
+  if (flags.dryRun) {
+    const next = `Nothing was changed. Without --dry-run, this would ${EFFECTS[until]}.`;
+    return { certificates, unreachable: elsewhere, completed: null, next };
+  }
+  // Whoever answers the prompt must have seen the plan.
+  if (flags.json && !flags.yes) await write(context.stderr, planText);
   await confirm(context, {
     isAgreed: flags.yes === true,
     question: `This will ${EFFECTS[until]}.`,
@@ -141,7 +141,7 @@ export async function replaceCa(context: CliContext, caDir: string, flags: Repla
   await prepareRenewals(plan, ca);
   if (until !== 'trust') certificates = listing(plan, await move(plan, ca));
   if (until === 'retire') await retire(plan, ca);
-  await report(until, nextSteps(plan, caDir, until));
+  return { certificates, unreachable: elsewhere, completed: until, next: nextSteps(plan, caDir, until) };
 }
 
 function requireBrokersFiles({ config, overlay, remote }: Site): void {

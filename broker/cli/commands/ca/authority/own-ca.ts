@@ -14,6 +14,7 @@ import { BOOTSTRAP_CA_NAME } from '../../../../identity/x509/bootstrap-root.ts';
 import { derItems } from '../../../input/der-items.ts';
 import { readTextFile } from '../../../input/files.ts';
 import type { CliContext } from '../../../shared/context.ts';
+import { addOptions } from '../../../shared/options.ts';
 import { requirePath } from '../../../shared/secret-options.ts';
 import { encryptKey, readPassphrase } from './passphrase.ts';
 
@@ -57,13 +58,14 @@ const typed = new WeakMap<CliContext, Map<string, string>>();
 const DEFAULT_DAYS = 90;
 const DAY_MS = 86_400_000;
 
+export const CA_OPTIONS = {
+  '--ca-dir <dir>': 'directory of the bootstrap CA (default: $LASTMILE_CA_DIR, or ~/lastmile-ca)',
+  '--ca-passphrase-file <file>':
+    "file that contains the CA's passphrase (default: $LASTMILE_CA_PASSPHRASE_FILE, or a prompt)",
+} as const;
+
 export function withCaOptions(command: Command): Command {
-  return command
-    .option('--ca-dir <dir>', 'directory of the bootstrap CA (default: $LASTMILE_CA_DIR, or ~/lastmile-ca)')
-    .option(
-      '--ca-passphrase-file <file>',
-      "file that contains the CA's passphrase (default: $LASTMILE_CA_PASSPHRASE_FILE, or a prompt)",
-    );
+  return addOptions(command, CA_OPTIONS);
 }
 
 /** `keyFile` holds both the encrypted key and the certificate, so that a crash cannot leave one without the other. */
