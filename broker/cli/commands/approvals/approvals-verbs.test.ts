@@ -248,3 +248,41 @@ it('approve does not show the list of another request that the broker names as t
   expect([code, err]).toEqual([4, expect.stringContaining('attachment that does not match')]);
   expect(err).not.toContain('doc.tar');
 });
+
+describe('a list of approval requests that is cut short', () => {
+  const { approval: one } = approval();
+
+  it('says so, and keeps the JSON array and its warning', async () => {
+    shell.answers('List', { approvals: [one], truncated: true });
+    expect((await shell.run(['approvals', 'list'])).out).toContain('not included: older requests');
+    const { out, err } = await shell.run(['approvals', 'list', '--json']);
+    expect(JSON.parse(out)).toHaveLength(1);
+    expect(JSON.parse(err)).toEqual({
+      warnings: ['only the newest 1 requests are listed'],
+      omissions: [{ what: 'older requests' }],
+    });
+  });
+
+  it('exits 5 if the search found nothing before it stopped', async () => {
+    shell.answers('List', { truncated: true });
+    expect(await shell.run(['approvals', 'list', '--all'])).toMatchObject({
+      code: 5,
+      out: 'not included: older requests\n',
+    });
+  });
+
+  it.each([[[]], [['--json']]])('is reported once beside the lines of `watch` %j', async (more) => {
+    shell.answers('List', { approvals: [one, one, one], truncated: true });
+    const { out, err } = await shell.run(['approvals', 'watch', '--count', '2', ...more]);
+    expect(out.split('\n')).toEqual([expect.stringContaining(ID), expect.stringContaining(ID), '']);
+    expect(err).toBe('not included: older requests\nnot included: newer requests (1); raise --count\n');
+  });
+
+  it('is reported to a workload that reaches the limit', async () => {
+    const list = ['approvals', 'list', '--own', '--as', 'payments'];
+    shell.answers('ListOwnApprovals', { approvals: Array(999).fill({ id: ID }) });
+    expect((await shell.run(list)).out).not.toContain('not included');
+    shell.answers('ListOwnApprovals', { approvals: Array(1000).fill({ id: ID }) });
+    expect((await shell.run(list)).out).toContain('not included: any requests before the newest 1000');
+  });
+});

@@ -16,40 +16,29 @@ import {
   reasonText,
   renderApprovalRequest,
 } from '../../../approvals/request/approval-request.ts';
+import type { ControlClient } from '../../../client/control-client.ts';
 import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { Approval__Output } from '../../../proto/gen/lastmile/v1/Approval.ts';
 import { positiveInteger, seconds } from '../../input/arguments.ts';
 import { readFileBytes, writeOutput } from '../../input/files.ts';
+import { CONTROL, type Connect, onDemand } from '../../runner/connections.ts';
+import { commandsOf } from '../../runner/runner.ts';
 import { confirm } from '../../shared/confirm.ts';
-import { attests, type ConnectionFlags, withConnection, withControlClient } from '../../shared/connection.ts';
+import { attests } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { failureReportOf } from '../../shared/failure.ts';
+import { type Omission, omissionLines } from '../../shared/omissions.ts';
 import { fields, json, printable, table, write } from '../../shared/output.ts';
 import { rejectUnusedOptions } from '../../shared/unused-options.ts';
-import { approverSignature, type SignatureFlags } from './approver-signature.ts';
+import { approverSignature } from './approver-signature.ts';
 import { brokersId, fullIdOf, isIdOf } from './full-id.ts';
-import { listOwnApprovals, withdrawOwnApproval } from './own-approvals.ts';
-
-interface ListFlags extends ConnectionFlags {
-  readonly all?: boolean;
-  readonly own?: boolean;
-}
-
-interface ShowFlags extends ConnectionFlags {
-  readonly signingInput?: boolean;
-  readonly attachment?: string;
-}
-
-interface ApproveFlags extends ConnectionFlags, SignatureFlags {
-  readonly approver?: string;
-  readonly attachment?: string;
-  readonly yes?: boolean;
-}
+import { listOwnApprovals, ownApprovalTable, withdrawOwnApproval } from './own-approvals.ts';
 
 const MAX_ATTACHMENT_BYTES = 1024 * 1024;
 const OWN_HELP =
   'act as the requesting workload, on the workload listener (default for a profile with evidence)';
+const OLDER_REQUESTS: Omission = { what: 'older requests' };
 const WATCH_MS = 30_000;
 const POLL_MS = 1000;
 
@@ -66,31 +55,38 @@ export function addApprovals(program: Command, context: CliContext): void {
 }
 
 function addList(approvals: Command, context: CliContext): void {
-  const command = approvals
-    .command('list')
-    .summary('list pending approval requests')
-    .description(
+  commandsOf(approvals, context)('list', {
+    summary: 'list pending approval requests',
+    description:
       "List the approval requests that are waiting for you. A workload sees its own, and an administrator sees everyone's.",
-    )
-    .option('--own', OWN_HELP)
-    .option(
-      '--all',
-      "include used, rejected, withdrawn and expired requests; for an operator, also other people's",
-    )
-    .addHelpText('after', '\nExample:\n  lastmile approvals list --as alice\n')
-    .action(async (flags: ListFlags) => {
-      if (flags.own === true || attests(context, flags)) return await listOwnApprovals(context, flags);
-      const { approvals: all, truncated } = await withControlClient(context, flags, (client) =>
-        client.approvals('List', { all: flags.all === true, limit: 0 }),
-      );
-      const isUnknown = truncated && all.length === 0;
-      if (flags.json === true) await write(context.stdout, json(all));
-      else if (!isUnknown) await write(context.stdout, approvalTable(all));
+    options: {
+      '--own': OWN_HELP,
+      '--all': "include used, rejected, withdrawn and expired requests; for an operator, also other people's",
+    },
+    examples: ['lastmile approvals list --as alice'],
+    connection: onDemand(CONTROL),
+    async run(connect, { context, flags }) {
+      if (flags.own === true || attests(context, flags))
+        return { own: await listOwnApprovals(context, flags) };
+      const request = { all: flags.all === true, limit: 0 };
+      const { approvals: all, truncated } = await connect((client) => client.approvals('List', request));
+      return { all, truncated, isUnknown: truncated && all.length === 0 };
+    },
+    json({ own, all, truncated, isUnknown }) {
+      if (own !== undefined) return own;
+      // Programs that predate `omissions` look for this under `warnings`.
+      if (truncated && !isUnknown) context.warn?.(`only the newest ${all.length} requests are listed`);
+      return all;
+    },
+    text({ own, all, isUnknown }) {
+      if (own !== undefined) return ownApprovalTable(own);
+      return isUnknown ? '' : approvalTable(all);
+    },
+    verdict({ isUnknown }) {
       if (isUnknown)
         throw new CliError(EXIT.incomplete, 'the search stopped before it reached older requests');
-      if (truncated) context.warn?.(`only the newest ${all.length} requests are listed`);
-    });
-  withConnection(command, context);
+    },
+  });
 }
 
 function approvalTable(all: readonly Approval__Output[]): string {
@@ -147,47 +143,46 @@ function votesOf({ state, approvals, votes }: Approval__Output): number {
 }
 
 function addShow(approvals: Command, context: CliContext): void {
-  const command = approvals
-    .command('show')
-    .summary('show an approval request and its votes')
-    .description('Show an approval request in readable form, with the votes that it has received.')
-    .argument('<id>', 'ID or full ID of the approval request')
-    .option('--signing-input', 'print the exact bytes that an SSH or JWS signature must cover')
-    .option(
-      '--attachment <file>',
-      'write content that is too large for the request to this file (- for standard output)',
-    )
-    .addHelpText(
-      'after',
-      `
-Example:
-  lastmile approvals show 1f0c5a0ec3b1d96bd2f1c7e5a4c3b2a1 --as alice
-  lastmile approvals show 1f0c5a0ec3b1d96bd2f1c7e5a4c3b2a1 --as bob --signing-input > act.json
-`,
-    )
-    .action(async (id: string, flags: ShowFlags, asGiven: Command) => {
-      if (flags.signingInput === true)
-        rejectUnusedOptions(asGiven, ['json'], '--signing-input prints the exact document');
+  commandsOf(approvals, context)('show', {
+    summary: 'show an approval request and its votes',
+    description: 'Show an approval request in readable form, with the votes that it has received.',
+    arguments: { '<id>': 'ID or full ID of the approval request' },
+    options: {
+      '--signing-input': 'print the exact bytes that an SSH or JWS signature must cover',
+      '--attachment <file>':
+        'write content that is too large for the request to this file (- for standard output)',
+    },
+    examples: [
+      'lastmile approvals show 1f0c5a0ec3b1d96bd2f1c7e5a4c3b2a1 --as alice',
+      'lastmile approvals show 1f0c5a0ec3b1d96bd2f1c7e5a4c3b2a1 --as bob --signing-input > act.json',
+    ],
+    connection: onDemand(CONTROL),
+    prepare({ flags, command }) {
+      if (flags.signingInput === true) {
+        rejectUnusedOptions(command, ['json'], '--signing-input prints the exact document');
+      }
       if (flags.attachment !== undefined) {
         rejectUnusedOptions(
-          asGiven,
+          command,
           ['signingInput', 'json'],
           '--attachment writes only the attached content',
         );
-        const content = await fetchAttachment(context, flags, await get(context, flags, id));
-        await writeOutput(context, flags.attachment, [content], 0o600);
-        return;
       }
-      const approval = await get(context, flags, id);
-      if (flags.signingInput === true) return await write(context.stdout, Buffer.from(approval.act));
-      const fullId = fullIdOf(approval.act);
-      if (flags.json === true) return await write(context.stdout, json({ ...approval, fullId }));
-      await write(
-        context.stdout,
-        listText(await fetchList(context, flags, approval)) + approvalText(approval),
-      );
-    });
-  withConnection(command, context);
+    },
+    async run(connect, { args, flags: { attachment, signingInput } }) {
+      const approval = await get(connect, args.id);
+      if (attachment === undefined && signingInput !== true) {
+        return { approval, readList: () => fetchList(connect, approval) };
+      }
+      // These exact bytes are the whole output, even with --json.
+      const bytes =
+        attachment === undefined ? Buffer.from(approval.act) : await fetchAttachment(connect, approval);
+      await writeOutput(context, attachment, [bytes], 0o600);
+      return undefined;
+    },
+    json: (shown) => shown && { ...shown.approval, fullId: fullIdOf(shown.approval.act) },
+    text: async (shown) => (shown ? listText(await shown.readList()) + approvalText(shown.approval) : ''),
+  });
 }
 
 /** Width of the label column. Reasons are untrusted text, so they are folded here and not by the terminal. */
@@ -229,41 +224,37 @@ function requestText(approval: Approval__Output): string {
 }
 
 function addApprove(approvals: Command, context: CliContext): void {
-  const command = approvals
-    .command('approve')
-    .summary('approve a request with your signature')
-    .description(
+  commandsOf(approvals, context)('approve', {
+    summary: 'approve a request with your signature',
+    description:
       'Show an approval request, ask for confirmation, and sign exactly that document with your key.',
-    )
-    .argument('<id>', 'ID or full ID of the approval request')
-    .option(
-      '--ssh-key <file>',
-      'sign with ssh-keygen, using a private key or the public key of a key in an SSH agent',
-    )
-    .option('--jws-key <file>', 'sign with this private key (JWK, or PKCS#8 in PEM)')
-    .option('--signature <file>', 'submit an SSH signature or compact JWS that was created elsewhere')
-    .option('--approver <name>', "name of the signer, when you submit another approver's signature")
-    .option(
-      '--attachment <file>',
-      'the content that you reviewed; required if the request contains only its digest',
-    )
-    .option('--yes', 'skip the confirmation prompt; give the full ID that `approvals show` printed')
-    .addHelpText(
-      'after',
-      `
-Example:
-  lastmile approvals approve 1f0c5a0ec3b1d96bd2f1c7e5a4c3b2a1 --as alice --ssh-key ~/.ssh/id_ed25519_sk
-  lastmile approvals approve 1f0c5a0ec3b1d96bd2f1c7e5a4c3b2a1 --as bob --signature act.json.sig
-`,
-    )
-    .action(async (id: string, flags: ApproveFlags, asGiven: Command) => {
-      if (flags.signature !== undefined)
-        rejectUnusedOptions(asGiven, ['yes'], '--signature does not prompt for confirmation');
-      const approval = await get(context, flags, id);
+    arguments: { '<id>': 'ID or full ID of the approval request' },
+    options: {
+      '--ssh-key <file>':
+        'sign with ssh-keygen, using a private key or the public key of a key in an SSH agent',
+      '--jws-key <file>': 'sign with this private key (JWK, or PKCS#8 in PEM)',
+      '--signature <file>': 'submit an SSH signature or compact JWS that was created elsewhere',
+      '--approver <name>': "name of the signer, when you submit another approver's signature",
+      '--attachment <file>':
+        'the content that you reviewed; required if the request contains only its digest',
+      '--yes': 'skip the confirmation prompt; give the full ID that `approvals show` printed',
+    },
+    examples: [
+      'lastmile approvals approve 1f0c5a0ec3b1d96bd2f1c7e5a4c3b2a1 --as alice --ssh-key ~/.ssh/id_ed25519_sk',
+      'lastmile approvals approve 1f0c5a0ec3b1d96bd2f1c7e5a4c3b2a1 --as bob --signature act.json.sig',
+    ],
+    connection: onDemand(CONTROL),
+    prepare({ flags, command }) {
+      if (flags.signature === undefined) return;
+      rejectUnusedOptions(command, ['yes'], '--signature does not prompt for confirmation');
+    },
+    async run(connect, { args: { id }, flags, command }) {
+      const approval = await get(connect, id);
       const act = parseDocument(approval);
-      if (!hasAttachment(act.content))
-        rejectUnusedOptions(asGiven, ['attachment'], 'the request has no attachment');
-      const list = await fetchList(context, flags, approval);
+      if (!hasAttachment(act.content)) {
+        rejectUnusedOptions(command, ['attachment'], 'the request has no attachment');
+      }
+      const list = await fetchList(connect, approval);
       const proof =
         list && flags.attachment === undefined
           ? contentProof(brokersId(id), list)
@@ -279,7 +270,7 @@ Example:
         });
       }
       const signature = await approverSignature(context, flags, approval.act);
-      const done = await withControlClient(context, flags, (client) =>
+      const done = await connect((client) =>
         client.approvals('Approve', {
           id: brokersId(id),
           approver: flags.approver ?? '',
@@ -287,11 +278,12 @@ Example:
           ...signature,
         }),
       );
-      const now = done.approval!;
-      const text = `approved: ${now.approvals} of ${now.approvalsNeeded} approvals received${printable(stillNeeded(openBranchesOf(now)))}; the request is ${stateOf(now)}\n`;
-      await write(context.stdout, flags.json === true ? json(now) : text);
-    });
-  withConnection(command, context);
+      if (done.approval === null) throw new CliError(EXIT.failed, 'the broker sent no approval');
+      return done.approval;
+    },
+    text: (now) =>
+      `approved: ${now.approvals} of ${now.approvalsNeeded} approvals received${printable(stillNeeded(openBranchesOf(now)))}; the request is ${stateOf(now)}\n`,
+  });
 }
 
 /** Proves that the approver has the content. Above 16 KiB a request holds only a digest, and could be signed unseen. */
@@ -321,52 +313,72 @@ async function requireAttachment(
 }
 
 function addReject(approvals: Command, context: CliContext): void {
-  const command = approvals
-    .command('reject')
-    .summary('reject a request')
-    .description('Reject a request permanently. No other approver can approve it afterwards.')
-    .argument('<id>', 'ID or full ID of the approval request')
-    .requiredOption('--reason <text>', 'reason, recorded in the audit log and shown to the requester')
-    .addHelpText(
-      'after',
-      '\nExample:\n  lastmile approvals reject 1f0c5a0ec3b1d96bd2f1c7e5a4c3b2a1 --as alice --reason "not our account"\n',
-    )
-    .action(async (id: string, flags: ConnectionFlags & { readonly reason: string }) => {
-      const { approval } = await withControlClient(context, flags, (client) =>
-        client.approvals('Reject', { id: brokersId(id), reason: flags.reason }),
-      );
-      await write(context.stdout, flags.json === true ? json(approval) : `rejected\n`);
-    });
-  withConnection(command, context);
+  commandsOf(approvals, context)('reject', {
+    summary: 'reject a request',
+    description: 'Reject a request permanently. No other approver can approve it afterwards.',
+    arguments: { '<id>': 'ID or full ID of the approval request' },
+    options: {
+      '--reason <text>': {
+        help: 'reason, recorded in the audit log and shown to the requester',
+        required: true,
+      },
+    },
+    examples: [
+      'lastmile approvals reject 1f0c5a0ec3b1d96bd2f1c7e5a4c3b2a1 --as alice --reason "not our account"',
+    ],
+    connection: CONTROL,
+    run: (client, { args, flags: { reason } }) =>
+      client.approvals('Reject', { id: brokersId(args.id), reason }),
+    json: ({ approval }) => approval,
+    text: () => 'rejected\n',
+  });
 }
 
 function addWatch(approvals: Command, context: CliContext): void {
-  const command = approvals
-    .command('watch')
-    .summary('follow changes to approval requests')
-    .description('Print the approval requests that are waiting for you, then each change, until interrupted.')
-    .option('--count <n>', 'exit after this many lines', positiveInteger)
-    .addHelpText('after', '\nExample:\n  lastmile approvals watch --as alice\n')
-    .action(async (flags: ConnectionFlags & { readonly count?: number }) => {
-      await withControlClient(context, flags, async (client) => {
-        let left = flags.count ?? Number.POSITIVE_INFINITY;
-        const print = async (all: readonly Approval__Output[]): Promise<void> => {
-          for (const approval of all.slice(0, left)) {
-            left--;
-            await write(context.stdout, flags.json === true ? json(approval, 0) : line(approval));
-          }
-        };
-        const list = await client.approvals('List', { all: false, limit: 0 });
-        await print(list.approvals.toReversed());
-        let { cursor } = list;
-        while (left > 0) {
-          const changes = await client.approvals('Watch', { cursor }, { deadlineMs: WATCH_MS });
-          cursor = changes.cursor;
-          await print(changes.approvals);
-        }
-      });
-    });
-  withConnection(command, context);
+  commandsOf(approvals, context)('watch', {
+    summary: 'follow changes to approval requests',
+    description: 'Print the approval requests that are waiting for you, then each change, until interrupted.',
+    options: { '--count <n>': { help: 'exit after this many lines', parse: positiveInteger } },
+    examples: ['lastmile approvals watch --as alice'],
+    connection: CONTROL,
+    run: async (client, { context, flags }) =>
+      watch(context, client, flags.count ?? Number.POSITIVE_INFINITY),
+    async *text(changes) {
+      for await (const approval of changes) yield line(approval);
+    },
+    formats: {
+      async *json(changes) {
+        for await (const approval of changes) yield json(approval, 0);
+      },
+    },
+  });
+}
+
+/** Yields the waiting requests, oldest first, and then each change, up to `count` in all. */
+async function* watch(
+  context: CliContext,
+  client: ControlClient,
+  count: number,
+): AsyncIterable<Approval__Output> {
+  const list = await client.approvals('List', { all: false, limit: 0 });
+  let left = count - list.approvals.length;
+  // The runner reports omissions at the end, and a watch may have no end.
+  context.omit?.({ ...OLDER_REQUESTS, count: 0 });
+  if (list.truncated) await write(context.stderr, omissionLines([OLDER_REQUESTS]));
+  if (left < 0) {
+    await write(
+      context.stderr,
+      omissionLines([{ what: 'newer requests', count: -left, advice: 'raise --count' }]),
+    );
+  }
+  yield* list.approvals.toReversed().slice(0, count);
+  let { cursor } = list;
+  while (left > 0) {
+    const changes = await client.approvals('Watch', { cursor }, { deadlineMs: WATCH_MS });
+    cursor = changes.cursor;
+    yield* changes.approvals.slice(0, left);
+    left -= changes.approvals.length;
+  }
 }
 
 function line(approval: Approval__Output): string {
@@ -385,93 +397,68 @@ function notYetApproved(approval: Approval__Output): CliError {
 }
 
 function addWait(approvals: Command, context: CliContext): void {
-  const command = approvals
-    .command('wait')
-    .summary('wait until a request is decided')
-    .description(
+  commandsOf(approvals, context)('wait', {
+    summary: 'wait until a request is decided',
+    description:
       'Wait until a request is approved (exit code 0) or can no longer be approved (exit code 1). For the requester and approvers.',
-    )
-    .argument('<id>', 'ID or full ID of the approval request')
-    .option('--for <duration>', 'maximum time to wait, such as 15m', seconds)
-    .addHelpText(
-      'after',
-      '\nExample:\n  lastmile approvals wait 1f0c5a0ec3b1d96bd2f1c7e5a4c3b2a1 --as payments --for 15m\n',
-    )
-    .action(async (id: string, flags: ConnectionFlags & { readonly for?: number }) => {
-      await withControlClient(context, flags, async (client) => {
-        const until = performance.now() + (flags.for ?? Number.POSITIVE_INFINITY) * 1000;
-        for (;;) {
-          const { approval } = await client.approvals('Get', { id: brokersId(id) });
-          const current = verifiedApproval(id, approval);
-          const { state, reason } = current;
-          if (state === 'approved' || state === 'used') {
-            await write(context.stdout, flags.json === true ? json(approval) : `${state}\n`);
-            return;
-          }
-          if (state !== 'open')
-            throw new CliError(
-              EXIT.failed,
-              `the request is ${state}${reason === '' ? '' : `: ${printable(reasonText(reason))}`}`,
-            );
-          if (performance.now() >= until) throw notYetApproved(current);
-          await sleep(POLL_MS);
+    arguments: { '<id>': 'ID or full ID of the approval request' },
+    options: { '--for <duration>': { help: 'maximum time to wait, such as 15m', parse: seconds } },
+    examples: ['lastmile approvals wait 1f0c5a0ec3b1d96bd2f1c7e5a4c3b2a1 --as payments --for 15m'],
+    connection: CONTROL,
+    async run(client, { args: { id }, flags }) {
+      const until = performance.now() + (flags.for ?? Number.POSITIVE_INFINITY) * 1000;
+      for (;;) {
+        const { approval } = await client.approvals('Get', { id: brokersId(id) });
+        const current = verifiedApproval(id, approval);
+        const { state, reason } = current;
+        if (state === 'approved' || state === 'used') return current;
+        if (state !== 'open') {
+          const why = reason === '' ? '' : `: ${printable(reasonText(reason))}`;
+          throw new CliError(EXIT.failed, `the request is ${state}${why}`);
         }
-      });
-    });
-  withConnection(command, context);
+        if (performance.now() >= until) throw notYetApproved(current);
+        await sleep(POLL_MS);
+      }
+    },
+    text: ({ state }) => `${state}\n`,
+  });
 }
 
 function addWithdraw(approvals: Command, context: CliContext): void {
-  const command = approvals
-    .command('withdraw')
-    .summary('withdraw a request')
-    .description(
+  commandsOf(approvals, context)('withdraw', {
+    summary: 'withdraw a request',
+    description:
       'Withdraw an approval request that you created. An administrator can withdraw any request to use a key.',
-    )
-    .option('--own', OWN_HELP)
-    .argument('<id>', 'ID or full ID of the approval request')
-    .addHelpText(
-      'after',
-      '\nExample:\n  lastmile approvals withdraw 1f0c5a0ec3b1d96bd2f1c7e5a4c3b2a1 --as payments\n',
-    )
-    .action(async (id: string, flags: ConnectionFlags & { readonly own?: boolean }) => {
-      if (flags.own === true || attests(context, flags)) {
-        return await withdrawOwnApproval(context, flags, brokersId(id));
-      }
-      const { approval } = await withControlClient(context, flags, (client) =>
-        client.approvals('Withdraw', { id: brokersId(id) }),
-      );
-      await write(context.stdout, flags.json === true ? json(approval) : 'withdrawn\n');
-    });
-  withConnection(command, context);
+    arguments: { '<id>': 'ID or full ID of the approval request' },
+    options: { '--own': OWN_HELP },
+    examples: ['lastmile approvals withdraw 1f0c5a0ec3b1d96bd2f1c7e5a4c3b2a1 --as payments'],
+    connection: onDemand(CONTROL),
+    async run(connect, { args, flags }) {
+      const id = brokersId(args.id);
+      if (flags.own === true || attests(context, flags)) return await withdrawOwnApproval(context, flags, id);
+      return (await connect((client) => client.approvals('Withdraw', { id }))).approval;
+    },
+    text: () => 'withdrawn\n',
+  });
 }
 
 function addAcceptState(approvals: Command, context: CliContext): void {
-  const command = approvals
-    .command('accept-state')
-    .summary('resume approvals after a mismatch between state and audit log')
-    .description(
+  commandsOf(approvals, context)('accept-state', {
+    summary: 'resume approvals after a mismatch between state and audit log',
+    description:
       'Resume approvals after the state and the audit log disagreed. This voids every open request. Find the cause first. For operators.',
-    )
-    .requiredOption('--reason <text>', 'reason, recorded in the audit log')
-    .addHelpText(
-      'after',
-      '\nExample:\n  lastmile approvals accept-state --reason "state restored from a backup after a disk failure, INC-12"\n',
-    )
-    .action(async (flags: ConnectionFlags & { readonly reason: string }) => {
-      const done = await withControlClient(context, flags, (client) =>
-        client.approvals('AcceptState', { reason: flags.reason }),
-      );
-      const text = `approvals resumed; ${done.voided} open requests are void and must be submitted again\n`;
-      await write(context.stdout, flags.json === true ? json(done) : text);
-    });
-  withConnection(command, context);
+    options: { '--reason <text>': { help: 'reason, recorded in the audit log', required: true } },
+    examples: [
+      'lastmile approvals accept-state --reason "state restored from a backup after a disk failure, INC-12"',
+    ],
+    connection: CONTROL,
+    run: (client, { flags: { reason } }) => client.approvals('AcceptState', { reason }),
+    text: ({ voided }) => `approvals resumed; ${voided} open requests are void and must be submitted again\n`,
+  });
 }
 
-async function get(context: CliContext, flags: ConnectionFlags, id: string): Promise<Approval__Output> {
-  const { approval } = await withControlClient(context, flags, (client) =>
-    client.approvals('Get', { id: brokersId(id) }),
-  );
+async function get(connect: Connect<ControlClient>, id: string): Promise<Approval__Output> {
+  const { approval } = await connect((client) => client.approvals('Get', { id: brokersId(id) }));
   return verifiedApproval(id, approval);
 }
 
@@ -488,12 +475,11 @@ function verifiedApproval(id: string, approval: Approval__Output | null): Approv
 
 /** Returns undefined unless the request has a checksum list that the caller can fetch: only its approvers can, while it is open. */
 async function fetchList(
-  context: CliContext,
-  flags: ConnectionFlags,
+  connect: Connect<ControlClient>,
   approval: Approval__Output,
 ): Promise<Uint8Array | undefined> {
   if (parseDocument(approval).content.kind !== 'manifest') return undefined;
-  return await fetchAttachment(context, flags, approval).catch((error: unknown) => {
+  return await fetchAttachment(connect, approval).catch((error: unknown) => {
     const { reason } = failureReportOf(error) ?? {};
     if (reason === 'POLICY_DENIED' || reason === 'REQUEST_INVALID') return undefined;
     throw error;
@@ -509,16 +495,13 @@ function listText(list: Uint8Array | undefined): string {
 
 /** Compares the content with the given document. A second look-up by its ID could return another document. */
 async function fetchAttachment(
-  context: CliContext,
-  flags: ConnectionFlags,
+  connect: Connect<ControlClient>,
   approval: Approval__Output,
 ): Promise<Uint8Array> {
   const { content: expected } = parseDocument(approval);
   if (!hasAttachment(expected))
     throw new CliError(EXIT.usage, 'the request has no attachment: its content is inline');
-  const { content } = await withControlClient(context, flags, (client) =>
-    client.approvals('GetAttachment', { id: approval.id }),
-  );
+  const { content } = await connect((client) => client.approvals('GetAttachment', { id: approval.id }));
   if (createHash('sha256').update(content).digest('base64url') !== expected.sha256)
     throw new CliError(
       EXIT.unverified,
