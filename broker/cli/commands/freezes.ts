@@ -3,26 +3,28 @@
 import type { Command } from 'commander';
 import type { FreezeRecord__Output } from '../../proto/gen/lastmile/v1/FreezeRecord.ts';
 import { parseCutOff } from '../../state/cut-offs.ts';
-import { type ConnectionFlags, withConnection, withControlClient } from '../shared/connection.ts';
+import { CONTROL } from '../runner/connections.ts';
+import { commandsOf } from '../runner/runner.ts';
 import type { CliContext } from '../shared/context.ts';
-import { json, printable, table, write } from '../shared/output.ts';
+import { printable, table } from '../shared/output.ts';
 import { cutOffText } from './freeze/cut-offs.ts';
 
 export function addFreezes(program: Command, context: CliContext): void {
-  const freezes = program
-    .command('freezes')
-    .description('List active freezes, with the author, time and reason of each. For operators.')
-    .addHelpText('after', '\nExample:\n  lastmile freezes\n')
-    .action(async (flags: ConnectionFlags) => {
-      const listed = await withControlClient(context, flags, (client) => client.admin('ListFreezes', {}));
+  commandsOf(program, context)('freezes', {
+    description: 'List active freezes, with the author, time and reason of each. For operators.',
+    examples: ['lastmile freezes'],
+    connection: CONTROL,
+    async run(client) {
+      const listed = await client.admin('ListFreezes', {});
       const all = listed.freezes;
       const older = listed.enforcesCutOffs ? listed.membersWithoutCutOffs.join(', ') : 'this broker';
       if (older !== '' && all.some((one) => parseCutOff(one) !== undefined)) {
         context.warn?.(`cut-offs are not enforced by ${older}: upgrade it, or freeze their workloads`);
       }
-      await write(context.stdout, flags.json === true ? json(all) : freezeTable(all));
-    });
-  withConnection(freezes, context);
+      return all;
+    },
+    text: freezeTable,
+  });
 }
 
 export function freezeTable(freezes: readonly FreezeRecord__Output[]): string {

@@ -1,14 +1,18 @@
 /** Defines `lastmile unfreeze`, which lifts a freeze. */
 
 import type { Command } from 'commander';
+import type { ControlClient } from '../../client/control-client.ts';
 import { lastmile } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { CUT_OFF } from '../../state/cut-offs.ts';
 import { collect } from '../input/arguments.ts';
-import { alsoOption, clientOf, withHistory } from '../investigation/query/open-history.ts';
-import { applyToEach } from '../shared/apply-to-each.ts';
-import { withConnection, withControlClient } from '../shared/connection.ts';
+import { ALSO, clientOf, type OpenHistory, withHistory } from '../investigation/query/open-history.ts';
+import { CONTROL, onDemand } from '../runner/connections.ts';
+import { changeEach, EACH_OUTCOME, type Outcomes } from '../runner/each-subject.ts';
+import { commandsOf, type Input } from '../runner/runner.ts';
+import { REASON } from '../shared/common-options.ts';
 import type { CliContext } from '../shared/context.ts';
+import type { FlagsOf } from '../shared/options.ts';
 import { printable } from '../shared/output.ts';
 import {
   admitKeys,
@@ -20,53 +24,45 @@ import {
 } from './freeze/cut-offs.ts';
 import { type Contained, unfreezeWithNewCredentials } from './freeze/new-credentials.ts';
 import { searchCredentials } from './freeze/seen-credentials.ts';
-import { type FreezeFlags, kindArgument, outcomeLine, SUBJECT_HELP, targetOf } from './freeze/subjects.ts';
+import { kindArgument, outcomeLine, SUBJECT_HELP, targetOf } from './freeze/subjects.ts';
 
-interface UnfreezeFlags extends FreezeFlags {
-  readonly newCredentials?: boolean;
-  readonly admit?: readonly string[];
-  readonly also: readonly string[];
-}
+const OPTIONS = {
+  ...REASON,
+  '--new-credentials':
+    'for a workload: first freeze every key that the audit logs show for it, and store a cut-off that refuses its certificates and JWTs from before the freeze',
+  '--admit <certificate>': {
+    help: "with --new-credentials or a cut-off: accept the owner's new key even if its certificate is backdated; a certificate file, or the hex SHA-256 of the public key; repeatable",
+    parse: (value: string, earlier: string[] = []) => collect(value, earlier),
+  },
+  ...ALSO,
+} as const;
+
+type UnfreezeFlags = FlagsOf<typeof OPTIONS>;
+type UnfreezeInput = Input<{ readonly kind: string; readonly subject: readonly string[] }, UnfreezeFlags>;
 
 export function addUnfreeze(program: Command, context: CliContext): void {
-  const unfreeze: Command = program
-    .command('unfreeze')
-    .description("Lift a freeze, or a workload's cut-off. For operators.")
-    .addArgument(kindArgument([CUT_OFF]))
-    .argument('<subject...>', SUBJECT_HELP)
-    .requiredOption('--reason <text>', 'reason to record in the audit log')
-    .option(
-      '--new-credentials',
-      'for a workload: first freeze every key that the audit logs show for it, and store a cut-off that refuses its certificates and JWTs from before the freeze',
-    )
-    .option(
-      '--admit <certificate>',
-      "with --new-credentials or a cut-off: accept the owner's new key even if its certificate is backdated; a certificate file, or the hex SHA-256 of the public key; repeatable",
-      (value: string, earlier: string[] = []) => collect(value, earlier),
-    )
-    .addOption(alsoOption())
-    .addHelpText(
-      'after',
-      '\nExamples:\n  lastmile unfreeze workload spiffe://example.org/ns/payments/sa/api --reason "new credential issued"\n  lastmile unfreeze workload spiffe://example.org/ns/payments/sa/api --new-credentials --reason "INC-12: redeployed"\n',
-    )
-    .action(async (kind: string, subjects: readonly string[], flags: UnfreezeFlags) => {
-      checkOptions(kind, subjects, flags);
-      const keys = await admittedKeys(context, flags.admit ?? []);
+  commandsOf(program, context)('unfreeze', {
+    description: "Lift a freeze, or a workload's cut-off. For operators.",
+    arguments: { '<kind>': kindArgument([CUT_OFF]), '<subject...>': SUBJECT_HELP },
+    options: OPTIONS,
+    examples: [
+      'lastmile unfreeze workload spiffe://example.org/ns/payments/sa/api --reason "new credential issued"',
+      'lastmile unfreeze workload spiffe://example.org/ns/payments/sa/api --new-credentials --reason "INC-12: redeployed"',
+    ],
+    connection: onDemand(CONTROL),
+    prepare({ args, flags }) {
+      checkOptions(args.kind, args.subject, flags);
+      return admittedKeys(context, flags.admit ?? []);
+    },
+    run(connect, input) {
+      const { context, flags, command, prepared: keys } = input;
       if (flags.newCredentials !== true && keys.length === 0) {
-        await unfreezeAll(context, kind, subjects, flags);
-        return;
+        return connect((client) => unfreezeAll(client, input));
       }
-      await withSources(context, flags, unfreeze, (sources) => {
-        const isJson = flags.json === true;
-        if (kind === CUT_OFF) {
-          const admit = (name: string) => admitKeys(sources, name, keys, flags.reason);
-          return applyToEach(context, isJson, subjects, admit, liftedText);
-        }
-        const contain = (name: string) => unfreezeWithNewCredentials(sources, name, keys, flags.reason);
-        return applyToEach(context, isJson, subjects, contain, containedText);
-      });
-    });
-  withConnection(unfreeze, context);
+      return withHistory(context, flags, command, (opened) => unfreezeWithCutOff(opened, keys, input));
+    },
+    ...EACH_OUTCOME,
+  });
 }
 
 function checkOptions(kind: string, subjects: readonly string[], flags: UnfreezeFlags): void {
@@ -84,40 +80,36 @@ function checkOptions(kind: string, subjects: readonly string[], flags: Unfreeze
   if (subjects.length > 1) throw new CliError(EXIT.usage, '--admit needs exactly one workload');
 }
 
-function unfreezeAll(
-  context: CliContext,
-  kind: string,
-  subjects: readonly string[],
-  flags: FreezeFlags,
-): Promise<void> {
-  return withControlClient(context, flags, (client) =>
-    applyToEach(
-      context,
-      flags.json === true,
-      subjects,
-      async (argument): Promise<Lifted> => {
-        if (kind === CUT_OFF) return await liftCutOff(client, argument, flags.reason);
-        const { subject } = await targetOf(context, kind, argument);
-        const { log, warnings } = await client.admin('Unfreeze', { kind, subject, reason: flags.reason });
-        return { kind, subject, log, warnings };
-      },
-      liftedText,
-    ),
-  );
+function unfreezeAll(client: ControlClient, input: UnfreezeInput): Promise<Outcomes> {
+  const { context, flags } = input;
+  const { kind, subject: subjects } = input.args;
+  return changeEach(input, subjects, {
+    async change(argument): Promise<Lifted> {
+      if (kind === CUT_OFF) return await liftCutOff(client, argument, flags.reason);
+      const { subject } = await targetOf(context, kind, argument);
+      const { log, warnings } = await client.admin('Unfreeze', { kind, subject, reason: flags.reason });
+      return { kind, subject, log, warnings };
+    },
+    line: liftedText,
+  });
 }
 
-function withSources(
-  context: CliContext,
-  flags: UnfreezeFlags,
-  command: Command,
-  use: (sources: Sources) => Promise<void>,
-): Promise<void> {
-  return withHistory(context, flags, command, (opened) =>
-    use({
-      client: clientOf(opened),
-      search: (workload, time) => searchCredentials(opened.history, workload, time),
-    }),
-  );
+function unfreezeWithCutOff(
+  opened: OpenHistory,
+  keys: readonly string[],
+  input: UnfreezeInput,
+): Promise<Outcomes> {
+  const { args, flags } = input;
+  const sources: Sources = {
+    client: clientOf(opened),
+    search: (workload, time) => searchCredentials(opened.history, workload, time),
+  };
+  if (args.kind === CUT_OFF) {
+    const admit = (name: string) => admitKeys(sources, name, keys, flags.reason);
+    return changeEach(input, args.subject, { change: admit, line: liftedText });
+  }
+  const contain = (name: string) => unfreezeWithNewCredentials(sources, name, keys, flags.reason);
+  return changeEach(input, args.subject, { change: contain, line: containedText });
 }
 
 function liftedText(lifted: Lifted): string {

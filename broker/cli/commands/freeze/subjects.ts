@@ -3,19 +3,13 @@
 import { hash, X509Certificate } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import { resolve } from 'node:path';
-import { Argument } from 'commander';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { pemCertificates } from '../../../common/text/pem.ts';
 import { credentialKeyOf } from '../../../identity/credential-key.ts';
 import { readFileBytes } from '../../input/files.ts';
-import type { ConnectionFlags } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { printable } from '../../shared/output.ts';
 import type { Frozen } from './freeze-follow-up.ts';
-
-export interface FreezeFlags extends ConnectionFlags {
-  readonly reason: string;
-}
 
 const KINDS = [
   'workload',
@@ -32,8 +26,8 @@ const KINDS = [
 
 const MAX_CERTIFICATE_BYTES = 1 << 20;
 
-export function kindArgument(more: readonly string[] = []): Argument {
-  return new Argument('<kind>', 'type of the subject').choices([...KINDS, ...more]);
+export function kindArgument(more: readonly string[] = []): { help: string; choices: readonly string[] } {
+  return { help: 'type of the subject', choices: [...KINDS, ...more] };
 }
 
 export const SUBJECT_HELP =
