@@ -1,7 +1,7 @@
 /** Defines `lastmile certificates`, which lists and revokes certificates issued through `SignCertificate`. */
 
 import { X509Certificate } from 'node:crypto';
-import { type Command, Option } from 'commander';
+import type { Command } from 'commander';
 import type { ControlClient } from '../../client/control-client.ts';
 import { lastmile } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
@@ -9,35 +9,33 @@ import type { IssuedCertificate__Output } from '../../proto/gen/lastmile/v1/Issu
 import type { RevokeCertificatesRequest } from '../../proto/gen/lastmile/v1/RevokeCertificatesRequest.ts';
 import type { RevokeCertificatesResponse__Output } from '../../proto/gen/lastmile/v1/RevokeCertificatesResponse.ts';
 import { MAX_REVOKED, REASON_CODES } from '../../proto/revocation.ts';
-import { collect, count, positiveInteger } from '../input/arguments.ts';
+import { count, positiveInteger, repeatable } from '../input/arguments.ts';
 import { derItems } from '../input/der-items.ts';
 import { readFileBytes } from '../input/files.ts';
 import { timeOrAgo } from '../input/time.ts';
+import { CONTROL } from '../runner/connections.ts';
+import { commandsOf } from '../runner/runner.ts';
+import { REASON } from '../shared/common-options.ts';
 import { confirm } from '../shared/confirm.ts';
-import { type ConnectionFlags, withConnection, withControlClient } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
-import { json, printable, table, write } from '../shared/output.ts';
+import type { FlagsOf } from '../shared/options.ts';
+import { printable, table, write } from '../shared/output.ts';
 import { parseKeyVersionArgument } from './keys/key-lifecycle.ts';
-
-interface SelectionFlags extends ConnectionFlags {
-  readonly workload?: string;
-  readonly credential?: string;
-  readonly issuer?: string;
-  readonly since?: string;
-}
-
-interface RevokeFlags extends SelectionFlags {
-  readonly serial: readonly string[];
-  readonly reason: string;
-  readonly reasonCode: string;
-  readonly dryRun?: boolean;
-  readonly yes?: boolean;
-}
 
 type Outcome = Pick<RevokeCertificatesResponse__Output, 'certificates' | 'revoked' | 'unknown' | 'crls'>;
 
 const MAX_FILE_BYTES = 256 * 1024;
 const MAX_SHOWN = 50;
+
+const SELECTION = {
+  '--workload <spiffe-id>': 'select certificates issued to this workload',
+  '--credential <sha256>': 'select certificates requested with this SVID, credential or evidence',
+  '--issuer <key[@version]>': 'select certificates signed with this key or key version',
+  '--since <time>': {
+    help: 'select certificates issued since this time: RFC 3339, or an age such as 2h',
+    parse: timeOrAgo,
+  },
+} as const;
 
 export function addCertificates(program: Command, context: CliContext): void {
   const certificates = program
@@ -47,19 +45,7 @@ export function addCertificates(program: Command, context: CliContext): void {
   addRevoke(certificates, context);
 }
 
-function withSelectionOptions(command: Command): Command {
-  return command
-    .option('--workload <spiffe-id>', 'select certificates issued to this workload')
-    .option('--credential <sha256>', 'select certificates requested with this SVID, credential or evidence')
-    .option('--issuer <key[@version]>', 'select certificates signed with this key or key version')
-    .option(
-      '--since <time>',
-      'select certificates issued since this time: RFC 3339, or an age such as 2h',
-      timeOrAgo,
-    );
-}
-
-function selectionOf({ workload, credential, issuer, since }: SelectionFlags) {
+function selectionOf({ workload, credential, issuer, since }: FlagsOf<typeof SELECTION>) {
   // An empty value usually comes from an unset shell variable. Ignoring it would widen the selection.
   if ([workload, credential, issuer].includes(''))
     throw new CliError(EXIT.usage, '--workload, --credential and --issuer must not be empty');
@@ -69,50 +55,59 @@ function selectionOf({ workload, credential, issuer, since }: SelectionFlags) {
 }
 
 function addList(certificates: Command, context: CliContext): void {
-  const list = withSelectionOptions(certificates.command('list'))
-    .description('List unexpired certificates, most recently issued or revoked first.')
-    .option('--revoked', 'list only revoked certificates')
-    .option('--limit <n>', 'maximum number of certificates, up to 1000', positiveInteger, MAX_SHOWN)
-    .option('--before <n>', 'continue from the cursor that the previous page printed', count)
-    .addHelpText('after', '\nExample:\n  lastmile certificates list --issuer payments/ca --since 2h\n')
-    .action(async (flags: SelectionFlags & { revoked?: boolean; limit: number; before?: number }) => {
-      const { revoked = false, limit, before = 0 } = flags;
-      const request = { selection: selectionOf(flags), revoked, limit, before };
-      const page = await withControlClient(context, flags, (client) =>
-        client.admin('ListCertificates', request),
-      );
-      const more =
-        page.continueBefore === 0 ? '' : `; for the next page, add --before ${page.continueBefore}`;
-      const text = `${tableOf(page.certificates)}${page.certificates.length} of ${page.total}${more}\n`;
-      await write(context.stdout, flags.json === true ? json(page) : text);
-    });
-  withConnection(list, context);
+  commandsOf(certificates, context)('list', {
+    description: 'List unexpired certificates, most recently issued or revoked first.',
+    options: {
+      ...SELECTION,
+      '--revoked': 'list only revoked certificates',
+      '--limit <n>': {
+        help: 'maximum number of certificates, up to 1000',
+        parse: positiveInteger,
+        default: MAX_SHOWN,
+      },
+      '--before <n>': { help: 'continue from the cursor that the previous page printed', parse: count },
+    },
+    examples: ['lastmile certificates list --issuer payments/ca --since 2h'],
+    connection: CONTROL,
+    prepare: ({ flags }) => selectionOf(flags),
+    run: (client, { prepared: selection, flags: { revoked = false, limit, before = 0 } }) =>
+      client.admin('ListCertificates', { selection, revoked, limit, before }),
+    text: (page) => `${tableOf(page.certificates)}${page.certificates.length} of ${page.total}\n`,
+    omissions({ certificates: shown, total, continueBefore }, { flags }) {
+      if (continueBefore === 0) return [];
+      const older = {
+        what: 'older certificates',
+        advice: `for the next page, add --before ${continueBefore}`,
+      };
+      // After the first page, the total also counts the newer certificates.
+      return [flags.before ? older : { ...older, count: Math.max(1, total - shown.length) }];
+    },
+  });
 }
 
 function addRevoke(certificates: Command, context: CliContext): void {
-  const revoke = withSelectionOptions(certificates.command('revoke'))
-    .description(
+  commandsOf(certificates, context)('revoke', {
+    description:
       'Revoke certificates permanently. Specify them by file or serial number, or select them with the filter options. Waits until the updated CRLs are published.',
-    )
-    .argument('[file...]', 'certificate files, PEM or DER; CA certificates in a chain are skipped')
-    .addOption(
-      new Option('--serial <hex>', 'serial number of a certificate to revoke (repeatable)')
-        .argParser(collect)
-        .default([], 'none'),
-    )
-    .requiredOption('--reason <text>', 'reason to record in the audit log')
-    .addOption(
-      new Option('--reason-code <name>', 'revocation reason to list in the CRL')
-        .choices([...REASON_CODES.keys()])
-        .default('unspecified'),
-    )
-    .option('--dry-run', 'list the certificates without revoking them')
-    .option('--yes', 'revoke all selected certificates without confirmation')
-    .addHelpText(
-      'after',
-      "\nExamples:\n  lastmile certificates revoke api.pem --reason-code keyCompromise --reason 'incident 12'\n  lastmile certificates revoke --workload spiffe://example.org/ns/payments/sa/api --since 2h --reason 'incident 12' --dry-run\n",
-    )
-    .action(async (files: readonly string[], flags: RevokeFlags) => {
+    arguments: { '[file...]': 'certificate files, PEM or DER; CA certificates in a chain are skipped' },
+    options: {
+      ...SELECTION,
+      '--serial <hex>': repeatable('serial number of a certificate to revoke (repeatable)'),
+      ...REASON,
+      '--reason-code <name>': {
+        help: 'revocation reason to list in the CRL',
+        choices: [...REASON_CODES.keys()],
+        default: 'unspecified',
+      },
+      '--dry-run': 'list the certificates without revoking them',
+      '--yes': 'revoke all selected certificates without confirmation',
+    },
+    examples: [
+      "lastmile certificates revoke api.pem --reason-code keyCompromise --reason 'incident 12'",
+      "lastmile certificates revoke --workload spiffe://example.org/ns/payments/sa/api --since 2h --reason 'incident 12' --dry-run",
+    ],
+    connection: CONTROL,
+    async prepare({ args: { file: files }, flags }) {
       const { reason, reasonCode, dryRun = false } = flags;
       const common = { selection: selectionOf(flags), reason, reasonCode, dryRun };
       const ders: Uint8Array[] = [];
@@ -121,21 +116,25 @@ function addRevoke(certificates: Command, context: CliContext): void {
         ...chunks(flags.serial, MAX_REVOKED.serials).map((serials) => ({ ...common, serials })),
         ...chunks(ders, MAX_REVOKED.certificates).map((some) => ({ ...common, certificates: some })),
       ];
-      const outcome = await withControlClient(context, flags, async (client) => {
-        if (named.length > 0) return revokeAll(client, named);
-        const revoked =
-          dryRun || flags.yes === true ? 0 : (await revokeAll(client, [{ ...common, dryRun: true }])).revoked;
-        await confirm(context, {
-          isAgreed: revoked === 0,
-          question: `Certificates to revoke permanently: ${revoked}.`,
-          otherwise: 'nothing was revoked',
-          advice: `${revoked} would be revoked: --dry-run shows them, --yes revokes them`,
-        });
-        return revokeAll(client, [common]);
+      return { common, named };
+    },
+    async run(client, { flags, prepared: { common, named } }) {
+      if (named.length > 0) return revokeAll(client, named);
+      const revoked =
+        common.dryRun || flags.yes === true
+          ? 0
+          : (await revokeAll(client, [{ ...common, dryRun: true }])).revoked;
+      await confirm(context, {
+        isAgreed: revoked === 0,
+        question: `Certificates to revoke permanently: ${revoked}.`,
+        otherwise: 'nothing was revoked',
+        advice: `${revoked} would be revoked: --dry-run shows them, --yes revokes them`,
       });
-      await report(context, flags, outcome);
-    });
-  withConnection(revoke, context);
+      return revokeAll(client, [common]);
+    },
+    text: (outcome, { context, flags }) => outcomeText(context, outcome, flags.dryRun !== true),
+    verdict: (outcome, { flags }) => requirePublished(outcome, flags.dryRun !== true),
+  });
 }
 
 async function revokeAll(
@@ -154,25 +153,28 @@ async function revokeAll(
       before = page.continueBefore;
     } while (before !== 0);
   }
-  return all;
+  return { ...all, crls: affectedCrls(all) };
 }
 
-/** @throws CliError if a certificate is unknown or expired, or an affected CRL is not published yet */
-async function report(context: CliContext, flags: RevokeFlags, outcome: Outcome): Promise<void> {
-  const { certificates, revoked, unknown } = outcome;
-  const isDone = flags.dryRun !== true;
+function affectedCrls({ certificates, unknown, crls }: Outcome): Outcome['crls'] {
   const keyIds = new Set(certificates.map(({ authorityKeyId }) => authorityKeyId));
   // A repeated command selects no certificates, but its earlier revocations may be unpublished, so check every CRL.
   const isRepeated = certificates.length + unknown.length === 0;
-  const crls = outcome.crls.filter(({ authorityKeyId }) => isRepeated || keyIds.has(authorityKeyId));
+  return crls.filter(({ authorityKeyId }) => isRepeated || keyIds.has(authorityKeyId));
+}
+
+function outcomeText(context: CliContext, { certificates, revoked, crls }: Outcome, isDone: boolean): string {
+  const shown = certificates.slice(0, MAX_SHOWN);
+  context.omit?.({
+    what: 'more certificates',
+    count: certificates.length - shown.length,
+    advice: '--json lists all',
+  });
   const unlisted = certificates.filter(
     (one) => !crls.some((crl) => crl.authorityKeyId === one.authorityKeyId),
   );
   const earlier = certificates.length - revoked;
   const lines = [
-    ...(certificates.length > MAX_SHOWN
-      ? [`and ${certificates.length - MAX_SHOWN} more; use --json to list all`]
-      : []),
     `${revoked} ${isDone ? 'revoked' : 'would be revoked'}${earlier === 0 ? '' : `, ${earlier} already revoked`}`,
     ...(unlisted.length === 0
       ? []
@@ -187,8 +189,11 @@ async function report(context: CliContext, flags: RevokeFlags, outcome: Outcome)
           : `no CRL of ${key}#${version} is served`),
     ),
   ];
-  const text = `${tableOf(certificates.slice(0, MAX_SHOWN))}${lines.map((line) => `${printable(line)}\n`).join('')}`;
-  await write(context.stdout, flags.json === true ? json({ ...outcome, crls }) : text);
+  return `${tableOf(shown)}${lines.map((line) => `${printable(line)}\n`).join('')}`;
+}
+
+/** @throws CliError if a certificate is unknown or expired, or an affected CRL is not published yet */
+function requirePublished({ unknown, crls }: Outcome, isDone: boolean): void {
   if (unknown.length > 0)
     throw new CliError(EXIT.failed, `unknown or expired: ${unknown.join(', ')}`, {
       advice:

@@ -7,36 +7,52 @@ import { isRetryable, LastmileError } from '../../client/transport/errors.ts';
 import { lastmile } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { Cause } from '../../proto/causes.ts';
-import { type ConnectionFlags, withConnection, withControlClient } from '../shared/connection.ts';
+import { CONTROL } from '../runner/connections.ts';
+import { commandsOf, type Input } from '../runner/runner.ts';
+import { REASON } from '../shared/common-options.ts';
 import type { CliContext } from '../shared/context.ts';
-import { fields, json, printable, write } from '../shared/output.ts';
+import type { FlagsOf } from '../shared/options.ts';
+import { fields, printable, write } from '../shared/output.ts';
 
-interface Flags extends ConnectionFlags {
-  readonly reason: string;
-  readonly back?: boolean;
-}
+const OPTIONS = {
+  ...REASON,
+  '--back': 'roll back to the build that served before the last upgrade',
+} as const;
 
 const POLL_MS = 200;
 /** How long to keep polling without a response. After a failed handover, the broker may have to restart. */
 const UNREACHABLE_LIMIT_MS = 90_000;
 
 export function addUpgrade(program: Command, context: CliContext): void {
-  const upgrade = program
-    .command('upgrade')
-    .description(
+  commandsOf(program, context)('upgrade', {
+    description:
       'Upgrade the running broker without failing any request. Starts the build that the original start path now resolves to. If that build cannot take over, the old one keeps serving. For operators.',
-    )
-    .requiredOption('--reason <text>', 'reason to record in the audit log')
-    .option('--back', 'roll back to the build that served before the last upgrade')
-    .addHelpText(
-      'after',
-      '\nExamples:\n  lastmile upgrade --reason "0.7.0, CHG-1234"\n  lastmile upgrade --back --reason "slower, INC-77"\n',
-    )
-    .action((flags: Flags) => withControlClient(context, flags, (client) => replace(context, client, flags)));
-  withConnection(upgrade, context);
+    options: OPTIONS,
+    examples: [
+      'lastmile upgrade --reason "0.7.0, CHG-1234"',
+      'lastmile upgrade --back --reason "slower, INC-77"',
+    ],
+    connection: CONTROL,
+    run: (client, input) => replace(client, input),
+    json: ({ now, log }) => ({ ...now, log }),
+    text: ({ now, log }, { flags }) =>
+      fields([
+        ['serving', now.program],
+        ['version', now.version],
+        ['process', now.pid],
+        ['log entry', log?.leafIndex],
+        ['rollback', now.previous === '' ? '' : lastmile`upgrade --back --reason '…'`],
+        ['cannot roll back', now.noWayBack],
+        ['restart needed', now.restartReason],
+        [
+          'next',
+          flags.back ? `point ${now.installed} at this build again, because a restart runs its target` : '',
+        ],
+      ]),
+  });
 }
 
-async function replace(context: CliContext, client: ControlClient, flags: Flags): Promise<void> {
+async function replace(client: ControlClient, { context, flags }: Input<unknown, FlagsOf<typeof OPTIONS>>) {
   const isBack = flags.back === true;
   // Fail before the upgrade starts if the caller is not allowed to poll for its outcome.
   const { rollbackWarnings } = await client.admin('GetUpgrade', {});
@@ -63,17 +79,7 @@ async function replace(context: CliContext, client: ControlClient, flags: Flags)
       },
     );
   }
-  const text = fields([
-    ['serving', now.program],
-    ['version', now.version],
-    ['process', now.pid],
-    ['log entry', log?.leafIndex],
-    ['rollback', now.previous === '' ? '' : lastmile`upgrade --back --reason '…'`],
-    ['cannot roll back', now.noWayBack],
-    ['restart needed', now.restartReason],
-    ['next', isBack ? `point ${now.installed} at this build again, because a restart runs its target` : ''],
-  ]);
-  await write(context.stdout, flags.json === true ? json({ ...now, log }) : text);
+  return { now, log };
 }
 
 function warnAll(context: CliContext, warnings: readonly string[]): void {

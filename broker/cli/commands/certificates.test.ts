@@ -1,0 +1,24 @@
+import { afterAll, expect, it } from 'vitest';
+import { CommandLine } from '../../../test/fakes/command-line.ts';
+
+const shell = await CommandLine.start();
+afterAll(() => shell.stop());
+
+it('`certificates list` says how to get the next page, and counts the rest only from the first', async () => {
+  shell.answers('ListCertificates', { certificates: [{ serial: '01' }], total: 3, continueBefore: 7 });
+  const advice = 'for the next page, add --before 7';
+  expect((await shell.run(['certificates', 'list'])).out).toContain(
+    `1 of 3\nnot included: older certificates (2); ${advice}\n`,
+  );
+  const { out } = await shell.run(['certificates', 'list', '--before', '9', '--json']);
+  expect(JSON.parse(out).omissions).toEqual([{ what: 'older certificates', advice }]);
+});
+
+it('`certificates revoke` counts the rows that its text cuts, and its JSON cuts none', async () => {
+  shell.answers('RevokeCertificates', { certificates: Array(53).fill({ serial: '01' }), revoked: 53 });
+  const revoke = ['certificates', 'revoke', '--issuer', 'a/ca', '--reason', 'leaked', '--yes'];
+  expect((await shell.run(revoke)).out).toContain('not included: more certificates (3); --json lists all');
+  const outcome = JSON.parse((await shell.run([...revoke, '--json'])).out);
+  expect(Object.keys(outcome)).toEqual(['certificates', 'revoked', 'unknown', 'crls']);
+  expect(outcome.certificates).toHaveLength(53);
+});
