@@ -26,7 +26,7 @@ export interface Connection<Flags, Client> {
 /** For operators, auditors and approvers. */
 export const CONTROL: Connection<ConnectionFlags, ControlClient> = {
   addOptions: withConnection,
-  open: withControlClient,
+  open: (context, flags, use) => withControlClient(context, flags, use),
 };
 
 export const WORKLOAD: Connection<ConnectionFlags, LastmileClient> = {

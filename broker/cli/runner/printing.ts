@@ -28,6 +28,8 @@ export interface Views<Result, Input> {
   readonly writesDataLast?: true;
   /** Sends the formatted result itself to `--out`, as a report does. */
   readonly printsToOut?: true;
+  /** True if the command has written a file's content to standard output, which the result must not follow. */
+  readonly printsToStderr?: (input: Input) => boolean;
   /** Makes the file of `--out` readable only by its owner. */
   readonly isPrivate?: true;
   /** Totals and hints, which follow the output on standard error. `--json` has none. */
@@ -67,7 +69,8 @@ export async function printResult<Result, Input>(
   };
   if (!views.writesDataLast) await writeData();
   const file = views.printsToOut && flags.out !== '-' ? flags.out : undefined;
-  await writeOutput(context, file, formatted(result, format, file, printing), mode);
+  const stdout = views.printsToStderr?.(input) ? context.stderr : context.stdout;
+  await writeOutput({ ...context, stdout }, file, formatted(result, format, file, printing), mode);
   const footer = format === 'json' ? undefined : await views.footer?.(result, input);
   if (footer) await write(context.stderr, footer);
   if (views.writesDataLast) await writeData();

@@ -117,3 +117,9 @@ it('exits 1 if it could not check for freezes', async () => {
     err: expect.stringContaining('cannot check which identities'),
   });
 });
+
+it.each([[[]], [['--json']]])('exports only certificates to standard output, with %j', async (more) => {
+  const { out, err } = await cli.run(['ca', 'renew', '--export', '-', ...more]);
+  expect(out).toMatch(/^-----BEGIN .*-----END CERTIFICATE-----\n$/s);
+  expect(err).toContain('orders.pem');
+});
