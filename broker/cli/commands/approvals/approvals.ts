@@ -66,8 +66,9 @@ function addList(approvals: Command, context: CliContext): void {
     examples: ['lastmile approvals list --as alice'],
     connection: onDemand(CONTROL),
     async run(connect, { context, flags }) {
-      if (flags.own === true || attests(context, flags))
+      if (flags.own === true || attests(context, flags)) {
         return { own: await listOwnApprovals(context, flags) };
+      }
       const request = { all: flags.all === true, limit: 0 };
       const { approvals: all, truncated } = await connect((client) => client.approvals('List', request));
       return { all, truncated, isUnknown: truncated && all.length === 0 };
@@ -396,6 +397,11 @@ function notYetApproved(approval: Approval__Output): CliError {
   return new CliError(EXIT.unreachable, `not yet approved${printable(why)}`);
 }
 
+function closedError({ state, reason }: Approval__Output): CliError {
+  const why = reason === '' ? '' : `: ${printable(reasonText(reason))}`;
+  return new CliError(EXIT.failed, `the request is ${state}${why}`);
+}
+
 function addWait(approvals: Command, context: CliContext): void {
   commandsOf(approvals, context)('wait', {
     summary: 'wait until a request is decided',
@@ -410,12 +416,9 @@ function addWait(approvals: Command, context: CliContext): void {
       for (;;) {
         const { approval } = await client.approvals('Get', { id: brokersId(id) });
         const current = verifiedApproval(id, approval);
-        const { state, reason } = current;
+        const { state } = current;
         if (state === 'approved' || state === 'used') return current;
-        if (state !== 'open') {
-          const why = reason === '' ? '' : `: ${printable(reasonText(reason))}`;
-          throw new CliError(EXIT.failed, `the request is ${state}${why}`);
-        }
+        if (state !== 'open') throw closedError(current);
         if (performance.now() >= until) throw notYetApproved(current);
         await sleep(POLL_MS);
       }

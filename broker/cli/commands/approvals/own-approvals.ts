@@ -14,8 +14,9 @@ export async function listOwnApprovals(
   if (flags.all === true)
     throw new CliError(EXIT.usage, 'a workload can list only its pending requests: remove --all');
   const all = await withWorkloadClient(context, flags, (client) => client.listApprovals());
-  if (all.length >= MAX_OWN_APPROVALS)
+  if (all.length >= MAX_OWN_APPROVALS) {
     context.omit?.({ what: `any requests before the newest ${all.length}` });
+  }
   return all;
 }
 

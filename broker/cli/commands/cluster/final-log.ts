@@ -43,8 +43,9 @@ export function addFinalLog(cluster: Command, context: CliContext): void {
     async prepare({ args: { directory }, flags, command }): Promise<LogCopy | { lost: string }> {
       if (directory !== undefined && flags.lost === undefined) {
         const origin = await originIn(context, directory);
-        if (origin === undefined)
+        if (origin === undefined) {
           throw new CliError(EXIT.usage, `${directory} is not the directory of a log`);
+        }
         return { directory, origin, verifierKeys: await readVerifierKeys(context, flags.verifierKey) };
       }
       if (directory !== undefined || flags.lost === undefined) {

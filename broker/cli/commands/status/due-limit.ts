@@ -1,10 +1,11 @@
 /** Reports that the broker's list of due certificates has reached its limit. */
 
 import type { GetStatusResponse__Output as Status } from '../../../proto/gen/lastmile/v1/GetStatusResponse.ts';
-import { MAX_DUE_OF_A_KIND } from '../../../proto/list-limits.ts';
 import type { CliContext } from '../../shared/context.ts';
 
-/** The broker does not say whether a full list was longer. */
+/** Brokers up to 0.6.0 cut each kind at this length, and do not say whether there were more. */
+const MAX_DUE_OF_A_KIND = 1000;
+
 export function omitFurtherDue(context: CliContext, { certificates }: Status): void {
   for (const kind of ['client', 'renewal']) {
     const listed = certificates?.due.filter((one) => one.kind === kind) ?? [];
