@@ -1,8 +1,7 @@
 /** Defines the options that set a request's context. */
 
-import { type Command, InvalidArgumentError } from 'commander';
+import { InvalidArgumentError } from 'commander';
 import { type ContextField, contextProblem } from '../../proto/context-limits.ts';
-import { addOptions } from '../shared/options.ts';
 
 export const CONTEXT_HEADING = 'Request context options:';
 
@@ -31,8 +30,4 @@ function fieldOption(field: ContextField, help: string) {
     return text;
   };
   return { help, parse, group: CONTEXT_HEADING };
-}
-
-export function withContextOptions(command: Command): Command {
-  return addOptions(command, CONTEXT_OPTIONS);
 }

@@ -1,6 +1,6 @@
 /** Defines the options for an encryption context and for ciphertexts that Lastmile did not produce. */
 
-import { InvalidArgumentError, Option } from 'commander';
+import { InvalidArgumentError } from 'commander';
 import type { DecryptInput } from '../../client/client.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { type EncryptionContext, encryptionContextProblem } from '../../proto/context-limits.ts';
@@ -15,10 +15,6 @@ export interface RawFlags {
   readonly raw?: boolean;
   readonly keyVersion?: number;
   readonly ivBytes?: string;
-}
-
-export function encryptionContextOption(description: string): Option {
-  return new Option('--encryption-context <name=value>', `${description} (repeatable)`).argParser(addPair);
 }
 
 export function encryptionContextOptions(description: string) {
