@@ -25,6 +25,8 @@ export interface CommandSettings {
   /** The whole environment; by default the test's. */
   readonly env?: NodeJS.ProcessEnv;
   readonly stdin?: string;
+  /** Makes standard output pass for a terminal. Only without `program`. */
+  readonly isTTY?: boolean;
   /** Of the output. `latin1` keeps binary output intact. */
   readonly encoding?: 'utf8' | 'latin1';
 }
@@ -63,6 +65,7 @@ export function runCommand(args: readonly string[], settings: CommandSettings = 
     if (program === undefined) {
       const runCli = builtCli() ?? (await import('../../broker/cli/program.ts')).runCli;
       const input = Readable.from(stdin === undefined ? [] : [Buffer.from(stdin)]);
+      Object.assign(stdout, { isTTY: settings.isTTY });
       return runCli({ stdout, stderr, stdin: input, env, cwd }, args);
     }
     const input = stdin === undefined ? 'ignore' : 'pipe';

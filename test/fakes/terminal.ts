@@ -1,6 +1,6 @@
 /** The `lastmile` command inside the test's own process, against a real instance: no process is started for each line. */
 
-import { runCommand } from './run-command.ts';
+import { type CommandSettings, runCommand } from './run-command.ts';
 
 export interface Ended {
   readonly code: number | null;
@@ -20,4 +20,11 @@ export async function typeIn(
   const isOffline = first.code === 2 && first.err.includes('--timeout');
   const { code, out, err } = isOffline ? await runCommand(argv, settings) : first;
   return { code, out, err };
+}
+
+/** Returns what the command prints on a terminal. @throws Error with that output if it fails */
+export async function onTerminal(argv: readonly string[], settings: CommandSettings = {}): Promise<string> {
+  const { code, printed } = await runCommand(argv, { ...settings, isTTY: true });
+  if (code !== 0) throw new Error(`lastmile ${argv.join(' ')} ended with ${code}:\n${printed}`);
+  return printed;
 }

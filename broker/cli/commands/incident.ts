@@ -1,13 +1,20 @@
 /** Defines `lastmile incident report`, which writes the report of an incident. */
 
 import { type Command, InvalidArgumentError } from 'commander';
+import { commandName } from '../../common/command-hint.ts';
 import { timeOrAgo } from '../input/time.ts';
-import { alsoOption, type HistoryFlags, withLogOptions } from '../investigation/query/open-history.ts';
+import { ALSO, HISTORY } from '../investigation/query/open-history.ts';
 import { gatherReport } from '../reports/gather.ts';
-import { type ReportFlags, withReportOptions, writeReport } from '../reports/report-output.ts';
+import {
+  formatOf,
+  REPORT_OPTIONS,
+  REPORT_VIEWS,
+  reportVerdict,
+  requireOneFormat,
+} from '../reports/report-output.ts';
+import { commandsOf } from '../runner/runner.ts';
 import type { CliContext } from '../shared/context.ts';
-
-type Flags = HistoryFlags & ReportFlags & Partial<Record<'since' | 'detectedAt', string>>;
+import { screenText } from '../shared/screen.ts';
 
 function reference(text: string): string {
   if (/[\p{L}\p{N}]/u.test(text) && text.length <= 100) return text.trim();
@@ -17,36 +24,50 @@ function reference(text: string): string {
 }
 
 export function addIncident(program: Command, context: CliContext): void {
-  const command: Command = program
-    .command('incident')
-    .description('Report on an incident from the audit log.')
-    .command('report')
-    .summary('write the report of an incident')
-    .description(
+  const incident = program.command('incident').description('Report on an incident from the audit log.');
+  commandsOf(incident, context)('report', {
+    summary: 'write the report of an incident',
+    description:
       "Write an incident's timeline, impact, actions taken and still open, and the times to freeze and to rotate. The report gathers the audit entries whose --reason contains the reference as a whole word. Exit code 5 if it may be incomplete.",
-    )
-    .argument('<reference>', 'the reference in the --reason of the commands, such as INC-12', reference)
-    .option(
-      '--since <time>',
-      'start of the compromise, for the impact: RFC 3339, or a time ago; default: 7d before the first related finding or action',
-      timeOrAgo,
-    )
-    .option(
-      '--detected-at <time>',
-      'measure the response times from this time; default: the first related finding or action',
-      timeOrAgo,
-    )
-    .addOption(alsoOption())
-    .addHelpText(
-      'after',
-      '\nExamples:\n  lastmile incident report INC-12\n  lastmile incident report INC-12 --since 30d --out inc-12.html\n',
-    )
-    .action(async (name: string, flags: Flags) => {
+    arguments: {
+      '<reference>': {
+        help: 'the reference in the --reason of the commands, such as INC-12',
+        parse: reference,
+      },
+    },
+    options: {
+      '--since <time>': {
+        help: 'start of the compromise, for the impact: RFC 3339, or a time ago; default: 7d before the first related finding or action',
+        parse: timeOrAgo,
+      },
+      '--detected-at <time>': {
+        help: 'measure the response times from this time; default: the first related finding or action',
+        parse: timeOrAgo,
+      },
+      ...ALSO,
+      ...REPORT_OPTIONS,
+    },
+    examples: [
+      'lastmile incident report INC-12',
+      'lastmile incident report INC-12 --since 30d --out inc-12.html',
+    ],
+    connection: HISTORY,
+    ...REPORT_VIEWS,
+    prepare: requireOneFormat,
+    async run(opened, { args, flags: { since, detectedAt } }) {
       const { gatherIncident } = await import('../reports/incident.ts');
       const { incidentDocument } = await import('../reports/incident-document.ts');
-      const query = { reference: name, since: flags.since, detectedAt: flags.detectedAt };
-      const report = await gatherReport(context, command, (logs) => gatherIncident(logs, query, Date.now()));
-      await writeReport(context, flags, report, incidentDocument(report), report.gapAdvice);
-    });
-  withLogOptions(withReportOptions(command), context);
+      const { omittedRows } = await import('../investigation/impact/tables.ts');
+      const query = { reference: args.reference, since, detectedAt };
+      const data = await gatherReport(opened, (logs) => gatherIncident(logs, query, Date.now()));
+      const omitted = omittedRows(data.merged, `${commandName('audit impact')} lists them`);
+      return { data, omitted, document: incidentDocument(data) };
+    },
+    async brief({ data }) {
+      const { incidentScreen } = await import('../reports/incident-screen.ts');
+      return screenText(incidentScreen(data));
+    },
+    omissions: ({ omitted }, input) => (formatOf(input) === 'json' ? omitted : []),
+    verdict: reportVerdict,
+  });
 }

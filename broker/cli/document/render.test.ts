@@ -2,6 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { renderHtml } from './html.ts';
 import { renderMarkdown } from './markdown.ts';
 import { html } from './markup.ts';
+import { renderTerminal } from './terminal.ts';
 
 const SHELL = {
   navigation: html``,
@@ -126,6 +127,7 @@ describe('Markdown', () => {
 describe.each([
   ['HTML', (document) => renderHtml(document, SHELL)],
   ['Markdown', renderMarkdown],
+  ['plain text', (document) => renderTerminal(document).toLowerCase()],
 ])('a report rendered as %s', (_name, render) => {
   it('makes control and bidirectional characters visible', () => {
     const output = render(filledWith('a\u202eb\u001bc\r'));

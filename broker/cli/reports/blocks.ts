@@ -26,9 +26,13 @@ export function findingText({ text, asRaised }: Finding): string {
 }
 
 /** @param detector the state in Audit.ListFindings, or null if it could not be read */
-export function detectorNotice(detector: string | null): Block[] {
+export function detectorWarnings(detector: string | null): string[] {
   const text = `Anomaly detection is ${detector ?? 'in an unknown state'}, so misuse may have raised no finding.`;
-  return detector === 'running' ? [] : [notice('warning', text)];
+  return detector === 'running' ? [] : [text];
+}
+
+export function detectorNotice(detector: string | null): Block[] {
+  return detectorWarnings(detector).map((text) => notice('warning', text));
 }
 
 export function noneIn({ gaps }: { readonly gaps: readonly unknown[] }): string {

@@ -3,7 +3,7 @@
 import { citedApproval } from '../../approvals/audit/used-approval.ts';
 import type { Entry } from '../../audit/entry/entry-format.ts';
 import type { Filter } from '../../audit/query/filter.ts';
-import { allEntries, firstEntries, type LogQueries } from '../../audit/query/queries.ts';
+import { allEntries, countAll, firstEntries, type LogQueries } from '../../audit/query/queries.ts';
 import { USED } from '../../incident/impact/log-snapshot.ts';
 import type { Citation } from '../../incident/impact/report.ts';
 import type { ClosedPeriod } from '../document/activity.ts';
@@ -52,7 +52,7 @@ export async function emergencyUsesOf(logs: Logs, period: ClosedPeriod): Promise
 /** The index lacks the emergency flag, and a rule can have millions of uses, so one use stands for each rule of each policy. */
 async function emergencyRules(log: LogQueries, used: Filter): Promise<string[]> {
   const rules = new Set<string>();
-  for (const { values, lastLeaf } of (await log.count(used, ['rule', 'policy'])).groups) {
+  for (const { values, lastLeaf } of (await countAll(log, used, ['rule', 'policy'])).groups) {
     const [rule = ''] = values;
     const { entries } = await firstEntries(log, {}, { from: lastLeaf, before: lastLeaf + 1 });
     if (entries.some(({ entry }) => isEmergencyUse(entry))) rules.add(rule);

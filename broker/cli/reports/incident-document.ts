@@ -22,7 +22,7 @@ const HARMS = {
 };
 const OUTCOMES = { done: '', failed: 'failed', unknown: 'outcome unknown', 'no-effect': 'dry run or search' };
 const MAX_WORKLOADS = 5;
-const NO_SUBJECT =
+export const NO_SUBJECT =
   'Not assessed: no freeze, compromised key or acknowledged finding with this reference names a subject.';
 
 /** Formats a duration in its two largest units, such as `3 min 20 s`. */
@@ -38,18 +38,31 @@ function elapsed(ms: number | null): string {
   return parts.slice(parts.findIndex(Boolean)).slice(0, 2).join(' ').trim();
 }
 
-export function incidentDocument(report: IncidentReport & { detector?: string | null }): Document {
-  const { start, open, impact, merged, timeToFreeze, timeToRotate } = report;
-  const measured = ({ ms, to, text }: typeof timeToFreeze): Inline => [
-    ms === null ? text : `${elapsed(ms)}, ${text}`,
-    to ? [' (', when(to), ')'] : '',
-  ];
-  const { uses } = merged;
-  const nothingOpen = supportedBy(merged.search, {
+export function responseTime({ ms, text }: IncidentReport['timeToFreeze']): string {
+  return ms === null ? text : `${elapsed(ms)}, ${text}`;
+}
+
+export function rotationCaveat({ rotations, merged }: IncidentReport): string {
+  const rotating = rotations.filter(({ state }) => state === 'under way').map(({ key }) => key);
+  const isOpen = merged.keys.some((one) => mustBeRotated(one) && !rotating.includes(one.key));
+  return isOpen ? '; other keys are still to be rotated' : '';
+}
+
+export function nothingOpen(report: IncidentReport): string {
+  return supportedBy(report.merged.search, {
     complete: part.noneIn(report),
     uncertain: 'None was found, but the log cannot rule out further steps.',
-    incomplete: part.noneIn(merged),
+    incomplete: part.noneIn(report.merged),
   });
+}
+
+export function incidentDocument(report: IncidentReport & { detector?: string | null }): Document {
+  const { start, open, impact, merged, timeToFreeze, timeToRotate } = report;
+  const measured = (time: typeof timeToFreeze): Inline => [
+    responseTime(time),
+    time.to ? [' (', when(time.to), ')'] : '',
+  ];
+  const { uses } = merged;
   const stats: Stat[] = [
     { label: 'Time to freeze', value: elapsed(timeToFreeze.ms) },
     { label: 'Time to rotate', value: elapsed(timeToRotate.ms) },
@@ -63,8 +76,6 @@ export function incidentDocument(report: IncidentReport & { detector?: string | 
       : frozen && [', frozen since ', cited(frozen)];
     return [`Affected ${kind} `, code(name), state ?? ''];
   });
-  const rotating = report.rotations.filter(({ state }) => state === 'under way').map(({ key }) => key);
-  const isRotationOpen = merged.keys.some((one) => mustBeRotated(one) && !rotating.includes(one.key));
   const basis = `The assessment starts ${report.impactBasis}. It includes legitimate uses by the same subjects.`;
   const sections = part.sectionsOf({
     '': [headline(report), { type: 'stats', stats }, report.notes.map((note) => notice('warning', note))],
@@ -76,13 +87,10 @@ export function incidentDocument(report: IncidentReport & { detector?: string | 
           `${formatCount(report.usesBefore)} before the first sign (${formatTime(report.firstSignAt, 'second')}), ${formatCount(uses - report.usesBefore)} from then on`,
         'Times run from': [`${start.text} (`, when(start), ')'],
         'Time to freeze': measured(timeToFreeze),
-        'Time to rotate': [
-          measured(timeToRotate),
-          isRotationOpen ? '; other keys are still to be rotated' : '',
-        ],
+        'Time to rotate': [measured(timeToRotate), rotationCaveat(report)],
       }),
     ],
-    'Still open': open.length > 0 ? part.list(open) : [paragraph(nothingOpen)],
+    'Still open': open.length > 0 ? part.list(open) : [paragraph(nothingOpen(report))],
     Impact: [
       impact.length > 0 ? paragraph(basis) : notice('warning', NO_SUBJECT),
       verdicts(merged),

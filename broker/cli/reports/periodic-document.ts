@@ -19,16 +19,23 @@ const TOTALS = [
   ['accessChanges', 'Access changes'],
 ] as const;
 
-export function periodicDocument(report: PeriodicReport, timeline?: Timeline): Document {
-  const { headline, totals, previous, detector, overdueRotations: overdue } = report;
-  const none = report.acceptedGaps.length > 0 ? NONE_READ : part.noneIn(report);
-  const table: typeof part.table = (rows, columns) => part.table(rows, columns, none, ROWS);
-  const span = ({ since, until }: typeof previous | PeriodicReport) =>
-    `${formatTime(since)} to ${formatTime(until)}`;
-  const stats = TOTALS.map(([name, label]): Stat => {
+export function totalsOf({ totals, previous }: PeriodicReport): Stat[] {
+  return TOTALS.map(([name, label]) => {
     const note = previous.totals ? comparison(totals[name], previous.totals[name]) : undefined;
     return { label, value: totals[name], note };
   });
+}
+
+export function periodicDocument(
+  report: PeriodicReport,
+  timeline?: Timeline,
+  maxRows: number = ROWS,
+): Document {
+  const { headline, previous, detector, overdueRotations: overdue } = report;
+  const none = report.acceptedGaps.length > 0 ? NONE_READ : part.noneIn(report);
+  const table: typeof part.table = (rows, columns) => part.table(rows, columns, none, maxRows);
+  const span = ({ since, until }: typeof previous | PeriodicReport) =>
+    `${formatTime(since)} to ${formatTime(until)}`;
   const bars = (rows: PeriodicReport['keys']) => {
     const bars = rows.slice(0, 5).map(({ name, count }) => ({ label: code(name), value: count }));
     return [{ type: 'bars' as const, bars, empty: none }];
@@ -43,7 +50,7 @@ export function periodicDocument(report: PeriodicReport, timeline?: Timeline): D
   const sections = part.sectionsOf({
     '': [
       notice(headline.tone === 'good' && report.gaps.length > 0 ? 'warning' : headline.tone, headline.text),
-      { type: 'stats', stats },
+      { type: 'stats', stats: totalsOf(report) },
       previous.totals ? paragraph(`Compared with ${span(previous)}.`) : notice('warning', uncompared),
       report.acceptedGaps.map((gap) => notice('warning', `The figures omit a gap: ${gap}`)),
       report.notes.map((note) => notice('warning', note)),
@@ -110,7 +117,7 @@ function comparison(now: number, before: number): string {
   return `${now > before ? 'up' : 'down'}${percent} from ${formatCount(before)}`;
 }
 
-function changeText(change: Change): string {
+export function changeText(change: Change): string {
   // Indented lines are the fields of the item above them.
   const differences = listOf(change.detail['differences']).filter((line) => !String(line).startsWith(' '));
   const isCut = differences.length > 3 || change.detail['furtherDifferences'];

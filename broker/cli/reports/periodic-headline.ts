@@ -10,6 +10,7 @@ import {
   type Sign,
   type SubjectContainment,
 } from '../investigation/impact/finding-containment.ts';
+import { someOf } from '../shared/screen.ts';
 import type { EmergencyUse } from './emergency-uses.ts';
 import { type Change, changesOf, type Finding, findingsOf, type Logs } from './log-records.ts';
 
@@ -34,13 +35,16 @@ const NEWS = {
   ],
 };
 
-/** Reads beyond the period: an earlier finding can still be open, and a later freeze can contain it. */
+/**
+ * Reads beyond the period: an earlier finding can still be open, and a later freeze can contain it.
+ * `news` has the headline's sentences without the verdicts, worst first, and groups findings by their subject.
+ */
 export async function headlineOf(
   logs: Logs,
   period: ClosedPeriod,
   emergencyUses: readonly EmergencyUse[],
   now: number,
-): Promise<{ headline: Headline; containment: SubjectContainment[] }> {
+): Promise<{ headline: Headline; containment: SubjectContainment[]; news: string[] }> {
   const changes = (await changesOf(logs, NEWS)).filter(({ outcome }) => outcome === 'done');
   const findings = (await findingsOf(logs, changes, { until: period.until })).filter(
     ({ acknowledged }) => !acknowledged || acknowledged.time >= period.since,
@@ -75,15 +79,19 @@ export async function headlineOf(
     .map(subjectOf)
     // The entry for a credential's key is part of that credential's freeze.
     .filter((subject) => !KEY_FREEZE.test(subject));
-  const news = [
+  const harm = (describe: typeof described): string[] => [
     sentence('Marked compromised', compromised),
-    sentence('Confirmed misuse', described(misuse)),
-    sentence(`Open alerts (${alerts.length})`, described(alerts)),
+    sentence('Confirmed misuse', describe(misuse)),
+    sentence(`Open alerts (${alerts.length})`, describe(alerts)),
+  ];
+  const verdicts = [
     ...worstFirst.slice(0, MAX_NAMES).map((one) => `${one.name}: ${containmentText(one)}`),
     sentence(
       'Not shown to be contained either',
       unresolved.slice(MAX_NAMES).map(({ name }) => name),
     ),
+  ];
+  const events = [
     sentence(
       'Emergency access was used',
       emergencyUses.map(({ workload, key }) => `${key} by ${workload}`),
@@ -93,16 +101,18 @@ export async function headlineOf(
       'Frozen, and unfrozen since',
       frozen.filter((one) => !isFrozen(one)),
     ),
-    notices.length > 0 && `Open notices to review: ${notices.length}.`,
-  ].filter(Boolean);
+    notices.length > 0 ? `Open notices to review: ${notices.length}.` : '',
+  ];
+  const news = [...harm(bySubject), ...events].filter(Boolean);
   if (news.length === 0) {
     const text = 'The entries that were read show no open finding, misuse or freeze in this period.';
-    return { headline: { tone: 'good', text }, containment };
+    return { headline: { tone: 'good', text }, containment, news };
   }
   // Misuse that is confirmed and contained needs nobody, and neither does the withdrawal that contained it.
   const isFinished = misuse.length > 0 && alerts.length + unresolved.length === 0;
   const isBad = serious.length + compromised.length > 0 && !isFinished;
-  return { headline: { tone: isBad ? 'bad' : 'warning', text: news.join(' ') }, containment };
+  const text = [...harm(described), ...verdicts, ...events].filter(Boolean).join(' ');
+  return { headline: { tone: isBad ? 'bad' : 'warning', text }, containment, news };
 }
 
 /** A reconciliation finding has the id `token NAME`, and no workload. */
@@ -111,9 +121,12 @@ function signOf({ id, workload, firstAt }: Finding): Sign {
   return { subject: { kind: 'token', name: id.slice('token '.length) }, firstAt };
 }
 
+function bySubject(findings: readonly Finding[]): string[] {
+  return [...Map.groupBy(findings, ({ workload, id }) => workload || id)].map(
+    ([subject, own]) => `${subject} (${someOf(own.map(({ signal }) => signal))})`,
+  );
+}
+
 function sentence(label: string, items: readonly string[]): string {
-  const all = [...new Set(items)];
-  return all.length === 0
-    ? ''
-    : `${label}: ${all.slice(0, MAX_NAMES).join(', ')}${all.length > MAX_NAMES ? ` and ${all.length - MAX_NAMES} more` : ''}.`;
+  return items.length === 0 ? '' : `${label}: ${someOf(items, MAX_NAMES)}.`;
 }

@@ -90,7 +90,7 @@ export async function gatherPeriod(logs: Logs, period: ClosedPeriod, now: number
       `Refused requests include ${own} for ${OWN_CALLS.join(', ')}, which reports and the console also call.`,
     );
   const emergencyUses = await emergencyUsesOf(logs, period);
-  const { headline, containment } = await headlineOf(logs, period, emergencyUses, now);
+  const { headline, containment, news } = await headlineOf(logs, period, emergencyUses, now);
   const omissions: Omissions = { gaps: [], acceptedGaps: [], gapAdvice: [] };
   const history = new History(logs);
   addGaps(omissions, await history.gaps({ about: 'report', ...period }), current.totals.uses);
@@ -104,6 +104,7 @@ export async function gatherPeriod(logs: Logs, period: ClosedPeriod, now: number
   return {
     headline: isUnproven ? unproven : headline,
     containment,
+    news,
     ...current,
     emergencyUses,
     generatedAt: new Date(now).toISOString(),

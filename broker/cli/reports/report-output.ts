@@ -1,73 +1,94 @@
-/** Adds the `--format` and `--out` options of every report, and writes a report in the chosen format. */
+/** Declares what the commands of all reports share: their options, their formats, and the exit code for gaps. */
 
 import { extname } from 'node:path';
-import { type Command, Option } from 'commander';
 import { type Gap, messagesOf } from '../../audit/history/verdict.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { Document } from '../document/document.ts';
 import { renderHtml } from '../document/html.ts';
 import { renderMarkdown } from '../document/markdown.ts';
-import { writeOutput } from '../input/files.ts';
-import type { CliContext } from '../shared/context.ts';
-import { json, printable, write } from '../shared/output.ts';
+import { renderTerminal } from '../document/terminal.ts';
+import type { Input } from '../runner/runner.ts';
+import type { FlagsOf } from '../shared/options.ts';
+import { firstLines } from '../shared/screen.ts';
 
-const FORMATS = ['markdown', 'html', 'json'] as const;
-type Format = (typeof FORMATS)[number];
+type Format = 'markdown' | 'html' | 'json' | 'text';
 
 const BY_EXTENSION: Readonly<Record<string, Format>> = { '.html': 'html', '.htm': 'html', '.json': 'json' };
 
 const ROLE_HINT =
   'complete reports need a role in the policy without a `scope`, with `allow: { methods: [Audit.*, Admin.GetKey, Admin.ListKeyVersions, Admin.ListRotations, Admin.ListTokens] }`; these Admin methods only read';
 
-export interface ReportFlags {
-  readonly format?: Format;
-  readonly out?: string;
-  readonly json?: boolean;
+export const REPORT_OPTIONS = {
+  '--format <name>': {
+    help: 'report format; default: plain text on a terminal, else from the extension of --out, or markdown',
+    choices: ['markdown', 'html', 'json'],
+  },
+  '--out <file>': 'write the report to this file instead of standard output',
+} as const;
+
+type ReportInput = Input<unknown, FlagsOf<typeof REPORT_OPTIONS> & { readonly details?: boolean }>;
+
+interface Report {
+  readonly data: { readonly gaps: readonly Gap[]; readonly gapAdvice?: readonly string[] };
+  readonly document: Document;
 }
 
-/** `withConnection` or `withLogOptions` adds `--json`. */
-export function withReportOptions(command: Command): Command {
-  return command
-    .addOption(
-      new Option(
-        '--format <name>',
-        'report format; default: from the extension of --out, or markdown',
-      ).choices(FORMATS),
-    )
-    .option('--out <file>', 'write the report to this file instead of standard output')
-    .hook('preAction', () => {
-      const { json, format = 'json' } = command.opts<ReportFlags>();
-      if (json === true && format !== 'json')
-        throw new CliError(EXIT.usage, `--json conflicts with --format ${format}: give only one of them`);
-    });
+/** Completes the declaration of a command whose `run` returns a `Report`. A new file is private, because it quotes the audit log. */
+export const REPORT_VIEWS = {
+  format: formatOf,
+  text: ({ document }: Report): string => renderTerminal(document),
+  json: ({ data }: Report): unknown => ({ ...data, gaps: messagesOf(data.gaps) }),
+  formats: {
+    markdown: ({ document }: Report): Uint8Array => Buffer.from(renderMarkdown(document)),
+    html: ({ document }: Report): Uint8Array => Buffer.from(renderHtml(document)),
+  },
+  printsToOut: true,
+  isPrivate: true,
+} as const;
+
+export function requireOneFormat({ flags: { json, format = 'json' } }: ReportInput): void {
+  if (json === true && format !== 'json') {
+    throw new CliError(EXIT.usage, `--json conflicts with --format ${format}: give only one of them`);
+  }
 }
 
-export function formatOf({ json, format, out = '' }: ReportFlags): Format {
-  return json === true ? 'json' : (format ?? BY_EXTENSION[extname(out).toLowerCase()] ?? 'markdown');
+export function formatOf({ context, flags: { json, format, out = '-' } }: ReportInput): Format {
+  if (json === true) return 'json';
+  if (format !== undefined) return format;
+  if (out === '-' && context.stdout.isTTY === true) return 'text';
+  return formatOfFile(out);
+}
+
+export function formatOfFile(file: string): Format {
+  return BY_EXTENSION[extname(file).toLowerCase()] ?? 'markdown';
+}
+
+/** True if a command with a `brief` view prints that view. */
+export function isBrief(input: ReportInput): boolean {
+  return formatOf(input) === 'text' && input.flags.details !== true;
+}
+
+/** Returns the ways out of a report's gaps. */
+export function adviceFor({ gaps, gapAdvice = [] }: Report['data']): string[] {
+  return [...(gaps.some(({ isDenied }) => isDenied) ? [ROLE_HINT] : []), ...new Set(gapAdvice)];
 }
 
 /**
- * Writes `data` as JSON, or else `document`. A new file is private, because a report quotes the audit log.
- * @param advice the ways out of the report's gaps
- * @throws CliError with exit code 5, after writing, if the report has gaps
+ * @param isShort keeps the error from pushing a summary, which starts with the gaps, off the screen
+ * @throws CliError with exit code 5 if there are gaps
  */
-export async function writeReport(
-  context: CliContext,
-  flags: ReportFlags,
-  data: { readonly gaps: readonly Gap[] },
-  document: Document,
-  advice: readonly string[] = [],
-): Promise<void> {
-  const { out = '-' } = flags;
-  const format = formatOf(flags);
-  const gaps = messagesOf(data.gaps);
-  const render = format === 'html' ? renderHtml : renderMarkdown;
-  const text = format === 'json' ? json({ ...data, gaps }) : render(document);
-  await writeOutput(context, out, [Buffer.from(text)], 0o600);
-  if (out !== '-' && flags.json !== true) await write(context.stderr, `wrote ${printable(out)}\n`);
+export function requireComplete(gaps: readonly string[], advice: readonly string[], isShort: boolean): void {
   if (gaps.length === 0) return;
-  const isDenied = data.gaps.some((gap) => gap.isDenied);
-  const message = `the report is incomplete: ${gaps.join('; ')}`;
-  const lines = [...(isDenied ? [ROLE_HINT] : []), ...new Set(advice)];
-  throw new CliError(EXIT.incomplete, message, lines.length > 0 ? { advice: lines.join('\n') } : {});
+  const lines = isShort ? firstLines(advice) : advice;
+  const options = lines.length > 0 ? { advice: lines.join('\n') } : {};
+  throw new CliError(EXIT.incomplete, incompleteText(gaps, isShort), options);
+}
+
+export function incompleteText(gaps: readonly string[], isShort: boolean): string {
+  return isShort ? 'the report is incomplete' : `the report is incomplete: ${gaps.join('; ')}`;
+}
+
+/** The verdict of a report that has a `brief` view. */
+export function reportVerdict({ data }: Report, input: ReportInput): void {
+  requireComplete(messagesOf(data.gaps), adviceFor(data), isBrief(input));
 }

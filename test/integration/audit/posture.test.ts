@@ -5,7 +5,7 @@ import { Guide } from '../../fakes/guide.ts';
 import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
 import { issueSvid } from '../../fakes/instance-clients.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
-import { typeIn } from '../../fakes/terminal.ts';
+import { onTerminal, typeIn } from '../../fakes/terminal.ts';
 
 let instance: RunningInstance;
 const path = (name) => join(instance.directory, name);
@@ -24,6 +24,8 @@ async function addToPolicy(section, item) {
 
 beforeAll(async () => {
   instance = await startInstance();
+  writeFileSync(path('message'), 'a message');
+  await run('sign payments/jwt message --as payments');
 });
 afterAll(() => instance?.stop());
 
@@ -35,6 +37,31 @@ it('the security posture guide works as written, and `audit posture` reports the
   expect(rows.filter(({ result }) => result === 'fail').map(({ check }) => check)).toEqual(
     expect.arrayContaining(['governance', 'software-token', 'witness', 'usage-counts']),
   );
+});
+
+const shown = (line) =>
+  onTerminal([...line.split(' '), '--instance', instance.directory, '--timeout', '100']);
+
+it.each([
+  ['audit posture', /^Conclusion: \d+ failures, with \d+ causes.*software-token \(\d+\).*What to do/s],
+  ['audit report', /^Conclusion: .*Still frozen: workload .*Access changes.*Key uses: /s],
+  ['incident report INC-7', /^Conclusion: .*Still open.*lastmile unfreeze.*Time to freeze: /s],
+])('`%s` fits on one screen of a terminal, and prints Markdown elsewhere', async (line, summary) => {
+  await run('freeze workload spiffe://example.org/ns/payments/sa/api --reason INC-7');
+  const brief = await shown(line);
+  const details = await shown(`${line} --details`);
+  expect(brief).toMatch(summary);
+  expect(brief.trimEnd().split('\n').length).toBeLessThanOrEqual(36);
+  expect(details.length).toBeGreaterThan(brief.length);
+  expect(brief + details).not.toMatch(/^[#|>]|\*\*|^.{101}/m);
+  expect(await shown(`${line} --format markdown`)).toMatch(/^# /);
+  expect((await run(`${line} --details`)).out).toMatch(/^# /);
+});
+
+it('`keys dossier` prints plain text on a terminal', async () => {
+  const text = await shown('keys dossier payments/jwt');
+  expect(text).toMatch(/^Key dossier: payments\/jwt\n.*\n +lastmile audit verify --dossier.*--out FILE/s);
+  expect(text).not.toMatch(/^[#|>]|\*\*|^.{101}/m);
 });
 
 it('`audit posture` reads a UTF-16 baseline from PowerShell, and reports no change after a key rotation and its rollback', async () => {

@@ -80,6 +80,36 @@ it('`audit impact` fits the conclusion and the first steps on one screen, and pr
   expect(out).toMatch(/\nFurther steps\n.*Preserve the evidence/s);
 });
 
+const onTerminal = (line: string) =>
+  cli.run(`audit impact --directory copy --index index.db ${line}`.split(' '), { isTTY: true });
+
+it('`audit impact` prints a summary on a terminal, and the whole report with --details', async () => {
+  const line = `--issuer github --workload ${LONG_ID} --workload spiffe://example.org/operator`;
+  const { out } = await onTerminal(line);
+  expect(out.trimEnd().split('\n').length).toBeLessThanOrEqual(36);
+  expect(out).toMatch(
+    /^Conclusion: 7 key uses.*\n +Not contained.*lastmile freeze.*sign with payments\/jwt \(5\)/s,
+  );
+  expect((await onTerminal(`${line} --details`)).out).toBe((await impact(line)).out);
+});
+
+it('`audit impact` puts a gap or "not contained" above a reassuring line of its summary', async () => {
+  expect((await onTerminal('--workload spiffe://example.org/operator')).out).toMatch(
+    /^Conclusion: Not contained.*No key use/s,
+  );
+  expect(await onTerminal('--issuer gihtub')).toMatchObject({
+    code: 5,
+    out: expect.stringMatching(/^INCOMPLETE: /),
+  });
+});
+
+it('`audit impact --json` names the lists that --limit cut', async () => {
+  const omissions = async (limit) =>
+    JSON.parse((await impact(`--issuer github --json --limit ${limit}`)).out).omissions;
+  expect(await omissions(1)).toContainEqual({ what: 'rows of "Signed"', count: 3, advice: 'raise --limit' });
+  expect(await omissions(50)).toBeUndefined();
+});
+
 it('`audit impact --peer` selects the requests from one address, and points to their workload', async () => {
   const { out } = await impact('--peer ::ffff:192.0.2.7');
   expect(out).toMatch(

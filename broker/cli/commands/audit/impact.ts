@@ -2,93 +2,83 @@
 
 import type { Command } from 'commander';
 import { gapAdvice } from '../../../audit/history/gap-advice.ts';
-import type { Gap } from '../../../audit/history/verdict.ts';
-import type { Filter } from '../../../audit/query/filter.ts';
 import type { NamedLog } from '../../../audit/query/multi-log.ts';
-import { allPages, type LogQueries } from '../../../audit/query/queries.ts';
+import { allPages } from '../../../audit/query/queries.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import type { ImpactQuery } from '../../../incident/impact/report.ts';
 import { writeOutput } from '../../input/files.ts';
 import { containmentOf } from '../../investigation/impact/containment.ts';
+import { impactScreen } from '../../investigation/impact/impact-screen.ts';
 import { reportText } from '../../investigation/impact/report-text.ts';
-import {
-  parseImpactQuery,
-  type SelectorFlags,
-  withImpactSelectors,
-} from '../../investigation/impact/selectors.ts';
-import {
-  alsoOption,
-  type HistoryFlags,
-  withHistory,
-  withLogOptions,
-} from '../../investigation/query/open-history.ts';
+import { parseImpactQuery, SELECTOR_OPTIONS } from '../../investigation/impact/selectors.ts';
+import { omittedRows } from '../../investigation/impact/tables.ts';
+import { ALSO, HISTORY } from '../../investigation/query/open-history.ts';
+import { isBrief, requireComplete } from '../../reports/report-output.ts';
+import { commandsOf } from '../../runner/runner.ts';
 import type { CliContext } from '../../shared/context.ts';
-import { json, write } from '../../shared/output.ts';
+import { write } from '../../shared/output.ts';
+import { screenText } from '../../shared/screen.ts';
 
 const NEWLINE = Buffer.from('\n');
 const NO_MATCH =
   'warning: the known-good list matches no key use, so every use counts as affected. Check that it lists this claim and covers this period\n';
 
 export function addAuditImpact(audit: Command, context: CliContext): void {
-  const command: Command = withImpactSelectors(audit.command('impact'))
-    .summary('assess the impact of a compromise')
-    .description(
+  commandsOf(audit, context)('impact', {
+    summary: 'assess the impact of a compromise',
+    description:
       'List the operations that involved a compromised identity, key or component: data keys released, content signed, decrypted or MACed, and the callers. The report also lists the keys to rotate and whether they are still in use. Selectors are repeatable, and an entry is affected if it matches any of them. Exit code 5 if the report may be incomplete.',
-    )
-    .option('--entries <file>', 'write every affected entry to this file exactly as logged, one per line')
-    .addOption(alsoOption())
-    .addHelpText(
-      'after',
-      `
-Examples:
-  lastmile audit impact --workload spiffe://example.org/ns/payments/sa/api --since 7d
-  lastmile audit impact --peer 203.0.113.7 --since 7d
-  lastmile audit impact --issuer github --claim run_id --known-good runs.txt --since 42d
-  lastmile audit impact --firmware '<7.8.4' --key payments/jwt@1 --json
-`,
-    )
-    .action(async (flags: SelectorFlags & HistoryFlags & { readonly entries?: string }) => {
-      if (flags.entries === '-')
+    options: {
+      ...SELECTOR_OPTIONS,
+      '--entries <file>': 'write every affected entry to this file exactly as logged, one per line',
+      ...ALSO,
+    },
+    examples: [
+      'lastmile audit impact --workload spiffe://example.org/ns/payments/sa/api --since 7d',
+      'lastmile audit impact --peer 203.0.113.7 --since 7d',
+      'lastmile audit impact --issuer github --claim run_id --known-good runs.txt --since 42d',
+      "lastmile audit impact --firmware '<7.8.4' --key payments/jwt@1 --json",
+    ],
+    connection: HISTORY,
+    prepare({ flags }) {
+      if (flags.entries === '-') {
         throw new CliError(EXIT.usage, '--entries needs a file, because the report goes to standard output');
-      const query = await parseImpactQuery(context, flags);
-      const { assessImpact } = await import('../../../incident/impact/impact.ts');
-      const { mergeFacts } = await import('../../../incident/impact/assessment.ts');
-      const assess = async (logs: readonly NamedLog[]) => {
-        const assessed = await assessImpact(logs, query, Date.now());
-        const reports = assessed.map(({ report }) => report);
-        const merged = mergeFacts(assessed, flags.limit);
-        const { gaps, search, split } = merged;
-        const facts = reports.length === 1 ? { ...reports[0], search } : { ...merged, logs: reports };
-        const whole = { ...containmentOf(merged), ...facts };
-        if (flags.json === true) await write(context.stdout, json(whole));
-        else await write(context.stdout, reportText(merged, reports, flags.limit));
-        if (split?.knownGoodUses === 0 && split.values.length > 0) await write(context.stderr, NO_MATCH);
-        async function* lines(): AsyncGenerator<Uint8Array> {
-          for (const [i, { report, affected }] of assessed.entries())
-            yield* linesOf(logs[i]!.log, affected, report.logSize);
-        }
-        if (flags.entries !== undefined) await writeOutput(context, flags.entries, lines(), 0o600);
-        return { gaps, windowGaps: assessed.flatMap(({ windowGaps }) => windowGaps) };
-      };
-      const { gaps, windowGaps } = await withHistory(context, flags, command, ({ history }) =>
-        history.report(assess),
-      );
-      requireNoGaps(gaps, windowGaps);
-    });
-  withLogOptions(command, context);
+      }
+      return parseImpactQuery(context, flags);
+    },
+    run: ({ history }, { prepared: query }) => history.report((logs) => assess(logs, query)),
+    brief: ({ merged }) => screenText(impactScreen(merged)),
+    text: ({ merged, reports }, { flags }) => reportText(merged, reports, flags.limit),
+    json({ merged, reports }) {
+      const facts =
+        reports.length === 1 ? { ...reports[0], search: merged.search } : { ...merged, logs: reports };
+      return { ...containmentOf(merged), ...facts };
+    },
+    omissions: ({ merged }, { flags }) => (flags.json === true ? omittedRows(merged, 'raise --limit') : []),
+    // The export can take long or fail, and the report must not wait for it.
+    async verdict({ merged: { split }, entryLines, gaps, advice }, input) {
+      const { flags } = input;
+      if (split?.knownGoodUses === 0 && split.values.length > 0) await write(context.stderr, NO_MATCH);
+      if (flags.entries !== undefined) await writeOutput(context, flags.entries, entryLines(), 0o600);
+      // The report's counts and verdict are conclusions, so an accepted gap fails it too.
+      requireComplete(gaps, advice, isBrief(input));
+    },
+  });
 }
 
-/** The report's counts and verdict are conclusions, so an accepted gap fails it too. */
-function requireNoGaps(gaps: readonly string[], windowGaps: readonly Gap[]): void {
-  if (gaps.length === 0) return;
-  const advice = gapAdvice(windowGaps).join('\n');
-  throw new CliError(
-    EXIT.incomplete,
-    `the report is incomplete: ${gaps.join('; ')}`,
-    advice ? { advice } : {},
-  );
-}
-
-async function* linesOf(log: LogQueries, filter: Filter, before: number): AsyncGenerator<Uint8Array> {
-  for await (const { entries } of allPages(log, filter, { before, oldestFirst: true }))
-    yield Buffer.concat(entries.flatMap(({ bytes }) => [bytes, NEWLINE]));
+async function assess(logs: readonly NamedLog[], query: ImpactQuery) {
+  const { assessImpact } = await import('../../../incident/impact/impact.ts');
+  const { mergeFacts } = await import('../../../incident/impact/assessment.ts');
+  const assessed = await assessImpact(logs, query, Date.now());
+  const merged = mergeFacts(assessed, query.limit);
+  async function* entryLines(): AsyncGenerator<Uint8Array> {
+    for (const [i, { report, affected }] of assessed.entries()) {
+      const pages = allPages(logs[i]!.log, affected, { before: report.logSize, oldestFirst: true });
+      for await (const { entries } of pages) {
+        yield Buffer.concat(entries.flatMap(({ bytes }) => [bytes, NEWLINE]));
+      }
+    }
+  }
+  const advice = gapAdvice(assessed.flatMap(({ windowGaps }) => windowGaps));
+  return { merged, reports: assessed.map(({ report }) => report), gaps: merged.gaps, advice, entryLines };
 }

@@ -3,48 +3,68 @@
 import type { Command } from 'commander';
 import { acceptAdvice } from '../../../audit/history/gap-advice.ts';
 import { requireRange, timeOrAgo } from '../../input/time.ts';
-import { alsoOption, type HistoryFlags, withLogOptions } from '../../investigation/query/open-history.ts';
+import { ALSO, HISTORY } from '../../investigation/query/open-history.ts';
 import { gatherReport } from '../../reports/gather.ts';
-import { formatOf, type ReportFlags, withReportOptions, writeReport } from '../../reports/report-output.ts';
+import {
+  formatOf,
+  REPORT_OPTIONS,
+  REPORT_VIEWS,
+  reportVerdict,
+  requireOneFormat,
+} from '../../reports/report-output.ts';
+import { commandsOf } from '../../runner/runner.ts';
 import type { CliContext } from '../../shared/context.ts';
-
-type Flags = HistoryFlags & ReportFlags & Partial<Record<'since' | 'until', string>>;
+import { screenText } from '../../shared/screen.ts';
 
 export function addAuditReport(audit: Command, context: CliContext): void {
-  const command: Command = audit
-    .command('report')
-    .summary('summarize a period on one page')
-    .description(
+  commandsOf(audit, context)('report', {
+    summary: 'summarize a period on one page',
+    description:
       'Summarize key use, refused requests, findings, overdue rotations and access changes, and compare them with the period before. Exit code 5 if the report may be incomplete, except for an accepted gap.',
-    )
-    .option('--since <time>', 'start of the period: RFC 3339, or a time ago; default 30d', timeOrAgo)
-    .option('--until <time>', 'end of the period, exclusive; default now', timeOrAgo)
-    .addOption(alsoOption())
-    .addHelpText(
-      'after',
-      '\nExamples:\n  lastmile audit report --since 30d\n  lastmile audit report --since 2026-01-01 --until 2026-04-01 --out q1.html\n',
-    )
-    .action(async (flags: Flags) => {
+    options: {
+      '--since <time>': {
+        help: 'start of the period: RFC 3339, or a time ago; default 30d',
+        parse: timeOrAgo,
+      },
+      '--until <time>': { help: 'end of the period, exclusive; default now', parse: timeOrAgo },
+      ...ALSO,
+      ...REPORT_OPTIONS,
+    },
+    examples: [
+      'lastmile audit report --since 30d',
+      'lastmile audit report --since 2026-01-01 --until 2026-04-01 --out q1.html',
+    ],
+    connection: HISTORY,
+    ...REPORT_VIEWS,
+    prepare(input) {
+      requireOneFormat(input);
       const now = new Date().toISOString();
-      const { since = timeOrAgo('30d'), until = now } = flags;
+      const { since = timeOrAgo('30d'), until = now } = input.flags;
       const period = { since, until: [until, now].sort()[0]! };
       requireRange(period);
+      return { period, format: formatOf(input) };
+    },
+    async run(opened, { prepared: { period, format } }) {
       const { addGaps, gatherPeriod, usesOverTime } = await import('../../reports/periodic.ts');
       const { periodicDocument } = await import('../../reports/periodic-document.ts');
       const { overdueRotations } = await import('../../reports/overdue-rotations.ts');
-      const { timeline, ...report } = await gatherReport(context, command, async (logs, client) => {
+      const report = await gatherReport(opened, async (logs, client) => {
         // As a Markdown table, the chart alone would fill the page.
-        const timeline = formatOf(flags) === 'html' ? await usesOverTime(logs, period) : undefined;
+        const timeline = format === 'html' ? await usesOverTime(logs, period) : undefined;
         const found = await gatherPeriod(logs, period);
-        return {
-          ...found,
-          timeline,
-          overdueRotations: await overdueRotations(context, logs, found.gaps, client, (gap) =>
-            addGaps(found, [gap], 0, acceptAdvice),
-          ),
-        };
+        const overdue = await overdueRotations(context, logs, found.gaps, client, (gap) =>
+          addGaps(found, [gap], 0, acceptAdvice),
+        );
+        return { ...found, timeline, overdueRotations: overdue };
       });
-      await writeReport(context, flags, report, periodicDocument(report, timeline), report.gapAdvice);
-    });
-  withLogOptions(withReportOptions(command), context);
+      const { timeline, news, ...data } = report;
+      const maxRows = format === 'text' ? Infinity : undefined;
+      return { data, news, document: periodicDocument(report, timeline, maxRows) };
+    },
+    async brief({ data, news }) {
+      const { periodicScreen } = await import('../../reports/periodic-screen.ts');
+      return screenText(periodicScreen({ ...data, news }));
+    },
+    verdict: reportVerdict,
+  });
 }

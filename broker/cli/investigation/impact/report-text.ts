@@ -4,8 +4,8 @@ import { type Assessment, supportedBy } from '../../../incident/impact/assessmen
 import type { Expiring, ImpactReport } from '../../../incident/impact/report.ts';
 import { plainText } from '../../document/builders.ts';
 import { formatCount as number } from '../../document/format.ts';
-import { conclusionOf } from './conclusion.ts';
 import { fittedTable, list, paragraph, wrappedFields } from '../../shared/layout.ts';
+import { conclusionOf } from './conclusion.ts';
 import { changesIn, mustBeWithdrawn, nextSteps } from './next-steps.ts';
 import { STATUS_LABELS, second, type Table, tablesOf } from './tables.ts';
 
@@ -69,13 +69,33 @@ function logText({ origin, logSize, endsAt }: ImpactReport): string {
     : `${origin}: ${size}`;
 }
 
-function summaryText(report: Assessment, logs: readonly ImpactReport[]): string {
-  const { suspects, since, until, split, dataKeys, keys } = report;
-  const { without } = report.encryptionContexts;
+export function suspectNames({ suspects, claims, split }: Assessment): string[] {
+  const narrowed = [
+    ...Object.entries(claims).map(([name, values]) => `, ${name} ${values.join(' or ')}`),
+    split?.knownGoodUses === undefined ? '' : `, ${split.claim} not on the list`,
+  ].join('');
+  return suspects.map(({ kind, name }) => `${kind} ${name}${kind === 'issuer' ? narrowed : ''}`);
+}
+
+/** Returns the clauses that follow the number of data keys that were handed out. */
+export function furtherDataKeys({ dataKeys, keys }: Assessment): string[] {
   const exposed = keys.reduce(
     (sum, { harm, ciphertexts }) => sum + (harm === 'exposed' ? ciphertexts : 0),
     0,
   );
+  return [
+    dataKeys.untraced > 0
+      ? `and up to ${number(dataKeys.untraced)} more: decryptions not traced to an encryption`
+      : [],
+    exposed > 0
+      ? `and the stolen keys can decrypt all data keys and ciphertexts that they ever produced: up to ${number(exposed)}`
+      : [],
+  ].flat();
+}
+
+function summaryText(report: Assessment, logs: readonly ImpactReport[]): string {
+  const { since, until, split, dataKeys, keys } = report;
+  const { without } = report.encryptionContexts;
   const toRotate = keys.filter(mustBeWithdrawn);
   const standings = [...Map.groupBy(toRotate, ({ standing }) => STATUS_LABELS[standing])].map(
     ([name, { length }]) => `${length} ${name}`,
@@ -84,17 +104,13 @@ function summaryText(report: Assessment, logs: readonly ImpactReport[]): string 
     split?.knownGoodUses === undefined
       ? ''
       : `; ${number(split.knownGoodUses)} others have a known-good ${split.claim}`;
-  const narrowed = [
-    ...Object.entries(report.claims).map(([name, values]) => `, ${name} ${values.join(' or ')}`),
-    cleared && `, ${split?.claim} not on the list`,
-  ].join('');
   const none = supportedBy(report.search, {
     complete: 'none',
     uncertain: 'no need was found',
     incomplete: 'unknown, because the report is incomplete',
   });
   return wrappedFields([
-    ['Compromised', suspects.map(({ kind, name }) => `${kind} ${name}${kind === 'issuer' ? narrowed : ''}`)],
+    ['Compromised', suspectNames(report)],
     ['Window', `${since ?? "the log's beginning"} to ${until ?? "the log's end"}`],
     ['Log', logs.map(logText)],
     ['Key uses affected', `${number(report.uses)}${cleared}`],
@@ -102,13 +118,8 @@ function summaryText(report: Assessment, logs: readonly ImpactReport[]): string 
       'Data keys handed out',
       [
         `${number(dataKeys.count)} (${number(dataKeys.generated)} generated, ${number(dataKeys.unwrapped)} unwrapped)`,
-        dataKeys.untraced > 0
-          ? `and up to ${number(dataKeys.untraced)} more: decryptions not traced to an encryption`
-          : [],
-        exposed > 0
-          ? `and the stolen keys can decrypt all data keys and ciphertexts that they ever produced: up to ${number(exposed)}`
-          : [],
-      ].flat(),
+        ...furtherDataKeys(report),
+      ],
     ],
     ['Signed', number(report.signed.count)],
     ['  certificates', validity(report.certificates)],

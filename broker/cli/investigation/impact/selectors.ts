@@ -1,6 +1,5 @@
 /** Parses the selectors of `lastmile audit impact`, rejecting names that no audit entry could contain. */
 
-import { type Command, Option } from 'commander';
 import { isFirmwareCondition } from '../../../../hsm-adapters/firmware.ts';
 import { isKeyName } from '../../../../policy/names/key-name.ts';
 import { peerAddress } from '../../../../policy/names/peer-address.ts';
@@ -16,19 +15,11 @@ import {
 import { collect, positiveInteger } from '../../input/arguments.ts';
 import { textIn } from '../../input/der-items.ts';
 import { inputName, readFileBytes, readTextInput } from '../../input/files.ts';
-import { type ListFlags, withListOptions } from '../../input/list.ts';
+import { LIST_OPTIONS } from '../../input/list.ts';
 import { requireRange, timeOrAgo } from '../../input/time.ts';
 import type { CliContext } from '../../shared/context.ts';
+import type { FlagsOf } from '../../shared/options.ts';
 import { parseKnownGood } from './known-good.ts';
-
-export type SelectorFlags = {
-  readonly [Name in SuspectKind | 'claim' | 'knownGood' | 'notIn']?: readonly string[];
-} & ListFlags & {
-    readonly since?: string;
-    readonly until?: string;
-    readonly limit: number;
-    readonly examine?: number;
-  };
 
 const MAX_FILE_BYTES = 64 * 1024 * 1024;
 
@@ -39,76 +30,79 @@ const sha256 = (text: string) =>
   /^(?:sha256)?([0-9a-f]{64})$/.exec(text.replaceAll(':', '').toLowerCase())?.[1];
 
 /** Each parser returns the value as entries record it, or undefined if it is invalid. */
-const OPTIONS: Readonly<
-  Record<SuspectKind, readonly [string, string, (text: string) => string | undefined]>
+const SUSPECTS: Readonly<
+  Record<SuspectKind, readonly [description: string, parse: (text: string) => string | undefined]>
 > = {
-  workload: ['spiffe-id', 'the SPIFFE ID of one workload or operator', spiffeId],
-  credential: [
-    'file|sha256',
-    'an X.509-SVID file, or the SHA-256 of an SVID, a credential or evidence',
-    sha256,
-  ],
-  ca: [
-    'file|sha256',
-    'the certificate of a root or intermediate CA, or the SHA-256 of its public key',
-    sha256,
-  ],
-  issuer: [
-    'name',
-    'the name of an evidence issuer in lastmile.yaml',
-    (text) => /^[^:]{1,255}$/.exec(text)?.[0],
-  ],
-  approver: ['id', 'the id of an approver', asGiven],
-  rule: ['id', 'the id of a rule or role', asGiven],
-  subject: ['spiffe-id', 'the SPIFFE ID of a subject that workloads acted for', spiffeId],
+  workload: ['the SPIFFE ID of one workload or operator', spiffeId],
+  credential: ['an X.509-SVID file, or the SHA-256 of an SVID, a credential or evidence', sha256],
+  ca: ['the certificate of a root or intermediate CA, or the SHA-256 of its public key', sha256],
+  issuer: ['the name of an evidence issuer in lastmile.yaml', (text) => /^[^:]{1,255}$/.exec(text)?.[0]],
+  approver: ['the id of an approver', asGiven],
+  rule: ['the id of a rule or role', asGiven],
+  subject: ['the SPIFFE ID of a subject that workloads acted for', spiffeId],
   key: [
-    'key[@version]',
     'a key version such as payments/jwt@2, or a key for all its versions',
     (text) => (isKeyName(text.replace(/@[1-9]\d*$/, '')) ? text : undefined),
   ],
-  token: ['serial', 'the serial or the name of a token', asGiven],
+  token: ['the serial or the name of a token', asGiven],
   firmware: [
-    'version',
     "a firmware version such as 7.8, or a condition such as '<7.8.4'",
     (text) => [text, `=${text}`].find(isFirmwareCondition),
   ],
-  module: ['sha256', 'the SHA-256 of a PKCS#11 module', sha256],
+  module: ['the SHA-256 of a PKCS#11 module', sha256],
   generation: [
-    'leaf|sha256',
     'the leaf index of a runtime manifest, or the SHA-256 of its build, lockfile or Node binary',
     (text) => /^(?:0|[1-9]\d{0,14})$/.exec(text)?.[0] ?? sha256(text),
   ],
-  peer: ['address', 'the IP address of a caller', peerAddress],
+  peer: ['the IP address of a caller', peerAddress],
 };
 
-export function withImpactSelectors(command: Command): Command {
-  const repeatable = (flags: string, description: string) =>
-    command.addOption(
-      new Option(flags, description).argParser((value, previous: string[] = []) => collect(value, previous)),
-    );
-  for (const kind of SUSPECT_KINDS) repeatable(`--${kind} <${OPTIONS[kind][0]}>`, OPTIONS[kind][1]);
-  repeatable(
-    '--claim <name[=value]>',
+/** Unlike `repeatable`, it has no default for the help to show. */
+const several = (help: string) => ({
+  help,
+  parse: (value: string, previous: string[] = []) => collect(value, previous),
+});
+const selector = (kind: SuspectKind) => several(SUSPECTS[kind][0]);
+
+export const SELECTOR_OPTIONS = {
+  '--workload <spiffe-id>': selector('workload'),
+  '--credential <file|sha256>': selector('credential'),
+  '--ca <file|sha256>': selector('ca'),
+  '--issuer <name>': selector('issuer'),
+  '--approver <id>': selector('approver'),
+  '--rule <id>': selector('rule'),
+  '--subject <spiffe-id>': selector('subject'),
+  '--key <key[@version]>': selector('key'),
+  '--token <serial>': selector('token'),
+  '--firmware <version>': selector('firmware'),
+  '--module <sha256>': selector('module'),
+  '--generation <leaf|sha256>': selector('generation'),
+  '--peer <address>': selector('peer'),
+  '--claim <name[=value]>': several(
     "NAME=VALUE selects only matching evidence from --issuer; NAME alone groups the issuer's uses by that claim",
-  );
-  repeatable(
-    '--known-good <file>',
+  ),
+  '--known-good <file>': several(
     'list of unaffected values of that claim: lines, CSV, JSON or JSON Lines; - for standard input',
-  );
-  return withListOptions(repeatable('--not-in <file>', 'alias of --known-good'))
-    .option(
-      '--since <time>',
-      'start of the compromise: RFC 3339, or a time ago such as 42d; default: the start of the log',
-      timeOrAgo,
-    )
-    .option('--until <time>', 'end of the compromise, exclusive; default now', timeOrAgo)
-    .option('--limit <n>', 'maximum rows per list; counts are not limited', positiveInteger, 50)
-    .option(
-      '--examine <n>',
-      `maximum decryptions, JWTs and certificates to read, of each kind; exit code 5 if there are more; default ${DEFAULT_EXAMINED}`,
-      positiveInteger,
-    );
-}
+  ),
+  '--not-in <file>': several('alias of --known-good'),
+  ...LIST_OPTIONS,
+  '--since <time>': {
+    help: 'start of the compromise: RFC 3339, or a time ago such as 42d; default: the start of the log',
+    parse: timeOrAgo,
+  },
+  '--until <time>': { help: 'end of the compromise, exclusive; default now', parse: timeOrAgo },
+  '--limit <n>': {
+    help: 'maximum rows per list; counts are not limited',
+    parse: positiveInteger,
+    default: 50,
+  },
+  '--examine <n>': {
+    help: `maximum decryptions, JWTs and certificates to read, of each kind; exit code 5 if there are more; default ${DEFAULT_EXAMINED}`,
+    parse: positiveInteger,
+  },
+} as const;
+
+type SelectorFlags = FlagsOf<typeof SELECTOR_OPTIONS>;
 
 export async function parseImpactQuery(context: CliContext, flags: SelectorFlags): Promise<ImpactQuery> {
   requireRange(flags);
@@ -125,7 +119,7 @@ export async function parseImpactQuery(context: CliContext, flags: SelectorFlags
 
 /** Never reads a file. @throws CliError for a name that no entry could contain */
 export function suspectNamed(kind: SuspectKind, text: string): Suspect {
-  const [, description, parse] = OPTIONS[kind];
+  const [description, parse] = SUSPECTS[kind];
   const name = parse(text);
   if (name !== undefined) return { kind, name };
   throw usage(

@@ -21,6 +21,7 @@ import { code, type Fields, plainText } from '../../document/builders.ts';
 import type { Inline } from '../../document/document.ts';
 import { formatCount } from '../../document/format.ts';
 import { countLink, keyLink, workloadLink } from '../../document/links.ts';
+import type { Omission } from '../../shared/omissions.ts';
 import { RECORD_TITLES } from './record-harm.ts';
 
 export interface Table {
@@ -197,6 +198,15 @@ export function tablesOf(report: Assessment, limit: number): Record<Shown, Table
       { Key, Workload, ...SPAN, Entries },
     ),
   };
+}
+
+/** Counts the rows that the assessment's own lists lack. The text says so under each table instead. */
+export function omittedRows(report: Assessment, advice: string): Omission[] {
+  return Object.values(tablesOf(report, Infinity)).map(({ title, count, rows }) => ({
+    what: `rows of "${title}"`,
+    count: count - rows.length,
+    advice,
+  }));
 }
 
 function unfrozenIn({ suspects }: Assessment): Listed<UnfrozenCredential> {

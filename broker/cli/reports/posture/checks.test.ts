@@ -6,7 +6,9 @@ import { compileLoadedPolicy } from '../../../../policy/decide/compile.ts';
 import { file, GROUPS, load, NOW, PEOPLE, QUORUM, RULE } from '../../../../test/fakes/quorum-policy.ts';
 import { messagesOf } from '../../../audit/history/verdict.ts';
 import { restoreNote } from '../../../incident/findings/records.ts';
+import { screenText } from '../../shared/screen.ts';
 import { CHECKS } from './checks.ts';
+import { postureScreen } from './posture-screen.ts';
 import { postureDocument, postureReport } from './report.ts';
 
 const [key] = RULE.keys;
@@ -238,3 +240,14 @@ it.each([
     expect(reportWith('')).toMatchObject({ rows: report.rows, acceptedRisks: [] });
   },
 );
+
+it('summarizes thousands of failures on one screen that names every cause', () => {
+  const report = reportAfter((parts) => {
+    for (const weaken of Object.values(WEAKENINGS)) weaken(parts);
+    for (let i = 1; i < 3000; i++) parts.facts.versions.push({ ...parts.version, key: `team/key-${i}` });
+  });
+  const text = screenText(postureScreen(report));
+  expect(text.trimEnd().split('\n').length).toBeLessThanOrEqual(36);
+  expect(text).toContain('replicas (3,000)');
+  for (const check of Object.keys(WEAKENINGS)) expect(text).toContain(`  - ${check} (`);
+});

@@ -41,11 +41,15 @@ function closeFinding(subject: string, isCluster: boolean): string {
 }
 
 /** Returns distinct lines. The detail of an unknown row already says what is missing. */
-export function remediesFor(rows: readonly PostureRow[], isCluster: boolean): string[] {
+export function remediesFor(
+  rows: readonly PostureRow[],
+  isCluster: boolean,
+  perCheck: number = MAX_LINES,
+): string[] {
   const lineOf = ({ check, subject, result, detail }: PostureRow): string => {
     const remedy = result === 'fail' ? (REMEDIES[check] ?? detail) : detail;
     return `${check}: ${typeof remedy === 'string' ? remedy : remedy(subject, isCluster)}`;
   };
   const byCheck = Map.groupBy(rows, ({ check, result }) => `${check} ${result}`);
-  return [...byCheck.values()].flatMap((some) => [...new Set(some.map(lineOf))].slice(0, MAX_LINES));
+  return [...byCheck.values()].flatMap((some) => [...new Set(some.map(lineOf))].slice(0, perCheck));
 }

@@ -3,8 +3,8 @@
 import { type Gap, messagesOf, unreadGap, unreadGaps } from '../../../audit/history/verdict.ts';
 import { lastmile } from '../../../common/command-hint.ts';
 import { notice } from '../../document/builders.ts';
-import type { Document } from '../../document/document.ts';
-import { formatTime } from '../../document/format.ts';
+import type { Block, Document } from '../../document/document.ts';
+import { formatCount, formatTime } from '../../document/format.ts';
 import { list, sectionsOf, table } from '../blocks.ts';
 import { type Baseline, compare } from './baseline.ts';
 import { CHECKS, detectorProblems, isJudged, type PostureRow, runChecks } from './checks.ts';
@@ -13,6 +13,8 @@ import type { PostureFacts } from './facts.ts';
 import { followLineage, type Lineage, NO_LINEAGE } from './lineage.ts';
 import { remediesFor } from './remedies.ts';
 import { type Snapshot, takeSnapshot } from './snapshot.ts';
+
+export type PostureReport = ReturnType<typeof postureReport>;
 
 export function postureReport(
   facts: PostureFacts,
@@ -62,7 +64,7 @@ function acceptedRisksOf({ origin, access }: PostureFacts['brokers'][number]) {
     .map(({ id, about, summary, accepted }) => ({ origin, id, about, summary, reason: accepted }));
 }
 
-function failuresIn(rows: readonly PostureRow[]): PostureRow[] {
+export function failuresIn(rows: readonly PostureRow[]): PostureRow[] {
   return rows.filter((row) => isJudged(row) && row.result === 'fail');
 }
 
@@ -98,19 +100,43 @@ function baselineHints(earlier: Snapshot | undefined, { keys }: Snapshot): strin
   return [`The baseline lacks ${size} of the keys, so wider access to them may only be listed. ${renew}`];
 }
 
-export function postureDocument({
-  origins,
-  generatedAt,
-  gaps,
-  rows,
-  acceptedRisks,
-  changes,
-  remedies,
-  hints,
-}: ReturnType<typeof postureReport>): Document {
-  const listed = (some: readonly PostureRow[] = []) => [
-    table(some, { Check: (row) => row.check, Subject: (row) => row.subject, Detail: (row) => row.detail }),
-  ];
+/** Counts the remedies that the report's lists lack. */
+export function omittedRemedies({ rows, changes, origins, remedies }: PostureReport): number {
+  const unknown = rows.filter((row) => isJudged(row) && row.result === 'unknown');
+  const all = remediesFor(
+    [...(changes?.newFailures ?? failuresIn(rows)), ...unknown],
+    origins.length > 1,
+    Infinity,
+  );
+  return all.length - remedies.failures.length - remedies.unknown.length;
+}
+
+function rowTable(rows: readonly PostureRow[]): Block[] {
+  return table(rows, {
+    Check: (row) => row.check,
+    Subject: (row) => row.subject,
+    Detail: (row) => row.detail,
+  });
+}
+
+function byCause(rows: readonly PostureRow[]): Block[] {
+  const causes = Map.groupBy(rows, ({ check, detail }) => `${check}: ${detail}`);
+  return [...causes].map(([cause, own]) => ({
+    type: 'fields',
+    fields: [
+      ['Cause', cause],
+      ['Count', own.length > 1 ? formatCount(own.length) : ''],
+['Subjects', own.map(({ subject }) => subject).join(', ')],
+    ],
+  }));
+}
+
+/** @param isGrouped states each cause once, with all of its subjects */
+export function postureDocument(
+  { origins, generatedAt, gaps, rows, acceptedRisks, changes, remedies, hints }: PostureReport,
+  isGrouped = false,
+): Document {
+  const listed = (some: readonly PostureRow[] = []) => (isGrouped ? byCause(some) : rowTable(some));
   const failures = changes?.newFailures ?? failuresIn(rows);
   const { length } = failures;
   const lead = `${changes ? 'New failures since the baseline' : 'Failures'}: ${gaps.length > 0 ? 'at least ' : ''}${length}.`;

@@ -1,0 +1,79 @@
+/** Renders a document as plain text for a terminal of 100 columns. */
+
+import { commandLines, fittedTable, listItem, prose, wrappedFields } from '../shared/layout.ts';
+import { printable } from '../shared/output.ts';
+import { qualifyAbsences } from './absences.ts';
+import { plainText } from './builders.ts';
+import type { Block, Document, Inline, Section, Stat } from './document.ts';
+import { formatCount } from './format.ts';
+
+/** Only headings start in the first column, so text from the audit log cannot pose as one. */
+const INDENT = '  ';
+
+export function renderTerminal({ title, subtitle = '', gaps, sections }: Document): string {
+  return spaced([
+    prose('', title, INDENT.length) + indented(subtitle),
+    [...new Set(gaps)].map((gap) => prose('INCOMPLETE: ', gap)).join(''),
+    ...qualifyAbsences(sections, gaps).map(renderSection),
+  ]);
+}
+
+export function statField({ label, value, note }: Stat): [name: string, value: string] {
+  return [label, note ? `${formatCount(value)} (${note})` : formatCount(value)];
+}
+
+function renderSection({ title, blocks }: Section): string {
+  const heading = title === undefined ? '' : prose('', title, INDENT.length);
+  return heading + spaced(blocks.map(renderBlock));
+}
+
+function renderBlock(block: Block): string {
+  switch (block.type) {
+    case 'text':
+    case 'notice':
+      return indented(block.text);
+    case 'stats':
+      return fields(block.stats.map(statField));
+    case 'fields':
+      return fields(block.fields);
+    case 'list':
+      return block.items.map((item) => listItem(plainText(item), prose)).join('');
+    case 'table':
+      return table(block.columns, block.rows, block.empty);
+    case 'bars':
+      return table(
+        ['Count', 'Name'],
+        block.bars.map(({ label, value }) => [formatCount(value), label]),
+        block.empty,
+      );
+    case 'command':
+      return indented(block.purpose) + commandLines(printable(block.command));
+    case 'details':
+      return indented(`Not shown: ${block.summary}. --out FILE writes the report with them.`);
+    // Only pages have these.
+    case 'timeline':
+    case 'form':
+      return '';
+  }
+}
+
+function spaced(parts: readonly string[]): string {
+  return parts.filter((part) => part !== '').join('\n');
+}
+
+function indented(content: Inline): string {
+  const text = plainText(content);
+  return text === '' ? '' : prose(INDENT, text);
+}
+
+function fields(pairs: readonly (readonly [string, Inline])[]): string {
+  return wrappedFields(pairs.map(([name, value]) => [INDENT + printable(name), plainText(value)]));
+}
+
+function table(columns: readonly string[], rows: readonly (readonly Inline[])[], empty: string): string {
+  if (rows.length === 0) return indented(empty);
+  return fittedTable(
+    columns.map((name) => name.toUpperCase()),
+    rows.map((row) => row.map(plainText)),
+  );
+}

@@ -1,0 +1,76 @@
+/** Summarizes an impact assessment for one screen. The incident report shares its conclusion and its key uses. */
+
+import type { Assessment } from '../../../incident/impact/assessment.ts';
+import type { Activity, Outcome } from '../../../incident/impact/report.ts';
+import { plainText } from '../../document/builders.ts';
+import { formatCount, formatTime } from '../../document/format.ts';
+import { type Screen, type ScreenList, someOf, tally } from '../../shared/screen.ts';
+import { harmOf } from './conclusion.ts';
+import { containmentOf } from './containment.ts';
+import { changesIn, nextSteps } from './next-steps.ts';
+import { furtherDataKeys, suspectNames } from './report-text.ts';
+
+const OUTCOME_NOTES: Partial<Record<Outcome, string>> = { unknown: ', outcome unknown', failed: ', failed' };
+
+export function impactScreen(assessment: Assessment): Screen {
+  const { gaps, since, until, activity, suspects, peers, split, notes } = assessment;
+  const steps = nextSteps(assessment);
+  const start = since === undefined ? "the log's beginning" : formatTime(since);
+  const end = until === undefined ? "the log's end" : formatTime(until);
+  const callers = activity.map(({ workload }) => workload);
+  const hasOtherCallers = callers.some((caller) => !suspects.some(({ name }) => name === caller));
+  const refused = activity.filter(({ outcome, reason }) => outcome === 'refused' && reason !== '');
+  const addresses = peers.listed.map(({ peer }) => peer);
+  return {
+    gaps,
+    conclusion: harmAndVerdict(assessment),
+    lists: [
+      { title: `Remaining steps (${formatCount(steps.length)})`, items: steps, least: 2 },
+      keyUseList(assessment),
+      { title: 'Notes', items: notes },
+    ],
+    summary: [
+      ['Compromised', someOf(suspectNames(assessment), 2)],
+      ['Window', `${start} to ${end}`],
+      ['Keys were used', spanOf(activity.filter(isKeyUse))],
+      ['Callers', hasOtherCallers ? someOf(callers, 2) : ''],
+      ['Addresses', someOf(addresses, 3, peers.count)],
+      ['Claim values', someOf(split?.values.map(({ value }) => `${split.claim}=${value}`) ?? [])],
+      ['Changes attempted', someOf(tally(changesIn(assessment), ({ operation }) => operation))],
+      ['Refused', someOf(refused.map(requestOf))],
+    ],
+    details: 'the affected entries, credentials and keys, and the timeline',
+  };
+}
+
+/** "No key use is affected" reassures, so any verdict but "contained" comes before it. */
+export function harmAndVerdict(assessment: Assessment): string[] {
+  const { verdict, containment } = containmentOf(assessment);
+  const further = furtherDataKeys(assessment).join(', ');
+  const dataKeys = further && `Data keys handed out: ${formatCount(assessment.dataKeys.count)}, ${further}.`;
+  const harm = [plainText(harmOf(assessment)), dataKeys];
+  if (assessment.uses === 0 && verdict !== 'contained') return [containment, ...harm];
+  return [...harm, containment];
+}
+
+export function keyUseList({ activity }: Assessment): ScreenList {
+  const items = tally(
+    activity.filter(isKeyUse),
+    (row) => requestOf(row) + (OUTCOME_NOTES[row.outcome] ?? ''),
+  );
+  return { title: 'Affected key uses', items, least: 3 };
+}
+
+function isKeyUse({ kind, outcome }: Activity): boolean {
+  return kind === 'key-use' && outcome !== 'refused';
+}
+
+function requestOf({ operation, key }: Activity): string {
+  return key === '' ? operation : `${operation} with ${key}`;
+}
+
+function spanOf(rows: readonly Activity[]): string {
+  const times = rows.flatMap(({ firstAt, lastAt }) => [firstAt, lastAt]).sort();
+  const ends = [...times.slice(0, 1), ...times.slice(-1)].map((time) => formatTime(time, 'second'));
+  return [...new Set(ends)].join(' to ');
+}

@@ -1,0 +1,37 @@
+/** Summarizes an incident report for one screen. */
+
+import { messagesOf } from '../../audit/history/verdict.ts';
+import { formatCount, formatTime } from '../document/format.ts';
+import { harmAndVerdict, keyUseList } from '../investigation/impact/impact-screen.ts';
+import { type Screen, someOf, tally } from '../shared/screen.ts';
+import { detectorWarnings } from './blocks.ts';
+import type { IncidentReport } from './incident.ts';
+import { NO_SUBJECT, nothingOpen, responseTime, rotationCaveat } from './incident-document.ts';
+
+export function incidentScreen(report: IncidentReport & { readonly detector: string | null }): Screen {
+  const { merged, open, start } = report;
+  const subjects = report.subjects.map(({ kind, name }) => `${kind} ${name}`);
+  return {
+    gaps: messagesOf(report.gaps),
+    conclusion: report.impact.length > 0 ? harmAndVerdict(merged) : [NO_SUBJECT, report.containment],
+    lists: [
+      { title: `Still open (${formatCount(open.length)})`, items: open, least: 2 },
+      keyUseList(merged),
+      { title: 'Notes', items: [...detectorWarnings(report.detector), ...report.notes, ...merged.notes] },
+    ],
+    summary: [
+      ['Still open', open.length === 0 ? nothingOpen(report) : ''],
+      ['Affected', someOf(subjects, 2)],
+      [
+        'Assessed since',
+        merged.since === undefined ? '' : `${formatTime(merged.since)}, including legitimate uses`,
+      ],
+      ['Times run from', `${formatTime(start.time, 'second')}, ${start.text}`],
+      ['Time to freeze', responseTime(report.timeToFreeze)],
+      ['Time to rotate', responseTime(report.timeToRotate) + rotationCaveat(report)],
+      ['Findings', someOf(tally(report.findings, ({ signal }) => signal))],
+      ['Actions taken', formatCount(report.actions.length)],
+    ],
+    details: 'the timeline, the impact on each key, and the rotations',
+  };
+}

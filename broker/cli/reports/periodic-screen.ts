@@ -1,0 +1,97 @@
+/** Summarizes the periodic report for one screen. */
+
+import { messagesOf } from '../../audit/history/verdict.ts';
+import { lastmile } from '../../common/command-hint.ts';
+import { KEY_FREEZE } from '../../incident/impact/freezes.ts';
+import { plainText } from '../document/builders.ts';
+import { formatPeriod, formatTime } from '../document/format.ts';
+import { statField } from '../document/terminal.ts';
+import type { SubjectContainment } from '../investigation/impact/finding-containment.ts';
+import { type Screen, someOf, tally } from '../shared/screen.ts';
+import { actor, detectorWarnings } from './blocks.ts';
+import { describeChange } from './log-records.ts';
+import type { PeriodicReport } from './periodic.ts';
+import { changeText, totalsOf } from './periodic-document.ts';
+
+export function periodicScreen(report: PeriodicReport): Screen {
+  const [worstNews = report.headline.text, ...otherNews] = report.news;
+  const subjects = (label: string, verdict: SubjectContainment['verdict']): string => {
+    const names = report.containment.filter((one) => one.verdict === verdict).map(({ name }) => name);
+    return names.length === 0 ? '' : `${label}: ${someOf(names, 2)}.`;
+  };
+  const isQuiet = report.news.length === 0;
+  // The entry for a credential's key is part of that credential's freeze.
+  const changes = report.accessChanges.filter(({ detail }) => !KEY_FREEZE.test(`${detail.what} ${detail.whom}`));
+  const gap = someOf(report.acceptedGaps, 1);
+  const causes = new Map([
+    [
+      'Refused requests',
+      someOf(
+        tally(report.refused, ({ reason }) => reason || 'various'),
+        2,
+      ),
+    ],
+    ['Findings', someOf(tally(report.findings, ({ signal }) => signal))],
+  ]);
+  const totals = totalsOf(report)
+    .map(statField)
+    .map(([name, total]) => [name, [total, causes.get(name)].filter(Boolean).join(': ')] as const);
+  return {
+    gaps: messagesOf(report.gaps),
+    conclusion: [
+      subjects('Not contained', 'not-contained'),
+      subjects('Not shown to be contained', 'unknown'),
+      gap && `The figures omit a gap: ${gap}`,
+      ...detectorWarnings(report.detector),
+      // The notes limit what good news is worth.
+      isQuiet ? report.notes.join(' ') : '',
+      worstNews,
+    ],
+    lists: [
+      { title: 'What to do', items: [...stepsOf(report)], least: 2 },
+      { title: 'Also note', items: isQuiet ? [] : [...otherNews, ...report.notes], least: 3 },
+      { title: 'Access changes, newest first', items: changes.toReversed().map(changeLine) },
+    ],
+    summary: [
+      ['Period', formatPeriod(report)],
+      ...totals,
+      [
+        'Busiest keys',
+        someOf(
+          tally(report.keys, ({ name }) => name),
+          2,
+        ),
+      ],
+      ['Overdue keys', someOf(report.overdueRotations.keys?.map(({ key }) => key) ?? [])],
+    ],
+    details: 'each verdict, finding, refusal, emergency use and access change',
+  };
+}
+
+/** Gives one step for each cause, with the command for its first subject. */
+function* stepsOf({ containment, findings, overdueRotations }: PeriodicReport): Generator<string> {
+  const unresolved = containment.find(({ verdict }) => verdict !== 'contained');
+  if (unresolved !== undefined) yield `List the steps that would contain it: ${impactCommand(unresolved)}`;
+  const open = findings.filter(({ acknowledged }) => !acknowledged);
+  if (open.some(({ signal }) => signal === 'reconciliation')) {
+    yield `Investigate the open findings of reconciliation: ${lastmile`audit reconcile`}`;
+  }
+  if (open.some(({ signal }) => signal !== 'reconciliation')) {
+    yield `Review the open findings: ${lastmile`findings list`}`;
+  }
+  const [overdue] = overdueRotations.keys ?? [];
+  if (overdue !== undefined)
+    yield `Rotate each overdue key: ${lastmile`keys rotate ${overdue.key} --reason '…'`}`;
+  const stalled = someOf(overdueRotations.stalled?.map(({ key }) => key) ?? []);
+  if (stalled !== '') yield `Finish the rotation of ${stalled}: ${lastmile`keys rotation list`}`;
+}
+
+function impactCommand({ kind, name, since }: SubjectContainment): string {
+  if (kind === 'token') return lastmile`audit impact --token ${name} --since ${since}`;
+  return lastmile`audit impact --workload ${name} --since ${since}`;
+}
+
+function changeLine(change: PeriodicReport['accessChanges'][number]): string {
+  const what = plainText([formatTime(change.time), ' ', describeChange(change), ', by ', actor(change)]);
+  return [what, changeText(change)].filter(Boolean).join(': ');
+}
