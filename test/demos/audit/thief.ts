@@ -4,10 +4,10 @@ import { deepStrictEqual, equal, ok } from 'node:assert/strict';
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { ImpactReport } from '../../../broker/incident/impact/report.ts';
-import { runLastmile } from '../../fakes/instance.ts';
 import { type At, operator } from '../../fakes/instance-clients.ts';
 import { putFile } from '../../fakes/instance-config.ts';
 import { lastmileJson } from '../../fakes/instance-people.ts';
+import { onTerminal } from '../../fakes/terminal.ts';
 import type { Traffic } from './traffic.ts';
 
 const IMPACT = 'audit impact --as auditor --issuer github --claim run_id --known-good';
@@ -38,7 +38,7 @@ export async function findThief(at: At, { runs, honest, stolen, dataKeys }: Traf
 }
 
 export async function showReport(at: At): Promise<string> {
-  return `\n$ lastmile ${IMPACT} runs.txt --limit 6\n\n${await runLastmile(impact(at, '--limit', '6', '--instance', at.directory))}`;
+  return `\n$ lastmile ${IMPACT} runs.txt\n\n${await onTerminal(impact(at, '--instance', at.directory))}`;
 }
 
 /** Follows some of the report's recommendations, and runs the report again. */

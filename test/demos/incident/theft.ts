@@ -82,7 +82,7 @@ export async function respondToTheft(instance: WeekInstance, transcript: Transcr
     transcript.say(`The thief is refused: ${reason}`);
 
     transcript.step('Scope: what did the stolen SVID do?');
-    await lastmile('audit', 'impact', '--credential', credential, '--since', '7d', '--limit', '3');
+    await transcript.summary(instance, 'audit', 'impact', '--credential', credential, '--since', '7d');
 
     transcript.step('Rotate: replace the signing keys, so that verifiers reject the forgeries');
     await lastmile(
@@ -108,6 +108,7 @@ export async function respondToTheft(instance: WeekInstance, transcript: Transcr
   // The other findings stay open, so that the report and the console show both states.
   const canaries = all.filter(({ signal }) => signal === 'canary').map(({ id }) => id);
   await lastmile('findings', 'acknowledge', ...canaries, '--misuse', ...because('the thief tried the decoy'));
+  await transcript.summary(instance, 'incident', 'report', REFERENCE);
   await mkdir(out, { recursive: true });
   for (const extension of ['md', 'html'])
     await lastmile('incident', 'report', REFERENCE, '--out', join(out, `${REFERENCE}.${extension}`));

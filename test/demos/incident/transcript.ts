@@ -3,6 +3,7 @@
 import { shellWord } from '../../../broker/common/command-hint.ts';
 import { runLastmile } from '../../fakes/instance.ts';
 import type { At } from '../../fakes/instance-clients.ts';
+import { onTerminal } from '../../fakes/terminal.ts';
 
 export class Transcript {
   readonly #interrupted: AbortSignal;
@@ -22,9 +23,18 @@ export class Transcript {
   }
 
   /** @throws Error with the command's output if it fails */
-  async lastmile({ directory }: At, ...args: readonly string[]): Promise<void> {
+  async lastmile(at: At, ...args: readonly string[]): Promise<void> {
+    this.say(await runLastmile(this.#typed(at, args)));
+  }
+
+  /** Like `lastmile`, for a report that a terminal shows as a summary. */
+  async summary(at: At, ...args: readonly string[]): Promise<void> {
+    this.say(await onTerminal(this.#typed(at, args)));
+  }
+
+  #typed({ directory }: At, args: readonly string[]): string[] {
     this.say(`$ lastmile ${args.map(shellWord).join(' ')}`);
     // The default timeout of 5 s is too short for a busy machine.
-    this.say(await runLastmile([...args, '--instance', directory, '--as', 'operator', '--timeout', '120']));
+    return [...args, '--instance', directory, '--as', 'operator', '--timeout', '120'];
   }
 }

@@ -9,7 +9,7 @@ import { Guide } from '../../fakes/guide.ts';
 import { type RunningInstance, serveInstance, startInstance } from '../../fakes/instance.ts';
 import { issueSvid } from '../../fakes/instance-clients.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
-import { typeIn } from '../../fakes/terminal.ts';
+import { onTerminal, typeIn } from '../../fakes/terminal.ts';
 
 const LONG = { timeout: 120_000 };
 const TEAM = 'spiffe://example.org/human/team';
@@ -64,7 +64,10 @@ it(
   LONG,
   async () => {
     const env = { LASTMILE_INSTANCE: instance.directory };
-    const guide = new Guide('docs/guides/reports.md', { cwd: instance.directory, env });
+    const shown = (line) =>
+      onTerminal([...line.split(' ').slice(1), '--timeout', '60'], { cwd: instance.directory, env });
+    const instead = { 'lastmile incident report': shown, 'lastmile audit report': shown };
+    const guide = new Guide('docs/guides/reports.md', { cwd: instance.directory, env, instead });
     await guide.run('lastmile audit verifier-key --out log.vkey');
     await guide.without('Check the posture').without('Review access').follow();
     expect(guide.left()).toEqual([]);
