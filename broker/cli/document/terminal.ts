@@ -73,7 +73,7 @@ function fields(pairs: readonly (readonly [string, Inline])[]): string {
 function table(columns: readonly string[], rows: readonly (readonly Inline[])[], empty: string): string {
   if (rows.length === 0) return indented(empty);
   return fittedTable(
-    columns.map((name) => name.toUpperCase()),
+    columns.map((name) => printable(name.toUpperCase())),
     rows.map((row) => row.map(plainText)),
   );
 }

@@ -19,9 +19,12 @@ export function periodicScreen(report: PeriodicReport): Screen {
     const names = report.containment.filter((one) => one.verdict === verdict).map(({ name }) => name);
     return names.length === 0 ? '' : `${label}: ${someOf(names, 2)}.`;
   };
+  const caveats = [...detectorWarnings(report.detector), ...report.notes];
   const isQuiet = report.news.length === 0;
   // The entry for a credential's key is part of that credential's freeze.
-  const changes = report.accessChanges.filter(({ detail }) => !KEY_FREEZE.test(`${detail.what} ${detail.whom}`));
+  const changes = report.accessChanges.filter(
+    ({ detail }) => !KEY_FREEZE.test(`${detail.what} ${detail.whom}`),
+  );
   const gap = someOf(report.acceptedGaps, 1);
   const causes = new Map([
     [
@@ -42,14 +45,13 @@ export function periodicScreen(report: PeriodicReport): Screen {
       subjects('Not contained', 'not-contained'),
       subjects('Not shown to be contained', 'unknown'),
       gap && `The figures omit a gap: ${gap}`,
-      ...detectorWarnings(report.detector),
-      // The notes limit what good news is worth.
-      isQuiet ? report.notes.join(' ') : '',
+      // The caveats limit what good news is worth, so they come before it.
+      isQuiet ? caveats.join(' ') : '',
       worstNews,
     ],
     lists: [
       { title: 'What to do', items: [...stepsOf(report)], least: 2 },
-      { title: 'Also note', items: isQuiet ? [] : [...otherNews, ...report.notes], least: 3 },
+      { title: 'Also note', items: isQuiet ? [] : [...otherNews, ...caveats], least: 3 },
       { title: 'Access changes, newest first', items: changes.toReversed().map(changeLine) },
     ],
     summary: [
@@ -80,8 +82,9 @@ function* stepsOf({ containment, findings, overdueRotations }: PeriodicReport): 
     yield `Review the open findings: ${lastmile`findings list`}`;
   }
   const [overdue] = overdueRotations.keys ?? [];
-  if (overdue !== undefined)
+  if (overdue !== undefined) {
     yield `Rotate each overdue key: ${lastmile`keys rotate ${overdue.key} --reason '…'`}`;
+  }
   const stalled = someOf(overdueRotations.stalled?.map(({ key }) => key) ?? []);
   if (stalled !== '') yield `Finish the rotation of ${stalled}: ${lastmile`keys rotation list`}`;
 }
@@ -93,5 +96,6 @@ function impactCommand({ kind, name, since }: SubjectContainment): string {
 
 function changeLine(change: PeriodicReport['accessChanges'][number]): string {
   const what = plainText([formatTime(change.time), ' ', describeChange(change), ', by ', actor(change)]);
-  return [what, changeText(change)].filter(Boolean).join(': ');
+  const details = changeText(change);
+  return details === '' ? what : `${what} (${details})`;
 }

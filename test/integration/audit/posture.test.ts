@@ -44,7 +44,7 @@ const shown = (line) =>
 
 it.each([
   ['audit posture', /^Conclusion: \d+ failures, with \d+ causes.*software-token \(\d+\).*What to do/s],
-  ['audit report', /^Conclusion: .*Still frozen: workload .*Access changes.*Key uses: /s],
+  ['audit report', /^Conclusion: Still frozen: workload .*Access changes.*Key uses: /s],
   ['incident report INC-7', /^Conclusion: .*Still open.*lastmile unfreeze.*Time to freeze: /s],
 ])('`%s` fits on one screen of a terminal, and prints Markdown elsewhere', async (line, summary) => {
   await run('freeze workload spiffe://example.org/ns/payments/sa/api --reason INC-7');

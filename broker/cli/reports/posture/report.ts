@@ -126,7 +126,7 @@ function byCause(rows: readonly PostureRow[]): Block[] {
     fields: [
       ['Cause', cause],
       ['Count', own.length > 1 ? formatCount(own.length) : ''],
-['Subjects', own.map(({ subject }) => subject).join(', ')],
+      ['Subjects', own.map(({ subject }) => subject).join(', ')],
     ],
   }));
 }
