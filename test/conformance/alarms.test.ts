@@ -11,8 +11,8 @@ const IDS = Object.keys(ALARM_KINDS);
 const sources = globSync(['{broker,hsm-adapters}/**/*.test.ts', 'test/**/*.ts'], { cwd: ROOT })
   .map((path) => readFileSync(`${ROOT}${path}`, 'utf8'))
   .join('\n');
-const idsIn = (call: RegExp) => new Set([...sources.matchAll(call)].map(([, id]) => id));
-const raised = idsIn(/await expect(?:Alarm|Remedy)\(\s*'([\w-]+)'/g);
+const calls = sources.matchAll(/\bexpect(?:Alarm|Remedy)\(\s*'([\w-]+)'/g);
+const raised = new Set([...calls].map(([, id]) => id));
 
 test.each(IDS)('a test raises the alarm %s', (id) => {
   expect(raised.has(id)).toBe(true);

@@ -9,6 +9,7 @@ import { AttestingFixture, type Party } from '../../../test/fakes/attesting-fixt
 import { createIntel, createNitro, nitroPcrs } from '../../../test/fakes/enclaves.ts';
 import { configWith, openIssuers } from '../../../test/fakes/issuers-fixture.ts';
 import { API } from '../../../test/fakes/key-use-fixture.ts';
+import { warningsOf } from '../../common/alarms/alarm.ts';
 import { evidenceBinding } from '../../proto/hardware-evidence.ts';
 import { attestSigningInput, keyThumbprint, signWithKey } from '../../proto/key-signature.ts';
 import { HardwareAppraiser } from '../verifier/parent/hardware-appraiser.ts';
@@ -195,7 +196,9 @@ test('updated Intel collateral applies to new attestations and does not revoke e
 test('keeps the loaded attestation roots if their PEM file becomes invalid, but rejects new configuration that uses the file', async () => {
   put('nitro.pem', '');
   await sources.reloader.poll();
-  expect(sources.reloader.warnings()).toEqual([expect.stringMatching(/enclaves.*previous files.*no PEM/)]);
+  expect(warningsOf(sources.reloader.alarms())).toEqual([
+    expect.stringMatching(/enclaves.*previous files.*no PEM/),
+  ]);
   expect((await attest(job, genuine)).reason).toBe('OK');
   await expect(configure({ ...NITRO, name: 'new' })).rejects.toThrow(/hardware\[new\]: .*no PEM/);
 });

@@ -2,6 +2,7 @@ import { exportJWK, generateKeyPair, SignJWT } from 'jose';
 import { expect, test } from 'vitest';
 import { AUDIENCE, FakeIssuer } from '../../../test/fakes/issuers.ts';
 import { openIssuers, outcome, spire } from '../../../test/fakes/issuers-fixture.ts';
+import { warningsOf } from '../../common/alarms/alarm.ts';
 
 const { appraiser } = await openIssuers();
 const shown = (jwt: string, to = appraiser) => outcome(spire.showTo(to, jwt));
@@ -73,5 +74,7 @@ test('verifies only with jwt-svid keys from the bundle of its own trust domain',
   own.setBundles({ 'example.org': spire.jwks.replace('jwt-svid', 'x509-svid') });
   expect(await shown(spire.mint(), own.appraiser)).toMatch('EVIDENCE_UNTRUSTED');
   expect(own.appraiser.isTrusted(signer)).toBe(false);
-  expect(own.reloader.warnings()).toEqual([expect.stringContaining('no trust bundle has JWT keys')]);
+  expect(warningsOf(own.reloader.alarms())).toEqual([
+    expect.stringContaining('no trust bundle has JWT keys'),
+  ]);
 });

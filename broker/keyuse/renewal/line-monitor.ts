@@ -50,7 +50,7 @@ interface LineMonitorOptions {
   readonly log: Log;
 }
 
-export function isFailing({ state }: LineStatus): boolean {
+function isFailing({ state }: LineStatus): boolean {
   return state === 'stopped' || state === 'expired';
 }
 

@@ -129,7 +129,7 @@ describe('tampering with the audit log to remove governance', () => {
     await writeFile(fixture.file, UNGOVERNED);
     forge(({ governed, ...detail }) => ({ ...detail, governee: governed }));
     await expect(fixture.open()).rejects.toThrow(
-      `the log has ${hashOf(ONE)} without \`governance\`, the state has ${hashOf(ONE)} with \`governance\`. Restore the log`,
+      `the log has ${hashOf(ONE)} without \`governance\`, the state has ${hashOf(ONE)} with \`governance\`: restore the log`,
     );
     expect(fixture.rows.known().active?.isGoverned).toBe(true);
   });

@@ -221,4 +221,6 @@ export const UNGOVERNED = [
   ...['ResumeRotation', 'RollBackRotation', 'ConfirmRotation', 'ResumeRotationPlan'],
   ...['UnblockToken', 'AcceptToken', 'UndrainToken', 'ChangePin', 'ReleaseLogins', 'ReadmitToken'],
   ...['ReloadPolicy', 'ProposePolicy', 'AbortPolicyStage'],
+  // Ends an alarm, and gives nobody access.
+  'DismissCertificates',
 ];
