@@ -20,6 +20,7 @@ export const REGRESSIONS: Readonly<Record<string, string>> = {
   'a refused raise of the minimum says that one member enforces it':
     '2 encrypt rotate:0:7 hours-pass destroy:0:4 partition:1:6 hours-pass:0:0 set-minimum:1 repair',
   'a paused plan says how to resume it': '1 start-plan:0:2 steer-plan:0:6 repair',
+  'a key that one member used is not unused at another': '2 encrypt:1:0 ask-unused stop:1:0 ask-unused',
   'a stopped renewal stays red on every member until it is dismissed': '2 renew stop-renewing:1:2 repair',
   'the warning about a replayed state can be ended': '1 backup freeze restore-state repair',
   'a destruction that waits for a lost log can be cancelled':

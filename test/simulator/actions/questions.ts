@@ -83,6 +83,13 @@ export const QUESTIONS: Actions = {
     return isAnswered;
   }),
 
+  'ask-unused': action(1, async ({ world }) => {
+    if (world.model.clocks.wrongDates > 0) return false;
+    const since = world.model.now() - DAY;
+    const line = `keys unused --since ${new Date(since).toISOString()}`;
+    return await askEveryBroker(world, line, (answer) => answer.checkUnused(since));
+  }),
+
   'ask-count': action(1, async ({ world, pick }) => {
     const also = world.restoredFrom && pick([true, true, false]) ? ` --also ${world.restoredFrom}/log` : '';
     // A wrong clock can move entries into or out of a period.

@@ -141,7 +141,12 @@ export function policyText(choices: PolicyChoices): string {
     }),
     signs('leaked', { keys: [KEYS.data], operations: ['decrypt'] }),
   ];
-  if (hasContractor) rules.push(signs('contractor', { freshness: `${freshnessOf('contractor')}ms` }));
+  // The contractor loses access either with its rule, or through a deny rule.
+  const isDenied = !hasContractor && revision % 2 === 0;
+  if (hasContractor || isDenied)
+    rules.push(signs('contractor', { freshness: `${freshnessOf('contractor')}ms` }));
+  if (isDenied)
+    rules.push(signs('contractor', { id: 'contract-ended', effect: 'deny', operations: ['all'] }));
   const quorum = { approvals: VOTES_NEEDED, of: 'security', within: `${QUORUMS.operator.withinMs}ms` };
   const methods = [
     'CreateKey',

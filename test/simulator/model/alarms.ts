@@ -40,6 +40,7 @@ const REMINDERS = [
   'rotation-stopped',
   'rotation-version-lost',
   'token-drained',
+  'token-drained-long',
   // Random workloads really do behave unusually. The action `renew` checks for false reports of a copy.
   'anomalies-on-member',
   'anomaly-alert',

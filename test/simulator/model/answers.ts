@@ -8,9 +8,9 @@ import { LIFETIME_MAX, MINUTE, RECENT_READ } from './terms.ts';
 
 const VERIFICATION_FAILED = 4;
 const INCOMPLETE = 5;
-const READS_HISTORY = /^(audit|incident|keys uses|keys outstanding) /;
+const READS_HISTORY = /^(audit|incident|keys uses|keys unused|keys outstanding) /;
 /** These ask about the last days, or use the totals that pruning keeps. */
-const SURVIVES_PRUNING = /^keys outstanding |^audit query .* --since /;
+const SURVIVES_PRUNING = /^keys (outstanding|unused) |^audit query .* --since /;
 
 export class Answer {
   readonly #model: Model;
@@ -73,6 +73,14 @@ export class Answer {
     const uses = this.#model.uses.filter((use) => selects(use) && use.at > since - MINUTE);
     const certain = firstSuccesses(uses).filter(({ at }) => at > since + MINUTE);
     this.#checkCount(counted, certain, uses.filter(mayHaveRun).length);
+  }
+
+  /** A key is unused only if no workload has used it. Verifying a signature is not logged. */
+  checkUnused(since: number): void {
+    for (const { key, status } of this.#result.answer.keys) {
+      if (status === 'unused')
+        this.checkAllowed(0, (use) => use.key === key && use.operation !== 'verify', since);
+    }
   }
 
   /** The count includes every ciphertext that is needed, and none that was rewrapped. */
