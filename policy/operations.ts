@@ -101,6 +101,19 @@ export function operationsIssuing(
   return OPERATIONS.filter((name) => credentials.includes((TABLE[name] as OperationTraits).issues));
 }
 
+/** In a deny rule's `operations`, stands for every operation that uses a key, including those of later releases. */
+export const ALL_OPERATIONS = 'all';
+
+/** Returns the rule with `all` replaced by this release's operations. */
+export function withOperationsExpanded<
+  Rule extends { readonly operations: readonly (Operation | typeof ALL_OPERATIONS)[] },
+>(rule: Rule): Omit<Rule, 'operations'> & { operations: Operation[] } {
+  const operations = rule.operations.flatMap((name) => (name === ALL_OPERATIONS ? KEY_OPERATIONS : name));
+  return { ...rule, operations };
+}
+
+const KEY_OPERATIONS = OPERATIONS.filter((name) => PURPOSE_OF[name] !== undefined);
+
 export const ENCRYPTING = operationsReturning('ciphertext', 'data-key');
 
 /** A rule that denies `decrypt` also denies `decrypt-raw`. The loaded rule does not list it, so that its hash is stable. */

@@ -72,8 +72,8 @@ function formulaOf(node: ASTNode): Formula {
   return { op: node.op, operands };
 }
 
-/** Takes a node or one of its arguments. */
-function textOf(part: unknown): string {
+/** Returns the same text for every spelling. Takes a node or one of its arguments. */
+export function textOf(part: unknown): string {
   if (typeof part === 'string') return JSON.stringify(part);
   if (Array.isArray(part)) return `[${part.map(textOf).join()}]`;
   const { op, args, input, start, end } = part as ASTNode;

@@ -11,7 +11,7 @@ import type { LoadedLifecycleRule } from '../load/load-quorum.ts';
 import type { LoadedRule } from '../load/load-rule.ts';
 import { canonical } from '../names/canonical.ts';
 import { isKeyName } from '../names/key-name.ts';
-import { TYPED_OPERATIONS } from '../operations.ts';
+import { ALL_OPERATIONS, TYPED_OPERATIONS } from '../operations.ts';
 import { GOVERNANCE_RULE } from '../quorum.ts';
 import { matchesPattern, type Pattern, spiffeIdSegments } from '../rule/pattern.ts';
 import { spiffeIdOrUndefined } from '../rule/scope.ts';
@@ -37,7 +37,13 @@ function authorityJson(
   const { lifecycle: lifecycleRules, approvers: _votes, roles: _methods, weights: _shares, ...more } = others;
   // Tenants' rules are already in `rules`, and ownership does not affect decisions.
   const { keys: _published, tenants, ruleOwners: _owners, ruleDescriptions: _prose, ...about } = more;
-  const { issues: _issues, warnings: _warnings, tolerated: _tolerated, ...shared } = about;
+  const {
+    issues: _issues,
+    warnings: _warnings,
+    omittedWarnings: _omitted,
+    tolerated: _tolerated,
+    ...shared
+  } = about;
   // A rule holds the definitions of the named limits that it lists.
   const { limitUsers, namedLimits: _definitions, ...unhandled } = shared;
   unhandled satisfies Record<string, never>;
@@ -115,7 +121,7 @@ function matchesAny(patterns: readonly Pattern[], segments: readonly string[]): 
 }
 
 function ruleJson(rule: LoadedRule): object {
-  const { id, effect, workloads, keys, operations, algorithms, dynamic, ...others } = rule;
+  const { id, effect, workloads, keys, operations, deniesAll, algorithms, dynamic, ...others } = rule;
   // `dormant-after` acts through a freeze, and freezes are checked each time an approval is used.
   const { index: _index, otherRegions, dormantAfterMs: _frozen, freshnessMs, ...rest } = others;
   rest satisfies Record<string, never>;
@@ -124,7 +130,8 @@ function ruleJson(rule: LoadedRule): object {
     effect,
     workloads: sortedTexts(workloads),
     keys: sortedTexts(keys),
-    operations: operations.toSorted(),
+    // A release that adds an operation must not void approvals.
+    operations: deniesAll ? [ALL_OPERATIONS] : operations.toSorted(),
     algorithms: algorithms?.toSorted() ?? null,
     ...(otherRegions === undefined ? {} : { otherRegions }),
     ...(freshnessMs === undefined ? {} : { freshnessMs }),

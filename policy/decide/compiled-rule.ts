@@ -104,7 +104,7 @@ export function verdictOf(rule: CompiledRule, asked: EvaluationContext): RuleVer
   else if (!rule.keys.some((pattern) => matchesPattern(pattern, query.key.split('/'))))
     missing.push('key does not match');
   if (!coveredOperations(rule).includes(query.operation)) {
-    missing.push(`operation ${query.operation} is not among ${rule.operations.join(', ')}`);
+    missing.push(`operation ${query.operation} is not among ${operationsText(rule)}`);
   }
   if (!algorithmMatches(rule, canonicalAlgorithmName(query.algorithm))) {
     const asked =
@@ -137,6 +137,10 @@ export function verdictOf(rule: CompiledRule, asked: EvaluationContext): RuleVer
     matched: gaps.length === 0 || isObserving,
     missing: isObserving ? gaps.map((gap) => `dry run: ${gap}`) : gaps,
   };
+}
+
+function operationsText({ deniesAll, operations }: CompiledRule): string {
+  return deniesAll ? 'the operations that use a key' : operations.join(', ');
 }
 
 /** A deny rule can match an allowed request only if an emergency rule overrides it. */

@@ -150,6 +150,8 @@ export function admitsOtherEvidence({ dynamic: old }: LoadedRule, { dynamic: nex
 }
 
 function isWithin(narrow: LoadedRule, wide: LoadedRule): boolean {
+  // No list includes the operations of later releases.
+  if (narrow.deniesAll && !wide.deniesAll) return false;
   return (
     areCovered(narrow.workloads, wide.workloads) &&
     areCovered(narrow.keys, wide.keys) &&

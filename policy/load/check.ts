@@ -12,6 +12,8 @@ interface PolicySummary {
 export interface PolicyCheck {
   readonly issues: readonly SourceIssue[];
   readonly warnings: readonly SourceIssue[];
+  /** How many more warnings there are, if any. */
+  readonly omittedWarnings?: number | undefined;
   /** Undefined if there are issues. `roles` does not count the administrators in lastmile.yaml. */
   readonly summary: PolicySummary | undefined;
 }
@@ -22,7 +24,7 @@ export function checkPolicy(bytes: Uint8Array, options: PolicyOptions = {}): Pol
 
 /** Like `checkPolicy`, for a policy that was already loaded with these options. */
 export function describeCheck(
-  { issues, warnings, rules, roles }: LoadedPolicy,
+  { issues, warnings, omittedWarnings, rules, roles }: LoadedPolicy,
   options: Pick<PolicyOptions, 'administrators'>,
 ): PolicyCheck {
   if (issues.length > 0) return { issues, warnings, summary: undefined };
@@ -30,5 +32,10 @@ export function describeCheck(
   const ownRoles =
     roles.filter(({ tenant }) => tenant === undefined).length -
     Number((options.administrators?.length ?? 0) > 0);
-  return { issues, warnings, summary: { allowRules: rules.length - denyRules, denyRules, roles: ownRoles } };
+  return {
+    issues,
+    warnings,
+    omittedWarnings,
+    summary: { allowRules: rules.length - denyRules, denyRules, roles: ownRoles },
+  };
 }

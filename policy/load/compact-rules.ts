@@ -12,7 +12,7 @@ export class RuleCompactor {
 
   compact(rule: LoadedRule): LoadedRule {
     const { index, id, effect, workloads, keys, operations, algorithms, ...more } = rule;
-    const { dormantAfterMs, freshnessMs, otherRegions, dynamic, ...rest } = more;
+    const { dormantAfterMs, freshnessMs, otherRegions, dynamic, deniesAll, ...rest } = more;
     rest satisfies Record<string, never>;
     return {
       index,
@@ -26,6 +26,7 @@ export class RuleCompactor {
       dormantAfterMs,
       freshnessMs,
       dynamic: dynamic && this.#dynamic(dynamic),
+      ...(deniesAll && { deniesAll }),
     };
   }
 

@@ -28,12 +28,15 @@ const REQUIRED: { readonly [name in Operation]?: (typed: TypedConstraints) => Gl
 /** False only if the rules' validity periods or content constraints exclude each other. */
 export function contentOverlaps(a: LoadedRule, b: LoadedRule): boolean {
   if (endsBefore(a, b) || endsBefore(b, a)) return false;
-  return a.operations.some((operation) => {
-    if (!b.operations.includes(operation)) return false;
-    const ours = requiredLists(a, operation);
-    const theirs = requiredLists(b, operation);
-    return ours.every((globs, i) => listsOverlap(globs, theirs[i]));
-  });
+  return a.operations.some(
+    (operation) => b.operations.includes(operation) && constraintsOverlap(a, b, operation),
+  );
+}
+
+/** False only if the rules' constraints on the content of this operation exclude each other. */
+export function constraintsOverlap(a: LoadedRule, b: LoadedRule, operation: Operation): boolean {
+  const theirs = requiredLists(b, operation);
+  return requiredLists(a, operation).every((globs, i) => listsOverlap(globs, theirs[i]));
 }
 
 function requiredLists({ dynamic }: LoadedRule, operation: Operation): Globs[] {

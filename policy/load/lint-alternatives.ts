@@ -7,47 +7,63 @@ import type { Report } from '../source/report.ts';
 import type { Tenant } from '../tenant.ts';
 import { isForEmergencies } from '../terms/emergency.ts';
 import { sortedQuorum } from '../terms/sorted.ts';
-import { contentOverlaps } from './content-overlap.ts';
 import { keyUsesOverlap, rulesOverlap } from './lint-rules.ts';
 import type { LoadedRule } from './load-rule.ts';
 import { ruleSearch, warnOfIncomplete } from './rule-search.ts';
+import { type FoundPair, findPair, type TermOverlaps } from './term-overlap.ts';
 
 type TenantOf = (id: string) => Tenant | undefined;
 
 /** Each of these counts the uses of all of a rule's workloads together. */
 const ACROSS_WORKLOADS: ReadonlySet<Limit['by']> = new Set(['key', 'rule', 'trust-domain']);
 
-export function warnOfAlternatives(rules: readonly LoadedRule[], tenantOf: TenantOf, report: Report): void {
+export function warnOfAlternatives(
+  rules: readonly LoadedRule[],
+  tenantOf: TenantOf,
+  overlaps: TermOverlaps,
+  report: Report,
+): void {
   const enforced = rules.filter(({ dynamic }) => dynamic !== undefined && dynamic.observeUntil === undefined);
   // An emergency rule is meant to be an alternative to the ordinary ones.
   for (const alike of Map.groupBy(enforced, ({ dynamic }) => isForEmergencies(dynamic)).values()) {
-    warnOfDifferentQuorums(alike, report);
+    warnOfDifferentQuorums(alike, overlaps, report);
     // Rules can share a limit only within one file.
     for (const ofFile of Map.groupBy(alike, ({ id }) => tenantOf(id)).values()) {
-      warnOfSeparateLimits(ofFile, report);
+      warnOfSeparateLimits(ofFile, overlaps, report);
     }
   }
 }
 
 /** Warns at the earlier rule. The platform's rules come first, so a tenant's owners never see one of them named. */
-function warnOfDifferentQuorums(rules: readonly LoadedRule[], report: Report): void {
+function warnOfDifferentQuorums(rules: readonly LoadedRule[], overlaps: TermOverlaps, report: Report): void {
   const votes = new Map<LoadedRule, string>();
   for (const rule of rules) {
     if (rule.dynamic?.quorum !== undefined) votes.set(rule, requiredVotes(rule.dynamic.quorum));
   }
-  const approved = withoutRepeats([...votes.keys()], (rule) => [votes.get(rule), rule.workloads]);
-  const find = ruleSearch(approved, ['keys', 'workloads'], warnOfIncomplete('different quorums', report));
-  for (const rule of approved) {
-    const later = find(rule, (other) => {
-      if (other.index <= rule.index || votes.get(other) === votes.get(rule)) return false;
-      return rulesOverlap(rule, other) && contentOverlaps(rule, other);
+  const groups = groupRepeats([...votes.keys()], (rule) => [votes.get(rule), rule.workloads]);
+  const find = ruleSearch(
+    [...groups.keys()],
+    ['keys', 'workloads'],
+    warnOfIncomplete('different quorums', report),
+  );
+  for (const [rule, repeats] of groups) {
+    const pair = findPair(find, rule, (other) => {
+      if (other.index <= rule.index || votes.get(other) === votes.get(rule)) return undefined;
+      if (!rulesOverlap(rule, other)) return undefined;
+      return overlaps.between(repeats, groups.get(other) ?? [], 'same caller');
     });
-    if (later === undefined) continue;
+    if (pair === undefined) continue;
+    const [earlier, later] = inFileOrder(pair);
+    const match = pair.overlap === 'certain' ? 'match' : 'may match';
     report.warn(
-      ['rules', rule.index, 'quorum'],
-      `the rules \`${rule.id}\` and \`${later.id}\` match some of the same requests with different quorums: a request goes to the approvers of only one rule, which may be the weaker one; write one rule, with \`quorum.any\` to accept either quorum or \`quorum.all\` to require both`,
+      ['rules', earlier.index, 'quorum'],
+      `the rules \`${earlier.id}\` and \`${later.id}\` ${match} some of the same requests with different quorums: a request goes to the approvers of only one rule, which may be the weaker one; write one rule, with \`quorum.any\` to accept either quorum or \`quorum.all\` to require both`,
     );
   }
+}
+
+function inFileOrder({ a, b }: FoundPair): [LoadedRule, LoadedRule] {
+  return a.index < b.index ? [a, b] : [b, a];
 }
 
 function requiredVotes(quorum: Quorum): string {
@@ -55,24 +71,32 @@ function requiredVotes(quorum: Quorum): string {
 }
 
 /** Warns if a workload can use a key under the limits of two rules, or if two rules limit the key's total. */
-function warnOfSeparateLimits(rules: readonly LoadedRule[], report: Report): void {
+function warnOfSeparateLimits(rules: readonly LoadedRule[], overlaps: TermOverlaps, report: Report): void {
   const limited = rules.filter((rule) => limitsOf(rule).length > 0);
-  const ofWorkloads = withoutRepeats(limited, (rule) => [counterIds(rule), rule.workloads]);
-  const ofTotals = withoutRepeats(limited.filter(limitsTotal), counterIds);
+  const ofWorkloads = groupRepeats(limited, (rule) => [counterIds(rule), rule.workloads]);
+  const ofTotals = groupRepeats(limited.filter(limitsTotal), counterIds);
   const incomplete = warnOfIncomplete('separate limits', report);
-  const findOfWorkload = ruleSearch(ofWorkloads, ['keys', 'workloads'], incomplete);
-  const findOfTotal = ruleSearch(ofTotals, ['keys'], incomplete);
-  const firstOfTotals = new Set(ofTotals);
-  for (const rule of ofWorkloads) {
+  const findOfWorkload = ruleSearch([...ofWorkloads.keys()], ['keys', 'workloads'], incomplete);
+  const findOfTotal = ruleSearch([...ofTotals.keys()], ['keys'], incomplete);
+  for (const [rule, repeats] of ofWorkloads) {
     const isSeparate = (other: LoadedRule): boolean =>
       other.index < rule.index && countsSeparately(rule, other);
-    const ofTotal = firstOfTotals.has(rule) ? findOfTotal(rule, isSeparate) : undefined;
-    const earlier =
-      ofTotal ?? findOfWorkload(rule, (other) => isSeparate(other) && rulesOverlap(rule, other));
-    if (earlier === undefined) continue;
+    const inTotal = (other: LoadedRule): FoundPair | undefined => {
+      if (!isSeparate(other)) return undefined;
+      return overlaps.between(ofTotals.get(rule) ?? [], ofTotals.get(other) ?? [], 'any callers');
+    };
+    const forWorkload = (other: LoadedRule): FoundPair | undefined => {
+      if (!isSeparate(other) || !rulesOverlap(rule, other)) return undefined;
+      return overlaps.between(repeats, ofWorkloads.get(other) ?? [], 'same caller');
+    };
+    const ofTotal = ofTotals.has(rule) ? findPair(findOfTotal, rule, inTotal) : undefined;
+    const pair = ofTotal ?? findPair(findOfWorkload, rule, forWorkload);
+    if (pair === undefined) continue;
+    const [earlier, later] = inFileOrder(pair);
+    const addUp = pair.overlap === 'certain' ? 'add up' : 'may add up';
     report.warn(
-      ['rules', rule.index, 'limits'],
-      `the rules \`${earlier.id}\` and \`${rule.id}\` each limit the same key separately, so their limits add up: to count together, define a named limit under the top-level \`limits\` and use it in both`,
+      ['rules', later.index, 'limits'],
+      `the rules \`${earlier.id}\` and \`${later.id}\` each limit the same key separately, so their limits ${addUp}: to count together, define a named limit under the top-level \`limits\` and use it in both`,
     );
   }
 }
@@ -80,8 +104,7 @@ function warnOfSeparateLimits(rules: readonly LoadedRule[], report: Report): voi
 function countsSeparately(a: LoadedRule, b: LoadedRule): boolean {
   if (!keyUsesOverlap(a, b)) return false;
   const shared = counterIds(b);
-  if (limitsOf(a).some(({ id }) => shared.includes(id))) return false;
-  return contentOverlaps(a, b);
+  return !limitsOf(a).some(({ id }) => shared.includes(id));
 }
 
 function limitsOf({ dynamic }: LoadedRule): readonly Limit[] {
@@ -98,16 +121,17 @@ function counterIds(rule: LoadedRule): string[] {
   return (named.length > 0 ? named : limitsOf(rule)).map(({ id }) => id);
 }
 
-/** Keeps the first of the rules that match the same key uses and agree in `terms`, so that many of them cost no search. */
-function withoutRepeats(rules: readonly LoadedRule[], terms: (rule: LoadedRule) => unknown): LoadedRule[] {
+/** Groups the rules that match the same key uses and agree in `terms` under the first, so that many cost one search. */
+function groupRepeats(
+  rules: readonly LoadedRule[],
+  terms: (rule: LoadedRule) => unknown,
+): Map<LoadedRule, LoadedRule[]> {
   const first = new Map<string, LoadedRule>();
-  for (const rule of rules) {
+  return Map.groupBy(rules, (rule) => {
     const { keys, operations, algorithms, dynamic } = rule;
-    const validity = [dynamic?.schedule.notBefore, dynamic?.schedule.notAfter];
-    first.getOrInsert(
-      JSON.stringify([keys, operations, algorithms, dynamic?.typed, validity, terms(rule)]),
+    return first.getOrInsert(
+      JSON.stringify([keys, operations, algorithms, dynamic?.typed, terms(rule)]),
       rule,
     );
-  }
-  return [...first.values()];
+  });
 }

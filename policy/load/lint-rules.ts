@@ -8,9 +8,9 @@ import { matchesPattern, type Pattern, patternCovers, patternsOverlap } from '..
 import { dayOfInstant, opensWithin } from '../rule/windows.ts';
 import type { Report } from '../source/report.ts';
 import { quoteSource } from '../source/source-issue.ts';
-import { contentOverlaps } from './content-overlap.ts';
 import type { LoadedRule } from './load-rule.ts';
 import { MAX_COVER_CHECKS, type RuleSearch, ruleSearch, warnOfIncomplete } from './rule-search.ts';
+import { findPair, type TermOverlaps } from './term-overlap.ts';
 import { isTypedOnlyRule } from './typed-only.ts';
 
 export interface KnownNames {
@@ -31,6 +31,7 @@ export interface KnownNames {
 interface LintContext extends KnownNames {
   readonly now?: number | undefined;
   readonly report: Report;
+  readonly overlaps: TermOverlaps;
 }
 
 // Four years cover weekdays and exceptions. An annual date takes 28 years to fall on every weekday.
@@ -53,7 +54,7 @@ export function lintRules(rules: readonly LoadedRule[], context: LintContext): v
   // An emergency rule exists to overlap the ordinary ones: it serves what they refuse.
   const approved = rules.filter((rule) => rule.dynamic?.quorum?.emergency === false);
   const unapproved = rules.filter(allowsWithoutApproval);
-  warnOfQuorumBypass(approved, ruleSearch(unapproved, both, incomplete('quorum bypasses')), context.report);
+  warnOfQuorumBypass(approved, ruleSearch(unapproved, both, incomplete('quorum bypasses')), context);
   const hasExceptions = rules.some(({ dynamic }) => dynamic?.exceptsEmergency);
   const keys = context.knownKeys?.map((name) => name.split('/'));
   const workloads = context.knownWorkloads?.map((id) => id.slice('spiffe://'.length).split('/'));
@@ -118,15 +119,19 @@ function isTyped(operation: Operation): boolean {
 function warnOfQuorumBypass(
   approved: readonly LoadedRule[],
   findUnapproved: RuleSearch,
-  report: Report,
+  { overlaps, report }: LintContext,
 ): void {
   for (const rule of approved) {
-    const bypass = findUnapproved(rule, (other) => rulesOverlap(rule, other) && contentOverlaps(rule, other));
-    if (bypass === undefined) continue;
-    report.warn(
-      ['rules', rule.index, 'quorum'],
-      `the rule \`${bypass.id}\` bypasses the quorum of the rule \`${rule.id}\`: it allows some of the same requests without approval`,
+    const pair = findPair(findUnapproved, rule, (other) =>
+      rulesOverlap(rule, other) ? overlaps.between([rule], [other], 'same caller') : undefined,
     );
+    if (pair === undefined) continue;
+    const quorum = `the quorum of the rule \`${rule.id}\``;
+    const finding =
+      pair.overlap === 'certain'
+        ? `bypasses ${quorum}: it allows some of the same requests without approval`
+        : `may bypass ${quorum}: it needs no approval, and this check cannot tell whether both rules allow the same request`;
+    report.warn(['rules', rule.index, 'quorum'], `the rule \`${pair.b.id}\` ${finding}`);
   }
 }
 
@@ -190,7 +195,7 @@ function matchAny(patterns: readonly Pattern[], names: readonly (readonly string
 
 function warnOfAlgorithms(rule: LoadedRule, report: Report): void {
   const { algorithms } = rule;
-  if (algorithms === undefined) return;
+  if (algorithms === undefined || rule.deniesAll) return;
   for (const operation of rule.operations) {
     if (!OPERATION_ALGORITHMS[operation].some((algorithm) => algorithms.includes(algorithm))) {
       report.warn(

@@ -1,10 +1,10 @@
 /** Loads and validates one rule of a policy file. */
 
 import { canonicalAlgorithmName } from '../../hsm-adapters/algorithms.ts';
-import { OPERATIONS, type Operation } from '../operations.ts';
+import { ALL_OPERATIONS, OPERATIONS, type Operation, withOperationsExpanded } from '../operations.ts';
 import { loadPatterns } from '../rule/load-patterns.ts';
 import { type Pattern, parseKeyPattern, parseSpiffeIdPattern } from '../rule/pattern.ts';
-import type { RuleDocument } from '../schema/schema.ts';
+import type { ParsedRule, RuleDocument } from '../schema/schema.ts';
 import type { Report } from '../source/report.ts';
 import type { YamlPath } from '../source/source.ts';
 import { quoteSource } from '../source/source-issue.ts';
@@ -20,6 +20,8 @@ export interface LoadedRule {
   readonly workloads: readonly Pattern[];
   readonly keys: readonly Pattern[];
   readonly operations: readonly Operation[];
+  /** Set for `operations: [all]`. `operations` then lists those that this release has. */
+  readonly deniesAll?: true;
   /** Undefined matches every algorithm. */
   readonly algorithms: readonly string[] | undefined;
   /** The broker freezes the rule after it has been unused for this long. Decisions do not read it. */
@@ -32,7 +34,36 @@ export interface LoadedRule {
   readonly dynamic: DynamicParts | undefined;
 }
 
-export function loadRule(rule: RuleDocument, index: number, context: RuleContext): LoadedRule {
+export function loadRule(parsed: ParsedRule, index: number, context: RuleContext): LoadedRule {
+  const rule = withOperationsExpanded(parsed);
+  const position = parsed.operations.indexOf(ALL_OPERATIONS);
+  if (position < 0) return loadExpanded(rule, index, context);
+  const problem = problemWithAll(parsed);
+  if (problem === undefined) return { ...loadExpanded(rule, index, context), deniesAll: true };
+  context.report.refuse(['rules', index, 'operations', position], problem);
+  // Loading the rest would add errors about operations that the author never named.
+  const { id, effect } = rule;
+  return {
+    index,
+    id,
+    effect,
+    workloads: [],
+    keys: [],
+    operations: [],
+    algorithms: undefined,
+    dynamic: undefined,
+  };
+}
+
+function problemWithAll({ effect, operations }: ParsedRule): string | undefined {
+  if (effect === 'allow') {
+    return 'only a deny rule can have `all`, because an upgrade must not grant new operations: list the operations to allow';
+  }
+  if (operations.length === 1) return undefined;
+  return '`all` covers every operation that uses a key: write `operations: [all]`, and deny `random` in a separate rule';
+}
+
+function loadExpanded(rule: RuleDocument, index: number, context: RuleContext): LoadedRule {
   const { report } = context;
   const path = ['rules', index];
   checkRandom(rule, path, report);

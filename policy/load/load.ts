@@ -28,6 +28,7 @@ import { RuleCompactor } from './compact-rules.ts';
 import { warnOfUnguardedMethods } from './lifecycle-guards.ts';
 import { loadLimitUsers } from './limit-users.ts';
 import { warnOfAlternatives } from './lint-alternatives.ts';
+import { warnOfOpenDataKeys } from './lint-data-keys.ts';
 import { type KnownNames, lintRules, rulesOverlap } from './lint-rules.ts';
 import { type LoadedKeyTerms, loadKeyTerms } from './load-keys.ts';
 import { loadProfile } from './load-profile.ts';
@@ -43,6 +44,7 @@ import {
 } from './load-roles.ts';
 import { type LoadedRule, loadRule } from './load-rule.ts';
 import { checkPeople } from './people.ts';
+import { TermOverlaps } from './term-overlap.ts';
 
 export interface PolicyOptions extends KnownNames, PolicyFileNames {
   /** The administrators' SPIFFE IDs from lastmile.yaml. Each may call every Admin and Audit method. */
@@ -62,6 +64,8 @@ interface LoadedWeight {
 export interface LoadedPolicy {
   readonly issues: readonly SourceIssue[];
   readonly warnings: readonly SourceIssue[];
+  /** How many more warnings there are, if any. */
+  readonly omittedWarnings?: number | undefined;
   /** Errors that were tolerated because the policy is already active. */
   readonly tolerated: readonly SourceIssue[];
   readonly rules: readonly LoadedRule[];
@@ -186,11 +190,14 @@ export function loadComposed(composed: ComposedPolicy, options: PolicyOptions = 
   if (report.issues.length > 0) return refused(report.issues);
   warnOfUnguardedMethods(lifecycle, report);
   const limitUsers = loadLimitUsers([...limits.keys()], rules, report);
-  lintRules(rules, { ...options, report });
-  warnOfAlternatives(rules, tenantOf, report);
+  const overlaps = new TermOverlaps(rules, options.now);
+  lintRules(rules, { ...options, report, overlaps });
+  warnOfAlternatives(rules, tenantOf, overlaps, report);
+  warnOfOpenDataKeys(rules, tenantOf, overlaps, report);
   return {
     issues: [],
     warnings: report.warnings,
+    omittedWarnings: report.omittedWarnings || undefined,
     tolerated: report.tolerated,
     rules,
     roles,

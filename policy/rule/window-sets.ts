@@ -6,6 +6,7 @@
  */
 
 import { canonical } from '../names/canonical.ts';
+import type { Steps } from '../names/overlap.ts';
 import { RecentCache } from '../names/recent-cache.ts';
 import { type CalendarDates, monthDayOf } from './calendar-dates.ts';
 import { isSameZone, type Minutes, openMinutes, type Window, weekday } from './windows.ts';
@@ -15,7 +16,15 @@ const DAYS_OF_40_YEARS = 14_611;
 /** Bounds one comparison to some tens of milliseconds. A step examines one day, or tests it against one date. */
 const MAX_STEPS = 5_000_000;
 const STEPS_PER_DAY = 20;
-const WHOLE_DAY: Window = { text: '', days: 0x7f, from: 0, to: 1440, zone: '', dates: undefined, except: [] };
+export const WHOLE_DAY: Window = {
+  text: '',
+  days: 0x7f,
+  from: 0,
+  to: 1440,
+  zone: '',
+  dates: undefined,
+  except: [],
+};
 
 // Many rules share their windows, and the diff compares each rule several times.
 const results = new RecentCache<boolean>(64);
@@ -41,18 +50,24 @@ function compareByZone(narrow: readonly Window[], wide: readonly Window[]): bool
 
 /** Ignores the zones. */
 function isWallClockWithin(narrow: readonly Window[], wide: readonly Window[]): boolean {
-  const windows = [...narrow, ...wide];
+  const steps = { left: MAX_STEPS };
+  for (const day of sampleDays([...narrow, ...wide], steps)) {
+    if (!isDayWithin(narrow, wide, day)) return false;
+  }
+  return steps.left >= 0;
+}
+
+/** Yields one of each kind of day that the windows tell apart. If it stops early, `steps.left` is negative. */
+export function* sampleDays(windows: readonly Window[], steps: Steps): Generator<number> {
   const dates = windows.flatMap(({ dates = [], except }) => [...dates, ...except]);
   const annual = new Set(dates.flatMap(({ monthDay }) => monthDay ?? []));
-  let steps = 0;
   for (const { from, to } of uniformSpans(dates)) {
     const end = Math.min(to, from + (annual.size > 0 ? DAYS_OF_40_YEARS : 7));
     const days = distinctDays(from, end, annual);
-    steps += (end - from) * STEPS_PER_DAY + days.length * (dates.length + windows.length);
-    if (steps > MAX_STEPS) return false;
-    if (!days.every((day) => isDayWithin(narrow, wide, day))) return false;
+    steps.left -= (end - from) * STEPS_PER_DAY + days.length * (dates.length + windows.length);
+    if (steps.left < 0) return;
+    yield* days;
   }
-  return true;
 }
 
 /** Cuts all time into spans `[from, to)`, so that no date range tells two days of a span, or their eves, apart. */

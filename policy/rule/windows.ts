@@ -161,7 +161,7 @@ interface Offset {
 // One offset per zone is enough, because decisions concern the present and a policy names few zones.
 const offsets = new Map<string, Offset>();
 
-function offsetMs(zone: string, instant: number): number {
+export function offsetMs(zone: string, instant: number): number {
   const known = offsets.get(zone);
   if (known !== undefined && known.from <= instant && instant < known.to) return known.ms;
   const at = Temporal.Instant.fromEpochMilliseconds(instant).toZonedDateTimeISO(zone);

@@ -5,7 +5,7 @@ import { CONTEXT_FIELDS } from '../../broker/proto/context-limits.ts';
 import { ALGORITHMS } from '../../hsm-adapters/algorithms.ts';
 import { JWT_NOT_BEFORE } from '../decision.ts';
 import { ANY_REGION, REGION, REGION_RULE } from '../names/region.ts';
-import { OPERATIONS } from '../operations.ts';
+import { ALL_OPERATIONS, OPERATIONS } from '../operations.ts';
 import { DEFAULT_LIMIT_UNIT, DEFAULT_LIMIT_WINDOW } from './defaults.ts';
 import { quorum } from './quorum-schema.ts';
 import { duration, id, keyPatterns, owner, workloadPatterns } from './schema-parts.ts';
@@ -267,10 +267,12 @@ export const rule = z.strictObject({
       'Key name patterns. `*` matches one segment, and `**` zero or more. Required except for `operations: [random]`.',
     ),
   operations: z
-    .array(z.enum(OPERATIONS))
+    .array(z.enum([...OPERATIONS, ALL_OPERATIONS]))
     .min(1)
     .max(OPERATIONS.length)
-    .describe('The operations that the rule matches. `random` uses no key and needs a separate rule.'),
+    .describe(
+      'The operations that the rule matches. `random` uses no key and needs a separate rule. In a deny rule, `[all]` matches every operation that uses a key, including future ones.',
+    ),
   algorithms: z
     .array(z.enum([...ALGORITHMS, 'EdDSA']))
     .min(1)

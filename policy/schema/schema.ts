@@ -1,6 +1,7 @@
 /** Defines the top-level schema of a policy file. */
 
 import { z } from 'zod';
+import type { Operation } from '../operations.ts';
 import { DEFAULT_DURATIONS } from './defaults.ts';
 import { keyTerms, MAX_KEY_TERMS } from './key-schema.ts';
 import { certificateProfile } from './profile-schema.ts';
@@ -148,5 +149,7 @@ export type PolicyDocument = z.output<typeof policySchema>;
 /** A valid policy as written, without defaults. */
 export type WrittenPolicy = z.input<typeof policySchema>;
 export type RoleDocument = PolicyDocument['roles'][number];
-export type RuleDocument = PolicyDocument['rules'][number];
+export type ParsedRule = PolicyDocument['rules'][number];
+/** A rule as its terms see it, after `withOperationsExpanded`. */
+export type RuleDocument = Omit<ParsedRule, 'operations'> & { operations: Operation[] };
 export type CertificateProfileDocument = PolicyDocument['certificateProfiles'][number];

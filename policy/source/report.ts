@@ -3,7 +3,7 @@
 import type { YamlPath, YamlSource } from './source.ts';
 import { nearestName, type SourceIssue } from './source-issue.ts';
 
-const MAX_ISSUES = 50;
+export const MAX_ISSUES = 50;
 
 export type SourceLocator = Pick<YamlSource, 'issue' | 'issueWithin'>;
 
@@ -12,6 +12,8 @@ export class Report {
   readonly warnings: SourceIssue[] = [];
   /** Errors that were tolerated because the policy is already active. */
   readonly tolerated: SourceIssue[] = [];
+  omittedWarnings = 0;
+  readonly #warningsByField = new Map<string, number>();
   readonly #source: SourceLocator;
   readonly #isActive: boolean;
 
@@ -46,7 +48,12 @@ export class Report {
     if (found.length < MAX_ISSUES) found.push(this.#source.issueWithin(path, offset, message));
   }
 
+  /** Each field has its own maximum, so that many unknown workloads cannot hide a warning about a quorum. */
   warn(path: YamlPath, message: string): void {
-    if (this.warnings.length < MAX_ISSUES) this.warnings.push(this.#source.issue(path, message));
+    const field = `${path[0]} ${path[2]}`;
+    const earlier = this.#warningsByField.get(field) ?? 0;
+    this.#warningsByField.set(field, earlier + 1);
+    if (earlier < MAX_ISSUES) this.warnings.push(this.#source.issue(path, message));
+    else this.omittedWarnings++;
   }
 }

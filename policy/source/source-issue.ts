@@ -19,12 +19,16 @@ export interface SourceIssue {
 
 /** Returns `policy.yaml:12:5: message (expected …; did you mean …?)`. */
 export function formatSourceIssue(issue: SourceIssue): string {
+  return `${issue.file ?? '<input>'}:${issue.line}:${issue.column}: ${messageWithHints(issue)}`;
+}
+
+export function messageWithHints(issue: SourceIssue): string {
   const hints = [
     ...(issue.expected === undefined ? [] : [`expected ${issue.expected}`]),
     ...(issue.nearest === undefined ? [] : [`did you mean \`${issue.nearest}\`?`]),
   ];
   const hint = hints.length === 0 ? '' : ` (${hints.join('; ')})`;
-  return `${issue.file ?? '<input>'}:${issue.line}:${issue.column}: ${issue.message}${hint}`;
+  return `${issue.message}${hint}`;
 }
 
 const QUOTED_LENGTH = 64;

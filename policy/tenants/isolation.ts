@@ -4,6 +4,7 @@
  * an error never reveals another part's contents.
  */
 
+import { withOperationsExpanded } from '../operations.ts';
 import { loadPatterns } from '../rule/load-patterns.ts';
 import {
   type Pattern,
@@ -49,7 +50,7 @@ function references({ groups, lifecycle, keys, rules }: TenantFileDocument): Men
     ...Object.entries(groups).flatMap(([name, members]) => named('approvers', members, 'groups', name)),
     ...lifecycle.flatMap(({ quorum }, i) => at(groupReferences(quorum, 'quorum'), 'lifecycle', i)),
     ...keys.flatMap(({ rotation }, i) => at(calendarReferences(rotation?.windows), 'keys', i, 'rotation')),
-    ...rules.flatMap((rule, i) => at(referencesOf(rule), 'rules', i)),
+    ...rules.flatMap((rule, i) => at(referencesOf(withOperationsExpanded(rule)), 'rules', i)),
   ];
 }
 

@@ -12,6 +12,20 @@ import { quoteSource } from '../source/source-issue.ts';
 type LimitDocument = PolicyDocument['limits'][string];
 
 const MAX_LIMIT_MS = 366 * 86_400_000;
+/** `per: day` is valid, so authors also try these. */
+const PERIOD_SPELLINGS = new Map(
+  Object.entries({
+    second: '1s',
+    minute: '1m',
+    hour: '1h',
+    hourly: '1h',
+    daily: 'day',
+    weekly: 'week',
+    monthly: 'month',
+    quarterly: 'quarter',
+    yearly: 'year',
+  }),
+);
 
 export function loadNamedLimits(section: PolicyDocument['limits'], report: Report): Map<string, Limit> {
   const limits = new Map<string, Limit>();
@@ -45,9 +59,11 @@ export function loadLimit(written: LimitDocument, owner: string, at: YamlPath, r
 function loadLength(per: string, at: YamlPath, report: Report): number | undefined {
   const perMs = parseDuration(per);
   if (perMs === undefined || perMs < 1000 || perMs > MAX_LIMIT_MS) {
+    const meant = PERIOD_SPELLINGS.get(per.toLowerCase());
+    const hint = meant === undefined ? '' : `: write \`${meant}\``;
     report.refuse(
       [...at, 'per'],
-      `${quoteSource(per)} is not a valid period for a limit`,
+      `${quoteSource(per)} is not a valid period for a limit${hint}`,
       '1s to 366d, day, week, month, quarter, year, or life',
     );
   }

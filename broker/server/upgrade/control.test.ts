@@ -186,3 +186,9 @@ it.each<[string, Use]>([
 it('offers the flags that release 0.5.0 reads', () => {
   expect(OFFERED_CAPABILITIES).toMatchObject(FLAGS);
 });
+
+it('blocks a rollback to 0.6.0 while a rule has `operations: [all]`', async () => {
+  const use = rule({ effect: 'deny', operations: ['all'] });
+  expect((await rollBack(OFFER_OF_0_6, use)).blocks).toContain('`operations: [all]`');
+  expect((await rollBack(OFFERS[5], use)).blocks).toContain(PERMITTED);
+});

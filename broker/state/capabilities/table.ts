@@ -139,7 +139,9 @@ const TABLE = {
     rollback: { effect: 'warns', uses: ({ freezes }) => freezes.cutOffWorkloads().map(ignoredCutOff) },
   },
   'claim-key': {
-    ...policyTerm(({ rules }) => rules.some(({ operations }) => operations.includes('claim-key'))),
+    ...policyTerm(({ rules }) =>
+      rules.some(({ operations, deniesAll }) => !deniesAll && operations.includes('claim-key')),
+    ),
     offer: flag('enforcesCutOffs'),
     rollback: warning(
       'lets workloads use pool keys that they have not claimed: remove the rules that name a key pool',
@@ -204,6 +206,7 @@ const TABLE = {
       uses: ({ store }) => new RenewalDismissalRows(store).all().map(unreadableDismissal),
     },
   },
+  'operations: [all]': policyTerm(({ rules }) => rules.some(({ deniesAll }) => deniesAll)),
 } satisfies Record<string, CapabilityRow> & Record<CapabilityWithTable, RowWithTable>;
 
 export type Capability = keyof typeof TABLE;

@@ -9,6 +9,7 @@ import {
   PolicyCluster,
   signing,
 } from '../../../../test/fakes/policy-cluster.ts';
+import { ruleOf, withTenants } from '../../../../test/fakes/tenant-policy.ts';
 import { EditConflict } from '../../../api/control/policy-service.ts';
 
 function keysIn(policy: Uint8Array): string[] {
@@ -45,6 +46,18 @@ it("applies a tenant's grant at once, without another running broker", async () 
   expect(await grant(a, 'k')).toEqual({ hash: hashOf(signing(['k'])) });
   expect(a.policy.stage()).toBeUndefined();
   expect(a.recorded('activate').at(-1)).toMatchObject({ after: hashOf(signing(['k'])), way: 'at-once' });
+});
+
+it("refuses `operations: [all]` in a tenant's file until every member supports it", async () => {
+  await using all = new PolicyCluster(Buffer.from(withTenants({})).toString());
+  const [a] = all.brokers;
+  await all.start([a]);
+  const deny = (operation: string) => {
+    const rules = [ruleOf('shop', { effect: 'deny', operations: [operation] })];
+    return a.policy.amend(() => withTenants({ shop: { rules } }), OPERATOR, 'CHG-2');
+  };
+  await expect(deny('all')).rejects.toThrow('not every broker supports this file yet');
+  expect(await deny('sign')).toEqual({ hash: a.hash });
 });
 
 it('keeps every change when tenants apply at several brokers at once', async () => {

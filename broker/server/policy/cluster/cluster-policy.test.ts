@@ -67,6 +67,7 @@ describe('the policy of a cluster', () => {
     ['limits.zone', withTerms({ limits: [{ max: 1, per: 'month', zone: 'UTC', by: 'key' }] })],
     ['emergency', withTerms({ emergency: true })],
     ['except-emergency', withTerms({ effect: 'deny', 'except-emergency': true })],
+    ['operations: [all]', withTerms({ effect: 'deny', operations: ['all'] })],
     ['named limits', withTerms({ limits: ['shared'] }, { limits })],
     [
       'Admin.ListBudgets',
