@@ -27,6 +27,7 @@ const UNREPORTED: Record<string, string> = {
   'ReadTileResponse.remaining': 'the rest of a file, which does not verify without it',
   'ListTokenObjectsResponse.cursor': 'a search stops at its match, and `inventory` reads every page',
   'GetReadmissionResponse.cursor': '`tokens readmit` reads every page, or says why it could not',
+  'CheckPolicyResponse.omittedWarnings': '`policy check` reports it, and other commands read only the errors',
   'PolicyGains.isIncomplete': GAINS,
   'PublicationStatus.leftOut': 'a whole list of the keys that are not published',
   'GetOutstandingResponse.historyIncomplete': 'a gap, which sets the exit code',

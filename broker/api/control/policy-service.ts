@@ -138,8 +138,8 @@ export function servePolicies(
   });
 
   serve('Admin', 'CheckPolicy', async ({ content, file }) => {
-    const { issues, warnings, summary } = await policies().check(content, file === '' ? 'policy' : file);
-    return { issues, warnings, ...summary };
+    const { summary, ...findings } = await policies().check(content, file === '' ? 'policy' : file);
+    return { ...findings, ...summary };
   });
 
   serve('Admin', 'ReloadPolicy', async (_request, permission) => {

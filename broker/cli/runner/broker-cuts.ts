@@ -35,6 +35,10 @@ const CUTS: {
   'Admin.GetStatus': { what: 'less urgent lines of renewals', missing: ({ renewals }) => renewals?.omitted },
   'Admin.ListBudgets': { what: 'counters', missing: ({ omitted }) => omitted },
   'Admin.ListCertificates': { what: 'older certificates', ...BACKWARDS },
+  'Admin.ListPolicies': {
+    what: 'lines of large changes',
+    missing: ({ activations }) => activations.some(({ omittedDifferences }) => omittedDifferences > 0),
+  },
   'Admin.RebuildAuditIndex': {
     what: 'entries that were not indexed again',
     next: ({ continueFrom }) => continueFrom,

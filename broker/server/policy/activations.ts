@@ -51,6 +51,7 @@ interface PolicyActivation {
   readonly rules: number;
   readonly leafIndex: number;
   readonly differences: readonly string[];
+  readonly omittedDifferences: number;
   /** True if the policy has `governance`, so that editing the file cannot replace it. */
   readonly isGoverned: boolean;
   /** In a cluster: `founded`, `narrower`, `at-once`, `staged` or `went-back`. */
@@ -127,6 +128,7 @@ export async function listActivations(
     rules: typeof detail.rules === 'number' ? detail.rules : 0,
     leafIndex,
     differences: Array.isArray(detail.differences) ? detail.differences.map(text) : [],
+    omittedDifferences: Number(detail.furtherDifferences ?? 0),
     isGoverned: detail.governed === true,
     ...(typeof detail.way === 'string' ? { way: detail.way } : {}),
     isKept: hashes.has(text(detail.after)),

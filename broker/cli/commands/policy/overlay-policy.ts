@@ -56,7 +56,10 @@ export async function restoreInOverlay(client: ControlClient, hash: string, over
   await replaceFile(file, content);
   const nextSteps = [overlay.apply];
   const text = `Wrote the policy to ${printable(file)}.\n${stepsText(new Set(nextSteps))}`;
-  return { text, outcome: { policyHash: hash, nextSteps, changed: policyHash(overlay.content) !== hash } };
+  return {
+    text: () => text,
+    json: { policyHash: hash, nextSteps, changed: policyHash(overlay.content) !== hash },
+  };
 }
 
 /** After an activation by hash, updates the file unless it has other edits. */

@@ -5,6 +5,7 @@ import type { ControlClient } from '../../../client/control-client.ts';
 import { lastmile } from '../../../common/command-hint.ts';
 import type { ActivatePolicyRequest } from '../../../proto/gen/lastmile/v1/ActivatePolicyRequest.ts';
 import type { PolicyStage__Output } from '../../../proto/gen/lastmile/v1/PolicyStage.ts';
+import { ANSWER, type Answer } from '../../runner/answer.ts';
 import { CONTROL } from '../../runner/connections.ts';
 import { commandsOf, type Input } from '../../runner/runner.ts';
 import { REASON } from '../../shared/common-options.ts';
@@ -14,10 +15,7 @@ import { fields } from '../../shared/output.ts';
 import { gainsFieldIfAny } from '../../shared/policy-gains.ts';
 import { ROLLOUT_OPTIONS, requireCompleted, rolloutOf, stageText, waitForRollout } from './policy-stages.ts';
 
-/** Each way of activating has its own text and JSON keys. */
-interface Activation {
-  readonly text: string;
-  readonly outcome: object;
+interface Activation extends Answer {
   /** The staged rollout, if the command waited for its end. */
   readonly ended?: PolicyStage__Output | undefined;
 }
@@ -39,12 +37,13 @@ export function addActivate(policy: Command, context: CliContext): void {
     ],
     connection: CONTROL,
     prepare: ({ flags }) => ({ policyHash: flags.hash, reason: flags.reason, ...rolloutOf(flags) }),
-    async run(client, input): Promise<Activation> {
+    async run(client, input): Promise<Answer> {
       const { hash, detach } = input.flags;
       const { overlayPolicy, recordInOverlay, restoreInOverlay } = await import('./overlay-policy.ts');
       const overlay = await overlayPolicy(client, input);
-      if (overlay?.isFileAuthoritative && !overlay.recoveryHold)
+      if (overlay?.isFileAuthoritative && !overlay.recoveryHold) {
         return restoreInOverlay(client, hash, overlay);
+      }
       const activation = await activate(client, input.prepared, input);
       if (overlay === undefined) return activation;
       if (activation.ended && activation.ended.state !== 'completed') return activation;
@@ -53,11 +52,7 @@ export function addActivate(policy: Command, context: CliContext): void {
       else await recordInOverlay(context, client, overlay.file, hash);
       return activation;
     },
-    text: ({ text }) => text,
-    json: ({ outcome }) => outcome,
-    verdict({ ended }) {
-      if (ended) requireCompleted(ended);
-    },
+    ...ANSWER,
   });
 }
 
@@ -71,10 +66,15 @@ async function activate(
   const { policyHash, stage: started, gains, unchanged, log } = await client.admin('ActivatePolicy', request);
   if (!started) {
     const text = fields([['policy', policyHash], ['log entry', log?.leafIndex], gainsFieldIfAny(gains)]);
-    return { text, outcome: { policyHash, log, ...(gains && { gains }), changed: !unchanged } };
+    return { text: () => text, json: { policyHash, log, ...(gains && { gains }), changed: !unchanged } };
   }
   await say(fields([gainsFieldIfAny(gains)]));
   const ended = flags.detach ? undefined : await waitForRollout(context, client, started);
   const stage = ended ?? started;
-  return { text: stageText(stage), outcome: { stage, ...(gains && { gains }), changed: true }, ended };
+  return {
+    text: () => stageText(stage),
+    json: { stage, ...(gains && { gains }), changed: true },
+    verdict: () => ended && requireCompleted(ended),
+    ended,
+  };
 }

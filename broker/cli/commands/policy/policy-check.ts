@@ -4,6 +4,7 @@ import { resolve } from 'node:path';
 import type { Command } from 'commander';
 import { describeCheck, type PolicyCheck } from '../../../../policy/load/check.ts';
 import { loadComposed, MAX_POLICY_BYTES, type PolicyOptions } from '../../../../policy/load/load.ts';
+import { MAX_ISSUES } from '../../../../policy/source/report.ts';
 import { formatSourceIssue, type SourceIssue } from '../../../../policy/source/source-issue.ts';
 import { composePolicy } from '../../../../policy/tenants/compose.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
@@ -16,6 +17,7 @@ import type { CliContext } from '../../shared/context.ts';
 import { lazy } from '../../shared/lazy.ts';
 import { printable, write } from '../../shared/output.ts';
 import { rejectConnectionOptions } from '../../shared/unused-options.ts';
+import { checkSummary } from './check-summary.ts';
 
 const profileFindings = lazy(
   async () => (await import('../../../server/policy/profile-check.ts')).profileFindings,
@@ -56,7 +58,13 @@ export function addCheck(policy: Command, context: CliContext): void {
       const { allowRules, denyRules, roles } = summary;
       return `${args.file}: valid: ${allowRules} allow rules, ${denyRules} deny rules, ${roles} roles\n`;
     },
+    brief: (check, { args }) => checkSummary(args.file, check),
     json: ({ issues, warnings, summary = null }) => ({ issues, warnings, summary }),
+    omissions({ issues, omittedWarnings = 0 }) {
+      const advice = 'correct these, and check again';
+      if (issues.length >= MAX_ISSUES) return [{ what: 'any further errors', advice }];
+      return [{ what: 'further warnings', count: omittedWarnings, advice }];
+    },
     verdict({ issues: { length } }, { args }) {
       if (length === 0) return;
       throw new CliError(
@@ -84,6 +92,7 @@ async function checkOffline(bytes: Buffer, file: string, options: PolicyOptions)
   if (loaded.certificateProfiles.length === 0) return check;
   const { issues, warnings } = await profileFindings(composed, loaded, Date.now());
   return {
+    ...check,
     issues,
     warnings: [...check.warnings, ...warnings],
     summary: issues.length === 0 ? check.summary : undefined,
@@ -97,6 +106,7 @@ async function checkOnline(client: ControlClient, content: Buffer, file: string)
   return {
     issues,
     warnings: found.warnings.map(issueOf),
+    omittedWarnings: found.omittedWarnings,
     summary: issues.length > 0 ? undefined : { allowRules, denyRules, roles },
   };
 }

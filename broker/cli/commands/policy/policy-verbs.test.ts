@@ -283,6 +283,13 @@ describe('policy versions', () => {
     },
   );
 
+  it('history says how many lines of a change did not fit its audit entry', async () => {
+    shell.answers('ListPolicies', { activations: [{ policyHash: HASH, omittedDifferences: 7 }] });
+    expect((await shell.run(['policy', 'history'])).out).toContain(
+      'not included: lines of large changes (7)',
+    );
+  });
+
   it('`policy show` outputs the stored policy file byte for byte', async () => {
     const content = Buffer.from(`# caf\u00e9\r\n${POLICY}`);
     shell.answers('GetPolicy', { policyHash: HASH, content, inForce: false });

@@ -3,7 +3,7 @@
 import { isUtf8 } from 'node:buffer';
 import type { Command } from 'commander';
 import type { ControlClient } from '../../../client/control-client.ts';
-import { lastmileLine } from '../../../common/command-hint.ts';
+import { commandName, lastmileLine } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { decodeText } from '../../../common/text/decode.ts';
 import type { PolicyActivation__Output } from '../../../proto/gen/lastmile/v1/PolicyActivation.ts';
@@ -52,7 +52,14 @@ function addHistory(policy: Command, context: CliContext): void {
     run: (client, { flags: { limit } }) => client.admin('ListPolicies', { limit }),
     text: ({ activations }) => activations.map(activationText),
     json: ({ policyHash, activations }) => ({ policyHash, activations }),
-    omissions: ({ activations }, { flags }) => olderActivations(activations, flags.limit),
+    omissions: ({ activations }, { flags }) => [
+      ...olderActivations(activations, flags.limit),
+      {
+        what: 'lines of large changes',
+        count: activations.reduce((sum, one) => sum + one.omittedDifferences, 0),
+        advice: `${commandName('policy diff')} compares two versions in full`,
+      },
+    ],
   });
 }
 

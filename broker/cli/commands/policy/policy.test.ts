@@ -32,6 +32,57 @@ rules:
     expect(wrong.err).toContain('error: policy.yaml is invalid: 1 error\n');
   });
 
+  it('check groups warnings by cause on a terminal, and lists each with --details or in a pipe', async () => {
+    writeFileSync(shell.path('policy.yaml'), RIGHT);
+    const at = (line, field, message) => ({
+      file: 'policy.yaml',
+      line,
+      column: 5,
+      path: `rules[${line}].${field}`,
+      message,
+    });
+    const unknown = Array.from({ length: 50 }, (_, i) =>
+      at(i + 1, 'workloads', `the rule \`r${i}\` matches no known workload`),
+    );
+    const bypass = at(70, 'quorum', 'the rule `a` bypasses the quorum of the rule `b`');
+    shell.answers('CheckPolicy', {
+      warnings: [...unknown, bypass],
+      omittedWarnings: 3,
+      allowRules: 53,
+      roles: 1,
+    });
+    const argv = ['policy', 'check', '--online', 'policy.yaml'];
+    expect(await shell.run(argv, { isTTY: true })).toMatchObject({
+      code: 0,
+      err: '',
+      out: `Conclusion: policy.yaml is valid, with 54 warnings.
+            It has 53 allow rules, no deny rules and 1 role.
+
+Review these warnings before you activate it
+  - Line 70: the rule \`a\` bypasses the quorum of the rule \`b\`
+  - 50 like this, at lines 1, 2, 3, 4, 5 and 45 more: the rule \`r0\` matches no known workload
+
+--details adds every finding, with its line and column.
+not included: further warnings (3); correct these, and check again
+`,
+    });
+    const piped = await shell.run(argv);
+    expect(piped.err.match(/^warning: policy.yaml:\d+:5: /gm)).toHaveLength(51);
+    expect(await shell.run([...argv, '--details'], { isTTY: true })).toEqual(piped);
+  });
+
+  it('check fits many errors on a screen, and offers `1h` for `per: hour`', async () => {
+    const rule = (per, i) =>
+      `  - { id: r${i}, workloads: ["spiffe://a/b"], keys: [k], operations: [sign], limits: [{ max: 1, per: ${per}, by: key }] }\n`;
+    const periods = ['hour', 'hour', ...Array.from({ length: 60 }, (_, i) => `${i}w`)];
+    writeFileSync(shell.path('policy.yaml'), RIGHT + periods.map(rule).join(''));
+    const { code, out } = await shell.run(['policy', 'check', 'policy.yaml'], { isTTY: true });
+    expect(code).toBe(1);
+    expect(out).toContain('2 like this, at lines 7, 8: `hour` is not a valid period for a limit: write `1h`');
+    expect(out).toContain('not included: any further errors');
+    expect(out).toMatch(/^(.{0,100}\n){1,38}$/);
+  });
+
   it('explain evaluates a policy file without a broker', async () => {
     writeFileSync(shell.path('policy.yaml'), RIGHT);
     const argv = [

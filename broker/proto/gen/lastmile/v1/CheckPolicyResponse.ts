@@ -8,6 +8,7 @@ export interface CheckPolicyResponse {
   'allowRules'?: (number);
   'denyRules'?: (number);
   'roles'?: (number);
+  'omittedWarnings'?: (number);
 }
 
 export interface CheckPolicyResponse__Output {
@@ -16,4 +17,5 @@ export interface CheckPolicyResponse__Output {
   'allowRules': (number);
   'denyRules': (number);
   'roles': (number);
+  'omittedWarnings': (number);
 }

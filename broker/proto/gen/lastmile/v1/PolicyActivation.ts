@@ -12,6 +12,7 @@ export interface PolicyActivation {
   'differences'?: (string)[];
   'isKept'?: (boolean);
   'way'?: (string);
+  'omittedDifferences'?: (number);
 }
 
 export interface PolicyActivation__Output {
@@ -24,4 +25,5 @@ export interface PolicyActivation__Output {
   'differences': (string)[];
   'isKept': (boolean);
   'way': (string);
+  'omittedDifferences': (number);
 }
