@@ -22,7 +22,7 @@ const put = (name: string, text: string) => writeFileSync(join(cwd, name), text)
 const ca = await createCa('Lastmile bootstrap CA', 'example.org', Date.now() - 200 * DAY);
 const other = await SvidIssuer.create();
 
-let certificates: { due: object[] } | null;
+let certificates: { due: object[]; omitted?: number } | null;
 let freezes: object[];
 let isPolicyReadable: boolean;
 
@@ -134,4 +134,9 @@ it.each(['client', 'renewal'])('says when the list of due %s certificates is at 
   expect(JSON.parse((await run()).out).omissions).toMatchObject([
     { what: `any due ${kind} certificates after the first 1000` },
   ]);
+});
+
+it('counts the due certificates that the broker left out', async () => {
+  certificates = { due: [SEEN], omitted: 7 };
+  expect(JSON.parse((await run()).out).omissions).toMatchObject([{ count: 7 }]);
 });
