@@ -226,6 +226,7 @@ describe('help', async () => {
       'audit origins',
       'audit reindex',
       'audit access-review',
+      'audit grants',
       'audit relint',
       'audit verifier-key',
       'audit attest-broker',

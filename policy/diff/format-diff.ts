@@ -4,6 +4,7 @@ import { changedValueLines } from './changed-values.ts';
 import type { PolicyDiff } from './diff.ts';
 import { type AccessChange, foundChanges } from './diff-access.ts';
 import type { FieldChange, PartChange } from './diff-parts.ts';
+import { peopleFirst } from './logged-lines.ts';
 import { quorumLines } from './quorum-lines.ts';
 
 export const INCOMPLETE =
@@ -21,7 +22,7 @@ type Fingerprint = (publicKey: string) => string;
 export function diffLines(diff: PolicyDiff, fingerprint?: Fingerprint): string[] {
   const { parts, otherGains = [], voids = [] } = diff;
   const access = foundChanges(diff);
-  const edits = parts.flatMap((part) => partLines(part, fingerprint));
+  const edits = peopleFirst(parts.flatMap((part) => partLines(part, fingerprint)));
   const warnings = voids.length > 0 ? [`warning: ${voidWarning(voids)}`] : [];
   if (!diff.isCut && access.length === 0 && otherGains.length === 0)
     return [...edits, noGainLine(parts), ...warnings];

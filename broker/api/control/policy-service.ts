@@ -5,6 +5,7 @@ import { buildExplainQuery, ExplainQueryError } from '../../../policy/decide/exp
 import type { PolicySet } from '../../../policy/decision.ts';
 import { type GainsByReader, NO_GAINS, type PolicyGains, UNKNOWN_GAINS } from '../../../policy/diff/gains.ts';
 import type { PolicyCheck } from '../../../policy/load/check.ts';
+import { EDIT_ENTRY } from '../../audit/entry/policy-author.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { ActivatePolicyRequest__Output } from '../../proto/gen/lastmile/v1/ActivatePolicyRequest.ts';
 import type { BrokerFiles } from '../../proto/gen/lastmile/v1/BrokerFiles.ts';
@@ -13,7 +14,15 @@ import type { Encodable, ResponseOf } from '../../proto/message-types.ts';
 import type { StagePlan } from '../../state/tables/activation-rows.ts';
 import type { KeyUse } from '../workload/key-use.ts';
 import type { OperatorClock } from './clock-service.ts';
-import type { OperatorMethods } from './operator-methods.ts';
+import { type OperatorMethods, operatorOf, type Permission } from './operator-methods.ts';
+
+/** A PolicyEdit message (admin.proto), and its sender. */
+export interface PolicyEdit {
+  readonly by: string;
+  readonly before: string;
+  readonly after: string;
+  readonly withdrawn: boolean;
+}
 
 export interface PolicyVersions {
   readonly current: Pick<PolicySet, 'hash'>;
@@ -26,6 +35,8 @@ export interface PolicyVersions {
   check(content: Uint8Array, file: string): Promise<PolicyCheck>;
   /** Reloads the policy file. @throws Failure listing the file's errors */
   reload(): Promise<{ readonly hash: string }>;
+  /** Returns why the edit was not recorded, or undefined. `audit` writes its entry, and returns the leaf index. */
+  announce(edit: PolicyEdit, audit: () => Promise<number>): Promise<string | undefined>;
   /** Returns a stored policy, or undefined if there is none. An empty hash selects the active policy. */
   read(hash: string): Promise<Uint8Array | undefined>;
   /** Newest first. */
@@ -113,7 +124,7 @@ function firstGains({ lines, isIncomplete }: PolicyGains): PolicyGains {
 }
 
 export function servePolicies(
-  { serve, change, position }: OperatorMethods,
+  { serve, change, auditRead, position }: OperatorMethods,
   policies: () => PolicyVersions,
   {
     keyUse,
@@ -156,7 +167,18 @@ export function servePolicies(
     };
   });
 
-  serve('Admin', 'GetPolicy', async ({ policyHash }) => {
+  function announce({ before, after, withdrawn }: Omit<PolicyEdit, 'by'>, permission: Permission) {
+    requireHash(before);
+    requireHash(after);
+    const detail = { before, after, ...(withdrawn && { withdrawn }) };
+    return policies().announce({ before, after, withdrawn, by: operatorOf(permission) }, () =>
+      auditRead({ ...permission, method: EDIT_ENTRY.operation }, detail),
+    );
+  }
+
+  serve('Admin', 'GetPolicy', async ({ policyHash, edit }, permission) => {
+    // This is the only method that every editing command needs, so existing roles can announce their edits.
+    if (edit) return { editRefusal: await announce(edit, permission) };
     if (policyHash !== '') requireHash(policyHash);
     const active = policies().current.hash;
     const wanted = policyHash === '' ? active : policyHash;
@@ -281,7 +303,7 @@ function sha256Name(bytes: Uint8Array): string {
   return `sha256:${createHash('sha256').update(bytes).digest('hex')}`;
 }
 
-function requireHash(hash: string): void {
+export function requireHash(hash: string): void {
   if (!HASH.test(hash))
     throw new Failure('REQUEST_INVALID', 'a policy hash must be `sha256:` followed by 64 hex digits');
 }

@@ -1,5 +1,6 @@
 /** Builds the sections, tables and citations that all reports share. */
 
+import { authorshipOf, authorText } from '../../audit/entry/policy-author.ts';
 import { commandName } from '../../common/command-hint.ts';
 import { code, notice, paragraph } from '../document/builders.ts';
 import type { Block, Inline, Section } from '../document/document.ts';
@@ -16,7 +17,12 @@ export function when({ time, leaf, origin }: Partial<Cited> & { readonly time: s
   return [formatTime(time, 'second'), leaf === undefined ? '' : [' ', cited({ origin, leaf })]];
 }
 
-export function actor({ by, byBroker, operation }: Change): Inline {
+export function actor({ by, byBroker, kind, operation, detail, proposedBy }: Change): Inline {
+  if (kind === 'policy' && operation === 'activate') {
+    const author = by === 'lastmile' ? authorText(authorshipOf(detail)) : code(by);
+    return proposedBy ? [author, ', proposed by ', code(proposedBy)] : author;
+  }
+  if (kind === 'software-generation') return 'an unknown author of the files';
   if (/^log\.(restore|accept)$/.test(operation)) return "an operator on the broker's host";
   return by === 'lastmile' ? 'the broker, automatically' : [byBroker ? 'the broker, for ' : '', code(by)];
 }

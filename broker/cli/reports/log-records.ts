@@ -1,6 +1,7 @@
 /** Reads the changes, findings and counts that reports list, and says what could not be read. */
 
 import type { Entry } from '../../audit/entry/entry-format.ts';
+import { EDIT_ENTRY } from '../../audit/entry/policy-author.ts';
 import { deniedGap, type Gap } from '../../audit/history/verdict.ts';
 import type { Dimension } from '../../audit/query/dimensions.ts';
 import type { Filter } from '../../audit/query/filter.ts';
@@ -20,8 +21,9 @@ const CHANGES: Filter = {
     { kind: ['method', 'freeze', 'unfreeze', 'token', 'policy', 'log'], decision: 'allow' },
     { kind: 'approval', operation: ['Approvals.Reject', 'Approvals.AcceptState'], reason: '' },
   ],
-  not: { operation: [...READS, 'reconcile', 'log.heads', 'log.key-status'] },
+  not: { operation: [...READS, EDIT_ENTRY.operation, 'reconcile', 'log.heads', 'log.key-status'] },
 };
+const PROPOSALS: Filter = { kind: 'method', operation: 'Admin.ProposePolicy', performed: 'yes' };
 
 export const ROTATION_START: RegExp = /^Admin\.(RotateKey|StartRotationPlan)$/;
 
@@ -33,7 +35,7 @@ export type Finding = Awaited<ReturnType<typeof findingsOf>>[number];
 export type Detail = Record<string, unknown> &
   Partial<Record<'what' | 'whom' | 'name' | 'custody' | 'approver' | 'finding' | 'since' | 'until', string>> &
   Partial<Record<'version' | 'count' | 'part', number>> &
-  Partial<{ settings: { version: number; state: string }; approval: { votes?: number[] } }>;
+  Partial<{ settings: { version: number; state: string }; approval: { id?: string; votes?: number[] } }>;
 
 const textOf = (value: unknown): string => (typeof value === 'string' ? value : '');
 export const listOf = (value: unknown): unknown[] => (Array.isArray(value) ? value : []);
@@ -70,6 +72,7 @@ export const byTime = (a: { time: string }, b: { time: string }): number => a.ti
 export async function changesOf(logs: Logs, filter: Filter = {}, among: Filter = CHANGES) {
   const entries = await entriesOf(logs, { allOf: [among, filter] });
   const outcomes = new Map(entries.map((one) => [`${one.origin} ${one.detail['begun']}`, one]));
+  const proposals = entries.some(({ detail }) => detail['way']) ? await entriesOf(logs, PROPOSALS) : [];
   // A restore copies the active freezes into the new log, with `since`.
   const isCopy = ({ kind, time, detail: { since, whom, why } }: (typeof entries)[number]) =>
     kind === 'freeze' &&
@@ -95,11 +98,22 @@ export async function changesOf(logs: Logs, filter: Filter = {}, among: Filter =
       /** The caller, or the operator for whom the broker acted. */
       by: (subject === 'lastmile' && textOf(detail['by'])) || subject,
       byBroker: subject === 'lastmile',
+      proposedBy: proposerOf(proposals, detail, entry.time),
       reason: textOf(detail['why']),
       outcome: outcomeOf(entry, operation, detail),
       error: entry.reason,
       detail,
     }));
+}
+
+/** In a cluster without `governance`, an operator can activate another's proposal. Returns who proposed it first. */
+function proposerOf(proposals: Awaited<ReturnType<typeof entriesOf>>, activation: Detail, time: string) {
+  const { before, after, by, way, approvalId } = activation;
+  if (way === undefined || way === 'went-back' || approvalId !== undefined) return undefined;
+  const proposers = proposals
+    .filter((one) => one.policy === before && one.detail['policy'] === after && one.time <= time)
+    .map(({ subject }) => subject);
+  return proposers.includes(textOf(by)) ? undefined : proposers[0];
 }
 
 function outcomeOf({ performed, reason }: Partial<Entry>, operation: string, { dryRun, revocation }: Detail) {

@@ -1,5 +1,6 @@
 /** Lays out the periodic report on one page. */
 
+import { isAboutPeople, peopleFirst } from '../../../policy/diff/logged-lines.ts';
 import { messagesOf } from '../../audit/history/verdict.ts';
 import { code, notice, paragraph } from '../document/builders.ts';
 import type { Document, Stat, Timeline } from '../document/document.ts';
@@ -95,7 +96,7 @@ export function periodicDocument(
       Key: ({ key }) => code(key),
       Problem: ({ why }) => why,
     }),
-    'Access changes': table(report.accessChanges.toReversed(), {
+    'Access changes': table(byImportance(report.accessChanges), {
       When: when,
       Change: describeChange,
       Details: changeText,
@@ -117,9 +118,21 @@ function comparison(now: number, before: number): string {
   return `${now > before ? 'up' : 'down'}${percent} from ${formatCount(before)}`;
 }
 
+function differencesOf({ detail }: Change): string[] {
+  return peopleFirst(listOf(detail['differences']).map(String));
+}
+
+/** Changes to approvers and roles come first, and then the newest. */
+export function byImportance(changes: readonly Change[]): Change[] {
+  const { people = [], others = [] } = Object.groupBy(changes.toReversed(), (change) =>
+    differencesOf(change).some(isAboutPeople) ? 'people' : 'others',
+  );
+  return [...people, ...others];
+}
+
 export function changeText(change: Change): string {
   // Indented lines are the fields of the item above them.
-  const differences = listOf(change.detail['differences']).filter((line) => !String(line).startsWith(' '));
+  const differences = differencesOf(change).filter((line) => !line.startsWith(' '));
   const isCut = differences.length > 3 || change.detail['furtherDifferences'];
   return [...differences.slice(0, 3), ...(isCut ? ['and more'] : [])].join('; ') || change.reason;
 }

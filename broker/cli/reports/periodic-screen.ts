@@ -11,7 +11,7 @@ import { type Screen, someOf, tally } from '../shared/screen.ts';
 import { actor, detectorWarnings } from './blocks.ts';
 import { describeChange } from './log-records.ts';
 import type { PeriodicReport } from './periodic.ts';
-import { changeText, totalsOf } from './periodic-document.ts';
+import { byImportance, changeText, totalsOf } from './periodic-document.ts';
 
 export function periodicScreen(report: PeriodicReport): Screen {
   const [worstNews = report.headline.text, ...otherNews] = report.news;
@@ -52,7 +52,7 @@ export function periodicScreen(report: PeriodicReport): Screen {
     lists: [
       { title: 'What to do', items: [...stepsOf(report)], least: 2 },
       { title: 'Also note', items: isQuiet ? [] : [...otherNews, ...caveats], least: 3 },
-      { title: 'Access changes, newest first', items: changes.toReversed().map(changeLine) },
+      { title: 'Access changes', items: byImportance(changes).map(changeLine) },
     ],
     summary: [
       ['Period', formatPeriod(report)],

@@ -23,6 +23,7 @@ const ACTIVITIES: Readonly<Record<string, string>> = {
   init: 'Setting up',
   restore: 'Restoring the backup',
   'tokens move': 'Rotating keys',
+  'audit grants': 'Reading policy changes',
   'audit access-review': 'Reviewing access',
   'policy blast-radius': 'Reviewing access',
   'audit bundle': 'Building the bundle',

@@ -1,10 +1,12 @@
 /** Writes and reads the audit entries for policy activations. */
 
 import type { PolicySet } from '../../../policy/decision.ts';
+import { peopleFirst } from '../../../policy/diff/logged-lines.ts';
 import type { Clearance } from '../../approvals/governed-change.ts';
 import { canonicalize } from '../../audit/entry/canonical.ts';
 import type { Appended, AuditError, EntryDraft, EntryValue } from '../../audit/entry/entry.ts';
 import { BOUNDS } from '../../audit/entry/entry-format.ts';
+import { type Authorship, authorshipOf } from '../../audit/entry/policy-author.ts';
 import { StateError } from '../../state/sqlite/database.ts';
 import { acceptLogStep, RESTORE_OR_ACCEPT_LOG, StartRefusal } from '../../state/start-refusal.ts';
 import type { KnownPolicies, KnownPolicy } from '../../state/tables/policy-rows.ts';
@@ -23,6 +25,7 @@ export interface ActivationReader {
     readonly kind: string;
     readonly operation: string;
     readonly decision: string;
+    readonly from?: number;
     readonly limit: number;
   }): Promise<readonly LoggedActivation[]>;
   /** Reads every durable entry from `fromLeaf` onwards, without using the index. */
@@ -36,18 +39,17 @@ interface LoggedActivation {
   readonly leafIndex: number;
   readonly entry: {
     readonly time: string;
+    readonly subject: string;
     readonly detail?: { readonly [name: string]: EntryValue | undefined } | undefined;
   };
 }
 
-interface PolicyActivation {
+interface PolicyActivation extends Authorship {
   readonly policyHash: string;
   /** Hash of the replaced policy, or empty for the first activation. */
   readonly before: string;
   /** RFC 3339. */
   readonly at: string;
-  /** SPIFFE ID of the operator who activated it by hash, or empty if a file change activated it. */
-  readonly by: string;
   readonly rules: number;
   readonly leafIndex: number;
   readonly differences: readonly string[];
@@ -71,7 +73,15 @@ export interface ActivationNote {
   readonly cluster?: Readonly<Record<string, string>>;
 }
 
-const ACTIVATION = { kind: 'policy', operation: 'activate', decision: 'allow' } as const;
+/** What the entry for a changed file says about the announced edits. */
+export interface EditNote extends Partial<Authorship> {
+  /** The entries that announced its edits. */
+  readonly edits?: readonly number[];
+  /** The entries that announced further edits of this policy, which are not active yet. */
+  readonly openEdits?: readonly number[];
+}
+
+export const ACTIVATION = { kind: 'policy', operation: 'activate', decision: 'allow' } as const;
 const MAX_DIFFERENCES = 100;
 /** Size limit for the differences as JSON, and the space reserved for `furtherDifferences`. */
 const MAX_DIFFERENCES_BYTES = 4096;
@@ -84,12 +94,14 @@ export function activationEntry(
     readonly before: string;
     readonly policy: PolicySet;
   },
+  edited: EditNote = {},
 ): EntryDraft {
   const { before, policy, differences, furtherDifferences = 0, by, approval, cluster } = activation;
   const detail = {
     before,
     after: policy.hash,
     rules: policy.ruleCount,
+    ...edited,
     ...(by === '' ? {} : { by }),
     ...(policy.governance === undefined ? {} : { governed: true }),
     ...(approval === undefined ? {} : { approval: approval.record }),
@@ -124,11 +136,11 @@ export async function listActivations(
     policyHash: text(detail.after),
     before: text(detail.before),
     at: time,
-    by: text(detail.by),
+    ...authorshipOf(detail),
     rules: typeof detail.rules === 'number' ? detail.rules : 0,
     leafIndex,
-    differences: Array.isArray(detail.differences) ? detail.differences.map(text) : [],
     omittedDifferences: Number(detail.furtherDifferences ?? 0),
+    differences: Array.isArray(detail.differences) ? peopleFirst(detail.differences.map(text)) : [],
     isGoverned: detail.governed === true,
     ...(typeof detail.way === 'string' ? { way: detail.way } : {}),
     isKept: hashes.has(text(detail.after)),

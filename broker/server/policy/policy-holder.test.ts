@@ -7,6 +7,7 @@ import { expectAlarm, expectRemedy } from '../../../test/fakes/alarms.ts';
 import { FakePolicyLog } from '../../../test/fakes/fake-policy-log.ts';
 import { ALICE, hashOf, UNGOVERNED } from '../../../test/fakes/governance-fixture.ts';
 import { AuditError } from '../../audit/entry/entry.ts';
+import { EDIT_ENTRY } from '../../audit/entry/policy-author.ts';
 import { StateStore } from '../../state/sqlite/database.ts';
 import { asPort } from '../../state/sqlite/port.ts';
 import { PolicyRows } from '../../state/tables/policy-rows.ts';
@@ -68,6 +69,91 @@ afterEach(async () => {
   holder?.close();
   holder = undefined;
   await rm(directory, { recursive: true });
+});
+
+describe('the author of a changed file', () => {
+  const BOB = 'spiffe://example.org/human/bob';
+  const THREE = policy('verify');
+  const UNKNOWN = { by: '', editors: [] };
+
+  function announce(by: string, from: string, to: string, withdrawn = false) {
+    const detail = { before: hashOf(from), after: hashOf(to), withdrawn };
+    const audit = async () => (await log.append({ ...EDIT_ENTRY, subject: by, detail })).leafIndex;
+    return holder!.announce({ ...detail, by }, audit);
+  }
+
+  beforeEach(() => open());
+
+  describe.each([
+    ['a reload', () => holder!.reload()],
+    ['a restart', () => open()],
+  ])('after %s', (_name, load) => {
+    async function deploy(text: string) {
+      await writeFile(file, text);
+      await load();
+      return (await holder!.activations(1))[0];
+    }
+
+    it('is who announced it, for one activation only', async () => {
+      await announce(BOB, ONE, TWO);
+      expect(await deploy(TWO)).toMatchObject({ by: BOB });
+      expect(await deploy(ONE)).toMatchObject(UNKNOWN);
+      expect(await deploy(TWO)).toMatchObject(UNKNOWN);
+    });
+
+    it('is not who announced another file, or a file that was already written', async () => {
+      await announce(BOB, ONE, THREE);
+      await writeFile(file, TWO);
+      expect(await announce(ALICE, ONE, TWO)).toContain('already has');
+      expect(await deploy(TWO)).toMatchObject(UNKNOWN);
+      expect(await deploy(THREE)).toMatchObject(UNKNOWN);
+    });
+
+    it('is not a mere reader who announces an earlier policy', async () => {
+      await deploy(TWO);
+      expect(await announce(BOB, TWO, ONE)).toContain('earlier policy');
+      await announce(ALICE, TWO, ONE);
+      expect(await deploy(ONE)).toMatchObject({ by: ALICE });
+    });
+
+    it('is contested if two callers announce the same file', async () => {
+      await announce(ALICE, ONE, TWO);
+      await announce(BOB, ONE, TWO);
+      expect(await deploy(TWO)).toMatchObject({ by: '', editors: [ALICE, BOB], attribution: 'contested' });
+    });
+
+    it('stays when another caller withdraws', async () => {
+      await announce(BOB, ONE, TWO);
+      await announce(ALICE, ONE, TWO);
+      await announce(BOB, ONE, TWO, true);
+      expect(await deploy(TWO)).toMatchObject({ by: ALICE });
+    });
+
+    it('stays during a flood of announcements', async () => {
+      await announce(ALICE, ONE, TWO);
+      for (let i = 0; i < 1000; i++) await announce(BOB, ONE, THREE, true);
+      expect(await deploy(TWO)).toMatchObject({ by: ALICE });
+    });
+
+    it('is everyone whose edits are deployed together', async () => {
+      await announce(ALICE, ONE, TWO);
+      await announce(BOB, TWO, THREE);
+      expect(await deploy(THREE)).toMatchObject({ by: '', editors: [ALICE, BOB], attribution: '' });
+    });
+
+    it('is known for an edit that was made while the one before was being deployed', async () => {
+      await announce(ALICE, ONE, TWO);
+      await announce(BOB, TWO, THREE);
+      expect(await deploy(TWO)).toMatchObject({ by: ALICE });
+      expect(await deploy(THREE)).toMatchObject({ by: BOB });
+    });
+
+    it('is partly unknown after an edit by hand, which nobody can claim later', async () => {
+      await announce(ALICE, TWO, THREE);
+      await announce(BOB, ONE, TWO);
+      expect(await deploy(THREE)).toMatchObject({ by: '', editors: [ALICE], attribution: 'partial' });
+    });
+  });
 });
 
 describe('the active policy', () => {

@@ -11,7 +11,7 @@ import type { KnownNames } from '../../../policy/load/lint-rules.ts';
 import { type LoadedPolicy, loadComposed, loadPolicy, MAX_POLICY_BYTES } from '../../../policy/load/load.ts';
 import { formatSourceIssue, PolicyError, type SourceIssue } from '../../../policy/source/source-issue.ts';
 import { composePolicy } from '../../../policy/tenants/compose.ts';
-import type { PolicyProposal } from '../../api/control/policy-service.ts';
+import type { PolicyEdit, PolicyProposal } from '../../api/control/policy-service.ts';
 import { loadPolicyCode } from '../../api/wire/certificate-code.ts';
 import type { ChangeApprovals, Clearance } from '../../approvals/governed-change.ts';
 import { AuditError } from '../../audit/entry/entry.ts';
@@ -33,6 +33,7 @@ import {
   listActivations,
   type PolicyLog,
 } from './activations.ts';
+import { AnnouncedEdits } from './announced-edits.ts';
 import {
   type PolicyHistoryStore,
   policyHash,
@@ -116,6 +117,7 @@ export class PolicyHolder {
   #policy: PolicySet;
   /** The last activation in the audit log. It differs from `#policy` if writing the file failed afterwards. */
   #recorded: KnownPolicy | undefined;
+  #edits = new AnnouncedEdits();
   #seenHash: string;
   #voided: { readonly hash: string; readonly warning: string | undefined } | undefined;
   #compared: { readonly hash: string; readonly gains: GainsByReader } | undefined;
@@ -169,6 +171,7 @@ export class PolicyHolder {
     await history.keep(bytes);
     const holder = new PolicyHolder(options, policy);
     holder.#recorded = last;
+    holder.#edits = await AnnouncedEdits.read(options.audit.reader);
     holder.#superseded = last?.hash;
     holder.#tolerated = loaded.tolerated;
     if (governed !== undefined) await holder.#checkFile();
@@ -349,6 +352,29 @@ export class PolicyHolder {
       throw new FileRefusal('policy-file-needs-approval', GOVERNED_FILE_MESSAGE);
     }
     return this.#replaceBy({ bytes, by: '' });
+  }
+
+  /** Records who is about to edit the file. Returns why it did not, or undefined. */
+  announce(edit: PolicyEdit, audit: () => Promise<number>): Promise<string | undefined> {
+    return this.#changes.enqueue(async () => {
+      const refusal = await this.#checkEdit(edit);
+      if (refusal === undefined) this.#edits.add({ ...edit, leaf: await audit() });
+      return refusal;
+    });
+  }
+
+  /** A claim is credible if it names a file that nobody else has seen yet. */
+  async #checkEdit({ by, after, withdrawn }: PolicyEdit): Promise<string | undefined> {
+    if (this.#edits.isFull) return 'too many edits were announced since the last activation';
+    if (withdrawn) return undefined;
+    const inFile = await readPolicyFile(this.#options.file).then(policyHash, () => '');
+    if (after === inFile) return "the broker's policy file already has this content";
+    if ((await this.#options.history.read(after)) === undefined) return undefined;
+    // Any reader knows the earlier policies, and could otherwise claim the next rollback.
+    const mayActivate = ['Admin.ReloadPolicy', 'Admin.ActivatePolicy'].some(
+      (method) => this.#policy.decideMethod({ spiffeId: by, method }).effect !== 'deny',
+    );
+    return mayActivate ? undefined : 'it restores an earlier policy, and your role cannot activate policies';
   }
 
   /** A failure leaves the hold on, which is safe, until the next reload or start. */
@@ -681,10 +707,13 @@ export class PolicyHolder {
   async #record(activation: Parameters<typeof activationEntry>[0], recheck?: () => void): Promise<void> {
     const { audit, store, log } = this.#options;
     const next = { hash: activation.policy.hash, isGoverned: activation.policy.governance !== undefined };
+    const isFromFile = activation.by === '' && activation.cluster === undefined;
+    const edited = isFromFile ? this.#edits.noteFor(activation.before, next.hash) : {};
     await store.begin(this.#recorded, next);
     // The caller or the approval may have lapsed during the state write. Recheck them in the same tick as the append.
     recheck?.();
-    await audit.append(activationEntry(activation));
+    await audit.append(activationEntry(activation, edited));
+    this.#edits.close(edited);
     this.#recorded = next;
     try {
       await store.settle(next);

@@ -12,7 +12,7 @@ import { canPerform } from '../../../keyuse/key-checks.ts';
 import type { Freezes } from '../../../state/freezes.ts';
 import type { OperatorClock } from '../clock-service.ts';
 import type { OperatorMethods } from '../operator-methods.ts';
-import type { PolicyVersions } from '../policy-service.ts';
+import { type PolicyVersions, requireHash } from '../policy-service.ts';
 
 export interface ReviewServices {
   readonly catalog: KeyCatalog;
@@ -28,13 +28,18 @@ export interface ReviewServices {
 const MAX_SUMMARY_BYTES = 16_384;
 
 export function serveReviews({ serve, auditRead }: OperatorMethods, services: ReviewServices): void {
-  serve('Audit', 'GetAccess', async (_request, permission) => {
+  serve('Audit', 'GetAccess', async ({ policyHash }, permission) => {
     if (permission.decision.scope !== undefined) {
       throw new Failure(
         'POLICY_DENIED',
         'your role has a scope: reading the whole policy and all keys needs an unscoped role',
         { because: 'role-scoped' },
       );
+    }
+    if (policyHash !== '') {
+      requireHash(policyHash);
+      await auditRead(permission, { policy: policyHash });
+      return { policy: await services.policies().read(policyHash) };
     }
     await auditRead(permission, {});
     const policy = await services.policies().read('');

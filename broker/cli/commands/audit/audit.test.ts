@@ -13,7 +13,7 @@ it('lists every audit command under a heading', async () => {
     ['Read entries', ['query', 'find', 'tail', 'show', 'evidence', 'mine']],
     [
       'Investigate and review',
-      ['impact', 'report', 'posture', 'access-review', 'relint', 'reconcile', 'acknowledge'],
+      ['impact', 'report', 'posture', 'access-review', 'grants', 'relint', 'reconcile', 'acknowledge'],
     ],
     [
       'Export and verify',

@@ -24,6 +24,7 @@ import type { CliContext } from '../../shared/context.ts';
 import { writeFiles } from '../../shared/write-files.ts';
 import type { BrokerInput } from '../../site/broker-inputs.ts';
 import { addToConfigMap, applyCommand, restartCommand } from '../../site/overlay.ts';
+import { asAuthor } from '../../site/policy-edit.ts';
 import { blockedBy } from '../../site/remaining-steps.ts';
 import { isStoredPolicy, locateSite, mustPropose, platformDocument, type Site } from '../../site/site.ts';
 import { proposeInCluster } from './proposal.ts';
@@ -45,6 +46,7 @@ type Rule = CallerTerms & {
 };
 
 export interface Instance extends Site {
+  readonly context: CliContext;
   readonly client: ControlClient;
   readonly activePolicy: Buffer;
   /** The policy to edit: the active one, or a draft of it that still has to reach the broker. */
@@ -100,6 +102,7 @@ export async function openInstance(
   const rules = (platform.rules ?? []) as Rule[];
   return {
     ...site,
+    context,
     client,
     activePolicy,
     policy,
@@ -153,9 +156,10 @@ async function policyToEdit(
 async function writeDraft(instance: Instance, content: Buffer): Promise<undefined> {
   const { config, overlay, policy, activePolicy, policyFile, steps } = instance;
   if (!content.equals(policy)) {
-    if (overlay) await replaceUnchanged(policyFile, policy, content);
-    else if (existsSync(policyFile)) await replaceUnchanged(policyFile, policy, content);
-    else await writeFiles([[policyFile, content.toString()]]);
+    await asAuthor(instance, { before: policy, after: content }, async () => {
+      if (overlay || existsSync(policyFile)) await replaceUnchanged(policyFile, policy, content);
+      else await writeFiles([[policyFile, content.toString()]]);
+    });
   }
   if (content.equals(activePolicy)) return;
   if (overlay) return void steps.add(applyCommand(overlay));
@@ -227,8 +231,10 @@ async function planActivation(instance: Instance, content: Buffer): Promise<Poli
     });
   return async (): Promise<undefined> => {
     if (content === policy) return;
-    await replaceUnchanged(file, current, content);
-    const reloaded = await client.admin('ReloadPolicy', {}).catch(restoring(file, content, policy));
+    const reloaded = await asAuthor(instance, { before: current, after: content }, async () => {
+      await replaceUnchanged(file, current, content);
+      return client.admin('ReloadPolicy', {}).catch(restoring(file, content, policy));
+    });
     if (reloaded.policyHash !== policyHash(content))
       throw new CliError(EXIT.failed, `${file} was updated, but the broker loaded a different policy`, {
         advice: 'if the broker reads a copy, such as a ConfigMap, deploy the file; then repeat this command',

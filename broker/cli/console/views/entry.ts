@@ -3,6 +3,7 @@
 import { claimSubject } from '../../../../policy/names/claim-name.ts';
 import { describeDigest } from '../../../audit/entry/digests.ts';
 import type { Entry } from '../../../audit/entry/entry-format.ts';
+import { authorshipOf, authorText } from '../../../audit/entry/policy-author.ts';
 import { evidenceOf, type Field, valuesOf } from '../../../audit/query/dimensions.ts';
 import { logsOf } from '../../../audit/query/multi-log.ts';
 import { performedText } from '../../../audit/query/rejections.ts';
@@ -66,8 +67,11 @@ function fieldText(entry: Entry, name: Field): string {
 }
 
 export function entryFields(entry: Entry): Block {
+  const isActivation =
+    entry.kind === 'policy' && entry.operation === 'activate' && entry.decision === 'allow';
   const values: (readonly [string, string])[] = [
     ...Object.entries(LABELS).map(([name, label]) => [label, fieldText(entry, name as Field)] as const),
+    ['Author', isActivation ? authorText(authorshipOf(entry.detail ?? {})) : ''],
     ["Caller's claim", describeContext(entry.callerContext)],
     ['Input SHA-256', describeDigest(entry.input)],
     ['Output SHA-256', describeDigest(entry.output)],

@@ -1,0 +1,31 @@
+/** Defines how the audit log names the author of a policy, and words it alike for every list and report. */
+
+/** A caller announces, or withdraws, an edit of the policy file. */
+export const EDIT_ENTRY = { kind: 'method', operation: 'policy.edit', decision: 'allow' } as const;
+
+/** The members of an activation's `detail` that say who made it. */
+export interface Authorship {
+  /** The one caller who activated the policy by hash, or who announced all of its edits. Otherwise empty. */
+  readonly by: string;
+  /** The callers who announced its edits, unless `by` says it all. */
+  readonly editors: readonly string[];
+  /** `partial` if it also has other edits, `contested` if several callers announced the same edit, or empty. */
+  readonly attribution: string;
+}
+
+export function authorshipOf({ by, editors, attribution }: Readonly<Record<string, unknown>>): Authorship {
+  return {
+    by: typeof by === 'string' ? by : '',
+    editors: Array.isArray(editors) ? editors.map(String) : [],
+    attribution: typeof attribution === 'string' ? attribution : '',
+  };
+}
+
+export function authorText({ by, editors, attribution }: Authorship): string {
+  if (by === 'lastmile') return 'the broker, automatically';
+  if (by !== '') return by;
+  if (editors.length === 0) return 'an unknown author of the policy file';
+  if (attribution === 'contested') return `${editors.join(' or ')} (the same edit was announced twice)`;
+  if (attribution === 'partial') return `${editors.join(', ')} and an unknown author`;
+  return editors.join(' and ');
+}

@@ -1,0 +1,117 @@
+/** Defines `lastmile audit grants`, which says who gave a workload access. */
+
+import { type Command, InvalidArgumentError } from 'commander';
+import type { AccessLine } from '../../../../../policy/diff/logged-lines.ts';
+import { spiffeIdOrUndefined } from '../../../../../policy/rule/scope.ts';
+import { authorText } from '../../../../audit/entry/policy-author.ts';
+import { type Gap, messagesOf } from '../../../../audit/history/verdict.ts';
+import { LastmileError } from '../../../../client/transport/errors.ts';
+import { policyHash } from '../../../../server/policy/history.ts';
+import { formatTime } from '../../../document/format.ts';
+import { timeOrAgo } from '../../../input/time.ts';
+import { requireCompleteListing } from '../../../investigation/query/gap-output.ts';
+import { ALSO, HISTORY, type OpenHistory } from '../../../investigation/query/open-history.ts';
+import { type Grant, grantsOf } from '../../../reports/grants.ts';
+import { commandsOf } from '../../../runner/runner.ts';
+import type { CliContext } from '../../../shared/context.ts';
+import { paragraph } from '../../../shared/layout.ts';
+import { someOf } from '../../../shared/screen.ts';
+
+interface Grants {
+  readonly workload: string;
+  readonly since: string | undefined;
+  readonly changes: readonly Grant[];
+  readonly gaps: readonly Gap[];
+}
+
+/** The number of changes in a summary, and of the lines for each. */
+const BRIEF = 4;
+
+export function addAuditGrants(audit: Command, context: CliContext): void {
+  commandsOf(audit, context)('grants', {
+    summary: 'show who gave a workload access',
+    description:
+      'List the policy changes that gave a workload access to keys or took it away, newest first, with their authors and approvers. Requires a role that can read the whole log. Exit code 5 if a change may be missing.',
+    options: {
+      '--workload <spiffe-id>': { help: "the workload's SPIFFE ID", parse: oneSpiffeId, required: true },
+      '--since <time>': { help: 'ignore earlier changes: RFC 3339, or a time ago', parse: timeOrAgo },
+      ...ALSO,
+    },
+    examples: ['lastmile audit grants --workload spiffe://example.org/ns/payments/sa/api'],
+    connection: HISTORY,
+    async run({ history, brokers }, { flags: { workload, since } }): Promise<Grants> {
+      const { found, gaps } = await history.ask(
+        (_log, logs) => grantsOf(logs, { workload, since }, (hash) => storedPolicy(brokers, hash)),
+        { about: 'all-entries', since },
+      );
+      // A broker's retention keeps every activation.
+      const missing = gaps.filter(({ cause }) => cause !== 'pruned' || brokers.length === 0);
+      return { workload, since, changes: found.changes, gaps: [...missing, ...found.gaps] };
+    },
+    text: (grants) => grantsText(grants, Number.POSITIVE_INFINITY),
+    brief: (grants) => grantsText(grants, BRIEF),
+    verdict: ({ gaps, changes }) => requireCompleteListing(context, gaps, changes.filter(isGain).length),
+  });
+}
+
+function oneSpiffeId(text: string): string {
+  if (spiffeIdOrUndefined(text) !== undefined) return text;
+  throw new InvalidArgumentError('Give one SPIFFE ID, such as spiffe://example.org/workload/orders.');
+}
+
+/** A member stores only the policies that it has enforced. A broker before 0.7.0 always returns the active one. */
+async function storedPolicy(brokers: OpenHistory['brokers'], hash: string): Promise<Uint8Array | undefined> {
+  for (const { client } of brokers) {
+    try {
+      const { policy } = await client.audit('GetAccess', { policyHash: hash });
+      if (policyHash(policy) === hash) return policy;
+    } catch (error) {
+      if (!(error instanceof LastmileError) || error.reason !== 'POLICY_DENIED') throw error;
+    }
+  }
+  return undefined;
+}
+
+function isGain({ access }: Grant): boolean {
+  return access.some(({ change }) => change === 'gains');
+}
+
+function grantsText(grants: Grants, most: number): string {
+  const { workload, changes, gaps } = grants;
+  const older = changes.length - most;
+  return [
+    ...messagesOf(gaps).map((message) => paragraph('INCOMPLETE: ', message)),
+    paragraph('', conclusion(grants), 2),
+    ...changes.slice(0, most).map((grant) => `\n${changeText(grant, workload, most)}`),
+    older > 0 ? `\nand ${older} older; --details lists them\n` : '',
+  ].join('');
+}
+
+function conclusion({ workload, since, changes, gaps }: Grants): string {
+  const period = since === undefined ? '' : ` since ${formatTime(since)}`;
+  const authors = changes.filter(isGain).map(authorText);
+  if (authors.length === 0) {
+    return `No policy change${gaps.length > 0 ? ' that could be read' : ''}${period} gave ${workload} access.`;
+  }
+  const hasLost = changes[0]?.access.some(({ change }) => change === 'loses');
+  const latest = hasLost ? ' The latest change took access away.' : '';
+  return `${workload} was given access${period} by ${someOf(authors)}.${latest}`;
+}
+
+function changeText(grant: Grant, workload: string, most: number): string {
+  const { time, leaf, origin, proposedBy, approvedBy, reason, access } = grant;
+  const entry = origin ? `${leaf} of ${origin}` : leaf;
+  const lineOf = ({ workloads, change, what }: AccessLine): string =>
+    workloads === workload ? `${change} ${what}` : `${workloads} ${change} ${what}`;
+  const lines = [
+    ...access.slice(0, most).map(lineOf),
+    access.length > most ? `and ${access.length - most} more; --details lists them` : '',
+    proposedBy ? `proposed by: ${proposedBy}` : '',
+    approvedBy.length > 0 ? `approved by: ${approvedBy.join(', ')}` : '',
+    reason && `reason: ${reason}`,
+  ];
+  return [
+    paragraph('', `${formatTime(time, 'second')}, entry ${entry}, by ${authorText(grant)}`, 4),
+    ...lines.filter(Boolean).map((line) => paragraph('  ', line, 4)),
+  ].join('');
+}

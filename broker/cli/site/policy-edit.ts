@@ -1,0 +1,33 @@
+/** Tells the broker who edits its policy file, so that the activation has an author. */
+
+import type { ControlClient } from '../../client/control-client.ts';
+import { LastmileError } from '../../client/transport/errors.ts';
+import { policyHash } from '../../server/policy/history.ts';
+import type { CliContext } from '../shared/context.ts';
+
+/**
+ * Announces the edit before `write` makes it, because the file watcher may activate it at once. A failed announcement
+ * does not stop the edit, which may be urgent. A broker before 0.7.0 ignores the announcement.
+ */
+export async function asAuthor<T>(
+  { client, context }: { readonly client: ControlClient; readonly context: CliContext },
+  { before, after }: { readonly before: Uint8Array; readonly after: Uint8Array },
+  write: () => Promise<T>,
+): Promise<T> {
+  const edit = { before: policyHash(before), after: policyHash(after) };
+  if (edit.before === edit.after) return write();
+  const { editRefusal } = await client.admin('GetPolicy', { edit }).catch((error: unknown) => {
+    if (!(error instanceof LastmileError)) throw error;
+    return { editRefusal: error.message };
+  });
+  if (editRefusal) context.warn?.(`the audit log may not name you as this change's author: ${editRefusal}`);
+  try {
+    return await write();
+  } catch (error) {
+    // After a timeout the file keeps the edit. Otherwise, somebody else may make the same one.
+    const isKept = error instanceof LastmileError && error.performed !== 'no';
+    if (!isKept)
+      await Promise.allSettled([client.admin('GetPolicy', { edit: { ...edit, withdrawn: true } })]);
+    throw error;
+  }
+}

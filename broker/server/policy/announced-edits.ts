@@ -1,0 +1,106 @@
+/**
+ * Remembers which edits of the policy file callers have announced, so that an activation can name its authors without
+ * waiting. An announcement is only a claim. It counts once, and only for an activation that follows it.
+ */
+
+import type { PolicyEdit } from '../../api/control/policy-service.ts';
+import { EDIT_ENTRY } from '../../audit/entry/policy-author.ts';
+import { ACTIVATION, type ActivationReader, type EditNote } from './activations.ts';
+
+interface Announced extends PolicyEdit {
+  readonly leaf: number;
+}
+
+/** One query at startup must return them all. */
+const MAX_ENTRIES = 1000;
+/** These two keep the note well within an audit entry. */
+const MAX_CITED = 100;
+const MAX_EDITORS_BYTES = 4096;
+
+export class AnnouncedEdits {
+  /** Oldest first. */
+  #open: readonly Announced[] = [];
+  #entries = 0;
+
+  /** Reads the announcements that the last activation left open, and those after it. */
+  static async read(reader: ActivationReader): Promise<AnnouncedEdits> {
+    const edits = new AnnouncedEdits();
+    const [last] = await reader.query({ ...ACTIVATION, limit: 1 });
+    if (last === undefined) return edits;
+    const cited = last.entry.detail?.['openEdits'];
+    const open = Array.isArray(cited) ? cited.map(Number) : [];
+    const from = Math.min(last.leafIndex, ...open);
+    const found = await reader.query({ ...EDIT_ENTRY, from, limit: MAX_ENTRIES });
+    for (const { leafIndex: leaf, entry } of found.toReversed()) {
+      if (leaf < last.leafIndex && !open.includes(leaf)) continue;
+      const { before, after, withdrawn } = entry.detail ?? {};
+      const hashes = { before: String(before), after: String(after) };
+      edits.add({ ...hashes, by: entry.subject, withdrawn: withdrawn === true, leaf });
+    }
+    return edits;
+  }
+
+  /** A flood of announcements must not displace earlier ones. */
+  get isFull(): boolean {
+    return this.#entries >= MAX_ENTRIES;
+  }
+
+  add(edit: Announced): void {
+    this.#entries++;
+    this.#open = edit.withdrawn
+      ? this.#open.filter(({ by, after }) => by !== edit.by || after !== edit.after)
+      : [...this.#open, edit];
+  }
+
+  /** Describes a change of the file from the policy `before` to `after`. */
+  noteFor(before: string, after: string): EditNote {
+    const steps = this.#steps(before, after);
+    const used = steps.flat();
+    const openEdits = this.#continuing(after, steps.at(-1)?.[0]?.leaf ?? -1).slice(0, MAX_CITED);
+    const open = openEdits.length > 0 ? { openEdits } : {};
+    const [first] = used;
+    if (first === undefined) return open;
+    const cited = { ...open, edits: used.slice(-MAX_CITED).map(({ leaf }) => leaf) };
+    const editors = callersOf(used);
+    if (Buffer.byteLength(JSON.stringify(editors)) > MAX_EDITORS_BYTES) return cited;
+    const isContested = steps.some((claims) => callersOf(claims).length > 1);
+    if (isContested) return { ...cited, editors, attribution: 'contested' };
+    if (first.before !== before) return { ...cited, editors, attribution: 'partial' };
+    return editors.length === 1 ? { ...cited, by: first.by } : { ...cited, editors };
+  }
+
+  /** Call it after every activation, so that no announcement names the author of a second one. */
+  close({ openEdits = [] }: EditNote): void {
+    this.#open = this.#open.filter(({ leaf }) => openEdits.includes(leaf));
+    this.#entries = this.#open.length;
+  }
+
+  /** Several commands may edit a file before it is deployed. Returns the claims to each of its versions, oldest first. */
+  #steps(before: string, after: string): Announced[][] {
+    const steps: Announced[][] = [];
+    let next = { before: after, leaf: Number.POSITIVE_INFINITY };
+    while (next.before !== before) {
+      const claims = this.#open.filter((one) => one.after === next.before && one.leaf < next.leaf);
+      if (claims[0] === undefined) break;
+      steps.unshift(claims);
+      next = claims[0];
+    }
+    return steps;
+  }
+
+  /** Returns the entries of the edits that were made to the file while `hash` was being deployed. */
+  #continuing(hash: string, since: number): number[] {
+    const reached = new Set([hash]);
+    const leaves: number[] = [];
+    for (const { before, after, leaf } of this.#open) {
+      if (leaf <= since || !reached.has(before)) continue;
+      reached.add(after);
+      leaves.push(leaf);
+    }
+    return leaves;
+  }
+}
+
+function callersOf(edits: readonly Announced[]): string[] {
+  return [...new Set(edits.map(({ by }) => by))];
+}
