@@ -11,15 +11,17 @@ import { formatYaml, setYamlValue } from '../../../../policy/source/edit.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
 import { commandName, lastmile, lastmileLine } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import type { Answer } from '../../runner/answer.ts';
+import type { Input } from '../../runner/runner.ts';
 import type { CliContext } from '../../shared/context.ts';
-import { fields, json, write } from '../../shared/output.ts';
+import { fields } from '../../shared/output.ts';
 import { gainsField } from '../../shared/policy-gains.ts';
 import { requireDelivered, stepsText } from '../../site/remaining-steps.ts';
 import { createKeyIfAbsent } from '../keys/create-if-absent.ts';
 import { recordInOverlay } from '../policy/overlay-policy.ts';
 import { type Proposal, proposalText } from '../policy/policy-versions.ts';
 import { fileStep, findProfile, planWorkloadFiles, profileIdentity } from './client-files.ts';
-import type { AddFlags } from './flags.ts';
+import { type AddFlags, DRY_RUN_TEXT } from './flags.ts';
 import {
   type CallerTerms,
   changeConfig,
@@ -40,11 +42,9 @@ const DEFAULT_ALGORITHM = { sign: 'ES256', encrypt: 'A256GCM', mac: 'HS256' } as
 const ALLOWABLE = OPERATIONS.filter((name) => PURPOSE_OF[name] && !name.endsWith('certificate'));
 
 export async function addWorkload(
-  context: CliContext,
   client: ControlClient,
-  name: string,
-  flags: AddFlags,
-): Promise<void> {
+  { args: { name }, flags, context, say }: Input<{ name: string }, AddFlags>,
+): Promise<Answer> {
   const { key, dryRun = false } = flags;
   const purpose = checkedPurpose(flags);
   const instance = await openInstance(context, flags.instance, client);
@@ -130,7 +130,7 @@ export async function addWorkload(
     ['rule', [ruleStep, ...formatYaml([rule]).trimEnd().split('\n')]],
     gainsField(change.gains),
   ]);
-  if (!flags.json) await write(context.stdout, plan);
+  await say(plan);
   const result = {
     name,
     spiffeId,
@@ -148,7 +148,7 @@ export async function addWorkload(
   const isOwn = ({ path }: { path: string }): boolean => path.startsWith(`rules[${at[1]}]`);
   for (const warning of change.loaded.warnings.filter((one) => isOwn(one) || one.message.includes(id)))
     context.warn?.(`${warning.path}: ${warning.message}`);
-  if (dryRun) return write(context.stdout, flags.json ? json(result) : '\nDry run: nothing was changed.\n');
+  if (dryRun) return { json: result, text: () => DRY_RUN_TEXT };
 
   await files.create();
   if (newKey) await createKeyIfAbsent(client, newKey);
@@ -166,11 +166,12 @@ export async function addWorkload(
   // The broker needs its new settings before the rule is activated.
   if (instance.steps.size > 0) parts.reverse();
   const text = parts.join('') || done;
-  await write(
-    context.stdout,
-    flags.json ? json({ ...result, proposal, nextSteps: [...steps] }) : `\n${text}`,
-  );
-  if (!mustPropose) requireDelivered(instance, instance.steps);
+  const undelivered = mustPropose ? new Set<string>() : instance.steps;
+  return {
+    json: { ...result, proposal, nextSteps: [...steps] },
+    text: () => `\n${text}`,
+    verdict: () => requireDelivered(instance, undelivered),
+  };
 }
 
 function requireActivatable({ isCluster, platform }: Instance, { atOnce }: AddFlags): void {

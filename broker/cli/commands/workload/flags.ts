@@ -1,29 +1,96 @@
 /** The options of `lastmile workload` and `lastmile client add`. */
 
-import type { Algorithm } from '../../../../hsm-adapters/algorithms.ts';
+import { InvalidArgumentError } from 'commander';
+import { ALGORITHMS } from '../../../../hsm-adapters/algorithms.ts';
 import type { ConnectionFlags } from '../../shared/connection.ts';
-import type { CaFlags } from '../ca/authority/own-ca.ts';
+import type { FlagsOf } from '../../shared/options.ts';
+import { CA_OPTIONS } from '../ca/authority/own-ca.ts';
 
-export interface RemoveFlags extends ConnectionFlags {
-  readonly dryRun?: boolean;
+const IDENTITIES = ['csr', 'spiffeId', 'kubernetes', 'github', 'gitlab'];
+
+const matching =
+  (pattern: RegExp, expected: string) =>
+  (text: string): string => {
+    if (!pattern.test(text)) throw new InvalidArgumentError(`Give ${expected}.`);
+    return text;
+  };
+export const workloadName = matching(
+  /^(?!operator$|auditor$)[a-z0-9][a-z0-9-]{0,39}$/,
+  'a name of 1 to 40 of a-z, 0-9 and dash, other than operator and auditor',
+);
+const numericId = matching(/^[1-9]\d{0,19}$/, 'the numeric ID');
+
+function identity(name: string, help: string, pattern: RegExp, expected: string) {
+  return {
+    help,
+    parse: matching(pattern, expected),
+    conflicts: IDENTITIES.filter((other) => other !== name),
+  };
 }
 
-type Identity = 'csr' | 'spiffeId' | 'kubernetes' | 'github' | 'gitlab';
-type Detail = 'ownerId' | 'repositoryId' | 'ref' | 'issuer' | 'jwksFile';
+export const DRY_RUN = { '--dry-run': 'print the plan and change nothing' } as const;
+export const DRY_RUN_TEXT = '\nDry run: nothing was changed.\n';
 
-export interface AddFlags extends RemoveFlags, CaFlags, Partial<Record<Identity | Detail, string>> {
-  readonly key: string;
-  readonly allow: readonly string[];
-  readonly algorithm?: Algorithm;
-  readonly atOnce?: boolean;
-}
+export const ADD_OPTIONS = {
+  '--key <name>': { help: 'key name, such as orders/jwt', required: true },
+  '--allow <operations>': {
+    help: 'comma-separated operations, such as sign,verify (repeatable)',
+    parse: (text: string, earlier: string[] = []): string[] => [...earlier, ...text.split(/\s*,\s*/)],
+    required: true,
+  },
+  '--algorithm <name>': {
+    help: 'algorithm of a new key (default: ES256, A256GCM or HS256)',
+    choices: ALGORITHMS,
+  },
+  '--csr <file>': "certify the workload's own key instead of generating one",
+  '--spiffe-id <spiffe-id>': identity(
+    'spiffeId',
+    'use an identity from your SPIFFE agent',
+    /^spiffe:\/(\/[\w.-]+){2,}$/,
+    'one SPIFFE ID',
+  ),
+  '--kubernetes <namespace/account>': identity(
+    'kubernetes',
+    'use a Kubernetes service account',
+    /^[a-z0-9-]+\/[a-z0-9.-]+$/,
+    'NAMESPACE/ACCOUNT',
+  ),
+  '--github <owner/repo>': identity(
+    'github',
+    'use a GitHub Actions repository',
+    /^[\w.-]+\/[\w.-]+$/,
+    'OWNER/REPO',
+  ),
+  '--gitlab <group/project>': identity(
+    'gitlab',
+    'use a GitLab CI project',
+    /^[\w.-]+(\/[\w.-]+)+$/,
+    'GROUP/PROJECT',
+  ),
+  '--owner-id <n>': { help: 'ID of the GitHub owner or GitLab group', parse: numericId },
+  '--repository-id <n>': { help: 'ID of the GitHub repository or GitLab project', parse: numericId },
+  '--ref <ref>': {
+    help: 'branch or tag that CI runs on; may end in * (default: refs/heads/main)',
+    parse: matching(/^refs\/(heads|tags)\/(?=.)[\w./+@-]*\*?$/, 'refs/heads/BRANCH or refs/tags/TAG'),
+  },
+  '--issuer <url>': 'the `iss` claim of the Kubernetes cluster or self-hosted CI service',
+  '--jwks-file <file>': "a new issuer's JWK Set, if the broker should not fetch it",
+  '--at-once': 'in a cluster without `governance`, also activate the rule, without a staged rollout',
+  ...CA_OPTIONS,
+  ...DRY_RUN,
+} as const;
 
+export const CLIENT_OPTIONS = {
+  '--role <id>': 'role to grant: administrators, operators, auditors, backups, or another role of the policy',
+  '--spiffe-id <spiffe-id>':
+    "SPIFFE ID in the instance's trust domain (default with --role: the path /human/NAME, or /job/NAME for backups)",
+  '--csr <file>': "certify the holder's own key instead of generating one",
+  ...DRY_RUN,
+  ...CA_OPTIONS,
+} as const;
+
+export type AddFlags = ConnectionFlags & FlagsOf<typeof ADD_OPTIONS>;
+export type RemoveFlags = ConnectionFlags & FlagsOf<typeof DRY_RUN>;
+export type ClientFlags = ConnectionFlags & FlagsOf<typeof CLIENT_OPTIONS>;
 /** The options that decide a client's files. */
-export interface FileFlags extends RemoveFlags, CaFlags {
-  readonly csr?: string;
-  readonly spiffeId?: string;
-}
-
-export interface ClientFlags extends FileFlags {
-  readonly role?: string;
-}
+export type FileFlags = Omit<ClientFlags, 'role'>;

@@ -6,8 +6,9 @@ import type { ControlClient } from '../../../client/control-client.ts';
 import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { messageOf } from '../../../common/unknown.ts';
-import type { CliContext } from '../../shared/context.ts';
-import { fields, json, write } from '../../shared/output.ts';
+import type { Answer } from '../../runner/answer.ts';
+import type { Input } from '../../runner/runner.ts';
+import { fields } from '../../shared/output.ts';
 import { gainsField } from '../../shared/policy-gains.ts';
 import { requireDelivered, stepsText } from '../../site/remaining-steps.ts';
 import { isSelfRenewing } from '../ca/authority/self-renewing.ts';
@@ -18,11 +19,9 @@ import { type Instance, openInstance, planPolicy, rulePrefix } from './instance.
 import { planRenewal } from './renewal-setting.ts';
 
 export async function removeWorkload(
-  context: CliContext,
   client: ControlClient,
-  name: string,
-  flags: RemoveFlags,
-): Promise<void> {
+  { args: { name }, flags, context }: Input<{ name: string }, RemoveFlags>,
+): Promise<Answer> {
   const instance = await openInstance(context, flags.instance, client);
   const own = instance.rules.filter(({ id, effect }) => id.startsWith(rulePrefix(name)) && effect !== 'deny');
   const spiffeId = own[0]?.workloads[0] ?? profileIdentity(instance, name);
@@ -56,29 +55,31 @@ export async function removeWorkload(
     ['renewal', renewalText(renews, proposal)],
     ['kept', `its keys and credentials; if you add ${name} again, its old credentials work again`],
   ]);
-  await write(
-    context.stdout,
-    flags.json
-      ? json({
-          name,
-          spiffeId,
-          rules,
-          remainingRules,
-          denyRules,
-          rawSigningKeys,
-          gains,
-          changed: rules.length > 0 || renews,
-          dryRun,
-          proposal,
-          nextSteps: [...steps],
-        })
-      : text + pendingText(proposal, steps),
-  );
+  const changed = rules.length > 0 || renews;
   const freeze = `to block it now, run ${lastmile`freeze workload ${spiffeId} --reason removed`}`;
-  if (remainingRules.length > 0)
-    context.warn?.(`other rules still grant ${name} access: ${remainingRules.join(', ')}; ${freeze}`);
-  if (isPending) context.warn?.(`${name} keeps its access until ${pendingEvent(proposal)}; ${freeze}`);
-  requireDelivered(instance, steps);
+  return {
+    json: {
+      name,
+      spiffeId,
+      rules,
+      remainingRules,
+      denyRules,
+      rawSigningKeys,
+      gains,
+      changed,
+      dryRun,
+      proposal,
+      nextSteps: [...steps],
+    },
+    text: () => text + pendingText(proposal, steps),
+    verdict() {
+      if (remainingRules.length > 0) {
+        context.warn?.(`other rules still grant ${name} access: ${remainingRules.join(', ')}; ${freeze}`);
+      }
+      if (isPending) context.warn?.(`${name} keeps its access until ${pendingEvent(proposal)}; ${freeze}`);
+      requireDelivered(instance, steps);
+    },
+  };
 }
 
 async function endRenewal(instance: Instance, spiffeId: string): Promise<void> {
