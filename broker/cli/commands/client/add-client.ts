@@ -3,12 +3,16 @@
 import { existsSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { spiffeIdOrUndefined } from '../../../../policy/rule/scope.ts';
+import type { ControlClient } from '../../../client/control-client.ts';
 import { profileNames } from '../../../client/profile/profile-file.ts';
 import { lastmileLine } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { addClientTo, withinInstance } from '../../../server/dev/client-files.ts';
+import type { Answer } from '../../runner/answer.ts';
+import type { Connect } from '../../runner/connections.ts';
+import type { Input } from '../../runner/runner.ts';
 import type { CliContext } from '../../shared/context.ts';
-import { fields, json, write } from '../../shared/output.ts';
+import { fields, json } from '../../shared/output.ts';
 import { gainsField } from '../../shared/policy-gains.ts';
 import { writeFiles } from '../../shared/write-files.ts';
 import { readOverlay } from '../../site/overlay.ts';
@@ -28,7 +32,7 @@ import {
   withoutPrivateKeys,
 } from '../workload/client-files.ts';
 import { clientAddresses, operatorSettings } from '../workload/connection-settings.ts';
-import type { ClientFlags } from '../workload/flags.ts';
+import { type ClientFlags, DRY_RUN_TEXT } from '../workload/flags.ts';
 import { readableFreezes, refuseFrozenKey, suppliedKey } from '../workload/frozen-key.ts';
 import { type Instance, openInstance } from '../workload/instance.ts';
 import { BACKUPS_ROLE, existingAccess, planRoleGrant } from './role-grant.ts';
@@ -36,9 +40,12 @@ import { BACKUPS_ROLE, existingAccess, planRoleGrant } from './role-grant.ts';
 const BOOTSTRAP_BUNDLE = 'svid/svid_bundle.pem';
 const NO_PERMISSIONS = 'It has no permissions until a rule or role matches it.';
 
-export async function addClient(context: CliContext, name: string, flags: ClientFlags): Promise<void> {
-  const { target, ...control } = flags;
-  const { role, spiffeId, csr, dryRun } = flags;
+type ClientInput = Input<{ name: string }, ClientFlags>;
+
+export async function addClient(connect: Connect<ControlClient>, input: ClientInput): Promise<Answer> {
+  const { context, flags } = input;
+  const { name } = input.args;
+  const { role, spiffeId, csr, dryRun, target } = flags;
   if (role === undefined && spiffeId === undefined)
     throw new CliError(EXIT.usage, 'give --role for a person, or --spiffe-id for an identity without a role');
   const isPlain = (role ?? csr ?? target ?? dryRun) === undefined;
@@ -47,19 +54,17 @@ export async function addClient(context: CliContext, name: string, flags: Client
   }
   checkName(name);
   target?.split(',').forEach(checkAddress);
-  await withAdministrator(context, control, async (client) => {
+  return connect(async (client) => {
     const instance = await openInstance(context, flags.instance, client);
-    await addPlannedClient(context, instance, name, flags);
-    requireDelivered(instance, instance.steps);
+    const answer = await addPlannedClient(instance, input);
+    return { ...answer, verdict: () => requireDelivered(instance, instance.steps) };
   });
 }
 
 async function addPlannedClient(
-  context: CliContext,
   instance: Instance,
-  name: string,
-  flags: ClientFlags,
-): Promise<void> {
+  { args: { name }, flags, context, say }: ClientInput,
+): Promise<Answer> {
   const { role, dryRun = false } = flags;
   const { spiffeId, roles } = chooseIdentity(instance, name, flags);
   const grant = role === undefined ? undefined : await planRoleGrant(instance, role, spiffeId);
@@ -76,7 +81,7 @@ async function addPlannedClient(
     ['other roles', otherRoles.join(', ') || undefined],
     ...gainsFields(gains),
   ]);
-  if (!flags.json) await write(context.stdout, plan);
+  await say(plan);
   const freezes = await readableFreezes(context, () => instance.client.admin('ListFreezes', {}), spiffeId);
   if (isIdentityFrozen(freezes, spiffeId))
     context.warn?.(
@@ -96,7 +101,7 @@ async function addPlannedClient(
     changed,
     dryRun,
   };
-  if (dryRun) return write(context.stdout, flags.json ? json(result) : '\nDry run: nothing was changed.\n');
+  if (dryRun) return { json: result, text: () => DRY_RUN_TEXT };
 
   await files.create();
   const proposal = await grant?.apply?.();
@@ -104,7 +109,6 @@ async function addPlannedClient(
   const key = reportedFile(written?.key);
   const trustBundle = reportedFile(written?.trustBundle);
   const nextSteps = [...instance.steps];
-  if (flags.json) return write(context.stdout, json({ ...result, key, trustBundle, proposal, nextSteps }));
 
   const { directory } = instance.config;
   const toCopy = [profile, certificate, key, trustBundle]
@@ -119,10 +123,11 @@ async function addPlannedClient(
   lines.push(`To check it there: ${lastmileLine`whoami --as ${name} --instance DIRECTORY`}`);
   if (role === undefined && roles.length === 0) lines.push(NO_PERMISSIONS);
   if (manualStep) lines.push(`${name} is not an administrator yet: ${manualStep}.`);
-  await write(
-    context.stdout,
-    `\n${lines.join('\n')}\n${proposal ? `\n${proposalText(proposal)}` : ''}${stepsText(instance.steps)}`,
-  );
+  return {
+    json: { ...result, key, trustBundle, proposal, nextSteps },
+    text: () =>
+      `\n${lines.join('\n')}\n${proposal ? `\n${proposalText(proposal)}` : ''}${stepsText(instance.steps)}`,
+  };
 }
 
 /** Returns the client's SPIFFE ID, and the roles that it already has. */
@@ -173,14 +178,13 @@ async function addLocalClient(
   name: string,
   spiffeId: string,
   flags: ClientFlags,
-): Promise<void> {
+): Promise<Answer> {
   const directory = resolve(context.cwd, flags.instance);
   const client = { directory, name, spiffeId };
   const hasBootstrapCa = existsSync(join(directory, BOOTSTRAP_BUNDLE));
   const create = () => (hasBootstrapCa ? addBootstrapClient(context, flags, client) : addClientTo(client));
   const existing = existingFiles(client);
   const files = existing ?? (await create());
-  if (flags.json) return write(context.stdout, json({ name, spiffeId, ...files, changed: !existing }));
   const text = fields([
     ['name', name],
     ['SPIFFE ID', spiffeId],
@@ -188,10 +192,11 @@ async function addLocalClient(
     ['private key', files.key],
     ['profile', files.profile],
   ]);
-  await write(
-    context.stdout,
-    `${text}\n${existing ? 'It exists already, and is unchanged.' : NO_PERMISSIONS} To list its keys: ${lastmileLine`keys mine --as ${name}`}\n`,
-  );
+  return {
+    json: { name, spiffeId, ...files, changed: !existing },
+    text: () =>
+      `${text}\n${existing ? 'It exists already, and is unchanged.' : NO_PERMISSIONS} To list its keys: ${lastmileLine`keys mine --as ${name}`}\n`,
+  };
 }
 
 /** Returns the files of an earlier run for the same identity, so that a repeated one needs no CA. */

@@ -7,14 +7,17 @@ import type { ControlClient } from '../../../../client/control-client.ts';
 import { lastmileLine } from '../../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../../common/errors/cli-error.ts';
 import { replaceFile } from '../../../../common/fs/replace-file.ts';
+import type { Answer } from '../../../runner/answer.ts';
+import type { Input } from '../../../runner/runner.ts';
 import type { CliContext } from '../../../shared/context.ts';
-import { fields, json, write } from '../../../shared/output.ts';
+import { fields } from '../../../shared/output.ts';
 import { gainsField } from '../../../shared/policy-gains.ts';
 import { writeFiles } from '../../../shared/write-files.ts';
 import { requireDelivered, stepsText } from '../../../site/remaining-steps.ts';
 import { proposalText } from '../../policy/policy-versions.ts';
 import { fileStep } from '../../workload/client-files.ts';
 import { isLocal } from '../../workload/connection-settings.ts';
+import { DRY_RUN_TEXT } from '../../workload/flags.ts';
 import {
   activationStep,
   changeConfig,
@@ -30,7 +33,10 @@ import { planPeopleCa } from './people-ca.ts';
 import { type LoginProfile, planLoginProfile } from './profiles.ts';
 import { planTrust, type Trust } from './trust.ts';
 
-export async function setUpSso(context: CliContext, client: ControlClient, flags: SsoFlags): Promise<void> {
+export async function setUpSso(
+  client: ControlClient,
+  { flags, context, say }: Input<unknown, SsoFlags>,
+): Promise<Answer> {
   const { dryRun = false } = flags;
   const secret = await readClientSecret(context, flags);
   const instance = await openInstance(context, flags.instance, client);
@@ -67,7 +73,7 @@ export async function setUpSso(context: CliContext, client: ControlClient, flags
     ['other groups', preview.otherRules[0] && `keep the rules ${preview.otherRules.join(', ')}`],
     gainsField(preview.gains),
   ]);
-  if (!flags.json) await write(context.stdout, plan);
+  await say(plan);
   const local = profiles.flatMap(({ addresses }) => addresses).find(isLocal);
   if (local)
     context.warn?.(`${local} works only on this host: give --target and --control that people can reach`);
@@ -83,7 +89,7 @@ export async function setUpSso(context: CliContext, client: ControlClient, flags
     changed: hasChanges(trust, profiles, policyChanges),
     dryRun,
   };
-  if (dryRun) return write(context.stdout, flags.json ? json(result) : '\nDry run: nothing was changed.\n');
+  if (dryRun) return { json: result, text: () => DRY_RUN_TEXT };
 
   const caPem = await ca.create();
   for (const { step, file, content } of profiles) {
@@ -98,8 +104,11 @@ export async function setUpSso(context: CliContext, client: ControlClient, flags
       `Each person needs client/${name}.json${trustBundle ? ` and ${trustBundle}` : ''}, and then runs: ${lastmileLine`login --as ${name}`}\n`,
   );
   const text = `\n${proposal ? proposalText(proposal) : stepsText(steps) || 'Done.\n'}${next.join('')}`;
-  await write(context.stdout, flags.json ? json({ ...result, proposal, nextSteps: [...steps] }) : text);
-  requireDelivered(instance, steps);
+  return {
+    json: { ...result, proposal, nextSteps: [...steps] },
+    text: () => text,
+    verdict: () => requireDelivered(instance, steps),
+  };
 }
 
 function hasChanges(trust: Trust, profiles: readonly LoginProfile[], policyChanges: object): boolean {
