@@ -8,23 +8,26 @@ import { MAX_POLICY_BYTES } from '../../../policy/load/load.ts';
 import { TENANT_ID } from '../../../policy/schema/tenant-schema.ts';
 import { formatSourceIssue, PolicyError } from '../../../policy/source/source-issue.ts';
 import { MAX_TENANT_BYTES, splitPolicy, withTenantFile } from '../../../policy/tenants/parts.ts';
+import type { ControlClient } from '../../client/control-client.ts';
 import { commandName } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { Confirmation__Output } from '../../proto/gen/lastmile/v1/Confirmation.ts';
+import type { SetTenantPolicyResponse__Output } from '../../proto/gen/lastmile/v1/SetTenantPolicyResponse.ts';
 import { readFileBytes, writeOutput } from '../input/files.ts';
-import { type ConnectionFlags, withConnection, withControlClient } from '../shared/connection.ts';
+import { CONTROL } from '../runner/connections.ts';
+import { commandsOf, type Input } from '../runner/runner.ts';
+import { OUT, REASON } from '../shared/common-options.ts';
 import type { CliContext } from '../shared/context.ts';
+import type { FlagsOf } from '../shared/options.ts';
 import { fields, json, printable, printableFile, table, write } from '../shared/output.ts';
 import { gainsFieldIfAny } from '../shared/policy-gains.ts';
 
-interface TenantFlags extends ConnectionFlags {
-  readonly tenant?: string;
-}
+const TENANT = {
+  '--tenant <id>': 'tenant ID; operators need it, and owners default to their own tenant',
+} as const;
+const FILE = { '<file>': "the tenant's policy file" } as const;
 
-const TENANT_OPTION = [
-  '--tenant <id>',
-  'tenant ID; operators need it, and owners default to their own tenant',
-] as const;
+type FileInput = Input<{ file: string }, FlagsOf<typeof TENANT>>;
 
 export function addTenants(program: Command, context: CliContext): void {
   const tenants = program
@@ -39,13 +42,12 @@ export function addTenants(program: Command, context: CliContext): void {
 }
 
 function addList(tenants: Command, context: CliContext): void {
-  const command = tenants
-    .command('list')
-    .description('List tenants with their prefixes, members and limits. An owner sees only its own tenant.')
-    .addHelpText('after', '\nExample:\n  lastmile tenants list\n')
-    .action(async (flags: ConnectionFlags) => {
-      const all = (await withControlClient(context, flags, (client) => client.admin('ListOwners', {})))
-        .tenants;
+  commandsOf(tenants, context)('list', {
+    description: 'List tenants with their prefixes, members and limits. An owner sees only its own tenant.',
+    examples: ['lastmile tenants list'],
+    connection: CONTROL,
+    run: async (client) => (await client.admin('ListOwners', {})).tenants,
+    text(all) {
       const texts = all.map((one) =>
         fields([
           ['tenant', one.name],
@@ -56,92 +58,76 @@ function addList(tenants: Command, context: CliContext): void {
           ['limits', `${one.maxSessions} sessions, ${one.maxRate} operations a second, ${one.maxKeys} keys`],
         ]),
       );
-      await write(
-        context.stdout,
-        flags.json === true ? json(all) : texts.join('\n') || 'there are no tenants\n',
-      );
-    });
-  withConnection(command, context);
+      return texts.join('\n') || 'there are no tenants\n';
+    },
+  });
 }
 
 function addOwners(tenants: Command, context: CliContext): void {
-  const command = tenants
-    .command('owners')
-    .description(
+  commandsOf(tenants, context)('owners', {
+    description:
       'List the owner of every key and rule. The owner is the `owner` field in the policy, or else the tenant.',
-    )
-    .option('--orphans', 'list only keys and rules without an owner')
-    .addHelpText('after', '\nExample:\n  lastmile tenants owners --orphans\n')
-    .action(async (flags: ConnectionFlags & { readonly orphans?: boolean }) => {
-      const { keys, rules } = await withControlClient(context, flags, (client) =>
-        client.admin('ListOwners', {}),
-      );
-      const all = [
+    options: { '--orphans': 'list only keys and rules without an owner' },
+    examples: ['lastmile tenants owners --orphans'],
+    connection: CONTROL,
+    async run(client, { flags }) {
+      const { keys, rules } = await client.admin('ListOwners', {});
+      return [
         ...keys.map((one) => ({ kind: 'key', ...one })),
         ...rules.map((one) => ({ kind: 'rule', ...one })),
       ].filter(({ owner }) => flags.orphans !== true || owner === '');
+    },
+    text(all, { flags }) {
+      if (all.length === 0) return `there are no ${flags.orphans ? 'orphans' : 'keys and no rules'}\n`;
       const rows = all.map(({ kind, name, owner }) => [kind, name, owner || '(nobody)']);
-      const none = `there are no ${flags.orphans === true ? 'orphans' : 'keys and no rules'}\n`;
-      const text = rows.length === 0 ? none : table(['KIND', 'NAME', 'OWNER'], rows);
-      await write(context.stdout, flags.json === true ? json(all) : text);
-    });
-  withConnection(command, context);
+      return table(['KIND', 'NAME', 'OWNER'], rows);
+    },
+  });
 }
 
 function addShow(tenants: Command, context: CliContext): void {
-  const command = tenants
-    .command('show')
-    .description("Print a tenant's active policy file.")
-    .option(...TENANT_OPTION)
-    .option('--out <file>', 'output file (default: standard output)')
-    .addHelpText('after', '\nExample:\n  lastmile tenants show --out payments.yaml\n')
-    .action(async (flags: TenantFlags & { readonly out?: string }) => {
-      const { content, ...about } = await withControlClient(context, flags, (client) =>
-        client.admin('GetTenantPolicy', { tenant: flags.tenant ?? '' }),
-      );
-      const text = content.toString('utf8');
-      if (flags.json === true) await write(context.stdout, json({ ...about, content: text }));
-      if (flags.out !== undefined) await writeOutput(context, flags.out, [content]);
-      else if (flags.json !== true) await write(context.stdout, printableFile(text));
-    });
-  withConnection(command, context);
+  commandsOf(tenants, context)('show', {
+    description: "Print a tenant's active policy file.",
+    options: { ...TENANT, ...OUT },
+    examples: ['lastmile tenants show --out payments.yaml'],
+    connection: CONTROL,
+    run: (client, { flags }) => client.admin('GetTenantPolicy', { tenant: flags.tenant ?? '' }),
+    data: ({ content }, { flags }) => (flags.out === undefined ? printableFile(content.toString()) : content),
+    json: ({ content, ...about }) => ({ ...about, content: content.toString() }),
+  });
 }
 
 function addCheck(tenants: Command, context: CliContext): void {
-  const command = tenants
-    .command('check')
-    .description(
+  commandsOf(tenants, context)('check', {
+    description:
       "Validate a tenant's policy file. The broker also checks that it stays within the tenant's scope and limits.",
-    )
-    .argument('<file>', "the tenant's policy file")
-    .option(...TENANT_OPTION)
-    .addHelpText('after', '\nExample:\n  lastmile tenants check payments.yaml\n')
-    .action(async (file: string, flags: TenantFlags) => {
-      const { tenant, warnings } = await submitPolicy(context, flags, file, { dryRun: true });
-      await write(
-        context.stdout,
-        flags.json === true ? json({ tenant, warnings }) : `${file}: valid for ${tenant}\n`,
-      );
-    });
-  withConnection(command, context);
+    arguments: FILE,
+    options: TENANT,
+    examples: ['lastmile tenants check payments.yaml'],
+    connection: CONTROL,
+    prepare: readTenantFile,
+    run: (client, input) => submitPolicy(client, input, { dryRun: true }),
+    async text({ tenant, warnings }, { args }) {
+      await printWarnings(context, warnings);
+      return `${args.file}: valid for ${tenant}\n`;
+    },
+    json: ({ tenant, warnings }) => ({ tenant, warnings }),
+  });
 }
 
 function addApply(tenants: Command, context: CliContext): void {
-  const command = tenants
-    .command('apply')
-    .description(
+  commandsOf(tenants, context)('apply', {
+    description:
       "Replace a tenant's active policy file. If the policy has `governance`, run the command again after the change is approved.",
-    )
-    .argument('<file>', "the tenant's policy file")
-    .requiredOption('--reason <text>', 'reason to record in the audit log')
-    .option(...TENANT_OPTION)
-    .addHelpText(
-      'after',
-      '\nExample:\n  lastmile tenants apply payments.yaml --reason "CHG-7: the new API signs"\n',
-    )
-    .action(async (file: string, flags: TenantFlags & { readonly reason: string }) => {
-      const answer = await submitPolicy(context, flags, file, { reason: flags.reason });
-      const text = fields([
+    arguments: FILE,
+    options: { ...REASON, ...TENANT },
+    examples: ['lastmile tenants apply payments.yaml --reason "CHG-7: the new API signs"'],
+    connection: CONTROL,
+    prepare: readTenantFile,
+    run: (client, input) => submitPolicy(client, input, { reason: input.flags.reason }),
+    async text(answer) {
+      await printWarnings(context, answer.warnings);
+      return fields([
         ['tenant', answer.tenant],
         ['policy', answer.policyHash],
         // Only a broker before 0.5.0 stages a tenant's change.
@@ -154,39 +140,43 @@ function addApply(tenants: Command, context: CliContext): void {
         ['log entry', answer.log?.leafIndex],
         gainsFieldIfAny(answer.gains),
       ]);
-      const { tenant, policyHash, warnings, log, isStaged, gains, unchanged } = answer;
-      const result = { tenant, policyHash, warnings, log, isStaged, gains, changed: !unchanged };
-      await write(context.stdout, flags.json === true ? json(result) : text);
-    });
-  withConnection(command, context);
+    },
+    json({ tenant, policyHash, warnings, log, isStaged, gains, unchanged }) {
+      return { tenant, policyHash, warnings, log, isStaged, gains, changed: !unchanged };
+    },
+  });
+}
+
+async function readTenantFile({ context, args: { file } }: FileInput): Promise<Buffer> {
+  const content = await readFileBytes(context, file, MAX_TENANT_BYTES);
+  if (content.length > 0) return content;
+  // Empty input usually comes from a broken pipe, and would remove all of the tenant's rules.
+  throw new CliError(
+    EXIT.usage,
+    `\`${file}\` is empty: a file without rules must still contain \`version: 1\``,
+  );
 }
 
 async function submitPolicy(
-  context: CliContext,
-  flags: TenantFlags,
-  file: string,
+  client: ControlClient,
+  { context, args: { file }, flags, prepared: content }: FileInput & { readonly prepared: Buffer },
   how: { readonly dryRun: true } | { readonly reason: string },
-) {
-  const content = await readFileBytes(context, file, MAX_TENANT_BYTES);
-  // Empty input usually comes from a broken pipe, and would remove all of the tenant's rules.
-  if (content.length === 0)
-    throw new CliError(
-      EXIT.usage,
-      `\`${file}\` is empty: a file without rules must still contain \`version: 1\``,
-    );
+): Promise<SetTenantPolicyResponse__Output> {
   const confirmations: Confirmation__Output[] = [];
-  const answer = await withControlClient(
-    { ...context, onConfirmation: (one) => confirmations.push(one) },
-    flags,
-    (client) => client.admin('SetTenantPolicy', { tenant: flags.tenant ?? '', content, file, ...how }),
-  );
+  client.onConfirmation = (one) => confirmations.push(one);
+  const answer = await client.admin('SetTenantPolicy', { tenant: flags.tenant ?? '', content, file, ...how });
   // Report cluster confirmations only if the policy changed. A dry run or the start of a rollout does not change it.
   if ('reason' in how && !answer.isStaged) for (const one of confirmations) context.onConfirmation?.(one);
-  for (const { expected: _expected, nearest: _nearest, ...warning } of flags.json === true
-    ? []
-    : answer.warnings)
-    await write(context.stderr, `warning: ${printable(formatSourceIssue(warning))}\n`);
   return answer;
+}
+
+async function printWarnings(
+  context: CliContext,
+  warnings: SetTenantPolicyResponse__Output['warnings'],
+): Promise<void> {
+  for (const { expected: _expected, nearest: _nearest, ...warning } of warnings) {
+    await write(context.stderr, `warning: ${printable(formatSourceIssue(warning))}\n`);
+  }
 }
 
 function addCompose(tenants: Command, context: CliContext): void {
