@@ -26,13 +26,16 @@ export async function reviewedPolicy(
 
 const MAX_ROWS = 50;
 
+/** Reports the rows that it cuts to the runner. */
 export function section<Row>(
+  context: CliContext,
   title: string,
   head: readonly string[],
   rows: readonly Row[],
   cells: (row: Row) => readonly (string | number)[],
 ): string {
   if (rows.length === 0) return '';
-  const more = rows.length > MAX_ROWS ? `and ${rows.length - MAX_ROWS} more: --json has all\n` : '';
-  return `\n${title} (${rows.length}):\n${table(head, rows.slice(0, MAX_ROWS).map(cells))}${more}`;
+  const count = Math.max(0, rows.length - MAX_ROWS);
+  context.omit?.({ what: `rows of "${title}"`, count, advice: '--json has all' });
+  return `\n${title} (${rows.length}):\n${table(head, rows.slice(0, MAX_ROWS).map(cells))}`;
 }

@@ -13,47 +13,42 @@ import { countAll, type LogQueries } from '../../../../audit/query/queries.ts';
 import { commandName } from '../../../../common/command-hint.ts';
 import { timeOrAgo } from '../../../input/time.ts';
 import { coverageText, incompleteText, requireComplete } from '../../../investigation/query/gap-output.ts';
-import {
-  alsoOption,
-  type HistoryFlags,
-  type OpenHistory,
-  withHistory,
-  withLogOptions,
-} from '../../../investigation/query/open-history.ts';
+import { ALSO, HISTORY, type OpenHistory } from '../../../investigation/query/open-history.ts';
 import { type Access, reviewedPolicy, section } from '../../../investigation/query/reviewed-policy.ts';
+import { commandsOf } from '../../../runner/runner.ts';
 import type { CliContext } from '../../../shared/context.ts';
-import { fields, json, write } from '../../../shared/output.ts';
+import type { FlagsOf } from '../../../shared/options.ts';
+import { fields } from '../../../shared/output.ts';
 import { reviewPeriod } from './pruned-period.ts';
 
-interface Flags extends HistoryFlags {
-  readonly since?: string;
-  readonly policy?: string;
-}
+const OPTIONS = {
+  '--since <time>': {
+    help: 'start of the review period: RFC 3339, or a time ago; default 90d',
+    parse: timeOrAgo,
+  },
+  '--policy <file>': 'review this policy instead of the active one; required with --directory',
+  ...ALSO,
+} as const;
 
 type Activity = Pick<Usage, 'uses' | 'lastUsed'>;
 
 const USES: Filter = { kind: 'key-use', decision: 'allow', operation: OPERATIONS };
 
 export function addAccessReview(audit: Command, context: CliContext): void {
-  const command = audit
-    .command('access-review')
-    .summary('find unused rules and permissions')
-    .description(
+  commandsOf(audit, context)('access-review', {
+    summary: 'find unused rules and permissions',
+    description:
       'Compare the key access that the policy permits with the uses in the audit log, listing unused permissions first. Requires a role that can read the whole log. Exit code 5 if the period starts before the log does, or a broker of the cluster was not read.',
-    )
-    .option('--since <time>', 'start of the review period: RFC 3339, or a time ago; default 90d', timeOrAgo)
-    .option('--policy <file>', 'review this policy instead of the active one; required with --directory')
-    .addOption(alsoOption())
-    .addHelpText('after', '\nExample:\n  lastmile audit access-review --since 90d\n')
-    .action(async (flags: Flags, asGiven: Command) => {
-      const report = await withHistory(context, flags, asGiven, (opened) => review(context, flags, opened));
-      await write(context.stdout, flags.json === true ? json(report) : reviewText(report));
-      requireComplete(report.gaps);
-    });
-  withLogOptions(command, context);
+    options: OPTIONS,
+    examples: ['lastmile audit access-review --since 90d'],
+    connection: HISTORY,
+    run: (opened, { flags }) => review(context, flags, opened),
+    text: (report, input) => reviewText(input.context, report),
+    verdict: ({ gaps }) => requireComplete(gaps),
+  });
 }
 
-async function review(context: CliContext, flags: Flags, { history, client }: OpenHistory) {
+async function review(context: CliContext, flags: FlagsOf<typeof OPTIONS>, { history, client }: OpenHistory) {
   const { since = timeOrAgo('90d') } = flags;
   const access = await client?.audit('GetAccess', {});
   const { loaded, hash } = await reviewedPolicy(context, flags.policy, access);
@@ -181,7 +176,7 @@ async function inferredAbilities(log: LogQueries): Promise<KeyAbility[]> {
   });
 }
 
-function reviewText(report: Awaited<ReturnType<typeof review>>): string {
+function reviewText(context: CliContext, report: Awaited<ReturnType<typeof review>>): string {
   const { unusedRules, unused, used, unrecorded, since, logBegins } = report;
   const head = ['WORKLOAD', 'OPERATION', 'KEY', 'USES', 'LAST USED'];
   const last = (time: string): string => time || (report.isWholeHistory ? 'never' : 'not in the log');
@@ -211,7 +206,7 @@ function reviewText(report: Awaited<ReturnType<typeof review>>): string {
       ],
     ]),
     coverageText(report),
-    section(`${label} rules`, ['RULE', 'LAST USED', 'NOTE'], unusedRules, (one) => [
+    section(context, `${label} rules`, ['RULE', 'LAST USED', 'NOTE'], unusedRules, (one) => [
       named(one.rule),
       last(one.lastUsed),
       one.isEmergency ? 'for emergencies' : '',
@@ -219,19 +214,26 @@ function reviewText(report: Awaited<ReturnType<typeof review>>): string {
     unusedRules.length === 0 || !isComplete
       ? ''
       : `${commandName('freeze')} suspends a rule until it is unfrozen; set \`dormant-after\` on a rule to freeze it automatically.\n`,
-    section(`${label} permissions`, [...head, 'RULES'], unused, withRules),
+    section(context, `${label} permissions`, [...head, 'RULES'], unused, withRules),
     section(
+      context,
       'Wildcards, which can also match workloads not listed here',
       ['RULE', 'PATTERN', 'KNOWN WORKLOADS'],
       report.wildcards,
       (one) => [named(one.rule), one.pattern, one.known],
     ),
-    section('Used, but no longer permitted', head, report.withdrawn, cells),
-    section('Used permissions', [...head, 'RULES'], used, withRules),
-    section('Roles', ['ROLE', 'MEMBERS', 'CHANGED SOMETHING OR READ THE LOG'], report.roles, (one) => [
-      one.role,
-      one.members.join(', '),
-      one.active.join(', ') || (isComplete ? 'nobody' : 'unknown'),
-    ]),
+    section(context, 'Used, but no longer permitted', head, report.withdrawn, cells),
+    section(context, 'Used permissions', [...head, 'RULES'], used, withRules),
+    section(
+      context,
+      'Roles',
+      ['ROLE', 'MEMBERS', 'CHANGED SOMETHING OR READ THE LOG'],
+      report.roles,
+      (one) => [
+        one.role,
+        one.members.join(', '),
+        one.active.join(', ') || (isComplete ? 'nobody' : 'unknown'),
+      ],
+    ),
   ].join('');
 }

@@ -10,80 +10,75 @@ import { collect } from '../../../input/arguments.ts';
 import { requireRange, timeOrAgo } from '../../../input/time.ts';
 import { coverageText, incompleteText, requireComplete } from '../../../investigation/query/gap-output.ts';
 import {
-  alsoOption,
+  ALSO,
+  HISTORY,
   type HistoryFlags,
   type OpenHistory,
   selectsOneBroker,
-  withHistory,
-  withLogOptions,
 } from '../../../investigation/query/open-history.ts';
 import { reviewedPolicy, section } from '../../../investigation/query/reviewed-policy.ts';
+import { commandsOf } from '../../../runner/runner.ts';
 import type { CliContext } from '../../../shared/context.ts';
-import { fields, json, write } from '../../../shared/output.ts';
-import { installedLinters, type LinterFlags } from './linters.ts';
+import type { FlagsOf } from '../../../shared/options.ts';
+import { fields } from '../../../shared/output.ts';
+import { installedLinters } from './linters.ts';
 import { reviewPeriod } from './pruned-period.ts';
 import type { Finding } from './relinting.ts';
 
-interface Flags extends HistoryFlags, LinterFlags {
-  readonly since: string;
-  readonly until?: string;
-  readonly policy?: string;
-  readonly certificates: readonly string[];
-}
+const OPTIONS = {
+  '--since <time>': {
+    help: 'start of the period: RFC 3339, or a time ago such as 12h or 90d',
+    parse: timeOrAgo,
+    required: true,
+  },
+  '--until <time>': { help: 'end of the period, exclusive; same formats as --since', parse: timeOrAgo },
+  '--policy <file>':
+    'check against this policy instead of the active one; required with --directory or a scoped role',
+  '--certificates <path>': {
+    help: 'file or directory of issued certificates to pass to the linters on the PATH; repeatable',
+    parse: collect,
+    default: [],
+  },
+  '--zlint-sources <list>': {
+    help: "value for zlint's -includeSources; add CABF_BR for a public CA",
+    default: 'RFC5280,RFC5480,RFC5891',
+  },
+  '--zlint-config <file>': "configuration file for zlint's -config",
+  ...ALSO,
+} as const;
+
+type Flags = HistoryFlags & FlagsOf<typeof OPTIONS>;
 
 export function addRelint(audit: Command, context: CliContext): void {
-  const command = audit
-    .command('relint')
-    .summary('recheck past signatures against the current policy')
-    .description(
+  commandsOf(audit, context)('relint', {
+    summary: 'recheck past signatures against the current policy',
+    description:
       "Check a period's JWTs, certificates and DSSE envelopes against the current rules and certificate profiles, and run zlint and pkilint on the certificates. A run against a broker is recorded in the audit log. Exit code 4 if there are findings, 5 if anything could not be checked.",
-    )
-    .requiredOption(
-      '--since <time>',
-      'start of the period: RFC 3339, or a time ago such as 12h or 90d',
-      timeOrAgo,
-    )
-    .option('--until <time>', 'end of the period, exclusive; same formats as --since', timeOrAgo)
-    .option(
-      '--policy <file>',
-      'check against this policy instead of the active one; required with --directory or a scoped role',
-    )
-    .option(
-      '--certificates <path>',
-      'file or directory of issued certificates to pass to the linters on the PATH; repeatable',
-      collect,
-      [],
-    )
-    .option(
-      '--zlint-sources <list>',
-      "value for zlint's -includeSources; add CABF_BR for a public CA",
-      'RFC5280,RFC5480,RFC5891',
-    )
-    .option('--zlint-config <file>', "configuration file for zlint's -config")
-    .addOption(alsoOption())
-    .addHelpText('after', '\nExample:\n  lastmile audit relint --since 90d\n')
-    .action(async (flags: Flags, asGiven: Command) => {
+    options: OPTIONS,
+    examples: ['lastmile audit relint --since 90d'],
+    connection: HISTORY,
+    prepare({ flags, command }) {
       requireRange(flags);
-      if (
-        flags.certificates.length === 0 &&
-        ['zlintSources', 'zlintConfig'].some((name) => asGiven.getOptionValueSource(name) === 'cli')
-      )
-        throw new CliError(
-          EXIT.usage,
-          'zlint needs the certificates, but the log has only their digests: give them with --certificates',
-        );
-      const report = await withHistory(context, flags, asGiven, (opened) => run(context, flags, opened));
-      await write(context.stdout, flags.json === true ? json(report) : reportText(report));
-      if (report.withFindings > 0)
-        throw new CliError(
-          EXIT.unverified,
-          `${report.withFindings} of ${report.signatures} signatures have findings`,
-        );
-      requireComplete(report.gaps);
-      if (report.unchecked.length > 0)
+      if (flags.certificates.length > 0) return;
+      if (!['zlintSources', 'zlintConfig'].some((name) => command.getOptionValueSource(name) === 'cli'))
+        return;
+      throw new CliError(
+        EXIT.usage,
+        'zlint needs the certificates, but the log has only their digests: give them with --certificates',
+      );
+    },
+    run: (opened, { flags }) => run(context, flags, opened),
+    text: (report, input) => reportText(input.context, report),
+    verdict({ withFindings, signatures, gaps, unchecked }) {
+      if (withFindings > 0) {
+        throw new CliError(EXIT.unverified, `${withFindings} of ${signatures} signatures have findings`);
+      }
+      requireComplete(gaps);
+      if (unchecked.length > 0) {
         throw new CliError(EXIT.incomplete, 'no findings, but some signatures could not be checked');
-    });
-  withLogOptions(command, context);
+      }
+    },
+  });
 }
 
 async function run(context: CliContext, flags: Flags, { history, client }: OpenHistory) {
@@ -122,7 +117,7 @@ async function run(context: CliContext, flags: Flags, { history, client }: OpenH
   return { ...summary, findings, unchecked, leafIndex: recorded?.leafIndex };
 }
 
-function reportText(report: Awaited<ReturnType<typeof run>>): string {
+function reportText(context: CliContext, report: Awaited<ReturnType<typeof run>>): string {
   const head = ['COUNT', 'UNEXPIRED', 'OPERATION', 'KEY', 'WORKLOAD', 'FIRST ENTRY', 'BY', 'WHAT'];
   const cells = ({ entries, unexpired, operation, key, workload, by, what, origin }: Finding) => [
     entries.length,
@@ -152,10 +147,10 @@ function reportText(report: Awaited<ReturnType<typeof run>>): string {
       ['audited', report.leafIndex === undefined ? 'no: this is a copy' : `entry ${report.leafIndex}`],
     ]),
     coverageText(report),
-    section('Findings', head, report.findings, cells),
+    section(context, 'Findings', head, report.findings, cells),
     report.findings.some(({ serials }) => serials.length > 0)
       ? `--json has the serial numbers for ${commandName('certificates revoke')}.\n`
       : '',
-    section('Not checked', head, report.unchecked, cells),
+    section(context, 'Not checked', head, report.unchecked, cells),
   ].join('');
 }
