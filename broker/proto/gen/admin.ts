@@ -177,6 +177,7 @@ import type { PlanRotationsRequest as _lastmile_v1_PlanRotationsRequest, PlanRot
 import type { PlanRotationsResponse as _lastmile_v1_PlanRotationsResponse, PlanRotationsResponse__Output as _lastmile_v1_PlanRotationsResponse__Output } from './lastmile/v1/PlanRotationsResponse.ts';
 import type { PlannedKeys as _lastmile_v1_PlannedKeys, PlannedKeys__Output as _lastmile_v1_PlannedKeys__Output } from './lastmile/v1/PlannedKeys.ts';
 import type { PolicyActivation as _lastmile_v1_PolicyActivation, PolicyActivation__Output as _lastmile_v1_PolicyActivation__Output } from './lastmile/v1/PolicyActivation.ts';
+import type { PolicyEdit as _lastmile_v1_PolicyEdit, PolicyEdit__Output as _lastmile_v1_PolicyEdit__Output } from './lastmile/v1/PolicyEdit.ts';
 import type { PolicyFinding as _lastmile_v1_PolicyFinding, PolicyFinding__Output as _lastmile_v1_PolicyFinding__Output } from './lastmile/v1/PolicyFinding.ts';
 import type { PolicyGains as _lastmile_v1_PolicyGains, PolicyGains__Output as _lastmile_v1_PolicyGains__Output } from './lastmile/v1/PolicyGains.ts';
 import type { PolicyStage as _lastmile_v1_PolicyStage, PolicyStage__Output as _lastmile_v1_PolicyStage__Output } from './lastmile/v1/PolicyStage.ts';
@@ -479,6 +480,7 @@ export interface ProtoGrpcType {
       PlanRotationsResponse: MessageTypeDefinition<_lastmile_v1_PlanRotationsResponse, _lastmile_v1_PlanRotationsResponse__Output>
       PlannedKeys: MessageTypeDefinition<_lastmile_v1_PlannedKeys, _lastmile_v1_PlannedKeys__Output>
       PolicyActivation: MessageTypeDefinition<_lastmile_v1_PolicyActivation, _lastmile_v1_PolicyActivation__Output>
+      PolicyEdit: MessageTypeDefinition<_lastmile_v1_PolicyEdit, _lastmile_v1_PolicyEdit__Output>
       PolicyFinding: MessageTypeDefinition<_lastmile_v1_PolicyFinding, _lastmile_v1_PolicyFinding__Output>
       PolicyGains: MessageTypeDefinition<_lastmile_v1_PolicyGains, _lastmile_v1_PolicyGains__Output>
       PolicyStage: MessageTypeDefinition<_lastmile_v1_PolicyStage, _lastmile_v1_PolicyStage__Output>

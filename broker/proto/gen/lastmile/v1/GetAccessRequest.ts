@@ -2,7 +2,9 @@
 
 
 export interface GetAccessRequest {
+  'policyHash'?: (string);
 }
 
 export interface GetAccessRequest__Output {
+  'policyHash': (string);
 }

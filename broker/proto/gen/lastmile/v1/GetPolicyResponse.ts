@@ -8,6 +8,7 @@ export interface GetPolicyResponse {
   'inForce'?: (boolean);
   'files'?: (_lastmile_v1_BrokerFiles | null);
   'recoveryHold'?: (boolean);
+  'editRefusal'?: (string);
 }
 
 export interface GetPolicyResponse__Output {
@@ -16,4 +17,5 @@ export interface GetPolicyResponse__Output {
   'inForce': (boolean);
   'files': (_lastmile_v1_BrokerFiles__Output | null);
   'recoveryHold': (boolean);
+  'editRefusal': (string);
 }
