@@ -1,8 +1,10 @@
 import { readdir, readFile, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { asAuthor } from '../../../broker/cli/site/policy-edit.ts';
 import type { LastmileClient } from '../../../broker/client/client.ts';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
+import { Guide } from '../../fakes/guide.ts';
 import { type RunningInstance, runLastmile, startInstance } from '../../fakes/instance.ts';
 import { entries, operator, PAYMENTS, refusal, status, workload } from '../../fakes/instance-clients.ts';
 import { runCommand } from '../../fakes/run-command.ts';
@@ -143,5 +145,48 @@ describe('policy tools that read the audit log', () => {
     // The signature that a temporary deny rule blocked would be allowed: the names in the rules cannot distinguish it.
     expect(report).toMatchObject({ nowDenied: 0, nowAllowed: 1, stillAllowed: 2, cannotReplay: 0 });
     expect(suggested).toContain('was also denied sign ES256 with payments/jwt once');
+  });
+});
+
+describe('the author of a change', () => {
+  const OPERATOR = 'spiffe://example.org/human/operator';
+  const run = (line: string) => runLastmile([...line.split(' '), '--instance', instance.directory]);
+  const latest = async () => (await admin.admin('ListPolicies', { limit: 1 })).activations[0];
+
+  it('is who ran the command, as the guide shows', async () => {
+    await writeFile(file, original);
+    await lastmile('reload');
+    await run('workload add orders --key orders/jwt --allow sign');
+    const env = { LASTMILE_INSTANCE: instance.directory };
+    const guide = new Guide('docs/guides/access-changes.md', { cwd: instance.directory, env });
+    await guide.follow();
+    expect(guide.left()).toEqual([]);
+    await run('workload remove orders');
+    expect(await latest()).toMatchObject({ by: OPERATOR });
+    expect(await run('audit grants --workload spiffe://example.org/workload/orders')).toMatch(
+      /took\s+access/,
+    );
+  });
+
+  it('is unknown for the first policy', async () => {
+    expect(await run(`audit grants --workload ${PAYMENTS}`)).toMatch(/an\s+unknown\s+author/);
+    expect(await run(`audit grants --workload ${PAYMENTS}-2`)).toMatch(/^No policy change gave/);
+  });
+
+  it('is not who failed to write the same file, reloaded it, or claims it afterwards', async () => {
+    const edit = { before: Buffer.from(original), after: Buffer.from(`${original}# by hand\n`) };
+    const warnings: string[] = [];
+    const caller = { client: admin, context: { warn: (text) => warnings.push(text) } };
+    await expect(asAuthor(caller, edit, () => Promise.reject(new Error('read-only')))).rejects.toThrow(
+      'read-only',
+    );
+    await writeFile(file, edit.after);
+    await lastmile('reload');
+    await asAuthor(caller, edit, () => lastmile('reload'));
+    expect(warnings).toEqual([expect.stringContaining('already has this content')]);
+    expect(await lastmile('history', '--limit', '1')).toMatch(/^by: +an unknown author/m);
+    expect(await refusal(admin.admin('GetPolicy', { edit: { after: 'x' } }))).toMatchObject({
+      reason: 'REQUEST_INVALID',
+    });
   });
 });

@@ -11,6 +11,7 @@ import type { ConnectionFlags } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { printable } from '../../shared/output.ts';
 import { applyCommand, readOverlay } from '../../site/overlay.ts';
+import { asAuthor } from '../../site/policy-edit.ts';
 import { stepsText } from '../../site/remaining-steps.ts';
 import { askSite, isStoredPolicy, mustPropose, platformDocument } from '../../site/site.ts';
 
@@ -45,7 +46,12 @@ export async function overlayPolicy(
 }
 
 /** The pod cannot write its policy file, so a rollback goes through the overlay. */
-export async function restoreInOverlay(client: ControlClient, hash: string, overlay: OverlayPolicy) {
+export async function restoreInOverlay(
+  context: CliContext,
+  client: ControlClient,
+  hash: string,
+  overlay: OverlayPolicy,
+) {
   const { file } = overlay;
   const { content } = await client.admin('GetPolicy', { policyHash: hash });
   if (!(await isStoredPolicy(client, overlay.content))) {
@@ -53,7 +59,10 @@ export async function restoreInOverlay(client: ControlClient, hash: string, over
       advice: `move them elsewhere, or discard them with ${lastmile`policy show --out ${file}`}`,
     });
   }
-  await replaceFile(file, content);
+  const active = await client.admin('GetPolicy', {});
+  await asAuthor({ client, context }, { before: active.content, after: content }, () =>
+    replaceFile(file, content),
+  );
   const nextSteps = [overlay.apply];
   const text = `Wrote the policy to ${printable(file)}.\n${stepsText(new Set(nextSteps))}`;
   return {

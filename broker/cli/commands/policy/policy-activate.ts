@@ -42,7 +42,7 @@ export function addActivate(policy: Command, context: CliContext): void {
       const { overlayPolicy, recordInOverlay, restoreInOverlay } = await import('./overlay-policy.ts');
       const overlay = await overlayPolicy(client, input);
       if (overlay?.isFileAuthoritative && !overlay.recoveryHold) {
-        return restoreInOverlay(client, hash, overlay);
+        return restoreInOverlay(context, client, hash, overlay);
       }
       const activation = await activate(client, input.prepared, input);
       if (overlay === undefined) return activation;

@@ -2,6 +2,7 @@
 
 import { isUtf8 } from 'node:buffer';
 import type { Command } from 'commander';
+import { authorText } from '../../../audit/entry/policy-author.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
 import { commandName, lastmileLine } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
@@ -75,7 +76,7 @@ function activationText(activation: PolicyActivation__Output): string {
   const text = fields([
     ['policy', activation.policyHash],
     ['since', activation.at],
-    ['by', activation.by === '' ? 'the policy file' : activation.by],
+    ['by', authorText(activation)],
     ['way', activation.way],
     ['rules', activation.rules],
     ['log entry', activation.leafIndex],
