@@ -1,4 +1,4 @@
-import { expect, it, onTestFinished, vi } from 'vitest';
+import { expect, it, onTestFinished } from 'vitest';
 import { AuditLogFixture } from '../../../test/fakes/audit-log-fixture.ts';
 import { grantsOf } from './grants.ts';
 
@@ -9,16 +9,15 @@ const GRANTING = `version: 1\nrules: [{ id: r, workloads: [${workload}], keys: [
 const texts = async (hash: string) => Buffer.from(hash === 'B' ? GRANTING : 'version: 1');
 const noTexts = async () => undefined;
 const ALLOWED = { decision: 'allow', performed: 'yes' };
+let time = Date.UTC(2026, 2, 1);
 
 async function openLog(origin = 'one') {
   const fixture = new AuditLogFixture();
   onTestFinished(() => fixture.close());
-  const log = await fixture.open();
+  const log = await fixture.open({ now: () => time });
   async function append(entry) {
+    time += 1000;
     await log.append({ ...ALLOWED, ...entry });
-    // Logs are merged by time.
-    const now = Date.now();
-    await vi.waitUntil(() => Date.now() > now, { interval: 1 });
   }
   const activate = (before, after, more = {}) =>
     append({

@@ -44,7 +44,8 @@ export async function grantsOf(
     if (change.time < since) continue;
     const { lines, isComplete } = await differencesOf(activation, read);
     if (!isComplete) uncompared.push(change);
-    const access = accessLinesOf(lines, workload);
+    // Random bytes involve no key, and are often open to every workload.
+    const access = accessLinesOf(lines, workload).filter(({ what }) => !/^(wider )?random\b/.test(what));
     if (access.length === 0) continue;
     changes.unshift({ ...citationOf(change), policy, ...(await peopleOf(logs, change)), access });
   }

@@ -91,7 +91,7 @@ function conclusion({ workload, since, changes, gaps }: Grants): string {
   const period = since === undefined ? '' : ` since ${formatTime(since)}`;
   const authors = changes.filter(isGain).map(authorText);
   if (authors.length === 0) {
-    return `No policy change${gaps.length > 0 ? ' that could be read' : ''}${period} gave ${workload} access.`;
+    return `No policy change${gaps.length > 0 ? ' that could be read' : ''}${period} gave ${workload} access to a key.`;
   }
   const hasLost = changes[0]?.access.some(({ change }) => change === 'loses');
   const latest = hasLost ? ' The latest change took access away.' : '';
