@@ -9,14 +9,15 @@ const GRANTING = `version: 1\nrules: [{ id: r, workloads: [${workload}], keys: [
 const texts = async (hash: string) => Buffer.from(hash === 'B' ? GRANTING : 'version: 1');
 const noTexts = async () => undefined;
 const ALLOWED = { decision: 'allow', performed: 'yes' };
-let time = Date.UTC(2026, 2, 1);
+let time = Date.UTC(2026, 2, 2);
 
 async function openLog(origin = 'one') {
   const fixture = new AuditLogFixture();
   onTestFinished(() => fixture.close());
-  const log = await fixture.open({ now: () => time });
+  const log = await fixture.open();
   async function append(entry) {
     time += 1000;
+    fixture.clock.jump(time - fixture.clock.now());
     await log.append({ ...ALLOWED, ...entry });
   }
   const activate = (before, after, more = {}) =>
