@@ -12,6 +12,8 @@ export interface PolicyActivation {
   'differences'?: (string)[];
   'isKept'?: (boolean);
   'way'?: (string);
+  'editors'?: (string)[];
+  'attribution'?: (string);
   'omittedDifferences'?: (number);
 }
 
@@ -25,5 +27,7 @@ export interface PolicyActivation__Output {
   'differences': (string)[];
   'isKept': (boolean);
   'way': (string);
+  'editors': (string)[];
+  'attribution': (string);
   'omittedDifferences': (number);
 }
