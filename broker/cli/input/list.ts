@@ -1,8 +1,6 @@
 /** Reads lists of values in the forms that people type and tools export: lines, CSV, JSON and JSON Lines. */
 
-import type { Command } from 'commander';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
-import { addOptions } from '../shared/options.ts';
 
 export interface ListFlags {
   readonly column?: string;
@@ -34,10 +32,6 @@ export const LIST_OPTIONS = {
     conflicts: ['column'],
   },
 } as const;
-
-export function withListOptions(command: Command): Command {
-  return addOptions(command, LIST_OPTIONS);
-}
 
 /** Makes `run_id`, `runId` and `Run ID` compare equal. */
 export function columnKey(name: string): string {

@@ -1,13 +1,13 @@
 /** Opens the audit history that a command's options select: brokers, copies of logs, and their archives. */
 
-import { type Command, Option } from 'commander';
+import type { Command } from 'commander';
 import { History } from '../../../audit/history/history.ts';
 import { recordedMembers } from '../../../audit/query/cluster-members.ts';
 import { intercepted, withOrigin } from '../../../audit/query/multi-log.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
 import { LastmileError } from '../../../client/transport/errors.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
-import { collect, repeatable } from '../../input/arguments.ts';
+import { repeatable } from '../../input/arguments.ts';
 import { logFromBroker, logFromDirectory, toLogReadError } from '../../input/log-entries.ts';
 import type { Connection } from '../../runner/connections.ts';
 import {
@@ -40,7 +40,7 @@ export interface OpenHistory {
   readonly client: ClusterClient | undefined;
 }
 
-export function withLogOptions(command: Command, context: CliContext): Command {
+function withLogOptions(command: Command, context: CliContext): Command {
   command
     .option('--directory <dir>', 'query a copy of the log instead of the broker; the copy is not verified')
     .option('--index <file>', "store the copy's index in this file, to speed up later queries");
@@ -61,15 +61,6 @@ export const HISTORY: Connection<HistoryFlags, OpenHistory> = {
 
 /** Like `HISTORY`, for a command that needs a running broker. */
 export const LIVE_HISTORY: Connection<HistoryFlags, OpenHistory> = { ...HISTORY, addOptions: withConnection };
-
-export function alsoOption(): Option {
-  return new Option(
-    '--also <log>',
-    "another log to include, such as another broker's or one from before a restore: host:port of a control listener, a client profile, or a directory (must contain a slash); repeatable",
-  )
-    .argParser(collect)
-    .default([], 'none');
-}
 
 /** For a command without `--directory`. */
 export function clientOf({ client }: OpenHistory): ClusterClient {
