@@ -1,13 +1,33 @@
 /** Keeps commands from going around the runner, and responses from being cut short without its notice. */
 
+import { Command } from 'commander';
 import protobuf from 'protobufjs';
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
+import { buildProgram } from '../../broker/cli/program.ts';
 import { cutObserver } from '../../broker/cli/runner/broker-cuts.ts';
 import { declaredMethods, messageType } from '../../broker/proto/codec.ts';
 
+const pathOf = (command: Command): string =>
+  command.parent ? `${pathOf(command.parent)} ${command.name()}`.trim() : '';
+
+test('each command with connection options is declared through the runner', async () => {
+  const callers = new Map<Command, string>();
+  using _action = vi.spyOn(Command.prototype, 'action').mockImplementation(function () {
+    callers.set(this, new Error().stack);
+    return this;
+  });
+  await buildProgram({ stdout: {}, stderr: {}, stdin: {}, env: {}, cwd: '/' });
+  const connecting = [...callers.keys()].filter(({ options }) =>
+    ['--as', '--trust-bundle'].every((flag) => options.some(({ long }) => long === flag)),
+  );
+  expect(connecting.map(pathOf)).toEqual(expect.arrayContaining(['sign', 'audit query', 'keys list']));
+  const others = connecting.filter((command) => !callers.get(command).includes('cli/runner/runner.ts'));
+  expect(others.map(pathOf), 'declare it with commandsOf').toEqual([]);
+});
+
 /** Matches the names, in snake case, that say that a response lacks something. */
 const CUT_FIELD =
-  /(^|_)(omitted|truncated|more|continue|continuation|page_token|next_page|cursor|left_off|left_out|remaining|incomplete|partial|capped|skipped|unlisted)(_|$)/;
+  /(^|_)(omitted|truncated|more|continue|continuation|page_token|next_page|cursor|left_off|left_out|remaining|incomplete|partial|capped|skipped|unlisted|has_others)(_|$)/;
 
 const POSITION = 'a position in an endless stream';
 const QUERY =
@@ -18,6 +38,8 @@ const GAINS = 'an undecided comparison, which policy-gains.ts prints as the firs
 const UNREPORTED: Record<string, string> = {
   'QueryResponse.continueBefore': QUERY,
   'QueryResponse.continueFrom': QUERY,
+  'CertificateStatus.omitted': 'most callers show no such list; status/due-limit.ts reports it for the rest',
+  'ListKeyConsumersResponse.hasOthers': '`keys consumers` reports it, and no other command lists them',
   'TailResponse.continueFrom': POSITION,
   'ListApprovalsResponse.cursor': POSITION,
   'WatchResponse.cursor': POSITION,

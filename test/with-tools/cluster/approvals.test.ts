@@ -85,6 +85,8 @@ test('an approval is shared by all brokers, allows only its approved uses, and i
     const policy = join(broker.directory, 'policy.yaml');
     const text = await run(broker, `audit show ${uses[i]!.log.leafIndex} --policy ${policy}`, 'auditor');
     expect(text.match(/the signature verifies/g)).toHaveLength(2);
+    const csv = await run(broker, `audit query --approval ${id} --kind key-use --format csv`, 'auditor');
+    expect(csv).toMatch(/,(alice bob|bob alice),/);
     expect(text.includes(`requested at ${first}`)).toBe(broker.origin !== first);
   }
   const file = join(a.directory, 'billing.bundle');

@@ -114,8 +114,6 @@ it.runIf(release.isAvailable)(
     await run(b, signFiles, 'payments');
     await signAndBeRefused(b);
     await a.start();
-    // The vote for this list was cast at the other broker.
-    expect(await run(b, 'audit query --key release/files --operation sign --format csv')).toContain(',anna,');
     const out = expect.stringMatching(
       /no key use is among them.*votes of 2 entries.*who was enrolled.*approved by: +anna/s,
     );
