@@ -30,6 +30,7 @@ type CamelCase<Name> = Name extends `${infer First}-${infer Rest}`
   ? `${First}${Capitalize<CamelCase<Rest>>}`
   : Name;
 type FirstWord<Text> = Text extends `${infer Word} ${string}` ? Word : Text;
+type Negative = `no-${string}`;
 type Positive<Name> = Name extends `no-${infer Rest}` ? Rest : Name;
 type FlagName<Spelling> = Spelling extends `${string}--${infer Rest}`
   ? CamelCase<Positive<FirstWord<Rest>>> & string
@@ -51,7 +52,7 @@ type FlagValue<Spelling, Spec> = Spelling extends `${string}${'>' | ']'}`
 
 type AlwaysSet<O> =
   | { [K in keyof O]: O[K] extends { required: true } | { default: unknown } ? K : never }[keyof O]
-  | Extract<keyof O, `--no-${string}`>;
+  | Extract<keyof O, `--${Negative}`>;
 
 /** The parsed options: `--key-version <n>` becomes `keyVersion`, and `--no-wait` becomes `wait`. */
 export type FlagsOf<O> = { readonly [K in AlwaysSet<O> as FlagName<K>]: FlagValue<K, O[K]> } & {
