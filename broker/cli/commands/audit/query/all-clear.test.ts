@@ -113,7 +113,7 @@ it('`keys outstanding` and `approvals list` report no zero from a partial search
     out: expect.stringContaining('unknown'),
   });
   cli.answers('List', { truncated: true });
-  expect(await run('approvals list --all')).toMatchObject({ code: 5, out: '' });
+  expect(await run('approvals list --all')).toMatchObject({ code: 5, out: 'not included: older requests\n' });
 });
 
 it('`keys outstanding` exits 5 for any count from a partial history, but not for other doubts', async () => {
