@@ -26,8 +26,9 @@ export async function asAuthor<T>(
   } catch (error) {
     // After a timeout the file keeps the edit. Otherwise, somebody else may make the same one.
     const isKept = error instanceof LastmileError && error.performed !== 'no';
-    if (!isKept)
+    if (!isKept) {
       await Promise.allSettled([client.admin('GetPolicy', { edit: { ...edit, withdrawn: true } })]);
+    }
     throw error;
   }
 }

@@ -60,8 +60,9 @@ export function addRelint(audit: Command, context: CliContext): void {
     prepare({ flags, command }) {
       requireRange(flags);
       if (flags.certificates.length > 0) return;
-      if (!['zlintSources', 'zlintConfig'].some((name) => command.getOptionValueSource(name) === 'cli'))
+      if (!['zlintSources', 'zlintConfig'].some((name) => command.getOptionValueSource(name) === 'cli')) {
         return;
+      }
       throw new CliError(
         EXIT.usage,
         'zlint needs the certificates, but the log has only their digests: give them with --certificates',
