@@ -1,12 +1,12 @@
 /** Defines `lastmile audit grants`, which says who gave a workload access. */
 
+import { hash as digest } from 'node:crypto';
 import { type Command, InvalidArgumentError } from 'commander';
 import type { AccessLine } from '../../../../../policy/diff/logged-lines.ts';
 import { spiffeIdOrUndefined } from '../../../../../policy/rule/scope.ts';
 import { authorText } from '../../../../audit/entry/policy-author.ts';
 import { type Gap, messagesOf } from '../../../../audit/history/verdict.ts';
 import { LastmileError } from '../../../../client/transport/errors.ts';
-import { policyHash } from '../../../../server/policy/history.ts';
 import { formatTime } from '../../../document/format.ts';
 import { timeOrAgo } from '../../../input/time.ts';
 import { requireCompleteListing } from '../../../investigation/query/gap-output.ts';
@@ -64,7 +64,7 @@ async function storedPolicy(brokers: OpenHistory['brokers'], hash: string): Prom
   for (const { client } of brokers) {
     try {
       const { policy } = await client.audit('GetAccess', { policyHash: hash });
-      if (policyHash(policy) === hash) return policy;
+      if (`sha256:${digest('sha256', policy)}` === hash) return policy;
     } catch (error) {
       if (!(error instanceof LastmileError) || error.reason !== 'POLICY_DENIED') throw error;
     }
