@@ -185,7 +185,11 @@ const IMPORTERS: Record<string, string[]> = {
     'broker/audit/query/request-counts.ts',
     // These read entries one by one, without a log to query.
     'broker/cli/commands/audit/bundle/check.ts',
+    'broker/cli/commands/audit/query/listing.ts',
     'broker/incident/findings/feed.ts',
+    // These only tell key use from other operations.
+    'broker/cli/commands/keys/unused/usage.ts',
+    'broker/cli/investigation/query/merged-repeats.ts',
     // These build filters and labels from the reasons.
     'broker/cli/console/views/finding-links.ts',
     'broker/cli/console/views/parts.ts',
