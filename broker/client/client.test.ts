@@ -57,6 +57,33 @@ it('returns the whole key set, and never the single key of an older broker', asy
   await expect(client.getKeySet({ key: 'k' })).rejects.toThrow('upgrade every broker');
 });
 
+it('encodes every byte result', async () => {
+  const request = { key: 'k', algorithm: 'ES256', message: 'm' };
+  const stored = { key: 'k', ciphertext: BYTES };
+  for (const [rpc, fields, call] of [
+    ['Sign', ['signature'], () => client.sign(request)],
+    ['Mac', ['mac'], () => client.mac(request)],
+    ['Mac', ['mac'], () => client.call('Mac', request)],
+    ['Encrypt', ['ciphertext'], () => client.encrypt({ key: 'k', plaintext: 'p' })],
+    ['Decrypt', ['plaintext'], () => client.decrypt(stored)],
+    ['ReEncrypt', ['ciphertext'], () => client.reEncrypt(stored)],
+    ['GenerateDataKey', ['plaintext', 'wrapped'], () => client.generateDataKey({ key: 'k' })],
+    ['GenerateRandom', ['random'], () => client.generateRandom(3)],
+    ['GetReceipt', ['entry', 'leafHash'], () => client.getReceipt(7)],
+    ['GetTrail', ['content'], () => client.getTrail({})],
+    ['SignDsse', ['envelope'], () => client.signDsse({ key: 'k', payloadType: 't', payload: 'p' })],
+    [
+      'SignCertificate',
+      ['certificate'],
+      () => client.signCertificate({ key: 'k', profile: 'p', csr: BYTES }),
+    ],
+  ]) {
+    answers(rpc, { ...Object.fromEntries(fields.map((field) => [field, BYTES])), log: LOG });
+    const result = await call();
+    for (const field of fields) expect(result[field].toString('base64'), `${rpc} ${field}`).toBe('AQID');
+  }
+});
+
 describe('call', () => {
   it("keeps the request's own ID and context", async () => {
     answers('Mac', { mac: BYTES, version: 1, log: LOG });

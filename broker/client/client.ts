@@ -5,6 +5,7 @@ import type { LogPosition__Output } from '../proto/gen/lastmile/v1/LogPosition.t
 import type { SignRequest } from '../proto/gen/lastmile/v1/SignRequest.ts';
 import type { SignResponse__Output } from '../proto/gen/lastmile/v1/SignResponse.ts';
 import type { VerifyRequest } from '../proto/gen/lastmile/v1/VerifyRequest.ts';
+import { type Bytes, copiedBytes } from './bytes.ts';
 import { type InlineProfileOptions, type ProfileOptions, withProfile } from './connect-options.ts';
 import { DataKeys, envelopeSettings } from './data-keys.ts';
 import { DataKeyCache } from './envelope/data-key-cache.ts';
@@ -117,6 +118,7 @@ import {
 } from './typed-signing.ts';
 
 export type { Performed } from '../proto/reasons.ts';
+export type { Bytes } from './bytes.ts';
 export type { InlineProfileOptions, ProfileOptions } from './connect-options.ts';
 export type { EscrowInput, RecoverInput } from './escrow.ts';
 export type {
@@ -346,7 +348,11 @@ export class LastmileClient implements AsyncDisposable {
     this.#checkCall('encrypt', input, options);
     requireField(input, 'plaintext');
     const response = await this.#transport.unary(ENCRYPT, input, options);
-    return { ciphertext: bytes(response.ciphertext), version: response.version, log: position(response.log) };
+    return {
+      ciphertext: copiedBytes(response.ciphertext),
+      version: response.version,
+      log: position(response.log),
+    };
   }
 
   /** Decrypts a ciphertext or a wrapped data key. Every decryption failure rejects with CIPHERTEXT_REJECTED. */
@@ -357,7 +363,11 @@ export class LastmileClient implements AsyncDisposable {
       input?.ciphertext,
       'open',
     );
-    return { plaintext: bytes(response.plaintext), version: response.version, log: position(response.log) };
+    return {
+      plaintext: copiedBytes(response.plaintext),
+      version: response.version,
+      log: position(response.log),
+    };
   }
 
   /** Re-encrypts a ciphertext under the key's active version. The plaintext never leaves the broker. */
@@ -368,12 +378,16 @@ export class LastmileClient implements AsyncDisposable {
       input?.ciphertext,
       'rewrap',
     );
-    return { ciphertext: bytes(response.ciphertext), version: response.version, log: position(response.log) };
+    return {
+      ciphertext: copiedBytes(response.ciphertext),
+      version: response.version,
+      log: position(response.log),
+    };
   }
 
   /**
    * Encrypts a value of any size locally, under a data key from the broker. `lastmile decrypt` also reads the result.
-   * Connect with `envelopeVersion: 4` unless a reader is older than 0.6.0.
+   * It needs the operation `generate-data-key`, and `open` needs `decrypt`.
    */
   async seal(input: SealInput, options: CallOptions = {}): Promise<Sealed> {
     this.#checkCall('seal', input, options);
@@ -399,7 +413,7 @@ export class LastmileClient implements AsyncDisposable {
    * await pipeline(lastmile.sealStream({ key, plaintext: createReadStream('in') }), createWriteStream('out'));
    * ```
    */
-  sealStream(input: SealStreamInput, options: CallOptions = {}): AsyncGenerator<Uint8Array, void, undefined> {
+  sealStream(input: SealStreamInput, options: CallOptions = {}): AsyncGenerator<Bytes, void, undefined> {
     this.#checkCall('sealStream', input, options);
     return new EnvelopeCall(this.#dataKeys, input, options).sealStream(input);
   }
@@ -408,7 +422,7 @@ export class LastmileClient implements AsyncDisposable {
    * Like `open`, in bounded memory. Each piece is authentic, but a truncated or damaged input throws CIPHERTEXT_REJECTED
    * only after the pieces before it. Treat the output as complete only if the iteration ends without an error.
    */
-  openStream(input: OpenStreamInput, options: CallOptions = {}): AsyncGenerator<Uint8Array, void, undefined> {
+  openStream(input: OpenStreamInput, options: CallOptions = {}): AsyncGenerator<Bytes, void, undefined> {
     this.#checkCall('openStream', input, options);
     return new EnvelopeCall(this.#dataKeys, input, options).openStream(input);
   }
@@ -432,7 +446,7 @@ export class LastmileClient implements AsyncDisposable {
       await recoverRequest(input),
       options,
     );
-    return { secret: bytes(plaintext), version, log: position(log) };
+    return { secret: copiedBytes(plaintext), version, log: position(log) };
   }
 
   /** Computes an HMAC. */
@@ -440,7 +454,7 @@ export class LastmileClient implements AsyncDisposable {
     this.#checkCall('mac', input, options);
     requireField(input, 'message');
     const response = await this.#transport.unary(MAC, input, options);
-    return { mac: bytes(response.mac), version: response.version, log: position(response.log) };
+    return { mac: copiedBytes(response.mac), version: response.version, log: position(response.log) };
   }
 
   /** Verifies an HMAC, also of an older version. A mismatch resolves to `valid: false` instead of rejecting. */
@@ -459,8 +473,8 @@ export class LastmileClient implements AsyncDisposable {
     this.#checkCall('generateDataKey', input, options);
     const response = await this.#transport.unary(GENERATE_DATA_KEY, input, options);
     return {
-      plaintext: bytes(response.plaintext),
-      wrapped: bytes(response.wrapped),
+      plaintext: copiedBytes(response.plaintext),
+      wrapped: copiedBytes(response.wrapped),
       version: response.version,
       log: position(response.log),
     };
@@ -470,10 +484,10 @@ export class LastmileClient implements AsyncDisposable {
   async generateRandom(
     length: number,
     options: CallOptions = {},
-  ): Promise<{ random: Uint8Array; log: LogPosition }> {
+  ): Promise<{ random: Bytes; log: LogPosition }> {
     this.#checkOptions('generateRandom', options);
     const { random, log } = await this.#transport.unary(GENERATE_RANDOM, { length }, options);
-    return { random: bytes(random), log: position(log) };
+    return { random: copiedBytes(random), log: position(log) };
   }
 
   /**
@@ -606,7 +620,7 @@ export class LastmileClient implements AsyncDisposable {
     // Validate it here, because the broker would read a missing value as entry 0.
     const request = { leafIndex: checkedInteger(leafIndex, 'leafIndex', Number.MAX_SAFE_INTEGER) };
     const { receipt, entry, leafHash } = await this.#transport.unary(GET_RECEIPT, request, options);
-    return { receipt, entry: bytes(entry), leafHash: bytes(leafHash) };
+    return { receipt, entry: copiedBytes(entry), leafHash: copiedBytes(leafHash) };
   }
 
   /** Returns a page of the caller's own audit entries with their proofs. The client does not verify them. */
@@ -631,7 +645,7 @@ export class LastmileClient implements AsyncDisposable {
     );
     const request = certificateMessage(input);
     const response = await this.#transport.unary(SIGN_CERTIFICATE, request, options);
-    const certificate = bytes(response.certificate);
+    const certificate = copiedBytes(response.certificate);
     return {
       certificate,
       pem: certificatePem(certificate),
@@ -644,7 +658,7 @@ export class LastmileClient implements AsyncDisposable {
   async signDsse(input: SignDsseInput, options: CallOptions = {}): Promise<SignedDsse> {
     this.#checkCall('signDsse', input, options);
     const { envelope, version, log } = await this.#transport.unary(SIGN_DSSE, dsseMessage(input), options);
-    return { envelope: bytes(envelope), version, log: position(log) };
+    return { envelope: copiedBytes(envelope), version, log: position(log) };
   }
 
   /** Issues an OpenSSH user or host certificate. Rules check its principals, lifetime, extensions and options. */
@@ -729,16 +743,15 @@ function signRequest(input: SignParameters): Omit<SignRequest, 'content'> {
 }
 
 function signed(response: SignResponse__Output): Signed {
-  return { signature: bytes(response.signature), version: response.version, log: position(response.log) };
+  return {
+    signature: copiedBytes(response.signature),
+    version: response.version,
+    log: position(response.log),
+  };
 }
 
 function verified({ valid, version, versionsUntried }: Verified): Verified {
   return { valid, version, ...(versionsUntried && { versionsUntried }) };
-}
-
-/** Copies the bytes, because protobufjs returns a view into the whole received message. */
-function bytes(view: Uint8Array): Uint8Array {
-  return new Uint8Array(view);
 }
 
 function position(log: LogPosition__Output | null | undefined): LogPosition {

@@ -2,10 +2,11 @@
 
 import { randomUUID } from 'node:crypto';
 import type { EncryptionContext } from '../proto/context-limits.ts';
-import type { DataKeyCache, FetchedKey } from './envelope/data-key-cache.ts';
+import { type DataKeyCache, type FetchedKey, joined } from './envelope/data-key-cache.ts';
 import { DATA_KEY_BYTES, isAesV3, type SaltedVersion, wrappingAssociatedData } from './envelope/envelope.ts';
 import { withFormatHint } from './envelope/format-hint.ts';
 import { isGuessLimited } from './envelope/guess-limit.ts';
+import { ENVELOPE_OPERATIONS } from './envelope/operations.ts';
 import { DECRYPT, GENERATE_DATA_KEY, LIST_KEYS, RE_ENCRYPT, RECOVER } from './key-use-methods.ts';
 import { clientClosed } from './transport/connection.ts';
 import { invalidRequest, LastmileError } from './transport/errors.ts';
@@ -27,7 +28,7 @@ export function envelopeSettings({
   envelopeVersion,
   refuseAesEnvelopeV3,
 }: EnvelopeSettings): EnvelopeSettings {
-  if (refuseAesEnvelopeV3 === true && envelopeVersion !== 4) {
+  if (refuseAesEnvelopeV3 === true && envelopeVersion === 3) {
     throw invalidRequest(
       '`refuseAesEnvelopeV3` needs `envelopeVersion: 4`, or the client could not open what it seals',
     );
@@ -47,6 +48,7 @@ export class DataKeys {
   readonly #needApproval = new Set<string>();
   /** The newest envelope version that each key supported when it was looked up. */
   readonly #newest: Map<string, SaltedVersion>;
+  readonly #runningLookUps = new Map<string, Promise<SaltedVersion>>();
   #isClosed = false;
 
   constructor(
@@ -69,16 +71,16 @@ export class DataKeys {
   /** Returns a data key, and the envelope version for which it is wrapped. */
   generate(scope: KeyScope, options: CallOptions): Promise<FetchedKey> {
     return this.#cached('seal', scope, options, (shared, call) =>
-      this.settings.envelopeVersion === 4
-        ? this.#generateNewest(scope, shared, call)
-        : this.#generateFor(3, scope, shared, call),
+      this.settings.envelopeVersion === 3
+        ? this.#generateFor(3, scope, shared, call)
+        : this.#generateNewest(scope, shared, call),
     );
   }
 
   /** Looks the key's type up first, because the broker would audit a label for an RSA key as a refusal. */
   async #generateNewest(scope: KeyScope, shared: boolean, options: CallOptions): Promise<FetchedKey> {
     const call = this.underOneDeadline(options);
-    const expected = this.#newest.get(scope.key) ?? (await this.lookUpNewest(scope.key, call()));
+    const expected = this.#newest.get(scope.key) ?? (await this.#sharedLookUp(scope.key, call));
     try {
       return await this.#generateFor(expected, scope, shared, call());
     } catch (error) {
@@ -88,6 +90,18 @@ export class DataKeys {
       if (current === expected) throw error;
       return await this.#generateFor(current, scope, shared, call());
     }
+  }
+
+  /** Concurrent first calls share one listing, because the broker throttles listings. */
+  async #sharedLookUp(name: string, call: () => CallOptions): Promise<SaltedVersion> {
+    const running = this.#runningLookUps.get(name);
+    if (running === undefined) {
+      const own = this.lookUpNewest(name, call()).finally(() => this.#runningLookUps.delete(name));
+      this.#runningLookUps.set(name, own);
+      return await own;
+    }
+    const shared = await joined(running, this.#transport.callContext(call()));
+    return shared ?? (await this.#sharedLookUp(name, call));
   }
 
   /** Returns a source of options for the requests of one call. */
@@ -115,7 +129,9 @@ export class DataKeys {
   ): Promise<FetchedKey> {
     const associatedData = wrappingAssociatedData(envelopeVersion);
     const request = { ...scope, length: DATA_KEY_BYTES, associatedData, shared };
-    const response = await this.#transport.unary(GENERATE_DATA_KEY, request, options);
+    const response = await this.#transport
+      .unary(GENERATE_DATA_KEY, request, options)
+      .catch(explainDenial('seal'));
     const { plaintext, wrapped, version } = response;
     const problem = problemWith(response) ?? this.#missingLabel(envelopeVersion, wrapped);
     if (problem !== undefined) {
@@ -127,7 +143,7 @@ export class DataKeys {
   }
 
   #missingLabel(envelopeVersion: SaltedVersion, wrapped: Uint8Array): LastmileError | undefined {
-    if (this.settings.envelopeVersion !== 4) return undefined;
+    if (this.settings.envelopeVersion === 3) return undefined;
     if (!isAesV3(envelopeVersion, wrapped)) return undefined;
     const text = 'the key changed from RSA to AES during the call: seal the value again';
     return new LastmileError('KEY_UNUSABLE', text, { code: 'FAILED_PRECONDITION', performed: 'yes' });
@@ -167,7 +183,7 @@ export class DataKeys {
   ): Promise<{ readonly plaintext: Uint8Array; readonly version: number }> {
     const method = isGuessLimited(ciphertext) ? RECOVER : DECRYPT;
     const response = this.#transport.unary(method, { ...scope, ciphertext, associatedData }, options);
-    return withFormatHint(response, ciphertext);
+    return withFormatHint(response, ciphertext).catch(explainDenial('open'));
   }
 
   reEncrypt(
@@ -178,7 +194,7 @@ export class DataKeys {
   ): Promise<{ readonly ciphertext: Uint8Array; readonly version: number }> {
     const method = { ...RE_ENCRYPT, chargesRetries: isGuessLimited(ciphertext) };
     const response = this.#transport.unary(method, { ...scope, ciphertext, associatedData }, options);
-    return withFormatHint(response, ciphertext);
+    return withFormatHint(response, ciphertext).catch(explainDenial('rewrap'));
   }
 
   close(): void {
@@ -208,6 +224,15 @@ export class DataKeys {
       throw error;
     }
   }
+}
+
+/** Returns a rejection handler. Its hint is the same for every denial, so it reveals nothing of the policy or the key. */
+function explainDenial(call: keyof typeof ENVELOPE_OPERATIONS): (error: unknown) => never {
+  return (error) => {
+    if (!(error instanceof LastmileError) || error.reason !== 'POLICY_DENIED') throw error;
+    const hint = `\`${call}\` needs the operation ${ENVELOPE_OPERATIONS[call]}`;
+    throw new LastmileError(error.reason, `${error.message}; ${hint}`, error);
+  };
 }
 
 function withTimeLeft(options: CallOptions, { deadlineAt }: CallContext): CallOptions {

@@ -1,6 +1,7 @@
 /** Builds and opens passcode-protected records, as docs/reference/ciphertext-formats.md specifies. */
 
 import { randomBytes, scrypt } from 'node:crypto';
+import { type Bytes, joinedBytes } from './bytes.ts';
 import { isGuessLimited } from './envelope/guess-limit.ts';
 import { checkedBytes, checkedObject, checkedString } from './transport/arguments.ts';
 import { invalidRequest, LastmileError } from './transport/errors.ts';
@@ -38,8 +39,8 @@ export async function escrowRequest(input: EscrowInput) {
 }
 
 /** @throws LastmileError KEY_UNUSABLE if the broker would not limit guesses at this ciphertext */
-export function joinRecord(salt: Uint8Array, ciphertext: Uint8Array): Uint8Array {
-  if (isGuessLimited(ciphertext)) return new Uint8Array(Buffer.concat([salt, ciphertext]));
+export function joinRecord(salt: Uint8Array, ciphertext: Uint8Array): Bytes {
+  if (isGuessLimited(ciphertext)) return joinedBytes([salt, ciphertext]);
   throw new LastmileError(
     'KEY_UNUSABLE',
     "the broker does not limit guesses for this key: set `maxDecryptions` in the policy's `keys` section",

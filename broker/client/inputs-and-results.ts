@@ -1,5 +1,6 @@
 /** Defines the inputs and results of the client's methods. */
 
+import type { Bytes } from './bytes.ts';
 import type { WatchedKey, WatchOptions } from './key-watch.ts';
 import type { CallOptions } from './transport/transport.ts';
 
@@ -35,7 +36,7 @@ export type SignInput = SignParameters & { readonly algorithm: string };
 
 /** The result of `sign`. */
 export interface Signed {
-  readonly signature: Uint8Array;
+  readonly signature: Bytes;
   /** The version that signed. */
   readonly version: number;
   readonly log: LogPosition;
@@ -68,7 +69,7 @@ export type EncryptInput = KeyRef & {
 /** The result of `encrypt` and `reEncrypt`. */
 export interface Encrypted {
   /** Identifies its key, version and IV, so it can be decrypted after a rotation. */
-  readonly ciphertext: Uint8Array;
+  readonly ciphertext: Bytes;
   readonly version: number;
   readonly log: LogPosition;
 }
@@ -96,7 +97,7 @@ export interface ReEncryptInput extends DecryptInput {
 
 /** The result of `decrypt`. */
 export interface Decrypted {
-  readonly plaintext: Uint8Array;
+  readonly plaintext: Bytes;
   readonly version: number;
   readonly log: LogPosition;
 }
@@ -104,12 +105,12 @@ export interface Decrypted {
 /** The result of `escrow`. */
 export interface Escrowed extends Omit<Encrypted, 'ciphertext'> {
   /** A random salt and the ciphertext. Store it, and pass it to `recover`. */
-  readonly record: Uint8Array;
+  readonly record: Bytes;
 }
 
 /** The result of `recover`. */
 export interface Recovered extends Omit<Decrypted, 'plaintext'> {
-  readonly secret: Uint8Array;
+  readonly secret: Bytes;
 }
 
 /** The input of `mac`. */
@@ -122,7 +123,7 @@ export type MacInput = KeyRef & {
 
 /** The result of `mac`. */
 export interface Mac {
-  readonly mac: Uint8Array;
+  readonly mac: Bytes;
   readonly version: number;
   readonly log: LogPosition;
 }
@@ -146,9 +147,9 @@ export type DataKeyInput = KeyRef & {
 /** A data key for envelope encryption. */
 export interface DataKey {
   /** The unencrypted data key. Overwrite it after use. */
-  readonly plaintext: Uint8Array;
+  readonly plaintext: Bytes;
   /** The encrypted data key, for storage. To recover it, call `decrypt` with the same associated data. */
-  readonly wrapped: Uint8Array;
+  readonly wrapped: Bytes;
   readonly version: number;
   readonly log: LogPosition;
 }
@@ -208,8 +209,8 @@ export type PoolKey = { readonly name: string } & (
   | {
       readonly state: 'claimed';
       readonly version: number;
-      readonly id: Uint8Array;
-      readonly label: Uint8Array;
+      readonly id: Bytes;
+      readonly label: Bytes;
     }
 );
 
@@ -246,7 +247,7 @@ export interface SignedJwt {
 /** The result of `signCertificate`. */
 export interface SignedCertificate {
   /** The certificate in DER. */
-  readonly certificate: Uint8Array;
+  readonly certificate: Bytes;
   readonly pem: string;
   readonly version: number;
   readonly log: LogPosition;
@@ -255,7 +256,7 @@ export interface SignedCertificate {
 /** The result of `signDsse`. */
 export interface SignedDsse {
   /** The DSSE v1 envelope, as JSON. */
-  readonly envelope: Uint8Array;
+  readonly envelope: Bytes;
   readonly version: number;
   readonly log: LogPosition;
 }
@@ -275,9 +276,9 @@ export interface Receipt {
   /** The inclusion proof, in the format c2sp.org/tlog-proof@v1. */
   readonly receipt: string;
   /** The entry's exact bytes; the leaf hash is SHA-256(0x00 ‖ entry). Brokers before 0.6.0 withhold one with a failed attempt. */
-  readonly entry: Uint8Array;
+  readonly entry: Bytes;
   /** The entry's 32-byte leaf hash. */
-  readonly leafHash: Uint8Array;
+  readonly leafHash: Bytes;
 }
 
 /** Sends concurrent signing requests over one gRPC stream. Create it with `LastmileClient.signStream`. */

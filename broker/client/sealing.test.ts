@@ -13,7 +13,7 @@ const key = 'k';
 const HOUR = 3_600_000;
 const GUESS_LIMITED = Buffer.from([...Buffer.from('LMc1'), 0, 6, 3]);
 const RSA = Buffer.from([...Buffer.from('LMc1'), 0, 6, 2]);
-const text = ({ plaintext }) => Buffer.from(plaintext).toString();
+const text = ({ plaintext }) => plaintext.toString('utf8');
 const times = (count, call) => Promise.all(Array.from({ length: count }, (_, index) => call(index)));
 
 /** A client whose broker "wraps" a key by putting `prefix` before it. */
@@ -24,6 +24,7 @@ function setUp(limits?, settings = {}) {
     knowsShared: true,
     lookUps: 0,
     before: undefined,
+    beforeLookUp: undefined,
     requests: [],
     keys: [],
   };
@@ -33,6 +34,7 @@ function setUp(limits?, settings = {}) {
     const isRsa = broker.prefix === RSA;
     if (method.path.endsWith('ListKeys')) {
       broker.lookUps++;
+      await broker.beforeLookUp?.();
       return { keys: [{ key, algorithms: [isRsa ? 'RSA-OAEP-256' : 'A256GCM'] }] };
     }
     broker.requests.push({ ...request, chargesRetries: method.chargesRetries });
@@ -74,7 +76,7 @@ it('never retries a guess through `call`, and refuses an unknown field there', a
 });
 
 it('does not rewrap an envelope that the reader refuses', async () => {
-  const { ciphertext } = await setUp().seal();
+  const { ciphertext } = await setUp(undefined, { envelopeVersion: 3 }).seal();
   const { client, broker } = setUp(undefined, { envelopeVersion: 4, refuseAesEnvelopeV3: true });
   await expect(client.rewrap({ key, ciphertext })).rejects.toMatchObject({ reason: 'CIPHERTEXT_REJECTED' });
   expect(broker.requests).toEqual([]);
@@ -95,6 +97,55 @@ it('does not rewrap an RSA envelope into one that the reader would refuse', asyn
   }
 });
 
+it.each([undefined, {}])(
+  'names the operation that a denied call needs, with the cache %j',
+  async (limits) => {
+    const { client, broker, seal } = setUp(limits);
+    const { ciphertext } = await setUp().seal();
+    const details = { code: 'PERMISSION_DENIED', performed: 'no', metadata: { entry: '7' } };
+    const forSeal = '`seal` needs the operation generate-data-key';
+    const forOpen = '`open` needs the operation decrypt';
+    for (const [call, hint] of [
+      [seal, forSeal],
+      [() => client.sealStream({ key, plaintext: Readable.from(['x']) }).next(), forSeal],
+      [() => client.open({ key, ciphertext }), forOpen],
+      [() => client.open({ key, ciphertext: RSA }), forOpen],
+      [() => client.openStream({ key, ciphertext: Readable.from([ciphertext]) }).next(), forOpen],
+      [() => client.rewrap({ key, ciphertext }), '`rewrap` needs the operation re-encrypt'],
+    ]) {
+      for (const [reason, message] of [
+        ['POLICY_DENIED', `refused; ${hint}`],
+        ['RATE_LIMITED', 'refused'],
+      ]) {
+        broker.before = () => Promise.reject(new LastmileError(reason, 'refused', details));
+        const error = await call().catch((refusal) => refusal);
+        expect(error).toBeInstanceOf(LastmileError);
+        expect(error).toMatchObject({ reason, message, ...details });
+      }
+    }
+  },
+);
+
+it('encodes the result of `rewrap` and each piece of a stream', async () => {
+  const { client } = setUp();
+  const pieces = await Array.fromAsync(client.sealStream({ key, plaintext: Readable.from(['x']) }));
+  const opened = await Array.fromAsync(client.openStream({ key, ciphertext: Readable.from(pieces) }));
+  const { ciphertext } = await client.rewrap({ key, ciphertext: Buffer.concat(pieces) });
+  for (const bytes of [...pieces, ...opened, ciphertext]) {
+    expect(bytes.toString('hex')).toBe(Buffer.from(bytes).toString('hex'));
+  }
+});
+
+it("shares the look-up of a key in a burst, but not the first call's abort", async () => {
+  const { broker, seal } = setUp();
+  broker.beforeLookUp = () => {
+    if (broker.lookUps === 1) throw new LastmileError('CANCELLED', '', { performed: 'no' });
+  };
+  const outcomes = await times(50, () => seal().catch((error) => error));
+  expect(outcomes.map(({ reason }) => reason)).toEqual(['CANCELLED', ...Array(49).fill(undefined)]);
+  expect(broker.lookUps).toBe(2);
+});
+
 describe('without the cache', () => {
   it.each([0, 1, FRAME_BYTES, 3 * FRAME_BYTES + 1])(
     'seals and opens %i bytes, whole and as a stream',
@@ -104,7 +155,7 @@ describe('without the cache', () => {
       const bound = { key, associatedData: 'row 1', encryptionContext: { customer: 'a' } };
       const sealed = await client.seal({ ...bound, plaintext });
       expect(sealed.version).toBe(3);
-      expect(Buffer.from(sealed.ciphertext).toString('latin1', 0, 20)).toBe('lastmile-envelope-v3');
+      expect(sealed.ciphertext.toString('latin1', 0, 20)).toBe('lastmile-envelope-v4');
       const pieces = client.openStream({ ...bound, ciphertext: Readable.from([sealed.ciphertext]) });
       expect((await buffer(pieces)).equals(plaintext)).toBe(true);
       const ciphertext = await buffer(
@@ -174,7 +225,7 @@ describe('without the cache', () => {
     ['`maxAgeMs` and `maxUses`', () => connect({ dataKeyCache: { maxAgeMs: 1, maxUses: 0 } })],
     ['3 or 4', () => connect({ envelopeVersion: '4' })],
     ['true or false', () => connect({ envelopeVersion: 4, refuseAesEnvelopeV3: 'true' })],
-    ['needs `envelopeVersion: 4`', () => connect({ refuseAesEnvelopeV3: true })],
+    ['needs `envelopeVersion: 4`', () => connect({ envelopeVersion: 3, refuseAesEnvelopeV3: true })],
   ])('refuses bad input before it calls the broker: %s (case %#)', async (message, call) => {
     const { client, broker } = setUp();
     await expect(call(client)).rejects.toMatchObject({
@@ -315,8 +366,8 @@ describe('with the cache', () => {
   });
 });
 
-describe('with `envelopeVersion: 4`', () => {
-  const SETTINGS = { envelopeVersion: 4, refuseAesEnvelopeV3: true };
+describe.each([4, undefined, null])('with `envelopeVersion: %s`', (envelopeVersion) => {
+  const SETTINGS = { envelopeVersion, refuseAesEnvelopeV3: true };
   const versionOf = ({ ciphertext }) => Number(String.fromCharCode(ciphertext[19]));
 
   it('labels the keys of values and streams, also for a subject, and looks the key up once', async () => {
@@ -347,7 +398,7 @@ describe('with `envelopeVersion: 4`', () => {
   });
 
   it('refuses version 3 under AES before it calls the broker, also for a stream and a subject', async () => {
-    const { ciphertext } = await setUp().seal();
+    const { ciphertext } = await setUp(undefined, { envelopeVersion: 3 }).seal();
     const { client, broker } = setUp({}, SETTINGS);
     const refused = { reason: 'CIPHERTEXT_REJECTED', performed: 'no' };
     for (const reader of [client, client.onBehalfOf('alice')]) {

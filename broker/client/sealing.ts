@@ -1,5 +1,6 @@
 /** Implements `seal` and `open`, which encrypt locally in the envelopes that the CLI also reads and writes. */
 
+import { type Bytes, joinedBytes } from './bytes.ts';
 import type { DataKeys, KeyScope } from './data-keys.ts';
 import { ByteSource } from './envelope/byte-source.ts';
 import type { FetchedKey } from './envelope/data-key-cache.ts';
@@ -43,7 +44,7 @@ export interface SealInput extends EnvelopeInput {
 
 /** The result of `seal`. */
 export interface Sealed {
-  readonly ciphertext: Uint8Array;
+  readonly ciphertext: Bytes;
   /** The key version that wraps the data key. */
   readonly version: number;
 }
@@ -55,7 +56,7 @@ export interface OpenInput extends EnvelopeInput {
 
 /** The result of `open`. */
 export interface Opened {
-  readonly plaintext: Uint8Array;
+  readonly plaintext: Bytes;
   readonly version: number;
 }
 
@@ -98,7 +99,7 @@ export class EnvelopeCall {
     try {
       dataKey = await this.#keys.generate(this.#scope, this.#options);
       return {
-        ciphertext: joined(sealInMemory(dataKey, this.#associatedData, plaintext)),
+        ciphertext: joinedBytes(sealInMemory(dataKey, this.#associatedData, plaintext)),
         version: dataKey.version,
       };
     } finally {
@@ -113,7 +114,7 @@ export class EnvelopeCall {
     const pieces: Buffer[] = [];
     try {
       for await (const piece of this.#opened(source)) pieces.push(piece);
-      return { plaintext: joined(pieces), version: this.#version };
+      return { plaintext: joinedBytes(pieces), version: this.#version };
     } finally {
       for (const piece of pieces) piece.fill(0);
     }
@@ -123,7 +124,7 @@ export class EnvelopeCall {
     requireField(input, 'ciphertext');
     const stored = Buffer.from(checkedBytes(input.ciphertext, 'ciphertext'));
     try {
-      return { ciphertext: joined(await this.#rewrapped(stored)), version: this.#version };
+      return { ciphertext: joinedBytes(await this.#rewrapped(stored)), version: this.#version };
     } catch (error) {
       throw this.#asRejection('rewrap', error);
     }
@@ -159,12 +160,12 @@ export class EnvelopeCall {
     );
   }
 
-  sealStream(input: SealStreamInput): AsyncGenerator<Uint8Array, void, undefined> {
+  sealStream(input: SealStreamInput): AsyncGenerator<Bytes, void, undefined> {
     const source = streamSource(input.plaintext, 'plaintext');
     return this.#streamed(source, this.#sealed(source));
   }
 
-  openStream(input: OpenStreamInput): AsyncGenerator<Uint8Array, void, undefined> {
+  openStream(input: OpenStreamInput): AsyncGenerator<Bytes, void, undefined> {
     const source = streamSource(input.ciphertext, 'ciphertext');
     return this.#streamed(source, this.#opened(source));
   }
@@ -172,7 +173,7 @@ export class EnvelopeCall {
   async *#streamed(
     source: ByteSource,
     pieces: AsyncIterable<Buffer>,
-  ): AsyncGenerator<Uint8Array, void, undefined> {
+  ): AsyncGenerator<Bytes, void, undefined> {
     const { signal } = this.#options;
     try {
       for await (const piece of pieces) {
@@ -237,15 +238,4 @@ function streamSource(stream: AsyncIterable<unknown>, name: string): ByteSource 
 
 async function* checkedChunks(stream: AsyncIterable<unknown>, name: string): AsyncGenerator<Uint8Array> {
   for await (const chunk of stream) yield checkedBytes(chunk, name);
-}
-
-/** Returns an array with a buffer of its own, unlike `Buffer.concat`. */
-function joined(pieces: readonly Uint8Array[]): Uint8Array {
-  const whole = new Uint8Array(pieces.reduce((sum, { length }) => sum + length, 0));
-  let offset = 0;
-  for (const piece of pieces) {
-    whole.set(piece, offset);
-    offset += piece.length;
-  }
-  return whole;
 }

@@ -63,7 +63,7 @@ export class DataKeyCache {
       }
       this.#hold(entry);
       try {
-        const key = entry.key ?? (await joined(entry, context));
+        const key = entry.key ?? (await joined(entry.fetched, context));
         if (key === undefined) continue;
         if (key.isShared && !this.#isTooOld(entry)) return copyOf(key);
         break;
@@ -146,8 +146,8 @@ export class DataKeyCache {
 }
 
 /** Waits for another call's request. Returns undefined if that call's own deadline or signal ended it. */
-function joined({ fetched }: Entry, context: CallContext): Promise<FetchedKey | undefined> {
-  const outcome = fetched.catch((error: unknown) => {
+export function joined<T>(request: Promise<T>, context: CallContext): Promise<T | undefined> {
+  const outcome = request.catch((error: unknown) => {
     if (error instanceof LastmileError && ['DEADLINE_EXCEEDED', 'CANCELLED'].includes(error.reason)) {
       return undefined;
     }

@@ -51,10 +51,10 @@ export interface ConnectOptions extends IdentityOptions {
   readonly dataKeyCache?: DataKeyCacheOptions | undefined;
   /**
    * What `seal` writes with an AES key. Version 4 keeps wrapped data keys apart from the results of `encrypt`, and needs
-   * readers of 0.6.0 or later. Defaults to 3, which an RSA key always uses.
+   * readers of 0.6.0 or later. Defaults to 4. An RSA key always uses 3.
    */
   readonly envelopeVersion?: 3 | 4 | undefined;
-  /** Makes `open` reject version 3 under an AES key, which a result of `encrypt` can forge. Needs `envelopeVersion: 4`. */
+  /** Makes `open` reject version 3 under an AES key, which a result of `encrypt` can forge. Not with `envelopeVersion: 3`. */
   readonly refuseAesEnvelopeV3?: boolean | undefined;
 }
 

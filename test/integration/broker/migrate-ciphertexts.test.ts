@@ -52,7 +52,7 @@ beforeAll(async () => {
       await placeForeign({ directory, token: 'a' }, { make: 'hmac', keyType: 0x1f, ckaId: 'c0', bytes: 32 });
     },
   });
-  client = await workload(instance, 'payments');
+  client = await workload(instance, 'payments', { envelopeVersion: 3 });
   admin = await operator(instance);
   mkdirSync(at('cards'));
   for (let i = 0; i < 20; i++) writeFileSync(at(`cards/${i}`), record(`card ${i}`));

@@ -9,6 +9,7 @@ import { typeIn } from '../../fakes/terminal.ts';
 
 const bound = { key: 'payments/data', associatedData: 'row 1', encryptionContext: { customer: 'acme' } };
 let instance: RunningInstance;
+/** Writes version 3. */
 let client: Lastmile;
 /** Writes version 4, and refuses version 3. */
 let converted: Lastmile;
@@ -22,8 +23,8 @@ beforeAll(async () => {
     deadlineMs: 60_000,
     dataKeyCache: { maxAgeMs: 3_600_000, maxUses: 100 },
   };
-  client = await connect(options);
-  converted = await connect({ ...options, envelopeVersion: 4, refuseAesEnvelopeV3: true });
+  client = await connect({ ...options, envelopeVersion: 3 });
+  converted = await connect({ ...options, refuseAesEnvelopeV3: true });
 });
 afterAll(async () => {
   client?.close();

@@ -39,10 +39,13 @@ try {
 
   const said = {
     node: process.version,
-    signed: verifies(signed),
+    // A plain Uint8Array or a Buffer can stand in for a result.
+    signed: [signed.signature, new Uint8Array(signed.signature), Buffer.from(signed.signature)].every(
+      (signature) => verifies({ ...signed, signature }),
+    ),
     leafIndex: typeof signed.log.leafIndex,
     streamed: streamed.filter(verifies).length,
-    opened: new TextDecoder().decode(opened.plaintext),
+    opened: opened.plaintext.toString('utf8'),
     refused:
       refused instanceof LastmileError ? [refused.reason, refused.code, refused.performed] : `${refused}`,
   };

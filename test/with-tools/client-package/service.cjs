@@ -16,7 +16,7 @@ exports.run = async (instance) => {
     const denial = await client.sign({ ...request, key: 'billing/invoices' }).catch((error) => error);
     const absent = await connect({ ...options, profile: 'absent' }).catch((error) => error);
     const reasons = [denial, absent].map((error) => error instanceof LastmileError && error.reason);
-    return [valid, Buffer.from(plaintext).toString(), ...reasons].join(' ');
+    return [valid, plaintext.toString('utf8'), ...reasons].join(' ');
   } finally {
     client.close();
   }

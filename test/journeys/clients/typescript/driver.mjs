@@ -54,13 +54,12 @@ const ADAPTED = {
 };
 
 function connectWith({ instance, profile, inline, defaultDeadlineMs, refuseAesEnvelopeV3 }) {
-  const envelopes = refuseAesEnvelopeV3 && { envelopeVersion: 4, refuseAesEnvelopeV3 };
   return connect({
     instance,
     profile: inline ?? profile,
     deadlineMs: defaultDeadlineMs,
     strict: true,
-    ...envelopes,
+    refuseAesEnvelopeV3,
   });
 }
 
@@ -82,7 +81,7 @@ async function run({ op, client, deadlineMs, context, waitForApproval, der, ...i
     waitForApproval,
   });
   for (const [name, value] of Object.entries(result)) {
-    if (value instanceof Uint8Array) result[name] = Buffer.from(value).toString('hex');
+    if (value instanceof Uint8Array) result[name] = value.toString('hex');
   }
   return { ...result, leafIndex: log?.leafIndex };
 }
