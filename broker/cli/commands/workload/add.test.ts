@@ -71,6 +71,18 @@ it("gives a further key the conditions of the workload's first rule", async () =
 });
 
 it.each([
+  ['seal', ['generate-data-key']],
+  ['open', ['decrypt']],
+  ['rewrap', ['re-encrypt']],
+  ['seal,open --allow decrypt', ['generate-data-key', 'decrypt']],
+])('grants for --allow %s only %j', async (allow, operations) => {
+  const { out } = await run(`workload add app --key a/data --allow ${allow} --dry-run --json`);
+  expect(JSON.parse(out).rule.operations).toEqual(operations);
+});
+
+it.each([
+  ['--allow seal', 'both sign and encrypt'],
+  ['--allow constructor', 'seal, open, rewrap, not'],
   ['--key lastmile/log', 'outside lastmile/'],
   ['--key a/*', '--key needs one name'],
   ['--spiffe-id spiffe://example.org/lastmile/broker', "the broker's own identity"],

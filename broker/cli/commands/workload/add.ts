@@ -9,6 +9,7 @@ import { FACTS_TYPE, OPERATIONS, type Operation, PURPOSE_OF } from '../../../../
 import { matchesPattern, parseSpiffeIdPattern, patternsOverlap } from '../../../../policy/rule/pattern.ts';
 import { formatYaml, setYamlValue } from '../../../../policy/source/edit.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
+import { ENVELOPE_OPERATIONS } from '../../../client/envelope/operations.ts';
 import { commandName, lastmile, lastmileLine } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { Answer } from '../../runner/answer.ts';
@@ -40,6 +41,7 @@ import { currentVersion } from './raw-signing.ts';
 const DEFAULT_ALGORITHM = { sign: 'ES256', encrypt: 'A256GCM', mac: 'HS256' } as const;
 /** A rule that issues certificates is narrow only with a list of names, which its author must write. */
 const ALLOWABLE = OPERATIONS.filter((name) => PURPOSE_OF[name] && !name.endsWith('certificate'));
+const ACCEPTED = [...ALLOWABLE, ...Object.keys(ENVELOPE_OPERATIONS)];
 
 export async function addWorkload(
   client: ControlClient,
@@ -201,14 +203,11 @@ function checkedPurpose({ key, allow, algorithm }: AddFlags): KeyPurpose {
       `--key needs one name outside lastmile/, such as orders/jwt, not ${JSON.stringify(key)}`,
     );
   const unknown = allow.find((one) => !ALLOWABLE.includes(one as Operation));
-  if (unknown !== undefined)
-    throw new CliError(
-      EXIT.usage,
-      `--allow accepts ${ALLOWABLE.join(', ')}, not ${JSON.stringify(unknown)}`,
-      {
-        advice: 'for certificates and random bytes, write the rule yourself: see docs/guides/write-policy.md',
-      },
-    );
+  if (unknown !== undefined) {
+    throw new CliError(EXIT.usage, `--allow accepts ${ACCEPTED.join(', ')}, not ${JSON.stringify(unknown)}`, {
+      advice: 'for certificates and random bytes, write the rule yourself: see docs/guides/write-policy.md',
+    });
+  }
   const [purpose, other] = new Set([
     ...allow.map((one) => PURPOSE_OF[one as Operation]),
     algorithm && purposeOf(algorithm),

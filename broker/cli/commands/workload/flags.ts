@@ -2,6 +2,7 @@
 
 import { InvalidArgumentError } from 'commander';
 import { ALGORITHMS } from '../../../../hsm-adapters/algorithms.ts';
+import { ENVELOPE_OPERATIONS } from '../../../client/envelope/operations.ts';
 import type { ConnectionFlags } from '../../shared/connection.ts';
 import type { FlagsOf } from '../../shared/options.ts';
 import { CA_OPTIONS } from '../ca/authority/own-ca.ts';
@@ -28,14 +29,19 @@ function identity(name: string, help: string, pattern: RegExp, expected: string)
   };
 }
 
+function operationsIn(list: string): string[] {
+  const byCall = new Map(Object.entries(ENVELOPE_OPERATIONS));
+  return list.split(/\s*,\s*/).map((name) => byCall.get(name) ?? name);
+}
+
 export const DRY_RUN = { '--dry-run': 'print the plan and change nothing' } as const;
 export const DRY_RUN_TEXT = '\nDry run: nothing was changed.\n';
 
 export const ADD_OPTIONS = {
   '--key <name>': { help: 'key name, such as orders/jwt', required: true },
   '--allow <operations>': {
-    help: 'comma-separated operations, such as sign,verify (repeatable)',
-    parse: (text: string, earlier: string[] = []): string[] => [...earlier, ...text.split(/\s*,\s*/)],
+    help: 'comma-separated operations, such as sign,verify; seal, open and rewrap stand for the operations that those library calls need (repeatable)',
+    parse: (text: string, earlier: string[] = []): string[] => [...earlier, ...operationsIn(text)],
     required: true,
   },
   '--algorithm <name>': {
