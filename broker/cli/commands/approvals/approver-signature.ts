@@ -12,7 +12,7 @@ import { printableLines } from '../../shared/output.ts';
 
 type ApproverSignature = { readonly sshsig: string } | { readonly jws: string };
 
-export interface SignatureFlags {
+interface SignatureFlags {
   readonly sshKey?: string;
   readonly jwsKey?: string;
   readonly signature?: string;

@@ -45,7 +45,7 @@ export interface SearchItem {
   readonly artifact: readonly string[];
 }
 
-export interface SearchItemFlags extends ListFlags {
+interface SearchItemFlags extends ListFlags {
   readonly signature?: readonly string[];
   readonly file?: readonly string[];
   readonly digest?: readonly string[];

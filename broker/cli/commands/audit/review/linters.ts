@@ -11,7 +11,7 @@ import { readTextFile } from '../../../input/files.ts';
 import type { CliContext } from '../../../shared/context.ts';
 import { printable } from '../../../shared/output.ts';
 
-export interface LinterFlags {
+interface LinterFlags {
   readonly zlintSources: string;
   readonly zlintConfig?: string;
 }
