@@ -95,6 +95,10 @@ it('names only the first of many keys', () => {
   expect(warning.match(/`lastmile keys rotate /g)).toHaveLength(5);
 });
 
+it('does not advise rotating a version from the future that a rotation is already replacing', () => {
+  expect(alarms({ ageDays: -1, rotation: { step: 'activate', dueAt: NOW + DAY } })).toEqual([]);
+});
+
 it('tells the known causes of late work from unexplained lateness', async () => {
   const late = { dueAt: NOW - DAY };
   const frozen = { ...late, problem: 'frozen', blocker: frozenBlocker('token', 'a') };

@@ -106,14 +106,14 @@ function stalledStart(key: string, sources: ScheduleSources): StalledTask | unde
   const { everyMs, windows } = sources.policy.current.keyTerms(key)?.rotation ?? {};
   const inUse = sources.catalog.find(key, 0);
   if (everyMs === undefined || inUse === undefined) return undefined;
+  const rotation = sources.rotations.of(key);
+  const isProceeding = rotation?.isPaused === false && rotation.problem === '';
+  if (isProceeding && isInTheWay(rotation)) return undefined;
   const createdAt = Date.parse(inUse.createdAt);
   if (isFutureDated(createdAt, clock)) {
     const steps = [{ command: lastmileLine`keys rotate ${key} --reason '…'`, when: 'the date is right' }];
     return { ...stalledRotation(key, `counts from ${inUse.createdAt}, in the future`, FUTURE_DATED), steps };
   }
-  const rotation = sources.rotations.of(key);
-  const isProceeding = rotation?.isPaused === false && rotation.problem === '';
-  if (isProceeding && isInTheWay(rotation)) return undefined;
   const dueAt = createdAt + everyMs;
   const lateMs = clock.now() - dueAt;
   if (lateMs <= GRACE_MS) return undefined;
