@@ -234,6 +234,7 @@ const IMPORTERS: Record<string, string[]> = {
 
   '@grpc/': ['broker/api/gateway/child/', 'broker/client/'],
   '@marcbachmann/cel-js': ['policy/condition/'],
+  '@noble/curves': ['broker/cli/proof/signed-digest.ts'],
   '@opentelemetry/': ['broker/common/telemetry/', 'broker/cli/shared/tracing.ts'],
   '@peculiar/asn1-': [
     'broker/identity/enclave/snp.ts',

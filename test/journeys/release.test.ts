@@ -10,7 +10,14 @@ import { overflowing } from '../with-tools/console/request-page.ts';
 import { eventually } from './harness/site.ts';
 import { type Job, Run } from './release/ci.ts';
 import { CREDENTIAL_SECONDS, openTutorial, setUp, type Team } from './release/set-up.ts';
-import { approve, certify, openOnPhone, startRotation, untilDefault } from './release/steps.ts';
+import {
+  approve,
+  approveOnPhone,
+  certify,
+  openOnPhone,
+  startRotation,
+  untilDefault,
+} from './release/steps.ts';
 
 /** One forgery for each tool's check. */
 const FORGED_PACKAGES = [
@@ -83,7 +90,16 @@ it('signs twenty release files after two approvals, and rejects a vote by the pe
   expect(
     await team.home.as('carol').attempt(`approvals approve ${request.id} --ssh-key carol.key --yes`),
   ).toMatchObject({ code: 1, err: expect.stringMatching(/^error: .*actor_id/m) });
-  await approve(team, request, async (page) => {
+  const approveOwnBuild = (tag) =>
+    openTutorial(team.home)
+      .next('Check the list', {
+        ID: `${request.id} --yes`,
+        './build.sh': `TAG=${tag} FILES=20 REPOSITORY=. ./build.sh`,
+      })
+      .finally(() => team.home.run('rm -r dist packages'));
+  await expect(approveOwnBuild('v1.3.0')).rejects.toThrow(/ended with 4:.*is not the attachment/s);
+  await approveOwnBuild('v1.4.0');
+  await approveOnPhone(team, request.link, async (page) => {
     await expectFirstScreen(page, 'files', first, '20 files');
     expect(await page.textContent('main')).toContain(hash('sha256', 'v1.4.0 part 20\n'));
   });

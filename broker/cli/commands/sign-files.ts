@@ -2,7 +2,7 @@
 
 import { hash, randomUUID } from 'node:crypto';
 import { access, constants, mkdir, stat } from 'node:fs/promises';
-import { basename, dirname, join, resolve } from 'node:path';
+import { dirname, resolve } from 'node:path';
 import type { Command } from 'commander';
 import type { CallOptions, LastmileClient, Signed } from '../../client/client.ts';
 import { readStatements } from '../../client/identity/statements.ts';
@@ -24,9 +24,11 @@ import {
 } from '../input/release-files.ts';
 import { callWithApproval, KEY_USE_OPTIONS } from '../input/request-options.ts';
 import { proofOfSignature, warnIfUnapproved, writeProof } from '../proof/fetch-proof.ts';
+import { sidecarsOf } from '../proof/sidecars.ts';
 import { WORKLOAD } from '../runner/connections.ts';
 import { commandsOf, type Input } from '../runner/runner.ts';
 import type { CliContext } from '../shared/context.ts';
+import { adviseOn, failureReportOf } from '../shared/failure.ts';
 import type { FlagsOf } from '../shared/options.ts';
 import { printable, write } from '../shared/output.ts';
 
@@ -95,12 +97,15 @@ export function addSignFiles(program: Command, context: CliContext): void {
       const release = { context, say, flags: { ...flags, requestId, keyVersion }, client, key, algorithm };
       const manifest = manifestOf(listed);
       await checkFiles(release, files, listed);
-      const signed = await signAll(
-        release,
-        await unprovenFirst(release, files),
-        manifest,
-        files.length === listed.length,
-      );
+      const ordered = await unprovenFirst(release, files);
+      const signed: SignedFile[] = [];
+      try {
+        for await (const one of signAll(release, ordered, manifest, files.length === listed.length)) {
+          signed.push(one);
+        }
+      } catch (error) {
+        throw await withRemainingFiles(release, error, ordered, signed);
+      }
       if (flags.proof === true) await saveProofs(release, signed);
       return { key, algorithm, files: signed.map(({ result }) => result) };
     },
@@ -134,11 +139,11 @@ async function checkFiles(
             : 'use an ECDSA or RSA key, or a SHA-256 list of files up to 512 KiB',
         },
       );
-    const out = resolve(context.cwd, outputPath(file, flags, 'sig'));
+    const out = resolve(context.cwd, sidecarsOf(file.path, flags.outDir).signature);
     if (taken.has(out))
       throw new CliError(EXIT.usage, `the signature of \`${file.name}\` would overwrite ${taken.get(out)}`);
     taken.set(out, `that of \`${file.name}\``);
-    const proof = resolve(context.cwd, outputPath(file, flags, 'proof'));
+    const proof = resolve(context.cwd, sidecarsOf(file.path, flags.outDir).proof);
     if (flags.proof === true && taken.has(proof)) {
       throw new CliError(EXIT.usage, `the proof of \`${file.name}\` would overwrite ${taken.get(proof)}`);
     }
@@ -168,36 +173,63 @@ async function unprovenFirst(
  * Files whose use an earlier attempt has spent need a new approval. A pass over the whole list exhausts the old one, so
  * the same list is sent again, and a later retry finds its approval. Otherwise those files get a list of their own.
  */
-async function signAll(
+async function* signAll(
   release: Release,
   files: readonly ReleaseFile[],
   manifest: Buffer,
   isWhole = false,
-): Promise<SignedFile[]> {
+): AsyncGenerator<SignedFile> {
   const { stderr } = release.context;
-  const signed: SignedFile[] = [];
+  let signed = 0;
   const spent: ReleaseFile[] = [];
   for (const file of files) {
     try {
-      signed.push({ file, manifest, result: await signOne(release, file, manifest) });
+      yield { file, manifest, result: await signOne(release, file, manifest) };
+      signed++;
     } catch (error) {
       if (!(error instanceof LastmileError)) throw error;
       if (error.metadata['signed_under'] !== undefined) spent.push(file);
       else {
         await write(
           stderr,
-          `stopped at ${printable(file.name)}, with ${signed.length} of ${files.length} files signed\n`,
+          `stopped at ${printable(file.name)}, with ${signed} of ${files.length} files signed\n`,
         );
         throw error;
       }
     }
   }
-  if (spent.length === 0) return signed;
+  if (spent.length === 0) return;
   await write(
     stderr,
     `an earlier attempt used the approval for ${spent.length} of the files: asking again\n`,
   );
-  return [...signed, ...(await signAll(release, spent, isWhole ? manifest : manifestOf(spent)))];
+  yield* signAll(release, spent, isWhole ? manifest : manifestOf(spent));
+}
+
+/**
+ * Adds to a limit's refusal how many files remain, because the broker sees only one file at a time. Also saves the
+ * proofs of the signed files: a limit can outlast the broker's memory of a request, so a retry must be able to omit them.
+ */
+async function withRemainingFiles(
+  release: Release,
+  error: unknown,
+  files: readonly ReleaseFile[],
+  signed: readonly SignedFile[],
+): Promise<unknown> {
+  if (!(error instanceof LastmileError) || error.reason !== 'RATE_LIMITED') return error;
+  const { context, flags } = release;
+  const remaining = new Set(files).difference(new Set(signed.map(({ file }) => file)));
+  error.message += `; ${remaining.size === 1 ? '1 file remains' : `${remaining.size} files remain`} to be signed`;
+  if (signed.length === 0) return error;
+  if (flags.proof === true) {
+    await saveProofs(release, signed).catch((cause: Error) =>
+      context.warn?.(`some proofs are not saved: ${cause.message}`),
+    );
+  }
+  for (const { path } of remaining) await write(context.stderr, `not signed: ${printable(path)}\n`);
+  const retry =
+    'each file counts as one use, so then name only the remaining files, with the whole release as --list';
+  return adviseOn(error, `${failureReportOf(error)?.advice}; ${retry}`);
 }
 
 async function signOne(
@@ -236,7 +268,7 @@ async function signOne(
   const signed = await callWithApproval(context, flags, sign);
   // The file may have changed during the wait.
   if (calls > 1) await requireUnchanged(context, file);
-  const out = outputPath(file, flags, 'sig');
+  const out = sidecarsOf(file.path, flags.outDir).signature;
   await writeOutput(context, out, [encodeResult(context, signed.signature, flags.encoding, out)]);
   await say(`${printable(out)} (version ${signed.version}, entry ${signed.log.leafIndex})\n`);
   return { file: file.path, digest: file.digest, out, ...signed };
@@ -251,13 +283,9 @@ async function saveProofs(release: Release, files: readonly SignedFile[]): Promi
       return signed.result;
     });
     if (signed === files[0]) warnIfUnapproved(context, proof);
-    const out = outputPath(signed.file, flags, 'proof');
+    const out = sidecarsOf(signed.file.path, flags.outDir).proof;
     await writeProof(context, out, proof);
     signed.result = { ...signed.result, proof: out };
     await say(`${printable(out)}\n`);
   }
-}
-
-function outputPath({ path }: ReleaseFile, { outDir }: Flags, suffix: 'sig' | 'proof'): string {
-  return `${outDir === undefined ? path : join(outDir, basename(path))}.${suffix}`;
 }

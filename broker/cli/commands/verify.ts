@@ -5,11 +5,12 @@ import { contextOf } from '../../../policy/names/request-context.ts';
 import type { LastmileClient } from '../../client/client.ts';
 import { commandName } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
-import { collect, optionalVersion, positiveInteger } from '../input/arguments.ts';
+import { collect, optionalVersion, positiveInteger, repeatable } from '../input/arguments.ts';
 import { signedContent, soleAlgorithm } from '../input/content.ts';
 import { CONTEXT_OPTIONS } from '../input/context-options.ts';
-import { openInput, readFileBytes } from '../input/files.ts';
+import { openInput } from '../input/files.ts';
 import { ALGORITHM } from '../input/key-options.ts';
+import { readSignature } from '../proof/sidecars.ts';
 import { ANSWER, type Answer } from '../runner/answer.ts';
 import { onDemand, WORKLOAD } from '../runner/connections.ts';
 import { commandsOf } from '../runner/runner.ts';
@@ -19,13 +20,9 @@ import type { FlagsOf } from '../shared/options.ts';
 import { untriedAdvice } from '../shared/untried-versions.ts';
 import { rejectConnectionOptions, rejectUnusedOptions } from '../shared/unused-options.ts';
 
-/** The broker's limit. An ML-DSA-87 signature has 4627 bytes. */
-const MAX_SIGNATURE_BYTES = 5120;
-
 const ONLINE_OPTIONS = [
   'algorithm',
   'keyVersion',
-  'digest',
   'tool',
   'artefact',
   'reason',
@@ -42,6 +39,13 @@ const OPTIONS = {
     'file that contains the binary signature; required, but FILE.sig by default with --trust',
   '--trust <file>': "verify offline against a deploy gate's trust file",
   '--proof <file>': "with --trust: the signature's proof (default: FILE.proof)",
+  '--proof-dir <directory>': 'with --trust: where the signatures and proofs are (default: beside each file)',
+  '--by-digest <digest>': repeatable(
+    'with --trust: verify one sha256:HEX or IMAGE@sha256:HEX, without the file',
+  ),
+  '--release <directory>': repeatable(
+    'with --trust: require exactly the files of one approved list, at their listed paths below this directory',
+  ),
   '--claim <name=value>': {
     help: 'with --trust: a bound claim that approvers must have signed, such as the tag (repeatable)',
     parse: collect,
@@ -62,60 +66,46 @@ type Flags = FlagsOf<typeof OPTIONS>;
 export function addVerify(program: Command, context: CliContext): void {
   commandsOf(program, context)('verify', {
     description:
-      'Verify the signature of a file or standard input. With --trust, needs no broker, and also verifies the proof that approvers approved these bytes. Exits with code 4 if the signature or the proof is invalid.',
+      'Verify the signature of a file or standard input. With --trust, needs no broker, and also verifies the proof that approvers approved these bytes; it then takes several files, a whole release or a digest too. Exits with code 4 if the signature or the proof is invalid.',
     arguments: {
       '<key>': 'key name, such as payments/jwt',
-      '[file]': 'signed file (default or -: standard input)',
+      '[files...]': 'signed file (default or -: standard input), or several with --trust',
     },
     options: OPTIONS,
     examples: ['lastmile verify payments/jwt README.md --signature README.sig --der --as payments'],
     connection: onDemand(WORKLOAD),
-    async prepare({ args, flags, command }) {
-      const { signatureFile, gate } = inputFiles(args.file, flags, command);
-      return { gate, signature: await readFileBytes(context, signatureFile, MAX_SIGNATURE_BYTES) };
-    },
-    async run(connect, { args, flags, prepared: { gate, signature } }) {
-      const signed = { ...args, signature };
-      if (gate === undefined) return await connect((client) => verifyOnline(context, client, signed, flags));
+    async run(connect, { args, flags, command }) {
+      const { trust } = flags;
+      if (trust === undefined) {
+        const signature = await readSignature(context, onlineSignatureFile(args.files, flags, command));
+        const signed = { key: args.key, file: args.files[0], signature };
+        return await connect((client) => verifyOnline(context, client, signed, flags));
+      }
+      rejectConnectionOptions(command, '--trust does not contact a broker');
+      rejectUnusedOptions(command, ['digest'], '--trust takes a digest as --by-digest sha256:HEX');
+      rejectUnusedOptions(command, ONLINE_OPTIONS, '--trust checks the whole file against its proof');
       // The gate loads the policy compiler, which an online check does not need.
       const { verifyOffline } = await import('../proof/verify-offline.ts');
-      return await verifyOffline(context, { ...signed, ...gate, claims: flags.claim });
+      return await verifyOffline(context, { ...flags, ...args, trust }, command);
     },
     ...ANSWER,
   });
 }
 
-interface InputFiles {
-  readonly signatureFile: string;
-  /** Set with `--trust`. */
-  readonly gate?: { readonly trustFile: string; readonly proofFile: string };
-}
-
-/** @throws CliError if the options do not fit together */
-function inputFiles(file: string | undefined, flags: Flags, command: Command): InputFiles {
-  if (flags.trust !== undefined) {
-    rejectConnectionOptions(command, '--trust does not contact a broker');
-    rejectUnusedOptions(command, ONLINE_OPTIONS, '--trust checks the whole file against its proof');
-    const gate = { trustFile: flags.trust, proofFile: flags.proof ?? beside(file, '.proof') };
-    return { gate, signatureFile: flags.signature ?? beside(file, '.sig') };
-  }
+/** @throws CliError if the command line does not fit a check by the broker */
+function onlineSignatureFile(files: readonly string[], flags: Flags, command: Command): string {
+  const advice = `write the trust file with ${commandName('policy trust')}`;
   if (flags.proof !== undefined || flags.claim.length > 0) {
-    throw new CliError(EXIT.usage, '--proof and --claim need --trust', {
-      advice: `write the trust file with ${commandName('policy trust')}`,
-    });
+    throw new CliError(EXIT.usage, '--proof and --claim need --trust', { advice });
   }
+  if (['byDigest', 'release', 'proofDir'].some((name) => command.getOptionValueSource(name) === 'cli')) {
+    throw new CliError(EXIT.usage, '--by-digest, --release and --proof-dir need --trust', { advice });
+  }
+  if (files.length > 1) throw new CliError(EXIT.usage, 'too many arguments: several files need --trust');
   if (flags.signature === undefined) {
     throw new CliError(EXIT.usage, "required option '--signature <file>' not specified");
   }
-  return { signatureFile: flags.signature };
-}
-
-function beside(file: string | undefined, suffix: string): string {
-  if (file !== undefined && file !== '-') return file + suffix;
-  throw new CliError(
-    EXIT.usage,
-    'name the key and the file, or give --signature and --proof for standard input',
-  );
+  return flags.signature;
 }
 
 async function verifyOnline(

@@ -3,7 +3,7 @@
 
 /** The gate against a forger who has the signing key and the log key, as a holder of the PIN has. */
 
-import { constants, generateKeyPairSync, hash, sign } from 'node:crypto';
+import { constants, generateKeyPairSync, getFips, hash, sign } from 'node:crypto';
 import { Readable } from 'node:stream';
 import { afterEach, describe, expect, it, vi } from 'vitest';
 import { SCHEMES, SIGNATURE_ALGORITHMS } from '../../../hsm-adapters/algorithms.ts';
@@ -12,13 +12,17 @@ import { citeVotes, forgeProof } from '../../../test/fakes/forged-proof.ts';
 import { approvalDocument, approvalId } from '../../approvals/request/approval-request.ts';
 import { formatVerifierKey, verifierKeyFromSpki } from '../../audit/tlog/note.ts';
 import { ByteSource } from '../../client/envelope/byte-source.ts';
-import { ecdsaToDer } from '../../keys/algorithms.ts';
+import { ecdsaToDer, FACTS } from '../../keys/algorithms.ts';
 import { describeSignature } from '../../keyuse/operations/signature-check.ts';
 import { checkRelease, GateRefusal } from './gate.ts';
 import { parseTrust } from './trust-file.ts';
 
 vi.mock('../../approvals/request/approval-request.ts', { spy: true });
-afterEach(() => vi.mocked(approvalId).mockReset());
+vi.mock('node:crypto', async (original) => ({ ...(await original()), getFips: vi.fn(() => 0) }));
+afterEach(() => {
+  vi.mocked(approvalId).mockReset();
+  vi.mocked(getFips).mockReset();
+});
 
 const ORIGIN = 'example.org/lastmile';
 const CI = 'spiffe://example.org/ci';
@@ -187,7 +191,8 @@ async function gate(algorithm, flaws = {}) {
     groups: { release: ['alice', 'bob'] },
     approvers: Object.entries({ ...VOTERS, ...flaws.enrolled }).map(([id, { key }]) => ({ id, keys: [key] })),
   };
-  const release = { file: new ByteSource(Readable.from([file])), signature, proof, claims };
+  const given = flaws.by && { hash: flaws.by, digest: hash(flaws.by, file, 'buffer') };
+  const release = { file: given ?? new ByteSource(Readable.from([file])), signature, proof, claims };
   try {
     await checkRelease(release, parseTrust(Buffer.from(JSON.stringify(trust)), 'trust.yaml'));
     return 'approved';
@@ -258,6 +263,56 @@ describe.each(SIGNATURE_ALGORITHMS)('with %s', (algorithm) => {
       expect(await gate(algorithm, flaws)).toMatch(NOT_SIGNED);
     });
   }
+});
+
+describe.each(SIGNATURE_ALGORITHMS)('given only a digest, with %s', (algorithm) => {
+  const { hash: by, curve } = FACTS[algorithm];
+  const byDigest = (flaws = {}) => gate(algorithm, { kind: 'manifest', by, ...flaws });
+  const NEEDS_FILE = { exitCode: 2, message: expect.stringContaining(`${algorithm} needs the file itself`) };
+
+  it.each(['sha256', 'sha384', 'sha512'].filter((one) => one !== by))(
+    'asks for the file, not its %s',
+    async (other) => {
+      await expect(byDigest({ by: other })).rejects.toMatchObject(NEEDS_FILE);
+    },
+  );
+  if (by === undefined) return;
+
+  it.each(Object.keys(CONTENTS))('passes only a digest that a request of the kind %s names', async (kind) => {
+    if (by !== 'sha256' && ['message', 'attached'].includes(kind)) {
+      await expect(byDigest({ kind })).rejects.toMatchObject(NEEDS_FILE);
+      return;
+    }
+    expect(await byDigest({ kind })).toBe('approved');
+    expect(await byDigest({ kind, file: OTHER, approved: FILE })).toContain('for other content');
+  });
+
+  it('needs a signature of this digest by a trusted key', async () => {
+    const untrusted = signWith(algorithm, FILE, pairFor(algorithm, 1));
+    const alsoTrusted = [pairFor('Ed25519'), pairFor(algorithm, 1)];
+    expect(await byDigest({ signature: untrusted, alsoTrusted })).toBe('approved');
+    const outOfRange = [0, 0xff].map((byte) => Buffer.alloc(untrusted.length, byte));
+    for (const signature of [untrusted, signWith(algorithm, OTHER), ...outOfRange]) {
+      expect(await byDigest({ signature })).toMatch(NOT_SIGNED);
+    }
+    expect(await byDigest({ signature: Buffer.alloc(0), logged: untrusted })).toMatch(NOT_SIGNED);
+  });
+  if (curve === undefined) return;
+
+  it('passes a high and a low s, raw and in DER', async () => {
+    const logged = signWith(algorithm, FILE);
+    const negated = curve.order - BigInt(`0x${logged.toString('hex', curve.bytes)}`);
+    const other = Buffer.from(logged);
+    other.write(negated.toString(16).padStart(2 * curve.bytes, '0'), curve.bytes, 'hex');
+    for (const signature of [logged, other, ecdsaToDer(logged), ecdsaToDer(other)]) {
+      expect(await byDigest({ signature, logged })).toBe('approved');
+    }
+  });
+
+  it('asks for the file in FIPS mode', async () => {
+    vi.mocked(getFips).mockReturnValue(1);
+    await expect(byDigest()).rejects.toMatchObject(NEEDS_FILE);
+  });
 });
 
 describe.each(['ES256', 'RS256', 'PS384', 'Ed25519', 'ML-DSA-65'])('with the family of %s', (algorithm) => {

@@ -25,6 +25,7 @@ import { TlogError } from '../../audit/tlog/hash.ts';
 import { parseTlogProof, verifyTlogProof } from '../../audit/tlog/tlog-proof.ts';
 import type { ByteSource } from '../../client/envelope/byte-source.ts';
 import { sha256Text } from '../../keys/algorithms.ts';
+import { fileNeeded, type GivenDigest } from './given-digest.ts';
 import type { LoggedEntry, Proof } from './proof-file.ts';
 import { type SignedFile, verifySignedFile } from './signed-file.ts';
 import type { Trust } from './trust-file.ts';
@@ -33,8 +34,8 @@ export class GateRefusal extends Error {
   override readonly name = 'GateRefusal';
 }
 
-interface Release {
-  readonly file: ByteSource;
+export interface Release {
+  readonly file: ByteSource | GivenDigest;
   readonly signature: Uint8Array;
   readonly proof: Proof;
   /** Names and values of the claims that the approvers must have signed. */
@@ -54,6 +55,7 @@ interface Entries {
 export interface ApprovedFile {
   readonly request: ApprovalRequest;
   readonly file: SignedFile;
+  readonly manifest: Manifest | undefined;
   /** The file's names in the approved checksum list, if there is one. */
   readonly names: readonly string[];
   readonly votes: readonly CheckedVote[];
@@ -76,7 +78,7 @@ const voteDetail = z.object({
   ]),
 });
 
-/** @throws GateRefusal */
+/** @throws GateRefusal, or CliError with exit code 2 if a digest is not enough to decide */
 export async function checkRelease(release: Release, trust: Trust): Promise<ApprovedFile> {
   const entries = provenEntries(release.proof, trust);
   const request = requestIn(entries.opened);
@@ -85,15 +87,11 @@ export async function checkRelease(release: Release, trust: Trust): Promise<Appr
   const file = await checkSignature(release, request, trust);
   const manifest = approvedManifest(request, release.proof);
   const names = manifest === undefined ? [] : namesIn(manifest, file);
-  if (names.length === 0 && !isContentOf(request, file)) {
-    throw new GateRefusal(
-      `the votes are for other content than this file (SHA-256 ${file.sha256.toString('hex')})`,
-    );
-  }
+  if (names.length === 0 && !isContentOf(request, file)) throw otherContent(request, release.proof, file);
   checkUse(entries.use, file);
   const votes = await checkVotes(entries, manifest, trust);
   for (const vote of votes) checkPasskey(vote, trust);
-  return { request, file, names, votes, use: entries.use };
+  return { request, file, manifest, names, votes, use: entries.use };
 }
 
 function provenEntries(proof: Proof, trust: Trust): Entries {
@@ -181,8 +179,9 @@ async function checkSignature(
   }
   const signed = await verifySignedFile(file, signature, algorithm, publicKeys);
   if (signed !== undefined) return signed;
+  const subject = 'digest' in file ? 'digest' : 'file';
   throw new GateRefusal(
-    `the signature is not a binary ${algorithm} signature of this file by a public key of the trust file`,
+    `the signature is not a binary ${algorithm} signature of this ${subject} by a public key of the trust file`,
   );
 }
 
@@ -201,14 +200,35 @@ function approvedManifest({ content }: ApprovalRequest, { manifest }: Proof): Ma
 }
 
 function namesIn(manifest: Manifest, { sha256, digest }: SignedFile): string[] {
-  const lines = [sha256, digest].flatMap((one) => manifest.linesOfDigest(one));
+  const lines = [sha256 ?? digest, digest].flatMap((one) => manifest.linesOfDigest(one));
   return manifest.names.filter((_, i) => lines.includes(i + 1));
 }
 
 function isContentOf({ content }: ApprovalRequest, file: SignedFile): boolean {
   if (content.kind === 'not-shown') return content.sha256 === sha256Text(file.digest);
   if (content.kind !== 'message' && content.kind !== 'attached') return false;
+  if (file.sha256 === undefined) return false;
   return content.sha256 === file.sha256.toString('base64url');
+}
+
+function otherContent(request: ApprovalRequest, proof: Proof, { sha256 }: SignedFile): Error {
+  if (sha256 !== undefined) {
+    return new GateRefusal(
+      `the votes are for other content than this file (SHA-256 ${sha256.toString('hex')})`,
+    );
+  }
+  if (!votesNameSha256(request, proof)) {
+    return new GateRefusal('the votes are for other content than this digest');
+  }
+  // Only the file shows that two digests are of the same content.
+  return fileNeeded(
+    `${request.algorithm} needs the file itself here, because the votes name a SHA-256 digest and the signature covers a longer one`,
+  );
+}
+
+function votesNameSha256({ content }: ApprovalRequest, { manifest = '' }: Proof): boolean {
+  if (content.kind === 'manifest') return /^[0-9a-f]{64} /m.test(manifest);
+  return content.kind === 'message' || content.kind === 'attached';
 }
 
 function checkUse({ entry }: ProvenEntry, file: SignedFile): void {

@@ -1,13 +1,15 @@
-/** Hashes a file and verifies its signature in one pass. It uses only node:crypto, so a gate needs no add-on. */
+/** Verifies the signature of a file, which it hashes in the same pass, or of a digest. It needs no add-on. */
 
 import { constants, createHash, createVerify, type KeyObject, verify } from 'node:crypto';
 import { SCHEMES, type SignatureAlgorithm } from '../../../hsm-adapters/algorithms.ts';
 import type { ByteSource } from '../../client/envelope/byte-source.ts';
 import { ecdsaFromDer, FACTS, normaliseEcdsa, sha256, sha256Text } from '../../keys/algorithms.ts';
 import { MAX_MESSAGE_BYTES } from '../input/content.ts';
+import type { GivenDigest } from './given-digest.ts';
 
 export interface SignedFile {
-  readonly sha256: Buffer;
+  /** Undefined if only a longer digest was given. */
+  readonly sha256: Buffer | undefined;
   /** The file's digest under the algorithm's own hash function, or its SHA-256 if there is none. */
   readonly digest: Buffer;
   readonly signer: KeyObject;
@@ -21,22 +23,38 @@ const PIECE_BYTES = 1024 * 1024;
 
 /** Returns undefined unless one of `keys` signed the file. An ECDSA signature may be DER or r‖s. */
 export async function verifySignedFile(
-  file: ByteSource,
+  file: ByteSource | GivenDigest,
   given: Uint8Array,
   algorithm: SignatureAlgorithm,
   keys: readonly KeyObject[],
 ): Promise<SignedFile | undefined> {
-  const { curve, hash } = FACTS[algorithm];
+  const { curve } = FACTS[algorithm];
   const isDer = curve !== undefined && given.length !== 2 * curve.bytes;
   const signature = isDer ? ecdsaFromDer(given, curve.bytes) : given;
   if (signature === undefined) return undefined;
   const suitable = keys.filter((key) => suits(key, algorithm));
-  const verified =
-    hash === undefined
-      ? await verifyWhole(file, signature, suitable)
-      : await verifyHashed(file, signature, suitable, { hash, isPss: SCHEMES[algorithm].scheme === 'pss' });
+  const verified = await verifyContent(file, signature, algorithm, suitable);
   if (verified === undefined) return undefined;
   return { ...verified, signatureDigest: sha256Text(curve ? normaliseEcdsa(signature, curve) : signature) };
+}
+
+async function verifyContent(
+  file: ByteSource | GivenDigest,
+  signature: Uint8Array,
+  algorithm: SignatureAlgorithm,
+  keys: readonly KeyObject[],
+): Promise<Verified> {
+  if ('digest' in file) {
+    // The curves take time to load, and a file does not need them.
+    const { signerOfDigest } = await import('./signed-digest.ts');
+    const signer = signerOfDigest(file, signature, algorithm, keys);
+    return (
+      signer && { signer, digest: file.digest, sha256: file.hash === 'sha256' ? file.digest : undefined }
+    );
+  }
+  const { hash } = FACTS[algorithm];
+  if (hash === undefined) return await verifyWhole(file, signature, keys);
+  return await verifyHashed(file, signature, keys, { hash, isPss: SCHEMES[algorithm].scheme === 'pss' });
 }
 
 function suits(key: KeyObject, algorithm: SignatureAlgorithm): boolean {

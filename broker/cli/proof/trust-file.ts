@@ -1,6 +1,6 @@
 /** Parses a gate's trust file. Its approvers, groups and quorums have the policy's syntax, and go through its loader. */
 
-import { createPublicKey, type KeyObject } from 'node:crypto';
+import { createPublicKey, hash, type KeyObject } from 'node:crypto';
 import { z } from 'zod';
 import { type LoadedPolicy, loadComposed } from '../../../policy/load/load.ts';
 import { isKeyName } from '../../../policy/names/key-name.ts';
@@ -12,6 +12,8 @@ import { formatSourceIssue, type SourceIssue } from '../../../policy/source/sour
 import { readSource } from '../../../policy/source/source-schema.ts';
 import { parseVerifierKey, type VerifierKey } from '../../audit/tlog/note.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
+import { readFileBytes } from '../input/files.ts';
+import type { CliContext } from '../shared/context.ts';
 
 export const MAX_TRUST_BYTES = 1024 * 1024;
 /**
@@ -45,6 +47,11 @@ export interface Trust {
   /** The approvers' pages whose passkey votes count. */
   readonly passkeyOrigins: readonly string[];
   readonly policy: LoadedPolicy;
+}
+
+/** @throws CliError with exit code 2 */
+export async function readTrust(context: CliContext, file: string): Promise<Trust> {
+  return parseTrust(await readFileBytes(context, file, MAX_TRUST_BYTES), file);
 }
 
 /** @throws CliError with the position of each error */
@@ -91,6 +98,10 @@ export function parsePublicKey(pem: string): KeyObject {
   } catch (cause) {
     throw new Error('a public key must be one valid PEM block of the type PUBLIC KEY', { cause });
   }
+}
+
+export function publicKeySha256(key: KeyObject): string {
+  return hash('sha256', key.export({ format: 'der', type: 'spki' }));
 }
 
 function parsePageOrigin(text: string): string {

@@ -1,99 +1,107 @@
-/** Implements `lastmile verify --trust`: reads the gate's files, and reports what the proof shows. */
+/** Implements `lastmile verify --trust` for a file, a digest, several files or a whole release. */
 
-import { hash } from 'node:crypto';
-import { approvalDocument, approvalId, describeRequester } from '../../approvals/request/approval-request.ts';
+import type { Command } from 'commander';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
-import { inputName, openInput, readFileBytes } from '../input/files.ts';
+import { inputName, openInput } from '../input/files.ts';
 import type { Answer } from '../runner/answer.ts';
 import type { CliContext } from '../shared/context.ts';
-import { fields } from '../shared/output.ts';
-import { type ApprovedFile, checkRelease, GateRefusal } from './gate.ts';
-import { readProof } from './proof-file.ts';
-import { MAX_TRUST_BYTES, parseTrust } from './trust-file.ts';
+import { rejectUnusedOptions } from '../shared/unused-options.ts';
+import { answerForMany, answerForOne } from './gate-answer.ts';
+import { checkContent, checkFiles, type Gate, requireDistinct, withoutSidecars } from './gate-files.ts';
+import { formatDigest, parseGivenDigest } from './given-digest.ts';
+import { type Sidecars, sidecarsOf } from './sidecars.ts';
+import { readTrust } from './trust-file.ts';
 
 interface GateInput {
   readonly key: string;
-  readonly file: string | undefined;
-  readonly signature: Uint8Array;
-  readonly proofFile: string;
-  readonly trustFile: string;
+  readonly files: readonly string[];
+  readonly trust: string;
+  readonly byDigest: readonly string[];
+  readonly release: readonly string[];
+  readonly signature?: string | undefined;
+  readonly proof?: string | undefined;
+  readonly proofDir?: string | undefined;
   /** `NAME=VALUE` pairs. */
-  readonly claims: readonly string[];
+  readonly claim: readonly string[];
 }
 
 /** The verdict is exit code 4 if the gate refuses. @throws CliError with exit code 2 if an input is unreadable */
-export async function verifyOffline(context: CliContext, input: GateInput): Promise<Answer> {
-  const { key, signature, trustFile } = input;
-  const claims = input.claims.map(parseClaim);
-  const trust = parseTrust(await readFileBytes(context, trustFile, MAX_TRUST_BYTES), trustFile);
+export async function verifyOffline(
+  context: CliContext,
+  input: GateInput,
+  command: Command,
+): Promise<Answer> {
+  const reference = soleValue('--by-digest', input.byDigest);
+  if (reference !== undefined) {
+    rejectUnusedOptions(command, ['release', 'proofDir'], '--by-digest checks one digest');
+    return await verifyDigest(context, input, reference);
+  }
+  const directory = soleValue('--release', input.release);
+  if (directory === undefined && input.files.length <= 1) return await verifyFile(context, input);
+  if (directory === '') throw new CliError(EXIT.usage, '--release needs a directory, but its value is empty');
+  await requireDistinct(context, input.files);
+  rejectUnusedOptions(command, ['signature', 'proof'], 'each file has its own, beside it or in --proof-dir');
+  const gate = await openGate(context, input);
+  if (directory === undefined) {
+    return answerForMany(input.key, await checkFiles(gate, withoutSidecars(gate, input.files)));
+  }
+  const { checkWholeRelease } = await import('./whole-release.ts');
+  return answerForMany(input.key, await checkWholeRelease(gate, directory, input.files), directory);
+}
+
+/** If the last value won, as usual, the gate would exit with 0 without having checked the others. */
+function soleValue(option: string, values: readonly string[]): string | undefined {
+  if (values.length <= 1) return values[0];
+  throw new CliError(EXIT.usage, `${option} is given twice`, { advice: 'run the command once for each' });
+}
+
+async function verifyDigest(context: CliContext, input: GateInput, reference: string): Promise<Answer> {
+  const digest = parseGivenDigest(reference);
+  if (input.files.length > 0) throw new CliError(EXIT.usage, 'give either a file or --by-digest, not both');
+  const sidecars = requireSidecars(input, '--by-digest needs --signature and --proof');
+  const verdict = await checkContent(await openGate(context, input), reference, digest, sidecars);
+  return answerForOne(input.key, verdict, formatDigest(digest));
+}
+
+async function verifyFile(context: CliContext, input: GateInput): Promise<Answer> {
+  const [file = '-'] = input.files;
+  const usual = file === '-' ? undefined : sidecarsOf(file, input.proofDir);
+  const sidecars = requireSidecars(
+    { signature: input.signature ?? usual?.signature, proof: input.proof ?? usual?.proof },
+    'name the key and the file, or give --signature and --proof for standard input',
+  );
+  const gate = await openGate(context, input);
+  return answerForOne(
+    input.key,
+    await checkContent(gate, inputName(file), openInput(context, file), sidecars),
+  );
+}
+
+function requireSidecars(
+  { signature, proof }: Pick<GateInput, 'signature' | 'proof'>,
+  message: string,
+): Sidecars {
+  if (signature === undefined || proof === undefined) throw new CliError(EXIT.usage, message);
+  return { signature, proof };
+}
+
+async function openGate(
+  context: CliContext,
+  { key, trust: trustFile, claim, proofDir }: GateInput,
+): Promise<Gate> {
+  const claims = claim.map(parseClaim);
+  const trust = await readTrust(context, trustFile);
   if (trust.key !== key) {
     throw new CliError(
       EXIT.usage,
       `\`${trustFile}\` is the trust file of \`${trust.key}\`, not of \`${key}\``,
     );
   }
-  const proof = await readProof(context, input.proofFile);
-  const file = openInput(context, input.file);
-  try {
-    const result = resultOf(await checkRelease({ file, signature, proof, claims }, trust));
-    return { json: result, text: () => describe(result, inputName(input.file)) };
-  } catch (cause) {
-    if (!(cause instanceof GateRefusal)) throw cause;
-    return {
-      json: { key, valid: false, problem: cause.message },
-      text: () => '',
-      verdict() {
-        throw new CliError(EXIT.unverified, `${inputName(input.file)} is refused: ${cause.message}`, {
-          advice:
-            'do not deploy it; if keys or rules have changed, write the trust file again from the reviewed policy',
-          cause,
-        });
-      },
-    };
-  }
+  return { context, trust, trustFile, claims, proofDir };
 }
 
 function parseClaim(text: string): [string, string] {
   const at = text.indexOf('=');
   if (at < 1) throw new CliError(EXIT.usage, `--claim takes NAME=VALUE, not \`${text}\``);
   return [text.slice(0, at), text.slice(at + 1)];
-}
-
-function resultOf({ request, file, names, votes, use }: ApprovedFile) {
-  const { key, operation, algorithm, requester, onBehalfOf, rule, bound = {} } = request;
-  return {
-    key,
-    valid: true,
-    sha256: file.sha256.toString('hex'),
-    listedAs: names,
-    approval: approvalId(approvalDocument(request)),
-    approvers: votes.map(({ approver, method, seat }) => ({ approver, method, seat })),
-    operation,
-    algorithm,
-    publicKeySha256: hash('sha256', file.signer.export({ format: 'der', type: 'spki' })),
-    requester,
-    ...(onBehalfOf && { onBehalfOf }),
-    rule,
-    bound,
-    log: { origin: use.origin, leafIndex: use.leafIndex, time: String(use.entry['time']) },
-  };
-}
-
-function describe(result: ReturnType<typeof resultOf>, name: string): string {
-  const { origin, leafIndex, time } = result.log;
-  const approvers = result.approvers.map(({ approver, method, seat }) =>
-    seat === undefined ? `${approver} (${method})` : `${approver} for ${seat.join(' or ')} (${method})`,
-  );
-  return fields([
-    ['approved', name],
-    ['sha-256', result.sha256],
-    ['listed as', result.listedAs],
-    ['approved by', approvers],
-    ['key', result.key],
-    ['operation', `${result.operation} with ${result.algorithm}`],
-    ['requester', describeRequester(result)],
-    ['bound to', Object.entries(result.bound).map(([claim, value]) => `${claim} = ${value}`)],
-    ['approval', `${result.approval}, under the rule ${result.rule}`],
-    ['logged', `${time} as ${leafIndex}@${origin} (only the log key vouches for this line)`],
-  ]);
 }

@@ -1,3 +1,4 @@
+import { execSync } from 'node:child_process';
 import { generateKeyPairSync, hash, sign } from 'node:crypto';
 import { appendFileSync, copyFileSync, existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -6,7 +7,7 @@ import { parse, stringify } from 'yaml';
 import { approvalDocument, approvalId } from '../../../broker/approvals/request/approval-request.ts';
 import { formatVerifierKey, verifierKeyFromSpki } from '../../../broker/audit/tlog/note.ts';
 import { proofOf, proofOfSignature } from '../../../broker/cli/proof/fetch-proof.ts';
-import { jwsVoter, passkeyVoter } from '../../fakes/bundle-voters.ts';
+import { jwsVoter, passkeyVoter, sshVoter } from '../../fakes/bundle-voters.ts';
 import { citeVotes, describeUse, forgeProof, openProof } from '../../fakes/forged-proof.ts';
 import { expectRefusals } from '../../fakes/forgeries.ts';
 import { Guide } from '../../fakes/guide.ts';
@@ -15,6 +16,9 @@ import { typeIn } from '../../fakes/terminal.ts';
 import { approver, startTreasury, type Treasury } from './treasury.ts';
 
 const KEY = 'release/files';
+const HEX = hash('sha256', 'the release');
+const BY_DIGEST = `verify ${KEY} --trust trust.yaml --signature app.tar.sig --proof app.tar.proof --by-digest`;
+const WAIT = '--wait-for-approval 4m --as payments';
 const ONE = 'approvals: 1, of: treasury';
 /** Each key's algorithm and quorum. Its rule has the same name. */
 const KEYS = {
@@ -67,6 +71,15 @@ beforeAll(async () => {
   const policy = parse(read('policy.yaml'));
   policy.rules.push(...parse(rules.join('')));
   policy.rules.find(({ id }) => id === 'hotfix').emergency = true;
+  const limits = [{ max: 3, per: 'life', by: 'key' }];
+  policy.rules.push({
+    id: 'few',
+    workloads: [PAYMENTS],
+    keys: ['release/few'],
+    operations: ['sign'],
+    emergency: true,
+    limits,
+  });
   policy.groups.ciso = ['bob'];
   save('policy.yaml', stringify(policy));
   await succeeds('policy reload');
@@ -85,13 +98,11 @@ beforeAll(async () => {
   copyFileSync(path('approvers/alice.pub'), path('alice.pub'));
   guide = new Guide('docs/guides/deploy-gate.md', { cwd: path('.'), env: { LASTMILE_INSTANCE: path('.') } });
   await approved(guide.next('Save'), 'alice', 'bob');
-  expect(await guide.next('Write')).toContain('accepts passkey votes, which the gate will refuse');
+  expect(await guide.follow('Write')).toContain('accepts passkey votes, which the gate will refuse');
 });
 afterAll(() => treasury?.instance.stop());
 
 describe('a proof', () => {
-  const WAIT = '--wait-for-approval 4m --as payments';
-
   it('passes the gate and plain ssh-keygen, as the guide shows', async () => {
     await guide.follow();
     expect(guide.left()).toEqual([]);
@@ -157,6 +168,20 @@ describe('a proof', () => {
     expect(await gate()).toMatchObject({ code: 4, err: expect.stringContaining('has no votes') });
   });
 
+  it.each([HEX.toUpperCase(), `sha256:${HEX}`, `localhost:5000/team/app:v1@sha256:${HEX}`])(
+    'passes for the digest %s only',
+    async (digest) => {
+      const { out } = await succeeds(`${BY_DIGEST} ${digest} --json`);
+      expect(JSON.parse(out)).toMatchObject({
+        valid: true,
+        digest: `sha256:${HEX}`,
+        sha256: HEX,
+        listedAs: ['app.tar'],
+      });
+      expect(await run(`${BY_DIGEST} ${digest.slice(0, -8)}00000000`)).toMatchObject({ code: 4, out: '' });
+    },
+  );
+
   it('is fetched later only by its own workload', async () => {
     const receipt = `receipt ${openProof(read('app.tar.proof')).use.leaf} --proof later.proof`;
     expect((await run(`${receipt} --as billing`)).err).toContain('POLICY_DENIED');
@@ -192,6 +217,24 @@ it.each([
   [`verify ${KEY} app.tar --signature app.tar.sig --proof app.tar.proof`, 'need --trust'],
   [`verify ${KEY} app.tar --trust trust.yaml --key-version 2`, 'would have no effect'],
   [`verify ${KEY} app.tar --trust trust.yaml --claim ref`, 'NAME=VALUE'],
+  [`${BY_DIGEST} sha256:abc`, 'it has 3 hex digits, not 64'],
+  [`${BY_DIGEST} app@sha256:${HEX.slice(1)}g`, 'it is not hexadecimal'],
+  [`${BY_DIGEST} md5:${HEX}`, 'a digest starts with sha256:'],
+  [`${BY_DIGEST} `, 'malformed digest'],
+  [`${BY_DIGEST} other\napp@sha256:${HEX}`, 'one image name'],
+  [`${BY_DIGEST} localhost:5000/app:v1`, 'has no digest'],
+  [`${BY_DIGEST} app:${HEX}`, 'has no digest'],
+  [`${BY_DIGEST} ${HEX} --by-digest ${HEX}`, '--by-digest is given twice'],
+  [`${BY_DIGEST} ${HEX} app.tar`, 'not both'],
+  [`${BY_DIGEST} ${HEX} --release .`, '--release would have no effect'],
+  [`verify ${KEY} --trust trust.yaml --by-digest ${HEX}`, 'needs --signature and --proof'],
+  [`verify ${KEY} --trust trust.yaml --digest ${HEX}`, 'as --by-digest'],
+  [`verify ${KEY} --trust trust.yaml --release `, 'its value is empty'],
+  [`verify ${KEY} app.tar --signature app.tar.sig --release .`, 'need --trust'],
+  [`verify ${KEY} app.tar alice.pub --signature app.tar.sig`, 'several files need --trust'],
+  [`verify ${KEY} app.tar ./app.tar --trust trust.yaml`, '`./app.tar` is given twice'],
+  [`verify ${KEY} app.tar - --trust trust.yaml`, 'only be verified alone'],
+  [`verify ${KEY} app.tar alice.pub --trust trust.yaml --proof app.tar.proof`, 'each file has its own'],
   [`sign ${KEY} app.tar --proof app.tar`, 'a file of its own'],
 ])('rejects `%s`', async (line, message) => {
   expect(await run(line)).toMatchObject({ code: 2, err: expect.stringContaining(message) });
@@ -391,5 +434,165 @@ describe('the gate', () => {
     ['one key for two voters', 2, set('trust.approvers', (all) => all.map((one) => ({ ...one, keys: all[0].keys }))), 'the same person twice'],
   ])('answers %s with exit code %i', async (_name, code, change, message) => {
     expect(await gateAfter(change)).toEqual({ code, printed: expect.stringContaining(message) });
+  });
+});
+
+describe('several files', () => {
+  const shell = (script) => execSync(script, { cwd: path('.') });
+  const WHOLE = '--release r';
+  const NAMED = 'r/dist/app r/dist/debug r/dist/lib/copy';
+  const APART = 'mkdir ../proofs; mv *.sig *.proof lib/copy.* ../proofs';
+  const RENAMED = 'for x in "" .sig .proof; do cp debug$x app$x; done';
+
+  beforeAll(async () => {
+    shell('mkdir -p dist/lib; echo app > dist/app; echo debug > dist/debug; cp dist/app dist/lib/copy');
+    const lists = [
+      'dist/app ./dist/debug dist/lib/copy',
+      'dist/app --out-dir second',
+      'dist/../dist/app --out-dir dots',
+      `${path('dist/app')} --out-dir absolute`,
+    ];
+    for (const list of lists)
+      await approved(succeeds(`sign-files release/es384 ${list} --proof ${WAIT}`), 'bob');
+    await succeeds(`${trustCommand('es384')} --out several.yaml`);
+  });
+
+  function gateAfter(script, words) {
+    shell(`set -e; rm -rf r; mkdir r; cp -r dist r; cd r/dist; ${script}`);
+    return run(`verify release/es384 --trust several.yaml ${words}`);
+  }
+
+  // biome-ignore format: one case on each line
+  it.each([
+    ['approved files', 0, '', NAMED, '3 files, each by its content'],
+    ['a glob that matches their proofs', 0, '', `r/dist/app.sig ${NAMED} r/dist/app.proof`, '3 files'],
+    ['a file that only looks like a signature', 2, 'touch app.sig.sig', `${NAMED} r/dist/app.sig r/dist/app.sig.sig`, 'cannot read'],
+    ['one changed file', 4, 'echo x > debug', NAMED, 'refuses 1 of 3 files:\n  r/dist/debug: the signature is not'],
+    ['a file and a link to it', 2, 'ln -s app link', `${NAMED} r/dist/link`, 'is given twice'],
+
+    ['a whole release', 0, '', WHOLE, 'the whole release in r (3 files)'],
+    ['a release behind a link', 0, 'ln -sfn r ../../current', '--release current/', '(3 files)'],
+    ['a release with its proofs apart', 0, APART, `${WHOLE} --proof-dir r/proofs`, '(3 files)'],
+    ['a release with its trust file', 0, 'cp ../../several.yaml ..', `${WHOLE} --trust r/several.yaml`, '(3 files)'],
+    ['a named release among other files', 0, 'touch ../notes', `${NAMED} ${WHOLE}`, '(3 files)'],
+    ['a changed file of a release', 4, 'echo x > debug', WHOLE, 'r/dist/debug: the signature is not'],
+    ['a release of another tag', 4, '', `${WHOLE} --claim ref=v1`, 'not bound to the claim'],
+    ['a renamed debug build', 4, RENAMED, WHOLE, 'r/dist/app: its content is listed as `./dist/debug`'],
+    ['a copy in another folder', 4, 'cp debug* lib', WHOLE, 'r/dist/lib/debug: its content is listed as'],
+    ['a missing file that has the content of another', 4, 'rm -r lib', WHOLE, 'r/dist/lib/copy: it is in the approved list, but is missing'],
+    ['a file that is not named', 4, '', `r/dist/app r/dist/debug ${WHOLE}`, 'is missing'],
+    ['a hidden extra file', 4, 'touch lib/.env', WHOLE, 'r/dist/lib/.env: it is not in the approved list'],
+    ['an extra signature', 4, 'touch app.sig.sig', WHOLE, 'app.sig.sig: it is not in the approved list'],
+    ['an extra file among the proofs', 4, `${APART}; touch ../proofs/x.sig`, `${WHOLE} --proof-dir r/proofs`, 'x.sig: it is not in'],
+    ['many extra files', 4, 'touch $(seq 25)', WHOLE, 'and 5 more; --json lists them'],
+    ['a name that is not UTF-8', 4, `touch "$(printf '\\377')"`, WHOLE, 'is not UTF-8'],
+    ['proofs of two lists', 4, 'cp ../../second/* .', WHOLE, 'r/dist/app: its proof cites another list'],
+    ['a linked file', 4, 'ln -sf ../../dist/app app', WHOLE, 'r/dist/app: it is a symbolic link'],
+    ['a linked folder', 4, 'rm -r lib; ln -s ../../dist/lib lib', WHOLE, 'r/dist/lib: it is a symbolic link'],
+    ['a named file in a linked folder', 4, 'rm -r lib; ln -s ../../dist/lib lib', `${NAMED} ${WHOLE}`, 'its path has a symbolic link'],
+    ['a pipe as a proof', 4, 'rm app.proof; mkfifo app.proof', WHOLE, 'a special file'],
+    ['a named file elsewhere', 4, '', `${NAMED} dist/app ${WHOLE}`, 'dist/app: it is not below `r`'],
+    ['a listed path with `..`', 4, '', `r/dist/app ${WHOLE} --proof-dir dots`, 'this listed path is not below'],
+    ['a listed absolute path', 4, '', `r/dist/app ${WHOLE} --proof-dir absolute`, 'this listed path is not below'],
+    ['a lost proof', 2, 'rm app.proof', WHOLE, 'cannot read `r/dist/app.proof`'],
+    ['an empty directory', 2, 'rm -r ./*', WHOLE, 'no file in `r` has a proof'],
+    ['no directory', 2, '', '--release absent', 'cannot read `absent`'],
+  ])('answers %s with exit code %i', async (_name, code, script, words, message) => {
+    const printed = expect.stringContaining(message);
+    expect(await gateAfter(script, words)).toMatchObject(code === 0 ? { code, out: printed } : { code, out: '', err: printed });
+  });
+
+  it("gives each file's verdict in JSON", async () => {
+    expect(JSON.parse((await gateAfter(RENAMED, `${WHOLE} --json`)).out)).toMatchObject({
+      valid: false,
+      files: [
+        { file: 'r/dist/app', valid: false, problem: expect.stringContaining('listed as') },
+        { file: 'r/dist/debug', valid: true, sha256: hash('sha256', 'debug\n') },
+        { file: 'r/dist/lib/copy', valid: true },
+      ],
+    });
+  });
+
+  it('are no release without an approved list', async () => {
+    shell('mkdir single; echo text > single/a');
+    await approved(
+      succeeds(`sign release/ed25519 single/a --out single/a.sig --proof single/a.proof ${WAIT}`),
+      'bob',
+    );
+    await succeeds(`${trustCommand('ed25519')} --out single.yaml`);
+    const ended = await run('verify release/ed25519 --release single --trust single.yaml');
+    expect(ended).toMatchObject({ code: 4, err: expect.stringContaining('not for a list') });
+  });
+
+  it('are counted when a limit stops their signing, and raising the limit by that count is enough', async () => {
+    await succeeds('keys create release/few --purpose sign --algorithm ES256');
+    shell('for n in 1 2 3 4 5; do echo $n > fix$n; done; sha256sum fix? > FIXES');
+    const signing = 'sign-files release/few --list FIXES --proof --emergency --reason outage --as payments';
+    const { code, err } = await run(signing);
+    expect([code, err]).toEqual([1, expect.stringMatching(/^error: RATE_LIMITED: .*2 files remain/m)]);
+    const policy = parse(read('policy.yaml'));
+    policy.rules.find(({ id }) => id === 'few').limits[0].max += 2;
+    save('policy.yaml', stringify(policy));
+    await succeeds('policy reload');
+    await succeeds(`${signing} ${err.match(/(?<=^not signed: ).*/gm).join(' ')}`);
+    expect([1, 2, 3, 4, 5].filter((n) => !existsSync(path(`fix${n}.proof`)))).toEqual([]);
+  });
+});
+
+describe('a trust file that is written again', () => {
+  const droppedBy = ({ err }) => err.match(/(?<=dropped from \S+: ).*/g) ?? [];
+
+  it('names what it drops, and keeps none of it', async () => {
+    const trust = parse(read('trust.yaml'));
+    const { publicKey } = generateKeyPairSync('ed25519');
+    const spki = publicKey.export({ format: 'der', type: 'spki' });
+    const logKey = formatVerifierKey(verifierKeyFromSpki('example.org/replaced', spki));
+    trust.publicKeys.push(publicKey.export({ format: 'pem', type: 'spki' }));
+    trust.logKeys.push(logKey);
+    trust.approvers[0].keys.push(sshVoter().key, jwsVoter().key, passkeyVoter().key);
+    trust.rules.push({ ...trust.rules[0], id: 'earlier' });
+    trust.passkeyOrigins.push('https://approvals.example.org');
+    save('again.yaml', JSON.stringify(trust));
+    expect(droppedBy(await succeeds(`${trustCommand('files')} --out again.yaml`))).toEqual([
+      `signing key sha256:${hash('sha256', spki)}`,
+      `log key ${logKey}`,
+      ...['sshsig key SHA256:', 'jws key sha256:', 'webauthn key '].map((start) =>
+        expect.stringMatching(`^${start}\\S+ of the approver alice$`),
+      ),
+      'rule earlier',
+      'passkey origin https://approvals.example.org',
+    ]);
+    expect(parse(read('again.yaml'))).toEqual(parse(read('trust.yaml')));
+    expect(droppedBy(await succeeds(`${trustCommand('files')} --out again.yaml`))).toEqual([]);
+  });
+
+  it('replaces a damaged file, and says that it could not compare them', async () => {
+    save('again.yaml', 'logKeys: [');
+    expect((await succeeds(`${trustCommand('files')} --out again.yaml`)).err).toContain(
+      'cannot tell which keys',
+    );
+  });
+
+  it("passes the releases of every log key after the guide's commands", async () => {
+    for (const name of ['v2.tar', 'v3.tar']) {
+      await succeeds('audit rotate-key --overlap 0 --reason yearly');
+      const again = new Guide('docs/guides/deploy-gate.md', {
+        cwd: path('.'),
+        env: { LASTMILE_INSTANCE: path('.') },
+      });
+      expect(await again.follow('Write')).not.toContain('dropped');
+      save(name, name);
+      await approved(again.next('Save', { 'app.tar': name }), 'alice', 'bob');
+    }
+    expect(parse(read('trust.yaml')).logKeys).toHaveLength(3);
+    await succeeds(`verify ${KEY} app.tar v2.tar v3.tar --trust trust.yaml`);
+
+    await succeeds('audit verifier-key --out log.vkey');
+    expect(droppedBy(await succeeds(`${trustCommand('files')} --out trust.yaml`))).toHaveLength(2);
+    const refused = await run(`verify ${KEY} app.tar --trust trust.yaml`);
+    expect(refused).toMatchObject({
+      code: 4,
+      err: expect.stringContaining('earlier signing keys and log keys'),
+    });
   });
 });

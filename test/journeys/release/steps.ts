@@ -19,6 +19,10 @@ export async function openOnPhone({ phone: { page, context } }: Team, link: stri
 /** Votes as bob with the tutorial's command, and then as alice on her phone, after `look` has seen the page. */
 export async function approve(team: Team, { id, link }: { id: string; link: string }, look?: Look) {
   await openTutorial(team.home).next('6.', { ID: `${id} --yes` });
+  await approveOnPhone(team, link, look);
+}
+
+export async function approveOnPhone(team: Team, link: string, look?: Look) {
   const page = await openOnPhone(team, link);
   await look?.(page);
   await page.getByRole('button', { name: 'Approve with your passkey' }).click();

@@ -14,6 +14,7 @@ import { collect } from '../../input/arguments.ts';
 import { readFileBytes, readTextFile, writeOutput } from '../../input/files.ts';
 import { requireValid } from '../../input/policy-file.ts';
 import { readVerifierKeys, verifierKeyOption } from '../../input/verifier-key.ts';
+import { droppedTrustWarnings } from '../../proof/dropped-trust.ts';
 import { MAX_TRUST_BYTES, parsePublicKey, parseTrust, type TrustDocument } from '../../proof/trust-file.ts';
 import { jsonOption } from '../../shared/common-options.ts';
 import type { CliContext } from '../../shared/context.ts';
@@ -55,7 +56,10 @@ export function addPolicyTrust(policy: Command, context: CliContext): void {
       collect,
       [],
     )
-    .option('--out <file>', 'output file (default: standard output)')
+    .option(
+      '--out <file>',
+      'output file; warns of each key that it drops from an existing one (default: standard output)',
+    )
     .addOption(jsonOption())
     .addHelpText(
       'after',
@@ -89,9 +93,11 @@ async function writeTrust(context: CliContext, file: string, flags: Flags): Prom
   const yaml = header + stringify(document, { lineWidth: 0, aliasDuplicateObjects: false });
   const output = Buffer.from(flags.json === true ? json(document) : yaml);
   // A file that the gate would reject must not replace a working one.
-  parseTrust(output, flags.out ?? 'output');
+  const trust = parseTrust(output, flags.out ?? 'output');
+  const warnings = await droppedTrustWarnings(context, flags.out, trust);
   if (flags.passkeyOrigin.length === 0) warnOfPasskeys(context, rules, loaded);
   await writeOutput(context, flags.out, [output]);
+  for (const warning of warnings) context.warn?.(warning);
 }
 
 async function readPublicKeys(context: CliContext, file: string): Promise<string[]> {

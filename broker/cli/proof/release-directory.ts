@@ -1,0 +1,66 @@
+/** Finds the files of a release on disk. It refuses links, whose targets are not deployed with the directory. */
+
+import { lstat, readdir } from 'node:fs/promises';
+import { join, relative, resolve } from 'node:path';
+import { cannotRead } from '../input/files.ts';
+import type { CliContext } from '../shared/context.ts';
+import { type Refused, realPathOf } from './gate-files.ts';
+
+interface Found {
+  /** The regular files, each as `join(directory, its path below the directory)`. */
+  readonly files: string[];
+  readonly refused: Refused[];
+}
+
+const IRREGULAR = 'it is a symbolic link or a special file';
+
+/** Takes the named files, or else everything below the directory. @throws CliError if one is unreadable */
+export async function findRelease(
+  context: CliContext,
+  directory: string,
+  named: readonly string[],
+): Promise<Found> {
+  const found: Found = { files: [], refused: [] };
+  if (named.length === 0) await walk(context, directory, found);
+  for (const name of named) {
+    const path = relative(resolve(context.cwd, directory), resolve(context.cwd, name));
+    const problem = await placeProblem(context, directory, path);
+    if (problem === undefined) found.files.push(join(directory, path));
+    else found.refused.push({ name, problem });
+  }
+  found.files.sort();
+  return found;
+}
+
+async function walk(context: CliContext, directory: string, found: Found): Promise<void> {
+  const entries = await readdir(resolve(context.cwd, directory), { withFileTypes: true }).catch(
+    (cause: unknown) => {
+      throw cannotRead(directory, cause);
+    },
+  );
+  for (const entry of entries) {
+    const name = join(directory, entry.name);
+    // Node decodes every invalid byte as U+FFFD, so two such files could pass as one.
+    if (entry.name.includes('\ufffd')) found.refused.push({ name, problem: 'its name is not UTF-8' });
+    else if (entry.isDirectory()) await walk(context, name, found);
+    else if (entry.isFile()) found.files.push(name);
+    else found.refused.push({ name, problem: IRREGULAR });
+  }
+}
+
+async function placeProblem(
+  context: CliContext,
+  directory: string,
+  path: string,
+): Promise<string | undefined> {
+  if (leavesDirectory(path)) return `it is not below \`${directory}\``;
+  const direct = join(await realPathOf(context, directory), path);
+  if ((await realPathOf(context, direct)) !== direct) return 'its path has a symbolic link';
+  const status = await lstat(direct);
+  if (status.isDirectory()) throw cannotRead(join(directory, path), { code: 'EISDIR' });
+  return status.isFile() ? undefined : IRREGULAR;
+}
+
+export function leavesDirectory(path: string): boolean {
+  return path.startsWith('/') || path.split('/').includes('..');
+}

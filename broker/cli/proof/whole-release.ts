@@ -1,0 +1,96 @@
+/**
+ * Decides whether a directory holds exactly the files of one approved checksum list.
+ *
+ * The list comes only from proofs that have passed the gate. Its names are compared with the files that were found,
+ * and are never opened themselves.
+ */
+
+import { existsSync } from 'node:fs';
+import { join, resolve } from 'node:path';
+import type { Manifest } from '../../approvals/request/manifest.ts';
+import { CliError, EXIT } from '../../common/errors/cli-error.ts';
+import {
+  checkFiles,
+  type Gate,
+  isPassed,
+  isRefused,
+  type Refused,
+  sidecarPaths,
+  type Verdict,
+  withoutSidecars,
+} from './gate-files.ts';
+import { findRelease, leavesDirectory } from './release-directory.ts';
+import { sidecarsOf } from './sidecars.ts';
+
+const NO_LIST = 'its votes are for a single file, not for a list (`covers: manifest`)';
+
+/** Returns at least one verdict. @throws CliError with exit code 2 if an input is unreadable */
+export async function checkWholeRelease(
+  gate: Gate,
+  directory: string,
+  named: readonly string[],
+): Promise<Verdict[]> {
+  const { files, refused } = await findRelease(gate.context, directory, named);
+  // Read nothing in that case: a named pipe in the place of a proof would block.
+  if (refused.length > 0) return refused;
+  const proven = withoutSidecars(gate, files).filter((name) => hasProof(gate, name));
+  if (proven.length === 0) {
+    throw new CliError(EXIT.usage, `no file in \`${directory}\` has a proof`, {
+      advice: 'put FILE.sig and FILE.proof beside each file, or name their directory with --proof-dir',
+    });
+  }
+  const verdicts = await checkFiles(gate, proven);
+  const list = mostCitedList(verdicts);
+  if (list === undefined) {
+    return verdicts.map((one) => (isRefused(one) ? one : { name: one.name, problem: NO_LIST }));
+  }
+  const outside = list.names.filter(leavesDirectory);
+  if (outside.length > 0) return refuseAll(outside, `this listed path is not below \`${directory}\``);
+
+  const listed = Map.groupBy(list.names, (name) => join(directory, name));
+  const unchecked = new Set(files).difference(new Set(proven));
+  // This reports the lost proof of a listed file as an unreadable input.
+  verdicts.push(...(await checkFiles(gate, [...unchecked.intersection(listed)])));
+  const missing = new Set(listed.keys()).difference(new Set(files));
+  const extra = withoutInputs(gate, [...unchecked.difference(listed)], [...listed.keys(), ...proven]);
+  return [
+    ...verdicts.map((one) => compareWithList(one, list, listed.get(one.name) ?? [])),
+    ...refuseAll([...missing], 'it is in the approved list, but is missing'),
+    ...refuseAll(extra, 'it is not in the approved list'),
+  ];
+}
+
+function hasProof({ context, proofDir }: Gate, name: string): boolean {
+  return existsSync(resolve(context.cwd, sidecarsOf(name, proofDir).proof));
+}
+
+/** Two lists always cause a refusal. The majority only decides which files the refusal names. */
+function mostCitedList(verdicts: readonly Verdict[]): Manifest | undefined {
+  const cited = verdicts.filter(isPassed).flatMap(({ approved }) => approved.manifest ?? []);
+  const groups = [...Map.groupBy(cited, ({ content }) => content.sha256).values()];
+  return groups.toSorted((a, b) => b.length - a.length)[0]?.[0];
+}
+
+/** `spellings` are the listed names of the file's path. There can be several, such as `a` and `./a`. */
+function compareWithList(verdict: Verdict, list: Manifest, spellings: readonly string[]): Verdict {
+  if (isRefused(verdict)) return verdict;
+  const { name, approved } = verdict;
+  if (approved.manifest === undefined) return { name, problem: NO_LIST };
+  if (approved.manifest.content.sha256 !== list.content.sha256) {
+    return { name, problem: 'its proof cites another list than the rest of the release' };
+  }
+  if (spellings.length > 0 && spellings.every((one) => approved.names.includes(one))) return verdict;
+  return { name, problem: `its content is listed as \`${approved.names[0]}\`, not under this path` };
+}
+
+/** Drops the trust file, and the signatures and proofs of `owners`. */
+function withoutInputs(gate: Gate, names: readonly string[], owners: readonly string[]): string[] {
+  const { cwd } = gate.context;
+  const inputs = new Set(owners.flatMap((owner) => sidecarPaths(gate, owner)));
+  inputs.add(resolve(cwd, gate.trustFile));
+  return names.filter((name) => !inputs.has(resolve(cwd, name)));
+}
+
+function refuseAll(names: readonly string[], problem: string): Refused[] {
+  return names.map((name) => ({ name, problem }));
+}
