@@ -31,9 +31,7 @@ const JUDGEMENTS: Record<string, Judgement> = {
   'approvals accept-state': always,
   // The repair has set every clock.
   'clock accept': always,
-  // The repair has tried to start every member.
-  'cluster go-on': ({ world }, operands) =>
-    !world.deployment.running.some(({ origin }) => operands.includes(origin)),
+  'cluster go-on': mayGiveUpRecords,
   'findings acknowledge': ({ alarm }, operands) =>
     operands.includes('--misuse') === (alarm.id === 'credential-copied'),
   // A stopped host is out of service, and an expired one is gone.
@@ -69,6 +67,12 @@ const JUDGEMENTS: Record<string, Judgement> = {
   'tokens unblock': always,
   'tokens undrain': always,
 };
+
+/** The repair has tried to start every member. One that runs will report its records, unless it has lost them. */
+function mayGiveUpRecords({ world, alarm }: Case, operands: string[]): boolean {
+  const isOnlyWay = alarm.remedy.length === 1;
+  return isOnlyWay || !world.deployment.running.some(({ origin }) => operands.includes(origin));
+}
 
 /** The operator takes back an edit of the file, and wants the latest policy after a recovery. */
 function isRightPolicy({ alarm }: Case, [, hash]: string[]): boolean {
