@@ -9,7 +9,7 @@
 #                 unpack rsyslog, syslog-ng, Prometheus and Docker without installing them
 #   --tools       for `npm run test:counterparts`, add the programs that use lastmile-agent (p11tool, OpenSSL's PKCS#11
 #                 engine, a JDK, apksigner, osslsigncode, rpm) and their verifiers; unpack nginx, Apache, HAProxy, sshd,
-#                 Knot and FORT without installing them; as root, also create the `sshd` system account
+#                 Knot, FORT and an image registry without installing them; as root, also create the `sshd` system account
 #   --hsm         for `npm run test:journeys`, add Yubico's, Nitrokey's and OpenSC's PKCS#11 modules, from newer Debian
 #                 suites if necessary, without changing apt's sources; --all and --tools include it
 #   --opensc      for `npm run test:integration`, add pkcs11-tool
@@ -496,6 +496,16 @@ unpack_docker_engine() {
   download_and_unpack "$root" "$scratch"
 }
 
+# Installing docker-registry would start a registry on every address. test/fakes/image-registry.ts finds it here.
+unpack_registry() {
+  local root="$PWD/node_modules/.registry" scratch
+  if [ -d "$root" ] || ! command -v apt-get >/dev/null; then return; fi
+  say 'unpacking an image registry'
+  scratch="$(mktemp -d "$root.XXXXXX")"
+  download() { download_with_dependencies docker-registry; }
+  download_and_unpack "$root" "$scratch"
+}
+
 if ! $fresh; then
   node_package="$(node_package)"
   if [ -z "$node_package" ]; then
@@ -510,6 +520,7 @@ if ! $fresh; then
   if $all; then unpack_docker_engine; fi
   if $hsm; then unpack_newer_opensc; fi
   if $tools; then unpack_servers; fi
+  if $tools; then unpack_registry; fi
   export PATH="$node_directory:$PWD/node_modules/.bin:$PATH"
 fi
 

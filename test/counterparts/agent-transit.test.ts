@@ -6,6 +6,7 @@ import { pathWithAgent, startAgent } from '../fakes/agent.ts';
 import { expectRefusals } from '../fakes/forgeries.ts';
 import { freePort } from '../fakes/free-port.ts';
 import { Guide } from '../fakes/guide.ts';
+import { BUILD_IMAGE, ORAS, REGISTRY, startRegistry } from '../fakes/image-registry.ts';
 import { type RunningInstance, startInstance } from '../fakes/instance.ts';
 import { condaBin, MICROMAMBA } from './conda.ts';
 import { counterpart } from './support.ts';
@@ -13,12 +14,12 @@ import { VAULT_OFFLINE } from './vault.ts';
 
 const CURL = { what: 'curl', from: 'Debian: apt-get install curl' };
 
-counterpart("the agent's Vault Transit API", [MICROMAMBA, CURL], () => {
+counterpart("the agent's Vault Transit API", [MICROMAMBA, CURL, REGISTRY], () => {
   let instance: RunningInstance;
   let payments: Awaited<ReturnType<typeof startAgent>>;
   let PATH: string;
   beforeAll(async () => {
-    const packages = ['cosign=3.0.4', 'go-sops=3.13.1', 'vault=2.0.1'];
+    const packages = ['cosign=3.0.4', 'go-sops=3.13.1', 'vault=2.0.1', ORAS];
     PATH = pathWithAgent(...(await Promise.all(packages.map((name) => condaBin(name)))));
     instance = await startInstance();
     payments = await startAgent(['transit', '--instance', instance.directory, '--as', 'payments']);
@@ -47,7 +48,7 @@ counterpart("the agent's Vault Transit API", [MICROMAMBA, CURL], () => {
   }
   const signatureIn = (text: string) => Buffer.from(/vault:v\d+:([\w+/=]+)/.exec(text)![1]!, 'base64');
   const SIGN_BLOB =
-    'cosign sign-blob app.txt --key hashivault://release --use-signing-config=false --tlog-upload=false';
+    'cosign sign-blob app.txt --key hashivault://release --signing-config no-services.json --trusted-root empty-root.json';
 
   it("the documented curl commands produce a valid signature, and the audit log records the caller's stated reason", async () => {
     const { guide, sh } = open('transit');
@@ -62,12 +63,27 @@ counterpart("the agent's Vault Transit API", [MICROMAMBA, CURL], () => {
   });
 
   it('the cosign guide runs as written, and cosign signs with the new key version after a rotation', async () => {
-    const { guide, sh, read } = open('cosign');
+    const { guide, sh, read, cwd } = open('cosign');
+    await using registry = await startRegistry(cwd);
+    const push = async (tag: string) => {
+      await sh(`${BUILD_IMAGE} ${tag} && oras cp --from-oci-layout image:${tag} ${registry.repository}:${tag}`);
+      return `${registry.repository}@${(await sh(`oras resolve --oci-layout image:${tag}`)).trim()}`;
+    };
+    await sh(`IMAGE=${await push('v1')}`);
     // The letters can also occur inside random base64.
-    expect(await guide.follow()).not.toMatch(/(?<![\w+/])TUF(?![\w+/])/);
+    expect(await guide.follow()).not.toMatch(/(?<![\w+/])TUF(?![\w+/])|deprecated/);
     expect(guide.left()).toEqual([]);
     await sh(`lastmile-agent exec --as billing -- ${SIGN_BLOB} --bundle new.json`);
-    await expectRefusals(guide, 'trusted-root create', 'app.txt app.sigstore.json', [
+    expect(JSON.parse(read('new.json')).verificationMaterial).not.toHaveProperty('tlogEntries');
+    expect(await guide.paste('cosign verify "', { $IMAGE: await push('v2') })).toEqual({
+      code: 10,
+      printed: expect.stringContaining('no signatures found'),
+    });
+    expect(await guide.paste('cosign verify "', { 'cosign.pub': 'v2.pub' })).toEqual({
+      code: 1,
+      printed: expect.stringContaining('failed to verify signature'),
+    });
+    await expectRefusals(guide, 'empty-root.json &&', 'app.txt app.sigstore.json', [
       'echo forged >> app.txt',
       'echo {} > app.sigstore.json',
       'cp new.json app.sigstore.json',
@@ -90,13 +106,13 @@ counterpart("the agent's Vault Transit API", [MICROMAMBA, CURL], () => {
   });
 
   it('cosign signs and verifies with an RSA key', async () => {
-    const { sh, cwd } = open('cosign');
+    const { guide, sh, cwd } = open('cosign');
     writeFileSync(join(cwd, 'app.txt'), 'app');
     await sh('lastmile keys create billing/rsa --purpose sign --algorithm RS256');
-    await sh('cosign trusted-root create --out root.json');
+    expect(await guide.paste('signing-config create')).toMatchObject({ code: 0 });
     const exec = 'lastmile-agent exec --as billing --alias release=billing/rsa --';
     await sh(`${exec} ${SIGN_BLOB} --bundle b.json`);
-    const checks = '--bundle b.json --trusted-root root.json --insecure-ignore-tlog';
+    const checks = '--bundle b.json --trusted-root empty-root.json --insecure-ignore-tlog';
     expect(await sh(`${exec} cosign verify-blob app.txt --key hashivault://release ${checks}`)).toContain(
       'Verified OK',
     );

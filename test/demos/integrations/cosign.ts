@@ -5,9 +5,11 @@ import type { Shell } from './shell.ts';
 /** @returns a summary */
 export async function signWithCosign(shell: Shell): Promise<string> {
   shell.write('notes.txt', 'Release 1.0\n');
+  await shell.run('cosign signing-config create --out no-services.json');
+  await shell.run('cosign trusted-root create --out empty-root.json');
   await shell.run(
     "lastmile-agent exec --as billing --alias release=billing/invoices --artefact notes.txt --reason 'release 1.0' -- " +
-      'cosign sign-blob notes.txt --key hashivault://release --bundle notes.json --use-signing-config=false --tlog-upload=false',
+      'cosign sign-blob notes.txt --key hashivault://release --bundle notes.json --signing-config no-services.json --trusted-root empty-root.json',
   );
   const { messageSignature } = JSON.parse(shell.read('notes.json').toString());
   shell.write('notes.sig', Buffer.from(messageSignature.signature, 'base64'));
