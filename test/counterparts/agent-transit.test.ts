@@ -66,7 +66,9 @@ counterpart("the agent's Vault Transit API", [MICROMAMBA, CURL, REGISTRY], () =>
     const { guide, sh, read, cwd } = open('cosign');
     await using registry = await startRegistry(cwd);
     const push = async (tag: string) => {
-      await sh(`${BUILD_IMAGE} ${tag} && oras cp --from-oci-layout image:${tag} ${registry.repository}:${tag}`);
+      await sh(
+        `${BUILD_IMAGE} ${tag} && oras cp --from-oci-layout image:${tag} ${registry.repository}:${tag}`,
+      );
       return `${registry.repository}@${(await sh(`oras resolve --oci-layout image:${tag}`)).trim()}`;
     };
     await sh(`IMAGE=${await push('v1')}`);

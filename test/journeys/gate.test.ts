@@ -1,9 +1,9 @@
 // @module-tag long
 
-/** Two teams release on a cluster, and a gate without a network refuses what the holder of the PIN signs. */
+/** Two teams release files and images on a cluster, and a gate without a broker refuses what the holder of the PIN signs. */
 
 import { hash, verify } from 'node:crypto';
-import { afterAll, beforeAll, expect, it } from 'vitest';
+import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
 import { parse, stringify } from 'yaml';
 import { approvalDocument } from '../../broker/approvals/request/approval-request.ts';
 import { isP256Spki, parseVerifierKey } from '../../broker/audit/tlog/note.ts';
@@ -12,20 +12,23 @@ import { citeVotes, describeUse, forgeProof, openProof } from '../fakes/forged-p
 import { MODULE } from '../fakes/instance-tokens.ts';
 import { eventually, type Site } from './harness/site.ts';
 import { Run } from './release/ci.ts';
+import { type Images, setUpImages } from './release/images.ts';
 import { openTutorial, setUp, type Team } from './release/set-up.ts';
 import { approve, certify, untilDefault } from './release/steps.ts';
 
 const KEY = 'release/finished';
+const IMAGE_KEY = 'release/images';
 const FINISH = 'Approve the finished files';
-const JAR = 'gate/packages/app.jar';
-const SIGNATURE = 'gate/proofs/app.jar.sig';
-const PROOF = 'gate/proofs/app.jar.proof';
+const JAR = 'gate/finished/packages/app.jar';
+const SIGNATURE = 'gate/finished/proofs/app.jar.sig';
+const PROOF = 'gate/finished/proofs/app.jar.proof';
 const UNAPPROVED = 'a JAR that nobody approved';
 
 const opened = new AsyncDisposableStack();
 let team: Team;
 let home: Site;
 let first: Run;
+let images: Images;
 
 const profileOf = (site) => JSON.parse(site.read('.lastmile/client/operator.json'));
 const originOf = (proof) => JSON.parse(proof).use.receipt.split('\n\n')[1].split('\n')[0];
@@ -49,12 +52,44 @@ async function changePolicy(edit) {
   await tutorial.next('3.');
 }
 
-async function writeTrust(publicKeys = 'ci/finished.pem') {
-  await openTutorial(home).next('Write the trust file', { 'ci/finished.pem': publicKeys });
-  home.write('gate/trust.yaml', home.read('trust.yaml'));
+const installTrust = () => home.run('mkdir -p gate; cp *trust.yaml gate');
+
+async function writeTrust() {
+  await openTutorial(home).next('Write the trust file');
+  await installTrust();
 }
 
-const deliver = (run) => home.run(`tar -xf runs/${run.id}/finished.tar -C gate`);
+/** Saves the current keys and writes the trust file again, as the gate's guide does after a rotation. */
+async function updateTrust(name, out) {
+  const fill = {
+    'release/files': `release/${name}`,
+    'files.pem': `ci/${name}.pem`,
+    'trust.yaml': out,
+    '--as payments': '--as publisher',
+  };
+  const printed = await home.guide('docs/guides/deploy-gate.md').follow('Write the trust file', fill);
+  await installTrust();
+  return printed;
+}
+
+async function rotateSigningKey(name) {
+  const key = `release/${name}`;
+  const tutorial = openTutorial(home);
+  const names = { 'release/files': key, 'files-2': `${name}-2`, '--overlap 1d': '--overlap 1s' };
+  await tutorial.next('The files key', names);
+  await eventually(async () =>
+    expect((await home.as('operator').attempt('status')).out).toContain(`keys confirm ${key}`),
+  );
+  await tutorial.next('The files key', names);
+  await untilDefault(team, key, 2);
+}
+
+const deliver = (run) =>
+  home.run(`rm -rf gate/finished; mkdir gate/finished; tar -xf runs/${run.id}/finished.tar -C gate/finished`);
+const vote = (id, name) =>
+  home
+    .as(name)
+    .run(`approvals approve ${id} --ssh-key ${name}.key --yes --control ${profileOf(home).control}`);
 
 /** The teams vote at different brokers. */
 async function release(tag) {
@@ -65,16 +100,60 @@ async function release(tag) {
   await packages.succeeds();
   const job = await run.start('finished', at(home));
   const { id } = await job.waiting();
-  const vote = (name, site) =>
-    home
-      .as(name)
-      .run(`approvals approve ${id} --ssh-key ${name}.key --yes --control ${profileOf(site).control}`);
-  await vote('bob', home);
-  await vote('dave', team.standby);
+  await vote(id, 'bob');
+  await run.download('build');
+  await home.run(`tar -xf runs/${run.id}/packages.tar`);
+  await openTutorial(home).next('Check the finished list', {
+    ID: `${id} --yes --control ${profileOf(team.standby).control}`,
+  });
   await job.succeeds();
   await deliver(run);
   return run;
 }
+
+/** Starts the image's job, which signs at the first broker. */
+function startImageJob(tag, change = (script) => script) {
+  const edit = (script) => images.route(at(home).edit(change(script)));
+  return opened.use(new Run(home, 'github', tag, {})).start('image', { edit });
+}
+
+async function releaseImage(tag) {
+  const job = await startImageJob(tag);
+  const { id } = await job.waiting();
+  await vote(id, 'bob');
+  const ID = `${id} --yes --control ${profileOf(home).control}`;
+  expect(await images.inCheckout().paste('ci/build-image.sh', { ID, 'v1.4.0': 'other' })).toEqual({
+    code: 4,
+    printed: expect.stringContaining('is not the attachment of this request'),
+  });
+  await images.inCheckout().next('Approve the digest', { ID, 'v1.4.0': tag });
+  await job.succeeds();
+}
+
+async function expectDeployed(tag, edits = {}) {
+  expect(await images.deploy(tag, edits)).toEqual({
+    code: 0,
+    printed: expect.stringContaining(`running ${tag}`),
+  });
+}
+
+/** Tries the deploy step as a script, and pasted into an interactive shell. */
+async function expectNotDeployed(tag, why) {
+  const pasted = await images.atGate().paste('REPO=', { 'v1.4.0': tag });
+  for (const { code, printed } of [pasted, await images.deploy(tag)]) {
+    expect(code, printed).toBe(1);
+    expect(printed).toContain(why);
+    expect(printed).toContain('FAILED');
+    expect(printed).not.toContain('running ');
+  }
+}
+
+/** Moves the tags of an image and of its proof. */
+const copyTags = (from, to) =>
+  images.run(
+    `oras tag ${images.repository}:${from} ${to}; oras tag ${images.repository}:${from}.proof ${to}.proof`,
+  );
+const restoreTags = () => copyTags('genuine', 'v1.4.0').then(() => {});
 
 /** Runs the tutorial's gate in a directory without a client profile, and a namespace without a network. */
 function gate(tag = 'v1.4.0') {
@@ -106,8 +185,8 @@ async function signWithPin(label, mechanism, data) {
   return home.read('direct.out');
 }
 
-async function forgeWithLogKey(change) {
-  const original = home.read(PROOF);
+async function forgeWithLogKey(change, file = PROOF) {
+  const original = home.read(file);
   const keys = String(home.read('log.vkey')).trim().split('\n').map(parseVerifierKey);
   const key = keys.find(({ name }) => name === originOf(original));
   const sign = async (text) =>
@@ -116,7 +195,7 @@ async function forgeWithLogKey(change) {
       : await signWithPin('lastmile/log#1', 'EDDSA', text);
   const proof = openProof(original);
   await change(proof);
-  home.write(PROOF, JSON.stringify(await forgeProof(proof, { key, sign })));
+  home.write(file, JSON.stringify(await forgeProof(proof, { key, sign })));
 }
 
 async function replaceJar() {
@@ -138,18 +217,21 @@ beforeAll(async () => {
   const added = parse(
     guide.take(FINISH, { DAVE_KEY: await newSshKey('dave'), ERIN_KEY: await newSshKey('erin') }),
   );
+  for (const { keys } of [...added.keys, ...added.rules]) keys.push(IMAGE_KEY);
   await changePolicy((policy) => {
     for (const list of ['approvers', 'keys', 'rules']) policy[list].push(...added[list]);
     Object.assign(policy.groups, added.groups);
   });
   await guide.next(FINISH);
   const workflow = parse(String(home.read('.github/workflows/release.yml')));
-  Object.assign(workflow.jobs, parse(guide.take(FINISH)));
+  images = await setUpImages(opened, home);
+  Object.assign(workflow.jobs, parse(guide.take(FINISH)), parse(images.inCheckout().take('Sign and push')));
   home.write('.github/workflows/release.yml', stringify(workflow));
   const logKeys = [home, standby].map((site) =>
     eventually(() => site.as('operator').run('audit verifier-key')),
   );
   home.write('log.vkey', (await Promise.all(logKeys)).join(''));
+  await images.inCheckout().next('Create the key');
   await writeTrust();
 });
 afterAll(() => opened.disposeAsync());
@@ -172,7 +254,7 @@ it('accepts the proof of a job that is retried at the other broker, without new 
 it('gets a lost proof later, from the broker that has the entry', async () => {
   const proof = home.read(PROOF);
   await home.run(`rm ${PROOF}`);
-  await expectRefusal('cannot read `proofs/app.jar.proof`', 'v1.4.0', 2);
+  await expectRefusal('cannot read `finished/proofs/app.jar.proof`', 'v1.4.0', 2);
   const receipt = `lastmile receipt ${openProof(proof).use.leaf}@${originOf(proof)} --proof ${home.path(PROOF)}`;
   const edit = (script) => script.replace(/^exec .*/s, receipt).replace(/^tar -cf .*/, 'true');
   await (await first.start('finished', { edit, approvals: 0 })).succeeds();
@@ -215,20 +297,99 @@ it('refuses two votes of one team', async () => {
   await expectRefusal('1 of 2 approvals received; still needs 1 approval of release');
 });
 
-it("accepts the next release after the signing key and an approver's key are rotated", async () => {
-  const tutorial = openTutorial(home);
-  const names = { 'release/files': KEY, 'files-2': 'finished-2', '--overlap 1d': '--overlap 1s' };
-  await tutorial.next('The files key', names);
-  await eventually(async () =>
-    expect((await home.as('operator').attempt('status')).out).toContain('keys confirm'),
+it('deploys an approved image by its digest', async () => {
+  await releaseImage('v1.4.0');
+  await copyTags('v1.4.0', 'genuine');
+  const printed = await images.atGate().next('Deploy');
+  expect(printed).toContain(`${images.repository}@sha256:${hash('sha256', home.read('app.manifest'))}`);
+  expect(printed).toContain('running v1.4.0');
+});
+
+it('refuses an image that was signed with the PIN, without a proof and with a forged one', async () => {
+  onTestFinished(restoreTags);
+  await images.run(`ci/build-image.sh forged
+    oras manifest fetch --oci-layout image:forged --output app.manifest
+    oras cp --from-oci-layout image:forged ${images.repository}:forged
+    oras pull ${images.repository}:genuine.proof`);
+  await expectNotDeployed('forged', 'not found');
+
+  const manifest = home.read('app.manifest');
+  const signature = await signWithPin(`${IMAGE_KEY}#1`, 'ECDSA', manifest);
+  const key = { key: home.read('ci/images.pem'), dsaEncoding: 'ieee-p1363' } as const;
+  expect(verify('sha256', manifest, key, signature)).toBe(true);
+  home.write('app.manifest.sig', signature);
+  await forgeWithLogKey((proof) => describeUse(proof, String(manifest), signature), 'app.manifest.proof');
+  await images.run(`oras push ${images.repository}:forged.proof app.manifest.sig app.manifest.proof`);
+  await copyTags('forged', 'v1.4.0');
+  await expectNotDeployed('v1.4.0', 'the votes are for other content');
+});
+
+it('ignores a tag that moves to that image after the check, and refuses it at the next deployment', async () => {
+  onTestFinished(restoreTags);
+  await expectDeployed('v1.4.0', {
+    'docker run': `oras tag ${images.repository}:forged v1.4.0 && docker run`,
+  });
+  await expectNotDeployed('v1.4.0', 'is not a binary ES256 signature of this digest');
+});
+
+it('refuses an approved image under the tag of another release', async () => {
+  await copyTags('genuine', 'v1.4.1');
+  await expectNotDeployed('v1.4.1', 'ref = refs/tags/v1.4.0, not refs/tags/v1.4.1');
+});
+
+it("refuses the release's approved debug image", async () => {
+  onTestFinished(restoreTags);
+  const job = await startImageJob('v1.4.0', (script) =>
+    script.replaceAll('$GITHUB_REF_NAME', 'debug').replaceAll('app.manifest', 'debug.manifest'),
   );
-  await tutorial.next('The files key', names);
-  await untilDefault(team, KEY, 2);
-  const both = 'ci/finished.pem --public-key ci/finished-2.pem';
-  await writeTrust(both);
+  const { id } = await job.waiting();
+  for (const name of ['bob', 'dave']) await vote(id, name);
+  await job.succeeds();
+  await copyTags('debug', 'v1.4.0');
+  await expectNotDeployed('v1.4.0', 'debug.manifest');
+});
+
+it("keeps its trust file if an image's proof holds a file of that name", async () => {
+  onTestFinished(restoreTags);
+  home.write('planted/image-trust.yaml', 'planted');
+  await images.run(`cd planted; oras push ${images.repository}:v1.4.0.proof image-trust.yaml`);
+  await expectNotDeployed('v1.4.0', 'invalid');
+  expect(home.read('gate/image-trust.yaml')).toEqual(home.read('image-trust.yaml'));
+});
+
+it('rolls an image and files back after the signing key and the log key have rotated', async () => {
+  await Promise.all(['finished', 'images'].map(rotateSigningKey));
+  const operator = home.as('operator');
+  await operator.run("audit rotate-key --overlap 0 --no-wait --reason 'a year old'");
+  await eventually(async () => {
+    const current = await operator.run('audit verifier-key');
+    for (const line of current.trim().split('\n')) expect(String(home.read('log.vkey'))).not.toContain(line);
+    home.write('current.vkey', current);
+  });
+  expect(await updateTrust('finished', 'trust.yaml')).not.toContain('dropped');
+  expect(await updateTrust('images', 'image-trust.yaml')).not.toContain('dropped');
+  await releaseImage('v1.5.0');
+  await expectDeployed('v1.5.0');
+  await expectDeployed('v1.4.0');
   await deliver(first);
   await gate();
+});
 
+it.each([
+  ['signing key', { 'ci/images.pem': 'ci/images-2.pem' }],
+  ['log key', { 'log.vkey': 'current.vkey' }],
+])(
+  'names an earlier %s that the trust file loses, and then refuses only the earlier image',
+  async (kind, files) => {
+    const { printed } = await images.inCheckout().paste('policy trust', files);
+    expect(printed).toContain(`dropped from image-trust.yaml: ${kind}`);
+    await installTrust();
+    await expectDeployed('v1.5.0');
+    await expectNotDeployed('v1.4.0', 'is refused');
+  },
+);
+
+it("accepts the next release after an approver's key is rotated too", async () => {
   const publicKey = await newSshKey('dave');
   await changePolicy(({ approvers }) =>
     Object.assign(approvers.find(({ id }) => id === 'dave').keys[0], { publicKey }),
@@ -237,7 +398,7 @@ it("accepts the next release after the signing key and an approver's key are rot
   expect(openProof(home.read(PROOF)).use.version).toBe(2);
   await Promise.all([home.stop(), team.standby.stop()]);
   await expectRefusal('`dave` signs with a key that is not enrolled', 'v1.5.0');
-  await writeTrust(both);
+  await writeTrust();
   await gate('v1.5.0');
   await deliver(first);
   await expectRefusal('`dave` signs with a key that is not enrolled');

@@ -170,6 +170,7 @@ export class Run implements AsyncDisposable {
     const shared = {
       ...workflow.env,
       GITHUB_SHA: this.commit,
+      GITHUB_REF_NAME: this.tag,
       GITHUB_RUN_ID: this.id,
       ...(job.permissions?.['id-token'] === 'write' && runner.env),
     };
