@@ -84,6 +84,15 @@ it('encodes every byte result', async () => {
   }
 });
 
+it('finishes a `seal` that is still looking its key up at `close`, and refuses new calls', async () => {
+  answers('ListKeys', { keys: [] });
+  answers('GenerateDataKey', { plaintext: Buffer.alloc(32), wrapped: BYTES, version: 2, log: LOG });
+  const sealed = client.seal({ key: 'k', plaintext: 'p' });
+  client.close();
+  await expect(client.generateRandom(1)).rejects.toMatchObject({ reason: 'CLIENT_CLOSED' });
+  expect(await sealed).toMatchObject({ version: 2 });
+});
+
 describe('call', () => {
   it("keeps the request's own ID and context", async () => {
     answers('Mac', { mac: BYTES, version: 1, log: LOG });

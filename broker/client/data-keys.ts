@@ -73,7 +73,7 @@ export class DataKeys {
     return this.#cached('seal', scope, options, (shared, call) =>
       this.settings.envelopeVersion === 3
         ? this.#generateFor(3, scope, shared, call)
-        : this.#generateNewest(scope, shared, call),
+        : this.#transport.asOneCall(call, (admitted) => this.#generateNewest(scope, shared, admitted)),
     );
   }
 

@@ -47,6 +47,17 @@ export class CallQueue {
     this.#slots.release(answeredInMs);
   }
 
+  /** Counts `work` as queued until it ends. @throws LastmileError CLIENT_CLOSED */
+  async hold<T>(work: () => Promise<T>): Promise<T> {
+    this.assertOpen();
+    this.#count(1);
+    try {
+      return await work();
+    } finally {
+      this.#count(-1);
+    }
+  }
+
   /** Refuses new calls. Calls `onEmpty` once the queued ones are in flight, so that they finish too. */
   close(onEmpty: () => void): void {
     this.#onEmpty = onEmpty;

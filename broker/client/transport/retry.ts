@@ -16,6 +16,8 @@ export interface CallContext {
   connectLimitMs?: number | undefined;
   /** True if the call is repeated when its connection is found dead. That happens once, in case the finding is wrong. */
   mayAbandon?: boolean | undefined;
+  /** True if the next attempt continues a call that began earlier, so that `close` does not refuse it. */
+  isAdmitted?: boolean | undefined;
   /** Receives the id of a bound approval request that this call opened. */
   readonly onOpened?: (approval: string) => void;
   /** W3C trace context of the call's span. */

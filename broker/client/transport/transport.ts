@@ -169,6 +169,8 @@ const DEFAULT_DEADLINE_MS = 5000;
 const DEFAULT_MAX_IN_FLIGHT = 128;
 /** More than a workload may open under one rule in an hour. */
 const MAX_OPENED_APPROVALS = 256;
+/** Marks the options of the requests within `asOneCall`. */
+const ADMITTED = Symbol('admitted');
 
 export function deadlineMsOf({ deadlineMs }: ConnectOptions): number {
   return Math.min(deadlineMs ?? DEFAULT_DEADLINE_MS, MAX_DEADLINE_MS);
@@ -238,6 +240,7 @@ export class Transport {
       waitsForApproval: options.waitForApproval,
       isLong: options.waitForApproval,
       mayAbandon: false,
+      isAdmitted: false,
       onOpened: this.#onOpened,
       traceparent,
     };
@@ -257,6 +260,12 @@ export class Transport {
     const set = fields.filter(([, value]) => (value ?? '') !== '');
     if (set.length === 0) return {};
     return { context: { ...Object.fromEntries(set), ...(toolIsDefault && { toolIsDefault }) } };
+  }
+
+  /** Lets a call of several requests finish after `close`. `work` passes the options that it gets to each request. */
+  asOneCall<T>(options: CallOptions, work: (options: CallOptions) => Promise<T>): Promise<T> {
+    const admitted = { ...options, [ADMITTED]: true };
+    return this.#queue.hold(() => work(admitted));
   }
 
   /** Makes one call, with retries. Rejects only with `LastmileError`. */
@@ -284,6 +293,7 @@ export class Transport {
       context.isLong ||= method.isLongPoll;
       context.connectLimitMs = method.connectLimitMs;
       context.mayAbandon = isIdempotent;
+      context.isAdmitted = ADMITTED in options;
       const response = withRetries(
         () => this.#attempt(routes, method, bytes, context),
         this.#retry,
@@ -305,7 +315,8 @@ export class Transport {
     request: Buffer,
     context: CallContext,
   ): Promise<Out> {
-    this.#queue.assertOpen();
+    if (!context.isAdmitted) this.#queue.assertOpen();
+    context.isAdmitted = false;
     const queue = context.isLong ? undefined : this.#queue;
     const route = await (queue?.acquire(routes, context) ?? routes.acquire(context));
     const sentAt = performance.now();
