@@ -1,8 +1,9 @@
 /** Builds the client libraries' files for a release. They are the same for every platform. */
 
-import { cpSync, mkdtempDisposableSync } from 'node:fs';
+import { cpSync, mkdtempDisposableSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
+import { jarSbom } from './jar-sbom.ts';
 import { run } from './run.ts';
 
 interface ClientBuild {
@@ -53,7 +54,7 @@ async function buildGoModule({ source, version, seconds, destination }: ClientBu
   return [name];
 }
 
-async function buildJar({ source, version, destination }: ClientBuild): Promise<string[]> {
+async function buildJar({ source, version, seconds, destination }: ClientBuild): Promise<string[]> {
   using stage = mkdtempDisposableSync(join(tmpdir(), 'lastmile-java-'));
   await copySources(source, CLIENT_SOURCES.java, stage.path);
   const project = join(stage.path, 'deploy/clients/java');
@@ -69,7 +70,10 @@ async function buildJar({ source, version, destination }: ClientBuild): Promise<
   const pom = `lastmile-client-${version}.pom`;
   cpSync(join(project, 'target', jar), join(destination, jar));
   cpSync(join(project, 'pom.xml'), join(destination, pom));
-  return [jar, pom];
+  const sbom = `${jar}.cdx.json`;
+  const document = await jarSbom(join(destination, jar), seconds);
+  writeFileSync(join(destination, sbom), `${JSON.stringify(document, null, 2)}\n`);
+  return [jar, pom, sbom];
 }
 
 async function buildWheel({ source, version, seconds, destination }: ClientBuild): Promise<string[]> {

@@ -103,6 +103,15 @@ export function sbomOf(
     };
   });
   return {
+    ...sbomHeader({ type: 'application', 'bom-ref': refOf(''), ...described(own) }, archive),
+    components: [...libraries, ...runtime],
+    dependencies: [...dependencies, ...runtimeRefs.map((ref) => ({ ref, dependsOn: [] }))],
+  };
+}
+
+/** Returns the fields that identify an SBOM and its subject. */
+export function sbomHeader(subject: Component, archive: SbomOptions['archive']): object {
+  return {
     $schema: 'http://cyclonedx.org/schema/bom-1.6.schema.json',
     bomFormat: 'CycloneDX',
     specVersion: '1.6',
@@ -112,14 +121,10 @@ export function sbomOf(
       timestamp: archive && new Date(archive.seconds * 1000).toISOString(),
       lifecycles: [{ phase: 'build' }],
       component: {
-        type: 'application',
-        'bom-ref': refOf(''),
-        ...described(own),
+        ...subject,
         hashes: archive && [{ alg: 'SHA-256', content: archive.sha256 }],
       },
     },
-    components: [...libraries, ...runtime],
-    dependencies: [...dependencies, ...runtimeRefs.map((ref) => ({ ref, dependsOn: [] }))],
   };
 }
 

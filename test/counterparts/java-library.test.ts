@@ -12,6 +12,7 @@ import { startTestContainer } from '../fakes/test-container.ts';
 import { FakeWorkloadApi } from '../fakes/workload-api.ts';
 import { copyProject, JVM_OPTIONS, MAVEN_ENV, maven, packageWith } from '../journeys/clients/java/maven.ts';
 import { releasedClient } from '../journeys/clients/released.ts';
+import { violations } from '../with-tools/deploy/json-schema.ts';
 import { productionProfileTests } from './production-profile.ts';
 import { counterpart, JAVAC, MAVEN, must, put, ROOT, run } from './support.ts';
 
@@ -115,6 +116,32 @@ counterpart('the Java library', [MAVEN, JAVAC], () => {
     expect(await program('OwnGrpc', 'inheriting')).toBe(`${ORDERS_OUTPUT}UNIMPLEMENTED\n`);
     rmSync(join(scratch, 'inheriting/target/lib'), { recursive: true });
     expect(await java('inheriting/target/client.jar', 'Orders')).toBe(ORDERS_OUTPUT);
+  }, 600_000);
+
+  test("the jar's Maven metadata and its SBOM name every shaded library", async () => {
+    const fileOf = (ending: string) =>
+      join(
+        release,
+        readdirSync(release).find((name) => name.endsWith(ending)),
+      );
+    const sbom = JSON.parse(readFileSync(fileOf('.jar.cdx.json'), 'utf8'));
+    expect(violations('bom-1.6.schema.json', [sbom])).toEqual([]);
+    const members = (await must('jar', ['tf', fileOf('.jar')])).split('\n');
+    for (const { group, name } of sbom.components) {
+      expect(members).toContain(`META-INF/maven/${group}/${name}/pom.properties`);
+    }
+
+    const list = 'org.apache.maven.plugins:maven-dependency-plugin:3.7.1:list';
+    const project = join(scratch, 'resolved');
+    const pom = readFileSync(fileOf('.pom'), 'utf8');
+    await put(join(project, 'pom.xml'), pom);
+    await maven(project, list, '-DincludeScope=runtime', '-DoutputFile=list');
+    const shaded = [...readFileSync(join(project, 'list'), 'utf8').matchAll(/(\S+):(\S+):jar:([^:]+):/g)]
+      .filter(([, group]) => pom.includes(`<include>${group}:*</include>`))
+      .map(([, group, name, version]) => `pkg:maven/${group}/${name}@${version}`);
+    const listed = sbom.components.map(({ purl }) => purl);
+    expect(listed.filter((purl) => !purl.includes('/io.netty/')).sort()).toEqual(shaded.sort());
+    expect(listed).toContainEqual(expect.stringMatching(/io.netty\/netty-codec-http2@[\d.]+Final$/));
   }, 600_000);
 
   test('the client works beside another gRPC version without the exclusion too', async () => {

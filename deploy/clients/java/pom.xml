@@ -185,9 +185,6 @@
                 <exclude>META-INF/*.RSA</exclude>
                 <exclude>META-INF/INDEX.LIST</exclude>
                 <exclude>META-INF/*.versions.properties</exclude>
-                <exclude>META-INF/maven/com.*/**</exclude>
-                <exclude>META-INF/maven/io.*/**</exclude>
-                <exclude>META-INF/maven/org.*/**</exclude>
                 <exclude>META-INF/native*/**</exclude>
                 <exclude>META-INF/proguard/**</exclude>
                 <exclude>META-INF/services/java.security.Provider</exclude>
@@ -202,7 +199,10 @@
           </transformers>
         </configuration>
       </plugin>
-      <!-- The service stubs are for the application's own gRPC, so they join the jar after the relocation. -->
+      <!--
+        The service stubs are for the application's own gRPC, so they join the jar after the relocation.
+        Scanners and the SBOM identify a relocated library by its pom.properties. Only Guava brings one, so this adds the others.
+      -->
       <plugin>
         <artifactId>maven-antrun-plugin</artifactId>
         <version>3.1.0</version>
@@ -216,8 +216,63 @@
         </executions>
         <configuration>
           <target>
+            <property name="metadata" location="${project.build.directory}/shaded-metadata"/>
+            <delete dir="${metadata}"/>
+            <macrodef name="describe">
+              <attribute name="group"/>
+              <attribute name="artifact"/>
+              <attribute name="version"/>
+              <sequential>
+                <concat destfile="${metadata}/META-INF/maven/@{group}/@{artifact}/pom.properties" fixlastline="true" eol="lf">
+                  <string value="groupId=@{group}"/>
+                  <string value="artifactId=@{artifact}"/>
+                  <string value="version=@{version}"/>
+                </concat>
+              </sequential>
+            </macrodef>
+            <!-- A resolved jar's folder is named after its version. -->
+            <macrodef name="describe-resolved">
+              <attribute name="group"/>
+              <attribute name="artifact"/>
+              <sequential>
+                <dirname property="@{artifact}.folder" file="${@{group}:@{artifact}:jar}"/>
+                <basename property="@{artifact}.version" file="${@{artifact}.folder}"/>
+                <describe group="@{group}" artifact="@{artifact}" version="${@{artifact}.version}"/>
+              </sequential>
+            </macrodef>
+            <describe-resolved group="io.grpc" artifact="grpc-api"/>
+            <describe-resolved group="io.grpc" artifact="grpc-context"/>
+            <describe-resolved group="io.grpc" artifact="grpc-core"/>
+            <describe-resolved group="io.grpc" artifact="grpc-netty-shaded"/>
+            <describe-resolved group="io.grpc" artifact="grpc-protobuf"/>
+            <describe-resolved group="io.grpc" artifact="grpc-protobuf-lite"/>
+            <describe-resolved group="io.grpc" artifact="grpc-stub"/>
+            <describe-resolved group="io.grpc" artifact="grpc-util"/>
+            <describe-resolved group="io.perfmark" artifact="perfmark-api"/>
+            <describe-resolved group="org.bouncycastle" artifact="bcpkix-jdk18on"/>
+            <describe-resolved group="org.bouncycastle" artifact="bcprov-jdk18on"/>
+            <describe-resolved group="org.bouncycastle" artifact="bcutil-jdk18on"/>
+            <!-- gRPC's own copy of Netty records the version of one module. All modules share it. -->
+            <loadproperties>
+              <zipentry zipfile="${io.grpc:grpc-netty-shaded:jar}" name="META-INF/io.grpc.netty.shaded.io.netty.versions.properties"/>
+            </loadproperties>
+            <describe group="io.netty" artifact="netty-buffer" version="${netty-common.version}"/>
+            <describe group="io.netty" artifact="netty-codec-base" version="${netty-common.version}"/>
+            <describe group="io.netty" artifact="netty-codec-compression" version="${netty-common.version}"/>
+            <describe group="io.netty" artifact="netty-codec-http" version="${netty-common.version}"/>
+            <describe group="io.netty" artifact="netty-codec-http2" version="${netty-common.version}"/>
+            <describe group="io.netty" artifact="netty-codec-socks" version="${netty-common.version}"/>
+            <describe group="io.netty" artifact="netty-common" version="${netty-common.version}"/>
+            <describe group="io.netty" artifact="netty-handler" version="${netty-common.version}"/>
+            <describe group="io.netty" artifact="netty-handler-proxy" version="${netty-common.version}"/>
+            <describe group="io.netty" artifact="netty-resolver" version="${netty-common.version}"/>
+            <describe group="io.netty" artifact="netty-transport" version="${netty-common.version}"/>
+            <describe group="io.netty" artifact="netty-transport-classes-epoll" version="${netty-common.version}"/>
+            <describe group="io.netty" artifact="netty-transport-native-unix-common" version="${netty-common.version}"/>
             <zip destfile="${project.build.directory}/${project.build.finalName}.jar" update="true" filesonly="true"
-                basedir="${project.build.outputDirectory}" includes="lastmile/v1/*Grpc*.class" modificationtime="2026-01-01T00:00:00"/>
+                basedir="${project.build.outputDirectory}" includes="lastmile/v1/*Grpc*.class" modificationtime="2026-01-01T00:00:00">
+              <fileset dir="${metadata}"/>
+            </zip>
           </target>
         </configuration>
       </plugin>

@@ -18,7 +18,8 @@ export async function releasedClient(language: Language): Promise<string> {
 if (import.meta.main) {
   const language = process.argv[2] as Language;
   const { version } = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8'));
-  const sources = [...CLIENT_SOURCES[language], 'deploy/release/clients.ts', 'package.json'];
+  const builders = ['clients', 'jar-sbom', 'sbom'].map((name) => `deploy/release/${name}.ts`);
+  const sources = [...CLIENT_SOURCES[language], ...builders, 'package.json'];
   const directory = await built(
     `released-${language}`,
     sources.map((path) => join(ROOT, path)),

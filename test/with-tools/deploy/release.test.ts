@@ -174,7 +174,7 @@ describe('the provenance', () => {
   test('verifies when a key in a file has signed it', async () => {
     await guide.next('Sign', WITHOUT_NPM);
     const printed = await guide.next('Verify', WITHOUT_NPM);
-    for (const ending of ['.tar.gz', '.deb', '.rpm', '.cdx.json', '.whl', '.jar', '.pom'])
+    for (const ending of ['.tar.gz', '.deb', '.rpm', '.cdx.json', '.whl', '.jar', '.jar.cdx.json', '.pom'])
       expect(printed).toContain(digestOf(fileOf(ending)));
     expect(printed).toMatch(/lastmile-client-[\d.]+tgz.*lastmile-go-[\d.]+tgz/s);
     expect(guide.left()).toEqual([]);
