@@ -268,6 +268,21 @@ describe('shared data', () => {
     await client.call('close');
   });
 
+  it.each(LANGUAGES)('%s names the operation that a denied call needs', async (language) => {
+    const { sealed } = await clients[language].call('seal', { ...BOUND, plaintext: message });
+    for (const [call, input, operation] of [
+      ['seal', { plaintext: message }, 'generate-data-key'],
+      ['open', { sealed }, 'decrypt'],
+      ['rewrap', { sealed }, 're-encrypt'],
+    ]) {
+      expect(await clients[language].refusal(call, { ...BOUND, ...input, key: 'forbidden' })).toMatchObject({
+        reason: 'POLICY_DENIED',
+        performed: 'no',
+        message: expect.stringContaining(`needs the operation ${operation}`),
+      });
+    }
+  });
+
   it.each(LANGUAGES)('%s opens and rewraps a direct ciphertext', async (language) => {
     const client = clients[language];
     const { ciphertext } = await client.call('encrypt', { ...BOUND, plaintext: message });

@@ -230,3 +230,39 @@ func TestNoEnvelopeIsReturnedWithoutItsWrappedKey(t *testing.T) {
 	wantError(t, errorOf(client.Seal(patient(t), &pb.EncryptRequest{})), ReasonProtocolMismatch, PerformedYes)
 	wantError(t, errorOf(client.Rewrap(patient(t), stored)), ReasonProtocolMismatch, PerformedYes)
 }
+
+// denyingBroker denies every use of a data key.
+type denyingBroker struct{ *keyBroker }
+
+var errDenied = refusal(ReasonPolicyDenied, PerformedNo, "window", "closed").Err()
+
+func (denyingBroker) GenerateDataKey(context.Context, *pb.GenerateDataKeyRequest) (*pb.GenerateDataKeyResponse, error) {
+	return nil, errDenied
+}
+
+func (denyingBroker) Decrypt(context.Context, *pb.DecryptRequest) (*pb.DecryptResponse, error) {
+	return nil, errDenied
+}
+
+func (denyingBroker) ReEncrypt(context.Context, *pb.ReEncryptRequest) (*pb.ReEncryptResponse, error) {
+	return nil, errDenied
+}
+
+func TestDenialNamesTheOperation(t *testing.T) {
+	broker := newKeyBroker(aesKey)
+	sealed := sealValue(t, clientOf(t, broker))
+	client := clientOf(t, denyingBroker{broker})
+	ctx := patient(t)
+	wantHint := func(err error, hint string) {
+		t.Helper()
+		denial := wantError(t, err, ReasonPolicyDenied, PerformedNo)
+		if denial.Message != "refused; "+hint || denial.Metadata["window"] != "closed" {
+			t.Errorf("got %v with %v, want %q", denial, denial.Metadata, hint)
+		}
+	}
+	wantHint(errorOf(client.Seal(ctx, &pb.EncryptRequest{})), "Seal needs the operation generate-data-key")
+	for _, stored := range [][]byte{sealed, must(parseEnvelope(sealed)).wrapped} {
+		wantHint(errorOf(client.Open(ctx, &pb.DecryptRequest{Ciphertext: stored})), "Open needs the operation decrypt")
+		wantHint(errorOf(client.Rewrap(ctx, &pb.ReEncryptRequest{Ciphertext: stored})), "Rewrap needs the operation re-encrypt")
+	}
+}

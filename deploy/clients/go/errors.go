@@ -66,6 +66,17 @@ func (e *Error) asTransient() *Error {
 	return &other
 }
 
+// explainDenial adds to a POLICY_DENIED the operation that call needs. It returns other errors, and nil, unchanged.
+func explainDenial(err error, call, operation string) error {
+	denial, ok := errors.AsType[*Error](err)
+	if !ok || denial.Reason != ReasonPolicyDenied {
+		return err
+	}
+	explained := denial.with(denial.Performed)
+	explained.Message += "; " + call + " needs the operation " + operation
+	return explained
+}
+
 // unsent returns the error of a request that did not reach a broker.
 func unsent(reason, format string, args ...any) *Error {
 	return &Error{Reason: reason, Performed: PerformedNo, Message: fmt.Sprintf(format, args...)}

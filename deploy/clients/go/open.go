@@ -26,7 +26,7 @@ func (c *Client) Open(ctx context.Context, request *pb.DecryptRequest) (*pb.Decr
 	unwrap.AssociatedData = e.version.label(request.AssociatedData)
 	response, err := c.Decrypt(ctx, unwrap)
 	if err != nil {
-		return nil, err
+		return nil, explainDenial(err, "Open", "decrypt")
 	}
 	dataKey := response.Plaintext
 	defer clear(dataKey)
@@ -39,7 +39,7 @@ func (c *Client) Open(ctx context.Context, request *pb.DecryptRequest) (*pb.Decr
 func (c *Client) openDirect(ctx context.Context, request *pb.DecryptRequest) (*pb.DecryptResponse, error) {
 	response, err := c.Decrypt(ctx, request)
 	if err != nil {
-		return nil, err
+		return nil, explainDenial(err, "Open", "decrypt")
 	}
 	// Whoever can write to the database could store an envelope's wrapped key as a value.
 	if len(response.Plaintext) == dataKeyBytes && isLabel(request.AssociatedData) {

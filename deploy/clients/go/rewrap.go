@@ -19,7 +19,8 @@ func (c *Client) Rewrap(ctx context.Context, request *pb.ReEncryptRequest) (*pb.
 		return nil, err
 	}
 	if e == nil {
-		return c.ReEncrypt(ctx, request)
+		response, err := c.ReEncrypt(ctx, request)
+		return response, explainDenial(err, "Rewrap", "re-encrypt")
 	}
 	ctx, cancel := c.withDeadline(ctx)
 	defer cancel()
@@ -31,7 +32,7 @@ func (c *Client) Rewrap(ctx context.Context, request *pb.ReEncryptRequest) (*pb.
 	rewrap.AssociatedData = e.version.label(request.AssociatedData)
 	response, err := c.ReEncrypt(ctx, rewrap)
 	if err != nil {
-		return nil, err
+		return nil, explainDenial(err, "Rewrap", "re-encrypt")
 	}
 	if !isDirect(response.Ciphertext) {
 		return nil, withheld(ReasonProtocolMismatch, "the response has no wrapped data key")

@@ -77,7 +77,7 @@ func (c *Client) sealAs(ctx context.Context, version envelopeVersion, request *p
 		WaitForApproval: request.WaitForApproval, Emergency: request.Emergency, Context: request.Context,
 	})
 	if err != nil {
-		return nil, err
+		return nil, explainDenial(err, "Seal", "generate-data-key")
 	}
 	defer clear(dataKey.Plaintext)
 	if !isDirect(dataKey.Wrapped) {

@@ -123,6 +123,17 @@ class EnvelopeTest(InstanceTest):
         self.fake.refuse_once("GenerateDataKey", "REQUEST_INVALID")
         self.assertEqual(sealed_version(), 3)
 
+    def test_a_denial_names_the_operation(self):
+        for call, method, hint in [
+            (self.client.seal, "GenerateDataKey", "`seal` needs the operation generate-data-key"),
+            (self.client.open, "Decrypt", "`open` needs the operation decrypt"),
+            (self.client.rewrap, "ReEncrypt", "`rewrap` needs the operation re-encrypt"),
+        ]:
+            self.fake.answers[method] = lambda _, context: refuse(context, "POLICY_DENIED", window="closed")
+            for value in (AES, input_of("envelope 4")):
+                error = self.fails("POLICY_DENIED", call, "k", value)
+                self.assertEqual((error.message, error.metadata), (f"refused; {hint}", {"window": "closed"}))
+
     def test_refuses_an_unfit_data_key(self):
         self.wrap_as(GUESS_LIMITED)
         self.fails("KEY_UNUSABLE", self.client.seal, "k", b"p", performed="yes")

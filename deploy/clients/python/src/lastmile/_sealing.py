@@ -18,6 +18,11 @@ from lastmile._results import Ciphertext, Plaintext, log_position
 _MAX_DIRECT_BYTES = 128 * 1024
 # The broker refuses a label for an RSA key with the first, and `_seal_as` an AES key without one with the second.
 _OTHER_KEY_TYPE_REASONS = ("REQUEST_INVALID", "KEY_UNUSABLE")
+_DENIAL_HINTS = {
+    "GenerateDataKey": "`seal` needs the operation generate-data-key",
+    "Decrypt": "`open` needs the operation decrypt",
+    "ReEncrypt": "`rewrap` needs the operation re-encrypt",
+}
 
 
 @dataclasses.dataclass(kw_only=True, repr=False)
@@ -132,7 +137,13 @@ class EnvelopeCall:
         return self._use(method, ciphertext=header.wrapped, associated_data=label)
 
     def _use(self, method: str, **fields: Any) -> Any:
-        response = self._call(method, key=self.key, encryption_context=self.encryption_context, **fields)
+        try:
+            response = self._call(method, key=self.key, encryption_context=self.encryption_context, **fields)
+        except LastmileError as error:
+            if error.reason != "POLICY_DENIED":
+                raise
+            message = f"{error.message}; {_DENIAL_HINTS[method]}"
+            raise LastmileError(error.reason, message, error.performed, error.metadata, error.retry_after) from None
         self._performed = "yes"
         return response
 

@@ -1,7 +1,6 @@
 package lastmile.client;
 
 import static com.google.protobuf.ByteString.copyFrom;
-import static com.google.protobuf.ByteString.copyFromUtf8;
 
 import com.google.protobuf.Message;
 import java.nio.file.Path;
@@ -120,7 +119,8 @@ public final class LastmileClient implements AutoCloseable {
     if (seconds < 1 || seconds > Integer.MAX_VALUE) {
       throw LastmileException.invalid("a JWT's lifetime must be between 1 second and 366 days");
     }
-    var request = SignJwtRequest.newBuilder().setKey(key).setClaims(copyFromUtf8(claimsJson));
+    var request =
+        SignJwtRequest.newBuilder().setKey(key).setClaims(Unicode.toUtf8(claimsJson, "claimsJson"));
     return signJwt(request.setLifetimeSeconds((int) seconds), options);
   }
 
@@ -135,7 +135,10 @@ public final class LastmileClient implements AutoCloseable {
    */
   public SignedJwt signJwtPayload(String key, String payloadJson, Option... options) {
     return signJwt(
-        SignJwtRequest.newBuilder().setKey(key).setPayload(copyFromUtf8(payloadJson)), options);
+        SignJwtRequest.newBuilder()
+            .setKey(key)
+            .setPayload(Unicode.toUtf8(payloadJson, "payloadJson")),
+        options);
   }
 
   /**

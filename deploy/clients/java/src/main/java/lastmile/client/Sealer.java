@@ -1,6 +1,7 @@
 package lastmile.client;
 
 import com.google.protobuf.ByteString;
+import com.google.protobuf.Message;
 import io.grpc.Deadline;
 import java.util.Map;
 import java.util.Objects;
@@ -137,7 +138,7 @@ final class Sealer {
       var request =
           GenerateDataKeyRequest.newBuilder().setKey(key).setLength(Envelope.DATA_KEY_BYTES);
       request.setAssociatedData(Envelope.wrappingData(version, associatedData));
-      var result = transport.call(request, GenerateDataKeyResponse.class, options, deadline);
+      var result = useKey(request, GenerateDataKeyResponse.class, "seal", "generate-data-key");
       ByteString wrapped = result.getWrapped();
       if (wrapped.isEmpty() || result.getPlaintext().size() != Envelope.DATA_KEY_BYTES) {
         throw LastmileException.withheld(
@@ -176,7 +177,7 @@ final class Sealer {
               .setKey(key)
               .setCiphertext(ciphertext)
               .setAssociatedData(bound);
-      return transport.call(request, DecryptResponse.class, options, deadline);
+      return useKey(request, DecryptResponse.class, "open", "decrypt");
     }
 
     private ReEncryptResponse reEncrypt(ByteString ciphertext, ByteString bound) {
@@ -185,7 +186,20 @@ final class Sealer {
               .setKey(key)
               .setCiphertext(ciphertext)
               .setAssociatedData(bound);
-      return transport.call(request, ReEncryptResponse.class, options, deadline);
+      return useKey(request, ReEncryptResponse.class, "rewrap", "re-encrypt");
+    }
+
+    /** Sends the request. A denial names the operation that a rule must allow for the call. */
+    private <R extends Message> R useKey(
+        Message.Builder request, Class<R> responseType, String call, String operation) {
+      try {
+        return transport.call(request, responseType, options, deadline);
+      } catch (LastmileException error) {
+        if (!error.is(Reasons.POLICY_DENIED)) {
+          throw error;
+        }
+        throw error.withHint("`" + call + "` needs the operation " + operation);
+      }
     }
   }
 

@@ -47,6 +47,7 @@ final class Transport {
     setRequestId(builder);
     // Built once, so that every attempt sends the same request.
     Message request = builder.build();
+    Unicode.requireWellFormed(request);
     var method = Methods.KEY_USE.find(request, responseType);
     boolean waitsForApproval = Boolean.TRUE.equals(field(request, "wait_for_approval"));
     Retries retries =

@@ -12,6 +12,7 @@ import io.grpc.Server;
 import java.io.ByteArrayOutputStream;
 import java.nio.file.Path;
 import java.security.MessageDigest;
+import java.time.Duration;
 import java.util.Arrays;
 import java.util.HexFormat;
 import java.util.List;
@@ -185,6 +186,43 @@ class SealerTest {
     useDataKeyOf(AES);
     broker.dataKey = ByteString.EMPTY;
     assertFails(Reasons.PROTOCOL_MISMATCH, "32 bytes", () -> client.seal("k", DATA));
+  }
+
+  @Test
+  void namesTheOperationThatDeniedCallsNeed() throws Exception {
+    useDataKeyOf(AES);
+    broker.dataKey = null;
+    broker.reason = Reasons.POLICY_DENIED;
+    try {
+      assertFails(
+          broker.reason,
+          "`seal` needs the operation generate-data-key",
+          () -> client.seal("k", DATA));
+      assertFails(
+          broker.reason, "`open` needs the operation decrypt", () -> client.open("k", DATA));
+      assertFails(
+          broker.reason, "`rewrap` needs the operation re-encrypt", () -> client.rewrap("k", DATA));
+    } finally {
+      broker.reason = Reasons.CIPHERTEXT_REJECTED;
+    }
+  }
+
+  @ParameterizedTest
+  @ValueSource(chars = {Character.MIN_HIGH_SURROGATE, Character.MAX_LOW_SURROGATE})
+  void refusesLoneSurrogatesButNoPairs(char surrogate) throws Exception {
+    useDataKeyOf(AES);
+    String text = "acme" + surrogate;
+    List<Executable> calls =
+        List.of(
+            () -> client.seal("k", DATA, Option.encryptionContext(Map.of("tenant", text))),
+            () -> client.open("k", DATA, Option.encryptionContext(Map.of(text, "acme"))),
+            () -> client.encrypt("k", DATA, Option.reason(text), Option.ticket("T-1")),
+            () -> client.signJwt("k", text, Duration.ofMinutes(1)));
+    for (Executable call : calls) {
+      assertFails(Reasons.REQUEST_INVALID, "lone surrogates", call);
+    }
+    byte[] sealed = client.seal("k", DATA, Option.reason(Character.toString(0x1f511))).ciphertext();
+    assertArrayEquals(DATA, client.open("k", sealed).plaintext());
   }
 
   @Test

@@ -41,6 +41,9 @@ final class VectorBroker extends KeyUseGrpc.KeyUseImplBase {
 
   volatile ByteString dataKey;
 
+  /** The reason with which the broker refuses a ciphertext, or a data key if it has none. */
+  volatile String reason = Reasons.CIPHERTEXT_REJECTED;
+
   VectorBroker(List<Key> keys) {
     this.keys = keys;
   }
@@ -96,16 +99,19 @@ final class VectorBroker extends KeyUseGrpc.KeyUseImplBase {
     }
     answer(
         response,
-        GenerateDataKeyResponse.newBuilder().setWrapped(source.wrapped()).setPlaintext(dataKey)
-            ::build);
+        () ->
+            GenerateDataKeyResponse.newBuilder()
+                .setWrapped(source.wrapped())
+                .setPlaintext(dataKey)
+                .build());
   }
 
-  private static <R> void answer(StreamObserver<R> response, Callable<R> result) {
+  private <R> void answer(StreamObserver<R> response, Callable<R> result) {
     try {
       response.onNext(result.call());
       response.onCompleted();
     } catch (Exception rejected) {
-      response.onError(Loopback.refusal(Status.Code.INVALID_ARGUMENT, Reasons.CIPHERTEXT_REJECTED));
+      response.onError(Loopback.refusal(Status.Code.INVALID_ARGUMENT, reason));
     }
   }
 
