@@ -11,8 +11,11 @@ interface Announced extends PolicyEdit {
   readonly leaf: number;
 }
 
-/** One query at startup must return them all. */
-const MAX_ENTRIES = 1000;
+/** Between two activations. One query at startup must return them all, and a withdrawal of each. */
+const MAX_EDITS = 500;
+/** These two keep one caller, or all who cannot activate policies, from leaving the others' edits without an author. */
+const MAX_OF_CALLER = 200;
+const MAX_FOR_READERS = 300;
 /** These two keep the note well within an audit entry. */
 const MAX_CITED = 100;
 const MAX_EDITORS_BYTES = 4096;
@@ -20,7 +23,8 @@ const MAX_EDITORS_BYTES = 4096;
 export class AnnouncedEdits {
   /** Oldest first. */
   #open: readonly Announced[] = [];
-  #entries = 0;
+  /** The caller of each announcement, including the withdrawn ones. */
+  #callers: string[] = [];
 
   /** Reads the announcements that the last activation left open, and those after it. */
   static async read(reader: ActivationReader): Promise<AnnouncedEdits> {
@@ -30,7 +34,7 @@ export class AnnouncedEdits {
     const cited = last.entry.detail?.['openEdits'];
     const open = Array.isArray(cited) ? cited.map(Number) : [];
     const from = Math.min(last.leafIndex, ...open);
-    const found = await reader.query({ ...EDIT_ENTRY, from, limit: MAX_ENTRIES });
+    const found = await reader.query({ ...EDIT_ENTRY, from, limit: 2 * MAX_EDITS });
     for (const { leafIndex: leaf, entry } of found.toReversed()) {
       if (leaf < last.leafIndex && !open.includes(leaf)) continue;
       const { before, after, withdrawn } = entry.detail ?? {};
@@ -41,12 +45,17 @@ export class AnnouncedEdits {
   }
 
   /** A flood of announcements must not displace earlier ones. */
-  get isFull(): boolean {
-    return this.#entries >= MAX_ENTRIES;
+  hasRoomFor(caller: string, mayActivate: boolean): boolean {
+    if (this.#callers.length >= (mayActivate ? MAX_EDITS : MAX_FOR_READERS)) return false;
+    return this.#callers.filter((one) => one === caller).length < MAX_OF_CALLER;
+  }
+
+  isOpen(edit: PolicyEdit): boolean {
+    return this.#open.some(({ by, after }) => by === edit.by && after === edit.after);
   }
 
   add(edit: Announced): void {
-    this.#entries++;
+    if (!edit.withdrawn) this.#callers.push(edit.by);
     this.#open = edit.withdrawn
       ? this.#open.filter(({ by, after }) => by !== edit.by || after !== edit.after)
       : [...this.#open, edit];
@@ -72,7 +81,7 @@ export class AnnouncedEdits {
   /** Call it after every activation, so that no announcement names the author of a second one. */
   close({ openEdits = [] }: EditNote): void {
     this.#open = this.#open.filter(({ leaf }) => openEdits.includes(leaf));
-    this.#entries = this.#open.length;
+    this.#callers = this.#open.map(({ by }) => by);
   }
 
   /** Several commands may edit a file before it is deployed. Returns the claims to each of its versions, oldest first. */

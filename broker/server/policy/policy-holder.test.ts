@@ -135,6 +135,25 @@ describe('the author of a changed file', () => {
       expect(await deploy(TWO)).toMatchObject({ by: ALICE });
     });
 
+    it.each([
+      ['one reader', () => `${BOB}2`, BOB],
+      ['many readers', (i: number) => `${BOB}${i}`, ALICE],
+    ])('is known after a flood from %s', async (_who, reader, author) => {
+      for (let i = 0; i < 500; i++) {
+        await announce(reader(i), ONE, THREE);
+        await announce(reader(i), ONE, THREE, true);
+      }
+      await announce(author, ONE, TWO);
+      expect(await deploy(TWO)).toMatchObject({ by: author });
+    });
+
+    it('is not who withdrew the edit after a flood', async () => {
+      await announce(ALICE, ONE, TWO);
+      for (let i = 0; i < 1000; i++) await announce(ALICE, ONE, THREE);
+      await announce(ALICE, ONE, TWO, true);
+      expect(await deploy(TWO)).toMatchObject(UNKNOWN);
+    });
+
     it('is everyone whose edits are deployed together', async () => {
       await announce(ALICE, ONE, TWO);
       await announce(BOB, TWO, THREE);

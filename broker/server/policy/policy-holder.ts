@@ -355,25 +355,29 @@ export class PolicyHolder {
   }
 
   /** Records who is about to edit the file. Returns why it did not, or undefined. */
-  announce(edit: PolicyEdit, audit: () => Promise<number>): Promise<string | undefined> {
-    return this.#changes.enqueue(async () => {
-      const refusal = await this.#checkEdit(edit);
-      if (refusal === undefined) this.#edits.add({ ...edit, leaf: await audit() });
-      return refusal;
+  async announce(edit: PolicyEdit, audit: () => Promise<number>): Promise<string | undefined> {
+    const mayActivate = ['Admin.ReloadPolicy', 'Admin.ActivatePolicy'].some(
+      (method) => this.#policy.decideMethod({ spiffeId: edit.by, method }).effect !== 'deny',
+    );
+    // This reads files, so in the queue any reader's calls could delay an activation.
+    const refusal = edit.withdrawn ? undefined : await this.#checkEdit(edit, mayActivate);
+    if (refusal !== undefined) return refusal;
+    return await this.#changes.enqueue(async () => {
+      if (edit.withdrawn && !this.#edits.isOpen(edit)) return 'you have no open announcement of this edit';
+      if (!edit.withdrawn && !this.#edits.hasRoomFor(edit.by, mayActivate)) {
+        return 'too many edits were announced since the last activation';
+      }
+      this.#edits.add({ ...edit, leaf: await audit() });
+      return undefined;
     });
   }
 
   /** A claim is credible if it names a file that nobody else has seen yet. */
-  async #checkEdit({ by, after, withdrawn }: PolicyEdit): Promise<string | undefined> {
-    if (this.#edits.isFull) return 'too many edits were announced since the last activation';
-    if (withdrawn) return undefined;
+  async #checkEdit({ after }: PolicyEdit, mayActivate: boolean): Promise<string | undefined> {
     const inFile = await readPolicyFile(this.#options.file).then(policyHash, () => '');
     if (after === inFile) return "the broker's policy file already has this content";
     if ((await this.#options.history.read(after)) === undefined) return undefined;
     // Any reader knows the earlier policies, and could otherwise claim the next rollback.
-    const mayActivate = ['Admin.ReloadPolicy', 'Admin.ActivatePolicy'].some(
-      (method) => this.#policy.decideMethod({ spiffeId: by, method }).effect !== 'deny',
-    );
     return mayActivate ? undefined : 'it restores an earlier policy, and your role cannot activate policies';
   }
 
