@@ -9,6 +9,7 @@ import { mergedLog } from '../../audit/query/multi-log.ts';
 import { countAll } from '../../audit/query/queries.ts';
 import type { ControlClient } from '../../client/control-client.ts';
 import { RELEASED } from '../../incident/impact/log-snapshot.ts';
+import { currentVersion } from '../../keys/current-version.ts';
 import { formatTime } from '../document/format.ts';
 import { reviewedPolicy } from '../investigation/query/reviewed-policy.ts';
 import type { CliContext } from '../shared/context.ts';
@@ -72,9 +73,7 @@ export async function overdueRotations(
   const { groups } = counts.found;
   const isCut = counts.gaps.some(({ cause }) => cause !== 'unread');
   const activeOf = (key: string) =>
-    (versions.get(key) ?? [])
-      .filter(({ state }) => state === 'active')
-      .sort((a, b) => b.version - a.version)[0];
+    currentVersion((versions.get(key) ?? []).toSorted((a, b) => a.version - b.version));
   const doubt = (key: string): string => `${key} may be overdue, because the log lacks part of its history`;
   for (const key of isCut && catalog ? counted : []) {
     const since = activeOf(key)?.createdAt;
@@ -113,6 +112,7 @@ async function loggedVersions(logs: Logs, key: readonly string[]) {
     key: values[0]!,
     version: Number(values[1]),
     state: states.get(values.join('@')) ?? 'active',
+    algorithms: [] as string[],
     createdAt: firstAt,
   }));
 }

@@ -506,6 +506,14 @@ describe('audit report', () => {
     expect(gaps).toMatchObject([{ key: 'k', message: expect.stringContaining('k may be overdue') }]);
   });
 
+  it('lists an overdue key that is frozen', async () => {
+    const policy = Buffer.from('version: 1\nkeys:\n  - { id: k, keys: [k], rotation: { every: 30d } }\n');
+    const keys = [{ key: 'k', version: 1, state: 'active, frozen', createdAt: '2020-01-01T00:00:00.000Z' }];
+    const answer = async () => ({ policy, keys, abilities: keys, rotations: [], now: now() });
+    const overdue = await overdueRotations({}, logs(), [], { admin: answer, audit: answer });
+    expect(overdue.keys).toMatchObject([{ key: 'k', version: 1 }]);
+  });
+
   it('says when the log is empty or partial', async () => {
     const [{ log: whole }] = logs() as [{ origin: string; log: LogQueries }];
     const empty: LogQueries = {

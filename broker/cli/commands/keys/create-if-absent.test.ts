@@ -12,3 +12,8 @@ it.each([
   const client = { admin: async () => ({ versions: [{ ...WANTED, state: 'active', ...difference }] }) };
   await expect(createKeyIfAbsent(client, WANTED)).rejects.toThrow(message);
 });
+
+it('accepts an equal key that is frozen', async () => {
+  const client = { admin: async () => ({ versions: [{ ...WANTED, state: 'active, frozen' }] }) };
+  expect(await createKeyIfAbsent(client, WANTED)).toMatchObject({ created: false });
+});

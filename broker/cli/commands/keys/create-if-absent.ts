@@ -10,6 +10,7 @@ import {
 import type { ControlClient } from '../../../client/control-client.ts';
 import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import { currentVersion } from '../../../keys/current-version.ts';
 import type { CreateKeyRequest } from '../../../proto/gen/lastmile/v1/CreateKeyRequest.ts';
 import type { CreateKeyResponse__Output } from '../../../proto/gen/lastmile/v1/CreateKeyResponse.ts';
 import type { ImportKeyRequest } from '../../../proto/gen/lastmile/v1/ImportKeyRequest.ts';
@@ -43,7 +44,7 @@ export async function createKeyIfAbsent(
 async function findEqualKey(client: Client, wanted: WantedKey): Promise<KeyVersion__Output | undefined> {
   const versions = await versionsOf(client, wanted.key);
   if (versions.length === 0) return undefined;
-  const active = versions.findLast(({ state }) => state === 'active');
+  const active = currentVersion(versions);
   if (active === undefined) throw conflict(wanted.key, 'it has no active version');
   const bits = /^[RP]S/.test(active.algorithms[0]!)
     ? createPublicKey(active.publicKeyPem).asymmetricKeyDetails?.modulusLength

@@ -7,6 +7,7 @@ import type { ControlClient } from '../../../client/control-client.ts';
 import { LastmileError } from '../../../client/transport/errors.ts';
 import { commandName, lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import { currentVersion } from '../../../keys/current-version.ts';
 import { type KeyState, stateNeedsToken } from '../../../keys/key-state.ts';
 import type { KeyVersion__Output as Version } from '../../../proto/gen/lastmile/v1/KeyVersion.ts';
 import type { Rotation__Output as Rotation } from '../../../proto/gen/lastmile/v1/Rotation.ts';
@@ -125,7 +126,7 @@ async function rotateIfNeeded(
   rotation?: Rotation,
 ): Promise<boolean> {
   const { client, from, to, reason, overlap, keep } = move;
-  const active = versions.findLast((one) => stateOf(one) === 'active');
+  const active = currentVersion(versions);
   if (active === undefined || !isLeftBehind(move, active)) return false;
   const { key } = active;
   if (isPoolKeyName(key)) return false;

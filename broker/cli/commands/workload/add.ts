@@ -36,7 +36,7 @@ import {
   rulePrefix,
 } from './instance.ts';
 import { planJwtIdentity } from './jwt-identity.ts';
-import { currentVersion } from './raw-signing.ts';
+import { decidingVersion } from './raw-signing.ts';
 
 const DEFAULT_ALGORITHM = { sign: 'ES256', encrypt: 'A256GCM', mac: 'HS256' } as const;
 /** A rule that issues certificates is narrow only with a list of names, which its author must write. */
@@ -288,7 +288,7 @@ async function planKey(
     )
     .flatMap(({ operations }) => operations);
   const versions = (await client.admin('ListKeyVersions', {})).keys.filter((one) => one.key === key);
-  const version = currentVersion(versions);
+  const version = decidingVersion(versions);
   // A typed signing rule turns off raw signing with its key, for every workload.
   const isMixed = added.includes('sign')
     ? allowed.some(isTyped)

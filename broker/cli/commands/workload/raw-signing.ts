@@ -16,6 +16,7 @@ import {
 } from '../../../../policy/rule/pattern.ts';
 import { MAX_PATTERNS } from '../../../../policy/schema/schema-parts.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
+import { currentVersion } from '../../../keys/current-version.ts';
 import type { KeyVersion__Output } from '../../../proto/gen/lastmile/v1/KeyVersion.ts';
 
 interface DenyRule {
@@ -74,16 +75,16 @@ export async function planRawSigning(
   return { denyRules, rawSigningKeys: [...rawSigningKeys] };
 }
 
-/** Returns the version that decides a key's settings: the active one, or else the newest. */
-export function currentVersion(versions: readonly KeyVersion__Output[]): KeyVersion__Output | undefined {
-  return versions.findLast(({ state }) => state === 'active') ?? versions.at(-1);
+/** Returns the version that decides a key's settings: the current one, or else the newest. */
+export function decidingVersion(versions: readonly KeyVersion__Output[]): KeyVersion__Output | undefined {
+  return currentVersion(versions) ?? versions.at(-1);
 }
 
 async function currentVersions(client: ControlClient): Promise<KeyVersion__Output[]> {
   const { keys } = await client.admin('ListKeyVersions', {});
   const byKey = Map.groupBy(keys, ({ key }) => key);
   return [...byKey].flatMap(([key, versions]) =>
-    isReservedKeyName(key) ? [] : (currentVersion(versions) ?? []),
+    isReservedKeyName(key) ? [] : (decidingVersion(versions) ?? []),
   );
 }
 

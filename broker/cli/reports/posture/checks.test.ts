@@ -251,3 +251,10 @@ it('summarizes thousands of failures on one screen that names every cause', () =
   expect(text).toContain('replicas (3,000)');
   for (const check of Object.keys(WEAKENINGS)) expect(text).toContain(`  - ${check} (`);
 });
+
+it.each(['destroyed', 'deactivated'])('needs no replicas of a %s version of a frozen key', (state) => {
+  const report = reportAfter(({ facts, version }) =>
+    facts.versions.push({ ...version, version: 2, state: `${state}, frozen`, replicas: [] }),
+  );
+  expect(notPassed(report)).toEqual([]);
+});

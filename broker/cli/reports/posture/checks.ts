@@ -8,6 +8,7 @@ import { acceptedGapId } from '../../../audit/query/log-start.ts';
 import type { AlarmId } from '../../../common/alarms/kinds/table.ts';
 import { commandName } from '../../../common/command-hint.ts';
 import { restoreNote } from '../../../incident/findings/records.ts';
+import { stateOf } from '../../../keys/current-version.ts';
 import { DEFAULT_MARK } from '../../../server/config/security-drift.ts';
 import { DAY_MS, type PostureFacts, UNUSED_DAYS } from './facts.ts';
 
@@ -50,9 +51,8 @@ const eachKey =
   (facts) => {
     const needed = facts.versions
       ?.filter(({ key }) => withLogKey || !isReservedKeyName(key))
-      .filter(
-        ({ state, purpose }) => !GONE.includes(state) && (state !== 'deactivated' || purpose !== 'sign'),
-      );
+      .filter((one) => !GONE.includes(stateOf(one)))
+      .filter((one) => stateOf(one) !== 'deactivated' || one.purpose !== 'sign');
     return (
       needed && [...Map.groupBy(needed, ({ key }) => key)].map(([key, own]) => [key, judge(key, own, facts)])
     );
