@@ -5,10 +5,11 @@ import type { Command } from 'commander';
 import { commandName, lastmile } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { DiscardReport, RestoreReport } from '../../server/backup/reports.ts';
-import { readVerifierKeys, verifierKeyOption } from '../input/verifier-key.ts';
+import { readVerifierKeys, verifierKeyOptions } from '../input/verifier-key.ts';
 import { instanceOption, jsonOption } from '../shared/common-options.ts';
 import type { CliContext } from '../shared/context.ts';
 import { tasks } from '../shared/local-tasks.ts';
+import { addOptions } from '../shared/options.ts';
 import { fields, json, printable, write } from '../shared/output.ts';
 import { supersededFileField } from '../shared/superseded-file.ts';
 import { rejectUnusedOptions } from '../shared/unused-options.ts';
@@ -28,7 +29,7 @@ interface Flags {
 }
 
 export function addRestore(program: Command, context: CliContext): void {
-  program
+  const command = program
     .command('restore')
     .description(
       "Restore the state from a backup, and start a new audit log that names the old one as its predecessor. Key uses since the backup are unknown, so approvals are voided, budgets are exhausted, rules with guards are frozen, and AES keys can only decrypt until they are rotated. Run it as the broker's user, with the broker stopped. See docs/guides/backup-restore.md.",
@@ -36,8 +37,11 @@ export function addRestore(program: Command, context: CliContext): void {
     .argument('[backup]', `a directory created by ${commandName('backup create')}`)
     .requiredOption('--reason <text>', 'reason, recorded in the audit log')
     .addOption(instanceOption(context))
-    .option('--config <file>', "configuration file; default: the instance's lastmile.yaml")
-    .addOption(verifierKeyOption('verifier key of the old log, or @FILE; it must have signed the backup'))
+    .option('--config <file>', "configuration file; default: the instance's lastmile.yaml");
+  addOptions(
+    command,
+    verifierKeyOptions('verifier key of the old log, or @FILE; it must have signed the backup'),
+  )
     .option(
       '--entries <file>',
       "replay later freezes and revocations from a sink's JSON Lines or OCSF export (not authenticated)",

@@ -4,6 +4,7 @@ import { InvalidArgumentError } from 'commander';
 import type { DecryptInput } from '../../client/client.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { type EncryptionContext, encryptionContextProblem } from '../../proto/context-limits.ts';
+import type { FlagsOf } from '../shared/options.ts';
 import { positiveInteger } from './arguments.ts';
 
 export interface EncryptionFlags {
@@ -11,11 +12,7 @@ export interface EncryptionFlags {
   readonly encryptionContext?: EncryptionContext;
 }
 
-export interface RawFlags {
-  readonly raw?: boolean;
-  readonly keyVersion?: number;
-  readonly ivBytes?: string;
-}
+export type RawFlags = FlagsOf<typeof RAW_OPTIONS>;
 
 export function encryptionContextOptions(description: string) {
   return { '--encryption-context <name=value>': { help: `${description} (repeatable)`, parse: addPair } };

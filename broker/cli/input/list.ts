@@ -1,11 +1,9 @@
 /** Reads lists of values in the forms that people type and tools export: lines, CSV, JSON and JSON Lines. */
 
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
+import type { FlagsOf } from '../shared/options.ts';
 
-export interface ListFlags {
-  readonly column?: string;
-  readonly listFormat?: 'lines' | 'values';
-}
+export type ListFlags = FlagsOf<typeof LIST_OPTIONS>;
 
 interface ListItem {
   readonly value: string;

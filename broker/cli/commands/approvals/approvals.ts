@@ -31,7 +31,7 @@ import { failureReportOf } from '../../shared/failure.ts';
 import { type Omission, omissionLines } from '../../shared/omissions.ts';
 import { fields, json, printable, table, write } from '../../shared/output.ts';
 import { rejectUnusedOptions } from '../../shared/unused-options.ts';
-import { approverSignature } from './approver-signature.ts';
+import { approverSignature, SIGNATURE_OPTIONS } from './approver-signature.ts';
 import { brokersId, fullIdOf, isIdOf } from './full-id.ts';
 import { listOwnApprovals, ownApprovalTable, withdrawOwnApproval } from './own-approvals.ts';
 
@@ -231,10 +231,7 @@ function addApprove(approvals: Command, context: CliContext): void {
       'Show an approval request, ask for confirmation, and sign exactly that document with your key.',
     arguments: { '<id>': 'ID or full ID of the approval request' },
     options: {
-      '--ssh-key <file>':
-        'sign with ssh-keygen, using a private key or the public key of a key in an SSH agent',
-      '--jws-key <file>': 'sign with this private key (JWK, or PKCS#8 in PEM)',
-      '--signature <file>': 'submit an SSH signature or compact JWS that was created elsewhere',
+      ...SIGNATURE_OPTIONS,
       '--approver <name>': "name of the signer, when you submit another approver's signature",
       '--attachment <file>':
         'the content that you reviewed; required if the request contains only its digest',

@@ -8,15 +8,16 @@ import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { parseSecretJson } from '../../../common/text/secret-path.ts';
 import { readTextFile } from '../../input/files.ts';
 import type { CliContext } from '../../shared/context.ts';
+import type { FlagsOf } from '../../shared/options.ts';
 import { printableLines } from '../../shared/output.ts';
 
 type ApproverSignature = { readonly sshsig: string } | { readonly jws: string };
 
-interface SignatureFlags {
-  readonly sshKey?: string;
-  readonly jwsKey?: string;
-  readonly signature?: string;
-}
+export const SIGNATURE_OPTIONS = {
+  '--ssh-key <file>': 'sign with ssh-keygen, using a private key or the public key of a key in an SSH agent',
+  '--jws-key <file>': 'sign with this private key (JWK, or PKCS#8 in PEM)',
+  '--signature <file>': 'submit an SSH signature or compact JWS that was created elsewhere',
+} as const;
 
 const MAX_KEY_BYTES = 16 * 1024;
 const MAX_SIGNATURE_BYTES = 48 * 1024;
@@ -24,7 +25,7 @@ const MAX_SIGNATURE_BYTES = 48 * 1024;
 /** Signs `document`, or reads the `--signature` file. @throws CliError */
 export async function approverSignature(
   context: CliContext,
-  flags: SignatureFlags,
+  flags: FlagsOf<typeof SIGNATURE_OPTIONS>,
   document: string,
 ): Promise<ApproverSignature> {
   const { sshKey, jwsKey, signature } = flags;

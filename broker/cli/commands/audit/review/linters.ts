@@ -9,12 +9,16 @@ import { z } from 'zod';
 import { CliError, EXIT } from '../../../../common/errors/cli-error.ts';
 import { readTextFile } from '../../../input/files.ts';
 import type { CliContext } from '../../../shared/context.ts';
+import type { FlagsOf } from '../../../shared/options.ts';
 import { printable } from '../../../shared/output.ts';
 
-interface LinterFlags {
-  readonly zlintSources: string;
-  readonly zlintConfig?: string;
-}
+export const LINTER_OPTIONS = {
+  '--zlint-sources <list>': {
+    help: "value for zlint's -includeSources; add CABF_BR for a public CA",
+    default: 'RFC5280,RFC5480,RFC5891',
+  },
+  '--zlint-config <file>': "configuration file for zlint's -config",
+} as const;
 
 export interface Linter {
   /** Recorded in the audit entry. `sha256` identifies the executable, since a source build reports `dev-unknown`. */
@@ -55,7 +59,7 @@ const PKILINT = z
 
 export async function installedLinters(
   context: CliContext,
-  { zlintSources, zlintConfig }: LinterFlags,
+  { zlintSources, zlintConfig }: FlagsOf<typeof LINTER_OPTIONS>,
 ): Promise<Linter[]> {
   // Skip relative PATH entries: the working directory may be an untrusted certificate store.
   const folders = (context.env['PATH'] ?? '').split(delimiter).filter(isAbsolute);

@@ -21,7 +21,7 @@ import { commandsOf } from '../../../runner/runner.ts';
 import type { CliContext } from '../../../shared/context.ts';
 import type { FlagsOf } from '../../../shared/options.ts';
 import { fields } from '../../../shared/output.ts';
-import { installedLinters } from './linters.ts';
+import { installedLinters, LINTER_OPTIONS } from './linters.ts';
 import { reviewPeriod } from './pruned-period.ts';
 import type { Finding } from './relinting.ts';
 
@@ -39,11 +39,7 @@ const OPTIONS = {
     parse: collect,
     default: [],
   },
-  '--zlint-sources <list>': {
-    help: "value for zlint's -includeSources; add CABF_BR for a public CA",
-    default: 'RFC5280,RFC5480,RFC5891',
-  },
-  '--zlint-config <file>': "configuration file for zlint's -config",
+  ...LINTER_OPTIONS,
   ...ALSO,
 } as const;
 
