@@ -42,7 +42,7 @@ afterAll(() => instance?.stop());
 
 it('describes the replay after --keep-log as expected', async () => {
   await restore('state');
-  expect(await run('status')).toContain('a freeze. This is expected after a restore');
+  expect(await run('status')).toMatch(/a freeze \[state-behind-log.*\n.*this is expected after a restore/);
 });
 
 it('reports no lost state in a new log, and names its origin to a holder of the old verifier key', async () => {
