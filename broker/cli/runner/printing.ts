@@ -33,7 +33,7 @@ export interface Views<Result, Input> {
   /** Makes the file of `--out` readable only by its owner. */
   readonly isPrivate?: true;
   /** Totals and hints, which follow the output on standard error. `--json` has none. */
-  readonly footer?: View<Result, Input, string>;
+  readonly footer?: (result: Result, input: Input, isBrief: boolean) => string | Promise<string>;
   /** Called after any streamed output has ended. A count of 0 is no omission. */
   readonly omissions?: (result: Result, input: Input) => readonly Omission[];
 }
@@ -71,7 +71,7 @@ export async function printResult<Result, Input>(
   const file = views.printsToOut && flags.out !== '-' ? flags.out : undefined;
   const stdout = views.printsToStderr?.(input) ? context.stderr : context.stdout;
   await writeOutput({ ...context, stdout }, file, formatted(result, format, file, printing), mode);
-  const footer = format === 'json' ? undefined : await views.footer?.(result, input);
+  const footer = format === 'json' ? undefined : await views.footer?.(result, input, isBrief(file, printing));
   if (footer) await write(context.stderr, footer);
   if (views.writesDataLast) await writeData();
   if (file !== undefined && flags.json !== true) await write(context.stderr, `wrote ${printable(file)}\n`);
@@ -83,18 +83,23 @@ async function* formatted<Result, Input>(
   file: string | undefined,
   printing: Printing<Result, Input>,
 ): AsyncIterable<Uint8Array> {
-  const { views, input, context, flags, isFormatGiven, omissions } = printing;
+  const { views, input, context, flags, omissions } = printing;
   const isDocument = format === 'json' && views.formats?.[format] === undefined;
   if (isDocument) return yield* bytesOf(await jsonText(result, printing));
-  const isBrief =
-    context.stdout.isTTY === true && file === undefined && flags.details !== true && !isFormatGiven;
-  const forPeople = (isBrief ? views.brief : undefined) ?? views.text;
+  const forPeople = (isBrief(file, printing) ? views.brief : undefined) ?? views.text;
   const view = views.formats?.[format] ?? forPeople;
   yield* bytesOf((await view?.(result, input)) ?? '');
   const lines = omissionLines(omissions());
   const isText = views.formats?.[format] === undefined && views.data === undefined;
-  if (isText) yield* bytesOf(lines);
+  // With an option such as `--cbom -`, standard output may hold a file that the command wrote itself.
+  const mayHoldFile = Object.values(flags).includes('-');
+  if (isText && !mayHoldFile) yield* bytesOf(lines);
   else if (lines !== '') await write(context.stderr, lines);
+}
+
+function isBrief<Result, Input>(file: string | undefined, printing: Printing<Result, Input>): boolean {
+  const { context, flags, isFormatGiven } = printing;
+  return context.stdout.isTTY === true && file === undefined && flags.details !== true && !isFormatGiven;
 }
 
 async function jsonText<Result, Input>(result: Result, printing: Printing<Result, Input>): Promise<string> {

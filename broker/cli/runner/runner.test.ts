@@ -86,6 +86,11 @@ test('writes the data before the JSON, unless the command asks for it last', asy
   expect((await run({ ...declared, writesDataLast: true }, argv)).stdout).toBe('1\ndata');
 });
 
+test('keeps omissions out of a file that the command writes to standard output', async () => {
+  const declared = { ...LISTING, options: { '--cbom <file>': '' }, text: () => '', omissions: () => [OLDER] };
+  expect(await run(declared, ['--cbom', '-'])).toMatchObject({ stdout: '', stderr: NOTE });
+});
+
 test('escapes terminal sequences in text, but not in bytes', async () => {
   expect((await run({ ...LISTING, text: () => '\u001b[2J' })).stdout).not.toContain('\u001b');
   expect((await run({ ...LISTING, text: () => Buffer.from('\u001b') })).stdout).toBe('\u001b');

@@ -25,7 +25,7 @@ test('an auditor finds the unused keys with one command', async () => {
   await json(SIGN);
   await run('encrypt payments/data --as billing', 1);
   const out = await run('keys unused --as auditor');
-  expect(out).toMatch(/^\d+ of \d+ keys have no logged use since .*\nNot logged: `verify`/);
+  expect(out).toMatch(/^\d+ of \d+ keys have no logged use since .*\nNot logged: `verify`/s);
   expect(out).toMatch(/^payments\/data +1 +no logged use since .* new, refused/m);
   expect(out).not.toMatch(/payments\/jwt|lastmile\/log/);
   expect(out.split('\n').filter((line) => line.length > 100)).toEqual([]);

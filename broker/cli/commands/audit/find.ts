@@ -95,8 +95,10 @@ export function addAuditFind(audit: Command, context: CliContext): void {
       },
       ...unreadApprovers(findings.flatMap(({ attributions }) => attributions)),
     ],
-    footer: ({ findings, ...coverage }, { flags }) =>
-      (flags.format === 'table' ? '' : uncheckedText(findings)) + summaryText(findings, coverage),
+    footer({ findings, ...coverage }, { flags }, isBrief) {
+      if (isBrief && soleFinding(findings, flags.digests)) return coverageText(coverage);
+      return (flags.format === 'table' ? '' : uncheckedText(findings)) + summaryText(findings, coverage);
+    },
     verdict: ({ findings, gaps }, { flags }) => requireAllFound(context, findings, gaps, flags.since),
   });
 }

@@ -88,7 +88,7 @@ it('`audit impact` prints a summary on a terminal, and the whole report with --d
   const { out } = await onTerminal(line);
   expect(out.trimEnd().split('\n').length).toBeLessThanOrEqual(36);
   expect(out).toMatch(
-    /^Conclusion: 7 key uses.*\n +Not contained.*lastmile freeze.*sign with payments\/jwt \(5\)/s,
+    /^Conclusion: 7 key uses.*\n +Not contained.*sign with payments\/jwt \(5\).*lastmile freeze/s,
   );
   expect((await onTerminal(`${line} --details`)).out).toBe((await impact(line)).out);
 });

@@ -4,6 +4,7 @@ import { citedApproval } from '../../../approvals/audit/used-approval.ts';
 import type { Entry } from '../../../audit/entry/entry-format.ts';
 import { valuesOf } from '../../../audit/query/dimensions.ts';
 import { originOf } from '../../../audit/query/multi-log.ts';
+import { formatTime } from '../../document/format.ts';
 import { fittedTable, paragraph, wrappedFields } from '../../shared/layout.ts';
 import type { Attribution } from './attribution.ts';
 import { approversText, headingOf, type JudgedFinding, labelOf } from './findings-text.ts';
@@ -40,7 +41,7 @@ function useText(entry: Entry, attribution: Attribution | undefined): string {
     ['emergency', citedApproval(entry)?.emergency ? 'yes' : ''],
     ['requested by', entry.subject],
     ['on behalf of', valuesOf(entry, 'onBehalfOf')],
-    ['when', entry.time],
+    ['when', formatTime(entry.time, 'second')],
     ['failed', entry.reason ? `${entry.reason}; key used: ${entry.performed}` : ''],
     ['key', `${entry.key}, version ${entry.version}`],
     ['rule', valuesOf(entry, 'rule').join(', ')],

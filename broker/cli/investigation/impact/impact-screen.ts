@@ -25,8 +25,8 @@ export function impactScreen(assessment: Assessment): Screen {
     gaps,
     conclusion: harmAndVerdict(assessment),
     lists: [
-      { title: `Remaining steps (${formatCount(steps.length)})`, items: steps, least: 2 },
       keyUseList(assessment),
+      { title: `Remaining steps (${formatCount(steps.length)})`, items: steps, least: 2 },
       { title: 'Notes', items: notes },
     ],
     summary: [

@@ -135,7 +135,8 @@ it.each([
   ['query --key secret --users --since 2020-01-01', /^No logged use of secret since 2020-01-01 00:00 UTC/],
   [FIND, /^\S+: made here\n\napproved by: +ann, bob\n.*approved by: +cy\n/s],
 ])('`audit %s` gives a terminal the answer first, in 100 columns', async (line, answer) => {
-  const { out } = await audit(line, { isTTY: true });
+  const { out, err } = await audit(line, { isTTY: true });
+  expect(err).not.toContain('in a log of');
   expect(out).toMatch(answer);
   expect(out).not.toMatch(/.{101}/);
   expect((await audit(`${line} --details`, { isTTY: true })).out).toBe((await audit(line)).out);

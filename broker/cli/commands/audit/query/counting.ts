@@ -46,7 +46,7 @@ export async function countEntries(
       brief: () => incompleteSummary(gaps, total) + usersSummary(rows, filter, hasLeafRange),
     }),
     json: () => ({ groups: namedRows(rows, by), ...summary.fields, gaps }),
-    footer: () => summary.text + denialsNote(rows),
+    footer: (isBrief) => (isUsers && isBrief ? '' : summary.text) + summary.coverage + denialsNote(rows),
     omissions,
     gaps,
     found: total,
@@ -75,8 +75,8 @@ type Counted = WithOrigin<Awaited<ReturnType<typeof countRequests>>>;
 function countSummary({ groups, shortfall: _shortfall, origin: _origin, start: _start, ...fields }: Counted) {
   const isOverlapping = groups.reduce((sum, { count }) => sum + count, 0) > fields.total;
   const overlap = isOverlapping ? '; an entry with several values counts under each' : '';
-  const text = `${entriesText(fields.total)} in a log of ${fields.logSize}${overlap}\n${coverageText(fields)}`;
-  return { fields, text };
+  const text = `${entriesText(fields.total)} in a log of ${fields.logSize}${overlap}\n`;
+  return { fields, text, coverage: coverageText(fields) };
 }
 
 function mergedCountSummary(each: readonly Counted[]) {
@@ -85,6 +85,7 @@ function mergedCountSummary(each: readonly Counted[]) {
   const { fields, text } = mergedCoverage(each);
   return {
     fields: { total, ...fields },
-    text: `${total} in ${each.length} logs: ${parts.join(', ')}\n${text}`,
+    text: `${total} in ${each.length} logs: ${parts.join(', ')}\n`,
+    coverage: text,
   };
 }

@@ -53,7 +53,7 @@ export interface QueryAnswer {
   output(): Output;
   brief?(): string;
   json(): object | Promise<object>;
-  footer(): string;
+  footer(isBrief: boolean): string;
   readonly omissions: readonly Omission[];
   readonly gaps: readonly Gap[];
   /** The number of entries that were listed or counted. */

@@ -48,7 +48,7 @@ export function addAuditQuery(audit: Command, context: CliContext): void {
     formats: { csv: output, jsonl: output, ocsf: output, number: output },
     json: (answer) => answer.json(),
     omissions: (answer) => answer.omissions,
-    footer: (answer) => answer.footer(),
+    footer: (answer, _input, isBrief) => answer.footer(isBrief),
     verdict: ({ gaps, found }) => requireCompleteListing(context, gaps, found),
   });
 }

@@ -1,4 +1,4 @@
-/** Formats the answer of `keys unused`: the conclusion, what the log cannot show, and a row for each key. */
+/** Formats the answer of `keys unused`: the conclusion, a row for each key, and what the log cannot show. */
 
 import { messagesOf } from '../../../../audit/history/verdict.ts';
 import { commandName } from '../../../../common/command-hint.ts';
@@ -35,7 +35,6 @@ export function usageText(usage: Usage, isAll: boolean): string {
   const head = [
     ...messagesOf(gaps).map((gap) => paragraph('INCOMPLETE: ', gap)),
     paragraph('', conclusion(usage)),
-    paragraph('Not logged: ', `${notLogged.join(', ')}.`),
   ];
   const rows = idle
     .map((one) => [...cellsOf(one), one.notes.join(', ')])
@@ -45,6 +44,7 @@ export function usageText(usage: Usage, isAll: boolean): string {
     head.join(''),
     rows.length > 0 && table(['KEY', 'CURRENT', 'USE', 'NOTES'], rows),
     wrappedFields(notes.map((note) => [note, NOTES[note]])),
+    paragraph('Not logged: ', `${notLogged.join(', ')}.`),
     !isAll && others.length > 0 && `--all also lists the other keys (${others.length}).\n`,
   ]
     .filter(Boolean)
@@ -64,5 +64,5 @@ function conclusion({ keys, since, gaps }: Usage): string {
   const young = found.filter(({ notes }) => notes.includes('new')).length;
   const sentence = `${share} ${found.length === 1 ? 'has' : 'have'} no logged use since ${time}.`;
   if (young === 0) return sentence;
-  return `${sentence} Of those, ${young} ${young === 1 ? 'is' : 'are'} newer than that.`;
+  return `${sentence} ${young} ${young === 1 ? 'was' : 'were'} added in that period.`;
 }
