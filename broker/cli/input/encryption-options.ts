@@ -4,7 +4,6 @@ import { InvalidArgumentError } from 'commander';
 import type { DecryptInput } from '../../client/client.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { type EncryptionContext, encryptionContextProblem } from '../../proto/context-limits.ts';
-import type { FlagsOf } from '../shared/options.ts';
 import { positiveInteger } from './arguments.ts';
 
 export interface EncryptionFlags {
@@ -12,7 +11,11 @@ export interface EncryptionFlags {
   readonly encryptionContext?: EncryptionContext;
 }
 
-export type RawFlags = FlagsOf<typeof RAW_OPTIONS>;
+export interface RawFlags {
+  readonly raw?: boolean;
+  readonly keyVersion?: number;
+  readonly ivBytes?: string;
+}
 
 export function encryptionContextOptions(description: string) {
   return { '--encryption-context <name=value>': { help: `${description} (repeatable)`, parse: addPair } };
