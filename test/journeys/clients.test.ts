@@ -4,12 +4,12 @@
  * The conformance suite of the client libraries. Each is installed outside the checkout, as its users would install it,
  * and driven against a production cluster of two brokers. See clients/driver.ts. The long round is clients-endurance.test.ts.
  * LASTMILE_TEST_CLIENTS=go,python selects languages, and LASTMILE_JOURNEY_SOURCE=1 skips the broker's packaging.
- * Only the rotation and the last test depend on earlier ones.
+ * Only the rotation, the tutorial's steps and the last test depend on earlier ones.
  */
 
 import { createHash, verify, X509Certificate } from 'node:crypto';
 import { cpSync, statSync } from 'node:fs';
-import { createLocalJWKSet, decodeJwt, importSPKI, jwtVerify } from 'jose';
+import { createLocalJWKSet, decodeJwt, decodeProtectedHeader, importSPKI, jwtVerify } from 'jose';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { codec } from '../../broker/proto/codec.ts';
 import { must, ROOT } from '../counterparts/support.ts';
@@ -34,6 +34,7 @@ import {
   startClients,
   writeToken,
 } from './clients/set-up.ts';
+import { TutorialProject } from './clients/tutorial/project.ts';
 import { eventually, spiffeId } from './harness/site.ts';
 
 /** The libraries in deploy/clients. */
@@ -694,6 +695,67 @@ it('after a rotation, every client verifies and decrypts earlier results with th
       version: 2,
     });
   }
+});
+
+describe.each(LANGUAGES.filter((language) => language === 'python'))('the SDK tutorial, with %s', () => {
+  let project: TutorialProject;
+  const tokens = async () => [await project.variable('FIRST'), await project.variable('SECOND')];
+
+  beforeAll(async () => {
+    project = await TutorialProject.create(deployment.home);
+    await project.guide.follow('1.');
+  });
+  afterAll(() => project?.stopServer());
+
+  it('signs a JWT and verifies it locally', async () => {
+    await project.guide.follow('2.');
+    project.save('2.', 'client.mjs', 'tokens.mjs', 'try-token.mjs');
+    await project.guide.follow('2.');
+  });
+
+  it('names the operation that a denied `seal` needs', async () => {
+    project.save('3.', 'cards.mjs', 'try-card.mjs');
+    expect(await project.guide.next('3.')).toMatch(/seal.*generate-data-key/);
+  });
+
+  it('a Fastify service with default options stores a version 4 envelope as base64, and Python opens it', async () => {
+    await project.guide.follow('3.');
+    project.save('4.', 'server.mjs');
+    expect(await project.guide.follow('4.')).toContain(`{"card":"${btoa('lastmile-envelope-v4\n')}`);
+    project.save('5.', 'refunds.py');
+    await project.guide.follow('5.');
+  });
+
+  it('reads old and new orders after both keys rotate under the running service', async () => {
+    await project.guide.next('6.');
+    await eventually(async () =>
+      expect(await deployment.home.as('orders').run('keys mine')).toMatch(/cards +2 .*tokens +2 /s),
+    );
+    await project.guide.follow('6.');
+    const [first, second] = await tokens();
+    expect(decodeProtectedHeader(second).kid).not.toBe(decodeProtectedHeader(first).kid);
+  });
+
+  it('reads both orders after a restart with the options for production', async () => {
+    await project.stopServer();
+    project.save('Before production', 'client.mjs');
+    await project.startServer();
+    const [first, second] = await tokens();
+    expect(await project.readOrder(first)).toMatch(/^200 .* 1111$/);
+    expect(await project.readOrder(second)).toMatch(/^200 .* 4444$/);
+    expect(project.guide.left()).toEqual([]);
+  });
+
+  it("refuses a JWT with another order's claims, and a field from another order", async () => {
+    const [first, second] = await tokens();
+    const mixed = first.split('.').with(1, second.split('.')[1]).join('.');
+    for (const token of [mixed, '']) expect(await project.readOrder(token)).toBe('401 invalid token');
+
+    const rowOf = (token: string) => deployment.home.path(`orders/rows/${decodeJwt(token).sub}.json`);
+    cpSync(rowOf(second), rowOf(first));
+    expect(await project.readOrder(first)).toMatch(/^500 /);
+    expect((await project.guide.run('python3 refunds.py')).printed).toContain('CIPHERTEXT_REJECTED');
+  });
 });
 
 it.each(LANGUAGES)(

@@ -72,11 +72,21 @@ it("the first-policy tutorial writes the README's rule, and each of its terms re
   expect(guide.left()).toEqual([]);
 });
 
-it('the programs of the SDK tutorial still verify and decrypt after a rotation', async () => {
-  const guide = tutorial('client-sdk');
-  writeFileSync(join(cwd, 'save.mjs'), guide.take('2.'));
-  writeFileSync(join(cwd, 'read.mjs'), guide.take('3.'));
+it('the SDK tutorial signs a JWT, and seals a field once a rule allows that', async () => {
+  // test/journeys/clients.test.ts follows the whole page, with the installed packages. Here they come from the clone.
+  const guide = new Guide('docs/tutorials/client-sdk.md', {
+    cwd,
+    env: { ...env, HOME: cwd },
+    instead: { 'npm ': () => '', 'mv lastmile-client': () => '' },
+  }).only('1.', '2.', '3.');
+  const save = (heading: string, ...files: string[]) => {
+    for (const file of files) writeFileSync(join(cwd, 'orders', file), guide.take(heading));
+  };
+  await guide.follow('1.');
+  await guide.follow('2.');
+  save('2.', 'client.mjs', 'tokens.mjs', 'try-token.mjs');
+  await guide.follow('2.');
+  save('3.', 'cards.mjs', 'try-card.mjs');
   await guide.follow('3.');
-  await guide.follow('4.');
   expect(guide.left()).toEqual([]);
 });

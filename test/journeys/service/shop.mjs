@@ -1,4 +1,4 @@
-/** A web shop that uses the SDK as its tutorial says. It has no retries, and no code for rotation or renewal. */
+/** A web shop that uses the SDK as the manual says. It has no retries, and no code for rotation or renewal. */
 
 import { createServer } from 'node:http';
 import { json } from 'node:stream/consumers';
