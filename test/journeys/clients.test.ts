@@ -731,6 +731,11 @@ describe.each(LANGUAGES.filter((language) => language === 'python'))('the SDK tu
     await eventually(async () =>
       expect(await deployment.home.as('orders').run('keys mine')).toMatch(/cards +2 .*tokens +2 /s),
     );
+    // On a busy machine, the service's reload can take longer than the overlap.
+    const { iss, aud, sub } = decodeJwt(await project.variable('FIRST'));
+    deployment.home.write('claims.json', JSON.stringify({ iss, aud, sub }));
+    const probe = await deployment.home.as('orders').run('sign-jwt orders/tokens claims.json --lifetime 1h');
+    await eventually(async () => expect(await project.readOrder(probe.trim())).toMatch(/^200 /));
     await project.guide.follow('6.');
     const [first, second] = await tokens();
     expect(decodeProtectedHeader(second).kid).not.toBe(decodeProtectedHeader(first).kid);
