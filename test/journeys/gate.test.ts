@@ -153,7 +153,10 @@ const copyTags = (from, to) =>
   images.run(
     `oras tag ${images.repository}:${from} ${to}; oras tag ${images.repository}:${from}.proof ${to}.proof`,
   );
-const restoreTags = () => copyTags('genuine', 'v1.4.0').then(() => {});
+
+async function restoreTags() {
+  await copyTags('genuine', 'v1.4.0');
+}
 
 /** Runs the tutorial's gate in a directory without a client profile, and a namespace without a network. */
 function gate(tag = 'v1.4.0') {
