@@ -559,7 +559,9 @@ export class SyncLoop {
 
   /** Like `goOn`, but the caller must check that the record took effect. @throws Failure */
   async sendRepair(calls: readonly Call[]): Promise<void> {
-    if (this.exclusion !== undefined) throw blockedRepair(obstacleOf('excluded', this.exclusion.refusal.message));
+    if (this.exclusion !== undefined) {
+      throw blockedRepair(obstacleOf('excluded', this.exclusion.refusal.message));
+    }
     if (this.replicator.fault !== undefined) throw blockedRepair(this.replicator.fault);
     await this.#endRecovery(calls);
   }
