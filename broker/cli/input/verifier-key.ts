@@ -1,6 +1,5 @@
 /** Reads an audit log's verifier keys from the command line, and fetches keys and checkpoints from a broker. */
 
-import { Option } from 'commander';
 import { TlogError } from '../../audit/tlog/hash.ts';
 import { parseVerifierKey } from '../../audit/tlog/note.ts';
 import type { ControlClient } from '../../client/control-client.ts';
@@ -9,7 +8,7 @@ import { lastmile } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { GetCheckpointResponse__Output } from '../../proto/gen/lastmile/v1/GetCheckpointResponse.ts';
 import type { CliContext } from '../shared/context.ts';
-import { collect, repeatable } from './arguments.ts';
+import { repeatable } from './arguments.ts';
 import { readTextFile } from './files.ts';
 import { type ListKind, parseList } from './list.ts';
 
@@ -25,11 +24,6 @@ const VERIFIER_KEYS: ListKind = {
 /** Each key is trusted for the log until a key list retires it. */
 export function verifierKeyOptions(help: string) {
   return { '--verifier-key <vkey>': repeatable(help) };
-}
-
-/** Creates the repeatable `--verifier-key` option. Each key is trusted for the log until a key list retires it. */
-export function verifierKeyOption(description: string): Option {
-  return new Option('--verifier-key <vkey>', description).argParser(collect).default([], 'none');
 }
 
 export const EARLIER_KEY = {

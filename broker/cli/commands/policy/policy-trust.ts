@@ -10,56 +10,46 @@ import { matchesPattern, spiffeIdSegments } from '../../../../policy/rule/patter
 import { spiffeIdOrUndefined } from '../../../../policy/rule/scope.ts';
 import { composePolicy } from '../../../../policy/tenants/compose.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
-import { collect } from '../../input/arguments.ts';
+import { collect, repeatable } from '../../input/arguments.ts';
 import { readFileBytes, readTextFile, writeOutput } from '../../input/files.ts';
 import { requireValid } from '../../input/policy-file.ts';
-import { readVerifierKeys, verifierKeyOption } from '../../input/verifier-key.ts';
+import { readVerifierKeys, verifierKeyOptions } from '../../input/verifier-key.ts';
 import { droppedTrustWarnings } from '../../proof/dropped-trust.ts';
 import { MAX_TRUST_BYTES, parsePublicKey, parseTrust, type TrustDocument } from '../../proof/trust-file.ts';
 import { jsonOption } from '../../shared/common-options.ts';
 import type { CliContext } from '../../shared/context.ts';
+import { addOptions, type FlagsOf } from '../../shared/options.ts';
 import { json } from '../../shared/output.ts';
 
-interface Flags {
-  readonly key: string;
-  readonly publicKey: readonly string[];
-  readonly verifierKey: readonly string[];
-  readonly rule: readonly string[];
-  readonly workload?: string;
-  readonly passkeyOrigin: readonly string[];
-  readonly out?: string;
-  readonly json?: boolean;
-}
+const OPTIONS = {
+  '--key <name>': { help: 'name of the signing key', required: true },
+  '--public-key <file>': repeatable('PEM public keys of the versions to accept (repeatable)'),
+  ...verifierKeyOptions("verifier key of each broker's audit log, or @FILE (repeatable)"),
+  '--rule <id>': {
+    help: 'accept only this rule (repeatable); otherwise all whose votes name content, except emergency rules',
+    parse: collect,
+    default: [],
+  },
+  '--workload <spiffe-id>': "accept only this requester (default: the rules' workloads)",
+  '--passkey-origin <url>': repeatable(
+    "count passkey votes from this approvers' page, which a compromised broker can falsify (repeatable)",
+  ),
+  '--out <file>':
+    'output file; warns of each key that it drops from an existing one (default: standard output)',
+} as const;
+
+type Flags = FlagsOf<typeof OPTIONS> & { readonly json?: boolean };
 
 type PolicyPart = Pick<TrustDocument, 'rules' | 'groups' | 'approvers'>;
 
 export function addPolicyTrust(policy: Command, context: CliContext): void {
-  policy
+  const command = policy
     .command('trust')
     .description(
       "Write the trust file of a deploy gate. It pins one key with its requesters, approvers and quorums. Needs no broker: run it on a reviewed policy, off the broker's host.",
     )
-    .argument('<file>', 'reviewed policy file')
-    .requiredOption('--key <name>', 'name of the signing key')
-    .option('--public-key <file>', 'PEM public keys of the versions to accept (repeatable)', collect, [])
-    .addOption(verifierKeyOption("verifier key of each broker's audit log, or @FILE (repeatable)"))
-    .option(
-      '--rule <id>',
-      'accept only this rule (repeatable); otherwise all whose votes name content, except emergency rules',
-      collect,
-      [],
-    )
-    .option('--workload <spiffe-id>', "accept only this requester (default: the rules' workloads)")
-    .option(
-      '--passkey-origin <url>',
-      "count passkey votes from this approvers' page, which a compromised broker can falsify (repeatable)",
-      collect,
-      [],
-    )
-    .option(
-      '--out <file>',
-      'output file; warns of each key that it drops from an existing one (default: standard output)',
-    )
+    .argument('<file>', 'reviewed policy file');
+  addOptions(command, OPTIONS)
     .addOption(jsonOption())
     .addHelpText(
       'after',
