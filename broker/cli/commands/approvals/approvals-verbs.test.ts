@@ -249,6 +249,46 @@ it('approve does not show the list of another request that the broker names as t
   expect(err).not.toContain('doc.tar');
 });
 
+describe('approve --require-attachment', () => {
+  const list = `${'a'.repeat(64)}  app.tar\n`;
+  const manifest = { kind: 'manifest', sha256: sha256(list), bytes: list.length, files: 1 };
+  const CHECKED = '--attachment my.sums --require-attachment';
+
+  async function approve(content, flags) {
+    const act = approvalDocument({ ...ACT, content });
+    const id = approvalId(act);
+    const { privateKey } = generateKeyPairSync('ed25519');
+    writeFileSync(shell.path('key'), privateKey.export({ type: 'pkcs8', format: 'pem' }));
+    writeFileSync(shell.path('my.sums'), list);
+    shell.answers('Get', approval({ id, act }));
+    shell.answers('GetAttachment', { content: Buffer.from(list) });
+    shell.answers('Approve', approval());
+    const ended = await shell.run(`approvals approve ${id} --yes --jws-key key ${flags}`.split(' '));
+    return { ...ended, hasVoted: shell.seen?.['jws'] !== undefined };
+  }
+
+  it("votes for the approver's own list", async () => {
+    expect(await approve(manifest, CHECKED)).toMatchObject({ code: 0, hasVoted: true });
+  });
+
+  it.each([ACT.content, { kind: 'any' }, { kind: 'not-shown', sha256: sha256('a'), bytes: 32 }])(
+    'casts no vote for content of the kind $kind, where --attachment alone only warns',
+    async (content) => {
+      const err = expect.stringContaining('the request has no attachment');
+      expect(await approve(content, CHECKED)).toMatchObject({ code: 4, err, hasVoted: false });
+      expect(await approve(content, '--attachment my.sums')).toMatchObject({ code: 0, err, hasVoted: true });
+    },
+  );
+
+  it("does not take the broker's list in place of the approver's", async () => {
+    expect(await approve(manifest, '--require-attachment')).toMatchObject({
+      code: 2,
+      err: expect.stringContaining('needs --attachment'),
+      hasVoted: false,
+    });
+  });
+});
+
 describe('a list of approval requests that is cut short', () => {
   const { approval: one } = approval();
 

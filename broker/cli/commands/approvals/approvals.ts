@@ -235,6 +235,8 @@ function addApprove(approvals: Command, context: CliContext): void {
       '--approver <name>': "name of the signer, when you submit another approver's signature",
       '--attachment <file>':
         'the content that you reviewed; required if the request contains only its digest',
+      '--require-attachment':
+        'with --attachment: exit with code 4, instead of warning, if the request has no attachment to compare',
       '--yes': 'skip the confirmation prompt; give the full ID that `approvals show` printed',
     },
     examples: [
@@ -243,6 +245,9 @@ function addApprove(approvals: Command, context: CliContext): void {
     ],
     connection: onDemand(CONTROL),
     prepare({ flags, command }) {
+      if (flags.requireAttachment === true && flags.attachment === undefined) {
+        throw new CliError(EXIT.usage, '--require-attachment needs --attachment with your own copy');
+      }
       if (flags.signature === undefined) return;
       rejectUnusedOptions(command, ['yes'], '--signature does not prompt for confirmation');
     },
@@ -250,13 +255,20 @@ function addApprove(approvals: Command, context: CliContext): void {
       const approval = await get(connect, id);
       const act = parseDocument(approval);
       if (!hasAttachment(act.content)) {
-        rejectUnusedOptions(command, ['attachment'], 'the request has no attachment');
+        // The requester chooses the kind of content, so it could otherwise avoid the comparison.
+        if (flags.requireAttachment === true) {
+          throw new CliError(EXIT.unverified, 'the request has no attachment to compare with your file', {
+            advice: `no vote was cast; see what it asks for with ${lastmile`approvals show ${id}`}`,
+          });
+        }
+        const because = 'the request has no attachment; --require-attachment refuses such a request';
+        rejectUnusedOptions(command, ['attachment'], because);
       }
       const list = await fetchList(connect, approval);
       const proof =
         list && flags.attachment === undefined
           ? contentProof(brokersId(id), list)
-          : await requireAttachment(context, id, act, flags.attachment);
+          : await proveAttachment(context, id, act, flags.attachment);
       await write(context.stderr, listText(list));
       if (flags.signature === undefined) {
         await write(context.stderr, requestText(approval));
@@ -285,7 +297,7 @@ function addApprove(approvals: Command, context: CliContext): void {
 }
 
 /** Proves that the approver has the content. Above 16 KiB a request holds only a digest, and could be signed unseen. */
-async function requireAttachment(
+async function proveAttachment(
   context: CliContext,
   id: string,
   { content }: ApprovalRequest,
