@@ -7,7 +7,7 @@
  * code 3]` sets the last command's expected exit code.
  * - A `mermaid` block is a diagram, and is ignored.
  * - The test consumes other blocks with {@link Guide.take} or {@link Guide.shows}.
- * - An instance in the reader's `.lastmile` replaces `/etc/lastmile`, as docs/guides/client-profiles.md says.
+ * - An instance in the reader's `.lastmile` replaces `/etc/lastmile`, as docs/guides/example-identities.md says.
  *
  * End a test with `expect(guide.left()).toEqual([])`.
  */

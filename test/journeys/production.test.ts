@@ -160,9 +160,9 @@ describe('on SoftHSM2', () => {
     expect(refused.err).toContain('SVID_UNTRUSTED');
   });
 
-  it("the client profiles guide creates workloads with the bootstrap CA, and the SSH guide's first step works with them", async () => {
+  it("the example identities page creates workloads with the bootstrap CA, and the SSH guide's first step works with them", async () => {
     site.env['LASTMILE_CA_DIR'] = site.path('offline/lastmile-ca');
-    await guide('client-profiles').follow('Example identities');
+    await guide('example-identities').follow('Example identities');
     await guide('issue-ssh-certificates').follow('1.');
     expect(await site.run('ssh-keygen -lf ca.pub')).toContain('(ECDSA)');
   });

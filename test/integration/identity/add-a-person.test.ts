@@ -1,4 +1,4 @@
-/** Runs "Add a person" of docs/guides/client-profiles.md against a real broker. */
+/** Runs "Add a person" of docs/guides/add-people.md against a real broker. */
 
 import { dirname } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
@@ -10,7 +10,7 @@ let guide: Guide;
 
 beforeAll(async () => {
   instance = await startInstance();
-  guide = new Guide('docs/guides/client-profiles.md', {
+  guide = new Guide('docs/guides/add-people.md', {
     cwd: dirname(instance.directory),
     env: { LASTMILE_INSTANCE: instance.directory },
     fill: {
