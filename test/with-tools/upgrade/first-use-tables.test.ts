@@ -2,7 +2,7 @@
 
 /** Rollbacks, snapshots and restores with release 0.6.0, around the use of a first-use table. The tests run in order. */
 
-import { existsSync, rmSync, symlinkSync } from 'node:fs';
+import { existsSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 import { StateStore } from '../../../broker/state/sqlite/database.ts';
@@ -15,50 +15,13 @@ import {
   serveInstance,
   startInstance,
 } from '../../fakes/instance.ts';
-import { operator, workload } from '../../fakes/instance-clients.ts';
+import { type At, operator, workload } from '../../fakes/instance-clients.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
-import { words } from '../../fakes/shell-words.ts';
-import { typeIn } from '../../fakes/terminal.ts';
-import { OldRelease } from '../cluster/old-release.ts';
-
-type At = { readonly directory: string };
+import { BACK, install, NEWER, PATIENTLY, refuses, release, succeeds, upgrade } from './previous-release.ts';
 
 const KEY = 'payments/data';
 const DESTROY = `keys destroy ${KEY}@1 --abandon 1 --accept-reads --reason old`;
 const RESUME = `keys resume ${KEY}@1`;
-const BACK = 'upgrade --back --reason slower';
-const NEWER = 'written by a newer version';
-const PATIENTLY = { timeout: 60_000, interval: 300 };
-
-const release = new OldRelease('272d8b9d');
-
-/** Points the link that starts a broker at a build, and returns the link. */
-function install(name: string, program: string): string {
-  const link = join(release.directory, `lastmile-${name}`);
-  rmSync(link, { force: true });
-  symlinkSync(program, link);
-  return link;
-}
-
-const type = ({ directory }: At, line: string) =>
-  typeIn(directory, [...words(line), '--instance', directory]);
-
-async function succeeds(at: At, line: string): Promise<string> {
-  const { code, out, err } = await type(at, line);
-  expect(code, `${line}: ${err}`).toBe(0);
-  return out;
-}
-
-async function refuses(at: At, line: string): Promise<string> {
-  const { code, out, err } = await type(at, line);
-  expect(code, `${line}: ${out}`).not.toBe(0);
-  return err;
-}
-
-async function upgrade(at: At, name: string): Promise<void> {
-  install(name, MAIN);
-  expect(await succeeds(at, 'upgrade --reason next')).toContain(MAIN);
-}
 
 function shows(at: At, state: string): Promise<void> {
   return vi.waitFor(async () => expect(await succeeds(at, `keys show ${KEY}`)).toContain(state), PATIENTLY);
