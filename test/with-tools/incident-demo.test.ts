@@ -13,12 +13,15 @@ it('`npm run demo:incident` detects, contains and reports a theft without other 
   expect(code, stdout + stderr).toBe(0);
   expect(Number(/The week is synthetic: (\d+) backdated entries/.exec(stdout)?.[1])).toBeGreaterThan(20_000);
   expect(stdout).toContain('Used the network 127.66.0.0/24 for the first time');
-  expect(stdout).toContain('The thief is refused: CREDENTIAL_FROZEN');
+  // After the first freeze, and after the workload is unfrozen.
+  expect(stdout.match(/The thief is refused: CREDENTIAL_FROZEN/g)).toHaveLength(2);
+  // The uses by the genuine payments API are not part of the stolen SVID's impact.
   expect(stdout).toContain('221 key uses are affected');
   expect(stdout).toContain('Notify the data owners');
   // The columns are requests, retries, failed and wrong.
   expect(stdout.match(/ [1-9]\d* +\d+ +0 +0$/gm)).toHaveLength(4);
   expect(stdout).toMatch(/result: +valid/);
+  expect(stdout).toMatch(/\] Confirm: .*\n +Contained at the broker/);
   expect(existsSync(/--instance (\S+)/.exec(stdout)![1]!)).toBe(false);
 
   const credential = /freeze credential (\w{64})/.exec(stdout)![1]!;
@@ -30,6 +33,7 @@ it('`npm run demo:incident` detects, contains and reports a theft without other 
     readFileSync(join(out.path, `INC-12.${type}`), 'utf8'),
   );
   for (const text of [
+    'Contained at the broker',
     'INC-12: stolen SVID',
     credential,
     '127.66.0.7',
@@ -42,6 +46,6 @@ it('`npm run demo:incident` detects, contains and reports a theft without other 
   }
   expect(markdown).toMatch(/Time to freeze:\*\* \d/);
   expect(markdown).toMatch(/Time to rotate:\*\* \d/);
-  // The uses by the genuine payments API are not part of the impact.
-  expect(markdown).toMatch(/Affected key uses:\*\* 221\b/);
+  // The report covers the workload's whole week, because the workload was frozen too.
+  expect(markdown).toMatch(/Affected key uses:\*\* \d+,\d{3}\b/);
 });

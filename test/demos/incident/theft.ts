@@ -4,7 +4,9 @@ import { equal, ok } from 'node:assert/strict';
 import { mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
+import type { Containment } from '../../../broker/cli/investigation/impact/containment.ts';
 import { table } from '../../../broker/cli/shared/output.ts';
+import { runLastmile } from '../../fakes/instance.ts';
 import { fingerprint, issueSvid, operator, PAYMENTS, refusal } from '../../fakes/instance-clients.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
 import { NetworkPath } from '../../fakes/network-path.ts';
@@ -71,49 +73,70 @@ export async function respondToTheft(instance: WeekInstance, transcript: Transcr
   transcript.step('Detect: the broker has raised findings');
   await lastmile('findings', 'list');
 
-  const rows = await withInnocents(instance, issuer, async () => {
-    transcript.step('Freeze: only the stolen SVID, so that the genuine payments API keeps working');
-    await lastmile('audit', 'query', '--workload', PAYMENTS, '--since', '7d', '--count-by', 'credential');
-    await lastmile('freeze', 'credential', credential, ...because('stolen SVID of the payments API'));
+  async function tryAsThief(): Promise<void> {
     const { reason } = await refusal(
       thief.sign({ key: 'payments/jwt', algorithm: 'ES256', message: MESSAGE }),
     );
     equal(reason, 'CREDENTIAL_FROZEN');
     transcript.say(`The thief is refused: ${reason}`);
+  }
+
+  async function stopThief(): Promise<void> {
+    transcript.step('Freeze: first the stolen SVID, so that the genuine payments API keeps working');
+    await lastmile('audit', 'query', '--workload', PAYMENTS, '--since', '7d', '--count-by', 'credential');
+    await lastmile('freeze', 'credential', credential, ...because('stolen SVID of the payments API'));
+    await tryAsThief();
 
     transcript.step('Scope: what did the stolen SVID do?');
     await transcript.summary(instance, 'audit', 'impact', '--credential', credential, '--since', '7d');
+  }
 
-    transcript.step('Rotate: replace the signing keys, so that verifiers reject the forgeries');
-    await lastmile(
-      'keys',
-      'compromise',
-      'payments/jwt@1',
-      `${MINTING}@1`,
-      ...because('signed for the thief'),
-    );
+  async function contain(): Promise<void> {
+    transcript.step("Contain: the thief may have the API's other credentials too, so freeze the workload");
+    await lastmile('freeze', 'workload', PAYMENTS, ...because('its host was breached'));
+
+    transcript.step('Rotate: replace the keys that it used, so that verifiers reject the forgeries');
+    const misused = because('the thief could use it');
+    await lastmile('keys', 'compromise', 'payments/jwt@1', `${MINTING}@1`, 'payments/webhook@1', ...misused);
+    await lastmile('keys', 'compromise', 'payments/data@1', '--still-decrypt', ...misused);
     equal(await verdictOn(loot.jwt, issuer), 'refused');
     transcript.say('The bank now refuses the forged JWT.');
-  });
-  transcript.step('Check the innocent workloads, which kept working throughout');
+  }
+
+  const rows = await withInnocents(instance, issuer, { withApi: stopThief, withoutApi: contain });
+  transcript.step('Check the innocent requests: the API worked until its freeze, and the others throughout');
   transcript.say(table(['WORKLOAD', 'REQUESTS', 'RETRIES', 'FAILED', 'WRONG'], rows.map(cells)));
   equal(faultsOf(rows).join('\n'), '', 'an innocent request failed');
 
-  transcript.step('Report');
+  transcript.step('Recover: close the findings, and admit the payments API with new credentials only');
   const all = await findings();
   ok(
     all.every(({ workload }) => workload === PAYMENTS),
     'the detector reported an innocent workload',
   );
-  // The other findings stay open, so that the report and the console show both states.
-  const canaries = all.filter(({ signal }) => signal === 'canary').map(({ id }) => id);
-  await lastmile('findings', 'acknowledge', ...canaries, '--misuse', ...because('the thief tried the decoy'));
+  await lastmile('findings', 'acknowledge', ...all.map(({ id }) => id), '--misuse', ...because('the thief'));
+  await lastmile('unfreeze', 'workload', PAYMENTS, '--new-credentials', ...because('the leak is closed'));
+  await tryAsThief();
+
+  transcript.step('Report');
   await transcript.summary(instance, 'incident', 'report', REFERENCE);
   await mkdir(out, { recursive: true });
   for (const extension of ['md', 'html'])
     await lastmile('incident', 'report', REFERENCE, '--out', join(out, `${REFERENCE}.${extension}`));
   await lastmile('audit', 'verify');
+
+  transcript.step("Confirm: the workload's verdict, which the console shows too");
+  transcript.say(await requireContained(instance));
   transcript.say(`\nOpen the report: ${pathToFileURL(join(out, `${REFERENCE}.html`))}`);
+}
+
+/** Returns the verdict's text. */
+async function requireContained({ directory }: WeekInstance): Promise<string> {
+  const impact = ['audit', 'impact', '--workload', PAYMENTS, '--since', '7d', '--json'];
+  const printed = await runLastmile([...impact, '--instance', directory, '--timeout', '120']);
+  const { verdict, containment } = JSON.parse(printed) as Containment;
+  equal(verdict, 'contained', containment);
+  return containment;
 }
 
 function cells({ item, requests, retries, failed, wrong }: Row): string[] {
