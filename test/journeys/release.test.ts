@@ -97,7 +97,7 @@ it('signs twenty release files after two approvals, and rejects a vote by the pe
         './build.sh': `TAG=${tag} FILES=20 REPOSITORY=. ./build.sh`,
       })
       .finally(() => team.home.run('rm -r dist packages'));
-  await expect(approveOwnBuild('v1.3.0')).rejects.toThrow(/ended with 4:.*is not the attachment/s);
+  await expect(approveOwnBuild('v1.3.0')).rejects.toThrow('`my.sums` is not the attachment');
   await approveOwnBuild('v1.4.0');
   await approveOnPhone(team, request.link, async (page) => {
     await expectFirstScreen(page, 'files', first, '20 files');

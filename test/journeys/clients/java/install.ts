@@ -12,7 +12,9 @@ const DRIVER = fileURLToPath(new URL('./', import.meta.url));
 export async function install(directory: string): Promise<DriverCommand> {
   const release = await releasedClient('java');
   const cached = await built('java-driver', [release, DRIVER], async (place) => {
-    const [jar, pom] = readdirSync(release).sort();
+    const [jar, pom] = ['.jar', '.pom'].map((ending) =>
+      readdirSync(release).find((file) => file.endsWith(ending)),
+    );
     await maven(release, 'install:install-file', `-Dfile=${jar}`, `-DpomFile=${pom}`);
     const project = join(directory, 'driver');
     copyProject(DRIVER, project);
