@@ -36,7 +36,8 @@ export async function openMetrics(
   configuration.follow(
     ({ telemetry }) => [telemetry.metricsFile, telemetry.intervalMs],
     async () => {
-      written = written.then((file) => file?.close()).then(start);
+      await (await written)?.close();
+      written = start();
       await written;
     },
   );
