@@ -106,6 +106,7 @@ export const REGRESSIONS: Readonly<Record<string, string>> = {
 
 /** These reach RPCs and actions that the fixed seeds may miss. */
 export const RARE_PATHS: Readonly<Record<string, string>> = {
+  'a workload withdraws its own request': '1 release withdraw:0:1',
   'quarterly and yearly budgets last through a restart and a failover':
     '2 spend-quarterly spend-yearly restart failover repair spend-quarterly:1 spend-yearly:1 months-pass:0:4 spend-quarterly spend-yearly',
   'an emergency rule overrides a change freeze, but no operator':

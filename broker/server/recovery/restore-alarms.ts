@@ -37,7 +37,7 @@ export function restoreAlarms(store: StateStore, now = Date.now()): Alarm[] {
           command: lastmileLine`keys unknown --adopt --reason '…'`,
           when: 'it lists versions that this deployment created',
         },
-        ...rotationSteps(keys.length, rotations, now),
+        ...rotationSteps(restores, keys.length, rotations, now),
         { page: 'docs/runbooks/machine-lost.md#5-resume-encryption-and-rotation' },
       ],
     }),
@@ -45,11 +45,19 @@ export function restoreAlarms(store: StateStore, now = Date.now()): Alarm[] {
   ];
 }
 
-function rotationSteps(keyCount: number, rotations: readonly RotationRow[], now: number): Step[] {
+function rotationSteps(
+  restores: RestoreRows,
+  keyCount: number,
+  rotations: readonly RotationRow[],
+  now: number,
+): Step[] {
   const paused = rotations.filter(({ isPaused }) => isPaused);
   const steps = paused.slice(0, NAMED_KEYS).flatMap(resumption);
   // At `deactivate`, a rotation's new version is the one that cannot encrypt.
-  const pending = rotations.filter(({ step }) => step !== 'deactivate');
+  const unfinished = rotations.filter(({ step }) => step !== 'deactivate');
+  const fromBackup = unfinished.filter(({ key, version }) => restores.isDecryptOnly(key, version));
+  steps.push(...fromBackup.slice(0, NAMED_KEYS).map(activation));
+  const pending = unfinished.filter((rotation) => !fromBackup.includes(rotation));
   if (pending.length < keyCount) steps.push({ command: ROTATE });
   if (rotations.length > 0) {
     steps.push({ command: lastmileLine`keys rotation list`, note: 'see what each rotation waits for' });
@@ -57,6 +65,14 @@ function rotationSteps(keyCount: number, rotations: readonly RotationRow[], now:
   const untilMs = Math.max(...pending.filter(({ isPaused }) => !isPaused).map(activationDeadline));
   if (untilMs > now) steps.push({ untilMs, note: 'let the rotations activate their new versions' });
   return steps;
+}
+
+/** A version that was prepared before the backup cannot encrypt either. It is kept, because the old host may have used it. */
+function activation({ key, version }: RotationRow): Step {
+  return {
+    command: lastmileLine`keys activate ${key}@${version} --reason '…'`,
+    note: 'finish the rotation from the backup, whose version only decrypts',
+  };
 }
 
 function activationDeadline({ since, overlapMs, waitMs = 0 }: RotationRow): number {

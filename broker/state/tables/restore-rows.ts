@@ -65,6 +65,11 @@ export class RestoreRows {
       .map(({ name }) => String(name));
   }
 
+  isDecryptOnly(key: string, version: number): boolean {
+    const query = 'SELECT 1 FROM key_version WHERE name = ? AND version = ? AND decrypt_only = 1';
+    return this.#store.sql(query).get(key, version) !== undefined;
+  }
+
   /** Deletes the data that is valid only with the old audit log. Runs in the caller's transaction. */
   leaveLog(): void {
     for (const statement of [
