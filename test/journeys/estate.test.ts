@@ -61,7 +61,11 @@ function commandsIn(block: string): string[] {
 /** Runs the first block under a guide's heading as the operator. */
 async function follow(page: string, heading: string, fill: Filling = {}): Promise<void> {
   const block = site.guide(`docs/guides/${page}.md`).take(heading, fill);
-  for (const command of commandsIn(block)) await operator.run(command);
+  for (const command of commandsIn(block)) {
+    // This one contacts no broker, so it takes no client profile.
+    if (command === 'config share') await site.run(`lastmile ${command}`);
+    else await operator.run(command);
+  }
 }
 
 function setTokens(settings: object): void {
