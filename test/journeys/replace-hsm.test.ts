@@ -99,7 +99,7 @@ describe.runIf(IS_ROOT)('replacing the only HSM under systemd (needs root)', { t
   }, 1_200_000);
   afterAll(() => host[Symbol.asyncDispose]());
 
-  it('moves to an empty HSM under load, in eight commands and two edits', async () => {
+  it('moves to an empty HSM under load, in nine commands and two edits', async () => {
     const create = 'softhsm2-util --init-token --free --label payments-b --pin the-pin --so-pin 12345678';
     await installDevice('b', '/var/lib/lastmile/hsm-b', 64011, create);
     const typed: string[] = [];
@@ -112,14 +112,14 @@ describe.runIf(IS_ROOT)('replacing the only HSM under systemd (needs root)', { t
       await guide.next('Re-encrypt stored data');
       await retireFirstToken(guide);
     });
-    expect(typed).toHaveLength(8);
+    expect(typed).toHaveLength(9);
     expect(guide.left()).toEqual([]);
     await run('rm -r /var/lib/softhsm/tokens/*');
   });
 
   it('has nothing new to say, also after a reboot', expectGreenAfterReboot);
 
-  it('moves to a clone under load, in six commands and two edits, and keeps every key', async () => {
+  it('moves to a clone under load, in seven commands and two edits, and keeps every key', async () => {
     const publicKeys = () => run('lastmile public-key orders/jwt; lastmile audit verifier-key');
     const before = await publicKeys();
     const [{ serial }] = (await status()).tokens;
@@ -133,7 +133,7 @@ describe.runIf(IS_ROOT)('replacing the only HSM under systemd (needs root)', { t
       await guide.next('Bind the keys');
       await retireFirstToken(guide);
     });
-    expect(typed).toHaveLength(6);
+    expect(typed).toHaveLength(7);
     expect(await publicKeys()).toBe(before);
     await run('rm -r /var/lib/lastmile/hsm-b');
   });
