@@ -43,6 +43,7 @@ const ELSEWHERE: Readonly<Record<string, string>> = {
   'ca replace': 'needs a bootstrap CA',
   'ca passphrase': 'needs a bootstrap CA',
   'ca renew': 'needs a bootstrap CA',
+  'ca dismiss': 'needs a certificate that is due',
   'ca sign': 'needs a bootstrap CA',
   'cluster key': 'writes to /etc',
   'cluster found': 'needs a Kubernetes overlay',
@@ -79,6 +80,9 @@ const ELSEWHERE: Readonly<Record<string, string>> = {
 
 /** Needs jarsigner, so agent-pkcs11-tools.test.ts runs it. */
 const JAR_EXAMPLE = 'lastmile audit find --signature app.jar';
+
+/** Exits with 1 here, because a development instance accepts none of its standing risks. */
+const CHECK_EXAMPLE = 'lastmile status --check';
 
 const PRETENDED_ID = '1f0c5a0ec3b1d96bd2f1c7e5a4c3b2a1';
 
@@ -308,6 +312,10 @@ describe('--help examples in a development instance', () => {
           await BEFORE[before]!();
         }
         const { code, err } = await runLine(line);
+        if (line === CHECK_EXAMPLE) {
+          expect([code, err]).toEqual([1, expect.stringMatching(/need a person: .*log-not-witnessed/)]);
+          continue;
+        }
         expect([line, code, err.split('\nnext:')[0]]).toEqual([
           line,
           0,
