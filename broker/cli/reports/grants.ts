@@ -29,20 +29,24 @@ interface Activation {
 }
 
 const ACTIVATIONS = { kind: 'policy', operation: 'activate', decision: 'allow' };
+const FIND_TEXTS =
+  'for earlier changes, ask a running broker that enforced those policies, and upgrade it first if it is older than 0.7.0';
 const NO_POLICY = Buffer.from('version: 1\n');
 
-/** Newest first. */
+/** Returns the changes newest first. `advice` says how to close or avoid the `gaps`. */
 export async function grantsOf(
   logs: Logs,
   { workload, since = '' }: { readonly workload: string; readonly since?: string | undefined },
   read: ReadPolicy,
-): Promise<{ readonly changes: Grant[]; readonly gaps: Gap[] }> {
+): Promise<{ readonly changes: Grant[]; readonly gaps: Gap[]; readonly advice: string[] }> {
   const changes: Grant[] = [];
   const uncompared: Change[] = [];
+  let isTextMissing = false;
   for (const activation of distinct(await changesOf(logs, {}, ACTIVATIONS))) {
     const { change, after: policy } = activation;
     if (change.time < since) continue;
-    const { lines, isComplete } = await differencesOf(activation, read);
+    const { lines, isComplete, lacksText } = await differencesOf(activation, read);
+    if (lacksText) isTextMissing = true;
     if (!isComplete) uncompared.push(change);
     // Random bytes involve no key, and are often open to every workload.
     const access = accessLinesOf(lines, workload).filter(({ what }) => !/^(wider )?random\b/.test(what));
@@ -50,9 +54,11 @@ export async function grantsOf(
     changes.unshift({ ...citationOf(change), policy, ...(await peopleOf(logs, change)), access });
   }
   const last = uncompared.at(-1);
-  if (last === undefined) return { changes, gaps: [] };
+  if (last === undefined) return { changes, gaps: [], advice: [] };
   const problem = `${uncompared.length} of the policies could not be compared in full with the one before; the latest is entry ${last.leaf}, of ${last.time}`;
-  return { changes, gaps: [unreadGap(problem)] };
+  const after = new Date(Date.parse(last.time) + 1).toISOString();
+  const skip = `to list only the changes after entry ${last.leaf}, repeat the command with --since ${after}`;
+  return { changes, gaps: [unreadGap(problem)], advice: isTextMissing ? [skip, FIND_TEXTS] : [skip] };
 }
 
 /** Every member of a cluster logs an activation, and a restored log repeats the active policy. */
@@ -81,7 +87,7 @@ async function differencesOf({ change: { detail }, before, after }: Activation, 
   if (isComplete) return { lines, isComplete };
   const old = before === '' ? NO_POLICY : await read(before);
   const next = await read(after);
-  if (old === undefined || next === undefined) return { lines, isComplete };
+  if (old === undefined || next === undefined) return { lines, isComplete, lacksText: true };
   const compared = diffPolicies(old, next, { before: { isInForce: true }, after: { isInForce: true } });
   if (!compared.ok) return { lines, isComplete };
   return { lines: diffLines(compared.diff), isComplete: !compared.diff.isCut };

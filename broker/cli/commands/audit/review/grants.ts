@@ -5,6 +5,7 @@ import { type Command, InvalidArgumentError } from 'commander';
 import type { AccessLine } from '../../../../../policy/diff/logged-lines.ts';
 import { spiffeIdOrUndefined } from '../../../../../policy/rule/scope.ts';
 import { authorText } from '../../../../audit/entry/policy-author.ts';
+import { gapAdvice } from '../../../../audit/history/gap-advice.ts';
 import { type Gap, messagesOf } from '../../../../audit/history/verdict.ts';
 import { LastmileError } from '../../../../client/transport/errors.ts';
 import { formatTime } from '../../../document/format.ts';
@@ -22,6 +23,7 @@ interface Grants {
   readonly since: string | undefined;
   readonly changes: readonly Grant[];
   readonly gaps: readonly Gap[];
+  readonly advice: readonly string[];
 }
 
 /** The number of changes in a summary, and of the lines for each. */
@@ -46,11 +48,22 @@ export function addAuditGrants(audit: Command, context: CliContext): void {
       );
       // A broker's retention keeps every activation.
       const missing = gaps.filter(({ cause }) => cause !== 'pruned' || brokers.length === 0);
-      return { workload, since, changes: found.changes, gaps: [...missing, ...found.gaps] };
+      return {
+        workload,
+        since,
+        changes: found.changes,
+        gaps: [...missing, ...found.gaps],
+        advice: found.advice,
+      };
     },
+    json: ({ advice: _, ...grants }) => grants,
     text: (grants) => grantsText(grants, Number.POSITIVE_INFINITY),
     brief: (grants) => grantsText(grants, BRIEF),
-    verdict: ({ gaps, changes }) => requireCompleteListing(context, gaps, changes.filter(isGain).length),
+    verdict: ({ gaps, changes, advice }) =>
+      requireCompleteListing(context, gaps, changes.filter(isGain).length, (open) => [
+        ...gapAdvice(open),
+        ...advice,
+      ]),
   });
 }
 
