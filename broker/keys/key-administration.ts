@@ -11,7 +11,8 @@ import { profileOf } from '../../hsm-adapters/profiles/token-profile.ts';
 import { excessUsages, usagesToRecord } from '../../hsm-adapters/usages.ts';
 import { isPoolKeyName } from '../../policy/names/pool-key-name.ts';
 import type { Alarm } from '../common/alarms/alarm.ts';
-import { lastmile } from '../common/command-hint.ts';
+import { remedyMetadata } from '../common/alarms/remedy-text.ts';
+import { lastmileLine } from '../common/command-hint.ts';
 import { toOperatorFailure } from '../common/errors/adapter-failure.ts';
 import { Failure } from '../common/errors/failure.ts';
 import { SerialWork } from '../common/serial-work.ts';
@@ -52,7 +53,14 @@ import { requireCreatingRole, withNewObject } from './new-object.ts';
 import { isLost, type OtherBrokers } from './replicas.ts';
 import { createReplicas, type ObjectOnToken, removeObjects } from './replication.ts';
 import type { TokenKeys } from './token-keys.ts';
-import { ableTokens, defaultTokens, nextHolders, spareTokens, tokensFor } from './tokens-for-key.ts';
+import {
+  ableTokens,
+  defaultTokens,
+  nextHolders,
+  singleTokenStep,
+  spareTokens,
+  tokensFor,
+} from './tokens-for-key.ts';
 import type { UnfinishedObjects } from './unfinished-objects.ts';
 
 /** Keeps new versions off the numbers that only the tokens know. See `UnknownVersions`. */
@@ -244,10 +252,11 @@ export class KeyAdministration {
     requireCreatingRole(tokens);
     // The next log key cannot be imported, so this rotation would stay blocked.
     if (profileOf(tokens[0]!)?.makes.includes(next.spec.type) === false) {
+      const command = lastmileLine`audit rotate-key --token TOKEN --algorithm ${next.algorithms} --reason '…'`;
       throw new Failure(
         'OPERATION_UNSUPPORTED',
-        `token ${token} cannot generate the next log key: name another token with ${lastmile`audit rotate-key --token TOKEN --reason '…'`}`,
-        { because: 'token-unsupported' },
+        `token ${token} cannot generate the next log key: name another token with --token`,
+        { because: 'token-unsupported', metadata: remedyMetadata([{ command }]) },
       );
     }
     return [next, tokens];
@@ -355,6 +364,7 @@ export class KeyAdministration {
   ): Promise<KeyVersion> {
     await this.#unfinished?.begin(request.name, request.number, named, tokens);
     const made: TokenAdapter[] = [];
+    const isReplicated = tokens.length > 1 && !needsKeyPerToken(request.spec);
     let isMade = false;
     try {
       const objects = await createReplicas(named, tokens, made);
@@ -362,7 +372,7 @@ export class KeyAdministration {
       const version = await this.#adopt(
         request,
         objects,
-        tokens.length > 1 && !needsKeyPerToken(request.spec) ? 'replicated' : 'created',
+        isReplicated ? 'replicated' : 'created',
         state,
         recheck,
       );
@@ -375,6 +385,7 @@ export class KeyAdministration {
       if (writing === undefined || failure.reason !== 'OPERATION_UNSUPPORTED') throw failure;
       throw new Failure(failure.reason, `token ${writing.name}: ${failure.message}`, {
         performed: failure.performed,
+        metadata: remedyMetadata(isReplicated ? [singleTokenStep(request, state)] : []),
         cause: error,
       });
     }

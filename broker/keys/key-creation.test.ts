@@ -260,3 +260,17 @@ describe('the audit log key', () => {
     expect(fixture.catalog.versions('lastmile/log')).toEqual([]);
   });
 });
+
+it('gives the command for one token if a token cannot replicate the key', async () => {
+  await create({ key: 'app/old' });
+  fixture.tokens[1].fault = ({ kind }) =>
+    kind === 'open-transport' ? { reason: 'OPERATION_UNSUPPORTED', performed: 'no' } : undefined;
+  const first = await failureOf(create());
+  expect(first.metadata.remedy).toContain(
+    'lastmile keys create app/k --purpose sign --algorithm ES256 --token TOKEN',
+  );
+  await create({ tokens: ['one'] });
+  const next = await failureOf(fixture.administration.prepareNext('app/old', []));
+  expect(next.metadata.remedy).toContain('lastmile keys prepare app/old --token TOKEN');
+  await fixture.administration.prepareNext('app/old', ['one']);
+});

@@ -17,7 +17,9 @@ import {
   RENEWAL_CA_KEY,
 } from '../../policy/names/key-name.ts';
 import { isPoolKeyName, parsePoolKeyName, poolKeyType } from '../../policy/names/pool-key-name.ts';
-import { lastmile } from '../common/command-hint.ts';
+import type { Step } from '../common/alarms/remedy.ts';
+import { remedyMetadata } from '../common/alarms/remedy-text.ts';
+import { lastmile, lastmileLine } from '../common/command-hint.ts';
 import { Failure } from '../common/errors/failure.ts';
 import { FACTS } from './algorithms.ts';
 import type { ExistingOptions } from './existing-object.ts';
@@ -284,17 +286,30 @@ export function requireAlgorithmSupport(
 ): void {
   for (const { name, info } of tokens) {
     const lacking = algorithms.find((algorithm) => !info!.algorithms.includes(algorithm));
+    if (lacking === undefined) continue;
     // The renewal CA is never Ed25519, so only the log key gets this hint.
-    const hint =
-      isReservedKeyName(key) && lacking === 'Ed25519'
-        ? `; use ES256 for the log key: ${lastmile`audit rotate-key --token ${name} --algorithm ES256 --reason '…'`}, or for its first version ${lastmile`keys create ${key} --purpose sign --algorithm ES256 --token ${name}`}`
-        : '';
-    if (lacking !== undefined) {
-      throw new Failure(
-        'OPERATION_UNSUPPORTED',
-        `${lacking}: token ${name} (${info!.model}) does not support it${hint}`,
-        { because: 'token-unsupported' },
-      );
-    }
+    const needsEs256 = isReservedKeyName(key) && lacking === 'Ed25519';
+    const hint = needsEs256 ? '; use --algorithm ES256 for the log key' : '';
+    throw new Failure(
+      'OPERATION_UNSUPPORTED',
+      `${lacking}: token ${name} (${info!.model}) does not support it${hint}`,
+      {
+        because: 'token-unsupported',
+        metadata: remedyMetadata(needsEs256 ? es256LogKeySteps(key, name) : []),
+      },
+    );
   }
+}
+
+function es256LogKeySteps(key: string, token: string): Step[] {
+  return [
+    {
+      command: lastmileLine`audit rotate-key --token ${token} --algorithm ES256 --reason '…'`,
+      when: 'the log has a key',
+    },
+    {
+      command: lastmileLine`keys create ${key} --purpose sign --algorithm ES256 --token ${token}`,
+      when: 'it has none',
+    },
+  ];
 }

@@ -35,9 +35,14 @@ describe('a software token alongside an HSM', () => {
       for (const token of [a, b]) token.setState('down');
       await expect(fixture.create(key, 'Ed25519')).rejects.toMatchObject({ reason: 'TOKEN_UNREACHABLE' });
       for (const token of [a, b]) Object.assign(token.info, { algorithms: ['ES256'] });
-      await expect(fixture.create(key, 'Ed25519')).rejects.toThrow(
-        /lastmile keys create .* --token soft.*token a .*does not support it/,
-      );
+      await expect(fixture.create(key, 'Ed25519')).rejects.toMatchObject({
+        message: expect.stringMatching(/only with --token soft.*token a .*does not support it/),
+        metadata: {
+          remedy: expect.stringContaining(
+            `lastmile keys create ${key} --purpose sign --algorithm Ed25519 --token soft`,
+          ),
+        },
+      });
       expect(soft.objects).toEqual([]);
     },
   );

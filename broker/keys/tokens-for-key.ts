@@ -3,7 +3,9 @@
 import { isServing, type TokenAdapter } from '../../hsm-adapters/adapter.ts';
 import { needsKeyPerToken } from '../../hsm-adapters/algorithms.ts';
 import { mustBeNamed, profileOf, roleRestriction } from '../../hsm-adapters/profiles/token-profile.ts';
-import { lastmile } from '../common/command-hint.ts';
+import type { Step } from '../common/alarms/remedy.ts';
+import { remedyMetadata } from '../common/alarms/remedy-text.ts';
+import { lastmileLine } from '../common/command-hint.ts';
 import { Failure } from '../common/errors/failure.ts';
 import { Blocked, tokenBlocker } from './blockers/blocker.ts';
 import type { KeyVersion } from './key-catalog.ts';
@@ -21,11 +23,9 @@ interface Tokens {
  * Returns the tokens that can generate a new key. A token that is down counts, so that no key silently lacks a replica.
  * @throws Failure OPERATION_UNSUPPORTED if there is none; CONFLICT for a residency violation
  */
-export function ableTokens(
-  { name, purpose, algorithms, spec }: NewKeyRequest,
-  { tokens, regions }: Tokens,
-): readonly TokenAdapter[] {
-  const obstacle = (token: TokenAdapter): string | undefined => {
+export function ableTokens(request: NewKeyRequest, { tokens, regions }: Tokens): readonly TokenAdapter[] {
+  const { name, algorithms, spec } = request;
+  const inability = (token: TokenAdapter): string | undefined => {
     const restriction = roleRestriction(token);
     if (restriction !== undefined) return restriction;
     const { info } = token;
@@ -33,18 +33,43 @@ export function ableTokens(
     if (lacking !== undefined) return `${lacking}: token ${token.name} (${info!.model}) does not support it`;
     if (profileOf(token)?.makes.includes(spec.type) === false)
       return `token ${token.name} cannot generate ${spec.type} keys: create the key with the vendor's tools and import it`;
-    return mustBeNamed(token, tokens)
-      ? `token ${token.name} is a software token, so it gets the key only if you name it, as in ${lastmile`keys create ${name} --purpose ${purpose} --algorithm ${algorithms} --token ${token.name}`}`
-      : undefined;
+    return undefined;
+  };
+  const obstacle = (token: TokenAdapter): string | undefined => {
+    const why = inability(token);
+    if (why !== undefined || !mustBeNamed(token, tokens)) return why;
+    return `token ${token.name} is a software token, so it gets the key only with --token ${token.name}`;
   };
   const homes = regions.homes(name, tokens, false);
   const able = homes.filter((token) => obstacle(token) === undefined);
   if (able.length === 0 && homes.length > 0) {
+    const steps = homes
+      .filter((token) => inability(token) === undefined)
+      .map((token) => creationStep(request, token.name, 'a software token may hold the key'));
     throw new Failure('OPERATION_UNSUPPORTED', homes.map(obstacle).join('; '), {
       because: 'token-unsupported',
+      metadata: remedyMetadata(steps),
     });
   }
   return able;
+}
+
+const KEEP_OPTIONS = 'add your other options to this command';
+
+function creationStep({ name, purpose, algorithms }: NewKeyRequest, token: string, when: string): Step {
+  const command = lastmileLine`keys create ${name} --purpose ${purpose} --algorithm ${algorithms} --token ${token}`;
+  return { command, when, note: KEEP_OPTIONS };
+}
+
+/** Says how to create a version that would start in `state` without replicating it. */
+export function singleTokenStep(request: NewKeyRequest, state: 'active' | 'pre-activation'): Step {
+  const when = 'the tokens cannot replicate the key and one token is enough';
+  if (state === 'active') return creationStep(request, 'TOKEN', when);
+  return {
+    command: lastmileLine`keys prepare ${request.name} --token TOKEN --reason '…'`,
+    when,
+    note: KEEP_OPTIONS,
+  };
 }
 
 /** Names the `ableTokens` that can replicate the key to each other, or else the first alone. */

@@ -1,5 +1,6 @@
 /** Checks a caller's identity against a rule's `evidence`, `proof`, `subjects` and `statements`. */
 
+import { commandName } from '../../broker/common/command-hint.ts';
 import { HARDWARE_KINDS, isHardware } from '../../broker/proto/hardware-kinds.ts';
 import type { ClientFeature, IdentityInputs } from '../decision.ts';
 import type { AppraisedEvidence } from '../names/attested.ts';
@@ -172,7 +173,9 @@ export function selectStatement(
       digests.every((sub) => listed.some((one) => one.digest === digest && one.sub === sub)),
     )
     .sort((a, b) => b.issuedAt - a.issuedAt);
-  if (newest === undefined) return `no statement from ${issuer} lists ${subject}: pass one with --statement`;
+  if (newest === undefined) {
+    return `no statement from ${issuer} lists ${subject}: send one with the request, as ${commandName('sign --statement FILE')} does`;
+  }
   const [gap] = ageGaps(newest, maxAgeMs, facts);
   return gap === undefined ? newest : `the statement from ${issuer} ${gap}`;
 }

@@ -9,24 +9,46 @@ import { productFiles, withoutComments } from './source-files.ts';
 const ROOT = fileURLToPath(new URL('../../', import.meta.url));
 const SOURCES = productFiles(ROOT).map((path) => ({ path, source: readFileSync(`${ROOT}${path}`, 'utf8') }));
 
-/** The code that answers requests, and so cannot know which command was typed. */
-const SERVING =
-  /^(broker\/(api|approvals|identity|keys|keyuse|state|server\/(cluster|policy|reload))|hsm-adapters\/(pkcs11\/objects|supervisor))\//;
-/** An alarm has whole commands in its remedy, and its `warning` keeps the wording of earlier releases. */
-const ALARMS = /alarms\.ts$/;
+/** The code that runs only in a command or a client, and may name its own options. All other code is checked. */
+const IN_COMMANDS =
+  /^broker\/(main\.ts|cli\/|client\/|incident\/impact\/|server\/(backup|dev)\/|audit\/history\/(gap-advice|gap-search|log-gaps)\.ts)/;
 
-/** Every option that such code has outside a command. */
+/** Every occurrence of an option outside a command, in the order of its file. */
 const BARE_OPTIONS: Readonly<Record<string, string>> = {
   // The names of transitions.
   'broker/api/control/keys/key-lifecycle-service.ts': '--still-decrypt',
-  'broker/keys/lifecycle/key-lifecycle.ts': '--still-decrypt',
-  // It assembles a whole command.
+  'broker/keys/lifecycle/key-lifecycle.ts':
+    '--still-decrypt --still-decrypt --still-decrypt --still-decrypt --still-decrypt',
+  // These assemble a whole command.
   'broker/keys/destruction/destroy-command.ts':
-    '--abandon --accept-reads --despite-gaps --despite-reads --reason --without',
-  // Variants of a whole command in the same sentence.
-  'broker/keys/tokens/workers/active-pins.ts': '--use',
-  // Parts of an alarm's `warning`.
+    '--without --abandon --despite-gaps --despite-reads --accept-reads --reason',
+  'broker/server/status/low-key-pools.ts': '--algorithm --modulus-bits --size',
+  'broker/server/upgrade/supervisor.ts': '--config',
+  // A decrement.
+  'broker/audit/entry/json-bytes.ts': '--at',
+  // Options of Node and Docker.
+  'broker/server/upgrade/node-support.ts': '--version',
+  'broker/server/preconditions.ts': '--user',
+  // Text for the reference pages.
+  'broker/common/alarms/kinds/keys.ts': '--despite-gaps',
+  'broker/server/config/renewal.ts': '--move-renewals',
+  // These say how a key was created, and advise nothing.
+  'policy/decision.ts': '--raw-signing',
+  'policy/diff/format-diff.ts': '--raw-signing --raw-signing',
+  'policy/replay/cases.ts': '--raw-signing',
+  'policy/replay/suggest.ts': '--raw-signing',
+  // Released `warnings`. The alarm's remedy, or the same sentence, has the command.
   'broker/keys/destruction/data-loss.ts': '--despite-gaps --despite-reads',
+  'broker/server/config/config.ts': '--production',
+  'broker/server/recovery/missing-history.ts': '--nothing-lost',
+  'broker/server/status/absence-alarms.ts': '--nothing-lost',
+  // Errors that released `warnings` quote. `metadata.remedy` has the commands.
+  'broker/keys/key-administration.ts': '--token',
+  'broker/keys/new-key-request.ts': '--algorithm',
+  'broker/keys/tokens-for-key.ts': '--token',
+  'broker/keys/tokens/workers/active-pins.ts': '--use --use',
+  'hsm-adapters/pkcs11/objects/replicas.ts': '--token',
+  'hsm-adapters/pkcs11/objects/token-objects.ts': '--token',
 };
 
 /** Returns the statements that raise a reason which has no next step of its own, and give no cause. */
@@ -51,13 +73,11 @@ test('every cause is raised somewhere', () => {
 
 test('the broker names an option only as part of a command', () => {
   expect(adviceIn("'add --token'; lastmile`keys list --json`").bareOptions).toEqual(['--token']);
-  const found = SOURCES.filter(({ path }) => SERVING.test(path) && !ALARMS.test(path)).flatMap(
-    ({ path, source }) =>
-      adviceIn(source)
-        .bareOptions.filter(
-          (option) => OPTIONS.has(option) && !BARE_OPTIONS[path]?.split(' ').includes(option),
-        )
-        .map((option) => `${path}: ${option}`),
-  );
-  expect(found).toEqual([]);
+  const found: Record<string, string> = {};
+  for (const { path, source } of SOURCES) {
+    if (IN_COMMANDS.test(path)) continue;
+    const options = adviceIn(source).bareOptions.filter((option) => OPTIONS.has(option));
+    if (options.length > 0) found[path] = options.join(' ');
+  }
+  expect(found).toEqual(BARE_OPTIONS);
 });

@@ -37,6 +37,7 @@ const CONFINED: Record<string, string[]> = {
     'broker/proto/context-limits.ts',
     'broker/proto/hardware-kinds.ts',
     'broker/proto/methods.ts',
+    'broker/common/command-hint.ts',
     'broker/common/unknown.ts',
     'broker/common/text/decode.ts',
     'broker/common/text/duration-units.ts',

@@ -199,6 +199,7 @@ function adviceFor({ reason, metadata }: LastmileError, callerType: CliCallerTyp
   if (metadata['window'] === 'closed') {
     return 'repeat the request at a time that the rule allows; if there is none, an operator must correct the rule or the clock';
   }
+  if (metadata['remedy'] !== undefined) return metadata['remedy'];
   if (metadata['ended_early'] !== undefined) return EARLY_TIMEOUT_HINT;
   return SIGNATURE_ADVICE[metadata['signature_fault'] ?? ''] ?? advise(reason, callerType, metadata);
 }

@@ -3,7 +3,6 @@
 import { ENCRYPTING } from '../../../policy/operations.ts';
 import { isSharedDataKey } from '../../audit/entry/entry-details.ts';
 import type { Entry } from '../../audit/entry/entry-format.ts';
-import { lastmile } from '../../common/command-hint.ts';
 import type { KeyVersion } from '../key-catalog.ts';
 import { isImported } from '../provenance.ts';
 import { digestAsNumber, hasSubset, sumOf } from './digest-sums.ts';
@@ -309,9 +308,9 @@ export class Count {
 }
 
 /** Explains why the count cannot reach zero. Empty if the version has no shared data key. */
-export function sharingReason(id: string, { shared, total }: Outstanding): string {
+export function sharingReason({ shared }: Outstanding, abandonCommand: string): string {
   if (shared === undefined) return '';
-  return `the log does not show how many values use each shared data key (${shared} in all). Those keys stay in the count: re-encrypt all your data, and then destroy the version with ${lastmile`keys destroy ${id} --abandon ${total} --reason '…'`}`;
+  return `the log does not show how many values use each shared data key (${shared} in all). Those keys stay in the count: re-encrypt all your data, and then destroy the version with ${abandonCommand}`;
 }
 
 /** Explains why ciphertexts may exist that this log does not record. Empty if all were created through this broker. */

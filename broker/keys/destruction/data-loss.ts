@@ -146,7 +146,8 @@ export async function checkDataLoss(
 function requireAbandoned(id: string, outstanding: Outstanding, accepted: AcceptedLoss): void {
   const { total, movedElsewhere = 0 } = outstanding;
   if (total === accepted.abandoned) return;
-  const sharing = sharingReason(id, outstanding);
+  const command = destroyCommand(id, { ...accepted, abandoned: total });
+  const sharing = sharingReason(outstanding, command);
   if (sharing !== '') {
     throw new Failure('CONFLICT', `${id} counts ${total} ciphertexts, and there may be more: ${sharing}`, {
       because: 'data-at-risk',
@@ -158,7 +159,7 @@ function requireAbandoned(id: string, outstanding: Outstanding, accepted: Accept
     'CONFLICT',
     total === 0
       ? `${id} has no outstanding ciphertexts: do not abandon any`
-      : `${total} ciphertexts would be lost with ${id}${atMost}: see ${lastmile`keys outstanding ${id}`}, and re-encrypt them, or abandon exactly ${total} with ${destroyCommand(id, { ...accepted, abandoned: total })}`,
+      : `${total} ciphertexts would be lost with ${id}${atMost}: see ${lastmile`keys outstanding ${id}`}, and re-encrypt them, or abandon exactly ${total} with ${command}`,
     { because: 'data-at-risk' },
   );
 }

@@ -39,7 +39,10 @@ const ATTRIBUTE =
 const DNS_NAME = /^(?=.{1,253}$)(\*\.)?[\w-]{1,63}(\.[\w-]{1,63})*$/;
 
 /** Returns undefined if the request names nothing. @throws Failure REQUEST_INVALID */
-export function requestedTemplate({ like, subject, dnsNames }: CsrNames): CsrTemplate | undefined {
+export function requestedTemplate(
+  key: string,
+  { like, subject, dnsNames }: CsrNames,
+): CsrTemplate | undefined {
   const isNamed = subject.length + dnsNames.length > 0;
   if (like.length === 0 && !isNamed) return undefined;
   if (like.length > 0 && isNamed) {
@@ -55,10 +58,13 @@ export function requestedTemplate({ like, subject, dnsNames }: CsrNames): CsrTem
     const text = value.utf8String ?? value.printableString ?? value.ia5String ?? value.teletexString ?? '';
     if (ATTRIBUTE.test(type) && /^\P{C}{1,255}$/u.test(text)) return `${LABELS.get(type) ?? type}=${text}`;
     throw invalid(
-      `the subject's attribute ${type.slice(0, 64)} cannot be copied: use ${lastmile`keys csr KEY --subject CN=NAME --dns NAME`}`,
+      `the subject's attribute ${type.slice(0, 64)} cannot be copied: use ${lastmile`keys csr ${key} --subject CN=NAME --dns NAME`}`,
     );
   });
-  const alternativeNames = others.map(textOf).join(', ').slice(0, 1024);
+  const alternativeNames = others
+    .map((other) => textOf(key, other))
+    .join(', ')
+    .slice(0, 1024);
   // The extension is critical if the subject is empty (RFC 5280, section 4.2.1.6).
   const requested = extension(ALTERNATIVE_NAMES, texts.length === 0, new SubjectAlternativeName(others));
   const extensions = others.length === 0 ? [] : [encoded(requested)];
@@ -86,11 +92,14 @@ function namesIn(der: Uint8Array): [Name, GeneralName[]] {
   }
 }
 
-function textOf({ dNSName, iPAddress, rfc822Name, uniformResourceIdentifier }: GeneralName): string {
+function textOf(
+  key: string,
+  { dNSName, iPAddress, rfc822Name, uniformResourceIdentifier }: GeneralName,
+): string {
   const text = dNSName ?? iPAddress ?? rfc822Name ?? uniformResourceIdentifier;
   if (text === undefined) {
     throw invalid(
-      `only DNS names, URIs, and IP and email addresses can be copied: use ${lastmile`keys csr KEY --subject CN=NAME --dns NAME`}`,
+      `only DNS names, URIs, and IP and email addresses can be copied: use ${lastmile`keys csr ${key} --subject CN=NAME --dns NAME`}`,
     );
   }
   if (iPAddress ? isIP(text) : (dNSName ? DNS_NAME : /^[!-~]{1,2048}$/).test(text)) return text;

@@ -47,7 +47,7 @@ export async function issuerCsrs(
   const ofKey = profiles.filter((profile) => isProfileFor(profile, key) && profile.issuer !== 'self');
   const issuers = ofKey.flatMap(issuersOf);
   const templates = templatesOf(ofKey, versions).map(issuerTemplate);
-  const requested = names && requestedTemplate(names);
+  const requested = names && requestedTemplate(key, names);
   if (templates.length > 0 && requested !== undefined) {
     throw new Failure(
       'REQUEST_INVALID',

@@ -67,6 +67,6 @@ export async function resumeAfterRestore(store: StateStore, audit: Sequencer): P
   if (last?.origin === audit.origin || audit.failure !== undefined) return;
   if ((await audit.reader.query({ ...RESTORE_ENTRY, limit: 1 })).length > 0)
     throw new StateError(
-      `a restore created the log ${audit.origin}, and this state predates it: move the state away, and restore a later backup using ${commandName('restore')} with --keep-log`,
+      `a restore created the log ${audit.origin}, and this state predates it: move the state away, and restore a later backup using ${commandName('restore --keep-log')}`,
     );
 }

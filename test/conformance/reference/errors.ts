@@ -64,6 +64,9 @@ metadata in the TypeScript, Go, Java and Python libraries.
 A code names no member, token or path, and the denial of an unknown or forbidden key has none. Brokers up to 0.6.0 send no cause, and later
 releases may add codes: if the code is missing or unknown, use the reason. The cause does not change whether you can [retry](#retries).
 
+Some errors of administrative calls also carry \`metadata.remedy\`: text for a person, with whole commands. The CLI prints it instead of the
+cause's next step. Errors of key use have none.
+
 ${table(
   ['Cause', 'Meaning', 'Next step'],
   (Object.keys(CAUSES) as Cause[]).map((cause) => [

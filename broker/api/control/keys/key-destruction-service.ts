@@ -10,6 +10,7 @@ import {
   undercountReason,
 } from '../../../keys/consumers/outstanding-ciphertexts.ts';
 import { reasonsOf, upgradeAdvice } from '../../../keys/destruction/data-loss.ts';
+import { destroyCommand } from '../../../keys/destruction/destroy-command.ts';
 import type { Destructions } from '../../../keys/destruction/destructions.ts';
 import type { Read } from '../../../keys/destruction/read-search.ts';
 import type { RecentReads } from '../../../keys/destruction/recent-reads.ts';
@@ -54,8 +55,8 @@ export function serveKeyDestruction(
       const uncountedMembers = uncounted.map(({ origin }) => origin);
       return { ...counts, unseen: reasonsOf(gaps), historyIncomplete: true, uncountedMembers };
     }
-    const caveat =
-      sharingReason(`${version.name}@${version.version}`, counted) || undercountReason(version) || unseen;
+    const command = destroyCommand(`${version.name}@${version.version}`, { abandoned: counted.total });
+    const caveat = sharingReason(counted, command) || undercountReason(version) || unseen;
     if (caveat === '' && tooOld.length > 0) return { ...counts, unseen: upgradeAdvice(tooOld) };
     return { ...counts, unseen: caveat };
   });

@@ -11,6 +11,7 @@ import { Failure } from '../../../common/errors/failure.ts';
 import type { PinRow, PinStore } from '../../../state/tables/pin-rows.ts';
 import type { KnownTokenRows } from '../../../state/tables/token-rows.ts';
 
+/** `warnings` quote this wording. An error that has it also carries `releaseSteps`. */
 export const releaseHint = (serial: string): string =>
   `${lastmile`tokens release ${serial} --use next_pin --reason '…'`} (or \`--use pin\`) says which PIN the token has now`;
 
@@ -152,10 +153,6 @@ export class ActivePins {
       ],
       text: `${summary}: ${note}; or, if ${when}, run \`${command}\``,
     };
-  }
-
-  workerLoginBlocker(config: TokenConfig): string | undefined {
-    return this.loginProblem(config)?.text;
   }
 
   /** Stores and applies a change. Call `record` afterwards. @throws errors from the store; Failure CONFLICT */

@@ -6,6 +6,8 @@ import { stat } from 'node:fs/promises';
 import { isServing, type TokenProblem } from '../../../../hsm-adapters/adapter.ts';
 import { hasSharedLogin } from '../../../../hsm-adapters/profiles/token-profile.ts';
 import type { Alarm } from '../../../common/alarms/alarm.ts';
+import type { Remedy } from '../../../common/alarms/remedy.ts';
+import { remedyMetadata } from '../../../common/alarms/remedy-text.ts';
 import { lastmileLine } from '../../../common/command-hint.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import { SerialWork } from '../../../common/serial-work.ts';
@@ -16,7 +18,7 @@ import { type SwappingToken, waitUntilStarted } from './swapping-token.ts';
 import { workerAlarm } from './worker-alarm.ts';
 
 /** Returns why a token cannot get a new worker now, such as a login hold, or undefined. */
-type Obstacle = (token: SwappingToken) => string | undefined;
+type Obstacle = (token: SwappingToken) => { readonly text: string; readonly remedy?: Remedy } | undefined;
 
 export class ModuleSwaps {
   readonly #tokens: () => readonly SwappingToken[];
@@ -100,7 +102,7 @@ export class ModuleSwaps {
         { command: swap, when: 'the token is drained' },
         { command: lastmileLine`tokens undrain ${name} --reason '…'`, when: 'the swap has succeeded' },
       ],
-      text: `a new module file waits: ${this.#obstacle(token) ?? `run \`${swap}\``}`,
+      text: `a new module file waits: ${this.#obstacle(token)?.text ?? `run \`${swap}\``}`,
     });
   }
 
@@ -129,10 +131,11 @@ export class ModuleSwaps {
     const all = [...new Set([...named, ...this.#tokens().filter((token) => files.has(fileOf(token)))])];
     const obstacles = all.flatMap((token) => {
       const why = this.#obstacle(token);
-      return why === undefined ? [] : `token ${token.name}: ${why}`;
+      return why === undefined ? [] : `token ${token.name}: ${why.text}`;
     });
     if (obstacles.length > 0) {
       throw new Failure('CONFLICT', `no module is swapped: ${obstacles.join('; ')}`, {
+        metadata: remedyMetadata(all.flatMap((token) => this.#obstacle(token)?.remedy ?? [])),
         because: 'token-state',
       });
     }
@@ -190,7 +193,7 @@ export class ModuleSwaps {
       // A hold may have started while this swap was queued. That is not a module failure.
       const obstacle = failed.has(file)
         ? `the module failed at token ${failed.get(file)}`
-        : this.#obstacle(token);
+        : this.#obstacle(token)?.text;
       const why =
         obstacle !== undefined
           ? `not tried, because ${obstacle}`

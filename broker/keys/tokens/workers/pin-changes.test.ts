@@ -1,4 +1,5 @@
 import { expect, it } from 'vitest';
+import { ActivePins } from './active-pins.ts';
 import { PinChanges } from './pin-changes.ts';
 
 it.each([
@@ -22,7 +23,26 @@ it.each([
   const token = { name: 'a', state: 'ready', isDrained: false, settings: config, current: { config } };
   const pins = {
     rowOf: () => ({ serial: '1', step: 'none', number: 0 }),
-    workerLoginBlocker: () => undefined,
+    loginProblem: () => undefined,
   };
   await expect(new PinChanges({ pins, tokens: () => [token] }).change(token, true)).rejects.toThrow(message);
 });
+
+it.each([
+  ['change', { step: 'none', isHeld: true }],
+  ['change', { step: 'changed' }],
+  ['hold', { step: 'waiting' }],
+])(
+  'gives both commands that release the token when it refuses to %s in the state %j',
+  async (method, state) => {
+    const config = { name: 'a', serial: '1', profile: 'generic', pin: { kind: 'file', path: '/absent/pin' } };
+    const token = { name: 'a', settings: config, current: { config } };
+    const pins = await ActivePins.open({ store: { all: () => [{ serial: '1', number: 1, ...state }] } });
+    await expect(new PinChanges({ pins, tokens: () => [token] })[method](token)).rejects.toMatchObject({
+      message: expect.stringContaining('(or `--use pin`) says which PIN the token has now'),
+      metadata: {
+        remedy: expect.stringMatching(/tokens release 1 --use next_pin .*tokens release 1 --use pin /),
+      },
+    });
+  },
+);

@@ -8,6 +8,8 @@ import { sealedHint } from '../../../../hsm-adapters/supervisor/pin-custody.ts';
 import { BLANK_RECEIPT, readReceipt } from '../../../../hsm-adapters/supervisor/pin-receipt.ts';
 import { mayBeMisplacedPin, pinName } from '../../../../hsm-adapters/supervisor/pin-source.ts';
 import type { Alarm } from '../../../common/alarms/alarm.ts';
+import type { Step } from '../../../common/alarms/remedy.ts';
+import { remedyMetadata } from '../../../common/alarms/remedy-text.ts';
 import { lastmile } from '../../../common/command-hint.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import { replaceFile } from '../../../common/fs/replace-file.ts';
@@ -17,7 +19,7 @@ import { NAMES_NO_FILE } from '../../../common/text/secret-path.ts';
 import { messageOf } from '../../../common/unknown.ts';
 import type { PinRow } from '../../../state/tables/pin-rows.ts';
 import { isLoggedIn } from '../../token-keys.ts';
-import { type ActivePins, releaseHint, writtenAt } from './active-pins.ts';
+import { type ActivePins, releaseHint, releaseSteps, writtenAt } from './active-pins.ts';
 import type { ModuleSwaps } from './module-swaps.ts';
 import { failedProblem, type PinProblem, planProblem, stuckProblem } from './pin-problems.ts';
 import { pinStatusFile } from './pin-status-file.ts';
@@ -85,13 +87,14 @@ export class PinChanges {
           token,
           "it has a shared login, and a PIN change needs a second one: stop the broker, change the PIN with the vendor's tools, store it in the source for `pin`, then start the broker",
         );
-      const rejectionReason = this.#options.pins.workerLoginBlocker(token.current.config);
-      if (rejectionReason !== undefined) throw conflict(token, rejectionReason);
+      const blocker = this.#options.pins.loginProblem(token.current.config);
+      if (blocker !== undefined) throw conflict(token, blocker.text, blocker.remedy);
       if (row.step === 'changed' && isSame) return;
       if (row.step === 'changed')
         throw conflict(
           token,
           `no fresh worker has taken over with the PIN of ${row.next} yet; ${releaseHint(row.serial)}`,
+          releaseSteps(row.serial),
         );
       if (row.step === 'done' && isSame)
         throw conflict(
@@ -128,6 +131,7 @@ export class PinChanges {
         throw conflict(
           token,
           `this broker has a plan of its own for the PIN (${step}); ${releaseHint(serial)}, and ends the plan`,
+          releaseSteps(serial),
         );
       await this.#put(token, { isHeld: true });
       await token.betweenSwaps(async () => undefined);
@@ -323,8 +327,11 @@ export class PinChanges {
 
 export const NO_NEXT_PIN = `the active configuration has no \`next_pin\` for it: set the new PIN's source in lastmile.yaml, then run ${lastmile`config reload`}`;
 
-export function conflict({ name }: SwappingToken, why: string): Failure {
-  return new Failure('CONFLICT', `nothing is changed for token ${name}: ${why}`, { because: 'token-state' });
+export function conflict({ name }: SwappingToken, why: string, remedy: readonly Step[] = []): Failure {
+  return new Failure('CONFLICT', `nothing is changed for token ${name}: ${why}`, {
+    because: 'token-state',
+    metadata: remedyMetadata(remedy),
+  });
 }
 
 export function absentNextPinProblem({ name, current }: SwappingToken): string | undefined {

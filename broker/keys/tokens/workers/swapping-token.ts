@@ -4,6 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { TokenAdapter, TokenConfig, TokenInfo, TokenProblem } from '../../../../hsm-adapters/adapter.ts';
 import { hasSharedLogin } from '../../../../hsm-adapters/profiles/token-profile.ts';
 import type { AuditLog } from '../../../audit/entry/entry.ts';
+import { remedyMetadata } from '../../../common/alarms/remedy-text.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import { SerialWork } from '../../../common/serial-work.ts';
 import type { Log } from '../../../common/telemetry/log.ts';
@@ -27,7 +28,7 @@ export type LoginCheck = (found: TokenInfo) => string | TokenProblem | undefined
 interface SwappingOptions {
   /** Starts a supervised worker. Throws if the settings are invalid. */
   readonly start: (config: TokenConfig, isDrained: boolean, loginCheck: LoginCheck) => TokenAdapter;
-  readonly workerLoginBlocker: (config: TokenConfig) => string | undefined;
+  readonly workerLoginBlocker: (config: TokenConfig) => TokenProblem | undefined;
   /** Throws if `start` would refuse the token's files. */
   readonly check: (config: TokenConfig) => void;
   readonly keys: () => TokenKeys;
@@ -93,9 +94,14 @@ export class SwappingToken extends ReplaceableToken {
   override async reconnect(): Promise<void> {
     const why = isLoggedIn(this) ? this.#options.workerLoginBlocker(this.current.config) : undefined;
     if (why !== undefined) {
-      throw new Failure('CONFLICT', `token ${this.name} keeps its session, and is not read again: ${why}`, {
-        because: 'token-state',
-      });
+      throw new Failure(
+        'CONFLICT',
+        `token ${this.name} keeps its session, and is not read again: ${why.text}`,
+        {
+          because: 'token-state',
+          metadata: remedyMetadata(why.remedy),
+        },
+      );
     }
     await super.reconnect();
   }
@@ -162,7 +168,7 @@ export class SwappingToken extends ReplaceableToken {
     check(config);
     const before = isLoggedIn(this) ? this.info : undefined;
     const blocker = before && workerLoginBlocker(config);
-    if (blocker !== undefined) throw new Error(blocker);
+    if (blocker !== undefined) throw new Error(blocker.text);
     await keys().testRemaining(this);
     const { proven } = keys().report(this);
     const restart = async (settings: TokenConfig, loginCheck: LoginCheck): Promise<void> => {

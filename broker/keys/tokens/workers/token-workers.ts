@@ -9,6 +9,7 @@ import { pinName } from '../../../../hsm-adapters/supervisor/pin-source.ts';
 import type { PinChanger } from '../../../../hsm-adapters/supervisor/token-supervisor.ts';
 import type { AuditLog } from '../../../audit/entry/entry.ts';
 import type { Alarm } from '../../../common/alarms/alarm.ts';
+import { remedyMetadata } from '../../../common/alarms/remedy-text.ts';
 import { lastmile } from '../../../common/command-hint.ts';
 import { configuredPathProblem, type FileCheckSettings } from '../../../common/config/file-checks.ts';
 import type { ConfiguredPathKind } from '../../../common/config/paths.ts';
@@ -67,12 +68,17 @@ export class TokenWorkers {
   constructor(options: TokenWorkersOptions) {
     this.#options = options;
     this.modules = new ModuleSwaps(options.tokens, options.log, (token) => {
-      if (hasSharedLogin(token.settings) && isServing(token))
-        return `it has a shared login, so the old worker cannot stand by while a new module is tried: run ${lastmile`tokens drain ${token.name} --wait --reason '…'`}, swap the module, then undrain it`;
+      if (hasSharedLogin(token.settings) && isServing(token)) {
+        return {
+          text: `it has a shared login, so the old worker cannot stand by while a new module is tried: run ${lastmile`tokens drain ${token.name} --wait --reason '…'`}, swap the module, then undrain it`,
+        };
+      }
       const { step, isRunning } = this.pins.describe(token);
       return step === 'changed' && isRunning
-        ? `a fresh worker is taking over after a change of its PIN; ${lastmile`status`} shows how far that is`
-        : options.pins.workerLoginBlocker(token.current.config);
+        ? {
+            text: `a fresh worker is taking over after a change of its PIN; ${lastmile`status`} shows how far that is`,
+          }
+        : options.pins.loginProblem(token.current.config);
     });
     this.pins = new PinChanges({
       ...options,
@@ -99,7 +105,7 @@ export class TokenWorkers {
     let isFirst = true;
     const token: SwappingToken = new SwappingToken(first, isDrained, {
       ...this.#options,
-      workerLoginBlocker: (config) => pins.workerLoginBlocker(config),
+      workerLoginBlocker: (config) => pins.loginProblem(config),
       check: (config) => this.#check(config),
       start: (config, isDrained, loginCheck) => {
         if (!isFirst) this.#check(config);
@@ -153,6 +159,7 @@ export class TokenWorkers {
     if (why !== undefined) {
       throw new Failure('CONFLICT', `token ${name} keeps its \`pin\`: ${why.text}`, {
         because: 'token-state',
+        metadata: remedyMetadata(why.remedy),
       });
     }
     if (step === 'changing' && (pinName(pin) !== old || pinName(nextPin) !== next)) {
