@@ -199,7 +199,6 @@ function adviceFor({ reason, metadata }: LastmileError, callerType: CliCallerTyp
   if (metadata['window'] === 'closed') {
     return 'repeat the request at a time that the rule allows; if there is none, an operator must correct the rule or the clock';
   }
-  if (metadata['remedy'] !== undefined) return metadata['remedy'];
   if (metadata['ended_early'] !== undefined) return EARLY_TIMEOUT_HINT;
   return SIGNATURE_ADVICE[metadata['signature_fault'] ?? ''] ?? advise(reason, callerType, metadata);
 }
@@ -209,10 +208,11 @@ function advise(
   callerType: CliCallerType,
   metadata: LastmileError['metadata'],
 ): string | undefined {
-  const { retry_after: retryAfter, clock } = metadata;
+  const { retry_after: retryAfter, clock, remedy } = metadata;
   if (retryAfter !== undefined) return `try again in ${formatWait(Number.parseFloat(retryAfter) * 1000)}`;
   if (clock === 'needs-accept' || clock === 'outvoted') return CAUSE_HINTS['clock-uncertain'];
   if (clock !== undefined) return 'try again in a minute';
+  if (remedy !== undefined) return remedy;
   const cause = causeOf({ metadata });
   return cause === undefined ? reasonHint(reason, callerType, metadata) : CAUSE_HINTS[cause];
 }

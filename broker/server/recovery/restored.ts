@@ -65,8 +65,9 @@ export async function resumeAfterRestore(store: StateStore, audit: Sequencer): P
   const last = new RestoreRows(store).last();
   if (last !== undefined) audit.reader.inherit(JSON.parse(last.sums));
   if (last?.origin === audit.origin || audit.failure !== undefined) return;
-  if ((await audit.reader.query({ ...RESTORE_ENTRY, limit: 1 })).length > 0)
+  if ((await audit.reader.query({ ...RESTORE_ENTRY, limit: 1 })).length > 0) {
     throw new StateError(
       `a restore created the log ${audit.origin}, and this state predates it: move the state away, and restore a later backup using ${commandName('restore --keep-log')}`,
     );
+  }
 }

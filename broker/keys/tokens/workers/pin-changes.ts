@@ -90,12 +90,13 @@ export class PinChanges {
       const blocker = this.#options.pins.loginProblem(token.current.config);
       if (blocker !== undefined) throw conflict(token, blocker.text, blocker.remedy);
       if (row.step === 'changed' && isSame) return;
-      if (row.step === 'changed')
+      if (row.step === 'changed') {
         throw conflict(
           token,
           `no fresh worker has taken over with the PIN of ${row.next} yet; ${releaseHint(row.serial)}`,
           releaseSteps(row.serial),
         );
+      }
       if (row.step === 'done' && isSame)
         throw conflict(
           token,
@@ -127,12 +128,13 @@ export class PinChanges {
   /** Durably blocks logins until `release`, and resolves once none is in progress. Existing sessions continue. */
   hold(token: SwappingToken): Promise<void> {
     return this.#command(token, async ({ step, serial }) => {
-      if (step !== 'none' && step !== 'done')
+      if (step !== 'none' && step !== 'done') {
         throw conflict(
           token,
           `this broker has a plan of its own for the PIN (${step}); ${releaseHint(serial)}, and ends the plan`,
           releaseSteps(serial),
         );
+      }
       await this.#put(token, { isHeld: true });
       await token.betweenSwaps(async () => undefined);
     });
