@@ -52,6 +52,13 @@ export async function sharedRelease(): Promise<string> {
   // To skip the build while you edit only a test, name a release that outlives the run.
   const shared = process.env['LASTMILE_TEST_RELEASE'] ?? join(cache, 'release');
   if (existsSync(shared)) return shared;
+  // The first caller builds it, and the others wait.
+  await done(['flock', `${shared}.lock`, process.execPath, import.meta.filename, shared], process.env);
+  return shared;
+}
+
+async function buildRelease(directory: string): Promise<void> {
+  if (existsSync(directory)) return;
   const clone = mkdtempSync(join(tmpdir(), 'lastmile-clone-'));
   try {
     cloneInto(clone);
@@ -61,14 +68,10 @@ export async function sharedRelease(): Promise<string> {
       { ...process.env, LASTMILE_CACHE: CACHE, INIT_CWD: clone },
       clone,
     );
-    // Another test file may have built it in the meantime.
-    if (!existsSync(shared)) renameSync(join(clone, 'release'), shared);
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code !== 'ENOTEMPTY') throw error;
+    renameSync(join(clone, 'release'), directory);
   } finally {
     rmSync(clone, { recursive: true });
   }
-  return shared;
 }
 
 /** Unpacks the shared release's tarball, so that `directory` has its `bin/`. */
@@ -105,3 +108,5 @@ export async function repackage(
     rmSync(scratch, { recursive: true });
   }
 }
+
+if (import.meta.main) await buildRelease(process.argv[2]!);
