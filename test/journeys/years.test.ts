@@ -16,6 +16,7 @@ import { Workload, wasValidWhenIssued } from './years/workload.ts';
 
 const QUARTER_DAYS = 92;
 const LEAVER = spiffeId('leaver');
+const LEAD_FILES = ['/etc/lastmile/client/lead.pem', '/etc/lastmile/client/lead_key.pem'];
 
 const opened = new AsyncDisposableStack();
 let cluster: Cluster;
@@ -31,6 +32,7 @@ beforeAll(async () => {
   ({ east, west } = cluster);
   orders = new Workload(cluster);
   await cluster.atEach(pinVerifierKey);
+  for (const file of LEAD_FILES) west.site.write(file, east.site.read(file));
   await renewCertificates();
 });
 afterAll(() => opened.disposeAsync());
@@ -45,7 +47,12 @@ beforeEach(({ onTestFailed }) =>
   }),
 );
 
-const renewCertificates = () => cluster.atEach((member) => member.run('ca renew --days 200'));
+/** The idle approver shows its new certificate to one broker, and the other learns of it. */
+async function renewCertificates() {
+  await cluster.atEach((member) => member.run('ca renew --days 200'));
+  await east.run('identity show --as lead');
+}
+
 const pinVerifierKey = (member: Member) =>
   eventually(() => member.run('audit verifier-key --out pinned.vkey'));
 const verifyLog = async (member: Member) =>
@@ -202,7 +209,7 @@ describe('the second year', () => {
       await cluster.until(async () => expect(cluster.now().getTime()).toBeGreaterThan(end));
       // By its clock, its own certificate has expired.
       expect.soft(await east.probe('/readyz')).toEqual([503, expect.stringContaining('certificate')]);
-      await expectAlerts('NotServing at east', 'ClocksDiffer at west');
+      await expectAlerts('NotServing at east', 'ClocksDiffer at west', 'ScheduleStalled at west');
       await orders.signJwt(west);
     } finally {
       await restartWithStep(east, -365 * DAY);
@@ -216,8 +223,7 @@ describe('the second year', () => {
     await orders.expectVerdict(west, live, 'certificate revoked');
     await orders.work();
 
-    // The versions that are dated next year raise an alert, until the schedule has replaced them.
-    await expectAlerts('ScheduleStalled at east');
+    // The schedule replaces the versions that are dated next year, and needs no operator for that.
     await cluster.until(async () => {
       const tooLate = cluster.now().getTime() + 2 * DAY * 1000;
       const dates = (await east.run('keys rotation list')).match(/\d{4}-\S+Z/g) ?? [];

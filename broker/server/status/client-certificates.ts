@@ -71,6 +71,27 @@ export class ClientCertificates {
     else this.#connectedLongLived(id, certificate);
   }
 
+  /** Call with the newest certificate that another member has seen. One for another key may be another host's. */
+  connectedElsewhere(id: string, certificate: Certificate): void {
+    const known = this.#newest.get(id);
+    if (known === undefined || !isNewer(certificate, known)) return;
+    if (known.keySha256 !== undefined && known.keySha256 !== certificate.keySha256) return;
+    this.#newest.set(id, { ...certificate, older: known.older });
+    this.#save();
+  }
+
+  newestOf(id: string): (Certificate & { readonly id: string }) | undefined {
+    const seen = this.#newest.get(id);
+    if (seen === undefined) return undefined;
+    return { id, notBefore: seen.notBefore, notAfter: seen.notAfter, keySha256: seen.keySha256 };
+  }
+
+  /** Returns the IDs whose newest certificate is due. Unlike `due`, it does not evaluate the policy. */
+  unreplaced(): string[] {
+    const now = this.#options.now();
+    return [...this.#newest].filter(([, seen]) => isOverdue(seen, now)).map(([id]) => id);
+  }
+
   /** Returns the certificates that are due for renewal or have expired, the most urgent first. */
   due(): readonly (Lifetime & { readonly id: string })[] {
     const now = this.#options.now();

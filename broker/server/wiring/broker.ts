@@ -528,6 +528,10 @@ async function openCallers(services: Services, keyUse: KeyUse) {
   const clientCertificates = opened.use(
     await ClientCertificates.open({ directory: config.state, hasAccess, isKeyRetired, now: Date.now, log }),
   );
+  if (services.cluster !== undefined) {
+    const { ReplacedCertificates } = await loadClusterCode();
+    opened.use(new ReplacedCertificates(services.cluster, clientCertificates, Date.now));
+  }
 
   return { attesting, clientCertificates };
 }

@@ -4,11 +4,13 @@ import { SharedApprovals } from '../../approvals/cluster/shared-approvals.ts';
 import { auditAbsences } from '../cluster/absence-audit.ts';
 import { shareKeys } from '../cluster/keys.ts';
 import { openMembership, requireOwnKey } from '../cluster/membership.ts';
+import { ReplacedCertificates } from '../cluster/replaced-certificates.ts';
 import { SharedGaps } from '../cluster/shared-gaps.ts';
 import { ClusterPolicy } from '../policy/cluster/cluster-policy.ts';
 
 export const CLUSTER_CODE = {
   ClusterPolicy,
+  ReplacedCertificates,
   SharedGaps,
   SharedApprovals,
   auditAbsences,
