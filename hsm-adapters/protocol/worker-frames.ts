@@ -30,11 +30,12 @@ import type { KeyPurpose, KeySpec } from '../algorithms.ts';
  * | Done        | ← worker  | result bytes; for Encrypt: u16 session · 12-byte IV · sealed |
  * | DoneJson    | ← worker  | JSON result of Administer |
  * | Failed      | ← worker  | JSON `WorkerFailure` |
- * | Gone        | ← worker  | JSON `WorkerFailure`: the whole token failed; the worker exits after it |
+ * | Gone        | ← worker  | JSON `WorkerFailure`: the whole token failed; the worker exits after it, or waits to be killed if a later session's PIN was rejected |
  * | Load        | ← worker  | u32 sessions open · u32 sessions lent · u32 queued: at most twice a second, when changed |
  * | Count       | broker →  | JSON `{ counters?: CounterQuery }` |
  * | Counted     | ← worker  | JSON `WorkerCounts`: one per Count, in order, sent after the replies that it counts |
  * | Stop        | broker →  | empty: finish running calls, call C_Finalize once none is in flight, exit 0 |
+ * | Exit        | broker →  | empty: exit without waiting for running calls |
  *
  * Every other request is answered exactly once by Done, DoneJson or Failed with its id. Sign, Encrypt, Decrypt and Random
  * may be `TIMED`. Their Done is then `TIMED` too and starts with two timestamps (shared-clock.ts): session granted, result ready.
@@ -59,6 +60,7 @@ export const WorkerFrame = {
   Count: 17,
   Counted: 18,
   TokenInfo: 19,
+  Exit: 20,
 } as const;
 
 /** The PIN source: a file, which the worker reads before it drops privileges, or a descriptor. */

@@ -1,5 +1,12 @@
 import { expect, test } from 'vitest';
-import { failureOf, find, openToken, serve } from '../../test/fakes/token-supervisor-fixture.ts';
+import {
+  failure,
+  failureOf,
+  find,
+  openToken,
+  serve,
+  sign,
+} from '../../test/fakes/token-supervisor-fixture.ts';
 import { WorkerFrame } from '../protocol/worker-frames.ts';
 
 test('without a login, neither PIN flags nor an interrupted start block the token', async () => {
@@ -20,4 +27,40 @@ test('a Crypto User sends no change to the device', async () => {
 
 test('a profile without a Crypto User never sends that PIN as the ordinary user', () => {
   expect(() => openToken({ config: { profile: 'generic', role: 'crypto-user' } })).toThrow('profile');
+});
+
+const PER_SESSION = { config: { profile: 'nethsm' } };
+
+test.each([
+  ['replaced', ({ timers }) => timers.advance(1000)],
+  ['reconnecting', ({ token }) => token.reconnect()],
+  ['quarantined', ({ token }) => token.quarantine('a wrong signature')],
+  ['closing', ({ token }) => token.close()],
+])('records the rejected login of a later session while its worker is %s', async (_, end) => {
+  const supervised = await serve(openToken(PER_SESSION));
+  const { worker, ledger } = supervised;
+  worker.lingers = true;
+  void failureOf(sign(supervised));
+  void end(supervised);
+  expect(worker.kills).toEqual([]);
+  worker.say(WorkerFrame.Gone, 0, failure('TOKEN_LOGIN_BLOCKED'));
+  expect(await ledger.lookup('cafe0001', 'file:/etc/example/pin')).toBe('rejected');
+  expect(worker.kills).toHaveLength(1);
+});
+
+test.each([
+  ['kills a worker that keeps the PIN and does not exit in time', 5000, 1],
+  ['does not kill the successor of a worker that exits in time', 4999, 0],
+])('%s', async (_, exitsAfterMs, kills) => {
+  const supervised = await serve(openToken(PER_SESSION));
+  const { worker, timers, token } = supervised;
+  void failureOf(sign(supervised));
+  timers.advance(1000);
+  expect(worker.received(WorkerFrame.Exit)).toHaveLength(1);
+  timers.advance(exitsAfterMs);
+  worker.exit();
+  worker.respawn();
+  await serve(supervised);
+  timers.advance(5000);
+  expect([token.state, worker.kills.length]).toEqual(['ready', kills]);
 });

@@ -48,6 +48,7 @@ import { findAccessProblems } from './token-files.ts';
 import { identityProblem } from './token-identity.ts';
 import { type Phase, TokenStatus } from './token-status.ts';
 import { type UseMeter, WorkerMeter } from './use-meter.ts';
+import { WorkerExit } from './worker-exit.ts';
 import { readFailure, readLoginOutcome, readNothing, readTokenInfo } from './worker-messages.ts';
 import { type PinChangeOptions, startMessage, workerSpec } from './worker-start.ts';
 
@@ -115,6 +116,8 @@ class TokenSupervisor implements PinChanger {
   readonly #loginBlocker: TokenAdapterOptions['loginCheck'];
   readonly #user: ChildUser | undefined;
   readonly #worker: WorkerProcess;
+  readonly #exit: WorkerExit;
+  readonly #logsInPerSession: boolean;
   readonly #requests: RequestTable;
   readonly #operations: RemoteOperations;
   readonly #checked: FaultCheck;
@@ -204,6 +207,8 @@ class TokenSupervisor implements PinChanger {
       exited: (exit) => this.#exited(exit),
       log: this.#log,
     });
+    this.#exit = new WorkerExit(this.#worker, this.#timers);
+    this.#logsInPerSession = profile.loginPerSession === true;
     this.#startWorker();
   }
 
@@ -391,7 +396,7 @@ class TokenSupervisor implements PinChanger {
   async #leaveBlocked(): Promise<void> {
     // A concurrent call may have unblocked or closed the token during the ledger update. Do not stop its new worker.
     if (this.#phase.kind !== 'blocked') return;
-    await this.#worker.stop();
+    await this.#exit.stop();
     // The same can happen while the old worker stops.
     if (this.#phase.kind !== 'blocked') return;
     this.#status.enter({ kind: 'starting' });
@@ -443,7 +448,7 @@ class TokenSupervisor implements PinChanger {
   }
 
   async #stopWorker(): Promise<void> {
-    await this.#worker.stop({
+    await this.#exit.stop({
       requestShutdown: (channel) => {
         void this.#operations.meter?.count();
         channel.send(WorkerFrame.Stop, 0);
@@ -615,6 +620,7 @@ class TokenSupervisor implements PinChanger {
       throw new FrameError('token worker: unexpected LoggedIn frame');
     }
     if (outcome !== 'error') this.#gate.recordOutcome(info.serial, outcome);
+    if (outcome === 'accepted' && this.#logsInPerSession) this.#exit.loginsBegan(this.#channel);
     if (!isExpected) return;
     this.#cancelStartLimit?.();
     this.#cancelStartLimit = undefined;
@@ -647,7 +653,9 @@ class TokenSupervisor implements PinChanger {
     const text = withCode(failure);
     if (failure.reason === 'TOKEN_UNREACHABLE' && this.#phase.kind === 'starting') this.#checkFileAccess();
     this.#log(`the worker is exiting: ${text}`);
-    if (failure.reason === 'TOKEN_LOGIN_BLOCKED' && this.#phase.kind === 'serving') this.#pinChanged(text);
+    const wasLoggedIn = this.#exit.mayLogIn || this.#phase.kind === 'serving';
+    this.#exit.loginsEnded();
+    if (failure.reason === 'TOKEN_LOGIN_BLOCKED' && wasLoggedIn) this.#pinChanged(text);
     else if (failure.reason === 'TOKEN_LOGIN_BLOCKED') {
       this.#block('login', this.#gate.unusablePinProblem(text));
     } else if (mayMeanOverload(failure.ckr)) this.#replaceWorker(text);
@@ -661,6 +669,8 @@ class TokenSupervisor implements PinChanger {
     if (hold === undefined) this.#gate.recordOutcome(this.#info!.serial, 'rejected');
     if (hold === undefined) this.#block('login', this.#gate.unusablePinProblem(text));
     else this.#block('requirement', this.#gate.withheldProblem(hold));
+    // The worker stays until its report has been read.
+    this.#worker.kill(new Error(text));
   }
 
   /** Checks file owners and modes, because a module reports an inaccessible token as a missing one. */
@@ -679,6 +689,7 @@ class TokenSupervisor implements PinChanger {
     // spawn reports an unusable working directory as a missing program.
     if (error !== undefined && 'syscall' in error) this.#checkFileAccess();
     const hasRun = this.#channel !== undefined;
+    this.#exit.loginsEnded();
     this.#gate.giveUp();
     this.#operations.meter?.ended();
     this.#operations.meter = undefined;
@@ -699,10 +710,10 @@ class TokenSupervisor implements PinChanger {
     return !this.#status.isOver && this.#phase.kind !== 'blocked' && this.#phase.kind !== 'reconnecting';
   }
 
-  /** Kills the worker instead of stopping it gracefully, because a call into the module may never return. */
+  /** Does not stop the worker gracefully, because a call into the module may never return. */
   #replaceWorker(cause: string): void {
     if (this.#mayGoDown) this.#status.enter({ kind: 'down', cause });
-    this.#worker.kill(new Error(cause));
+    this.#exit.replace(new Error(cause));
   }
 
   #block(by: BlockedBy, problem: TokenProblem): void {
@@ -713,9 +724,7 @@ class TokenSupervisor implements PinChanger {
     if (this.#phase.kind === 'blocked' || this.#status.isOver) return;
     this.#status.enter(phase);
     // Do not restart the worker. A new one would hit the same block.
-    this.#worker
-      .stop()
-      .catch((error: unknown) => this.#log(`the worker was not stopped: ${messageOf(error)}`));
+    this.#exit.stop().catch((error: unknown) => this.#log(`the worker was not stopped: ${messageOf(error)}`));
   }
 
   #onSuccess(): void {

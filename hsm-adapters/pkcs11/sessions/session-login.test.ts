@@ -2,7 +2,7 @@ import { expect, it, vi } from 'vitest';
 import { findProfile } from '../../profiles/profiles.ts';
 import { ckr } from '../cryptoki/ckr.ts';
 import { CkrError } from '../cryptoki/cryptoki.ts';
-import { logInToToken, openForUse } from './token-access.ts';
+import { endSessionLogins, logInToToken, openForUse } from './token-access.ts';
 
 function token(loginPerSession: boolean) {
   const profile = findProfile('generic', { loginPerSession });
@@ -47,6 +47,14 @@ it('refuses only the new session if the device is too full to log it in', () => 
   expect(pin.forget).not.toHaveBeenCalled();
   failOnce('CKR_DEVICE_REMOVED');
   expect(open).toThrow('a new session cannot log in');
+});
+
+it('sends no PIN once the worker is exiting', () => {
+  const { logIn, open, cryptoki } = token(true);
+  logIn();
+  endSessionLogins(cryptoki);
+  expect(open).toThrow('the worker is exiting');
+  expect(cryptoki.login).toHaveBeenCalledOnce();
 });
 
 it('sends an outdated PIN only once, so that new sessions cannot lock the token', () => {

@@ -65,6 +65,7 @@ export function logInToToken(
         const { outcome, ckr } = loginUnlessFull(cryptoki, profile, next, kept.copy());
         if (outcome === 'accepted') return;
         kept.forget();
+        // `refinements` do not apply: a rate-limited NetHSM looks present, and returns its code for a wrong PIN.
         const reason = outcome === 'rejected' ? 'TOKEN_LOGIN_BLOCKED' : 'TOKEN_UNREACHABLE';
         const error = new AdapterError(
           reason,
@@ -74,9 +75,8 @@ export function logInToToken(
             ckr,
           },
         );
-        // The caller may still be using the module.
-        queueMicrotask(() => lost?.(error));
         failure = new AdapterError('TOKEN_UNREACHABLE', `${error.message} (${ckr})`, { performed: 'no' });
+        lost?.(error);
       }
       throw failure;
     });
@@ -88,6 +88,14 @@ export function logInToToken(
   return meaning === 'TOKEN_LOGIN_BLOCKED'
     ? { ...result, outcome: 'rejected', why: 'the PIN is wrong' }
     : result;
+}
+
+/** Refuses new sessions that need a login, once nobody could report its rejection. */
+export function endSessionLogins(cryptoki: Cryptoki): void {
+  if (!sessionLogins.has(cryptoki)) return;
+  sessionLogins.set(cryptoki, () => {
+    throw new AdapterError('TOKEN_UNREACHABLE', 'the worker is exiting', { performed: 'no' });
+  });
 }
 
 /** Closes the session and throws if the device has no capacity for another login. */

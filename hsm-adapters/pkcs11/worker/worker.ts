@@ -27,7 +27,14 @@ import { type LoginResult, Pin } from '../sessions/login.ts';
 import { type PinChange, preparePinChange } from '../sessions/pin-change.ts';
 import type { SessionPool } from '../sessions/session-pool.ts';
 import { describeToken, type FoundToken, pinFlags, requiresLogin } from '../sessions/token.ts';
-import { asyncCalls, loadToken, logInToToken, openForUse, openPool } from '../sessions/token-access.ts';
+import {
+  asyncCalls,
+  endSessionLogins,
+  loadToken,
+  logInToToken,
+  openForUse,
+  openPool,
+} from '../sessions/token-access.ts';
 import type { WorkerSession } from '../sessions/worker-session.ts';
 import { KeyLookups } from './key-lookups.ts';
 import { RequestDispatcher } from './request-dispatcher.ts';
@@ -82,6 +89,7 @@ const child = readChildArguments();
 await startLifeline();
 let state: State = { kind: 'new' };
 let isProbing = false;
+let isPinRejected = false;
 const stopwatch = new Stopwatch();
 /** Counted frames have no id, so they keep the order of their requests. */
 const counts = new Turns();
@@ -139,6 +147,9 @@ function serve(serving: Serving, type: number, id: number, payload: Buffer): voi
     case WorkerFrame.Stop:
       stop(serving);
       break;
+    case WorkerFrame.Exit:
+      exitWorker();
+      break;
     default:
       throw new FrameError(`frame of type ${type}`);
   }
@@ -183,9 +194,7 @@ function logIn({ cryptoki, profile, token, info, pin, change }: Loaded): void {
   let anchor: SessionHandle | undefined;
   try {
     anchor = openForUse(cryptoki, token.slot, profile);
-    const result = logInToToken(cryptoki, token.slot, profile, anchor, pin, (error) =>
-      gone(failureOf(error)),
-    );
+    const result = logInToToken(cryptoki, token.slot, profile, anchor, pin, sessionLoginFailed);
     channel.send(WorkerFrame.LoggedIn, 0, encodeJson(withLoginHint(result, token)));
     if (result.outcome !== 'accepted') {
       exitWorker();
@@ -328,8 +337,20 @@ function suspect(cryptoki: Cryptoki, token: FoundToken, profile: Profile): void 
   }
 }
 
+/** Reports a rejected PIN at once, before any other reason to exit can take its place. */
+function sessionLoginFailed(error: AdapterError): void {
+  if (error.reason === 'TOKEN_LOGIN_BLOCKED') {
+    isPinRejected = true;
+    channel.send(WorkerFrame.Gone, 0, encodeJson(failureOf(error)));
+    channel.flush();
+    return;
+  }
+  // The caller may still be using the module.
+  queueMicrotask(() => gone(failureOf(error)));
+}
+
 function gone(failure: WorkerFailure): void {
-  if (state.kind === 'over') return;
+  if (state.kind === 'over' || isPinRejected) return;
   channel.send(WorkerFrame.Gone, 0, encodeJson(failure));
   exitWorker();
 }
@@ -348,8 +369,11 @@ function stop(serving: Serving): void {
 
 /** Flushes pending frames and exits. The broker kills a worker that fails to exit. */
 function exitWorker(): void {
+  // Wait to be killed. If the broker wrote to a closed pipe, it would discard the unread rejection.
+  if (isPinRejected) return;
   const cryptoki = 'cryptoki' in state ? state.cryptoki : undefined;
   if (state.kind === 'found') state.pin?.forget();
+  if (cryptoki !== undefined) endSessionLogins(cryptoki);
   state = { kind: 'over' };
   channel.flush();
   const exit = () => {

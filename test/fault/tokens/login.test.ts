@@ -1,6 +1,7 @@
 // Logins on a token whose PIN flags cannot show that an attempt was harmless.
 
-import { afterEach, expect, it } from 'vitest';
+import { afterEach, describe, expect, it, vi } from 'vitest';
+import { systemTimers } from '../../../hsm-adapters/processes/child-process.ts';
 import { ALWAYS } from '../../fakes/faulty-cryptoki.ts';
 import { callerOf, callFor } from '../../fakes/key-use-fixture.ts';
 import { becomes, FaultyTokens } from './harness.ts';
@@ -57,6 +58,66 @@ it('with `loginPerSession`, signing errors cause no new login, and an outdated P
   module.fail('C_Sign', 'CKR_USER_NOT_LOGGED_IN', ALWAYS);
   await all.load(12, () => adapter.state === 'blocked');
   expect(module.fired('C_Login')).toBe(1);
+});
+
+describe('the login of a later session', () => {
+  /** Ends the pool's only session, so that the next request must log in. */
+  async function startWithEndedSession() {
+    const token = await start({ loginPerSession: true }, 1);
+    const { object } = all.keys.bindings('app/sign#1')[0];
+    const operation = { object, algorithm: 'ES256', data: Buffer.alloc(32) };
+    const sign = () => token.adapter.sign(operation, callFor()).catch((error) => error);
+    token.module.fail('C_SignInit', 'CKR_SESSION_HANDLE_INVALID');
+    return { ...token, sign, logins: token.module.calls('C_Login') };
+  }
+
+  /** Advances the supervisor's clock. The probe's deadline makes it check its pending requests. */
+  async function exceedHangLimit(): Promise<void> {
+    void all.adapters[0].probe(callFor(50)).catch((error) => error);
+    using _clock = vi.spyOn(systemTimers, 'now').mockImplementation(() => performance.now() + 10_000);
+    await becomes(all.adapters[0], ({ state }) => state !== 'ready' && state !== 'degraded');
+  }
+
+  it('is not repeated if the worker is replaced before the token has rejected it', async () => {
+    const { module, adapter, sign, logins } = await startWithEndedSession();
+    module.fail('C_Login', 'CKR_PIN_INCORRECT', ALWAYS);
+    module.delay('C_Login', 1000);
+    void sign();
+    await module.shows(() => module.inFlight('C_Login') > 0);
+    await exceedHangLimit();
+    await becomes(adapter, ({ state }) => state === 'blocked');
+    expect(module.calls('C_Login')).toBe(logins + 1);
+  });
+
+  it('is not repeated if a busy broker writes to the worker before it reads the rejection', async () => {
+    const { module, adapter, sign, logins } = await startWithEndedSession();
+    module.fail('C_Login', 'CKR_PIN_INCORRECT', ALWAYS);
+    module.delay('C_Login', 300);
+    void sign();
+    await module.shows(() => module.inFlight('C_Login') > 0);
+    // This request is written just after a stall, during which the worker has time to exit.
+    setImmediate(() => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1000));
+    void sign();
+    await becomes(adapter, ({ state }) => state === 'blocked');
+    expect(module.calls('C_Login')).toBe(logins + 1);
+  });
+
+  it('needs no operator if it fails in an outage, or passes while the worker is replaced', async () => {
+    const { module, adapter, sign } = await startWithEndedSession();
+    module.fail('C_Login', 'CKR_DEVICE_ERROR');
+    void sign();
+    await becomes(adapter, ({ loginGeneration }) => loginGeneration === 2);
+    await all.keys.settled();
+    module.fail('C_SignInit', 'CKR_SESSION_HANDLE_INVALID');
+    module.delay('C_Login', 1000);
+    void all.sign();
+    await module.shows(() => module.inFlight('C_Login') > 0);
+    module.heal();
+    await exceedHangLimit();
+    await becomes(adapter, ({ loginGeneration }) => loginGeneration === 3);
+    await all.keys.settled();
+    expect((await all.sign()).failure).toBeUndefined();
+  });
 });
 
 it('finds a key again after the device forgot its handle', async () => {
