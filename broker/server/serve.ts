@@ -122,7 +122,10 @@ async function run(first: Serving, context: ProcessContext): Promise<void> {
     watching[Symbol.dispose]();
     // Ignore SIGHUP while stopping or handing over. The file watchers still detect changes.
     link.onHangUp = () => undefined;
-    if (event === undefined) return stopServing(serving, context);
+    if (event === undefined) {
+      core.carried.noteStopRequest();
+      return stopServing(serving, context);
+    }
     if ('rejoins' in event) return stopExcluded(serving, event, context);
     serving = await handOver(serving, event, context);
   }

@@ -20,6 +20,16 @@ export interface Alarm {
   readonly count?: number;
   /** The reason for which the configuration accepts this standing risk. */
   readonly accepted?: string;
+  /** For `token-marked`: the operations that a restarted broker must test again. */
+  readonly marks?: readonly StoredMark[];
+}
+
+export interface StoredMark {
+  readonly key: string;
+  readonly version: number;
+  readonly call: 'sign' | 'mac' | 'encrypt' | 'decrypt';
+  readonly algorithm: string;
+  readonly why: string;
 }
 
 type AlarmFacts = Pick<Alarm, 'summary' | 'remedy'> & Partial<Pick<Alarm, 'about' | 'warning'>>;

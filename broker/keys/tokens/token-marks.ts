@@ -2,6 +2,7 @@
 
 import { AdapterError, DeviceRefusal, type TokenAdapter } from '../../../hsm-adapters/adapter.ts';
 import type { AuditLog } from '../../audit/entry/entry.ts';
+import type { StoredMark } from '../../common/alarms/alarm.ts';
 import { deviceErrorText } from '../../common/errors/adapter-failure.ts';
 import type { Log } from '../../common/telemetry/log.ts';
 import { auditSelfTest } from '../examine-object.ts';
@@ -78,6 +79,16 @@ export class TokenMarks {
   has(token: TokenAdapter, operation: KeyOperation): boolean {
     const { marks } = this.#record(token);
     return marks.size > 0 && marks.has(nameOf(operation));
+  }
+
+  /** Takes over a mark from before the start. The next tick retests it. */
+  restore(token: TokenAdapter, stored: StoredMark): void {
+    const version = this.#options.catalog.find(stored.key, stored.version);
+    if (version === undefined) return;
+    const algorithm = version.algorithms.find((one) => one === stored.algorithm);
+    if (algorithm === undefined) return;
+    const operation = { version, call: stored.call, algorithm };
+    if (!isCoveredBySelfTest(operation)) this.#mark(token, operation, stored.why);
   }
 
   /** Call after a request's attempt has failed. Returns the error to act on. Waits for a test only if the retry depends on it. */

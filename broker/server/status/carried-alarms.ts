@@ -15,8 +15,17 @@ import type { Log } from '../../common/telemetry/log.ts';
 
 /** Covers the latest first check, which is that of retention after a minute. */
 const RECHECK_MS = 120_000;
+/** The source whose alarms end with a requested stop. */
+const UNREVIEWED = 'unreviewed';
 
 const STEPS = z.array(z.record(z.string(), z.union([z.string(), z.number()]))).min(1);
+const MARK = z.object({
+  key: z.string(),
+  version: z.number(),
+  call: z.enum(['sign', 'mac', 'encrypt', 'decrypt']),
+  algorithm: z.string(),
+  why: z.string(),
+});
 const STORED_ALARM = z
   .object({
     id: z.custom<AlarmId>((id) => Object.hasOwn(ALARM_KINDS, String(id))),
@@ -24,8 +33,9 @@ const STORED_ALARM = z
     summary: z.string(),
     warning: z.string(),
     remedy: z.custom<Remedy>((steps) => STEPS.safeParse(steps).success),
+    marks: z.array(MARK).optional(),
   })
-  .transform(({ id, ...facts }) => alarm(id, facts));
+  .transform(({ id, marks, ...facts }) => ({ ...alarm(id, facts), ...(marks && { marks }) }));
 const STORED = z.record(z.string(), z.array(STORED_ALARM));
 
 type BySource = Record<string, readonly Alarm[]>;
@@ -38,6 +48,7 @@ export class CarriedAlarms implements AsyncDisposable {
   /** What the previous broker left, and has not ended yet. */
   #earlier: BySource = {};
   #stored: BySource = {};
+  #isStopRequested = false;
   #isClosed = false;
 
   private constructor(directory: string, log: Log) {
@@ -71,14 +82,29 @@ export class CarriedAlarms implements AsyncDisposable {
     return [...found, ...this.#carry(source, found, isOpen)];
   }
 
+  /** Returns only the earlier alarms. They outlast crashes and upgrades for as long as `isOpen` is true of them. */
+  untilStopRequest(found: readonly Alarm[], isOpen: (earlier: Alarm) => boolean): readonly Alarm[] {
+    return this.#carry(UNREVIEWED, found, isOpen);
+  }
+
+  /** Call when the service is told to stop, but not for an upgrade, a failed start or an exclusion. */
+  noteStopRequest(): void {
+    this.#isStopRequested = true;
+  }
+
+  earlierOf(source: string): readonly Alarm[] {
+    return this.#earlier[source] ?? [];
+  }
+
   /** Dispose of it first, so that it stores no alarm that the shutdown itself causes. */
   [Symbol.asyncDispose](): Promise<void> {
+    if (this.#isStopRequested) this.#store(UNREVIEWED, []);
     this.#isClosed = true;
     return this.#saving.settled();
   }
 
   #carry(source: string, found: readonly Alarm[], isOpen: (earlier: Alarm) => boolean): readonly Alarm[] {
-    const earlier = (this.#earlier[source] ?? [])
+    const earlier = this.earlierOf(source)
       .filter(isOpen)
       .filter((one) => !found.some((other) => identityOf(other) === identityOf(one)));
     this.#earlier[source] = earlier;
@@ -107,6 +133,11 @@ function identityOf({ id, about }: Alarm): string {
 /** Omits the conditional steps, because the time of a retry changes at each read. */
 function contentOf(alarms: readonly Alarm[]): string {
   return JSON.stringify(
-    alarms.map((one) => [identityOf(one), one.summary, one.remedy.filter(({ when }) => when === undefined)]),
+    alarms.map((one) => [
+      identityOf(one),
+      one.summary,
+      one.marks,
+      one.remedy.filter(({ when }) => when === undefined),
+    ]),
   );
 }

@@ -1,24 +1,32 @@
 /** Summarises the operations that each token fails, for `status` and the metrics. */
 
 import type { TokenAdapter } from '../../../hsm-adapters/adapter.ts';
-import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
+import { type Alarm, alarm, type StoredMark } from '../../common/alarms/alarm.ts';
 import type { Remedy } from '../../common/alarms/remedy.ts';
 import { lastmile, lastmileLine } from '../../common/command-hint.ts';
 import type { Mark, TokenMarks } from '../../keys/tokens/token-marks.ts';
 
 /** Counts the marked versions by operation and algorithm, such as `encrypt A256GCM`. */
 export function countMarks(marks: readonly Mark[]): readonly (readonly [operation: string, count: number])[] {
-  const groups = Map.groupBy(marks, ({ call, algorithm }) => `${call} ${algorithm}`);
-  return [...groups].map(([operation, { length }]) => [operation, length]);
+  return byOperation(marks).map(([operation, { length }]) => [operation, length]);
+}
+
+function byOperation(marks: readonly Mark[]): [operation: string, marks: Mark[]][] {
+  return [...Map.groupBy(marks, ({ call, algorithm }) => `${call} ${algorithm}`)];
+}
+
+function storedMark({ version: { name, version }, call, algorithm, why }: Mark): StoredMark {
+  return { key: name, version, call, algorithm, why };
 }
 
 export function markAlarms(tokens: readonly TokenAdapter[], marks: TokenMarks): Alarm[] {
   return tokens.flatMap((token) =>
-    countMarks(marks.of(token)).map(([operation, count]) => {
+    byOperation(marks.of(token)).map(([operation, group]) => {
       const { name } = token;
-      const summary = `token ${name} fails to ${operation} with ${count} of its key versions`;
+      const summary = `token ${name} fails to ${operation} with ${group.length} of its key versions`;
       const warning = `${summary}; ${lastmile`tokens status ${name}`} says why`;
-      return alarm('token-marked', { about: [name], summary, remedy: retestRemedy(name), warning });
+      const found = alarm('token-marked', { about: [name], summary, remedy: retestRemedy(name), warning });
+      return { ...found, marks: group.map(storedMark) };
     }),
   );
 }

@@ -24,6 +24,7 @@ it('finds a refusal from before the start in the audit log, and reports it for a
   const requests = new RequestCounter();
   const [found, ...others] = await earlier.alarms(requests);
   expect([found.summary, others]).toEqual([expect.stringContaining('CREDENTIAL_WRONG_HOLDER'), []]);
+  expect(await earlier.alarms(requests, [found])).toEqual([]);
   fixture.clock.jump(found.remedy.at(-1).untilMs - fixture.clock.now());
   expect(await earlier.alarms(requests)).toEqual([]);
 });

@@ -67,12 +67,13 @@ export class EarlierWrongHolders {
     this.#clock = clock;
   }
 
-  /** Queries the log once. Omits the reasons that `wrongHolderAlarms` reports. */
-  async alarms(requests: RequestCounter): Promise<Alarm[]> {
+  /** Queries the log once. Omits the reasons that `wrongHolderAlarms` or a `carried` alarm reports. */
+  async alarms(requests: RequestCounter, carried: readonly Alarm[] = []): Promise<Alarm[]> {
     this.#refusals ??= await this.#lastRefusals();
     const counts = wrongHolders(requests);
     return this.#refusals
       .filter(({ reason, untilMs }) => counts[reason] === 0 && this.#clock.now() < untilMs)
+      .filter(({ reason }) => !carried.some(({ summary }) => summary.includes(reason)))
       .map(({ summary, untilMs }) =>
         alarm('credential-wrong-holder', { summary, remedy: [...INVESTIGATE, { untilMs }], warning: '' }),
       );

@@ -6,6 +6,7 @@ import type { ClusterStatus } from '../status/cluster-status.ts';
 import { EarlierWrongHolders } from '../status/wrong-holders.ts';
 import { clientAlarms } from './client-alarms.ts';
 import { clusterAlarms, repairAlarms, stateAlarms } from './cluster-alarms.ts';
+import { unreviewedAlarms } from './earlier-alarms.ts';
 import { featureAlarms, featuresRestored } from './features.ts';
 import { diskAlarms, fileAlarms, hostAlarms, installationAlarms, witnessAlarms } from './host-alarms.ts';
 import { keyAlarms } from './key-alarms.ts';
@@ -27,6 +28,7 @@ export function alarmSources(parts: BrokerComponents, cluster: ClusterStatus | u
       keys: () => keyAlarms(parts),
       'the policy': () => policyAlarms(parts),
       witnesses: () => witnessAlarms(parts),
+      'earlier runs': () => unreviewedAlarms(parts),
     },
     slow: {
       disks: () => diskAlarms(parts),
@@ -34,7 +36,7 @@ export function alarmSources(parts: BrokerComponents, cluster: ClusterStatus | u
       files: () => fileAlarms(parts),
       rules: () => ruleAlarms(parts),
       budgets: () => budgetAlarms(parts),
-      credentials: () => wrongHolders.alarms(parts.requests),
+      credentials: () => wrongHolders.alarms(parts.requests, unreviewedAlarms(parts)),
     },
     local: {
       'the installation': () => installationAlarms(parts),

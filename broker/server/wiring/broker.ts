@@ -69,6 +69,7 @@ import { approvalService } from './approvals.ts';
 import { openAttestation } from './attestation.ts';
 import { incidentAlarms } from './cluster-alarms.ts';
 import { type Core, createCore } from './core.ts';
+import { restoreMarks, storeUnreadAlarms } from './earlier-alarms.ts';
 import { EmergencyUses } from './emergency-uses.ts';
 import { openFeatures, type PartsOf } from './features.ts';
 import { FIRST_KEY_WAIT_MS, FirstLogKey } from './first-log-key.ts';
@@ -617,12 +618,14 @@ async function assembleCore(
     }),
   };
   alertOnCopies(parts);
+  restoreMarks(parts);
   await sinks.settled(SINKS_LIMIT_MS.start);
   if (cluster !== undefined) opened.use(services.clusterCode?.auditAbsences({ store, cluster, audit, log }));
   report = new StatusReport(parts, opened.use(openClusterStatus(parts)));
   // The metrics file closes while its sources are still open, so that its last write shows the broker as not serving.
   const metrics = await openMetrics(parts, report, opened, { isSuccessor: services.adopted !== undefined });
   opened.use(parts.carried);
+  opened.defer(() => storeUnreadAlarms(parts));
   opened.use(cluster?.watch(() => void incidentAlarms(parts)));
   opened.defer(issuers.recordTo(audit));
   followConfiguration(parts);

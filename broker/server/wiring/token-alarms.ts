@@ -3,7 +3,6 @@
 import type { Alarm } from '../../common/alarms/alarm.ts';
 import { isSupersedable } from '../../state/tables/rotation-rows.ts';
 import { logKeyAlarms } from '../status/log-key.ts';
-import { markAlarms } from '../status/mark-alarms.ts';
 import { messageLimitAlarms } from '../status/message-limits.ts';
 import { replicaAlarms } from '../status/replica-alarms.ts';
 import { residencyAlarms } from '../status/residency.ts';
@@ -11,6 +10,7 @@ import { sealedPinAlarms } from '../status/sealed-pins.ts';
 import { singleTokenAlarms } from '../status/single-token.ts';
 import { notHardwareAlarms } from '../status/token-state.ts';
 import { unknownVersionAlarms } from '../status/unknown-versions.ts';
+import { storedMarkAlarms, workerAlarms } from './earlier-alarms.ts';
 import type { BrokerComponents } from './parts.ts';
 
 export function tokenAlarms(parts: BrokerComponents): Alarm[] {
@@ -24,9 +24,9 @@ export function tokenAlarms(parts: BrokerComponents): Alarm[] {
   );
   return [
     ...replicaAlarms({ tokens, catalog, keys, drainedAt: (name) => parts.tokens.drainedAt(name) }),
-    ...parts.tokens.workers.alarms(),
+    ...workerAlarms(parts),
     ...unknownVersionAlarms(parts.unknownVersions, parts.config.audit.key, clusterPolicy !== undefined),
-    ...markAlarms(tokens, parts.pool.marks),
+    ...storedMarkAlarms(parts),
     ...residencyAlarms(catalog, keys),
     ...parts.administration.alarms(),
     ...singleTokenAlarms(catalog, keys, (key) => policy.current.keyTerms(key)?.rotation.spread, rotating),

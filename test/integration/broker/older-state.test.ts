@@ -103,6 +103,14 @@ describe('restoring an older state database', () => {
     instance = await instance.serveAgain();
     again = await operator(instance);
     await untilStatus(again, ({ tokens }) => tokens.every(({ state }) => state === 'ready'));
+    expect(await entries(again, { kind: 'log', operation: 'state.replay' })).toHaveLength(1);
+    // A crash is no sign that anybody has reviewed the recovery. The remedy's restart is.
+    expect((await status(again)).warnings).toContain(warning);
+    again.close();
+    await instance.end('SIGTERM');
+    instance = await instance.serveAgain();
+    again = await operator(instance);
+    await untilStatus(again, ({ tokens }) => tokens.every(({ state }) => state === 'ready'));
     expect((await status(again)).warnings.join()).not.toContain('older than the log');
     again.close();
     const free = await workload(instance, 'payments');

@@ -160,7 +160,7 @@ it('a workload can still sign with its existing credential after a live upgrade 
 it('the upgraded broker still reports the credentials that a thief presented before', async () => {
   const { alarms } = JSON.parse(await lastmile('status --json'));
   expect(alarms.filter(({ id }) => id === 'credential-wrong-holder')).toMatchObject([
-    { summary: expect.stringContaining('EVIDENCE_REPLAYED') },
+    { summary: expect.stringMatching(/^in an earlier run.*EVIDENCE_REPLAYED/) },
     { summary: expect.stringContaining('CREDENTIAL_WRONG_HOLDER') },
   ]);
 });

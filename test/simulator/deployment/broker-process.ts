@@ -69,6 +69,7 @@ export class BrokerProcess implements Process {
     await runAs(this, async () => {
       await Promise.race([this.#router.close(), sleep(5000)]);
       this.#router.abandon();
+      if (!this.hasCrashed) this.#core.carried.noteStopRequest();
       await this.#core.close();
     });
     this.hasExited = true;

@@ -50,6 +50,8 @@ export class PinChanges {
   /** Why the plan is blocked, or why the last one ended without a change. */
   readonly #problems = new Map<string, PinProblem>();
   readonly #retries = new Map<string, NodeJS.Timeout>();
+  /** The serials of the tokens that were unblocked, or whose plan has moved, since the start. */
+  readonly #attended = new Set<string>();
   #isClosed = false;
   /** Set in a cluster. Checks, just before C_SetPIN, that the other brokers still hold their logins. */
   mayChange: ((serial: string) => Promise<boolean>) | undefined;
@@ -188,9 +190,17 @@ export class PinChanges {
       .map((problem) => workerAlarm(problem.id, token.name, problem));
   }
 
+  /** True if nothing has superseded a PIN change that failed before the start. */
+  isUnattended(token: SwappingToken): boolean {
+    const { serial, step } = this.#rowOf(token);
+    return step === 'none' && !this.#attended.has(serial);
+  }
+
   /** Call after `tokens unblock`. Resumes a blocked plan, or clears the error of a failed one. */
   unblocked(token: SwappingToken): void {
-    if (this.#problems.delete(this.#rowOf(token).serial)) void this.runPlan(token);
+    const { serial } = this.#rowOf(token);
+    this.#attended.add(serial);
+    if (this.#problems.delete(serial)) void this.runPlan(token);
   }
 
   /** Runs the remaining steps of the token's plan. Never rejects. */
@@ -302,6 +312,7 @@ export class PinChanges {
     const { pins, log } = this.#options;
     const row = this.#rowOf(token);
     await pins.put(row, change);
+    this.#attended.add(row.serial);
     log('info', `PIN change: ${change.step ?? 'held'}`, { token: token.name });
     await this.#record(token);
   }
