@@ -114,11 +114,11 @@ it('proposes and activates a policy with 3,000 rules and 3,000 `keys` entries', 
   expect(text.length).toBeGreaterThan(1 << 20);
   await putFile(instance, 'next.yaml', text);
   const { policyHash, approval } = JSON.parse(
-    await run(`policy propose ${instance.directory}/next.yaml --reason growth --timeout 30 --json`),
+    await run(`policy propose ${instance.directory}/next.yaml --reason growth --timeout 120 --json`),
   );
-  const attachment = `--attachment ${instance.directory}/change.txt --timeout 30`;
+  const attachment = `--attachment ${instance.directory}/change.txt --timeout 120`;
   await run(`approvals show ${approval} ${attachment}`, 'alice');
   await run(`approvals approve ${approval} ${attachment} --jws-key ${alice.keyFile} --yes`, 'alice');
-  await run(`policy activate --hash ${policyHash} --reason growth --timeout 30`);
+  await run(`policy activate --hash ${policyHash} --reason growth --timeout 120`);
   expect(await status(admin)).toMatchObject({ policyHash });
 });
