@@ -9,9 +9,13 @@ import { CATALOGUE } from './catalogue.ts';
 import { huntEach, TARGET_SHARE } from './hunt.ts';
 
 const BUGS = Object.entries(CATALOGUE);
-/** About three minutes' worth. */
-const SEEDS = 60;
-const remainingSeeds = ({ runs }) => (runs < SEEDS ? ['--seeds', `${runs + 1}-${SEEDS}`] : undefined);
+/** About three minutes' worth of seeds for each bug. Rounds leave the costliest bugs until last, when they may not be needed. */
+const ROUNDS = [
+  { first: 1, last: 15 },
+  { first: 16, last: 30 },
+  { first: 31, last: 45 },
+  { first: 46, last: 60 },
+];
 
 it('passes every scenario without its bug', async () => {
   const { failures } = await simulate(replays(BUGS.map(([, { scenario }]) => scenario)));
@@ -28,9 +32,16 @@ it.each(BUGS)(
 );
 
 it('catches the required share of the bugs with seeds alone', async () => {
-  const missed = [];
-  await huntEach(Object.keys(CATALOGUE), remainingSeeds, availableParallelism(), ({ bug, failure }) => {
-    if (failure === undefined) missed.push(bug);
-  });
-  expect(1 - missed.length / BUGS.length, `missed: ${missed}`).toBeGreaterThanOrEqual(TARGET_SHARE);
+  const missed = new Set(Object.keys(CATALOGUE));
+  const share = () => 1 - missed.size / BUGS.length;
+  for (const { first, last } of ROUNDS) {
+    const remainingSeeds = ({ runs }) => {
+      if (share() >= TARGET_SHARE || first + runs > last) return undefined;
+      return ['--seeds', `${first + runs}-${last}`];
+    };
+    await huntEach([...missed], remainingSeeds, availableParallelism(), ({ bug, failure }) => {
+      if (failure !== undefined) missed.delete(bug);
+    });
+  }
+  expect(share(), `missed: ${[...missed]}`).toBeGreaterThanOrEqual(TARGET_SHARE);
 }, 7_200_000);
