@@ -53,6 +53,20 @@ counterpart('grpcurl', [MICROMAMBA, PROTOC], () => {
     expect((await grpcurl('operator', [], 'lastmile.v1.Admin/GetStatus')).stdout).toContain('"processes"');
   });
 
+  test("prints each alarm's remedy, and an error's cause", async () => {
+    const { alarms } = JSON.parse((await grpcurl('operator', [], 'lastmile.v1.Admin/GetStatus')).stdout);
+    expect(alarms.find(({ id }) => id === 'log-not-witnessed')).toMatchObject({
+      severity: 'warning',
+      remedy: expect.arrayContaining([expect.objectContaining({ page: expect.stringMatching(/^docs\//) })]),
+    });
+    const refused = await grpcurl(
+      'operator',
+      ['-d', '{"reason":"test"}'],
+      'lastmile.v1.Admin/SwitchOverCluster',
+    );
+    expect(refused.stderr).toContain('"cause": "standalone"');
+  });
+
   test.each(['payments', 'operator'] as const)(
     'describes every message to %s as protoc does',
     async (name) => {
