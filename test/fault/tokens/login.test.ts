@@ -94,7 +94,7 @@ describe('the login of a later session', () => {
     module.fail('C_Login', 'CKR_PIN_INCORRECT', ALWAYS);
     module.delay('C_Login', 300);
     void sign();
-    await module.shows(() => module.inFlight('C_Login') > 0);
+    await module.shows(() => module.calls('C_Login') > logins);
     // This request is written just after a stall, during which the worker has time to exit.
     setImmediate(() => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1000));
     void sign();
