@@ -17,6 +17,8 @@ import type { Log } from '../../common/telemetry/log.ts';
 const RECHECK_MS = 120_000;
 /** The source whose alarms end with a requested stop. */
 const UNREVIEWED = 'unreviewed';
+/** Bounds what a crash loop can pile up. The oldest events stay, because they show how the trouble began. */
+const MAX_UNREVIEWED_PER_ID = 10;
 
 const STEPS = z.array(z.record(z.string(), z.union([z.string(), z.number()]))).min(1);
 const MARK = z.object({
@@ -84,7 +86,13 @@ export class CarriedAlarms implements AsyncDisposable {
 
   /** Returns only the earlier alarms. They outlast crashes and upgrades for as long as `isOpen` is true of them. */
   untilStopRequest(found: readonly Alarm[], isOpen: (earlier: Alarm) => boolean): readonly Alarm[] {
-    return this.#carry(UNREVIEWED, found, isOpen);
+    // These are events, so a new one of the same kind does not replace an earlier one.
+    const open = this.earlierOf(UNREVIEWED)
+      .filter(isOpen)
+      .filter((one) => !found.some(({ summary }) => summary === one.summary));
+    const kinds = [...Map.groupBy(open, identityOf).values()];
+    const earlier = kinds.flatMap((events) => events.slice(-MAX_UNREVIEWED_PER_ID));
+    return this.#keep(UNREVIEWED, found, earlier);
   }
 
   /** Call when the service is told to stop, but not for an upgrade, a failed start or an exclusion. */
@@ -107,6 +115,10 @@ export class CarriedAlarms implements AsyncDisposable {
     const earlier = this.earlierOf(source)
       .filter(isOpen)
       .filter((one) => !found.some((other) => identityOf(other) === identityOf(one)));
+    return this.#keep(source, found, earlier);
+  }
+
+  #keep(source: string, found: readonly Alarm[], earlier: readonly Alarm[]): readonly Alarm[] {
     this.#earlier[source] = earlier;
     this.#store(source, [...found.filter(needsPerson), ...earlier]);
     return earlier;

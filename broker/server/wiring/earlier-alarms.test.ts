@@ -10,7 +10,13 @@ import { TokenMarks } from '../../keys/tokens/token-marks.ts';
 import { PinChanges } from '../../keys/tokens/workers/pin-changes.ts';
 import { StateDifferences } from '../recovery/differences.ts';
 import { CarriedAlarms } from '../status/carried-alarms.ts';
-import { restoreMarks, storedMarkAlarms, unreviewedAlarms, workerAlarms } from './earlier-alarms.ts';
+import {
+  restoreMarks,
+  storedMarkAlarms,
+  storeUnreadAlarms,
+  unreviewedAlarms,
+  workerAlarms,
+} from './earlier-alarms.ts';
 
 let directory: string;
 let carried: CarriedAlarms;
@@ -71,6 +77,26 @@ it.each([
   }
   await restartOnRequest();
   expect(unreviewed()).toEqual([]);
+});
+
+it('keeps an unreviewed event beside later ones of its kind, up to ten', async () => {
+  const lose = (lost) =>
+    unreviewed({ pagesAndEgress: { egress: { status: () => ({ lost, failing: [] }) } } });
+  for (let run = 0; run < 13; run++) {
+    expect(lose(500 - run)).toHaveLength(Math.min(run, 10));
+    await reopen();
+  }
+  expect(carried.earlierOf('unreviewed').at(-1).summary).toContain('500');
+});
+
+it('stores the other alarms at shutdown if one source cannot be read', async () => {
+  const workers = { tokens: [], ...raising('pin-change-failed', 'a') };
+  const differences = { alarms: () => expect.fail('the state is unreadable') };
+  const log = vi.fn();
+  storeUnreadAlarms({ carried, log, state: { differences }, tokens: { workers, all: [] }, pool: {} });
+  await reopen();
+  expect(carried.earlierOf('pins')).toHaveLength(1);
+  expect(log).toHaveBeenCalledOnce();
 });
 
 it('ends the earlier alarm of a sink that is renamed', async () => {

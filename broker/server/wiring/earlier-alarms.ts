@@ -62,7 +62,11 @@ export function restoreMarks({ tokens, pool, carried }: BrokerComponents): void 
 
 /** Alarms are stored when they are read, so call this at shutdown for those that nobody has read. */
 export function storeUnreadAlarms(parts: BrokerComponents): void {
-  unreviewedAlarms(parts);
-  workerAlarms(parts);
-  storedMarkAlarms(parts);
+  for (const read of [unreviewedAlarms, workerAlarms, storedMarkAlarms]) {
+    try {
+      read(parts);
+    } catch (error) {
+      parts.log('warn', 'cannot check some alarms before the stop', { error: String(error) });
+    }
+  }
 }

@@ -233,17 +233,17 @@ export const CLUSTER_ALARMS = {
   },
   'state-ahead-of-log': {
     severity: 'warning',
-    cause: 'At startup, the state had seen entries that the audit log lacks.',
+    cause: 'At a start, the state had seen entries that the audit log lacks.',
     ends: 'An operator repeats the lost restrictions and restarts the broker.',
   },
   'state-behind-log': {
     severity: 'warning',
-    cause: 'At startup, the state lacked changes that the audit log records.',
+    cause: 'At a start, the state lacked changes that the audit log records.',
     ends: 'An operator reviews them and restarts the broker.',
   },
   'state-replay-incomplete': {
     severity: 'warning',
-    cause: 'The recovery at startup needed pruned entries that the archive lacks.',
+    cause: 'The recovery at a start needed pruned entries that the archive lacks.',
     ends: 'An operator repeats the lost restrictions and restarts the broker.',
   },
   'restore-encryption-disabled': {

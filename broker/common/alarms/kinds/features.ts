@@ -162,7 +162,7 @@ export const FEATURE_ALARMS = {
   },
   'notifications-lost': {
     severity: 'warning',
-    cause: 'Notifications were dropped since the broker started.',
+    cause: 'The broker has dropped notifications.',
     ends: 'Review the missed events, then restart the broker.',
   },
   'telemetry-rejected': {

@@ -145,8 +145,7 @@ export const POLICY_ALARMS = {
   },
   'credential-wrong-holder': {
     severity: 'critical',
-    cause:
-      "Since the start or in the last hour, a credential or a bearer token was presented with another key than its holder's.",
+    cause: "A credential or a bearer token was presented with another key than its holder's.",
     ends: 'Investigate, and restart the broker. It lasts at least an hour after the last refusal.',
   },
 } as const satisfies AlarmKinds;
