@@ -64,3 +64,10 @@ test.each([
   timers.advance(5000);
   expect([token.state, worker.kills.length]).toEqual(['ready', kills]);
 });
+
+test('asks a quarantined worker that keeps the PIN to exit, because a closed channel would lose its rejection', async () => {
+  const { worker, token } = await serve(openToken(PER_SESSION));
+  worker.lingers = true;
+  token.quarantine('a wrong signature');
+  expect(worker.received(WorkerFrame.Exit)).toHaveLength(1);
+});
