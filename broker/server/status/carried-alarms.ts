@@ -95,7 +95,7 @@ export class CarriedAlarms implements AsyncDisposable {
     return this.#keep(UNREVIEWED, found, earlier);
   }
 
-  /** Call when the service is told to stop, but not for an upgrade, a failed start or an exclusion. */
+  /** Call when the service receives a stop signal, but not for an upgrade, a failed start or an exclusion. */
   noteStopRequest(): void {
     this.#isStopRequested = true;
   }

@@ -60,7 +60,7 @@ export function restoreMarks({ tokens, pool, carried }: BrokerComponents): void 
   }
 }
 
-/** Alarms are stored when they are read, so call this at shutdown for those that nobody has read. */
+/** Alarms are stored when they are read, so call this at shutdown for the unread alarms. */
 export function storeUnreadAlarms(parts: BrokerComponents): void {
   for (const read of [unreviewedAlarms, workerAlarms, storedMarkAlarms]) {
     try {

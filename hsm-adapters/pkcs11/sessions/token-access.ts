@@ -90,7 +90,7 @@ export function logInToToken(
     : result;
 }
 
-/** Refuses new sessions that need a login, once nobody could report its rejection. */
+/** Refuses new sessions that need a login, because an exiting worker cannot report a rejection. */
 export function endSessionLogins(cryptoki: Cryptoki): void {
   if (!sessionLogins.has(cryptoki)) return;
   sessionLogins.set(cryptoki, () => {
