@@ -33,6 +33,7 @@ const REMINDERS = [
   'restore-encryption-disabled',
   'restore-rotation-paused',
   'rotation-awaits-clients',
+  'rotation-awaits-confirmation',
   'rotation-awaits-signers',
   'rotation-key-out-of-use',
   'rotation-needs-confirmation',
