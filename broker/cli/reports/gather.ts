@@ -2,7 +2,7 @@
 
 import { type Gap, unreadGaps } from '../../audit/history/verdict.ts';
 import type { ControlClient } from '../../client/control-client.ts';
-import { parseFindingId } from '../investigation/query/cluster-client.ts';
+import { parseFindingId } from '../../incident/findings/finding-id.ts';
 import type { OpenHistory } from '../investigation/query/open-history.ts';
 import { type Finding, type Logs, unlessDenied } from './log-records.ts';
 

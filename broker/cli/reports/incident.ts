@@ -5,6 +5,7 @@ import { History } from '../../audit/history/history.ts';
 import { distinctGaps, messagesOf, unreadGaps, verdictOf } from '../../audit/history/verdict.ts';
 import { commandName, lastmile, shellWord } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
+import { findingIdIn } from '../../incident/findings/finding-id.ts';
 import { type Assessment, type LogFacts, mergeFacts } from '../../incident/impact/assessment.ts';
 import { KEY_FREEZE } from '../../incident/impact/freezes.ts';
 import { assessImpact } from '../../incident/impact/impact.ts';
@@ -157,7 +158,7 @@ export async function gatherIncident(logs: Logs, query: IncidentQuery, now: numb
     doubts.push('older commands with this reference would be missing');
   }
   const merged = mergeFacts(queries.flat(), EXAMPLES, { gaps, doubts });
-  const open = [...impactSteps(merged, rotations), ...closingSteps(attempts, findings, subjects)];
+  const open = [...impactSteps(merged, rotations), ...closingSteps(logs, attempts, findings, subjects)];
   const found = { subjects, findings, actions, attempts, rotations, impact };
   return {
     reference,
@@ -370,13 +371,23 @@ function impactSteps(merged: Assessment, rotations: Rotation[]): string[] {
   ];
 }
 
-function* closingSteps(attempts: Change[], findings: Finding[], subjects: Subject[]): Generator<string> {
+function acknowledgeStep(logs: Logs, { id, signal, origin }: Finding): string {
+  if (signal === 'reconciliation') {
+    return `Acknowledge the findings of ${id}: ${lastmile`audit acknowledge ${id.slice('token '.length)} --reason '…'`}`;
+  }
+  const log = logs.find((one) => one.origin === origin);
+  return `Acknowledge finding ${id}: ${lastmile`findings acknowledge ${findingIdIn(log, id)} --reason '…' --misuse`}`;
+}
+
+function* closingSteps(
+  logs: Logs,
+  attempts: Change[],
+  findings: Finding[],
+  subjects: Subject[],
+): Generator<string> {
   for (const one of attempts.filter(({ outcome }) => outcome === 'unknown'))
     yield `Check whether entry #${one.leaf} took effect, because no outcome is recorded: ${records.describeChange(one)}`;
-  for (const { id, signal } of findings.filter(({ acknowledged }) => !acknowledged))
-    yield signal === 'reconciliation'
-      ? `Acknowledge the findings of ${id}: ${lastmile`audit acknowledge ${id.slice('token '.length)} --reason '…'`}`
-      : `Acknowledge finding ${id}: ${lastmile`findings acknowledge ${id} --reason '…' --misuse`}`;
+  for (const one of findings.filter(({ acknowledged }) => !acknowledged)) yield acknowledgeStep(logs, one);
   // A stolen credential stays frozen, and the assessment has the command for a workload.
   for (const { kind, name, frozen, unfrozen } of subjects) {
     if (frozen && !unfrozen && kind !== 'credential' && kind !== 'workload') {

@@ -5,6 +5,7 @@ import type { Step } from '../../common/alarms/remedy.ts';
 import { lastmile, lastmileLine } from '../../common/command-hint.ts';
 import { COPIED_CREDENTIAL } from '../anomaly/signals.ts';
 import type { AnomalyDetectionConfig } from './config.ts';
+import { formatFindingId } from './finding-id.ts';
 import type { AnomalyMonitor } from './monitor.ts';
 import type { FindingRecord } from './records.ts';
 
@@ -24,7 +25,7 @@ export function anomalyAlarms(monitor: AnomalyMonitor, settings: AnomalyDetectio
     state,
     problems: [problem = ''],
   } = monitor.status();
-  const found = [...findingAlarms(monitor.openFindings()), ...memberAlarms(monitor)];
+  const found = [...findingAlarms(monitor), ...memberAlarms(monitor)];
   if (state !== 'off') found.push(...baselineAlarms(monitor, settings));
   if (state === 'stalled') {
     found.push(
@@ -50,17 +51,19 @@ function alarmIdOf({ signal, severity }: FindingRecord): FindingAlarmId {
   return severity === 'alert' ? 'anomaly-alert' : 'anomaly-notice';
 }
 
-function findingAlarms(open: readonly FindingRecord[]): Alarm[] {
+function findingAlarms(monitor: AnomalyMonitor): Alarm[] {
+  const open = monitor.openFindings();
   const alerts = open.filter(({ severity }) => severity === 'alert').length;
   const warning = `${countText('this broker', open.length, alerts)}; see ${lastmile`findings list`}`;
   return [...Map.groupBy(open, alarmIdOf)].map(([id, findings]) => {
     const about = findings.map((finding) => finding.id);
+    const named = about.slice(0, NAMED_FINDINGS).map((one) => formatFindingId(one, monitor.sharing?.origin));
     const summary = `open anomaly findings on this broker: ${about.length} ${MEANINGS[id]}`;
     return alarm(id, {
       about,
       summary,
       warning,
-      remedy: [reviewStep(about), ...responseSteps(id, about.slice(0, NAMED_FINDINGS))],
+      remedy: [reviewStep(named), ...responseSteps(id, named)],
     });
   });
 }

@@ -67,6 +67,11 @@ export class BaselineSharing {
     cluster.report(REPORT, () => this.#report());
   }
 
+  /** This member's origin. */
+  get origin(): string {
+    return this.#cluster.origin;
+  }
+
   changed(id: string): void {
     this.#changes.delete(id);
     this.#changes.set(id, ++this.#head);

@@ -5,6 +5,7 @@ import { verdictOf } from '../../audit/history/verdict.ts';
 import type { Filter } from '../../audit/query/filter.ts';
 import { lastmile } from '../../common/command-hint.ts';
 import { severityOf } from '../anomaly/severity.ts';
+import { findingIdIn } from '../findings/finding-id.ts';
 import { ACKNOWLEDGE, acknowledgedIn } from '../findings/records.ts';
 import { credentialsIn, distinct, MAX_CREDENTIALS } from './credential-keys.ts';
 import { cutOffsOf, type FreezeChange, type Freezes } from './freezes.ts';
@@ -174,8 +175,9 @@ async function noteEarlierAlerts(log: LogSnapshot, scope: Scope): Promise<void> 
   for (const finding of findings) {
     const id = String(finding.detail?.['id']);
     if (closed.has(id) || !isSerious(finding, changes)) continue;
-    const show = lastmile`findings show ${id}`;
-    const acknowledge = lastmile`findings acknowledge ${id} --misuse --reason '…'`;
+    const name = findingIdIn(log.source, id);
+    const show = lastmile`findings show ${name}`;
+    const acknowledge = lastmile`findings acknowledge ${name} --misuse --reason '…'`;
     snapshot.containmentUnknown.add(
       `an alert from before the unfreeze is open, and hides any repeat. If ${show} lists a request that was allowed after ${unfreeze.time}, freeze ${suspect.name} again. Otherwise run ${acknowledge}, without --misuse for a false alarm`,
     );

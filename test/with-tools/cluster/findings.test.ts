@@ -26,7 +26,14 @@ test('the first-use anomaly freezes a workload on its first use of a key in the 
   const [{ id }] = (await listed(a)).findings;
   expect((await a.type(`findings show ${id}`)).out).toContain('no delivery');
   expect((await a.type('audit report --since 1h')).out).toContain(`Still frozen: workload ${PAYMENTS}`);
-  await a.type(`findings acknowledge ${id} --reason planned`);
+  // Another member can have the same id, so the remedy names the log. These profiles reach only one member each.
+  const acknowledge = (at, holder) => at.type(`findings acknowledge ${id}@${holder.origin} --reason planned`);
+  expect(await status(a)).toContain(`findings acknowledge ${id}@${a.origin} --reason`);
+  expect((await a.type(`findings show ${id}@${a.origin}`)).out).toContain('(open)');
+  expect((await a.type(`findings show ${id}@${b.origin}`)).code).toBe(5);
+  expect((await acknowledge(a, b)).err).toContain('has no finding');
+  expect((await acknowledge(b, a)).err).toContain(`connect to ${a.origin}`);
+  expect((await acknowledge(a, a)).out).toContain(`acknowledged ${id};`);
   await b.type(`unfreeze workload ${PAYMENTS} --reason planned`);
   // Changes arrive in order, so the key has arrived once the pattern has.
   await soon(() => listed(a)).toMatchObject({ problems: [] });

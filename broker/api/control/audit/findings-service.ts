@@ -12,6 +12,7 @@ import { Failure } from '../../../common/errors/failure.ts';
 import { messageOf } from '../../../common/unknown.ts';
 import { type ExpectedPattern, MAX_PATTERN_MS } from '../../../incident/anomaly/expected.ts';
 import { SIGNALS } from '../../../incident/anomaly/signals.ts';
+import { parseFindingId } from '../../../incident/findings/finding-id.ts';
 import type { AnomalyMonitor } from '../../../incident/findings/monitor.ts';
 import { type FindingRecord, scopedKeyOf } from '../../../incident/findings/records.ts';
 import type { ExpectFindingsRequest__Output } from '../../../proto/gen/lastmile/v1/ExpectFindingsRequest.ts';
@@ -48,6 +49,12 @@ export function serveFindings(
     return monitor.findings().filter((one) => inScope({ subject: one.workload, key: scopedKeyOf(one) }));
   }
 
+  /** Removes this broker's origin. An id with another origin keeps it, and so matches no finding. */
+  function localId(text: string): string {
+    const { id, origin } = parseFindingId(text);
+    return origin === audit.origin ? id : text;
+  }
+
   serve('Audit', 'ListFindings', async (request, permission) => {
     const { id, workload, includeAcknowledged } = request;
     if (workload !== '' && spiffeIdOrUndefined(workload) === undefined)
@@ -58,7 +65,7 @@ export function serveFindings(
       sleep(CATCH_UP_MS, false, { ref: false }),
     ]);
     const matching = visibleTo(permission)
-      .filter((one) => (id === '' ? includeAcknowledged || !one.acknowledged : one.id === id))
+      .filter((one) => (id === '' ? includeAcknowledged || !one.acknowledged : one.id === localId(id)))
       .filter((one) => workload === '' || one.workload === workload)
       .reverse();
     let bytes = 0;
@@ -88,13 +95,10 @@ export function serveFindings(
     if (request.ids.length === 0 || request.ids.length > MAX_IDS)
       throw new Failure('REQUEST_INVALID', `name 1 to ${MAX_IDS} findings`);
     const visible = visibleTo(permission);
-    const named = [...new Set(request.ids)].map((id) => {
+    const named = [...new Set(request.ids.map(localId))].map((id) => {
       const found = visible.find((one) => one.id === id);
       if (found !== undefined) return found;
-      throw new Failure(
-        'REQUEST_INVALID',
-        `this broker has no finding ${truncateForAudit(id)}: none was acknowledged`,
-      );
+      throw unknownFinding(id, otherOrigins());
     });
     const ids = named.filter(({ acknowledged }) => !acknowledged).map(({ id }) => id);
     const detail = { ids, why: truncateForAudit(request.reason), misuse: request.misuse || undefined };
@@ -133,6 +137,12 @@ export function serveFindings(
 }
 
 const invalid = (text: string): Failure => new Failure('REQUEST_INVALID', text);
+
+function unknownFinding(id: string, members: readonly string[]): Failure {
+  const fact = `this broker has no finding ${truncateForAudit(id)}: none was acknowledged`;
+  const { origin = '' } = parseFindingId(id);
+  return invalid(members.includes(origin) ? `${fact}; connect to ${origin} instead` : fact);
+}
 
 function newPattern(
   { signals, workloads, max, until, reason }: ExpectFindingsRequest__Output,

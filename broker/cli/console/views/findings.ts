@@ -5,6 +5,7 @@ import type { LogQueries } from '../../../audit/query/queries.ts';
 import { lastmile, lastmileLine } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { severityOf } from '../../../incident/anomaly/severity.ts';
+import { parseFindingId } from '../../../incident/findings/finding-id.ts';
 import type { AnomalyFinding__Output as Finding } from '../../../proto/gen/lastmile/v1/AnomalyFinding.ts';
 import { activity } from '../../document/activity.ts';
 import { code, command, fields, joined, notice, paragraph } from '../../document/builders.ts';
@@ -12,7 +13,6 @@ import type { Block, Document, Inline, Link, Timeline } from '../../document/doc
 import { patternText, responseText, severityText } from '../../document/finding-text.ts';
 import { formatTime } from '../../document/format.ts';
 import { keyLink, viewLink, workloadLink } from '../../document/links.ts';
-import { parseFindingId } from '../../investigation/query/cluster-client.ts';
 import { findingRepeats, findingText } from './finding-links.ts';
 import { freezeState } from './freezes.ts';
 import * as part from './parts.ts';

@@ -228,6 +228,14 @@ describe('a workload that its owner got back', () => {
     }
   });
 
+  it("names a running member's log in the commands that close its finding", async () => {
+    await using two = await spread([alert('f-1', at(0)), ...RECOVERED], ['a', 'b'], () => 1);
+    const members = two.logs.map((log) => ({ ...log, address: `${log.origin}:7444` }));
+    expect((await impactOf(members, two.now)).containment).toContain('acknowledge f-1@b --misuse');
+    const { open } = await gatherIncident(members, { reference: 'INC-1' }, two.now);
+    expect(open.join()).toContain('acknowledge f-1@b --reason');
+  });
+
   it('is contained after an older gap only once that is accepted, and never over it', async () => {
     await using one = await spread(RECOVERED, ['a'], () => 0);
     const [{ log }] = one.logs;

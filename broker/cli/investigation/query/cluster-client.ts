@@ -4,6 +4,7 @@ import { type NamedLog, unqueriedOrigins } from '../../../audit/query/multi-log.
 import type { ControlClient } from '../../../client/control-client.ts';
 import { LastmileError } from '../../../client/transport/errors.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import { formatFindingId, parseFindingId } from '../../../incident/findings/finding-id.ts';
 import type { AcknowledgeAnomaliesRequest } from '../../../proto/gen/lastmile/v1/AcknowledgeAnomaliesRequest.ts';
 import type { ListFindingsRequest } from '../../../proto/gen/lastmile/v1/ListFindingsRequest.ts';
 
@@ -30,12 +31,6 @@ export function clusterClient(brokers: readonly Broker[], missing: readonly stri
     audit: (name, request, options) => call(name, request) ?? client.audit(name, request, options),
     approvals: (name, request, options) => client.approvals(name, request, options),
   };
-}
-
-/** A finding's id is unique only within one log, so a cluster writes it as `ID@ORIGIN`. */
-export function parseFindingId(text: string): { readonly id: string; readonly origin: string | undefined } {
-  const [id = '', origin] = text.split(/@(.*)/s);
-  return { id, origin };
 }
 
 /** `holders` are the brokers with matching findings. `unread` names the brokers that gave no response. */
@@ -66,7 +61,7 @@ async function findingsAt(
   );
   if (id !== '' && holders.length > 1)
     throw new CliError(EXIT.usage, `several brokers have a finding ${id}`, {
-      advice: `name one of ${holders.map(({ answer }) => `${id}@${answer.origin}`).join(', ')}`,
+      advice: `name one of ${holders.map(({ answer }) => formatFindingId(id, answer.origin)).join(', ')}`,
     });
   return { answers: each.map(({ answer }) => answer), holders, unread };
 }
@@ -85,7 +80,7 @@ async function listFindings(
       .sort()
       .at(-1);
   const findings = holders.flatMap(({ answer: { findings, origin } }) =>
-    findings.map((one) => Object.assign(one, { id: `${one.id}@${origin}` })),
+    findings.map((one) => Object.assign(one, { id: formatFindingId(one.id, origin) })),
   );
   const problems = answers.flatMap(({ origin, problems }) => problems.map((text) => `${origin}: ${text}`));
   if (answers.some(({ state }) => state !== 'off'))
@@ -125,7 +120,7 @@ async function acknowledge(
       throw new CliError(
         EXIT.incomplete,
         `cannot locate ${text}, so none was acknowledged: ${unread.join('; ')}`,
-        holder && { advice: `if you mean ${id}@${holder.answer.origin}, give that id` },
+        holder && { advice: `if you mean ${formatFindingId(id, holder.answer.origin)}, give that id` },
       );
     if (!holder || !id)
       throw new CliError(EXIT.failed, `no broker has a finding ${text}: none was acknowledged`);
@@ -138,7 +133,7 @@ async function acknowledge(
       ...request,
       ids: own.map(({ id }) => id),
     });
-    ids.push(...answer.ids.map((id) => `${id}@${origin}`));
+    ids.push(...answer.ids.map((id) => formatFindingId(id, origin)));
     answers.push(answer);
   }
   return { ...answers[0], ids, frozenWorkloads: [...new Set(answers.flatMap((one) => one.frozenWorkloads))] };

@@ -1,6 +1,7 @@
 /** Says how to make each failed or unknown posture check pass again. */
 
 import { commandName, lastmile } from '../../../common/command-hint.ts';
+import { formatFindingId } from '../../../incident/findings/finding-id.ts';
 import type { PostureRow } from './checks.ts';
 
 const MAX_LINES = 10;
@@ -36,7 +37,7 @@ function closeFinding(subject: string, isCluster: boolean): string {
   if (id.startsWith('reconciliation-')) {
     return `investigate with ${lastmile`audit reconcile`}, then close it with ${commandName('audit acknowledge')}`;
   }
-  const name = isCluster ? `${id}@${origin}` : id;
+  const name = isCluster ? formatFindingId(id, origin) : id;
   return `investigate with ${lastmile`findings show ${name}`}, then run ${lastmile`findings acknowledge ${name} --reason '…'`}`;
 }
 
