@@ -59,10 +59,11 @@ async function findingsAt(
   const holders = each.filter(
     ({ answer }) => answer.findings.length > 0 && (origin ?? answer.origin) === answer.origin,
   );
-  if (id !== '' && holders.length > 1)
+  if (id !== '' && holders.length > 1) {
     throw new CliError(EXIT.usage, `several brokers have a finding ${id}`, {
       advice: `name one of ${holders.map(({ answer }) => formatFindingId(id, answer.origin)).join(', ')}`,
     });
+  }
   return { answers: each.map(({ answer }) => answer), holders, unread };
 }
 
@@ -116,12 +117,13 @@ async function acknowledge(
       unread,
     } = await findingsAt(brokers, missing, { id: text });
     // A missing broker may have another finding with the same id.
-    if (unread.length > 0 && !(holder && origin))
+    if (unread.length > 0 && !(holder && origin)) {
       throw new CliError(
         EXIT.incomplete,
         `cannot locate ${text}, so none was acknowledged: ${unread.join('; ')}`,
         holder && { advice: `if you mean ${formatFindingId(id, holder.answer.origin)}, give that id` },
       );
+    }
     if (!holder || !id)
       throw new CliError(EXIT.failed, `no broker has a finding ${text}: none was acknowledged`);
     located.push({ id, client: holder.client, origin: holder.answer.origin });
