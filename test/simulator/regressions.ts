@@ -5,6 +5,8 @@ export const REGRESSIONS: Readonly<Record<string, string>> = {
   'the remedy closes a finding whose id another member also has':
     '2 get-approval:1:87 days-pass:1:84 downtime:0:94 spend-again:0:41 wrong-date:2:88 repair:2:85 restrict-everything:2:98 use-everywhere:2:79 prune:0:72 replace-version:1:41 repair',
   'a rotation may wait for a confirmation, and the remedy ends that wait': '1 rotate:0:58 status repair',
+  'requests that reach no HSM hold their budget only until they fail':
+    '1 unreachable-hsm:2:90 spend-everything:1:29 hsm-drops-out:1:80 spend-again:1:64 repair spend-again:1:64',
   'a host that retries an unanswered renewal after the grace period raises no alert':
     '1 renew renew:0:1 hours-pass:0:1 restart renew hours-pass:0:2 renew repair',
   'a start with a fast clock does not end a waiting period':

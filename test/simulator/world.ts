@@ -9,7 +9,7 @@ import { jump, START, sleep, trueTime } from './deployment/virtual-time.ts';
 import { recordCommand } from './model/commands.ts';
 import { awaitedApprovals } from './model/governance.ts';
 import { Model } from './model/model.ts';
-import { type CommandResult, mayHaveRun, type Use } from './model/outcome.ts';
+import { type CommandResult, mayHaveReserved, type Use } from './model/outcome.ts';
 import { DATABASE_TROUBLES } from './model/situation.ts';
 import { DAY, KEYS, RETENTION_DAYS, SECURITY_TEAM } from './model/terms.ts';
 
@@ -114,9 +114,9 @@ export class World implements AsyncDisposable {
   /** Records refusals last, because a request that is answered later may have taken what they asked for. */
   async requestAtOnce(requests: readonly (readonly [Host, Request])[]): Promise<Use[]> {
     const answered = await Promise.all(requests.map(([host, request]) => this.#send(host, request)));
-    answered.sort((a, b) => Number(mayHaveRun(b)) - Number(mayHaveRun(a)));
+    answered.sort((a, b) => Number(mayHaveReserved(b)) - Number(mayHaveReserved(a)));
     this.#noteCurrentVersions();
-    const uses = answered.map((use) => this.model.used(use));
+    const uses = answered.map((use) => this.model.used({ ...use, concurrent: answered }));
     this.#noteCurrentVersions();
     return uses;
   }

@@ -49,6 +49,8 @@ export interface Use extends Outcome {
   readonly content?: string;
   /** The first request with the same `request_id`, if this is a retry. */
   readonly retryOf?: Use;
+  /** The outcomes of the requests that were sent at the same moment. */
+  readonly concurrent?: readonly Outcome[];
   /** True if the broker that refused it shows no active version, or one that only decrypts or is below the minimum. */
   readonly lacksActiveVersion?: boolean;
   /** True if an HSM without an accident holds the versions that it needs. */
@@ -82,4 +84,9 @@ export function hasSucceeded({ response }: Outcome): boolean {
 
 export function mayHaveRun({ refusal }: Outcome): boolean {
   return refusal?.performed !== 'no';
+}
+
+/** Limits are reserved before the HSM is called, so a request that reached no HSM held its share until it failed. */
+export function mayHaveReserved(outcome: Outcome): boolean {
+  return mayHaveRun(outcome) || outcome.refusal.reason === 'TOKEN_UNREACHABLE';
 }

@@ -3,7 +3,7 @@
 import type { Limit } from './limits.ts';
 import { LONG_PERIOD_MAX, longPeriodOf } from './long-periods.ts';
 import type { Model } from './model.ts';
-import { hasSucceeded, mayHaveRun, type Use } from './outcome.ts';
+import { hasSucceeded, mayHaveReserved, mayHaveRun, type Use } from './outcome.ts';
 import { HSM_TROUBLES } from './situation.ts';
 import {
   DAILY_MAX,
@@ -85,7 +85,7 @@ export class Spends {
   #mayBeSpent(use: Use): boolean {
     // After a rejection or a withdrawal, the workload must pause before it asks again.
     if (use.workload in QUORUMS) return this.#model.restrictions.subjects('close').length > 0;
-    const charged = this.#requestsLike(use, mayHaveRun);
+    const charged = this.#requestsLike(use, (other) => mayCountAgainst(use, other));
     if (use.workload in HOURLY_MAX) return this.#isHourSpent(use, charged);
     if (longPeriodOf(use.workload, use.at) !== undefined) return this.#isLongPeriodSpent(use, charged);
     if (isGuess(use)) {
@@ -223,6 +223,11 @@ export class Spends {
     if (this.#excuses('revertedBroker', remembered.length <= max)) return;
     this.#model.verdicts.violation('spent-twice', `${what} allows ${max} uses, and had ${spent.length}`);
   }
+}
+
+function mayCountAgainst(use: Use, other: Use): boolean {
+  const isConcurrent = use.concurrent !== undefined && other.concurrent === use.concurrent;
+  return isConcurrent ? mayHaveReserved(other) : mayHaveRun(other);
 }
 
 function isGuess({ workload, operation }: Use): boolean {
