@@ -5,7 +5,7 @@ import { randomUUID } from 'node:crypto';
 import { cpSync, mkdirSync, realpathSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { oldNode } from '../../fakes/old-node.ts';
+import { oldNode, RELEASE_0_5_0 } from '../../fakes/old-node.ts';
 
 const ROOT = join(import.meta.dirname, '../../..');
 
@@ -31,11 +31,18 @@ export class OldRelease {
     const build = "await (await import('./deploy/build/build.ts')).buildTree(process.cwd(), process.argv[1])";
     const args = ['--input-type=module', '--eval', build, join(this.directory, 'dist')];
     execFileSync(process.execPath, args, { cwd: this.directory });
+    if (!this.#needsOldNode()) return;
     cpSync(join(await oldNode(), 'bin/node'), join(this.directory, 'dist/runtime/bin/node'));
   }
 
   remove(): void {
     rmSync(this.directory, { recursive: true, force: true });
+  }
+
+  /** A release after 0.5.0 runs on the Node of its own lockfile. */
+  #needsOldNode(): boolean {
+    const args = ['merge-base', '--is-ancestor', this.#commit, RELEASE_0_5_0];
+    return spawnSync('git', args, { cwd: ROOT }).status === 0;
   }
 
   #shell(script: string): void {

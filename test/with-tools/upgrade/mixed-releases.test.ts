@@ -41,6 +41,8 @@ const ALL = 'operations: [all]';
 const DENY_ALL = `
   - { id: billing-is-closed, effect: deny, workloads: ["${BILLING}"], keys: ["${INVOICES}"], ${ALL} }
 `;
+const DISMISS = 'Admin.DismissCertificates';
+const DISMISS_ROLE = `  - { id: host-owners, members: [spiffe://example.org/human/host-owner], allow: { methods: [${DISMISS}] } }\n`;
 const RISKS = {
   'log-not-witnessed': 'SEC-1',
   'shared-user': 'SEC-2',
@@ -56,6 +58,7 @@ const json = async (at: At, line: string, cli = newCli) =>
 const addWorkload = (name: string) =>
   `workload add ${name} --key ${name}/jwt --allow sign --spiffe-id spiffe://example.org/${name}`;
 const grantsOf = (name: string) => `audit grants --workload spiffe://example.org/${name}`;
+const withDismissRole = (policy: string) => policy.replace(/^roles:\n/m, `$&${DISMISS_ROLE}`);
 const OPERATOR = /spiffe:\S+operator/;
 
 function raises(at: At, alarm: object): Promise<void> {
@@ -190,7 +193,9 @@ describe.runIf(release.isAvailable)('beside release 0.6.0', { timeout: 300_000 }
       });
 
       it('lists both releases with either CLI at either member', async () => {
-        const { version } = await json(two, 'status');
+        const { version, node } = await json(two, 'status');
+        // A live upgrade keeps the Node that release 0.6.0 includes.
+        expect(node.version).toBe('26.15.1');
         for (const member of [one, two]) {
           for (const cli of [oldCli, newCli]) {
             const listed = await succeeds(member, 'status --all', cli);
@@ -248,6 +253,19 @@ describe.runIf(release.isAvailable)('beside release 0.6.0', { timeout: 300_000 }
         }
       });
 
+      it('reports an incomplete list of grants if only the older member has a policy text', async () => {
+        expect(await newCli(two, `${grantsOf('orders')} ${alsoPeerOf(two)}`)).toMatchObject({
+          code: 5,
+          out: expect.stringMatching(OPERATOR),
+        });
+      });
+
+      it('refuses a role with the new method at both members', async () => {
+        const next = withDismissRole(await policy());
+        await expect(propose(one, next)).rejects.toThrow(DISMISS);
+        await expect(propose(two, next)).rejects.toThrow(one.origin);
+      });
+
       it('refuses `operations: [all]` at both members', async () => {
         const next = (await policy()) + DENY_ALL;
         await expect(propose(one, next)).rejects.toThrow('operations');
@@ -281,6 +299,13 @@ describe.runIf(release.isAvailable)('beside release 0.6.0', { timeout: 300_000 }
         }
         install('two', release.program);
         expect(await refuses(two, 'upgrade --reason slower')).toContain('operations');
+        await succeeds(two, await propose(two, before));
+      });
+
+      it('refuses a rollback while a role names the new method', async () => {
+        const before = await policy();
+        await succeeds(two, await propose(two, withDismissRole(before)));
+        expect(await refuses(two, BACK)).toContain(DISMISS);
         await succeeds(two, await propose(two, before));
       });
 
