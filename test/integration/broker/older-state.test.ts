@@ -104,7 +104,7 @@ describe('restoring an older state database', () => {
     again = await operator(instance);
     await untilStatus(again, ({ tokens }) => tokens.every(({ state }) => state === 'ready'));
     expect(await entries(again, { kind: 'log', operation: 'state.replay' })).toHaveLength(1);
-    // A crash is no sign that anybody has reviewed the recovery. The remedy's restart is.
+    // Only an orderly restart shows that an operator has reviewed the recovery, so the warning outlasts a crash.
     expect((await status(again)).warnings).toContain(warning);
     again.close();
     await instance.end('SIGTERM');
