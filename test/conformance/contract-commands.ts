@@ -87,6 +87,7 @@ export async function currentCommandResults(): Promise<readonly string[]> {
 
   await run('sign, approval required', 'sign billing/invoices message --as payments');
   const approvals = await run('approvals list', 'approvals list --as alice');
+  await run('approvals show', `approvals show ${approvals?.[0]?.id} --as alice`);
   await run(
     'approvals approve',
     `approvals approve ${approvals?.[0]?.id} --jws-key approvers/alice.pem --yes --as alice`,
@@ -157,6 +158,12 @@ export async function currentCommandResults(): Promise<readonly string[]> {
   await run('freezes', 'freezes --as operator');
   await run('ca auto-renew', `ca auto-renew ${PAYMENTS} --as operator`);
   await run('identity renew', 'identity renew --as payments');
+
+  await run('status, check', 'status --check --as operator');
+  await run('status, certificates', 'status --certificates --as operator');
+  await run('keys unused', 'keys unused --as auditor');
+  await run('audit grants', `audit grants --workload ${PAYMENTS} --as auditor`);
+  await run('policy history', 'policy history --as operator');
 
   await instance.end();
   const { code } = await lastmile(instance, ['status', '--as', 'operator', '--timeout', '1']);

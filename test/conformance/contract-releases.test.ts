@@ -96,6 +96,17 @@ describe('the public interface', () => {
     const remaining = current.filter((item) => item !== removed);
     expect(missingItems(releasedItems('0.6.0').surface, remaining)).toEqual([removed]);
   });
+
+  test.each([
+    'usage lastmile ca: dismiss',
+    'usage lastmile status: --check',
+    'usage lastmile keys destroy: --accept-reads',
+    'usage lastmile verify: --release=',
+    'keys lastmile.yaml .: accepted_risks',
+  ])('the compatibility check against 0.7.0 reports the removal of "%s"', (removed) => {
+    const remaining = current.filter((item) => item !== removed);
+    expect(missingItems(releasedItems('0.7.0').surface, remaining)).toEqual([removed]);
+  });
 });
 
 describe('the compatibility check', () => {
