@@ -22,3 +22,8 @@ it('`certificates revoke` counts the rows that its text cuts, and its JSON cuts 
   expect(Object.keys(outcome)).toEqual(['certificates', 'revoked', 'unknown', 'crls']);
   expect(outcome.certificates).toHaveLength(53);
 });
+
+it('an empty `certificates list --json` has its list', async () => {
+  shell.answers('ListCertificates', {});
+  expect(JSON.parse((await shell.run(['certificates', 'list', '--json'])).out)).toEqual({ certificates: [] });
+});

@@ -52,8 +52,16 @@ export function fields(pairs: readonly (readonly [string, FieldValue])[]): strin
 
 /** Writes bytes as base64. Unlike `JSON.stringify`, escapes C1 controls and bidirectional overrides. */
 export function json(value: unknown, indent = 2): string {
-  const text = `${JSON.stringify(value, (_key, item: unknown) => (isBytes(item) ? Buffer.from(item).toString('base64') : fromBuffer(item)), indent)}\n`;
+  const text = `${JSON.stringify(withEmptyLists(value), (_key, item: unknown) => (isBytes(item) ? Buffer.from(item).toString('base64') : fromBuffer(item)), indent)}\n`;
   return printableJson(text);
+}
+
+/** A protobuf message's `toJSON` omits its empty lists, and scripts iterate over them. */
+function withEmptyLists(value: unknown): unknown {
+  if (typeof value !== 'object' || value === null || !('$type' in value)) return value;
+  const message = value as unknown as { toJSON(): object };
+  const empty = Object.entries(value).filter(([, field]) => Array.isArray(field) && field.length === 0);
+  return { ...message.toJSON(), ...Object.fromEntries(empty) };
 }
 
 /** Uses JSON's own escapes, which YAML shares. Those of `printable` and `write` are valid in neither. */
