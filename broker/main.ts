@@ -1,9 +1,11 @@
 #!/usr/bin/env node
+
 /** The entry point of the `lastmile` command. */
 
 import { inspect } from 'node:util';
 import type { runCli } from './cli/program.ts';
 import type { CliContext } from './cli/shared/context.ts';
+import { standardError, standardOutput } from './common/fs/standard-streams.ts';
 import { isStderrJournal, withPriority } from './common/telemetry/journal.ts';
 
 const isJournal = isStderrJournal(process.env);
@@ -11,7 +13,7 @@ const isJournal = isStderrJournal(process.env);
 if (isJournal) {
   // Node's own report would have no priority.
   process.on('uncaughtException', (error) => {
-    process.stderr.write(withPriority('error', `${inspect(error)}\n`));
+    standardError().stream.write(withPriority('error', `${inspect(error)}\n`));
     process.exit(1);
   });
 }
@@ -54,22 +56,14 @@ async function runCommand(run: typeof runCli): Promise<void> {
   }
 
   const context: CliContext = {
-    stdout: process.stdout,
-    stderr: process.stderr,
+    stdout: standardOutput().stream,
+    stderr: standardError().stream,
+    flushOutput: async () => (await standardOutput().flush()) ?? (await standardError().flush()),
     stdin: process.stdin,
     env: process.env,
     cwd: process.cwd(),
     isJournal,
   };
-
-  // A reader such as `head` may exit early. Commands see EPIPE where they write; a broker keeps serving.
-  for (const stream of [process.stdout, process.stderr]) {
-    stream.on('error', (error: NodeJS.ErrnoException) => {
-      // A command may still have to clean up after its terminal has closed.
-      if (error.code === 'EIO' && stream.isTTY) return;
-      if (error.code !== 'EPIPE') throw error;
-    });
-  }
 
   process.exitCode = await run(context, process.argv.slice(2));
 }

@@ -400,8 +400,8 @@ describe('help', async () => {
         help [command]        display help for command
 
       Exit codes:
-        0  success
-        1  request denied or failed; the reason is on standard error
+        0  success, and all output was written
+        1  request denied or failed, or output not written; the reason is on standard error
         2  invalid command line, file or client profile; nothing was sent
         3  no response: the broker is unreachable, or the request timed out
         4  verification failed for a signature, MAC, ciphertext, receipt or audit log

@@ -3,6 +3,7 @@
 import { Command, CommanderError } from 'commander';
 import { OPERATIONS } from '../../policy/operations.ts';
 import { EXIT } from '../common/errors/cli-error.ts';
+import { isClosedPipe } from '../common/fs/standard-streams.ts';
 import { withPriority } from '../common/telemetry/journal.ts';
 import { VERSION } from '../common/telemetry/version.ts';
 import { withoutSecretArguments } from '../common/text/secret-path.ts';
@@ -11,6 +12,7 @@ import { failIfListing, isListing } from './shared/caveats.ts';
 import { Confirmations } from './shared/confirmations.ts';
 import type { CliContext } from './shared/context.ts';
 import { deniedAs } from './shared/denied-request.ts';
+import { requireWritten, withLostOutput } from './shared/lost-output.ts';
 import type { Omission } from './shared/omissions.ts';
 import { json, printable, printableLines, write } from './shared/output.ts';
 import { ProgressLine } from './shared/progress.ts';
@@ -20,8 +22,8 @@ import { onIgnoredOptions } from './shared/unused-options.ts';
 
 export const EXIT_CODES = `
 Exit codes:
-  0  success
-  1  request denied or failed; the reason is on standard error
+  0  success, and all output was written
+  1  request denied or failed, or output not written; the reason is on standard error
   2  invalid command line, file or client profile; nothing was sent
   3  no response: the broker is unreachable, or the request timed out
   4  verification failed for a signature, MAC, ciphertext, receipt or audit log
@@ -170,18 +172,23 @@ export async function runCli(context: CliContext, argv: readonly string[]): Prom
     confirmations.requireAll();
     confirmations.warnIfOnlyCopy(warn);
     if (hasCaveat) failIfListing(invoked);
+    // A broker's exit code tells its service manager how it stopped, and its log reports the lost output.
+    if (verb !== 'serve') await requireWritten(context);
     await end();
+    if (verb !== 'serve') await requireWritten(context);
     return EXIT.ok;
-  } catch (error) {
+  } catch (thrown) {
+    const error = await withLostOutput(context, thrown);
     // commander has already printed the help or the error.
     if (error instanceof CommanderError) return error.exitCode === 0 ? EXIT.ok : EXIT.usage;
     // The reader closed the pipe, as `head` does.
-    if ((error as NodeJS.ErrnoException).code === 'EPIPE') return EXIT.failed;
+    if (isClosedPipe(error)) return EXIT.failed;
     // Imported here because it loads the protobuf definitions, which `--help` does not need.
     const { formatReport, reportJson, failureReportOf } = await import('./shared/failure.ts');
     const report = failureReportOf(error);
     if (report === undefined) throw error;
-    await end({ json: reportJson(report), text: formatReport(report) });
+    // If standard error cannot be written either, the exit code is the only report.
+    await end({ json: reportJson(report), text: formatReport(report) }).catch(() => undefined);
     return report.exitCode;
   }
 }

@@ -185,7 +185,10 @@ function reloadFiles(core: Core, log: Log): void {
 }
 
 /** Runs until SIGTERM or SIGINT. SIGHUP reloads the configuration, policy, certificates and trust bundles. */
-export async function serve(configPath: string, stdout: { write(text: string): unknown }): Promise<void> {
+export async function serve(
+  configPath: string,
+  stdout: { write(text: string, done: (error?: Error | null) => void): unknown },
+): Promise<void> {
   const start = process.env[START_VARIABLE];
   delete process.env[START_VARIABLE];
   if (start !== undefined) return serveUnderSupervisor(configPath, JSON.parse(start) as Start, createLog());
@@ -203,7 +206,9 @@ export async function serve(configPath: string, stdout: { write(text: string): u
   const starting = startService(configPath, log);
   const service = await starting;
   logStartupAlarms(service.alarms, log);
-  stdout.write(`${JSON.stringify({ serving: service.addresses })}\n`);
+  stdout.write(`${JSON.stringify({ serving: service.addresses })}\n`, (error) => {
+    if (error) log('warn', 'the addresses were not printed', { error: String(error.cause ?? error) });
+  });
   await Promise.race([stopped, service.ended]);
   await service.stop();
 }

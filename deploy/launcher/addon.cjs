@@ -147,7 +147,10 @@ function ensurePkcs11js(node, project) {
   if (load().status === 0) return;
 
   requireTools([COMPILER]);
-  process.stderr.write('lastmile: building the PKCS#11 add-on (first use only)\n');
+  // A notice that cannot be written must not stop `serve`.
+  process.stderr
+    .on('error', () => undefined)
+    .write('lastmile: building the PKCS#11 add-on (first use only)\n');
   compile(node, addon, { compiler: COMPILER, cwd: directory, args: [...FLAGS, '-Iincludes', ...SOURCES] });
   const loaded = load();
   if (loaded.status !== 0) throw new Error(`the new PKCS#11 add-on does not load:\n${loaded.stderr}`);

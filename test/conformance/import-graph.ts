@@ -68,6 +68,7 @@ const CONFINED: Record<string, string[]> = {
     'node:',
     'broker/proto/',
     'broker/common/text/',
+    'broker/common/fs/standard-streams.ts',
     'broker/common/fs/unfinished-files.ts',
     'broker/common/http/send.ts',
     'broker/common/serial-work.ts',

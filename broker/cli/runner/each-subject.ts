@@ -3,6 +3,7 @@
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { asOperator } from '../shared/connection.ts';
 import { failureReportOf, formatReport, reportJson } from '../shared/failure.ts';
+import { continueIfOutputLost } from '../shared/lost-output.ts';
 import { printable, write } from '../shared/output.ts';
 import type { Input } from './runner.ts';
 
@@ -51,7 +52,7 @@ export async function changeEach<T, Found>(
       const outcome = await asOperator(() => change(subject));
       done.push({ at: all.length, subject, outcome });
       all.push(outcome);
-      await input.say(`${line(outcome, subject)}\n`);
+      await input.say(`${line(outcome, subject)}\n`).catch(continueIfOutputLost);
     } catch (error) {
       const report = failureReportOf(error);
       if (subjects.length === 1 || report === undefined) throw error;
@@ -93,5 +94,6 @@ async function runFollowUp<T, Found>(
 }
 
 async function complain({ context, flags }: Input, subject: string, text: string): Promise<void> {
-  if (flags.json !== true) await write(context.stderr, `${printable(subject)}: ${text}`);
+  if (flags.json === true) return;
+  await write(context.stderr, `${printable(subject)}: ${text}`).catch(continueIfOutputLost);
 }

@@ -9,6 +9,8 @@ import type { Omission } from './omissions.ts';
 export interface CliContext {
   readonly stdout: Writable & { readonly isTTY?: boolean; readonly columns?: number };
   readonly stderr: Writable & { readonly isTTY?: boolean; readonly columns?: number };
+  /** Waits for all writes to both streams, and returns the first failure other than a closed pipe. */
+  readonly flushOutput?: () => Promise<Error | undefined>;
   readonly stdin: Readable & { readonly isTTY?: boolean };
   readonly env: Readonly<Record<string, string | undefined>>;
   readonly cwd: string;

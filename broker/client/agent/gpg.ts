@@ -1,6 +1,7 @@
 #!/usr/bin/env node
 /** The `lastmile-gpg` command, which takes gpg's place in programs that sign. */
 
+import { isClosedPipe, printOutput, standardError } from '../../common/fs/standard-streams.ts';
 import { agentArguments } from './openpgp/gpg-arguments.ts';
 import { isListing, listKeys } from './openpgp/gpg-listing.ts';
 import { parseGpgCall } from './openpgp/gpg-options.ts';
@@ -34,8 +35,15 @@ try {
   output = localOutput(args);
   if (output === undefined) process.argv.splice(2, args.length, ...agentArguments(args, process.env));
 } catch (error) {
-  process.stderr.write(`lastmile-gpg: ${(error as Error).message.split('. To specify')[0]} (see --help)\n`);
+  standardError().stream.write(
+    `lastmile-gpg: ${(error as Error).message.split('. To specify')[0]} (see --help)\n`,
+  );
   process.exit(2);
 }
 if (output === undefined) await import('./main.ts');
-else process.stdout.write(output);
+else await printOutput(output).catch(failToPrint);
+
+function failToPrint(error: Error): void {
+  if (!isClosedPipe(error)) standardError().stream.write(`lastmile-gpg: ${error.message}\n`);
+  process.exitCode = 1;
+}

@@ -1,8 +1,10 @@
 #!/usr/bin/env node
+
 /** The `lastmile-agent` command, which serves the protocols of existing software with one workload's keys. */
 
 import { existsSync, readFileSync } from 'node:fs';
 import { setFlagsFromString } from 'node:v8';
+import { isClosedPipe, printOutput, standardError } from '../../common/fs/standard-streams.ts';
 import { shownName } from '../../common/text/secret-path.ts';
 import {
   AGENT_OPTIONS,
@@ -73,11 +75,11 @@ async function main([name = '--help', ...args]: readonly string[]): Promise<numb
     // The manifest is one folder up in a clone, two in the client package and three in a release.
     const above = (folders: string): URL => new URL(`${folders}/package.json`, import.meta.url);
     const manifest = ['..', '../..'].map(above).find(existsSync) ?? above('../../..');
-    process.stdout.write(`${JSON.parse(readFileSync(manifest, 'utf8')).version}\n`);
+    await printOutput(`${JSON.parse(readFileSync(manifest, 'utf8')).version}\n`);
     return 0;
   }
   if (name === 'help' || [name, ...own].some((arg) => arg === '--help' || arg === '-h')) {
-    process.stdout.write(help(command));
+    await printOutput(help(command));
     return 0;
   }
   if (command === undefined) throw new UsageError(`unknown command \`${shownName(name)}\``);
@@ -101,11 +103,13 @@ async function main([name = '--help', ...args]: readonly string[]): Promise<numb
 setFlagsFromString('--semi-space-growth-factor=1 --heap-growing-percent=60');
 // Without a listener, SIGUSR1 opens the inspector, which would expose the workload's private key.
 process.on('SIGUSR1', () => undefined);
-// A closed log must not stop the agent.
-process.stderr.on('error', () => undefined);
+// From here on, a log that cannot be written does not stop the agent.
+standardError();
 process.exitCode = await main(process.argv.slice(2)).catch((error: unknown) => {
-  if (!isLogged(error)) log(`${describeError(error)}${error instanceof UsageError ? ' (see --help)' : ''}`);
+  if (!isLogged(error) && !isClosedPipe(error))
+    log(`${describeError(error)}${error instanceof UsageError ? ' (see --help)' : ''}`);
   return error instanceof UsageError ? 2 : 1;
 });
-// Exit once the output is written, even if a call is still retrying.
-process.stdout.write('', () => process.stderr.write('', () => process.exit()));
+// Exit once the log is written, even if a call is still retrying.
+await standardError().flush();
+process.exit();

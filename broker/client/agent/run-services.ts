@@ -5,6 +5,7 @@ import { once } from 'node:events';
 import { chmodSync, mkdtempSync, rmSync } from 'node:fs';
 import { constants, tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
+import { printOutput } from '../../common/fs/standard-streams.ts';
 import { CANCEL_SIGNALS, withdrawOnCancel } from '../cancellation.ts';
 import { type Agent, log, openAgent } from './core/agent.ts';
 import type { Service, Variables } from './core/service.ts';
@@ -60,7 +61,10 @@ export async function runDaemon(services: readonly Service[], settings: Settings
   const socketOf = ({ name }: Service): string => socket ?? join(folder!, `${name}.sock`);
   const stopped = stopSignal();
   return await withServices(services, agent, socketOf, async (variables, addresses) => {
-    process.stdout.write(Object.entries(variables).map(shellLine).join(''));
+    // The sockets work without this output.
+    printOutput(Object.entries(variables).map(shellLine).join('')).catch((error: Error) =>
+      log(error.message),
+    );
     log(`listening on ${addresses.join(', ')}`);
     await stopped;
     return 0;

@@ -1,17 +1,32 @@
 /** The operational log, which is the broker's diagnostic output. */
 
 import { pino } from 'pino';
+import { writeFully } from '../fs/standard-streams.ts';
 import { isStderrJournal, withPriority } from './journal.ts';
 
 export type LogLevel = 'info' | 'warn' | 'error';
 /** `message` must be constant. Put variable data in `fields`. */
 export type Log = (level: LogLevel, message: string, fields?: Record<string, string | number>) => void;
 
+/** True while standard error ends in a part of a line. */
+let isLineCut = false;
+
+/** Drops a line that cannot be written, because a full disk or a closed pipe must not stop a broker. */
+function writeLine(line: string): void {
+  const bytes = Buffer.from(isLineCut ? `\n${line}` : line);
+  try {
+    writeFully(2, bytes, (total) => {
+      isLineCut = total < bytes.length;
+    });
+  } catch {
+    // There is nowhere left to report it.
+  }
+}
+
 /** Writes JSON lines to standard error, and redacts fields whose names suggest a secret. This log is not evidence. */
 export function createLog(): Log {
-  const stderr = pino.destination({ fd: 2, sync: true });
   let writing: LogLevel = 'info';
-  const journal = { write: (line: string) => stderr.write(withPriority(writing, line)) };
+  const journal = { write: (line: string) => writeLine(withPriority(writing, line)) };
   const logger = pino(
     {
       base: null,
@@ -22,7 +37,7 @@ export function createLog(): Log {
         censor: '[cut]',
       },
     },
-    isStderrJournal(process.env) ? journal : stderr,
+    isStderrJournal(process.env) ? journal : { write: writeLine },
   );
   return (level, message, fields) => {
     writing = level;

@@ -10,6 +10,7 @@ import { parseTlogProof, verifyTlogProof } from '../../../audit/tlog/tlog-proof.
 import { connect, LastmileError } from '../../../client/client.ts';
 import { connectControl } from '../../../client/control-client.ts';
 import type { ConnectOptions } from '../../../client/transport/transport.ts';
+import { standardOutput } from '../../../common/fs/standard-streams.ts';
 import { parseSecretJson, resolvePemSource } from '../../../common/text/secret-path.ts';
 
 const directory = process.argv[2] ?? '';
@@ -18,7 +19,7 @@ let failures = 0;
 
 function show(ok: boolean, text: string): void {
   if (!ok) failures++;
-  process.stdout.write(`  ${ok ? 'ok  ' : 'FAIL'}  ${text}\n`);
+  standardOutput().stream.write(`  ${ok ? 'ok  ' : 'FAIL'}  ${text}\n`);
 }
 
 function profile(name: string): { target: string; control: string; options: Omit<ConnectOptions, 'target'> } {
@@ -59,7 +60,7 @@ try {
   await using audit = await connectControl({ target: auditor.control, ...auditor.options });
   const content = readFileSync(file);
 
-  process.stdout.write('\nspiffe://example.org/ns/payments/sa/api signs and encrypts\n');
+  standardOutput().stream.write('\nspiffe://example.org/ns/payments/sa/api signs and encrypts\n');
   const signed = await client.sign({
     key: 'payments/jwt',
     algorithm: 'ES256',
@@ -92,7 +93,7 @@ try {
     `A256GCM round trip of ${content.length} bytes: the plaintext matches`,
   );
 
-  process.stdout.write("\n… and is denied access to another workload's key\n");
+  standardOutput().stream.write("\n… and is denied access to another workload's key\n");
   try {
     await client.sign({ key: 'billing/invoices', algorithm: 'ES256', message: content });
     show(false, 'payments was allowed to sign with billing/invoices');
@@ -101,14 +102,14 @@ try {
     show(error instanceof LastmileError && error.reason === 'POLICY_DENIED', `billing/invoices: ${reason}`);
   }
 
-  process.stdout.write('\nThe audit log records every request\n');
+  standardOutput().stream.write('\nThe audit log records every request\n');
   const { entries = [] } = await audit.audit('Query', {
     workload: 'spiffe://example.org/ns/payments/sa/api',
     limit: 4,
   });
   for (const { leafIndex, entry } of entries.toReversed()) {
     const e = JSON.parse(Buffer.from(entry as Uint8Array).toString('utf8')) as Record<string, unknown>;
-    process.stdout.write(
+    standardOutput().stream.write(
       `        ${String(leafIndex).padStart(5)}  ${String(e['time'])}  ${String(e['decision']).padEnd(5)}  ${String(e['operation']).padEnd(8)} ${String(e['key']).padEnd(17)} ${e['decision'] === 'allow' ? `rule ${String(e['rule'])}` : String(e['reason'])}\n`,
     );
   }

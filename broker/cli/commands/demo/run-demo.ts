@@ -122,7 +122,8 @@ async function runClient(entry: string, directory: string, { stdout, stopped }: 
     stdio: ['ignore', 'pipe', 'inherit'],
   });
   void stopped.then(() => client.kill());
-  client.stdout.pipe(stdout, { end: false });
+  // `pipe` would stop reading after a failed write, and block the client.
+  client.stdout.on('data', (chunk: Buffer) => stdout.write(chunk));
   const [code] = (await once(client, 'close')) as [number | null];
   return code === 0;
 }

@@ -1,5 +1,6 @@
 /** Gives the agent's services one SDK client with the workload's identity, and one log. */
 
+import { standardError } from '../../../common/fs/standard-streams.ts';
 import { CONTEXT_FIELDS, contextProblem } from '../../../proto/context-limits.ts';
 import { awaitApproval } from '../../approval-wait.ts';
 import { type CallOptions, type ConnectOptions, LastmileClient, LastmileError } from '../../client.ts';
@@ -61,7 +62,7 @@ export const AGENT_OPTIONS: readonly OptionSpec[] = [
 /** Writes one line to standard error. Control characters are escaped, because messages quote the clients' input. */
 export function log(message: string): void {
   const line = message.replace(/[\p{Cc}\p{Cf}]/gu, (char) => `\\u{${char.codePointAt(0)!.toString(16)}}`);
-  process.stderr.write(`lastmile-agent: ${line.slice(0, 2000)}\n`);
+  standardError().stream.write(`lastmile-agent: ${line.slice(0, 2000)}\n`);
 }
 
 export function describeError(error: unknown): string {

@@ -2,6 +2,7 @@
 
 import { accessSync, constants, existsSync, statSync, writeFileSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
+import { describeLostOutput, printOutput } from '../../../common/fs/standard-streams.ts';
 import type { Command } from '../core/service.ts';
 import { type Settings, UsageError } from '../core/settings.ts';
 import { certify, revoke } from './certificates.ts';
@@ -69,21 +70,27 @@ export const OPENPGP: Command = {
     if (action !== 'sign')
       return write(await (action === 'revoke' ? revoke : certify)(agent, settings, time));
     const { output, status } = await signFile(agent, settings, time, files[0]!);
-    write(output);
-    if (statusFd === 1) process.stdout.write(status);
+    await write(output);
+    if (statusFd === 1) await printOutput(status);
     else if (statusFd) writeFileSync(statusFd, status);
   },
 };
 
 /** Checks the output file at once, so that no approval is spent on a signature that cannot be saved. */
-function writer(settings: Settings, inputs: readonly string[]): (output: Buffer | string) => void {
+function writer(settings: Settings, inputs: readonly string[]): (output: Buffer | string) => Promise<void> {
   const file = settings.text('output');
-  if (file === undefined || file === resolve('-')) return (output) => void process.stdout.write(output);
+  if (file === undefined || file === resolve('-')) return printOutput;
   if (
     inputs.some((input) => resolve(input) === file) ||
     statSync(file, { throwIfNoEntry: false })?.isDirectory()
   )
     throw new UsageError(`--output: ${file} is an input or a folder: choose another file`);
   accessSync(existsSync(file) ? file : dirname(file), constants.W_OK);
-  return (output) => writeFileSync(file, output);
+  return async (output) => {
+    try {
+      writeFileSync(file, output);
+    } catch (cause) {
+      throw new Error(describeLostOutput(file, cause as Error), { cause });
+    }
+  };
 }

@@ -1,5 +1,6 @@
 /** The `lastmile-agent token` command, which prints a short-lived credential for another service. */
 
+import { printOutput } from '../../../common/fs/standard-streams.ts';
 import { asciiJson } from '../../../common/text/ascii-json.ts';
 import type { Command } from '../core/service.ts';
 import { UsageError } from '../core/settings.ts';
@@ -60,17 +61,15 @@ export const TOKEN: Command = {
   ],
   async run([kind, ...rest], settings, open) {
     if (kind === 'git-credential' && rest.length === 1) {
-      process.stdout.write(await gitCredential(rest[0]!, settings, open));
+      await printOutput(await gitCredential(rest[0]!, settings, open));
     } else if (kind === 'dpop' && rest.length === 0) {
       const headers = await dpopHeaders(settings, open);
       const lines = Object.entries(headers).map((header) => header.join(': '));
-      process.stdout.write(
-        `${settings.flag('json') ? asciiJson(JSON.stringify(headers)) : lines.join('\n')}\n`,
-      );
+      await printOutput(`${settings.flag('json') ? asciiJson(JSON.stringify(headers)) : lines.join('\n')}\n`);
     } else if ((kind === 'oauth' || kind === 'github') && rest.length === 0) {
       const json = settings.flag('json');
       const credential = await (kind === 'oauth' ? oauthToken : githubToken)(settings, open);
-      process.stdout.write(
+      await printOutput(
         `${json || credential['dpop'] ? asciiJson(JSON.stringify(credential)) : credential.token}\n`,
       );
     } else throw new UsageError(`write lastmile-agent token ${USAGE}`);

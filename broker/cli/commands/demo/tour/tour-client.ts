@@ -1,5 +1,6 @@
 /** Runs the tour as an ordinary client process. Prints one line for each step, and exits with 1 if one fails. */
 
+import { standardOutput } from '../../../../common/fs/standard-streams.ts';
 import { messageOf } from '../../../../common/unknown.ts';
 import { maintenance } from './maintenance-step.ts';
 import { attestation, hours, quorum, rateLimit } from './policy-steps.ts';
@@ -19,9 +20,9 @@ await using session = new Session(process.argv[2] ?? '');
 for (const [name, step] of STEPS) {
   const label = name.padEnd(8);
   try {
-    process.stdout.write(`  ok    ${label}  ${await step(session)}\n`);
+    standardOutput().stream.write(`  ok    ${label}  ${await step(session)}\n`);
   } catch (error) {
-    process.stdout.write(`  FAIL  ${label}  ${messageOf(error)}\n`);
+    standardOutput().stream.write(`  FAIL  ${label}  ${messageOf(error)}\n`);
     process.exitCode = 1;
   }
 }
