@@ -112,7 +112,7 @@ function escapeQuotedLines(text: string, argv: readonly string[]): string {
  */
 export async function runCli(context: CliContext, argv: readonly string[]): Promise<number> {
   const confirmations = new Confirmations();
-  const isJson = argv.includes('--json');
+  const isJson = argv.find((word) => word === '--json' || word === '--') === '--json';
   const warnings = new Set<string>();
   const prioritised = (level: 'warn' | 'error', text: string): string =>
     context.isJournal === true ? withPriority(level, text) : text;

@@ -255,7 +255,7 @@ export class KeyAdministration {
       const command = lastmileLine`audit rotate-key --token TOKEN --algorithm ${next.algorithms} --reason '…'`;
       throw new Failure(
         'OPERATION_UNSUPPORTED',
-        `token ${token} cannot generate the next log key: name another token with --token`,
+        `token ${token} cannot generate the next log key: name another token`,
         { because: 'token-unsupported', metadata: remedyMetadata([{ command }]) },
       );
     }

@@ -289,7 +289,7 @@ export function requireAlgorithmSupport(
     if (lacking === undefined) continue;
     // The renewal CA is never Ed25519, so only the log key gets this hint.
     const needsEs256 = isReservedKeyName(key) && lacking === 'Ed25519';
-    const hint = needsEs256 ? '; use --algorithm ES256 for the log key' : '';
+    const hint = needsEs256 ? '; use ES256 for the log key' : '';
     throw new Failure(
       'OPERATION_UNSUPPORTED',
       `${lacking}: token ${name} (${info!.model}) does not support it${hint}`,

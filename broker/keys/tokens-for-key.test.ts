@@ -36,7 +36,9 @@ describe('a software token alongside an HSM', () => {
       await expect(fixture.create(key, 'Ed25519')).rejects.toMatchObject({ reason: 'TOKEN_UNREACHABLE' });
       for (const token of [a, b]) Object.assign(token.info, { algorithms: ['ES256'] });
       await expect(fixture.create(key, 'Ed25519')).rejects.toMatchObject({
-        message: expect.stringMatching(/only with --token soft.*token a .*does not support it/),
+        message: expect.stringMatching(
+          /soft is a software token.*only if the request names it.*token a .*does not support it/,
+        ),
         metadata: {
           remedy: expect.stringContaining(
             `lastmile keys create ${key} --purpose sign --algorithm Ed25519 --token soft`,

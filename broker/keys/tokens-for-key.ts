@@ -38,7 +38,7 @@ export function ableTokens(request: NewKeyRequest, { tokens, regions }: Tokens):
   const obstacle = (token: TokenAdapter): string | undefined => {
     const why = inability(token);
     if (why !== undefined || !mustBeNamed(token, tokens)) return why;
-    return `token ${token.name} is a software token, so it gets the key only with --token ${token.name}`;
+    return `token ${token.name} is a software token, so it gets the key only if the request names it`;
   };
   const homes = regions.homes(name, tokens, false);
   const able = homes.filter((token) => obstacle(token) === undefined);

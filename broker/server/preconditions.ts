@@ -2,6 +2,7 @@
 
 import { accessSync, constants, existsSync, readFileSync } from 'node:fs';
 import { dirname } from 'node:path';
+import { shellPath } from '../common/command-hint.ts';
 import { CliError, EXIT } from '../common/errors/cli-error.ts';
 import type { LastmileConfig } from './config/config.ts';
 
@@ -98,7 +99,7 @@ function requireWritable(key: string, directory: string): void {
           ]
         : [
             `user id ${uid} may not write to ${nearest} (${code})`,
-            `start the broker as the user that owns it, or make the directory: \`install -d -m 0700 -o ${uid} ${directory}\``,
+            `start the broker as the user that owns it, or make the directory: \`install -d -m 0700 -o ${uid} ${shellPath(directory)}\``,
           ];
     throw new CliError(EXIT.failed, `\`${key}\` is ${directory}, and ${why}`, { advice, cause });
   }

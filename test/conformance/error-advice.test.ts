@@ -19,11 +19,10 @@ const BARE_OPTIONS: Readonly<Record<string, string>> = {
   'broker/api/control/keys/key-lifecycle-service.ts': '--still-decrypt',
   'broker/keys/lifecycle/key-lifecycle.ts':
     '--still-decrypt --still-decrypt --still-decrypt --still-decrypt --still-decrypt',
-  // These assemble a whole command.
-  'broker/keys/destruction/destroy-command.ts':
-    '--without --abandon --despite-gaps --despite-reads --accept-reads --reason',
-  'broker/server/status/low-key-pools.ts': '--algorithm --modulus-bits --size',
+  // The arguments of a child process.
   'broker/server/upgrade/supervisor.ts': '--config',
+  // The command builder itself.
+  'broker/common/command-hint.ts': '--online --reason',
   // A decrement.
   'broker/audit/entry/json-bytes.ts': '--at',
   // Options of Node and Docker.
@@ -37,18 +36,10 @@ const BARE_OPTIONS: Readonly<Record<string, string>> = {
   'policy/diff/format-diff.ts': '--raw-signing --raw-signing',
   'policy/replay/cases.ts': '--raw-signing',
   'policy/replay/suggest.ts': '--raw-signing',
-  // Released `warnings`. The alarm's remedy, or the same sentence, has the command.
+  // Released `warnings`. The alarm's remedy has the command.
   'broker/keys/destruction/data-loss.ts': '--despite-gaps --despite-reads',
-  'broker/server/config/config.ts': '--production',
   'broker/server/recovery/missing-history.ts': '--nothing-lost',
   'broker/server/status/absence-alarms.ts': '--nothing-lost',
-  // Errors that released `warnings` quote. `metadata.remedy` has the commands.
-  'broker/keys/key-administration.ts': '--token',
-  'broker/keys/new-key-request.ts': '--algorithm',
-  'broker/keys/tokens-for-key.ts': '--token',
-  'broker/keys/tokens/workers/active-pins.ts': '--use --use',
-  'hsm-adapters/pkcs11/objects/replicas.ts': '--token',
-  'hsm-adapters/pkcs11/objects/token-objects.ts': '--token',
 };
 
 /** Returns the statements that raise a reason which has no next step of its own, and give no cause. */

@@ -93,6 +93,26 @@ async function parseWith(whole: Command, line: string): Promise<string> {
   return parsed!;
 }
 
+/** Returns a parser that gives the command, arguments and options of a line as text, without validating the values. */
+export async function valueReader(): Promise<(argv: readonly string[]) => unknown> {
+  const whole = await program();
+  let found: unknown;
+  for (const { path, command, isGroup } of verbsOf(whole)) {
+    for (const option of command.options) option.argParser((value, earlier) => [earlier, value]);
+    for (const argument of command.registeredArguments) argument.argParser((value) => value);
+    if (isGroup) continue;
+    command.action(() => {
+      found = JSON.parse(JSON.stringify({ path, args: command.args, options: command.opts() }));
+    });
+  }
+  return (argv) => {
+    found = undefined;
+    whole.parse([...argv], { from: 'user' });
+    if (found === undefined) throw new Error(`no command ran: ${argv.join(' ')}`);
+    return found;
+  };
+}
+
 /** The lines of a command's `--help` that show how it is used. */
 export function examplesOf({ command }: Verb): readonly string[] {
   let help = '';

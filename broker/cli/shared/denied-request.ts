@@ -2,7 +2,7 @@
 
 import type { RequestContext } from '../../../policy/names/request-context.ts';
 import type { LastmileError } from '../../client/transport/errors.ts';
-import { lastmileLine, shellWord } from '../../common/command-hint.ts';
+import { lastmileLine, withOptions } from '../../common/command-hint.ts';
 
 /** The options of `policy explain`. */
 interface DeniedRequest extends RequestContext {
@@ -39,8 +39,6 @@ export function explainCommand(error: LastmileError): string | undefined {
   // An older broker names no entry, so describe the request as far as it is known.
   const { workload, operation, ...rest } = requests.get(error) ?? {};
   if (workload === undefined || operation === undefined) return undefined;
-  const options = Object.entries(rest).map(([name, value]) =>
-    value ? ` --${name} ${shellWord(value)}` : '',
-  );
-  return lastmileLine`policy explain --workload ${workload} --operation ${operation}` + options.join('');
+  const options = Object.fromEntries(Object.entries(rest).filter(([, value]) => value));
+  return withOptions(lastmileLine`policy explain --workload ${workload} --operation ${operation}`, options);
 }

@@ -5,7 +5,7 @@ import { basename, dirname, join, resolve } from 'node:path';
 import { z } from 'zod';
 import { setYamlValue } from '../../../policy/source/edit.ts';
 import { parseYamlSource } from '../../../policy/source/source.ts';
-import { shellWord } from '../../common/command-hint.ts';
+import { shellPath, shellWord } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { replaceFile } from '../../common/fs/replace-file.ts';
 import { readTextSync } from '../../common/text/read-file.ts';
@@ -48,7 +48,7 @@ function parseOverlay(directory: string, kustomization: string): Overlay | undef
   const { data } = kustomizationSchema.safeParse(parsed.ok ? parsed.source.value : undefined);
   if (data === undefined) {
     throw new CliError(EXIT.usage, `cannot read ${file} as a kustomization`, {
-      advice: `find the error with \`kubectl kustomize ${shellWord(directory)}\``,
+      advice: `find the error with \`kubectl kustomize ${shellPath(directory)}\``,
     });
   }
   const generator = data.configMapGenerator.findIndex(({ files }) => files.includes('lastmile.yaml'));

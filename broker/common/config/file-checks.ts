@@ -5,6 +5,7 @@ import { existsSync, type Stats, statSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import type { PinReference, TokenConfig } from '../../../hsm-adapters/adapter.ts';
 import type { YamlPath } from '../../../policy/source/source.ts';
+import { shellPath } from '../command-hint.ts';
 import { deniedMessage, problemOf } from '../fs/file-content.ts';
 import { resolvePathStepsSync } from '../fs/path-resolution.ts';
 import type { Owner } from '../fs/replace-file.ts';
@@ -278,7 +279,7 @@ function findExposedSecret(path: string, owners: Owners, readers: readonly numbe
   const mode = found.mode & 0o777;
   const forbidden = readers.includes(found.gid) ? 0o037 : 0o077;
   if ((mode & forbidden) !== 0) {
-    return `${path} can be read or changed by others (mode ${octal(mode)}): run \`chmod 600 ${path}\``;
+    return `${path} can be read or changed by others (mode ${octal(mode)}): run \`chmod 600 ${shellPath(path)}\``;
   }
   const owner = foreignOwner(found, owners);
   return owner === undefined ? undefined : `${path} belongs to user ${owner}, who can read it`;
@@ -299,7 +300,7 @@ export function findWritableByOthers(
     return `${path} is not a ${isDirectory ? 'directory' : 'file'}`;
   const mode = found.mode & 0o777;
   if ((mode & (groups ? 0o022 : 0o002)) !== 0) {
-    return `${path} can be changed by others (mode ${octal(found.mode)}): run \`chmod go-w ${path}\``;
+    return `${path} can be changed by others (mode ${octal(found.mode)}): run \`chmod go-w ${shellPath(path)}\``;
   }
   const owner = foreignOwner(found, owners);
   return owner === undefined ? undefined : `${path} belongs to user ${owner}, who can change it`;
@@ -327,7 +328,7 @@ export function findUnsafeAncestor(
     const mode = stats.mode & 0o7777;
     const isShared = stats.isDirectory() && (mode & 0o022) !== 0 && (mode & 0o1000) === 0;
     if (isShared && !(owners === 'anybody' && (mode & 0o002) === 0)) {
-      const message = `${about} can be changed by others (mode ${octal(mode)}), which lets them replace ${path}: run \`chmod go-w ${about}\``;
+      const message = `${about} can be changed by others (mode ${octal(mode)}), which lets them replace ${path}: run \`chmod go-w ${shellPath(about)}\``;
       return { about, message };
     }
     const owner = foreignOwner(stats, owners);

@@ -1,6 +1,6 @@
 /** Defines the options of `keys destroy` that accept a loss, and formats the command for advice. */
 
-import { type CommandLine, lastmileLine, shellWord } from '../../common/command-hint.ts';
+import { type CommandLine, lastmileLine, withOptions } from '../../common/command-hint.ts';
 
 /** The losses that a requester accepts. */
 export interface AcceptedLoss {
@@ -20,12 +20,11 @@ export function destroyCommand(id: string, accepted: AcceptedLoss): string {
 }
 
 export function destroyLine(id: string, accepted: AcceptedLoss): CommandLine {
-  const options = (accepted.without ?? []).map((origin) => `--without ${shellWord(origin)}`);
-  if (accepted.abandoned > 0) options.push(`--abandon ${accepted.abandoned}`);
-  if (accepted.despiteGaps) options.push('--despite-gaps');
-  if (accepted.despiteReads) options.push('--despite-reads');
-  if (accepted.acceptReads) options.push('--accept-reads');
-  const line = lastmileLine`keys destroy ${id} --reason '…'`;
-  // The reason stays last, where it is easiest to fill in.
-  return line.replace(' --reason', (reason) => ` ${options.join(' ')}`.trimEnd() + reason) as CommandLine;
+  return withOptions(lastmileLine`keys destroy ${id} --reason '…'`, {
+    without: accepted.without,
+    abandon: accepted.abandoned > 0 ? accepted.abandoned : undefined,
+    'despite-gaps': accepted.despiteGaps,
+    'despite-reads': accepted.despiteReads,
+    'accept-reads': accepted.acceptReads,
+  });
 }

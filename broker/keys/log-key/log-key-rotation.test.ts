@@ -305,7 +305,7 @@ describe('ES256 log keys', () => {
   it('suggests ES256 for a token without EdDSA', async () => {
     Object.assign(fixture.keys.tokens[1]!.info, { algorithms: ['ES256'] });
     await expect(rotate()).rejects.toMatchObject({
-      message: expect.stringContaining('; use --algorithm ES256 for the log key'),
+      message: expect.stringContaining('; use ES256 for the log key'),
       metadata: { remedy: expect.stringMatching(/lastmile audit rotate-key --token \S+ --algorithm ES256/) },
     });
   });

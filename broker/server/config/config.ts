@@ -160,7 +160,7 @@ function remedyFor(path: string, cause: unknown): string {
     return `; this is user id ${process.getuid?.()}: run the command as the file's owner, or as root. For a broker without root, run ${lastmile`config share ${path}`} as root`;
   }
   if (code !== 'ENOENT') return '';
-  return `; put it there (in a container, mount its directory), or create one with ${commandName('init')} (add --production for a production instance)`;
+  return `; put it there (in a container, mount its directory), or create one with ${commandName('init')} (${commandName('init --production')} for a production instance)`;
 }
 
 /**

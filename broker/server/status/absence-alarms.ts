@@ -1,7 +1,7 @@
 /** Describes the members that the cluster went on without after a failover, and what waits for them. */
 
 import type { Alarm } from '../../common/alarms/alarm.ts';
-import { lastmile, lastmileLine } from '../../common/command-hint.ts';
+import { commandName, lastmile, lastmileLine } from '../../common/command-hint.ts';
 import { goOnStep } from '../../state/cluster/remedies.ts';
 import { type Absence, goOnCommand, isUnresolved } from '../../state/tables/absence-rows.ts';
 import type { planExhaustion } from '../recovery/exhaust.ts';
@@ -10,7 +10,7 @@ import { clusterAlarm } from './cluster-alarm.ts';
 const HELD =
   'budgets, guess limits, guards, earlier approvals, older unbound bearer tokens, key creation, key destruction and permissive policy changes';
 const NOTHING_LOST =
-  '`--nothing-lost` exhausts nothing, and is right only if the database lost no commit: after VACUUM FULL, or if the promoted standby was synchronous until the failover';
+  'exhausts nothing, and is right only if the database lost no commit: after VACUUM FULL, or if the promoted standby was synchronous until the failover';
 const ABSENT = 'docs/runbooks/database-restored.md#a-member-is-absent-after-a-failover';
 const WAITING = 'docs/runbooks/database-restored.md#waiting-for-a-broker';
 const SHOWN_RULES = 20;
@@ -72,8 +72,8 @@ export function goOnPreview(
   return clusterAlarm('cluster-go-on-preview', {
     about: awaited,
     summary,
-    warning: `${summary}; ${NOTHING_LOST}`,
-    remedy: [{ page: WAITING, note: NOTHING_LOST }],
+    warning: `${summary}; \`--nothing-lost\` ${NOTHING_LOST}`,
+    remedy: [{ page: WAITING, note: `${commandName('cluster go-on --nothing-lost')} ${NOTHING_LOST}` }],
   });
 }
 

@@ -2,7 +2,7 @@
 
 import type { PolicySet } from '../../../policy/decision.ts';
 import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
-import { type CommandLine, lastmileLine } from '../../common/command-hint.ts';
+import { type CommandLine, lastmileLine, withOptions } from '../../common/command-hint.ts';
 import type { KeyCatalog } from '../../keys/key-catalog.ts';
 import type { KeyPools, PoolSummary } from '../../keys/pools/key-pools.ts';
 import { listed } from './listed.ts';
@@ -66,7 +66,9 @@ function fillCommand(
   catalog: Pick<KeyCatalog, 'versions'>,
 ): CommandLine {
   const newest = keys.flatMap(({ key }) => catalog.versions(key)).at(-1);
-  const options = (newest?.algorithms ?? ['ALGORITHM']).map((name) => ` --algorithm ${name}`);
-  if (type.startsWith('rsa')) options.push(` --modulus-bits ${type.slice('rsa'.length)}`);
-  return `${lastmileLine`keys pool fill ${pool}`}${options.join('')} --size ${needed * 3}`;
+  return withOptions(lastmileLine`keys pool fill ${pool}`, {
+    algorithm: newest?.algorithms ?? 'ALGORITHM',
+    'modulus-bits': type.startsWith('rsa') ? type.slice('rsa'.length) : undefined,
+    size: needed * 3,
+  });
 }

@@ -63,7 +63,7 @@ export class Replicas {
         if (!isTemplateRefusal(error)) throw error;
         throw new AdapterError(
           'OPERATION_UNSUPPORTED',
-          `the token refused the transport key (${error.message}), and replication needs session keys: run ${commandName('doctor')}, or create the key on one token with --token`,
+          `the token refused the transport key (${error.message}), and replication needs session keys: run ${commandName('doctor')}, or create the key on one token`,
           { performed: 'no', ckr: error.name, cause: error },
         );
       }

@@ -201,7 +201,7 @@ export class TokenObjects {
     if (isTemporary) return key;
     throw refusal(
       'OPERATION_UNSUPPORTED',
-      'the token ignores CKA_TOKEN=false, and replication needs session keys: create the key on one token with --token',
+      'the token ignores CKA_TOKEN=false, and replication needs session keys: create the key on one token',
     );
   }
 

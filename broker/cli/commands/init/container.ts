@@ -1,7 +1,7 @@
 /** Generates the script that runs the broker in a container with minimal mounts and capabilities. */
 
 import { dirname, join } from 'node:path';
-import { shellWord } from '../../../common/command-hint.ts';
+import { shellPath, shellWord } from '../../../common/command-hint.ts';
 import { InitError } from '../../../server/dev/init-error.ts';
 import { type Platform, placePin, requireSafePaths } from './platform.ts';
 import { handOverSteps } from './shared-user.ts';
@@ -61,7 +61,7 @@ exec "\${ENGINE:-docker}" run \\
     placePin: placePin(directory, texts.token.pin),
     start: [
       `Start the container, from an image that has ${texts.token.module}:`,
-      ...new Set([`install -d -m 0711 ${data}`, ...handOverSteps(directory, texts)]),
+      ...new Set([`install -d -m 0711 ${shellPath(data)}`, ...handOverSteps(directory, texts)]),
       `sh ${join(directory, 'run-container.sh')}`,
     ],
     guide: 'docs/guides/install-container.md',

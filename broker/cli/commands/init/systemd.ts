@@ -5,6 +5,7 @@ import { join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { entryUrl, treeRoot } from '../../../../hsm-adapters/processes/isolation.ts';
 import { PRODUCTION_INSTANCE } from '../../../client/default-instance.ts';
+import { shellPath } from '../../../common/command-hint.ts';
 import { HIDDEN, unitWord } from '../../../common/config/unit-paths.ts';
 import { InitError } from '../../../server/dev/init-error.ts';
 import { moduleAccess } from './module-access.ts';
@@ -200,9 +201,9 @@ export function systemdPlatform(
     ]),
   };
   const install = (file: string, unit: string): string =>
-    `install -D -m 0644 ${join(directory, file)} /etc/systemd/system/${unit}.d/instance.conf`;
+    `install -D -m 0644 ${shellPath(join(directory, file))} /etc/systemd/system/${unit}.d/instance.conf`;
   const steps = [...accountSteps(texts), ...handOverSteps(directory, texts)];
-  if (data !== DATA && !texts.isShared) steps.push(`install -d -m 0711 ${data}`);
+  if (data !== DATA && !texts.isShared) steps.push(`install -d -m 0711 ${shellPath(data)}`);
   if (!installation.hasUnits) {
     steps.push(`install -m 0644 ${UNITS.map((unit) => unitPath(unit)).join(' ')} /etc/systemd/system/`);
   }

@@ -83,7 +83,7 @@ async function moveKeys(move: Move): Promise<Outcome> {
       if (await rotateIfNeeded(move, versions, before.logKey, before.rotations.get(key))) rotated.push(key);
     } catch (error) {
       if (!(error instanceof LastmileError || error instanceof CliError)) throw error;
-      failed.push({ key, why: error.message });
+      failed.push({ key, why: withRemedy(error) });
     }
   }
   const { versions, rotations } = await readKeys(move);
@@ -99,6 +99,11 @@ async function moveKeys(move: Move): Promise<Outcome> {
         : nextStep(one, rotations.get(one.key)),
     }));
   return { rotated, failed, remaining };
+}
+
+function withRemedy(error: LastmileError | CliError): string {
+  const remedy = error instanceof LastmileError ? error.metadata['remedy'] : undefined;
+  return remedy === undefined ? error.message : `${error.message}; next: ${remedy}`;
 }
 
 /** Otherwise a misspelt token would seem to have no keys left. */

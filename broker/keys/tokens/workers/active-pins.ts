@@ -11,9 +11,9 @@ import { Failure } from '../../../common/errors/failure.ts';
 import type { PinRow, PinStore } from '../../../state/tables/pin-rows.ts';
 import type { KnownTokenRows } from '../../../state/tables/token-rows.ts';
 
-/** `warnings` quote this wording. An error that has it also carries `releaseSteps`. */
+/** An error that has this hint also carries `releaseSteps`. */
 export const releaseHint = (serial: string): string =>
-  `${lastmile`tokens release ${serial} --use next_pin --reason '…'`} (or \`--use pin\`) says which PIN the token has now`;
+  `${lastmile`tokens release ${serial} --use next_pin --reason '…'`} (or ${lastmile`tokens release ${serial} --use pin --reason '…'`}) says which PIN the token has now`;
 
 /** Each step costs a login attempt, so the operator must know which PIN the token has. */
 export function releaseSteps(serial: string): Remedy {
@@ -60,7 +60,7 @@ export function nextPinRewriteProblem(
   return {
     summary,
     remedy: [{ setting: `tokens[${name}].pin`, note }, ...releaseSteps(serial)],
-    text: `${summary}: ${note}, then run ${lastmile`tokens release ${serial} --use pin --reason '…'`}, after which it can be changed again; or \`--use next_pin\` if that file still holds the token's PIN`,
+    text: `${summary}: ${note}, then run ${lastmile`tokens release ${serial} --use pin --reason '…'`}, after which it can be changed again; or ${lastmile`tokens release ${serial} --use next_pin --reason '…'`} if that file still holds the token's PIN`,
   };
 }
 

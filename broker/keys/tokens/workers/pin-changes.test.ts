@@ -39,7 +39,7 @@ it.each([
     const token = { name: 'a', settings: config, current: { config } };
     const pins = await ActivePins.open({ store: { all: () => [{ serial: '1', number: 1, ...state }] } });
     await expect(new PinChanges({ pins, tokens: () => [token] })[method](token)).rejects.toMatchObject({
-      message: expect.stringContaining('(or `--use pin`) says which PIN the token has now'),
+      message: expect.stringContaining("--use pin --reason '…'`) says which PIN the token has now"),
       metadata: {
         remedy: expect.stringMatching(/tokens release 1 --use next_pin .*tokens release 1 --use pin /),
       },
