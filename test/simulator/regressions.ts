@@ -107,6 +107,8 @@ export const REGRESSIONS: Readonly<Record<string, string>> = {
   'a policy file that outlives a reverted governed state can be reverted':
     '1 govern:0:1 snapshot change-policy revert repair',
   'VACUUM FULL stops no majority': '3 stop:2 vacuum hours-pass:0:2 repair',
+  "a signing version is not destroyed while a removed member's log is awaited":
+    '2 sign-jwt:1:0 remove-member:1:36 replace-version:0:9 clean-up',
 };
 
 /** These reach RPCs and actions that the fixed seeds may miss. */

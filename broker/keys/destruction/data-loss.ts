@@ -1,9 +1,8 @@
 /** Uses the audit logs of all brokers to find the data that destroying a key version would lose. */
 
-import type { VersionUses } from '../../audit/entry/version-use.ts';
 import { lastmile } from '../../common/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
-import { expiryTime, type ScheduleClock } from '../../common/schedule-clock.ts';
+import type { ScheduleClock } from '../../common/schedule-clock.ts';
 import type { AcceptedRead } from '../../state/tables/accepted-read-rows.ts';
 import { overridesOf, type RefusedDecryption } from '../../state/tables/destruction-marks.ts';
 import type { DestructionRow } from '../../state/tables/destruction-rows.ts';
@@ -17,17 +16,16 @@ import {
   type UncountedMember,
 } from '../consumers/outstanding-ciphertexts.ts';
 import type { KeyVersion } from '../key-catalog.ts';
-import { outputOfVersion } from '../rotation/version-output.ts';
 import { type AcceptedLoss, destroyCommand } from './destroy-command.ts';
 import type { CountGap, Evidence, LogEvidence } from './log-evidence.ts';
 import { isSecret, type Read } from './read-search.ts';
 import { isRecent, judgeReads, type RecentReads } from './recent-reads.ts';
+import { type OutputSources, requireExpired } from './valid-output.ts';
 
-export interface DataLossSources {
+export interface DataLossSources extends OutputSources {
   readonly logEvidence: Pick<LogEvidence, 'of' | 'ownGaps'>;
-  readonly reader: VersionUses;
-  readonly sharedUses: Pick<SharedUses, 'usesAtPeers' | 'outstanding' | 'uncounted' | 'readGaps'>;
-  readonly clock: ScheduleClock;
+  readonly sharedUses: OutputSources['sharedUses'] &
+    Pick<SharedUses, 'outstanding' | 'uncounted' | 'readGaps'>;
 }
 
 /** Everything that shows whether data still needs a version. */
@@ -110,19 +108,8 @@ export async function checkDataLoss(
   signal: AbortSignal,
 ): Promise<CheckedLoss> {
   const { without = [], despiteGaps = false } = accepted;
-  const { reader, sharedUses, clock } = sources;
   const id = `${current.name}@${current.version}`;
-  const isTrusted = current.compromisedAt === '';
-  const elsewhere = isTrusted ? await sharedUses.usesAtPeers([current], 'listed') : [];
-  // The public key is withdrawn from verifiers as soon as destruction is scheduled.
-  const { expiresAt } = outputOfVersion(current, [...(await reader.versionUses(current.name)), ...elsewhere]);
-  if (isTrusted && expiresAt > expiryTime(clock)) {
-    throw new Failure(
-      'CONFLICT',
-      `a JWT or certificate of ${id} is valid until ${new Date(expiresAt).toISOString()}: wait until then, or revoke the version with ${lastmile`keys compromise ${id} --reason '…'`}`,
-      { because: 'data-at-risk' },
-    );
-  }
+  await requireExpired(current, sources);
   const outstanding = await outstandingIn(sources, current, [], signal);
   const { reads } = outstanding;
   if (!despiteGaps) requireComplete(current, outstanding.gaps, without, [], accepted);
@@ -140,7 +127,7 @@ export async function checkDataLoss(
   }
   requireAbandoned(id, outstanding, accepted);
   requireUnread(id, reads, accepted);
-  return { gaps, reads: reads.stopping, readWarning: readWarning(id, reads, clock) };
+  return { gaps, reads: reads.stopping, readWarning: readWarning(id, reads, sources.clock) };
 }
 
 function requireAbandoned(id: string, outstanding: Outstanding, accepted: AcceptedLoss): void {

@@ -62,6 +62,7 @@ import {
 import type { AcceptedLoss } from './destroy-command.ts';
 import { destroyObject, type VersionObject } from './destroy-object.ts';
 import type { RefusedDecryptions } from './refused-decryptions.ts';
+import { requireFinalLogs, requireStillExpired } from './valid-output.ts';
 
 export interface DestructionsOptions extends DataLossSources {
   readonly store: DestructionStore;
@@ -391,6 +392,7 @@ export class Destructions {
   /** Reports these from the start of the waiting period, because overriding them starts another. */
   async #refuseKnownGaps(version: KeyVersion, row: DestructionRow): Promise<void> {
     const { sharedUses, logEvidence } = this.#options;
+    await requireFinalLogs(version, this.#options);
     if (version.purpose !== 'encrypt') return;
     const uncounted = await sharedUses.uncounted(version);
     const gaps = [...memberGaps(uncounted), ...(await logEvidence.ownGaps(version))];
@@ -403,6 +405,7 @@ export class Destructions {
    */
   async #recount(version: KeyVersion, row: DestructionRow): Promise<void> {
     this.#checkBackoff(version.id);
+    if (version.purpose === 'sign') await requireStillExpired(version, this.#options);
     const outstanding = await this.dependentsOf(version, this.#closing.signal);
     await this.#mark(row, outstanding.refused);
     try {

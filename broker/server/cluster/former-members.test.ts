@@ -4,7 +4,7 @@
 
 import { createPublicKey, hash } from 'node:crypto';
 import { afterEach, describe, expect, it } from 'vitest';
-import { expectAlarm } from '../../../test/fakes/alarms.ts';
+import { commandsOf, expectAlarm } from '../../../test/fakes/alarms.ts';
 import { policyOf } from '../../../test/fakes/key-use-fixture.ts';
 import { type KeysBroker, KeysCluster } from '../../../test/fakes/keys-cluster.ts';
 import { MemoryCluster, once } from '../../../test/fakes/memory-cluster.ts';
@@ -16,6 +16,7 @@ import { portOf } from '../../state/sqlite/port.ts';
 import { EarlierMemberRows } from '../../state/tables/earlier-member-rows.ts';
 import { isRetired } from '../../state/tables/key-rows.ts';
 import { MemberRows } from '../../state/tables/member-rows.ts';
+import { destructionAlarms } from '../status/destructions.ts';
 import { rotationAlarms } from '../status/rotations.ts';
 import { openRetirement } from '../wiring/retirement.ts';
 import { FormerMembers } from './former-members.ts';
@@ -79,6 +80,16 @@ async function drop(at = Date.now() + DAY): Promise<void> {
   );
 }
 
+async function restart(options = {}): Promise<void> {
+  await all.stop(a);
+  a = await all.start('a', { ...options, store: a.store });
+}
+
+async function restartUntil(problem: string): Promise<void> {
+  await restart();
+  await once(a, () => a.destructions.list()[0]!.problem.includes(problem));
+}
+
 async function totalsOfB(expiresAt = 0) {
   const outstanding = await partOfOutstanding(b.reader, version('box'), signal);
   const none = { byWorkload: [], digests: '0', moved: 0, movedDigests: '0' };
@@ -105,12 +116,27 @@ describe.each([
     await once(a, () => a.states('box')[0] === 'destroyed');
   });
 
-  it('blocks no version that was created later, or that cannot encrypt', async () => {
+  it('blocks the destruction of a signing version whatever the options, unless it is compromised', async () => {
     await start(options);
     await a.lifecycle.change('deactivate', 'jwt', 1);
+    await leave();
+    for (const more of [{}, { despiteGaps: true }, { without: ['b'] }]) {
+      await expect(check({ key: 'jwt', ...more })).rejects.toThrow(
+        /jwt@1 may have a valid JWT.*cluster final-log DIR.*cluster final-log --lost b/,
+      );
+    }
+    await a.lifecycle.change('compromise', 'jwt', 1);
+    await check({ key: 'jwt' });
+    await a.destructions.begin({ ...asked, key: 'jwt' });
+    all.clock.jump(8 * DAY);
+    await restart(options);
+    await once(a, () => a.states('jwt')[0] === 'destroyed');
+  });
+
+  it('blocks no version that was created later', async () => {
+    await start(options);
     const leftAt = Date.now() + DAY;
     await leave(leftAt);
-    await check({ key: 'jwt' });
     const createdAt = (time: number) => ({ createdAt: new Date(time).toISOString() });
     expect(await a.sharedUses.uncounted(createdAt(leftAt))).toEqual([{ origin: 'b', isAwaited: true }]);
     expect(await a.sharedUses.uncounted(createdAt(leftAt + 1))).toEqual([]);
@@ -130,16 +156,72 @@ it('a scheduled destruction waits for the log of a member that left, and then co
   await start();
   await a.destructions.begin(asked);
   await remove();
-  const restart = async (problem: string) => {
-    await all.stop(a);
-    a = await all.start('a', { store: a.store });
-    await once(a, () => a.destructions.list()[0]!.problem.includes(problem));
-  };
   all.clock.jump(8 * DAY);
-  await restart('cluster final-log');
+  await restartUntil('cluster final-log');
   await a.formerMembers.record(FINAL, await totalsOfB(), 2);
-  await restart('2 ciphertexts would be lost');
+  await restartUntil('2 ciphertexts would be lost');
   expect(a.states('box')).toEqual(['destroy-scheduled']);
+});
+
+describe('the destruction of a signing version', () => {
+  const ofJwt = { ...asked, key: 'jwt' };
+
+  async function startDeactivated(): Promise<void> {
+    await start();
+    await a.lifecycle.change('deactivate', 'jwt', 1);
+  }
+
+  it('is refused for a valid JWT in the final log, and allowed if the log is lost', async () => {
+    await startDeactivated();
+    await remove();
+    await a.formerMembers.record(LOST, [], 0);
+    await check(ofJwt);
+    await a.formerMembers.record(FINAL, await totalsOfB(Date.now() + DAY), 2);
+    await expect(check(ofJwt)).rejects.toThrow('jwt@1 is valid until');
+  });
+
+  it('is refused if a member is removed while it is asked for its JWTs', async () => {
+    await startDeactivated();
+    a.sharedUses.usesAtPeers = () => remove().then(() => []);
+    await expect(check(ofJwt)).rejects.toThrow('cluster final-log');
+  });
+
+  it('once scheduled, waits for the log, and then for the last JWT in it', async () => {
+    await startDeactivated();
+    await a.destructions.begin(ofJwt);
+    await remove();
+    await restartUntil('cluster final-log');
+    await expectAlarm('key-change-awaits-final-log', destructionAlarms(a.destructions, Date.now()));
+    all.clock.jump(8 * DAY);
+    await restartUntil('cluster final-log');
+    await a.formerMembers.record(FINAL, await totalsOfB(Date.now() + 10 * DAY), 2);
+    await restartUntil('is valid until');
+    const held = await expectAlarm('key-change-blocked', destructionAlarms(a.destructions, Date.now()));
+    expect(commandsOf(held)).toContainEqual(expect.arrayContaining(['resume', 'jwt@1']));
+    expect(a.states('jwt')).toEqual(['destroy-scheduled']);
+    all.clock.jump(3 * DAY);
+    await restart();
+    await once(a, () => a.states('jwt')[0] === 'destroyed');
+  });
+
+  it('is not scheduled by the policy, although the version was retired before the member left', async () => {
+    await startDeactivated();
+    const now = Date.now() + 31 * DAY;
+    await using retiring = openRetirement({
+      ...a,
+      trustDomain: 'example.org',
+      approvals: {} as never,
+      clock: { now: () => now, earliestNow: () => now },
+    });
+    await retiring.retirement.retire(version('jwt'));
+    await remove();
+    a.policy.current = policyOf(
+      'version: 1\nrules: []\nkeys: [{ id: old, keys: [jwt], retire: { after: 30d, destroy: true } }]',
+    );
+    await retiring.schedule.run();
+    await expectAlarm('key-change-awaits-final-log', retiring.schedule.alarms());
+    expect(a.states('jwt')).toEqual(['deactivated']);
+  });
 });
 
 it("counts a final log's totals, down to zero once a survivor has re-encrypted them", async () => {
