@@ -15,6 +15,8 @@ interface ReadSourceOptions {
   readonly nearMisses?: SourceIssue[] | undefined;
   /** Matches the paths, such as `tokens[0].pin`, whose values no message may quote. */
   readonly secrets?: RegExp | undefined;
+  /** Validated instead of the file's value. It may only omit entries, so that errors keep their positions. */
+  readonly value?: unknown;
 }
 
 const MAX_ISSUES = 50;
@@ -26,7 +28,7 @@ export function readSource<S extends z.ZodType>(
   schema: S,
   options: ReadSourceOptions = {},
 ): ReadSource<z.output<S>> {
-  const parsed = schema.safeParse(source.value);
+  const parsed = schema.safeParse(options.value ?? source.value);
   const nearMisses = source.nearMisses((path, value) => {
     const expected = schemaAt(schema, path);
     if (typeof value === 'number') return expected instanceof z.ZodNumber && expected.isInt;

@@ -7,6 +7,7 @@ import { commandName } from '../../common/command-hint.ts';
 import type { FileFinding, Findings } from '../../common/config/file-checks.ts';
 import * as rules from '../../common/config/security-rules.ts';
 import { GOVERNED, group, setting } from '../../common/config/setting.ts';
+import { itemName } from '../../common/config/values.ts';
 
 export const ACCEPTED_RISKS = 'accepted_risks';
 export const BROKER_RISKS = ['log-not-witnessed', 'shared-user'] as const;
@@ -36,8 +37,11 @@ const ofBroker = (description: string) =>
     security: { ...rules.ADDING_WEAKENS, report: () => true },
   });
 
+/** Tells editors what `withoutEmptiedMappings` allows. */
+const MAY_BE_EMPTY = { type: ['object', 'null'] };
+
 const byToken = (description: string) =>
-  setting(z.record(z.string(), reason).optional(), {
+  setting(z.record(z.string(), reason).optional().meta(MAY_BE_EMPTY), {
     description,
     reload: { kind: 'governed', as: 'entries' },
     security: { ...rules.MORE_WEAKENS, report: (reasons: object) => Object.keys(reasons).sort() },
@@ -54,33 +58,46 @@ export const acceptedRisksSchema = group({
   'token-not-hardware': byToken('By token name, the reason to use a token that is not known to be hardware.'),
 })
   .prefault({})
+  .meta(MAY_BE_EMPTY)
   .describe(
     `[Standing risks that you accept](../guides/accept-a-risk.md). They fire no alert, and ${commandName('status')} shows each with its reason.`,
   );
 
 export type AcceptedRisks = z.output<typeof acceptedRisksSchema>;
 
-interface Document {
-  readonly accepted_risks: AcceptedRisks;
-  readonly tokens: readonly { readonly name: string }[];
+/** YAML reads a key with nothing below it as null. Such a mapping accepts nothing, so it counts as absent. */
+export function withoutEmptiedMappings(written: unknown): unknown {
+  if (!isMapping(written)) return written;
+  const { [ACCEPTED_RISKS]: risks, ...others } = written;
+  if (risks === null) return others;
+  if (!isMapping(risks)) return written;
+  const kept = Object.entries(risks).filter(([id, value]) => value !== null || !isTokenRisk(id));
+  return { ...written, [ACCEPTED_RISKS]: Object.fromEntries(kept) };
 }
 
-/** An entry without a token is an error, because it would apply unnoticed to a later token of that name. */
-export function checkAcceptedRisks(document: Document, findings: Findings): void {
-  const names = document.tokens.map(({ name }) => name);
+function isMapping(value: unknown): value is Readonly<Record<string, unknown>> {
+  return typeof value === 'object' && value !== null && !Array.isArray(value);
+}
+
+function isTokenRisk(id: string): boolean {
+  return TOKEN_RISKS.some((risk) => risk === id);
+}
+
+/** Rejects only the names that no token can have. `status` reports an entry whose token is not configured. */
+export function checkAcceptedRisks(risks: AcceptedRisks, findings: Findings): void {
   for (const id of TOKEN_RISKS) {
-    for (const name of Object.keys(document.accepted_risks[id] ?? {})) {
-      findings.add([ACCEPTED_RISKS, id, name], tokenFinding(name, names), `one of ${names.join(', ')}`);
+    for (const name of Object.keys(risks[id] ?? {})) {
+      findings.add([ACCEPTED_RISKS, id, name], nameFinding(name));
     }
   }
 }
 
-function tokenFinding(name: string, names: readonly string[]): FileFinding {
-  if (names.includes(name)) return undefined;
+function nameFinding(name: string): FileFinding {
+  if (itemName().safeParse(name).success) return undefined;
   if (/[*?]/.test(name)) {
     return `${quoteSource(name)} is a wildcard: accept the risk for each token by its name`;
   }
-  return `no token is named ${quoteSource(name)}: correct the name or, if you removed the token, remove this entry too, which needs no restart`;
+  return `${quoteSource(name)} cannot be the name of a token: use a name from \`tokens\``;
 }
 
 /** Replaces "unknown field" if the field is the ID of another alarm. */

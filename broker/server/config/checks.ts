@@ -34,7 +34,7 @@ export function checkDocument(document: ConfigDocument, findings: Findings): voi
   if (document.audit.public_tiles && document.listen.publication === undefined)
     findings.add(['audit', 'public_tiles'], 'needs `listen.publication`, which serves them');
   checkTokens(document.tokens, findings);
-  checkAcceptedRisks(document, findings);
+  checkAcceptedRisks(document.accepted_risks, findings);
   checkRegions(document, findings);
   checkReconciliation(document, findings);
   checkCluster(document, findings);

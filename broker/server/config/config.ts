@@ -26,7 +26,7 @@ import { isDenied, readBytesSync, readTextSync } from '../../common/text/read-fi
 import { looksLikeCredential, looksLikePath } from '../../common/text/secret-path.ts';
 import { messageOf } from '../../common/unknown.ts';
 import { toReconciliation } from '../../incident/reconciliation/config.ts';
-import { explainUnacceptable } from './accepted-risks.ts';
+import { explainUnacceptable, withoutEmptiedMappings } from './accepted-risks.ts';
 import { toAttestation } from './attestation.ts';
 import { toBrokerEvidence } from './broker-evidence.ts';
 import { checkDocument } from './checks.ts';
@@ -214,7 +214,8 @@ function parse(
   const parsed = parseYamlSource(bytes, { file: shown, maxBytes: MAX_CONFIG_BYTES });
   if (!parsed.ok) throw new ConfigError(parsed.issues);
   const { source } = parsed;
-  const read = readSource(source, configSchema, { secrets: SECRET_SETTINGS });
+  const written = withoutEmptiedMappings(source.value);
+  const read = readSource(source, configSchema, { secrets: SECRET_SETTINGS, value: written });
   if (!read.ok) throw new ConfigError(read.issues.map(explainFixedField).map(explainUnacceptable));
   refuseMisplacedSecrets(source, read.value, dirname(file), expectsFiles);
   const findings = new Issues(source);
@@ -222,7 +223,7 @@ function parse(
   checkDocument(document, findings);
   findings.throwIfAny();
   return {
-    config: toConfig(document, source.value, file, createHash('sha256').update(bytes).digest('hex')),
+    config: toConfig(document, written, file, createHash('sha256').update(bytes).digest('hex')),
     source,
     document,
   };

@@ -1,13 +1,17 @@
-import { expect, it } from 'vitest';
+import { describe, expect, it } from 'vitest';
 import { parse } from 'yaml';
+import { expectRemedy } from '../../../test/fakes/alarms.ts';
 import { SMALLEST_CONFIG } from '../../../test/fakes/smallest-config.ts';
 import { alarm, needsPerson } from '../../common/alarms/alarm.ts';
 import { ALARM_KINDS } from '../../common/alarms/kinds/table.ts';
+import { TOKEN_RISKS } from '../config/accepted-risks.ts';
+import { changesBetween } from '../config/changes.ts';
 import { parseConfig } from '../config/config.ts';
 import { authenticationSettings, checkGovernedSettings } from '../config/governed-settings.ts';
 import { compareSettings } from '../config/security-drift.ts';
 import { securitySettings } from '../config/security-settings.ts';
 import { settingAt } from '../config/setting-tree.ts';
+import { acceptanceAlarms } from '../wiring/acceptance-alarms.ts';
 import { withAcceptedRisks } from './accepted-risks.ts';
 
 function config(risks, names = ['a', 'b']) {
@@ -66,7 +70,10 @@ it.each([
   [software({ a: '' }), 'needs a reason'],
   [software({ a: 'REASON' }), 'needs a reason'],
   [software({ '*': 'why' }), 'is a wildcard'],
-  [software({ c: 'why' }), /no token is named `c`.*remove this entry too/],
+  [software({ 'a b': 'why' }), 'cannot be the name of a token'],
+  [software({ a: null }), 'is empty'],
+  [{ 'token-not-hardwar': null }, 'unknown field'],
+  [[], 'a mapping'],
 ])('rejects an invalid acceptance (case %#)', (risks, message) => {
   expect(() => config(risks)).toThrow(message);
 });
@@ -80,6 +87,70 @@ it('under governance, refuses each new acceptance, and lets a token leave with i
   ]);
   expect(reasons(both, config(software({ a: 'why' }), ['a', 'c']))).toEqual([]);
   expect(reasons(config(ALL), config(undefined))).toEqual([]);
+});
+
+it.each([null, {}, software(null), software({}), { 'token-without-usage-log': null }])(
+  'an emptied mapping accepts nothing, and is a restrictive change (%j)',
+  (risks) => {
+    const emptied = config(risks);
+    const alarms = Object.keys(ALL).map((id) => raised(id, 'a'));
+    expect(withAcceptedRisks(alarms, emptied.acceptedRisks).filter(needsPerson)).toHaveLength(4);
+    expect(checkGovernedSettings(authenticationSettings(config(ALL)), emptied)).toEqual([]);
+    expect(checkGovernedSettings(authenticationSettings(emptied), config(ALL))).toHaveLength(4);
+    const changes = changesBetween(config(ALL).settings, emptied.settings);
+    expect(changes.map(({ needsRestart }) => needsRestart)).toEqual(Array(4).fill(''));
+    const drift = (from) =>
+      compareSettings(...[from, emptied].map((one) => securitySettings(one, () => ''))).map(
+        ({ direction }) => direction,
+      );
+    expect(drift(config(ALL))).toEqual(Array(4).fill('stronger'));
+    expect(drift(config(undefined))).toEqual([]);
+  },
+);
+
+describe('an acceptance that covers nothing', () => {
+  const UNCONTROLLED = { witnesses: undefined, isIsolated: false, counted: [], custody: 'software' };
+
+  function alarmsOf(risks, controls = {}) {
+    const { witnesses, isIsolated, counted, custody } = { ...UNCONTROLLED, ...controls };
+    return acceptanceAlarms({
+      configuration: { current: { ...config(risks), witnesses } },
+      users: { isIsolated: () => isIsolated },
+      tokens: { all: [{ name: 'a', info: custody && { custody } }, { name: 'b' }] },
+      reconciling: { countedTokens: () => counted },
+    });
+  }
+
+  it.each([
+    ['log-not-witnessed', { witnesses: {} }],
+    ['shared-user', { isIsolated: true }],
+    ['token-without-usage-log.a', { counted: ['a', 'b'] }],
+    ['token-not-hardware.a', { custody: 'hardware' }],
+  ])('is reported until it is deleted: %s', async (key, controls) => {
+    const risks = structuredClone(ALL);
+    const read = () => alarmsOf(risks, controls);
+    expect(read()).toMatchObject([{ about: [`accepted_risks.${key}`], severity: 'warning' }]);
+    await expectRemedy('acceptance-unused', read, ({ about }) => {
+      const [, risk, token] = about[0].split('.');
+      if (token === undefined) delete risks[risk];
+      else delete risks[risk][token];
+    });
+  });
+
+  it.each(TOKEN_RISKS)('is reported, and no error, if its token is not configured: %s', (risk) => {
+    expect(alarmsOf({ [risk]: { a: 'why', gone: 'why' } })).toMatchObject([
+      { about: [`accepted_risks.${risk}.gone`], summary: expect.stringContaining('no token has that name') },
+    ]);
+  });
+
+  it.each([
+    ['is software', { custody: 'software' }],
+    ['may be hardware', { custody: 'unknown' }],
+    ['has not answered since the start', { custody: undefined }],
+    ['lacks the usage log that another has', { counted: ['b'] }],
+  ])('is not one for a token that %s', (_, controls) => {
+    expect(alarmsOf(ALL, controls)).toEqual([]);
+  });
 });
 
 it('reports accepting as weaker, withdrawing as stronger, and no drift from a release without the setting', () => {

@@ -4,6 +4,7 @@ import { withAcceptedRisks } from '../status/accepted-risks.ts';
 import type { AlarmSources } from '../status/alarm-collector.ts';
 import type { ClusterStatus } from '../status/cluster-status.ts';
 import { EarlierWrongHolders } from '../status/wrong-holders.ts';
+import { acceptanceAlarms } from './acceptance-alarms.ts';
 import { clientAlarms } from './client-alarms.ts';
 import { clusterAlarms, repairAlarms, stateAlarms } from './cluster-alarms.ts';
 import { unreviewedAlarms } from './earlier-alarms.ts';
@@ -28,6 +29,7 @@ export function alarmSources(parts: BrokerComponents, cluster: ClusterStatus | u
       keys: () => keyAlarms(parts),
       'the policy': () => policyAlarms(parts),
       witnesses: () => witnessAlarms(parts),
+      'accepted risks': () => acceptanceAlarms(parts),
       'earlier runs': () => unreviewedAlarms(parts),
     },
     slow: {

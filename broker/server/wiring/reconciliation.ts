@@ -27,6 +27,8 @@ const ENTRY_GRACE_MS = 60_000;
 
 export interface ReconciliationService {
   readonly reconciler: Reconciler;
+  /** The names of the tokens whose usage log or counter is compared. */
+  countedTokens(): readonly string[];
   alarms(): readonly Alarm[];
   close(): Promise<void>;
 }
@@ -75,6 +77,7 @@ function openReconciliation(parts: Needs): ReconciliationService {
   const isCompared = ({ isWithoutOthers }: UsageCountSource): boolean =>
     configuration.current.cluster === undefined || isWithoutOthers === true;
   const compared = () => configuration.current.reconciliation.tokens.filter(isCompared);
+  const countedTokens = () => compared().map(({ name }) => name);
   const pause = (token: TokenAdapter) => () => {
     const health = pool.health(token);
     health.isPaused = true;
@@ -117,9 +120,10 @@ function openReconciliation(parts: Needs): ReconciliationService {
   );
   return {
     reconciler,
+    countedTokens,
     close: () => reconciler.close(keys.stopBackground()),
     alarms: () => {
-      const counted = new Set(compared().map(({ name }) => name));
+      const counted = new Set(countedTokens());
       const unobserved = tokens.all.map(({ name }) => name).filter((name) => !counted.has(name));
       const shared = configuration.current.reconciliation.tokens.filter((count) => !isCompared(count));
       return [

@@ -7,7 +7,7 @@ import { policySchema } from '../../../policy/schema/schema.ts';
 import { table } from './markdown.ts';
 
 interface SchemaNode {
-  readonly type?: string;
+  readonly type?: string | readonly string[];
   readonly description?: string;
   readonly default?: unknown;
   readonly const?: unknown;
@@ -116,12 +116,14 @@ function* describe(schema: SchemaNode, prefix: string): Generator<readonly [stri
     const inner = items ?? node;
     const path = `${prefix}${name}${items?.properties === undefined ? '' : '[]'}`;
     const fallback =
-      node.default === undefined || node.type === 'object' ? '' : `\`${JSON.stringify(node.default)}\``;
+      node.default === undefined || isMapping(node) ? '' : `\`${JSON.stringify(node.default)}\``;
     const required = schema.required?.includes(name) === true ? 'required' : fallback;
     yield [`\`${path}\``, kind(node), required, node.description ?? inner.description ?? ''];
     yield* describe(inner, `${path}.`);
   }
 }
+
+const isMapping = ({ type }: SchemaNode): boolean => [type].flat().includes('object');
 
 function kind(node: SchemaNode): string {
   if (node.const !== undefined) return `\`${String(node.const)}\``;
@@ -129,7 +131,7 @@ function kind(node: SchemaNode): string {
   if (node.anyOf !== undefined) return node.anyOf.map(kind).join(', or ');
   if (node.type === 'array')
     return `list of ${node.items?.properties === undefined ? kind(node.items ?? {}) : 'groups'}`;
-  if (node.type === 'object') return node.properties === undefined ? 'names and values' : 'group';
+  if (isMapping(node)) return node.properties === undefined ? 'names and values' : 'group';
   if (node.type === 'boolean') return '`true` or `false`';
   if (node.type === 'number') return 'number';
   return node.type === 'string' ? 'text' : 'whole number';

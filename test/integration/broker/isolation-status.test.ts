@@ -107,7 +107,15 @@ it('an operator accepts the standing risks, and ends faults with their remedies'
     await set('attestation.jwt_svid', true);
     await expectRemedy('jwt-svid-keys-missing', open, ({ remedy }) => set(remedy[1].setting, false));
 
-    await set('accepted_risks', {});
+    await set('accepted_risks.token-not-hardware.gone', 'a trial');
+    await expect(run('status', '--check')).rejects.toThrow('acceptance-unused');
+    expect(await readFile(at('state/alarms.json'), 'utf8')).not.toContain('acceptance-unused');
+    await expectRemedy('acceptance-unused', open, async (unused) => {
+      await editYaml(instance, (yaml) => yaml.deleteIn(unused.about[0].split('.')));
+      await follow(unused);
+    });
+
+    await set('accepted_risks', null);
     await expectAlarm('shared-user', await open());
   });
 });

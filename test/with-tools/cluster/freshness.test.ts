@@ -21,7 +21,8 @@ const STRICT = `
 
 const ACCEPTED_RISKS = {
   'log-not-witnessed': 'a test',
-  'shared-user': 'a test',
+  // Root isolates the processes, so the acceptance would be reported as unused.
+  ...(process.getuid() !== 0 && { 'shared-user': 'a test' }),
   'token-without-usage-log': { a: 'SoftHSM2', b: 'SoftHSM2' },
   'token-not-hardware': { a: 'SoftHSM2', b: 'SoftHSM2' },
 };

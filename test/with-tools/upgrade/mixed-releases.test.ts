@@ -45,7 +45,8 @@ const DISMISS = 'Admin.DismissCertificates';
 const DISMISS_ROLE = `  - { id: host-owners, members: [spiffe://example.org/human/host-owner], allow: { methods: [${DISMISS}] } }\n`;
 const RISKS = {
   'log-not-witnessed': 'SEC-1',
-  'shared-user': 'SEC-2',
+  // Root isolates the processes, so the acceptance would be reported as unused.
+  ...(process.getuid() !== 0 && { 'shared-user': 'SEC-2' }),
   'token-without-usage-log': { a: 'SEC-3', b: 'SEC-3' },
   'token-not-hardware': { a: 'SEC-4', b: 'SEC-4' },
 };

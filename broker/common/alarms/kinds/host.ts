@@ -238,6 +238,12 @@ export const HOST_ALARMS = {
     ends: 'Start the broker as root with `isolation.mode: users`, or accept the risk.',
     isAcceptable: true,
   },
+  'acceptance-unused': {
+    severity: 'warning',
+    about: 'configuration keys',
+    cause: 'An entry of `accepted_risks` covers nothing, so it would hide that risk if it arose later.',
+    ends: 'Delete the entry, and reload.',
+  },
   'broker-stopping': {
     severity: 'critical',
     cause: 'The broker is draining or shutting down.',
