@@ -8,6 +8,7 @@ import { withPriority } from '../common/telemetry/journal.ts';
 import { VERSION } from '../common/telemetry/version.ts';
 import { withoutSecretArguments } from '../common/text/secret-path.ts';
 import { TOP_LEVEL_COMMANDS } from './command-list.ts';
+import { refuseDashedFiles } from './input/dashed-files.ts';
 import { failIfListing, isListing } from './shared/caveats.ts';
 import { Confirmations } from './shared/confirmations.ts';
 import type { CliContext } from './shared/context.ts';
@@ -157,6 +158,7 @@ export async function runCli(context: CliContext, argv: readonly string[]): Prom
       onProgress: progress.update,
     };
     const program = await buildProgram({ ...context, ...hooks }, verb, argv);
+    refuseDashedFiles(context.cwd, program, argv);
     program.hook('preAction', async (_, command) => {
       invoked = command;
       checkPathOptions(context.cwd, command);

@@ -19,7 +19,8 @@ function launch(args) {
 
   // Cached code is not covered by the recorded software digest.
   const { NODE_COMPILE_CACHE: _, ...env } = process.env;
-  const argv = ['--disable-sigusr1', program, ...args];
+  // Without `--`, Node takes an argument such as `--env-file=x` for its own option, even after the program.
+  const argv = ['--disable-sigusr1', '--', program, ...args];
   // Node closes inherited descriptors on exec. Keep those that arguments name, as a shell's `<(…)` does.
   const named = args.map((arg) => Number(/\/(?:dev|proc\/self)\/fd\/(\d{1,4})$/.exec(arg)?.[1] ?? 0));
   const last = Math.max(2, ...named.filter((fd) => existsSync(`/dev/fd/${fd}`)));

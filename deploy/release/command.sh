@@ -26,4 +26,4 @@ case ${_lastmile_self##*/} in
     set -- "$_lastmile_root/broker/main.js" "$@"
     ;;
 esac
-exec "$_lastmile_root/runtime/bin/node" --disable-sigusr1 "$@"
+exec "$_lastmile_root/runtime/bin/node" --disable-sigusr1 -- "$@"

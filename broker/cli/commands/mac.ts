@@ -6,7 +6,7 @@ import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { positiveInteger } from '../input/arguments.ts';
 import { MAX_MESSAGE_BYTES } from '../input/content.ts';
 import { ENCODING, encodeResult, warnIfEncodingUnused } from '../input/encoding.ts';
-import { openInput, readFileBytes } from '../input/files.ts';
+import { openInput, readNonEmpty } from '../input/files.ts';
 import { selectedKey } from '../input/key-options.ts';
 import { callWithApproval, KEY_USE_OPTIONS } from '../input/request-options.ts';
 import { WORKLOAD } from '../runner/connections.ts';
@@ -62,7 +62,7 @@ export function addMac(program: Command, context: CliContext): void {
       if (flags.verify === undefined) return { input };
       if (flags.waitForApproval !== undefined || flags.emergency === true)
         throw new CliError(EXIT.usage, 'approval options do not apply to verification');
-      return { input, mac: await readFileBytes(context, flags.verify, MAX_MAC_BYTES) };
+      return { input, mac: await readNonEmpty(context, flags.verify, MAX_MAC_BYTES) };
     },
     async run(client, { flags, prepared: { input, mac } }) {
       if (mac === undefined) {

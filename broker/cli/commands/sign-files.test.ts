@@ -1,3 +1,4 @@
+import { execSync } from 'node:child_process';
 import { hash } from 'node:crypto';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { afterAll, beforeEach, expect, it, vi } from 'vitest';
@@ -10,9 +11,14 @@ const SIGNED = { signature: Buffer.alloc(64), version: 1, log: { leafIndex: 1 } 
 const sign = vi.fn(() => SIGNED);
 cli.broker.answers.set('Sign', sign);
 
+const shell = (script) => execSync(script, { cwd: cli.cwd });
+const signFiles = (words) =>
+  cli.run(`sign-files k --as payments --algorithm ES256 --key-version 1 ${words}`.split(' '));
+
 beforeEach(() => {
   sign.mockReset();
-  for (const name of ['a', 'b', 'a.sig', 'sub/a']) writeFileSync(cli.path(name), name);
+  shell('rm -rf a* b* out');
+  for (const name of ['a', 'b', 'sub/a']) writeFileSync(cli.path(name), name);
 });
 
 function signList(names: string[], flags = '', algorithm = 'sha256') {
@@ -44,6 +50,37 @@ it.each([
   ['`b` is not in the list', ['a'], 'b', 'sha256'],
   ['by its sha512 digest', ['a'], '', 'sha512'],
 ])('signs nothing and reports: %s', async (message, names, flags, algorithm) => {
+  if (names.includes('a.sig')) writeFileSync(cli.path('a.sig'), 'a.sig');
   expect((await signList(names, flags, algorithm)).err).toContain(message);
   expect(sign).not.toHaveBeenCalled();
+});
+
+it.each([
+  ['echo other > b.sig', 'a b b.sig', '`b.sig`, which is not a signature'],
+  ['printf %064d 0 > b.sig', 'a b', '`b.sig`, which is not a signature'],
+  ['echo {} > b.proof', 'a b --proof', '`b.proof`, which is not a proof'],
+  ['ln -s absent b.sig', 'a b', 'a symbolic link'],
+  ['mkfifo b.sig', 'a b', 'not a regular file'],
+  ['touch b.sig; ln -s . out', 'b b.sig --out-dir out', 'would overwrite `b.sig`'],
+  ['rm b; mkfifo b', 'a b', 'a pipe or a device'],
+  ['true', 'sub/../a --proof', 'cannot be absolute or contain'],
+  ['true', 'a --proof --encoding hex', 'the gate would refuse a signature in hex'],
+])('signs nothing after `%s`, given %s', async (script, words, message) => {
+  shell(script);
+  expect(await signFiles(words)).toMatchObject({ code: 2, err: expect.stringContaining(message) });
+  expect(sign).not.toHaveBeenCalled();
+});
+
+it.each(['binary', 'hex', 'base64', 'base64url'])(
+  'reports that it replaces its own %s output',
+  async (name) => {
+    await signFiles(`a --encoding ${name}`);
+    const err = expect.stringMatching(/not signing `a.sig`.*replaced `a.sig`, an earlier signature/s);
+    expect(await signFiles('a a.sig')).toMatchObject({ code: 0, err });
+  },
+);
+
+it('skips no file with --out-dir', async () => {
+  shell('echo other > a.sig');
+  expect((await signFiles('a a.sig --out-dir out')).out).toContain('out/a.sig.sig');
 });

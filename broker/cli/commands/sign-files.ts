@@ -1,8 +1,8 @@
 /** Defines `lastmile sign-files`, which signs the files of a release under one approval. */
 
 import { hash, randomUUID } from 'node:crypto';
-import { access, constants, mkdir, stat } from 'node:fs/promises';
-import { dirname, resolve } from 'node:path';
+import { stat } from 'node:fs/promises';
+import { resolve } from 'node:path';
 import type { Command } from 'commander';
 import type { CallOptions, LastmileClient, Signed } from '../../client/client.ts';
 import { readStatements } from '../../client/identity/statements.ts';
@@ -10,8 +10,9 @@ import { LastmileError } from '../../client/transport/errors.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { optionalVersion } from '../input/arguments.ts';
 import { hashOf, MAX_MESSAGE_BYTES, soleAlgorithm } from '../input/content.ts';
+import { writeDerivedOutput } from '../input/derived-output.ts';
 import { ENCODING, encodeResult } from '../input/encoding.ts';
-import { readFileBytes, writeOutput } from '../input/files.ts';
+import { readFileBytes } from '../input/files.ts';
 import { ALGORITHM, KEY_VERSION } from '../input/key-options.ts';
 import {
   hashFiles,
@@ -23,8 +24,9 @@ import {
   selectFiles,
 } from '../input/release-files.ts';
 import { callWithApproval, KEY_USE_OPTIONS } from '../input/request-options.ts';
-import { proofOfSignature, warnIfUnapproved, writeProof } from '../proof/fetch-proof.ts';
-import { sidecarsOf } from '../proof/sidecars.ts';
+import { formatProof, proofOfSignature, warnIfUnapproved } from '../proof/fetch-proof.ts';
+import { checkListForGate } from '../proof/gate-preflight.ts';
+import { checkOutputs, proofOutput, signatureOutput, withoutOutputs } from '../proof/release-outputs.ts';
 import { WORKLOAD } from '../runner/connections.ts';
 import { commandsOf, type Input } from '../runner/runner.ts';
 import type { CliContext } from '../shared/context.ts';
@@ -83,6 +85,11 @@ export function addSignFiles(program: Command, context: CliContext): void {
     async prepare({ args: { files: names }, flags }) {
       if (names.length === 0 && flags.list === undefined)
         throw new CliError(EXIT.usage, 'name the files to sign, or give --list');
+      if (flags.proof === true && (flags.encoding ?? 'binary') !== 'binary') {
+        throw new CliError(EXIT.usage, `the gate would refuse a signature in ${flags.encoding}`, {
+          advice: 'omit --encoding with --proof; nobody was asked to vote',
+        });
+      }
       return flags.list === undefined ? undefined : await readList(context, flags.list);
     },
     async run(client, { args: { key, files: names }, flags, prepared: given, say }) {
@@ -90,13 +97,16 @@ export function addSignFiles(program: Command, context: CliContext): void {
       const keyVersion =
         flags.keyVersion ?? (await client.getPublicKey({ key, all: true, passive: true })).version;
       const algorithm = await soleAlgorithm(client, key, keyVersion, flags.algorithm);
-      const inputs = names.filter((name) => !isEarlierOutput(name, names, flags));
+      const inputs = withoutOutputs(context, names, flags);
       const listed = given ?? (await hashFiles(context, inputs, hashOf(algorithm) ?? 'sha256'));
       const files = given && inputs.length > 0 ? selectFiles(context, given, inputs) : listed;
       const requestId = flags.requestId ?? randomUUID();
       const release = { context, say, flags: { ...flags, requestId, keyVersion }, client, key, algorithm };
       const manifest = manifestOf(listed);
-      await checkFiles(release, files, listed);
+      await checkFiles(release, files);
+      if (flags.proof === true) await checkListForGate(context, files, listed);
+      await checkOutputs(context, files, listed, flags);
+      reportSkipped(context, new Set(names).difference(new Set(inputs)));
       const ordered = await unprovenFirst(release, files);
       const signed: SignedFile[] = [];
       try {
@@ -112,19 +122,17 @@ export function addSignFiles(program: Command, context: CliContext): void {
   });
 }
 
-/** `dist/*` also matches the signatures and proofs of an earlier attempt. */
-function isEarlierOutput(name: string, names: readonly string[], flags: Flags): boolean {
-  const stem = name.replace(flags.proof === true ? /\.(?:sig|proof)$/ : /\.sig$/, '');
-  return stem !== name && names.includes(stem);
+function reportSkipped(context: CliContext, names: ReadonlySet<string>): void {
+  for (const name of names) {
+    context.warn?.(`not signing \`${name}\`: it is an earlier output for another named file`);
+  }
 }
 
-/** Finds local faults before approvers are asked. @throws CliError */
+/** Finds files that cannot be signed before approvers are asked. @throws CliError */
 async function checkFiles(
   { context, flags, algorithm }: Release,
   files: readonly ReleaseFile[],
-  listed: readonly ReleaseFile[],
 ): Promise<void> {
-  const taken = new Map(listed.map(({ path, name }) => [resolve(context.cwd, path), `\`${name}\``]));
   for (const file of files) {
     if (flags.list !== undefined) await requireUnchanged(context, file);
     const { size } = await stat(resolve(context.cwd, file.path));
@@ -139,19 +147,6 @@ async function checkFiles(
             : 'use an ECDSA or RSA key, or a SHA-256 list of files up to 512 KiB',
         },
       );
-    const out = resolve(context.cwd, sidecarsOf(file.path, flags.outDir).signature);
-    if (taken.has(out))
-      throw new CliError(EXIT.usage, `the signature of \`${file.name}\` would overwrite ${taken.get(out)}`);
-    taken.set(out, `that of \`${file.name}\``);
-    const proof = resolve(context.cwd, sidecarsOf(file.path, flags.outDir).proof);
-    if (flags.proof === true && taken.has(proof)) {
-      throw new CliError(EXIT.usage, `the proof of \`${file.name}\` would overwrite ${taken.get(proof)}`);
-    }
-    await mkdir(dirname(out), { recursive: true })
-      .then(() => access(dirname(out), constants.W_OK))
-      .catch((cause: NodeJS.ErrnoException) => {
-        throw new CliError(EXIT.failed, `cannot write to \`${dirname(out)}\`: ${cause.code}`, { cause });
-      });
   }
 }
 
@@ -268,8 +263,9 @@ async function signOne(
   const signed = await callWithApproval(context, flags, sign);
   // The file may have changed during the wait.
   if (calls > 1) await requireUnchanged(context, file);
-  const out = sidecarsOf(file.path, flags.outDir).signature;
-  await writeOutput(context, out, [encodeResult(context, signed.signature, flags.encoding, out)]);
+  const output = signatureOutput(file.path, flags);
+  const out = output.path;
+  await writeDerivedOutput(context, output, encodeResult(context, signed.signature, flags.encoding, out));
   await say(`${printable(out)} (version ${signed.version}, entry ${signed.log.leafIndex})\n`);
   return { file: file.path, digest: file.digest, out, ...signed };
 }
@@ -283,8 +279,9 @@ async function saveProofs(release: Release, files: readonly SignedFile[]): Promi
       return signed.result;
     });
     if (signed === files[0]) warnIfUnapproved(context, proof);
-    const out = sidecarsOf(signed.file.path, flags.outDir).proof;
-    await writeProof(context, out, proof);
+    const output = proofOutput(signed.file.path, flags);
+    const out = output.path;
+    await writeDerivedOutput(context, output, formatProof(proof));
     signed.result = { ...signed.result, proof: out };
     await say(`${printable(out)}\n`);
   }

@@ -5,7 +5,7 @@ import { contextOf } from '../../../policy/names/request-context.ts';
 import type { LastmileClient } from '../../client/client.ts';
 import { commandName } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
-import { collect, optionalVersion, positiveInteger, repeatable } from '../input/arguments.ts';
+import { collect, optionalVersion, positiveInteger } from '../input/arguments.ts';
 import { signedContent, soleAlgorithm } from '../input/content.ts';
 import { CONTEXT_OPTIONS } from '../input/context-options.ts';
 import { openInput } from '../input/files.ts';
@@ -37,13 +37,15 @@ const ADVICE =
 const OPTIONS = {
   '--signature <file>':
     'file that contains the binary signature; required, but FILE.sig by default with --trust',
-  '--trust <file>': "verify offline against a deploy gate's trust file",
+  '--trust <file>': once('--trust', "verify offline against a deploy gate's trust file"),
   '--proof <file>': "with --trust: the signature's proof (default: FILE.proof)",
   '--proof-dir <directory>': 'with --trust: where the signatures and proofs are (default: beside each file)',
-  '--by-digest <digest>': repeatable(
+  '--by-digest <digest>': once(
+    '--by-digest',
     'with --trust: verify one sha256:HEX or IMAGE@sha256:HEX, without the file',
   ),
-  '--release <directory>': repeatable(
+  '--release <directory>': once(
+    '--release',
     'with --trust: require exactly the files of one approved list, at their listed paths below this directory',
   ),
   '--claim <name=value>': {
@@ -62,6 +64,15 @@ const OPTIONS = {
 } as const;
 
 type Flags = FlagsOf<typeof OPTIONS>;
+
+/** If the last value won, as usual, the gate would exit with 0 without having applied the first. */
+function once(option: string, help: string) {
+  const parse = (value: string, previous: string | undefined): string => {
+    if (previous === undefined) return value;
+    throw new CliError(EXIT.usage, `${option} is given twice`, { advice: 'run the command once for each' });
+  };
+  return { help, parse };
+}
 
 export function addVerify(program: Command, context: CliContext): void {
   commandsOf(program, context)('verify', {

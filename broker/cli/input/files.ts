@@ -66,6 +66,27 @@ export async function readAtMost(source: ByteSource, maxBytes: number, tooLarge:
   return content;
 }
 
+/** Follows symbolic links. @throws CliError with exit code 2 for a directory, a pipe or a device */
+export async function requireRegularFile(context: CliContext, file: string): Promise<void> {
+  const status = await stat(resolve(context.cwd, file)).catch((cause: unknown) => {
+    throw cannotRead(file, cause);
+  });
+  if (status.isDirectory()) throw cannotRead(file, { code: 'EISDIR' });
+  if (status.isFile()) return;
+  throw new CliError(EXIT.usage, `\`${file}\` is a pipe or a device, not a regular file`, {
+    advice: 'save its content to a file, and name that file',
+  });
+}
+
+/** Reads a signature or a MAC. @throws CliError with exit code 2 if it is empty, which shows no tampering */
+export async function readNonEmpty(context: CliContext, file: string, maxBytes: number): Promise<Buffer> {
+  const content = await readFileBytes(context, file, maxBytes);
+  if (content.length > 0) return content;
+  throw new CliError(EXIT.usage, `\`${file}\` is empty`, {
+    advice: 'check the step that wrote or downloaded it',
+  });
+}
+
 export function cannotRead(file: string, cause: unknown): CliError {
   return new CliError(EXIT.usage, `cannot read \`${file}\`: ${(cause as NodeJS.ErrnoException).code}`, {
     cause,

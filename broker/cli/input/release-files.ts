@@ -5,16 +5,17 @@ import { existsSync } from 'node:fs';
 import { dirname, isAbsolute, join, relative, resolve } from 'node:path';
 import { ManifestError, parseManifest } from '../../approvals/request/manifest.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
+import { decodeText } from '../../common/text/decode.ts';
 import type { CliContext } from '../shared/context.ts';
 import { type ListedFile, parseChecksumList } from './checksum-list.ts';
-import { inputName, readChunks, readTextInput } from './files.ts';
+import { inputName, readChunks, readInput, requireRegularFile } from './files.ts';
 
 export interface ReleaseFile extends ListedFile {
   /** Relative to the working directory. */
   readonly path: string;
 }
 
-const MAX_LIST_FILE_BYTES = 4 << 20;
+export const MAX_LIST_FILE_BYTES = 4 << 20;
 
 /** Returns the files in name order, so that a retried job makes the same list. */
 export async function hashFiles(
@@ -29,9 +30,15 @@ export async function hashFiles(
 }
 
 export async function readList(context: CliContext, list: string): Promise<ReleaseFile[]> {
-  const listed = parseChecksumList(await readTextInput(context, list, MAX_LIST_FILE_BYTES), inputName(list));
-  if (listed.length === 0) throw new CliError(EXIT.usage, `${inputName(list)} lists no files`);
+  const listed = listedIn(await readInput(context, list, MAX_LIST_FILE_BYTES), list);
   return listed.map((file) => ({ ...file, path: locate(context, file.name, dirname(list)) }));
+}
+
+/** Reads any form that `--list` accepts. @throws CliError with exit code 2 */
+export function listedIn(content: Uint8Array, list: string): ListedFile[] {
+  const listed = parseChecksumList(decodeText(content, inputName(list)), inputName(list));
+  if (listed.length === 0) throw new CliError(EXIT.usage, `${inputName(list)} lists no files`);
+  return listed;
 }
 
 /** Looks beside the list, then in the working directory. PowerShell lists another machine's full paths: try their ends. */
@@ -59,12 +66,15 @@ export function selectFiles(
   });
 }
 
-/** Returns the list in the form that approvers see. @throws CliError if the broker would refuse it */
-export function manifestOf(files: readonly ListedFile[]): Buffer {
+/** Returns the list in the form that approvers see and sign. */
+export function formatList(files: readonly ListedFile[]): Buffer {
   // A line feed in a name must not start another line. The parser refuses a carriage return.
-  const list = Buffer.from(
-    files.map(({ digest, name }) => `${digest}  ${name.replaceAll('\n', '\r')}\n`).join(''),
-  );
+  return Buffer.from(files.map(({ digest, name }) => `${digest}  ${name.replaceAll('\n', '\r')}\n`).join(''));
+}
+
+/** Like `formatList`. @throws CliError if the broker or the gate would refuse the list */
+export function manifestOf(files: readonly ListedFile[]): Buffer {
+  const list = formatList(files);
   try {
     parseManifest(list);
   } catch (error) {
@@ -91,6 +101,8 @@ export async function requireUnchanged(context: CliContext, file: ReleaseFile): 
 }
 
 async function digestOf(context: CliContext, path: string, hash: string): Promise<string> {
+  // Each file is read again before it is signed, and a pipe would then seem to have changed.
+  await requireRegularFile(context, path);
   const digest = createHash(hash);
   for await (const chunk of readChunks(context, path)) digest.update(chunk);
   return digest.digest('hex');

@@ -64,8 +64,12 @@ function asText({ entry, receipt }: { readonly entry: Uint8Array; readonly recei
   return { entry: Buffer.from(entry).toString(), receipt };
 }
 
+export function formatProof(proof: Proof): Buffer {
+  return Buffer.from(`${JSON.stringify(proof, undefined, 2)}\n`);
+}
+
 export async function writeProof(context: CliContext, file: string, proof: Proof): Promise<void> {
-  await writeOutput(context, file, [Buffer.from(`${JSON.stringify(proof, undefined, 2)}\n`)]);
+  await writeOutput(context, file, [formatProof(proof)]);
 }
 
 /** Tells the signer now what a gate would tell the deployer later. */

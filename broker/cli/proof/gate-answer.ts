@@ -28,8 +28,16 @@ export function answerForOne(key: string, verdict: Verdict, digest?: string): An
   return { json, text: () => fields([...content, ...approvalFields(result)]) };
 }
 
-/** One refusal refuses all. `release` is the directory, if the files were checked as a whole release. */
-export function answerForMany(key: string, verdicts: readonly Verdict[], release?: string): Answer {
+/**
+ * One refusal refuses all. `sidecars` were named, but read as the signatures and proofs of other files.
+ * `release` is the directory, if the files were checked as a whole release.
+ */
+export function answerForMany(
+  key: string,
+  verdicts: readonly Verdict[],
+  sidecars: readonly string[],
+  release?: string,
+): Answer {
   const files = verdicts.map((verdict) => ({ file: verdict.name, ...jsonOf(key, verdict) }));
   const count = files.length === 1 ? '1 file' : `${files.length} files`;
   const refused = verdicts.filter(isRefused);
@@ -45,9 +53,13 @@ export function answerForMany(key: string, verdicts: readonly Verdict[], release
       ? `${count}, each by its content; --release also checks names and completeness`
       : `the whole release in ${release} (${count})`;
   return {
-    json: { key, valid: true, release, files },
-    text: () => describeMany(conclusion, verdicts.filter(isPassed)),
+    json: { key, valid: true, release, files, ...(sidecars.length > 0 && { sidecars }) },
+    text: () => describeMany(conclusion, verdicts.filter(isPassed)) + sidecars.map(sidecarLine).join(''),
   };
+}
+
+function sidecarLine(name: string): string {
+  return `read as a signature or proof: ${printable(name)}\n`;
 }
 
 function refusal(json: object, message: string): Answer {

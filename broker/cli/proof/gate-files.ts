@@ -1,14 +1,14 @@
 /** Finds and reads the signature and the proof of each file that a gate checks. */
 
 import { realpath } from 'node:fs/promises';
-import { basename, resolve } from 'node:path';
+import { resolve } from 'node:path';
 import { ByteSource } from '../../client/envelope/byte-source.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
-import { cannotRead, readChunks } from '../input/files.ts';
+import { cannotRead, readChunks, requireRegularFile } from '../input/files.ts';
 import type { CliContext } from '../shared/context.ts';
 import { type ApprovedFile, checkRelease, GateRefusal, type Release } from './gate.ts';
 import { readProof } from './proof-file.ts';
-import { readSignature, type Sidecars, sidecarsOf } from './sidecars.ts';
+import { dropSidecars, readSignature, type Sidecars, sidecarsOf } from './sidecars.ts';
 import type { Trust } from './trust-file.ts';
 
 export interface Gate {
@@ -55,8 +55,12 @@ export async function checkContent(
 export async function checkFiles(gate: Gate, names: readonly string[]): Promise<Verdict[]> {
   const verdicts: Verdict[] = [];
   for (const name of names) {
+    const sidecars = sidecarsOf(name, gate.proofDir);
+    for (const path of [name, sidecars.signature, sidecars.proof]) {
+      await requireRegularFile(gate.context, path);
+    }
     const file = new ByteSource(readChunks(gate.context, name));
-    const checking = checkContent(gate, name, file, sidecarsOf(name, gate.proofDir));
+    const checking = checkContent(gate, name, file, sidecars);
     verdicts.push(await checking.finally(() => file.close()));
   }
   return verdicts;
@@ -68,15 +72,9 @@ export function sidecarPaths({ context, proofDir }: Gate, name: string): string[
   return [signature, proof].map((path) => resolve(context.cwd, path));
 }
 
-/** `dist/*` also matches signatures and proofs. Drops only those that the check of another file reads. */
+/** Drops the signatures and proofs that the check of another file reads. */
 export function withoutSidecars(gate: Gate, names: readonly string[]): string[] {
-  const sidecars = new Set<string>();
-  const isSidecar = (name: string): boolean => sidecars.has(resolve(gate.context.cwd, name));
-  for (const name of names.toSorted((a, b) => basename(a).length - basename(b).length)) {
-    if (isSidecar(name)) continue;
-    for (const path of sidecarPaths(gate, name)) sidecars.add(path);
-  }
-  return names.filter((name) => !isSidecar(name));
+  return dropSidecars(gate.context.cwd, names, (name) => sidecarPaths(gate, name));
 }
 
 /** @throws CliError with exit code 2 if two names lead to one file, or one leads to none */

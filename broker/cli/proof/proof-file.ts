@@ -5,6 +5,7 @@ import { MAX_APPROVERS } from '../../../policy/schema/quorum-schema.ts';
 import { formatPath } from '../../../policy/source/source.ts';
 import { exceededEntryLimit, exceededJsonLimit } from '../../audit/tlog/json-limits.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
+import type { OutputForm } from '../input/derived-output.ts';
 import { readTextFile } from '../input/files.ts';
 import type { CliContext } from '../shared/context.ts';
 
@@ -31,9 +32,26 @@ const proofSchema = z.strictObject({
 export type LoggedEntry = z.output<typeof loggedEntry>;
 export type Proof = z.output<typeof proofSchema>;
 
+export const PROOF_FORM: OutputForm = {
+  noun: 'proof',
+  maxBytes: MAX_PROOF_BYTES,
+  matches(content) {
+    try {
+      parseProof(content.toString(), '');
+      return true;
+    } catch (error) {
+      if (error instanceof CliError) return false;
+      throw error;
+    }
+  },
+};
+
 /** Checks only the file's form. @throws CliError with exit code 2, because an unreadable file shows no tampering */
 export async function readProof(context: CliContext, file: string): Promise<Proof> {
-  const text = await readTextFile(context, file, MAX_PROOF_BYTES);
+  return parseProof(await readTextFile(context, file, MAX_PROOF_BYTES), file);
+}
+
+function parseProof(text: string, file: string): Proof {
   const exceeded = exceededJsonLimit(text, PROOF_LIMITS);
   if (exceeded !== undefined) throw notAProof(file, `it ${exceeded}`);
   let value: unknown;

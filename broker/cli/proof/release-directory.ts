@@ -40,15 +40,15 @@ async function walk(context: CliContext, directory: string, found: Found): Promi
   );
   for (const entry of entries) {
     const name = join(directory, entry.name);
-    // Node decodes every invalid byte as U+FFFD, so two such files could pass as one.
-    if (entry.name.includes('\ufffd')) found.refused.push({ name, problem: 'its name is not UTF-8' });
+    if (!isUtf8Name(entry.name)) found.refused.push({ name, problem: 'its name is not UTF-8' });
     else if (entry.isDirectory()) await walk(context, name, found);
     else if (entry.isFile()) found.files.push(name);
     else found.refused.push({ name, problem: IRREGULAR });
   }
 }
 
-async function placeProblem(
+/** Returns why the file at `path` below `directory` cannot be part of a release, if it cannot. */
+export async function placeProblem(
   context: CliContext,
   directory: string,
   path: string,
@@ -59,6 +59,11 @@ async function placeProblem(
   const status = await lstat(direct);
   if (status.isDirectory()) throw cannotRead(join(directory, path), { code: 'EISDIR' });
   return status.isFile() ? undefined : IRREGULAR;
+}
+
+/** Node decodes every invalid byte as U+FFFD, so two such files could pass as one. */
+export function isUtf8Name(name: string): boolean {
+  return !name.includes('\ufffd');
 }
 
 export function leavesDirectory(path: string): boolean {

@@ -2,7 +2,7 @@
 
 import type { Command } from 'commander';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
-import { inputName, openInput } from '../input/files.ts';
+import { inputName, openInput, requireRegularFile } from '../input/files.ts';
 import type { Answer } from '../runner/answer.ts';
 import type { CliContext } from '../shared/context.ts';
 import { rejectUnusedOptions } from '../shared/unused-options.ts';
@@ -16,8 +16,8 @@ interface GateInput {
   readonly key: string;
   readonly files: readonly string[];
   readonly trust: string;
-  readonly byDigest: readonly string[];
-  readonly release: readonly string[];
+  readonly byDigest?: string | undefined;
+  readonly release?: string | undefined;
   readonly signature?: string | undefined;
   readonly proof?: string | undefined;
   readonly proofDir?: string | undefined;
@@ -31,28 +31,22 @@ export async function verifyOffline(
   input: GateInput,
   command: Command,
 ): Promise<Answer> {
-  const reference = soleValue('--by-digest', input.byDigest);
+  const { byDigest: reference, release: directory } = input;
   if (reference !== undefined) {
     rejectUnusedOptions(command, ['release', 'proofDir'], '--by-digest checks one digest');
     return await verifyDigest(context, input, reference);
   }
-  const directory = soleValue('--release', input.release);
   if (directory === undefined && input.files.length <= 1) return await verifyFile(context, input);
   if (directory === '') throw new CliError(EXIT.usage, '--release needs a directory, but its value is empty');
   await requireDistinct(context, input.files);
   rejectUnusedOptions(command, ['signature', 'proof'], 'each file has its own, beside it or in --proof-dir');
   const gate = await openGate(context, input);
-  if (directory === undefined) {
-    return answerForMany(input.key, await checkFiles(gate, withoutSidecars(gate, input.files)));
-  }
+  const files = withoutSidecars(gate, input.files);
+  const sidecars = [...new Set(input.files).difference(new Set(files))];
+  if (directory === undefined) return answerForMany(input.key, await checkFiles(gate, files), sidecars);
   const { checkWholeRelease } = await import('./whole-release.ts');
-  return answerForMany(input.key, await checkWholeRelease(gate, directory, input.files), directory);
-}
-
-/** If the last value won, as usual, the gate would exit with 0 without having checked the others. */
-function soleValue(option: string, values: readonly string[]): string | undefined {
-  if (values.length <= 1) return values[0];
-  throw new CliError(EXIT.usage, `${option} is given twice`, { advice: 'run the command once for each' });
+  const verdicts = await checkWholeRelease(gate, directory, input.files);
+  return answerForMany(input.key, verdicts, sidecars, directory);
 }
 
 async function verifyDigest(context: CliContext, input: GateInput, reference: string): Promise<Answer> {
@@ -71,6 +65,12 @@ async function verifyFile(context: CliContext, input: GateInput): Promise<Answer
     'name the key and the file, or give --signature and --proof for standard input',
   );
   const gate = await openGate(context, input);
+  // A download can hold a pipe. Read one only where the command line names it, as it does with `<(…)`.
+  if (input.signature === undefined) await requireRegularFile(context, sidecars.signature);
+  if (input.proof === undefined) await requireRegularFile(context, sidecars.proof);
+  if (file !== '-' && (input.signature === undefined || input.proof === undefined)) {
+    await requireRegularFile(context, file);
+  }
   return answerForOne(
     input.key,
     await checkContent(gate, inputName(file), openInput(context, file), sidecars),

@@ -366,7 +366,7 @@ describe('the gate', () => {
 
     ['a changed file', 4, set('file', 'other'), 'not a binary ES256 signature of this file'],
     ['a changed signature', 4, set('signature', (bytes) => bytes.reverse()), 'not a binary ES256 signature'],
-    ['an empty signature', 4, set('signature', ''), 'not a binary ES256 signature'],
+    ['an empty signature', 2, set('signature', ''), '`case.sig` is empty'],
     ['an unlogged signature', 4, signed('the release'), 'the receipt is for another signature'],
     ['an unbound claim', 4, set('flags', ' --claim ref=v1'), 'not bound to the claim `ref`'],
     ["another claim's value", 4, forged(requested({ bound: { ref: 'v0' } }), set('flags', ' --claim ref=v1')), 'ref = v0, not v1'],
@@ -446,20 +446,22 @@ describe('several files', () => {
 
   beforeAll(async () => {
     shell('mkdir -p dist/lib; echo app > dist/app; echo debug > dist/debug; cp dist/app dist/lib/copy');
-    const lists = [
-      'dist/app ./dist/debug dist/lib/copy',
-      'dist/app --out-dir second',
-      'dist/../dist/app --out-dir dots',
-      `${path('dist/app')} --out-dir absolute`,
-    ];
+    const lists = ['dist/app ./dist/debug dist/lib/copy', 'dist/app --out-dir second'];
     for (const list of lists)
       await approved(succeeds(`sign-files release/es384 ${list} --proof ${WAIT}`), 'bob');
+    // With --proof, `sign-files` refuses these names.
+    for (const [out, name] of Object.entries({ dots: 'dist/../dist/app', absolute: path('dist/app') })) {
+      const signing = succeeds(`sign-files release/es384 ${name} --out-dir ${out} --json ${WAIT}`);
+      const [{ log }] = JSON.parse((await approved(signing, 'bob')).out).files;
+      await succeeds(`receipt ${log.leafIndex} --proof ${out}/app.proof --as payments`);
+    }
     await succeeds(`${trustCommand('es384')} --out several.yaml`);
   });
 
   function gateAfter(script, words) {
     shell(`set -e; rm -rf r; mkdir r; cp -r dist r; cd r/dist; ${script}`);
-    return run(`verify release/es384 --trust several.yaml ${words}`);
+    const trust = words.includes('--trust') ? '' : '--trust several.yaml ';
+    return run(`verify release/es384 ${trust}${words}`);
   }
 
   // biome-ignore format: one case on each line
@@ -468,6 +470,8 @@ describe('several files', () => {
     ['a glob that matches their proofs', 0, '', `r/dist/app.sig ${NAMED} r/dist/app.proof`, '3 files'],
     ['a file that only looks like a signature', 2, 'touch app.sig.sig', `${NAMED} r/dist/app.sig r/dist/app.sig.sig`, 'cannot read'],
     ['one changed file', 4, 'echo x > debug', NAMED, 'refuses 1 of 3 files:\n  r/dist/debug: the signature is not'],
+    ['a pipe as a signature', 2, 'rm app.sig; mkfifo app.sig', NAMED, 'a pipe or a device'],
+    ['a device as the only file', 2, 'ln -sf /dev/null app', 'r/dist/app', 'a pipe or a device'],
     ['a file and a link to it', 2, 'ln -s app link', `${NAMED} r/dist/link`, 'is given twice'],
 
     ['a whole release', 0, '', WHOLE, 'the whole release in r (3 files)'],

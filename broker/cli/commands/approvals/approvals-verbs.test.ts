@@ -254,18 +254,28 @@ describe('approve --require-attachment', () => {
   const manifest = { kind: 'manifest', sha256: sha256(list), bytes: list.length, files: 1 };
   const CHECKED = '--attachment my.sums --require-attachment';
 
-  async function approve(content, flags) {
+  async function approve(content, flags, own = list) {
     const act = approvalDocument({ ...ACT, content });
     const id = approvalId(act);
     const { privateKey } = generateKeyPairSync('ed25519');
     writeFileSync(shell.path('key'), privateKey.export({ type: 'pkcs8', format: 'pem' }));
-    writeFileSync(shell.path('my.sums'), list);
+    writeFileSync(shell.path('my.sums'), own);
     shell.answers('Get', approval({ id, act }));
     shell.answers('GetAttachment', { content: Buffer.from(list) });
     shell.answers('Approve', approval());
     const ended = await shell.run(`approvals approve ${id} --yes --jws-key key ${flags}`.split(' '));
     return { ...ended, hasVoted: shell.seen?.['jws'] !== undefined };
   }
+
+  it.each([
+    [list.replace('  ', ' *').replace('\n', '\r\n'), 0],
+    [`SHA256 (app.tar) = ${'A'.repeat(64)}`, 0],
+    [list.replace('app', 'other'), 4],
+    [list.replace('a', 'b'), 4],
+    ['', 2],
+  ])('answers the list %j with exit code %i', async (own, code) => {
+    expect(await approve(manifest, CHECKED, own)).toMatchObject({ code, hasVoted: code === 0 });
+  });
 
   it("votes for the approver's own list", async () => {
     expect(await approve(manifest, CHECKED)).toMatchObject({ code: 0, hasVoted: true });

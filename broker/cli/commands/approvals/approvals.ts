@@ -21,7 +21,8 @@ import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { Approval__Output } from '../../../proto/gen/lastmile/v1/Approval.ts';
 import { positiveInteger, seconds } from '../../input/arguments.ts';
-import { readFileBytes, writeOutput } from '../../input/files.ts';
+import { readFileBytes, readInput, writeOutput } from '../../input/files.ts';
+import { formatList, listedIn, MAX_LIST_FILE_BYTES } from '../../input/release-files.ts';
 import { CONTROL, type Connect, onDemand } from '../../runner/connections.ts';
 import { commandsOf } from '../../runner/runner.ts';
 import { confirm } from '../../shared/confirm.ts';
@@ -234,7 +235,7 @@ function addApprove(approvals: Command, context: CliContext): void {
       ...SIGNATURE_OPTIONS,
       '--approver <name>': "name of the signer, when you submit another approver's signature",
       '--attachment <file>':
-        'the content that you reviewed; required if the request contains only its digest',
+        'the content that you reviewed, or a checksum list in any form that sign-files reads; required if the request contains only its digest',
       '--require-attachment':
         'with --attachment: exit with code 4, instead of warning, if the request has no attachment to compare',
       '--yes': 'skip the confirmation prompt; give the full ID that `approvals show` printed',
@@ -313,13 +314,29 @@ async function proveAttachment(
       },
     );
   }
-  const bytes = await readFileBytes(context, file, MAX_ATTACHMENT_BYTES);
-  if (createHash('sha256').update(bytes).digest('base64url') !== content.sha256)
+  const isAttachment = (bytes: Uint8Array): boolean =>
+    createHash('sha256').update(bytes).digest('base64url') === content.sha256;
+  const bytes =
+    content.kind === 'manifest'
+      ? await readOwnList(context, file, isAttachment)
+      : await readFileBytes(context, file, MAX_ATTACHMENT_BYTES);
+  if (!isAttachment(bytes)) {
     throw new CliError(
       EXIT.unverified,
       `\`${file}\` is not the attachment of this request: its digest does not match`,
     );
+  }
   return contentProof(brokersId(id), bytes);
+}
+
+/** Rewrites the list as `sign-files --list` does, unless it already has the request's bytes. */
+async function readOwnList(
+  context: CliContext,
+  file: string,
+  isAttachment: (bytes: Uint8Array) => boolean,
+): Promise<Buffer> {
+  const given = await readInput(context, file, MAX_LIST_FILE_BYTES);
+  return isAttachment(given) ? given : formatList(listedIn(given, file));
 }
 
 function addReject(approvals: Command, context: CliContext): void {

@@ -1,11 +1,14 @@
 /** Defines `lastmile keys csr`, which writes a CSR for a key's next version. */
 
 import { X509Certificate } from 'node:crypto';
+import { readdir } from 'node:fs/promises';
+import { resolve } from 'node:path';
 import type { Command } from 'commander';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { repeatable } from '../../input/arguments.ts';
 import { derItems } from '../../input/der-items.ts';
-import { readFileBytes, writeOutput } from '../../input/files.ts';
+import { checkDerivedOutput, type OutputForm, writeDerivedOutput } from '../../input/derived-output.ts';
+import { readFileBytes } from '../../input/files.ts';
 import { CONTROL } from '../../runner/connections.ts';
 import { changeEach, EACH_OUTCOME } from '../../runner/each-subject.ts';
 import { commandsOf } from '../../runner/runner.ts';
@@ -27,6 +30,15 @@ const OPTIONS = {
 
 type Flags = FlagsOf<typeof OPTIONS>;
 
+const CSR_FORM: OutputForm = {
+  noun: 'CSR',
+  maxBytes: 1 << 20,
+  matches(content) {
+    const text = content.toString();
+    return text === pemOf(Buffer.from(text.replaceAll(/^-----.*/gm, ''), 'base64'));
+  },
+};
+
 export function addKeyCsr(keys: Command, context: CliContext): void {
   commandsOf(keys, context)('csr', {
     description:
@@ -39,7 +51,7 @@ export function addKeyCsr(keys: Command, context: CliContext): void {
     connection: CONTROL,
     async prepare({ args, flags }) {
       const names = await requestedNames(context, flags);
-      for (const id of args.key) parseKeyOrVersion(id);
+      for (const id of args.key) await checkEarlierFiles(context, flags.outDir, parseKeyOrVersion(id));
       return names;
     },
     run(client, input) {
@@ -52,8 +64,7 @@ export function addKeyCsr(keys: Command, context: CliContext): void {
         async change(id) {
           const asked = parseKeyOrVersion(id);
           const { version, requests, log } = await client.admin('CreateCsr', { ...asked, ...names });
-          // Key names cannot contain a plus sign, so file names cannot collide.
-          const stem = `${flags.outDir}/${asked.key.replaceAll('/', '+')}@${version}`;
+          const stem = `${flags.outDir}/${filePrefix(asked.key)}${version}`;
           const files = requests.map(({ der, subject, kid }, i) => {
             return {
               file: `${stem}${requests.length > 1 ? `.${i + 1}` : ''}.csr`,
@@ -62,7 +73,9 @@ export function addKeyCsr(keys: Command, context: CliContext): void {
               pem: pemOf(der),
             };
           });
-          for (const { file, pem } of files) await writeOutput(context, file, [Buffer.from(pem)]);
+          for (const { file, pem } of files) {
+            await writeDerivedOutput(context, { path: file, form: CSR_FORM }, Buffer.from(pem));
+          }
           return { key: asked.key, version, requests: files, log };
         },
         line: ({ requests }) =>
@@ -73,6 +86,24 @@ export function addKeyCsr(keys: Command, context: CliContext): void {
     },
     ...EACH_OUTCOME,
   });
+}
+
+/** Key names cannot contain a plus sign, so file names cannot collide. */
+function filePrefix(key: string): string {
+  return `${key.replaceAll('/', '+')}@`;
+}
+
+/** Only the broker's response names the next version, so without a version this checks the files of all. */
+async function checkEarlierFiles(
+  context: CliContext,
+  directory: string,
+  { key, version }: ReturnType<typeof parseKeyOrVersion>,
+): Promise<void> {
+  const prefix = version === undefined ? filePrefix(key) : `${filePrefix(key)}${version}.`;
+  for (const name of await readdir(resolve(context.cwd, directory)).catch(() => [])) {
+    if (!name.startsWith(prefix) || !/@\d+(?:\.\d+)?\.csr$/.test(name)) continue;
+    await checkDerivedOutput(context, { path: `${directory}/${name}`, form: CSR_FORM });
+  }
 }
 
 function parseKeyOrVersion(id: string): { readonly key: string; readonly version?: number } {

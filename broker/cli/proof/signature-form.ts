@@ -1,0 +1,46 @@
+/** Tells a signature file that Lastmile may have written from those of other tools, by its form alone. */
+
+import { ecdsaFromDer } from '../../keys/algorithms.ts';
+import type { OutputForm } from '../input/derived-output.ts';
+import { MAX_SIGNATURE_BYTES } from './sidecars.ts';
+
+/** Ed25519 and ECDSA as r‖s, then RSA, then ML-DSA. */
+const RAW_LENGTHS = [64, 96, 132, 256, 384, 512, 2420, 3309, 4627];
+const CURVE_BYTES = [32, 48, 66];
+const TEXT_ENCODINGS = ['hex', 'base64', 'base64url'] as const;
+
+/** It is not verified, because the signature of an earlier build no longer fits the file. */
+export const SIGNATURE_FORM: OutputForm = {
+  noun: 'signature',
+  maxBytes: 2 * MAX_SIGNATURE_BYTES + 1,
+  matches: (content) => decodings(content).some(isSignature),
+};
+
+/** Reverses `encodeResult`, which writes the bytes themselves, or one line of text with its line feed. */
+function decodings(content: Buffer): Buffer[] {
+  const text = content.toString('latin1');
+  const decoded = TEXT_ENCODINGS.flatMap((encoding) => {
+    const bytes = Buffer.from(text.trimEnd(), encoding);
+    return `${bytes.toString(encoding)}\n` === text ? [bytes] : [];
+  });
+  return [content, ...decoded];
+}
+
+function isSignature(bytes: Buffer): boolean {
+  if (CURVE_BYTES.some((size) => ecdsaFromDer(bytes, size) !== undefined)) return true;
+  if (!RAW_LENGTHS.includes(bytes.length)) return false;
+  return !isText(bytes) && !isOpenPgp(bytes);
+}
+
+function isText(bytes: Buffer): boolean {
+  return /^[^\p{Cc}\ufffd]*$/u.test(bytes.toString().replaceAll(/\s/g, ''));
+}
+
+/** Recognises one signature packet, as `gpg --detach-sign` writes it (RFC 9580, section 4.2). */
+function isOpenPgp(bytes: Buffer): boolean {
+  const isVersion = (at: number): boolean => [3, 4, 5, 6].includes(bytes.readUInt8(at));
+  const tag = bytes.readUInt8(0);
+  if (tag === 0x89) return bytes.readUInt16BE(1) === bytes.length - 3 && isVersion(3);
+  if (tag === 0x88 || tag === 0xc2) return bytes.readUInt8(1) === bytes.length - 2 && isVersion(2);
+  return false;
+}
