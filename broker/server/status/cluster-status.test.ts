@@ -79,7 +79,11 @@ test.each<[string, Parameters<typeof warnings>, RegExp[]]>([
     [{ obstacle: obstacleOf('database-unreachable', 'it is away'), unsentCount: 2 }],
     [/cannot be changed.*cannot be used: it is away/, /only on this broker.*: 2/],
   ],
-  ['asynchronous replication', [{ lossRisk: 'a failover may lose uses' }], [/failover may lose uses/]],
+  [
+    'asynchronous replication',
+    [{ lossRisk: { problem: 'a failover may lose uses', remedy: 'add a standby' } }],
+    [/failover may lose uses/],
+  ],
   ['a silent broker', [{}, 0, [{ isLive: false, silentMs: 7000 }]], [/b has been silent for 7 s/]],
   [
     'clock skew at a peer',
@@ -100,7 +104,7 @@ test("every member reports the leader's failed snapshots, until one succeeds", a
     using status = statusOf(cluster);
     return warningsOf(status.alarms()).filter((warning) => warning.includes('snapshot'));
   };
-  all.database.snapshotRefusal = 'no DDL during the upgrade';
+  all.database.snapshotRefusal = 'no DDL during the upgrade; run this instead';
   all.database.content.snapshot = undefined;
   for (const one of [a, b]) {
     await once(one, () => failures(one).length > 0);
@@ -110,8 +114,10 @@ test("every member reports the leader's failed snapshots, until one succeeds", a
   await expectRemedy(
     'cluster-compaction-failing',
     () => statusOf(b.cluster).alarms(),
-    async ({ about }) => {
+    async ({ about, summary, remedy }) => {
       expect(about).toEqual(['a']);
+      expect(summary).toContain('run this instead');
+      expect(remedy[0].note).toMatch(/^correct that in PostgreSQL/);
       all.database.snapshotRefusal = undefined;
       for (const one of [a, b]) await once(one, () => failures(one).length === 0);
     },

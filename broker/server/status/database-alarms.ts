@@ -5,6 +5,7 @@ import type { Remedy, Step } from '../../common/alarms/remedy.ts';
 import { lastmileLine } from '../../common/command-hint.ts';
 import type { Obstacle } from '../../state/cluster/obstacle.ts';
 import { goOnStep } from '../../state/cluster/remedies.ts';
+import { type Trouble, troubleText } from '../../state/cluster/trouble.ts';
 import { clusterAlarm } from './cluster-alarm.ts';
 
 const BLOCKED = 'replicated state cannot be changed, and limits, guards and approvals cannot be used';
@@ -16,17 +17,15 @@ const REWRITE_JOURNAL = lastmileLine`cluster rewrite-journal --reason '…'`;
 interface Diagnosis {
   readonly id: Alarm['id'];
   readonly about?: readonly string[];
-  /** Replaces the obstacle's own. */
-  readonly problem?: string;
   /** Its first step must be safe to repeat, because the alarms about the obstacle's effects have it too. */
   readonly remedy: Remedy;
 }
 
 export function obstacleAlarm(obstacle: Obstacle, awaited: readonly string[]): Alarm {
-  const { id, about = [], problem = obstacle.problem, remedy } = diagnose(obstacle, awaited);
+  const { id, about = [], remedy } = diagnose(obstacle, awaited);
   return clusterAlarm(id, {
     about,
-    summary: `${BLOCKED}: ${problem}`,
+    summary: `${BLOCKED}: ${obstacle.problem}`,
     warning: `${BLOCKED}: ${obstacle.message}`,
     remedy,
   });
@@ -155,12 +154,10 @@ function startStep({ untilMs = 0 }: Obstacle): Step {
 }
 
 function asynchronousStandby(obstacle: Obstacle): Diagnosis {
-  const { problem, note } = splitAdvice(obstacle.problem);
   return {
     id: 'cluster-standby-asynchronous',
-    problem,
     remedy: [
-      { page: STANDBYS, note },
+      { page: STANDBYS, note: obstacle.remedy ?? '' },
       {
         setting: 'cluster.accept',
         note: 'list fail-over-may-lose-spends',
@@ -170,27 +167,21 @@ function asynchronousStandby(obstacle: Obstacle): Diagnosis {
   };
 }
 
-export function lossRiskAlarm(risk: string): Alarm {
-  const { problem, note } = splitAdvice(risk);
+export function lossRiskAlarm(risk: Trouble): Alarm {
+  const { problem, remedy: note } = risk;
   return clusterAlarm('cluster-may-lose-spends', {
     summary: problem,
-    warning: risk,
+    warning: troubleText(risk),
     remedy: [{ page: STANDBYS, note }],
   });
 }
 
-export function compactionAlarm(origin: string, failure: string): Alarm {
-  const { problem, note } = splitAdvice(failure);
+export function compactionAlarm(origin: string, failure: Trouble): Alarm {
+  const { problem, remedy: note } = failure;
   return clusterAlarm('cluster-compaction-failing', {
     about: [origin],
     summary: problem,
-    warning: failure,
+    warning: troubleText(failure),
     remedy: [{ page: 'docs/reference/cluster-operations.md#database-size', note }],
   });
-}
-
-/** Splits `PROBLEM; ADVICE`, as heartbeats and the journal report it. This affects only the layout. */
-function splitAdvice(text: string): { readonly problem: string; readonly note: string } {
-  const [problem = text, ...advice] = text.split('; ');
-  return { problem, note: advice.join('; ') };
 }

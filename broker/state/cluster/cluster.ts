@@ -1,5 +1,6 @@
 /** The interface through which the broker's modules use the cluster. A standalone broker has no `Cluster`. */
 
+import { z } from 'zod';
 import type { Failure } from '../../common/errors/failure.ts';
 import type { RowsClass } from '../sqlite/database.ts';
 import type { StartRefusal } from '../start-refusal.ts';
@@ -8,6 +9,7 @@ import type { LastHeartbeat } from '../tables/member-rows.ts';
 import type { Call, CallOf } from './call.ts';
 import type { Durability } from './journal.ts';
 import type { Obstacle } from './obstacle.ts';
+import type { Trouble } from './trouble.ts';
 
 export const UNCOMPARED =
   "this broker's answers may be incomplete until it has synchronised with its cluster: since its start, it could not check for missed changes or a reverted disk";
@@ -77,9 +79,9 @@ export interface Cluster {
   /** Undefined until the database has been reached. */
   readonly durability: Durability | undefined;
   /** Why a failover may lose recorded uses, and the remedy. Undefined unless `durability` is `asynchronous`. */
-  readonly lossRisk: string | undefined;
+  readonly lossRisk: Trouble | undefined;
   /** Why this broker's snapshots or its pruning of the journal fail, and the remedy. Undefined if they do not. */
-  readonly compactionFailure: string | undefined;
+  readonly compactionFailure: Trouble | undefined;
   /**
    * True on the leader, which runs scheduled work: the first listed broker that is live and can write to the database.
    * This is not a lock. There can briefly be no leader or two, so the leader's work must use conditional writes.
@@ -162,13 +164,20 @@ export type Arrival = 'founds' | 'joins' | 'returns' | 'reuses';
 /** A broker that reports `true` under this name cannot create keys, so it leads only if no other broker can. */
 export const LEADS_LAST_REPORT = 'leads-last';
 
-/** A broker reports its `Cluster.compactionFailure` under this name. */
+/** A broker reports its `Cluster.compactionFailure` under this name, as one text. */
 export const COMPACTION_REPORT = 'compactionFailure';
+/** The same in two fields. Release 0.7.0 neither sends nor reads it. */
+export const COMPACTION_TROUBLE_REPORT = 'compactionTrouble';
+
+const TROUBLE = z.object({ problem: z.string(), remedy: z.string() });
 
 /** Returns the `Cluster.compactionFailure` of each live peer that has one. */
-export function compactionFailuresOf(peers: readonly Peer[]): readonly string[] {
-  return peers
-    .filter(({ isLive }) => isLive)
-    .map(({ reports }) => reports[COMPACTION_REPORT])
-    .filter((failure) => typeof failure === 'string');
+export function compactionFailuresOf(peers: readonly Peer[]): readonly Trouble[] {
+  return peers.filter(({ isLive }) => isLive).flatMap((peer) => compactionFailureOf(peer) ?? []);
+}
+
+function compactionFailureOf({ reports }: Peer): Trouble | undefined {
+  const text = reports[COMPACTION_REPORT];
+  if (typeof text !== 'string') return undefined;
+  return TROUBLE.safeParse(reports[COMPACTION_TROUBLE_REPORT]).data ?? { problem: text, remedy: '' };
 }

@@ -1,6 +1,7 @@
 /** The cluster's database, which is trusted only to order and store signed records. Brokers verify all they read. */
 
 import { hash } from 'node:crypto';
+import type { Trouble } from './trouble.ts';
 
 /** A position in the journal: the number of records since the cluster was founded, and the hash chain over them. */
 export interface Position {
@@ -62,7 +63,7 @@ export interface Replication {
   readonly unpromotableQuorum?:
     | {
         /** Names those receivers and the remedy, for operators. */
-        readonly message: string;
+        readonly risk: Trouble;
         /** True if a standby that can be promoted is connected and counts towards the quorum too. */
         readonly hasStandby: boolean;
       }

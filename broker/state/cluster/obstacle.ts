@@ -25,6 +25,8 @@ export interface Obstacle {
   readonly cause: ObstacleCause;
   /** What is wrong. It may name members and hosts, so only operators may see it. */
   readonly problem: string;
+  /** What to do, if that depends on more than `cause`. */
+  readonly remedy?: string;
   /** `problem`, followed by any advice. */
   readonly message: string;
   /** The member that an operator must act at, if that is not this broker. */

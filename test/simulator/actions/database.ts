@@ -76,7 +76,9 @@ export const DATABASE: Actions = {
     'cluster-standby-asynchronous',
     ({ world: { deployment } }, isOn) => {
       deployment.database.durability = isOn ? 'asynchronous' : 'single';
-      deployment.database.unpromotableQuorum = isOn ? { message: SUBSCRIBER, hasStandby: true } : undefined;
+      deployment.database.unpromotableQuorum = isOn
+        ? { risk: { problem: SUBSCRIBER, remedy: 'list only the standbys' }, hasStandby: true }
+        : undefined;
     },
     async ({ world, host }) => {
       const { situation, verdicts } = world.model;

@@ -205,8 +205,8 @@ test.each(Object.entries(CASES))(
     const { durability, unpromotableQuorum } = await journal.poll(0);
     expect(durability).toBe(found.length === 0 ? 'synchronous' : 'asynchronous');
     expect(await foundBeforeUpgrade(neverPromoted)).toEqual(found);
-    for (const name of found) expect(unpromotableQuorum?.message).toContain(JSON.stringify(name));
-    expect(/synchronous_standby_names = '(.*)'/.exec(unpromotableQuorum?.message ?? '')?.[1]).toBe(fix);
+    for (const name of found) expect(unpromotableQuorum?.risk.problem).toContain(JSON.stringify(name));
+    expect(/synchronous_standby_names = '(.*)'/.exec(unpromotableQuorum?.risk.remedy ?? '')?.[1]).toBe(fix);
     if (fix === undefined) return;
     await postgres.primary.set(SETTING, fix);
     expect(await foundBeforeUpgrade(neverPromoted)).toEqual([]);

@@ -5,6 +5,7 @@ import { AbsenceRows } from '../../tables/absence-rows.ts';
 import { MemberRows } from '../../tables/member-rows.ts';
 import { RequestRows } from '../../tables/request-rows.ts';
 import { JournalError, type JournalPoll, type Signed } from '../journal.ts';
+import type { Trouble } from '../trouble.ts';
 import type { Peers } from './peers.ts';
 import { publishSnapshot } from './snapshots.ts';
 import { StoredSnapshot, type StoredSnapshotOptions } from './stored-snapshot.ts';
@@ -31,7 +32,7 @@ export class JournalCompactor {
   #replacedAt = Number.NEGATIVE_INFINITY;
   #notBefore = Number.NEGATIVE_INFINITY;
   /** Describes the last failure, until an attempt succeeds or none is due any more. */
-  failure: string | undefined;
+  failure: Trouble | undefined;
   /** `#basis` at the last snapshot. */
   #published: string | undefined;
 
@@ -126,7 +127,10 @@ export class JournalCompactor {
         this.failure = undefined;
       })
       .catch((error) => {
-        this.failure = `${this.#options.statements.origin} cannot ${task}: ${causeAndRemedy(error)}; it retries every ${RETRY_MS / 1000} s, and needs no restart`;
+        this.failure = {
+          problem: `${this.#options.statements.origin} cannot ${task}: ${error instanceof JournalError ? error.message : error}`,
+          remedy: `${remedyFor(error)}; it retries every ${RETRY_MS / 1000} s, and needs no restart`,
+        };
         this.#notBefore = this.#options.now() + RETRY_MS;
         this.#options.log('warn', 'the shared journal could not be compacted', { error: String(error) });
       })
@@ -141,9 +145,9 @@ export class JournalCompactor {
   }
 }
 
-function causeAndRemedy(error: unknown): string {
+function remedyFor(error: unknown): string {
   if (error instanceof JournalError) {
-    return `${error.message}; correct that in PostgreSQL, or raise cluster.database.timeout if it timed out`;
+    return 'correct that in PostgreSQL, or raise cluster.database.timeout if it timed out';
   }
-  return `${error}; check that its state directory is writable and has space for two copies of state.db`;
+  return 'check that its state directory is writable and has space for two copies of state.db';
 }

@@ -40,7 +40,10 @@ const inTouch = (member: MemoryMember) => once(member, () => member.cluster.writ
 const refusing = (member: MemoryMember, why: RegExp) =>
   once(member, () => why.test(member.cluster.writeBlockedReason ?? ''));
 const UNAVAILABLE = { reason: 'STATE_UNAVAILABLE', performed: 'no' };
-const SUBSCRIBER_ONLY = { message: 'a subscriber confirms commits', hasStandby: false };
+const SUBSCRIBER_ONLY = {
+  risk: { problem: 'a subscriber confirms commits', remedy: 'name the standbys' },
+  hasStandby: false,
+};
 
 /** Whether it got one of `max` units. */
 async function spend({ store }: MemoryMember, max = 1): Promise<boolean> {
@@ -214,7 +217,7 @@ describe('a database outage', () => {
     a = await all.start('a', { store: a.store, acceptsLoss: () => true });
     await inTouch(a);
     expect(await spend(a)).toBe(true);
-    expect(a.cluster.lossRisk).toBe(SUBSCRIBER_ONLY.message);
+    expect(a.cluster.lossRisk).toEqual(SUBSCRIBER_ONLY.risk);
   });
 });
 

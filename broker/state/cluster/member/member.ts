@@ -17,6 +17,7 @@ import { type Obstacle, obstacleOf } from '../obstacle.ts';
 import { blockedRepair, syncing, unavailable } from '../obstacle-failures.ts';
 import { nameOfPort, SHARED_PORTS, stepOf } from '../ports.ts';
 import { Replica } from '../replica.ts';
+import type { Trouble } from '../trouble.ts';
 import { recordedExclusion } from './exclusion.ts';
 import { foundOrJoin, type JoinOptions, lossDeclaration } from './joining.ts';
 import { LogComparison } from './log-comparison.ts';
@@ -208,11 +209,11 @@ export class Member implements Cluster, ClusterRepair, ReplicatedCalls {
     return this.#syncLoop.durability;
   }
 
-  get lossRisk(): string | undefined {
+  get lossRisk(): Trouble | undefined {
     return this.#syncLoop.lossRisk;
   }
 
-  get compactionFailure(): string | undefined {
+  get compactionFailure(): Trouble | undefined {
     return this.#syncLoop.compactionFailure;
   }
 

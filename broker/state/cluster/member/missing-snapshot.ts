@@ -41,7 +41,10 @@ export function missingSnapshotRemedy(
   }
   const [failure] = compactionFailuresOf(peers.list());
   if (failure !== undefined) {
-    return [{ page: 'docs/reference/cluster-operations.md#database-size', note: failure }, START_AGAIN];
+    return [
+      { page: 'docs/reference/cluster-operations.md#database-size', note: failure.remedy },
+      START_AGAIN,
+    ];
   }
   return [START_A_MEMBER, ...unknownMemberSteps(origin, roster, poll)];
 }
@@ -77,4 +80,10 @@ function unknownMemberSteps(
     return [goOnAt('a member that was added while this broker was away', [origin]), START_AGAIN];
   }
   return [START_AGAIN];
+}
+
+/** Returns a clause to append to the problem, or nothing if no member reports a failure. */
+export function missingSnapshotCause(peers: Peers): string {
+  const [failure] = compactionFailuresOf(peers.list());
+  return failure === undefined ? '' : ` (${failure.problem})`;
 }

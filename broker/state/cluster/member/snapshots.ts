@@ -6,7 +6,7 @@ import { StartRefusal } from '../../start-refusal.ts';
 import type { Journal, JournalPoll, Signed } from '../journal.ts';
 import type { Replica } from '../replica.ts';
 import { type ForkReplacement, installSnapshot, SnapshotContent, takeSnapshot } from '../snapshot-file.ts';
-import { missingSnapshotRemedy } from './missing-snapshot.ts';
+import { missingSnapshotCause, missingSnapshotRemedy } from './missing-snapshot.ts';
 import { Peers } from './peers.ts';
 import type { Roster } from './roster.ts';
 import type { Statement, Statements } from './statements.ts';
@@ -129,7 +129,7 @@ async function waitForSnapshot(
     if (peers.list().some(({ isLive, reports }) => isLive && reports[PUBLISHING_REPORT] === true)) continue;
     if (waitedMs >= snapshotWaitMs) {
       throw new StartRefusal(
-        `the shared database has no current snapshot after ${snapshotWaitMs / 1000} s (it ${found})`,
+        `the shared database has no current snapshot after ${snapshotWaitMs / 1000} s (it ${found})${missingSnapshotCause(peers)}`,
         missingSnapshotRemedy(statements.origin, peers, roster, poll),
       );
     }

@@ -4,12 +4,18 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Log } from '../../../common/telemetry/log.ts';
 import { AbsenceRows } from '../../tables/absence-rows.ts';
 import { type Call, callOf, encodeCall } from '../call.ts';
-import { COMPACTION_REPORT, type Exclusion, LEADS_LAST_REPORT } from '../cluster.ts';
+import {
+  COMPACTION_REPORT,
+  COMPACTION_TROUBLE_REPORT,
+  type Exclusion,
+  LEADS_LAST_REPORT,
+} from '../cluster.ts';
 import { type Durability, JournalError, type JournalPoll, type Replication } from '../journal.ts';
 import { type Obstacle, obstacleOf } from '../obstacle.ts';
 import { blockedRepair, syncing, unavailable } from '../obstacle-failures.ts';
 import { stepOf } from '../ports.ts';
 import type { ReplicaMetadata } from '../replica.ts';
+import { type Trouble, troubleText } from '../trouble.ts';
 import { BINDING_MS, CleanStops } from './clean-stops.ts';
 import { JournalCompactor } from './compaction.ts';
 import { exclusionOf } from './exclusion.ts';
@@ -49,14 +55,16 @@ const DUPLICATE_BROKER_MS = 5000;
 const START_MS = 10_000;
 const START_POLL_MS = 20;
 
-const ASYNCHRONOUS_STANDBY =
-  'a failover may lose recorded uses: the shared database has only asynchronous standbys; make one synchronous, or list it in cluster.database.never_promoted if it is never promoted';
+const ASYNCHRONOUS_STANDBY: Trouble = {
+  problem: 'a failover may lose recorded uses: the shared database has only asynchronous standbys',
+  remedy: 'make one synchronous, or list it in cluster.database.never_promoted if it is never promoted',
+};
 
 const now = (): number => performance.now();
 
-function lossRiskOf({ durability, unpromotableQuorum }: Replication): string | undefined {
+function lossRiskOf({ durability, unpromotableQuorum }: Replication): Trouble | undefined {
   if (durability !== 'asynchronous') return undefined;
-  return unpromotableQuorum?.message ?? ASYNCHRONOUS_STANDBY;
+  return unpromotableQuorum?.risk ?? ASYNCHRONOUS_STANDBY;
 }
 
 /** True if commits need a standby's confirmation, but the standby is not there to give it. */
@@ -138,7 +146,11 @@ export class SyncLoop {
       now,
     });
     this.heartbeatSender.reports.set(PUBLISHING_REPORT, () => this.compactor.isPublishing || undefined);
-    this.heartbeatSender.reports.set(COMPACTION_REPORT, () => this.compactionFailure);
+    this.heartbeatSender.reports.set(
+      COMPACTION_REPORT,
+      () => this.compactionFailure && troubleText(this.compactionFailure),
+    );
+    this.heartbeatSender.reports.set(COMPACTION_TROUBLE_REPORT, () => this.compactionFailure);
     options.logComparison?.addReports(this.heartbeatSender.reports, this.peers);
     this.replicator = new Replicator({
       ...options,
@@ -189,12 +201,12 @@ export class SyncLoop {
     return this.#replication?.durability;
   }
 
-  get lossRisk(): string | undefined {
+  get lossRisk(): Trouble | undefined {
     return this.#replication && lossRiskOf(this.#replication);
   }
 
   /** Undefined while this broker is cut off, because it then tries no compaction. */
-  get compactionFailure(): string | undefined {
+  get compactionFailure(): Trouble | undefined {
     return this.cutOff === undefined ? this.compactor.failure : undefined;
   }
 
@@ -216,8 +228,8 @@ export class SyncLoop {
     }
     const risk = lossRiskOf(replication);
     if (risk === undefined || this.#options.acceptsLoss()) return undefined;
-    const message = `${risk}; to accept the risk instead, list fail-over-may-lose-spends in cluster.accept`;
-    return { cause: 'asynchronous-standby', problem: risk, message };
+    const message = `${troubleText(risk)}; to accept the risk instead, list fail-over-may-lose-spends in cluster.accept`;
+    return { cause: 'asynchronous-standby', ...risk, message };
   }
 
   /** Call it before applying the page that came with `replication`, because applying a record releases its callers. */

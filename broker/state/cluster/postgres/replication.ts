@@ -69,8 +69,9 @@ export function assessReplication(
   const connected = confirming.filter((receiver) => standbys.includes(receiver)).map(({ name }) => name);
   const shown = unpromotable.slice(0, SHOWN_RECEIVERS).map((name) => JSON.stringify(sanitized(name)));
   if (unpromotable.length > SHOWN_RECEIVERS) shown.push('others');
-  const message = `a failover may lose recorded uses: ${shown.join(', ')} cannot be promoted, but can confirm the shared database's commits in place of a standby; ${advice(quorum, connected, unpromotable)}`;
-  return { durability: 'asynchronous', unpromotableQuorum: { message, hasStandby: connected.length > 0 } };
+  const problem = `a failover may lose recorded uses: ${shown.join(', ')} cannot be promoted, but can confirm the shared database's commits in place of a standby`;
+  const risk = { problem, remedy: advice(quorum, connected, unpromotable) };
+  return { durability: 'asynchronous', unpromotableQuorum: { risk, hasStandby: connected.length > 0 } };
 }
 
 function isPromotable({ name, slot, isLogical }: Receiver, excluded: ReadonlySet<string>): boolean {
