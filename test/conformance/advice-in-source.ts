@@ -17,7 +17,7 @@ export interface Advice {
 
 const TAGGED = /(?<![.\w'])(?:lastmile|lastmileLine)`([^`]*)`/g;
 const OPTION = /(?<![\w-])--[a-z][a-z0-9-]+/g;
-const NAMED = /\bcommandName\('([^']*)'\)/g;
+const NAMED = /\b(?:commandName|mention)\('([^']*)'\)/g;
 /** Examples in `--help` and in files that `init` writes. Other tests check them in their rendered form. */
 const EXAMPLE = /(?:\\n|^) {2}(?:(?:[^\n\\]|\\')*\| )?lastmile [^\n\\]*|^#.* {2,}lastmile .*$/gm;
 /** The examples of a command that the runner declares. */

@@ -36,6 +36,6 @@ async function rethrowWithRemedy(error: unknown, configFile: string): Promise<ne
   if (!(error instanceof CliError)) throw error;
   const refusal = await tasks.startRefusalOf(error, configFile);
   if (refusal === undefined) throw error;
-  const advice = refusal.remedy.map(stepText).join('\n      ');
+  const advice = refusal.remedy.map((step, i) => (i === 0 ? '' : '      ') + stepText(step));
   throw new CliError(error.exitCode, refusal.problem, { advice, cause: error });
 }

@@ -110,7 +110,7 @@ export async function renderPage(
     if (report === undefined) throw error;
     const [status, title] = stateOf(report.exitCode, report.reason);
     const message = report.reason === undefined ? report.message : `${report.reason}: ${report.message}`;
-    return page(status, problem(title, message, report.advice));
+    return page(status, problem(title, message, report.advice && [report.advice].flat().join('; ')));
   }
 }
 

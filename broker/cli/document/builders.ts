@@ -1,6 +1,7 @@
 /** Builds the most common parts of a document. */
 
-import { HIDDEN } from '../../../policy/names/display-text.ts';
+import { Advice, joinTexts, type Text } from '../../common/advice.ts';
+import type { CommandLine } from '../../common/command-hint.ts';
 import type { Block, Form, Inline, Link, Tone } from './document.ts';
 
 export type Fields = readonly (readonly [name: string, value: Inline])[];
@@ -11,10 +12,13 @@ export const notice = (tone: Tone, text: Inline): Block => ({ type: 'notice', to
 export const fields = (fields: Fields): Block => ({ type: 'fields', fields });
 export const joined = (parts: readonly Inline[]): Inline => parts.map((part, i) => [i > 0 ? ', ' : '', part]);
 
-/** Only a single-quoted word has invisible characters. The renderers' `\u{…}` would change its value in a shell. */
-export function command(purpose: Inline, line: string): Block {
-  const bytes = (character: string): string => Buffer.from(character).toString('hex').replace(/../g, '\\x$&');
-  return { type: 'command', purpose, command: line.replace(HIDDEN, (one) => `'$'${bytes(one)}''`) };
+export function command(purpose: Inline, line: CommandLine): Block {
+  return { type: 'command', purpose, command: line };
+}
+
+/** An outsider may have chosen the identifier, and as code it would look like a step to follow. */
+export function isShownAsCode({ code: isIdentifier = false, text }: Link): boolean {
+  return isIdentifier && !/lastmile\s/i.test(text);
 }
 
 export function hiddenFields(pairs: readonly (readonly [string, string])[]): Form['fields'] {
@@ -22,7 +26,12 @@ export function hiddenFields(pairs: readonly (readonly [string, string])[]): For
 }
 
 export function plainText(inline: Inline): string {
-  if (typeof inline === 'string') return inline;
+  return String(textOf(inline));
+}
+
+/** Drops the links and fonts, and keeps the commands. */
+export function textOf(inline: Inline): Text {
+  if (typeof inline === 'string' || inline instanceof Advice) return inline;
   if ('leaf' in inline) return `${inline.log ?? ''}#${inline.leaf}`;
-  return 'text' in inline ? inline.text : inline.map(plainText).join('');
+  return 'text' in inline ? inline.text : joinTexts(inline.map(textOf));
 }

@@ -1,10 +1,13 @@
 /** Defines the content of a console view or a report. Every string is plain text, which the renderers escape. */
 
+import type { Advice } from '../../common/advice.ts';
+import type { CommandLine } from '../../common/command-hint.ts';
+
 /** Text with a link to a console address, such as `/search?workload=…`. A report shows only the text. */
 export interface Link {
   readonly text: string;
   readonly href?: string | undefined;
-  /** An identifier, shown in a monospaced font. */
+  /** An identifier, shown in a monospaced font unless it resembles a command. */
   readonly code?: boolean;
   readonly tone?: Tone | undefined;
 }
@@ -18,7 +21,7 @@ export interface Citation {
 
 export type Tone = 'good' | 'warning' | 'bad';
 
-export type Inline = string | Link | Citation | readonly Inline[];
+export type Inline = string | Link | Citation | Advice | readonly Inline[];
 
 export interface Stat {
   readonly label: string;
@@ -86,7 +89,7 @@ export type Block =
   | Timeline
   | Form
   /** A shell command to copy. Its words are already quoted. */
-  | { readonly type: 'command'; readonly purpose: Inline; readonly command: string }
+  | { readonly type: 'command'; readonly purpose: Inline; readonly command: CommandLine }
   /** Preformatted text that is collapsed at first, such as a receipt or an entry's JSON. */
   | { readonly type: 'details'; readonly summary: string; readonly text: string };
 

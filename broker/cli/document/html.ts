@@ -1,8 +1,9 @@
 /** Renders a document as one self-contained HTML page, for a report or for the console. */
 
 import { createHash } from 'node:crypto';
+import { Advice, visibleCommand } from '../../common/advice.ts';
 import { qualifyAbsences } from './absences.ts';
-import { plainText } from './builders.ts';
+import { isShownAsCode, plainText } from './builders.ts';
 import { timelineChart } from './chart.ts';
 import type { Block, Document, Form, Inline, Section } from './document.ts';
 import { formatCount } from './format.ts';
@@ -47,14 +48,15 @@ ${shell && html`<script>${new Markup(shell.script)}</script>`}</body></html>
 }
 
 function inline(content: Inline, link: Linker): Markup {
-  if (typeof content === 'string') return withCode(content);
+  if (typeof content === 'string') return html`${content}`;
+  if (content instanceof Advice) return withCommands(content);
   if ('leaf' in content) {
     const { leaf, log = '' } = content;
     const href = `/entry?leaf=${leaf}${log && `&log=${encodeURIComponent(log)}`}`;
     return link(href, html`${log && `${log} `}<span class="leaf">#${leaf}</span>`);
   }
   if (!('text' in content)) return html`${content.map((part) => inline(part, link))}`;
-  const text = content.code ? html`<code>${breakable(content.text)}</code>` : html`${content.text}`;
+  const text = isShownAsCode(content) ? html`<code>${breakable(content.text)}</code>` : html`${content.text}`;
   return link(content.href, content.tone ? html`<span class="badge ${content.tone}">${text}</span>` : text);
 }
 
@@ -93,7 +95,7 @@ function renderBlock(block: Block, link: Linker, shell?: Shell): Markup {
     case 'form':
       return html`${shell && form(block)}`;
     case 'command':
-      return html`<div class="command"><p>${inline(block.purpose, link)}</p><div><pre>${shell ? withWholeOptions(block.command + shell.commandOptions) : lines(block.command)}</pre>${shell && html`<button type="button" aria-live="polite" hidden>Copy</button>`}</div></div>`;
+      return html`<div class="command"><p>${inline(block.purpose, link)}</p><div><pre>${shell ? withWholeOptions(visibleCommand(block.command) + shell.commandOptions) : lines(visibleCommand(block.command))}</pre>${shell && html`<button type="button" aria-live="polite" hidden>Copy</button>`}</div></div>`;
     case 'details':
       return html`<details><summary>${block.summary}</summary><pre>${lines(block.text)}</pre></details>`;
   }
@@ -111,9 +113,8 @@ function table(columns: readonly string[], rows: readonly (readonly Inline[])[],
   )}</tbody></table></div>`;
 }
 
-/** Shows the commands that hints suggest in a monospaced font. */
-function withCode(text: string): Markup {
-  return html`${text.split(/`(lastmile [^`]+)`/).map((part, i) => (i % 2 === 0 ? part : html`<code>${part}</code>`))}`;
+function withCommands({ parts }: Advice): Markup {
+  return html`${parts.map((part) => (typeof part === 'string' ? part : html`<code>${visibleCommand(part.command)}</code>`))}`;
 }
 
 /** Lets an identifier wrap after a slash. */
@@ -131,7 +132,7 @@ function lines(text: string): Markup {
 }
 
 function empty(text: string): Markup {
-  return html`<p class="empty">${withCode(text)}</p>`;
+  return html`<p class="empty">${text}</p>`;
 }
 
 export function form({ action, fields, submit }: Form): Markup {

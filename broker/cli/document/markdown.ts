@@ -1,8 +1,10 @@
 /** Renders a document as GitHub-flavoured Markdown. */
 
 import { escapeHidden } from '../../../policy/names/display-text.ts';
+import { Advice, visibleCommand } from '../../common/advice.ts';
 import { NO_ACTIVITY, qualifyAbsences } from './absences.ts';
-import type { Block, Citation, Document, Inline, Link } from './document.ts';
+import { isShownAsCode } from './builders.ts';
+import type { Block, Document, Inline } from './document.ts';
 import { formatCount, formatTime } from './format.ts';
 
 export function renderMarkdown({ title, subtitle, gaps, sections }: Document): string {
@@ -63,7 +65,7 @@ function renderBlock(block: Block): string {
     case 'form':
       return '';
     case 'command':
-      return `${paragraph(block.purpose)}\n\n${fenced(block.command, 'sh')}`;
+      return `${paragraph(block.purpose)}\n\n${fenced(visibleCommand(block.command), 'sh')}`;
     case 'details':
       return `${paragraph(block.summary)}\n\n${fenced(block.text, 'text')}`;
   }
@@ -92,18 +94,22 @@ function inline(content: Inline): string {
   let [result, text] = ['', ''];
   for (const part of partsOf(content)) {
     if (typeof part === 'string') text += part;
-    else if ('leaf' in part) text += `${part.log ? `${part.log} ` : ''}#${part.leaf}`;
-    else if (!part.code || part.text === '') text += part.text;
-    else [result, text] = [result + (escapeText(text) || (result && ' ')) + codeSpan(part.text), ''];
+    else [result, text] = [result + (escapeText(text) || (result && ' ')) + codeSpan(part.code), ''];
   }
   return result + escapeText(text);
 }
 
-/** Flattens `content`, and turns the commands that hints suggest into code. */
-function partsOf(content: Inline): (string | Link | Citation)[] {
-  if (typeof content === 'string')
-    return content.split(/`(lastmile [^`]+)`/).map((text, i) => (i % 2 === 0 ? text : { text, code: true }));
-  return 'leaf' in content || 'text' in content ? [content] : content.flatMap(partsOf);
+/** Flattens `content` into plain text and code spans. */
+function partsOf(content: Inline): (string | { readonly code: string })[] {
+  if (typeof content === 'string') return [content];
+  if (content instanceof Advice) {
+    return content.parts.map((part) =>
+      typeof part === 'string' ? part : { code: visibleCommand(part.command) },
+    );
+  }
+  if ('leaf' in content) return [`${content.log ? `${content.log} ` : ''}#${content.leaf}`];
+  if (!('text' in content)) return content.flatMap(partsOf);
+  return [isShownAsCode(content) && content.text !== '' ? { code: content.text } : content.text];
 }
 
 /** Escapes inline syntax and automatic links. An underscore inside a word is not syntax. */

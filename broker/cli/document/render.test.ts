@@ -1,4 +1,5 @@
 import { describe, expect, it } from 'vitest';
+import { mention } from '../../common/advice.ts';
 import { renderHtml } from './html.ts';
 import { renderMarkdown } from './markdown.ts';
 import { html } from './markup.ts';
@@ -104,7 +105,8 @@ describe('Markdown', () => {
       ],
       '`a` `b`',
     ],
-    ['run `lastmile status`', 'run `lastmile status`'],
+    [['run ', mention('status')], 'run `lastmile status`'],
+    ['run `lastmile status`', 'run \\`lastmile status\\`'],
   ])('renders %j without letting it inject Markdown formatting', (text, expected) => {
     expect(markdownOf({ type: 'text', text })).toBe(expected);
   });

@@ -1,9 +1,9 @@
 /** Renders a document as plain text for a terminal of 100 columns. */
 
-import { commandLines, fittedTable, listItem, prose, wrappedFields } from '../shared/layout.ts';
+import { commandLines, fittedTable, listItem, paragraph, wrappedFields } from '../shared/layout.ts';
 import { printable } from '../shared/output.ts';
 import { qualifyAbsences } from './absences.ts';
-import { plainText } from './builders.ts';
+import { plainText, textOf } from './builders.ts';
 import type { Block, Document, Inline, Section, Stat } from './document.ts';
 import { formatCount } from './format.ts';
 
@@ -12,8 +12,8 @@ const INDENT = '  ';
 
 export function renderTerminal({ title, subtitle = '', gaps, sections }: Document): string {
   return spaced([
-    prose('', title, INDENT.length) + indented(subtitle),
-    [...new Set(gaps)].map((gap) => prose('INCOMPLETE: ', gap)).join(''),
+    paragraph('', title, INDENT.length) + indented(subtitle),
+    [...new Set(gaps)].map((gap) => paragraph('INCOMPLETE: ', gap)).join(''),
     ...qualifyAbsences(sections, gaps).map(renderSection),
   ]);
 }
@@ -23,7 +23,7 @@ export function statField({ label, value, note }: Stat): [name: string, value: s
 }
 
 function renderSection({ title, blocks }: Section): string {
-  const heading = title === undefined ? '' : prose('', title, INDENT.length);
+  const heading = title === undefined ? '' : paragraph('', title, INDENT.length);
   return heading + spaced(blocks.map(renderBlock));
 }
 
@@ -37,7 +37,7 @@ function renderBlock(block: Block): string {
     case 'fields':
       return fields(block.fields);
     case 'list':
-      return block.items.map((item) => listItem(plainText(item), prose)).join('');
+      return block.items.map((item) => listItem(textOf(item))).join('');
     case 'table':
       return table(block.columns, block.rows, block.empty);
     case 'bars':
@@ -47,7 +47,7 @@ function renderBlock(block: Block): string {
         block.empty,
       );
     case 'command':
-      return indented(block.purpose) + commandLines(printable(block.command));
+      return indented(block.purpose) + commandLines(block.command);
     case 'details':
       return indented(`Not shown: ${block.summary}. --out FILE writes the report with them.`);
     // Only pages have these.
@@ -62,12 +62,11 @@ function spaced(parts: readonly string[]): string {
 }
 
 function indented(content: Inline): string {
-  const text = plainText(content);
-  return text === '' ? '' : prose(INDENT, text);
+  return plainText(content) === '' ? '' : paragraph(INDENT, textOf(content));
 }
 
 function fields(pairs: readonly (readonly [string, Inline])[]): string {
-  return wrappedFields(pairs.map(([name, value]) => [INDENT + printable(name), plainText(value)]));
+  return wrappedFields(pairs.map(([name, value]) => [INDENT + printable(name), textOf(value)]));
 }
 
 function table(columns: readonly string[], rows: readonly (readonly Inline[])[], empty: string): string {

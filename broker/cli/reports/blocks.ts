@@ -1,7 +1,7 @@
 /** Builds the sections, tables and citations that all reports share. */
 
 import { authorshipOf, authorText } from '../../audit/entry/policy-author.ts';
-import { commandName } from '../../common/command-hint.ts';
+import { advice, mention } from '../../common/advice.ts';
 import { code, notice, paragraph } from '../document/builders.ts';
 import type { Block, Inline, Section } from '../document/document.ts';
 import { formatCount, formatTime } from '../document/format.ts';
@@ -74,5 +74,5 @@ export function table<Row>(
   return rows.length > limit ? [block, paragraph(omitted)] : [block];
 }
 
-const NOTE = `A number after # is an audit entry, which ${commandName('audit show')} prints and proves.`;
+const NOTE = advice`A number after # is an audit entry, which ${mention('audit show')} prints and proves.`;
 export const CITATION_NOTE: Section = { blocks: [paragraph(NOTE)] };

@@ -1,7 +1,7 @@
 /** Lays out an incident report for people to read. */
 
 import { messagesOf } from '../../audit/history/verdict.ts';
-import { commandName } from '../../common/command-hint.ts';
+import { advice, mention } from '../../common/advice.ts';
 import { type Assessment, supportedBy } from '../../incident/impact/assessment.ts';
 import { code, joined, notice, paragraph } from '../document/builders.ts';
 import type { Block, Document, Inline, Stat } from '../document/document.ts';
@@ -174,7 +174,7 @@ function verdicts({ keys, encryptionContexts, records, search }: Assessment): Bl
     ...(disclosed.count > 0 && {
       'Encryption contexts disclosed': [
         joined(disclosed.listed.map(pairText)),
-        unlisted > 0 ? ` and ${unlisted} more, which ${commandName('audit impact')} lists` : '',
+        unlisted > 0 ? advice` and ${String(unlisted)} more, which ${mention('audit impact')} lists` : '',
         isPartial ? '; there may be others' : '',
       ],
     }),
@@ -193,9 +193,9 @@ function verdicts({ keys, encryptionContexts, records, search }: Assessment): Bl
 
 function recordBlocks({ title, count, shared, head, rows }: Table): Block[] {
   if (count === 0) return [];
-  const more = count > rows.length ? ` ${commandName('audit impact')} lists them all.` : '';
+  const more = count > rows.length ? advice` ${mention('audit impact')} lists them all.` : '';
   return [
-    paragraph(`${title} (${formatCount(count)}).${more}`),
+    paragraph([`${title} (${formatCount(count)}).`, more]),
     part.fields(Object.fromEntries(shared)),
     { type: 'table', columns: head, rows, empty: '' },
   ];

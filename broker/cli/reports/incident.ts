@@ -3,7 +3,8 @@
 import { describedGap, gapAdvice, gapText } from '../../audit/history/gap-advice.ts';
 import { History } from '../../audit/history/history.ts';
 import { distinctGaps, messagesOf, unreadGaps, verdictOf } from '../../audit/history/verdict.ts';
-import { commandName, lastmile, shellWord } from '../../common/command-hint.ts';
+import { advice, commandStep, distinctTexts, mention, type Text } from '../../common/advice.ts';
+import { lastmile, lastmileLine } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { findingIdIn } from '../../incident/findings/finding-id.ts';
 import { type Assessment, type LogFacts, mergeFacts } from '../../incident/impact/assessment.ts';
@@ -158,7 +159,10 @@ export async function gatherIncident(logs: Logs, query: IncidentQuery, now: numb
     doubts.push('older commands with this reference would be missing');
   }
   const merged = mergeFacts(queries.flat(), EXAMPLES, { gaps, doubts });
-  const open = [...impactSteps(merged, rotations), ...closingSteps(logs, attempts, findings, subjects)];
+  const open = [
+    ...impactSteps(merged, rotations, reference),
+    ...closingSteps(logs, attempts, findings, subjects, reference),
+  ];
   const found = { subjects, findings, actions, attempts, rotations, impact };
   return {
     reference,
@@ -174,7 +178,7 @@ export async function gatherIncident(logs: Logs, query: IncidentQuery, now: numb
     firstSignAt,
     usesBefore,
     ...containmentOf(merged),
-    open: [...new Set(open)].map((step) => step.replaceAll("'…'", () => shellWord(reference))),
+    open: distinctTexts(open),
     impactBasis: query.since
       ? 'at the time given with --since'
       : '7 days before the first sign of the incident; if the compromise began earlier, give --since',
@@ -361,22 +365,28 @@ function unfreezesOf(subjects: readonly Subject[]): Map<string, string> {
   );
 }
 
-function impactSteps(merged: Assessment, rotations: Rotation[]): string[] {
+function impactSteps(merged: Assessment, rotations: Rotation[], reason: string): Text[] {
   // Without uses, the steps omit the advice to export entries.
   const remaining = { ...merged, uses: 0 };
   const rotating = rotations.filter(({ state }) => state === 'under way').map(({ key }) => key);
   return [
-    ...nextSteps(remaining, rotating),
-    ...rotating.map((key) => `Finish the rotation of ${key}: ${lastmile`keys rotation list`}`),
+    ...nextSteps(remaining, rotating, reason),
+    ...rotating.map((key) => commandStep(`Finish the rotation of ${key}`, lastmileLine`keys rotation list`)),
   ];
 }
 
-function acknowledgeStep(logs: Logs, { id, signal, origin }: Finding): string {
+function acknowledgeStep(logs: Logs, { id, signal, origin }: Finding, reason: string): Text {
   if (signal === 'reconciliation') {
-    return `Acknowledge the findings of ${id}: ${lastmile`audit acknowledge ${id.slice('token '.length)} --reason '…'`}`;
+    return commandStep(
+      `Acknowledge the findings of ${id}`,
+      lastmileLine`audit acknowledge ${id.slice('token '.length)} --reason ${reason}`,
+    );
   }
   const log = logs.find((one) => one.origin === origin);
-  return `Acknowledge finding ${id}: ${lastmile`findings acknowledge ${findingIdIn(log, id)} --reason '…' --misuse`}`;
+  return commandStep(
+    `Acknowledge finding ${id}`,
+    lastmileLine`findings acknowledge ${findingIdIn(log, id)} --reason ${reason} --misuse`,
+  );
 }
 
 function* closingSteps(
@@ -384,14 +394,16 @@ function* closingSteps(
   attempts: Change[],
   findings: Finding[],
   subjects: Subject[],
-): Generator<string> {
+  reason: string,
+): Generator<Text> {
   for (const one of attempts.filter(({ outcome }) => outcome === 'unknown'))
     yield `Check whether entry #${one.leaf} took effect, because no outcome is recorded: ${records.describeChange(one)}`;
-  for (const one of findings.filter(({ acknowledged }) => !acknowledged)) yield acknowledgeStep(logs, one);
+  for (const one of findings.filter(({ acknowledged }) => !acknowledged))
+    yield acknowledgeStep(logs, one, reason);
   // A stolen credential stays frozen, and the assessment has the command for a workload.
   for (const { kind, name, frozen, unfrozen } of subjects) {
     if (frozen && !unfrozen && kind !== 'credential' && kind !== 'workload') {
-      yield `When it is safe again, lift the freeze of ${kind} ${name} with ${commandName('unfreeze')}.`;
+      yield advice`When it is safe again, lift the freeze of ${kind} ${name} with ${mention('unfreeze')}.`;
     }
   }
 }

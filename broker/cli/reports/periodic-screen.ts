@@ -1,7 +1,8 @@
 /** Summarizes the periodic report for one screen. */
 
 import { messagesOf } from '../../audit/history/verdict.ts';
-import { lastmile } from '../../common/command-hint.ts';
+import { type Advice, commandStep } from '../../common/advice.ts';
+import { type CommandLine, lastmileLine } from '../../common/command-hint.ts';
 import { KEY_FREEZE } from '../../incident/impact/freezes.ts';
 import { plainText } from '../document/builders.ts';
 import { formatPeriod, formatTime } from '../document/format.ts';
@@ -71,27 +72,29 @@ export function periodicScreen(report: PeriodicReport): Screen {
 }
 
 /** Gives one step for each cause, with the command for its first subject. */
-function* stepsOf({ containment, findings, overdueRotations }: PeriodicReport): Generator<string> {
+function* stepsOf({ containment, findings, overdueRotations }: PeriodicReport): Generator<Advice> {
   const unresolved = containment.find(({ verdict }) => verdict !== 'contained');
-  if (unresolved !== undefined) yield `List the steps that would contain it: ${impactCommand(unresolved)}`;
+  if (unresolved !== undefined)
+    yield commandStep('List the steps that would contain it', impactCommand(unresolved));
   const open = findings.filter(({ acknowledged }) => !acknowledged);
   if (open.some(({ signal }) => signal === 'reconciliation')) {
-    yield `Investigate the open findings of reconciliation: ${lastmile`audit reconcile`}`;
+    yield commandStep('Investigate the open findings of reconciliation', lastmileLine`audit reconcile`);
   }
   if (open.some(({ signal }) => signal !== 'reconciliation')) {
-    yield `Review the open findings: ${lastmile`findings list`}`;
+    yield commandStep('Review the open findings', lastmileLine`findings list`);
   }
   const [overdue] = overdueRotations.keys ?? [];
   if (overdue !== undefined) {
-    yield `Rotate each overdue key: ${lastmile`keys rotate ${overdue.key} --reason '…'`}`;
+    yield commandStep('Rotate each overdue key', lastmileLine`keys rotate ${overdue.key} --reason '…'`);
   }
   const stalled = someOf(overdueRotations.stalled?.map(({ key }) => key) ?? []);
-  if (stalled !== '') yield `Finish the rotation of ${stalled}: ${lastmile`keys rotation list`}`;
+  if (stalled !== '')
+    yield commandStep(`Finish the rotation of ${stalled}`, lastmileLine`keys rotation list`);
 }
 
-function impactCommand({ kind, name, since }: SubjectContainment): string {
-  if (kind === 'token') return lastmile`audit impact --token ${name} --since ${since}`;
-  return lastmile`audit impact --workload ${name} --since ${since}`;
+function impactCommand({ kind, name, since }: SubjectContainment): CommandLine {
+  if (kind === 'token') return lastmileLine`audit impact --token ${name} --since ${since}`;
+  return lastmileLine`audit impact --workload ${name} --since ${since}`;
 }
 
 function changeLine(change: PeriodicReport['accessChanges'][number]): string {

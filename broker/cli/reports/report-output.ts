@@ -80,8 +80,7 @@ export function adviceFor({ gaps, gapAdvice = [] }: Report['data']): string[] {
 export function requireComplete(gaps: readonly string[], advice: readonly string[], isShort: boolean): void {
   if (gaps.length === 0) return;
   const lines = isShort ? firstLines(advice) : advice;
-  const options = lines.length > 0 ? { advice: lines.join('\n') } : {};
-  throw new CliError(EXIT.incomplete, incompleteText(gaps, isShort), options);
+  throw new CliError(EXIT.incomplete, incompleteText(gaps, isShort), { advice: lines });
 }
 
 export function incompleteText(gaps: readonly string[], isShort: boolean): string {

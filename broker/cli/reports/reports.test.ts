@@ -116,7 +116,7 @@ describe('incident report', () => {
     expect(report).toMatchObject({ actions: [], rotations: [], impact: [], timeToFreeze: { ms: null } });
     expect(report.attempts.map(({ outcome }) => outcome)).toEqual(['failed', 'no-effect', 'unknown']);
     expect(report.claims).toMatchObject([{ workload: THIEF, text: 'INC-12', count: 1 }]);
-    expect(report.open).toEqual([expect.stringContaining('no outcome is recorded')]);
+    expect(report.open.map(String)).toEqual([expect.stringContaining('no outcome is recorded')]);
     await expect(incident('INC-123')).rejects.toMatchObject({ exitCode: 1 });
   });
 
@@ -234,7 +234,7 @@ describe('incident report', () => {
     await activate('verifiers are ready');
     const half = await incident();
     expect(half.timeToRotate).toMatchObject({ ms: null, text: expect.stringContaining('1 of 2') });
-    expect(half.open).toEqual([expect.stringContaining('Finish the rotation of b/key')]);
+    expect(half.open.map(String)).toEqual([expect.stringContaining('Finish the rotation of b/key')]);
     pass(MINUTE);
     await admin(
       'ActivateKeyVersion',

@@ -9,6 +9,7 @@ import { causeOf } from '../../proto/causes.ts';
 import { CAUSE_HINTS } from './cause-hints.ts';
 import { type CliCallerType, callerTypeOf } from './connection.ts';
 import { explainCommand } from './denied-request.ts';
+import { unlikeAdvice } from './layout.ts';
 import { printable } from './output.ts';
 
 interface FailureReport {
@@ -24,7 +25,8 @@ interface FailureReport {
   readonly requestId?: string;
   /** The broker's details, such as `limit` and `retry_after`. */
   readonly metadata?: LastmileError['metadata'];
-  readonly advice?: string | undefined;
+  /** A string is one line. */
+  readonly advice?: string | readonly string[] | undefined;
   readonly explain?: string | undefined;
 }
 
@@ -151,7 +153,9 @@ export function failureReportOf(error: unknown): FailureReport | undefined {
     return {
       exitCode: error.exitCode,
       message: error.message,
-      ...(error.advice === undefined ? {} : { advice: error.advice }),
+      ...(error.advice === undefined
+        ? {}
+        : { advice: error.adviceLines.length > 1 ? error.adviceLines : error.advice }),
     };
   }
   if (error instanceof InputFileError) return { exitCode: EXIT.usage, message: error.message };
@@ -250,15 +254,19 @@ const PERFORMED_TEXT: Readonly<
 };
 
 export function reportJson({ exitCode: _, isOperators: __, ...error }: FailureReport): object {
+  if (error.reason === undefined && error.advice === undefined) return { error };
   // Scripts may rely on `advice` in every error that has a reason.
-  return { error: error.reason === undefined ? error : { ...error, advice: error.advice ?? '' } };
+  return { error: { ...error, advice: [error.advice ?? ''].flat().join('\n') } };
 }
 
+/** A message may have several lines and may quote an outsider, so none of its lines may pass for the advice. */
 export function formatReport(report: FailureReport): string {
-  const lines = [`error: ${report.reason === undefined ? '' : `${report.reason}: `}${report.message}`];
+  const problem = `error: ${report.reason === undefined ? '' : `${report.reason}: `}${report.message}`;
+  const lines = problem.split('\n').map(unlikeAdvice);
   const done = report.performed === undefined ? undefined : PERFORMED_TEXT[report.performed];
   if (done !== undefined) lines.push(report.isOperators === true ? done.command : done.use);
-  if (report.advice !== undefined) lines.push(`next: ${report.advice}`);
+  const [first, ...further] = [report.advice ?? []].flat();
+  if (first !== undefined) lines.push(`next: ${first}`, ...further);
   if (report.explain !== undefined) lines.push(`  ${report.explain}`);
-  return lines.map((line) => `${printable(line, '\n')}\n`).join('');
+  return lines.map((line) => `${printable(line)}\n`).join('');
 }

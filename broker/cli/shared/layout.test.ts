@@ -1,7 +1,8 @@
 import { execFileSync } from 'node:child_process';
 import { expect, it } from 'vitest';
-import { lastmile } from '../../common/command-hint.ts';
-import { fittedTable, list, prose } from './layout.ts';
+import { advice, commandStep, suggest } from '../../common/advice.ts';
+import { lastmileLine } from '../../common/command-hint.ts';
+import { fittedTable, list, paragraph } from './layout.ts';
 
 const widest = (text) => Math.max(...text.split('\n').map(({ length }) => length));
 
@@ -11,7 +12,7 @@ it.each([
   `spiffe://example.org/${'long/'.repeat(60)}x`,
   `it's $(echo run) \`echo run\` \\ `.repeat(12),
 ])('wraps a long suggested command so that a shell still reads the same arguments: %s', (name) => {
-  const text = list('Steps', [`Freeze it: ${lastmile`freeze workload ${name} --reason '…'`}`]);
+  const text = list('Steps', [commandStep('Freeze it', lastmileLine`freeze workload ${name} --reason '…'`)]);
   expect(widest(text)).toBeLessThanOrEqual(100);
   const pasted = text.split('\n').slice(2).join('\n');
   const words = execFileSync('sh', ['-c', `lastmile() { printf '%s\\n' "$@"; }\n${pasted}`]).toString();
@@ -28,7 +29,7 @@ it('moves a column that does not fit below its row, and keeps all of its text', 
 
 it('gives a long command inside a sentence its own lines, which a shell can read', () => {
   const name = `${'long/'.repeat(30)}it's \`x\``;
-  const text = prose('  ', `Run ${lastmile`findings show ${name}`}, then wait.`);
+  const text = paragraph('  ', advice`Run ${suggest(lastmileLine`findings show ${name}`)}, then wait.`);
   const [, pasted] = /^ {2}Run\n(.*)\n {2}then wait\.\n$/s.exec(text);
   expect(widest(text)).toBeLessThanOrEqual(100);
   const words = execFileSync('sh', ['-c', `lastmile() { printf '%s\\n' "$@"; }\n${pasted}`]).toString();

@@ -1,17 +1,32 @@
 /** Lays out paragraphs, fields, tables and commands in 100 columns, without dropping any text. */
 
-import { shellWord } from '../../common/command-hint.ts';
+import {
+  advice,
+  asCommandStep,
+  joinTexts,
+  partsOf,
+  suggest,
+  type Text,
+  visibleCommand,
+} from '../../common/advice.ts';
+import { type CommandLine, shellWord } from '../../common/command-hint.ts';
 import { printable, table } from './output.ts';
 
 const COLUMNS = 100;
 const COMMAND_INDENT = '      ';
+/** Differs from the indentation of a command. */
+const CELL_INDENT = 8;
 /** Leaves room for the indentation and ` \`. */
 const COMMAND_COLUMNS = COLUMNS - COMMAND_INDENT.length - 4;
-/** As command-hint.ts formats it. A quoted word may hold a backtick. */
-const COMMAND = /`(lastmile (?:\\'|'[^']*'|[^`'\\])+)`/;
-const FINAL_COMMAND = new RegExp(`^(.*?:) ${COMMAND.source}$`, 's');
-/** Also matches the empty word between two spaces, so that joining the words restores the text. */
-const WORD = new RegExp(`(?<=^| )(?:${COMMAND.source}|[^ ])*`, 'g');
+/** What starts a command's own line, or the advice of an error. */
+const LIKE_ADVICE = /^ *(lastmile |next:)/i;
+
+/** A run of text without a break. It holds at most one command, such as ``(`lastmile status`),``. */
+interface Word {
+  opening: string;
+  command?: CommandLine;
+  closing: string;
+}
 
 /** Assumes two columns for a non-ASCII character. Overestimating only wraps a line early. */
 const widthOf = (text: string): number => text.length + (text.match(/[^ -~]/g)?.length ?? 0);
@@ -27,41 +42,91 @@ function pack(parts: Iterable<string>, separator: string, fits: (line: string) =
   return lines;
 }
 
-/** Indents continuation lines, so that they cannot pose as headings. Splits only a word that no line can hold. */
-export function paragraph(prefix: string, text: string, indent: number = prefix.length): string {
-  return wrapped(prefix, printable(text).split(' '), indent);
+/** Marks a line of plain text as a quotation if it would pass for advice. A shell rejects the marked line. */
+export function unlikeAdvice(line: string): string {
+  return LIKE_ADVICE.test(line) ? `| ${line}` : line;
 }
 
-/** Like `paragraph`, but a command can still be pasted: it stays on one line, or else gets its own lines. */
-export function prose(prefix: string, text: string, indent: number = prefix.length): string {
+/**
+ * Indents continuation lines, so that they cannot pose as headings. Splits only a word that no line can hold.
+ * A command can still be pasted: it stays on one line, or else gets its own lines.
+ */
+export function paragraph(prefix: string, text: Text, indent: number = prefix.length): string {
+  return laidOut(prefix, wordsOf(text), indent);
+}
+
+function laidOut(prefix: string, words: readonly Word[], indent: number): string {
   const room = COLUMNS - Math.max(indent, prefix.length);
-  const words = wordsOf(printable(text));
-  const at = words.findIndex((word) => widthOf(word) > room && COMMAND.test(word));
-  if (at < 0) return wrapped(prefix, words, indent);
-  const [opening = '', command = '', ...closing] = words[at]?.split(COMMAND) ?? [];
-  const before = wrapped(prefix, [...words.slice(0, at), opening].filter(Boolean), indent);
-  const after = [...closing, ...words.slice(at + 1)].join(' ').replace(/^[.,;]? */, '');
-  return before + commandLines(command) + (after && prose(' '.repeat(indent), after));
+  const at = words.findIndex((word) => word.command !== undefined && widthOf(shown(word)) > room);
+  const { opening = '', command, closing = '' } = words[at] ?? {};
+  if (command === undefined) return wrapped(prefix, words.map(shown), indent);
+  const before = wrapped(prefix, [...words.slice(0, at).map(shown), opening].filter(Boolean), indent);
+  const rest = [{ opening: closing.replace(/^[.,;]/, ''), closing: '' }, ...words.slice(at + 1)];
+  const after = rest.filter((word) => shown(word) !== '');
+  return (
+    before + commandLines(command) + (after.length > 0 ? laidOut(' '.repeat(indent), after, indent) : '')
+  );
 }
 
-/** Splits at the spaces outside suggested commands. */
-export function wordsOf(text: string): string[] {
-  return text.match(WORD) ?? [];
+/** Splits at the spaces outside commands. Keeps the empty word between two spaces, so that joining restores the text. */
+function wordsOf(text: Text): Word[] {
+  let word: Word = { opening: '', closing: '' };
+  const words = [word];
+  const startWord = (): void => {
+    word = { opening: '', closing: '' };
+    words.push(word);
+  };
+  for (const part of partsOf(text)) {
+    if (typeof part !== 'string') {
+      if (word.command !== undefined) startWord();
+      word.command = part.command;
+      continue;
+    }
+    for (const [i, piece] of printable(part).split(' ').entries()) {
+      if (i > 0) startWord();
+      word[word.command === undefined ? 'opening' : 'closing'] += piece;
+    }
+  }
+  return words;
 }
 
+function shown({ opening, command, closing }: Word): string {
+  return command === undefined ? opening : `${opening}\`${visibleCommand(command)}\`${closing}`;
+}
+
+/** Ends a text that is longer than `length` with `mark`. Cuts between words, so no part of a name or command passes for the whole. */
+export function shortened(text: Text, length: number, mark: string): Text {
+  const words = wordsOf(text);
+  if (words.map(shown).join(' ').length <= length) return text;
+  const kept: Text[] = [];
+  let used = mark.length;
+  for (const word of words) {
+    used += shown(word).length + 1;
+    if (used > length) break;
+    kept.push(
+      joinTexts([word.opening, word.command === undefined ? '' : suggest(word.command), word.closing]),
+    );
+  }
+  return joinTexts([...kept, mark], ' ');
+}
+
+/** A line loses its leading spaces, so that the text cannot choose its own indentation. */
 function wrapped(prefix: string, words: readonly string[], indent: number): string {
-  const fits = (line: string): boolean => widthOf(line) <= COLUMNS - Math.max(indent, prefix.length);
+  const fits = (line: string): boolean =>
+    widthOf(unlikeAdvice(line)) <= COLUMNS - Math.max(indent, prefix.length);
   const parts = words.flatMap((word) => (fits(word) ? word : pack(word, '', fits)));
-  return `${prefix}${pack(parts, ' ', fits).join(`\n${' '.repeat(indent)}`)}\n`;
+  const [first = '', ...others] = pack(parts, ' ', fits).map((line) => line.trimStart());
+  const lines = [prefix.trim() === '' ? unlikeAdvice(first) : first, ...others.map(unlikeAdvice)];
+  return `${prefix}${lines.join(`\n${' '.repeat(indent)}`)}\n`;
 }
 
 /** Formats aligned `name: value` lines, omitting empty values. */
-export function wrappedFields(pairs: readonly (readonly [string, string | readonly string[]])[]): string {
-  const shown = pairs.filter(([, value]) => value.length > 0);
-  const width = Math.max(...shown.map(([name]) => name.length)) + 2;
-  return shown
+export function wrappedFields(pairs: readonly (readonly [string, Text | readonly Text[]])[]): string {
+  const filled = pairs.filter(([, value]) => String(value) !== '');
+  const width = Math.max(...filled.map(([name]) => name.length)) + 2;
+  return filled
     .flatMap(([name, value]) =>
-      [value].flat().map((line, i) => prose((i === 0 ? `${name}:` : '').padEnd(width), line)),
+      [value].flat().map((line, i) => paragraph((i === 0 ? `${name}:` : '').padEnd(width), line)),
     )
     .join('');
 }
@@ -77,30 +142,34 @@ export function fittedTable(head: readonly string[], rows: readonly (readonly st
     used += width;
   }
   const pick = (row: readonly string[]): string[] => kept.map((i) => row[i]!);
-  const lines = table(pick(head), rows.map(pick)).split('\n');
+  const lines = table(pick(head), rows.map(pick)).split('\n').map(unlikeAdvice);
   const below = (row: readonly string[] = []): string[] =>
-    row.map((cell, i) => (kept.includes(i) || cell === '' ? '' : prose('    ', `${head[i]}: ${cell}`, 6)));
+    row.map((cell, i) =>
+      kept.includes(i) || cell === '' ? '' : paragraph('    ', `${head[i]}: ${cell}`, CELL_INDENT),
+    );
   return [undefined, ...rows].map((row, i) => `  ${lines[i]}\n${below(row).join('')}`).join('');
 }
 
-export function list(title: string, items: readonly string[]): string {
+export function list(title: string, items: readonly Text[]): string {
   return items.length === 0 ? '' : `${title}\n${items.map((item) => listItem(item)).join('')}`;
 }
 
-/** A command at the end of an item gets its own lines. @param wrap lays out the text before that command */
-export function listItem(item: string, wrap: (prefix: string, text: string) => string = paragraph): string {
-  const [, text = item, command] = FINAL_COMMAND.exec(item) ?? [];
-  return wrap('  - ', text) + (command === undefined ? '' : commandLines(printable(command)));
+/** The command of a `commandStep` gets its own lines. @param shorten applies to the text before that command */
+export function listItem(item: Text, shorten: (text: Text) => Text = (text) => text): string {
+  const step = asCommandStep(item);
+  if (step === undefined) return paragraph('  - ', shorten(item));
+  return paragraph('  - ', shorten(advice`${step.purpose}:`)) + commandLines(step.command);
 }
 
 /** Uses the shell's line continuation, so the lines can be pasted. Indenting the rest of a split word would end it. */
-export function commandLines(command: string): string {
+export function commandLines(command: CommandLine): string {
   const fits = (line: string): boolean => widthOf(line) <= COMMAND_COLUMNS;
+  const quoted = (value: string): string => visibleCommand(shellWord(value));
   const words = (command.match(/(?:\\'|'[^']*'|[^ '])+/g) ?? []).map((word) => {
-    if (fits(word)) return word;
+    if (fits(visibleCommand(word))) return visibleCommand(word);
     const value = word.replace(/\\(')|'([^']*)'/g, '$1$2');
-    return pack(value, '', (part) => fits(shellWord(part)))
-      .map(shellWord)
+    return pack(value, '', (part) => fits(quoted(part)))
+      .map(quoted)
       .join('\\\n');
   });
   return `${COMMAND_INDENT}${pack(words, ' ', fits).join(` \\\n${COMMAND_INDENT}  `)}\n`;

@@ -1,5 +1,6 @@
 import { expect, it } from 'vitest';
-import { lastmile } from '../../common/command-hint.ts';
+import { advice, suggest } from '../../common/advice.ts';
+import { lastmileLine } from '../../common/command-hint.ts';
 import { screenText, someOf, tally } from './screen.ts';
 
 const many = (name) => Array.from({ length: 3000 }, (_, i) => `${name}-${i}`);
@@ -25,11 +26,11 @@ it('fits a report of any size on one screen, with its gaps first, and counts wha
 });
 
 it('shows a suggested command whole or not at all, wherever it is in a sentence', () => {
-  const command = lastmile`keys rotate ${'a `b`'} --reason '…'`;
+  const command = suggest(lastmileLine`keys rotate ${'a `b`'} --reason '…'`);
   for (let words = 0; words < 70; words++) {
-    const items = [`${'word '.repeat(words)}${command}, then wait`];
+    const items = [advice`${'word '.repeat(words)}${command}, then wait`];
     const text = screenText({ ...EMPTY, lists: [{ title: 'Steps', items }] });
-    expect(text).toContain(text.includes('lastmile') ? command : '--details]');
+    expect(text).toContain(text.includes('lastmile') ? String(command) : '--details]');
   }
 });
 

@@ -1,12 +1,12 @@
 /** Fits a report on one screen: its gaps, its conclusion, and as much of each list as there is room for. */
 
-import { listItem, prose, wordsOf, wrappedFields } from './layout.ts';
-import { printable } from './output.ts';
+import type { Text } from '../../common/advice.ts';
+import { listItem, paragraph, shortened, wrappedFields } from './layout.ts';
 
 export interface ScreenList {
   readonly title: string;
-  /** Most urgent first. A command in backticks after an item's final colon gets its own lines. */
-  readonly items: readonly string[];
+  /** Most urgent first. The command of a `commandStep` gets its own lines. */
+  readonly items: readonly Text[];
   /** How many items are shown even on a full screen. By default, one. */
   readonly least?: number;
 }
@@ -16,7 +16,7 @@ export interface Screen {
   /** Why the report is incomplete. These come first. */
   readonly gaps?: readonly string[];
   /** A few paragraphs, worst news first. Each is shown, but the end of a very long one is cut. */
-  readonly conclusion: readonly string[];
+  readonly conclusion: readonly Text[];
   readonly lists: readonly ScreenList[];
   /** A fixed number of fields. Empty ones are not shown. */
   readonly summary?: readonly (readonly [name: string, value: string])[];
@@ -39,7 +39,7 @@ export function screenText(screen: Screen): string {
   const summary = wrappedFields(
     (screen.summary ?? []).map(([name, value]) => [name, cut(value, ITEM_LENGTH)]),
   );
-  const foot = prose('', `--details adds ${screen.details}.`, 2);
+  const foot = paragraph('', `--details adds ${screen.details}.`, 2);
   const text = (): string => [head, ...lists.map(listText), summary, foot].filter(Boolean).join('\n');
   // The lists take turns, so that a long one cannot crowd out the others.
   for (let turn = 0; turn < SCREEN_LINES; turn++) {
@@ -76,33 +76,23 @@ export function firstLines(lines: readonly string[]): string[] {
 
 function headText({ gaps = [], conclusion }: Screen): string {
   return [
-    ...firstLines(gaps).map((gap) => prose('INCOMPLETE: ', cut(gap, ITEM_LENGTH))),
+    ...firstLines(gaps).map((gap) => paragraph('INCOMPLETE: ', cut(gap, ITEM_LENGTH))),
     ...conclusion
-      .filter(Boolean)
-      .map((text, i) => prose((i === 0 ? LEAD : '').padEnd(LEAD.length), cut(text, PARAGRAPH_LENGTH))),
+      .filter((text) => String(text) !== '')
+      .map((text, i) => paragraph((i === 0 ? LEAD : '').padEnd(LEAD.length), cut(text, PARAGRAPH_LENGTH))),
   ].join('');
 }
 
 function listText({ title, items, shown }: ScreenList & { readonly shown: number }): string {
-  const lines = items
-    .slice(0, shown)
-    .map((item) => listItem(item, (prefix, text) => prose(prefix, cut(text, ITEM_LENGTH))));
+  const lines = items.slice(0, shown).map((item) => listItem(item, (text) => cut(text, ITEM_LENGTH)));
   const rest = items.length > shown ? `  ${more(items.length - shown)}\n` : '';
-  return `${prose('', title, 4)}${lines.join('')}${rest}`;
+  return `${paragraph('', title, 4)}${lines.join('')}${rest}`;
 }
 
 function more(count: number): string {
   return `and ${count} more; --details lists them`;
 }
 
-/** Cuts between words, so that no part of a name or command passes for the whole. */
-function cut(text: string, length: number): string {
-  if (printable(text).length <= length) return text;
-  const mark = '[more in --details]';
-  let kept = '';
-  for (const word of wordsOf(printable(text))) {
-    if (kept.length + word.length + mark.length >= length) break;
-    kept += `${word} `;
-  }
-  return kept + mark;
+function cut(text: Text, length: number): Text {
+  return shortened(text, length, '[more in --details]');
 }

@@ -4,11 +4,14 @@ import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { printable } from '../shared/output.ts';
 import type { Site } from './site.ts';
 
-const numbered = (steps: Iterable<string>): string =>
-  [...steps].map((step, i) => `${i + 1}. ${step}`).join('\n');
+const numbered = (steps: Iterable<string>): string[] => [...steps].map((step, i) => `${i + 1}. ${step}`);
 
 export function stepsText(steps: ReadonlySet<string>): string {
-  return steps.size === 0 ? '' : `Not finished yet. Next:\n${printable(numbered(steps), '\n')}\n`;
+  return steps.size === 0
+    ? ''
+    : `Not finished yet. Next:\n${numbered(steps)
+        .map((step) => printable(step))
+        .join('\n')}\n`;
 }
 
 /** Ends a command that cannot go on until the user has taken `steps`. */

@@ -23,11 +23,19 @@ export type ExitCode = (typeof EXIT)[keyof typeof EXIT];
 export class CliError extends Error {
   override readonly name: string = 'CliError';
   readonly exitCode: ExitCode;
+  /** `adviceLines`, joined by line breaks. */
   readonly advice: string | undefined;
+  /** Each is printed on one line, so a line break in a quoted name cannot add a step. */
+  readonly adviceLines: readonly string[];
 
-  constructor(exitCode: ExitCode, message: string, options: { advice?: string; cause?: unknown } = {}) {
+  constructor(
+    exitCode: ExitCode,
+    message: string,
+    options: { advice?: string | readonly string[]; cause?: unknown } = {},
+  ) {
     super(message, options.cause === undefined ? undefined : { cause: options.cause });
     this.exitCode = exitCode;
-    this.advice = options.advice;
+    this.adviceLines = [options.advice ?? []].flat();
+    this.advice = this.adviceLines.length === 0 ? undefined : this.adviceLines.join('\n');
   }
 }

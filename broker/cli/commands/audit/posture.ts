@@ -94,19 +94,17 @@ function requirePassed(report: PostureReport, baseline: string | undefined, isSh
   }
   if (report.gaps.length > 0) problems.push(incompleteText(messagesOf(report.gaps), isShort));
   if (problems.length === 0) return;
-  const advice = stepsToPass(report, baseline, isShort)
-    .map((step) => printable(step))
-    .join('\n');
+  const advice = stepsToPass(report, baseline, isShort);
   const exitCode = names.length > 0 ? EXIT.failed : EXIT.incomplete;
-  throw new CliError(exitCode, printable(problems.join('; ')), advice === '' ? {} : { advice });
+  throw new CliError(exitCode, printable(problems.join('; ')), { advice });
 }
 
 function stepsToPass(report: PostureReport, baseline: string | undefined, isShort: boolean): string[] {
   const { changes, rows, remedies } = report;
   const hasFailed = changes !== null && changes.newFailures.length > 0;
   const forRole = adviceFor(report);
-  const forGaps = forRole.length > 0 ? forRole : remedies.unknown;
-  const forFailures = hasFailed ? remedies.failures : [];
+  const forGaps = forRole.length > 0 ? forRole : remedies.unknown.map(String);
+  const forFailures = hasFailed ? remedies.failures.map(String) : [];
   const steps = isShort ? firstLines(forGaps) : [...forFailures, ...forGaps];
   const isOutdated = rows.some(({ check, result }) => check.endsWith('-drift') && result === 'unknown');
   if (baseline !== undefined && (hasFailed || isOutdated)) {

@@ -2,6 +2,7 @@
 
 import type { Command } from 'commander';
 import { firstEntries } from '../../../audit/query/queries.ts';
+import { visibleCommand } from '../../../common/advice.ts';
 import { commandName, lastmile, lastmileLine } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { severityOf } from '../../../incident/anomaly/severity.ts';
@@ -15,7 +16,7 @@ import { commandsOf } from '../../runner/runner.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { isDenial } from '../../shared/denied-request.ts';
 import { paragraph, wrappedFields } from '../../shared/layout.ts';
-import { json, printable } from '../../shared/output.ts';
+import { json } from '../../shared/output.ts';
 import { addExpectedFindings } from './expected-findings.ts';
 
 export function addFindings(program: Command, context: CliContext): void {
@@ -189,7 +190,7 @@ function stepsText(finding: AnomalyFinding__Output, address?: string): string {
     ],
   };
   return Object.entries(steps)
-    .map(([title, lines]) => `\n${title}:\n${lines.map((line) => `  ${printable(line)}\n`).join('')}`)
+    .map(([title, lines]) => `\n${title}:\n${lines.map((line) => `  ${visibleCommand(line)}\n`).join('')}`)
     .join('');
 }
 

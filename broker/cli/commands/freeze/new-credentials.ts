@@ -133,6 +133,6 @@ function requireWholeSearch(gaps: readonly Gap[], workload: string, warnings: re
   throw new CliError(
     EXIT.incomplete,
     `workload ${printable(workload)} stays frozen, because the search for its keys is incomplete: ${messagesOf(blocking).join('; ')}`,
-    { advice: advice.join('\n') },
+    { advice },
   );
 }

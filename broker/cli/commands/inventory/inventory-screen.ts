@@ -1,7 +1,8 @@
 /** Summarises an inventory on one screen, with a line for each key instead of each token object. */
 
 import { messagesOf, verdictOf } from '../../../audit/history/verdict.ts';
-import { lastmile } from '../../../common/command-hint.ts';
+import { commandStep } from '../../../common/advice.ts';
+import { type CommandLine, lastmileLine } from '../../../common/command-hint.ts';
 import { currentVersion } from '../../../keys/current-version.ts';
 import type { KeyVersion__Output } from '../../../proto/gen/lastmile/v1/KeyVersion.ts';
 import { formatCount, formatTime } from '../../document/format.ts';
@@ -36,8 +37,10 @@ export function inventoryScreen(inventory: Inventory, { isComplete, catalog, sel
   const idle = isComplete ? [...managed.values()].filter(hasNoUser).length : 0;
   const versions = Map.groupBy(catalog, ({ key }) => key);
   const steps =
-    unmanaged.length > 0 ? [`Preview the adoption of the unmanaged keys: ${adoptCommand(selected)}`] : [];
-  if (idle > 0) steps.push(`Review the keys without a recent use: ${lastmile`keys unused`}`);
+    unmanaged.length > 0
+      ? [commandStep('Preview the adoption of the unmanaged keys', adoptCommand(selected))]
+      : [];
+  if (idle > 0) steps.push(commandStep('Review the keys without a recent use', lastmileLine`keys unused`));
   return screenText({
     gaps: [...omissions, ...messagesOf(verdictOf(gaps, 'listing').blocking)],
     conclusion: [
@@ -81,9 +84,9 @@ function counted(count: number, noun: string): string {
   return `${formatCount(count)} ${noun}${count === 1 ? '' : 's'}`;
 }
 
-function adoptCommand([token, ...others]: readonly string[]): string {
-  if (token === undefined || others.length > 0) return lastmile`inventory --adopt --dry-run`;
-  return lastmile`inventory --token ${token} --adopt --dry-run`;
+function adoptCommand([token, ...others]: readonly string[]): CommandLine {
+  if (token === undefined || others.length > 0) return lastmileLine`inventory --adopt --dry-run`;
+  return lastmileLine`inventory --token ${token} --adopt --dry-run`;
 }
 
 function isExposed({ kind, flags, unreadFlags }: InventoryObject): boolean {

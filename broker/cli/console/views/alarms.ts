@@ -1,10 +1,11 @@
 /** The Alarms view and its panel in the Overview, which show what `lastmile status` opens with. */
 
 import { stepPurpose, stepText } from '../../../common/alarms/remedy-text.ts';
+import type { CommandLine } from '../../../common/command-hint.ts';
 import type { GetStatusResponse__Output as Status } from '../../../proto/gen/lastmile/v1/GetStatusResponse.ts';
 import type { RemedyStep__Output as Step } from '../../../proto/gen/lastmile/v1/RemedyStep.ts';
-import { code, command, notice, paragraph } from '../../document/builders.ts';
-import type { Block, Document, Inline, Section, Tone } from '../../document/document.ts';
+import { command, notice, paragraph } from '../../document/builders.ts';
+import type { Block, Document, Section, Tone } from '../../document/document.ts';
 import {
   type AlarmGroup,
   acceptedText,
@@ -58,15 +59,15 @@ function alarmSection(group: AlarmGroup): Section {
 }
 
 function summaryBlock({ severity, summary }: AlarmGroup): Block {
-  return paragraph([{ text: severity, tone: TONES[severity] }, ' ', withCode(summary)]);
+  return paragraph([{ text: severity, tone: TONES[severity] }, ' ', summary]);
 }
 
 function stepBlock(step: Step, index: number): Block {
-  if (step.command === '') return paragraph(withCode(`${index + 1}. ${stepText(step)}`));
-  return command(withCode(`${index + 1}. ${stepPurpose(step) || 'run'}`), step.command);
+  if (!isCommandLine(step.command)) return paragraph(`${index + 1}. ${stepText(step)}`);
+  return command(`${index + 1}. ${stepPurpose(step) || 'run'}`, step.command);
 }
 
-/** Shows the text between backticks as code. */
-function withCode(text: string): Inline {
-  return text.split(/`([^`]+)`/).map((part, index) => (index % 2 === 0 ? part : code(part)));
+/** The broker composed this field, but the wire format has only strings. It is empty in other kinds of step. */
+function isCommandLine(field: string): field is CommandLine {
+  return field.startsWith('lastmile ');
 }

@@ -2,7 +2,8 @@
 
 import { valuesOf } from '../../../audit/query/dimensions.ts';
 import type { LogQueries } from '../../../audit/query/queries.ts';
-import { lastmile, lastmileLine } from '../../../common/command-hint.ts';
+import { suggest } from '../../../common/advice.ts';
+import { lastmileLine } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { severityOf } from '../../../incident/anomaly/severity.ts';
 import { parseFindingId } from '../../../incident/findings/finding-id.ts';
@@ -161,7 +162,11 @@ export async function findingTable(
     'What happened': ({ linked }) => linked,
     'Last seen': ({ lastAt }) => formatTime(lastAt),
   });
-  const more = `Showing ${shown.length} of ${rows.length} rows. ${lastmile`findings list --all`} lists them all.`;
+  const more = [
+    `Showing ${shown.length} of ${rows.length} rows. `,
+    suggest(lastmileLine`findings list --all`),
+    ' lists them all.',
+  ];
   return rows.length > shown.length ? [...blocks, paragraph(more)] : blocks;
 }
 

@@ -3,7 +3,8 @@
 import type { Filter } from '../../../audit/query/filter.ts';
 import { logsOf } from '../../../audit/query/multi-log.ts';
 import { REJECTED } from '../../../audit/query/rejections.ts';
-import { lastmileLine, shellWord } from '../../../common/command-hint.ts';
+import { Advice, asCommandStep, type Text } from '../../../common/advice.ts';
+import { type CommandLine, lastmileLine, shellWord } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { type Assessment, mergeFacts, supportedBy } from '../../../incident/impact/assessment.ts';
 import { assessImpact } from '../../../incident/impact/impact.ts';
@@ -47,7 +48,7 @@ export async function impact({ log, period, params }: ViewRequest): Promise<Docu
   const within = { allOf: [affected], since: period.since, until: until ?? new Date(end).toISOString() };
   const steps = nextSteps(merged);
   const window = `--since ${period.since}${until ? ` --until ${until}` : ''}`;
-  const line = `${lastmileLine`audit impact --entries affected.jsonl`} ${selector.map(shellWord).join(' ')} ${window}`;
+  const line: CommandLine = `${lastmileLine`audit impact --entries affected.jsonl`} ${selector.map(shellWord).join(' ')} ${window}`;
   const actions = [
     ...steps.map(stepBlock),
     command('Print the full report, and save the affected entries', line),
@@ -74,7 +75,7 @@ export async function impact({ log, period, params }: ViewRequest): Promise<Docu
   };
 }
 
-function toneOf(assessment: Assessment, steps: readonly string[]): 'bad' | 'warning' | 'good' {
+function toneOf(assessment: Assessment, steps: readonly Text[]): 'bad' | 'warning' | 'good' {
   const { uses, search } = assessment;
   if (uses > 0) return containmentOf(assessment).verdict === 'contained' ? 'warning' : 'bad';
   if (steps.length > 0) return 'warning';
@@ -105,10 +106,10 @@ function selectionOf(kind: (typeof KINDS)[number], text: string) {
   };
 }
 
-/** A step ends with its command, if it has one. Names before the command cannot contain a colon. */
-function stepBlock(step: string, i: number): Block {
-  const [, purpose = step, line] = /^(.*?): `(lastmile .*)`$/s.exec(step) ?? [];
-  return line === undefined ? paragraph(`${i + 1}. ${step}`) : command(`${i + 1}. ${purpose}`, line);
+function stepBlock(text: Text, i: number): Block {
+  const step = asCommandStep(text);
+  const number = `${i + 1}. `;
+  return step === undefined ? paragraph([number, text]) : command([number, step.purpose], step.command);
 }
 
 function hrefOf(within: Filter, { allOf = [], ...filter }: Filter): string {
@@ -153,7 +154,7 @@ function statsOf(report: Assessment, within: Filter): Stat[] {
 
 /** Assigns to `log` each citation that names no other log. */
 function citedIn(log: string, cell: Inline): Inline {
-  if (!log || typeof cell === 'string' || 'text' in cell) return cell;
+  if (!log || typeof cell === 'string' || cell instanceof Advice || 'text' in cell) return cell;
   return 'leaf' in cell ? { leaf: cell.leaf, log: cell.log ?? log } : cell.map((one) => citedIn(log, one));
 }
 

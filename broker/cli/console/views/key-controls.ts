@@ -7,6 +7,7 @@ import { describeQuorum, stillNeeded } from '../../../../policy/rule/describe-qu
 import { isAlwaysOpen, isOpenAtInstant } from '../../../../policy/rule/windows.ts';
 import { ANY, parseApprovalRequest } from '../../../approvals/request/approval-request.ts';
 import { missingSeats } from '../../../approvals/views/approval-view.ts';
+import { suggest } from '../../../common/advice.ts';
 import { lastmileLine } from '../../../common/command-hint.ts';
 import type { Approval__Output } from '../../../proto/gen/lastmile/v1/Approval.ts';
 import type { BudgetCounter__Output } from '../../../proto/gen/lastmile/v1/BudgetCounter.ts';
@@ -28,7 +29,7 @@ export async function waitingRequests(client: ReadClient, key: string): Promise<
   if (list.truncated) {
     const text = [
       `Only the latest ${MAX_REQUESTS} are shown. For more, run `,
-      code(lastmileLine`approvals list`),
+      suggest(lastmileLine`approvals list`),
       '.',
     ];
     return [notice('warning', text), ...blocks];
@@ -135,7 +136,7 @@ export async function budgetsLeft(client: ReadClient, key: string): Promise<Bloc
     blocks.push(
       paragraph([
         `For ${formatCount(list.omitted)} more counters, run `,
-        code(lastmileLine`policy limits`),
+        suggest(lastmileLine`policy limits`),
         '.',
       ]),
     );

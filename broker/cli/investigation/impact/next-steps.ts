@@ -1,6 +1,7 @@
 /** Lists the remediation steps that the audit log does not show as done, most urgent first. */
 
-import { commandName, lastmile } from '../../../common/command-hint.ts';
+import { advice, commandStep, distinctTexts, mention, type Text } from '../../../common/advice.ts';
+import { type CommandLine, lastmileLine } from '../../../common/command-hint.ts';
 import { needsWithdrawal } from '../../../incident/impact/affected-keys.ts';
 import type { Assessment } from '../../../incident/impact/assessment.ts';
 import { restrictionsText } from '../../../incident/impact/enforcement.ts';
@@ -12,7 +13,7 @@ import type {
   SuspectReport,
   UnfrozenCredential,
 } from '../../../incident/impact/report.ts';
-import { ARCHIVE_HINT } from '../query/gap-output.ts';
+import { ARCHIVE_ADVICE } from '../query/gap-output.ts';
 import { recordSteps } from './record-harm.ts';
 import { trustSteps } from './remaining-trust.ts';
 
@@ -40,8 +41,11 @@ export function mustBeRotated(affected: AffectedKey): boolean {
   return affected.successor === undefined && affected.standing !== 'retired';
 }
 
-/** @param rotating the keys whose rotation is under way */
-export function nextSteps(assessment: Assessment, rotating: readonly string[] = []): string[] {
+/**
+ * @param rotating the keys whose rotation is under way
+ * @param reason the `--reason` of each command
+ */
+export function nextSteps(assessment: Assessment, rotating: readonly string[] = [], reason = '…'): Text[] {
   const { suspects, keys, logins, isPruned, gaps, uses } = assessment;
   const { dataKeys, decrypted, certificates, sshCertificates, jwts } = assessment;
   // Freezing an issuer stops many workloads, so recommend it only if a key was used.
@@ -52,75 +56,101 @@ export function nextSteps(assessment: Assessment, rotating: readonly string[] = 
     ...suspects
       .filter(isOpen)
       .flatMap(({ unfrozenClaims = [] }) => unfrozenClaims)
-      .map((claim) => `Block every caller with this claim: ${lastmile`freeze claim ${claim} --reason '…'`}`),
-    ...open.map(containment),
+      .map((claim) =>
+        commandStep(
+          'Block every caller with this claim',
+          lastmileLine`freeze claim ${claim} --reason ${reason}`,
+        ),
+      ),
+    ...open.map((one) => containment(one, reason)),
     ...addressSteps(assessment),
-    ...logins.map(loginStep),
-    ...suspects.flatMap(credentialSteps),
+    ...logins.map((one) => loginStep(one, reason)),
+    ...suspects.flatMap((one) => credentialSteps(one, reason)),
     changesIn(assessment).length > 0 &&
       'Review and undo each change. This report omits operations that the changes enabled for other callers. --entries FILE has the details.',
-    isPruned && gaps.length > 0 && `For pruned entries: ${ARCHIVE_HINT}`,
+    isPruned && gaps.length > 0 && advice`For pruned entries: ${ARCHIVE_ADVICE}`,
     dataKeys.count + dataKeys.untraced > 0 &&
       'Re-encrypt the data under each leaked data key with a new data key. Rotating the key or rewrapping the data key does not help.',
     certificates.count + certificates.unexamined > 0 &&
-      `Revoke the certificates: ${lastmile`certificates revoke --serial SERIAL --reason '…'`}`,
+      commandStep(
+        'Revoke the certificates',
+        lastmileLine`certificates revoke --serial SERIAL --reason ${reason}`,
+      ),
     sshCertificates.count + sshCertificates.unexamined > 0 &&
       "Revoke the SSH certificates: put their serials in a revocation list (`ssh-keygen -k`), and install it as sshd's RevokedKeys or ssh's RevokedHostKeys.",
     (jwts.count > 0 || (jwts.unexamined > 0 && !isAllWithdrawn)) &&
-      `JWTs are valid until they expire. To invalidate them sooner, rotate their key and use ${commandName('keys compromise')}.`,
-    ...keys.filter(mustBeWithdrawn).flatMap((one) => replacement(one, rotating)),
+      advice`JWTs are valid until they expire. To invalidate them sooner, rotate their key and use ${mention('keys compromise')}.`,
+    ...keys.filter(mustBeWithdrawn).flatMap((one) => replacement(one, rotating, reason)),
     ...trustSteps(keys),
     ...recordSteps(assessment),
     decrypted.count + dataKeys.generated > 0 &&
       'Notify the data owners: plaintexts or data keys are exposed, which no rotation undoes.',
     uses > 0 &&
-      `Preserve the evidence: --entries FILE writes every affected entry, and ${commandName('audit show')} proves one.`,
-    ...suspects.map(unfreezeStep),
+      advice`Preserve the evidence: --entries FILE writes every affected entry, and ${mention('audit show')} proves one.`,
+    ...suspects.map((one) => unfreezeStep(one, reason)),
   ];
-  return [...new Set(steps.filter((step) => typeof step === 'string'))];
+  return distinctTexts(steps.filter((step) => step !== false && step !== undefined));
 }
 
-function enforcementSteps({ unenforced }: Assessment): string[] {
+function enforcementSteps({ unenforced }: Assessment): Text[] {
   return [...Map.groupBy(unenforced, ({ member }) => member)].map(([member, lacking]) => {
     const address = lacking[0]?.address;
     const option = address === undefined ? '' : `, with --control ${address}`;
-    return `Repeat ${restrictionsText(lacking)} at ${member}${option}, or stop that broker. Then find out why it is behind: ${lastmile`status --all`}`;
+    return commandStep(
+      `Repeat ${restrictionsText(lacking)} at ${member}${option}, or stop that broker. Then find out why it is behind`,
+      lastmileLine`status --all`,
+    );
   });
 }
 
-function loginStep({ status, isCa, isRevocable, workload, serial, expiresAt }: Login): string | undefined {
+function loginStep(
+  { status, isCa, isRevocable, workload, serial, expiresAt }: Login,
+  reason: string,
+): Text | undefined {
   if (status !== 'valid' && status !== 'suspended') return undefined;
   if (isCa) {
     const first = isRevocable ? '' : 'An older broker accepts revoked CAs, so upgrade or stop it. ';
-    return `${first}Unless its key is safe, revoke the subordinate CA, which ends every certificate under it, and remove it from any trust bundle: ${lastmile`certificates revoke --serial ${serial} --reason '…'`}`;
+    return commandStep(
+      `${first}Unless its key is safe, revoke the subordinate CA, which ends every certificate under it, and remove it from any trust bundle`,
+      lastmileLine`certificates revoke --serial ${serial} --reason ${reason}`,
+    );
   }
   if (isRevocable)
-    return `End the login of ${workload} permanently: ${lastmile`certificates revoke --serial ${serial} --reason '…'`}`;
-  return `An older broker accepts revoked logins, so keep this name frozen until ${expiresAt}: ${lastmile`freeze workload ${workload} --reason '…'`}`;
+    return commandStep(
+      `End the login of ${workload} permanently`,
+      lastmileLine`certificates revoke --serial ${serial} --reason ${reason}`,
+    );
+  return commandStep(
+    `An older broker accepts revoked logins, so keep this name frozen until ${expiresAt}`,
+    lastmileLine`freeze workload ${workload} --reason ${reason}`,
+  );
 }
 
 /** An address cannot be frozen, so the response goes through the workloads whose credentials it had. */
-function addressSteps({ suspects, activity, since }: Assessment): string[] {
+function addressSteps({ suspects, activity, since }: Assessment): Text[] {
   if (!suspects.some(({ kind }) => kind === 'peer')) return [];
   const named = new Set(suspects.map(({ name }) => name));
   const callers = new Set(activity.map(({ workload }) => workload).filter((id) => id.startsWith('spiffe:')));
   return [...callers.difference(named)].map((workload) => {
     const command =
       since === undefined
-        ? lastmile`audit impact --workload ${workload}`
-        : lastmile`audit impact --workload ${workload} --since ${since}`;
-    return `An address cannot be frozen. Contain the workload that it called as: ${command}`;
+        ? lastmileLine`audit impact --workload ${workload}`
+        : lastmileLine`audit impact --workload ${workload} --since ${since}`;
+    return commandStep('An address cannot be frozen. Contain the workload that it called as', command);
   });
 }
 
 /** A workload that is not frozen gets this step together with its freeze, unless freezing credentials is enough. */
-function unfreezeStep(suspect: SuspectReport): string | undefined {
+function unfreezeStep(suspect: SuspectReport, reason: string): Text | undefined {
   const { kind, name, frozen, recovery, wasUnfrozen } = suspect;
   if (kind !== 'workload' || recovery || (wasUnfrozen && !frozen)) return undefined;
-  return `Fix the leak and revoke the credentials at their issuer. Then lift the freeze: ${lastmile`unfreeze workload ${name} --new-credentials --reason '…'`}`;
+  return commandStep(
+    'Fix the leak and revoke the credentials at their issuer. Then lift the freeze',
+    lastmileLine`unfreeze workload ${name} --new-credentials --reason ${reason}`,
+  );
 }
 
-function credentialSteps(suspect: SuspectReport): string[] {
+function credentialSteps(suspect: SuspectReport, reason: string): Text[] {
   const { kind, name, frozen, isKeyUsable, wasUnfrozen, unfrozenCredentials } = suspect;
   if (unfrozenCredentials === undefined) return [];
   // `unfreeze --new-credentials` freezes a workload's credentials, but an administrator's cannot wait for that.
@@ -129,12 +159,12 @@ function credentialSteps(suspect: SuspectReport): string[] {
   const { count, listed } = unfrozenCredentials;
   if (kind === 'credential' && count === 0)
     return [
-      `The key of ${name} is unknown, or a broker is too old to freeze it. Upgrade every broker, then give the certificate file to ${commandName('freeze credential')}. Until then, freeze its workload.`,
+      advice`The key of ${name} is unknown, or a broker is too old to freeze it. Upgrade every broker, then give the certificate file to ${mention('freeze credential')}. Until then, freeze its workload.`,
     ];
-  const steps = listed.map((one) => `${reasonToFreeze(suspect)}: ${freezeCommand(one)}`);
+  const steps: Text[] = listed.map((one) => commandStep(reasonToFreeze(suspect), freezeCommand(one, reason)));
   if (count > listed.length)
     steps.push(
-      `${name} has ${count - listed.length} more credentials to freeze: run ${commandName('audit impact')} with a higher --limit.`,
+      advice`${name} has ${String(count - listed.length)} more credentials to freeze: run ${mention('audit impact')} with a higher --limit.`,
     );
   return steps;
 }
@@ -150,12 +180,12 @@ function reasonToFreeze({ kind, frozen, isKeyUsable }: SuspectReport): string {
 }
 
 /** Names the key too, because a freeze of a delegated credential does not include it. */
-function freezeCommand({ digest, key = digest }: UnfrozenCredential): string {
-  if (key === digest) return lastmile`freeze credential ${digest} --reason '…'`;
-  return lastmile`freeze credential ${digest} ${key} --reason '…'`;
+function freezeCommand({ digest, key = digest }: UnfrozenCredential, reason: string): CommandLine {
+  if (key === digest) return lastmileLine`freeze credential ${digest} --reason ${reason}`;
+  return lastmileLine`freeze credential ${digest} ${key} --reason ${reason}`;
 }
 
-function containment(suspect: SuspectReport): string | undefined {
+function containment(suspect: SuspectReport, reason: string): Text | undefined {
   const { kind, name, unfrozenClaims, unfrozenCredentials, wasUnfrozen } = suspect;
   const again = wasUnfrozen ? ' again, unless only its owner has its newer credentials' : '';
   switch (kind) {
@@ -168,51 +198,75 @@ function containment(suspect: SuspectReport): string | undefined {
     case 'module':
       return `If a token still has this ${kind}, update it before any key is rotated.`;
     case 'generation':
-      return `If this software still runs, replace it: ${commandName('upgrade')}`;
+      return advice`If this software still runs, replace it: ${mention('upgrade')}`;
     case 'issuer':
       if (unfrozenClaims !== undefined)
-        return `If ${name} itself is breached, block all of its workloads: ${lastmile`freeze issuer ${name} --reason '…'`}`;
-      return `Fix the breach at ${name}. Until then, block all of its workloads: ${lastmile`freeze issuer ${name} --reason '…'`}`;
+        return commandStep(
+          `If ${name} itself is breached, block all of its workloads`,
+          lastmileLine`freeze issuer ${name} --reason ${reason}`,
+        );
+      return commandStep(
+        `Fix the breach at ${name}. Until then, block all of its workloads`,
+        lastmileLine`freeze issuer ${name} --reason ${reason}`,
+      );
     case 'workload':
-      return `Freeze the workload${again}: ${lastmile`freeze workload ${name} --reason '…'`}`;
+      return commandStep(
+        `Freeze the workload${again}`,
+        lastmileLine`freeze workload ${name} --reason ${reason}`,
+      );
     case 'credential':
       if (unfrozenCredentials?.listed.some(({ digest }) => digest === name)) return undefined;
-      return `Freeze the credential: ${lastmile`freeze credential ${name} --reason '…'`}`;
+      return commandStep('Freeze the credential', lastmileLine`freeze credential ${name} --reason ${reason}`);
     case 'approver':
-      return `Freeze the approver: ${lastmile`freeze approver ${name} --reason '…'`}`;
+      return commandStep('Freeze the approver', lastmileLine`freeze approver ${name} --reason ${reason}`);
     case 'rule':
-      return `Freeze the rule: ${lastmile`freeze rule ${name} --reason '…'`}`;
+      return commandStep('Freeze the rule', lastmileLine`freeze rule ${name} --reason ${reason}`);
     case 'subject':
-      return `Freeze the subject${again}: ${lastmile`freeze subject ${name} --reason '…'`}`;
+      return commandStep(
+        `Freeze the subject${again}`,
+        lastmileLine`freeze subject ${name} --reason ${reason}`,
+      );
     case 'token':
-      return `Freeze the token, and replace it before you rotate any key, or the new version will be created on it: ${lastmile`freeze token ${name} --reason '…'`}`;
+      return commandStep(
+        'Freeze the token, and replace it before you rotate any key, or the new version will be created on it',
+        lastmileLine`freeze token ${name} --reason ${reason}`,
+      );
     default:
       return kind satisfies never;
   }
 }
 
-function replacement(affected: AffectedKey, rotating: readonly string[]): string[] {
+function replacement(affected: AffectedKey, rotating: readonly string[], reason: string): Text[] {
   const { key, version, standing, ciphertexts, isSecp256k1, isLogKey } = affected;
   const id = `${key}@${version}`;
   if (isLogKey) {
     return standing === 'in-use'
       ? [
-          `Replace the log's key immediately, on an unaffected token (docs/runbooks/log-key-lost.md): ${lastmile`audit rotate-key --token OTHER --overlap 0 --no-wait --reason '…'`}`,
+          commandStep(
+            "Replace the log's key immediately, on an unaffected token (docs/runbooks/log-key-lost.md)",
+            lastmileLine`audit rotate-key --token OTHER --overlap 0 --no-wait --reason ${reason}`,
+          ),
         ]
       : [];
   }
-  const steps = [];
+  const steps: Text[] = [];
   if (isSecp256k1)
     steps.push(
       `If ${id} controls funds, move them to another key first. A withdrawn version never signs again.`,
     );
   if (mustBeRotated(affected) && !rotating.includes(key)) {
-    steps.push(`Rotate ${key}: ${lastmile`keys rotate ${key} --reason '…'`}`);
+    steps.push(commandStep(`Rotate ${key}`, lastmileLine`keys rotate ${key} --reason ${reason}`));
   }
   steps.push(
     ciphertexts > 0
-      ? `Withdraw ${id}, keeping its data readable: ${lastmile`keys compromise ${id} --still-decrypt --reason '…'`}`
-      : `Withdraw ${id}, so that the broker stops using and accepting it: ${lastmile`keys compromise ${id} --reason '…'`}`,
+      ? commandStep(
+          `Withdraw ${id}, keeping its data readable`,
+          lastmileLine`keys compromise ${id} --still-decrypt --reason ${reason}`,
+        )
+      : commandStep(
+          `Withdraw ${id}, so that the broker stops using and accepting it`,
+          lastmileLine`keys compromise ${id} --reason ${reason}`,
+        ),
   );
   return steps;
 }

@@ -2,21 +2,21 @@
 
 import { RENEWAL_CA_KEY } from '../../../../policy/names/key-name.ts';
 import type { Operation } from '../../../../policy/operations.ts';
-import { commandName } from '../../../common/command-hint.ts';
+import { advice, mention, type Text } from '../../../common/advice.ts';
 import type { AffectedKey } from '../../../incident/impact/report.ts';
 
-type Step = (versions: string) => string;
+type Step = (versions: string) => Text;
 
 const signatures: Step = (ids) =>
-  `Remove the public key of ${ids} from every verifier and trust store, revoke any certificate for it, and sign again what must stay valid. Verifiers with a copy never ask the broker; ${commandName('keys consumers')} lists those that it knows.`;
+  advice`Remove the public key of ${ids} from every verifier and trust store, revoke any certificate for it, and sign again what must stay valid. Verifiers with a copy never ask the broker; ${mention('keys consumers')} lists those that it knows.`;
 const macs: Step = (ids) =>
   `Review the messages that were accepted with a MAC of ${ids}. Systems with their own copy of the secret trust it until you replace it there.`;
 const ciphertexts: Step = (ids) =>
-  `Check the data under ${ids} for forged records, move it with ${commandName('re-encrypt')}, and end --still-decrypt. Under maxDecryptions, keep it until users have recovered and escrowed their records again. Senders with a copy of a public key use it until you replace it. A stolen key still decrypts every old copy of the data.`;
+  advice`Check the data under ${ids} for forged records, move it with ${mention('re-encrypt')}, and end --still-decrypt. Under maxDecryptions, keep it until users have recovered and escrowed their records again. Senders with a copy of a public key use it until you replace it. A stolen key still decrypts every old copy of the data.`;
 const checkpoints: Step = (ids) =>
   `Give monitors, witnesses and auditors the log's new verifier key. They trust ${ids} until they remove it.`;
 const renewals: Step = (ids) =>
-  `Give each host that ${ids} renewed a certificate for a new key, with ${commandName('ca issue')}. Marking the version compromised ends their lines of renewals.`;
+  advice`Give each host that ${ids} renewed a certificate for a new key, with ${mention('ca issue')}. Marking the version compromised ends their lines of renewals.`;
 const unknown: Step = (ids) =>
   `Remove ${ids} from any server, verifier or trust store that has a copy. The log shows no use that tells who trusts it.`;
 
@@ -43,7 +43,7 @@ const STEPS: Readonly<Record<Operation, Step | undefined>> = {
 };
 
 /** Returns one step for each kind of output. */
-export function trustSteps(keys: readonly AffectedKey[]): string[] {
+export function trustSteps(keys: readonly AffectedKey[]): Text[] {
   const versions = new Map<Step, Set<string>>();
   for (const { key, version, harm, standing, isLogKey } of keys) {
     if (harm === 'data-lost' || (harm === 'issued' && standing !== 'withdrawn')) continue;

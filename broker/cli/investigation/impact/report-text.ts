@@ -1,8 +1,9 @@
 /** Formats an impact report as text, in this order: the conclusion, the remaining steps, a summary, then the details. */
 
+import type { Text } from '../../../common/advice.ts';
 import { type Assessment, supportedBy } from '../../../incident/impact/assessment.ts';
 import type { Expiring, ImpactReport } from '../../../incident/impact/report.ts';
-import { plainText } from '../../document/builders.ts';
+import { plainText, textOf } from '../../document/builders.ts';
 import { formatCount as number } from '../../document/format.ts';
 import { fittedTable, list, paragraph, wrappedFields } from '../../shared/layout.ts';
 import { conclusionOf } from './conclusion.ts';
@@ -25,7 +26,7 @@ const SUMS: Readonly<Record<string, (report: ImpactReport) => number>> = {
 /** `reports` supply only each log's size and totals. @param limit maximum rows per table */
 export function reportText(assessment: Assessment, reports: readonly ImpactReport[], limit: number): string {
   const warnings = assessment.gaps.map((gap) => paragraph('INCOMPLETE: ', gap));
-  const conclusion = warnings.join('') + paragraph('Conclusion: ', plainText(conclusionOf(assessment)));
+  const conclusion = warnings.join('') + paragraph('Conclusion: ', textOf(conclusionOf(assessment)));
   const steps = nextSteps(assessment);
   const shown = stepsOnScreen(conclusion, steps);
   return [
@@ -40,14 +41,14 @@ export function reportText(assessment: Assessment, reports: readonly ImpactRepor
     .join('\n');
 }
 
-function firstScreen(conclusion: string, steps: readonly string[], shown: number): string {
+function firstScreen(conclusion: string, steps: readonly Text[], shown: number): string {
   if (steps.length === 0) return conclusion;
   const more = shown < steps.length ? `  and ${steps.length - shown} more, under "Further steps"\n` : '';
   return `${conclusion}\n${list('Remaining steps', steps.slice(0, shown))}${more}`;
 }
 
 /** The most urgent step is always shown. */
-function stepsOnScreen(conclusion: string, steps: readonly string[]): number {
+function stepsOnScreen(conclusion: string, steps: readonly Text[]): number {
   const fits = (shown: number): boolean =>
     firstScreen(conclusion, steps, shown).trimEnd().split('\n').length <= SCREEN_LINES;
   let shown = Math.min(steps.length, SCREEN_LINES);

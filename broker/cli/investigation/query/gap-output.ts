@@ -3,14 +3,15 @@
 import { gapAdvice, gapText } from '../../../audit/history/gap-advice.ts';
 import { claimOf, type Gap, messagesOf, verdictOf } from '../../../audit/history/verdict.ts';
 import type { Coverage } from '../../../audit/query/queries.ts';
-import { commandName } from '../../../common/command-hint.ts';
+import { type Advice, advice, mention } from '../../../common/advice.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { paragraph } from '../../shared/layout.ts';
 import { printable } from '../../shared/output.ts';
 import { SET_ARCHIVE } from './archive-location.ts';
 
-export const ARCHIVE_HINT: string = `to include archived entries, ${SET_ARCHIVE}; or use ${commandName('audit restore')} to add them to a copy of the log, and query it with --directory`;
+export const ARCHIVE_ADVICE: Advice = advice`to include archived entries, ${SET_ARCHIVE}; or use ${mention('audit restore')} to add them to a copy of the log, and query it with --directory`;
+export const ARCHIVE_HINT: string = String(ARCHIVE_ADVICE);
 
 export function coverageText({ scoped, prunedBefore, otherOrigins = [] }: Omit<Coverage, 'logSize'>): string {
   return (
@@ -45,12 +46,10 @@ export function incompleteSummary(gaps: readonly Gap[], found: number): string {
  */
 export function requireComplete(gaps: readonly Gap[], advise: typeof gapAdvice = gapAdvice): void {
   if (verdictOf(gaps, 'absence').status === 'complete') return;
-  const advice = [...(gaps.some(({ cause }) => cause === 'pruned') ? [ARCHIVE_HINT] : []), ...advise(gaps)];
-  throw new CliError(
-    EXIT.incomplete,
-    `the result is incomplete: ${messagesOf(gaps).join('; ')}`,
-    advice.length > 0 ? { advice: advice.join('\n') } : {},
-  );
+  const lines = [...(gaps.some(({ cause }) => cause === 'pruned') ? [ARCHIVE_HINT] : []), ...advise(gaps)];
+  throw new CliError(EXIT.incomplete, `the result is incomplete: ${messagesOf(gaps).join('; ')}`, {
+    advice: lines,
+  });
 }
 
 /**

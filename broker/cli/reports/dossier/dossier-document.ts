@@ -2,7 +2,8 @@
 
 import { messagesOf } from '../../../audit/history/verdict.ts';
 import { performedText } from '../../../audit/query/rejections.ts';
-import { commandName, lastmileLine } from '../../../common/command-hint.ts';
+import { advice, mention } from '../../../common/advice.ts';
+import { lastmileLine } from '../../../common/command-hint.ts';
 import type { Span } from '../../../incident/impact/report.ts';
 import { currentText } from '../../../keys/current-version.ts';
 import { code, joined, notice, paragraph } from '../../document/builders.ts';
@@ -34,7 +35,7 @@ const ORIGINS: Readonly<Record<string, string>> = {
   adopted: 'Adopted: the object was on the token, and missing from the catalog',
 };
 
-const VERIFYING = `Take the log's verifier key from your own records, such as a copy kept when the log was set up, and never from whoever gave you this file. To check that the whole log is intact, run ${commandName('audit verify')}.`;
+const VERIFYING = advice`Take the log's verifier key from your own records, such as a copy kept when the log was set up, and never from whoever gave you this file. To check that the whole log is intact, run ${mention('audit verify')}.`;
 type CitedSpan = Span & { origin: string | undefined };
 const SPAN = {
   Count: ({ count }: Span) => count,
@@ -141,7 +142,9 @@ export function dossierDocument(dossier: Dossier, file: string): Document {
     ),
     'Limits of any dossier': list(dossier.limits),
     Receipts: [
-      paragraph(dossier.logs.length > 1 ? `${VERIFYING} Give --verifier-key once for each log.` : VERIFYING),
+      paragraph(
+        dossier.logs.length > 1 ? advice`${VERIFYING} Give --verifier-key once for each log.` : VERIFYING,
+      ),
       { type: 'command', purpose: 'Verify the cited entries without a broker', command },
       { type: 'details', summary: `${receipts.length} entries with their receipts`, text: armour(receipts) },
     ],

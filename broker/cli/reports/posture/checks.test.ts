@@ -84,8 +84,10 @@ it.each(Object.keys(CHECKS).filter((check) => check !== 'unused-rule'))(
     const isOwn = (row) => !row.check.endsWith('-drift');
     expect(notPassed(weak).filter(isOwn)).toMatchObject([{ check, result: 'fail' }]);
     expect(new Set(weak.changes.newFailures)).toEqual(new Set(notPassed(weak)));
-    expect(weak.remedies.failures.at(-1)).toMatch(new RegExp(`^${check}: `));
-    expect(weak.remedies.failures.at(-1)).not.toBe(`${check}: ${weak.changes.newFailures.at(-1).detail}`);
+    expect(String(weak.remedies.failures.at(-1))).toMatch(new RegExp(`^${check}: `));
+    expect(String(weak.remedies.failures.at(-1))).not.toBe(
+      `${check}: ${weak.changes.newFailures.at(-1).detail}`,
+    );
     expect(reportAfter(WEAKENINGS[check], weak).changes).toMatchObject({
       newFailures: [],
       fixed: [],

@@ -32,9 +32,7 @@ export function postureScreen(report: PostureReport): Screen {
   const eventsFirst = failures.toSorted((a, b) => Number(a.check in CAUSES) - Number(b.check in CAUSES));
   const causes = [...Map.groupBy(eventsFirst, ({ check }) => check)];
   const lead = leadOf(report, failures.length, causes.length);
-  const steps = causes.flatMap(
-    ([check]) => remedies.failures.find((one) => one.startsWith(`${check}: `)) ?? [],
-  );
+  const steps = causes.flatMap(([check]) => remedies.failures.find(({ parts }) => parts[0] === check) ?? []);
   const others = {
     'known failures': changes?.knownFailures,
     'failures of an accepted kind': changes?.similarFailures,

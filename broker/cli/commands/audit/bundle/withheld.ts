@@ -78,6 +78,6 @@ export function requireCompleteBundle(
     );
   }
   throw new CliError(EXIT.incomplete, 'the bundle is incomplete; its contents are valid', {
-    advice: advice.join('\n'),
+    advice,
   });
 }

@@ -141,6 +141,6 @@ async function applyTrust(instance: Instance, trust: Trust, caPem: string): Prom
     ? `copy ${caFile} to every broker, set these in each ${file}`
     : `set these in ${file}`;
   throw new CliError(EXIT.failed, problem, {
-    advice: `${steps}, and ${activationStep(instance)}:\n${changes.join('\n')}\nThen repeat this command.`,
+    advice: [`${steps}, and ${activationStep(instance)}:`, ...changes, 'Then repeat this command.'],
   });
 }
