@@ -63,12 +63,23 @@ it.each([
   ['mkfifo b.sig', 'a b', 'not a regular file'],
   ['touch b.sig; ln -s . out', 'b b.sig --out-dir out', 'would overwrite `b.sig`'],
   ['rm b; mkfifo b', 'a b', 'a pipe or a device'],
-  ['true', 'sub/../a --proof', 'cannot be absolute or contain'],
-  ['true', 'a --proof --encoding hex', 'the gate would refuse a signature in hex'],
 ])('signs nothing after `%s`, given %s', async (script, words, message) => {
   shell(script);
   expect(await signFiles(words)).toMatchObject({ code: 2, err: expect.stringContaining(message) });
   expect(sign).not.toHaveBeenCalled();
+});
+
+it.each([
+  ['true', 'sub/../a', 'cannot be absolute or contain'],
+  ['ln -s a alias', 'alias', 'refuse `alias` in a whole release'],
+  ['true', 'a --encoding hex', 'refuse a signature in hex'],
+])('warns of what the gate will refuse after `%s`, given %s', async (script, words, warning) => {
+  shell(script);
+  sign.mockImplementation(() => {
+    throw new Error('no signature');
+  });
+  expect((await signFiles(`${words} --proof`)).err).toContain(warning);
+  expect(sign).toHaveBeenCalled();
 });
 
 it.each(['binary', 'hex', 'base64', 'base64url'])(

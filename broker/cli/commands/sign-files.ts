@@ -25,7 +25,7 @@ import {
 } from '../input/release-files.ts';
 import { callWithApproval, KEY_USE_OPTIONS } from '../input/request-options.ts';
 import { formatProof, proofOfSignature, warnIfUnapproved } from '../proof/fetch-proof.ts';
-import { checkListForGate } from '../proof/gate-preflight.ts';
+import { warnOfGateRefusals } from '../proof/gate-preflight.ts';
 import { checkOutputs, proofOutput, signatureOutput, withoutOutputs } from '../proof/release-outputs.ts';
 import { WORKLOAD } from '../runner/connections.ts';
 import { commandsOf, type Input } from '../runner/runner.ts';
@@ -85,11 +85,6 @@ export function addSignFiles(program: Command, context: CliContext): void {
     async prepare({ args: { files: names }, flags }) {
       if (names.length === 0 && flags.list === undefined)
         throw new CliError(EXIT.usage, 'name the files to sign, or give --list');
-      if (flags.proof === true && (flags.encoding ?? 'binary') !== 'binary') {
-        throw new CliError(EXIT.usage, `the gate would refuse a signature in ${flags.encoding}`, {
-          advice: 'omit --encoding with --proof; nobody was asked to vote',
-        });
-      }
       return flags.list === undefined ? undefined : await readList(context, flags.list);
     },
     async run(client, { args: { key, files: names }, flags, prepared: given, say }) {
@@ -104,7 +99,7 @@ export function addSignFiles(program: Command, context: CliContext): void {
       const release = { context, say, flags: { ...flags, requestId, keyVersion }, client, key, algorithm };
       const manifest = manifestOf(listed);
       await checkFiles(release, files);
-      if (flags.proof === true) await checkListForGate(context, files, listed);
+      if (flags.proof === true) await warnOfGateRefusals(context, files, listed, flags.encoding);
       await checkOutputs(context, files, listed, flags);
       reportSkipped(context, new Set(names).difference(new Set(inputs)));
       const ordered = await unprovenFirst(release, files);

@@ -446,15 +446,14 @@ describe('several files', () => {
 
   beforeAll(async () => {
     shell('mkdir -p dist/lib; echo app > dist/app; echo debug > dist/debug; cp dist/app dist/lib/copy');
-    const lists = ['dist/app ./dist/debug dist/lib/copy', 'dist/app --out-dir second'];
+    const lists = [
+      'dist/app ./dist/debug dist/lib/copy',
+      'dist/app --out-dir second',
+      'dist/../dist/app --out-dir dots',
+      `${path('dist/app')} --out-dir absolute`,
+    ];
     for (const list of lists)
       await approved(succeeds(`sign-files release/es384 ${list} --proof ${WAIT}`), 'bob');
-    // With --proof, `sign-files` refuses these names.
-    for (const [out, name] of Object.entries({ dots: 'dist/../dist/app', absolute: path('dist/app') })) {
-      const signing = succeeds(`sign-files release/es384 ${name} --out-dir ${out} --json ${WAIT}`);
-      const [{ log }] = JSON.parse((await approved(signing, 'bob')).out).files;
-      await succeeds(`receipt ${log.leafIndex} --proof ${out}/app.proof --as payments`);
-    }
     await succeeds(`${trustCommand('es384')} --out several.yaml`);
   });
 
