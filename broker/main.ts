@@ -1,4 +1,4 @@
-#!/usr/bin/env node
+#!/usr/bin/env -S node --
 
 /** The entry point of the `lastmile` command. */
 

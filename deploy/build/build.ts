@@ -9,7 +9,7 @@ import { bundle, COMMAND_DIRECTORY } from './bundle.ts';
 import { licences } from './licences.ts';
 
 /** Checks the version before anything that an old Node cannot parse. */
-const MAIN = `#!/usr/bin/env node
+const MAIN = `#!/usr/bin/env -S node --
 ${isNodeAtLeast}
 if (isNodeAtLeast('${REQUIRED_NODE}')) await import('./${relative('broker', COMMAND_DIRECTORY)}/main.js');
 else {

@@ -1,4 +1,4 @@
-#!/usr/bin/env node
+#!/usr/bin/env -S node --
 /** The `lastmile` command of the npm package and of a clone: runs the program on Node 26, whatever Node started this. */
 
 const { existsSync } = require('node:fs');

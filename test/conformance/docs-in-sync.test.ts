@@ -86,7 +86,7 @@ describe('broker launch commands', () => {
   test.each(['package.json', 'deploy/container/lastmile.sh', 'deploy/systemd/lastmile.service'])(
     '%s disables the SIGUSR1 inspector',
     (path) => {
-      const starts = [...read(path).matchAll(/node (\S+) (?:--\S+ )*\S*broker\/main\.[jt]s/g)];
+      const starts = [...read(path).matchAll(/node (\S+) (?:--\S* )*\S*broker\/main\.[jt]s/g)];
       expect(starts.map((match) => match[1])).toEqual(['--disable-sigusr1']);
     },
   );
