@@ -1,5 +1,4 @@
 #!/usr/bin/env -S node --
-
 /** The entry point of the `lastmile` command. */
 
 import { inspect } from 'node:util';

@@ -1,5 +1,4 @@
 #!/usr/bin/env node
-
 /** The `lastmile-agent` command, which serves the protocols of existing software with one workload's keys. */
 
 import { existsSync, readFileSync } from 'node:fs';
