@@ -86,6 +86,9 @@ it('recognises the planned waits of a 0.6.0 leader, but not its other problems',
     olderLeadersWait({ ...row, step: 'deactivate' }, `version 1 still signs for api; ${wait}; …`, versions),
   ).toMatchObject({ id: 'rotation-awaits-signers', version: 1 });
   expect(olderLeadersWait(row, 'token a is frozen', versions)).toBeUndefined();
+  const many = 'a, b, 3 more, untracked workloads have not fetched version 2';
+  expect(olderLeadersWait(row, `${many}; ${wait}, when…`, versions).fact).toBe(many);
+  expect(olderLeadersWait(row, `the token said: ${many}; ${wait}`, versions)).toBeUndefined();
 });
 
 it('does not count a planned wait for clients as a stopped rotation', () => {

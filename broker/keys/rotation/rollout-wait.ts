@@ -106,6 +106,13 @@ export async function waitForSigners(
   throw new Blocked({ id: 'rotation-awaits-signers', fact, advice, version: old.version, untilMs });
 }
 
+const NAME = String.raw`(?:[^ ]+|\d+ more|untracked workloads)`;
+const NAMES = `${NAME}(?:, ${NAME})*`;
+const UNAWARE = String.raw`${NAMES} ha(?:s|ve) not fetched version \d+`;
+const SIGNING = String.raw`version \d+ still signs for ${NAMES}(?:: switch each to version \d+)?`;
+/** The wording of 0.6.0, from the first word on. No name has a space, so an error that quotes such a text does not match. */
+const OLDER_WAIT = new RegExp(String.raw`^(${UNAWARE}|${SIGNING}); waiting until ([\d-]+T[\d:.]+Z)`);
+
 /**
  * Recognises a planned wait for workloads in the note of a 0.6.0 leader, which sends only text. Those two waits alone
  * quote the row's wait limit. A member cannot derive them, because it does not know the other members' callers.
@@ -117,9 +124,8 @@ export function olderLeadersWait(
 ): Blocker | undefined {
   if (row.waitMs === undefined) return undefined;
   const untilMs = dueAt(row) + row.waitMs;
-  const end = problem.indexOf(`; waiting until ${new Date(untilMs).toJSON()}`);
-  if (end < 0) return undefined;
-  const fact = problem.slice(0, end);
+  const [, fact = '', until] = OLDER_WAIT.exec(problem) ?? [];
+  if (until !== new Date(untilMs).toJSON()) return undefined;
   if (row.step === 'activate') return { id: 'rotation-awaits-clients', fact, version: row.version, untilMs };
   const old = replacedBy(row.version, versions).find(({ version }) => fact.startsWith(`version ${version} `));
   return old && { id: 'rotation-awaits-signers', fact, version: old.version, untilMs };

@@ -11,6 +11,7 @@ import { WatchedFiles } from '../../common/fs/watched-files.ts';
 import type { Log } from '../../common/telemetry/log.ts';
 import { decodeText } from '../../common/text/decode.ts';
 import type { Fetch } from '../../identity/bundles/fetcher/protocol.ts';
+import { UNTRUSTED_ROOT } from '../../identity/bundles/fetcher/protocol.ts';
 import type { HardwareSource } from '../../identity/hardware/source.ts';
 import { MAX_JWKS_BYTES } from '../../identity/jwt/jwks.ts';
 import { readJwksUri } from '../../identity/oidc/discovery.ts';
@@ -214,11 +215,8 @@ export class IssuerReloader implements ReloadableComponent {
       this.#options.tls.fetcher
         .fetch(from, { ca, bearerToken, egress, maxBytes: MAX_JWKS_BYTES, timeoutMs: FETCH_LIMIT_MS })
         .catch((cause: Error) => {
-          // Node's message suggests a command-line option that users cannot pass to the fetcher.
-          throw new Error(
-            cause.message.replace(/; if the root CA is installed.*/, '; name its root in `jwks_ca`'),
-            { cause },
-          );
+          if (![...UNTRUSTED_ROOT.values()].includes(cause.message)) throw cause;
+          throw new Error(`${cause.message}; name its root in \`jwks_ca\``, { cause });
         });
     if (discoveryOf === undefined) return await get(url, token);
     const uri = await get(url, token)

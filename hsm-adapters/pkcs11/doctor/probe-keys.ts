@@ -2,6 +2,7 @@
 
 import { AdapterError, type NewObject } from '../../adapter.ts';
 import type { KeyPurpose, KeySpec } from '../../algorithms.ts';
+import { withoutDoctorHint } from '../../profiles/doctor-hint.ts';
 import { generic } from '../../profiles/generic.ts';
 import { isShortId, testKeyIdentifiers } from '../../profiles/identifiers.ts';
 import type { Profile } from '../../profiles/profile.ts';
@@ -57,9 +58,9 @@ const TEMPLATE_FIELDS = [
 
 function refusalOf(error: unknown): Refusal {
   // The broker's message for a failed creation advises running doctor, so prefer the module's own error.
-  const why = text(
-    error instanceof AdapterError && error.cause instanceof CkrError ? error.cause : error,
-  ).replace(/ \(run .*/, '');
+  const why = withoutDoctorHint(
+    text(error instanceof AdapterError && error.cause instanceof CkrError ? error.cause : error),
+  );
   if (!(error instanceof AdapterError)) return { why, cause: 'other' };
   const { ckr, reason } = error;
   if (ckr === undefined) return { why, cause: /KEY_|INVARIANT/.test(reason) ? 'read-back' : 'other' };

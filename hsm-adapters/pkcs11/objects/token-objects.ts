@@ -2,6 +2,7 @@
 
 import { commandName } from '../../../broker/common/command-hint.ts';
 import { AdapterError, type NewObject, type ObjectAttributes } from '../../adapter.ts';
+import { DOCTOR_HINT } from '../../profiles/doctor-hint.ts';
 import { isShortId } from '../../profiles/identifiers.ts';
 import type { Profile } from '../../profiles/profile.ts';
 import { attributeType } from '../../profiles/template-changes.ts';
@@ -394,7 +395,6 @@ export class TokenObjects {
 }
 
 const CREATING_CALL = /^C_(GenerateKey|UnwrapKey|CreateObject)/;
-const DOCTOR_HINT = `run ${commandName('doctor')}, which names the attribute and prints the overrides that fix it`;
 const REFUSED = {
   reason: 'OPERATION_UNSUPPORTED',
   cause: "the token refused the key's template",

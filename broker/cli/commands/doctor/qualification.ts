@@ -2,6 +2,7 @@
 
 import { AdapterError, type ObjectAttributes, type TokenAdapter } from '../../../../hsm-adapters/adapter.ts';
 import { type Algorithm, purposeOf, specFor } from '../../../../hsm-adapters/algorithms.ts';
+import { withoutDoctorHint } from '../../../../hsm-adapters/profiles/doctor-hint.ts';
 import { isShortId, testKeyIdentifiers } from '../../../../hsm-adapters/profiles/identifiers.ts';
 import type { Profile } from '../../../../hsm-adapters/profiles/profile.ts';
 import type { TrialKey } from '../../../../hsm-adapters/protocol/doctor-frames.ts';
@@ -229,8 +230,7 @@ class Qualification {
   }
 
   #fail(algorithm: Algorithm, failedAt: NonNullable<QualifiedAlgorithm['failedAt']>, error: unknown): void {
-    // The broker's message for a failed creation advises running doctor.
-    const why = messageOf(error).replace(/ \(run .*/, '');
+    const why = withoutDoctorHint(messageOf(error));
     this.#results.push({ algorithm, works: false, failedAt, why });
   }
 }

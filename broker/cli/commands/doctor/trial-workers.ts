@@ -42,7 +42,7 @@ export class TrialWorkers {
           return;
         }
         // The advice to unblock the token applies only to a broker.
-        const why = (token.advice ?? token.state).replace(/, then .*/, '');
+        const why = token.problem?.summary ?? token.state;
         reject(new Error(`a token worker does not start with the recommended settings: ${why}`));
         // This cancels the supervisor's restart, which would log in again.
         queueMicrotask(() => void token.close());

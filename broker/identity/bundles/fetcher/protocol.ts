@@ -11,6 +11,13 @@ export const FetchFrame = {
   Failed: 3,
 } as const;
 
+/** The whole message for each error code that means an untrusted root. Node's own adds an option that users cannot pass. */
+export const UNTRUSTED_ROOT: ReadonlyMap<string | undefined, string> = new Map([
+  ['DEPTH_ZERO_SELF_SIGNED_CERT', 'self-signed certificate'],
+  ['UNABLE_TO_GET_ISSUER_CERT', 'unable to get issuer certificate'],
+  ['UNABLE_TO_VERIFY_LEAF_SIGNATURE', 'unable to verify the first certificate'],
+]);
+
 interface FetchOptions {
   /** PEM roots that replace the public roots for verifying the server. */
   readonly ca?: string | undefined;

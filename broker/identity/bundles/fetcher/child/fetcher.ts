@@ -6,7 +6,7 @@ import {
   dropPrivileges,
   readChildArguments,
 } from '../../../../../hsm-adapters/processes/child-side.ts';
-import { FetchFrame, type FetchRequest } from '../protocol.ts';
+import { FetchFrame, type FetchRequest, UNTRUSTED_ROOT } from '../protocol.ts';
 import { get } from './get.ts';
 
 dropPrivileges(readChildArguments().user);
@@ -20,7 +20,11 @@ const channel = connectToParent({
       (body) => channel.send(FetchFrame.Body, id, body),
       // When every address of a host fails, Node's error has a code but no message.
       ({ message, code }: NodeJS.ErrnoException) =>
-        channel.send(FetchFrame.Failed, id, Buffer.from(message || String(code))),
+        channel.send(
+          FetchFrame.Failed,
+          id,
+          Buffer.from(UNTRUSTED_ROOT.get(code) ?? (message || String(code))),
+        ),
     );
   },
   closed: () => undefined,
