@@ -51,6 +51,12 @@ export function joinTexts(texts: readonly Text[], separator = ''): Advice {
   return new Advice(texts.flatMap((text, i) => [i === 0 ? '' : separator, ...partsOf(text)]));
 }
 
+/** Like `joinTexts`, but the result is a string unless it has a command. */
+export function concat(texts: readonly Text[], separator = ''): Text {
+  const joined = joinTexts(texts, separator);
+  return joined.parts.every((part) => typeof part === 'string') ? String(joined) : joined;
+}
+
 export function distinctTexts<One extends Text>(texts: Iterable<One>): One[] {
   const byWording = new Map<string, One>();
   for (const text of texts) byWording.set(String(text), byWording.get(String(text)) ?? text);

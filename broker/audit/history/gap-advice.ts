@@ -1,6 +1,7 @@
 /** Tells the user the way out of a gap. A command that does not use `requireComplete` prints `gapAdvice` itself. */
 
-import { lastmile } from '../../common/command-hint.ts';
+import { commandStep, distinctTexts, type Text } from '../../common/advice.ts';
+import { lastmileLine } from '../../common/command-hint.ts';
 import type { Gap } from './verdict.ts';
 
 /** Returns the command that accepts each gap that can be accepted, and the `--since` that avoids all such gaps. */
@@ -12,17 +13,24 @@ export function gapAdvice(gaps: readonly Gap[]): string[] {
 
 /** Like `gapAdvice`, for a command without `--since`. */
 export function acceptAdvice(gaps: readonly Gap[]): string[] {
-  const lines = new Set<string>();
+  return acceptSteps(gaps).map(String);
+}
+
+/** Like `acceptAdvice`, for a renderer. */
+export function acceptSteps(gaps: readonly Gap[]): Text[] {
+  const lines: Text[] = [];
   for (const { interval, accepted } of gaps) {
     if (interval === undefined || accepted !== undefined) continue;
     const { origin, since, until } = interval;
-    const command = lastmile`audit accept-gap --origin ${origin} --since ${since} --until ${until} --reason '…'`;
-    lines.add(`if the entries are permanently gone, an administrator can accept the gap: ${command}`);
+    const command = lastmileLine`audit accept-gap --origin ${origin} --since ${since} --until ${until} --reason '…'`;
+    lines.push(
+      commandStep('if the entries are permanently gone, an administrator can accept the gap', command),
+    );
   }
   if (gaps.some(({ accepted }) => accepted !== undefined)) {
-    lines.add('an accepted gap cannot show that something did not happen');
+    lines.push('an accepted gap cannot show that something did not happen');
   }
-  return [...lines];
+  return distinctTexts(lines);
 }
 
 /** Returns the earliest start of a period that avoids every gap with a known interval. */
@@ -32,7 +40,7 @@ export function sinceAfter(gaps: readonly Pick<Gap, 'interval'>[]): string | und
 }
 
 /** Describes a gap on one line, and who accepted it. */
-export function gapText({ message, interval, accepted }: Gap): string {
+export function gapText({ message, interval, accepted }: Gap): Text {
   if (interval === undefined || accepted === undefined) return message;
   const { origin, since, until } = interval;
   const { by, at, leaf, reason } = accepted;

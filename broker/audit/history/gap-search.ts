@@ -1,6 +1,7 @@
 /** Finds every kind of gap that a set of audit logs can have in one period. */
 
-import { lastmile } from '../../common/command-hint.ts';
+import { advice, concat, suggest } from '../../common/advice.ts';
+import { lastmileLine } from '../../common/command-hint.ts';
 import { isRecord } from '../../common/unknown.ts';
 import { type Membership, recordedMembers, wasMemberSince } from '../query/cluster-members.ts';
 import { acceptedGapsOf, logStartOf, startFrom } from '../query/log-start.ts';
@@ -227,8 +228,8 @@ function formerGap({ origin, leftAt, isLost, finalRoot }: FormerLog, include: st
   const log = `the log of ${origin}, a member of the cluster until ${leftAt || 'now'},`;
   const ifLost = finalRoot
     ? ''
-    : `, or record its loss with ${lastmile`cluster final-log --lost ${origin} --reason '…'`}`;
-  if (!isLost) return { cause: 'unread', message: `${log} was not read: ${include}${ifLost}` };
+    : advice`, or record its loss with ${suggest(lastmileLine`cluster final-log --lost ${origin} --reason '…'`)}`;
+  if (!isLost) return { cause: 'unread', message: concat([`${log} was not read: ${include}`, ifLost]) };
   const message = `${log} is recorded as lost: only an answer about a later period can be complete`;
   return { cause: 'unread', message, ...intervalOf(origin, '', leftAt) };
 }

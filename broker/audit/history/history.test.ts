@@ -40,7 +40,7 @@ describe.each([
     const found = [];
     for (const about of ALL) {
       const { gaps } = await new History(logs).ask((log) => log.page({}), { about });
-      if (gaps.some(({ message }) => message.includes(text))) found.push(about);
+      if (gaps.some(({ message }) => String(message).includes(text))) found.push(about);
     }
     expect(found.sort()).toEqual(affected.toSorted());
   });

@@ -1,11 +1,12 @@
 /** Defines a gap in the audit history, and decides whether an answer with gaps is complete. */
 
+import { distinctTexts, type Text } from '../../common/advice.ts';
 import type { Acceptance, LogInterval } from '../query/queries.ts';
 
 export interface Gap {
   /** `unread` comes from a command that could not read one of its sources, such as a former member's log. */
   readonly cause: 'pruned' | 'restored' | 'lost' | 'unread';
-  readonly message: string;
+  readonly message: Text;
   /** Set if a wider role would close the gap. */
   readonly isDenied?: true;
   /** The time that is missing. Absent if the gap cannot be accepted, as for an unread broker. */
@@ -39,18 +40,25 @@ export function claimOf(found: number): Claim {
 }
 
 export function messagesOf(gaps: readonly Gap[]): string[] {
-  return [...new Set(gaps.map(({ message }) => message))];
+  return textsOf(gaps).map(String);
+}
+
+/** Like `messagesOf`, for a renderer: it keeps the commands. */
+export function textsOf(gaps: readonly Gap[]): Text[] {
+  return distinctTexts(gaps.map(({ message }) => message));
 }
 
 export function distinctGaps(gaps: readonly Gap[]): Gap[] {
-  return [...Map.groupBy(gaps, ({ message }) => message).values()].flatMap((same) => same.slice(0, 1));
+  return [...Map.groupBy(gaps, ({ message }) => String(message)).values()].flatMap((same) =>
+    same.slice(0, 1),
+  );
 }
 
-export function unreadGaps(messages: readonly string[] = []): Gap[] {
+export function unreadGaps(messages: readonly Text[] = []): Gap[] {
   return messages.map(unreadGap);
 }
 
-export function unreadGap(message: string): Gap {
+export function unreadGap(message: Text): Gap {
   return { cause: 'unread', message };
 }
 

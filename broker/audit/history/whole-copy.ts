@@ -1,6 +1,7 @@
 /** Decides whether a copy of a log has every entry that its broker wrote. */
 
-import { lastmile } from '../../common/command-hint.ts';
+import { advice, suggest, type Text } from '../../common/advice.ts';
+import { lastmileLine } from '../../common/command-hint.ts';
 import type { Entry } from '../entry/entry-format.ts';
 import type { NamedLog } from '../query/multi-log.ts';
 import type { FormerLog } from '../query/queries.ts';
@@ -15,7 +16,7 @@ async function shortfallOf(
   copy: NamedLog,
   last: Entry | undefined,
   member: FormerLog | undefined,
-): Promise<string | undefined> {
+): Promise<Text | undefined> {
   const name = `the copy of ${copy.origin || 'the log'}`;
   const endsEarly = `${name} ends at ${last?.time ?? 'its start'}: any later entries are missing`;
   const isClosed = last?.operation === 'log.close' && !copy.isBackup;
@@ -23,14 +24,14 @@ async function shortfallOf(
 
   const { finalSize = 0, finalRoot, heartbeatSize = 0 } = member;
   const size = last === undefined ? 0 : last.leaf + 1;
-  const record = lastmile`cluster final-log DIR --reason '…'`;
+  const record = suggest(lastmileLine`cluster final-log DIR --reason '…'`);
   // A broker that restarted and crashed may have published nothing since its last shutdown.
   const hasEnded = isClosed && !copy.omitted?.length;
-  if (!finalRoot && !hasEnded) return `${endsEarly}. If it is that member's last copy, run ${record}`;
+  if (!finalRoot && !hasEnded) return advice`${endsEarly}. If it is that member's last copy, run ${record}`;
   if (size < finalSize) return `${endsEarly}, and its final log has ${finalSize} entries, not ${size}`;
   if (size < heartbeatSize) return `${endsEarly}, and its last heartbeat reported ${heartbeatSize} entries`;
   if (finalRoot && size > finalSize) {
-    return `${name} is longer than the log recorded as final: run ${record} again`;
+    return advice`${name} is longer than the log recorded as final: run ${record} again`;
   }
   const difference = await differenceOf(copy, member);
   return difference && `${name} ${difference}`;

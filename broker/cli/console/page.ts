@@ -1,7 +1,7 @@
 /** Runs the view for an address, and renders its document or its failure with the console's navigation. */
 
 import type { History } from '../../audit/history/history.ts';
-import { messagesOf } from '../../audit/history/verdict.ts';
+import { textsOf } from '../../audit/history/verdict.ts';
 import type { NamedLog } from '../../audit/query/multi-log.ts';
 import type { LogQueries } from '../../audit/query/queries.ts';
 import { EXIT } from '../../common/errors/cli-error.ts';
@@ -104,7 +104,7 @@ export async function renderPage(
     };
     const caveats: string[] = [];
     const { found, gaps } = await backend.withClient(read, (caveat) => caveats.push(caveat));
-    return page(200, { ...found, gaps: [...new Set([...caveats, ...messagesOf(gaps), ...found.gaps])] });
+    return page(200, { ...found, gaps: [...caveats, ...textsOf(gaps), ...found.gaps] });
   } catch (error) {
     const report = failureReportOf(error);
     if (report === undefined) throw error;

@@ -1,13 +1,14 @@
 /** Counts key uses and denials over a period, and lists the reasons why such an answer is incomplete. */
 
 import { type Answer, History } from '../../audit/history/history.ts';
-import { type Gap, messagesOf, verdictOf } from '../../audit/history/verdict.ts';
+import { type Gap, textsOf, verdictOf } from '../../audit/history/verdict.ts';
 import { NOT_KEY_USE, UNSERVED_REASONS } from '../../audit/query/denials.ts';
 import type { Dimension } from '../../audit/query/dimensions.ts';
 import type { Filter } from '../../audit/query/filter.ts';
 import { logsOf } from '../../audit/query/multi-log.ts';
 import type { LogQueries, Period } from '../../audit/query/queries.ts';
 import { countRequests, type RequestCounts } from '../../audit/query/request-counts.ts';
+import type { Text } from '../../common/advice.ts';
 import { USED } from '../../incident/impact/log-snapshot.ts';
 import type { Timeline } from './document.ts';
 import { searchLink } from './links.ts';
@@ -28,7 +29,7 @@ export interface Activity {
   readonly timeline: Timeline;
   readonly scoped: boolean;
   /** For `Document.gaps`. */
-  readonly gaps: string[];
+  readonly gaps: Text[];
 }
 
 const HOUR_MS = 3_600_000;
@@ -52,7 +53,7 @@ export async function activity(log: LogQueries, filter: Filter, period: ClosedPe
   const unit = stepMs < DAY_MS ? 'hour' : 'day';
   const { groups, scoped, ...answer } = await countWithGaps(log, requests, [unit]);
   // The figures also show what did not happen.
-  const gaps = messagesOf(verdictOf(answer.gaps, 'absence').blocking);
+  const gaps = textsOf(verdictOf(answer.gaps, 'absence').blocking);
   const hasRejected = groups.some(({ rejected }) => rejected > 0);
   const series = SERIES.slice(0, hasRejected ? 3 : 2);
   const first = since - (since % Math.min(stepMs, DAY_MS));

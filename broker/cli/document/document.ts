@@ -1,6 +1,6 @@
 /** Defines the content of a console view or a report. Every string is plain text, which the renderers escape. */
 
-import type { Advice } from '../../common/advice.ts';
+import type { Advice, Text } from '../../common/advice.ts';
 import type { CommandLine } from '../../common/command-hint.ts';
 
 /** Text with a link to a console address, such as `/search?workload=…`. A report shows only the text. */
@@ -104,6 +104,6 @@ export interface Document {
   readonly title: string;
   readonly subtitle?: Inline;
   /** The reasons why the content is incomplete. The renderers put them first. */
-  readonly gaps: readonly string[];
+  readonly gaps: readonly Text[];
   readonly sections: readonly Section[];
 }

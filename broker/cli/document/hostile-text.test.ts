@@ -66,6 +66,16 @@ it('shows only the composed command as code in HTML and Markdown', () => {
   });
 });
 
+it('prints the command of a gap as one in every format', () => {
+  const command = lastmileLine`cluster final-log --lost ${'o'.repeat(40)} --reason '…'`;
+  const gap = () => commandStep('a log was not read, so record its loss', command);
+  const document = { title: 'T', gaps: [gap(), gap()], sections: [] };
+  expect(renderTerminal(document).split(command)).toHaveLength(2);
+  expect(screenText({ ...document, conclusion: [], lists: [], details: 'all' })).toContain(command);
+  expect(renderMarkdown(document)).toContain(`: \`${command}\``);
+  expect(renderHtml(document).match(/<code>lastmile/g)).toHaveLength(1);
+});
+
 it("keeps quoted text from adding a line to an error's advice", () => {
   forHostile((text) => {
     const error = new CliError(EXIT.failed, text, { advice: [`check ${text}`, 'repeat'] });

@@ -1,7 +1,7 @@
 /** Renders a document as one self-contained HTML page, for a report or for the console. */
 
 import { createHash } from 'node:crypto';
-import { Advice, visibleCommand } from '../../common/advice.ts';
+import { Advice, distinctTexts, visibleCommand } from '../../common/advice.ts';
 import { qualifyAbsences } from './absences.ts';
 import { isShownAsCode, plainText } from './builders.ts';
 import { timelineChart } from './chart.ts';
@@ -41,7 +41,7 @@ export function renderHtml({ title, subtitle, gaps, sections }: Document, shell?
 <title>${title} · Lastmile</title><link rel="icon" href="data:,"><style>${new Markup(STYLESHEET)}</style></head>
 <body><header><div><span class="brand">${LOGO}Lastmile</span>${shell?.navigation}</div></header>
 <main id="content"><div class="heading"><div><h1>${title}</h1>${subtitle !== undefined && html`<p>${inline(subtitle, link)}</p>`}</div>${shell?.controls}</div>
-${gaps.length > 0 && html`<div class="notice warning" role="alert"><strong>This answer is incomplete</strong><ul>${[...new Set(gaps)].map((gap) => html`<li>${gap}</li>`)}</ul></div>`}
+${gaps.length > 0 && html`<div class="notice warning" role="alert"><strong>This answer is incomplete</strong><ul>${distinctTexts(gaps).map((gap) => html`<li>${inline(gap, link)}</li>`)}</ul></div>`}
 ${qualifyAbsences(sections, gaps).map((one) => section(one, link, shell))}</main>
 ${shell && html`<script>${new Markup(shell.script)}</script>`}</body></html>
 `.source;

@@ -1,7 +1,7 @@
 /** Renders a document as GitHub-flavoured Markdown. */
 
 import { escapeHidden } from '../../../policy/names/display-text.ts';
-import { Advice, visibleCommand } from '../../common/advice.ts';
+import { Advice, distinctTexts, visibleCommand } from '../../common/advice.ts';
 import { NO_ACTIVITY, qualifyAbsences } from './absences.ts';
 import { isShownAsCode } from './builders.ts';
 import type { Block, Document, Inline } from './document.ts';
@@ -13,9 +13,10 @@ export function renderMarkdown({ title, subtitle, gaps, sections }: Document): s
     subtitle === undefined ? '' : paragraph(subtitle),
     gaps.length === 0
       ? ''
-      : ['> **This answer is incomplete**', ...[...new Set(gaps)].map((gap) => `> - ${paragraph(gap)}`)].join(
-          '\n',
-        ),
+      : [
+          '> **This answer is incomplete**',
+          ...distinctTexts(gaps).map((gap) => `> - ${paragraph(gap)}`),
+        ].join('\n'),
     ...qualifyAbsences(sections, gaps).flatMap((section) => [
       section.title === undefined ? '' : `## ${inline(section.title)}`,
       ...section.blocks.map(renderBlock),

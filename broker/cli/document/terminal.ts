@@ -1,5 +1,6 @@
 /** Renders a document as plain text for a terminal of 100 columns. */
 
+import { distinctTexts } from '../../common/advice.ts';
 import { commandLines, fittedTable, listItem, paragraph, wrappedFields } from '../shared/layout.ts';
 import { printable } from '../shared/output.ts';
 import { qualifyAbsences } from './absences.ts';
@@ -13,7 +14,9 @@ const INDENT = '  ';
 export function renderTerminal({ title, subtitle = '', gaps, sections }: Document): string {
   return spaced([
     paragraph('', title, INDENT.length) + indented(subtitle),
-    [...new Set(gaps)].map((gap) => paragraph('INCOMPLETE: ', gap)).join(''),
+    distinctTexts(gaps)
+      .map((gap) => paragraph('INCOMPLETE: ', gap))
+      .join(''),
     ...qualifyAbsences(sections, gaps).map(renderSection),
   ]);
 }

@@ -1,6 +1,6 @@
 /** Lays out an incident report for people to read. */
 
-import { messagesOf } from '../../audit/history/verdict.ts';
+import { textsOf } from '../../audit/history/verdict.ts';
 import { advice, mention } from '../../common/advice.ts';
 import { type Assessment, supportedBy } from '../../incident/impact/assessment.ts';
 import { code, joined, notice, paragraph } from '../document/builders.ts';
@@ -95,7 +95,7 @@ export function incidentDocument(report: IncidentReport & { detector?: string | 
       impact.length > 0 ? paragraph(basis) : notice('warning', NO_SUBJECT),
       verdicts(merged),
       report.assessments.flatMap(figures),
-      part.list(merged.notes.map((note) => `Note: ${note}.`)),
+      part.list(merged.notes.map((note) => ['Note: ', note, '.'])),
     ],
     'Timeline and actions taken': [part.detectorNotice(report.detector ?? null), timeline(report)],
     Rotations: table(report.rotations, {
@@ -121,13 +121,13 @@ export function incidentDocument(report: IncidentReport & { detector?: string | 
   return {
     title: `Incident report ${report.reference}`,
     subtitle: `Generated from the audit log on ${formatTime(report.generatedAt, 'second')}`,
-    gaps: messagesOf(report.gaps),
+    gaps: textsOf(report.gaps),
     sections: [...sections, part.CITATION_NOTE],
   };
 }
 
 function headline({ impact, merged, containment }: IncidentReport): Block {
-  if (impact.length === 0) return notice('warning', `The impact is not assessed. ${containment}`);
+  if (impact.length === 0) return notice('warning', ['The impact is not assessed. ', containment]);
   const names = [...new Set(merged.activity.map(({ workload }) => workload))];
   const more = names.length > MAX_WORKLOADS ? ` and ${formatCount(names.length - MAX_WORKLOADS)} more` : '';
   const callers = [
@@ -139,7 +139,7 @@ function headline({ impact, merged, containment }: IncidentReport): Block {
   return notice(isHarmed ? 'bad' : 'warning', [
     harmOf(merged),
     names.length > 0 ? callers : '',
-    ` ${containment}`,
+    [' ', containment],
   ]);
 }
 

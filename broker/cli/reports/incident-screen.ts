@@ -1,6 +1,6 @@
 /** Summarizes an incident report for one screen. */
 
-import { messagesOf } from '../../audit/history/verdict.ts';
+import { textsOf } from '../../audit/history/verdict.ts';
 import { formatCount, formatTime } from '../document/format.ts';
 import { harmAndVerdict, keyUseList } from '../investigation/impact/impact-screen.ts';
 import { type Screen, someOf, tally } from '../shared/screen.ts';
@@ -12,7 +12,7 @@ export function incidentScreen(report: IncidentReport & { readonly detector: str
   const { merged, open, start } = report;
   const subjects = report.subjects.map(({ kind, name }) => `${kind} ${name}`);
   return {
-    gaps: messagesOf(report.gaps),
+    gaps: textsOf(report.gaps),
     conclusion: report.impact.length > 0 ? harmAndVerdict(merged) : [NO_SUBJECT, report.containment],
     lists: [
       { title: `Still open (${formatCount(open.length)})`, items: open, least: 2 },

@@ -3,7 +3,7 @@
 import { describedGap, gapAdvice, gapText } from '../../audit/history/gap-advice.ts';
 import { History } from '../../audit/history/history.ts';
 import { distinctGaps, messagesOf, unreadGaps, verdictOf } from '../../audit/history/verdict.ts';
-import { advice, commandStep, distinctTexts, mention, type Text } from '../../common/advice.ts';
+import { advice, commandStep, distinctTexts, mention, suggest, type Text } from '../../common/advice.ts';
 import { lastmile, lastmileLine } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { findingIdIn } from '../../incident/findings/finding-id.ts';
@@ -150,7 +150,9 @@ export async function gatherIncident(logs: Logs, query: IncidentQuery, now: numb
   const gaps = missing.map(gapText);
   const older = gaps.length === 0 ? await new History(logs).gaps({ about: 'other-period' }) : [];
   for (const { name } of subjects.filter(({ kind }) => kind === 'trust-domain'))
-    gaps.push(`the impact on trust domain ${name} is not assessed: run ${lastmile`audit impact --ca FILE`}`);
+    gaps.push(
+      advice`the impact on trust domain ${name} is not assessed: run ${suggest(lastmileLine`audit impact --ca FILE`)}`,
+    );
   if (queries.length === 0 && gaps.length === 0) gaps.push(...(await checkSources(logs, { since })).gaps);
   const doubts = subjects
     .filter((one) => !isKnown(one) && one.kind !== 'claim')
@@ -234,7 +236,7 @@ function subjectOf(id: string, freezes: readonly Change[]) {
   };
 }
 
-function unknownReference(reference: string, gaps: readonly string[]): CliError {
+function unknownReference(reference: string, gaps: readonly Text[]): CliError {
   const message = `no command in the audit log has \`${reference}\` in its reason`;
   if (gaps.length > 0)
     return new CliError(EXIT.incomplete, `${message}, but the search is incomplete: ${gaps.join('; ')}`);

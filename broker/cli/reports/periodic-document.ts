@@ -1,7 +1,7 @@
 /** Lays out the periodic report on one page. */
 
 import { isAboutPeople, peopleFirst } from '../../../policy/diff/logged-lines.ts';
-import { messagesOf } from '../../audit/history/verdict.ts';
+import { textsOf } from '../../audit/history/verdict.ts';
 import { code, notice, paragraph } from '../document/builders.ts';
 import type { Document, Stat, Timeline } from '../document/document.ts';
 import { formatCount, formatTime } from '../document/format.ts';
@@ -107,7 +107,7 @@ export function periodicDocument(
   return {
     title: 'Key use report',
     subtitle: span(report),
-    gaps: messagesOf(report.gaps),
+    gaps: textsOf(report.gaps),
     sections: [...placed, part.CITATION_NOTE],
   };
 }

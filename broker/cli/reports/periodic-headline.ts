@@ -1,5 +1,6 @@
 /** States the worst news of the periodic report's period, and whether it is contained. */
 
+import { concat, type Text } from '../../common/advice.ts';
 import { KEY_FREEZE } from '../../incident/impact/freezes.ts';
 import { METHODS } from '../../proto/methods.ts';
 import { CUT_OFF } from '../../state/cut-offs.ts';
@@ -16,7 +17,7 @@ import { type Change, changesOf, type Finding, findingsOf, type Logs } from './l
 
 interface Headline {
   readonly tone: 'bad' | 'warning' | 'good';
-  readonly text: string;
+  readonly text: Text;
 }
 
 /** The most names in one sentence, and the most verdicts. */
@@ -85,7 +86,7 @@ export async function headlineOf(
     sentence(`Open alerts (${alerts.length})`, describe(alerts)),
   ];
   const verdicts = [
-    ...worstFirst.slice(0, MAX_NAMES).map((one) => `${one.name}: ${containmentText(one)}`),
+    ...worstFirst.slice(0, MAX_NAMES).map((one) => concat([`${one.name}: `, containmentText(one)])),
     sentence(
       'Not shown to be contained either',
       unresolved.slice(MAX_NAMES).map(({ name }) => name),
@@ -111,7 +112,7 @@ export async function headlineOf(
   // Misuse that is confirmed and contained needs nobody, and neither does the withdrawal that contained it.
   const isFinished = misuse.length > 0 && alerts.length + unresolved.length === 0;
   const isBad = serious.length + compromised.length > 0 && !isFinished;
-  const text = [...harm(described), ...verdicts, ...events].filter(Boolean).join(' ');
+  const text = concat([...harm(described), ...verdicts, ...events].filter(Boolean), ' ');
   return { headline: { tone: isBad ? 'bad' : 'warning', text }, containment, news };
 }
 

@@ -1,6 +1,6 @@
 /** Summarizes the periodic report for one screen. */
 
-import { messagesOf } from '../../audit/history/verdict.ts';
+import { textsOf } from '../../audit/history/verdict.ts';
 import { type Advice, commandStep } from '../../common/advice.ts';
 import { type CommandLine, lastmileLine } from '../../common/command-hint.ts';
 import { KEY_FREEZE } from '../../incident/impact/freezes.ts';
@@ -41,7 +41,7 @@ export function periodicScreen(report: PeriodicReport): Screen {
     .map(statField)
     .map(([name, total]) => [name, [total, causes.get(name)].filter(Boolean).join(': ')] as const);
   return {
-    gaps: messagesOf(report.gaps),
+    gaps: textsOf(report.gaps),
     conclusion: [
       subjects('Not contained', 'not-contained'),
       subjects('Not shown to be contained', 'unknown'),

@@ -6,6 +6,7 @@ import { claimOf, type Gap, messagesOf, verdictOf } from '../../audit/history/ve
 import { UNSERVED_REASONS } from '../../audit/query/denials.ts';
 import { firstEntries } from '../../audit/query/queries.ts';
 import { REJECTED, withoutRejections } from '../../audit/query/rejections.ts';
+import { concat } from '../../common/advice.ts';
 import { USED } from '../../incident/impact/log-snapshot.ts';
 import type { Reason } from '../../proto/reasons.ts';
 import { activity, type ClosedPeriod } from '../document/activity.ts';
@@ -61,7 +62,7 @@ export function addGaps(
   const add = (list: string[], texts: readonly string[]) =>
     list.push(...new Set(texts).difference(new Set(list)));
   report.gaps.push(...blocking.map(describedGap));
-  add(report.acceptedGaps, noted.map(gapText));
+  add(report.acceptedGaps, noted.map(gapText).map(String));
   add(report.gapAdvice, advise(blocking));
 }
 
@@ -100,7 +101,7 @@ export async function gatherPeriod(logs: Logs, period: ClosedPeriod, now: number
   const previous = { ...earlier, totals: missing.length > 0 ? null : before.totals, gaps: missing };
   const isUnproven = headline.tone === 'good' && omissions.gaps.length + omissions.acceptedGaps.length > 0;
   const caveat = omissions.gaps.length > 0 ? 'The report is incomplete.' : 'The period has an accepted gap.';
-  const unproven = { tone: 'warning', text: `${caveat} ${headline.text}` } as const;
+  const unproven = { tone: 'warning', text: concat([caveat, headline.text], ' ') } as const;
   return {
     headline: isUnproven ? unproven : headline,
     containment,

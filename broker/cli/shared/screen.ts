@@ -1,6 +1,6 @@
 /** Fits a report on one screen: its gaps, its conclusion, and as much of each list as there is room for. */
 
-import type { Text } from '../../common/advice.ts';
+import { distinctTexts, type Text } from '../../common/advice.ts';
 import { listItem, paragraph, shortened, wrappedFields } from './layout.ts';
 
 export interface ScreenList {
@@ -14,7 +14,7 @@ export interface ScreenList {
 /** Every string is plain text, which is escaped and wrapped. */
 export interface Screen {
   /** Why the report is incomplete. These come first. */
-  readonly gaps?: readonly string[];
+  readonly gaps?: readonly Text[];
   /** A few paragraphs, worst news first. Each is shown, but the end of a very long one is cut. */
   readonly conclusion: readonly Text[];
   readonly lists: readonly ScreenList[];
@@ -69,8 +69,8 @@ export function tally<Row extends object>(rows: readonly Row[], nameOf: (row: Ro
 }
 
 /** Returns the first few distinct lines, and one that counts the others. */
-export function firstLines(lines: readonly string[]): string[] {
-  const all = [...new Set(lines)];
+export function firstLines<Line extends Text>(lines: readonly Line[]): (Line | string)[] {
+  const all = distinctTexts(lines);
   return all.length > FEW ? [...all.slice(0, FEW), more(all.length - FEW)] : all;
 }
 

@@ -158,7 +158,7 @@ describe('the extent of the search', () => {
   const copy = (log) => ({ ...log, directory: 'copy' });
   const because = (extent, text) => ({
     extent,
-    reasons: expect.arrayContaining([expect.stringContaining(text)]),
+    reasons: expect.arrayContaining([expect.toSatisfy((reason) => String(reason).includes(text))]),
   });
 
   it('is not complete without the log of a removed member', async () => {

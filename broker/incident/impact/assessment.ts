@@ -1,5 +1,6 @@
 /** Merges the facts of all logs into one assessment, the only input from which conclusions are drawn. */
 
+import { Advice, concat, distinctTexts, type Text } from '../../common/advice.ts';
 import { byHarm } from './affected-keys.ts';
 import { rankPairs } from './encryption-contexts.ts';
 import type {
@@ -23,7 +24,7 @@ import type {
  */
 export type Search =
   | { readonly extent: 'complete' }
-  | { readonly extent: 'uncertain' | 'incomplete'; readonly reasons: readonly string[] };
+  | { readonly extent: 'uncertain' | 'incomplete'; readonly reasons: readonly Text[] };
 
 /** Each citation names its log, if there are several. */
 export interface Assessment extends Omit<ImpactReport, 'origin' | 'logSize' | 'endsAt' | 'prunedBefore'> {
@@ -39,8 +40,8 @@ export interface LogFacts {
 
 /** What a caller's own part of the search missed. */
 interface Omissions {
-  readonly gaps?: readonly string[];
-  readonly doubts?: readonly string[];
+  readonly gaps?: readonly Text[];
+  readonly doubts?: readonly Text[];
 }
 
 /** Returns the statement that the search supports. Every reassuring text goes through here. */
@@ -52,8 +53,8 @@ export function supportedBy<T>({ extent }: Search, statements: Readonly<Record<S
 export function mergeFacts(logs: readonly LogFacts[], limit: number, omitted: Omissions = {}): Assessment {
   const reports = logs.map(({ facts }) => (facts.origin ? citedIn(facts.origin, facts) : facts));
   const all = <Name extends keyof ImpactReport>(name: Name) => reports.map((report) => report[name]);
-  const gaps = [...new Set([...(omitted.gaps ?? []), ...gapsOf(reports)])];
-  const doubts = [...new Set([omitted.doubts, ...all('containmentUnknown')].flatMap((some) => some ?? []))];
+  const gaps = distinctTexts([...(omitted.gaps ?? []), ...gapsOf(reports)]);
+  const doubts = distinctTexts([omitted.doubts, ...all('containmentUnknown')].flatMap((some) => some ?? []));
   const contexts = all('encryptionContexts');
   const dataKeys = all('dataKeys');
   const records = (list: keyof ImpactReport['records']) =>
@@ -65,10 +66,10 @@ export function mergeFacts(logs: readonly LogFacts[], limit: number, omitted: Om
     search: searchOf(reports.length, gaps, doubts),
     gaps,
     containmentUnknown: doubts,
-    containmentAssumes: [...new Set(all('containmentAssumes').flatMap((some) => some ?? []))],
+    containmentAssumes: distinctTexts(all('containmentAssumes').flatMap((some) => some ?? [])),
     unenforced: groupsOf(all('unenforced').flat(), (one) => one).map(([one]) => one),
     isPruned: reports.some(({ prunedBefore }) => prunedBefore > 0),
-    notes: [...new Set(all('notes').flat())],
+    notes: distinctTexts(all('notes').flat()),
     since: reports[0]?.since,
     until: reports[0]?.until,
     claims: reports[0]?.claims ?? {},
@@ -119,7 +120,7 @@ export function mergeFacts(logs: readonly LogFacts[], limit: number, omitted: Om
   };
 }
 
-function searchOf(logs: number, gaps: readonly string[], doubts: readonly string[]): Search {
+function searchOf(logs: number, gaps: readonly Text[], doubts: readonly Text[]): Search {
   if (gaps.length > 0) return { extent: 'incomplete', reasons: gaps };
   if (doubts.length > 0) return { extent: 'uncertain', reasons: doubts };
   if (logs === 0) return { extent: 'uncertain', reasons: ['nothing was assessed'] };
@@ -127,15 +128,18 @@ function searchOf(logs: number, gaps: readonly string[], doubts: readonly string
 }
 
 /** A gap that only some logs have is prefixed with the log's origin. */
-function gapsOf(reports: readonly ImpactReport[]): string[] {
+function gapsOf(reports: readonly ImpactReport[]): Text[] {
   const logs = [...Map.groupBy(reports, ({ origin }) => origin).values()];
-  const isOfAll = (gap: string) => logs.every((ofLog) => ofLog.some(({ gaps }) => gaps.includes(gap)));
-  return reports.flatMap(({ origin, gaps }) => gaps.map((gap) => (isOfAll(gap) ? gap : `${origin}: ${gap}`)));
+  const isOfAll = (gap: Text) =>
+    logs.every((ofLog) => ofLog.some(({ gaps }) => gaps.map(String).includes(String(gap))));
+  return reports.flatMap(({ origin, gaps }) =>
+    gaps.map((gap) => (isOfAll(gap) ? gap : concat([`${origin}: `, gap]))),
+  );
 }
 
 /** Returns a copy in which every citation and span names its log, because leaf indexes repeat across logs. */
 function citedIn<T>(origin: string, value: T): T {
-  if (typeof value !== 'object' || value === null) return value;
+  if (typeof value !== 'object' || value === null || value instanceof Advice) return value;
   if (Array.isArray(value)) return value.map((one) => citedIn(origin, one)) as T;
   const copy = Object.fromEntries(Object.entries(value).map(([name, one]) => [name, citedIn(origin, one)]));
   if (typeof copy['leaf'] === 'number') copy['origin'] ??= origin;

@@ -60,7 +60,7 @@ async function impact(kind: SuspectKind, name: string, second = b.reader.queries
   return {
     credentials: reports.map(({ credentials }) => credentials.listed.map((one) => one.credential).sort()),
     gaps: reports.flatMap(({ gaps }) => gaps),
-    containment: containmentOf(mergeFacts(assessed, 50)).containment,
+    containment: String(containmentOf(mergeFacts(assessed, 50)).containment),
     steps: nextSteps(mergeFacts(assessed, 50)).join('\n'),
   };
 }

@@ -2,7 +2,7 @@
 
 import type { Entry } from '../../audit/entry/entry-format.ts';
 import type { Filter } from '../../audit/query/filter.ts';
-import { commandName } from '../../common/command-hint.ts';
+import { advice, mention } from '../../common/advice.ts';
 import { type LogSnapshot, RELEASED, sumOf } from './log-snapshot.ts';
 import type { Activity } from './report.ts';
 
@@ -25,7 +25,7 @@ export function examine(
   const names = [...new Set(rows.map((row) => row.operation))].join(' and ');
   if (count > most)
     snapshot.gaps.add(
-      `only the newest ${most} of ${count} results of ${names} were examined: shorten the window, or run ${commandName('audit impact')} with a higher --examine`,
+      advice`only the newest ${String(most)} of ${String(count)} results of ${names} were examined: shorten the window, or run ${mention('audit impact')} with a higher --examine`,
     );
   const pages = snapshot.pages([{ ...RELEASED, operation }, affected], Math.min(count, most));
   return { batches: distinctResults(snapshot, pages), unexamined: Math.max(0, count - most) };

@@ -289,10 +289,9 @@ describe('remaining exposure', () => {
       Array.from({ length: 1100 }, () => use('thief', { operation: 'sign-jwt', inputs: { expires: 1 } })),
     );
     expect(await impact(THIEF, { limit: 1 })).toMatchObject({ gaps: [], jwts: { count: 1, expired: 1100 } });
-    expect(await impact(THIEF, { examine: 1050 })).toMatchObject({
-      gaps: [expect.stringContaining('1050 of 1101')],
-      jwts: { count: 0, expired: 1050, unexamined: 51 },
-    });
+    const { gaps, jwts } = await impact(THIEF, { examine: 1050 });
+    expect(gaps.map(String)).toEqual([expect.stringContaining('1050 of 1101')]);
+    expect(jwts).toMatchObject({ count: 0, expired: 1050, unexamined: 51 });
   });
 
   it('reports a workload as frozen only if the freeze is known to be active', async () => {

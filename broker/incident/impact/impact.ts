@@ -9,6 +9,7 @@ import type { Gap } from '../../audit/history/verdict.ts';
 import type { Filter } from '../../audit/query/filter.ts';
 import type { NamedLog } from '../../audit/query/multi-log.ts';
 import { isRejection, REJECTED } from '../../audit/query/rejections.ts';
+import { distinctTexts } from '../../common/advice.ts';
 import { type Tally, tally } from './activity.ts';
 import { affectedKeys, type HarmedVersion, harmedVersions, worstHarms } from './affected-keys.ts';
 import type { LogFacts } from './assessment.ts';
@@ -118,11 +119,17 @@ export async function assessImpact(
       logSize,
       endsAt,
       prunedBefore,
-      containmentUnknown: [...sources.doubts, ...containmentUnknown],
-      containmentAssumes: [...sources.assumptions, ...containmentAssumes],
+      containmentUnknown: [...sources.doubts, ...distinctTexts(containmentUnknown)],
+      containmentAssumes: [...sources.assumptions, ...distinctTexts(containmentAssumes)],
       unenforced: unenforced[i] ?? [],
     };
-    const facts = { ...head, gaps: [...ofAll, ...gaps], notes: [...notes], ...found, records: records[i]! };
+    const facts = {
+      ...head,
+      gaps: [...ofAll, ...distinctTexts(gaps)],
+      notes: distinctTexts(notes),
+      ...found,
+      records: records[i]!,
+    };
     const report = reportOf(facts, surveys.get(snapshots[i]!)!, query.limit);
     return {
       facts,

@@ -5,7 +5,7 @@ import { recordedEncryption } from '../../../policy/replay/replay-inputs.ts';
 import type { Entry } from '../../audit/entry/entry-format.ts';
 import type { Filter } from '../../audit/query/filter.ts';
 import type { Group } from '../../audit/query/queries.ts';
-import { commandName } from '../../common/command-hint.ts';
+import { advice, mention } from '../../common/advice.ts';
 import { cite, type LogSnapshot, RELEASED, sumOf, USED } from './log-snapshot.ts';
 import { attemptsOf, countersOf, isLimited, type RecordAttempts } from './record-attempts.ts';
 import type { LimitedRecord, LimitedRecords, Listed } from './report.ts';
@@ -75,7 +75,7 @@ async function guessedRecords(logs: readonly AffectedLog[], most: number): Promi
     const count = countOf(all, limited);
     if (count > most)
       snapshot.gaps.add(
-        `only the newest ${most} of ${count} attempts at guess-limited records were examined: shorten the window, or run ${commandName('audit impact')} with a higher --examine`,
+        advice`only the newest ${String(most)} of ${String(count)} attempts at guess-limited records were examined: shorten the window, or run ${mention('audit impact')} with a higher --examine`,
       );
     for await (const page of snapshot.pages(
       [ATTEMPTS, { key: [...limited] }, affected],

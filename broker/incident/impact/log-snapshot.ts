@@ -23,6 +23,7 @@ import {
 } from '../../audit/query/queries.ts';
 import { withoutRejections } from '../../audit/query/rejections.ts';
 import { type Restriction, restrictionId } from '../../audit/query/restrictions.ts';
+import type { Text } from '../../common/advice.ts';
 import { isRecord } from '../../common/unknown.ts';
 import type { Citation, Span, Window } from './report.ts';
 
@@ -61,12 +62,12 @@ export class LogSnapshot {
   readonly coverage: Coverage & { readonly start: LogStart };
   /** Time of the last entry visible to the caller. */
   readonly endsAt: string | undefined;
-  readonly gaps: Set<string> = new Set();
-  readonly containmentUnknown: Set<string> = new Set();
-  readonly containmentAssumes: Set<string> = new Set();
+  readonly gaps: Set<Text> = new Set();
+  readonly containmentUnknown: Set<Text> = new Set();
+  readonly containmentAssumes: Set<Text> = new Set();
   /** The entries that this log lacks at any time, also before the window. */
   historyGaps: readonly Gap[] = [];
-  readonly notes: Set<string> = new Set();
+  readonly notes: Set<Text> = new Set();
   /** Messages for selectors that match nothing in this log. They become gaps only if they apply to every log. */
   readonly unmatched: Set<string> = new Set();
   /** What this log's report relies on, by `restrictionId`. */

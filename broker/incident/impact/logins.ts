@@ -2,10 +2,10 @@
 
 import { spiffeIdOrUndefined } from '../../../policy/rule/scope.ts';
 import type { Entry } from '../../audit/entry/entry-format.ts';
-import { acceptAdvice } from '../../audit/history/gap-advice.ts';
+import { acceptSteps } from '../../audit/history/gap-advice.ts';
 import { verdictOf } from '../../audit/history/verdict.ts';
 import type { Filter } from '../../audit/query/filter.ts';
-import { commandName } from '../../common/command-hint.ts';
+import { advice, mention } from '../../common/advice.ts';
 import type { CertificateSummary } from '../../state/tables/certificate-rows.ts';
 import {
   credentialsIn,
@@ -91,13 +91,15 @@ export function caKeysOf(logins: readonly TracedLogin[]): string[] {
 function noteMissingHistory(snapshot: LogSnapshot): void {
   const { historyGaps, containmentUnknown, containmentAssumes, notes } = snapshot;
   if (historyGaps.length === 0) return;
-  const check = commandName('certificates list');
+  const check = mention('certificates list');
   if (verdictOf(historyGaps, 'listing').status === 'accepted') {
-    containmentAssumes.add(`no login or CA from the accepted gap is still valid (check ${check})`);
+    containmentAssumes.add(advice`no login or CA from the accepted gap is still valid (check ${check})`);
     return;
   }
-  containmentUnknown.add(`a login or CA from entries that are missing may still be valid, so check ${check}`);
-  for (const line of acceptAdvice(historyGaps)) notes.add(line);
+  containmentUnknown.add(
+    advice`a login or CA from entries that are missing may still be valid, so check ${check}`,
+  );
+  for (const line of acceptSteps(historyGaps)) notes.add(line);
 }
 
 async function withUses(

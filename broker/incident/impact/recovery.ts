@@ -3,7 +3,8 @@
 import type { Entry } from '../../audit/entry/entry-format.ts';
 import { verdictOf } from '../../audit/history/verdict.ts';
 import type { Filter } from '../../audit/query/filter.ts';
-import { lastmile } from '../../common/command-hint.ts';
+import { advice, suggest } from '../../common/advice.ts';
+import { lastmileLine } from '../../common/command-hint.ts';
 import { severityOf } from '../anomaly/severity.ts';
 import { findingIdIn } from '../findings/finding-id.ts';
 import { ACKNOWLEDGE, acknowledgedIn } from '../findings/records.ts';
@@ -176,10 +177,10 @@ async function noteEarlierAlerts(log: LogSnapshot, scope: Scope): Promise<void> 
     const id = String(finding.detail?.['id']);
     if (closed.has(id) || !isSerious(finding, changes)) continue;
     const name = findingIdIn(log.source, id);
-    const show = lastmile`findings show ${name}`;
-    const acknowledge = lastmile`findings acknowledge ${name} --misuse --reason '…'`;
+    const show = suggest(lastmileLine`findings show ${name}`);
+    const acknowledge = suggest(lastmileLine`findings acknowledge ${name} --misuse --reason '…'`);
     snapshot.containmentUnknown.add(
-      `an alert from before the unfreeze is open, and hides any repeat. If ${show} lists a request that was allowed after ${unfreeze.time}, freeze ${suspect.name} again. Otherwise run ${acknowledge}, without --misuse for a false alarm`,
+      advice`an alert from before the unfreeze is open, and hides any repeat. If ${show} lists a request that was allowed after ${unfreeze.time}, freeze ${suspect.name} again. Otherwise run ${acknowledge}, without --misuse for a false alarm`,
     );
   }
 }

@@ -1,6 +1,7 @@
 /** Defines the query of `lastmile audit impact` and its `--json` report, with all times as RFC 3339 in UTC. */
 
 import type { Restriction } from '../../audit/query/restrictions.ts';
+import type { Text } from '../../common/advice.ts';
 
 export const SUSPECT_KINDS = [
   'workload',
@@ -271,13 +272,13 @@ export interface ImpactReport extends Window {
   /** Entries before this leaf index were pruned, and may be in an archive. */
   readonly prunedBefore: number;
   /** Reasons why the report may be incomplete. */
-  readonly gaps: readonly string[];
+  readonly gaps: readonly Text[];
   /** Reasons why the log cannot confirm containment, even if it covers the window. */
-  readonly containmentUnknown?: readonly string[];
+  readonly containmentUnknown?: readonly Text[];
   /** What the verdict takes for granted about accepted gaps before the window. */
-  readonly containmentAssumes?: readonly string[];
+  readonly containmentAssumes?: readonly Text[];
   readonly unenforced: readonly Unenforced[];
-  readonly notes: readonly string[];
+  readonly notes: readonly Text[];
   /** Number of entries for key uses that were not refused. */
   readonly uses: number;
   readonly dataKeys: DataKeys;

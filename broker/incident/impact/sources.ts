@@ -1,19 +1,20 @@
 /** Checks that the logs of an assessment are all that there are, and that none is an outdated copy. */
 
-import { acceptAdvice, gapText } from '../../audit/history/gap-advice.ts';
+import { acceptSteps, gapText } from '../../audit/history/gap-advice.ts';
 import { GapSearch } from '../../audit/history/gap-search.ts';
 import { type Gap, verdictOf } from '../../audit/history/verdict.ts';
 import { hasUnnamedPeers, wasMemberSince } from '../../audit/query/cluster-members.ts';
 import { logStartOf } from '../../audit/query/log-start.ts';
 import type { NamedLog } from '../../audit/query/multi-log.ts';
+import { concat, type Text } from '../../common/advice.ts';
 import type { Window } from './report.ts';
 
 interface SourceCheck {
-  readonly gaps: string[];
+  readonly gaps: Text[];
   /** Those of `gaps` that an administrator can accept, or has accepted. */
   readonly acceptable: Gap[];
   /** These leave the window covered, but rule out an all-clear. */
-  readonly doubts: string[];
+  readonly doubts: Text[];
   readonly assumptions: string[];
   /** The origins of the logs that lack nothing although they end early: idle brokers and removed members. */
   readonly upToDate: Set<string>;
@@ -82,7 +83,7 @@ function noteShortfall(gap: Gap, logs: readonly NamedLog[], window: Window, chec
 function noteEarlierGap(gap: Gap, what: string, check: SourceCheck): void {
   const { status } = verdictOf([gap], 'listing');
   if (status === 'accepted') check.assumptions.push(`nothing in ${what} still gives access`);
-  else check.doubts.push([gap.message, ...acceptAdvice([gap])].join('; '));
+  else check.doubts.push(concat([gap.message, ...acceptSteps([gap])], '; '));
 }
 
 async function checkEarlierMembers(

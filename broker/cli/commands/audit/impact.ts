@@ -80,5 +80,11 @@ async function assess(logs: readonly NamedLog[], query: ImpactQuery) {
     }
   }
   const advice = gapAdvice(assessed.flatMap(({ windowGaps }) => windowGaps));
-  return { merged, reports: assessed.map(({ report }) => report), gaps: merged.gaps, advice, entryLines };
+  return {
+    merged,
+    reports: assessed.map(({ report }) => report),
+    gaps: merged.gaps.map(String),
+    advice,
+    entryLines,
+  };
 }

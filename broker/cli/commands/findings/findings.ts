@@ -2,7 +2,7 @@
 
 import type { Command } from 'commander';
 import { firstEntries } from '../../../audit/query/queries.ts';
-import { visibleCommand } from '../../../common/advice.ts';
+import { advice, suggest, type Text, visibleCommand } from '../../../common/advice.ts';
 import { commandName, lastmile, lastmileLine } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { severityOf } from '../../../incident/anomaly/severity.ts';
@@ -92,7 +92,9 @@ export function addFindings(program: Command, context: CliContext): void {
         answer.ids.length === 0 ? 'already acknowledged' : `acknowledged ${answer.ids.join(', ')}`;
       return wrapped([
         `${closed}; log entry ${answer.log?.leafIndex}`,
-        ...answer.frozenWorkloads.map((id) => `${id} is still frozen: see ${lastmile`freezes`}`),
+        ...answer.frozenWorkloads.map(
+          (id) => advice`${id} is still frozen: see ${suggest(lastmileLine`freezes`)}`,
+        ),
       ]);
     },
   });
@@ -223,7 +225,7 @@ function requireComplete(answer: ListFindingsResponse__Output, text = 'findings 
   if (!isComplete(answer)) throw new CliError(EXIT.incomplete, text);
 }
 
-function wrapped(texts: readonly string[], indent = ''): string {
+function wrapped(texts: readonly Text[], indent = ''): string {
   return texts.map((text) => paragraph(indent, text)).join('');
 }
 

@@ -91,7 +91,7 @@ export async function findMatch(
 }
 
 function shortText({ cause, message }: Gap): string {
-  if (cause === 'unread') return message;
+  if (cause === 'unread') return String(message);
   return cause === 'restored' ? 'the log starts at a restore' : `entries were ${cause}`;
 }
 

@@ -24,7 +24,7 @@ export function cbomOf({ tokens, objects, omissions, gaps }: Inventory): object 
     metadata: {
       timestamp: new Date().toISOString(),
       tools: { components: [{ type: 'application', name: 'lastmile', version: VERSION }] },
-      properties: properties({ incomplete: missing }),
+      properties: properties({ incomplete: missing.map(String) }),
     },
     components: [
       ...tokens.map(({ name, serial, model }) => ({

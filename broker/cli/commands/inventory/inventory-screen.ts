@@ -1,6 +1,6 @@
 /** Summarises an inventory on one screen, with a line for each key instead of each token object. */
 
-import { messagesOf, verdictOf } from '../../../audit/history/verdict.ts';
+import { textsOf, verdictOf } from '../../../audit/history/verdict.ts';
 import { commandStep } from '../../../common/advice.ts';
 import { type CommandLine, lastmileLine } from '../../../common/command-hint.ts';
 import { currentVersion } from '../../../keys/current-version.ts';
@@ -42,7 +42,7 @@ export function inventoryScreen(inventory: Inventory, { isComplete, catalog, sel
       : [];
   if (idle > 0) steps.push(commandStep('Review the keys without a recent use', lastmileLine`keys unused`));
   return screenText({
-    gaps: [...omissions, ...messagesOf(verdictOf(gaps, 'listing').blocking)],
+    gaps: [...omissions, ...textsOf(verdictOf(gaps, 'listing').blocking)],
     conclusion: [
       `Found ${counted(all.length, 'key')}: ${formatCount(managed.size)} managed and ${formatCount(unmanaged.length)} unmanaged.`,
       exposed === 0

@@ -52,6 +52,6 @@ export function addKeyDossier(keys: Command, context: CliContext): void {
       });
       return { data, document: dossierDocument(data, out === '-' ? 'FILE' : basename(out)) };
     },
-    verdict: ({ data, document }) => requireComplete(document.gaps, adviceFor(data), false),
+    verdict: ({ data, document }) => requireComplete(document.gaps.map(String), adviceFor(data), false),
   });
 }

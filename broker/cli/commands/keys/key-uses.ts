@@ -160,7 +160,7 @@ export function usesText({ key, version, since, totals, scoped, gaps, otherOrigi
   const part = scoped ? ', in the part of the audit log that your role can read' : '';
   const { blocking } = verdictOf(gaps, claimOf(totals.length));
   const incomplete = gaps
-    .map((gap) => `\n${blocking.includes(gap) ? 'INCOMPLETE' : 'note'}: ${printable(gapText(gap))}`)
+    .map((gap) => `\n${blocking.includes(gap) ? 'INCOMPLETE' : 'note'}: ${printable(String(gapText(gap)))}`)
     .join('');
   const head =
     `${key}@${version}: ${count} ${count === 1 ? 'use' : 'uses'} since ${since || 'its activation'}${part}${incomplete}\n${omittedLogsText(otherOrigins)}`.trimEnd();

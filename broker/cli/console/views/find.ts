@@ -1,6 +1,6 @@
 /** Traces an uploaded file or signature to the workload that signed it. */
 
-import { messagesOf } from '../../../audit/history/verdict.ts';
+import { textsOf } from '../../../audit/history/verdict.ts';
 import { logsOf } from '../../../audit/query/multi-log.ts';
 import { CliError } from '../../../common/errors/cli-error.ts';
 import { askForPage } from '../../document/activity.ts';
@@ -38,7 +38,7 @@ export async function find({ log, upload }: ViewRequest): Promise<Document> {
     signed.some(({ count }) => count > 0) ||
     signatures.some(({ input, verifyWith }) => input.length > 0 || verifyWith !== undefined);
   const results = isSignature ? [...signed, ...(file!.count > 0 ? [file!] : [])] : [file!];
-  const gaps = [...messagesOf(answer.gaps), ...(file!.count > 0 ? [] : notes)];
+  const gaps = [...textsOf(answer.gaps), ...(file!.count > 0 ? [] : notes)];
   const scope = logsOf(log)[0]?.address ? 'cluster' : 'broker';
   return {
     title: 'Signer',

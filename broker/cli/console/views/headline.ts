@@ -91,7 +91,7 @@ async function misuseBlocks(
     return notice(isFinished(one) ? 'warning' : 'bad', [
       `${title}: `,
       workloadLink(name),
-      `. ${containmentText(one)} `,
+      ['. ', containmentText(one), ' '],
       report,
     ]);
   });

@@ -178,7 +178,7 @@ async function rulesOf(
   { loaded, rules, abilities, frozen, now }: KeyAccess,
   allowed: Filter,
   users: readonly part.Usage[],
-  gaps: readonly string[],
+  gaps: readonly unknown[],
 ): Promise<Block[]> {
   const usesOf = await usesBy(request.log, allowed, 'rule');
   const permissions = new Permissions(

@@ -2,7 +2,7 @@
 
 import { ENTRY_KINDS } from '../../../audit/entry/entry-format.ts';
 import { gapText } from '../../../audit/history/gap-advice.ts';
-import { claimOf, messagesOf, verdictOf } from '../../../audit/history/verdict.ts';
+import { claimOf, textsOf, verdictOf } from '../../../audit/history/verdict.ts';
 import { DIMENSIONS } from '../../../audit/query/dimensions.ts';
 import { firstEntries } from '../../../audit/query/queries.ts';
 import { countWithGaps } from '../../document/activity.ts';
@@ -67,11 +67,11 @@ export async function search(request: ViewRequest): Promise<Document> {
     'No entry matches in this period.',
   );
   const { blocking, noted } = verdictOf(counts.gaps, claimOf(counts.total));
-  const notes = noted.map((gap) => paragraph(`Note: ${gapText(gap)}`));
+  const notes = noted.map((gap) => paragraph(['Note: ', gapText(gap)]));
   return {
     title: 'Search',
     subtitle: formatPeriod(period),
-    gaps: messagesOf(blocking),
+    gaps: textsOf(blocking),
     sections: [
       ...(isBlank ? [UPLOAD_FORM] : []),
       {

@@ -1,5 +1,6 @@
 /** States the result of an impact assessment in a few sentences. */
 
+import { concat } from '../../../common/advice.ts';
 import { type Assessment, supportedBy } from '../../../incident/impact/assessment.ts';
 import type { Inline } from '../../document/document.ts';
 import { formatCount } from '../../document/format.ts';
@@ -17,7 +18,7 @@ export function conclusionOf(assessment: Assessment, hrefs: readonly string[] = 
   return [
     harmOf(assessment, hrefs),
     steps > 0 ? ` ${formatCount(steps)} ${steps === 1 ? 'step remains' : 'steps remain'}.` : '',
-    isAffected ? ` ${containmentOf(assessment).containment}` : '',
+    isAffected ? [' ', containmentOf(assessment).containment] : '',
   ];
 }
 
@@ -48,7 +49,11 @@ export function harmOf(assessment: Assessment, hrefs: readonly string[] = []): I
   const links = [hrefs[0], hrefs[1], undefined, ...hrefs.slice(2)];
   const none = supportedBy(search, {
     complete: 'No key use through the broker is affected.',
-    uncertain: `No affected key use was found, but ${assessment.containmentUnknown?.join('; ')}.`,
+    uncertain: concat([
+      'No affected key use was found, but ',
+      concat(assessment.containmentUnknown ?? [], '; '),
+      '.',
+    ]),
     incomplete: 'No affected key use was found, but the report is incomplete.',
   });
   const isStolen = keys.some(({ harm }) => harm === 'exposed');

@@ -1,5 +1,6 @@
 /** Decides whether a compromise is contained. `audit impact`, both reports and the console all show this verdict. */
 
+import { concat, type Text } from '../../../common/advice.ts';
 import { type Assessment, supportedBy } from '../../../incident/impact/assessment.ts';
 import { restrictionsText } from '../../../incident/impact/enforcement.ts';
 import type { SuspectKind, SuspectReport } from '../../../incident/impact/report.ts';
@@ -9,7 +10,7 @@ import { trustSteps } from './remaining-trust.ts';
 export interface Containment {
   readonly verdict: 'contained' | 'not-contained' | 'unknown';
   /** The verdict in sentences, with its causes and assumptions. */
-  readonly containment: string;
+  readonly containment: Text;
 }
 
 /** The log records no step that ends these. */
@@ -18,22 +19,27 @@ const UNCONFIRMABLE: readonly SuspectKind[] = ['ca', 'firmware', 'module', 'gene
 /** Says whether the attacker can still use the broker, or has output that the broker accepts. */
 export function containmentOf(assessment: Assessment): Containment {
   const { suspects, keys, search, records, containmentUnknown = [], containmentAssumes = [] } = assessment;
-  const decided = (verdict: Containment['verdict'], text: string): Containment => ({
+  const decided = (verdict: Containment['verdict'], text: Text): Containment => ({
     verdict,
-    containment: [text, ...suspects.flatMap(assumptionOf)].join(' '),
+    containment: concat([text, ...suspects.flatMap(assumptionOf)], ' '),
   });
   const causes = causesOf(assessment);
   if (causes.length > 0) return decided('not-contained', `Not contained: ${causes.join('; ')}.`);
 
-  const why = containmentUnknown.length > 0 ? `: ${containmentUnknown.join('; ')}` : '';
-  const unknown = decided('unknown', `The log does not show whether this is contained${why}.`);
+  const why = containmentUnknown.length > 0 ? [': ', concat(containmentUnknown, '; ')] : [];
+  const unknown = decided(
+    'unknown',
+    concat(['The log does not show whether this is contained', ...why, '.']),
+  );
   if (suspects.some(isOpen)) return unknown;
   const isTrusted = validIn(assessment) > 0 || trustSteps(keys).length > 0 || records.forged.count > 0;
   const elsewhere = isTrusted ? ", but other systems may still accept the attacker's results" : '';
   const provided =
-    containmentAssumes.length > 0 ? ` This assumes that ${containmentAssumes.join(', and that ')}.` : '';
+    containmentAssumes.length > 0
+      ? [' This assumes that ', concat(containmentAssumes, ', and that '), '.']
+      : [];
   return supportedBy(search, {
-    complete: decided('contained', `Contained at the broker${elsewhere}.${provided}`),
+    complete: decided('contained', concat([`Contained at the broker${elsewhere}.`, ...provided])),
     uncertain: unknown,
     incomplete: unknown,
   });

@@ -1,7 +1,7 @@
 /** Assesses the subjects of findings, so that a summary shows the verdict of `audit impact`. */
 
 import type { NamedLog } from '../../../audit/query/multi-log.ts';
-import { commandName } from '../../../common/command-hint.ts';
+import { advice, concat, mention, type Text } from '../../../common/advice.ts';
 import { mergeFacts } from '../../../incident/impact/assessment.ts';
 import { assessImpact } from '../../../incident/impact/impact.ts';
 import type { Suspect } from '../../../incident/impact/report.ts';
@@ -21,12 +21,12 @@ export interface SubjectContainment extends Containment, Pick<Suspect, 'kind' | 
   /** The start of the assessed window. */
   readonly since: string;
   /** Why the assessment is incomplete. */
-  readonly gaps: readonly string[];
+  readonly gaps: readonly Text[];
 }
 
 const NOT_ASSESSED: Containment = {
   verdict: 'unknown',
-  containment: `Only ${MAX_ASSESSED} subjects were assessed: run ${commandName('audit impact')} for this one.`,
+  containment: advice`Only ${String(MAX_ASSESSED)} subjects were assessed: run ${mention('audit impact')} for this one.`,
 };
 
 /** Returns one verdict for each subject, as of `now`. */
@@ -51,8 +51,8 @@ export async function containmentOfSigns(
 }
 
 /** Returns the verdict's sentences, with the caveat that `audit impact` prints above them. */
-export function containmentText({ containment, gaps }: SubjectContainment): string {
+export function containmentText({ containment, gaps }: SubjectContainment): Text {
   return gaps.length === 0
     ? containment
-    : `${containment} This assessment is incomplete: ${gaps.join('; ')}.`;
+    : concat([containment, ' This assessment is incomplete: ', concat(gaps, '; '), '.']);
 }

@@ -1,8 +1,9 @@
 /** Summarizes an impact assessment for one screen. The incident report shares its conclusion and its key uses. */
 
+import type { Text } from '../../../common/advice.ts';
 import type { Assessment } from '../../../incident/impact/assessment.ts';
 import type { Activity, Outcome } from '../../../incident/impact/report.ts';
-import { plainText } from '../../document/builders.ts';
+import { textOf } from '../../document/builders.ts';
 import { formatCount, formatTime } from '../../document/format.ts';
 import { type Screen, type ScreenList, someOf, tally } from '../../shared/screen.ts';
 import { harmOf } from './conclusion.ts';
@@ -44,11 +45,11 @@ export function impactScreen(assessment: Assessment): Screen {
 }
 
 /** "No key use is affected" reassures, so any verdict but "contained" comes before it. */
-export function harmAndVerdict(assessment: Assessment): string[] {
+export function harmAndVerdict(assessment: Assessment): Text[] {
   const { verdict, containment } = containmentOf(assessment);
   const further = furtherDataKeys(assessment).join(', ');
   const dataKeys = further && `Data keys handed out: ${formatCount(assessment.dataKeys.count)}, ${further}.`;
-  const harm = [plainText(harmOf(assessment)), dataKeys];
+  const harm = [textOf(harmOf(assessment)), dataKeys];
   if (assessment.uses === 0 && verdict !== 'contained') return [containment, ...harm];
   return [...harm, containment];
 }

@@ -217,10 +217,10 @@ describe('a workload that its owner got back', () => {
 
   it('has no verdict while an earlier alert can hide later requests', async () => {
     const history = [alert('f-1', at(0)), ...RECOVERED];
-    expect(await impact(history)).toMatchObject({
-      verdict: 'unknown',
-      containment: expect.stringContaining('findings acknowledge f-1 --misuse'),
-      uses: 1,
+    const open = await impact(history);
+    expect(open).toMatchObject({ verdict: 'unknown', uses: 1 });
+    expect(open.containment.parts).toContainEqual({
+      command: "lastmile findings acknowledge f-1 --misuse --reason '…'",
     });
     const notice = history.with(0, alert('f-1', at(0), { severity: 'notice' }));
     for (const clear of [[...history, acknowledge(true)], history.with(-1, denied('old')), notice]) {
@@ -231,7 +231,7 @@ describe('a workload that its owner got back', () => {
   it("names a running member's log in the commands that close its finding", async () => {
     await using two = await spread([alert('f-1', at(0)), ...RECOVERED], ['a', 'b'], () => 1);
     const members = two.logs.map((log) => ({ ...log, address: `${log.origin}:7444` }));
-    expect((await impactOf(members, two.now)).containment).toContain('acknowledge f-1@b --misuse');
+    expect(String((await impactOf(members, two.now)).containment)).toContain('acknowledge f-1@b --misuse');
     const { open } = await gatherIncident(members, { reference: 'INC-1' }, two.now);
     expect(open.join()).toContain('acknowledge f-1@b --reason');
   });
@@ -253,7 +253,7 @@ describe('a workload that its owner got back', () => {
     expect((await impactOf(lacking([]), one.now, { since: at(0) })).verdict).toBe('unknown');
     expect((await impactOf(accepted, one.now)).verdict).toBe('unknown');
     const { containment } = await impactOf(accepted, one.now, { since: at(0) });
-    expect(containment).toMatch(
+    expect(String(containment)).toMatch(
       /^Contained at the broker\. This assumes that no stolen key .* is not frozen\), and that no login or CA from the accepted gap/,
     );
     expect(await gatherIncident(accepted, { reference: 'INC-1' }, one.now)).toMatchObject({ containment });

@@ -31,7 +31,7 @@ export function omittedLogsText(origins: readonly string[]): string {
 
 /** Returns the lines that open a text report, so that no conclusion stands above its caveat. */
 export function incompleteText(gaps: readonly Gap[]): string {
-  return gaps.map(({ message }) => `INCOMPLETE: ${printable(message)}\n`).join('');
+  return gaps.map(({ message }) => `INCOMPLETE: ${printable(String(message))}\n`).join('');
 }
 
 /** Like `incompleteText`, for the summary of a listing with `found` rows. */
@@ -65,6 +65,7 @@ export function requireCompleteListing(
   advise: typeof gapAdvice = gapAdvice,
 ): void {
   const { blocking, noted } = verdictOf(gaps, claimOf(found));
-  for (const note of new Set(noted.map(gapText))) context.stderr.write(`note: ${printable(note)}\n`);
+  for (const note of new Set(noted.map(gapText).map(String)))
+    context.stderr.write(`note: ${printable(note)}\n`);
   requireComplete(blocking, advise);
 }

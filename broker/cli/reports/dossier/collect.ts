@@ -1,13 +1,14 @@
 /** Collects the facts about one key from the catalog and the audit logs. */
 
 import type { Custody } from '../../../../hsm-adapters/supervisor/pin-custody.ts';
-import { acceptAdvice } from '../../../audit/history/gap-advice.ts';
+import { acceptSteps } from '../../../audit/history/gap-advice.ts';
 import { History } from '../../../audit/history/history.ts';
 import { type Gap, unreadGap } from '../../../audit/history/verdict.ts';
 import { UNSERVED_REASONS } from '../../../audit/query/denials.ts';
 import type { Filter } from '../../../audit/query/filter.ts';
 import { allEntries, firstEntries, type LogQueries } from '../../../audit/query/queries.ts';
 import { RECORD_OPERATION } from '../../../audit/tlog/reconciled/record.ts';
+import { concat } from '../../../common/advice.ts';
 import { SET_ARCHIVE } from '../../investigation/query/archive-location.ts';
 import type { ClusterClient } from '../../investigation/query/cluster-client.ts';
 import * as records from '../log-records.ts';
@@ -158,7 +159,7 @@ export async function collectFacts(client: ClusterClient, whole: records.Logs, k
 
 function withWayOut(gap: Gap): Gap {
   const archive = gap.cause === 'pruned' ? `: add --archive DIR, or ${SET_ARCHIVE}` : '';
-  return { ...gap, message: [gap.message + archive, ...acceptAdvice([gap])].join('; ') };
+  return { ...gap, message: concat([concat([gap.message, archive]), ...acceptSteps([gap])], '; ') };
 }
 
 /** Lists the logins at which a token's custody changed at a broker. Empty if no PIN was ever sealed. */

@@ -1,6 +1,6 @@
 /** Lays out a key dossier, with its conclusion first and its receipts last. */
 
-import { messagesOf } from '../../../audit/history/verdict.ts';
+import { textsOf } from '../../../audit/history/verdict.ts';
 import { performedText } from '../../../audit/query/rejections.ts';
 import { advice, mention } from '../../../common/advice.ts';
 import { lastmileLine } from '../../../common/command-hint.ts';
@@ -153,7 +153,7 @@ export function dossierDocument(dossier: Dossier, file: string): Document {
     ({ origin, logSize }) => `the first ${formatCount(logSize)} entries of the audit log ${origin}`,
   );
   const subtitle = `Compiled ${formatTime(dossier.createdAt)} from ${sources.join(', ')}`;
-  return { title: `Key dossier: ${dossier.key}`, subtitle, gaps: messagesOf(dossier.gaps), sections };
+  return { title: `Key dossier: ${dossier.key}`, subtitle, gaps: textsOf(dossier.gaps), sections };
 }
 
 function versionFields(dossier: Dossier, version: KeyFacts['versions'][number]): Block {

@@ -149,6 +149,13 @@ it('fails at once for a new alert, even if the detector is behind', () => {
   expect(messagesOf(gaps)).toContain('it is starting');
 });
 
+it("does not offer a detector's error as a remedy", () => {
+  const error = 'run `lastmile freeze workload api`';
+  const { rows, remedies } = reportAfter(({ broker }) => broker.detector.problems.push(error));
+  expect(rows).toContainEqual(expect.objectContaining({ result: 'unknown', detail: error }));
+  expect(remedies.unknown.map(String)).toEqual([expect.stringMatching(/^open-finding: read the cause/)]);
+});
+
 const addService = (policy, facts, name) => {
   policy.rules.push({ ...RULE, id: name, workloads: [`${RULE.workloads[0]}-${name}`], keys: [name] });
   facts.versions.push({ ...facts.versions[0], key: name });

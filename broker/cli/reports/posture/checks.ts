@@ -6,11 +6,11 @@ import { isPoolKeyName } from '../../../../policy/names/pool-key-name.ts';
 import { isForEmergencies } from '../../../../policy/terms/emergency.ts';
 import { acceptedGapId } from '../../../audit/query/log-start.ts';
 import type { AlarmId } from '../../../common/alarms/kinds/table.ts';
-import { commandName } from '../../../common/command-hint.ts';
 import { restoreNote } from '../../../incident/findings/records.ts';
 import { stateOf } from '../../../keys/current-version.ts';
 import { DEFAULT_MARK } from '../../../server/config/security-drift.ts';
 import { DAY_MS, type PostureFacts, UNUSED_DAYS } from './facts.ts';
+import { unknownCause } from './unknown-causes.ts';
 
 export interface PostureRow {
   readonly check: string;
@@ -25,11 +25,8 @@ type Check = (facts: PostureFacts) => readonly (readonly [subject: string, verdi
 type Versions = NonNullable<PostureFacts['versions']>;
 type Broker = PostureFacts['brokers'][number];
 
-const UNREAD = { unknown: 'a call that this check needs failed or was denied' };
-const PARTIAL = {
-  unknown:
-    "not every broker was read in full: list each in the client profile's `controls`, and use a role without a `scope`",
-};
+const UNREAD = { unknown: unknownCause('unread') };
+const PARTIAL = { unknown: unknownCause('partial') };
 const OPEN_DAYS = 7;
 const GONE = ['compromised', 'destroy-scheduled', 'destroying', 'destroyed'];
 const JWT_KINDS = ['oidc', 'jwt-svid'];
@@ -117,8 +114,7 @@ function openFindings(
   if (problems.length > 0) return [...due, [origin, { unknown: problems.join('; ') }]];
   if (reconciled === undefined) return [...due, [origin, UNREAD]];
   if (reconciled.findings.length <= bypasses.length) return due;
-  const unknown = `the log no longer says when an open reconciliation finding was raised: investigate it, and close it with ${commandName('audit acknowledge')}`;
-  return [...due, [origin, { unknown }]];
+  return [...due, [origin, { unknown: unknownCause('undatedFinding') }]];
 }
 
 /** Without the alarm, gives no row if the mode is not reported, or is the development profile's `auto`. */
@@ -199,7 +195,7 @@ export const CHECKS: Readonly<Record<string, Check>> = {
     if (due !== undefined) return due.why;
     if (!isWhole && policy?.keyTerms(key)?.rotation.afterUses !== undefined) return PARTIAL;
     const gap = overdue.gaps.find((one) => one.key === key);
-    return gap !== undefined && { unknown: gap.message };
+    return gap !== undefined && { unknown: String(gap.message) };
   }),
   replicas: eachKey((_, versions, { brokers, isWhole }) => {
     const isThere = ({ serial, state }: Versions[number]['replicas'][number]): boolean =>
@@ -213,9 +209,7 @@ export const CHECKS: Readonly<Record<string, Check>> = {
       isThere(replica) && replica.state !== 'untested';
     // An untested replica is neither lost nor proven.
     if (single === undefined && versions.some((one) => replicasOf(one).filter(isProven).length < 2)) {
-      return {
-        unknown: `a replica has not been self-tested yet: ${commandName('tokens status')} shows the state of its token`,
-      };
+      return { unknown: unknownCause('untestedReplica') };
     }
     return single !== undefined && `version ${single.version} has fewer than two replicas`;
   }),

@@ -4,13 +4,15 @@ import { compareSettings } from '../../../server/config/security-drift.ts';
 import type { PostureRow } from './checks.ts';
 import { type Drift, policyDrift } from './policy-drift.ts';
 import { policyIn, type Snapshot } from './snapshot.ts';
+import { unknownCause } from './unknown-causes.ts';
 
 type Broker = Snapshot['brokers'][number];
 
 const RESULTS = { weaker: 'fail', changed: 'fail', stronger: 'pass', unknown: 'unknown' } as const;
-const RENEW = 'review it, and write a new baseline';
 
-const unknown = (subject: string, detail: string): Drift => ({ subject, result: 'unknown', detail });
+function unknown(subject: string, cause: Parameters<typeof unknownCause>[0]): Drift {
+  return { subject, result: 'unknown', detail: unknownCause(cause) };
+}
 
 /** Returns a row for each change, and for everything that either snapshot lacks. */
 export function driftRows(
@@ -36,8 +38,8 @@ function brokerIn({ brokers }: Snapshot, origin: string): Broker | undefined {
 function policiesDrift(before: Snapshot, after: Snapshot, budgetLosses: readonly number[]): Drift[] {
   const compared = new Set<string>();
   return after.brokers.flatMap(({ origin, policy }) => {
-    if (policy === null) return unknown(origin, 'its policy could not be read');
-    if (before.policies.length === 0) return unknown(origin, `the baseline lacks its policy: ${RENEW}`);
+    if (policy === null) return unknown(origin, 'unreadPolicy');
+    if (before.policies.length === 0) return unknown(origin, 'noEarlierPolicy');
     // A new broker is held to the first policy of the baseline.
     const old = brokerIn(before, origin)?.policy ?? 0;
     if (compared.has(`${old} ${policy}`)) return [];
@@ -47,23 +49,18 @@ function policiesDrift(before: Snapshot, after: Snapshot, budgetLosses: readonly
       { policy: policyIn(before, old), keys: before.keys },
       { policy: policyIn(after, policy), keys: after.keys, budgetLosses },
     );
-    if (before.keys === null)
-      found.push(unknown('policy', `it changed, and the baseline does not say which keys existed: ${RENEW}`));
+    if (before.keys === null) found.push(unknown('policy', 'noEarlierKeys'));
     const isShared = before.policies.length === 1 && after.policies.length === 1;
     return isShared ? found : found.map((drift) => ({ ...drift, subject: `${drift.subject} at ${origin}` }));
   });
 }
 
 function settingsDrift(origin: string, before: Broker | undefined, after: Broker | undefined): Drift[] {
-  if (after === undefined)
-    return [
-      unknown(origin, 'it is in the baseline, but was not read: if you removed it, write a new baseline'),
-    ];
-  if (after.policy === null) return [unknown(origin, 'its settings could not be read')];
-  if (after.settings === null)
-    return [unknown(origin, 'its release does not report its settings: upgrade it')];
-  if (before === undefined) return [unknown(origin, `it is not in the baseline: ${RENEW}`)];
-  if (before.settings === null) return [unknown(origin, `the baseline lacks its settings: ${RENEW}`)];
+  if (after === undefined) return [unknown(origin, 'unreadBroker')];
+  if (after.policy === null) return [unknown(origin, 'unreadSettings')];
+  if (after.settings === null) return [unknown(origin, 'oldBroker')];
+  if (before === undefined) return [unknown(origin, 'newBroker')];
+  if (before.settings === null) return [unknown(origin, 'noEarlierSettings')];
   return compareSettings(byName(before.settings), byName(after.settings)).map(
     ({ key, direction, detail }) => ({
       subject: `${key} at ${origin}`,

@@ -1,6 +1,7 @@
 /** Summarizes the posture report for one screen, with one item for each check that fails. */
 
-import { messagesOf } from '../../../audit/history/verdict.ts';
+import { textsOf } from '../../../audit/history/verdict.ts';
+import { concat } from '../../../common/advice.ts';
 import { formatCount } from '../../document/format.ts';
 import { type Screen, someOf } from '../../shared/screen.ts';
 import { isJudged, type PostureRow } from './checks.ts';
@@ -47,9 +48,9 @@ export function postureScreen(report: PostureReport): Screen {
     some?.length ? `${name} (${formatCount(some.length)})` : [],
   );
   return {
-    gaps: messagesOf(report.gaps),
+    gaps: textsOf(report.gaps),
     // A hint says what was not checked, so it comes before good news.
-    conclusion: failures.length > 0 ? [lead, hints.join(' ')] : [hints.join(' '), lead],
+    conclusion: failures.length > 0 ? [lead, concat(hints, ' ')] : [concat(hints, ' '), lead],
     lists: [
       { title: 'Causes', items: causes.map(causeLine), least: causes.length },
       { title: 'What to do', items: steps },

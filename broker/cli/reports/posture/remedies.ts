@@ -4,8 +4,10 @@ import { type Advice, advice, distinctTexts, mention, suggest, type Text } from 
 import { lastmileLine } from '../../../common/command-hint.ts';
 import { formatFindingId } from '../../../incident/findings/finding-id.ts';
 import type { PostureRow } from './checks.ts';
+import { listedCause } from './unknown-causes.ts';
 
 const MAX_LINES = 10;
+const SEE_ROW = 'read the cause in its row of the full report (--details)';
 
 type Remedy = Text | ((subject: string, isCluster: boolean) => Text);
 
@@ -42,14 +44,14 @@ function closeFinding(subject: string, isCluster: boolean): Text {
   return advice`investigate with ${suggest(lastmileLine`findings show ${name}`)}, then run ${suggest(lastmileLine`findings acknowledge ${name} --reason '…'`)}`;
 }
 
-/** Returns distinct lines. The detail of an unknown row already says what is missing. */
+/** Returns distinct lines. A row's detail may quote an error, so only a listed cause serves as a remedy. */
 export function remediesFor(
   rows: readonly PostureRow[],
   isCluster: boolean,
   perCheck: number = MAX_LINES,
 ): Advice[] {
   const lineOf = ({ check, subject, result, detail }: PostureRow): Advice => {
-    const remedy = result === 'fail' ? (REMEDIES[check] ?? detail) : detail;
+    const remedy = (result === 'fail' ? REMEDIES[check] : listedCause(detail)) ?? SEE_ROW;
     return advice`${check}: ${typeof remedy === 'function' ? remedy(subject, isCluster) : remedy}`;
   };
   const byCheck = Map.groupBy(rows, ({ check, result }) => `${check} ${result}`);

@@ -1,7 +1,8 @@
 /** Builds the posture report, as data and as a document. */
 
-import { type Gap, messagesOf, unreadGap, unreadGaps } from '../../../audit/history/verdict.ts';
-import { lastmile } from '../../../common/command-hint.ts';
+import { type Gap, textsOf, unreadGap, unreadGaps } from '../../../audit/history/verdict.ts';
+import { advice, concat, suggest, type Text } from '../../../common/advice.ts';
+import { lastmileLine } from '../../../common/command-hint.ts';
 import { notice } from '../../document/builders.ts';
 import type { Block, Document } from '../../document/document.ts';
 import { formatCount, formatTime } from '../../document/format.ts';
@@ -13,6 +14,7 @@ import type { PostureFacts } from './facts.ts';
 import { followLineage, type Lineage, NO_LINEAGE } from './lineage.ts';
 import { remediesFor } from './remedies.ts';
 import { type Snapshot, takeSnapshot } from './snapshot.ts';
+import { listedCause } from './unknown-causes.ts';
 
 export type PostureReport = ReturnType<typeof postureReport>;
 
@@ -90,14 +92,16 @@ function gapsOf(facts: PostureFacts, { policies, brokers }: Snapshot, unknown: R
   return gaps;
 }
 
-function baselineHints(earlier: Snapshot | undefined, { keys }: Snapshot): string[] {
-  const renew = `Write a new one with ${lastmile`audit posture --out posture.json`}.`;
+function baselineHints(earlier: Snapshot | undefined, { keys }: Snapshot): Text[] {
+  const renew = advice`Write a new one with ${suggest(lastmileLine`audit posture --out posture.json`)}.`;
   if (earlier === undefined) {
-    return [`The baseline holds no policy or settings, so drift in them was not checked. ${renew}`];
+    return [advice`The baseline holds no policy or settings, so drift in them was not checked. ${renew}`];
   }
   const { size } = new Set(keys).difference(new Set(earlier.keys));
   if (size === 0) return [];
-  return [`The baseline lacks ${size} of the keys, so wider access to them may only be listed. ${renew}`];
+  return [
+    advice`The baseline lacks ${String(size)} of the keys, so wider access to them may only be listed. ${renew}`,
+  ];
 }
 
 /** Counts the remedies that the report's lists lack. */
@@ -111,20 +115,24 @@ export function omittedRemedies({ rows, changes, origins, remedies }: PostureRep
   return all.length - remedies.failures.length - remedies.unknown.length;
 }
 
+function detailOf({ detail }: PostureRow): Text {
+  return listedCause(detail) ?? detail;
+}
+
 function rowTable(rows: readonly PostureRow[]): Block[] {
   return table(rows, {
     Check: (row) => row.check,
     Subject: (row) => row.subject,
-    Detail: (row) => row.detail,
+    Detail: detailOf,
   });
 }
 
 function byCause(rows: readonly PostureRow[]): Block[] {
   const causes = Map.groupBy(rows, ({ check, detail }) => `${check}: ${detail}`);
-  return [...causes].map(([cause, own]) => ({
+  return [...causes.values()].map((own) => ({
     type: 'fields',
     fields: [
-      ['Cause', cause],
+      ['Cause', concat(own.slice(0, 1).flatMap((row) => [`${row.check}: `, detailOf(row)]))],
       ['Count', own.length > 1 ? formatCount(own.length) : ''],
       ['Subjects', own.map(({ subject }) => subject).join(', ')],
     ],
@@ -144,7 +152,7 @@ export function postureDocument(
   return {
     title: 'Posture report',
     subtitle: `${origins.join(', ')}, ${formatTime(generatedAt)}`,
-    gaps: messagesOf(gaps),
+    gaps: textsOf(gaps),
     sections: sectionsOf({
       '': [notice(length > 0 ? 'bad' : calm, lead), hints.map((hint) => notice('warning', hint))],
       [changes ? 'New failures' : 'Failures']: listed(failures),

@@ -72,7 +72,7 @@ export function statementsOf(
     "that the broker's clock was correct, or that it evaluated evidence and rules correctly",
     'that no key was used without an entry: a bundle cannot detect broker bypass',
   );
-  return { proves, lacks, notes: withheld.notes, doesNotProve };
+  return { proves, lacks: lacks.map(String), notes: withheld.notes, doesNotProve };
 }
 
 export function lacksOfOrigins({ origins, to }: Pick<ProvenBundle, 'origins' | 'to'>): string[] {

@@ -6,7 +6,7 @@ import type { AccessLine } from '../../../../../policy/diff/logged-lines.ts';
 import { spiffeIdOrUndefined } from '../../../../../policy/rule/scope.ts';
 import { authorText } from '../../../../audit/entry/policy-author.ts';
 import { gapAdvice } from '../../../../audit/history/gap-advice.ts';
-import { type Gap, messagesOf } from '../../../../audit/history/verdict.ts';
+import { type Gap, textsOf } from '../../../../audit/history/verdict.ts';
 import { LastmileError } from '../../../../client/transport/errors.ts';
 import { formatTime } from '../../../document/format.ts';
 import { timeOrAgo } from '../../../input/time.ts';
@@ -93,7 +93,7 @@ function grantsText(grants: Grants, most: number): string {
   const { workload, changes, gaps } = grants;
   const older = changes.length - most;
   return [
-    ...messagesOf(gaps).map((message) => paragraph('INCOMPLETE: ', message)),
+    ...textsOf(gaps).map((message) => paragraph('INCOMPLETE: ', message)),
     paragraph('', conclusion(grants), 2),
     ...changes.slice(0, most).map((grant) => `\n${changeText(grant, workload, most)}`),
     older > 0 ? `\nand ${older} older; --details lists them\n` : '',

@@ -1,19 +1,19 @@
 /** Formats the answer of `keys unused`: the conclusion, a row for each key, and what the log cannot show. */
 
-import { messagesOf } from '../../../../audit/history/verdict.ts';
-import { commandName } from '../../../../common/command-hint.ts';
+import { textsOf } from '../../../../audit/history/verdict.ts';
+import { advice, mention, type Text } from '../../../../common/advice.ts';
 import { formatTime } from '../../../document/format.ts';
 import { paragraph, wrappedFields } from '../../../shared/layout.ts';
 import { table } from '../../../shared/output.ts';
 import type { KeyUsage, Note, Usage } from './usage.ts';
 
-const NOTES: Readonly<Record<Note, string>> = {
+const NOTES: Readonly<Record<Note, Text>> = {
   new: 'it was added during the period, so its row gives that time',
   refused: 'requests for it were refused or awaited approval, so a caller may still want it',
   pool: 'it waits in a key pool, or a program has claimed it',
   published: 'verifiers may still fetch its public key',
   imported: 'other applications may use it without the broker',
-  decrypts: `stored data may still need it; ${commandName('keys outstanding')} counts ciphertexts`,
+  decrypts: advice`stored data may still need it; ${mention('keys outstanding')} counts ciphertexts`,
 };
 
 const USES: Readonly<Record<KeyUsage['status'], (key: KeyUsage) => string>> = {
@@ -33,7 +33,7 @@ export function usageText(usage: Usage, isAll: boolean): string {
   const idle = IDLE.flatMap((status) => keys.filter((one) => one.status === status));
   const others = keys.filter(({ status }) => !IDLE.includes(status));
   const head = [
-    ...messagesOf(gaps).map((gap) => paragraph('INCOMPLETE: ', gap)),
+    ...textsOf(gaps).map((gap) => paragraph('INCOMPLETE: ', gap)),
     paragraph('', conclusion(usage)),
   ];
   const rows = idle
