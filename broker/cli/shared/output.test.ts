@@ -1,6 +1,7 @@
 import { PassThrough } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { expect, it } from 'vitest';
+import { codec } from '../../proto/codec.ts';
 import { csvRecord, json, printable, write } from './output.ts';
 
 it('JSON output escapes control and invisible characters and round-trips', () => {
@@ -20,4 +21,16 @@ it('write() escapes control characters in strings once, keeps tabs and newlines,
   await write(stream, `a\u001b\r\t${printable('\u009b')}\r\n\n`);
   await write(stream, Buffer.from('\u001b'));
   expect(await text(stream.end())).toBe('a\\u{1b}\\u{d}\t\\u{9b}\r\n\n\u001b');
+});
+
+it('JSON output keeps the empty lists of protobuf messages at every depth', () => {
+  const { encode, decode } = codec('lastmile.v1.ListOwnersResponse');
+  const response = decode(encode({ tenants: [{ owners: ['alice'] }] }));
+  const shown = { tenants: [{ owners: ['alice'], workloads: [] }], keys: [], rules: [] };
+  expect(JSON.parse(json(response))).toMatchObject(shown);
+  expect(JSON.parse(json([{ response }]))).toMatchObject([{ response: shown }]);
+});
+
+it('JSON output takes a claim called $type as data', () => {
+  expect(JSON.parse(json({ $type: 'a' }))).toEqual({ $type: 'a' });
 });

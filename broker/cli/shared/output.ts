@@ -52,16 +52,32 @@ export function fields(pairs: readonly (readonly [string, FieldValue])[]): strin
 
 /** Writes bytes as base64. Unlike `JSON.stringify`, escapes C1 controls and bidirectional overrides. */
 export function json(value: unknown, indent = 2): string {
-  const text = `${JSON.stringify(withEmptyLists(value), (_key, item: unknown) => (isBytes(item) ? Buffer.from(item).toString('base64') : fromBuffer(item)), indent)}\n`;
-  return printableJson(text);
+  return printableJson(`${JSON.stringify(value, replacer, indent)}\n`);
 }
 
-/** A protobuf message's `toJSON` omits its empty lists, and scripts iterate over them. */
-function withEmptyLists(value: unknown): unknown {
-  if (typeof value !== 'object' || value === null || !('$type' in value)) return value;
-  const message = value as unknown as { toJSON(): object };
-  const empty = Object.entries(value).filter(([, field]) => Array.isArray(field) && field.length === 0);
-  return { ...message.toJSON(), ...Object.fromEntries(empty) };
+/** `item` is the result of the value's `toJSON`, if it has one. */
+function replacer(this: Record<string, unknown>, key: string, item: unknown): unknown {
+  if (isBytes(item)) return Buffer.from(item).toString('base64');
+  const original = this[key];
+  return isMessage(original) ? withEmptyLists(original, item) : fromBuffer(item);
+}
+
+/** A protobuf message's `toJSON` omits empty lists at every depth, and scripts iterate over them. */
+function withEmptyLists(original: unknown, converted: unknown): unknown {
+  if (Array.isArray(original) && Array.isArray(converted)) {
+    return converted.map((item, i) => withEmptyLists(original[i], item));
+  }
+  if (!isMessage(original)) return converted;
+  const result: Record<string, unknown> = { ...(converted as object) };
+  for (const [name, field] of Object.entries(original)) {
+    if (name in result) result[name] = withEmptyLists(field, result[name]);
+    else if (Array.isArray(field)) result[name] = [];
+  }
+  return result;
+}
+
+function isMessage(value: unknown): value is object {
+  return typeof value === 'object' && value !== null && '$type' in Object(Object.getPrototypeOf(value));
 }
 
 /** Uses JSON's own escapes, which YAML shares. Those of `printable` and `write` are valid in neither. */

@@ -17,7 +17,7 @@ import type { CliContext, Invocation } from '../../shared/context.ts';
 import { groupCommands, type HelpGroups } from '../../shared/help-groups.ts';
 import { warnAboutImport } from '../../shared/import-warnings.ts';
 import type { FlagsOf } from '../../shared/options.ts';
-import { fields, printable, table, write } from '../../shared/output.ts';
+import { fields, json, printable, table, write } from '../../shared/output.ts';
 import { addSubcommands, type Subcommands } from '../../shared/subcommands.ts';
 import { rejectUnusedOptions } from '../../shared/unused-options.ts';
 import { createKeyIfAbsent, findImported } from './create-if-absent.ts';
@@ -138,7 +138,7 @@ function addList(keys: Command, context: CliContext): void {
         [...Map.groupBy(versions, ({ key }) => key).values()].map((same) => currentVersion(same)),
       );
       // Parsed again, because a protobuf message has its own `toJSON`.
-      return versions.map((one) => ({ ...JSON.parse(JSON.stringify(one)), current: current.has(one) }));
+      return versions.map((one) => ({ ...JSON.parse(json(one)), current: current.has(one) }));
     },
     text: keyTable,
   });
