@@ -61,6 +61,7 @@ it.each([
   ['echo {} > b.proof', 'a b --proof', '`b.proof`, which is not a proof'],
   ['ln -s absent b.sig', 'a b', 'a symbolic link'],
   ['mkfifo b.sig', 'a b', 'not a regular file'],
+  ['ln -sf /dev/null b', 'a b', 'a pipe or a device'],
   ['touch b.sig; ln -s . out', 'b b.sig --out-dir out', 'would overwrite `b.sig`'],
   ['rm b; mkfifo b', 'a b', 'a pipe or a device'],
 ])('signs nothing after `%s`, given %s', async (script, words, message) => {

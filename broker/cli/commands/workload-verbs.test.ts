@@ -295,6 +295,15 @@ describe('mac, random, public-key', () => {
     expect(await shell.run(argv, { stdin: Buffer.from('other') })).toMatchObject({ code: 4 });
   });
 
+  it('reports an empty MAC as a bad file, not as a forgery', async () => {
+    writeFileSync(shell.path('empty.mac'), '');
+    const argv = ['mac', 'k', '--as', 'payments', '--verify', 'empty.mac'];
+    expect(await shell.run(argv, { stdin: Buffer.from('body') })).toMatchObject({
+      code: 2,
+      err: expect.stringContaining('`empty.mac` is empty'),
+    });
+  });
+
   it('prints random bytes unless they are written to a file', async () => {
     expect((await shell.run(['random', '4', '--as', 'payments', '--encoding', 'hex'])).out).toBe(
       '07070707\n',

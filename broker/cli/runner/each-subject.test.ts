@@ -1,6 +1,10 @@
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { text } from 'node:stream/consumers';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { CommandLine } from '../../../test/fakes/command-line.ts';
 import { refusal } from '../../../test/fakes/fake-broker.ts';
+import { MAIN } from '../../../test/fakes/run-command.ts';
 
 let shell: CommandLine;
 beforeAll(async () => {
@@ -33,5 +37,25 @@ describe('a command that acts on several targets', () => {
       { token: 'c', serial: '03' },
     ]);
     expect(JSON.parse(machine.err)).toEqual({ error: { message: '2 of 3 failed' } });
+  });
+
+  it.each([
+    ['>/dev/full', undefined, /^error: cannot write standard output: .*ENOSPC.*\n$/],
+    ['2>/dev/full', 'a', /^$/],
+  ])('changes every target under %s, and exits 1', async (redirection, refused, message) => {
+    const asked: unknown[] = [];
+    shell.broker.answers.set('AcceptToken', ({ token }) => {
+      asked.push(token);
+      if (token === refused) throw refusal('REQUEST_INVALID', 'no', 'there is no such token');
+      return { log: { origin: 'example.org/log', leafIndex: 7 } };
+    });
+    const script = `exec "$@" tokens accept a=01 b=02 c=03 --reason flashed ${redirection}`;
+    const child = spawn('sh', ['-c', script, 'sh', process.execPath, MAIN], { cwd: shell.cwd });
+    const [err, [code]] = await Promise.all([text(child.stderr), once(child, 'exit')]);
+    expect({ asked, code, err }).toEqual({
+      asked: ['a', 'b', 'c'],
+      code: 1,
+      err: expect.stringMatching(message),
+    });
   });
 });

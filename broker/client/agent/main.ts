@@ -105,8 +105,9 @@ process.on('SIGUSR1', () => undefined);
 // From here on, a log that cannot be written does not stop the agent.
 standardError();
 process.exitCode = await main(process.argv.slice(2)).catch((error: unknown) => {
-  if (!isLogged(error) && !isClosedPipe(error))
+  if (!isLogged(error) && !isClosedPipe(error)) {
     log(`${describeError(error)}${error instanceof UsageError ? ' (see --help)' : ''}`);
+  }
   return error instanceof UsageError ? 2 : 1;
 });
 // Exit once the log is written, even if a call is still retrying.

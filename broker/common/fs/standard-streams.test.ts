@@ -15,6 +15,7 @@ it.each([
   ['main.ts', 'ulimit -f 1; "$@" >out', 'EFBIG'],
   ['main.ts', '"$@" >/dev/full', 'ENOSPC'],
   ['client/agent/main.ts', '"$@" 1</dev/null', 'EBADF'],
+  ['client/agent/main.ts', '"$@" >/dev/full', 'ENOSPC'],
   ['client/agent/gpg.ts', '"$@" >/dev/full', 'ENOSPC'],
 ])('%s --help fails with one line under %s', (program, script, code) => {
   const { status, stderr } = run(script, source(program), '--help');

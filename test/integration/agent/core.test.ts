@@ -111,6 +111,17 @@ test('the agent keeps serving after SIGHUP, SIGUSR1 and similar signals, and sto
   expect(agent.log()).not.toContain('Debugger');
 });
 
+test('the agent keeps serving if its output and its log cannot be written', async () => {
+  const sockets = mkdtempSync(join(folder, 'sockets-'));
+  const command = [process.execPath, AGENT, 'transit', '--config', config, '--socket-dir', sockets];
+  const child = spawn('sh', ['-c', 'exec "$@" >/dev/full 2>&1', 'sh', ...command]);
+  onTestFinished(() => void child.kill());
+  const exited = once(child, 'exit');
+  await expect.poll(() => hmac(join(sockets, 'transit.sock'))).toBe(200);
+  child.kill();
+  expect(await exited).toEqual([0, null]);
+});
+
 test('exec forwards a signal that arrives just as the command starts', () => {
   const TMPDIR = mkdtempSync(join(folder, 'tmp-'));
   const args = ['--import', signalAtSpawn('SIGTERM'), AGENT, 'exec', '--config', config, '--', 'sleep', '60'];

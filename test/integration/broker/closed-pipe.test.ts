@@ -1,7 +1,9 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { fileURLToPath } from 'node:url';
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, onTestFinished } from 'vitest';
+import { MAIN, startInstance } from '../../fakes/instance.ts';
+import { workload } from '../../fakes/instance-clients.ts';
 
 const main = fileURLToPath(new URL('../../../broker/main.ts', import.meta.url));
 
@@ -20,4 +22,23 @@ describe('a command whose stdout is closed', () => {
       expect(Buffer.concat(errors).toString()).not.toContain('EPIPE');
     },
   );
+});
+
+it('a broker keeps serving if its output and its log cannot be written', async () => {
+  const instance = await startInstance({ fixedPorts: true });
+  onTestFinished(() => instance.stop());
+  await instance.end();
+  const command = [process.execPath, MAIN, 'serve', '--instance', instance.directory];
+  const child = spawn('sh', ['-c', 'exec "$@" >/dev/full 2>&1', 'sh', ...command]);
+  const exited = once(child, 'exit');
+  const sign = async () => {
+    await using client = await workload(instance, 'payments');
+    return await client.sign({ key: 'payments/jwt', algorithm: 'ES256', message: Buffer.from('a') });
+  };
+  try {
+    await expect.poll(sign, { timeout: 120_000, interval: 500 }).toMatchObject({ version: 1 });
+  } finally {
+    child.kill();
+  }
+  expect(await exited).toEqual([0, null]);
 });
