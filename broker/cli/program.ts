@@ -189,8 +189,9 @@ export async function runCli(context: CliContext, argv: readonly string[]): Prom
     const { formatReport, reportJson, failureReportOf } = await import('./shared/failure.ts');
     const report = failureReportOf(error);
     if (report === undefined) throw error;
+    const text = formatReport({ ...report, message: escapeQuotedLines(report.message, argv) });
     // If standard error cannot be written either, the exit code is the only report.
-    await end({ json: reportJson(report), text: formatReport(report) }).catch(() => undefined);
+    await end({ json: reportJson(report), text }).catch(() => undefined);
     return report.exitCode;
   }
 }
