@@ -44,12 +44,17 @@ describe('a command that acts on several targets', () => {
     ['2>/dev/full', 'a', /^$/],
   ])('changes every target under %s, and exits 1', async (redirection, refused, message) => {
     const asked: unknown[] = [];
-    shell.broker.answers.set('AcceptToken', ({ token }) => {
-      asked.push(token);
-      if (token === refused) throw refusal('REQUEST_INVALID', 'no', 'there is no such token');
-      return { log: { origin: 'example.org/log', leafIndex: 7 } };
+    shell.broker.answers.set('CreateCsr', ({ key }) => {
+      asked.push(key);
+      if (key === refused) throw refusal('REQUEST_INVALID', 'no', 'there is no such key');
+      return {
+        version: 2,
+        requests: [{ der: Buffer.of(1) }],
+        log: { origin: 'example.org/log', leafIndex: 7 },
+      };
     });
-    const script = `exec "$@" tokens accept a=01 b=02 c=03 --reason flashed ${redirection}`;
+    // This command prints no summary, so only the check at its end can report the lost lines.
+    const script = `exec "$@" keys csr a b c ${redirection}`;
     const child = spawn('sh', ['-c', script, 'sh', process.execPath, MAIN], { cwd: shell.cwd });
     const [err, [code]] = await Promise.all([text(child.stderr), once(child, 'exit')]);
     expect({ asked, code, err }).toEqual({

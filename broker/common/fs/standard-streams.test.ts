@@ -13,6 +13,8 @@ const run = (script: string, ...args: string[]) =>
 
 it.each([
   ['main.ts', 'ulimit -f 1; "$@" >out', 'EFBIG'],
+  // This help is one write, so no later write fails in its place.
+  ['client/agent/main.ts', 'ulimit -f 1; "$@" >out', 'EFBIG'],
   ['main.ts', '"$@" >/dev/full', 'ENOSPC'],
   ['client/agent/main.ts', '"$@" 1</dev/null', 'EBADF'],
   ['client/agent/main.ts', '"$@" >/dev/full', 'ENOSPC'],
