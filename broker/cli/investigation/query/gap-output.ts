@@ -11,7 +11,7 @@ import { printable } from '../../shared/output.ts';
 import { SET_ARCHIVE } from './archive-location.ts';
 
 export const ARCHIVE_ADVICE: Advice = advice`to include archived entries, ${SET_ARCHIVE}; or use ${mention('audit restore')} to add them to a copy of the log, and query it with --directory`;
-export const ARCHIVE_HINT: string = String(ARCHIVE_ADVICE);
+const ARCHIVE_HINT: string = String(ARCHIVE_ADVICE);
 
 export function coverageText({ scoped, prunedBefore, otherOrigins = [] }: Omit<Coverage, 'logSize'>): string {
   return (
