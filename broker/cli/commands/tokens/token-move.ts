@@ -42,10 +42,17 @@ interface Move extends FlagsOf<typeof OPTIONS> {
   readonly from: string;
 }
 
+interface FailedKey {
+  readonly key: string;
+  readonly why: string;
+  /** The steps that came with the broker's error. */
+  readonly remedy: string | undefined;
+}
+
 interface Outcome {
   /** The keys whose rotation this run has started. */
   readonly rotated: readonly string[];
-  readonly failed: readonly { readonly key: string; readonly why: string }[];
+  readonly failed: readonly FailedKey[];
   /** The versions that need a token, and are on the old token but not on the new one. */
   readonly remaining: readonly { readonly key: string; readonly version: number; readonly advice: string }[];
 }
@@ -76,14 +83,15 @@ export function addMove(tokens: Command, context: CliContext): void {
 async function moveKeys(move: Move): Promise<Outcome> {
   await requireKnownTokens(move);
   const rotated: string[] = [];
-  const failed: { key: string; why: string }[] = [];
+  const failed: FailedKey[] = [];
   const before = await readKeys(move);
   for (const [key, versions] of Map.groupBy(before.versions, (version) => version.key)) {
     try {
       if (await rotateIfNeeded(move, versions, before.logKey, before.rotations.get(key))) rotated.push(key);
     } catch (error) {
       if (!(error instanceof LastmileError || error instanceof CliError)) throw error;
-      failed.push({ key, why: withRemedy(error) });
+      const remedy = error instanceof LastmileError ? error.metadata['remedy'] : undefined;
+      failed.push({ key, why: error.message, remedy });
     }
   }
   const { versions, rotations } = await readKeys(move);
@@ -99,11 +107,6 @@ async function moveKeys(move: Move): Promise<Outcome> {
         : nextStep(one, rotations.get(one.key)),
     }));
   return { rotated, failed, remaining };
-}
-
-function withRemedy(error: LastmileError | CliError): string {
-  const remedy = error instanceof LastmileError ? error.metadata['remedy'] : undefined;
-  return remedy === undefined ? error.message : `${error.message}; next: ${remedy}`;
 }
 
 /** Otherwise a misspelt token would seem to have no keys left. */
@@ -185,6 +188,10 @@ function nextStep(version: Version, rotation: Rotation | undefined): string {
   return `run ${commandName('keys destroy')} once nobody verifies with them`;
 }
 
+function failureLines({ key, why, remedy }: FailedKey): string[] {
+  return [`${key}: ${why}`, ...(remedy === undefined ? [] : [`  next: ${remedy}`])];
+}
+
 function outcomeLines(
   context: CliContext,
   from: string,
@@ -193,7 +200,7 @@ function outcomeLines(
   const line = lineFormatter(context);
   return [
     ...line('rotated', rotated),
-    ...failed.map(({ key, why }) => `${key}: ${why}`),
+    ...failed.flatMap(failureLines),
     ...[...Map.groupBy(remaining, ({ advice }) => advice)].flatMap(([advice, versions]) =>
       line(
         `still on ${from}`,

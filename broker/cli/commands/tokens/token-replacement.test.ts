@@ -1,5 +1,6 @@
 import { afterAll, beforeAll, beforeEach, expect, it } from 'vitest';
 import { CommandLine } from '../../../../test/fakes/command-line.ts';
+import { refusal } from '../../../../test/fakes/fake-broker.ts';
 
 const POOL_KEY = 'dns/pool-es256-000001';
 let shell: CommandLine;
@@ -60,6 +61,19 @@ it('`tokens move` continues after an interruption, and activates no version on t
   expect(changes).toMatchObject([{ method: 'RotateKey', key: 'k/prepared' }]);
   expect(out).toContain('k/old: its next version is on a');
   expect(code).toBe(1);
+});
+
+it("`tokens move` keeps a key's error apart from its remedy", async () => {
+  const remedy = '`lastmile tokens list`';
+  shell.broker.answers.set('RotateLogKey', () => {
+    throw refusal('OPERATION_UNSUPPORTED', 'no', 'b lacks Ed25519', { remedy });
+  });
+  const { out } = await move([held('lastmile/log', ['a'])]);
+  expect(out).toContain(`b lacks Ed25519\n  next: ${remedy}\n`);
+  const json = await shell.run('tokens move a --to b --reason retired --json'.split(' '));
+  expect(JSON.parse(json.out).failed).toEqual([
+    { key: 'lastmile/log', why: expect.stringMatching(/b lacks Ed25519$/), remedy },
+  ]);
 });
 
 it('`tokens move` names the next step for each version that no rotation moves', async () => {
