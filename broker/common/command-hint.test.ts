@@ -17,3 +17,10 @@ it('keeps names that start with a dash out of the options, also when options are
 it('keeps a path from being an option of another program', () => {
   expect(['-R x', '/a'].map(shellPath)).toEqual(["'./-R x'", '/a']);
 });
+
+it('takes no name for the reason or its placeholder', () => {
+  const line = lastmileLine`keys destroy ${["'…'", '--reason']} --token ${'--reason'} --reason '…'`;
+  expect(withOptions(line, { yes: true })).toBe(
+    "lastmile keys destroy --token=--reason --yes --reason '…' -- ''\\''…'\\''' --reason",
+  );
+});

@@ -8,7 +8,7 @@ export type CommandLine = `lastmile ${string}`;
 type Value = string | number | readonly string[];
 
 /** Options by name, without the dashes. `true` is a switch, an array repeats the option, and `false` omits it. */
-type Options = Readonly<Record<string, Value | boolean | undefined>>;
+export type CommandOptions = Readonly<Record<string, Value | boolean | undefined>>;
 
 const WORD = /(?:'[^']*'|\\.|[^ '\\])+/g;
 const OPTION = /^--[a-z][a-z0-9-]*$/;
@@ -65,7 +65,7 @@ function optionWith(option: string, quoted: string): string {
 }
 
 /** Adds options to a command. They go before any `--`, and before the reason, which is easiest to fill in at the end. */
-export function withOptions(line: CommandLine, options: Options): CommandLine {
+export function withOptions(line: CommandLine, options: CommandOptions): CommandLine {
   const added = Object.entries(options).flatMap(([name, value]) => {
     if (value === undefined || value === false) return [];
     if (value === true) return [`--${name}`];

@@ -3,6 +3,7 @@
 import type { Stats } from 'node:fs';
 import { readdir, readFile, realpath, stat } from 'node:fs/promises';
 import { dirname, isAbsolute, join, resolve } from 'node:path';
+import { shellPath } from '../../broker/common/command-hint.ts';
 import type { TokenConfig } from '../adapter.ts';
 import type { ChildUser } from '../processes/child-side.ts';
 import { findProfile } from '../profiles/profiles.ts';
@@ -96,7 +97,7 @@ function withChownHint(
 ): FileAccessProblem {
   if (isTokens !== true || accessProblem.is !== 'closed' || !`${accessProblem.path}/`.startsWith(`${path}/`))
     return accessProblem;
-  const commands = `\`chown -R ${uid}:${gid} ${path}\` and \`chmod -R u+rwX ${path}\``;
+  const commands = `\`chown -R ${uid}:${gid} ${shellPath(path)}\` and \`chmod -R u+rwX ${shellPath(path)}\``;
   return { ...accessProblem, remedy: `if no other user has tokens there, run ${commands}` };
 }
 

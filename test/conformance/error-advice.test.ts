@@ -10,8 +10,7 @@ const ROOT = fileURLToPath(new URL('../../', import.meta.url));
 const SOURCES = productFiles(ROOT).map((path) => ({ path, source: readFileSync(`${ROOT}${path}`, 'utf8') }));
 
 /** The code that runs only in a command or a client, and may name its own options. All other code is checked. */
-const IN_COMMANDS =
-  /^broker\/(main\.ts|cli\/|client\/|incident\/impact\/|server\/(backup|dev)\/|audit\/history\/(gap-advice|gap-search|log-gaps)\.ts)/;
+const IN_COMMANDS = /^broker\/(main\.ts|cli\/|client\/|server\/dev\/)/;
 
 /** Every occurrence of an option outside a command, in the order of its file. */
 const BARE_OPTIONS: Readonly<Record<string, string>> = {
@@ -36,8 +35,19 @@ const BARE_OPTIONS: Readonly<Record<string, string>> = {
   'policy/diff/format-diff.ts': '--raw-signing --raw-signing',
   'policy/replay/cases.ts': '--raw-signing',
   'policy/replay/suggest.ts': '--raw-signing',
+  // Only `restore` prints these.
+  'broker/server/backup/discard-history.ts': '--reason --nothing-lost',
+  'broker/server/backup/old-log.ts': '--entries',
+  'broker/server/backup/restore.ts': '--reason --verifier-key --log --state --log --keep-log --keep-log',
+  'broker/server/backup/target.ts': '--state --keep-log --log',
+  // Only `cluster leave` prints this.
+  'broker/server/backup/leave-cluster.ts': '--reason',
+  // Only `backup create` prints this.
+  'broker/server/backup/series.ts': '--keep',
+  // An option to omit. Every command that queries a running broker has it.
+  'broker/audit/history/gap-search.ts': '--control',
   // Released `warnings`. The alarm's remedy has the command.
-  'broker/keys/destruction/data-loss.ts': '--despite-gaps --despite-reads',
+  'broker/server/status/destructions.ts': '--despite-gaps --despite-reads',
   'broker/server/recovery/missing-history.ts': '--nothing-lost',
   'broker/server/status/absence-alarms.ts': '--nothing-lost',
 };

@@ -1,17 +1,10 @@
-/** Tells the user the way out of a gap. A command that does not use `requireComplete` prints `gapAdvice` itself. */
+/** Tells the user the way out of a gap. */
 
 import { commandStep, distinctTexts, type Text } from '../../common/advice.ts';
 import { lastmileLine } from '../../common/command-hint.ts';
 import type { Gap } from './verdict.ts';
 
-/** Returns the command that accepts each gap that can be accepted, and the `--since` that avoids all such gaps. */
-export function gapAdvice(gaps: readonly Gap[]): string[] {
-  const since = sinceAfter(gaps);
-  if (since === undefined) return [];
-  return [...acceptAdvice(gaps), `to ask only about the time after the gap, use --since ${since}`];
-}
-
-/** Like `gapAdvice`, for a command without `--since`. */
+/** Returns the command that accepts each gap that can be accepted. */
 export function acceptAdvice(gaps: readonly Gap[]): string[] {
   return acceptSteps(gaps).map(String);
 }

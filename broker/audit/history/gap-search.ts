@@ -1,7 +1,7 @@
 /** Finds every kind of gap that a set of audit logs can have in one period. */
 
 import { advice, concat, suggest } from '../../common/advice.ts';
-import { lastmileLine } from '../../common/command-hint.ts';
+import { commandName, lastmileLine } from '../../common/command-hint.ts';
 import { isRecord } from '../../common/unknown.ts';
 import { type Membership, recordedMembers, wasMemberSince } from '../query/cluster-members.ts';
 import { acceptedGapsOf, logStartOf, startFrom } from '../query/log-start.ts';
@@ -86,7 +86,10 @@ export class GapSearch {
     if (unread !== undefined) return unlistedBrokers(answers);
     const missing = unqueriedOrigins(this.#origins(), answers);
     if (missing.length === 0) return [];
-    const also = this.#include === WITH_ALSO ? ', or name each with --also' : '';
+    const also =
+      this.#include === WITH_ALSO
+        ? `, or name each, as in ${commandName('audit query --also HOST:PORT')}`
+        : '';
     return unreadGaps([
       `the logs of ${missing.join(', ')}, the cluster's other brokers, are not included: list all in the client profile's \`controls\` and omit --control${also}`,
     ]);

@@ -1,5 +1,6 @@
 /** Turns the start of one log into the gaps that it leaves in a period. */
 
+import { commandName } from '../../common/command-hint.ts';
 import { coveringGap, EARLIEST } from '../query/accepted-gaps.ts';
 import { isPrunedIn } from '../query/log-start.ts';
 import type { NamedLog } from '../query/multi-log.ts';
@@ -19,8 +20,8 @@ interface PredecessorCopy {
   readonly isFinal: boolean;
 }
 
-/** How to include a predecessor log, for commands that take `--also`. */
-export const WITH_ALSO = 'add --also DIR';
+/** The usual way to include another log. The typed command may lack `--also`. */
+export const WITH_ALSO = `include it, as in ${commandName('audit query --also DIR')}`;
 
 /** Returns the parts of `period` that the log lacks. `include` tells the user how to add a predecessor in `DIR`. */
 export function gapsIn(start: LogStart, period: Period, include: string, copy?: PredecessorCopy): Gap[] {

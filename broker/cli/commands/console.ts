@@ -1,7 +1,7 @@
 /** Defines `lastmile console`, which serves the read-only web console until it is interrupted. */
 
 import { type Command, InvalidArgumentError } from 'commander';
-import { shellWord } from '../../common/command-hint.ts';
+import type { CommandOptions } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { Backend } from '../console/page.ts';
 import { clientOf, withHistory } from '../investigation/query/open-history.ts';
@@ -75,9 +75,7 @@ function portNumber(text: string): number {
 }
 
 /** Repeats the options that select the broker. It omits the identity, because an action may need another role. */
-function commandOptions(command: Command): string {
-  return ['instance', 'control']
-    .filter((name) => command.getOptionValueSource(name) === 'cli')
-    .map((name) => ` --${name} ${shellWord(command.getOptionValue(name))}`)
-    .join('');
+function commandOptions(command: Command): CommandOptions {
+  const typed = ['instance', 'control'].filter((name) => command.getOptionValueSource(name) === 'cli');
+  return Object.fromEntries(typed.map((name) => [name, command.getOptionValue(name)]));
 }

@@ -4,6 +4,7 @@ import type { History } from '../../audit/history/history.ts';
 import { textsOf } from '../../audit/history/verdict.ts';
 import type { NamedLog } from '../../audit/query/multi-log.ts';
 import type { LogQueries } from '../../audit/query/queries.ts';
+import type { CommandOptions } from '../../common/command-hint.ts';
 import { EXIT } from '../../common/errors/cli-error.ts';
 import { notice, paragraph } from '../document/builders.ts';
 import type { Document } from '../document/document.ts';
@@ -25,8 +26,8 @@ export interface Backend {
     use: (client: ReadClient, history: History) => Promise<T>,
     onCaveat: (caveat: string) => void,
   ): Promise<T>;
-  /** Shell-quoted options for suggested commands, each with a leading space. */
-  readonly commandOptions: string;
+  /** Added to every suggested command. */
+  readonly commandOptions: CommandOptions;
 }
 
 export interface Page {

@@ -19,7 +19,7 @@ beforeEach(async () => {
     connections++;
     return Promise.reject(failure);
   };
-  server = await serveConsole({ withClient, commandOptions: '' }, 0, (error) => bugs.push(error));
+  server = await serveConsole({ withClient, commandOptions: {} }, 0, (error) => bugs.push(error));
 });
 afterEach(() => server[Symbol.asyncDispose]());
 
@@ -151,6 +151,6 @@ it("shows a broker's warning that its replicated state may be incomplete", async
     onCaveat('not synchronised');
     return { found: { title: 'Keys', gaps: [], sections: [] }, gaps: [] };
   };
-  const { body } = await renderPage({ withClient, commandOptions: '' }, '/key', new URLSearchParams());
+  const { body } = await renderPage({ withClient, commandOptions: {} }, '/key', new URLSearchParams());
   expect(body).toContain('not synchronised');
 });

@@ -2,6 +2,7 @@
 
 import { createHash } from 'node:crypto';
 import { Advice, distinctTexts, visibleCommand } from '../../common/advice.ts';
+import { type CommandOptions, withOptions } from '../../common/command-hint.ts';
 import { qualifyAbsences } from './absences.ts';
 import { isShownAsCode, plainText } from './builders.ts';
 import { timelineChart } from './chart.ts';
@@ -15,8 +16,8 @@ interface Shell {
   readonly navigation: Markup;
   readonly controls: Markup;
   readonly script: string;
-  /** Appended to every command. */
-  readonly commandOptions: string;
+  /** Added to every command. */
+  readonly commandOptions: CommandOptions;
   /** Completes the address of every link. */
   address(href: string): string;
 }
@@ -95,7 +96,7 @@ function renderBlock(block: Block, link: Linker, shell?: Shell): Markup {
     case 'form':
       return html`${shell && form(block)}`;
     case 'command':
-      return html`<div class="command"><p>${inline(block.purpose, link)}</p><div><pre>${shell ? withWholeOptions(visibleCommand(block.command) + shell.commandOptions) : lines(visibleCommand(block.command))}</pre>${shell && html`<button type="button" aria-live="polite" hidden>Copy</button>`}</div></div>`;
+      return html`<div class="command"><p>${inline(block.purpose, link)}</p><div><pre>${shell ? withWholeOptions(visibleCommand(withOptions(block.command, shell.commandOptions))) : lines(visibleCommand(block.command))}</pre>${shell && html`<button type="button" aria-live="polite" hidden>Copy</button>`}</div></div>`;
     case 'details':
       return html`<details><summary>${block.summary}</summary><pre>${lines(block.text)}</pre></details>`;
   }

@@ -9,7 +9,7 @@ const SHELL = {
   navigation: html``,
   controls: html``,
   script: '',
-  commandOptions: '',
+  commandOptions: {},
   address: (href) => href,
 };
 const documentOf = (...blocks) => ({ title: 'T', gaps: [], sections: [{ blocks }] });
@@ -142,4 +142,10 @@ describe.each([
     expect(render({ ...document, gaps: ['pruned'] })).toMatch(/incomplete.*pruned.*the result/s);
     expect(render(document)).not.toContain('incomplete');
   });
+});
+
+it("adds the console's options to a command before its `--`", () => {
+  const block = { type: 'command', purpose: 'Show it', command: 'lastmile keys show -- -k' };
+  const page = renderHtml(documentOf(block), { ...SHELL, commandOptions: { instance: '-i' } });
+  expect(page.replaceAll(/<\/?span>/g, '')).toContain('<pre>lastmile keys show --instance=-i -- -k</pre>');
 });

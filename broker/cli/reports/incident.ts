@@ -1,6 +1,6 @@
 /** Reconstructs an incident from the audit entries whose reason contains its reference. */
 
-import { describedGap, gapAdvice, gapText } from '../../audit/history/gap-advice.ts';
+import { describedGap, gapText } from '../../audit/history/gap-advice.ts';
 import { History } from '../../audit/history/history.ts';
 import { distinctGaps, messagesOf, unreadGaps, verdictOf } from '../../audit/history/verdict.ts';
 import { advice, commandStep, distinctTexts, mention, suggest, type Text } from '../../common/advice.ts';
@@ -24,6 +24,7 @@ import { CUT_OFF, parseCutOff } from '../../state/cut-offs.ts';
 import { containmentOf } from '../investigation/impact/containment.ts';
 import { LOOKBACK_MS } from '../investigation/impact/finding-containment.ts';
 import { nextSteps } from '../investigation/impact/next-steps.ts';
+import { gapAdvice } from '../investigation/query/gap-output.ts';
 import * as records from './log-records.ts';
 import { byTime, type Change, citationOf, type Finding, type Logs } from './log-records.ts';
 import { claimSelector, mistakenFreezes } from './mistaken-freezes.ts';

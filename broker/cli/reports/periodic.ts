@@ -1,6 +1,6 @@
 /** Summarizes a period of the audit log, and the equally long period before it. */
 
-import { describedGap, gapAdvice, gapText } from '../../audit/history/gap-advice.ts';
+import { describedGap, gapText } from '../../audit/history/gap-advice.ts';
 import { History } from '../../audit/history/history.ts';
 import { claimOf, type Gap, messagesOf, verdictOf } from '../../audit/history/verdict.ts';
 import { UNSERVED_REASONS } from '../../audit/query/denials.ts';
@@ -12,6 +12,7 @@ import type { Reason } from '../../proto/reasons.ts';
 import { activity, type ClosedPeriod } from '../document/activity.ts';
 import type { Timeline } from '../document/document.ts';
 import { formatTime } from '../document/format.ts';
+import { gapAdvice } from '../investigation/query/gap-output.ts';
 import { emergencyUsesOf } from './emergency-uses.ts';
 import { byTime, type Change, changesOf, countsOf, findingsOf, type Logs } from './log-records.ts';
 import type { overdueRotations } from './overdue-rotations.ts';

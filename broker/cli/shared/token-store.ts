@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import type { ChildUser } from '../../../hsm-adapters/processes/child-side.ts';
 import { roleUsers } from '../../../hsm-adapters/processes/isolation.ts';
 import { hasAccess, READ, WRITE } from '../../../hsm-adapters/supervisor/token-files.ts';
-import { shellWord } from '../../common/command-hint.ts';
+import { shellPath } from '../../common/command-hint.ts';
 import {
   orUndefined,
   settingsOf,
@@ -43,7 +43,7 @@ export function unwritableTokenWarning(token: Token): string | undefined {
     return stats?.isDirectory() === true && !hasAccess(worker, stats, READ | WRITE);
   });
   if (closed.length === 0) return undefined;
-  const path = closed.length === 1 ? closed.map(shellWord).join('') : 'DIRECTORY';
+  const path = closed.length === 1 ? closed.map(shellPath).join('') : 'DIRECTORY';
   return `the token's worker cannot create keys in ${closed.join(', ')}: for the directory of this token, run \`chown -R ${worker.uid} ${path}\` and \`chmod -R u+rwX ${path}\``;
 }
 

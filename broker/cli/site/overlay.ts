@@ -60,7 +60,7 @@ function parseOverlay(directory: string, kustomization: string): Overlay | undef
 }
 
 export const applyCommand = ({ directory }: Overlay): string =>
-  `kubectl apply --kustomize ${shellWord(directory)}`;
+  `kubectl apply --kustomize ${shellPath(directory)}`;
 
 /** Returns the file from which the pod's `path` is generated, or undefined if the pod gets it from elsewhere. */
 export function sourceOf({ directory, files }: Overlay, path: string | undefined): string | undefined {
@@ -96,7 +96,7 @@ export async function addToConfigMap(directory: string, names: readonly string[]
 
 /** A field manager of its own leaves the other labels of an existing namespace alone. */
 export const applyPodFilesCommand = (directory: string): string =>
-  `kubectl apply --server-side --field-manager lastmile --kustomize ${shellWord(directory)}`;
+  `kubectl apply --server-side --field-manager lastmile --kustomize ${shellPath(directory)}`;
 
 export const restartCommand = ({ namespace }: Overlay): string =>
   `kubectl rollout restart statefulset/lastmile --namespace ${shellWord(namespace)}`;

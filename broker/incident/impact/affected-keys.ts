@@ -2,6 +2,7 @@
 
 import { isLogKeyName, RENEWAL_CA_KEY } from '../../../policy/names/key-name.ts';
 import { ENCRYPTING, operationsIssuing, operationsReturning } from '../../../policy/operations.ts';
+import { advice, mention } from '../../common/advice.ts';
 import { isWithdrawn, type KeyState } from '../../keys/key-state.ts';
 import { type Tally, tally } from './activity.ts';
 import { cite, type LogSnapshot, RELEASED, regroup, spanOf, sumOf } from './log-snapshot.ts';
@@ -113,7 +114,7 @@ export async function harmedVersions(
       );
     if (snapshot.missingPredecessor !== undefined)
       snapshot.gaps.add(
-        `keys and ciphertexts that only the predecessor log ${snapshot.missingPredecessor} records are exposed too: add --also DIR with a copy of that log`,
+        advice`keys and ciphertexts that only the predecessor log ${snapshot.missingPredecessor} records are exposed too: run ${mention('audit impact --also DIR')} with a copy of that log`,
       );
     // Every key is self-tested on a token before its first use there, so these entries also reveal unused keys.
     const proofs = await snapshot.count(

@@ -2,6 +2,7 @@
 
 import { evidenceOf } from '../../audit/query/dimensions.ts';
 import type { Filter } from '../../audit/query/filter.ts';
+import { advice, mention } from '../../common/advice.ts';
 import { type Freezes, frozenKeysOf } from './freezes.ts';
 import { type LogSnapshot, spanOf, sumOf } from './log-snapshot.ts';
 import type { Span, Suspect, Window } from './report.ts';
@@ -111,7 +112,7 @@ async function noteUnattributed(
   for (const [snapshot, ofLog] of Map.groupBy(doubtful, (one) => one.snapshot))
     for (const [workload, rows] of Map.groupBy(ofLog, (one) => one.workload))
       snapshot.gaps.add(
-        `${sumOf(rows)} of the entries of ${workload} cannot be attributed, because ${cause} query by --workload too`,
+        advice`${String(sumOf(rows))} of the entries of ${workload} cannot be attributed, because ${cause} run ${mention('audit impact --workload ID')} too`,
       );
 }
 

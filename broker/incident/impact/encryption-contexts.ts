@@ -4,6 +4,7 @@ import { operationsReturning } from '../../../policy/operations.ts';
 import { encryptionPairs, valuesOf } from '../../audit/query/dimensions.ts';
 import type { Filter } from '../../audit/query/filter.ts';
 import type { Group } from '../../audit/query/queries.ts';
+import { advice, mention } from '../../common/advice.ts';
 import { isRecord } from '../../common/unknown.ts';
 import { type LogSnapshot, regroup, spanOf, sumOf } from './log-snapshot.ts';
 import type { Activity, ContextPair, ImpactReport, Listed } from './report.ts';
@@ -23,7 +24,7 @@ export async function encryptionContextsOf(
   const groups = total === 0 ? [] : await countContexts(snapshot, filters, most);
   if (sumOf(groups) < total)
     snapshot.gaps.add(
-      `the encryption contexts of only ${sumOf(groups)} of ${total} requests were read: upgrade the broker, or raise --examine`,
+      advice`the encryption contexts of only ${String(sumOf(groups))} of ${String(total)} requests were read: upgrade the broker, or run ${mention('audit impact --examine')} with a higher limit`,
     );
   const { disclosed = [], claimed = [] } = Object.groupBy(groups, ({ values: [, , decision, reason] }) =>
     decision === 'allow' && reason === '' ? 'disclosed' : 'claimed',

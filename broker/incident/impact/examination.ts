@@ -25,7 +25,7 @@ export function examine(
   const names = [...new Set(rows.map((row) => row.operation))].join(' and ');
   if (count > most)
     snapshot.gaps.add(
-      advice`only the newest ${String(most)} of ${String(count)} results of ${names} were examined: shorten the window, or run ${mention('audit impact')} with a higher --examine`,
+      advice`only the newest ${String(most)} of ${String(count)} results of ${names} were examined: shorten the window, or run ${mention('audit impact --examine')} with a higher limit`,
     );
   const pages = snapshot.pages([{ ...RELEASED, operation }, affected], Math.min(count, most));
   return { batches: distinctResults(snapshot, pages), unexamined: Math.max(0, count - most) };

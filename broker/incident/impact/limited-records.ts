@@ -75,7 +75,7 @@ async function guessedRecords(logs: readonly AffectedLog[], most: number): Promi
     const count = countOf(all, limited);
     if (count > most)
       snapshot.gaps.add(
-        advice`only the newest ${String(most)} of ${String(count)} attempts at guess-limited records were examined: shorten the window, or run ${mention('audit impact')} with a higher --examine`,
+        advice`only the newest ${String(most)} of ${String(count)} attempts at guess-limited records were examined: shorten the window, or run ${mention('audit impact --examine')} with a higher limit`,
       );
     for await (const page of snapshot.pages(
       [ATTEMPTS, { key: [...limited] }, affected],

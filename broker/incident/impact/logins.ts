@@ -126,7 +126,7 @@ async function issuedTo(snapshot: LogSnapshot, filter: Filter, query: ImpactQuer
   const { total } = await snapshot.count([issuing, filter]);
   if (total > most)
     snapshot.containmentUnknown.add(
-      `only the newest ${most} of ${total} certificates were searched for logins and CAs, so raise --examine`,
+      advice`only the newest ${String(most)} of ${String(total)} certificates were searched for logins and CAs, so run ${mention('audit impact --examine')} with a higher limit`,
     );
   for await (const page of snapshot.pages([issuing, filter], most)) {
     const found = page.flatMap((entry) => loginOf(snapshot, entry) ?? []);

@@ -179,8 +179,9 @@ async function noteEarlierAlerts(log: LogSnapshot, scope: Scope): Promise<void> 
     const name = findingIdIn(log.source, id);
     const show = suggest(lastmileLine`findings show ${name}`);
     const acknowledge = suggest(lastmileLine`findings acknowledge ${name} --misuse --reason '…'`);
+    const dismiss = suggest(lastmileLine`findings acknowledge ${name} --reason '…'`);
     snapshot.containmentUnknown.add(
-      advice`an alert from before the unfreeze is open, and hides any repeat. If ${show} lists a request that was allowed after ${unfreeze.time}, freeze ${suspect.name} again. Otherwise run ${acknowledge}, without --misuse for a false alarm`,
+      advice`an alert from before the unfreeze is open, and hides any repeat. If ${show} lists a request that was allowed after ${unfreeze.time}, freeze ${suspect.name} again. Otherwise run ${acknowledge}, or ${dismiss} for a false alarm`,
     );
   }
 }

@@ -48,7 +48,7 @@ export async function checkSources(logs: readonly NamedLog[], window: Window): P
 
   if (await isMembershipUnknown(logs))
     (logs.length === 1 ? check.gaps : check.doubts).push(
-      "these copies do not name their cluster's members, so check that --also names every other member's log",
+      "these copies do not name their cluster's members, so check that every other member's log is included",
     );
 
   // `GapSearch.startOf` checks the copy of a log that a restore replaced.

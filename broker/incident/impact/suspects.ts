@@ -131,7 +131,7 @@ async function endingOf(
   const found = await recoveryOf({ snapshot, suspect, filter, freezes, unfreeze, since: query.since });
   if (found === undefined) return { unfreeze };
   snapshot.notes.add(
-    `requests of ${name} with new credentials count as its owner's. If it was compromised again, freeze it, or assess it with --since ${later}`,
+    `requests of ${name} with new credentials count as its owner's. If it was compromised again, freeze it, or assess it again from ${later} on`,
   );
   return { unfreeze, atAnyTime: filter, ...found };
 }

@@ -1,6 +1,6 @@
 /** Uses the audit logs of all brokers to find the data that destroying a key version would lose. */
 
-import { lastmile } from '../../common/command-hint.ts';
+import { commandName, lastmile } from '../../common/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { ScheduleClock } from '../../common/schedule-clock.ts';
 import type { AcceptedRead } from '../../state/tables/accepted-read-rows.ts';
@@ -84,7 +84,7 @@ export function requireComplete(
   // A scheduled destruction has no request. Its alarm has the commands.
   const how =
     requested === undefined
-      ? '--despite-gaps'
+      ? commandName('keys destroy --despite-gaps')
       : destroyCommand(`${name}@${version}`, { ...requested, despiteGaps: true });
   const advice = `. Re-encrypt all your data. Then, to accept the loss of any that remain, destroy the version with ${how}`;
   const awaited = uncounted.find(({ origin, isAwaited }) => isAwaited && !without.includes(origin));
@@ -227,7 +227,7 @@ export function stillRead({ purpose }: KeyVersion, { workload, at }: RefusedDecr
   return new Blocked({
     id: 'destruction-still-read',
     fact: `it is still read: ${workload} ${problem} at ${at}`,
-    advice: `. Resume the version and ${remedy}, or resume it and destroy it again with --despite-reads`,
+    advice: `. Resume the version and ${remedy}, or resume it and destroy it again with ${commandName('keys destroy --despite-reads')}`,
     loss: { despiteReads: true },
   });
 }

@@ -4,6 +4,7 @@ import { cpSync, existsSync, readdirSync, rmSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { basename, join } from 'node:path';
 import { entryUrl, treeRoot } from '../../../hsm-adapters/processes/isolation.ts';
+import { shellPath } from '../../common/command-hint.ts';
 import { EXIT } from '../../common/errors/cli-error.ts';
 import { createLog } from '../../common/telemetry/log.ts';
 import { messageOf } from '../../common/unknown.ts';
@@ -26,7 +27,7 @@ const builderOf = (root: string): Builder => createRequire(import.meta.url)(join
 export function prepareAddons(): URL | undefined {
   const root = treeRoot();
   const [stateDirectory] = process.env['STATE_DIRECTORY']?.split(':') ?? [];
-  const build = `sudo ${process.execPath} ${join(root, BUILDER)}`;
+  const build = `sudo ${shellPath(process.execPath)} ${shellPath(join(root, BUILDER))}`;
   try {
     const tree = treeWithAddons(root, stateDirectory);
     if (tree === root) return undefined;

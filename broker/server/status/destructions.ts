@@ -18,9 +18,14 @@ export function destructionAlarms(destructions: Pick<Destructions, 'list'>, now:
     const cancel = `; ${lastmile`keys resume ${key}@${version} --reason '…'`} cancels the destruction`;
     return blockerAlarms([blockedDestruction(destruction, blocker)], now, {
       summary: () => `${what}: ${blocker.fact}`,
-      warning: `${what}: ${problem}${isCancellable ? cancel : ''}`,
+      warning: `${what}: ${releasedWording(problem)}${isCancellable ? cancel : ''}`,
     });
   });
+}
+
+/** Programs match a released `warning`, which names only the option. The alarm's remedy has the command. */
+function releasedWording(problem: string): string {
+  return problem.replace(/`\w+ keys destroy (--despite-gaps|--despite-reads)`$/, '$1');
 }
 
 export function blockedDestruction(destruction: Destruction, blocker: Blocker): BlockedTask {

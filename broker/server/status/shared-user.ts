@@ -4,7 +4,7 @@ import { accessSync, constants } from 'node:fs';
 import { dirname } from 'node:path';
 import type { ChildUser } from '../../../hsm-adapters/processes/child-process.ts';
 import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
-import { shellWord } from '../../common/command-hint.ts';
+import { shellPath } from '../../common/command-hint.ts';
 import type { LastmileConfig } from '../config/config.ts';
 
 /** @param workers the users of the token workers, which are undefined if they run as the broker's own */
@@ -51,7 +51,7 @@ export function metricsFileAlarms(
   if (!isDenied(directory)) return [];
   const uid = isolation.user?.uid ?? process.getuid?.();
   const summary = `${file.key}: user id ${uid} cannot write to ${directory}`;
-  const note = `run \`setfacl -m u:${uid}:rwx ${shellWord(directory)}\`, or scrape \`listen.metrics\` instead`;
+  const note = `run \`setfacl -m u:${uid}:rwx ${shellPath(directory)}\`, or scrape \`listen.metrics\` instead`;
   return [
     alarm('metrics-file-denied', {
       about: [directory],

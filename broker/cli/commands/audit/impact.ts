@@ -1,7 +1,6 @@
 /** Implements `lastmile audit impact`, which reports the scope of a compromise. */
 
 import type { Command } from 'commander';
-import { gapAdvice } from '../../../audit/history/gap-advice.ts';
 import type { NamedLog } from '../../../audit/query/multi-log.ts';
 import { allPages } from '../../../audit/query/queries.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
@@ -12,6 +11,7 @@ import { impactScreen } from '../../investigation/impact/impact-screen.ts';
 import { reportText } from '../../investigation/impact/report-text.ts';
 import { parseImpactQuery, SELECTOR_OPTIONS } from '../../investigation/impact/selectors.ts';
 import { omittedRows } from '../../investigation/impact/tables.ts';
+import { gapAdvice } from '../../investigation/query/gap-output.ts';
 import { ALSO, HISTORY } from '../../investigation/query/open-history.ts';
 import { isBrief, requireComplete } from '../../reports/report-output.ts';
 import { commandsOf } from '../../runner/runner.ts';

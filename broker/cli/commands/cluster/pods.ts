@@ -5,7 +5,7 @@ import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { parseYamlSource } from '../../../../policy/source/source.ts';
-import { lastmile, shellWord } from '../../../common/command-hint.ts';
+import { lastmile, shellPath, shellWord } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { AddClusterMemberResponse__Output } from '../../../proto/gen/lastmile/v1/AddClusterMemberResponse.ts';
 import type { CliContext } from '../../shared/context.ts';
@@ -29,7 +29,7 @@ const ORDINALS = Array.from({ length: 32 }, (_, ordinal) => ordinal);
 const ROLLOUT = `${KUBECTL} rollout status statefulset/${POD.statefulSet}`;
 
 const pendingOriginFile = (pod: string): string => `secrets/pending/${pod}.origin`;
-const apply = (directory: string): string => `kubectl apply --kustomize ${shellWord(directory)}`;
+const apply = (directory: string): string => `kubectl apply --kustomize ${shellPath(directory)}`;
 
 /** Returns the next commands, or none if the overlay already describes this cluster. */
 export async function foundInOverlay(

@@ -1,7 +1,7 @@
 /** Implements `lastmile config share`, for files that another program than Lastmile has written. */
 
 import { statSync } from 'node:fs';
-import { shellWord } from '../../../common/command-hint.ts';
+import { shellPath } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { shareExistingFiles } from '../../../common/fs/broker-files.ts';
 import { type LastmileConfig, parseConfig, readConfigBytes } from '../../../server/config/config.ts';
@@ -17,7 +17,7 @@ export async function shareFiles(file: string): Promise<readonly string[]> {
     return [];
   }
   if (statSync(config.directory).gid !== user.gid) {
-    const directory = shellWord(config.directory);
+    const directory = shellPath(config.directory);
     throw new CliError(EXIT.failed, `${config.directory} does not belong to the broker's group`, {
       advice: `if it is the instance directory, run \`chgrp ${user.gid} ${directory}\` and \`chmod 0750 ${directory}\``,
     });

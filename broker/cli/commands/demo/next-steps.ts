@@ -2,23 +2,29 @@
 
 import { join } from 'node:path';
 import { httpsOrigin } from '../../../api/gateway/protocol.ts';
-import { commandName, lastmileLine, shellWord } from '../../../common/command-hint.ts';
+import {
+  type CommandLine,
+  commandName,
+  lastmileLine,
+  shellWord,
+  withOptions,
+} from '../../../common/command-hint.ts';
 import { loadConfig } from '../../../server/config/config.ts';
 import { commandSetup } from './command-setup.ts';
 import { APPROVERS, KEYS, privateKeyFile, WORKLOAD } from './tour/cast.ts';
 
 /** @param shown the instance's directory as the user would type it */
 export function nextSteps(directory: string, shown: string, tourDirectory: string): string {
-  const instance = shown === '.lastmile' ? '' : ` --instance ${shellWord(shown)}`;
-  const run = (command: string): string => `  lastmile ${command}${instance}\n`;
+  const instance = shown === '.lastmile' ? undefined : shown;
+  const run = (line: CommandLine): string => `  ${withOptions(line, { instance })}\n`;
   return [
     '\nServing until Ctrl-C. In a second terminal, in this directory, approve a request of your own.\n',
     'It gets APPROVAL_REQUIRED at first, and a signature after both votes:\n\n',
     approvalCommands(tourDirectory),
     `\nUse the instance in ${shown}, which is kept. The console shows key use, denials and findings in your browser:\n\n`,
-    run('sign payments/jwt README.md --algorithm ES256 --as payments --encoding base64'),
-    run('audit query --as auditor'),
-    run('console'),
+    run(lastmileLine`sign payments/jwt README.md --algorithm ES256 --as payments --encoding base64`),
+    run(lastmileLine`audit query --as auditor`),
+    run(lastmileLine`console`),
     `\nApprovers' page: ${pagesLine(directory, shown)}\n`,
     'Passkeys need a browser that trusts its certificate: see docs/guides/approvals.md.\n',
   ].join('');

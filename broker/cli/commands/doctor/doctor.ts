@@ -4,7 +4,7 @@ import { writeFile } from 'node:fs/promises';
 import { resolve } from 'node:path';
 import { type Command, Option } from 'commander';
 import { LOGINS } from '../../../../hsm-adapters/adapter.ts';
-import { lastmileLine, shellWord } from '../../../common/command-hint.ts';
+import { visibleCommand } from '../../../common/advice.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { VERSION } from '../../../common/telemetry/version.ts';
 import { messageOf } from '../../../common/unknown.ts';
@@ -21,6 +21,7 @@ import type {
   ExistingKeyName,
 } from '../../shared/doctor-report.ts';
 import { fields, json, printable, table, write } from '../../shared/output.ts';
+import { initCommand } from './recommendations.ts';
 import { doctorTasks } from './tasks.ts';
 
 interface Flags {
@@ -303,8 +304,7 @@ function text(report: DoctorReport, withMechanisms: boolean): string {
   }
   if (report.verdict !== undefined) parts.push(verdictText(report.verdict, examined?.loads ?? []));
   if (report.initOptions !== undefined) {
-    const command = lastmileLine`init --production --administrator SPIFFE-ID`;
-    parts.push(`For a new broker:\n\n${command} ${printable(report.initOptions.map(shellWord).join(' '))}\n`);
+    parts.push(`For a new broker:\n\n${visibleCommand(initCommand(report.initOptions))}\n`);
   }
   if (report.recommended !== undefined) {
     parts.push(`For lastmile.yaml:\n\n${printable(report.recommended, '\n')}`);

@@ -2,7 +2,7 @@ import { expect, test } from 'vitest';
 import { generic } from '../../../../hsm-adapters/profiles/generic.ts';
 import type { Inventory, InventoryToken } from '../../../../hsm-adapters/protocol/doctor-frames.ts';
 import type { DoctorExamination } from '../../shared/doctor-report.ts';
-import { findingsOf, recommendedConfig, type TokenSettings } from './recommendations.ts';
+import { findingsOf, initCommand, recommendedConfig, type TokenSettings } from './recommendations.ts';
 
 const token = { label: 'one', serial: '1', model: '', manufacturer: '', initialised: true } as InventoryToken;
 const inventory = { manufacturer: '', library: '', tokens: [token], silentSlots: [] } as unknown as Inventory;
@@ -22,4 +22,10 @@ test.each([
   const examined = { loads, quirks: [], algorithms: [] } as unknown as DoctorExamination;
   expect(findingsOf(settings, generic, inventory, [], examined)[0]).toContain(advice);
   expect(recommendedConfig(settings, generic, token, inventory, examined).yaml).toContain('sessions: 1\n');
+});
+
+test('suggests an `init` command in which a label stays a value', () => {
+  expect(initCommand(['--label', '--help', '--group', 'a b', '--group', 'c'])).toBe(
+    "lastmile init --production --administrator SPIFFE-ID --label=--help --group 'a b' --group c",
+  );
 });

@@ -10,6 +10,7 @@ import { productionRejectionReason } from '../../../../hsm-adapters/profiles/pro
 import { suggestProfile } from '../../../../hsm-adapters/profiles/suggest.ts';
 import { toWritten } from '../../../../hsm-adapters/profiles/token-profile.ts';
 import type { Inventory, InventoryToken } from '../../../../hsm-adapters/protocol/doctor-frames.ts';
+import { type CommandLine, lastmileLine, withOptions } from '../../../common/command-hint.ts';
 import { isRecord } from '../../../common/unknown.ts';
 import type { DoctorExamination, DoctorLoad } from '../../shared/doctor-report.ts';
 
@@ -118,6 +119,17 @@ export function recommendedConfig(
     [values ?? []].flat().flatMap((value) => [`--${option}`, String(value)]),
   );
   return { yaml: `${lines.join('\n')}\n`, initOptions };
+}
+
+/** @param initOptions options, each followed by its value */
+export function initCommand(initOptions: readonly string[]): CommandLine {
+  const options: Record<string, string[]> = {};
+  for (let i = 0; i < initOptions.length; i += 2) {
+    const [option = '', value = ''] = initOptions.slice(i);
+    const name = option.slice('--'.length);
+    options[name] = [...(options[name] ?? []), value];
+  }
+  return withOptions(lastmileLine`init --production --administrator SPIFFE-ID`, options);
 }
 
 const MECHANISM_KEY = /^(gcm_mechanism|aes_kwp?)$/;

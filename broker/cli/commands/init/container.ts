@@ -62,7 +62,7 @@ exec "\${ENGINE:-docker}" run \\
     start: [
       `Start the container, from an image that has ${texts.token.module}:`,
       ...new Set([`install -d -m 0711 ${shellPath(data)}`, ...handOverSteps(directory, texts)]),
-      `sh ${join(directory, 'run-container.sh')}`,
+      `sh ${shellPath(join(directory, 'run-container.sh'))}`,
     ],
     guide: 'docs/guides/install-container.md',
   };

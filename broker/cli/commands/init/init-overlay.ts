@@ -2,7 +2,13 @@
 
 import { readdirSync, statSync } from 'node:fs';
 import { join, relative, resolve } from 'node:path';
-import { commandName, lastmileLine, shellWord } from '../../../common/command-hint.ts';
+import {
+  commandName,
+  lastmileLine,
+  shellPath,
+  shellWord,
+  withOptions,
+} from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { LastmileConfig } from '../../../server/config/config.ts';
 import { readTextFile } from '../../input/files.ts';
@@ -184,21 +190,23 @@ async function issueCertificates(
 function nextSteps(context: CliContext, flags: ProductionFlags, plan: ProductionPlan): string {
   const { config, logKey, platform } = plan;
   const { directory } = config;
-  const issuer = flags.jwksFile === undefined ? ' --issuer URL --jwks-file FILE' : '';
-  const activation = wantsCluster(flags) ? ' --at-once' : '';
+  const issuer = flags.jwksFile === undefined ? { issuer: 'URL', 'jwks-file': 'FILE' } : {};
   const steps = [
     ...(flags.pinFile === undefined ? [pinStep(plan.texts, platform)] : []),
     ...identitySteps(flags, plan),
     [
       'Start the deployment, and forward the ports of its first pod:',
       ...(certificateSecretOf(flags) === undefined ? admitCsiDriver(plan.texts) : []),
-      `kubectl apply --kustomize ${directory}`,
+      `kubectl apply --kustomize ${shellPath(directory)}`,
       `${KUBECTL} rollout status statefulset/${POD.statefulSet}`,
       `${KUBECTL} port-forward ${POD.statefulSet}-0 7443 7444 &`,
     ],
     [
       'Add a workload by its service account:',
-      `${lastmileLine`workload add billing --key billing/jwt --allow sign --kubernetes billing/api --instance ${directory}`}${issuer}${activation}`,
+      withOptions(
+        lastmileLine`workload add billing --key billing/jwt --allow sign --kubernetes billing/api --instance ${directory}`,
+        { ...issuer, 'at-once': wantsCluster(flags) },
+      ),
     ],
     [
       "Store the audit log's verifier key where the cluster cannot modify it:",

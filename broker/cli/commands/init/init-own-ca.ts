@@ -3,7 +3,7 @@
 import { existsSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { parseYamlSource } from '../../../../policy/source/source.ts';
-import { lastmileLine, shellWord } from '../../../common/command-hint.ts';
+import { lastmileLine, withOptions } from '../../../common/command-hint.ts';
 import {
   configuredPathProblem,
   findUnsafeAncestor,
@@ -171,7 +171,7 @@ function nextSteps(
   { config: { directory }, texts, logKey, platform }: ProductionPlan,
 ): string {
   const { keyFile, passphraseFile } = caFiles(context, flags);
-  const ca = ` --ca-dir ${shellWord(dirname(keyFile))}${passphraseFile === undefined ? '' : ` --ca-passphrase-file ${shellWord(passphraseFile)}`}`;
+  const ca = { 'ca-dir': dirname(keyFile), 'ca-passphrase-file': passphraseFile };
   const imports =
     logKey === 'none'
       ? ['lastmile/log', 'orders/jwt'].map((name) => newKeyCommand(name, logKey, directory))
@@ -183,7 +183,7 @@ function nextSteps(
      ${indented([...imports, lastmileLine`audit verifier-key --out log.vkey --instance ${directory}`])}
 
 3. Add a workload, and sign a file:
-     ${lastmileLine`workload add orders --key orders/jwt --allow sign --instance ${directory}`}${ca}
+     ${withOptions(lastmileLine`workload add orders --key orders/jwt --allow sign --instance ${directory}`, ca)}
      ${lastmileLine`sign orders/jwt log.vkey --out first.sig --as orders --instance ${directory}`}
 
 4. Move ${dirname(keyFile)} and its passphrase off this host: together they can issue any identity.

@@ -4,7 +4,7 @@ import { existsSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import type { Command } from 'commander';
 import { developmentInstance } from '../../../client/default-instance.ts';
-import { lastmileLine, shellWord } from '../../../common/command-hint.ts';
+import { lastmileLine, withOptions } from '../../../common/command-hint.ts';
 import { port } from '../../input/arguments.ts';
 import { instanceOption, jsonOption } from '../../shared/common-options.ts';
 import type { CliContext } from '../../shared/context.ts';
@@ -77,11 +77,10 @@ export function addInit(program: Command, context: CliContext): void {
         context.warn?.(`${directory} already holds an instance, which keeps its keys, ports and policy`);
         warnOfUnappliedOptions(context, asGiven, []);
       }
-      const instance =
-        given === asGiven.options.find(({ long }) => long === '--instance')?.defaultValue
-          ? ''
-          : ` --instance ${shellWord(given)}`;
-      const next = [lastmileLine`serve` + instance, lastmileLine`keys mine --as payments` + instance];
+      const isDefault = given === asGiven.options.find(({ long }) => long === '--instance')?.defaultValue;
+      const next = [lastmileLine`serve`, lastmileLine`keys mine --as payments`].map((line) =>
+        withOptions(line, { instance: isDefault ? undefined : given }),
+      );
       const text = `Instance ready in ${printable(directory)}
 
 Next, start the broker. In a second terminal, list the keys of the example workload:

@@ -3,6 +3,7 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { isIPv6 } from 'node:net';
 import { join } from 'node:path';
+import { shellPath } from '../../../common/command-hint.ts';
 import { WITHOUT_ROOT_PATCH } from '../../site/overlay.ts';
 import { type Platform, requireSafePaths } from './platform.ts';
 import type { SharedUser } from './shared-user.ts';
@@ -50,7 +51,7 @@ export function kubernetesPlatform(
   { base, image, hsms, directories, hasPin, isShared = false, user }: OverlayOptions,
 ): Platform {
   requireSafePaths([directory]);
-  const apply = `kubectl apply --kustomize ${directory}`;
+  const apply = `kubectl apply --kustomize ${shellPath(directory)}`;
   const copied = readdirSync(base).map(
     (name) => [`base/${name}`, readFileSync(join(base, name), 'utf8')] as const,
   );

@@ -2,7 +2,7 @@
 
 import { existsSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { shellWord } from '../../../common/command-hint.ts';
+import { shellPath } from '../../../common/command-hint.ts';
 import { InitError } from '../../../server/dev/init-error.ts';
 import type { ProductionSettings } from './templates.ts';
 
@@ -32,12 +32,12 @@ export function requireSafePaths(paths: readonly string[]): void {
 
 /** Returns commands that store the PIN as a systemd credential. The file name becomes the credential name. */
 const encryptPin = (file: string): readonly string[] => [
-  `install -d -m 0700 ${shellWord(dirname(file))}`,
-  `systemd-creds encrypt PIN-FILE ${shellWord(file)}`,
+  `install -d -m 0700 ${shellPath(dirname(file))}`,
+  `systemd-creds encrypt PIN-FILE ${shellPath(file)}`,
 ];
 
 const installPin = (file: string): readonly string[] => [
-  `${existsSync(file) ? 'chmod 0600' : 'install -D -m 0600 PIN-FILE'} ${shellWord(file)}`,
+  `${existsSync(file) ? 'chmod 0600' : 'install -D -m 0600 PIN-FILE'} ${shellPath(file)}`,
 ];
 
 /** Returns the commands that install the PIN on this host. */

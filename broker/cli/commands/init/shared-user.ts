@@ -2,7 +2,7 @@
 
 import { spawnSync } from 'node:child_process';
 import { join } from 'node:path';
-import { shellWord } from '../../../common/command-hint.ts';
+import { shellPath } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { Owner } from '../../../common/fs/replace-file.ts';
 import type { ProductionSettings } from './templates.ts';
@@ -67,10 +67,10 @@ export function handOverSteps(
   const secrets = token.pin !== undefined && 'file' in token.pin ? [key, token.pin.file] : [key];
   const owned = [data, ...secrets.filter((file) => !file.startsWith(`${directory}/`))];
   return [
-    `chown -R 0:${user.gid} ${shellWord(directory)}`,
-    `chmod -R g+rX,g-w ${shellWord(directory)}`,
-    `chmod 0700 ${shellWord(join(directory, 'client'))}`,
-    `install -d -m 0711 ${shellWord(data)}`,
-    `chown -R ${user.uid}:${user.gid} ${owned.map(shellWord).join(' ')}`,
+    `chown -R 0:${user.gid} ${shellPath(directory)}`,
+    `chmod -R g+rX,g-w ${shellPath(directory)}`,
+    `chmod 0700 ${shellPath(join(directory, 'client'))}`,
+    `install -d -m 0711 ${shellPath(data)}`,
+    `chown -R ${user.uid}:${user.gid} ${owned.map(shellPath).join(' ')}`,
   ];
 }

@@ -205,7 +205,9 @@ export function systemdPlatform(
   const steps = [...accountSteps(texts), ...handOverSteps(directory, texts)];
   if (data !== DATA && !texts.isShared) steps.push(`install -d -m 0711 ${shellPath(data)}`);
   if (!installation.hasUnits) {
-    steps.push(`install -m 0644 ${UNITS.map((unit) => unitPath(unit)).join(' ')} /etc/systemd/system/`);
+    steps.push(
+      `install -m 0644 ${UNITS.map((unit) => shellPath(unitPath(unit))).join(' ')} /etc/systemd/system/`,
+    );
   }
   steps.push(install('systemd/instance.conf', 'lastmile.service'));
   const backup = [...backupSettings(directory, texts, source, installation), ...userSettings(texts)];

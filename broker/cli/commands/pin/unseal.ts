@@ -11,7 +11,7 @@ import {
   type SealedPinReference,
   sealId,
 } from '../../../../hsm-adapters/supervisor/pin-custody.ts';
-import { shellWord } from '../../../common/command-hint.ts';
+import { shellPath } from '../../../common/command-hint.ts';
 import { configuredPathProblem } from '../../../common/config/file-checks.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { deniedMessage } from '../../../common/fs/file-content.ts';
@@ -163,7 +163,7 @@ async function prepareDirectory(context: CliContext, directory: string): Promise
   await mkdir(directory, { recursive: true, mode: 0o700 }).catch((cause: NodeJS.ErrnoException) => {
     const uid = process.getuid?.();
     throw new CliError(EXIT.failed, `user id ${uid} cannot create ${directory}: ${cause.code}`, {
-      advice: `as root, run \`install -d -m 0700 -o ${uid} ${shellWord(directory)}\``,
+      advice: `as root, run \`install -d -m 0700 -o ${uid} ${shellPath(directory)}\``,
       cause,
     });
   });

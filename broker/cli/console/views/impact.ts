@@ -4,7 +4,7 @@ import type { Filter } from '../../../audit/query/filter.ts';
 import { logsOf } from '../../../audit/query/multi-log.ts';
 import { REJECTED } from '../../../audit/query/rejections.ts';
 import { Advice, asCommandStep, type Text } from '../../../common/advice.ts';
-import { type CommandLine, lastmileLine, shellWord } from '../../../common/command-hint.ts';
+import { lastmileLine, withOptions } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { type Assessment, mergeFacts, supportedBy } from '../../../incident/impact/assessment.ts';
 import { assessImpact } from '../../../incident/impact/impact.ts';
@@ -47,8 +47,8 @@ export async function impact({ log, period, params }: ViewRequest): Promise<Docu
   );
   const within = { allOf: [affected], since: period.since, until: until ?? new Date(end).toISOString() };
   const steps = nextSteps(merged);
-  const window = `--since ${period.since}${until ? ` --until ${until}` : ''}`;
-  const line: CommandLine = `${lastmileLine`audit impact --entries affected.jsonl`} ${selector.map(shellWord).join(' ')} ${window}`;
+  const options = { ...selector, since: period.since, until };
+  const line = withOptions(lastmileLine`audit impact --entries affected.jsonl`, options);
   const actions = [
     ...steps.map(stepBlock),
     command('Print the full report, and save the affected entries', line),
@@ -95,14 +95,14 @@ function chooserOf(params: URLSearchParams, kind: string, name: string): Section
 }
 
 function selectionOf(kind: (typeof KINDS)[number], text: string) {
-  if (kind !== 'measurement') return { suspect: suspectNamed(kind, text), selector: [`--${kind}`, text] };
+  if (kind !== 'measurement') return { suspect: suspectNamed(kind, text), selector: { [kind]: text } };
   const [, issuer, claim, value] = /^([^:]+):([^=]{1,255})=(.+)$/.exec(text) ?? [];
   if (value === undefined)
     throw new CliError(EXIT.usage, `a measurement has the form ISSUER:NAME=VALUE, not \`${text}\``);
   return {
     suspect: suspectNamed('issuer', issuer!),
     claims: new Map([[claim!, [value]]]),
-    selector: ['--issuer', issuer!, '--claim', `${claim}=${value}`],
+    selector: { issuer, claim: `${claim}=${value}` },
   };
 }
 

@@ -1,6 +1,6 @@
 /** Prints the gaps of an answer, and turns its verdict into the exit code. */
 
-import { gapAdvice, gapText } from '../../../audit/history/gap-advice.ts';
+import { acceptAdvice, gapText, sinceAfter } from '../../../audit/history/gap-advice.ts';
 import { claimOf, type Gap, messagesOf, verdictOf } from '../../../audit/history/verdict.ts';
 import type { Coverage } from '../../../audit/query/queries.ts';
 import { type Advice, advice, mention } from '../../../common/advice.ts';
@@ -38,6 +38,13 @@ export function incompleteText(gaps: readonly Gap[]): string {
 export function incompleteSummary(gaps: readonly Gap[], found: number): string {
   const { blocking } = verdictOf(gaps, claimOf(found));
   return blocking.map(({ message }) => paragraph('INCOMPLETE: ', message)).join('');
+}
+
+/** Adds to `acceptAdvice` the `--since` that avoids all its gaps. Only for a command that has that option. */
+export function gapAdvice(gaps: readonly Gap[]): string[] {
+  const since = sinceAfter(gaps);
+  if (since === undefined) return [];
+  return [...acceptAdvice(gaps), `to ask only about the time after the gap, use --since ${since}`];
 }
 
 /**

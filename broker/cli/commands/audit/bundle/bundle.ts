@@ -1,6 +1,7 @@
 /** Implements `lastmile audit bundle`, which exports one workload's entries with proofs for offline verification. */
 
 import type { Command } from 'commander';
+import { acceptAdvice } from '../../../../audit/history/gap-advice.ts';
 import { formerMembersIn } from '../../../../audit/query/multi-log.ts';
 import type { Coverage, LogStart } from '../../../../audit/query/queries.ts';
 import { commandName, lastmile } from '../../../../common/command-hint.ts';
@@ -94,7 +95,7 @@ export function addAuditBundle(audit: Command, context: CliContext): void {
     ...ANSWER,
     async verdict(answer) {
       ANSWER.verdict(answer);
-      requireComplete(await answer.findGaps());
+      requireComplete(await answer.findGaps(), acceptAdvice);
     },
   });
 }

@@ -1,5 +1,6 @@
 /** Implements `lastmile audit verify BUNDLE`, which verifies a bundle offline and reports the limits of the proof. */
 
+import { acceptAdvice } from '../../../../audit/history/gap-advice.ts';
 import type { LogStart } from '../../../../audit/query/queries.ts';
 import type { BundleReport, BundleTrust, ProvenBundle } from '../../../../audit/tlog/bundle/verify-bundle.ts';
 import { lastmile } from '../../../../common/command-hint.ts';
@@ -89,7 +90,7 @@ export async function verifyBundleFile(
       { what: 'operations, keys and rules of the entries in the * rows', count: activity.merged },
     ],
     verdict() {
-      requireComplete(gaps);
+      requireComplete(gaps, acceptAdvice);
       requireCompleteBundle(proven, flags);
     },
   };

@@ -1,6 +1,7 @@
 /** Implements `lastmile audit reconcile` and `audit acknowledge`, which detect and close unaudited key use. */
 
 import type { Command } from 'commander';
+import { acceptAdvice } from '../../../../audit/history/gap-advice.ts';
 import type { Gap } from '../../../../audit/history/verdict.ts';
 import {
   BROKER_BYPASS,
@@ -58,7 +59,7 @@ export function addAuditReconcile(audit: Command, context: CliContext): void {
           advice: `call the security team; once the cause is known, an operator runs ${command}`,
         });
       }
-      requireComplete(gaps);
+      requireComplete(gaps, acceptAdvice);
       if (each.some(({ answer }) => answer.problems.length > 0)) {
         throw new CliError(EXIT.incomplete, 'no findings, but some counts could not be compared');
       }
