@@ -19,6 +19,9 @@ test("https_web: the fetcher verifies the server's CA and host name, and runs in
   endpoint.answer = 'keys';
   for (const ca of [undefined, '', impostor.rootPem])
     await expect(get(endpoint.url, { ca })).rejects.toThrow('certificate');
+  await expect(get(endpoint.url, { ca: undefined })).rejects.toThrow(
+    /^unable to verify the first certificate$/,
+  );
   await expect(get(endpoint.url.replace('localhost', '127.0.0.1'))).rejects.toThrow('does not match');
   await expect(get('http://partner.org/')).rejects.toThrow('not https');
   expect([await get(endpoint.url), endpoint.requests]).toEqual(['keys', 1]);
