@@ -35,8 +35,9 @@ export async function impactRows(signal: AbortSignal, sized: Sized): Promise<rea
     );
     const { report } = assessed!;
     // In the largest log, the firmware case has more decryptions than a report examines by default.
-    if (report.uses === 0 || report.gaps.some((gap) => !String(gap).includes('--examine')))
+    if (report.uses === 0 || report.gaps.some((gap) => !String(gap).includes('--examine'))) {
       throw new Error(`the report on ${name} is empty or incomplete: ${report.gaps}`);
+    }
     rows.push({
       measure: `impact_s_${sizeName(size)}_${name}`,
       value: (performance.now() - begun) / 1000,

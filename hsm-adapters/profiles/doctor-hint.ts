@@ -4,7 +4,7 @@ import { commandName } from '../../broker/common/command-hint.ts';
 
 export const DOCTOR_HINT: string = `run ${commandName('doctor')}, which names the attribute and prints the overrides that fix it`;
 
-/** For doctor's own report. Removes only the hint itself, and keeps whatever the token said. */
+/** For doctor's own report. Removes only the hint, and keeps the token's own error. */
 export function withoutDoctorHint(message: string): string {
   return message.replace(` (${DOCTOR_HINT})`, '');
 }

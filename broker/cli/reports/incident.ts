@@ -150,10 +150,11 @@ export async function gatherIncident(logs: Logs, query: IncidentQuery, now: numb
   });
   const gaps = missing.map(gapText);
   const older = gaps.length === 0 ? await new History(logs).gaps({ about: 'other-period' }) : [];
-  for (const { name } of subjects.filter(({ kind }) => kind === 'trust-domain'))
+  for (const { name } of subjects.filter(({ kind }) => kind === 'trust-domain')) {
     gaps.push(
       advice`the impact on trust domain ${name} is not assessed: run ${suggest(lastmileLine`audit impact --ca FILE`)}`,
     );
+  }
   if (queries.length === 0 && gaps.length === 0) gaps.push(...(await checkSources(logs, { since })).gaps);
   const doubts = subjects
     .filter((one) => !isKnown(one) && one.kind !== 'claim')
@@ -401,8 +402,9 @@ function* closingSteps(
 ): Generator<Text> {
   for (const one of attempts.filter(({ outcome }) => outcome === 'unknown'))
     yield `Check whether entry #${one.leaf} took effect, because no outcome is recorded: ${records.describeChange(one)}`;
-  for (const one of findings.filter(({ acknowledged }) => !acknowledged))
+  for (const one of findings.filter(({ acknowledged }) => !acknowledged)) {
     yield acknowledgeStep(logs, one, reason);
+  }
   // A stolen credential stays frozen, and the assessment has the command for a workload.
   for (const { kind, name, frozen, unfrozen } of subjects) {
     if (frozen && !unfrozen && kind !== 'credential' && kind !== 'workload') {

@@ -74,8 +74,9 @@ export function periodicScreen(report: PeriodicReport): Screen {
 /** Gives one step for each cause, with the command for its first subject. */
 function* stepsOf({ containment, findings, overdueRotations }: PeriodicReport): Generator<Advice> {
   const unresolved = containment.find(({ verdict }) => verdict !== 'contained');
-  if (unresolved !== undefined)
+  if (unresolved !== undefined) {
     yield commandStep('List the steps that would contain it', impactCommand(unresolved));
+  }
   const open = findings.filter(({ acknowledged }) => !acknowledged);
   if (open.some(({ signal }) => signal === 'reconciliation')) {
     yield commandStep('Investigate the open findings of reconciliation', lastmileLine`audit reconcile`);
@@ -88,8 +89,9 @@ function* stepsOf({ containment, findings, overdueRotations }: PeriodicReport): 
     yield commandStep('Rotate each overdue key', lastmileLine`keys rotate ${overdue.key} --reason '…'`);
   }
   const stalled = someOf(overdueRotations.stalled?.map(({ key }) => key) ?? []);
-  if (stalled !== '')
+  if (stalled !== '') {
     yield commandStep(`Finish the rotation of ${stalled}`, lastmileLine`keys rotation list`);
+  }
 }
 
 function impactCommand({ kind, name, since }: SubjectContainment): CommandLine {

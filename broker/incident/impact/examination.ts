@@ -23,10 +23,11 @@ export function examine(
   const rows = uses.filter((row) => row.outcome === 'released' && operation.includes(row.operation));
   const count = sumOf(rows);
   const names = [...new Set(rows.map((row) => row.operation))].join(' and ');
-  if (count > most)
+  if (count > most) {
     snapshot.gaps.add(
       advice`only the newest ${String(most)} of ${String(count)} results of ${names} were examined: shorten the window, or run ${mention('audit impact --examine')} with a higher limit`,
     );
+  }
   const pages = snapshot.pages([{ ...RELEASED, operation }, affected], Math.min(count, most));
   return { batches: distinctResults(snapshot, pages), unexamined: Math.max(0, count - most) };
 }

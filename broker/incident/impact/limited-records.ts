@@ -73,10 +73,11 @@ async function guessedRecords(logs: readonly AffectedLog[], most: number): Promi
   for (const { snapshot, affected } of logs) {
     const { limited, all } = await limitedKeys(snapshot, [ATTEMPTS, affected]);
     const count = countOf(all, limited);
-    if (count > most)
+    if (count > most) {
       snapshot.gaps.add(
         advice`only the newest ${String(most)} of ${String(count)} attempts at guess-limited records were examined: shorten the window, or run ${mention('audit impact --examine')} with a higher limit`,
       );
+    }
     for await (const page of snapshot.pages(
       [ATTEMPTS, { key: [...limited] }, affected],
       Math.min(count, most),

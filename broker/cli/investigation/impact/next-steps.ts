@@ -115,11 +115,12 @@ function loginStep(
       lastmileLine`certificates revoke --serial ${serial} --reason ${reason}`,
     );
   }
-  if (isRevocable)
+  if (isRevocable) {
     return commandStep(
       `End the login of ${workload} permanently`,
       lastmileLine`certificates revoke --serial ${serial} --reason ${reason}`,
     );
+  }
   return commandStep(
     `An older broker accepts revoked logins, so keep this name frozen until ${expiresAt}`,
     lastmileLine`freeze workload ${workload} --reason ${reason}`,
@@ -157,15 +158,17 @@ function credentialSteps(suspect: SuspectReport, reason: string): Text[] {
   const isDue = frozen ? kind !== 'workload' || suspect.isRoleUnknown : wasUnfrozen;
   if (!isDue && !isKeyUsable) return [];
   const { count, listed } = unfrozenCredentials;
-  if (kind === 'credential' && count === 0)
+  if (kind === 'credential' && count === 0) {
     return [
       advice`The key of ${name} is unknown, or a broker is too old to freeze it. Upgrade every broker, then give the certificate file to ${mention('freeze credential')}. Until then, freeze its workload.`,
     ];
+  }
   const steps: Text[] = listed.map((one) => commandStep(reasonToFreeze(suspect), freezeCommand(one, reason)));
-  if (count > listed.length)
+  if (count > listed.length) {
     steps.push(
       advice`${name} has ${String(count - listed.length)} more credentials to freeze: run ${mention('audit impact')} with a higher --limit.`,
     );
+  }
   return steps;
 }
 
@@ -200,11 +203,12 @@ function containment(suspect: SuspectReport, reason: string): Text | undefined {
     case 'generation':
       return advice`If this software still runs, replace it: ${mention('upgrade')}`;
     case 'issuer':
-      if (unfrozenClaims !== undefined)
+      if (unfrozenClaims !== undefined) {
         return commandStep(
           `If ${name} itself is breached, block all of its workloads`,
           lastmileLine`freeze issuer ${name} --reason ${reason}`,
         );
+      }
       return commandStep(
         `Fix the breach at ${name}. Until then, block all of its workloads`,
         lastmileLine`freeze issuer ${name} --reason ${reason}`,

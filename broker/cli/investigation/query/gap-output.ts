@@ -72,7 +72,8 @@ export function requireCompleteListing(
   advise: typeof gapAdvice = gapAdvice,
 ): void {
   const { blocking, noted } = verdictOf(gaps, claimOf(found));
-  for (const note of new Set(noted.map(gapText).map(String)))
+  for (const note of new Set(noted.map(gapText).map(String))) {
     context.stderr.write(`note: ${printable(note)}\n`);
+  }
   requireComplete(blocking, advise);
 }
