@@ -112,10 +112,11 @@ export async function harmedVersions(
       snapshot.gaps.add(
         'keys and ciphertexts that appear only in pruned entries are also exposed, but are not listed',
       );
-    if (snapshot.missingPredecessor !== undefined)
+    if (snapshot.missingPredecessor !== undefined) {
       snapshot.gaps.add(
         advice`keys and ciphertexts that only the predecessor log ${snapshot.missingPredecessor} records are exposed too: run ${mention('audit impact --also DIR')} with a copy of that log`,
       );
+    }
     // Every key is self-tested on a token before its first use there, so these entries also reveal unused keys.
     const proofs = await snapshot.count(
       [{ kind: 'key-proof', until: window.until }, held],

@@ -109,11 +109,13 @@ async function noteUnattributed(
     keys.length === 0
       ? "this credential's key is not in the log: pass the certificate file, or"
       : 'an earlier build did not record their key:';
-  for (const [snapshot, ofLog] of Map.groupBy(doubtful, (one) => one.snapshot))
-    for (const [workload, rows] of Map.groupBy(ofLog, (one) => one.workload))
+  for (const [snapshot, ofLog] of Map.groupBy(doubtful, (one) => one.snapshot)) {
+    for (const [workload, rows] of Map.groupBy(ofLog, (one) => one.workload)) {
       snapshot.gaps.add(
         advice`${String(sumOf(rows))} of the entries of ${workload} cannot be attributed, because ${cause} run ${mention('audit impact --workload ID')} too`,
       );
+    }
+  }
 }
 
 export function distinct(values: readonly (string | undefined)[]): string[] {

@@ -82,7 +82,7 @@ describe('a leaked key', () => {
 
   it("leaves a gap until the key of each of the workload's credentials is known", async () => {
     await call(b, 'api', 'old');
-    expect((await impact('credential', 'first', olderBroker())).gaps).toEqual([
+    expect((await impact('credential', 'first', olderBroker())).gaps.map(String)).toEqual([
       expect.stringContaining('cannot be attributed'),
     ]);
     await call(a, 'api', 'old', 'k');

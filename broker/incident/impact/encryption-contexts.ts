@@ -22,10 +22,11 @@ export async function encryptionContextsOf(
   const total = sumOf(activity.filter((row) => row.kind === 'key-use' && DISCLOSING.includes(row.operation)));
   const filters = [{ kind: 'key-use', operation: DISCLOSING }, affected];
   const groups = total === 0 ? [] : await countContexts(snapshot, filters, most);
-  if (sumOf(groups) < total)
+  if (sumOf(groups) < total) {
     snapshot.gaps.add(
       advice`the encryption contexts of only ${String(sumOf(groups))} of ${String(total)} requests were read: upgrade the broker, or run ${mention('audit impact --examine')} with a higher limit`,
     );
+  }
   const { disclosed = [], claimed = [] } = Object.groupBy(groups, ({ values: [, , decision, reason] }) =>
     decision === 'allow' && reason === '' ? 'disclosed' : 'claimed',
   );

@@ -472,7 +472,7 @@ describe('encryption contexts', () => {
           : whole.count(...query),
     };
     expect(await impact(THIEF, {}, older)).toEqual(await impact(THIEF));
-    expect((await impact(THIEF, { examine: 2 }, older)).gaps).toEqual([
+    expect((await impact(THIEF, { examine: 2 }, older)).gaps.map(String)).toEqual([
       expect.stringContaining('encryption contexts'),
     ]);
   });

@@ -124,10 +124,11 @@ async function issuedTo(snapshot: LogSnapshot, filter: Filter, query: ImpactQuer
   // `examine` records the gap if the window has more certificates than this.
   const most = query.examine ?? Math.max(query.limit, DEFAULT_EXAMINED);
   const { total } = await snapshot.count([issuing, filter]);
-  if (total > most)
+  if (total > most) {
     snapshot.containmentUnknown.add(
       advice`only the newest ${String(most)} of ${String(total)} certificates were searched for logins and CAs, so run ${mention('audit impact --examine')} with a higher limit`,
     );
+  }
   for await (const page of snapshot.pages([issuing, filter], most)) {
     const found = page.flatMap((entry) => loginOf(snapshot, entry) ?? []);
     logins.push(...found.filter(({ certificate }) => certificate.notAfter >= start));

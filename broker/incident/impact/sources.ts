@@ -46,10 +46,11 @@ export async function checkSources(logs: readonly NamedLog[], window: Window): P
   const earlier = members.ever.difference(members.since).difference(reported);
   await checkEarlierMembers(ever, earlier, check);
 
-  if (await isMembershipUnknown(logs))
+  if (await isMembershipUnknown(logs)) {
     (logs.length === 1 ? check.gaps : check.doubts).push(
       "these copies do not name their cluster's members, so check that every other member's log is included",
     );
+  }
 
   // `GapSearch.startOf` checks the copy of a log that a restore replaced.
   const starts = await Promise.all(heads.map(({ source, page }) => logStartOf(source.log, page, [])));

@@ -1,6 +1,5 @@
 /** Finds self-signatures whose hashes sqv, and so apt 3, rejects (RFC 9580, section 9.5). */
 
-import { shellPath } from '../../../common/command-hint.ts';
 import { Certificate, type Component, nameOf } from './components.ts';
 import { readSignature, type Signature, SUBPACKET, TAG, TYPE, typeOf } from './packets.ts';
 import { type CertifiedKey, hexFingerprint, keyExpiry } from './public-keys.ts';
@@ -37,7 +36,10 @@ export function weakHashWarning(
   const weakness = weaknessOf(new Certificate(primary, copies), key);
   if (weakness === undefined) return undefined;
   const expiry = keyExpiry({ ...primary, certificate: key.certificate }, all);
-  const cure = `lastmile-agent openpgp certificate --public-key ${shellPath(file)} --local-user '${hexFingerprint(primary)}!' --expires ${expiresOption(expiry)} --output renewed.asc`;
+  // The agent may not import the broker's command builder.
+  const path = file.startsWith('-') ? `./${file}` : file;
+  const quoted = `'${path.replaceAll("'", "'\\''")}'`;
+  const cure = `lastmile-agent openpgp certificate --public-key ${quoted} --local-user '${hexFingerprint(primary)}!' --expires ${expiresOption(expiry)} --output renewed.asc`;
   return `warning: sqv and apt 3 will reject this signature, because ${weakness}. Renew the certificate with \`${cure}\`, publish it, and sign again`;
 }
 
