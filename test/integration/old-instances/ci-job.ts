@@ -27,10 +27,19 @@ export function connectJob(
   claims: Record<string, string> = {},
   now = Date.now(),
 ): Promise<LastmileClient> {
+  return connectWithToken(at, () => github.mint(claims, { now }));
+}
+
+export function mintJobToken() {
+  return github.mint();
+}
+
+/** Each connection has a new key. */
+export function connectWithToken(at: At, get: typeof mintJobToken): Promise<LastmileClient> {
   return workload(at, 'payments', {
     svid: undefined,
     selfSigned: { trustBundleFile: join(at.directory, 'pki/ca.crt') },
-    evidence: [{ kind: 'oidc', from: 'callback', get: () => github.mint(claims, { now }) }],
+    evidence: [{ kind: 'oidc', from: 'callback', get }],
     deadlineMs: 28_000,
   });
 }

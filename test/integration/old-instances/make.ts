@@ -4,7 +4,8 @@
  * SoftHSM2, OpenSSL, OpenSSH, a C compiler and PostgreSQL.
  *
  * - `COMMIT.tar.gz`: an instance whose broker was killed, with its archive, envelopes, an audit bundle, a backup,
- *   the agent's settings and Transit ciphertext, a sealed PIN, a posture baseline, a bootstrap CA and a deploy gate's files.
+ *   the agent's settings and Transit ciphertext, a sealed PIN, a posture baseline, a bootstrap CA, a deploy gate's files
+ *   and a carried alarm.
  * - `COMMIT-cluster.tar.gz`: the founder of a cluster, a dump of its PostgreSQL journal, envelopes, a deploy gate's files,
  *   a removed member, and the key of an added one.
  * - `COMMIT-rsa.tar.gz`: an instance with fields sealed under RSA keys, which need another PKCS#11 module.
@@ -82,7 +83,9 @@ import {
   LONG_CALENDAR_KEYS,
   RULES_SINCE_0_6_0,
 } from './data-since-0-6-0.ts';
+import { RULES_SINCE_0_7_0 } from './data-since-0-7-0.ts';
 import { ALICES_RUN, LOGIN_ACTORS, listFreezesAs, PEOPLE_PREFIX, svidOptions } from './logins.ts';
+import { leaveAcceptances, leaveCarriedAlarm, prepareDismissal } from './record-acceptances.ts';
 import { holdDestruction, leaveVersion4Envelopes, scheduleDestructions } from './record-encrypted-data.ts';
 import { addApprovers, approve, leaveProofs, leaveWaitingApprovals } from './record-quorums.ts';
 import { addHosts, leaveRenewalLines, turnRenewalOn } from './record-renewals.ts';
@@ -135,7 +138,7 @@ const RULES = `
     workloads: ["${JOB}"]
     keys: [job/data, job/recovery]
     operations: [encrypt, decrypt]
-    limits: [{ max: 600, per: 1m, by: workload }]${LEDGER_RULES}${RULES_SINCE_0_5_0}${RULES_SINCE_0_6_0}
+    limits: [{ max: 600, per: 1m, by: workload }]${LEDGER_RULES}${RULES_SINCE_0_5_0}${RULES_SINCE_0_6_0}${RULES_SINCE_0_7_0}
 ${NAMED_LIMITS}keys:
   - { id: recovery, keys: [job/recovery], maxDecryptions: 3 }
   - { id: decoys, keys: [decoy/*], canary: true }
@@ -196,6 +199,7 @@ async function makeStandalone(): Promise<void> {
   const agent = join(checkout, 'broker/client/agent/main.ts');
   const { ciphertext } = await transit(parent, 'encrypt', { plaintext: record.message }, agent);
   writeFileSync(join(parent, 'transit-ciphertext'), ciphertext!);
+  await leaveCarriedAlarm(instance);
   await fillBundleOf(instance, record.job.list.leaf);
   await lastmile(instance, `audit posture --out ${parent}/posture.json --as auditor`).catch(
     (error: Error) => {
@@ -277,6 +281,7 @@ async function beginWithAllMembers(instance: RunningInstance) {
   return {
     renewalCaId: await turnRenewalOn(release, instance),
     doomed: await scheduleDestructions(release, instance, MESSAGE),
+    since070: await leaveAcceptances(release, instance, MESSAGE),
   };
 }
 
@@ -393,6 +398,7 @@ async function prepare(directory: string): Promise<void> {
   const approvers = `approvers:\n${alice}${await addApprovers(directory)}`;
   await endPolicyWith(directory, `${RULES}${approvers}groups:\n  treasury: [alice]\n${GROUPS_SINCE_0_6_0}`);
   await addHosts(directory);
+  await prepareDismissal(directory);
   const reach = loopbackConnectionSettings({ workloadsPort: 0, controlPort: 0 });
   await addClient(directory, { name: 'ledger', spiffeId: LEDGER }, reach);
 }
@@ -488,7 +494,7 @@ async function archiveOldEntries(instance: RunningInstance): Promise<void> {
 /** Leaves used limits and guards, a used and a pending approval, two policy versions, freezes and a drained token. */
 async function useInstance(
   instance: RunningInstance,
-  { renewalCaId, doomed }: Awaited<ReturnType<typeof beginWithAllMembers>>,
+  { renewalCaId, doomed, since070 }: Awaited<ReturnType<typeof beginWithAllMembers>>,
 ): Promise<ReleaseRecord> {
   await using admin = await operator(instance);
   await using payments = await workload(instance, 'payments');
@@ -569,6 +575,7 @@ async function useInstance(
     leaked,
     fields,
     since060,
+    since070,
     from,
     to: new Date().toISOString(),
   };

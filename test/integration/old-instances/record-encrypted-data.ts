@@ -18,22 +18,32 @@ export async function scheduleDestructions(
   at: At,
   plaintext: Buffer,
 ): Promise<Ciphertexts> {
-  await using ledger = await workload(at, 'ledger');
-  const operate = (line: string) => release.lastmile(at, `keys ${line} --as operator`);
   const ciphertexts = new Map<string, Uint8Array>();
   for (const key of Object.values(DOOMED_KEYS)) {
-    // Token b ends up drained, which would delay a destruction.
-    await operate(`create ${key} --purpose encrypt --algorithm A256GCM --token a`);
-    const { ciphertext } = await ledger.encrypt({ key, plaintext });
-    ciphertexts.set(key, ciphertext);
-    await operate(`prepare ${key} --reason yearly`);
-    await operate(`activate ${key}@2 --reason yearly`);
-    await operate(`deactivate ${key}@1 --reason yearly`);
-    await ledger.reEncrypt({ key, ciphertext });
+    ciphertexts.set(key, await replaceVersion(release, at, key, plaintext));
     const override = key === DOOMED_KEYS.overridden ? ' --despite-reads' : '';
-    await operate(`destroy ${key}@1 --reason replaced${override}`);
+    await release.lastmile(at, `keys destroy ${key}@1 --reason replaced${override} --as operator`);
   }
   return ciphertexts;
+}
+
+/** Creates the key, replaces its version 1, re-encrypts that version's only ciphertext, and returns the old ciphertext. */
+export async function replaceVersion(
+  release: Release,
+  at: At,
+  key: string,
+  plaintext: Buffer,
+): Promise<Uint8Array> {
+  await using ledger = await workload(at, 'ledger');
+  const operate = (line: string) => release.lastmile(at, `keys ${line} --as operator`);
+  // Token b ends up drained, which would delay a destruction.
+  await operate(`create ${key} --purpose encrypt --algorithm A256GCM --token a`);
+  const { ciphertext } = await ledger.encrypt({ key, plaintext });
+  await operate(`prepare ${key} --reason yearly`);
+  await operate(`activate ${key}@2 --reason yearly`);
+  await operate(`deactivate ${key}@1 --reason yearly`);
+  await ledger.reEncrypt({ key, ciphertext });
+  return ciphertext;
 }
 
 /** Tries to decrypt each ciphertext, and waits until the broker has stored the hold. */

@@ -16,9 +16,17 @@ import {
   unpackInstance,
 } from './stored-instance.ts';
 
-it('finds the fixtures of releases 0.1.0 to 0.6.0', () => {
+it('finds the fixtures of releases 0.1.0 to 0.7.0', () => {
   expect(RELEASES).toEqual(
-    expect.arrayContaining(['11ca0926', '143a45c1', 'b3b1e193', '94853043', 'dfc593d1', '272d8b9d']),
+    expect.arrayContaining([
+      '11ca0926',
+      '143a45c1',
+      'b3b1e193',
+      '94853043',
+      'dfc593d1',
+      '272d8b9d',
+      'd82c93cc',
+    ]),
   );
 });
 

@@ -12,6 +12,7 @@ import { findSoftHsm2 } from '../../../broker/server/dev/module-path.ts';
 import { AGENT, startAgent } from '../../fakes/agent.ts';
 import type { SealedField } from './data-since-0-5-0.ts';
 import type { RecordSince060 } from './data-since-0-6-0.ts';
+import type { RecordSince070 } from './data-since-0-7-0.ts';
 import type { RecordedRequest } from './retries.ts';
 
 /** The commits with a full set of fixtures. bb7a259 predates the first release and has only an instance. */
@@ -26,6 +27,8 @@ export const SINCE_0_4_0 = RELEASES.filter(
 export const SINCE_0_5_0 = SINCE_0_4_0.filter((commit) => commit !== '94853043');
 
 export const SINCE_0_6_0 = SINCE_0_5_0.filter((commit) => commit !== 'dfc593d1');
+
+export const SINCE_0_7_0 = SINCE_0_6_0.filter((commit) => commit !== '272d8b9d');
 
 /** The downtime that the standalone broker had not accepted, at least. */
 export const DOWNTIME_MS = 2 * 86_400_000;
@@ -82,6 +85,8 @@ export interface UsedApproval {
 }
 
 export interface ReleaseRecord extends InstanceRecord {
+  /** Absent before release 0.7.0. */
+  readonly since070?: RecordSince070;
   /** Absent before release 0.6.0. */
   readonly since060?: RecordSince060;
   /** Absent before release 0.5.0. */

@@ -15,6 +15,7 @@ import { expectAuditTrail, expectFreezes, lastmileIn } from '../../integration/o
 import { CHECKS } from '../../integration/old-instances/checks-since-0-4-0.ts';
 import { CHECKS_SINCE_0_5_0, expectAcceptedGap } from '../../integration/old-instances/checks-since-0-5-0.ts';
 import { CHECKS_SINCE_0_6_0 } from '../../integration/old-instances/checks-since-0-6-0.ts';
+import { CHECKS_SINCE_0_7_0 } from '../../integration/old-instances/checks-since-0-7-0.ts';
 import { connectJob, ESCROW, trustJobIssuer } from '../../integration/old-instances/ci-job.ts';
 import { copyFounder, originOf } from '../../integration/old-instances/data-since-0-5-0.ts';
 import { redateRenewal } from '../../integration/old-instances/redate-renewal.ts';
@@ -24,6 +25,7 @@ import {
   SINCE_0_4_0,
   SINCE_0_5_0,
   SINCE_0_6_0,
+  SINCE_0_7_0,
   type StoredInstance,
   unpackInstance,
 } from '../../integration/old-instances/stored-instance.ts';
@@ -180,6 +182,10 @@ describe.each(SINCE_0_4_0)('a new member, an hour after release %s wrote the jou
   if (!SINCE_0_6_0.includes(commit)) return;
 
   it.each(Object.entries(CHECKS_SINCE_0_6_0))('%s', (_, check) => check(member));
+
+  if (!SINCE_0_7_0.includes(commit)) return;
+
+  it.each(Object.entries(CHECKS_SINCE_0_7_0))('%s', (_, check) => check(member));
 });
 
 describe.each(SINCE_0_6_0)('a new member, with the renewal lines in the journal of release %s', (commit) => {
