@@ -16,6 +16,7 @@ import {
   type KeyOperation,
   type SelfTestOptions,
   selfTestKey,
+  testOperation,
 } from './key-self-test.ts';
 import type { Binding } from './token-keys.ts';
 
@@ -87,19 +88,51 @@ export async function examineObject(
       });
     return { finding, bound, onceExtractable: wasExtractable(version, attributes) };
   } catch (error) {
-    if (attributes !== undefined) token.administration.release(ref);
-    if (!(error instanceof AdapterError))
-      return { finding: String(error), isTransient: false, isMissing: false };
-    const { message, ckr, reason } = error;
-    return {
-      finding: ckr === undefined || message.includes(ckr) ? message : `${message} (${ckr})`,
-      isTransient: isTransientTokenError(error),
-      isRefused: error instanceof DeviceRefusal && reason !== 'SESSION_LIMIT',
-      isDeviceError:
-        ckr !== undefined && reason !== 'KEY_MISSING_ON_TOKEN' && reason !== 'CIPHERTEXT_REJECTED',
-      isMissing: reason === 'KEY_MISSING_ON_TOKEN',
-    };
+    if (attributes === undefined) return failureOf(error, false);
+    const binding = { token, object: ref, permitted: attributes.permitted };
+    const replica = { ...version, objects: [object] };
+    const isCanaryRejected = isRejection(error) && !isTransientTokenError(error);
+    const isTokenFault =
+      isCanaryRejected && (await rejectsValidCiphertext(binding, attributes, replica, options));
+    token.administration.release(ref);
+    return failureOf(error, isTokenFault);
   }
+}
+
+/** `isTokenFault` says whether a rejected canary is known to be the token's fault. */
+function failureOf(error: unknown, isTokenFault: boolean): Examined {
+  if (!(error instanceof AdapterError))
+    return { finding: String(error), isTransient: false, isMissing: false };
+  const { message, ckr, reason } = error;
+  const isMissing = reason === 'KEY_MISSING_ON_TOKEN';
+  return {
+    finding: ckr === undefined || message.includes(ckr) ? message : `${message} (${ckr})`,
+    isTransient: isTransientTokenError(error),
+    isRefused: error instanceof DeviceRefusal && reason !== 'SESSION_LIMIT',
+    isDeviceError: isRejection(error) ? isTokenFault : ckr !== undefined && !isMissing,
+    isMissing,
+  };
+}
+
+function isRejection(error: unknown): boolean {
+  return error instanceof AdapterError && error.reason === 'CIPHERTEXT_REJECTED';
+}
+
+/**
+ * Call after a rejected canary, which another key and a faulty token both cause. Returns true only on evidence that the
+ * token rejects a ciphertext of the very object that it holds. Never rejects.
+ */
+async function rejectsValidCiphertext(
+  binding: Binding,
+  { spec, publicKeyFrom }: ObjectAttributes,
+  version: KeyVersion,
+  options: SelfTestOptions,
+): Promise<boolean> {
+  // The private key object has shown the modulus that the canary was encrypted for.
+  if (spec.type === 'rsa') return publicKeyFrom === 'itself';
+  if (spec.type !== 'aes') return false;
+  const roundTrip: KeyOperation = { version, call: 'encrypt', algorithm: 'A256GCM' };
+  return await testOperation(binding, roundTrip, options).then(() => false, isRejection);
 }
 
 /**

@@ -185,6 +185,8 @@ export class LoginKeys {
     const { finding: why } = examined;
     // A transient token error does not undo an earlier successful self-test.
     if (examined.isTransient && this.proven.has(version.id)) return;
+    // The worker died during the test, so the version is still untested.
+    if (examined.isTransient && !isLoggedIn(token)) return;
     if (why !== this.failed.findings.get(version.id))
       this.#options.log('error', 'key cannot be used on a token', {
         token: token.name,

@@ -1,6 +1,7 @@
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { callFor, failureOf, KeyUseFixture } from '../../test/fakes/key-use-fixture.ts';
 import { Failure } from '../common/errors/failure.ts';
+import { isLost } from './replicas.ts';
 
 let fixture: KeyUseFixture;
 beforeEach(async () => {
@@ -109,4 +110,69 @@ describe('an encryption key whose first self-test decryption fails', () => {
     expect(keys.report(token).unusable.get('app/box#1')).toContain('SESSION_LOST');
     expect(keys.isRefuted(token, 'app/box#1')).toBe(false);
   });
+});
+
+describe('a key whose canary the token rejects', () => {
+  const rejection = {
+    reason: 'CIPHERTEXT_REJECTED',
+    performed: 'unknown',
+    ckr: 'CKR_ENCRYPTED_DATA_INVALID',
+  } as const;
+
+  async function logInAgain(): Promise<void> {
+    fixture.token.login();
+    await fixture.keys.settled();
+  }
+
+  it.each(['A256GCM', 'RSA-OAEP-256'] as const)(
+    'is failing, not lost, if the token rejects every %s ciphertext',
+    async (algorithm) => {
+      const { token, keys } = fixture;
+      const version = await fixture.create('app/box', algorithm);
+      if (algorithm !== 'A256GCM') token.alter(version.objects[0]!.ckaId, { publicKeyFrom: 'itself' });
+      token.fault = ({ kind }) => (kind === 'decrypt' ? rejection : undefined);
+      await keys.selfTestAll(token);
+      expect(keys.bindings(version.id)).toEqual([]);
+      expect(isLost(version, keys)).toBe(false);
+      expect(keys.isRefused(token, version.id)).toBe(true);
+      token.fault = () => undefined;
+      keys.retrySelfTests();
+      await keys.settled();
+      expect(keys.bindings(version.id)).toHaveLength(1);
+    },
+  );
+
+  it.each(['A256GCM', 'RSA-OAEP-256'] as const)('is lost if the %s key was replaced', async (algorithm) => {
+    const version = await fixture.create('app/box', algorithm);
+    fixture.token.replaceKey(version.objects[0]!.ckaId);
+    await logInAgain();
+    expect(fixture.keys.bindings(version.id)).toEqual([]);
+    expect(isLost(version, fixture.keys)).toBe(true);
+  });
+
+  it('is lost if it was replaced by a key that cannot encrypt', async () => {
+    const version = await fixture.create('app/box', 'A256GCM');
+    fixture.token.replaceKey(version.objects[0]!.ckaId);
+    fixture.token.fault = ({ kind }) =>
+      kind === 'encrypt' ? { reason: 'KEY_UNUSABLE', performed: 'no' } : undefined;
+    await logInAgain();
+    expect(isLost(version, fixture.keys)).toBe(true);
+  });
+});
+
+it("neither blames nor delays a key whose self-test a worker's death cuts short", async () => {
+  const { token, keys, catalog } = fixture;
+  token.fault = ({ kind }) => {
+    if (kind !== 'sign') return undefined;
+    token.setState('down');
+    return { reason: 'TOKEN_UNREACHABLE', performed: 'unknown' };
+  };
+  token.login();
+  await keys.settled();
+  expect(fixture.lines.map(({ message }) => message)).not.toContain('key cannot be used on a token');
+  expect(keys.report(token).unusable.size).toBe(0);
+  expect(fixture.log.of('key-proof')).toMatchObject([{ decision: 'deny', reason: 'TOKEN_UNREACHABLE' }]);
+  token.fault = () => undefined;
+  token.setState('ready');
+  expect(keys.isUntested(token, catalog.find('app/one', 0)!)).toBe(true);
 });

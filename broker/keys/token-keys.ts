@@ -289,14 +289,15 @@ export class TokenKeys {
     }
     // A concurrent login drops the binding and does not restore it, because the version is not in the catalog yet.
     const voided = logins.find(({ token }) => this.#logins.get(token)?.proven.has(version.id) !== true);
-    if (voided !== undefined)
+    if (voided !== undefined) {
       throw new AdapterError(
         'TOKEN_UNREACHABLE',
-        `${voided.token.name} logged in again meanwhile: try again`,
+        `${voided.token.name} lost its login or logged in again meanwhile: try again`,
         {
           performed: 'no',
         },
       );
+    }
   }
 
   forget(version: KeyVersion): void {

@@ -2,6 +2,7 @@ import { afterEach, beforeEach, expect, it } from 'vitest';
 import { kindOf } from '../../../broker/keys/expected-attributes.ts';
 import type { KeyVersion } from '../../../broker/keys/key-catalog.ts';
 import { AdapterError } from '../../../hsm-adapters/adapter.ts';
+import { ALWAYS } from '../../fakes/faulty-cryptoki.ts';
 import { callFor, failureOf } from '../../fakes/key-use-fixture.ts';
 import { becomes, type FaultyToken, FaultyTokens } from './harness.ts';
 
@@ -68,6 +69,16 @@ it.each(['ES256', 'RS256', 'Ed25519', 'HS256', 'A256GCM'])(
     expect(token.adapter.loginGeneration).toBe(loginGeneration);
   },
 );
+
+it('does not take a key for replaced if its token rejects every ciphertext', async () => {
+  const [token] = all.tokens as [FaultyToken];
+  const { id } = await create('app/a', 'A256GCM');
+  token.module.fail('C_Decrypt', 'CKR_ENCRYPTED_DATA_INVALID', ALWAYS, 'after');
+  await restart(token);
+  expect(all.keys.bindings(id)).toEqual([]);
+  expect(all.keys.isRefuted(token.adapter, id)).toBe(false);
+  expect(all.keys.isRefused(token.adapter, id)).toBe(true);
+});
 
 it('the self-test of all keys detects replaced key material, and searches the token per object class instead of per key', async () => {
   const [token] = all.tokens as [FaultyToken];
