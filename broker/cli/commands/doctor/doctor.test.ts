@@ -132,6 +132,23 @@ describe('lastmile doctor', () => {
     expect((await terminal.run(['doctor'])).out).toMatch(/rate: +ES256 2000\/s, with/);
   });
 
+  it('lists an algorithm as working if one of the named keys works with it', async () => {
+    const refused = { works: false, failedAt: 'use', why: 'CKR_MECHANISM_INVALID' } as const;
+    const algorithms = [
+      { algorithm: 'PS256', ...refused },
+      { algorithm: 'RS256', ...refused },
+      { algorithm: 'RS512', ...refused },
+      { algorithm: 'RS256', works: true },
+      { algorithm: 'PS256', works: true },
+    ];
+    terminal.doctorReport = { ...REPORT, verdict: { ...REPORT.verdict!, keys: 'existing', algorithms } };
+    const { out } = await terminal.run(['doctor']);
+    expect(out).toMatch(/^works: +RS256, PS256$/m);
+    expect(out).toMatch(/^does not work: +RS512$/m);
+    expect(out).toMatch(/^RS512 fails at use: +CKR_MECHANISM_INVALID$/m);
+    expect(out).toMatch(/^RS256 with another key: +fails at use: CKR_MECHANISM_INVALID$/m);
+  });
+
   it('writes a bug report without environment values, labels, serials or the module’s output', async () => {
     terminal.doctorReport = {
       ...REPORT,

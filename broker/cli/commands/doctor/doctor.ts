@@ -19,6 +19,7 @@ import type {
   DoctorToken,
   DoctorVerdict,
   ExistingKeyName,
+  QualifiedAlgorithm,
 } from '../../shared/doctor-report.ts';
 import { fields, json, printable, table, write } from '../../shared/output.ts';
 import { initCommand } from './recommendations.ts';
@@ -318,12 +319,17 @@ function verdictText(
 ): string {
   const names = (rows: typeof algorithms) => [...new Set(rows.map(({ algorithm }) => algorithm))].join(', ');
   const failed = algorithms.filter(({ works }) => !works);
+  const working = algorithms.filter(({ works }) => works);
+  // Each named key has its own results, and a key may permit only one of its type's algorithms.
+  const worksWithAnyKey = ({ algorithm }: QualifiedAlgorithm): boolean =>
+    working.some((one) => one.algorithm === algorithm);
   // The table of algorithms has the errors of test keys.
-  const errors = (keys === 'existing' ? failed : []).map(
-    (one) => [`${one.algorithm} fails at ${one.failedAt}`, one.why ?? ''] as const,
+  const errors = (keys === 'existing' ? failed : []).map((one): readonly [string, string] =>
+    worksWithAnyKey(one)
+      ? [`${one.algorithm} with another key`, `fails at ${one.failedAt}: ${one.why ?? ''}`]
+      : [`${one.algorithm} fails at ${one.failedAt}`, one.why ?? ''],
   );
   if (result !== 'usable') return fields([['verdict', `${result}: ${why}`], ...errors]);
-  const working = algorithms.filter(({ works }) => works);
   const rates = new Map(
     loads
       .filter((load) => load.sessions <= sessions)
@@ -334,7 +340,7 @@ function verdictText(
     ['verdict', `usable ${keys === 'existing' ? 'for existing keys, ' : ''}with the settings below`],
     ['works', names(working)],
     ['import with --as-is', names(algorithms.filter(({ needsAsIs }) => needsAsIs))],
-    ['does not work', names(failed)],
+    ['does not work', names(failed.filter((one) => !worksWithAnyKey(one)))],
     ...errors,
     ['rate', `${[...rates.values()].join(', ')}, with \`sessions: ${sessions}\``],
   ]);
