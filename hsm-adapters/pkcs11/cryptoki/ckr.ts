@@ -32,10 +32,6 @@ export function ckr(name: string): number {
   return code;
 }
 
-export function isCkrName(name: string): boolean {
-  return CODES.has(name);
-}
-
 /** Returns the standard name of a code, or the number in hex for vendor and unknown codes. */
 export function ckrName(code: number): string {
   const known = MEANINGS.get(code);

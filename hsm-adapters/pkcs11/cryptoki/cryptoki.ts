@@ -543,7 +543,7 @@ function unpadded(text: string): string {
   return text.slice(0, end);
 }
 
-function toCryptokiError(call: string, error: unknown): CkrError | CryptokiError {
+export function toCryptokiError(call: string, error: unknown): CkrError | CryptokiError {
   if (error instanceof pkcs11js.Pkcs11Error) return new CkrError(error.code, call, error);
   // In some versions, C_FindObjects and C_Initialize throw the raw native error, `CKR_NAME:number`.
   const found = error instanceof Error ? /CKR_\w+:(\d+)/.exec(error.message) : null;

@@ -2,25 +2,22 @@
 
 import { type Mechanism, MechanismFlag, Module, type Slot, TokenFlag } from 'graphene-pk11';
 import type { Inventory, InventoryMechanism, InventoryToken } from '../../protocol/doctor-frames.ts';
-import { ckr, isCkrName } from '../cryptoki/ckr.ts';
-import { ckrText } from '../cryptoki/ckr-text.ts';
 import { CKF } from '../cryptoki/constants.ts';
+import { CkrError, toCryptokiError } from '../cryptoki/cryptoki.ts';
 
 /** The values are unverified. graphene reads structures that `cryptoki.ts` lacks, but is too slow for other uses. */
 export function readInventory(path: string, libraryParameters: string | undefined): Inventory {
-  const module = Module.load(path);
+  const module = calling('C_GetFunctionList', () => Module.load(path));
   // pkcs11js drops the last character of libraryParameters, so append a space.
-  module.initialize({
-    flags: CKF.OS_LOCKING_OK,
-    ...(libraryParameters === undefined ? {} : { libraryParameters: `${libraryParameters} ` }),
-  });
+  const parameters = libraryParameters === undefined ? {} : { libraryParameters: `${libraryParameters} ` };
+  calling('C_Initialize or C_GetInfo', () => module.initialize({ flags: CKF.OS_LOCKING_OK, ...parameters }));
   try {
     const tokens: InventoryToken[] = [];
     const silentSlots: string[] = [];
-    const slots = module.getSlots(true);
+    const slots = calling('C_GetSlotList', () => module.getSlots(true));
     for (let at = 0; at < slots.length; at += 1) {
       try {
-        tokens.push(readToken(slots.items(at)));
+        tokens.push(readToken(calling('C_GetSlotInfo', () => slots.items(at))));
       } catch (error) {
         silentSlots.push(textOf(error));
       }
@@ -34,19 +31,31 @@ export function readInventory(path: string, libraryParameters: string | undefine
       silentSlots,
     };
   } finally {
-    module.finalize();
+    calling('C_Finalize', () => module.finalize());
+  }
+}
+
+/** graphene's errors name no call, and give every vendor's code as CKR_VENDOR_DEFINED. */
+function calling<T>(call: string, run: () => T): T {
+  try {
+    return run();
+  } catch (error) {
+    const translated = toCryptokiError(call, error);
+    throw translated instanceof CkrError ? translated : error;
   }
 }
 
 const UNAVAILABLE = 0xffff_ffff;
 
 function readToken(slot: Slot): InventoryToken {
-  const token = slot.getToken();
+  const token = calling('C_GetTokenInfo', () => slot.getToken());
   const has = (flag: TokenFlag) => (token.flags & flag) !== 0;
   const limit = token.maxSessionCount;
   const mechanisms: InventoryMechanism[] = [];
-  const listed = slot.getMechanisms();
-  for (let at = 0; at < listed.length; at += 1) mechanisms.push(readMechanism(listed.items(at)));
+  const listed = calling('C_GetMechanismList', () => slot.getMechanisms());
+  for (let at = 0; at < listed.length; at += 1) {
+    mechanisms.push(readMechanism(calling('C_GetMechanismInfo', () => listed.items(at))));
+  }
   return {
     label: unpadded(token.label),
     serial: unpadded(token.serialNumber),
@@ -91,9 +100,7 @@ function readMechanism(mechanism: Mechanism): InventoryMechanism {
 
 function textOf(error: unknown): string {
   if (!(error instanceof Error)) return 'not an error';
-  const line = error.message.split('\n', 1)[0] ?? '';
-  const name = /CKR_[A-Z_]+/.exec(line)?.[0];
-  return name === undefined || !isCkrName(name) ? line : `${line}, ${ckrText(ckr(name))}`;
+  return error.message.split('\n', 1)[0] ?? '';
 }
 
 function unpadded(text: string): string {

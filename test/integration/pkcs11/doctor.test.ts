@@ -3,10 +3,11 @@
 import { execFileSync } from 'node:child_process';
 import { chmodSync, chownSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { afterEach, beforeEach, describe, expect, test } from 'vitest';
+import { afterEach, beforeEach, describe, expect, onTestFinished, test } from 'vitest';
 import { diagnose } from '../../../broker/cli/commands/doctor/diagnose.ts';
 import type { DoctorOptions } from '../../../broker/cli/shared/doctor-report.ts';
 import { roleUsers } from '../../../hsm-adapters/processes/isolation.ts';
+import { ALWAYS, type Call, FaultyCryptoki } from '../../fakes/faulty-cryptoki.ts';
 import { MODULE, makeDirectory, makeToken, reconnectingModule } from './soft-token.ts';
 
 /** Under root, the module runs as a worker's user. Otherwise it runs as the current user. */
@@ -46,6 +47,25 @@ test('doctor warns of a second line in the PIN file', async () => {
   const warnings: string[] = [];
   await diagnose(options({ label: 'one', pinFile, warn: (message) => warnings.push(message) }));
   expect(warnings).toEqual([expect.stringContaining('has several lines')]);
+});
+
+test('doctor gives the call and the number of a vendor’s code while it lists the tokens', async () => {
+  chmodSync(tokens, 0o755);
+  const faulty = new FaultyCryptoki(MODULE);
+  onTestFinished(() => faulty.remove());
+  const environment = { SOFTHSM2_CONF: 'softhsm2.conf', ...faulty.environment };
+  const failingIn = (call: Call) => {
+    faulty.heal();
+    faulty.fail(call, '0x80000384', ALWAYS);
+    return diagnose(options({ module: faulty.module, environment }));
+  };
+  await expect(failingIn('C_Initialize')).rejects.toThrow('C_Initialize or C_GetInfo: 0x80000384');
+  for (const call of ['C_GetSlotList', 'C_Finalize'] as const) {
+    await expect(failingIn(call)).rejects.toThrow(`${call}: 0x80000384, a vendor-specific code`);
+  }
+  for (const call of ['C_GetTokenInfo', 'C_GetMechanismList'] as const) {
+    expect((await failingIn(call)).silentSlots).toEqual([expect.stringContaining(`${call}: 0x80000384`)]);
+  }
 });
 
 test('doctor names the directory of an unwritable token, and the commands that repair it', async () => {
