@@ -28,6 +28,8 @@ export interface ChildSpec {
   readonly wireDescriptor6?: ChildSpec['wireDescriptor5'];
   /** Listening sockets that the child inherits, as the descriptors after its last pipe. */
   readonly sockets?: readonly number[] | undefined;
+  /** Matches routine output. Each process has only its first such line logged. */
+  readonly logOnce?: RegExp | undefined;
   /** Called before each start. If it throws, the start fails and is retried after the back-off. */
   readonly beforeStart?: (() => void) | undefined;
 }
@@ -252,8 +254,8 @@ export class SupervisedChild {
     ];
     for (const [i, wire] of wires.entries()) this.#wire(extra[i]!, 5 + i, wire);
     const now = () => this.#timers.now();
-    forwardLines(stdout, this.#handlers.log, now);
-    forwardLines(stderr, this.#handlers.log, now);
+    forwardLines(stdout, this.#handlers.log, now, this.#spec.logOnce);
+    forwardLines(stderr, this.#handlers.log, now, this.#spec.logOnce);
     // The lifeline carries no data. Read it only to detect that it has closed.
     lifeline.on('error', () => lifeline.destroy());
     lifeline.resume();

@@ -6,15 +6,29 @@ const MAX_LINE_BYTES = 2048;
 const MAX_LINES_PER_WINDOW = 200;
 const WINDOW_MS = 10_000;
 
-/** The child may be compromised, so lines are truncated, escaped and limited to 200 in 10 seconds. */
-export function forwardLines(stream: Readable, line: (text: string) => void, now: () => number): void {
+/**
+ * The child may be compromised, so lines are truncated, escaped and limited to 200 in 10 seconds. Only the first line that
+ * matches `logOnce` is forwarded, and the others do not count towards the limit.
+ */
+export function forwardLines(
+  stream: Readable,
+  line: (text: string) => void,
+  now: () => number,
+  logOnce?: RegExp,
+): void {
   let rest: Buffer = EMPTY;
   let skipping = false;
   let windowStart = now();
   let inWindow = 0;
   let dropped = 0;
+  let hasMatched = false;
 
   const emit = (bytes: Buffer) => {
+    if (logOnce?.test(bytes.toString('utf8'))) {
+      if (!hasMatched) line(`${printable(bytes.toString('utf8'))} (similar lines are left out)`);
+      hasMatched = true;
+      return;
+    }
     const at = now();
     if (at - windowStart >= WINDOW_MS) {
       if (dropped > 0) line(`(${dropped} lines left out)`);

@@ -21,6 +21,13 @@ export interface PinChangeOptions {
   readonly receipt: string;
 }
 
+/**
+ * The worker reads optional attributes of every key, and some modules print a line for each that is absent or sensitive.
+ * libkmsp11 gives the code in hex, and tpm2-pkcs11 has its own wording.
+ */
+const MISSING_ATTRIBUTE =
+  /^(?=.*C_GetAttributeValue).*(returning 0x1[12] |CKR_ATTRIBUTE_(TYPE_INVALID|SENSITIVE))|Invalid Attribute for tid/;
+
 /** Depends only on the configuration, so the result is the same for every restart. */
 export function workerSpec(
   config: TokenConfig,
@@ -45,6 +52,7 @@ export function workerSpec(
     user,
     wireDescriptor5: pin.wire,
     wireDescriptor6: order?.next.wire,
+    logOnce: MISSING_ATTRIBUTE,
   };
 }
 

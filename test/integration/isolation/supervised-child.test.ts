@@ -11,6 +11,7 @@ import {
   systemTimers,
   type Timers,
 } from '../../../hsm-adapters/processes/child-process.ts';
+import { openToken } from '../../fakes/token-supervisor-fixture.ts';
 import { isAlive } from './processes.ts';
 import { ChildOrder } from './programs/child-orders.ts';
 
@@ -205,6 +206,24 @@ describe('SupervisedChild', () => {
     await bench.child.stop();
     for (let line = 0; line < 200; line += 1) expect(await bench.lines.next()).toBe('line');
     expect(await bench.lines.next()).toBe('(4800 lines left out)');
+  });
+
+  test('logs one of a module’s lines about missing attributes, and keeps the limit for other lines', async () => {
+    const { logOnce } = openToken().worker.spec;
+    const bench = open({ spec: { logOnce } });
+    await ready(bench);
+    const missing = Array.from(
+      { length: 300 },
+      (_, at) => `I0103 00:00:01.${at} returning 0x12 from C_GetAttributeValue due to status NOT_FOUND`,
+    );
+    const others = [
+      'returning 0x30 from C_GetAttributeValue due to status UNAVAILABLE',
+      'returning 0x12 from C_GenerateKey due to status INVALID_ARGUMENT',
+    ];
+    const text = [...missing, 'Invalid Attribute for tid 2: type(263)', ...others, ''].join('\n');
+    bench.child.channel?.send(ChildOrder.Print, 0, Buffer.from(text));
+    expect(await bench.lines.next()).toBe(`${missing[0]} (similar lines are left out)`);
+    for (const line of others) expect(await bench.lines.next()).toBe(line);
   });
 
   test('passes only the specified environment to a child', async () => {
