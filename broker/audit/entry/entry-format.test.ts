@@ -151,6 +151,16 @@ describe('formatEntry', () => {
     expect(BOUNDS.attested).toBeLessThanOrEqual(BOUNDS.subject * 5);
   });
 
+  it('keeps every attempt of a MAC that two tokens refused under eight versions, as canonical JSON', () => {
+    const attempt = { token: 'a'.repeat(16), outcome: 'ok', performed: 'yes', micros: 10_000 } as const;
+    const attempts = Array(8)
+      .fill([attempt, { ...attempt, calls: 1, confirms: true }])
+      .flat();
+    const entry = formatEntry({ ...draft, attempts }, place);
+    expect(parseEntry(Buffer.from(entry)).attempts).toEqual(attempts);
+    expect(entry).toBe(canonicalize(JSON.parse(entry)));
+  });
+
   it('stays below 65,535 bytes with every field at its maximum size', () => {
     const huge = '\u0001'.repeat(100_000);
     const digested = { kind: 'message', bytes: Number.MAX_SAFE_INTEGER, sha256: huge } as const;
@@ -161,6 +171,8 @@ describe('formatEntry', () => {
       reason: huge,
       performed: 'unknown',
       micros: Number.MAX_SAFE_INTEGER,
+      calls: 1,
+      confirms: true,
     } as const;
     const entry = formatEntry(
       {

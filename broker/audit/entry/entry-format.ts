@@ -72,6 +72,8 @@ export const BOUNDS = {
   callerContext: 2624,
   detail: 24_576,
   attempts: 8,
+  /** More attempts are kept if their JSON has at most this many characters, which is less than eight can take. */
+  allAttempts: 4096,
 } as const;
 
 const MARK_BYTES = 16;
@@ -128,11 +130,14 @@ function view(out: JsonBytes, name: string, { version, ageMs }: EntryView): void
 
 function attempts(out: JsonBytes, name: string, all: readonly Attempt[]): void {
   out.ascii(name).ascii('[');
-  const first = Math.max(0, all.length - BOUNDS.attempts);
+  const isWhole = all.length <= BOUNDS.attempts || JSON.stringify(all).length <= BOUNDS.allAttempts;
+  const first = isWhole ? 0 : all.length - BOUNDS.attempts;
   for (let i = first; i < all.length; i++) {
     const value = all[i]!;
     const start = out.ascii(i === first ? '' : ',').length;
+    if (value.calls !== undefined) count(out, ',"calls":', value.calls);
     if (value.ckr !== undefined) text(out, ',"ckr":', value.ckr, BOUNDS.short);
+    if (value.confirms === true) out.ascii(',"confirms":true');
     micros(out, ',"micros":', value.micros);
     text(out, ',"outcome":', value.outcome, BOUNDS.short);
     text(out, ',"performed":', value.performed, BOUNDS.short);

@@ -55,6 +55,10 @@ export interface Attempt {
   readonly reason?: string | undefined;
   readonly performed: 'no' | 'unknown' | 'yes';
   readonly micros: number;
+  /** 1 if an attempt at `mac` made only one of the two computations. */
+  readonly calls?: number | undefined;
+  /** Set if the attempt only checked another attempt's MAC, and so is no use of its own. */
+  readonly confirms?: true | undefined;
 }
 
 /** A JSON value allowed in an entry. Numbers must be finite integers. */

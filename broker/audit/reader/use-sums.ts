@@ -20,8 +20,8 @@ export class UseSums {
   add({ key, operation, time, use }: EntryRow): void {
     if (key === undefined || use === undefined) return;
     const { version, generation, expiresAt } = use;
-    for (const { token, performed } of use.attempts) {
-      if (performed === 'no') continue;
+    for (const { token, performed, confirms } of use.attempts) {
+      if (performed === 'no' || confirms === true) continue;
       const sum = this.#sumOf({ key, version, operation, generation, token });
       sum.uses++;
       if (expiresAt === undefined) sum.unexpiring++;

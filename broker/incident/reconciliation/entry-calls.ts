@@ -15,13 +15,13 @@ export function callsOfUse(entry: EntryDraft, catalog: Catalog, onCalls: OnCalls
   const seals = ENCRYPTING.has(operation ?? '');
   // Re-encryption decrypts with the ciphertext's version until it succeeds, then encrypts with the entry's.
   let isOpening = operation === 're-encrypt';
-  for (const [index, { token, outcome }] of attempts.entries()) {
+  for (const [index, { token, outcome, calls }] of attempts.entries()) {
     const opened = isOpening ? entry.inputs?.['pinned'] : undefined;
     const used = catalog.find(key, Number(opened ?? triedVersion(entry, index) ?? version));
     // Before release, a MAC is recomputed and a ciphertext decrypted. RSA encrypts off the token, so it totals one
     // call.
     const isTwice = operation === 'mac' || (seals && !isOpening && used?.spec.type === 'aes');
-    reportCalls(used, token, isTwice ? 2 : 1, onCalls);
+    reportCalls(used, token, calls ?? (isTwice ? 2 : 1), onCalls);
     if (outcome === 'ok') isOpening = false;
   }
 }
