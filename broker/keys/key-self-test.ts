@@ -14,6 +14,7 @@ import {
   type ObjectAttributes,
   type OperationContext,
   type TokenAdapter,
+  type TokenTrace,
 } from '../../hsm-adapters/adapter.ts';
 import type { Algorithm, SignatureAlgorithm } from '../../hsm-adapters/algorithms.ts';
 import { sameBytes } from '../common/crypto/same-bytes.ts';
@@ -111,10 +112,12 @@ export interface KeyOperation {
   readonly version: KeyVersion;
   readonly call: 'sign' | 'mac' | 'encrypt' | 'decrypt';
   readonly algorithm: Algorithm;
+  /** The size of a request's input. A test ignores it. */
+  readonly bytes?: number | undefined;
 }
 
-function ownContext(): OperationContext {
-  return { deadline: performance.now() + SELF_TEST_TIMEOUT_MS, isOwn: true };
+function ownContext(trace?: TokenTrace): OperationContext {
+  return { deadline: performance.now() + SELF_TEST_TIMEOUT_MS, isOwn: true, trace };
 }
 
 /** Counts one encryption against the key, and returns a context that also counts each of its repeats. */
@@ -161,18 +164,20 @@ export async function testOperation(
   binding: Binding,
   { version, call, algorithm }: KeyOperation,
   { origin, encryptions }: SelfTestOptions,
+  trace?: TokenTrace,
 ): Promise<string | undefined> {
+  const context = ownContext(trace);
   const object = version.objects.find(({ tokenSerial }) => tokenSerial === binding.token.info?.serial);
   if (object === undefined) throw new Error(`${version.id} has no replica on ${binding.token.name}`);
   switch (call) {
     case 'sign':
-      return await testSignature(binding, version, object, origin, algorithm as SignatureAlgorithm);
+      return await testSignature(binding, version, object, origin, algorithm as SignatureAlgorithm, context);
     case 'mac':
-      return await testMac(binding, version, object, algorithm);
+      return await testMac(binding, version, object, algorithm, context);
     case 'decrypt':
-      return await testCanary(binding, object, ownContext());
+      return await testCanary(binding, object, context);
     case 'encrypt':
-      return await testEncryption(binding, version, encryptions);
+      return await testEncryption(binding, version, encryptions, context);
     default:
       return call satisfies never;
   }
@@ -182,8 +187,8 @@ async function testEncryption(
   { token, object }: Binding,
   version: KeyVersion,
   encryptions: Encryptions,
+  context: OperationContext,
 ): Promise<string | undefined> {
-  const context = ownContext();
   const plaintext = randomBytes(CANARY_BYTES);
   const counted = await countEncryption(version, encryptions, context);
   const { iv, sealed } = await token.encrypt(object, plaintext, RESERVED_PREFIX, counted);
@@ -220,6 +225,7 @@ async function testSignature(
   object: TokenObject,
   origin: string,
   algorithm: SignatureAlgorithm,
+  context: OperationContext = ownContext(),
 ): Promise<string | undefined> {
   const challenge = Buffer.concat([
     RESERVED_PREFIX,
@@ -229,7 +235,7 @@ async function testSignature(
   const hash = FACTS[algorithm].hash;
   const isWhole = hash === undefined || permitted?.[algorithm] === 'message';
   const data = isWhole ? challenge : digestNow(hash, challenge, 'buffer');
-  const signature = await token.sign({ object: ref, algorithm, data }, ownContext());
+  const signature = await token.sign({ object: ref, algorithm, data }, context);
   return verifySignatureSync({
     algorithm,
     publicKey: object.publicKey,
@@ -246,8 +252,9 @@ async function testMac(
   version: KeyVersion,
   object: TokenObject,
   algorithm: Algorithm,
+  context: OperationContext = ownContext(),
 ): Promise<string | undefined> {
-  const mac = await token.sign({ object: ref, algorithm, data: macChallenge(version) }, ownContext());
+  const mac = await token.sign({ object: ref, algorithm, data: macChallenge(version) }, context);
   // Only the first algorithm has a reference value.
   if (algorithm !== version.algorithms[0]) return undefined;
   return sameBytes(mac, object.proof)

@@ -3,7 +3,7 @@
 import { Failure } from '../../common/errors/failure.ts';
 import { FairQueue } from '../../common/fair-queue.ts';
 import type { Binding } from '../token-keys.ts';
-import { TokenPool } from './token-pool.ts';
+import { type SpareRequest, TokenPool } from './token-pool.ts';
 
 export interface TenantShare {
   readonly id: string;
@@ -54,8 +54,8 @@ export class TenantPool extends TokenPool {
 
   override choose(...request: ChooseArguments): Binding | Promise<Binding> {
     const [subject, version] = request;
-    const tenant = version === undefined ? undefined : this.#tenantOf(version.name);
-    if (tenant === undefined || !subject.startsWith('spiffe://')) return super.choose(...request);
+    const tenant = this.#tenantFor(subject, version);
+    if (tenant === undefined) return super.choose(...request);
     const account = this.#account(tenant);
     const { sessions, rate } = tenant.limits;
     if (account.left < 1) {
@@ -80,6 +80,19 @@ export class TenantPool extends TokenPool {
     );
   }
 
+  /** Counts towards the tenant's sessions, but not its rate: the workload has not asked for another operation. */
+  override spare(request: SpareRequest): Binding | undefined {
+    const tenant = this.#tenantFor(request.subject, request.version);
+    if (tenant === undefined) return super.spare(request);
+    const account = this.#account(tenant);
+    if (account.taken >= tenant.limits.sessions) return undefined;
+    const binding = super.spare(request);
+    if (binding === undefined) return undefined;
+    account.taken++;
+    this.#accountOf.set(binding, account);
+    return binding;
+  }
+
   override release(binding: Binding, error?: unknown): void {
     super.release(binding, error);
     const account = this.#accounts.size === 0 ? undefined : this.#accountOf.get(binding);
@@ -92,6 +105,11 @@ export class TenantPool extends TokenPool {
     super.close();
     // Admit every waiting operation, so that the closed pool rejects it.
     for (const account of this.#accounts.values()) this.#admit(account, Number.POSITIVE_INFINITY);
+  }
+
+  #tenantFor(subject: string, version: SpareRequest['version']): TenantShare | undefined {
+    if (version === undefined || !subject.startsWith('spiffe://')) return undefined;
+    return this.#tenantOf(version.name);
   }
 
   #account({ id, limits }: TenantShare): Account {

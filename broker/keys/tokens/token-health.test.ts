@@ -7,7 +7,7 @@ import { callFor, failureOf, KeyUseFixture } from '../../../test/fakes/key-use-f
 import { Failure } from '../../common/errors/failure.ts';
 import type { KeyVersion } from '../key-catalog.ts';
 import type { Binding } from '../token-keys.ts';
-import { OPEN_MS, TokenHealth, TokenProbe, TRIAL_MS } from './token-health.ts';
+import { MEASURE_MS, OPEN_MS, TokenHealth, TokenProbe } from './token-health.ts';
 import { PIPELINING } from './token-pool.ts';
 
 /** Uses virtual time, so tests set each token's latency and simulate seconds instantly. */
@@ -152,7 +152,7 @@ describe('a token fifty times slower than the other', () => {
     ]);
     await closedLoop(stations, 16, 2000);
     slowMs = 2;
-    await closedLoop(stations, 16, 20 * TRIAL_MS);
+    await closedLoop(stations, 16, 20 * MEASURE_MS);
     const [before, beforeFast] = [slow.done.length, fast.done.length];
     await closedLoop(stations, 16, 2000);
     expect((slow.done.length - before) / (fast.done.length - beforeFast)).toBeGreaterThan(0.5);
@@ -319,28 +319,40 @@ describe("a token's circuit breaker", () => {
     fixture.pool.release(after);
   });
 
-  it("fails fast when every token's breaker is open, and lets one test request through per token after a second", async () => {
+  it("fails fast when every token's breaker is open, and closes each after a trial with the broker's own input", async () => {
     await breakAll();
     expect(await failureOf(choose())).toMatchObject({ reason: 'TOKEN_UNREACHABLE', performed: 'no' });
-    await vi.advanceTimersByTimeAsync(OPEN_MS);
-    const trials = [await choose(), await choose()];
-    expect(new Set(trials.map(({ token }) => token)).size).toBe(2);
-    const waits = choose();
-    await vi.advanceTimersByTimeAsync(1);
-    expect(fixture.pool.waiting).toBe(1);
-    fixture.pool.release(trials[0]!);
-    fixture.pool.release(await waits);
-    fixture.pool.release(trials[1]!);
-    for (let i = 0; i < 8; i++) fixture.pool.release(await choose());
+    await vi.advanceTimersByTimeAsync(OPEN_MS + 1);
     expect([one, two].map((token) => fixture.pool.load(token).circuit)).toEqual(['closed', 'closed']);
+    expect(fixture.log.of('key-proof')).toHaveLength(0);
+    expect([one.count('random'), two.count('random')]).toEqual([1, 1]);
   });
 
-  it('opens again if the test request in the half-open state fails', async () => {
+  it('opens again if that trial fails', async () => {
     await breakAll();
-    await vi.advanceTimersByTimeAsync(OPEN_MS);
-    fixture.pool.release(await choose(), broken);
-    fixture.pool.release(await choose(), broken);
+    for (const token of [one, two]) token.fault = () => ({ reason: 'TOKEN_UNREACHABLE', performed: 'no' });
+    await vi.advanceTimersByTimeAsync(OPEN_MS + 1);
     expect((await failureOf(choose())).reason).toBe('TOKEN_UNREACHABLE');
+  });
+
+  it('is the last resort while its trial runs, and no request closes it', async () => {
+    await breakAll();
+    const trial = one.hold('random');
+    await vi.advanceTimersByTimeAsync(OPEN_MS + 1);
+    const useTenTimes = async () => {
+      const used = new Set<string>();
+      for (let i = 0; i < 10; i++) {
+        const binding = await choose();
+        used.add(binding.token.name);
+        fixture.pool.release(binding);
+      }
+      return [...used];
+    };
+    expect(await useTenTimes()).toEqual(['two']);
+    two.setState('down');
+    expect(await useTenTimes()).toEqual(['one']);
+    expect(fixture.pool.load(one).circuit).toBe('half-open');
+    trial.release();
   });
 
   it('resets when the token logs in again, and ignores failures of requests that began before that login', async () => {

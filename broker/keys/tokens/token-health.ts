@@ -7,8 +7,10 @@ import {
   RepeatedRejection,
   type TokenAdapter,
 } from '../../../hsm-adapters/adapter.ts';
+import type { KeyOperation } from '../key-self-test.ts';
+import { UsualTimes } from './usual-times.ts';
 
-/** An `open` circuit gets no work for a while. A `half-open` one gets one trial operation at a time. */
+/** An `open` circuit gets no work for a while. It is then `half-open`, and the last resort, until a trial passes. */
 export type Circuit = 'closed' | 'open' | 'half-open';
 
 /** The outcome of an operation, as evidence of the token's health. */
@@ -26,7 +28,8 @@ export interface InFlightOperation {
   readonly givenAt: number;
   /** Its queue depth per session, counting itself. At least 1. */
   readonly rounds: number;
-  readonly isTrial: boolean;
+  /** Undefined for random bytes. */
+  readonly operation: KeyOperation | undefined;
   readonly login: number;
 }
 
@@ -35,9 +38,10 @@ const MIN_SERVICE_MS = 0.2;
 const FAILURES_TO_OPEN = 5;
 /** How long the circuit stays open. Keys that exist only on this token are unavailable for that long. */
 export const OPEN_MS = 1000;
-const TRIALS_TO_CLOSE = 3;
-/** How often a slow or degraded token that gets no work is given a trial operation. */
-export const TRIAL_MS = 1000;
+/** How often a slower token that gets no work is measured again. */
+export const MEASURE_MS = 1000;
+/** After a trial, that pause is this many times the trial's duration, so that a slow device is rarely occupied by one. */
+const PAUSE_PER_TRIAL_MS = 30;
 /** Faster responses weigh more than slower ones, so that one pause of the host does not mark a token as slow. */
 const WEIGHT_OF_FASTER = 0.3;
 const WEIGHT_OF_SLOWER = 0.1;
@@ -53,6 +57,11 @@ const MAX_ERROR_NAMES = 64;
 export class TokenHealth {
   /** Set while the token's usage counters are read. Work goes to other tokens or waits. */
   isPaused = false;
+  readonly usual = new UsualTimes();
+  readonly #requestTrial: (operation: KeyOperation | undefined) => void;
+  #isDoubted = false;
+  #slowness: string | undefined;
+  #dueAt = Number.NEGATIVE_INFINITY;
   #serviceMs = 0;
   #answers = 0;
   #headroom = 0;
@@ -62,11 +71,22 @@ export class TokenHealth {
   #failuresInRow = 0;
   #circuit: Circuit = 'closed';
   #openUntil = 0;
-  #goodTrials = 0;
-  #trialsOut = 0;
   /** Results from an earlier login describe a different worker. */
   #login = -1;
   readonly #errors = new Map<string, number>();
+
+  constructor(requestTrial: (operation: KeyOperation | undefined) => void = () => undefined) {
+    this.#requestTrial = requestTrial;
+  }
+
+  /** Why the token is too slow to use, if its trials have shown that. It outlasts a login. */
+  get slowness(): string | undefined {
+    return this.#slowness;
+  }
+
+  get needsTrial(): boolean {
+    return this.#isDoubted || this.#slowness !== undefined || this.#circuit !== 'closed';
+  }
 
   /** Error counts since the broker started, by CKR name or else by reason. */
   get errors(): ReadonlyMap<string, number> {
@@ -82,27 +102,48 @@ export class TokenHealth {
     this.#headroom = 0;
     this.#circuit = 'closed';
     this.#failuresInRow = 0;
-    this.#trialsOut = 0;
     this.#progressAt = now;
   }
 
   circuit(now: number): Circuit {
-    if (this.#circuit === 'open' && now >= this.#openUntil) {
-      this.#circuit = 'half-open';
-      this.#goodTrials = 0;
-    }
+    if (this.#circuit === 'open' && now >= this.#openUntil) this.#circuit = 'half-open';
     return this.#circuit;
   }
 
-  admits(now: number): boolean {
-    if (this.isPaused) return false;
-    const circuit = this.circuit(now);
-    return circuit === 'closed' || (circuit === 'half-open' && this.#trialsOut === 0);
+  /** Returns how long the circuit stays open, or 0. */
+  opensForMs(now: number): number {
+    return this.circuit(now) === 'open' ? this.#openUntil - now : 0;
   }
 
-  /** True if it has had no work for `TRIAL_MS`, and should be measured again. */
+  /** True if it has had no work for a while, and should be measured again. */
   isDue(now: number): boolean {
-    return now - this.#givenAt >= TRIAL_MS;
+    return now >= this.#dueAt;
+  }
+
+  /** Asks for a trial of the operation. That alone moves no work, because a caller can cause a timeout at will. */
+  doubt(operation: KeyOperation | undefined): void {
+    this.#isDoubted = true;
+    this.#requestTrial(operation);
+  }
+
+  /** `ms` is the trial's duration, if no other work ran beside it. It then replaces an estimate that no work updates. */
+  passedTrial(now: number, ms: number | undefined): void {
+    this.#isDoubted = false;
+    this.#slowness = undefined;
+    if (this.circuit(now) === 'half-open') this.#circuit = 'closed';
+    if (ms === undefined) return;
+    this.#serviceMs = ms;
+    this.#dueAt = now + Math.max(MEASURE_MS, PAUSE_PER_TRIAL_MS * ms);
+  }
+
+  failedTrial(now: number): void {
+    if (this.#circuit !== 'closed') this.#open(now, undefined);
+  }
+
+  /** The token answers, so it is better than one whose circuit is open. */
+  foundSlow(why: string): void {
+    this.#slowness = why;
+    if (this.#circuit === 'half-open') this.#circuit = 'closed';
   }
 
   /** Returns the milliseconds since the last operation, response or failure. */
@@ -111,15 +152,14 @@ export class TokenHealth {
   }
 
   /** Records the start of an operation. `before` is the number already in flight. */
-  given(now: number, before: number, capacity: number): InFlightOperation {
+  given(now: number, before: number, capacity: number, operation?: KeyOperation): InFlightOperation {
     if (before === 0) this.#progressAt = now;
     this.#givenAt = now;
-    const isTrial = this.#circuit === 'half-open';
-    if (isTrial) this.#trialsOut++;
+    this.#dueAt = now + MEASURE_MS;
     return {
       givenAt: now,
       rounds: Math.max(1, (before + 1) / Math.max(1, capacity)),
-      isTrial,
+      operation,
       login: this.#login,
     };
   }
@@ -127,24 +167,24 @@ export class TokenHealth {
   ended(inFlight: InFlightOperation, verdict: Verdict, now: number, error?: unknown): void {
     this.#countError(verdict, error);
     if (inFlight.login !== this.#login) return;
-    if (inFlight.isTrial) this.#trialsOut--;
+    const { operation } = inFlight;
+    const ms = (now - inFlight.givenAt) / inFlight.rounds;
     switch (verdict) {
       case 'answered':
         this.#progressAt = now;
-        this.#updateEstimate((now - inFlight.givenAt) / inFlight.rounds);
+        this.#updateEstimate(ms);
         this.#failuresInRow = 0;
-        if (this.#circuit === 'half-open' && inFlight.isTrial && ++this.#goodTrials >= TRIALS_TO_CLOSE)
-          this.#circuit = 'closed';
+        if (error === undefined) this.usual.add(operation, ms);
         break;
       case 'failed':
         this.#progressAt = now;
         this.#failuresInRow++;
-        if (inFlight.isTrial || this.#failuresInRow >= FAILURES_TO_OPEN) this.#open(now);
+        if (this.#circuit !== 'closed' || this.#failuresInRow >= FAILURES_TO_OPEN) this.#open(now, operation);
         break;
       case 'unanswered':
         // The elapsed time is a lower bound. `serviceMs` separately accounts for a token that has stopped responding.
-        this.#updateEstimate(Math.max(this.#serviceMs, (now - inFlight.givenAt) / inFlight.rounds));
-        if (inFlight.isTrial) this.#open(now);
+        this.#updateEstimate(Math.max(this.#serviceMs, ms));
+        this.doubt(operation);
         break;
       case 'nothing':
         break;
@@ -167,7 +207,8 @@ export class TokenHealth {
   /** Records the result of a probe, which uses no key. */
   probed(verdict: Verdict, now: number): void {
     if (verdict === 'answered') this.#progressAt = now;
-    else if (verdict !== 'nothing') this.#open(now);
+    else if (verdict === 'unanswered') this.doubt(undefined);
+    else if (verdict === 'failed') this.#open(now, undefined);
   }
 
   /** Estimates one operation on one session; 0 if unknown. If `isBusy`, the time without a response counts too. */
@@ -202,10 +243,11 @@ export class TokenHealth {
     this.#answers++;
   }
 
-  #open(now: number): void {
+  #open(now: number, operation: KeyOperation | undefined): void {
     this.#circuit = 'open';
     this.#openUntil = now + OPEN_MS;
     this.#failuresInRow = 0;
+    this.#requestTrial(operation);
   }
 }
 
@@ -246,7 +288,7 @@ const IDLE_PROBE_MS = 5000;
 const POLL_MS = 250;
 const PROBE_DEADLINE_MS = 2000;
 
-/** Behind a key generation, probes would time out, open the circuit and fill the worker's queue. */
+/** Behind a key generation, probes would time out and fill the worker's queue. */
 function canBeProbed(token: TokenAdapter): boolean {
   return isServing(token) && !token.isGeneratingKey;
 }

@@ -1,6 +1,11 @@
 /** Tests an operation with the broker's own input after a device error, and remembers where it fails. */
 
-import { AdapterError, DeviceRefusal, type TokenAdapter } from '../../../hsm-adapters/adapter.ts';
+import {
+  AdapterError,
+  DeviceRefusal,
+  type TokenAdapter,
+  type TokenTrace,
+} from '../../../hsm-adapters/adapter.ts';
 import type { AuditLog } from '../../audit/entry/entry.ts';
 import type { StoredMark } from '../../common/alarms/alarm.ts';
 import { deviceErrorText } from '../../common/errors/adapter-failure.ts';
@@ -27,8 +32,8 @@ interface ScheduledMark extends Mark {
   readonly dueAtTick: number;
 }
 
-/** `unknown`: the device gave no answer, such as when its queue was full. */
-type Outcome = 'passed' | 'failed' | 'unknown';
+/** `wrong`: the device gave a wrong result without an error. `unknown`: it gave no answer, such as when its queue was full. */
+export type Outcome = 'passed' | 'failed' | 'wrong' | 'unknown';
 
 interface Options extends SelfTestOptions {
   readonly keys: TokenKeys;
@@ -116,7 +121,7 @@ export class TokenMarks {
     }
     if (error.reason === 'CIPHERTEXT_REJECTED' && !(error instanceof DeviceRefusal)) {
       const outcome = await byDeadline(this.#trigger(binding, operation), deadline);
-      return outcome === 'failed' ? new DeviceRefusal('KEY_UNUSABLE', error) : error;
+      return hasFailed(outcome) ? new DeviceRefusal('KEY_UNUSABLE', error) : error;
     }
     if (error.reason === 'KEY_MISSING_ON_TOKEN')
       await byDeadline(this.#trigger(binding, operation), deadline);
@@ -124,11 +129,16 @@ export class TokenMarks {
     return error;
   }
 
-  /** Runs a test that starts after this call. It has no rate limit, so call it only to decide on a quarantine. */
-  async testNow(binding: Binding, operation: KeyOperation, deadline: number): Promise<Outcome> {
+  /** Runs a test that starts after this call. It has no rate limit, so the caller must have one. */
+  async testNow(
+    binding: Binding,
+    operation: KeyOperation,
+    deadline: number,
+    trace?: TokenTrace,
+  ): Promise<Outcome> {
     const earlier = Promise.resolve(this.#record(binding.token).running.get(nameOf(operation)));
     return await byDeadline(
-      earlier.then(() => this.#test(binding, operation)),
+      earlier.then(() => this.#test(binding, operation, trace)),
       deadline,
     );
   }
@@ -181,6 +191,10 @@ export class TokenMarks {
     );
   }
 
+  get isClosed(): boolean {
+    return this.#isClosed;
+  }
+
   close(): Promise<void> {
     this.#isClosed = true;
     return this.settled();
@@ -201,7 +215,7 @@ export class TokenMarks {
       .sort((a, b) => a.dueAtTick - b.dueAtTick);
     let failures = 0;
     for (const mark of due) {
-      if ((await this.#testIfNeeded(token, mark)) === 'failed') failures++;
+      if (hasFailed(await this.#testIfNeeded(token, mark))) failures++;
       if (failures === FAILED_RETESTS_PER_TICK) break;
     }
     await this.#encryptWithRecovered(token, record);
@@ -258,22 +272,23 @@ export class TokenMarks {
   }
 
   /** Starts a test, or joins the running one. Never rejects. */
-  #test(binding: Binding, operation: KeyOperation): Promise<Outcome> {
+  #test(binding: Binding, operation: KeyOperation, trace?: TokenTrace): Promise<Outcome> {
     const { running } = this.#record(binding.token);
     const name = nameOf(operation);
-    const test = running.get(name) ?? this.#run(binding, operation).finally(() => running.delete(name));
+    const test =
+      running.get(name) ?? this.#run(binding, operation, trace).finally(() => running.delete(name));
     running.set(name, test);
     return test;
   }
 
-  async #run(binding: Binding, operation: KeyOperation): Promise<Outcome> {
+  async #run(binding: Binding, operation: KeyOperation, trace?: TokenTrace): Promise<Outcome> {
     const { token } = binding;
     const { id } = operation.version;
     if (this.#isClosed) return 'unknown';
     if (!this.#isCurrent(binding, id)) return 'failed';
     let finding: string | undefined;
     try {
-      finding = await testOperation(binding, operation, this.#options);
+      finding = await testOperation(binding, operation, this.#options, trace);
     } catch (error) {
       // The token was not called, such as when the encryption could not be counted.
       if (!(error instanceof AdapterError)) return 'unknown';
@@ -288,7 +303,7 @@ export class TokenMarks {
       if (!isCoveredBySelfTest(operation)) this.#mark(token, operation, finding);
     }
     await auditSelfTest(token, operation.version, { finding }, this.#options, operation);
-    return finding === undefined ? 'passed' : 'failed';
+    return finding === undefined ? 'passed' : 'wrong';
   }
 
   #applyError(binding: Binding, operation: KeyOperation, error: AdapterError): Outcome {
@@ -310,7 +325,8 @@ export class TokenMarks {
     const name = nameOf(operation);
     const before = marks.get(name)?.failures ?? 0;
     const dueAtTick = this.#ticks + (BACK_OFF[before] ?? MAX_BACK_OFF);
-    marks.set(name, { ...operation, why, failures: before + 1, dueAtTick });
+    const { version, call, algorithm } = operation;
+    marks.set(name, { version, call, algorithm, why, failures: before + 1, dueAtTick });
     if (before === 0)
       this.#options.log('error', 'a token fails an operation', { token: token.name, operation: name, why });
   }
@@ -323,6 +339,10 @@ export class TokenMarks {
         operation: name,
       });
   }
+}
+
+export function hasFailed(outcome: Outcome): boolean {
+  return outcome === 'failed' || outcome === 'wrong';
 }
 
 export function describeMark(mark: Mark): string {

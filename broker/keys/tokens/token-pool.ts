@@ -1,17 +1,20 @@
 /** Load-balances operations across tokens, and queues them when the tokens are full. */
 
 import { setTimeout as pause } from 'node:timers/promises';
-import { isServing, type OperationContext, type TokenAdapter } from '../../../hsm-adapters/adapter.ts';
+import type { OperationContext, TokenAdapter } from '../../../hsm-adapters/adapter.ts';
 import { brokerShuttingDown, Failure } from '../../common/errors/failure.ts';
 import { FairQueue } from '../../common/fair-queue.ts';
 import type { Freezes } from '../../state/freezes.ts';
 import type { KeyVersion } from '../key-catalog.ts';
 import type { KeyOperation } from '../key-self-test.ts';
 import type { Binding, DueTest, TokenKeys } from '../token-keys.ts';
+import { MacDisagreements } from './mac-disagreements.ts';
 import { noUsableTokenFailure, placementOf } from './placement.ts';
 import { SelfTestWaits } from './self-test-waits.ts';
+import { FITNESS, type Fitness, TokenFitness } from './token-fitness.ts';
 import { type Circuit, type InFlightOperation, TokenHealth, verdictOf } from './token-health.ts';
 import type { Mark, TokenMarks } from './token-marks.ts';
+import { TokenTrials } from './token-trials.ts';
 
 interface TokenRequest {
   readonly subject: string;
@@ -20,6 +23,13 @@ interface TokenRequest {
   readonly except: TokenAdapter | undefined;
   readonly only: ReadonlySet<string> | undefined;
   readonly operation: KeyOperation | undefined;
+}
+
+/** Asks for a free session on another token than `beside`. */
+export interface SpareRequest extends Pick<TokenRequest, 'subject' | 'version' | 'only' | 'operation'> {
+  readonly beside: TokenAdapter;
+  /** True if the token must be a peer: as near as `beside`, and about as fast. */
+  readonly needsPeer: boolean;
 }
 
 interface Waiting {
@@ -52,6 +62,8 @@ export interface TokenLoad {
   /** Error counts since the broker started, by CKR name or else by reason. */
   readonly errors: ReadonlyMap<string, number>;
   readonly marks: readonly Mark[];
+  /** Why the token is too slow to use, if it is. */
+  readonly slowness: string | undefined;
 }
 
 const MAX_WAITING_PER_WORKLOAD = 2048;
@@ -69,6 +81,13 @@ const SWEEP_MS = 25;
 const RATE_WINDOW_MS = 1000;
 /** Assumed latency of an unmeasured token. It is low so that the token gets work and is measured soon. */
 const UNKNOWN_SERVICE_MS = 0.2;
+/** A token whose estimate is above this may be sick, so only the broker's own input measures it again. */
+const DOUBTFUL_SERVICE_MS = 250;
+/** A request measures a slower token only if its deadline allows this many times the estimate. */
+const MEASURING_MARGIN = 4;
+/** A peer usually takes at most this factor longer, plus a margin for the noise in measuring a fast token. */
+const PEER_FACTOR = 3;
+const PEER_MARGIN_MS = 5;
 
 /**
  * Selects a token for each operation by health and load. Workloads share capacity by weighted fair queuing, so one that
@@ -79,8 +98,10 @@ const UNKNOWN_SERVICE_MS = 0.2;
  */
 export class TokenPool {
   readonly marks: TokenMarks;
+  readonly fitness: TokenFitness;
+  readonly disagreements = new MacDisagreements();
   readonly #keys: TokenKeys;
-  readonly #freezes: Freezes;
+  readonly #trials: TokenTrials;
   readonly #weightOf: (subject: string) => number;
   /** One queue per set of tokens, so that work for a stuck token does not block work for others. */
   readonly #queues = new Map<string, Queue>();
@@ -102,8 +123,11 @@ export class TokenPool {
   ) {
     this.marks = marks;
     this.#keys = keys;
-    this.#freezes = freezes;
     this.#weightOf = weightOf;
+    const healthOf = (token: TokenAdapter, now?: number): TokenHealth => this.health(token, now);
+    const fitness = new TokenFitness({ keys, freezes, marks, healthOf });
+    this.fitness = fitness;
+    this.#trials = new TokenTrials({ keys, marks, fitness, healthOf, changed: () => this.pump() });
   }
 
   get waiting(): number {
@@ -120,7 +144,7 @@ export class TokenPool {
   health(token: TokenAdapter, now: number = performance.now()): TokenHealth {
     let health = this.#health.get(token);
     if (health === undefined) {
-      health = new TokenHealth();
+      health = new TokenHealth((operation) => this.#trials.request(token, operation));
       this.#health.set(token, health);
     }
     health.loggedIn(token.loginGeneration + (token.swaps ?? 0), now);
@@ -135,12 +159,13 @@ export class TokenPool {
       circuit: health.circuit(now),
       errors: health.errors,
       marks: this.marks.of(token),
+      slowness: health.slowness,
     };
   }
 
   /**
    * Reserves a slot until `release`, preferring this region. Without `version`, any token will do and `object` is
-   * meaningless. Avoids tokens with a mark on `operation`, and then `except`, if it can; `only` lists the allowed
+   * meaningless. Takes the fittest tokens, and among them avoids `except` if it can; `only` lists the allowed
    * serials. Tests an untested version first.
    * @throws Failure if no token can serve the key before the deadline
    */
@@ -163,8 +188,8 @@ export class TokenPool {
     const placement = only === undefined ? placementOf(version) : [...only].sort().join(' ');
     let queue = this.#queues.get(placement);
     if (queue === undefined || queue.items.size === 0) {
-      const free = this.#bestAvailable(candidates, 0, now);
-      if (free !== undefined) return this.#take(free, now);
+      const free = this.#bestAvailable(candidates, request, 0, now);
+      if (free !== undefined) return this.#take(free, request.operation, now);
     }
     if (queue === undefined) {
       queue = { items: new FairQueue(this.#weightOf), given: this.#given, served: 0, since: now };
@@ -196,6 +221,58 @@ export class TokenPool {
   async #chooseAfter(selfTest: Promise<void>, request: TokenRequest): Promise<Binding> {
     await this.#selfTests.wait(request.subject, selfTest, request.context);
     return this.#choose(request);
+  }
+
+  /** Reserves a session that is free now until `release`, or returns undefined. It never delays queued work. */
+  spare(request: SpareRequest): Binding | undefined {
+    if (this.#isClosed) return undefined;
+    const now = performance.now();
+    const free = this.#others(request, now).filter(({ token }) => this.#hasFreeSession(token, now));
+    const [fastest] = this.#keys.regions
+      .nearest(free)
+      .toSorted((a, b) => this.#serviceMs(a.token, now) - this.#serviceMs(b.token, now));
+    return fastest && this.#take(fastest, request.operation, now);
+  }
+
+  /** True if another token could confirm this one's answers, whenever it has a free session. */
+  hasPeer(token: TokenAdapter, operation: KeyOperation): boolean {
+    const request = {
+      version: operation.version,
+      operation,
+      only: undefined,
+      beside: token,
+      needsPeer: true,
+    };
+    return this.#others(request, performance.now()).length > 0;
+  }
+
+  /** Reserves a slot for one more call on a token that has just served the request, even if the token is full. */
+  again(token: TokenAdapter, operation: KeyOperation): Binding | undefined {
+    const binding = this.fitness.bindingOn(token, operation.version);
+    return binding && this.#take(binding, operation, performance.now());
+  }
+
+  #others(request: Omit<SpareRequest, 'subject'>, now: number): readonly Binding[] {
+    const { version, operation, beside, needsPeer } = request;
+    return this.#bound(version).filter(({ token }) => {
+      if (token === beside) return false;
+      if (!this.#isEligible(token, request, now)) return false;
+      if (this.fitness.of(token, undefined, operation, now) !== FITNESS.fit) return false;
+      return !needsPeer || this.#isPeer(token, beside, operation, now);
+    });
+  }
+
+  #isPeer(token: TokenAdapter, of: TokenAdapter, operation: KeyOperation | undefined, now: number): boolean {
+    if (token.region !== of.region) return false;
+    const limitMs = PEER_FACTOR * (this.health(of, now).usual.of(operation) ?? Infinity) + PEER_MARGIN_MS;
+    if ((this.health(token, now).usual.of(operation) ?? 0) > limitMs) return false;
+    // The usual time does not show a stall that has just begun.
+    return this.#serviceMs(token, now) <= Math.max(DOUBTFUL_SERVICE_MS, limitMs);
+  }
+
+  #hasFreeSession(token: TokenAdapter, now: number): boolean {
+    if (token.isGeneratingKey || this.health(token, now).isPaused) return false;
+    return this.#inFlight(token) < token.capacity;
   }
 
   /** Frees the binding's slot. `error` is undefined on success; a `Failure` means that the operation never started. */
@@ -265,7 +342,7 @@ export class TokenPool {
         this.#waiting--;
         return true;
       }
-      binding = this.#bestAvailable(candidates, queue.items.size - 1, now);
+      binding = this.#bestAvailable(candidates, waiting.request, queue.items.size - 1, now);
     } catch (error) {
       waiting.reject(
         error instanceof Failure ? error : new Failure('INTERNAL', 'internal error', { cause: error }),
@@ -280,7 +357,7 @@ export class TokenPool {
       queue.served /= 2;
       queue.since = (queue.since + now) / 2;
     }
-    waiting.resolve(this.#take(binding, now));
+    waiting.resolve(this.#take(binding, waiting.request.operation, now));
     return true;
   }
 
@@ -329,10 +406,11 @@ export class TokenPool {
     this.#sweep = undefined;
   }
 
-  #take({ token, object, permitted }: Binding, now: number): Slot {
+  #take({ token, object, permitted }: Binding, operation: KeyOperation | undefined, now: number): Slot {
     const before = this.#inFlight(token);
     this.#taken.set(token, (this.#taken.get(token) ?? 0) + 1);
-    return { token, object, permitted, inFlight: this.health(token, now).given(now, before, token.capacity) };
+    const inFlight = this.health(token, now).given(now, before, token.capacity, operation);
+    return { token, object, permitted, inFlight };
   }
 
   /** Includes operations that the worker is still running after their callers gave up. */
@@ -345,14 +423,14 @@ export class TokenPool {
     if (this.#isClosed) throw brokerShuttingDown();
     const { version } = request;
     const isEligible = ({ token }: OnToken): boolean => this.#isEligible(token, request, now);
-    const bound = version === undefined ? this.#anyToken() : this.#keys.bindings(version.id);
+    const bound = this.#bound(version);
     const proven = bound.every(isEligible) ? bound : bound.filter(isEligible);
     if (version !== undefined && proven.length < version.objects.length) {
       const due = this.#keys.dueTests(version).filter(isEligible);
       if (due.length > 0) return this.#testOnDemand(request, proven, due);
     }
     if (proven.length === 0) throw noUsableTokenFailure(version, this.#keys);
-    return this.#preferred(proven, request);
+    return this.#preferred(proven, request, now);
   }
 
   /** Starts the due tests. The request waits only if the version is proven on none of the tokens that it prefers. */
@@ -365,38 +443,53 @@ export class TokenPool {
     // A token that has failed the version is worth waiting for only as a last resort.
     const hasAlternative = proven.some(({ token }) => token !== request.except);
     const promising = hasAlternative ? tests.filter(({ isRetest }) => !isRetest) : tests;
-    const preferred = this.#preferred([...proven, ...promising], request);
+    const preferred = this.#preferred([...proven, ...promising], request, performance.now());
     const ready = proven.filter((binding) => preferred.includes(binding));
     if (ready.length > 0) return ready;
     return Promise.race(tests.map(({ ended }) => ended));
   }
 
-  #preferred<T extends OnToken>(eligible: readonly T[], { except, operation }: TokenRequest): readonly T[] {
-    const all = this.#unmarked(eligible, operation);
+  #preferred<T extends OnToken>(
+    eligible: readonly T[],
+    { except, operation }: TokenRequest,
+    now: number,
+  ): readonly T[] {
+    const all = this.#fittest(eligible, operation, now);
     const others = except !== undefined && all.length > 1 ? all.filter(({ token }) => token !== except) : all;
     return this.#keys.regions.nearest(others);
   }
 
-  /** A marked token is the last resort, because it may have recovered since its last test. */
-  #unmarked<T extends OnToken>(all: readonly T[], operation: KeyOperation | undefined): readonly T[] {
-    if (operation === undefined) return all;
-    const unmarked = all.filter(({ token }) => !this.marks.has(token, operation));
-    return unmarked.length === 0 ? all : unmarked;
+  /** A slow or failing token is the last resort, because it may have recovered since its last test. */
+  #fittest<T extends OnToken>(
+    all: readonly T[],
+    operation: KeyOperation | undefined,
+    now: number,
+  ): readonly T[] {
+    if (all.length === 1) return all;
+    const fitnessOf = ({ token }: OnToken): Fitness => this.fitness.of(token, undefined, operation, now);
+    if (all.every((one) => fitnessOf(one) === FITNESS.fit)) return all;
+    const best = Math.min(...all.map(fitnessOf));
+    return all.filter((one) => fitnessOf(one) === best);
   }
 
-  #anyToken(): readonly Binding[] {
+  /** Without a version, any token will do. */
+  #bound(version: KeyVersion | undefined): readonly Binding[] {
+    if (version !== undefined) return this.#keys.bindings(version.id);
     return this.#keys.tokens.map((token) => ({ token, object: 0, permitted: undefined }));
   }
 
-  #isEligible(token: TokenAdapter, { only }: TokenRequest, now: number): boolean {
+  #isEligible(token: TokenAdapter, { only }: Pick<TokenRequest, 'only'>, now: number): boolean {
     if (only !== undefined && !only.has(token.info?.serial ?? '')) return false;
-    if (!isServing(token)) return false;
-    if (this.#freezes.isFrozen('token', token.name)) return false;
-    return this.health(token, now).circuit(now) !== 'open';
+    return this.fitness.of(token, undefined, undefined, now) !== FITNESS.unable;
   }
 
-  /** Picks the token expected to finish first, or none if waiting is faster. A slow one gets only overflow and trials. */
-  #bestAvailable(candidates: readonly Binding[], waiting: number, now: number): Binding | undefined {
+  /** Picks the token expected to finish first, or none if waiting is faster. A slower one gets little but overflow. */
+  #bestAvailable(
+    candidates: readonly Binding[],
+    request: TokenRequest,
+    waiting: number,
+    now: number,
+  ): Binding | undefined {
     let fastest = Number.POSITIVE_INFINITY;
     for (const { token } of candidates) fastest = Math.min(fastest, this.#serviceMs(token, now));
     let best: Binding | undefined;
@@ -406,15 +499,14 @@ export class TokenPool {
       const candidate = candidates[(first + i) % candidates.length]!;
       const { token } = candidate;
       const health = this.health(token, now);
-      if (!health.admits(now)) continue;
+      if (health.isPaused) continue;
       const inFlight = this.#inFlight(token);
       const known = this.#serviceMs(token, now);
       const isEqual = known <= fastest * EQUAL_LATENCY_FACTOR;
       const isDegraded = token.state === 'degraded';
       const serviceMs = (isEqual ? fastest : known) * (isDegraded ? DEGRADED_FACTOR : 1);
       const hasCapacity = inFlight < this.#depth(token, health);
-      const isTrial = health.circuit(now) === 'half-open' || (health.isDue(now) && (!isEqual || isDegraded));
-      if (isTrial && inFlight === 0 && !token.isGeneratingKey) return candidate;
+      if (!isEqual && this.#isMeasuredBy(request, token, known, now)) return candidate;
       const rounds = 1 + (inFlight + (hasCapacity ? 0 : waiting)) / token.capacity;
       const cost = serviceMs * rounds + (token.isGeneratingKey ? OCCUPIED_MS : 0);
       if (cost < leastCost) {
@@ -423,6 +515,19 @@ export class TokenPool {
       }
     }
     return best;
+  }
+
+  /** True if the request should update the estimate of a slower, idle token. If it may be sick, a trial does that. */
+  #isMeasuredBy(request: TokenRequest, token: TokenAdapter, serviceMs: number, now: number): boolean {
+    const health = this.health(token, now);
+    if (!health.isDue(now) || health.needsTrial) return false;
+    if (this.#inFlight(token) > 0 || token.isGeneratingKey) return false;
+    // The probe watches a degraded token.
+    if (token.state === 'degraded') return false;
+    const hasTime = request.context.deadline - now > MEASURING_MARGIN * serviceMs;
+    if (hasTime && serviceMs < DOUBTFUL_SERVICE_MS) return true;
+    health.doubt(request.operation);
+    return false;
   }
 
   #serviceMs(token: TokenAdapter, now: number): number {

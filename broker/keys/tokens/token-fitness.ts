@@ -1,0 +1,93 @@
+/** Decides whether a token can serve a key version and an operation now, for requests, readiness, alarms and metrics alike. */
+
+import { isServing, type TokenAdapter } from '../../../hsm-adapters/adapter.ts';
+import type { Freezes } from '../../state/freezes.ts';
+import type { KeyVersion } from '../key-catalog.ts';
+import type { KeyOperation } from '../key-self-test.ts';
+import type { Binding, TokenKeys } from '../token-keys.ts';
+import type { TokenHealth } from './token-health.ts';
+import type { TokenMarks } from './token-marks.ts';
+
+/**
+ * From best to worst. A request goes only to the best tokens that it may use, so `slow` and `failing` are last resorts.
+ * - `fit`: nothing is known against the token. It may still have to run the version's self-test.
+ * - `slow`: it answers the broker's own input correctly, but far more slowly than usual.
+ * - `failing`: it has failed the broker's own input, and has not passed a test since.
+ * - `unable`: it never serves. It is down, quarantined, drained or frozen, or it has no verified copy of the version.
+ */
+export const FITNESS = { fit: 0, slow: 1, failing: 2, unable: 3 } as const;
+export type Fitness = (typeof FITNESS)[keyof typeof FITNESS];
+
+const CALLS = { sign: ['sign'], mac: ['mac'], encrypt: ['encrypt', 'decrypt'] } as const;
+
+interface Sources {
+  readonly keys: Pick<TokenKeys, 'bindings' | 'isUntested' | 'tokenOf'>;
+  readonly freezes: Pick<Freezes, 'isFrozen'>;
+  readonly marks: Pick<TokenMarks, 'has'>;
+  readonly healthOf: (token: TokenAdapter, now: number) => TokenHealth;
+}
+
+export class TokenFitness {
+  readonly #sources: Sources;
+
+  constructor(sources: Sources) {
+    this.#sources = sources;
+  }
+
+  /** Omit `version` if the token is known to have it, or if no key is needed. */
+  of(token: TokenAdapter, version?: KeyVersion, operation?: KeyOperation, now = performance.now()): Fitness {
+    const { marks, healthOf } = this.#sources;
+    if (!isServing(token)) return FITNESS.unable;
+    if (this.isFrozen(token)) return FITNESS.unable;
+    if (version !== undefined && !this.#has(token, version)) return FITNESS.unable;
+    const health = healthOf(token, now);
+    const circuit = health.circuit(now);
+    if (circuit === 'open') return FITNESS.unable;
+    if (circuit === 'half-open') return FITNESS.failing;
+    if (operation !== undefined && marks.has(token, operation)) return FITNESS.failing;
+    if (health.slowness !== undefined) return FITNESS.slow;
+    return FITNESS.fit;
+  }
+
+  isFrozen(token: TokenAdapter): boolean {
+    return this.#sources.freezes.isFrozen('token', token.name);
+  }
+
+  /** True if each of the version's operations and algorithms works on some token. */
+  servesAll(version: KeyVersion): boolean {
+    return operationsOf(version).every((operation) => this.#isServed(operation));
+  }
+
+  /** True if any of the version's operations and algorithms works on some token. */
+  servesAny(version: KeyVersion): boolean {
+    return operationsOf(version).some((operation) => this.#isServed(operation));
+  }
+
+  /** Returns the token's verified copy of the version, unless the token is unable to serve it. */
+  bindingOn(token: TokenAdapter, version: KeyVersion): Binding | undefined {
+    if (this.of(token) === FITNESS.unable) return undefined;
+    return this.#sources.keys.bindings(version.id).find((binding) => binding.token === token);
+  }
+
+  #isServed(operation: KeyOperation): boolean {
+    const { version } = operation;
+    return version.objects.some(({ tokenSerial }) => {
+      const token = this.#sources.keys.tokenOf(tokenSerial);
+      return token !== undefined && this.of(token, version, operation) < FITNESS.failing;
+    });
+  }
+
+  #has(token: TokenAdapter, version: KeyVersion): boolean {
+    const { keys } = this.#sources;
+    if (keys.bindings(version.id).some((binding) => binding.token === token)) return true;
+    return keys.isUntested(token, version);
+  }
+}
+
+/** Returns what requests can ask of a token. The broker encrypts with an RSA public key itself. */
+function operationsOf(version: KeyVersion): KeyOperation[] {
+  return version.algorithms.flatMap((algorithm) => {
+    const calls = algorithm === 'RSA-OAEP-256' ? (['decrypt'] as const) : CALLS[version.purpose];
+    return calls.map((call) => ({ version, call, algorithm }));
+  });
+}
