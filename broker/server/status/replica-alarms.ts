@@ -11,6 +11,7 @@ import type { KeyCatalog, KeyVersion } from '../../keys/key-catalog.ts';
 import { isDestroyedOrDestroying } from '../../keys/key-state.ts';
 import { isLost, mayServe, needsToken, type Replica, replicasOf } from '../../keys/replicas.ts';
 import type { TokenKeys } from '../../keys/token-keys.ts';
+import type { TokenPool } from '../../keys/tokens/token-pool.ts';
 import { listed } from './listed.ts';
 import { retestRemedy } from './mark-alarms.ts';
 import { sharedLabelAlarms, tokenStateAlarms } from './token-state.ts';
@@ -27,6 +28,7 @@ interface Sources {
   readonly tokens: readonly TokenAdapter[];
   readonly catalog: Pick<KeyCatalog, 'all' | 'find' | 'versions' | 'logKey'>;
   readonly keys: Pick<TokenKeys, 'tokenOf' | 'bindings' | 'report' | 'isUntested' | 'isRefuted' | 'tokens'>;
+  readonly pool: Pick<TokenPool, 'fitness'>;
   readonly drainedAt?: (token: string) => number | undefined;
 }
 
@@ -58,7 +60,7 @@ export function replicaAlarms(sources: Sources): Alarm[] {
 }
 
 /** Among the key versions that need a token, counts those with no usable replica, and those with too few. */
-export function countReplicaShortages({ catalog, keys }: Omit<Sources, 'tokens'>): {
+export function countReplicaShortages({ catalog, keys, pool }: Omit<Sources, 'tokens'>): {
   readonly unusable: number;
   readonly short: number;
 } {
@@ -67,7 +69,7 @@ export function countReplicaShortages({ catalog, keys }: Omit<Sources, 'tokens'>
   for (const version of catalog.all()) {
     if (!needsToken(version)) continue;
     const live = replicasOf(version, keys).filter(mayServe).length;
-    if (live === 0) unusable += 1;
+    if (!pool.fitness.servesAll(version)) unusable += 1;
     if (live < expectedReplicas(version, keys.tokens)) short += 1;
   }
   return { unusable, short };
@@ -79,7 +81,7 @@ function expectedReplicas({ madeWith, objects }: KeyVersion, tokens: readonly To
 }
 
 function unusableKeyAlarms(holdings: readonly VersionReplicas[], sources: Sources): Alarm[] {
-  const found = holdings.filter(({ replicas }) => !replicas.some(mayServe));
+  const found = holdings.filter(({ version }) => !sources.pool.fitness.servesAll(version));
   // Never suggest destroying a version whose token is only out of reach.
   const { lost, away } = Object.groupBy(found, ({ version }) =>
     isLost(version, sources.keys) ? 'lost' : 'away',
@@ -89,14 +91,16 @@ function unusableKeyAlarms(holdings: readonly VersionReplicas[], sources: Source
     warning += `; restore them from the HSM's backup; only if your records show that one was destroyed after the broker's own backup, deactivate it and repeat ${lastmile`keys destroy KEY@VERSION --reason '…'`}`;
   }
   const alarms: Alarm[] = [];
-  if (away !== undefined) alarms.push(awayKeyAlarm(away, warning));
+  if (away !== undefined) alarms.push(awayKeyAlarm(away, warning, sources));
   if (lost !== undefined) alarms.push(lostKeyAlarm(lost, warning, sources));
   return alarms;
 }
 
-function awayKeyAlarm(away: readonly VersionReplicas[], warning: string): Alarm {
+function awayKeyAlarm(away: readonly VersionReplicas[], warning: string, { pool }: Sources): Alarm {
   const holders = new Set(away.flatMap(({ replicas }) => replicas.flatMap(({ token }) => token ?? [])));
   const drained = [...holders].filter(({ state }) => state === 'draining');
+  const frozen = [...holders].filter((token) => pool.fitness.isFrozen(token));
+  const failing = [...holders].filter((token) => isServing(token) && !frozen.includes(token));
   return alarm('key-unusable', {
     about: away.map(({ version }) => versionName(version)),
     summary: `no token can use: ${names(away)}`,
@@ -105,6 +109,14 @@ function awayKeyAlarm(away: readonly VersionReplicas[], warning: string): Alarm 
       ...drained.map(({ name }) => ({
         command: lastmileLine`tokens undrain ${name} --reason '…'`,
         when: 'the token may serve again',
+      })),
+      ...frozen.map(({ name }) => ({
+        command: lastmileLine`unfreeze token ${name} --reason '…'`,
+        when: 'the token is safe to use again',
+      })),
+      ...failing.map(({ name }) => ({
+        command: lastmileLine`tokens status ${name}`,
+        note: 'see what the token fails',
       })),
       { page: 'docs/runbooks/hsm-down.md#steps', note: 'return one of their tokens to service' },
     ],
@@ -151,7 +163,7 @@ function alarmsForToken(
 /** Returns the versions that need a token, and have failed their self-test on this one. */
 export function failedVersions(
   token: TokenAdapter,
-  { catalog, keys }: Omit<Sources, 'tokens'>,
+  { catalog, keys }: Pick<Sources, 'catalog' | 'keys'>,
 ): KeyVersion[] {
   const versions = [...keys.report(token).unusable.keys()].flatMap((id) => {
     const [name = '', number] = id.split('#');

@@ -6,6 +6,7 @@ import type { Step } from '../../common/alarms/remedy.ts';
 import { lastmileLine } from '../../common/command-hint.ts';
 
 export const SHUTTING_DOWN = 'the broker is shutting down';
+const NO_USABLE_KEY = "no token can use any of the workloads' keys";
 const REPAIR_TOKEN: Step = { page: 'docs/runbooks/hsm-down.md', note: 'return a token to service' };
 const MAX_COMMANDS = 4;
 
@@ -29,6 +30,8 @@ export interface ServingSources {
   readonly unreachable?: readonly Outage[];
   readonly tokens: readonly Token[];
   readonly isTokenFrozen: (name: string) => boolean;
+  /** True if workloads have keys, and no token can use any of them. */
+  readonly hasNoUsableKey?: boolean;
 }
 
 /** Returns the reasons why keys cannot be used, as messages for operators. Empty while the broker serves. */
@@ -66,8 +69,11 @@ function shutdown(): Outage {
   };
 }
 
-function tokenOutages({ tokens, isTokenFrozen }: ServingSources): Outage[] {
-  if (tokens.some((token) => isUp(token) && !isTokenFrozen(token.name))) return [];
+function tokenOutages({ tokens, isTokenFrozen, hasNoUsableKey = false }: ServingSources): Outage[] {
+  if (tokens.some((token) => isUp(token) && !isTokenFrozen(token.name))) {
+    // Unauthenticated health checks see the reason, so it names no key.
+    return hasNoUsableKey ? [{ reason: NO_USABLE_KEY, alarm: 'raised by its source' }] : [];
+  }
   const states = tokens.map((token) => `${token.name} is ${isUp(token) ? 'frozen' : token.state}`);
   const reason = `no token serves: ${states.join(', ')}`;
   const steps = tokens.flatMap((token) => stepsBack(token, isTokenFrozen(token.name))).slice(0, MAX_COMMANDS);

@@ -186,6 +186,7 @@ export async function openCore(
   const retryOnTokens = (): void => {
     onTokens.keys.retrySelfTests();
     void onTokens.pool.marks.tick();
+    onTokens.workloadKeys.search();
     void onTokens.administration.removeLeftovers();
     void history.search();
     void onTokens.unknownVersions.tick();
@@ -615,6 +616,7 @@ async function assembleCore(
       staleView: freshness?.isBeyondGrace() === true ? graceExceededMessage(freshness) : undefined,
       tokens: tokens.all,
       isTokenFrozen: (name) => freezes.isFrozen('token', name),
+      hasNoUsableKey: parts.workloadKeys.areAllUnusable,
     }),
   };
   alertOnCopies(parts);

@@ -15,6 +15,7 @@ import type { ConfiguredTokens } from '../../keys/tokens/configured-tokens.ts';
 import { TenantPool, type TenantShare } from '../../keys/tokens/tenant-pool.ts';
 import { TokenMarks } from '../../keys/tokens/token-marks.ts';
 import type { TokenPool } from '../../keys/tokens/token-pool.ts';
+import { WorkloadKeys } from '../../keys/tokens/workload-keys.ts';
 import { UnfinishedObjects } from '../../keys/unfinished-objects.ts';
 import { UnknownVersions } from '../../keys/unknown/unknown-versions.ts';
 import type { Freezes } from '../../state/freezes.ts';
@@ -28,6 +29,7 @@ export interface KeysOnTokens {
   readonly encryptions: EncryptionCounter;
   readonly keys: TokenKeys;
   readonly pool: TokenPool;
+  readonly workloadKeys: WorkloadKeys;
   readonly administration: KeyAdministration;
   readonly unknownVersions: UnknownVersions;
   readonly lifecycle: KeyLifecycle;
@@ -100,6 +102,7 @@ export function keysOnTokens(options: {
   });
   const pool = new TenantPool(options.tenantOf, keys, freezes, marks, weight);
   proven.onChange = () => pool.pump();
+  const workloadKeys = new WorkloadKeys(catalog, pool.fitness);
   const unfinished = new UnfinishedObjects({
     directory: config.state,
     catalog,
@@ -129,5 +132,15 @@ export function keysOnTokens(options: {
       ),
     sharedKeys,
   );
-  return { tokens, encryptions, keys, pool, administration, unknownVersions, lifecycle, sharedKeys };
+  return {
+    tokens,
+    encryptions,
+    keys,
+    pool,
+    workloadKeys,
+    administration,
+    unknownVersions,
+    lifecycle,
+    sharedKeys,
+  };
 }

@@ -111,7 +111,7 @@ export async function reloadAll(parts: Parts, by: string) {
       ...configuration.last.warnings,
       ...tls.problems(),
       ...warningsOf(tls.unusedBlockAlarms()),
-      ...warningsOf(replicaAlarms({ tokens: tokens.all, catalog, keys })),
+      ...warningsOf(replicaAlarms({ tokens: tokens.all, catalog, keys, pool: parts.pool })),
       ...warningsOf(await parts.files.alarms()),
       ...readOnly,
       ...warningsOf(parts.issuers.alarms()),

@@ -7,6 +7,7 @@ import { messageLimitAlarms } from '../status/message-limits.ts';
 import { replicaAlarms } from '../status/replica-alarms.ts';
 import { residencyAlarms } from '../status/residency.ts';
 import { sealedPinAlarms } from '../status/sealed-pins.ts';
+import { sickTokenAlarms } from '../status/sick-tokens.ts';
 import { singleTokenAlarms } from '../status/single-token.ts';
 import { notHardwareAlarms } from '../status/token-state.ts';
 import { unknownVersionAlarms } from '../status/unknown-versions.ts';
@@ -14,7 +15,7 @@ import { storedMarkAlarms, workerAlarms } from './earlier-alarms.ts';
 import type { BrokerComponents } from './parts.ts';
 
 export function tokenAlarms(parts: BrokerComponents): Alarm[] {
-  const { catalog, keys, policy, clusterPolicy } = parts;
+  const { catalog, keys, pool, policy, clusterPolicy } = parts;
   const tokens = parts.tokens.all;
   const rotating = new Set(
     parts.rotations
@@ -23,7 +24,8 @@ export function tokenAlarms(parts: BrokerComponents): Alarm[] {
       .map(({ key }) => key),
   );
   return [
-    ...replicaAlarms({ tokens, catalog, keys, drainedAt: (name) => parts.tokens.drainedAt(name) }),
+    ...replicaAlarms({ tokens, catalog, keys, pool, drainedAt: (name) => parts.tokens.drainedAt(name) }),
+    ...sickTokenAlarms({ tokens, catalog, pool }),
     ...workerAlarms(parts),
     ...unknownVersionAlarms(parts.unknownVersions, parts.config.audit.key, clusterPolicy !== undefined),
     ...storedMarkAlarms(parts),

@@ -28,7 +28,7 @@ export function tokenMetrics(parts: BrokerComponents) {
           restarts: token.restarts ?? 0,
         };
       }),
-    keys: () => countReplicaShortages({ catalog, keys }),
+    keys: () => countReplicaShortages({ catalog, keys, pool }),
     queued: () => pool.waiting,
     unknownKeyVersions: () =>
       [...parts.unknownVersions.alerts().values()].reduce((sum, { size }) => sum + size, 0),

@@ -82,6 +82,26 @@ export const TOKEN_ALARMS = {
     cause: 'One operation of some key versions fails on a token.',
     ends: 'A retest passes.',
   },
+  'token-slow': {
+    severity: 'warning',
+    about: 'tokens',
+    cause:
+      "A token answers the broker's own input far more slowly than usual, so it gets only work that no other token can do.",
+    ends: 'A test is fast again.',
+  },
+  'key-slow': {
+    severity: 'critical',
+    about: 'key versions',
+    cause: 'Every token that can use a key version is too slow, so requests miss their deadlines.',
+    ends: 'A test is fast again on one of them, or another token that holds the version serves.',
+  },
+  'tokens-disagree': {
+    severity: 'critical',
+    about: 'key versions',
+    cause:
+      'Two tokens gave different MACs for one message, and neither contradicted itself or its known answer.',
+    ends: 'One of the tokens is drained, or logs in again.',
+  },
   'token-unlisted': {
     severity: 'warning',
     about: 'tokens',
@@ -104,7 +124,7 @@ export const TOKEN_ALARMS = {
   'key-unusable': {
     severity: 'critical',
     about: 'key versions',
-    cause: 'No token can use a key version now.',
+    cause: 'No token can use a key version now, or one of its operations or algorithms.',
     ends: 'A token that holds the version serves again.',
   },
   'key-lost': {

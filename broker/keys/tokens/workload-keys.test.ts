@@ -1,0 +1,66 @@
+import { afterEach, beforeEach, expect, it, vi } from 'vitest';
+import { expectAlarm } from '../../../test/fakes/alarms.ts';
+import { KeyUseFixture } from '../../../test/fakes/key-use-fixture.ts';
+import { countReplicaShortages, replicaAlarms } from '../../server/status/replica-alarms.ts';
+import { notServingReasons } from '../../server/status/serving.ts';
+import { WorkloadKeys } from './workload-keys.ts';
+
+let fixture: KeyUseFixture;
+let workloadKeys: WorkloadKeys;
+beforeEach(async () => {
+  fixture = new KeyUseFixture(['one']);
+  workloadKeys = new WorkloadKeys(fixture.catalog, fixture.pool.fitness);
+  await fixture.create('lastmile/log', 'Ed25519');
+});
+afterEach(() => fixture.close());
+
+const lose = ({ id }) => fixture.keys.revoke(fixture.keys.bindings(id)[0], id, 'the object is gone');
+
+function reasons() {
+  workloadKeys.search();
+  const { tokens } = fixture;
+  return notServingReasons({
+    tokens,
+    isTokenFrozen: () => false,
+    hasNoUsableKey: workloadKeys.areAllUnusable,
+  });
+}
+
+it('stays ready without keys, with a frozen key, and after the loss of some keys', async () => {
+  expect(reasons()).toEqual([]);
+  const lost = await fixture.create('app/lost', 'ES256');
+  await fixture.create('app/frozen', 'ES256');
+  fixture.freezes.put({ kind: 'key', subject: 'app/frozen', reason: 'r', by: 'b', since: 's' });
+  lose(lost);
+  expect(reasons()).toEqual([]);
+});
+
+it('is not ready with only the log key left, and is ready again without another search', async () => {
+  const version = await fixture.create('app/lost', 'ES256');
+  lose(version);
+  expect(reasons()).toEqual(["no token can use any of the workloads' keys"]);
+
+  const scan = vi.spyOn(fixture.catalog, 'all');
+  expect(workloadKeys.areAllUnusable).toBe(true);
+  await fixture.keys.selfTestNow(version, version.objects[0]);
+  expect(workloadKeys.areAllUnusable).toBe(false);
+  expect(scan).not.toHaveBeenCalled();
+});
+
+it('gives readiness, the alarm and the metric one verdict on an operation that fails everywhere', async () => {
+  const version = await fixture.create('app/jwt', 'ES256');
+  fixture.token.fault = () => ({
+    reason: 'OPERATION_UNSUPPORTED',
+    performed: 'no',
+    ckr: 'CKR_MECHANISM_INVALID',
+  });
+  const operation = { version, call: 'sign', algorithm: 'ES256' };
+  await fixture.pool.marks.testNow(fixture.keys.bindings(version.id)[0], operation, Infinity);
+
+  expect(await expectAlarm('key-unusable', replicaAlarms(fixture))).toMatchObject({
+    severity: 'critical',
+    about: ['app/jwt@1'],
+  });
+  expect(countReplicaShortages(fixture).unusable).toBe(1);
+  expect(reasons()).toHaveLength(1);
+});
