@@ -32,7 +32,8 @@ export class GuardedToken {
   #isReserved = false;
   /** Resolves when the reservation is durable. Undefined if there was nothing to write. */
   #reservation: Promise<void> | undefined;
-  #hasUsedKey = false;
+  #keyCalls = 0;
+  #hasDrawn = false;
 
   /**
    * `recheck` throws to end the attempt, and gets true if a key operation was already sent. `reserve` durably reserves
@@ -59,6 +60,11 @@ export class GuardedToken {
     return object.publicKey;
   }
 
+  /** The token's name in lastmile.yaml. */
+  get name(): string {
+    return this.#token.name;
+  }
+
   /** The audit description of the content built in this attempt. Undefined if the caller supplied the content. */
   get content(): DigestedContent | undefined {
     return this.#content;
@@ -66,16 +72,27 @@ export class GuardedToken {
 
   /** True once a key operation has been sent, after which the key may have been used. */
   get hasUsedKey(): boolean {
-    return this.#hasUsedKey;
+    return this.#keyCalls > 0;
+  }
+
+  /** The key operations that have been sent, without their repeats. */
+  get keyCalls(): number {
+    return this.#keyCalls;
+  }
+
+  /** True once the token has been called, with or without the key. */
+  get hasSent(): boolean {
+    return this.hasUsedKey || this.#hasDrawn;
   }
 
   /** Rechecks the use, and throws if it may no longer proceed. */
   recheck(): void {
-    this.#recheck(this.#hasUsedKey);
+    this.#recheck(this.hasUsedKey);
   }
 
   /** Declares the content to reserve durably before the next key operation. Set `built` if the broker built it. */
   reserve(contentSha256: () => Uint8Array, built?: DigestedContent): void {
+    if (contentSha256 === this.#contentSha256) return;
     this.#content = built;
     this.#contentSha256 = contentSha256;
     this.#isReserved = false;
@@ -113,13 +130,14 @@ export class GuardedToken {
 
   /** May run before the content is known and reserved. A failure before the key is used is `performed: no`. */
   async random(bytes: number, context: OperationContext): Promise<Uint8Array> {
-    const reservation = this.#isForKey ? undefined : this.#ensureReserved();
+    const reservation = this.#isForKey ? undefined : this.ensureReserved();
     if (reservation !== undefined) await reservation;
     this.recheck();
+    this.#hasDrawn = true;
     try {
       return await this.#token.random(bytes, context);
     } catch (error) {
-      if (!this.#isForKey || this.#hasUsedKey || !(error instanceof AdapterError)) throw error;
+      if (!this.#isForKey || this.hasUsedKey || !(error instanceof AdapterError)) throw error;
       throw withPerformed(error, 'no');
     }
   }
@@ -134,7 +152,7 @@ export class GuardedToken {
 
   /** Rechecks after the reservation, because the use can become invalid while the reservation is being written. */
   #useKey<T>(send: () => Promise<T>): Promise<T> {
-    const reservation = this.#ensureReserved();
+    const reservation = this.ensureReserved();
     return reservation === undefined
       ? this.#recheckAndSend(send)
       : reservation.then(() => this.#recheckAndSend(send));
@@ -142,12 +160,12 @@ export class GuardedToken {
 
   #recheckAndSend<T>(send: () => Promise<T>): Promise<T> {
     this.recheck();
-    this.#hasUsedKey = true;
+    this.#keyCalls++;
     return send();
   }
 
   /** Starts the reservation if needed. Throws or rejects with Failure POLICY_DENIED, or rejects with BUSY. */
-  #ensureReserved(): Promise<void> | undefined {
+  ensureReserved(): Promise<void> | undefined {
     if (!this.#isReserved && this.#contentSha256 !== undefined) {
       this.#reservation = this.#reserve(this.#contentSha256);
       this.#isReserved = true;

@@ -168,7 +168,7 @@ describe('fairness between single-token and replicated keys', () => {
 });
 
 describe('a faulty MAC', () => {
-  it('detects the fault by computing twice, quarantines the token, and fails over', async () => {
+  it("detects the fault by computing twice, quarantines the token, and releases the other token's MAC", async () => {
     await fixture.create('app/mac', 'HS256');
     let isFirst = true;
     for (const token of fixture.tokens) {
@@ -180,7 +180,8 @@ describe('a faulty MAC', () => {
     }
     const request = { key: 'app/mac', version: 0, algorithm: 'HS256', message: plaintext };
     const { mac } = await fixture.keyUse.macs.compute(callerOf(), callFor(), request);
-    expect(fixture.log.uses.at(-1)!.attempts).toMatchObject([{ outcome: 'mismatch' }, { outcome: 'ok' }]);
+    const outcomes = fixture.log.uses.at(-1)!.attempts!.map(({ outcome }) => outcome);
+    expect(outcomes.sort()).toEqual(['mismatch', 'mismatch', 'ok', 'ok']);
     expect(fixture.tokens.flatMap((token) => token.findings)).toHaveLength(1);
     expect(await fixture.keyUse.macs.verify(callerOf(), callFor(), { ...request, mac })).toMatchObject({
       valid: true,

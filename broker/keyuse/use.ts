@@ -113,6 +113,12 @@ export interface TokenWork<T> {
   readonly secondHalf?: (value: T) => { readonly permitted: KeyPermitted; readonly work: TokenWork<T> };
 }
 
+/** Computes a MAC once. Only another computation can check it, so the steps decide where else to run it. */
+export interface MacWork extends TokenWork<Uint8Array> {
+  /** Returns the digest of the message, to reserve. */
+  readonly contentSha256: () => Uint8Array;
+}
+
 /** A refusal that has not been audited yet. Carries the data for the audit entry and the error for the caller. */
 export class Refused extends Error {
   readonly use: Use;

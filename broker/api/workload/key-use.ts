@@ -4,6 +4,7 @@ import type { SignatureVerifier } from '../../common/crypto/signature-verifier.t
 import { CallerValidator, type CallerValidatorOptions } from '../../identity/caller-validator.ts';
 import type { PlannedCertificate } from '../../identity/x509/needs-origin.ts';
 import type { EncryptionCounter } from '../../keys/gcm-limits.ts';
+import { KnownAnswers } from '../../keys/tokens/known-answers.ts';
 import { messageLimit } from '../../keys/tokens/placement.ts';
 import { Quarantine } from '../../keys/tokens/quarantine.ts';
 import { UseSnapshots } from '../../keyuse/cached-use.ts';
@@ -21,6 +22,7 @@ import { SignatureCheck } from '../../keyuse/operations/signature-check.ts';
 import { Signing } from '../../keyuse/operations/signing.ts';
 import { type OnIssued, TypedSigning } from '../../keyuse/operations/typed-signing.ts';
 import { Verification } from '../../keyuse/operations/verification.ts';
+import { Stalls } from '../../keyuse/stalls.ts';
 import { KeyUseDryRun } from '../../keyuse/steps/dry-run.ts';
 import type { OperationParts } from '../../keyuse/steps/operation.ts';
 import type { StepOptions, StepParts } from '../../keyuse/steps/parts.ts';
@@ -100,9 +102,12 @@ export class KeyUse {
 }
 
 function stepParts(options: StepOptions): StepParts {
+  const quarantine = new Quarantine(options.audit, options.log);
   const parts: StepParts = {
     ...options,
-    quarantine: new Quarantine(options.audit, options.log),
+    quarantine,
+    knownAnswers: new KnownAnswers(options.pool, quarantine),
+    stalls: new Stalls(options.pool),
     regions: new TokenRegionFilter(options.keys, options.policy),
     successors: new SuccessorWait(options.catalog),
     snapshots: new UseSnapshots(),

@@ -188,8 +188,9 @@ describe("a workload's input", () => {
 });
 
 describe('a rejected ciphertext', () => {
-  it('is final if the token decrypts the canary', async () => {
+  it('is final if the token decrypts the canary, and has no peer', async () => {
     failRequests(REJECTED);
+    Object.assign(other, { region: 'far' });
     for (let i = 0; i < 4; i++)
       expect((await failureOf(onToken(uses.decrypt))).reason).toBe('CIPHERTEXT_REJECTED');
     expect(other.calls).toEqual([]);

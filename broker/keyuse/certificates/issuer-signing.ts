@@ -21,10 +21,11 @@ import type { Cause } from '../../proto/causes.ts';
 import { Call } from '../idempotency/call.ts';
 import { describeSignature, type SignatureCheck } from '../operations/signature-check.ts';
 import { describeContent } from '../request-validation.ts';
-import { type AttemptedUse, attemptOnTokens } from '../steps/attempt.ts';
+import { attemptOnTokens } from '../steps/attempt.ts';
 import { beginUse } from '../steps/begin.ts';
 import type { StepParts } from '../steps/parts.ts';
 import { checkAuditLog, checkReplicaAge, checkSinks, recheckWithoutRule } from '../steps/recheck.ts';
+import type { AttemptedUse } from '../steps/token-attempt.ts';
 import type { VersionedUse } from '../use.ts';
 import { contentDigestOf, withEarlierAttempts } from '../use-entry.ts';
 

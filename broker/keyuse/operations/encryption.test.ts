@@ -97,17 +97,18 @@ describe('encryption and decryption', () => {
     expect(Buffer.from((await decrypt(ciphertext)).plaintext)).toEqual(plaintext);
   });
 
-  it('does not retry a rejected ciphertext on another token', async () => {
+  it('tries a rejected ciphertext once on each token', async () => {
     await fixture.create('app/box', 'A256GCM');
     const { ciphertext } = await encrypt();
     fixture.forgetWhatWas();
     const bad = Buffer.from(ciphertext);
     bad[bad.length - 1]! ^= 1;
     await failureOf(decrypt(bad));
-    // The same token also decrypts the canary.
-    expect(fixture.tokens.map((token) => token.count('decrypt')).sort()).toEqual([0, 2]);
+    // Each token also decrypts the canary.
+    expect(fixture.tokens.map((token) => token.count('decrypt')).sort()).toEqual([2, 2]);
+    const rejected = { outcome: 'failed', ckr: 'CKR_ENCRYPTED_DATA_INVALID' };
     expect(fixture.log.uses).toMatchObject([
-      { reason: 'CIPHERTEXT_REJECTED', attempts: [{ outcome: 'failed', ckr: 'CKR_ENCRYPTED_DATA_INVALID' }] },
+      { reason: 'CIPHERTEXT_REJECTED', attempts: [rejected, rejected] },
     ]);
   });
 

@@ -1,13 +1,11 @@
 /** Computes and verifies MACs on a token. */
 
 import { hash as digestNow } from 'node:crypto';
-import { AdapterError, withPerformed } from '../../../hsm-adapters/adapter.ts';
-import { sameBytes } from '../../common/crypto/same-bytes.ts';
 import type { Caller } from '../../identity/caller.ts';
 import type { Call } from '../idempotency/call.ts';
 import { messageProblem } from '../request-validation.ts';
 import type { OperationParts, OperationRequest, Verdict } from '../steps/operation.ts';
-import type { CompletedUse, KeyPermitted, TokenWork } from '../use.ts';
+import type { CompletedUse, KeyPermitted, MacWork } from '../use.ts';
 
 interface MacRequest {
   readonly key: string;
@@ -21,7 +19,7 @@ interface VerifyMacRequest extends MacRequest {
   readonly mac: Uint8Array;
 }
 
-/** Only a token can check a MAC, so each returned MAC is computed twice. A mismatch quarantines the token. */
+/** Only a token can check a MAC, so the steps compute each returned MAC twice. */
 export class MessageAuthentication {
   readonly #parts: OperationParts;
 
@@ -36,12 +34,8 @@ export class MessageAuthentication {
   ): Promise<CompletedUse & { readonly mac: Uint8Array }> {
     return this.#parts.useKey(caller, call, {
       ...macRequest('mac', request),
-      plan: (permitted): TokenWork<[Uint8Array, Uint8Array]> => ({
-        ...macWork(permitted, request.message, computeTwice),
-        check: ([mac, again]) =>
-          sameBytes(mac, again) ? undefined : `two MACs of ${permitted.version.id} over one message differ`,
-      }),
-      outcome: ([mac]) => ({ result: { mac }, output: { kind: 'mac', bytes: mac.length } }),
+      plan: (permitted) => macWork(permitted, request.message),
+      outcome: (mac: Uint8Array) => ({ result: { mac }, output: { kind: 'mac', bytes: mac.length } }),
     });
   }
 
@@ -49,9 +43,8 @@ export class MessageAuthentication {
     const { message, mac } = request;
     return this.#parts.useKey(caller, call, {
       ...macRequest('verify-mac', request),
-      // Computing once is enough, because a wrong MAC just fails the comparison. That takes constant time and covers
-      // the full length, so a truncated MAC is not valid.
-      compare: (permitted) => macWork(permitted, message, async (compute) => sameBytes(await compute(), mac)),
+      mac,
+      compute: (permitted) => macWork(permitted, message),
     });
   }
 }
@@ -63,31 +56,14 @@ function macRequest(operation: 'mac' | 'verify-mac', request: MacRequest): Opera
   };
 }
 
-function macWork<T>(
-  { jose }: KeyPermitted,
-  message: Uint8Array,
-  call: (compute: () => Promise<Uint8Array>) => Promise<T>,
-): TokenWork<T> {
+function macWork({ jose }: KeyPermitted, message: Uint8Array): MacWork {
+  const contentSha256 = (): Uint8Array => digestNow('sha256', message, 'buffer');
   return {
     input: { kind: 'message', bytes: message.length },
+    contentSha256,
     run: (token, { object }, context) => {
-      token.reserve(() => digestNow('sha256', message, 'buffer'));
-      return call(() => token.sign({ object, algorithm: jose, data: message }, context));
+      token.reserve(contentSha256);
+      return token.sign({ object, algorithm: jose, data: message }, context);
     },
   };
-}
-
-/** Runs `compute` twice and waits for both. If either may have run, the key counts as used even if the other failed. */
-async function computeTwice(compute: () => Promise<Uint8Array>): Promise<[Uint8Array, Uint8Array]> {
-  const [first, second] = await Promise.allSettled([compute(), compute()]);
-  if (first.status === 'fulfilled' && second.status === 'fulfilled') return [first.value, second.value];
-  const reasons = [first, second].flatMap((outcome) =>
-    outcome.status === 'rejected' ? [outcome.reason as unknown] : [],
-  );
-  const [error] = reasons;
-  const ranNowhere =
-    reasons.length === 2 &&
-    reasons.every((reason) => reason instanceof AdapterError && reason.performed === 'no');
-  if (ranNowhere || !(error instanceof AdapterError)) throw error;
-  throw withPerformed(error, 'unknown');
 }

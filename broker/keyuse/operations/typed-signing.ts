@@ -165,7 +165,9 @@ function contentBuilder(
       kid: kidOf(publicKey),
       random: async (length) => {
         const place = drawn++;
-        randoms[place] ??= await token.random(length, context);
+        const value = randoms[place] ?? (await token.random(length, context));
+        // A second attempt may have drawn this value meanwhile, and signed it.
+        randoms[place] ??= value;
         return randoms[place];
       },
     };

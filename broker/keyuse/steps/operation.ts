@@ -5,7 +5,7 @@ import type { Failure } from '../../common/errors/failure.ts';
 import type { Caller } from '../../identity/caller.ts';
 import type { KeyVersion } from '../../keys/key-catalog.ts';
 import type { Call } from '../idempotency/call.ts';
-import type { CompletedUse, Intent, KeyPermitted, Permitted, TokenWork, Use } from '../use.ts';
+import type { CompletedUse, Intent, KeyPermitted, MacWork, Permitted, TokenWork, Use } from '../use.ts';
 import type { StepParts } from './parts.ts';
 import type { RecordAccess } from './record-access.ts';
 
@@ -53,9 +53,10 @@ export interface Outcome<Result> {
   readonly store?: () => Promise<Failure | undefined>;
 }
 
-/** A token compares the input under one key version after another. */
+/** The MAC of the input under one key version after another is compared with `mac`. */
 export interface TokenVerification extends OperationRequest {
-  readonly compare: (permitted: KeyPermitted) => TokenWork<boolean>;
+  readonly mac: Uint8Array;
+  readonly compute: (permitted: KeyPermitted) => MacWork;
 }
 
 /** The broker checks the input with one version's public key after another. Only refusals are audited. */

@@ -10,6 +10,7 @@ import type { KeyCatalog } from '../../keys/key-catalog.ts';
 import type { MinDecryptVersions } from '../../keys/lifecycle/min-decrypt-versions.ts';
 import type { KeyPools } from '../../keys/pools/key-pools.ts';
 import type { TokenKeys } from '../../keys/token-keys.ts';
+import type { KnownAnswers } from '../../keys/tokens/known-answers.ts';
 import type { Quarantine } from '../../keys/tokens/quarantine.ts';
 import type { TokenPool } from '../../keys/tokens/token-pool.ts';
 import type { Freshness } from '../../state/cluster/freshness.ts';
@@ -17,6 +18,7 @@ import type { Freezes } from '../../state/freezes.ts';
 import type { AuthoriseRetry, UseSnapshots } from '../cached-use.ts';
 import type { BrokerClock } from '../enforcement/clock.ts';
 import type { Enforcer } from '../enforcement/enforcer.ts';
+import type { Stalls } from '../stalls.ts';
 import type { SuccessorWait } from '../successor-wait.ts';
 import type { TokenRegionFilter } from '../token-region-filter.ts';
 
@@ -50,6 +52,8 @@ export interface StepOptions {
 
 export interface StepParts extends StepOptions {
   readonly quarantine: Quarantine;
+  readonly knownAnswers: KnownAnswers;
+  readonly stalls: Stalls;
   readonly regions: TokenRegionFilter;
   readonly successors: SuccessorWait;
   readonly snapshots: UseSnapshots;

@@ -7,11 +7,12 @@ import { EmptyReservation, type UseReservation } from '../enforcement/reservatio
 import type { Call } from '../idempotency/call.ts';
 import { type Permitted, Refused, type Reserved, type ReservedUse, type TokenWork } from '../use.ts';
 import { performedOf, versionsOfAttempts } from '../use-entry.ts';
-import { type AttemptedUse, attemptOnTokens, PolicyChanged } from './attempt.ts';
+import { attemptOnTokens } from './attempt.ts';
 import { failed } from './conclude.ts';
 import type { StepParts } from './parts.ts';
 import { checkSinks, recheck } from './recheck.ts';
 import { reserve } from './reserve.ts';
+import { type AttemptedUse, PolicyChanged } from './token-attempt.ts';
 
 type Work = Pick<TokenWork<unknown>, 'input' | 'shown' | 'recorded' | 'rejection'>;
 
@@ -32,7 +33,7 @@ async function rejectUnreserved(parts: StepParts, permitted: Permitted, failure:
   throw await failed(parts, { permitted, reservation, attempts: [], input: undefined }, failure);
 }
 
-class WorkloadUse implements AttemptedUse, ReservedUse {
+export class WorkloadUse implements AttemptedUse, ReservedUse {
   permitted: Permitted;
   reservation: UseReservation;
   attempts: readonly Attempt[];
@@ -76,6 +77,16 @@ class WorkloadUse implements AttemptedUse, ReservedUse {
     if (change !== undefined) throw new PolicyChanged(this.#reserveAgain.bind(this, change));
     const lagging = checkSinks(this.#parts);
     if (lagging !== undefined) throw lagging;
+  }
+
+  /** Approvers, a guard or a guess limit have allowed one use, and each RSA decryption may be a query to an oracle. */
+  allowsExtraSend(): boolean {
+    const { permitted, reservation } = this;
+    if (reservation.approval !== undefined) return false;
+    if ((reservation.allowance?.guards.length ?? 0) > 0) return false;
+    if ((permitted.guesses?.length ?? 0) > 0) return false;
+    if (this.#parts.policy().guessLimitOf(permitted.key) !== undefined) return false;
+    return permitted.version?.algorithms.includes('RSA-OAEP-256') !== true;
   }
 
   failed(failure: Failure): Promise<Failure> {

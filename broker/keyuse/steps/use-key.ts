@@ -26,6 +26,7 @@ import type { Call } from '../idempotency/call.ts';
 import { Refused } from '../use.ts';
 import { attemptOnTokens } from './attempt.ts';
 import { beginUse } from './begin.ts';
+import { computeMac, isMacWork } from './compute-mac.ts';
 import { conclude } from './conclude.ts';
 import { loadEarlierTry, mayFollowEarlierTry, returnStored } from './earlier-try.ts';
 import type { AnyOperation } from './operation.ts';
@@ -35,7 +36,8 @@ import { admit } from './permit.ts';
 import { RecordAccess } from './record-access.ts';
 import { refuse } from './refuse.ts';
 import { unbuiltFailure, validateRequest } from './validate.ts';
-import { verifyInBroker, verifyOnToken } from './verify.ts';
+import { verifyInBroker } from './verify.ts';
+import { verifyOnToken } from './verify-mac.ts';
 
 /** Serves one request. `OperationParts` has the result of each kind of operation. @throws Failure, already audited */
 export async function useKey(
@@ -52,7 +54,7 @@ export async function useKey(
     validateRequest(parts, use, operation.problem);
     // These take the remaining steps for several keys or versions, or need only some of them.
     if ('answer' in operation) return await operation.answer(use, new RecordAccess(parts));
-    if ('compare' in operation) return await verifyOnToken(parts, use, operation);
+    if ('compute' in operation) return await verifyOnToken(parts, use, operation);
     if ('isValid' in operation) return await verifyInBroker(parts, use, operation);
     // Evaluate the policy, and only then look at the key (invariant 1).
     const permitted = admit(parts, use, operation);
@@ -68,7 +70,9 @@ export async function useKey(
     const reserving = reserveUse(parts, permitted, work);
     const reserved = reserving instanceof Promise ? await reserving : reserving;
     // Recheck (3), call a token and check its result, with one failover.
-    let value = await attemptOnTokens(parts, reserved, work);
+    let value = await (isMacWork(work)
+      ? computeMac(parts, reserved, work)
+      : attemptOnTokens(parts, reserved, work));
     if (work.secondHalf !== undefined) value = await reserved.performSecondHalf(work.secondHalf, value);
     // Wait until the audit entry is durable (4).
     const outcome = operation.outcome(value, permitted);
