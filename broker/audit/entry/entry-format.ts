@@ -128,13 +128,18 @@ function view(out: JsonBytes, name: string, { version, ageMs }: EntryView): void
   enclose(out, start);
 }
 
+/** Returns the attempts that a stored entry keeps. */
+export function storedAttempts<T>(all: readonly T[]): readonly T[] {
+  const isWhole = all.length <= BOUNDS.attempts || JSON.stringify(all).length <= BOUNDS.allAttempts;
+  return isWhole ? all : all.slice(-BOUNDS.attempts);
+}
+
 function attempts(out: JsonBytes, name: string, all: readonly Attempt[]): void {
   out.ascii(name).ascii('[');
-  const isWhole = all.length <= BOUNDS.attempts || JSON.stringify(all).length <= BOUNDS.allAttempts;
-  const first = isWhole ? 0 : all.length - BOUNDS.attempts;
-  for (let i = first; i < all.length; i++) {
-    const value = all[i]!;
-    const start = out.ascii(i === first ? '' : ',').length;
+  const kept = storedAttempts(all);
+  for (let i = 0; i < kept.length; i++) {
+    const value = kept[i] as Attempt;
+    const start = out.ascii(i === 0 ? '' : ',').length;
     if (value.calls !== undefined) count(out, ',"calls":', value.calls);
     if (value.ckr !== undefined) text(out, ',"ckr":', value.ckr, BOUNDS.short);
     if (value.confirms === true) out.ascii(',"confirms":true');

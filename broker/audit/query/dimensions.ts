@@ -4,7 +4,7 @@ import { hostOfPeer } from '../../../policy/names/peer-address.ts';
 import { recordedEncryption } from '../../../policy/replay/replay-inputs.ts';
 import { claimedFile } from '../../proto/file-claim.ts';
 import type { EntryDraft } from '../entry/entry.ts';
-import { BOUNDS } from '../entry/entry-format.ts';
+import { BOUNDS, storedAttempts } from '../entry/entry-format.ts';
 
 /** One piece of evidence in `attested`. A copy of a log is untrusted, so no field is assumed to exist. */
 interface Evidence {
@@ -165,7 +165,7 @@ function tokensOf({ attempts, kind, subject, detail }: EntryDraft): unknown {
       ? detail?.['token']
       : undefined;
   if (attempts.length === 1) return attempts[0]?.token;
-  return attempts.slice(-BOUNDS.attempts).map((attempt) => attempt?.token);
+  return storedAttempts(attempts).map((attempt) => attempt?.token);
 }
 
 /** A DSSE signature covers the envelope's encoding, so the payload digest and subjects come from `facts`. */
