@@ -77,6 +77,34 @@ describe('a second attempt', () => {
     expect([world.toOne.callers, world.toTwo.callers].sort()).toEqual([1, 2]);
   });
 
+  it.each([1, 2, 3])('quarantines no token whose call %i of a re-encryption stalls', async (stalled) => {
+    let calls = 0;
+    world.toOne.ms = () => (++calls === stalled ? STALL_MS : NEAR_MS);
+    world.toTwo.ms = world.toOne.ms;
+    await inTime(world.use('re-encrypt', 5000));
+    await vi.advanceTimersByTimeAsync(STALL_MS);
+    expect(world.fixture.tokens.flatMap(({ findings }) => findings)).toEqual([]);
+  });
+
+  it('does not reject a ciphertext that the first attempt goes on to decrypt', async () => {
+    stallNextCall();
+    let calls = 0;
+    const rejected = {
+      reason: 'CIPHERTEXT_REJECTED',
+      performed: 'unknown',
+      ckr: 'CKR_ENCRYPTED_DATA_INVALID',
+    };
+    for (const token of world.fixture.tokens) {
+      const decrypt = token.decrypt.bind(token);
+      token.decrypt = (operation, context) => {
+        token.fault = () => (!context.isOwn && ++calls === 2 ? rejected : undefined);
+        return decrypt(operation, context);
+      };
+    }
+    await inTime(world.use('decrypt', 5000));
+    expect(world.fixture.log.uses[0].attempts).toMatchObject([{ ckr: rejected.ckr }, { outcome: 'ok' }]);
+  });
+
   it('leaves the first attempt its whole deadline', async () => {
     let calls = 0;
     world.toOne.ms = () => (calls++ === 0 ? 1900 : STALL_MS);
@@ -181,6 +209,13 @@ describe('a token whose every operation is slow', () => {
       expect(world.one.findings).toEqual([]);
     },
   );
+
+  it('takes the retry after an error of the other token', async () => {
+    world.fixture.pool.health(world.one).foundSlow('a test took long');
+    world.two.fault = () => ({ reason: 'SESSION_LOST', performed: 'no' });
+    await inTime(world.use('sign'));
+    expect([world.toOne.callers, world.toTwo.callers]).toEqual([1, 1]);
+  });
 
   it('still serves a patient caller if no other token can, and then the alarm is critical', async () => {
     freeze('two');

@@ -102,6 +102,18 @@ describe('a MAC', () => {
     await mac();
   });
 
+  it('raises no alarm if a freeze stops the tokens from computing it again', async () => {
+    world.one.fault = () => {
+      queueMicrotask(() =>
+        world.fixture.freezes.put({ kind: 'key', subject: KEYS.mac, reason: 'r', by: 'b', since: 's' }),
+      );
+      return undefined;
+    };
+    wrongForCallers(world.one);
+    expect((await failureOf(mac())).reason).toBe('KEY_UNUSABLE');
+    expect(sickTokenAlarms(world.fixture)).toEqual([]);
+  });
+
   it('is withheld if both tokens contradict themselves', async () => {
     let count = 0;
     for (const token of world.fixture.tokens) token.sign = async () => Buffer.alloc(32, ++count);
@@ -155,7 +167,7 @@ describe('a rejected AES-GCM ciphertext', () => {
   });
 });
 
-it('confirms no refusal of a use that allows only one send', async () => {
+it('asks no peer for a use that allows no extra send', async () => {
   const allows = vi.spyOn(WorkloadUse.prototype, 'allowsExtraSend').mockReturnValue(false);
   await verify(Buffer.alloc(32));
   let isFirst = true;
@@ -167,11 +179,22 @@ it('confirms no refusal of a use that allows only one send', async () => {
     };
   }
   await inTime(failureOf(world.use('decrypt')));
-  allows.mockRestore();
   expect(world.toOne.callers + world.toTwo.callers).toBe(2);
+  await mac();
+  allows.mockRestore();
+  expect(lastAttempts()).toHaveLength(1);
 });
 
 describe('a lone token', () => {
+  it('is one whose peer is too busy to confirm', async () => {
+    world.two.isGeneratingKey = true;
+    world.one.fault = () => 'wrong-bytes';
+    await vi.advanceTimersByTimeAsync(KNOWN_ANSWER_MS);
+    await mac();
+    await vi.advanceTimersByTimeAsync(100);
+    expect(states()).toEqual(['blocked', 'ready']);
+  });
+
   it('repeats the known-answer test of a key in use, and is quarantined for a wrong answer', async () => {
     world.two.drain();
     await vi.advanceTimersByTimeAsync(KNOWN_ANSWER_MS);

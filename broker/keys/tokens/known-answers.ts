@@ -27,15 +27,18 @@ export class KnownAnswers {
     this.#quarantine = quarantine;
   }
 
-  /** Call after a token has answered a request. Starts the version's test if it is due. */
-  used(token: TokenAdapter, operation: KeyOperation, now: number): void {
+  /**
+   * Call after a token has answered a request. Starts the version's test if it is due, unless the token has a peer.
+   * `isUnconfirmed` is true if a peer should have confirmed the answer, but was busy or not allowed.
+   */
+  used(token: TokenAdapter, operation: KeyOperation, now: number, isUnconfirmed: boolean): void {
     if (operation.call !== 'mac' && operation.algorithm !== 'A256GCM') return;
     const { version } = operation;
     const schedule = this.#schedules.getOrInsertComputed(token, newSchedule);
     if (now < schedule.dueAt.getOrInsert(version.id, now + KNOWN_ANSWER_MS)) return;
     if (now < schedule.pausedUntil) return;
     schedule.dueAt.set(version.id, now + KNOWN_ANSWER_MS);
-    if (this.#pool.hasPeer(token, operation)) return;
+    if (!isUnconfirmed && this.#pool.hasPeer(token, operation)) return;
     schedule.pausedUntil = now + TOKEN_PAUSE_MS;
     void this.test(token, version, Number.POSITIVE_INFINITY);
   }

@@ -63,6 +63,11 @@ export class TokenFitness {
     return operationsOf(version).some((operation) => this.#isServed(operation));
   }
 
+  /** True if a configured token should have the version, whatever that token's state. */
+  isHeld({ objects }: KeyVersion): boolean {
+    return objects.some(({ tokenSerial }) => this.#sources.keys.tokenOf(tokenSerial) !== undefined);
+  }
+
   /** Returns the token's verified copy of the version, unless the token is unable to serve it. */
   bindingOn(token: TokenAdapter, version: KeyVersion): Binding | undefined {
     if (this.of(token) === FITNESS.unable) return undefined;

@@ -86,6 +86,12 @@ export class TokenMarks {
     return marks.size > 0 && marks.has(nameOf(operation));
   }
 
+  /** False if no request can ask the token for this operation any more. */
+  isNeeded(token: TokenAdapter, operation: KeyOperation): boolean {
+    const version = this.#options.catalog.find(operation.version.name, operation.version.version);
+    return version !== undefined && isNeeded(token, { ...operation, version });
+  }
+
   /** Takes over a mark from before the start. The next tick retests it. */
   restore(token: TokenAdapter, stored: StoredMark): void {
     const version = this.#options.catalog.find(stored.key, stored.version);

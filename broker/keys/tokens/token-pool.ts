@@ -454,9 +454,23 @@ export class TokenPool {
     { except, operation }: TokenRequest,
     now: number,
   ): readonly T[] {
-    const all = this.#fittest(eligible, operation, now);
+    const all = this.#fittest(this.#withoutFailed(eligible, except, operation, now), operation, now);
     const others = except !== undefined && all.length > 1 ? all.filter(({ token }) => token !== except) : all;
     return this.#keys.regions.nearest(others);
+  }
+
+  /** A slow token is a better retry than the one that has just failed. */
+  #withoutFailed<T extends OnToken>(
+    all: readonly T[],
+    failed: TokenAdapter | undefined,
+    operation: KeyOperation | undefined,
+    now: number,
+  ): readonly T[] {
+    if (failed === undefined) return all;
+    const working = all.filter(
+      ({ token }) => token !== failed && this.fitness.of(token, undefined, operation, now) < FITNESS.failing,
+    );
+    return working.length === 0 ? all : working;
   }
 
   /** A slow or failing token is the last resort, because it may have recovered since its last test. */

@@ -18,7 +18,7 @@ const SLOW_WITHOUT_HISTORY_MS = 2000;
 
 interface Sources {
   readonly keys: Pick<TokenKeys, 'tokens' | 'isUntested'>;
-  readonly marks: Pick<TokenMarks, 'has' | 'testNow' | 'isClosed'>;
+  readonly marks: Pick<TokenMarks, 'has' | 'isNeeded' | 'testNow' | 'isClosed'>;
   readonly fitness: TokenFitness;
   readonly healthOf: (token: TokenAdapter) => TokenHealth;
   readonly changed: () => void;
@@ -78,14 +78,15 @@ export class TokenTrials {
       setTimeout(() => void this.#run(token, schedule), opensForMs).unref();
       return;
     }
-    await this.#judge(token, health, schedule.operation);
+    await this.#judge(token, health, schedule);
     schedule.isPending = false;
     schedule.endedAt = performance.now();
     if (health.needsTrial) this.#schedule(token, schedule);
     changed();
   }
 
-  async #judge(token: TokenAdapter, health: TokenHealth, operation: KeyOperation | undefined): Promise<void> {
+  async #judge(token: TokenAdapter, health: TokenHealth, schedule: Schedule): Promise<void> {
+    const { operation } = schedule;
     let measured = await this.#measure(token, operation);
     // One stalled call is no verdict.
     if (measured?.isSlow && health.slowness === undefined) measured = await this.#measure(token, operation);
@@ -95,6 +96,8 @@ export class TokenTrials {
     if (hasFailed(outcome)) health.failedTrial(now);
     else if (isSlow) health.foundSlow(`a test took ${Math.round(ms)} ms`);
     else if (outcome === 'passed') health.passedTrial(now, wasAlone ? ms : undefined);
+    // The operation may never be testable again, as at a key's GCM limit. The probe always is.
+    else schedule.operation = undefined;
   }
 
   /** Returns undefined if the token cannot be tested now. */
@@ -103,7 +106,8 @@ export class TokenTrials {
     if (!isServing(token) || fitness.isFrozen(token) || token.isGeneratingKey) return undefined;
     if (wanted !== undefined && keys.isUntested(token, wanted.version)) return undefined;
     // A marked operation has its own retests, and says nothing about the token's other work.
-    const operation = wanted === undefined || marks.has(token, wanted) ? undefined : wanted;
+    const isTestable = wanted !== undefined && marks.isNeeded(token, wanted) && !marks.has(token, wanted);
+    const operation = isTestable ? wanted : undefined;
     const binding = operation && fitness.bindingOn(token, operation.version);
     const timer = new CallTimer();
     const before = token.inFlight;

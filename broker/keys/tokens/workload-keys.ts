@@ -11,11 +11,11 @@ type Catalog = Pick<KeyCatalog, 'all' | 'find' | 'logKey'>;
 /** Only the tokens count: a version that is frozen or suspended is usable here if a token could use it. */
 export class WorkloadKeys {
   readonly #catalog: Catalog;
-  readonly #fitness: Pick<TokenFitness, 'servesAny'>;
+  readonly #fitness: Pick<TokenFitness, 'servesAny' | 'isHeld'>;
   /** One of the needed versions, if the last search found none that is usable. */
   #sample: KeyVersion | undefined;
 
-  constructor(catalog: Catalog, fitness: Pick<TokenFitness, 'servesAny'>) {
+  constructor(catalog: Catalog, fitness: Pick<TokenFitness, 'servesAny' | 'isHeld'>) {
     this.#catalog = catalog;
     this.#fitness = fitness;
   }
@@ -33,7 +33,8 @@ export class WorkloadKeys {
   search(): void {
     const versions = this.#catalog.all().filter((version) => this.#isForWorkloads(version));
     const isAnyUsable = versions.some((version) => this.#fitness.servesAny(version));
-    this.#sample = isAnyUsable ? undefined : versions.findLast(needsToken);
+    const needed = isAnyUsable ? [] : versions.filter(needsToken);
+    this.#sample = needed.findLast((version) => this.#fitness.isHeld(version)) ?? needed.at(-1);
   }
 
   #isForWorkloads({ name, state }: KeyVersion): boolean {

@@ -7,7 +7,7 @@ import type { MacWork, TokenOperation } from '../use.ts';
 import { tryOnTokens } from './attempt.ts';
 import { MacDispute } from './mac-dispute.ts';
 import type { StepParts } from './parts.ts';
-import { answerOf, unlessStalled } from './second-attempt.ts';
+import { unlessStalled } from './second-attempt.ts';
 import { type Answer, type AttemptedUse, type AttemptOutcome, TokenAttempt } from './token-attempt.ts';
 
 /** `again` is absent if a peer makes the second computation. */
@@ -71,13 +71,13 @@ class MacComputation {
   #startPeer(name: string): boolean {
     const beside = this.#parts.keys.tokens.find((token) => token.name === name);
     if (beside === undefined || this.#peer !== undefined) return false;
+    // If the peer stalled or differed, such a use could only fail.
+    if (this.#use.allowsExtraSend?.() !== true) return false;
     const peer = this.#newAttempt();
     const slot = peer.spareSlot(beside, 'peer');
     if (slot === undefined) return false;
     this.#peer = peer;
-    const making = peer.makeOn(slot, 'check');
-    const mayGiveUp = this.#use.allowsExtraSend?.() === true;
-    this.#peerAnswer = mayGiveUp ? unlessStalled(this.#parts, peer, making) : making.then(answerOf);
+    this.#peerAnswer = unlessStalled(this.#parts, peer, peer.makeOn(slot, 'check'));
     return true;
   }
 

@@ -21,6 +21,8 @@ export class MacDispute {
   /** Every MAC that each token has given. */
   readonly #macs = new Map<TokenAdapter, Uint8Array[]>();
   readonly #blamed = new Set<TokenAdapter>();
+  /** Why the use may not go on, such as a freeze. */
+  #stopped: Failure | undefined;
 
   constructor(parts: StepParts, use: AttemptedUse, work: MacWork, answers: readonly Answer<Uint8Array>[]) {
     const { version } = use.permitted;
@@ -34,9 +36,9 @@ export class MacDispute {
 
   /** Returns a MAC that both tokens gave, or that the only remaining token gave twice. */
   async settle(): Promise<Uint8Array | Failure> {
-    const { disagreements } = this.#parts.pool;
-    const mayRepeat = this.#use.allowsExtraSend?.() === true && !disagreements.has(this.#version);
-    for (let round = 0; round < (mayRepeat ? ROUNDS : 1); round++) {
+    // While the alarm stands, a caller could otherwise multiply each request.
+    const rounds = this.#parts.pool.disagreements.has(this.#version) ? 1 : ROUNDS;
+    for (let round = 0; round < rounds; round++) {
       await Promise.all(this.#remaining().map((token) => this.#computeAgain(token)));
       const shared = this.#givenByBoth();
       if (shared !== undefined) return shared;
@@ -44,9 +46,9 @@ export class MacDispute {
       const sole = this.#givenTwiceByLast();
       if (sole !== undefined) return sole;
     }
-    const remaining = this.#remaining();
-    if (remaining.length > 1) this.#raise(remaining);
-    return new Failure('INTERNAL', 'internal error', { performed: 'yes' });
+    const consistent = this.#remaining().filter((token) => this.#macs.get(token)?.[1] !== undefined);
+    if (consistent.length > 1) this.#raise(consistent);
+    return this.#stopped ?? new Failure('INTERNAL', 'internal error', { performed: 'yes' });
   }
 
   #remaining(): TokenAdapter[] {
@@ -60,7 +62,11 @@ export class MacDispute {
     const attempt = new TokenAttempt(this.#parts, this.#use, this.#work, undefined);
     const slot = attempt.slotOn(token);
     if (slot === undefined) return;
-    const answer = await unlessStalled(this.#parts, attempt, attempt.makeOn(slot, 'check'));
+    const making = attempt.makeOn(slot, 'check').then((outcome) => {
+      if (outcome.kind === 'stopped' && !attempt.isAbandoned) this.#stopped = outcome.failure;
+      return outcome;
+    });
+    const answer = await unlessStalled(this.#parts, attempt, making);
     if (answer !== undefined) this.#add(answer);
   }
 

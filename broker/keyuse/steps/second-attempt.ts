@@ -31,9 +31,8 @@ export function withSecondAttempt<T>(
       return true;
     };
     const secondEnded = (outcome: AttemptOutcome<T>): void => {
-      if (!isAnswer(outcome)) return;
-      first.abandon();
-      resolve(outcome);
+      // The first token may yet succeed where the second has failed, or has rejected a ciphertext.
+      if (outcome.kind === 'succeeded') resolve(outcome);
     };
     const firstEnded = async (outcome: AttemptOutcome<T>): Promise<void> => {
       unwatch();
@@ -46,10 +45,6 @@ export function withSecondAttempt<T>(
     const unwatch = parts.stalls.watch(first, startSecond);
     making.then(firstEnded, reject);
   });
-}
-
-function isAnswer(outcome: AttemptOutcome<unknown>): boolean {
-  return outcome.kind === 'succeeded' || (outcome.kind === 'token-fault' && outcome.isRejection);
 }
 
 /** Repeats the work of `asked` on a peer of `token`. Resolves to undefined if none is free, or if it fails or stalls. */
@@ -80,6 +75,6 @@ export function unlessStalled<T>(
   });
 }
 
-export function answerOf<T>(outcome: AttemptOutcome<T>): Answer<T> | undefined {
+function answerOf<T>(outcome: AttemptOutcome<T>): Answer<T> | undefined {
   return outcome.kind === 'succeeded' ? outcome : undefined;
 }

@@ -190,6 +190,8 @@ export class TokenAttempt<T> {
       this.#hasAnswer = true;
       guarded.assertReserved();
       this.#release();
+      // The use may have ended, and wiped the input that the check would compare with.
+      this.#requireWanted();
       if (work.check !== undefined) this.#trace?.enter('verify');
       const finding = await work.check?.(value, token.info?.serial ?? '');
       if (finding !== undefined) return this.#wrongResult(token, finding);
@@ -211,7 +213,11 @@ export class TokenAttempt<T> {
     this.#requireWanted();
     this.rival?.abandon();
     this.#record(token, 'ok');
-    if (this.operation !== undefined) this.#parts.knownAnswers.used(token, this.operation, this.#started);
+    const { operation } = this;
+    if (operation !== undefined) {
+      const isUnconfirmed = operation.call === 'mac' && this.#guarded?.keyCalls === 2;
+      this.#parts.knownAnswers.used(token, operation, this.#started, isUnconfirmed);
+    }
     return { kind: 'succeeded', value, token };
   }
 

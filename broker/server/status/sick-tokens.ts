@@ -53,7 +53,7 @@ function disagreementAlarm({ version, logins }: MacDisagreement): Alarm {
   const names = [...logins.keys()].map(({ name }) => name);
   return alarm('tokens-disagree', {
     about: [versionName(version)],
-    summary: `tokens ${names.join(' and ')} give different MACs of ${version.id}, and each passes its self-test`,
+    summary: `tokens ${names.join(' and ')} give different MACs of ${version.id}, and neither has failed its self-test`,
     remedy: [
       { page: 'docs/runbooks/hsm-down.md#tokens-that-disagree', note: 'find the faulty device' },
       ...names.map((name) => ({
