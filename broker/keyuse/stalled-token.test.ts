@@ -105,6 +105,23 @@ describe('a second attempt', () => {
     expect(world.fixture.log.uses[0].attempts).toMatchObject([{ ckr: rejected.ckr }, { outcome: 'ok' }]);
   });
 
+  it('starts in time on a token whose first response of that kind had stalled', async () => {
+    const { fixture, one, two } = world;
+    const version = await inTime(fixture.create('app/other', 'ES384'));
+    const operation = { version, call: 'sign', algorithm: 'ES384' };
+    fixture.pool.health(one).usual.add(operation, 1900);
+    fixture.pool.health(two).usual.add(operation, NEAR_MS);
+    world.toOne.ms = () => STALL_MS;
+    const content = { kind: 'message', bytes: Buffer.from('m') };
+    const request = { key: 'app/other', version: 0, algorithm: 'ES384', content, der: false };
+    await inTime(
+      Promise.all(
+        [1, 2, 3, 4].map(() => fixture.keyUse.signing.sign(callerOf(), callFor(DEADLINE_MS), request)),
+      ),
+    );
+    expect(world.toOne.callers).toBeGreaterThan(0);
+  });
+
   it('leaves the first attempt its whole deadline', async () => {
     let calls = 0;
     world.toOne.ms = () => (calls++ === 0 ? 1900 : STALL_MS);

@@ -9,12 +9,14 @@ import type { Call } from './idempotency/call.ts';
 export const SECOND_ATTEMPT_BURST = 128;
 const SECOND_ATTEMPTS_PER_MS = 10 / 1000;
 const SWEEP_MS = 25;
-/** An attempt has stalled after this many times its usual duration, or the smaller factor if its deadline is near. */
+/** The most that one sweep adds to a wait, so that a pause of the broker itself is no stall. */
+const MAX_STEP_MS = 2 * SWEEP_MS;
+/** An attempt has stalled after this many times its usual duration, or the smaller factor of the fastest token's if its deadline is near. */
 const STALL_FACTOR = 8;
 const URGENT_STALL_FACTOR = 3;
 /** However fast the token is, an attempt first gets this share of the request's time, within these bounds. */
 const PATIENCE_SHARE = 1 / 8;
-const MIN_PATIENCE_MS = 2 * SWEEP_MS;
+const MIN_PATIENCE_MS = MAX_STEP_MS;
 const MAX_PATIENCE_MS = 1000;
 
 interface Attempt {
@@ -27,7 +29,6 @@ interface Watch {
   readonly attempt: Attempt;
   /** Returns false to be called again at the next sweep. */
   readonly onStall: (token: TokenAdapter) => boolean;
-  /** Counted in sweeps, so that a pause of the broker itself is no stall. */
   waitedMs: number;
   isReported: boolean;
 }
@@ -39,6 +40,7 @@ export class Stalls {
   /** The time at which each workload's budget is full again. */
   readonly #fullAt = new Map<string, number>();
   #timer: NodeJS.Timeout | undefined;
+  #sweptAt = 0;
 
   constructor(pool: TokenPool) {
     this.#pool = pool;
@@ -68,15 +70,18 @@ export class Stalls {
       clearInterval(this.#timer);
       this.#timer = undefined;
     }
+    const now = performance.now();
+    const stepMs = Math.min(MAX_STEP_MS, now - this.#sweptAt);
+    this.#sweptAt = now;
     // An attempt that starts during this sweep has not waited yet.
-    for (const watch of [...this.#watches]) this.#examine(watch);
+    for (const watch of [...this.#watches]) this.#examine(watch, stepMs);
   }
 
-  #examine(watch: Watch): void {
+  #examine(watch: Watch, stepMs: number): void {
     const { attempt } = watch;
     const token = attempt.awaitedToken;
     if (token === undefined) return;
-    watch.waitedMs += SWEEP_MS;
+    watch.waitedMs += stepMs;
     if (watch.waitedMs <= MIN_PATIENCE_MS || watch.waitedMs <= this.#stallMs(attempt, token)) return;
     if (!watch.isReported) this.#pool.health(token).doubt(attempt.operation);
     watch.isReported = true;
@@ -85,10 +90,12 @@ export class Stalls {
 
   #stallMs({ call, operation }: Attempt, token: TokenAdapter): number {
     const timeMs = call.deadline - call.started;
-    const usualMs = this.#pool.health(token).usual.of(operation);
-    if (usualMs === undefined) return timeMs / 2;
+    const fastestMs = this.#pool.fastestMs(operation);
+    if (fastestMs === undefined) return timeMs / 2;
+    const usualMs = this.#pool.health(token).usual.of(operation) ?? fastestMs;
     const patienceMs = Math.min(MAX_PATIENCE_MS, timeMs * PATIENCE_SHARE);
-    const inTimeMs = Math.max(timeMs / 2, URGENT_STALL_FACTOR * usualMs);
+    // The token's own usual time may come from its first response, which may have stalled too.
+    const inTimeMs = Math.max(timeMs / 2, URGENT_STALL_FACTOR * fastestMs);
     return Math.max(patienceMs, Math.min(STALL_FACTOR * usualMs, inTimeMs));
   }
 }

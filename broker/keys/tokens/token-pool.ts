@@ -234,6 +234,12 @@ export class TokenPool {
     return fastest && this.#take(fastest, request.operation, now);
   }
 
+  /** Returns the operation's usual duration on the fastest token, if any has completed it. */
+  fastestMs(operation: KeyOperation | undefined): number | undefined {
+    const known = this.#keys.tokens.flatMap((token) => this.health(token).usual.of(operation) ?? []);
+    return known.length === 0 ? undefined : Math.min(...known);
+  }
+
   /** True if another token could confirm this one's answers, whenever it has a free session. */
   hasPeer(token: TokenAdapter, operation: KeyOperation): boolean {
     const request = {
