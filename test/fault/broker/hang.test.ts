@@ -64,6 +64,8 @@ sys.stdin.read()`;
 
 const HANG_LIMIT_MS = 8000;
 const message = Buffer.from('signed in time or not at all');
+/** Only token b has this key, so no second attempt can save its requests. */
+const ONLY_ON_B = 'payments/only-on-b';
 const request = { key: KEY, algorithm: 'ES256', message };
 
 let instance: RunningInstance;
@@ -80,6 +82,10 @@ beforeAll(async () => {
         `sessions: 4\n    hang_limit: ${HANG_LIMIT_MS}ms\n`,
       );
       appendFileSync(join(directory, 'lastmile.yaml'), 'limits:\n  max_deadline: 2s\n');
+      appendFileSync(
+        join(directory, 'policy.yaml'),
+        `  - { id: only-on-b, workloads: [spiffe://example.org/ns/payments/sa/api], keys: [${ONLY_ON_B}], operations: [sign] }\n`,
+      );
     },
   });
   client = await workload(instance, 'payments', { maxAttempts: 1 });
@@ -104,19 +110,11 @@ async function outcome(call: Promise<Signed>): Promise<'signed' | LastmileError>
   }
 }
 
-/**
- * Returns the errors of calls routed to the hung token while others succeed. The pool chooses the token, so this
- * repeats until a call hits it.
- */
+/** Returns the errors of the calls that only the hung token can serve. The calls beside them all succeed. */
 async function metBy(deadlineMs: number): Promise<LastmileError[]> {
-  for (;;) {
-    const calls = Array.from({ length: 12 }, () => outcome(client.sign(request, { deadlineMs })));
-    const outcomes = await Promise.all(calls);
-    const late = outcomes.filter((one) => one !== 'signed');
-    if (late.length === 0) continue;
-    expect(late.length).toBeLessThan(outcomes.length);
-    return late;
-  }
+  const stuck = [1, 2].map(() => outcome(client.sign({ ...request, key: ONLY_ON_B }, { deadlineMs })));
+  await Promise.all(Array.from({ length: 12 }, () => client.sign(request)));
+  return (await Promise.all(stuck)).filter((one) => one !== 'signed');
 }
 
 async function signsAgain(serial: string): Promise<void> {
@@ -130,6 +128,12 @@ async function signsAgain(serial: string): Promise<void> {
 describe('a token that hangs', () => {
   it('fails calls at their deadline, replaces the worker and recovers', async () => {
     const publicKey = await publicKeyOf(client);
+    await asOperator.admin('CreateKey', {
+      key: ONLY_ON_B,
+      purpose: 'sign',
+      algorithms: ['ES256'],
+      tokens: ['b'],
+    });
     const before = await status(asOperator);
     const worker = await processOf(asOperator, 'token worker b');
     const { serial } = tokenOf(before, 'b');
@@ -144,6 +148,7 @@ describe('a token that hangs', () => {
     held = await HeldToken.hold(instance.directory, 'b');
     const late = [...patient, ...(await metBy(1000))];
     expect(held.isHeld).toBe(true);
+    expect(late).toHaveLength(4);
     for (const { code, reason, performed } of late) {
       expect({ code, reason, performed }).toEqual({
         code: 'DEADLINE_EXCEEDED',
@@ -168,8 +173,10 @@ describe('a token that hangs', () => {
     const log = await wholeLog(asOperator);
     expect(findings(load.held, publicKey, log)).toEqual([]);
     // Callers with a one-second deadline cancel when it passes, and the broker may see the cancellation first.
-    const hung = [...log.values()].filter(({ attempts }) =>
-      attempts?.some(({ token, outcome: how }) => token === serial && how === 'failed'),
+    const hung = [...log.values()].filter(
+      ({ key, attempts }) =>
+        key === ONLY_ON_B &&
+        attempts?.some(({ token, outcome: how }) => token === serial && how === 'failed'),
     );
     expect(hung).toHaveLength(late.length);
     for (const entry of hung) {

@@ -9,6 +9,7 @@ import {
   decodeSign,
 } from '../../../hsm-adapters/pkcs11/worker/requests.ts';
 import type { ChildHandlers, ChildSpec, StopOptions } from '../../../hsm-adapters/processes/child-process.ts';
+import { TIMED } from '../../../hsm-adapters/processes/frame-channel.ts';
 import { type AdministrationRequest, WorkerFrame } from '../../../hsm-adapters/protocol/worker-frames.ts';
 import type { FakeToken } from '../../fakes/fake-token.ts';
 import { flipped } from '../../fakes/fake-token-crypto.ts';
@@ -99,7 +100,7 @@ export class SimulatedWorker extends FakeWorker {
       this.say(WorkerFrame.Gone, 0, UNREACHABLE);
       return;
     }
-    const [answerType, answer] = await this.#answer(login, type, payload).catch(failureOf);
+    const [answerType, answer] = await this.#answer(login, type & ~TIMED, payload).catch(failureOf);
     this.say(answerType, id, answer);
   }
 
