@@ -28,9 +28,9 @@ export const ALWAYS: BrokerCode = {
       'broker/keyuse/certificates/issuance/',
       'certificate-lint certificate-names certificate-profile der issuer subject-key tbs-certificate x509-algorithms',
     ),
-    ...under('broker/cli/', 'command-list program commands/serve'),
+    ...under('broker/cli/', 'command-list program commands/serve input/dashed-files'),
     ...under('broker/cli/shared/', 'caveats common-options confirmations denied-request lazy local-tasks'),
-    ...under('broker/cli/shared/', 'output progress root-instance secret-options unused-options'),
+    ...under('broker/cli/shared/', 'lost-output output progress root-instance secret-options unused-options'),
     'broker/client/default-instance',
     ...under('broker/incident/', 'anomaly/ findings/ reconciliation/'),
     ...under(

@@ -111,9 +111,9 @@ it('explains why the HSM refused to create a key and how to proceed, and leaves 
       () => keys.generate(newKey()),
       /CKA_COPYABLE is true.*lastmile doctor/,
     ],
-    [{ sessionKeys: 'refused' }, () => keys.openReplicaTransport(), /session keys.*--token/],
-    [{ sessionKeys: 'stored' }, () => keys.generateReplicated(newKey(), []), /session keys.*--token/],
-    [{ sessionKeys: 'stored' }, () => keys.openReplicaTransport(), /session keys.*--token/],
+    [{ sessionKeys: 'refused' }, () => keys.openReplicaTransport(), /session keys.*on one token/],
+    [{ sessionKeys: 'stored' }, () => keys.generateReplicated(newKey(), []), /session keys.*on one token/],
+    [{ sessionKeys: 'stored' }, () => keys.openReplicaTransport(), /session keys.*on one token/],
   ];
   for (const [behaviour, attempt, message] of cases) {
     behave(behaviour);

@@ -66,9 +66,9 @@ export const CATALOGUE: Readonly<Record<string, Bug>> = {
   'destruction-ignores-jwts-of-stopped-member': {
     check: 1,
     harm: 'A signing version is withdrawn while a JWT that a stopped member signed is still valid.',
-    file: 'broker/keys/destruction/data-loss.ts',
-    find: "usesAtPeers([current], 'listed')",
-    replace: "usesAtPeers([current], 'live')",
+    file: 'broker/keys/destruction/valid-output.ts',
+    find: "describeValidOutput(version, sources, 'listed')",
+    replace: "describeValidOutput(version, sources, 'live')",
     scenario: '2 sign-jwt:1 replace-version:0:9 stop:1 clean-up',
   },
   'second-pruning-forgets-ciphertexts': {

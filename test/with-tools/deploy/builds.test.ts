@@ -203,7 +203,7 @@ describe.skipIf(!IS_ROOT)('the package (needs root)', () => {
     rmSync(join(root, 'opt/lastmile/runtime/bin/node'));
     put(
       join(root, 'opt/lastmile/runtime/bin/node'),
-      '#!/bin/sh\nrealpath -sm "$2"\nshift 2\nprintf "[%s]" "$@"\n',
+      '#!/bin/sh\nrealpath -sm "$3"\nshift 3\nprintf "[%s]" "$@"\n',
       0o755,
     );
     await sh(
