@@ -22,7 +22,7 @@ export async function createHost(bin: string): Promise<Site> {
 }
 
 /** Opens the tutorial after its first step, in root's home directory. */
-export async function openTutorial(site: Site, { module, label, pin, environment }: Token) {
+export async function openTutorial(site: Site, { module, profile, label, pin, environment }: Token) {
   const port = await freePorts();
   const variables = Object.entries(environment).map(([name, value]) => `--env ${name}=${value}`);
   site.write('root/token.pin', site.read(pin.file));
@@ -33,6 +33,8 @@ export async function openTutorial(site: Site, { module, label, pin, environment
     '--own-ca': `--own-ca --listen 127.0.0.1 --workloads-port ${port} --control-port ${port + 1}`,
     ' --for systemd': '',
     '/media/offline': site.path('offline'),
+    // The tutorial says to keep only the lines for the alarms that the broker shows.
+    ...(profile !== 'softhsm2' && { '  token-not-hardware: { a: the pilot uses SoftHSM2 }': '' }),
   };
   const instead = { 'install -D': () => undefined, 'systemctl enable': () => site.start() };
   return site
