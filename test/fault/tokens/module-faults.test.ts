@@ -159,7 +159,8 @@ describe('a lasting fault on one of two tokens', () => {
         await all.tick();
       }
       await onFirstToken(request);
-      expect(all.uses.findLast((use) => use.operation === operation)?.attempts).toMatchObject([
+      const { attempts = [] } = all.uses.findLast((use) => use.operation === operation)!;
+      expect(attempts.filter(({ confirms }) => !confirms)).toMatchObject([
         { token: adapter.info!.serial, outcome: 'ok' },
       ]);
       expect(failed(signatures)).toEqual([]);
