@@ -265,20 +265,22 @@ describe('a healthy token', () => {
 
   it('is not slow while a flood queues inside a device that runs one command at a time', async () => {
     freeze('two');
-    world.one.capacity = 32;
+    world.one.capacity = 300;
     let freeAt = 0;
     world.toOne.ms = () => {
-      freeAt = Math.max(freeAt, performance.now()) + 3 * NEAR_MS;
+      freeAt = Math.max(freeAt, performance.now()) + NEAR_MS;
       return freeAt - performance.now();
     };
     let wasSlow = false;
     const watch = setInterval(() => {
       wasSlow ||= alarms().length > 0;
     }, 100);
-    for (let i = 0; i < 32; i++) world.use('sign').catch(() => undefined);
-    await load('sign', 8, 500);
+    const end = performance.now() + 8000;
+    const flood = Array.from({ length: 280 }, async () => {
+      while (performance.now() < end) await world.use('decrypt', 30_000);
+    });
+    await inTime(Promise.all([...flood, failureOf(world.use('decrypt', 50))]));
     clearInterval(watch);
-    await vi.advanceTimersByTimeAsync(STALL_MS);
     expect(world.toOne.own).toBeGreaterThan(0);
     expect(wasSlow).toBe(false);
   });
