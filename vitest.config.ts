@@ -11,6 +11,8 @@ const ROOT = import.meta.dirname;
 const MINUTE = 60_000;
 const BUILT_CHILDREN = { env: { CHILDREN_FROM: 'build' } };
 const BUILD = 'test/fakes/run-cache.ts';
+/** Runs files after all others, and one at a time. */
+const ALONE = { sequence: { groupOrder: 1 }, maxWorkers: 1 };
 
 /** The first match gives a file its settings, and its suite unless a tag names another. */
 const FOLDERS = [
@@ -56,7 +58,7 @@ function projectOf(file: string) {
   const test: ProjectConfig = { name, globalSetup: BUILD, ...folder.test };
   if (tags.includes('heavy')) test.globalSetup = BUILD;
   if (tags.includes('isolated')) test.isolate = true;
-  if (tags.includes('alone')) test.sequence = { groupOrder: 1 };
+  if (tags.includes('alone')) Object.assign(test, ALONE);
   if (tags.includes('from-sources')) test.env = {};
   return { extends: true as const, test };
 }
