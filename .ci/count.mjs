@@ -1,6 +1,6 @@
 // Summarises vitest's JSON report for .ci/run. Prints "passed failed skipped", then one line per test area with its own
-// time budget ("part SECONDS NAME"), per file ("file SECONDS NAME"), per skipped group of tests that needs the outside
-// vectors ("vectors NAME") and per failure ("failed NAME: ERROR").
+// time budget ("part SECONDS NAME"), per file ("file SECONDS NAME" and "share MILLISECONDS NAME"), per skipped group of
+// tests that needs the outside vectors ("vectors NAME") and per failure ("failed NAME: ERROR").
 // Arguments: the report's path and vitest's exit code.
 import { readFileSync } from 'node:fs';
 import { relative } from 'node:path';
@@ -42,12 +42,28 @@ for (const [part, where] of Object.entries(PARTS)) {
   const milliseconds = files.reduce((sum, { startTime, endTime }) => sum + endTime - startTime, 0);
   if (files.length > 0) process.stdout.write(`part ${Math.ceil(milliseconds / 1000)} ${part}\n`);
 }
-for (const { name, startTime, endTime } of report.testResults)
-  process.stdout.write(`file ${Math.ceil((endTime - startTime) / 1000)} ${relative(process.cwd(), name)}\n`);
+for (const [result, share] of sharesOfTime(report.testResults)) {
+  const file = relative(process.cwd(), result.name);
+  process.stdout.write(`file ${Math.ceil((result.endTime - result.startTime) / 1000)} ${file}\n`);
+  process.stdout.write(`share ${Math.ceil(share)} ${file}\n`);
+}
 for (const name of new Set(report.testResults.flatMap(skippedWithoutVectors))) {
   process.stdout.write(`vectors ${name}\n`);
 }
 for (const failure of failures) process.stdout.write(`failed ${failure}\n`);
+
+/** Returns the milliseconds that each file added to the run. Files that run side by side divide that time equally. */
+function sharesOfTime(results) {
+  const shares = new Map(results.map((result) => [result, 0]));
+  const moments = results.flatMap(({ startTime, endTime }) => [startTime, endTime]).sort((a, b) => a - b);
+  let from = moments[0];
+  for (const to of moments) {
+    const running = results.filter(({ startTime, endTime }) => startTime <= from && to <= endTime);
+    for (const result of running) shares.set(result, shares.get(result) + (to - from) / running.length);
+    from = to;
+  }
+  return shares;
+}
 
 /** Returns a file's skipped tests, or their `describe` blocks, whose titles name the outside vectors. */
 function skippedWithoutVectors({ name, assertionResults }) {

@@ -42,6 +42,7 @@ function program(path: string, line: string): void {
 
 interface File {
   readonly file: string;
+  readonly startSeconds?: number;
   readonly seconds?: number;
   readonly passed?: readonly string[];
   readonly skipped?: readonly string[];
@@ -51,23 +52,25 @@ interface File {
 }
 
 function report(script: string, files: readonly File[]): void {
-  const results = files.map(({ file, seconds = 1, passed = [], skipped = [], failed = [], error }) => ({
-    name: join(clone, file),
-    status: failed.length > 0 || error ? 'failed' : 'passed',
-    message: error,
-    startTime: 0,
-    endTime: seconds * 1000,
-    assertionResults: [
-      ...passed.map((title) => ({ title, ancestorTitles: [], status: 'passed' })),
-      ...skipped.map((title) => ({ title: 'a case', ancestorTitles: [title], status: 'skipped' })),
-      ...failed.map((title) => ({
-        title,
-        ancestorTitles: ['a subject'],
-        status: 'failed',
-        failureMessages: [error],
-      })),
-    ],
-  }));
+  const results = files.map(
+    ({ file, startSeconds = 0, seconds = 1, passed = [], skipped = [], failed = [], error }) => ({
+      name: join(clone, file),
+      status: failed.length > 0 || error ? 'failed' : 'passed',
+      message: error,
+      startTime: startSeconds * 1000,
+      endTime: (startSeconds + seconds) * 1000,
+      assertionResults: [
+        ...passed.map((title) => ({ title, ancestorTitles: [], status: 'passed' })),
+        ...skipped.map((title) => ({ title: 'a case', ancestorTitles: [title], status: 'skipped' })),
+        ...failed.map((title) => ({
+          title,
+          ancestorTitles: ['a subject'],
+          status: 'failed',
+          failureMessages: [error],
+        })),
+      ],
+    }),
+  );
   const count = (status: string): number =>
     results.flatMap((result) => result.assertionResults).filter((one) => one.status === status).length;
   const whole = {
@@ -194,6 +197,21 @@ describe('.ci/run', () => {
     expect(record('no times')).toBe(2);
     expect(record('ci: time 100000 long-0.test.ts')).toBe(0);
     expect((await run({}, ['--slow', '--shard', '2/3', '--list'])).last).toEqual(['long long-0.test.ts']);
+  });
+
+  test('divides time among the files that run side by side, and gives a lone file all of its own', () => {
+    report('test:long', [
+      { file: 'short.test.ts', seconds: 10 },
+      { file: 'long.test.ts', seconds: 30 },
+      { file: 'alone.test.ts', startSeconds: 35, seconds: 20 },
+    ]);
+    const options = { cwd: clone, encoding: 'utf8' } as const;
+    const { stdout } = spawnSync(process.execPath, ['.ci/count.mjs', 'reports/test:long', '0'], options);
+    expect(stdout.match(/^share .*/gm)).toEqual([
+      'share 5000 short.test.ts',
+      'share 25000 long.test.ts',
+      'share 20000 alone.test.ts',
+    ]);
   });
 
   test('an empty shard runs nothing', async () => {
