@@ -5,6 +5,7 @@ import { needsKeyPerToken } from '../../hsm-adapters/algorithms.ts';
 import type { CallKind, TokenFault } from '../../test/fakes/fake-token.ts';
 import { callerOf, callFor, failureOf, KeyUseFixture } from '../../test/fakes/key-use-fixture.ts';
 import { AuditError } from '../audit/entry/entry.ts';
+import { Failure } from '../common/errors/failure.ts';
 import { KeyRows } from '../state/tables/key-rows.ts';
 import { FACTS } from './algorithms.ts';
 import type { CreateKeyOptions } from './new-key-request.ts';
@@ -53,6 +54,13 @@ it("a failed creation withdraws the public key that its self-tests logged under 
   );
   const stored = await create();
   expect(withdrawals(stored, stored)).toEqual([]);
+});
+
+it('a creation that may have been stored withdraws no public key', async () => {
+  const lost = new Failure('STATE_UNAVAILABLE', 'the response was lost', { performed: 'unknown' });
+  vi.spyOn(fixture.catalog, 'add').mockRejectedValueOnce(lost);
+  await expect(create()).rejects.toMatchObject({ performed: 'unknown' });
+  expect(fixture.log.of('key-proof').map(({ decision }) => decision)).toEqual(['allow', 'allow']);
 });
 
 describe('successful key creation', () => {

@@ -67,3 +67,21 @@ it('gives a compressed point the digest of its uncompressed form', () => {
     { sha256: hash('sha256', der) },
   ]);
 });
+
+it('keeps a public key that only the log has, and marks the token that reported software custody', () => {
+  const { publicKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
+  const replicas = [{ serial: 'a', publicKeyPem: publicKey.export({ type: 'spki', format: 'pem' }) }];
+  const held = keysInFacts({
+    key: 'k',
+    versions: [{ version: 1, replicas }],
+    loggedKeys: [{ version: 1, serial: 'b', sha256: 'bb' }],
+    selfTests: [
+      { serial: 'a', custody: 'hardware' },
+      { serial: 'b', custody: 'software' },
+    ],
+  });
+  expect(held).toMatchObject([
+    { serial: 'a', isLogged: false, isOnSoftware: false },
+    { serial: 'b', sha256: 'bb', isLogged: true, isOnSoftware: true },
+  ]);
+});
