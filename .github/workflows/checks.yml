@@ -20,7 +20,8 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     outputs:
-      runs: ${{ steps.default.outputs.runs || '["--full"]' }}
+      tier: ${{ steps.plan.outputs.tier }}
+      suites: ${{ steps.plan.outputs.suites }}
     steps:
       - uses: actions/checkout@v7
         with:
@@ -28,19 +29,23 @@ jobs:
           fetch-depth: 0
           persist-credentials: false
       - run: .ci/run checks
-      - name: Give each other suite of the default run a job
-        id: default
-        if: github.event_name == 'push' || github.event_name == 'pull_request'
-        run: echo "runs=$(.ci/run --list | jq -Rc 'split(" ") - ["checks"]')" >>"$GITHUB_OUTPUT"
+      # One job could not finish the full run within GitHub's six hours.
+      - name: Give each other suite a job
+        id: plan
+        run: |
+          echo "tier=$TIER" >>"$GITHUB_OUTPUT"
+          echo "suites=$(.ci/run ${TIER:+"$TIER"} --list | jq -Rc 'split(" ") - ["checks"]')" >>"$GITHUB_OUTPUT"
+        env:
+          TIER: ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && '--full' || '' }}
 
   tests:
     needs: checks
     strategy:
       fail-fast: false
       matrix:
-        run: ${{ fromJSON(needs.checks.outputs.runs) }}
+        suite: ${{ fromJSON(needs.checks.outputs.suites) }}
     runs-on: ubuntu-24.04
-    timeout-minutes: ${{ matrix.run == '--full' && 360 || 60 }}
+    timeout-minutes: ${{ needs.checks.outputs.tier == '--full' && 360 || 60 }}
     # The suites need Debian's packages, and root with mounts and namespaces. An overlay cannot keep its files on
     # the container's own overlay, so /tmp is a volume. The tests' Kubernetes node needs cgroup v2 controllers, which a
     # private cgroup namespace cannot pass on.
@@ -67,23 +72,24 @@ jobs:
         with:
           init-shell: none
       - uses: actions/setup-go@v7
-        if: matrix.run == 'linters' || matrix.run == 'journeys' || matrix.run == '--full'
+        if: matrix.suite == 'linters' || matrix.suite == 'journeys' || needs.checks.outputs.tier == '--full'
         with:
           go-version: "1.26"
           cache: false
       - name: Install Java
-        if: matrix.run == 'linters' || matrix.run == '--full'
+        if: matrix.suite == 'linters' || needs.checks.outputs.tier == '--full'
         run: apt-get install -y --no-install-recommends maven default-jdk-headless
       - uses: dtolnay/rust-toolchain@stable
-        if: matrix.run == '--full'
+        if: matrix.suite == 'counterparts:all'
       - name: Install the slow counterparts' build tools
-        if: matrix.run == '--full'
+        if: matrix.suite == 'counterparts:all'
         run: apt-get install -y --no-install-recommends libclang-dev
-      - run: .ci/run "$RUN"
+      - run: .ci/run ${TIER:+"$TIER"} "$SUITE"
         env:
-          RUN: ${{ matrix.run }}
+          TIER: ${{ needs.checks.outputs.tier }}
+          SUITE: ${{ matrix.suite }}
           # .ci/run prints the seed. Empty selects the fixed default.
-          LASTMILE_TEST_SEED: ${{ matrix.run == '--full' && (inputs.seed || github.run_number) || '' }}
+          LASTMILE_TEST_SEED: ${{ needs.checks.outputs.tier == '--full' && (inputs.seed || github.run_number) || '' }}
 
   # newest-node.yml repeats this every day.
   audit:
