@@ -1,4 +1,5 @@
 // @module-tag long
+// @module-tag starts-first
 
 /**
  * An operator's life with the .deb, on Debian hosts that boot systemd and have no network, compiler or Node. Each test

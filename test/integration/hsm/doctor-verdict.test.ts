@@ -1,4 +1,5 @@
 // @module-tag long
+// @module-tag starts-first
 
 import { chmodSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir, userInfo } from 'node:os';
