@@ -29,7 +29,7 @@ jobs:
           fetch-depth: 0
           persist-credentials: false
       - run: .ci/run checks
-      # One job could not finish the full run within GitHub's six hours.
+      # In one job, the full run would come close to GitHub's limit of six hours.
       - name: Give each other suite a job
         id: plan
         run: |
