@@ -7,7 +7,7 @@ import { AnnouncedEdits, type EditNote, MAX_EDITS } from '../../audit/entry/anno
 import { canonicalize } from '../../audit/entry/canonical.ts';
 import type { Appended, AuditError, EntryDraft, EntryValue } from '../../audit/entry/entry.ts';
 import { BOUNDS } from '../../audit/entry/entry-format.ts';
-import { type Authorship, authorshipOf, EDIT_ENTRY } from '../../audit/entry/policy-author.ts';
+import { type Authorship, authorshipOf, EDIT_ENTRY, isAnnounced } from '../../audit/entry/policy-author.ts';
 import { StateError } from '../../state/sqlite/database.ts';
 import { acceptLogStep, RESTORE_OR_ACCEPT_LOG, StartRefusal } from '../../state/start-refusal.ts';
 import type { KnownPolicies, KnownPolicy } from '../../state/tables/policy-rows.ts';
@@ -46,6 +46,8 @@ interface LoggedActivation {
 }
 
 interface PolicyActivation extends Authorship {
+  /** True if the author is only a claim. */
+  readonly isAnnounced: boolean;
   readonly policyHash: string;
   /** Hash of the replaced policy, or empty for the first activation. */
   readonly before: string;
@@ -130,6 +132,7 @@ export async function listActivations(
     before: text(detail.before),
     at: time,
     ...authorshipOf(detail),
+    isAnnounced: isAnnounced(detail),
     rules: typeof detail.rules === 'number' ? detail.rules : 0,
     leafIndex,
     omittedDifferences: Number(detail.furtherDifferences ?? 0),

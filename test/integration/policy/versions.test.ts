@@ -162,10 +162,19 @@ describe('the author of a change', () => {
     await guide.follow();
     expect(guide.left()).toEqual([]);
     await run('workload remove orders');
-    expect(await latest()).toMatchObject({ by: OPERATOR });
+    expect(await latest()).toMatchObject({ by: OPERATOR, isAnnounced: true });
+    expect(await lastmile('history', '--limit', '1')).toContain(`\nannounced by: ${OPERATOR}\n`);
     expect(await run('audit grants --workload spiffe://example.org/workload/orders')).toMatch(
       /took\s+access/,
     );
+  });
+
+  it('is no mere claim if the caller activated the policy by its hash', async () => {
+    const { activations } = await admin.admin('ListPolicies', { limit: 2 });
+    await lastmile('activate', '--hash', activations[1].policyHash, '--reason', 'test');
+    expect(await latest()).toMatchObject({ by: OPERATOR, isAnnounced: false });
+    expect(await lastmile('history', '--limit', '1')).toMatch(/^by: +spiffe:/m);
+    await lastmile('activate', '--hash', activations[0].policyHash, '--reason', 'test');
   });
 
   it('is unknown for the first policy', async () => {

@@ -77,7 +77,7 @@ function activationText(activation: PolicyActivation__Output): string {
   const text = fields([
     ['policy', activation.policyHash],
     ['since', activation.at],
-    ['by', authorText(activation)],
+    [activation.isAnnounced ? 'announced by' : 'by', authorText(activation)],
     ['way', activation.way],
     ['rules', activation.rules],
     ['log entry', activation.leafIndex],

@@ -3,7 +3,7 @@
 import { claimSubject } from '../../../../policy/names/claim-name.ts';
 import { describeDigest } from '../../../audit/entry/digests.ts';
 import type { Entry } from '../../../audit/entry/entry-format.ts';
-import { authorshipOf, authorText } from '../../../audit/entry/policy-author.ts';
+import { authorshipOf, authorText, isAnnounced } from '../../../audit/entry/policy-author.ts';
 import { evidenceOf, type Field, valuesOf } from '../../../audit/query/dimensions.ts';
 import { logsOf } from '../../../audit/query/multi-log.ts';
 import { performedText } from '../../../audit/query/rejections.ts';
@@ -66,12 +66,18 @@ function fieldText(entry: Entry, name: Field): string {
   return name === 'performed' ? performedText(text, entry.reason) : text;
 }
 
+/** Returns the author of the policy that the entry activates, or an empty string for any other entry. */
+function policyAuthor({ kind, operation, decision, detail = {} }: Entry): string {
+  const isActivation = kind === 'policy' && operation === 'activate' && decision === 'allow';
+  if (!isActivation) return '';
+  const author = authorText(authorshipOf(detail));
+  return isAnnounced(detail) ? `announced by ${author}` : author;
+}
+
 export function entryFields(entry: Entry): Block {
-  const isActivation =
-    entry.kind === 'policy' && entry.operation === 'activate' && entry.decision === 'allow';
   const values: (readonly [string, string])[] = [
     ...Object.entries(LABELS).map(([name, label]) => [label, fieldText(entry, name as Field)] as const),
-    ['Author', isActivation ? authorText(authorshipOf(entry.detail ?? {})) : ''],
+    ['Author', policyAuthor(entry)],
     ["Caller's claim", describeContext(entry.callerContext)],
     ['Input SHA-256', describeDigest(entry.input)],
     ['Output SHA-256', describeDigest(entry.output)],

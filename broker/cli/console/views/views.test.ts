@@ -114,6 +114,22 @@ it.each([
   },
 );
 
+it.each([
+  ['who announced the edit', { by: API, edits: [] }, `announced by ${API}`],
+  ['who activated it by its hash', { by: API }, API],
+  ['an unknown author', { edits: [] }, 'an unknown author of the policy file'],
+])("a policy's entry names %s", async (_, detail, author) => {
+  const activation = {
+    kind: 'policy',
+    operation: 'activate',
+    decision: 'allow',
+    subject: 'lastmile',
+    detail,
+  };
+  const { leafIndex } = await log.append(activation);
+  expect(await text(`/entry?leaf=${leafIndex}`)).toMatch(new RegExp(`Author\\W+${author}\\W`));
+});
+
 it('the signer of a JAR comes with a warning about its content, and a damaged JAR is not called foreign', async () => {
   const signature = Buffer.alloc(256, 1);
   const output = { kind: 'signature', bytes: 256, sha256: hash('sha256', signature, 'base64url') } as const;

@@ -14,6 +14,7 @@ export interface PolicyActivation {
   'way'?: (string);
   'editors'?: (string)[];
   'attribution'?: (string);
+  'isAnnounced'?: (boolean);
   'omittedDifferences'?: (number);
 }
 
@@ -29,5 +30,6 @@ export interface PolicyActivation__Output {
   'way': (string);
   'editors': (string)[];
   'attribution': (string);
+  'isAnnounced': (boolean);
   'omittedDifferences': (number);
 }
