@@ -8,6 +8,7 @@ import { releasedClient } from '../released.ts';
 
 export const LIBRARY = 'deploy/clients/python';
 export const PAGE = 'docs/integrations/python-library.md';
+const CONSTRAINTS = join(import.meta.dirname, 'constraints.txt');
 
 /**
  * Runs the manual's `pip install` on the release's wheel, and adds `packages`. Returns a directory for
@@ -16,7 +17,7 @@ export const PAGE = 'docs/integrations/python-library.md';
  */
 export async function installLibrary(cacheName: string, packages: string): Promise<string> {
   const release = await releasedClient('python');
-  const sources = [release, join(ROOT, PAGE)];
+  const sources = [release, join(ROOT, PAGE), CONSTRAINTS];
   return await built(cacheName, sources, async (place) => {
     const cwd = mkdtempSync(join(tmpdir(), 'lastmile-python-'));
     try {
@@ -24,7 +25,7 @@ export async function installLibrary(cacheName: string, packages: string): Promi
       const command = new Guide(PAGE, { cwd }).take('Install');
       const script = [
         'python3 -m venv venv',
-        `venv/bin/${command} ${packages} --no-compile --target '${place}'`,
+        `venv/bin/${command} ${packages} --constraint '${CONSTRAINTS}' --no-compile --target '${place}'`,
       ];
       await must('bash', ['-ec', script.join('\n')], { cwd });
     } finally {
