@@ -8,12 +8,16 @@ import { CLIENT_REASONS } from '../../broker/client/transport/errors.ts';
 import { REASONS } from '../../broker/proto/reasons.ts';
 import { Guide } from '../fakes/guide.ts';
 import { type RunningInstance, runLastmile, startInstance } from '../fakes/instance.ts';
-import { PAYMENTS } from '../fakes/instance-clients.ts';
+import { PAYMENTS, workload } from '../fakes/instance-clients.ts';
+import { startPublishingInstance } from '../fakes/publishing-instance.ts';
+import { startPythonVerifier } from '../fakes/python-verifier.ts';
 import { startTestContainer } from '../fakes/test-container.ts';
 import { FakeWorkloadApi } from '../fakes/workload-api.ts';
 import { installLibrary, LIBRARY, PAGE } from '../journeys/clients/python/install.ts';
 import { productionProfileTests } from './production-profile.ts';
 import { built, counterpart, must, PYTHON, put, ROOT, run } from './support.ts';
+
+const NO_DEPRECATED_CALLS = { PYTHONWARNINGS: 'error::DeprecationWarning:__main__' };
 
 counterpart('the Python library', [PYTHON], () => {
   let instance: RunningInstance;
@@ -102,11 +106,26 @@ counterpart('the Python library', [PYTHON], () => {
     ['RS256', 'RS256'],
   ])("the manual's PyJWT program also verifies the tokens of a key with %s", async (algorithm, name) => {
     const key = `payments/${name.toLowerCase()}`;
-    const guide = new Guide(PAGE, { cwd, env, fill: { ...fill, 'payments/statements': key, ES256: name } });
+    const guide = new Guide(PAGE, {
+      cwd,
+      env: { ...env, ...NO_DEPRECATED_CALLS },
+      fill: { ...fill, 'payments/statements': key, ES256: name },
+    });
     const created = await guide.run(`lastmile keys create ${key} --purpose sign --algorithm ${algorithm}`);
     expect(created).toMatchObject({ code: 0 });
     writeFileSync(join(cwd, 'tokens.py'), guide.take('Sign and verify JWTs'));
     await guide.follow('Sign and verify JWTs');
+  });
+
+  test("the manual's verifier of published keys also works with a current PyJWT", async () => {
+    const publisher = await startPublishingInstance();
+    onTestFinished(() => publisher.stop());
+    await using client = await workload(publisher, 'payments');
+    const claims = { iss: `${publisher.origin}/payments`, aud: 'bank', sub: 'order-4711' };
+    const { jwt } = await client.signJwt({ key: 'minted/es256', claims, lifetimeSeconds: 300 });
+    const current = { PATH: process.env['PATH'], ...env, ...NO_DEPRECATED_CALLS };
+    await using verifier = startPythonVerifier(publisher, 'bank', current);
+    expect(await verifier.verify(jwt)).toMatchObject(claims);
   });
 
   test("the manual's tests pass against the test container", async () => {

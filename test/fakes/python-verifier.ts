@@ -15,26 +15,32 @@ export interface PythonVerifier extends AsyncDisposable {
   verify(jwt: string): Promise<Readonly<Record<string, unknown>>>;
 }
 
-/** For the issuer `payments` of a publishing instance. The process exits when its standard input closes. */
+/**
+ * For the issuer `payments` of a publishing instance. The process exits when its standard input closes.
+ * @param current the environment of a `python3` with a current PyJWT, to use in place of Debian's
+ */
 export function startPythonVerifier(
   { origin, directory }: { readonly origin: string; readonly directory: string },
   audience: string,
+  current?: NodeJS.ProcessEnv,
 ): PythonVerifier {
   const [keys = '', claims = ''] =
     /```python\n(.*?)```/s.exec(readFileSync(GUIDE, 'utf8'))?.[1]?.split('\n') ?? [];
+  // The guide says that an older PyJWT needs `.key`.
+  const decode = current ? claims : claims.replace('from_jwt(token),', 'from_jwt(token).key,');
   const program = [
     'import json, jwt, sys',
     `issuer, audience = "${origin}/payments", "${audience}"`,
     keys.replace('https://keys.example.org', origin).replace('lifespan=300', 'lifespan=10'),
     'for token in map(str.strip, sys.stdin):',
     '  try:',
-    `    ${claims.replace('"ES256"', '"ES256", "RS256", "EdDSA"')}`,
+    `    ${decode.replace('"ES256"', '"ES256", "RS256", "EdDSA"')}`,
     '    print(json.dumps(claims), flush=True)',
     '  except jwt.PyJWTError as error:',
     '    print(repr(error), flush=True)',
   ];
-  const child = spawn(PYTHON, ['-c', program.join('\n')], {
-    env: { SSL_CERT_FILE: join(directory, 'pki', 'ca.crt') },
+  const child = spawn(current ? 'python3' : PYTHON, ['-c', program.join('\n')], {
+    env: { ...current, SSL_CERT_FILE: join(directory, 'pki', 'ca.crt') },
     stdio: ['pipe', 'pipe', 'inherit'],
   });
   const closed = once(child, 'close');

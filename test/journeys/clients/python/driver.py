@@ -74,7 +74,7 @@ def sign_in_forks(client, children, **request):
 
 def verify_jwt(client, **request):
     token = request.pop("jwt")
-    keys = {jwk["kid"]: jwt.PyJWK(jwk).key for jwk in json.loads(client.get_key_set(**request).jwks)["keys"]}
+    keys = {jwk["kid"]: jwt.PyJWK(jwk) for jwk in json.loads(client.get_key_set(**request).jwks)["keys"]}
     kid = jwt.get_unverified_header(token).get("kid")
     if kid not in keys:
         raise jwt.InvalidTokenError("unknown key")
