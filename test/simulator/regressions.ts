@@ -163,6 +163,10 @@ export const RARE_PATHS: Readonly<Record<string, string>> = {
     '1 mac replace-version read-old accept-reads await-destruction await-rotation steal respond end-incident ask-impact forge busy-hsm',
   'a member that lacks a key sends its callers to another, and no member does so while both HSMs are down':
     '3 encrypt mac member-loses-key:1 spend-daily:1 member-loses-key:2:1 use-everywhere repair both-hsms-down ask-accidents repair',
+  'simultaneous requests for a lost key release the budgets that they held':
+    '1 spend-everything:1:77 member-loses-key:0:36 spend-again:1:59 repair spend-again',
+  'the remedy restores a key whose last active version was deactivated after an adoption':
+    '2 zone-fails:0:65 restore:2:60 repair:2:81 deactivate:2:24 status:0:38 repair',
   'a plan can be cancelled, and ciphertexts abandoned':
     '1 encrypt rotate:0:7 destroy:0:4 abandon start-plan:0:2 steer-plan:0:0 prune repair',
   'an ML-DSA key gets a certificate before and after a restart':

@@ -80,12 +80,18 @@ function isAboutLeftover({ id, about }: Alarm, statuses): boolean {
   return about.every((key) => leftovers.some(({ summary }) => summary.includes(` ${key}#`)));
 }
 
+/** An operator can take the last active version out of use after a newer one was adopted. */
+function isAboutDisabledKeys({ about }: Alarm, restrictions: Model['restrictions']): boolean {
+  return about.length > 0 && about.every((key) => restrictions.mayHaveDisabled(key));
+}
+
 /** `statuses` has the status of every member. */
 export function checkAlarms({ restrictions, situation, verdicts, clocks }: Model, status, statuses): void {
   for (const alarm of alarmsOf(status)) {
     const { id } = alarm;
     if (REMINDERS.includes(id)) continue;
     if (id === 'quorum-frozen' && restrictions.subjects('freeze approver').length > 0) continue;
+    if (id === 'key-inactive-after-adoption' && isAboutDisabledKeys(alarm, restrictions)) continue;
     if (id === 'clock-unseen-time' && clocks.unseenAt >= 0) continue;
     if (situation.hasCrashed && isAboutLeftover(alarm, statuses)) verdicts.excuse('leftoverObjects');
     else if (DELAYS.includes(id)) verdicts.excuse('delayedWork');

@@ -93,6 +93,9 @@ export function mayHaveRun({ refusal }: Outcome): boolean {
 }
 
 /** Limits are reserved before the HSM is called, so a request that reached no HSM held its share until it failed. */
-export function mayHaveReserved(outcome: Outcome): boolean {
-  return mayHaveRun(outcome) || outcome.refusal.reason === 'TOKEN_UNREACHABLE';
+export function mayHaveReserved(use: Use): boolean {
+  if (mayHaveRun(use)) return true;
+  if (use.refusal.reason === 'TOKEN_UNREACHABLE') return true;
+  // The key is active, but no token has it.
+  return use.refusal.reason === 'KEY_UNUSABLE' && !use.lacksActiveVersion;
 }
