@@ -180,6 +180,13 @@ it('raises no alert for a host that missed its response and retries after a long
   expect(await deployment.findings()).toEqual([]);
 });
 
+it("lists that host with the expiry of the retry's certificate", async () => {
+  const { validToDate } = new X509Certificate(host.site.read('late/client/late.pem'));
+  const { renewals } = await broker.json('status --certificates');
+  const { expires } = renewals.find(({ workload }) => workload === spiffeId('workload/late'));
+  expect(Math.abs(Date.parse(expires) - validToDate.getTime())).toBeLessThan(60_000);
+});
+
 it("prints the command that ends the line of a replaced key on the broker's own host", async () => {
   await addRenewing('near');
   for (let round = 0; round < 2; round += 1) await broker.run(timerCommand('near'));

@@ -9,6 +9,8 @@ export const REGRESSIONS: Readonly<Record<string, string>> = {
     '1 unreachable-hsm:2:90 spend-everything:1:29 hsm-drops-out:1:80 spend-again:1:64 repair spend-again:1:64',
   'a host that retries an unanswered renewal after the grace period raises no alert':
     '1 renew renew:0:1 hours-pass:0:1 restart renew hours-pass:0:2 renew repair',
+  'a line expires with the certificate of a late retry':
+    '1 renew:2:92 renew:2:57 downtime:2:54 renew:2:25 stop-renewing:0:57',
   'a start with a fast clock does not end a waiting period':
     '1 approve-firmware:0:2 wrong-clock:0:9 sign-firmware',
   'the advice after a second restore enables encryption again':
@@ -128,6 +130,8 @@ export const RARE_PATHS: Readonly<Record<string, string>> = {
     '2 refuse-snapshots spend-daily subscribe:1 spend-daily status',
   'a cluster clones an HSM and retires it without an alarm':
     '2 encrypt clone-hsm repair rotate:0:7 encrypt:1 retire-hsm:1 restart repair',
+  'a line that needed three retries is dated by its first attempt':
+    '1 renew:2:92 renew:2:57 hours-pass:0:1 renew:2:57 hours-pass:0:1 renew:2:57 hours-pass:0:1 renew:2:25 stop-renewing:0:57',
   'a line of renewals crosses members, a rotation and a failover, and any member notices its copy':
     '3 renew renew:1:4 rotate-renewal-ca renew:2 failover repair renew-copy:1 renew',
   'renewal goes on after a restore has lost a rotation of its CA':

@@ -29,7 +29,7 @@ async function open(replica?) {
   });
   const world = { day: 0, frozen: '', cutOffs: [], lifetimeMs: 7 * DAY, hasAccess: true };
   const clock = scheduleClock(() => START + world.day * DAY);
-  const successors = new Successors(store, clock);
+  const successors = new Successors(store, clock, () => world.lifetimeMs);
   async function start() {
     const lifetimes = await LifetimeHistory.open(directory.path, expect.unreachable);
     lifetimes.record(world.lifetimeMs, clock.now());
@@ -61,6 +61,46 @@ it('reports a host that has missed more than a weekend, until it renews', async 
   expect(monitor.failing()).toMatchObject([{ state: 'stopped', notAfter: START + 7 * DAY }]);
   await renew('a', 1);
   expect(monitor.failing()).toEqual([]);
+});
+
+it("dates a line by a late retry, whose certificate has a full lifetime, and ends the line's dismissal", async () => {
+  const { world, successors, monitor, renew } = await open();
+  await renew('a');
+  await renew('b');
+  world.day = 5;
+  await monitor.dismiss(monitor.failing());
+  await renew('a');
+  expect(monitor.all()).toMatchObject([
+    { firstKey: keyOf('a'), state: 'renewing', notAfter: START + 12 * DAY },
+    { firstKey: keyOf('b'), state: 'dismissed', notAfter: START + 7 * DAY },
+  ]);
+  // A copy of the superseded certificate is still judged from the first attempt.
+  expect([...successors.historyOf({ workload, firstKey: keyOf('a') }).values()]).toEqual([
+    { holder: keyOf('a', 1), at: START },
+  ]);
+});
+
+it('counts a burst of retries once', async () => {
+  const { world, monitor, renew } = await open();
+  for (const day of [0, 5]) {
+    for (let minute = 0; minute < 4; minute += 1) {
+      world.day = day + minute / 1440;
+      expect(await renew('a')).toHaveLength(day === 5 && minute === 0 ? 2 : 1);
+    }
+  }
+  expect(monitor.all()).toMatchObject([{ state: 'renewing', renewedAt: START + 5 * DAY }]);
+});
+
+it('reports a host that only ever retries, and stores few of its retries', async () => {
+  const { world, monitor, renew } = await open();
+  const rows = [];
+  for (; world.day <= 5; world.day += 1) rows.push((await renew('a')).length);
+  expect(rows).toEqual([1, 2, 2, 2, 1, 1]);
+  expect(monitor.failing()).toMatchObject([{ state: 'stopped', renewedAt: START }]);
+  await renew('a', 1);
+  world.day += 2;
+  await renew('a', 1);
+  expect(monitor.all()).toMatchObject([{ state: 'renewing', renewedAt: START + world.day * DAY }]);
 });
 
 it.each([
@@ -176,10 +216,12 @@ it('gives every member the same verdict, and refuses only a dismissal beside an 
   const here = await open(a.store);
   const there = await open(b.store);
   await here.renew('a');
+  here.world.day = 1;
+  await here.renew('a');
   await b.cluster.catchUp();
   for (const { world } of [here, there]) world.day = 8;
   const expired = there.monitor.failing();
-  expect(expired).toMatchObject([{ state: 'expired' }]);
+  expect(expired).toMatchObject([{ state: 'expired', renewedAt: START + DAY }]);
   await expect(here.monitor.dismiss(expired)).rejects.toMatchObject({ reason: 'CONFLICT' });
 
   announceCapabilities(b.cluster);

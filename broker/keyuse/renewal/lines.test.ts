@@ -28,7 +28,7 @@ async function open() {
   });
   const world = { day: 0, frozen: '', workloads: new Set([LINE.workload]) };
   const clock = scheduleClock(() => START + world.day * DAY);
-  const successors = new Successors(store, clock);
+  const successors = new Successors(store, clock, () => 604_800_000);
   const lines = new RenewalLines({
     settings: () => ({ workloads: [...world.workloads], lifetimeMs: 7 * DAY, graceMs: DAY }),
     tls: { bundle: { roots: [new X509Certificate(root.certificatePem)], renewal: world } },
@@ -43,7 +43,7 @@ it('binds a successor beside an absent member', async () => {
   const { store, successors } = await open();
   store.switchOver();
   new AbsenceRows(store).begin(['b'], { epoch: 'e', version: 1, root: '', since: START });
-  expect(await successors.bind(LINE, FIRST, SECOND, START)).toMatchObject({ holder: SECOND });
+  expect(await successors.bind(LINE, FIRST, SECOND, START)).toMatchObject([{ holder: SECOND }]);
 });
 
 it("ends a derived credential when the line's root expires or its workload opts out", async () => {

@@ -66,7 +66,7 @@ it('dates a line by its first certificate, so that a renewal at a stale member e
 const renewals = new Renewals({
   settings: () => ({ workloads: [APP], lifetimeMs: 60_000, moveFrom: 'ab', moveTo: 'cd' }),
   lines: { bootstrapRoots: () => [], isRootTrusted: () => true },
-  successors: { historyOf: () => new Map(), bind: () => ({}) },
+  successors: { historyOf: () => new Map(), bind: () => [] },
   callerValidator: { rejectionReason: () => undefined },
   freezes: { isFrozen: () => false, cutOffsOf: () => [] },
   catalog: {

@@ -33,7 +33,7 @@ beforeEach(async () => {
   caller = { ...callerOf(), certificate };
   call = callFor();
   workloads = [API];
-  bind.mockReset().mockReturnValue({});
+  bind.mockReset().mockReturnValue([]);
   hasAccess.mockReturnValue(true);
 });
 afterEach(async () => {
@@ -115,11 +115,18 @@ describe.each([
   it('during the binding, the certificate is audited but withheld', async () => {
     bind.mockImplementation(async () => {
       await change();
-      return {};
+      return [];
     });
     expect(await failureOf(renew())).toMatchObject({ reason });
     expect(fixture.log.of('attestation')).toHaveLength(1);
   });
+});
+
+it("audits a retry's row beside the binding, so that a recovery restores both", async () => {
+  const rows = [{ digest: 'binding' }, { digest: 'retry' }];
+  bind.mockReturnValue(rows);
+  await renew();
+  expect(fixture.log.of('attestation')).toMatchObject([{ detail: { bound: rows } }]);
 });
 
 it('signs nothing while a mandatory sink is behind', async () => {

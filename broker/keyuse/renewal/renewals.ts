@@ -90,8 +90,8 @@ export class Renewals {
     const { message, signature, recheck } = await this.#sign(caller, call, line, key, validity);
     const certificate = new X509Certificate(signed(message, 'ES256', signature));
     recheck();
-    const row = await successors.bind(id, oldKey, newKey, caller.identity.credential.notAfter);
-    if (row === undefined) throw this.#reportCopy({ ...id, caller, sign: 'second-key' });
+    const rows = await successors.bind(id, oldKey, newKey, caller.identity.credential.notAfter);
+    if (rows === undefined) throw this.#reportCopy({ ...id, caller, sign: 'second-key' });
     await audit.append({
       kind: 'attestation',
       ...callerFields(caller),
@@ -104,7 +104,7 @@ export class Renewals {
         firstKey: id.firstKey,
         root: line.root,
         notAfter: certificate.validToDate.toISOString(),
-        bound: [{ ...row }],
+        bound: rows.map((row) => ({ ...row })),
       },
     });
     recheck();

@@ -3,6 +3,9 @@
  *
  * A row's digest is `renewal/WORKLOAD-DIGEST/FIRST-KEY/OLD-KEY`, and its holder is the new key. Keys are bound instead
  * of certificates, because a retry and `ca renew` give one key several certificates.
+ *
+ * A retry's certificate has a full lifetime, so a late retry gets a row too: `renewal/retries/WORKLOAD-DIGEST/FIRST-KEY/TIME`.
+ * A 0.7.0 broker replicates, recovers and prunes those rows without reading them.
  */
 
 import { hash } from 'node:crypto';
@@ -16,6 +19,10 @@ const DAY_MS = 86_400_000;
 /** How long a row outlasts the old certificate. It covers the key's other certificates: a retry's, or `ca renew`'s. */
 export const KEPT_MS = { renewed: 30 * DAY_MS, first: 3650 * DAY_MS };
 const KEY_LENGTH = 64;
+/** Five minutes of the default lifetime. A retry that comes sooner has nearly the same expiry, and is not recorded. */
+const LATE_RETRY_SHARE = 0.0005;
+/** A host with this many late retries of one renewal may never get its certificate, so they postpone no alarm. */
+const FUTILE_RETRIES = 3;
 
 /** Identifies a line of renewals. Keys are given by `credentialKeyOf`. */
 export interface LineId {
@@ -26,16 +33,21 @@ export interface LineId {
 /** A line's recorded renewals, by the key that each replaced. */
 export type LineHistory = ReadonlyMap<string, Pick<BearerRow, 'holder' | 'at'>>;
 
-const workloadPath = (workload: string): string => `renewal/${hash('sha256', workload, 'base64url')}`;
+const digestOf = (workload: string): string => hash('sha256', workload, 'base64url');
+const workloadPath = (workload: string): string => `renewal/${digestOf(workload)}`;
 const linePath = ({ workload, firstKey }: LineId): string => `${workloadPath(workload)}/${firstKey}`;
+const retriesPath = ({ workload, firstKey }: LineId): string =>
+  `renewal/retries/${digestOf(workload)}/${firstKey}`;
 
 export class Successors {
   readonly #store: StateStore;
   readonly #clock: ScheduleClock;
+  readonly #lifetimeMs: () => number;
 
-  constructor(store: StateStore, clock: ScheduleClock) {
+  constructor(store: StateStore, clock: ScheduleClock, lifetimeMs: () => number) {
     this.#store = store;
     this.#clock = clock;
+    this.#lifetimeMs = lifetimeMs;
   }
 
   /** Reads the local replica. */
@@ -49,28 +61,59 @@ export class Successors {
   }
 
   linesOf(workload: string): (LineId & { readonly renewedAt: number })[] {
-    return latestBindings(this.#store, workloadPath(workload), KEY_LENGTH).map(({ name, at }) => ({
-      workload,
-      firstKey: name,
-      renewedAt: at,
-    }));
+    return latestBindings(this.#store, workloadPath(workload), KEY_LENGTH).map(({ name, at }) => {
+      const line = { workload, firstKey: name };
+      const retries = this.#retriesAfter(line, at);
+      if (retries.length >= FUTILE_RETRIES) return { ...line, renewedAt: at };
+      return { ...line, renewedAt: Math.max(at, ...retries) };
+    });
   }
 
-  /** Durable and idempotent. Returns undefined if another key came first, at any member. @throws Failure */
+  /**
+   * Durable and idempotent. Returns the binding's row, followed by the retry's if it recorded one, or undefined if
+   * another key came first, at any member.
+   * @throws Failure
+   */
   async bind(
     line: LineId,
     oldKey: string,
     newKey: string,
     oldNotAfter: number,
-  ): Promise<BearerRow | undefined> {
+  ): Promise<readonly BearerRow[] | undefined> {
     // One row of each line outlasts pruning, so that its stop stays known. A restore may have lost the first key's.
     const isFirst = oldKey === line.firstKey || this.historyOf(line).size === 0;
-    const claim = {
+    const now = Math.floor(this.#clock.now());
+    const binding = await this.#claim({
       digest: `${linePath(line)}/${oldKey}`,
       holder: newKey,
-      pod: '',
-      at: Math.floor(this.#clock.now()),
+      at: now,
       expires: oldNotAfter + KEPT_MS[isFirst ? 'first' : 'renewed'],
+    });
+    if (binding === undefined) return undefined;
+    const retries = this.#retriesAfter(line, binding.at);
+    if (retries.length >= FUTILE_RETRIES) return [binding];
+    const lastAttempt = Math.max(binding.at, ...retries);
+    if (now - lastAttempt < LATE_RETRY_SHARE * this.#lifetimeMs()) return [binding];
+    const retry = await this.#claim({
+      digest: `${retriesPath(line)}/${now}`,
+      holder: newKey,
+      at: now,
+      expires: binding.expires,
+    });
+    return retry === undefined ? [binding] : [binding, retry];
+  }
+
+  /** Only a line's latest renewal can be retried, so the retries after that renewal's time are its own. */
+  #retriesAfter(line: LineId, time: number): number[] {
+    const rows = new BearerRows(this.#store).under(retriesPath(line));
+    return rows.map(({ at }) => at).filter((at) => at > time);
+  }
+
+  /** Returns the stored row, or undefined if it has another holder. @throws Failure */
+  async #claim(row: Omit<BearerRow, 'number' | 'pod'>): Promise<BearerRow | undefined> {
+    const claim = {
+      ...row,
+      pod: '',
       rebindsPerHour: 0,
       // Do not wait for an absent member's lost records: every certificate could expire meanwhile.
       issuedAt: Number.MAX_SAFE_INTEGER,

@@ -63,7 +63,7 @@ async function openRenewal(needs: Needs): Promise<Pick<BrokerComponents, 'renewa
   recordLifetime(settings());
   configuration.follow(({ renewal }) => renewal, recordLifetime);
 
-  const successors = new Successors(store, clock);
+  const successors = new Successors(store, clock, () => settings().lifetimeMs);
   const lines = new RenewalLines({ ...needs, settings, successors });
   const hasAccess = (id: string): boolean => hasPolicyAccess(policy.current, id, clock.now());
   const monitor = new LineMonitor({ ...needs, settings, successors, lifetimes, hasAccess });

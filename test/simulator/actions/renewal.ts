@@ -22,6 +22,8 @@ interface Line {
   isCopyUsed?: true;
   /** True if the broker may have issued a certificate that the host never received. */
   isInterrupted?: boolean;
+  /** How many later steps have retried the latest renewal. */
+  retries?: number;
 }
 
 const lines = new WeakMap<World, Line>();
@@ -63,13 +65,16 @@ async function hasAlert(world: World, host: Host, line: Line): Promise<boolean> 
   return printed.includes(line.firstKey);
 }
 
-async function checkAlarm(world: World, { firstKey }: Line, id: string | undefined): Promise<void> {
+async function checkAlarm(world: World, line: Line, id: string | undefined): Promise<void> {
+  const { firstKey, retries = 0 } = line;
   await sleep(SETTLE_MS);
   for (const member of world.deployment.running) {
     const { answer } = await world.command(member, 'status');
     const shown = alarmsOf(answer).find(({ about }) => about.includes(firstKey))?.id;
     if (shown === id) continue;
-    world.model.verdicts.violation(
+    const isEarly = id === 'renewal-stopped' && shown === 'renewal-expired';
+    world.model.verdicts.violationUnless(
+      isEarly && retries >= 3 && 'futileRetries',
       'false-answer',
       `${member.name} shows ${shown} for a line, instead of ${id}`,
     );
@@ -103,6 +108,7 @@ export const RENEWAL: Actions = {
     // The service goes on using its certificate, which an unanswered renewal may have superseded days ago.
     const caller = new X509Certificate(line.current.certificatePem);
     await world.deployment.network.call(host, caller, 'Attestation.GetIdentity', {});
+    line.retries = line.isInterrupted ? (line.retries ?? 0) + 1 : 0;
     line.isInterrupted = true;
     const isResponseLost = pick([false, true]);
     if (isResponseLost) await ask(world, host, line.current, line.pendingKey);

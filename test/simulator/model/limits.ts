@@ -47,6 +47,8 @@ export const LIMITS = {
   restartedWait: 'reference/policy.md#waiting-period',
   /** A cluster keeps the objects of a key whose creation a crash interrupted, and warns about them. */
   leftoverObjects: 'concepts/key-lifecycle.md#crash-safety',
+  /** After three retries of one renewal, the broker dates the line by the first attempt. */
+  futileRetries: 'guides/renew-automatically.md#list-the-hosts',
   /** Scheduled work is late for a reason that `status` names, such as a freeze or unseen time. */
   delayedWork: 'concepts/key-lifecycle.md#wrong-dates',
 
