@@ -2,25 +2,13 @@
 
 /** Runs this release's policy terms, alarms, tables and audit entries beside release 0.6.0. The tests run in order. */
 
-import { appendFile, readdir } from 'node:fs/promises';
+import { readdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
-import { unaryMethod } from '../../../broker/client/unary-method.ts';
-import { createCa } from '../../../broker/server/dev/pki.ts';
 import { type ClusterBroker, type RunningCluster, startCluster } from '../../fakes/cluster.ts';
 import { startInstance } from '../../fakes/instance.ts';
-import {
-  type At,
-  BILLING,
-  issueSvid,
-  PAYMENTS,
-  rawCall,
-  rawClient,
-  readProfile,
-  refusal,
-} from '../../fakes/instance-clients.ts';
+import { type At, BILLING, PAYMENTS, readProfile, refusal } from '../../fakes/instance-clients.ts';
 import { editYaml, putFile } from '../../fakes/instance-config.ts';
-import { keyDigest, newKeyPem, renewalRequest } from '../../fakes/renewal-request.ts';
 import {
   BACK,
   install,
@@ -33,10 +21,10 @@ import {
   succeeds,
   upgrade,
 } from './previous-release.ts';
+import { allowRenewal, HOST, newHost } from './renewing-host.ts';
 
 const KEY = 'payments/jwt';
 const INVOICES = 'billing/invoices';
-const HOST = 'spiffe://example.org/hosts/app';
 const ALL = 'operations: [all]';
 const DENY_ALL = `
   - { id: billing-is-closed, effect: deny, workloads: ["${BILLING}"], keys: ["${INVOICES}"], ${ALL} }
@@ -50,8 +38,6 @@ const RISKS = {
   'token-without-usage-log': { a: 'SEC-3', b: 'SEC-3' },
   'token-not-hardware': { a: 'SEC-4', b: 'SEC-4' },
 };
-
-const bootstrap = await createCa('Lastmile bootstrap CA 1', 'example.org', Date.now());
 
 const eventually = <T>(check: () => Promise<T>) => vi.waitFor(check, PATIENTLY);
 const json = async (at: At, line: string, cli = newCli) =>
@@ -100,32 +86,6 @@ async function propose(at: At, policy: string): Promise<string> {
   await putFile(at, 'next.yaml', policy);
   const { policyHash } = await json(at, 'policy propose next.yaml --at-once --reason test');
   return `policy activate --hash ${policyHash} --at-once --reason test`;
-}
-
-async function allowRenewal(directory: string): Promise<void> {
-  const at = { directory };
-  await appendFile(join(directory, readProfile(at, 'payments').trustBundle), bootstrap.certificatePem);
-  await appendFile(
-    join(directory, 'policy.yaml'),
-    `\n  - { id: hosts, workloads: ["${HOST}"], operations: [random] }\n`,
-  );
-  await editYaml(at, (yaml) => yaml.set('renewal', { workloads: [HOST], lifetime: '1m', grace: '2s' }));
-}
-
-/** Starts a line of renewals that stops at once, and returns its first key. */
-async function renewOnce(at: At): Promise<string> {
-  const first = await issueSvid(at, 'host', { spiffeId: HOST }, { ca: bootstrap });
-  const { path, request } = unaryMethod('Attestation', 'RenewCertificate');
-  const client = rawClient(at, 'payments', 'target', { svid: 'host' });
-  const { code, details } = await rawCall(
-    client,
-    path,
-    request.encode(renewalRequest(first, newKeyPem())),
-    60_000,
-  );
-  client.close();
-  expect(code, details).toBe(0);
-  return keyDigest(first.keyPem);
 }
 
 /** Both CLIs show the text at both members. Only the upgraded member can classify it. */
@@ -181,7 +141,8 @@ describe.runIf(release.isAvailable)('beside release 0.6.0', { timeout: 300_000 }
 
     beforeAll(async () => {
       const programs = ['one', 'two'].map((name) => install(name, release.program));
-      cluster = await startCluster({ brokers: 2, programs, standby: 'synchronous', prepare: allowRenewal });
+      const prepare = (directory: string) => allowRenewal(directory, '1m');
+      cluster = await startCluster({ brokers: 2, programs, standby: 'synchronous', prepare });
       [one, two] = cluster.brokers;
       await succeeds(one, 'keys create lastmile/renewal-ca --purpose sign --algorithm ES256');
       await upgrade(two, 'two');
@@ -213,7 +174,9 @@ describe.runIf(release.isAvailable)('beside release 0.6.0', { timeout: 300_000 }
       it('tells a waiting rotation from a blocked one', () => rotate(one, two, 2, 'key-change-blocked'));
 
       it('lists at the upgraded member a line that renewed at the other', async () => {
-        firstKey = await renewOnce(one);
+        const host = await newHost(one);
+        firstKey = host.firstKey;
+        await host.renew(one);
         await eventually(async () =>
           expect((await newCli(two, 'status --certificates')).out).toContain(firstKey),
         );
