@@ -133,7 +133,7 @@ export class KeyAdministration {
     if (unfinished?.hasWork !== true) return;
     if (this.#isSweeping) return await this.#work.settled();
     this.#isSweeping = true;
-    // Not `#serialize`, which needs the cluster's database.
+    // Not `#serialize`, which always needs the cluster's database.
     try {
       await this.#work.enqueue(() => unfinished.sweep());
     } finally {
@@ -379,7 +379,7 @@ export class KeyAdministration {
       await this.#unfinished?.end(named);
       return version;
     } catch (error) {
-      if (!mayBeInCatalog(error)) await removeObjects(named, made);
+      if (!mayBeInCatalog(error)) await this.#abandon(named, made);
       const writing = isMade ? undefined : made.at(-1);
       const failure = toOperatorFailure(error, writing);
       if (writing === undefined || failure.reason !== 'OPERATION_UNSUPPORTED') throw failure;
@@ -389,6 +389,12 @@ export class KeyAdministration {
         cause: error,
       });
     }
+  }
+
+  /** `removeLeftovers` deletes the object from the tokens that fail now. */
+  async #abandon(object: NewObject, tokens: readonly TokenAdapter[]): Promise<void> {
+    await this.#unfinished?.abandon(object);
+    await removeObjects(object, tokens);
   }
 
   /** Runs every check that needs no token call. */
@@ -485,14 +491,14 @@ export class KeyAdministration {
           this.#catalog,
           async (object) => {
             await this.#unfinished?.begin(request.name, number, object, [token]);
-            const imported = await token.administration.importWrapped({
-              object,
-              blob: source.blob,
-              unwrappingKeyId: source.unwrappingKeyId,
-              mechanism,
-              publicKey: given,
-            });
-            return [imported, object] as const;
+            const { blob, unwrappingKeyId } = source;
+            const wrapped = { object, blob, unwrappingKeyId, mechanism, publicKey: given };
+            try {
+              return [await token.administration.importWrapped(wrapped), object] as const;
+            } catch (error) {
+              await this.#unfinished?.abandon(object);
+              throw error;
+            }
           },
         );
       } else {
@@ -517,7 +523,7 @@ export class KeyAdministration {
       if (unwrapped !== undefined) await this.#unfinished?.end(unwrapped);
       return version;
     } catch (error) {
-      if (unwrapped !== undefined && !mayBeInCatalog(error)) await removeObjects(unwrapped, [token]);
+      if (unwrapped !== undefined && !mayBeInCatalog(error)) await this.#abandon(unwrapped, [token]);
       throw toOperatorFailure(error);
     }
   }
@@ -551,6 +557,7 @@ export class KeyAdministration {
     const identity = { name: request.name, version: number };
     // Check the attributes of every object before using any of them.
     for (const one of made) this.#checkAttributes(request, one, provenance);
+    if (provenance === 'bound' || provenance === 'adopted') await this.#claimExisting(made);
     const objects: TokenObject[] = [];
     for (const { token, attributes } of made) {
       // Only their labels say that adopted objects are one key. With one reference value, the self-tests prove it.
@@ -590,6 +597,14 @@ export class KeyAdministration {
     } catch (error) {
       if (!mayBeInCatalog(error)) await this.#keys.withdraw(version);
       throw error;
+    }
+  }
+
+  async #claimExisting(objects: readonly ObjectOnToken[]): Promise<void> {
+    for (const { token, attributes } of objects) {
+      const serial = token.info?.serial;
+      if (serial === undefined) throw new Error(`token ${token.name} has no serial`);
+      await this.#shared?.claims.claimForImport({ serial, ckaId: attributes.ckaId, label: attributes.label });
     }
   }
 

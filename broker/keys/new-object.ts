@@ -53,6 +53,6 @@ function mayBeCollision(error: unknown): boolean {
 }
 
 /** Returns the label that must match before an unfinished object is destroyed, unless its CKA_ID is proof enough. */
-export function ownershipLabel({ ckaId, label }: NewObject): string | undefined {
+export function ownershipLabel({ ckaId, label }: Pick<NewObject, 'ckaId' | 'label'>): string | undefined {
   return isShortId(ckaId) ? label : undefined;
 }

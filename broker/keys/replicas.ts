@@ -6,6 +6,7 @@ import { lastmile } from '../common/command-hint.ts';
 import { Failure } from '../common/errors/failure.ts';
 import { isRolledBack } from '../state/tables/key-rows.ts';
 import { Blocked } from './blockers/blocker.ts';
+import type { ObjectClaims } from './cluster/object-claims.ts';
 import { everyObject, type KeyVersion } from './key-catalog.ts';
 import { isDestroyedOrDestroying, stateNeedsToken } from './key-state.ts';
 import type { TokenKeys } from './token-keys.ts';
@@ -35,6 +36,7 @@ export interface Replica {
 
 /** The cluster's other brokers, which also create keys and may have tokens that this one lacks. See `SharedKeys`. */
 export interface OtherBrokers {
+  readonly claims: Pick<ObjectClaims, 'claimForImport'>;
   catchUp(): Promise<void>;
   requireNoneAbsent(): void;
   requireKeyPools(): void;

@@ -25,7 +25,8 @@ afterEach(async () => {
 
 async function start(isCluster = false): Promise<KeyAdministration> {
   const { catalog, keys, encryptions, log: audit } = fixture;
-  const unfinished = new UnfinishedObjects({ directory, catalog, keys, audit, isCluster });
+  const claims = isCluster ? { claimForRemoval: async () => true } : undefined;
+  const unfinished = new UnfinishedObjects({ directory, catalog, keys, audit, claims });
   const started = new KeyAdministration(
     catalog,
     keys,
@@ -92,7 +93,7 @@ it('warns about, but keeps, the token objects of a key version that is in the au
   expect(objects()).toEqual([2, 2]);
 });
 
-it('in a cluster, warns about but keeps a leftover token object, because another broker may have imported it', async () => {
+it('in a cluster, warns about but keeps the token objects that a crash left, because another broker may have used them', async () => {
   await killWhilePreparing('before');
   const started = await start(true);
   expect([objects(), warningsOf(started.alarms()).length]).toEqual([[2, 2], 2]);
@@ -125,7 +126,7 @@ it("does not hide a clone's copy of a leftover object from the search for unknow
   await killWhilePreparing('before');
   const ckaId = fixture.token.objects[1]!;
   const { catalog, keys, log: audit } = fixture;
-  const unfinished = new UnfinishedObjects({ directory, catalog, keys, audit, isCluster: false });
+  const unfinished = new UnfinishedObjects({ directory, catalog, keys, audit });
   fixture.token.setState('down');
   await unfinished.sweep();
   expect(unfinished.has(ckaId, 2)).toBe(true);

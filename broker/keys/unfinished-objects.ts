@@ -14,6 +14,7 @@ import { loadStateFile } from '../common/state-files/load.ts';
 import { statePath } from '../common/state-files/names.ts';
 import type { UNFINISHED_OBJECTS } from '../common/state-files/schemas.ts';
 import { STATE_FILES } from '../common/state-files/table.ts';
+import type { ObjectClaims } from './cluster/object-claims.ts';
 import { kindOf } from './expected-attributes.ts';
 import type { KeyCatalog } from './key-catalog.ts';
 import { ownershipLabel } from './new-object.ts';
@@ -31,6 +32,11 @@ interface Obstacle {
   readonly byHand?: string;
 }
 
+const MAY_BE_IMPORTED: Obstacle = {
+  why: 'another broker may have imported it',
+  byHand: `if no key has that CKA_ID, ${BY_HAND}`,
+};
+
 interface Raised {
   readonly record: Alarm;
   readonly ckaId?: string;
@@ -42,13 +48,14 @@ interface UnfinishedOptions {
   readonly catalog: KeyCatalog;
   readonly keys: Pick<TokenKeys, 'tokenOf'>;
   readonly audit: Pick<AuditLog, 'append'>;
-  readonly isCluster: boolean;
+  /** Undefined for a standalone broker. */
+  readonly claims: Pick<ObjectClaims, 'claimForRemoval'> | undefined;
 }
 
 /** An object reference reserved for `sweep`, which `KeyAdministration` serializes. */
 const REF = 0xffff_fffc;
 
-/** `begin`, `end` and `sweep` must not overlap, and `sweep` must not run while a key is being created. */
+/** `begin`, `end`, `abandon` and `sweep` must not overlap, and `sweep` must not run while a key is being created. */
 export class UnfinishedObjects {
   readonly #options: UnfinishedOptions;
   #objects: readonly Unfinished[] | undefined;
@@ -102,6 +109,14 @@ export class UnfinishedObjects {
     await this.#write((this.#objects ?? []).filter((one) => one.ckaId !== ckaId)).catch(() => undefined);
   }
 
+  /** Call if the catalog certainly did not get the object. Never rejects: without the mark, a cluster keeps the object. */
+  async abandon({ ckaId }: NewObject): Promise<void> {
+    const marked = (this.#objects ?? []).map((one) =>
+      one.ckaId === ckaId ? { ...one, isAbandoned: true } : one,
+    );
+    await this.#write(marked).catch(() => undefined);
+  }
+
   /** Removes the listed objects that the catalog does not have, and reports those it cannot remove. Never rejects. */
   async sweep(): Promise<void> {
     const raised: Raised[] = [];
@@ -136,8 +151,9 @@ export class UnfinishedObjects {
   }
 
   /** @returns why the object has to stay on the list; undefined when it is gone or belongs to a key */
-  async #remove({ key, version, ckaId, label, kind, serial }: Unfinished): Promise<Obstacle | undefined> {
-    const { catalog, keys, audit, isCluster } = this.#options;
+  async #remove(object: Unfinished): Promise<Obstacle | undefined> {
+    const { key, version, ckaId, label, kind, serial } = object;
+    const { catalog, keys, audit } = this.#options;
     if (catalog.withCkaId(ckaId).length > 0) return undefined;
     const token = keys.tokenOf(serial);
     if (token === undefined || !isLoggedIn(token)) return { why: 'the token is not available' };
@@ -153,20 +169,31 @@ export class UnfinishedObjects {
         return undefined;
       throw error;
     }
-    // A peer can import the object at any moment, so even a fresh replica cannot prove that it is unused.
-    if (isCluster) {
-      return { why: 'another broker may have imported it', byHand: `if no key has that CKA_ID, ${BY_HAND}` };
-    }
-    // Once the catalog has this version with other objects, these can never become part of it.
-    if (catalog.find(key, version) === undefined && (await catalog.nextNumber(key)) > version) {
-      return { why: 'the audit log knows that version, so it may have been used', byHand: BY_HAND };
-    }
+    const obstacle = await this.#whyMayBeUsed(object);
+    if (obstacle !== undefined) return obstacle;
+    // A cluster's claim has brought the catalog up to date.
+    if (catalog.withCkaId(ckaId).length > 0) return undefined;
     const detail = { token: serial, version, ckaId };
     await auditedChange(
       audit,
       { kind: 'token', subject: 'lastmile', operation: 'remove-unfinished', key, decision: 'allow', detail },
       () => token.administration.destroy({ ckaId, label, kind }),
     );
+    return undefined;
+  }
+
+  async #whyMayBeUsed(object: Unfinished): Promise<Obstacle | undefined> {
+    const { catalog, claims } = this.#options;
+    if (claims !== undefined) {
+      // After a crash, the version may have served at a peer before the cluster lost it.
+      if (object.isAbandoned !== true) return MAY_BE_IMPORTED;
+      return (await claims.claimForRemoval(object)) ? undefined : MAY_BE_IMPORTED;
+    }
+    const { key, version } = object;
+    // Once the catalog has this version with other objects, these can never become part of it.
+    if (catalog.find(key, version) === undefined && (await catalog.nextNumber(key)) > version) {
+      return { why: 'the audit log knows that version, so it may have been used', byHand: BY_HAND };
+    }
     return undefined;
   }
 
@@ -194,7 +221,10 @@ function leftoverAlarm(
   const about = [token, ckaId];
   const summary = `an interrupted operation may have left an unused key ${key}#${version} (CKA_ID ${ckaId}) on the token with serial ${serial}; it is not removed yet: ${why}`;
   const remedy: Remedy = [
-    { page: RUNBOOK, note: byHand ?? `repair token ${token}, after which the broker tries again` },
+    {
+      page: RUNBOOK,
+      note: byHand ?? `repair token ${token}, or whatever else failed, after which the broker tries again`,
+    },
   ];
   if (byHand === undefined) return alarm('leftover-not-removed', { about, summary, remedy });
   return alarm('leftover-may-be-used', { about, summary, remedy, warning: `${summary}; ${byHand}` });

@@ -118,6 +118,7 @@ async function openKeys(member: MemoryMember, all: Pick<KeysCluster, 'token' | '
   const sharedKeys = opened.use(
     new SharedKeys({
       ...base,
+      store,
       keys,
       pendingReservations: undefined,
       onProven: log,

@@ -9,6 +9,8 @@ export const REGRESSIONS: Readonly<Record<string, string>> = {
     '1 unreachable-hsm:2:90 spend-everything:1:29 hsm-drops-out:1:80 spend-again:1:64 repair spend-again:1:64',
   'a host that retries an unanswered renewal after the grace period raises no alert':
     '1 renew renew:0:1 hours-pass:0:1 restart renew hours-pass:0:2 renew repair',
+  'a cluster deletes the object that an HSM outage left during a key creation':
+    '2 hsm-drops-out:2:29 repair:2:18',
   'a line expires with the certificate of a late retry':
     '1 renew:2:92 renew:2:57 downtime:2:54 renew:2:25 stop-renewing:0:57',
   'a start with a fast clock does not end a waiting period':

@@ -120,7 +120,11 @@ const EXPLANATIONS: Readonly<Partial<Record<AlarmId, Explanations>>> = {
   'token-degraded': sameSubject('token-marked', 'token-slow', ...REPLICA_BROKEN),
   'token-unlisted': sameSubject(...TOKEN_BROKEN, ...TOKEN_SICK),
   'reconciliation-worker-silent': sameSubject(...TOKEN_BROKEN, ...TOKEN_SICK),
-  'leftover-not-removed': sameFirstName(...TOKEN_BROKEN, ...TOKEN_DRAINED),
+  'leftover-not-removed': either(
+    sameFirstName(...TOKEN_BROKEN, ...TOKEN_DRAINED),
+    database,
+    anyOf(...MEMBER_ABSENT),
+  ),
   'key-slow': anyOf('token-slow'),
   'crl-unsigned': either(unusableKey, database),
   'crl-missing': either(unusableKey, database),

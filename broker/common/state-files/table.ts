@@ -147,7 +147,8 @@ export const STATE_FILES = {
     name: 'unfinished-objects.json',
     kind: 'json',
     schema: UNFINISHED_OBJECTS,
-    holds: 'The token objects of unfinished key creations, which the broker removes after a crash.',
+    holds:
+      'The token objects of unfinished key creations, which the broker removes after a crash or an HSM outage.',
     missing: [],
     ifMissing: 'Such objects stay on the token, where `keys unknown` finds them.',
     damaged: { action: 'throw' },

@@ -8,6 +8,7 @@ import { Failure } from '../../common/errors/failure.ts';
 import { membersWithout, requireCapability } from '../../state/capabilities/members.ts';
 import type { CallOf } from '../../state/cluster/call.ts';
 import type { Cluster } from '../../state/cluster/cluster.ts';
+import type { StateStore } from '../../state/sqlite/database.ts';
 import { KeyRows } from '../../state/tables/key-rows.ts';
 import { keysNamedIn } from '../catalog-rows.ts';
 import type { EncryptionCounter } from '../gcm-limits.ts';
@@ -16,12 +17,14 @@ import { isDestroyedOrDestroying, isInService } from '../key-state.ts';
 import type { PendingReservations } from '../pending-reservations.ts';
 import { isLost, type OtherBrokers } from '../replicas.ts';
 import { isLoggedIn, type TokenKeys } from '../token-keys.ts';
+import { ObjectClaims } from './object-claims.ts';
 import { PeerQueries } from './peer-queries.ts';
 
 type Capability = Parameters<typeof requireCapability>[1];
 
 interface SharedKeysOptions {
   readonly cluster: Cluster;
+  readonly store: StateStore;
   /** Must already follow the cluster, so that it applies each change before this class is notified. */
   readonly catalog: KeyCatalog;
   readonly keys: TokenKeys;
@@ -83,6 +86,7 @@ const RETEST_DELAYS_MS = [1000, 5000, 25_000];
 const SUCCESSOR_MS = 5000;
 
 export class SharedKeys implements OtherBrokers, Disposable {
+  readonly claims: ObjectClaims;
   readonly peerQueries: PeerQueries;
   readonly #options: SharedKeysOptions;
   readonly #opened = new DisposableStack();
@@ -91,6 +95,7 @@ export class SharedKeys implements OtherBrokers, Disposable {
   constructor(options: SharedKeysOptions) {
     const { cluster, catalog, keys, encryptions } = options;
     this.#options = options;
+    this.claims = new ObjectClaims(options.store, cluster);
     this.peerQueries = this.#opened.use(new PeerQueries(cluster));
     this.peerQueries.answer(VERSION_STATUS, ({ name, version }) => this.#versionStatus(name, version));
     this.peerQueries.answer(HAS_TOKEN, (serial) => keys.tokenOf(serial) !== undefined);

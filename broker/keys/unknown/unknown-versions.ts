@@ -10,6 +10,7 @@ import type { TokenAdapter } from '../../../hsm-adapters/adapter.ts';
 import { isShortId } from '../../../hsm-adapters/profiles/identifiers.ts';
 import { profileOf } from '../../../hsm-adapters/profiles/token-profile.ts';
 import { messageOf } from '../../common/unknown.ts';
+import type { ObjectClaims } from '../cluster/object-claims.ts';
 import { kindOf } from '../expected-attributes.ts';
 import { everyObject, type KeyCatalog, type KeyVersion } from '../key-catalog.ts';
 import type { OtherBrokers } from '../replicas.ts';
@@ -36,6 +37,7 @@ interface UnknownVersionsOptions {
   readonly catalog: KeyCatalog;
   readonly keys: Pick<TokenKeys, 'tokens'>;
   readonly unfinished?: Pick<UnfinishedObjects, 'has'> | undefined;
+  readonly claims?: Pick<ObjectClaims, 'isClaimedForRemoval'> | undefined;
   readonly peers: Pick<OtherBrokers, 'catchUp'> | undefined;
 }
 
@@ -268,6 +270,8 @@ export class UnknownVersions implements Disposable {
       const { version, tokenSerial, ckaId, label, kind } = sighting;
       if (!this.#mayBeLost(key, sighting)) return [];
       if (this.#isOwned(token, ckaId, version)) return [];
+      // The member that left the object deletes it, or reports that it cannot.
+      if (this.#options.claims?.isClaimedForRemoval({ serial: tokenSerial, ckaId, label })) return [];
       return { survey, sighting, object: { key, version, token, tokenSerial, ckaId, label, kind } };
     });
   }

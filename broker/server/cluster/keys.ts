@@ -9,6 +9,7 @@ import type { LogSigners } from '../../keys/log-key/log-signers.ts';
 import { PendingReservations } from '../../keys/pending-reservations.ts';
 import type { TokenKeys } from '../../keys/token-keys.ts';
 import type { Cluster } from '../../state/cluster/cluster.ts';
+import type { StateStore } from '../../state/sqlite/database.ts';
 import type { PolicyHolder } from '../policy/policy-holder.ts';
 
 /** Retry interval for a log key handover that a token failure interrupted. No local rotation would retry it. */
@@ -21,6 +22,7 @@ export function shareKeys(
     readonly keys: TokenKeys;
     readonly encryptions: EncryptionCounter;
     readonly cluster: Cluster | undefined;
+    readonly store: StateStore;
     readonly catalog: KeyCatalog;
     readonly signedLog: { readonly signers: LogSigners; connectSigner(keys: TokenKeys): Promise<void> };
     readonly policy: Pick<PolicyHolder, 'current'>;

@@ -103,14 +103,15 @@ export function keysOnTokens(options: {
   const pool = new TenantPool(options.tenantOf, keys, freezes, marks, weight);
   proven.onChange = () => pool.pump();
   const workloadKeys = new WorkloadKeys(catalog, keys, pool.fitness);
+  const claims = sharedKeys?.claims;
   const unfinished = new UnfinishedObjects({
     directory: config.state,
     catalog,
     keys,
     audit: signedLog.audit,
-    isCluster: sharedKeys !== undefined,
+    claims,
   });
-  const unknownVersions = new UnknownVersions({ catalog, keys, unfinished, peers: sharedKeys });
+  const unknownVersions = new UnknownVersions({ catalog, keys, unfinished, claims, peers: sharedKeys });
   const administration = new KeyAdministration(
     catalog,
     keys,

@@ -214,6 +214,13 @@ const TABLE = {
     rollback: { effect: 'blocks', uses: (data) => neededMlDsaCrls(data).map(unsignableCrl) },
   },
   mlDsaSubjects: profileTerm('mlDsaSubjects'),
+  'object claims': {
+    heartbeat: 'listed',
+    offer: 'listed',
+    neededBy: 'every member',
+    inPolicy: 'never',
+    rollback: 'stores nothing',
+  },
 } satisfies Record<string, CapabilityRow> & Record<CapabilityWithTable, RowWithTable>;
 
 export type Capability = keyof typeof TABLE;

@@ -1,6 +1,6 @@
 /**
  * Stores the key that each bearer token is bound to, until the token expires. Rows hold digests, never the tokens.
- * `Successors` binds renewed keys in the same way.
+ * `Successors` binds renewed keys in the same way, and `ObjectClaims` token objects.
  *
  * `RunActors` and `WaitingJobs` keep their insert-only records here too, under paths in place of digests. A 0.3.0 broker
  * replicates, recovers and prunes such rows, whereas a new table would rule out a rollback and a mixed cluster.

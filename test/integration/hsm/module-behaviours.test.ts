@@ -186,7 +186,6 @@ describe('CKA_ID and label handling', () => {
       catalog: catalogIn(broker.store),
       keys: broker.keys,
       audit: broker.log,
-      isCluster: false,
     };
     const own = { ...EC, ckaId: '0101', label: 'app/key#1~00000001' };
     const lost = { ...EC, ckaId: '0102', label: 'app/key#1~00000002' };

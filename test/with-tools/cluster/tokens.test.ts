@@ -7,8 +7,9 @@ import { configureNextPins, writeNextPins } from '../../fakes/changing-tokens.ts
 import { type ClusterBroker, type RunningCluster, startCluster } from '../../fakes/cluster.ts';
 import { FaultyCryptoki } from '../../fakes/faulty-cryptoki.ts';
 import { status } from '../../fakes/instance-clients.ts';
-import { edit, killTokenWorker, Load } from '../../fault/broker/harness.ts';
+import { killTokenWorker, Load } from '../../fault/broker/harness.ts';
 import { MODULE } from '../../integration/pkcs11/soft-token.ts';
+import { interruptCreation, leftoverAlarms, useOnlyToken } from './leftovers.ts';
 
 vi.setConfig({ testTimeout: 180_000, hookTimeout: 180_000 });
 
@@ -21,11 +22,7 @@ beforeAll(async () => {
   cluster = await startCluster({
     brokers: 2,
     prepare: async (directory) => {
-      const config = join(directory, 'lastmile.yaml');
-      const environment = JSON.stringify({ SOFTHSM2_CONF: 'softhsm2.conf', ...front.environment });
-      edit(config, / {2}- name: b\n( {4}.*\n)+/, '');
-      edit(config, /module: \S*libsofthsm2\S*/, `module: ${front.module}`);
-      edit(config, /environment: \{ SOFTHSM2_CONF.*/, `environment: ${environment}`);
+      useOnlyToken(directory, front);
       configureNextPins(directory);
       writeNextPins(directory, 'a');
     },
@@ -90,6 +87,18 @@ it('a token freeze reaches a broker that knows the same token by another name, a
   await until(async () => expect(await stateThere()).toMatch(/^not serving: .*other is frozen/m));
   await there.type('unfreeze token other --reason drill');
   expect(await stateThere()).toContain('nothing is frozen');
+});
+
+it('an HSM that drops out during a key creation needs no operator afterwards', async () => {
+  await interruptCreation(here, front);
+  await until(async () => {
+    expect((await here.type('audit query --operation remove-unfinished')).out).toContain('interrupted/mac');
+    expect([await leftoverAlarms(here), await leftoverAlarms(there)]).toEqual([[], []]);
+  });
+  await becomes(there, 'ready');
+  const { out } = await there.type('keys create interrupted/mac --purpose mac --algorithm HS256 --json');
+  // A leftover would have taken its number out of use.
+  expect(JSON.parse(out).versions).toMatchObject([{ version: 1 }]);
 });
 
 it('a restarted worker logs in while the database is unreachable', async () => {

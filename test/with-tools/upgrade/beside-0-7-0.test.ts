@@ -4,8 +4,11 @@
 
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 import { type ClusterBroker, startCluster } from '../../fakes/cluster.ts';
+import { FaultyCryptoki } from '../../fakes/faulty-cryptoki.ts';
 import { PAYMENTS, refusal } from '../../fakes/instance-clients.ts';
+import { MODULE } from '../../fakes/instance-tokens.ts';
 import { MAIN } from '../../fakes/run-command.ts';
+import { interruptCreation, leftoverAlarms, useOnlyToken } from '../cluster/leftovers.ts';
 import { OldRelease } from '../cluster/old-release.ts';
 import { BACK, cliOf, install, newCli, PATIENTLY, succeeds } from './previous-release.ts';
 import { allowRenewal, newHost } from './renewing-host.ts';
@@ -28,6 +31,7 @@ async function linesAt(at: ClusterBroker, cli = newCli) {
 
 describe.runIf(release.isAvailable)('a cluster with release 0.7.0', { timeout: 300_000 }, () => {
   const opened = new AsyncDisposableStack();
+  let front: FaultyCryptoki;
   let older: ClusterBroker;
   let newer: ClusterBroker;
   let retried: { firstKey: string; expires: string };
@@ -40,11 +44,15 @@ describe.runIf(release.isAvailable)('a cluster with release 0.7.0', { timeout: 3
   beforeAll(async () => {
     opened.defer(() => release.remove());
     await release.build();
+    front = opened.adopt(new FaultyCryptoki(MODULE), (one) => one.remove());
     const cluster = await startCluster({
       brokers: 2,
       programs: ['older', 'newer'].map((name) => install(name, release.program, release)),
       standby: 'synchronous',
-      prepare: (directory) => allowRenewal(directory, '1h'),
+      async prepare(directory) {
+        useOnlyToken(directory, front);
+        await allowRenewal(directory, '1h');
+      },
     });
     [older, newer] = opened.use(cluster).brokers;
     await succeeds(older, 'keys create lastmile/renewal-ca --purpose sign --algorithm ES256', oldCli);
@@ -64,6 +72,10 @@ describe.runIf(release.isAvailable)('a cluster with release 0.7.0', { timeout: 3
   });
 
   it('applies a rotation and a freeze from either member at the other', async () => {
+    // `useOnlyToken` has removed the token of the key's other replica.
+    const { alarms } = JSON.parse(await succeeds(newer, 'status --json'));
+    const [serial] = alarms.find(({ id }) => id === 'device-gone').about;
+    await succeeds(newer, `keys take-off ${serial} --reason test`);
     for (const [version, here, there] of [
       [2, older, newer],
       [3, newer, older],
@@ -94,11 +106,27 @@ describe.runIf(release.isAvailable)('a cluster with release 0.7.0', { timeout: 3
     await renew(older);
   });
 
+  it('keeps the object of a failed key creation, which the older member could import', async () => {
+    await interruptCreation(newer, front);
+    await eventually(async () => expect(await leftoverAlarms(newer)).toEqual(['leftover-may-be-used']));
+    await eventually(() => sign(older));
+  });
+
   it('rolls the newer member back live, and dates the line by the retry once the leader is upgraded', async () => {
     expect(await succeeds(newer, BACK)).toContain(release.program);
     await sign(newer);
     await upgrade(older, 'older');
     expect(await linesAt(older)).toMatchObject([retried]);
+  });
+
+  it('deletes that object once both members are upgraded, and rolls back with the claim in the state', async () => {
+    await upgrade(newer, 'newer');
+    await eventually(async () => {
+      expect(await succeeds(newer, 'audit query --operation remove-unfinished')).toContain('interrupted/mac');
+      expect(await leftoverAlarms(newer)).toEqual([]);
+    });
+    expect(await succeeds(older, BACK)).toContain(release.program);
+    await succeeds(older, 'keys create interrupted/mac --purpose mac --algorithm HS256', oldCli);
   });
 
   it('has logs that both releases verify', async () => {
