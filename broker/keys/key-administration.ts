@@ -394,7 +394,10 @@ export class KeyAdministration {
   /** `removeLeftovers` deletes the object from the tokens that fail now. */
   async #abandon(object: NewObject, tokens: readonly TokenAdapter[]): Promise<void> {
     await this.#unfinished?.abandon(object);
-    await removeObjects(object, tokens);
+    // An operator may have imported it at a peer, while the creation waited for another token.
+    const isImported = ({ knownSerial = '' }: TokenAdapter): boolean =>
+      this.#shared?.claims.purposeOf({ ...object, serial: knownSerial }) === 'import';
+    if (!tokens.some(isImported)) await removeObjects(object, tokens);
   }
 
   /** Runs every check that needs no token call. */

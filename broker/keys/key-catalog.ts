@@ -243,7 +243,11 @@ export class KeyCatalog {
     } catch (error) {
       if (!(await this.#isStored(version))) throw error;
     }
-    if (this.#cluster !== undefined) return await this.reload(version.name);
+    if (this.#cluster !== undefined) {
+      // The version is stored, so this must not throw: the caller would delete its objects.
+      await this.reload(version.name).catch(() => undefined);
+      if (this.find(version.name, version.version) !== undefined) return;
+    }
     this.#remember(version);
     this.#changed(version.name);
   }

@@ -36,7 +36,7 @@ export interface Replica {
 
 /** The cluster's other brokers, which also create keys and may have tokens that this one lacks. See `SharedKeys`. */
 export interface OtherBrokers {
-  readonly claims: Pick<ObjectClaims, 'claimForImport'>;
+  readonly claims: Pick<ObjectClaims, 'claimForImport' | 'purposeOf'>;
   catchUp(): Promise<void>;
   requireNoneAbsent(): void;
   requireKeyPools(): void;

@@ -1,4 +1,4 @@
-import { mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
@@ -25,7 +25,7 @@ afterEach(async () => {
 
 async function start(isCluster = false): Promise<KeyAdministration> {
   const { catalog, keys, encryptions, log: audit } = fixture;
-  const claims = isCluster ? { claimForRemoval: async () => true } : undefined;
+  const claims = isCluster ? { claimForRemoval: async () => true, losses: () => '' } : undefined;
   const unfinished = new UnfinishedObjects({ directory, catalog, keys, audit, claims });
   const started = new KeyAdministration(
     catalog,
@@ -109,6 +109,19 @@ it('in a cluster, warns about but keeps the token objects that a crash left, bec
     },
   );
   expect([objects(), warningsOf(started.alarms())]).toEqual([[2, 2], []]);
+});
+
+it("does not take an earlier leftover with the same short CKA_ID for a later creation's object", async () => {
+  const { catalog, keys, log: audit, token } = fixture;
+  const claims = { losses: () => 'none' };
+  const unfinished = new UnfinishedObjects({ directory, catalog, keys, audit, claims });
+  const [earlier, later] = ['k#2~1', 'k#2~2'].map((label) => ({ ckaId: '01', label, spec: { type: 'aes' } }));
+  for (const object of [earlier, later]) await unfinished.begin('k', 2, object, [token]);
+  const listed = () => JSON.parse(readFileSync(join(directory, 'unfinished-objects.json'), 'utf8'));
+  await unfinished.abandon(later);
+  expect(listed().map(({ lossesAtFailure }) => lossesAtFailure)).toEqual([undefined, 'none']);
+  await unfinished.end(later);
+  expect(listed()).toMatchObject([{ label: earlier.label }]);
 });
 
 it('is silent about a leftover object on a device that no token has, and deletes it if the device returns', async () => {

@@ -49,7 +49,7 @@ interface UnfinishedOptions {
   readonly keys: Pick<TokenKeys, 'tokenOf'>;
   readonly audit: Pick<AuditLog, 'append'>;
   /** Undefined for a standalone broker. */
-  readonly claims: Pick<ObjectClaims, 'claimForRemoval'> | undefined;
+  readonly claims: Pick<ObjectClaims, 'claimForRemoval' | 'losses'> | undefined;
 }
 
 /** An object reference reserved for `sweep`, which `KeyAdministration` serializes. */
@@ -105,14 +105,16 @@ export class UnfinishedObjects {
   }
 
   /** Call once the catalog has the object. Never rejects: after a failed write, `sweep` finds it in the catalog. */
-  async end({ ckaId }: NewObject): Promise<void> {
-    await this.#write((this.#objects ?? []).filter((one) => one.ckaId !== ckaId)).catch(() => undefined);
+  async end(object: NewObject): Promise<void> {
+    await this.#write((this.#objects ?? []).filter((one) => !isSame(one, object))).catch(() => undefined);
   }
 
   /** Call if the catalog certainly did not get the object. Never rejects: without the mark, a cluster keeps the object. */
-  async abandon({ ckaId }: NewObject): Promise<void> {
+  async abandon(object: NewObject): Promise<void> {
+    const lossesAtFailure = this.#options.claims?.losses();
+    if (lossesAtFailure === undefined) return;
     const marked = (this.#objects ?? []).map((one) =>
-      one.ckaId === ckaId ? { ...one, isAbandoned: true } : one,
+      isSame(one, object) ? { ...one, lossesAtFailure } : one,
     );
     await this.#write(marked).catch(() => undefined);
   }
@@ -186,8 +188,8 @@ export class UnfinishedObjects {
     const { catalog, claims } = this.#options;
     if (claims !== undefined) {
       // After a crash, the version may have served at a peer before the cluster lost it.
-      if (object.isAbandoned !== true) return MAY_BE_IMPORTED;
-      return (await claims.claimForRemoval(object)) ? undefined : MAY_BE_IMPORTED;
+      if (object.lossesAtFailure === undefined) return MAY_BE_IMPORTED;
+      return (await claims.claimForRemoval(object, object.lossesAtFailure)) ? undefined : MAY_BE_IMPORTED;
     }
     const { key, version } = object;
     // Once the catalog has this version with other objects, these can never become part of it.
@@ -211,6 +213,11 @@ export class UnfinishedObjects {
     else await replaceFile(this.#file, JSON.stringify(objects));
     this.#objects = objects;
   }
+}
+
+/** An earlier leftover can have the same short CKA_ID. */
+function isSame(listed: Unfinished, object: NewObject): boolean {
+  return listed.ckaId === object.ckaId && listed.label === ownershipLabel(object);
 }
 
 function leftoverAlarm(

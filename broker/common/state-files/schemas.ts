@@ -100,8 +100,8 @@ export const UNFINISHED_OBJECTS = z.array(
     label: z.string().optional(),
     kind: z.enum(['private', 'secret']),
     serial: z.string(),
-    /** The broker saw the creation fail, so it never added the object to the catalog. After a crash, it cannot know. */
-    isAbandoned: z.boolean().optional(),
+    /** `ObjectClaims.losses`, if a member saw the creation fail and so never added the object to the catalog. */
+    lossesAtFailure: z.string().optional(),
   }),
 );
 

@@ -15,6 +15,7 @@ import { BearerRows } from '../../state/tables/bearer-rows.ts';
 import { KeyAdministration } from '../key-administration.ts';
 import { UnfinishedObjects } from '../unfinished-objects.ts';
 import { UnknownVersions } from '../unknown/unknown-versions.ts';
+import { recordLoss } from './object-claims.ts';
 
 const GONE = { reason: 'TOKEN_UNREACHABLE', performed: 'unknown' } as const;
 const MAC_KEY = { purpose: '', algorithms: ['HS256'], verify: '' };
@@ -65,6 +66,8 @@ async function leaveObject(): Promise<string> {
   return all.token.objects[1];
 }
 
+const claimForRemoval = (object) => a.sharedKeys.claims.claimForRemoval(object, a.sharedKeys.claims.losses());
+
 const importAtPeer = (ckaId: string) =>
   b.administration.importKey({ ...MAC_KEY, key: 'other', token: 'one', source: { ckaId } });
 
@@ -101,7 +104,7 @@ it('keeps an object that a peer is importing', async () => {
   expect([await sweep(), all.token.objects.length]).toEqual([[], 2]);
 });
 
-it('refuses to import or adopt an object that a peer is deleting, and does not call it unknown', async () => {
+it('refuses to import or adopt an object that a peer is deleting, and lists it without holding its key', async () => {
   const ckaId = await leaveObject();
   using unknown = new UnknownVersions({ ...b, claims: b.sharedKeys.claims, peers: undefined });
   expect((await unknown.search(['k'])).objects).toMatchObject([{ ckaId }]);
@@ -115,6 +118,7 @@ it('refuses to import or adopt an object that a peer is deleting, and does not c
   const adopting = b.administration.adoptUnknown(request, [{ token: b.token, attributes }], 'suspended');
   await expect(adopting).rejects.toThrow('is left from a failed key creation');
   expect(unknown.known('k')).toEqual([]);
+  expect((await unknown.search(['k'])).objects).toMatchObject([{ ckaId }]);
   held.release();
   expect([await sweeping, all.token.objects.length]).toEqual([[], 1]);
 });
@@ -122,7 +126,7 @@ it('refuses to import or adopt an object that a peer is deleting, and does not c
 it('grants only one of two simultaneous claims', async () => {
   const object = { serial: 'first', ckaId: 'ab'.repeat(16) };
   const [removal, importing] = await Promise.allSettled([
-    a.sharedKeys.claims.claimForRemoval(object),
+    claimForRemoval(object),
     b.sharedKeys.claims.claimForImport(object),
   ]);
   expect(removal).toEqual({ status: 'fulfilled', value: importing.status === 'rejected' });
@@ -149,10 +153,55 @@ it('keeps an object that an older release imported without a claim during the sw
   expect([alarms, all.token.objects.length]).toEqual([[], 2]);
 });
 
-it('keeps the object until every member makes claims', async () => {
+it('keeps an object that was left beside a member which makes no claims', async () => {
+  await announceAtPeer([]);
+  await leaveObject();
+  await announceAtPeer(['object claims']);
+  expect([await sweep(), all.token.objects.length]).toEqual([['leftover-may-be-used'], 2]);
+});
+
+it.each(['before', 'during'])(
+  'keeps the object if the cluster gives up records %s the claim',
+  async (when) => {
+    const ckaId = await leaveObject();
+    const giveUp = () => portOf(BearerRows, b.store).put(...recordLoss().parameters);
+    if (when === 'before') await giveUp();
+    const { catchUp } = a.cluster;
+    vi.spyOn(a.cluster, 'catchUp').mockImplementation(async () => {
+      if (a.sharedKeys.claims.purposeOf({ serial: a.token.info.serial, ckaId }) === 'removal') await giveUp();
+      await catchUp.call(a.cluster);
+    });
+    expect([await sweep(), all.token.objects.length]).toEqual([['leftover-may-be-used'], 2]);
+    if (when === 'before') expect(await importAtPeer(ckaId)).toMatchObject({ id: 'other#1' });
+  },
+);
+
+it('keeps an object that a peer imported while its creation was still running', async () => {
+  const held = a.token.hold('sign');
+  const preparing = start().prepareNext('k', []);
+  await held.reached;
+  await importAtPeer(all.token.objects[1]);
+  await a.cluster.catchUp();
+  a.token.fault = ({ kind }) => (kind === 'sign' ? GONE : undefined);
+  held.release();
+  await expect(preparing).rejects.toMatchObject({ reason: GONE.reason });
+  expect([await sweep(), all.token.objects.length]).toEqual([[], 2]);
+});
+
+it('keeps the object of a stored version that cannot be read back', async () => {
+  vi.spyOn(a.catalog, 'reload').mockRejectedValueOnce(new Error('disk I/O error'));
+  await start().prepareNext('k', []);
+  expect([a.states('k'), await sweep(), all.token.objects.length]).toEqual([
+    ['active', 'pre-activation'],
+    [],
+    2,
+  ]);
+});
+
+it('waits while a member has been rolled back to a release that makes no claims', async () => {
   await leaveObject();
   await announceAtPeer([]);
-  expect([await sweep(), all.token.objects.length]).toEqual([['leftover-may-be-used'], 2]);
+  expect([await sweep(), all.token.objects.length]).toEqual([['leftover-not-removed'], 2]);
   await announceAtPeer(['object claims']);
   expect([await sweep(), all.token.objects.length]).toEqual([[], 1]);
 });
@@ -181,7 +230,7 @@ it.each([
   ['another object with the same short CKA_ID', { label: 'foreign' }],
 ])('lets an operator import %s of a deleted object', async (_, difference) => {
   const object = { serial: 'first', ckaId: '0101', label: 'k#2~00000001' };
-  expect(await a.sharedKeys.claims.claimForRemoval(object)).toBe(true);
+  expect(await claimForRemoval(object)).toBe(true);
   await expect(b.sharedKeys.claims.claimForImport(object)).rejects.toMatchObject({ reason: 'CONFLICT' });
   await expect(b.sharedKeys.claims.claimForImport({ ...object, ...difference })).resolves.toBeUndefined();
 });

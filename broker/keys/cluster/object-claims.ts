@@ -5,9 +5,10 @@
  * Claims never expire, so no clock can cause a deletion. Each is an insert-only `BearerRow`.
  */
 
-import { hash } from 'node:crypto';
+import { hash, randomUUID } from 'node:crypto';
 import { Failure } from '../../common/errors/failure.ts';
-import { membersWithout } from '../../state/capabilities/members.ts';
+import { membersWithout, requireCapability } from '../../state/capabilities/members.ts';
+import { type Call, callOf } from '../../state/cluster/call.ts';
 import type { Cluster } from '../../state/cluster/cluster.ts';
 import type { StateStore } from '../../state/sqlite/database.ts';
 import { portOf } from '../../state/sqlite/port.ts';
@@ -21,6 +22,19 @@ export interface ClaimedObject {
 }
 
 type Purpose = 'import' | 'removal';
+
+const PERMANENT = { pod: '', at: 0, expires: Number.MAX_SAFE_INTEGER };
+const LOSSES = 'object/losses';
+
+/** Returns the write that must accompany giving up records, since those may include an import and its claim. */
+export function recordLoss(): Call {
+  return callOf(BearerRows, 'put', {
+    ...PERMANENT,
+    digest: `${LOSSES}/${randomUUID()}`,
+    number: 0,
+    holder: '',
+  });
+}
 
 function digestOf({ serial, ckaId, label = '' }: ClaimedObject): string {
   return `object/${hash('sha256', JSON.stringify([serial, ckaId, ownershipLabel({ ckaId, label })]))}`;
@@ -40,44 +54,54 @@ export class ObjectClaims {
     if (await this.#claim(object, 'import')) return;
     throw new Failure(
       'CONFLICT',
-      `the object with CKA_ID ${object.ckaId} is left from a failed key creation, and the cluster deletes it: create a new key`,
+      `the object with CKA_ID ${object.ckaId} is left from a failed key creation, and is marked for deletion: create a new key`,
       { because: 'key-state' },
     );
   }
 
   /**
-   * Returns true if no member can import the object from now on. The local catalog then shows any earlier import.
-   * @throws Failure STATE_UNAVAILABLE
+   * Identifies the times that the cluster has given up records, for a later `claimForRemoval`. Returns undefined beside
+   * an older member, which imports without a claim and gives up records without a trace.
    */
-  async claimForRemoval(object: ClaimedObject): Promise<boolean> {
-    // An older member imports without a claim.
-    if (membersWithout(this.#cluster, 'object claims').length > 0) return false;
-    // An absent member may have imported it in lost records.
-    if (this.#cluster.hold !== undefined) throw this.#cluster.hold;
+  losses(): string | undefined {
+    if (membersWithout(this.#cluster, 'object claims').length > 0) return undefined;
+    const digests = new BearerRows(this.#store).under(LOSSES).map(({ digest }) => digest);
+    return hash('sha256', digests.join());
+  }
+
+  /**
+   * Returns true if no member can import the object from now on. The local catalog then shows any earlier import.
+   * @param losses the result of `losses` when the object was abandoned. Records lost since then may hide an import.
+   * @throws Failure STATE_UNAVAILABLE; CONFLICT while a member is too old
+   */
+  async claimForRemoval(object: ClaimedObject, losses: string): Promise<boolean> {
+    // A claim would also stop the import that recovers such a key.
+    if (await this.#hasLostRecordsSince(losses)) return false;
     if (!(await this.#claim(object, 'removal'))) return false;
-    await this.#cluster.catchUp();
-    return true;
+    return !(await this.#hasLostRecordsSince(losses));
   }
 
   /** Reads the local replica. */
-  isClaimedForRemoval(object: ClaimedObject): boolean {
-    return this.#purposeOf(object) === 'removal';
+  purposeOf(object: ClaimedObject): Purpose | undefined {
+    return new BearerRows(this.#store).last(digestOf(object))?.holder as Purpose | undefined;
   }
 
-  #purposeOf(object: ClaimedObject): string | undefined {
-    return new BearerRows(this.#store).last(digestOf(object))?.holder;
+  async #hasLostRecordsSince(losses: string): Promise<boolean> {
+    await this.#cluster.catchUp();
+    requireCapability(this.#cluster, 'object claims');
+    // An absent member may have imported the object in records that only it has.
+    if (this.#cluster.hold !== undefined) throw this.#cluster.hold;
+    return this.losses() !== losses;
   }
 
   async #claim(object: ClaimedObject, purpose: Purpose): Promise<boolean> {
-    const known = this.#purposeOf(object);
-    // A sweep repeats every few seconds, and must not write each time that it loses.
-    if (known !== undefined && known !== purpose) return false;
+    const known = this.purposeOf(object);
+    // A sweep repeats every few seconds, and must not write each time.
+    if (known !== undefined) return known === purpose;
     const claim = {
+      ...PERMANENT,
       digest: digestOf(object),
       holder: purpose,
-      pod: '',
-      at: 0,
-      expires: Number.MAX_SAFE_INTEGER,
       rebindsPerHour: 0,
       issuedAt: Number.MAX_SAFE_INTEGER,
     };

@@ -37,7 +37,7 @@ interface UnknownVersionsOptions {
   readonly catalog: KeyCatalog;
   readonly keys: Pick<TokenKeys, 'tokens'>;
   readonly unfinished?: Pick<UnfinishedObjects, 'has'> | undefined;
-  readonly claims?: Pick<ObjectClaims, 'isClaimedForRemoval'> | undefined;
+  readonly claims?: Pick<ObjectClaims, 'purposeOf'> | undefined;
   readonly peers: Pick<OtherBrokers, 'catchUp'> | undefined;
 }
 
@@ -90,16 +90,16 @@ export class UnknownVersions implements Disposable {
     this.#isConfirming = false;
   }
 
-  /** Returns the undismissed objects seen so far, of one key or of all in the catalog. Calls no token. */
+  /** Returns the undecided objects seen so far, of one key or of all in the catalog. Calls no token. */
   known(key?: string): readonly UnknownObject[] {
-    return this.#undismissed(key === undefined ? undefined : [key]).map(({ object }) => object);
+    return this.#undecided(key === undefined ? undefined : [key]).map(({ object }) => object);
   }
 
   /** Returns the version numbers that need an operator, by key. Skipping a number does not make its data readable. */
   alerts(): ReadonlyMap<string, ReadonlySet<number>> {
     const { catalog, peers } = this.#options;
     const alerts = new Map<string, Set<number>>();
-    for (const { object, sighting } of this.#undismissed()) {
+    for (const { object, sighting } of this.#undecided()) {
       const { key, version } = object;
       if (peers !== undefined && !this.#confirmed.has(sighting)) continue;
       // It is older than this key, so it belongs to another broker's key of the same name.
@@ -247,6 +247,14 @@ export class UnknownVersions implements Disposable {
     }
   }
 
+  /** Also omits an object that a member has claimed for removal. That member deletes it, or reports that it cannot. */
+  #undecided(keys?: readonly string[]): readonly Candidate[] {
+    const { claims } = this.#options;
+    return this.#undismissed(keys).filter(
+      ({ object }) => claims?.purposeOf({ ...object, serial: object.tokenSerial }) !== 'removal',
+    );
+  }
+
   #undismissed(keys?: readonly string[]): readonly Candidate[] {
     return this.#candidates(keys).filter(({ object }) => !this.isDismissed(object));
   }
@@ -270,8 +278,6 @@ export class UnknownVersions implements Disposable {
       const { version, tokenSerial, ckaId, label, kind } = sighting;
       if (!this.#mayBeLost(key, sighting)) return [];
       if (this.#isOwned(token, ckaId, version)) return [];
-      // The member that left the object deletes it, or reports that it cannot.
-      if (this.#options.claims?.isClaimedForRemoval({ serial: tokenSerial, ckaId, label })) return [];
       return { survey, sighting, object: { key, version, token, tokenSerial, ckaId, label, kind } };
     });
   }

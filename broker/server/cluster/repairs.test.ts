@@ -3,6 +3,7 @@ import { ABSENCE, keyRow } from '../../../test/fakes/absences.ts';
 import { expectAlarm } from '../../../test/fakes/alarms.ts';
 import { MemoryCluster, type MemoryMember, once } from '../../../test/fakes/memory-cluster.ts';
 import { warningsOf } from '../../common/alarms/alarm.ts';
+import { ObjectClaims } from '../../keys/cluster/object-claims.ts';
 import { announceCapabilities } from '../../state/capabilities/members.ts';
 import { portOf } from '../../state/sqlite/port.ts';
 import { AbsenceRows } from '../../state/tables/absence-rows.ts';
@@ -73,6 +74,17 @@ test("continuing without a lost broker's records expires approvals, exhausts bud
   });
   expect(await found()).toEqual(['expired', ['settles'], 'used-up']);
   expect(new PoolClaimRows(b.store).find(POOL_KEY)?.state).toBe('spent');
+});
+
+test.each([
+  ['giving up records stops', false],
+  ['`--nothing-lost` does not stop', true],
+])('%s the deletion of earlier leftover objects', async (_, isNothingLost) => {
+  const claims = new ObjectClaims(b.store, { peers: () => [] });
+  const before = claims.losses();
+  await repairs().goOnWithout(['c'], isNothingLost);
+  await found();
+  expect(claims.losses() === before).toBe(isNothingLost);
 });
 
 test('spending pool keys waits for an older member that serves, but not for one that is starting', async () => {

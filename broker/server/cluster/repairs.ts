@@ -4,6 +4,7 @@ import type { LoadedPolicy } from '../../../policy/load/load.ts';
 import type { Repairs } from '../../api/control/repair-service.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import { messageOf } from '../../common/unknown.ts';
+import { recordLoss } from '../../keys/cluster/object-claims.ts';
 import { requireCapability } from '../../state/capabilities/members.ts';
 import type { Cluster, ClusterRepair } from '../../state/cluster/cluster.ts';
 import type { StateStore } from '../../state/sqlite/database.ts';
@@ -114,7 +115,7 @@ export function repairsOf({ cluster, store, policyText, onRecordsLost }: RepairP
       }
       const { calls, usedUp } = plan(policy);
       if (usedUp.spentPoolKeys !== undefined) requirePoolSupport();
-      await cluster.goOnWithout(origins, calls, windowsOf(policy, store));
+      await cluster.goOnWithout(origins, [...calls, recordLoss()], windowsOf(policy, store));
       onRecordsLost?.();
       return usedUp;
     },

@@ -119,12 +119,13 @@ describe.runIf(release.isAvailable)('a cluster with release 0.7.0', { timeout: 3
     expect(await linesAt(older)).toMatchObject([retried]);
   });
 
-  it('deletes that object once both members are upgraded, and rolls back with the claim in the state', async () => {
+  it('deletes only a later leftover once both members are upgraded, and rolls back with its claim', async () => {
     await upgrade(newer, 'newer');
+    await interruptCreation(older, front);
     await eventually(async () => {
-      expect(await succeeds(newer, 'audit query --operation remove-unfinished')).toContain('interrupted/mac');
-      expect(await leftoverAlarms(newer)).toEqual([]);
+      expect(await succeeds(older, 'audit query --operation remove-unfinished')).toContain('interrupted/mac');
     });
+    expect(await leftoverAlarms(newer)).toContain('leftover-may-be-used');
     expect(await succeeds(older, BACK)).toContain(release.program);
     await succeeds(older, 'keys create interrupted/mac --purpose mac --algorithm HS256', oldCli);
   });

@@ -193,7 +193,7 @@ export const TOKEN_ALARMS = {
     severity: 'warning',
     about: 'a token, then a CKA_ID',
     cause: 'The broker cannot yet remove the object of an interrupted key creation.',
-    ends: "The token and any cluster's database are available, and the broker removes the object.",
+    ends: 'The cause that it names ends, and the broker removes the object.',
   },
   'leftover-may-be-used': {
     severity: 'warning',
