@@ -8,6 +8,7 @@ import type { GetReadmissionResponse__Output } from '../../../proto/gen/lastmile
 import type { MissingVersion__Output as Missing } from '../../../proto/gen/lastmile/v1/MissingVersion.ts';
 import type { Rotation__Output } from '../../../proto/gen/lastmile/v1/Rotation.ts';
 import type { CliContext } from '../../shared/context.ts';
+import { type FailedKey, failureLines } from './failed-key.ts';
 
 export interface Outcome extends GetReadmissionResponse__Output {
   readonly token: string;
@@ -17,7 +18,7 @@ export interface Outcome extends GetReadmissionResponse__Output {
   readonly refused: readonly string[];
   /** Keys for which a new version was requested. */
   readonly replaced: readonly string[];
-  readonly failed: readonly { readonly key: string; readonly why: string }[];
+  readonly failed: readonly FailedKey[];
   readonly rotations: readonly Rotation__Output[];
 }
 
@@ -75,7 +76,7 @@ export function outcomeLines(
     ...line('bound again', outcome.bound),
     ...outcome.refused,
     ...line('rotated', outcome.replaced),
-    ...outcome.failed.map(({ key, why }) => `${key}: ${why}`),
+    ...outcome.failed.flatMap(failureLines),
     ...line(
       `missing from ${token} until the next version is activated`,
       ids('rotating'),

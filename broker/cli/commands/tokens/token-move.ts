@@ -19,6 +19,7 @@ import { REASON } from '../../shared/common-options.ts';
 import type { CliContext } from '../../shared/context.ts';
 import type { FlagsOf } from '../../shared/options.ts';
 import { printable } from '../../shared/output.ts';
+import { type FailedKey, failedKey, failureLines } from './failed-key.ts';
 import { lineFormatter, REPLACE_POOL_KEYS } from './readmission-report.ts';
 
 const GENERATING = { deadlineMs: KEY_GENERATION_SECONDS * 1000 };
@@ -40,13 +41,6 @@ const OPTIONS = {
 interface Move extends FlagsOf<typeof OPTIONS> {
   readonly client: ControlClient;
   readonly from: string;
-}
-
-interface FailedKey {
-  readonly key: string;
-  readonly why: string;
-  /** The steps that came with the broker's error. */
-  readonly remedy: string | undefined;
 }
 
 interface Outcome {
@@ -90,8 +84,7 @@ async function moveKeys(move: Move): Promise<Outcome> {
       if (await rotateIfNeeded(move, versions, before.logKey, before.rotations.get(key))) rotated.push(key);
     } catch (error) {
       if (!(error instanceof LastmileError || error instanceof CliError)) throw error;
-      const remedy = error instanceof LastmileError ? error.metadata['remedy'] : undefined;
-      failed.push({ key, why: error.message, remedy });
+      failed.push(failedKey(key, error));
     }
   }
   const { versions, rotations } = await readKeys(move);
@@ -186,10 +179,6 @@ function nextStep(version: Version, rotation: Rotation | undefined): string {
     return `run ${commandName('re-encrypt')} on their data, then ${commandName('keys destroy')}`;
   }
   return `run ${commandName('keys destroy')} once nobody verifies with them`;
-}
-
-function failureLines({ key, why, remedy }: FailedKey): string[] {
-  return [`${key}: ${why}`, ...(remedy === undefined ? [] : [`  next: ${remedy}`])];
 }
 
 function outcomeLines(

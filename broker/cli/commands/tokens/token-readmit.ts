@@ -18,6 +18,7 @@ import type { CliContext } from '../../shared/context.ts';
 import { logKeyFor } from '../../shared/log-key-name.ts';
 import type { FlagsOf } from '../../shared/options.ts';
 import { printable, write } from '../../shared/output.ts';
+import { type FailedKey, failedKey } from './failed-key.ts';
 import { type Outcome, outcomeLines, unreplacedKeys } from './readmission-report.ts';
 
 const OPTIONS = {
@@ -78,12 +79,12 @@ async function readmit(run: Run): Promise<Outcome> {
   const { context, client, token, flags } = run;
   const { reason, overlap, keep } = flags;
   const [bound, refused, replaced]: [string[], string[], string[]] = [[], [], []];
-  const failed: { key: string; why: string }[] = [];
+  const failed: FailedKey[] = [];
   const { missing } = await logIn(run);
   for (const { key, version } of [...missing, ...(await findCopies(run, refused))]) {
     const error = await tryStep(run, () => client.admin('BindKeyVersion', { key, version, token, reason }));
     if (error === undefined) bound.push(`${key}@${version}`);
-    else if (error.reason !== 'KEY_UNUSABLE') failed.push({ key, why: error.message });
+    else if (error.reason !== 'KEY_UNUSABLE') failed.push(failedKey(key, error));
     else if (error.metadata['found'] !== 'nothing') refused.push(error.message);
   }
   if (flags.replace) {
@@ -106,7 +107,7 @@ async function readmit(run: Run): Promise<Outcome> {
         ),
       );
       if (error === undefined) replaced.push(key);
-      else failed.push({ key, why: error.message });
+      else failed.push(failedKey(key, error));
     }
   }
   // List rotations first. Otherwise one that ends between the two calls would leave its key reported as missing.

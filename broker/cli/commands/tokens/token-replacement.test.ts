@@ -76,6 +76,25 @@ it("`tokens move` keeps a key's error apart from its remedy", async () => {
   ]);
 });
 
+it.each([
+  ['move a --to b', 'PrepareKeyVersion'],
+  ['readmit b', 'BindKeyVersion'],
+  ['readmit b', 'ReplenishKey'],
+])('`tokens %s` names the approval that %s needs', async (command, method) => {
+  const approval = 'ab'.repeat(16);
+  shell.answers('ListKeyVersions', { keys: [held('k/data', ['a'])] });
+  const missing = [{ key: 'k/data', version: 1 }];
+  shell.answers('GetReadmission', { state: 'ready', missing, toReplace: ['k/data'] });
+  shell.broker.answers.set(method, () => {
+    throw refusal('APPROVAL_REQUIRED', 'no', '0 of 2 approvals received', { approval });
+  });
+  const words = `tokens ${command} --reason replaced`.split(' ');
+  const { code, out } = await shell.run(words);
+  expect([code, out]).toEqual([1, expect.stringContaining(`\`lastmile approvals show ${approval}\``)]);
+  const { failed } = JSON.parse((await shell.run([...words, '--json'])).out);
+  expect(failed).toMatchObject([{ key: 'k/data', approval }]);
+});
+
 it('`tokens move` names the next step for each version that no rotation moves', async () => {
   const { out } = await move([
     held(POOL_KEY, ['a']),
