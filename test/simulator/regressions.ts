@@ -11,6 +11,10 @@ export const REGRESSIONS: Readonly<Record<string, string>> = {
     '1 renew renew:0:1 hours-pass:0:1 restart renew hours-pass:0:2 renew repair',
   'a cluster deletes the object that an HSM outage left during a key creation':
     '2 hsm-drops-out:2:29 repair:2:18',
+  'a key that was lost for months returns without an operator':
+    '1 member-loses-key:1:57 prune:1:22 hours-pass:1:36 repair:0:0',
+  'a readmission names the approvals that its rotations need':
+    '1 govern:1:49 release:2:62 hours-pass:0:90 replace-hsm:0:72 repair:2:25',
   'a line expires with the certificate of a late retry':
     '1 renew:2:92 renew:2:57 downtime:2:54 renew:2:25 stop-renewing:0:57',
   'a start with a fast clock does not end a waiting period':

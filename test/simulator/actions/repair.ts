@@ -17,6 +17,8 @@ import { follow, REFUSES_TO_START } from './remedies.ts';
 
 /** One remedy can lead to another alarm, and an alarm about many things gives the commands for the first few. */
 const MAX_ROUNDS = 20;
+/** A failed self-test backs off for up to a minute of the broker's ticks, which a jump in time does not run. */
+const RETEST_MS = MINUTE;
 /** These also end by themselves, which would hide that their command did nothing. */
 const NOT_WAITED_OUT = ['clock-stepped', 'key-change-postponed', 'rotation-postponed-by-restore'];
 
@@ -27,6 +29,7 @@ interface Raised {
 
 async function repairMachines(world: World): Promise<void> {
   const { hosts, hsms } = world.deployment;
+  const hadLostKey = hosts.some(({ lostObjects }) => lostObjects.size > 0);
   for (const hsm of Object.values(hsms)) hsm.condition = 'working';
   for (const host of hosts) {
     host.isPartitioned = false;
@@ -34,6 +37,7 @@ async function repairMachines(world: World): Promise<void> {
     host.lostObjects.clear();
   }
   for (const host of hosts) await world.start(host);
+  if (hadLostKey) await sleep(RETEST_MS);
   await world.pass(2 * MINUTE);
   await world.restartExcluded();
   await world.pass(2 * MINUTE);
