@@ -83,7 +83,7 @@ it.each([
 ])('`tokens %s` names the approval that %s needs', async (command, method) => {
   const approval = 'ab'.repeat(16);
   shell.answers('ListKeyVersions', { keys: [held('k/data', ['a'])] });
-  const missing = [{ key: 'k/data', version: 1 }];
+  const missing = [{ key: 'k/data', version: 1, inUse: true }];
   shell.answers('GetReadmission', { state: 'ready', missing, toReplace: ['k/data'] });
   shell.broker.answers.set(method, () => {
     throw refusal('APPROVAL_REQUIRED', 'no', '0 of 2 approvals received', { approval });
