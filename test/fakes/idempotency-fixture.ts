@@ -177,7 +177,7 @@ export class RepeatFixture {
     secret?: RequestSecret,
   ): Promise<RepeatFixture> {
     const fixture = new RepeatFixture(policyText);
-    await fixture.#open(clock, secret);
+    await fixture.#open(clock, secret && { secret });
     return fixture;
   }
 
@@ -185,13 +185,14 @@ export class RepeatFixture {
   async restartedAt(
     policyText: (people: readonly Person[]) => string,
     point: Omit<CrashPoint, 'step'> = this.#here('now'),
+    requests: Partial<Enforcement['requests']> = {},
   ): Promise<RepeatFixture> {
     const fixture = new RepeatFixture(policyText, { fixture: this, point });
-    await fixture.#open();
+    await fixture.#open(undefined, requests);
     return fixture;
   }
 
-  async #open(clock?: BrokerClock, secret?: RequestSecret): Promise<void> {
+  async #open(clock?: BrokerClock, requests?: Partial<Enforcement['requests']>): Promise<void> {
     const { log, store } = this;
     const people = (): ApprovalService => this.approvals;
     this.#counters = await openEnforcement({
@@ -236,7 +237,7 @@ export class RepeatFixture {
       verifier: this.verifier,
       encryptions: this.#encryptions,
       enforcer: this.#counters.enforcer,
-      requests: { ...this.#counters.requests, ...(secret && { secret }) },
+      requests: { ...this.#counters.requests, ...requests },
       clock: clock ?? { now: () => Date.now(), uncertaintyMs: () => 0 },
       generation: () => 0,
       confirmations: () => this.confirmations,

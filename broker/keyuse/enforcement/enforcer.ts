@@ -331,7 +331,7 @@ export class Enforcer {
     request: RetryState,
   ): Promise<InheritedReservation | undefined> {
     await request.lookUp();
-    const allowance = request.reusableAllowance(alternatives);
+    const allowance = request.reusableAllowance(alternatives, this.#isDurable);
     if (allowance === undefined) return undefined;
     const { record } = request.earlier ?? {};
     const approval =

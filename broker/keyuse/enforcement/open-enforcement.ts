@@ -216,6 +216,7 @@ export async function openEnforcement(options: {
     requests: {
       store: requests,
       isShared: cluster !== undefined,
+      catchUp: cluster && (() => cluster.catchUp()),
       writer,
       logged: index,
       secret,

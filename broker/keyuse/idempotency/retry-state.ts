@@ -1,12 +1,17 @@
 /** Tracks the reservations, built content and token attempts of a request with a `request_id` across its retries. */
 
 import { hash as digestNow, randomUUID } from 'node:crypto';
-import type { Allowance } from '../../../policy/decision.ts';
+import type { Allowance, Limit } from '../../../policy/decision.ts';
 import type { Attempt, EntryValue } from '../../audit/entry/entry.ts';
 import { sameBytes } from '../../common/crypto/same-bytes.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { Caller } from '../../identity/caller.ts';
-import { digestOfBody, type RequestAttempt, type RequestStore } from '../../state/tables/request-rows.ts';
+import {
+  digestOfBody,
+  type RequestAttempt,
+  type RequestRow,
+  type RequestStore,
+} from '../../state/tables/request-rows.ts';
 import type { StateWriter, Write } from '../../state/tables/writes.ts';
 import type { Call } from './call.ts';
 import type { RequestSecret } from './request-secret.ts';
@@ -54,6 +59,8 @@ export interface IdempotencyStores {
   readonly store: Pick<RequestStore, 'find' | 'isOvertaken'>;
   /** True in a cluster, where other brokers write the same rows and the local replica can lag. */
   readonly isShared?: boolean;
+  /** In a cluster, brings the local replica up to date. */
+  readonly catchUp?: (() => Promise<void>) | undefined;
   readonly writer: StateWriter;
   readonly logged: LoggedRequests;
   readonly secret: RequestSecret;
@@ -164,7 +171,7 @@ export class RetryState implements RequestKey {
     let row: ReturnType<typeof storedRequest> | undefined;
     let logged: ReturnType<LoggedRequests['find']>;
     try {
-      const found = await this.#memory.store.find(subject, this.#idBytes);
+      const found = await this.#findRow();
       row = found && storedRequest(found);
       this.#expectRow(found && digestOfBody(found));
       logged = this.#memory.logged.find(subject, this.id);
@@ -196,6 +203,16 @@ export class RetryState implements RequestKey {
     };
   }
 
+  /** A row in a stale replica may have been released since, and its attempt must then not be audited as a use. */
+  async #findRow(): Promise<RequestRow | undefined> {
+    const { store, catchUp } = this.#memory;
+    const row = await store.find(this.subject, this.#idBytes);
+    if (row === undefined || catchUp === undefined) return row;
+    // Without the database, the row can still give a stored result. Every write is conditional on it.
+    await catchUp().catch(() => undefined);
+    return await store.find(this.subject, this.#idBytes);
+  }
+
   /** True if another broker has advanced the request. This try can write no more, and the row must be reloaded. */
   async isOvertaken(): Promise<boolean> {
     if (this.#try === undefined) return false;
@@ -203,14 +220,20 @@ export class RetryState implements RequestKey {
   }
 
   /** Returns the alternative whose earlier reservation this try can reuse, or undefined if it must make its own. */
-  reusableAllowance(alternatives: readonly Allowance[]): Allowance | undefined {
+  reusableAllowance(
+    alternatives: readonly Allowance[],
+    isDurable: (limit: Limit) => boolean,
+  ): Allowance | undefined {
     const { record, countedBy } = this.earlier ?? {};
     if (record !== undefined)
       return alternatives.find((allowance) => allowanceDigest(allowance) === record.costs);
     if (countedBy === undefined) return undefined;
-    return alternatives.find(
+    const counted = alternatives.find(
       ({ rule, guards, quorum }) => rule === countedBy && guards.length === 0 && quorum === undefined,
     );
+    // This broker's entry may cite a reservation that another broker then released, so only a row proves a shared charge.
+    if (this.#memory.isShared === true && counted?.limits.some(isDurable)) return undefined;
+    return counted;
   }
 
   /** Records the reservations. Commit the returned writes atomically with the durable reservation. */
