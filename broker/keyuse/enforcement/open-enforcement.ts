@@ -216,7 +216,7 @@ export async function openEnforcement(options: {
     requests: {
       store: requests,
       isShared: cluster !== undefined,
-      catchUp: cluster && (() => cluster.catchUp()),
+      cluster,
       writer,
       logged: index,
       secret,

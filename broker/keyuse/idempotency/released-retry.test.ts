@@ -27,7 +27,7 @@ beforeEach(async () => {
   await first.call('Sign', REQUEST);
   const sending = first.crashPoints.find(({ step }) => step === 'when the token is asked to sign');
   catchUp.mockReset().mockResolvedValue(undefined);
-  second = await first.restartedAt(policyText, sending, { isShared: true, catchUp });
+  second = await first.restartedAt(policyText, sending, { isShared: true, cluster: { catchUp } });
 });
 afterEach(async () => {
   vi.restoreAllMocks();

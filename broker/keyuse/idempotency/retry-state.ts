@@ -59,8 +59,7 @@ export interface IdempotencyStores {
   readonly store: Pick<RequestStore, 'find' | 'isOvertaken'>;
   /** True in a cluster, where other brokers write the same rows and the local replica can lag. */
   readonly isShared?: boolean;
-  /** In a cluster, brings the local replica up to date. */
-  readonly catchUp?: (() => Promise<void>) | undefined;
+  readonly cluster?: { catchUp(): Promise<void> } | undefined;
   readonly writer: StateWriter;
   readonly logged: LoggedRequests;
   readonly secret: RequestSecret;
@@ -205,11 +204,11 @@ export class RetryState implements RequestKey {
 
   /** A row in a stale replica may have been released since, and its attempt must then not be audited as a use. */
   async #findRow(): Promise<RequestRow | undefined> {
-    const { store, catchUp } = this.#memory;
+    const { store, cluster } = this.#memory;
     const row = await store.find(this.subject, this.#idBytes);
-    if (row === undefined || catchUp === undefined) return row;
+    if (row === undefined || cluster === undefined) return row;
     // Without the database, the row can still give a stored result. Every write is conditional on it.
-    await catchUp().catch(() => undefined);
+    await cluster.catchUp().catch(() => undefined);
     return await store.find(this.subject, this.#idBytes);
   }
 
