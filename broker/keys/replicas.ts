@@ -6,9 +6,9 @@ import { lastmile } from '../common/command-hint.ts';
 import { Failure } from '../common/errors/failure.ts';
 import { isRolledBack } from '../state/tables/key-rows.ts';
 import { Blocked } from './blockers/blocker.ts';
-import type { ObjectClaims } from './cluster/object-claims.ts';
 import { everyObject, type KeyVersion } from './key-catalog.ts';
 import { isDestroyedOrDestroying, stateNeedsToken } from './key-state.ts';
+import type { ObjectClaims } from './object-claims.ts';
 import type { TokenKeys } from './token-keys.ts';
 
 type ReplicaState =

@@ -14,10 +14,10 @@ import { loadStateFile } from '../common/state-files/load.ts';
 import { statePath } from '../common/state-files/names.ts';
 import type { UNFINISHED_OBJECTS } from '../common/state-files/schemas.ts';
 import { STATE_FILES } from '../common/state-files/table.ts';
-import type { ObjectClaims } from './cluster/object-claims.ts';
 import { kindOf } from './expected-attributes.ts';
 import type { KeyCatalog } from './key-catalog.ts';
 import { ownershipLabel } from './new-object.ts';
+import type { ObjectClaims } from './object-claims.ts';
 import { isLoggedIn, SELF_TEST_RETRY_MS, type TokenKeys } from './token-keys.ts';
 
 const RUNBOOK = 'docs/guides/maintain-tokens.md#leftovers-of-an-interrupted-key-creation';

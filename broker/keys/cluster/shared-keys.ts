@@ -14,10 +14,10 @@ import { keysNamedIn } from '../catalog-rows.ts';
 import type { EncryptionCounter } from '../gcm-limits.ts';
 import type { KeyCatalog, KeyVersion } from '../key-catalog.ts';
 import { isDestroyedOrDestroying, isInService } from '../key-state.ts';
+import { ObjectClaims } from '../object-claims.ts';
 import type { PendingReservations } from '../pending-reservations.ts';
 import { isLost, type OtherBrokers } from '../replicas.ts';
 import { isLoggedIn, type TokenKeys } from '../token-keys.ts';
-import { ObjectClaims } from './object-claims.ts';
 import { PeerQueries } from './peer-queries.ts';
 
 type Capability = Parameters<typeof requireCapability>[1];

@@ -3,7 +3,7 @@ import { ABSENCE, keyRow } from '../../../test/fakes/absences.ts';
 import { expectAlarm } from '../../../test/fakes/alarms.ts';
 import { MemoryCluster, type MemoryMember, once } from '../../../test/fakes/memory-cluster.ts';
 import { warningsOf } from '../../common/alarms/alarm.ts';
-import { ObjectClaims } from '../../keys/cluster/object-claims.ts';
+import { ObjectClaims } from '../../keys/object-claims.ts';
 import { announceCapabilities } from '../../state/capabilities/members.ts';
 import { portOf } from '../../state/sqlite/port.ts';
 import { AbsenceRows } from '../../state/tables/absence-rows.ts';

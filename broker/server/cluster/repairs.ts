@@ -4,7 +4,7 @@ import type { LoadedPolicy } from '../../../policy/load/load.ts';
 import type { Repairs } from '../../api/control/repair-service.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import { messageOf } from '../../common/unknown.ts';
-import { recordLoss } from '../../keys/cluster/object-claims.ts';
+import { recordLoss } from '../../keys/object-claims.ts';
 import { requireCapability } from '../../state/capabilities/members.ts';
 import type { Cluster, ClusterRepair } from '../../state/cluster/cluster.ts';
 import type { StateStore } from '../../state/sqlite/database.ts';

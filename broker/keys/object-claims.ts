@@ -6,16 +6,16 @@
  */
 
 import { hash, randomUUID } from 'node:crypto';
-import { Failure } from '../../common/errors/failure.ts';
-import { membersWithout, requireCapability } from '../../state/capabilities/members.ts';
-import { type Call, callOf } from '../../state/cluster/call.ts';
-import type { Cluster } from '../../state/cluster/cluster.ts';
-import type { StateStore } from '../../state/sqlite/database.ts';
-import { portOf } from '../../state/sqlite/port.ts';
-import { BearerRows } from '../../state/tables/bearer-rows.ts';
-import { ownershipLabel } from '../new-object.ts';
+import { Failure } from '../common/errors/failure.ts';
+import { membersWithout, requireCapability } from '../state/capabilities/members.ts';
+import { type Call, callOf } from '../state/cluster/call.ts';
+import type { Cluster } from '../state/cluster/cluster.ts';
+import type { StateStore } from '../state/sqlite/database.ts';
+import { portOf } from '../state/sqlite/port.ts';
+import { BearerRows } from '../state/tables/bearer-rows.ts';
+import { ownershipLabel } from './new-object.ts';
 
-export interface ClaimedObject {
+interface ClaimedObject {
   readonly serial: string;
   readonly ckaId: string;
   readonly label?: string | undefined;
