@@ -3,7 +3,7 @@
 /** Tests budgets, guards and retries at three brokers that share a journal. */
 
 import { randomBytes } from 'node:crypto';
-import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest';
+import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import type { Allowance, Limit } from '../../../policy/decision.ts';
 import { Consuming } from '../../../test/fakes/enforcement-fixture.ts';
 import type { FakeLog } from '../../../test/fakes/fake-log.ts';
@@ -13,7 +13,6 @@ import { portOf } from '../../state/sqlite/port.ts';
 import { BudgetRows } from '../../state/tables/budget-rows.ts';
 import { RequestRows } from '../../state/tables/request-rows.ts';
 import { SqliteWriter } from '../../state/tables/writes.ts';
-import { RetryState } from '../idempotency/retry-state.ts';
 import { pruneRequests } from './cluster-stores.ts';
 
 const limit = (max: number, perMs?: number): Limit => ({
@@ -146,11 +145,7 @@ describe('a retry at another broker', () => {
       return 'no' as const;
     };
     expect(await a.sign(budget(1), { id: ID, token })).toBe('TOKEN_UNREACHABLE');
-    const overtaken = vi.spyOn(RetryState.prototype, 'isOvertaken');
-    onTestFinished(() => overtaken.mockRestore());
     expect(await b.sign(budget(1), { id: ID })).toBe('a');
-    // It has caught up instead of trying the stale reservation first.
-    expect(overtaken).not.toHaveBeenCalled();
     expect(await used(c)).toBe(1);
   });
 

@@ -331,7 +331,7 @@ export class Enforcer {
     request: RetryState,
   ): Promise<InheritedReservation | undefined> {
     await request.lookUp();
-    const allowance = request.reusableAllowance(alternatives, this.#isDurable);
+    const allowance = request.reusableAllowance(alternatives);
     if (allowance === undefined) return undefined;
     const { record } = request.earlier ?? {};
     const approval =

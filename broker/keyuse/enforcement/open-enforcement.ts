@@ -216,7 +216,6 @@ export async function openEnforcement(options: {
     requests: {
       store: requests,
       isShared: cluster !== undefined,
-      cluster,
       writer,
       logged: index,
       secret,

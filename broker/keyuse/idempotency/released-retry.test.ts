@@ -2,6 +2,7 @@
 
 import { randomBytes } from 'node:crypto';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
+import { AdapterError } from '../../../hsm-adapters/adapter.ts';
 import { SETTLE } from '../../../test/fakes/approval-fixture.ts';
 import { RepeatFixture } from '../../../test/fakes/idempotency-fixture.ts';
 import { failureOf } from '../../../test/fakes/key-use-fixture.ts';
@@ -17,7 +18,7 @@ const REQUEST = { key: KEY, algorithm: 'ES256', message: Buffer.from('m'), reque
 
 let first: RepeatFixture;
 let second: RepeatFixture;
-const catchUp = vi.fn();
+const sending = () => first.crashPoints.find(({ step }) => step === 'when the token is asked to sign');
 
 /** The second member's replica shows the first member about to call its token. */
 beforeEach(async () => {
@@ -25,9 +26,7 @@ beforeEach(async () => {
   await first.createKeys({ [KEY]: 'ES256' });
   first.recordCrashPoints();
   await first.call('Sign', REQUEST);
-  const sending = first.crashPoints.find(({ step }) => step === 'when the token is asked to sign');
-  catchUp.mockReset().mockResolvedValue(undefined);
-  second = await first.restartedAt(policyText, sending, { isShared: true, cluster: { catchUp } });
+  second = await first.restartedAt(policyText, sending(), { isShared: true });
 });
 afterEach(async () => {
   vi.restoreAllMocks();
@@ -41,28 +40,89 @@ function applyRelease(): void {
   second.store.sql('UPDATE limit_budget SET used = 0').run();
 }
 
+function onNextWrite(happen: () => void): void {
+  const { reserve } = WriteRows.prototype;
+  vi.spyOn(WriteRows.prototype, 'reserve').mockImplementationOnce(function (...parameters) {
+    happen();
+    return reserve.apply(this, parameters);
+  });
+}
+
+/** The retry signs, the budget is then exhausted, and the log counts one charge. */
 async function expectBudgetSpentOnce(): Promise<void> {
   await second.call('Sign', REQUEST);
   const another = second.call('Sign', { ...REQUEST, requestId: randomBytes(16) });
   expect(await failureOf(another)).toMatchObject({ reason: 'RATE_LIMITED' });
+  const counted = second.log.uses.filter(({ performed }) => performed !== 'no');
+  expect(counted).toMatchObject([{ performed: 'yes', inputs: { charges: expect.any(Array) } }]);
 }
 
-it('is charged, and audits no attempt of the first member, if the release came before the retry', async () => {
-  catchUp.mockImplementation(async () => applyRelease());
-  await expectBudgetSpentOnce();
-  expect(second.log.uses[0]).toMatchObject({ performed: 'yes', attempts: [{ outcome: 'ok' }] });
-});
+function outcomesOfSignature(): unknown {
+  const signature = second.log.uses.find(({ performed }) => performed === 'yes');
+  return signature?.attempts?.map(({ outcome, reason }) => reason ?? outcome);
+}
 
-it('is charged if the release comes while the retry runs', async () => {
-  const { reserve } = WriteRows.prototype;
-  vi.spyOn(WriteRows.prototype, 'reserve').mockImplementationOnce(function (...parameters) {
-    applyRelease();
-    return reserve.apply(this, parameters);
+async function retryWithoutDatabase(): Promise<void> {
+  onNextWrite(() => {
+    throw new Error('the database is unreachable');
   });
+  expect(await failureOf(second.call('Sign', REQUEST))).toMatchObject({
+    reason: 'BUSY',
+    performed: 'unknown',
+  });
+}
+
+async function entryOfFailedRetry(performed: 'no' | 'unknown') {
+  const error = new AdapterError('TOKEN_UNREACHABLE', 'the connection is lost', { performed });
+  for (const token of second.tokens) vi.spyOn(token, 'sign').mockRejectedValue(error);
+  await failureOf(second.call('Sign', REQUEST));
+  return second.log.uses[0];
+}
+
+it('is charged, and audits no attempt of the first member, if the release comes while the retry runs', async () => {
+  onNextWrite(applyRelease);
+  await expectBudgetSpentOnce();
+  expect(outcomesOfSignature()).toEqual(['ok']);
+});
+
+it('is charged if the release comes after a retry that was cut off from the database', async () => {
+  await retryWithoutDatabase();
+  applyRelease();
+  await expectBudgetSpentOnce();
+  expect(outcomesOfSignature()).toEqual(['ok']);
+});
+
+it('audits the charge and the attempt of a reservation that stands, after a retry that was cut off', async () => {
+  await retryWithoutDatabase();
+  await expectBudgetSpentOnce();
+  expect(outcomesOfSignature()).toEqual(['INTERRUPTED', 'ok']);
+});
+
+it('is charged if the release comes after a retry that no token accepted', async () => {
+  const isFrozen = vi.spyOn(second.freezes, 'isFrozen');
+  isFrozen.mockImplementation((kind) => kind === 'token');
+  await failureOf(second.call('Sign', REQUEST));
+  isFrozen.mockRestore();
+  applyRelease();
   await expectBudgetSpentOnce();
 });
 
-it('uses a reservation that stands, even if it cannot catch up', async () => {
-  catchUp.mockRejectedValue(new Error('the database is unreachable'));
-  await expectBudgetSpentOnce();
+it('audits the inherited attempt and the charge of a failed retry that may have used the key', async () => {
+  const entry = await entryOfFailedRetry('unknown');
+  expect(entry).toMatchObject({ performed: 'unknown', inputs: { charges: expect.any(Array) } });
+  expect(entry?.attempts?.[0]).toMatchObject({ reason: 'INTERRUPTED' });
+});
+
+it('audits only its own attempts if none of them used the key', async () => {
+  const entry = await entryOfFailedRetry('no');
+  expect(entry).toMatchObject({ performed: 'no' });
+  expect(entry?.attempts?.[0]).toMatchObject({ reason: 'TOKEN_UNREACHABLE' });
+});
+
+it('always audits the inherited attempt at a standalone broker, whose row nobody else can release', async () => {
+  await second.close();
+  second = await first.restartedAt(policyText, sending());
+  const entry = await entryOfFailedRetry('no');
+  expect(entry).toMatchObject({ performed: 'unknown' });
+  expect(entry?.attempts?.[0]).toMatchObject({ reason: 'INTERRUPTED' });
 });

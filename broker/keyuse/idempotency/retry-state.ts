@@ -1,17 +1,12 @@
 /** Tracks the reservations, built content and token attempts of a request with a `request_id` across its retries. */
 
 import { hash as digestNow, randomUUID } from 'node:crypto';
-import type { Allowance, Limit } from '../../../policy/decision.ts';
+import type { Allowance } from '../../../policy/decision.ts';
 import type { Attempt, EntryValue } from '../../audit/entry/entry.ts';
 import { sameBytes } from '../../common/crypto/same-bytes.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { Caller } from '../../identity/caller.ts';
-import {
-  digestOfBody,
-  type RequestAttempt,
-  type RequestRow,
-  type RequestStore,
-} from '../../state/tables/request-rows.ts';
+import { digestOfBody, type RequestAttempt, type RequestStore } from '../../state/tables/request-rows.ts';
 import type { StateWriter, Write } from '../../state/tables/writes.ts';
 import type { Call } from './call.ts';
 import type { RequestSecret } from './request-secret.ts';
@@ -59,7 +54,6 @@ export interface IdempotencyStores {
   readonly store: Pick<RequestStore, 'find' | 'isOvertaken'>;
   /** True in a cluster, where other brokers write the same rows and the local replica can lag. */
   readonly isShared?: boolean;
-  readonly cluster?: { catchUp(): Promise<void> } | undefined;
   readonly writer: StateWriter;
   readonly logged: LoggedRequests;
   readonly secret: RequestSecret;
@@ -170,7 +164,7 @@ export class RetryState implements RequestKey {
     let row: ReturnType<typeof storedRequest> | undefined;
     let logged: ReturnType<LoggedRequests['find']>;
     try {
-      const found = await this.#findRow();
+      const found = await this.#memory.store.find(subject, this.#idBytes);
       row = found && storedRequest(found);
       this.#expectRow(found && digestOfBody(found));
       logged = this.#memory.logged.find(subject, this.id);
@@ -202,37 +196,33 @@ export class RetryState implements RequestKey {
     };
   }
 
-  /** A row in a stale replica may have been released since, and its attempt must then not be audited as a use. */
-  async #findRow(): Promise<RequestRow | undefined> {
-    const { store, cluster } = this.#memory;
-    const row = await store.find(this.subject, this.#idBytes);
-    if (row === undefined || cluster === undefined) return row;
-    // Without the database, the row can still give a stored result. Every write is conditional on it.
-    await cluster.catchUp().catch(() => undefined);
-    return await store.find(this.subject, this.#idBytes);
-  }
-
   /** True if another broker has advanced the request. This try can write no more, and the row must be reloaded. */
   async isOvertaken(): Promise<boolean> {
     if (this.#try === undefined) return false;
     return this.#memory.store.isOvertaken(this.subject, this.#idBytes, this.#try);
   }
 
+  /**
+   * Returns the attempts that the entry of a failed try may list. In a cluster, a try that has not used the key may not
+   * have taken over the row, which its writer can then still release. An entry with that writer's attempts would count
+   * as proof of a charge. They stay in the row for the next try.
+   */
+  auditableAttempts(attempts: readonly Attempt[]): readonly Attempt[] {
+    if (this.#memory.isShared !== true) return attempts;
+    const inherited = this.earlier?.attempts ?? [];
+    const own = attempts.filter((attempt) => !inherited.includes(attempt));
+    return own.every(({ performed }) => performed === 'no') ? own : attempts;
+  }
+
   /** Returns the alternative whose earlier reservation this try can reuse, or undefined if it must make its own. */
-  reusableAllowance(
-    alternatives: readonly Allowance[],
-    isDurable: (limit: Limit) => boolean,
-  ): Allowance | undefined {
+  reusableAllowance(alternatives: readonly Allowance[]): Allowance | undefined {
     const { record, countedBy } = this.earlier ?? {};
     if (record !== undefined)
       return alternatives.find((allowance) => allowanceDigest(allowance) === record.costs);
     if (countedBy === undefined) return undefined;
-    const counted = alternatives.find(
+    return alternatives.find(
       ({ rule, guards, quorum }) => rule === countedBy && guards.length === 0 && quorum === undefined,
     );
-    // This broker's entry may cite a reservation that another broker then released, so only a row proves a shared charge.
-    if (this.#memory.isShared === true && counted?.limits.some(isDurable)) return undefined;
-    return counted;
   }
 
   /** Records the reservations. Commit the returned writes atomically with the durable reservation. */

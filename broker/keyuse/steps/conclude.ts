@@ -51,13 +51,15 @@ export async function conclude(
 
 /** Audits a failed use, and returns the error for the caller. The reservation is released only if no attempt can have used the key. */
 export async function failed(parts: StepParts, use: ReservedUse, last: Failure): Promise<Failure> {
-  const { reservation, permitted, attempts } = use;
+  const { reservation, permitted, input } = use;
   const { request, trace } = permitted.call;
+  const attempts = request?.auditableAttempts(use.attempts) ?? use.attempts;
   const failure = withEarlierAttempts(last, attempts);
   const { performed, reason } = failure;
   trace?.enter('entry');
   await reservation.settle(performed);
-  const draft = { ...permittedUseEntry(use, parts.generation(), performed), reason };
+  const audited = { reservation, permitted, input, attempts };
+  const draft = { ...permittedUseEntry(audited, parts.generation(), performed), reason };
   // Audit a request that never reached a token as a refusal, so that a flood is counted instead of written.
   if (attempts.length === 0 && performed === 'no') {
     return appendRefusal(parts, permitted, failure, {
