@@ -30,6 +30,12 @@ export class FailedSelfTests {
   readonly #failed = new Map<string, Failed>();
   readonly #retestedInTick = new Set<string>();
   #ticks = 0;
+  #onsets = 0;
+
+  /** Counts the times that a version has begun to fail. Unlike the number of findings, a recovery does not lower it. */
+  get onsets(): number {
+    return this.#onsets;
+  }
 
   tick(): void {
     this.#ticks++;
@@ -42,6 +48,7 @@ export class FailedSelfTests {
 
   add(version: KeyVersion, finding: string, cause: Cause): void {
     const before = this.#failed.get(version.id)?.inRow ?? 0;
+    if (before === 0) this.#onsets++;
     const wait = cause === 'different' ? MAX_BACK_OFF : (BACK_OFF[before] ?? MAX_BACK_OFF);
     this.#failed.set(version.id, { version, cause, inRow: before + 1, dueAt: this.#ticks + wait });
     this.findings.set(version.id, finding);

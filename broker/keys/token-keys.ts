@@ -123,6 +123,11 @@ export class TokenKeys {
     return this.#passed.get(token) ?? 0;
   }
 
+  /** Counts the times that a version has begun to fail on a token, during the current logins. */
+  get failureOnsets(): number {
+    return this.#loginsOf().reduce((sum, { failed }) => sum + failed.onsets, 0);
+  }
+
   dueTests(version: KeyVersion): readonly DueTest[] {
     return this.#loginsOf().flatMap((login) => {
       const isRetest = login.mayRetest(version);

@@ -57,6 +57,36 @@ it('finds that the idle keys are gone too, once a request has missed one key', a
   expect(workloadKeys.areAllUnusable).toBe(true);
 });
 
+it.each(['app/earlier', 'app/busy'])(
+  'finds that the idle keys are gone, although an earlier loss of %s has ended since the last search',
+  async (name) => {
+    const versions = [];
+    for (const key of ['app/busy', 'app/earlier', 'app/idle'])
+      versions.push(await fixture.create(key, 'ES256'));
+    const earlier = fixture.catalog.find(name, 1);
+    lose(earlier);
+    await workloadKeys.search();
+    await fixture.keys.selfTestNow(earlier, earlier.objects[0]);
+
+    for (const { objects } of versions) fixture.token.remove(objects[0].ckaId);
+    lose(versions[0]);
+    await workloadKeys.search();
+    expect(workloadKeys.areAllUnusable).toBe(true);
+  },
+);
+
+it('tests no other key when a lost key fails its retest', async () => {
+  const lost = await fixture.create('app/lost', 'ES256');
+  await fixture.create('app/idle', 'ES256');
+  fixture.token.remove(lost.objects[0].ckaId);
+  lose(lost);
+  await workloadKeys.search();
+  await fixture.keys.selfTestNow(lost, lost.objects[0]).catch(() => undefined);
+  const before = fixture.token.count('bind');
+  await workloadKeys.search();
+  expect(fixture.token.count('bind')).toBe(before);
+});
+
 it('tests one other key after a loss, and none before it or at later searches', async () => {
   const lost = await fixture.create('app/lost', 'ES256');
   for (const name of ['app/idle', 'app/forgotten']) await fixture.create(name, 'ES256');

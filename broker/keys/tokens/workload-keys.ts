@@ -8,7 +8,7 @@ import type { TokenKeys } from '../token-keys.ts';
 import type { TokenFitness } from './token-fitness.ts';
 
 type Catalog = Pick<KeyCatalog, 'all' | 'find' | 'logKey'>;
-type Keys = Pick<TokenKeys, 'tokens' | 'report' | 'testAgain'>;
+type Keys = Pick<TokenKeys, 'failureOnsets' | 'testAgain'>;
 
 /** Only the tokens count: a version that is frozen or suspended is usable here if a token could use it. */
 export class WorkloadKeys {
@@ -17,8 +17,8 @@ export class WorkloadKeys {
   readonly #fitness: Pick<TokenFitness, 'servesAny' | 'isHeld'>;
   /** One of the needed versions, if the last search found none that is usable. */
   #sample: KeyVersion | undefined;
-  /** The number of failed self-tests that the tokens reported at the last search. */
-  #failures = 0;
+  /** `failureOnsets` at the last search. */
+  #onsets = 0;
   #isTesting = false;
 
   constructor(catalog: Catalog, keys: Keys, fitness: Pick<TokenFitness, 'servesAny' | 'isHeld'>) {
@@ -46,14 +46,11 @@ export class WorkloadKeys {
     this.#isTesting = false;
   }
 
-  /** True if more self-tests are failing than at the last search, and a needed version has no token. */
+  /** True if a version has begun to fail since the last search, and a needed version has no token. */
   #hasNewLoss(versions: readonly KeyVersion[]): boolean {
-    const before = this.#failures;
-    this.#failures = this.#keys.tokens.reduce(
-      (sum, token) => sum + this.#keys.report(token).unusable.size,
-      0,
-    );
-    if (this.#failures <= before) return false;
+    const before = this.#onsets;
+    this.#onsets = this.#keys.failureOnsets;
+    if (this.#onsets === before) return false;
     return versions.some((version) => needsToken(version) && !this.#fitness.servesAny(version));
   }
 
