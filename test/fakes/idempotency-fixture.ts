@@ -14,6 +14,7 @@ import { KeyAdministration } from '../../broker/keys/key-administration.ts';
 import type { KeyCatalog } from '../../broker/keys/key-catalog.ts';
 import { KeyPools } from '../../broker/keys/pools/key-pools.ts';
 import { TokenKeys } from '../../broker/keys/token-keys.ts';
+import type { FitnessOfMember } from '../../broker/keys/tokens/member-fitness.ts';
 import { TokenMarks } from '../../broker/keys/tokens/token-marks.ts';
 import { TokenPool } from '../../broker/keys/tokens/token-pool.ts';
 import type { BrokerClock } from '../../broker/keyuse/enforcement/clock.ts';
@@ -108,6 +109,8 @@ export class RepeatFixture {
   readonly store: StateStore;
   readonly crashPoints: CrashPoint[] = [];
   policy: PolicySet;
+  /** The cluster's other members. */
+  members: FitnessOfMember[] = [];
   approvals!: ApprovalService;
   keyUse!: KeyUse;
   /** Digests of the data sent to tokens for signing, in order. */
@@ -242,6 +245,7 @@ export class RepeatFixture {
       generation: () => 0,
       confirmations: () => this.confirmations,
       rotationOf: () => undefined,
+      members: { all: () => this.members },
       keyPools: new KeyPools({
         store: this.store,
         keys: this.#keys,

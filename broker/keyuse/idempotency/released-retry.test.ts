@@ -4,15 +4,21 @@ import { randomBytes } from 'node:crypto';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { AdapterError } from '../../../hsm-adapters/adapter.ts';
 import { SETTLE } from '../../../test/fakes/approval-fixture.ts';
-import { RepeatFixture } from '../../../test/fakes/idempotency-fixture.ts';
+import { type CrashPoint, RepeatFixture } from '../../../test/fakes/idempotency-fixture.ts';
 import { failureOf } from '../../../test/fakes/key-use-fixture.ts';
+import { FITNESS } from '../../keys/tokens/token-fitness.ts';
 import { WriteRows } from '../../state/tables/writes.ts';
+import { GuardedToken } from '../guarded-token.ts';
+import { RetryState } from './retry-state.ts';
 
 const KEY = 'treasury/once';
 const policyText = () => `
 version: 1
+certificateProfiles:
+  - { id: root, issuer: self, subject: { CN: root }, validity: { max: 1d }, keyUsage: [keyCertSign], ca: { pathLength: 0 } }
 rules:
-  - { id: once, workloads: ["${SETTLE}"], keys: ["${KEY}"], operations: [sign], limits: [{ max: 1, per: life, by: key }] }
+  - { id: ca, workloads: ["${SETTLE}"], keys: [pki/ca], operations: [sign-certificate] }
+  - { id: once, workloads: ["${SETTLE}"], keys: ["${KEY}"], operations: [sign, verify], limits: [{ max: 1, per: life, by: key }] }
 `;
 const REQUEST = { key: KEY, algorithm: 'ES256', message: Buffer.from('m'), requestId: randomBytes(16) };
 
@@ -23,7 +29,7 @@ const sending = () => first.crashPoints.find(({ step }) => step === 'when the to
 /** The second member's replica shows the first member about to call its token. */
 beforeEach(async () => {
   first = await RepeatFixture.start(policyText);
-  await first.createKeys({ [KEY]: 'ES256' });
+  await first.createKeys({ [KEY]: 'ES256', 'pki/ca': 'ES256' });
   first.recordCrashPoints();
   await first.call('Sign', REQUEST);
   second = await first.restartedAt(policyText, sending(), { isShared: true });
@@ -34,6 +40,12 @@ afterEach(async () => {
   await first.close();
   first.remove();
 });
+
+async function restartSecond(point?: CrashPoint): Promise<void> {
+  const next = await second.restartedAt(policyText, point, { isShared: true });
+  await second.close();
+  second = next;
+}
 
 function applyRelease(): void {
   second.store.sql('DELETE FROM request').run();
@@ -125,4 +137,56 @@ it('always audits the inherited attempt at a standalone broker, whose row nobody
   const entry = await entryOfFailedRetry('no');
   expect(entry).toMatchObject({ performed: 'unknown' });
   expect(entry?.attempts?.[0]).toMatchObject({ reason: 'INTERRUPTED' });
+});
+
+it("keeps this member's own unaudited use in the entry of a retry that used no key", async () => {
+  vi.spyOn(second.log, 'append').mockRejectedValueOnce(new Error('the disk is full'));
+  await failureOf(second.call('Sign', REQUEST));
+  const entry = await entryOfFailedRetry('no');
+  expect(entry).toMatchObject({ performed: 'yes', inputs: { charges: expect.any(Array) } });
+});
+
+it('is charged if the release comes after a retry that met a bug before it reached the token', async () => {
+  vi.spyOn(GuardedToken.prototype, 'reserve').mockImplementationOnce(() => {
+    throw new Error('a bug');
+  });
+  expect(await failureOf(second.call('Sign', REQUEST))).toMatchObject({ reason: 'INTERNAL' });
+  applyRelease();
+  await expectBudgetSpentOnce();
+});
+
+it('is sent to a member that can serve it, and says that the first attempt may have used the key', async () => {
+  second.members = [() => FITNESS.fit];
+  for (const token of second.tokens) token.setState('blocked');
+  expect(await failureOf(second.call('Sign', REQUEST))).toMatchObject({
+    performed: 'unknown',
+    metadata: { cause: 'key-served-elsewhere' },
+  });
+});
+
+it('is charged for a verification, which calls no token, if the release comes while the retry runs', async () => {
+  applyRelease();
+  const verification = { ...REQUEST, signature: Buffer.alloc(64, 1), requestId: randomBytes(16) };
+  await second.call('Verify', verification);
+  await restartSecond();
+
+  const { lookUp } = RetryState.prototype;
+  vi.spyOn(RetryState.prototype, 'lookUp').mockImplementationOnce(async function () {
+    await lookUp.call(this);
+    applyRelease();
+  });
+  await second.call('Verify', verification);
+  const another = second.call('Verify', { ...verification, requestId: randomBytes(16) });
+  expect(await failureOf(another)).toMatchObject({ reason: 'RATE_LIMITED' });
+});
+
+it('returns a stored certificate without a write, because nobody releases its row', async () => {
+  const request = { key: 'pki/ca', profile: 'root', publicKey: {}, requestId: randomBytes(16) };
+  second.recordCrashPoints();
+  const { certificate } = await second.call('SignCertificate', request);
+  await restartSecond(second.crashPoints.find(({ keptResults }) => keptResults === 1));
+  const write = vi.spyOn(WriteRows.prototype, 'write');
+  expect(certificate).not.toHaveLength(0);
+  expect(await second.call('SignCertificate', request)).toMatchObject({ certificate });
+  expect(write).not.toHaveBeenCalled();
 });

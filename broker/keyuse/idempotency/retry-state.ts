@@ -34,6 +34,11 @@ interface EarlierTries {
   readonly content?: Uint8Array | undefined;
   /** Attempts that have not been audited yet. */
   readonly attempts: readonly Attempt[];
+  /**
+   * Set for a row of a cluster, whose writer can release it until this try takes it over. An entry that lists its
+   * attempts counts as proof of its charges, so they are kept apart from `attempts`.
+   */
+  readonly borrowed?: { readonly attempts: readonly Attempt[] } | undefined;
   readonly leafIndex?: number | undefined;
   /** True if rate limit windows already include the request. If not, the retry is charged. */
   readonly isCounted: boolean;
@@ -189,11 +194,21 @@ export class RetryState implements RequestKey {
     this.earlier = {
       record: row?.record,
       content: row?.content,
-      attempts: logged === undefined ? (row?.attempts ?? []) : [],
+      ...this.#unauditedAttempts(row, logged !== undefined),
       leafIndex: logged?.leafIndex,
       isCounted: logged !== undefined,
       countedBy: row?.record === undefined ? logged?.rule : undefined,
     };
+  }
+
+  #unauditedAttempts(
+    row: Pick<EarlierTries, 'attempts'> | undefined,
+    isLogged: boolean,
+  ): Pick<EarlierTries, 'attempts' | 'borrowed'> {
+    if (row === undefined) return { attempts: [] };
+    const attempts = isLogged ? [] : row.attempts;
+    if (this.#memory.isShared === true) return { attempts: [], borrowed: { attempts } };
+    return { attempts };
   }
 
   /** True if another broker has advanced the request. This try can write no more, and the row must be reloaded. */
@@ -202,16 +217,22 @@ export class RetryState implements RequestKey {
     return this.#memory.store.isOvertaken(this.subject, this.#idBytes, this.#try);
   }
 
-  /**
-   * Returns the attempts that the entry of a failed try may list. In a cluster, a try that has not used the key may not
-   * have taken over the row, which its writer can then still release. An entry with that writer's attempts would count
-   * as proof of a charge. They stay in the row for the next try.
-   */
-  auditableAttempts(attempts: readonly Attempt[]): readonly Attempt[] {
-    if (this.#memory.isShared !== true) return attempts;
-    const inherited = this.earlier?.attempts ?? [];
-    const own = attempts.filter((attempt) => !inherited.includes(attempt));
-    return own.every(({ performed }) => performed === 'no') ? own : attempts;
+  /** Prepends the attempts of a shared row. Call it only for a try that may have used the key, and so owns the row. */
+  withBorrowedAttempts(attempts: readonly Attempt[]): readonly Attempt[] {
+    const borrowed = this.earlier?.borrowed;
+    return borrowed === undefined ? attempts : [...borrowed.attempts, ...attempts];
+  }
+
+  /** Takes over a shared row for a use without a token. Other uses do so in `beforeSend`. @throws Failure */
+  async takeOver(): Promise<void> {
+    if (this.earlier?.borrowed === undefined) return;
+    // Nobody releases a row with a result.
+    if (this.isKept) return;
+    try {
+      await this.#memory.writer.write(this.#put());
+    } catch (cause) {
+      throw cause instanceof Failure ? cause : new Failure('BUSY', 'the retry cannot be recorded', { cause });
+    }
   }
 
   /** Returns the alternative whose earlier reservation this try can reuse, or undefined if it must make its own. */

@@ -18,9 +18,10 @@ export async function conclude(
   { output, detail, store }: Omit<Outcome<unknown>, 'result'>,
 ): Promise<number> {
   const { audit, generation, enforcer, pool } = parts;
-  const { reservation, permitted, attempts } = use;
+  const { reservation, permitted } = use;
   const { call } = permitted;
   const { request } = call;
+  const attempts = request?.withBorrowedAttempts(use.attempts) ?? use.attempts;
   // The machine may have been paused while the token signed.
   let withheld = checkDates(parts, permitted);
   if (store !== undefined) withheld ??= await store();
@@ -30,6 +31,7 @@ export async function conclude(
   if (settled !== undefined) await settled;
   try {
     const draft = permittedUseEntry(use, generation(), 'yes');
+    draft.attempts = attempts;
     draft.output = output;
     draft.detail = detail;
     // If requests are queued, more entries will follow. A short delay lets them share one write and one wake-up.
@@ -51,15 +53,15 @@ export async function conclude(
 
 /** Audits a failed use, and returns the error for the caller. The reservation is released only if no attempt can have used the key. */
 export async function failed(parts: StepParts, use: ReservedUse, last: Failure): Promise<Failure> {
-  const { reservation, permitted, input } = use;
+  const { reservation, permitted } = use;
   const { request, trace } = permitted.call;
-  const attempts = request?.auditableAttempts(use.attempts) ?? use.attempts;
-  const failure = withEarlierAttempts(last, attempts);
+  const failure = withEarlierAttempts(last, use.attempts);
   const { performed, reason } = failure;
+  const mayHaveUsedKey = performed !== 'no';
+  const attempts = mayHaveUsedKey && request ? request.withBorrowedAttempts(use.attempts) : use.attempts;
   trace?.enter('entry');
   await reservation.settle(performed);
-  const audited = { reservation, permitted, input, attempts };
-  const draft = { ...permittedUseEntry(audited, parts.generation(), performed), reason };
+  const draft = { ...permittedUseEntry(use, parts.generation(), performed), attempts, reason };
   // Audit a request that never reached a token as a refusal, so that a flood is counted instead of written.
   if (attempts.length === 0 && performed === 'no') {
     return appendRefusal(parts, permitted, failure, {
@@ -68,7 +70,6 @@ export async function failed(parts: StepParts, use: ReservedUse, last: Failure):
       detail: reason === 'POLICY_DENIED' ? refusalDetail(failure.message) : undefined,
     });
   }
-  const mayHaveUsedKey = performed !== 'no';
   try {
     const { leafIndex } = await parts.audit.append(parts.refusedDecryptions?.notice(draft) ?? draft);
     trace?.recorded(leafIndex);

@@ -43,6 +43,12 @@ export async function reserveWithoutToken<P extends Permitted>(
   use: Use,
 ): Promise<Reserved<P>> {
   const reservation = await reserve(parts, permitted);
+  try {
+    await permitted.call.request?.takeOver();
+  } catch (error) {
+    await reservation.settle('no');
+    throw error instanceof Failure ? new Refused(use, error, permitted.decision) : error;
+  }
   const change = recheck(parts, permitted, reservation);
   if (change === undefined) return { permitted, reservation };
   await reservation.settle('no');

@@ -123,6 +123,12 @@ export class TokenAttempt<T> {
     return this.#isAbandoned;
   }
 
+  /** Random bytes that are drawn for a key operation do not count. */
+  get #mayHaveRun(): boolean {
+    if (this.operation === undefined) return this.#guarded?.hasSent === true;
+    return this.#guarded?.hasUsedKey === true;
+  }
+
   /** Returns a new attempt at the same work. */
   another(): TokenAttempt<T> {
     return new TokenAttempt(this.#parts, this.#use, this.#work, this.#only);
@@ -167,8 +173,7 @@ export class TokenAttempt<T> {
   abandon(): void {
     const token = this.#token;
     if (token !== undefined && this.#guarded?.hasSent === true && !this.#isRecorded) {
-      const isUsed = this.#guarded.hasUsedKey || this.operation === undefined;
-      const performed = isUsed ? 'unknown' : 'no';
+      const performed = this.#mayHaveRun ? 'unknown' : 'no';
       this.#add({ ...describeAttempt(token, 'failed', this.#started), performed, reason: SUPERSEDED });
     }
     this.#isAbandoned = true;
@@ -325,10 +330,21 @@ export class TokenAttempt<T> {
     }
     if (token === undefined) return { kind: 'stopped', failure };
     const isBrokersOwn = error instanceof Failure || error instanceof Refused;
+    if (!isBrokersOwn && !(error instanceof AdapterError) && !this.#mayHaveRun) return this.#notRun(error);
     if (!isBrokersOwn) return this.#tokenFailed(token, binding, error);
     // If the key was used before the error, record the attempt, so that the reservation is kept.
     if (this.#guarded?.hasUsedKey === true) this.#record(token, 'ok');
     return { kind: 'stopped', failure };
+  }
+
+  /** An unexpected error before the operation was sent is no attempt, because nothing may be reserved for it yet. */
+  #notRun(cause: unknown): AttemptOutcome<never> {
+    const key = this.operation?.version.name ?? '';
+    this.#parts.log('error', 'an operation failed', { key, error: String(cause) });
+    return {
+      kind: 'stopped',
+      failure: new Failure('INTERNAL', 'internal error', { performed: 'no', cause }),
+    };
   }
 
   /** `binding` is undefined if the error came from the check of the result. */

@@ -172,6 +172,7 @@ it('signs a retry with the version that its stored first try is bound to', async
   const request = {
     lookUp: async () => void Object.assign(request, { boundVersion: 1 }),
     used: () => undefined,
+    withBorrowedAttempts: (attempts) => attempts,
   };
   expect(await uses.sign(callerOf(), Object.assign(callFor(), { request }))).toMatchObject({ version: 1 });
 });
