@@ -48,6 +48,7 @@ export class TokenKeys {
   readonly #passed = new WeakMap<TokenAdapter, number>();
   /** Version ids. Each self-test reads this from the token, so it covers keys that any release imported. */
   readonly #onceExtractable = new Set<string>();
+  #onsetsOfEndedLogins = 0;
 
   constructor(options: TokenKeysOptions) {
     this.#options = options;
@@ -123,9 +124,9 @@ export class TokenKeys {
     return this.#passed.get(token) ?? 0;
   }
 
-  /** Counts the times that a version has begun to fail on a token, during the current logins. */
+  /** Counts the times that a version has begun to fail on a token. It never falls. */
   get failureOnsets(): number {
-    return this.#loginsOf().reduce((sum, { failed }) => sum + failed.onsets, 0);
+    return this.#loginsOf().reduce((sum, { failed }) => sum + failed.onsets, this.#onsetsOfEndedLogins);
   }
 
   dueTests(version: KeyVersion): readonly DueTest[] {
@@ -354,6 +355,7 @@ export class TokenKeys {
     const login = this.#logins.get(token);
     if (login === undefined) return;
     login.end();
+    this.#onsetsOfEndedLogins += login.failed.onsets;
     this.#logins.set(token, undefined);
     for (const keyId of login.proven.keys()) this.#updateBindings(keyId);
   }

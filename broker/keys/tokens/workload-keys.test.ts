@@ -75,6 +75,21 @@ it.each(['app/earlier', 'app/busy'])(
   },
 );
 
+it('finds that the idle keys are gone, although a login with a loss has ended since the last search', async () => {
+  const versions = [];
+  for (const key of ['app/busy', 'app/idle']) versions.push(await fixture.create(key, 'ES256'));
+  lose(versions[0]);
+  await workloadKeys.search();
+  fixture.token.login();
+  await fixture.keys.testRemaining(fixture.token);
+  expect(fixture.keys.bindings(versions[0].id)).toHaveLength(1);
+
+  for (const { objects } of versions) fixture.token.remove(objects[0].ckaId);
+  lose(versions[0]);
+  await workloadKeys.search();
+  expect(workloadKeys.areAllUnusable).toBe(true);
+});
+
 it('tests no other key when a lost key fails its retest', async () => {
   const lost = await fixture.create('app/lost', 'ES256');
   await fixture.create('app/idle', 'ES256');
