@@ -7,6 +7,7 @@ import { SETTLE } from '../../../test/fakes/approval-fixture.ts';
 import { type CrashPoint, RepeatFixture } from '../../../test/fakes/idempotency-fixture.ts';
 import { failureOf } from '../../../test/fakes/key-use-fixture.ts';
 import { FITNESS } from '../../keys/tokens/token-fitness.ts';
+import { TokenPool } from '../../keys/tokens/token-pool.ts';
 import { WriteRows } from '../../state/tables/writes.ts';
 import { GuardedToken } from '../guarded-token.ts';
 import { RetryState } from './retry-state.ts';
@@ -146,8 +147,11 @@ it("keeps this member's own unaudited use in the entry of a retry that used no k
   expect(entry).toMatchObject({ performed: 'yes', inputs: { charges: expect.any(Array) } });
 });
 
-it('is charged if the release comes after a retry that met a bug before it reached the token', async () => {
-  vi.spyOn(GuardedToken.prototype, 'reserve').mockImplementationOnce(() => {
+it.each([
+  ['chose a token', () => vi.spyOn(TokenPool.prototype, 'choose')],
+  ['reached its token', () => vi.spyOn(GuardedToken.prototype, 'reserve')],
+])('is charged if the release comes after a retry that met a bug before it %s', async (_step, spy) => {
+  spy().mockImplementationOnce(() => {
     throw new Error('a bug');
   });
   expect(await failureOf(second.call('Sign', REQUEST))).toMatchObject({ reason: 'INTERNAL' });

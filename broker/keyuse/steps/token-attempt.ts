@@ -328,9 +328,9 @@ export class TokenAttempt<T> {
     if (serials !== undefined && !serials.has(token?.info?.serial ?? '')) {
       return { kind: 'needs-other-token', serials };
     }
-    if (token === undefined) return { kind: 'stopped', failure };
     const isBrokersOwn = error instanceof Failure || error instanceof Refused;
     if (!isBrokersOwn && !(error instanceof AdapterError) && !this.#mayHaveRun) return this.#notRun(error);
+    if (token === undefined) return { kind: 'stopped', failure };
     if (!isBrokersOwn) return this.#tokenFailed(token, binding, error);
     // If the key was used before the error, record the attempt, so that the reservation is kept.
     if (this.#guarded?.hasUsedKey === true) this.#record(token, 'ok');
