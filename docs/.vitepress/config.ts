@@ -4,6 +4,7 @@ import { readFileSync } from 'node:fs';
 import { defineConfig } from 'vitepress';
 import { drawDiagrams } from './diagrams.ts';
 import { sidebarOf } from './navigation.ts';
+import { renderRowAnchors } from './row-anchors.ts';
 
 const index = readFileSync(new URL('../README.md', import.meta.url), 'utf8');
 
@@ -28,6 +29,7 @@ export default defineConfig({
     config(md) {
       md.disable('emoji');
       md.use(drawDiagrams);
+      md.use(renderRowAnchors);
       const render = md.renderer.renderInline.bind(md.renderer);
       md.renderer.renderInline = (...args) => render(...args).replaceAll('{{', '&#123;&#123;');
     },

@@ -37,7 +37,7 @@ test('each alert has a severity and a runbook, and each section of alerts.md has
 
 test("the reference has the anchor that a cause's alert links to", () => {
   const page = read('docs/reference/alarms.md');
-  expect(Object.keys(ALARM_KINDS).filter((id) => !page.includes(`<a id="${id}">`))).toEqual([]);
+  expect(Object.keys(ALARM_KINDS).filter((id) => !page.includes(`| <a id="${id}"></a>`))).toEqual([]);
 });
 
 test('every metric that a rule reads is in the reference', () => {

@@ -1,8 +1,8 @@
 /** Markdown formatting for the generated pages. */
 
-/** Escapes placeholders such as <name> outside code, which Markdown would hide as HTML. */
+/** Escapes placeholders such as <name> outside code, which Markdown would hide as HTML. Keeps a row's anchor. */
 function escapeTags(text: string): string {
-  return text.replaceAll(/`[^`]*`|<(?=[a-z])/gi, (match) => (match === '<' ? '\\<' : match));
+  return text.replaceAll(/`[^`]*`|<a id="|<(?=[a-z])/gi, (match) => (match === '<' ? '\\<' : match));
 }
 
 export function table(head: string[], rows: (readonly string[])[]): string {
