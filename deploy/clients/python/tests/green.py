@@ -53,7 +53,8 @@ def preloaded():
 def forked():
     sign_concurrently()
     in_child(sign_concurrently)
-    subprocess.run(["true"], check=True)
+    # As the manual advises: grpcio aborts a child in which gevent closes its descriptors.
+    subprocess.run(["true"], check=True, close_fds=False)
     sign()
 
 
