@@ -3,7 +3,7 @@
 import { mkdtempDisposable } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterEach, beforeEach, expect, it, vi } from 'vitest';
+import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { ABSENCE } from '../../test/fakes/absences.ts';
 import { cutOff, type KeysBroker, KeysCluster } from '../../test/fakes/keys-cluster.ts';
 import { once } from '../../test/fakes/memory-cluster.ts';
@@ -102,6 +102,57 @@ it('keeps an object that a peer is importing', async () => {
   await importing;
   await a.cluster.catchUp();
   expect([await sweep(), all.token.objects.length]).toEqual([[], 2]);
+});
+
+describe('a peer that has seen the object', () => {
+  let unknown: UnknownVersions;
+  let ckaId: string;
+
+  beforeEach(async () => {
+    ckaId = await leaveObject();
+    unknown = new UnknownVersions({ ...b, claims: b.sharedKeys.claims, peers: b.sharedKeys });
+    await unknown.tick();
+    await vi.waitFor(() => expect(unknown.known('k')).toMatchObject([{ ckaId }]));
+    // The peer's patience with a new object must not run out by itself.
+    vi.spyOn(performance, 'now').mockReturnValue(performance.now());
+  });
+  afterEach(() => unknown[Symbol.dispose]());
+
+  function runOutOfPatience(): void {
+    const catchUp = b.sharedKeys.catchUp.bind(b.sharedKeys);
+    vi.spyOn(b.sharedKeys, 'catchUp').mockImplementation(() => {
+      vi.mocked(performance.now).mockReturnValue(performance.now() + 5001);
+      return catchUp();
+    });
+  }
+
+  async function nextNumber(): Promise<number> {
+    await unknown.lookFor('k', 'secret');
+    return unknown.freeNumber('k', 2);
+  }
+
+  it('uses its number once it is deleted', async () => {
+    await sweep();
+    expect(await nextNumber()).toBe(2);
+  });
+
+  it('skips its number while it is still on the token', async () => {
+    await claimForRemoval({ serial: a.token.knownSerial, ckaId });
+    expect(await nextNumber()).toBe(3);
+  });
+
+  it('skips its number if another object has taken that label', async () => {
+    await sweep();
+    all.token.place({ ...b.catalog.find('k', 1), ckaId: 'ab'.repeat(16), label: 'k#2' });
+    runOutOfPatience();
+    expect(await nextNumber()).toBe(3);
+  });
+
+  it('skips its number if it vanished without a claim, which may be a fault of the token', async () => {
+    all.token.remove(ckaId);
+    runOutOfPatience();
+    expect(await nextNumber()).toBe(3);
+  });
 });
 
 it('refuses to import or adopt an object that a peer is deleting, and lists it without holding its key', async () => {

@@ -8,6 +8,7 @@ import { warningsOf } from '../common/alarms/alarm.ts';
 import { KeyRows } from '../state/tables/key-rows.ts';
 import { KeyAdministration } from './key-administration.ts';
 import { UnfinishedObjects } from './unfinished-objects.ts';
+import { UnknownVersions } from './unknown/unknown-versions.ts';
 
 const KEY = 'app/k';
 let fixture: KeyUseFixture;
@@ -145,6 +146,37 @@ it("does not hide a clone's copy of a leftover object from the search for unknow
   expect(unfinished.has(ckaId, 2)).toBe(true);
   fixture.token.knownSerial = 'clone';
   expect(unfinished.has(ckaId, 2)).toBe(false);
+});
+
+it('does not take an object for an unknown version if it was deleted while a listing was on its way', async () => {
+  await killWhilePreparing('before');
+  const { catalog, keys, log: audit, token } = fixture;
+  const unfinished = new UnfinishedObjects({ directory, catalog, keys, audit });
+  const list = token.administration.list.bind(token.administration);
+  vi.spyOn(fixture.tokens[1].administration, 'list').mockResolvedValue({ objects: [], cursor: '' });
+  vi.spyOn(token.administration, 'list').mockImplementationOnce(async (cursor) => {
+    const page = await list(cursor);
+    await unfinished.sweep();
+    return page;
+  });
+  using unknown = new UnknownVersions({ catalog, keys, unfinished });
+  await unknown.search([]);
+  expect([objects(), [...unknown.alerts()], await unknown.holdsSchedule(KEY)]).toEqual([[1, 1], [], false]);
+  expect(unknown.freeNumber(KEY, 2)).toBe(2);
+});
+
+it('knows that it deleted an object only for the device and the CKA_ID that it had', async () => {
+  await killWhilePreparing('before');
+  const { catalog, keys, log: audit, token } = fixture;
+  const object = { serial: token.info.serial, ckaId: token.objects[1], label: `${KEY}#2` };
+  const unfinished = new UnfinishedObjects({ directory, catalog, keys, audit });
+  await unfinished.sweep();
+  const changes = [{}, { serial: 'clone' }, { ckaId: token.objects[0] }];
+  expect(changes.map((change) => unfinished.hasDeleted({ ...object, ...change }))).toEqual([
+    true,
+    false,
+    false,
+  ]);
 });
 
 it('reports a damaged list of unfinished objects until it is deleted', async () => {

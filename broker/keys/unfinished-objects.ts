@@ -24,6 +24,7 @@ const RUNBOOK = 'docs/guides/maintain-tokens.md#leftovers-of-an-interrupted-key-
 const BY_HAND = "import it, or remove it with the token's tools";
 
 type Unfinished = z.infer<typeof UNFINISHED_OBJECTS>[number];
+type Identifiers = Pick<NewObject, 'ckaId' | 'label'>;
 
 /** Why an object stays on the list. */
 interface Obstacle {
@@ -60,6 +61,7 @@ export class UnfinishedObjects {
   readonly #options: UnfinishedOptions;
   #objects: readonly Unfinished[] | undefined;
   #raised: readonly Raised[] = [];
+  readonly #deleted: Unfinished[] = [];
 
   constructor(options: UnfinishedOptions) {
     this.#options = options;
@@ -74,6 +76,11 @@ export class UnfinishedObjects {
   has(ckaId: string, version: number): boolean {
     const matching = this.#objects?.filter((one) => one.ckaId === ckaId && one.version === version) ?? [];
     return matching.some((one) => this.#isOnConfiguredToken(one));
+  }
+
+  /** True if a `sweep` of this process has deleted the object. A listing that overlapped the sweep may still show it. */
+  hasDeleted(object: Identifiers & { readonly serial: string }): boolean {
+    return this.#deleted.some((one) => one.serial === object.serial && isSame(one, object));
   }
 
   /** One alarm for each object that the last `sweep` had to leave, unless a key has adopted it since. */
@@ -181,6 +188,7 @@ export class UnfinishedObjects {
       { kind: 'token', subject: 'lastmile', operation: 'remove-unfinished', key, decision: 'allow', detail },
       () => token.administration.destroy({ ckaId, label, kind }),
     );
+    this.#deleted.push(object);
     return undefined;
   }
 
@@ -216,7 +224,7 @@ export class UnfinishedObjects {
 }
 
 /** An earlier leftover can have the same short CKA_ID. */
-function isSame(listed: Unfinished, object: NewObject): boolean {
+function isSame(listed: Unfinished, object: Identifiers): boolean {
   return listed.ckaId === object.ckaId && listed.label === ownershipLabel(object);
 }
 

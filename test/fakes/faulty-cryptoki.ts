@@ -27,6 +27,7 @@ const NUMBERS = {
   C_CloseSession: 13,
   C_GetSessionInfo: 15,
   C_Login: 18,
+  C_DestroyObject: 22,
   C_GetAttributeValue: 24,
   C_FindObjectsInit: 26,
   C_FindObjects: 27,
@@ -199,6 +200,11 @@ export class FaultyCryptoki {
     this.logOut();
   }
 
+  /** Ends `unplug`, and leaves the other faults. */
+  plugIn(): void {
+    this.#write(FUNCTIONS * RULE_WORDS + TOTALS.absentCode, 0);
+  }
+
   /** Until `heal`, hides the objects whose label contains `label`. */
   loseKey(label: string): void {
     const bytes = Buffer.alloc(LABEL_BYTES);
@@ -286,7 +292,7 @@ export class FaultyCryptoki {
     for (const call of ALL_CALLS) {
       for (const field of FAULT_FIELDS) this.#set(call, field, 0);
     }
-    this.#write(FUNCTIONS * RULE_WORDS + TOTALS.absentCode, 0);
+    this.plugIn();
     this.loseKey('');
     this.sessionLimit = 0;
     this.capacity = 0;

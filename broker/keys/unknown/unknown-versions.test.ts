@@ -244,7 +244,7 @@ describe('the background listing', () => {
 
   it("ignores this broker's unfinished objects", async () => {
     const ckaId = place(`${KEY}#2`);
-    await start({ unfinished: { has: (one) => one === ckaId } });
+    await start({ unfinished: { has: (one) => one === ckaId, hasDeleted: () => false } });
     expect(await unknown.search([])).toEqual({ objects: [], unsearched: [] });
   });
 

@@ -36,7 +36,7 @@ interface UnknownSearch {
 interface UnknownVersionsOptions {
   readonly catalog: KeyCatalog;
   readonly keys: Pick<TokenKeys, 'tokens'>;
-  readonly unfinished?: Pick<UnfinishedObjects, 'has'> | undefined;
+  readonly unfinished?: Pick<UnfinishedObjects, 'has' | 'hasDeleted'> | undefined;
   readonly claims?: Pick<ObjectClaims, 'purposeOf'> | undefined;
   readonly peers: Pick<OtherBrokers, 'catchUp'> | undefined;
 }
@@ -46,6 +46,9 @@ interface Candidate {
   readonly sighting: Sighting;
   readonly survey: TokenSurvey;
 }
+
+/** How long to wait for a listing. It counts from the listing's start, so that a long one delays only the first few keys. */
+type Patience = (survey: TokenSurvey) => number;
 
 /** A new version does not jump over a number further ahead, so that a planted label cannot use up the numbers. */
 const MAX_JUMP = 1000;
@@ -176,12 +179,22 @@ export class UnknownVersions implements Disposable {
     return number;
   }
 
-  /** `patienceMs` counts from the start of a listing, so that a long one delays only the first few keys. */
-  async #look(
-    key: string,
-    kind: FoundObject['kind'],
-    patienceMs: (survey: TokenSurvey) => number,
-  ): Promise<void> {
+  async #look(key: string, kind: FoundObject['kind'], patienceMs: Patience): Promise<void> {
+    await this.#lookOnce(key, kind, patienceMs);
+    // The search passed over the numbers that are free now.
+    if (await this.#forgetDeleted(key)) await this.#lookOnce(key, kind, patienceMs);
+  }
+
+  /** Forgets the abandoned objects that their token no longer has. Returns true if there were any. */
+  async #forgetDeleted(key: string): Promise<boolean> {
+    const abandoned = (): readonly Candidate[] =>
+      this.#candidates([key]).filter(({ object }) => this.#isAbandoned(object));
+    const before = abandoned();
+    await Promise.all(before.map(({ survey, sighting }) => endsWithin(survey.recheck(sighting), BRIEF_MS)));
+    return abandoned().length < before.length;
+  }
+
+  async #lookOnce(key: string, kind: FoundObject['kind'], patienceMs: Patience): Promise<void> {
     for (const survey of this.#surveys()) survey.listIfDue();
     if (!(await this.#lookUpNext(key, kind))) await Promise.all(this.#reachable().map((one) => one.list()));
     for (const survey of this.#reachable()) {
@@ -226,7 +239,7 @@ export class UnknownVersions implements Disposable {
     try {
       for (;;) {
         await peers.catchUp();
-        if (!this.#undismissed(keys).some(isRecent)) return undefined;
+        if (!this.#undecided(keys).some(isRecent)) return undefined;
         await new Promise((resolve) => setTimeout(resolve, POLL_MS));
       }
     } catch (error) {
@@ -247,12 +260,15 @@ export class UnknownVersions implements Disposable {
     }
   }
 
-  /** Also omits an object that a member has claimed for removal. That member deletes it, or reports that it cannot. */
   #undecided(keys?: readonly string[]): readonly Candidate[] {
-    const { claims } = this.#options;
-    return this.#undismissed(keys).filter(
-      ({ object }) => claims?.purposeOf({ ...object, serial: object.tokenSerial }) !== 'removal',
-    );
+    return this.#undismissed(keys).filter(({ object }) => !this.#isAbandoned(object));
+  }
+
+  /** True for the object of a failed key creation. Its broker has deleted it, will do so, or reports that it cannot. */
+  #isAbandoned({ tokenSerial: serial, ckaId, label }: UnknownObject): boolean {
+    const { unfinished, claims } = this.#options;
+    if (unfinished?.hasDeleted({ serial, ckaId, label }) === true) return true;
+    return claims?.purposeOf({ serial, ckaId, label }) === 'removal';
   }
 
   #undismissed(keys?: readonly string[]): readonly Candidate[] {

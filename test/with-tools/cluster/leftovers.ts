@@ -23,7 +23,7 @@ export async function interruptCreation(broker: ClusterBroker, front: FaultyCryp
   await front.shows(() => front.fired('C_GenerateKey') > firedBefore);
   front.unplug('CKR_DEVICE_REMOVED');
   expect((await creating).code).not.toBe(0);
-  front.heal();
+  front.plugIn();
 }
 
 export async function leftoverAlarms(broker: ClusterBroker): Promise<string[]> {

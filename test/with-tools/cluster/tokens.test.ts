@@ -90,9 +90,16 @@ it('a token freeze reaches a broker that knows the same token by another name, a
 });
 
 it('an HSM that drops out during a key creation needs no operator afterwards', async () => {
+  // The object stays until the peer has seen it.
+  front.fail('C_DestroyObject', 'CKR_ACTION_PROHIBITED', 1000);
   await interruptCreation(here, front);
   await until(async () => {
-    expect((await here.type('audit query --operation remove-unfinished')).out).toContain('interrupted/mac');
+    expect((await there.type('keys unknown interrupted/mac')).out).toMatch(/^interrupted\/mac +1 /m);
+  });
+  front.heal();
+  await until(async () => {
+    const { out } = await here.type('audit query --operation remove-unfinished --performed yes');
+    expect(out).toContain('interrupted/mac');
     expect([await leftoverAlarms(here), await leftoverAlarms(there)]).toEqual([[], []]);
   });
   await becomes(there, 'ready');
