@@ -53,7 +53,16 @@ export class Answer {
     const { mayHaveLosses, mayHavePruned } = this.#model;
     const { line } = this.#result;
     const lacksEntries = mayHaveLosses || (mayHavePruned && !SURVIVES_PRUNING.test(line));
-    return lacksEntries && READS_HISTORY.test(line) ? 'incompleteHistory' : this.#causeOfFailure();
+    if (lacksEntries && READS_HISTORY.test(line)) return 'incompleteHistory';
+    if (this.#doubtsOnlyWrongDates()) return 'doubtfulReads';
+    return this.#causeOfFailure();
+  }
+
+  #doubtsOnlyWrongDates(): boolean {
+    if (this.#model.clocks.wrongDates === 0) return false;
+    const { readGaps = [], unseen, uncountedMembers } = this.#result.answer ?? {};
+    if (readGaps.length === 0 || unseen !== '' || uncountedMembers.length > 0) return false;
+    return readGaps.every((gap) => gap.startsWith('a doubtful clock'));
   }
 
   checkUses(key: string, version: number): void {

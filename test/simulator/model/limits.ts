@@ -25,6 +25,8 @@ export const LIMITS = {
   unreadCopies: 'guides/retire-keys.md#what-stops-a-destruction',
   /** A read from before the version's replacement only makes `keys destroy` warn. */
   readBeforeReplacement: 'guides/retire-keys.md#what-stops-a-destruction',
+  /** While a clock is in doubt, or after one was set back, a date cannot show that a read is old enough. */
+  doubtfulReads: 'guides/retire-keys.md#gaps-in-the-search-for-reads',
   /** A public key verifies signatures without the broker, so they stop no destruction. */
   oldSignatures: 'guides/retire-keys.md#what-stops-a-destruction',
   /** The broker does not know the expiry of a JWT whose audit entry it has lost. */
