@@ -6,6 +6,10 @@ export const REGRESSIONS: Readonly<Record<string, string>> = {
     '2 get-approval:1:87 days-pass:1:84 downtime:0:94 spend-again:0:41 wrong-date:2:88 repair:2:85 restrict-everything:2:98 use-everywhere:2:79 prune:0:72 replace-version:1:41 repair',
   "a member's wrong clock may leave a gap in the search for reads, even once it is corrected":
     '2 use-everywhere:1:14 wrong-clock:0:69 replace-version:0:31 try-restricted:0:53 ask-outstanding:1:59 repair ask-outstanding',
+  'a request that is too late for a vote can be rejected, which ends its alarm':
+    '1 approve-firmware:2:48 replace-version:1:99 clean-up:1:80 wrong-date:1:83 minutes-pass:1:69 spend-again:0:62 repair:0:98 spend-again:0:14 await-destruction:2:89 repair:0:0',
+  'a remedy that needs approvals works once the cooldown after a rejection has passed':
+    '1 replace-version:1:83 clean-up:1:37 repair:2:41 govern:1:18 misuse-approval:1:7 repair:0:0',
   'a rotation may wait for a confirmation, and the remedy ends that wait': '1 rotate:0:58 status repair',
   'requests that reach no HSM hold their budget only until they fail':
     '1 unreachable-hsm:2:90 spend-everything:1:29 hsm-drops-out:1:80 spend-again:1:64 repair spend-again:1:64',

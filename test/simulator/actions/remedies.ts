@@ -1,12 +1,11 @@
 /** An operator who follows the steps of an alarm's record, and knows nothing about the alarm beyond them. */
 
 import type { Host } from '../deployment/host.ts';
-import { APPROVERS } from '../deployment/policy.ts';
 import type { Alarm, RemedyStep } from '../model/alarms.ts';
 import { KEYS } from '../model/terms.ts';
 import type { World } from '../world.ts';
 import { removeMember } from './members.ts';
-import { vote } from './votes.ts';
+import { decide } from './votes.ts';
 
 interface Case {
   readonly world: World;
@@ -83,7 +82,7 @@ function isRightPolicy({ alarm }: Case, [, hash]: string[]): boolean {
 /** What the manual's sections say to do. `repair` has already done the others, such as starting a member. */
 const PROCEDURES: Record<string, (at: Case) => Promise<unknown>> = {
   'docs/runbooks/alerts.md#restart-the-broker': restart,
-  'docs/guides/approvals.md#approve-or-reject-from-the-command-line': approveOpenRequests,
+  'docs/guides/approvals.md#approve-or-reject-from-the-command-line': decideOpenRequests,
   'docs/guides/maintain-tokens.md#restore-earlier-versions': restoreHsm,
   'docs/guides/maintain-tokens.md#leftovers-of-an-interrupted-key-creation': removeLeftover,
 };
@@ -112,7 +111,15 @@ async function runIfRight(at: Case, { command, when }: RemedyStep): Promise<void
   const name = Object.keys(JUDGEMENTS).find((one) => `${line} `.startsWith(`${one} `));
   if (when && !JUDGEMENTS[name]?.(at, line.slice(name.length + 1).split(' '))) return;
   if (name === 'keys destroy') await destroyAgain(at, line);
-  else await at.world.command(at.host, line);
+  else await runAfterCooldown(at, line);
+}
+
+/** After an approver's rejection, the broker says how long the operator must wait before asking again. */
+async function runAfterCooldown({ world, host }: Case, line: string): Promise<void> {
+  const { refusal } = await world.command(host, line);
+  if (refusal?.metadata?.cooldown === undefined) return;
+  await world.pass(Number.parseInt(refusal.metadata.retry_after, 10) * 1000);
+  await world.command(host, line);
 }
 
 /** Of the ways to bring a stopped broker back, the operator takes the first that works. */
@@ -141,10 +148,10 @@ async function restart({ world, host }: Case): Promise<void> {
   if (world.deployment.hosts.includes(host)) await world.start(host);
 }
 
-async function approveOpenRequests({ world, host }: Case): Promise<void> {
+async function decideOpenRequests({ world, host }: Case): Promise<void> {
   const { answer = [] } = await world.command(host, 'approvals list');
   const open = answer.filter(({ state }) => state === 'open');
-  for (const { id } of open) await vote({ world, host }, id, Object.keys(APPROVERS));
+  for (const { id } of open) await decide({ world, host }, id);
 }
 
 async function removeLeftover({ world, alarm }: Case): Promise<void> {

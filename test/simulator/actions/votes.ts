@@ -1,6 +1,7 @@
 /** Approvers who vote from the command line. */
 
 import { APPROVERS } from '../deployment/policy.ts';
+import type { CommandResult } from '../model/outcome.ts';
 import type { Turn } from './action.ts';
 
 /** Returns true if the broker accepted a vote. */
@@ -11,12 +12,25 @@ export async function vote(
 ): Promise<boolean> {
   let votes = 0;
   for (const person of people) {
-    const file = world.deployment.write(
-      'approver.jwk',
-      JSON.stringify(APPROVERS[person].privateKey.export({ format: 'jwk' })),
-    );
-    const { code } = await world.command(host, `approvals approve ${id} --jws-key ${file} --yes`, person);
+    const { code } = await approve({ world, host }, id, person);
     if (code === 0) votes++;
   }
   return votes > 0;
+}
+
+/** Everyone approves, unless the broker says that it is too late to. Then the request is rejected. */
+export async function decide({ world, host }: Omit<Turn, 'pick'>, id: string): Promise<void> {
+  for (const person of Object.keys(APPROVERS)) {
+    const { printed } = await approve({ world, host }, id, person);
+    if (!printed.includes('it is too late to vote')) continue;
+    if (await world.change(host, `approvals reject ${id}`, person)) return;
+  }
+}
+
+function approve({ world, host }: Omit<Turn, 'pick'>, id: string, person: string): Promise<CommandResult> {
+  const file = world.deployment.write(
+    'approver.jwk',
+    JSON.stringify(APPROVERS[person].privateKey.export({ format: 'jwk' })),
+  );
+  return world.command(host, `approvals approve ${id} --jws-key ${file} --yes`, person);
 }
