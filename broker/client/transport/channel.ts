@@ -61,7 +61,7 @@ export class Channel {
       {
         'grpc.ssl_target_name_override': serverName(target, brokerId),
         // Operators see this in a key's consumer list. A test checks it against the version in package.json.
-        'grpc.primary_user_agent': 'lastmile-client/0.8.0',
+        'grpc.primary_user_agent': 'lastmile-client/0.9.0',
         // Never share a subchannel, which could reuse another channel's credentials.
         'grpc.use_local_subchannel_pool': 1,
         // A retry policy from a DNS record could repeat key uses without the client's knowledge.

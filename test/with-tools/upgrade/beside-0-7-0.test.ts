@@ -65,7 +65,7 @@ describe.runIf(release.isAvailable)('a cluster with release 0.7.0', { timeout: 3
       for (const cli of [oldCli, newCli]) {
         await eventually(async () => {
           const { brokers } = JSON.parse(await succeeds(member, 'status --all --json', cli));
-          expect(new Set(brokers.map(({ version }) => version))).toEqual(new Set(['0.7.0', '0.8.0']));
+          expect(new Set(brokers.map(({ version }) => version))).toEqual(new Set(['0.7.0', '0.9.0']));
         });
       }
     }
