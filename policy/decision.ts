@@ -109,6 +109,8 @@ export interface Budget {
   readonly limit: Limit;
   /** No rule enforces it before this time, in Unix milliseconds. */
   readonly notBefore: number;
+  /** The same for its emergency rules. Infinity if none enforces it. */
+  readonly emergencyNotBefore: number;
   /** The rules that enforce it. A dry-run rule only counts. */
   readonly rules: readonly { readonly workloads: readonly Pattern[]; readonly keys: readonly Pattern[] }[];
 }

@@ -3,6 +3,7 @@
 import type { Budget } from '../decision.ts';
 import type { LoadedRule } from '../load/load-rule.ts';
 import { limitName } from '../rule/describe-limit.ts';
+import { isForEmergencies } from '../terms/emergency.ts';
 
 /** Returns each budget once, however many rules share it. */
 export function budgetsOfRules(rules: readonly LoadedRule[]): Budget[] {
@@ -16,6 +17,11 @@ export function budgetsOfRules(rules: readonly LoadedRule[]): Budget[] {
   }
   return [...budgets.values()].map((budget) => ({
     ...budget,
-    notBefore: Math.min(...budget.rules.map(({ dynamic }) => dynamic?.schedule.notBefore ?? 0)),
+    notBefore: earliestStart(budget.rules),
+    emergencyNotBefore: earliestStart(budget.rules.filter(({ dynamic }) => isForEmergencies(dynamic))),
   }));
+}
+
+function earliestStart(rules: readonly LoadedRule[]): number {
+  return Math.min(...rules.map(({ dynamic }) => dynamic?.schedule.notBefore ?? 0));
 }

@@ -3,7 +3,7 @@ import { periodCounter } from '../../../../policy/counting/calendar-period.ts';
 import { compilePolicy } from '../../../../policy/decide/compile.ts';
 import { callerOf, failureOf, KeyUseFixture } from '../../../../test/fakes/key-use-fixture.ts';
 import { callAdmin, operatorServicesOf } from '../../../../test/fakes/operator-services.ts';
-import { file } from '../../../../test/fakes/quorum-policy.ts';
+import { file, GROUPS, PEOPLE } from '../../../../test/fakes/quorum-policy.ts';
 import { id, ruleOf, withTenants } from '../../../../test/fakes/tenant-policy.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import { StateStore } from '../../../state/sqlite/database.ts';
@@ -16,7 +16,7 @@ import { PeriodSelector } from './period-selector.ts';
 const LIFE = { max: 100, per: 'life', by: 'key' };
 const MONTH = { max: 100, per: 'month', zone: 'Europe/Berlin', by: 'key' };
 const limited = (limit: object, more: object = {}) =>
-  file({ rules: [ruleOf('app', { limits: [limit], ...more })] });
+  file({ approvers: PEOPLE, groups: GROUPS, rules: [ruleOf('app', { limits: [limit], ...more })] });
 
 function open(bytes: Uint8Array, catchUp = async () => undefined) {
   const store = new StateStore(':memory:');
@@ -40,7 +40,7 @@ function open(bytes: Uint8Array, catchUp = async () => undefined) {
   const counter = limit.calendar === undefined ? limit.id : periodCounter(limit.id, '2027-04');
   const use = (subject: string, amount: number) => rows.raise([{ counter, subject, amount }]);
   const list = (most = 10) => survey.list(() => true, most);
-  return { survey, state, use, list, lose: () => rows.spend(counter) };
+  return { survey, state, use, list, lose: (lost = counter) => rows.spend(lost) };
 }
 
 describe('the list of budgets', () => {
@@ -164,5 +164,56 @@ describe('low budgets', () => {
     use('app/k', used);
     state.now = Date.parse(`2027-${time}Z`);
     expect((await survey.low(10)).counters).toHaveLength(count);
+  });
+});
+
+describe('a small budget whose count was lost', () => {
+  const SMALL = { ...MONTH, max: 3 };
+  const EMERGENCY = { emergency: true };
+  const BRIDGED = { 'not-before': '2027-04-30T22:00:00Z' };
+  const QUORUM = { approvals: 1, of: 'treasury', within: '15m' };
+
+  it.each([
+    ['an emergency rule', SMALL, EMERGENCY, 1],
+    ['an emergency rule with one use in its life', { ...LIFE, max: 1 }, EMERGENCY, 1],
+    ['an emergency rule with a quorum', SMALL, { ...EMERGENCY, quorum: QUORUM }, 1],
+    ['an emergency quorum', SMALL, { quorum: { ...QUORUM, emergency: true } }, 1],
+    ['an emergency rule that starts with the next period', SMALL, { ...EMERGENCY, ...BRIDGED }, 0],
+    ['an ordinary rule', SMALL, {}, 0],
+    ['an ordinary quorum', SMALL, { quorum: QUORUM }, 0],
+  ])('of %s', async (_, limit, more, count) => {
+    const { survey, lose } = open(limited(limit, more));
+    lose();
+    expect((await survey.low(10)).counters).toHaveLength(count);
+  });
+
+  it.each([
+    [{}, 1],
+    [BRIDGED, 0],
+  ])('follows the emergency rule that shares it with an ordinary rule (%o)', async (dates, count) => {
+    const rules = [
+      ruleOf('app', { id: 'ordinary', limits: ['shared'] }),
+      ruleOf('app', { id: 'hotfix', limits: ['shared'], ...EMERGENCY, ...dates }),
+    ];
+    const { survey, lose } = open(file({ limits: { shared: SMALL }, rules }));
+    lose();
+    expect((await survey.low(10)).counters).toHaveLength(count);
+  });
+
+  it('is not mistaken for one that emergencies have used up', async () => {
+    const { survey, use } = open(limited(SMALL, EMERGENCY));
+    use('app/k', 3);
+    expect((await survey.low(10)).counters).toEqual([]);
+  });
+
+  it('comes before exhausted counters, which would hide its alarm', async () => {
+    const rules = [
+      ruleOf('app', { id: 'ordinary', limits: [LIFE] }),
+      ruleOf('app', { id: 'hotfix', limits: [{ ...LIFE, max: 1 }], ...EMERGENCY }),
+    ];
+    const { survey, use, lose, state } = open(file({ rules }));
+    use('app/k', 100);
+    lose(state.policy.budgets()[1].limit.id);
+    expect((await survey.low(1)).counters).toMatchObject([{ limit: 'hotfix', isLost: true }]);
   });
 });

@@ -10,7 +10,7 @@ import type { BudgetCounter__Output as Counter } from '../../../proto/gen/lastmi
 import type { Cluster } from '../../../state/cluster/cluster.ts';
 import type { BudgetUsage, SubjectUsage } from '../../../state/tables/budget-usage.ts';
 import type { ChargedPeriod, PeriodSelector } from './period-selector.ts';
-import { isWatchedBudget, watchedSubjects } from './watched-budgets.ts';
+import { isLossWatched, isWatchedBudget, watchedSubjects } from './watched-budgets.ts';
 
 interface BudgetSurveyOptions {
   readonly policy: () => Pick<PolicySet, 'budgets'>;
@@ -22,7 +22,7 @@ interface BudgetSurveyOptions {
 }
 
 interface Counters {
-  /** Low counters first, then by the share that is left. */
+  /** Low counters first, then lost ones, then by the share that is left. */
   readonly counters: readonly Counter[];
   readonly omitted: number;
 }
@@ -57,7 +57,9 @@ export class BudgetSurvey {
 
   /** Lists at most `most` low counters, from the local state or replica. */
   low(most: number): Promise<Counters> {
-    const watched = this.#options.policy().budgets().filter(isWatchedBudget);
+    const { policy, clock } = this.#options;
+    const budgets = policy().budgets();
+    const watched = budgets.filter((budget) => isWatchedBudget(budget) || isLossWatched(budget, clock.now()));
     return this.#survey(this.#pages(watched, ''), ({ isLow }) => isLow, most);
   }
 
@@ -102,7 +104,7 @@ export class BudgetSurvey {
     const id = period === undefined ? limit.id : periodCounter(limit.id, period.name);
     const unused = unusedCounter(budget, period);
     if (usage.isSpent(id)) {
-      const isLow = isWatchedBudget(budget) && !waitsForNextPeriod(budget, clock.now());
+      const isLow = isLossWatched(budget, clock.now());
       yield [{ ...unused, used: limit.max, left: 0, isLost: true, isLow }];
       return;
     }
@@ -129,10 +131,6 @@ export class BudgetSurvey {
 function limitsKey({ rules }: Budget, key: string): boolean {
   const segments = key.split('/');
   return rules.some(({ keys }) => keys.some((pattern) => matchesPattern(pattern, segments)));
-}
-
-function waitsForNextPeriod({ limit: { calendar }, notBefore }: Budget, now: number): boolean {
-  return calendar !== undefined && notBefore >= periodOf(calendar, now).endsAt;
 }
 
 function unusedCounter({ name, limit }: Budget, period: ChargedPeriod | undefined): Counter {
@@ -163,7 +161,12 @@ function lowShare({ calendar }: Limit, period: ChargedPeriod | undefined, now: n
 
 /** The sort is stable, so equal counters stay in the policy's order. */
 function mostUrgent(counters: Counter[], most: number): Counter[] {
-  return counters
-    .sort((a, b) => Number(b.isLow) - Number(a.isLow) || a.left / a.max - b.left / b.max)
-    .slice(0, most);
+  return counters.sort(byUrgency).slice(0, most);
+}
+
+/** Only the first few counters get an alarm of their own, and that of a lost count is the more severe. */
+function byUrgency(a: Counter, b: Counter): number {
+  if (a.isLow !== b.isLow) return Number(b.isLow) - Number(a.isLow);
+  if (a.isLost !== b.isLost) return Number(b.isLost) - Number(a.isLost);
+  return a.left / a.max - b.left / b.max;
 }

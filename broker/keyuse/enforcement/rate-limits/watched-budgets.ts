@@ -1,5 +1,6 @@
 /** Selects the budget counters that may raise an alarm. A healthy deployment exhausts the others as a matter of course. */
 
+import { periodOf } from '../../../../policy/counting/calendar-period.ts';
 import type { Budget } from '../../../../policy/decision.ts';
 import { matchesPattern } from '../../../../policy/rule/pattern.ts';
 
@@ -8,6 +9,17 @@ const MIN_WATCHED_MAX = 10;
 
 export function isWatchedBudget({ limit, rules }: Budget): boolean {
   return limit.max >= MIN_WATCHED_MAX && rules.length > 0;
+}
+
+/**
+ * True if the loss of this budget's count would raise the alarm now. An emergency rule's budget does so at any size,
+ * because nobody tries that rule before it is needed.
+ */
+export function isLossWatched(budget: Budget, now: number): boolean {
+  const neededFrom = isWatchedBudget(budget) ? budget.notBefore : budget.emergencyNotBefore;
+  const { calendar } = budget.limit;
+  const recoversAt = calendar === undefined ? Number.POSITIVE_INFINITY : periodOf(calendar, now).endsAt;
+  return neededFrom < recoversAt;
 }
 
 /**
