@@ -364,3 +364,41 @@ cases:
     expect(mistakes(text)[0]).toContain(`cases.yaml${message}`);
   });
 });
+
+describe('the time of a request in a sequence', () => {
+  const at = (time: string): string => `at: 2027-03-10T${time}:00Z`;
+
+  function timesOf(ofCase: string, requests: readonly string[]): string[] {
+    const items = requests.map((request) => `{ expect: allow, ${request} }`);
+    const fields = 'name: a, workload: "spiffe://example.org/a", key: a/b, operation: sign';
+    const loaded = loadCases(
+      bytes(`{ version: 1, cases: [{ ${fields}, requests: [${items}], ${ofCase} }] }`),
+    );
+    if (!loaded.ok) throw new Error(loaded.issues.map(formatSourceIssue).join('\n'));
+    return loaded.cases.cases[0].steps.map(({ query }) =>
+      new Date(query.decisionInputs.now).toISOString().slice(11, 16),
+    );
+  }
+
+  test.each([
+    [
+      'stays where `after` moved it',
+      at('17:00'),
+      ['', 'after: 2h', '', 'after: 1h'],
+      '17:00 19:00 19:00 20:00',
+    ],
+    ["starts at the case's `at`", at('17:00'), ['after: 2h', ''], '19:00 19:00'],
+    ['stays where a later `at` moved it', at('17:00'), [at('19:00'), ''], '19:00 19:00'],
+    ["moves on to the case's `at` from an earlier one", at('17:00'), [at('07:00'), ''], '07:00 17:00'],
+    ["goes back for a request's own `at`", at('17:00'), ['after: 2h', at('17:00'), ''], '19:00 17:00 17:00'],
+    [
+      'stays in a case without `at`',
+      '',
+      ['', 'after: 2h', '', at('07:00'), ''],
+      '00:00 02:00 02:00 07:00 07:00',
+    ],
+    ['stays before the default time', '', ['at: 1999-03-10T07:00:00Z', ''], '07:00 07:00'],
+  ])('%s', (_, ofCase, requests, times) => {
+    expect(timesOf(ofCase, requests).join(' ')).toBe(times);
+  });
+});

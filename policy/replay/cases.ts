@@ -198,7 +198,7 @@ function stepsOf(one: CaseDocument, path: YamlPath, report: Report): CaseStep[] 
       report(path, 'the case needs `expect` or `requests`');
       return [];
     }
-    return stepOf({ ...fields, expect: fields.expect }, undefined, path, path, report);
+    return stepOf({ ...fields, expect: fields.expect }, instantOf(fields.at), path, path, report);
   }
   for (const field of ['expect', 'rule', 'times'] as const) {
     if (fields[field] !== undefined)
@@ -211,14 +211,14 @@ function stepsOf(one: CaseDocument, path: YamlPath, report: Report): CaseStep[] 
     const at = [...path, 'requests', i];
     if (request.after !== undefined && request.at !== undefined)
       report([...at, 'after'], '`after` and `at` both set the time; remove one');
-    steps.push(...stepOf({ ...common, ...request }, before, at, path, report));
+    steps.push(...stepOf({ ...common, ...request }, timeOf(request, common.at, before), at, path, report));
   }
   return steps;
 }
 
 function stepOf(
   step: StepDocument,
-  before: number | undefined,
+  now: number,
   path: YamlPath,
   casePath: YamlPath,
   report: Report,
@@ -239,7 +239,7 @@ function stepOf(
       );
   }
   if (workload === undefined || operation === undefined) return [];
-  const decisionInputs = decisionInputsOf(step, operation, before, path, report);
+  const decisionInputs = decisionInputsOf(step, operation, now, path, report);
   return [
     {
       query: { spiffeId: workload, operation, key, algorithm: step.algorithm ?? '', decisionInputs },
@@ -258,17 +258,15 @@ const DEFAULT_TIME = Date.UTC(2000, 0, 1);
 function decisionInputsOf(
   step: StepDocument,
   operation: Operation,
-  before: number | undefined,
+  now: number,
   path: YamlPath,
   report: Report,
 ): DecisionInputs {
-  const own = step.after === undefined ? undefined : (before ?? startOf(step)) + milliseconds(step.after);
   const types = (['jwt', 'x509', 'dsse', 'ssh'] as const).filter(
     (type) => step.request?.[type] !== undefined,
   );
   if (types.length > 1)
     report([...path, 'request'], '`request` can have only one of `jwt`, `x509`, `dsse` and `ssh`');
-  const now = own ?? (step.at === undefined && before !== undefined ? before : startOf(step));
   const [type] = types;
   if (type !== undefined && type !== FACTS_TYPE[operation])
     report([...path, 'request', type], `\`${type}\` does not apply to \`${operation}\``);
@@ -308,8 +306,17 @@ function decisionInputsOf(
   });
 }
 
-function startOf(step: StepDocument): number {
-  return step.at === undefined ? DEFAULT_TIME : parseInstant(step.at)!;
+/** Returns the time of a request in a sequence. Only its own `at` can put it earlier than the request `before` it. */
+function timeOf({ at, after }: StepDocument, caseAt: string | undefined, before: number | undefined): number {
+  if (at !== undefined) return instantOf(at);
+  const previous = before ?? instantOf(caseAt);
+  if (after !== undefined) return previous + milliseconds(after);
+  return caseAt === undefined ? previous : Math.max(previous, instantOf(caseAt));
+}
+
+function instantOf(at: string | undefined): number {
+  if (at === undefined) return DEFAULT_TIME;
+  return parseInstant(at) ?? DEFAULT_TIME;
 }
 
 function milliseconds(text: string): number {
