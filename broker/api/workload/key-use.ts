@@ -9,7 +9,7 @@ import { messageLimit } from '../../keys/tokens/placement.ts';
 import { Quarantine } from '../../keys/tokens/quarantine.ts';
 import { UseSnapshots } from '../../keyuse/cached-use.ts';
 import { IssuerSigning } from '../../keyuse/certificates/issuer-signing.ts';
-import { ResponseCache } from '../../keyuse/idempotency/response-cache.ts';
+import { ResponseCache, type ResponseCacheLimits } from '../../keyuse/idempotency/response-cache.ts';
 import type { IdempotencyStores } from '../../keyuse/idempotency/retry-state.ts';
 import { Encryption } from '../../keyuse/operations/encryption.ts';
 import { KeyClaims } from '../../keyuse/operations/key-claims.ts';
@@ -44,6 +44,7 @@ export interface KeyUseOptions
   readonly needsOrigin?: (planned: PlannedCertificate) => boolean;
   /** The durable idempotency records. */
   readonly requests: IdempotencyStores;
+  readonly responseCacheLimits?: Partial<ResponseCacheLimits> | undefined;
   /** Selects the signatures to verify under `verify: sampled`. Defaults to an unpredictable one in 64. */
   readonly isSampled?: (() => boolean) | undefined;
 }
@@ -92,6 +93,7 @@ export class KeyUse {
       requests,
       now: () => clock.now(),
       refuse: (caller, call, method, failure) => this.callerValidator.refuse(caller, call, method, failure),
+      limits: options.responseCacheLimits,
     });
     this.once = idempotentRunners(this.#responseCache, requests.secret, policy);
   }

@@ -453,6 +453,7 @@ async function openKeyUse(
     verifier,
     enforcer: enforcement.enforcer,
     requests: enforcement.requests,
+    responseCacheLimits: services.platform.responseCacheLimits,
     clock: enforcement.clock,
     encryptions,
     generation: () => manifest.current,

@@ -3,6 +3,7 @@
 import type { createTokenAdapter } from '../../../hsm-adapters/supervisor/token-supervisor.ts';
 import type { SignatureVerifier } from '../../common/crypto/signature-verifier.ts';
 import type { HostClock } from '../../keyuse/enforcement/stored-clock.ts';
+import type { ResponseCacheLimits } from '../../keyuse/idempotency/response-cache.ts';
 import type { ConnectJournal } from '../cluster/membership.ts';
 import type { readPolicy } from '../policy/reader.ts';
 
@@ -16,4 +17,6 @@ export interface Platform {
   readonly verifier?: SignatureVerifier;
   /** The real one starts a thread for each call. */
   readonly readPolicy?: typeof readPolicy;
+  /** With small limits, a few requests evict a response. */
+  readonly responseCacheLimits?: Partial<ResponseCacheLimits> | undefined;
 }
