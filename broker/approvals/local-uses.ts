@@ -8,6 +8,7 @@
 import type { EntryValue } from '../audit/entry/entry.ts';
 import type { Failure } from '../common/errors/failure.ts';
 import type { Log } from '../common/telemetry/log.ts';
+import { isUnacknowledged } from '../state/sqlite/port.ts';
 import type { UseReservationRequest, UseReservationResult } from '../state/tables/approval-rows.ts';
 import { withReleased } from '../state/tables/approval-uses.ts';
 import type { StateWriter, Write } from '../state/tables/writes.ts';
@@ -125,6 +126,7 @@ export class LocalUses implements ApprovalUses {
       // The write may have committed. If so, the uses stay spent and the next write finds their numbers taken.
       for (const step of steps) {
         step.draw.lost();
+        if (isUnacknowledged(cause)) noteUnacknowledged(step);
         clearInFlight(step, ({ writes }) => writes.length === 0);
         refuse(step, asFailure(cause));
       }
@@ -215,25 +217,24 @@ export class LocalUses implements ApprovalUses {
     }
   }
 
-  /** Runs in the turn of the store's response. A use that is now denied is released, unless a record assigns it. */
+  /** Runs in the turn of the store's response. A use that is now denied is released. */
   async #grant({ open, draw, handed }: ApprovalBatch): Promise<void> {
-    const refused: {
-      readonly pendingUse: PendingUse;
-      readonly error: unknown;
-      readonly back: readonly number[];
-    }[] = [];
-    for (const { pendingUse, entitled, number, record, writes } of handed) {
+    const refused: { readonly use: ApprovalBatch['handed'][number]; readonly error: unknown }[] = [];
+    for (const use of handed) {
+      const { pendingUse, entitled, number, record } = use;
       try {
         this.#entitlement.now(open, pendingUse.approvalRequirement);
         pendingUse.resolve(this.#use(open, pendingUse.approvalRequirement, entitled, number, record));
       } catch (error) {
-        refused.push({ pendingUse, error, back: writes.length === 0 ? [number] : [] });
+        refused.push({ use, error });
       }
     }
     if (draw.isLast) this.#options.approvals.exhaust(open);
-    for (const { pendingUse, error, back } of refused) {
-      for (const number of back) await this.#release(open, number);
-      pendingUse.reject(error);
+    for (const { use, error } of refused) {
+      const { holder } = use.pendingUse.approvalRequirement;
+      if (holder !== undefined) await this.#release(open, use.number, (uses) => holder.releaseWith(uses));
+      else if (use.writes.length === 0) await this.#release(open, use.number);
+      use.pendingUse.reject(error);
     }
   }
 
@@ -390,6 +391,10 @@ export function warnOfEmergency(log: Log, approval: string, { rule, requester }:
 function refuse({ handed, late }: ApprovalBatch, failure: Failure): void {
   for (const { pendingUse } of handed) pendingUse.reject(failure);
   for (const pendingUse of late) pendingUse.reject(failure);
+}
+
+function noteUnacknowledged({ handed }: ApprovalBatch): void {
+  for (const { pendingUse } of handed) pendingUse.approvalRequirement.holder?.noteUnacknowledged();
 }
 
 function clearInFlight(

@@ -29,6 +29,8 @@ interface Asked {
   readonly id?: Uint8Array;
   /** True if the broker builds the signed content, including a random value. */
   readonly isBuilt?: boolean;
+  /** Runs between the reservation of limits and that of the content. */
+  readonly whileQueued?: () => Promise<void>;
   /** The simulated outcome on the token. */
   readonly token?: () => Performed | Promise<Performed>;
 }
@@ -100,6 +102,7 @@ export class Consuming {
     const call = callFor();
     const run = async () => {
       const { request } = call;
+      if (isBuilt && request !== undefined) request.origin = 'generated';
       const consumed = await enforcer.take({
         decision: { effect: 'allow', rule: 'r', policyHash: '', alternatives: [allowance, ...next] },
         identity: caller.identity,
@@ -111,9 +114,9 @@ export class Consuming {
         },
         request,
       });
+      await asked.whileQueued?.();
       let signed = content;
       if (isBuilt && request !== undefined) {
-        request.isBuilt = true;
         request.randoms[0] ??= Buffer.from(this.member.cluster.origin);
         signed += ` built by ${Buffer.from(request.randoms[0])}`;
       }

@@ -279,6 +279,8 @@ export class RepeatFixture {
       | 'Sign'
       | 'SignJwt'
       | 'SignCertificate'
+      | 'SignSshCertificate'
+      | 'SignDsse'
       | 'Encrypt'
       | 'Decrypt'
       | 'GenerateDataKey'

@@ -296,7 +296,7 @@ export function requestsIn(store: StateStore): KeyUseOptions['requests'] {
   return {
     store: asPort(new RequestRows(store)),
     writer: new SqliteWriter(store),
-    logged: { find: () => undefined },
+    logged: { find: () => undefined, entry: async () => undefined },
     secret: { value: undefined, hasOlderMember: false },
   };
 }

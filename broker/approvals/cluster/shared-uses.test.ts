@@ -2,7 +2,7 @@
 
 /** Uses of one approval across a cluster: the budget, cancellation and audit verification. */
 
-import { afterEach, beforeEach, describe, expect, test } from 'vitest';
+import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
 import {
   type ApprovalCluster,
   type ApprovingBroker,
@@ -12,11 +12,13 @@ import { approvalRequirement, failureOf, QUORUM, SETTLE } from '../../../test/fa
 import { once } from '../../../test/fakes/memory-cluster.ts';
 import { canonicalize } from '../../audit/entry/canonical.ts';
 import { AuditError, type EntryValue } from '../../audit/entry/entry.ts';
-import type { Failure } from '../../common/errors/failure.ts';
+import { Failure } from '../../common/errors/failure.ts';
 import { ApprovalRows } from '../../state/tables/approval-rows.ts';
 import { RequestRows } from '../../state/tables/request-rows.ts';
+import { SqliteWriter } from '../../state/tables/writes.ts';
 import { type LoggedValue, verifyApprovalUse } from '../audit/logged-use.ts';
 import { citedApproval } from '../audit/used-approval.ts';
+import { Entitlement } from '../entitlement.ts';
 import type { ApprovalRequirement } from '../request/approval-requirement.ts';
 
 let all: ApprovalCluster;
@@ -109,6 +111,34 @@ describe('a shared approval budget', () => {
     b.member.line.isCut = true;
     expect((await c.service.take(asked)).use).toBe(2);
     expect((await a.seen(id)).used).toBe(2);
+  });
+
+  test("a use that is refused after its reservation is released together with its holder's", async () => {
+    const id = await approved();
+    const writer = new SqliteWriter(a.member.store);
+    const holder = { noteUnacknowledged: vi.fn(), releaseWith: vi.fn((uses) => writer.write(uses)) };
+    const alongside = () => {
+      vi.spyOn(Entitlement.prototype, 'ever').mockImplementationOnce(() => {
+        throw new Failure('BUSY', 'refused');
+      });
+      return [{ kind: 'remove-request', subject: 'a', id: Buffer.alloc(16) }] as const;
+    };
+    await expect(a.service.take({ ...ONCE, holder, alongside })).rejects.toThrow('refused');
+    expect(holder.releaseWith).toHaveBeenCalledOnce();
+    expect(holder.noteUnacknowledged).not.toHaveBeenCalled();
+    expect((await b.seen(id)).used).toBe(0);
+  });
+
+  test('tells the holder if the write that reserves a use is not acknowledged', async () => {
+    await approved();
+    const holder = { noteUnacknowledged: vi.fn(), releaseWith: vi.fn() };
+    const alongside = () => {
+      a.member.line.mishap = 'held up';
+      return [];
+    };
+    await a.member.cluster.catchUp();
+    await expect(a.service.take({ ...ONCE, holder, alongside })).rejects.toThrow('cannot change');
+    expect(holder.noteUnacknowledged).toHaveBeenCalledOnce();
   });
 
   test("when three brokers use one approval concurrently, each stores its use's sequence number with the request for retries", async () => {

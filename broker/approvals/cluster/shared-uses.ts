@@ -4,8 +4,8 @@
  */
 
 import type { EntryValue } from '../../audit/entry/entry.ts';
-import type { Failure } from '../../common/errors/failure.ts';
-import type { Port } from '../../state/sqlite/port.ts';
+import { Failure } from '../../common/errors/failure.ts';
+import { isUnacknowledged, type Port } from '../../state/sqlite/port.ts';
 import type { ApprovalRows } from '../../state/tables/approval-rows.ts';
 import { freeNumbers, isReturned } from '../../state/tables/approval-uses.ts';
 import type { SharedApprovalRows } from '../../state/tables/shared-approval-rows.ts';
@@ -23,7 +23,7 @@ import {
   alreadySignedFailure,
   approvalEndedFailure,
   approvalRequiredFailure,
-  awaitStore,
+  asFailure,
   JUST_CLOSED,
   REASON_EXPIRED,
   RULE_CHANGED_MESSAGE,
@@ -53,7 +53,7 @@ export class SharedUses implements ApprovalUses {
   }
 
   async take(approvalRequirement: ApprovalRequirement): Promise<ApprovalUse> {
-    const { requests, approvals, votes, copies, validity, log } = this.#options;
+    const { requests, approvals, votes, copies, mirror, validity, log } = this.#options;
     const id = await requests.find(approvalRequirement);
     await requests.keepList(approvalRequirement);
     const open = approvals.get(id);
@@ -63,14 +63,14 @@ export class SharedUses implements ApprovalUses {
     const cited = await copies.cite(open, entitled.counting);
     const { number, record, isWritten } = await this.#reserveOne(open, approvalRequirement, entitled, cited);
     try {
+      await mirror.refresh();
       // Check again: the approval may have changed during the audit and journal writes.
       const rejectionReason = this.#rejectionOf(open);
       if (rejectionReason !== undefined) throw rejectionReason;
       if (validity.isOver(open)) throw approvalRequiredFailure(id, 'the approval has expired');
       this.#entitlement.ever(open, approvalRequirement);
     } catch (error) {
-      // If a stored record assigns the use to this request, it stays spent.
-      if (!isWritten) await this.#release(open, number);
+      await this.#releaseRefused(open, number, approvalRequirement, isWritten);
       throw error;
     }
     if (entitled.quorum.emergency) {
@@ -97,7 +97,7 @@ export class SharedUses implements ApprovalUses {
     entitled: Entitled,
     cited: CitedEntries,
   ) {
-    const { copy, shared, writer, notifier, mirror, clock } = this.#options;
+    const { copy, shared, notifier, mirror, clock } = this.#options;
     const { row, act, quorum } = open;
     const { id } = row;
     const told = (number: number) => {
@@ -119,24 +119,51 @@ export class SharedUses implements ApprovalUses {
       notice,
     };
     this.#pending.set(open, before + 1);
-    const number = await awaitStore(shared.takeUse({ ...pendingUse, ...(lines && { lines }) })).finally(() =>
-      this.#pending.set(open, this.#pending.get(open)! - 1),
+    const taking = shared.takeUse({ ...pendingUse, ...(lines && { lines }) });
+    const number = await awaitReservation(taking, approvalRequirement).finally(() =>
+      this.#pending.set(open, (this.#pending.get(open) ?? 1) - 1),
     );
-    await mirror.refresh();
     if (number === undefined) {
+      await mirror.refresh();
       const now = copy.find(id);
       const isOpen = now?.state === 'open' || now?.state === 'approved';
       throw lines && isOpen ? alreadySignedFailure(id) : approvalEndedFailure(id, now);
     }
     if (notice !== undefined) void notifier.deliver();
     const { record, writes } = number === likely.number ? likely : told(number);
-    if (number !== likely.number)
-      await awaitStore(writer.write(writes)).catch(async (failure: Failure) => {
-        // The write was definitely refused, so no record assigns the use and it can be released.
-        if (failure.reason !== 'STATE_UNAVAILABLE') await this.#release(open, number);
-        throw failure;
-      });
+    if (number !== likely.number) {
+      await this.#assign(open, number, approvalRequirement, writes);
+    }
     return { number, record, isWritten: writes.length > 0 };
+  }
+
+  /** Writes the record of a use that has another number than was expected. @throws Failure */
+  async #assign(
+    open: OpenApproval,
+    number: number,
+    approvalRequirement: ApprovalRequirement,
+    writes: readonly Write[],
+  ): Promise<void> {
+    try {
+      await this.#options.writer.write(writes);
+    } catch (error) {
+      if (isUnacknowledged(error)) approvalRequirement.holder?.noteUnacknowledged();
+      else if (isOutage(error)) await this.#releaseRefused(open, number, approvalRequirement, false);
+      // Another member owns the request, so the holder's release would be refused.
+      else await this.#release(open, number);
+      throw asFailure(error);
+    }
+  }
+
+  /** `isWritten` is true if a stored record assigns the use to the request. Only the holder can undo that. */
+  async #releaseRefused(
+    open: OpenApproval,
+    number: number,
+    { holder }: ApprovalRequirement,
+    isWritten: boolean,
+  ): Promise<void> {
+    if (holder !== undefined) await this.#release(open, number, (uses) => holder.releaseWith(uses));
+    else if (!isWritten) await this.#release(open, number);
   }
 
   #record(
@@ -211,4 +238,18 @@ export class SharedUses implements ApprovalUses {
   releasePreReserved(): Promise<void> {
     return Promise.resolve();
   }
+}
+
+/** @throws Failure */
+async function awaitReservation<T>(writing: Promise<T>, { holder }: ApprovalRequirement): Promise<T> {
+  try {
+    return await writing;
+  } catch (error) {
+    if (isUnacknowledged(error)) holder?.noteUnacknowledged();
+    throw asFailure(error);
+  }
+}
+
+function isOutage(error: unknown): boolean {
+  return error instanceof Failure && error.reason === 'STATE_UNAVAILABLE';
 }

@@ -37,6 +37,16 @@ export interface ApprovalRequirement {
   readonly onOpened?: ((id: string) => void) | undefined;
   /** Returns writes to commit atomically with the reservation, given the approval id, use number and audit record. */
   readonly alongside?: ((id: string, use: number, record: EntryValue) => readonly Write[]) | undefined;
+  /** Without it, a use that is refused after `alongside`'s writes stays spent, because they assign it. */
+  readonly holder?: UseHolder | undefined;
+}
+
+/** Holds a request's other reservations while `take` runs. */
+export interface UseHolder {
+  /** Called if the write that reserves the use is not acknowledged, and so may have been applied. */
+  noteUnacknowledged(): void;
+  /** Releases a use that was reserved and then refused: commits `uses`, and undoes `alongside`'s writes. */
+  releaseWith(uses: readonly Write[]): Promise<void>;
 }
 
 /** One use of an approval, reserved durably before the token is called. */

@@ -10,6 +10,7 @@ interface FailureOptions {
   readonly because?: Cause | undefined;
   /** The underlying error, which is never sent. */
   readonly cause?: unknown;
+  readonly isUnacknowledged?: boolean;
 }
 
 export class Failure extends Error {
@@ -18,11 +19,14 @@ export class Failure extends Error {
   readonly performed: Performed;
   /** Sent in ErrorInfo, so it must contain only values that the caller may see. */
   readonly metadata: Readonly<Record<string, string>>;
+  /** True if a write to the state was sent and not acknowledged, and so may have been applied. */
+  readonly isUnacknowledged: boolean;
 
   constructor(reason: Reason, message: string, options: FailureOptions = {}) {
     super(message, options.cause === undefined ? undefined : { cause: options.cause });
     this.reason = reason;
     this.performed = options.performed ?? 'no';
+    this.isUnacknowledged = options.isUnacknowledged ?? false;
     const { metadata = {}, because = inheritedCause(reason, options.cause) } = options;
     this.metadata = because === undefined ? metadata : { ...metadata, cause: because };
   }

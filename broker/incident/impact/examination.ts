@@ -46,7 +46,23 @@ async function* distinctResults(
     yield page.filter((entry) => !isCached(entry));
   }
   for (const [leaf, retry] of retries) {
-    const [original] = await snapshot.entries([RELEASED], 1, leaf + 1);
-    yield [original?.leaf === leaf ? { ...original, ...retry } : retry];
+    yield [{ ...(await describingEntry(snapshot, retry, leaf)), ...retry }];
   }
+}
+
+/** Returns the request's first entry, or if that try failed, the entry of the try that released the result. */
+async function describingEntry(
+  snapshot: LogSnapshot,
+  retry: Entry,
+  first: number,
+): Promise<Entry | undefined> {
+  const [original] = await snapshot.entries([RELEASED], 1, first + 1);
+  if (original?.leaf === first) return original;
+  const { key, operation } = retry;
+  for await (const page of snapshot.pages([{ ...RELEASED, key, operation }], undefined, retry.leaf)) {
+    const found = page.find(({ repeats, performed }) => repeats === first && performed === 'yes');
+    if (found !== undefined) return found;
+    if (page.some(({ leaf }) => leaf < first)) break;
+  }
+  return undefined;
 }

@@ -403,6 +403,17 @@ it('counts a JWT returned again to idempotent retries once, with its original ex
   expect((await impact(THIEF)).jwts).toMatchObject({ count: 0, expired: 2 });
 });
 
+it('takes the expiry of a cached JWT from the try that released it, if the first try failed', async () => {
+  const repeats = await use('api', {
+    operation: 'sign-jwt',
+    performed: 'unknown',
+    reason: 'TOKEN_UNREACHABLE',
+  });
+  await use('api', { operation: 'sign-jwt', performed: 'yes', repeats, inputs: { expires: 1 } });
+  await use('thief', { operation: 'sign-jwt', performed: 'no', repeats });
+  expect((await impact(THIEF)).jwts).toMatchObject({ count: 0, expired: 1 });
+});
+
 it('counts a data key once if several brokers released it', async () => {
   await use('api', { operation: 'generate-data-key', output: sealed('theirs') });
   await use('thief', { operation: 'generate-data-key', output: sealed('own') });

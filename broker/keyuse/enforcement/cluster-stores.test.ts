@@ -97,6 +97,41 @@ describe('usage budgets and replay guards in a cluster', () => {
   });
 });
 
+describe('a database outage that begins after the reservation', () => {
+  async function reconnect({ member }: Consuming): Promise<void> {
+    member.line.isCut = false;
+    await once(member, () => member.cluster.writeBlockedReason === undefined);
+  }
+
+  test.each([{}, { id: ID }])('returns the budget afterwards, if no write was sent', async (asked) => {
+    const costs = { ...budget(1), ...ONCE };
+    expect(await a.sign(costs, { ...asked, whileQueued: () => cut(a) })).toBe('STATE_UNAVAILABLE');
+    expect(await used(b)).toBe(1);
+    await reconnect(a);
+    await expect.poll(() => used(b), { timeout: 60_000 }).toBe(0);
+  });
+
+  test('leaves the budget spent if a retry at another broker has taken it over meanwhile', async () => {
+    expect(await a.sign(budget(1), { id: ID, whileQueued: () => cut(a) })).toBe('STATE_UNAVAILABLE');
+    expect(await b.sign(budget(1), { id: ID })).toBe('a');
+    await reconnect(a);
+    await stop(a);
+    expect(await used(b)).toBe(1);
+  });
+
+  test('keeps the budget for the retry if a write was sent and not acknowledged', async () => {
+    const whileQueued = async () => {
+      a.member.line.mishap = 'held up';
+    };
+    expect(await a.sign(budget(1), { id: ID, whileQueued })).toBe('STATE_UNAVAILABLE');
+    await reconnect(a);
+    await stop(a);
+    expect(await used(b)).toBe(1);
+    expect(await b.sign(budget(1), { id: ID })).toBe('a');
+    expect(await used(b)).toBe(1);
+  });
+});
+
 describe('a retry at another broker', () => {
   test('signs the same bytes as the original request and uses no more budget, even if the original exhausted the budget', async () => {
     const costs = { ...budget(1), ...ONCE };

@@ -2,12 +2,11 @@
 
 import type { Allowance, DryRunOutcome } from '../../../policy/decision.ts';
 import type { Performed } from '../../proto/reasons.ts';
-import type { GuessStores } from './guess-counter.ts';
 import type { Admission } from './rate-limits/memory-limits.ts';
+import type { Releases } from './releases.ts';
 import type { UseReservation } from './reservation.ts';
 
 type Admitted = Admission & { readonly ok: true };
-type Stores = Pick<GuessStores, 'state' | 'onError'>;
 
 export class DryRunReservation implements UseReservation {
   /** The reservation of the deciding rule. */
@@ -19,10 +18,10 @@ export class DryRunReservation implements UseReservation {
   readonly approval: UseReservation['approval'];
   readonly record: UseReservation['record'];
   observed: readonly DryRunOutcome[] = [];
-  readonly #stores: Stores;
+  readonly #releases: Releases;
   readonly #unsettled: Admitted[] = [];
 
-  constructor(enforced: UseReservation, stores: Stores) {
+  constructor(enforced: UseReservation, releases: Releases) {
     this.enforced = enforced;
     this.rule = enforced.rule;
     this.allowance = enforced.allowance;
@@ -30,7 +29,7 @@ export class DryRunReservation implements UseReservation {
     this.guards = enforced.guards;
     this.approval = enforced.approval;
     this.record = enforced.record;
-    this.#stores = stores;
+    this.#releases = releases;
   }
 
   add(admission: Admitted): void {
@@ -50,11 +49,7 @@ export class DryRunReservation implements UseReservation {
   async #release(admissions: readonly Admitted[]): Promise<void> {
     for (const admission of admissions) admission.release();
     const writes = admissions.flatMap(({ returns }) => returns ?? []);
-    if (writes.length === 0) return;
-    try {
-      await this.#stores.state.write(writes);
-    } catch (cause) {
-      this.#stores.onError?.("a dry-run rule's charge could not be released and stays used", cause);
-    }
+    // `Releases` has reported the error.
+    await this.#releases.write(writes).catch(() => undefined);
   }
 }

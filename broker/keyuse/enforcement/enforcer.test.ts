@@ -63,7 +63,7 @@ class Uses {
       requests: {
         store: awkward(asPort(new RequestRows(this.#store))),
         writer: state,
-        logged: { find: () => undefined },
+        logged: { find: () => undefined, entry: async () => undefined },
         secret: { value: undefined, hasOlderMember: false },
       },
       now: () => 1,

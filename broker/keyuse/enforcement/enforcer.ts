@@ -29,6 +29,7 @@ import {
 import { type Admission, asBusy, type LimitRefusal, type MemoryLimits } from './rate-limits/memory-limits.ts';
 import type { PeriodSelector } from './rate-limits/period-selector.ts';
 import type { RefusalLimiter } from './rate-limits/refusal-limiter.ts';
+import { Releases } from './releases.ts';
 import {
   type EmptyReservation,
   freeReservation,
@@ -48,6 +49,8 @@ export interface EnforcerOptions extends GuessStores {
   readonly periods?: Pick<PeriodSelector, 'select'> | undefined;
   readonly refusals: Pick<RefusalLimiter, 'refused' | 'penalty'>;
   readonly approvals: Approvals;
+  /** Without it, a release that the database cannot take is never sent again. */
+  readonly releases?: Releases | undefined;
   /** Returns monotonic time mapped to Unix milliseconds. */
   readonly now: () => number;
   /** Called when the audit entry of a use that ran, or may have run, is durable. */
@@ -65,12 +68,14 @@ export class Enforcer {
   readonly guesses: GuessCounter;
   readonly #options: EnforcerOptions;
   readonly #guards: Guards;
+  readonly #releases: Releases;
   readonly #isDurable: (limit: Limit) => boolean;
 
   constructor(options: EnforcerOptions) {
     this.#options = options;
     this.guesses = new GuessCounter(options);
     this.#guards = new Guards(options.state);
+    this.#releases = options.releases ?? new Releases(options.state, options.onError);
     this.#isDurable = options.isDurable ?? (({ perMs }) => perMs === undefined);
   }
 
@@ -133,7 +138,7 @@ export class Enforcer {
   ): Promise<UseReservation> {
     // A request is counted only once, so skip dry-run rules on a retry.
     const observedRules = costs.request?.earlier === undefined ? observed : [];
-    const reservation = new DryRunReservation(await this.#reserve(costs), this.#options);
+    const reservation = new DryRunReservation(await this.#reserve(costs), this.#releases);
     try {
       reservation.observed = await this.#observe(observedRules, reservation, costs);
     } catch (error) {
@@ -251,7 +256,7 @@ export class Enforcer {
     now: number,
     hasAskedApprovers: boolean,
   ): Promise<RuleOutcome> {
-    const { approvals, limits, state, onError = () => undefined } = this.#options;
+    const { approvals, limits } = this.#options;
     const { key, request } = costs;
     const { quorum } = allowance;
     // Only one rule, whose emergency flag matches the caller's, may open an approval. Others use existing ones.
@@ -280,8 +285,7 @@ export class Enforcer {
       request,
       record,
       guards: this.#guards,
-      writer: state,
-      onError,
+      releases: this.#releases,
     };
     if (quorum === undefined) return { kind: 'reserved', reservation: new NewReservation(charged) };
     return this.#addApproval(charged, costs);
@@ -290,11 +294,13 @@ export class Enforcer {
   /** Reserves a use of the rule's approval, or else releases the limits that were charged for it. */
   async #addApproval(charged: NewReservationOptions, costs: ReservationRequest): Promise<RuleOutcome> {
     const { allowance, record, request } = charged;
+    const unapproved = new NewReservation(charged);
     try {
       const approval = await this.#options.approvals.take({
         ...costs.approvalRequirement(),
         allowance,
         alongside: request && ((...cited) => request.take(withApproval(record, ...cited))),
+        holder: unapproved,
       });
       const approved = withApproval(record, approval.id, approval.use, approval.record);
       return {
@@ -302,11 +308,8 @@ export class Enforcer {
         reservation: new NewReservation({ ...charged, approval, record: approved }),
       };
     } catch (error) {
-      // The operation did not run, but an unacknowledged write may have reserved an approval use.
-      const isUnanswered = error instanceof Failure && ['BUSY', 'STATE_UNAVAILABLE'].includes(error.reason);
-      await new NewReservation({ ...charged, isUnanswered }).settle('no');
-      if (!(error instanceof Failure)) throw error;
-      if (isUnanswered || error.reason.startsWith('AUDIT_')) throw error;
+      await unapproved.settle('no');
+      if (!(error instanceof Failure) || affectsEveryRule(error)) throw error;
       return { kind: 'not-approved', failure: error };
     }
   }
@@ -379,6 +382,10 @@ export class Enforcer {
     const approval = await this.#options.approvals.take({
       ...approvalRequirement,
       alongside: (...cited) => request.take(withApproval(record, ...cited)),
+      holder: {
+        noteUnacknowledged: () => undefined,
+        releaseWith: (uses) => this.#releases.write([...request.forget(), ...uses], request),
+      },
     });
     request.complete(withApproval(record, approval.id, approval.use, approval.record));
     return approval;
@@ -396,6 +403,10 @@ function suitedToList(alternatives: readonly Allowance[], costs: ReservationRequ
     ({ quorum }) => quorum === undefined || quorum.emergency || (quorum.covers === 'manifest') === hasList,
   );
   return suited.some(({ quorum }) => !quorum?.emergency) ? suited : alternatives;
+}
+
+function affectsEveryRule({ reason }: Failure): boolean {
+  return reason === 'BUSY' || reason === 'STATE_UNAVAILABLE' || reason.startsWith('AUDIT_');
 }
 
 function exhaustedBy({ limit, retryAfterMs }: LimitRefusal, charges: readonly Charge[]): Exhaustion {

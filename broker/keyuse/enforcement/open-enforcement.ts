@@ -2,7 +2,7 @@
 
 import type { Approvals } from '../../approvals/request/approval-requirement.ts';
 import type { AuditLog, EntryDraft } from '../../audit/entry/entry.ts';
-import type { Entry } from '../../audit/entry/entry-format.ts';
+import { type Entry, parseEntry } from '../../audit/entry/entry-format.ts';
 import type { LogReader } from '../../audit/reader/log-reader.ts';
 import { pruningTime } from '../../common/schedule-clock.ts';
 import { SerialWork } from '../../common/serial-work.ts';
@@ -32,6 +32,7 @@ import { MemoryLimits } from './rate-limits/memory-limits.ts';
 import { PeriodSelector } from './rate-limits/period-selector.ts';
 import { RefusalLimiter } from './rate-limits/refusal-limiter.ts';
 import { type LoggedUsage, UsageIndex } from './rate-limits/usage-index.ts';
+import { Releases } from './releases.ts';
 import { type HostClock, openStoredClock } from './stored-clock.ts';
 
 export interface Enforcement {
@@ -145,8 +146,10 @@ export async function openEnforcement(options: {
   opening.move();
   const requests = portOf(RequestRows, store);
   const prune = cluster === undefined ? requests.prune : pruneRequests(requests, cluster);
+  const releases = new Releases(writer, onError);
   let snapshotAt = audit.size;
   const maintain = async (): Promise<void> => {
+    void releases.resend();
     await storedClock.tick();
     try {
       index.flush(audit.size, clock.steadyNow());
@@ -203,6 +206,7 @@ export async function openEnforcement(options: {
       isDurable: shared && isExact,
       budgets,
       state: writer,
+      releases,
       refusals: new RefusalLimiter(),
       approvals: options.approvals,
       now,
@@ -217,13 +221,20 @@ export async function openEnforcement(options: {
       store: requests,
       isShared: cluster !== undefined,
       writer,
-      logged: index,
+      logged: {
+        find: (subject, id) => index.find(subject, id),
+        entry: async (leafIndex) => {
+          const bytes = await audit.reader.getEntry(leafIndex);
+          return bytes && parseEntry(bytes);
+        },
+      },
       secret,
     },
     close: async () => {
       clearInterval(timer);
       votes?.[Symbol.dispose]();
       await maintenance.settled();
+      await releases.resend();
       await storedClock.close();
       await shared?.close();
       if (audit.failure === undefined) await snapshot();
@@ -283,7 +294,13 @@ function usageOf(leafIndex: number, timeMs: number, entry: EntryDraft): LoggedUs
     approval !== undefined ||
     encoded === undefined ||
     charges.some(({ perMs }) => perMs === undefined);
-  return { leafIndex, timeMs, charges, request: { subject, id: request, digest, rule, isDurable } };
+  const startsUse = entry.repeats === undefined;
+  return {
+    leafIndex,
+    timeMs,
+    charges,
+    request: { subject, id: request, digest, rule, isDurable, startsUse },
+  };
 }
 
 /**

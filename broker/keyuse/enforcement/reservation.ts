@@ -5,15 +5,18 @@ import type {
   ApprovalRequirement,
   ApprovalUse,
   PriorApprovalUse,
+  UseHolder,
 } from '../../approvals/request/approval-requirement.ts';
 import type { EntryValue } from '../../audit/entry/entry.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { WorkloadIdentity } from '../../identity/identity.ts';
 import type { Performed } from '../../proto/reasons.ts';
-import type { StateWriter, Write } from '../../state/tables/writes.ts';
+import { isUnacknowledged } from '../../state/sqlite/port.ts';
+import type { Write } from '../../state/tables/writes.ts';
 import { type ReservationRecord, type RetryState, retryContentDiffers } from '../idempotency/retry-state.ts';
 import type { GuardReservation, Guards } from './guards/guards.ts';
 import type { Admission } from './rate-limits/memory-limits.ts';
+import type { Releases } from './releases.ts';
 
 export interface ReservationRequest {
   readonly decision: Decision;
@@ -96,26 +99,23 @@ export interface NewReservationOptions {
   readonly admission: (Admission & { readonly ok: true }) | undefined;
   readonly approval?: ApprovalUse | undefined;
   readonly guards: Guards;
-  readonly writer: StateWriter;
+  readonly releases: Releases;
   readonly key: string;
   readonly request: RetryState | undefined;
-  readonly onError: (message: string, cause: unknown) => void;
-  /** True if a store did not acknowledge a reservation, which may therefore exist. */
-  readonly isUnanswered?: boolean;
 }
 
 /** Reservations made by the current try. */
-export class NewReservation implements UseReservation {
+export class NewReservation implements UseReservation, UseHolder {
   observed = NOTHING_OBSERVED;
   readonly #options: NewReservationOptions;
   #reservation: (GuardReservation & { readonly ok: true }) | undefined;
   #content: Buffer | undefined;
-  #isUnacknowledged: boolean;
+  /** True while a write that adds to the reservation has no known outcome. */
+  #isUnacknowledged = false;
   #isSettled = false;
 
   constructor(options: NewReservationOptions) {
     this.#options = options;
-    this.#isUnacknowledged = options.isUnanswered ?? false;
   }
 
   get rule(): string {
@@ -157,7 +157,13 @@ export class NewReservation implements UseReservation {
 
   async #reserve(guards: readonly Guard[], content: Uint8Array, writes: readonly Write[]): Promise<void> {
     this.#isUnacknowledged = true;
-    const reservation = await this.#options.guards.reserve(guards, this.#options.key, content, writes);
+    let reservation: GuardReservation;
+    try {
+      reservation = await this.#options.guards.reserve(guards, this.#options.key, content, writes);
+    } catch (error) {
+      this.#isUnacknowledged = isUnacknowledged(error);
+      throw error;
+    }
     this.#isUnacknowledged = false;
     if (!reservation.ok) throw new Failure('POLICY_DENIED', reservation.message);
     if (guards.length === 0) return;
@@ -165,10 +171,14 @@ export class NewReservation implements UseReservation {
     this.#content = Buffer.from(content);
   }
 
+  noteUnacknowledged(): void {
+    this.#isUnacknowledged = true;
+  }
+
   async settle(performed: Performed): Promise<void> {
     if (this.#isSettled) return;
     this.#isSettled = true;
-    const { approval, admission, request, writer, onError } = this.#options;
+    const { approval, admission, request } = this.#options;
     if (performed === 'no') admission?.release();
     // Keep an unacknowledged reservation if it has a stored record, through which a retry can find and reuse it.
     if (performed !== 'no' || (this.#isUnacknowledged && request?.storedDigest !== undefined)) {
@@ -176,21 +186,23 @@ export class NewReservation implements UseReservation {
       approval?.keep();
       return;
     }
-    // Write atomically, so that a crash cannot leave a value reserved for a request that cannot be retried.
+    if (approval !== undefined) return approval.release((uses) => this.releaseWith(uses));
+    // `Releases` has reported the error.
+    await this.releaseWith([]).catch(() => undefined);
+  }
+
+  /** Writes atomically, so that a crash cannot leave a value reserved for a request that cannot be retried. */
+  releaseWith(uses: readonly Write[]): Promise<void> {
+    const { admission, request, releases } = this.#options;
+    this.#isSettled = true;
+    admission?.release();
     const writes = [
       ...(request?.forget() ?? []),
       ...(admission?.returns ?? []),
       ...(this.#reservation?.returns ?? []),
+      ...uses,
     ];
-    const write = async (uses: readonly Write[]): Promise<void> => {
-      try {
-        if (writes.length + uses.length > 0) await writer.write([...writes, ...uses]);
-      } catch (cause) {
-        onError('a reservation could not be released and stays used', cause);
-        if (approval !== undefined) throw cause;
-      }
-    };
-    await (approval === undefined ? write([]) : approval.release(write));
+    return releases.write(writes, request);
   }
 }
 

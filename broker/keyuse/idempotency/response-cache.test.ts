@@ -9,7 +9,7 @@ import { ResponseCache, type ResponseCacheLimits } from './response-cache.ts';
 const NOWHERE = {
   store: { find: async () => undefined, isOvertaken: async () => false },
   writer: { write: async () => undefined },
-  logged: { find: () => undefined },
+  logged: { find: () => undefined, entry: async () => undefined },
   secret: { value: undefined, hasOlderMember: false },
 };
 

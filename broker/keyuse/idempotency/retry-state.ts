@@ -9,8 +9,9 @@ import type { Caller } from '../../identity/caller.ts';
 import { digestOfBody, type RequestAttempt, type RequestStore } from '../../state/tables/request-rows.ts';
 import type { StateWriter, Write } from '../../state/tables/writes.ts';
 import type { Call } from './call.ts';
+import { contentOf, entryOfGeneratedContent, type FirstEntry, type LoggedRequests } from './first-entry.ts';
 import type { RequestSecret } from './request-secret.ts';
-import { rowOf, type StoredResult, storedRequest } from './stored-request.ts';
+import { rowOf, type StoredRequest, type StoredResult, storedRequest } from './stored-request.ts';
 
 /** A `request_id` is long enough to avoid chance collisions and short enough to fit in every audit entry. */
 export const MIN_REQUEST_ID_BYTES = 16;
@@ -39,19 +40,14 @@ interface EarlierTries {
    * attempts counts as proof of its charges, so they are kept apart from `attempts`.
    */
   readonly borrowed?: { readonly attempts: readonly Attempt[] } | undefined;
+  /** The entry that carries the charges. */
   readonly leafIndex?: number | undefined;
+  /** True if that entry also describes the stored result. */
+  readonly describesResult?: boolean | undefined;
   /** True if rate limit windows already include the request. If not, the retry is charged. */
   readonly isCounted: boolean;
   /** The rule whose limits counted the request. Set if only the audit log remembers the request. */
   readonly countedBy?: string | undefined;
-}
-
-/** Finds the audit entry of a request that reserved or stored something, by SPIFFE ID and request id. */
-interface LoggedRequests {
-  find(
-    subject: string,
-    id: string,
-  ): { readonly leafIndex: number; readonly digest: string; readonly rule: string } | undefined;
 }
 
 /** The stores for idempotent requests. */
@@ -107,8 +103,13 @@ export class RetryState implements RequestKey {
   result: StoredResult | undefined;
   /** The key version of the last try, if known. */
   version: number | undefined;
-  /** True for typed signing, where content with a different time or serial would be a different use. */
-  isBuilt = false;
+  /**
+   * Where the signed content comes from. The broker has `built` it for a key version from the request alone, or has
+   * `generated` it with its own dates and random values. Content with other such values is another use.
+   */
+  origin: 'caller' | 'built' | 'generated' = 'caller';
+  /** Counts the versions of the row that this process has produced. */
+  revision = 0;
   /** Set once this process has returned a result. */
   released: RepeatableResult | undefined;
   readonly #memory: IdempotencyStores;
@@ -154,7 +155,7 @@ export class RetryState implements RequestKey {
   get boundVersion(): number | undefined {
     const record = this.earlier?.record;
     if (record?.approval !== undefined) return this.version;
-    if (!this.isBuilt) return undefined;
+    if (this.origin === 'caller') return undefined;
     return this.isKept || record !== undefined ? this.version : undefined;
   }
 
@@ -165,21 +166,10 @@ export class RetryState implements RequestKey {
   async lookUp(): Promise<void> {
     if (this.isSecret) return;
     if (this.#isLookedUp || this.earlier !== undefined) return;
-    const { subject } = this;
-    let row: ReturnType<typeof storedRequest> | undefined;
-    let logged: ReturnType<LoggedRequests['find']>;
-    try {
-      const found = await this.#memory.store.find(subject, this.#idBytes);
-      row = found && storedRequest(found);
-      this.#expectRow(found && digestOfBody(found));
-      logged = this.#memory.logged.find(subject, this.id);
-    } catch (cause) {
+    const { row, logged } = await this.#findEarlierTries().catch((cause: unknown) => {
+      if (cause instanceof Failure && cause.reason === 'REQUEST_INVALID') throw cause;
       throw new Failure('BUSY', 'earlier attempts of this request cannot be looked up now', { cause });
-    }
-    if (row !== undefined && !this.#matches(Buffer.from(row.digest).toString('base64url'))) {
-      throw requestIdReused();
-    }
-    if (logged !== undefined && !this.#matches(logged.digest)) throw requestIdReused();
+    });
     this.#isLookedUp = true;
     if (row !== undefined) {
       this.at = row.at;
@@ -196,9 +186,27 @@ export class RetryState implements RequestKey {
       content: row?.content,
       ...this.#unauditedAttempts(row, logged !== undefined),
       leafIndex: logged?.leafIndex,
+      describesResult: logged?.describesResult,
       isCounted: logged !== undefined,
       countedBy: row?.record === undefined ? logged?.rule : undefined,
     };
+  }
+
+  /** Returns only the row and the entry that a retry may rely on. With neither, it is a new use. */
+  async #findEarlierTries(): Promise<{ row?: StoredRequest | undefined; logged?: FirstEntry | undefined }> {
+    const { store, logged } = this.#memory;
+    const found = await store.find(this.subject, this.#idBytes);
+    const row = found && storedRequest(found);
+    this.#expectRow(found && digestOfBody(found));
+    const indexed = logged.find(this.subject, this.id);
+    if (row !== undefined && !this.#matches(Buffer.from(row.digest).toString('base64url'))) {
+      throw requestIdReused();
+    }
+    if (indexed !== undefined && !this.#matches(indexed.digest)) throw requestIdReused();
+    if (this.origin !== 'generated') return { row, logged: indexed };
+    // The row may be from a backup that was taken before its content was built and released.
+    if (indexed !== undefined && row !== undefined && contentOf(row) === undefined) return {};
+    return { row, logged: await entryOfGeneratedContent(logged, indexed, row) };
   }
 
   #unauditedAttempts(
@@ -263,7 +271,7 @@ export class RetryState implements RequestKey {
    */
   beforeSend(content: Uint8Array, token: string): readonly Write[] {
     // The request digest already covers caller-supplied content. That content may be secret, so its hash is not stored.
-    if (this.isBuilt) {
+    if (this.origin !== 'caller') {
       const before = this.#content ?? this.earlier?.content;
       if (before !== undefined && !sameBytes(before, content)) throw retryContentDiffers();
       this.#content = Uint8Array.from(content);
@@ -275,8 +283,15 @@ export class RetryState implements RequestKey {
 
   /** Stores the result. Call it before writing the audit entry. */
   async keep(result: StoredResult): Promise<void> {
+    const hasRow = this.#isStored;
     this.result = result;
-    await this.#memory.writer.write(this.#put());
+    try {
+      await this.#memory.writer.write(this.#put());
+    } catch (error) {
+      // Without a row, no other try can sign this content, so a database outage need not withhold it.
+      const isOutage = error instanceof Failure && error.reason === 'STATE_UNAVAILABLE';
+      if (hasRow || !isOutage) throw error;
+    }
   }
 
   /** Undoes this try's record. Commit the returned writes atomically with the release of its reservations. */
@@ -323,6 +338,7 @@ export class RetryState implements RequestKey {
     const digest = this.storedDigest;
     if (digest === undefined) return [];
     this.#isStored = true;
+    this.revision++;
     const condition = this.#condition();
     const row = rowOf(
       {

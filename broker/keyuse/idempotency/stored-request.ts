@@ -16,7 +16,7 @@ export interface StoredResult {
   readonly claimSets?: readonly ClaimSet[] | undefined;
 }
 
-interface StoredRequest extends Pick<RequestRow, 'subject' | 'id' | 'digest' | 'at'> {
+export interface StoredRequest extends Pick<RequestRow, 'subject' | 'id' | 'digest' | 'at'> {
   /** The key version. Undefined if it is unknown or the row predates this field. */
   readonly version: number | undefined;
   /** The random values in the built content. `at` is the time that the content is built for. */

@@ -18,6 +18,7 @@ import type { IssuedCertificate } from '../../state/tables/certificate-rows.ts';
 import { factsForApprovers } from '../content-for-approvers.ts';
 import type { GuardedToken } from '../guarded-token.ts';
 import type { Call } from '../idempotency/call.ts';
+import type { RetryState } from '../idempotency/retry-state.ts';
 import type { StoredResult } from '../idempotency/stored-request.ts';
 import { allowedOperations } from '../key-checks.ts';
 import { describeContent } from '../request-validation.ts';
@@ -69,7 +70,7 @@ export class TypedSigning {
       intent: { operation, request, content, bytes, typed: { type, facts }, expiresAt, isContentCurrent },
       restrict: (permitted, use) => {
         if (!isContentCurrent(permitted)) throw new Refused(use, denied(), permitted.decision);
-        if (use.call.request !== undefined) use.call.request.isBuilt = true;
+        if (use.call.request !== undefined) use.call.request.origin = originOf(request);
         return restrictToSigners(request, permitted);
       },
       rebuildAt: async (at) => request.rebuildAt && this.#operation(await request.rebuildAt(at)),
@@ -145,6 +146,11 @@ export class TypedSigning {
     const intent = { operation: request.operation, request, content: 'typed', bytes: 0 } as const;
     return this.#parts.useKey(caller, call, { intent, failure });
   }
+}
+
+/** A finished payload has the caller's dates, and a DSSE envelope has none. */
+function originOf({ operation, content }: TypedRequest): RetryState['origin'] {
+  return operation === 'sign-dsse' || content === 'payload' ? 'built' : 'generated';
 }
 
 /** Returns a function that builds the content for a token's public key. A second token with that key gets the same content. */

@@ -35,7 +35,7 @@ export async function loadEarlierTry(
   return retry.boundVersion === permitted.version?.version ? undefined : operation;
 }
 
-/** Returns a result that was stored before a restart, and writes its audit entry if the earlier try did not. */
+/** Returns the result that an earlier try kept. Its entry describes the result, unless that try's entry already does. */
 export async function returnStored(
   parts: StepParts,
   permitted: Permitted,
@@ -44,7 +44,7 @@ export async function returnStored(
 ): Promise<object> {
   const otherRun = checkSameRun(parts, permitted.decision, claimSets, permitted);
   if (otherRun !== undefined) throw new Refused(permitted, otherRun, permitted.decision);
-  let leafIndex = retry.earlier?.leafIndex;
+  let leafIndex = retry.earlier?.describesResult === true ? retry.earlier.leafIndex : undefined;
   if (leafIndex === undefined) {
     const reserved = await reserveWithoutToken(parts, permitted, permitted);
     const attempts = retry.earlier?.attempts ?? [];

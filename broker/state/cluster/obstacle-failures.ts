@@ -39,10 +39,15 @@ export function syncing(message: string): Interruption {
 }
 
 /** Workloads see this failure too, so the database's address and error appear only in the underlying error. */
-export function unavailable(why: Interruption, performed: 'no' | 'unknown' = 'no'): Failure {
+export function unavailable(
+  why: Interruption,
+  performed: 'no' | 'unknown' = 'no',
+  isUnacknowledged = performed === 'unknown',
+): Failure {
   return new Failure('STATE_UNAVAILABLE', 'this broker cannot change the cluster state at the moment', {
     because: publicCauseOf(why),
     performed,
+    isUnacknowledged,
     cause: new Error(why.message),
   });
 }

@@ -1,5 +1,7 @@
 /** Provides asynchronous access to tables that may be replicated across a cluster. */
 
+import { isDiskFull } from '../../common/errors/disk-full.ts';
+import { Failure } from '../../common/errors/failure.ts';
 import type { RowsClass, StateStore } from './database.ts';
 
 /**
@@ -14,6 +16,12 @@ export type Port<T> = {
     ? (...parameters: P) => Promise<Awaited<R>>
     : never;
 };
+
+/** True if a write that was rejected with `error` may have taken effect. A `Failure` declares that itself. */
+export function isUnacknowledged(error: unknown): boolean {
+  if (error instanceof Failure) return error.isUnacknowledged;
+  return !isDiskFull(error);
+}
 
 /** Wraps a synchronous local rows object as a port. */
 export function asPort<T extends object>(rows: T): Port<T> {

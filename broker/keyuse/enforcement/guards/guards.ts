@@ -2,6 +2,7 @@
 
 import type { Guard } from '../../../../policy/decision.ts';
 import { Failure } from '../../../common/errors/failure.ts';
+import { isUnacknowledged } from '../../../state/sqlite/port.ts';
 import type { GuardClaim } from '../../../state/tables/guard-rows.ts';
 import type { Refusal, ReservationStore, Write } from '../../../state/tables/writes.ts';
 import { guardName, hashGuardValue, isInt64 } from './guard-entries.ts';
@@ -64,7 +65,11 @@ export class Guards {
     try {
       refusal = await this.#state.reserve(claims, writes);
     } catch (cause) {
-      throw cause instanceof Failure ? cause : new Failure('BUSY', 'guards cannot be recorded', { cause });
+      if (cause instanceof Failure) throw cause;
+      throw new Failure('BUSY', 'guards cannot be recorded', {
+        cause,
+        isUnacknowledged: isUnacknowledged(cause),
+      });
     }
     if (refusal !== undefined)
       return { ok: false, guard: guards[refusal.claim]!, message: MESSAGES[refusal.why] ?? refusal.why };

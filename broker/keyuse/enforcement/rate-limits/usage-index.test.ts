@@ -258,6 +258,22 @@ describe('requests that carry an id', () => {
     request: { subject: 'a', id, digest: `digest of ${id}`, rule: 'r', isDurable },
   });
 
+  it('finds the entry of the latest use under an id, before and after it is written', async () => {
+    const log = new FakeLog();
+    log.entries.push(named('x', 0, START, false));
+    const index = new UsageIndex(file);
+    await index.catchUp(log, START);
+    const record = (leafIndex: number, startsUse: boolean) => {
+      const entry = named('x', leafIndex, START, false);
+      log.entries.push({ ...entry, request: { ...entry.request!, startsUse } });
+      index.record(log.entries.at(-1)!);
+      index.flush(log.size, START);
+      return index.find('a', 'x')?.leafIndex;
+    };
+    expect([record(1, false), record(2, true), record(3, false), record(4, false)]).toEqual([0, 2, 2, 2]);
+    index.close(log.size, START);
+  });
+
   it('finds the first audit entry for a request id immediately, after a flush and after a restart', async () => {
     const log = new FakeLog();
     log.entries.push(named('x', 0, START, false));

@@ -29,6 +29,8 @@ interface LoggedRequest {
   readonly rule: string;
   /** True if it made a durable reservation. The index must then keep its entry as long as that record lasts. */
   readonly isDurable: boolean;
+  /** True if the entry repeats no other. It then replaces the entry of any previous use under this id. */
+  readonly startsUse?: boolean;
 }
 
 export interface UsageLog {
@@ -185,11 +187,19 @@ export class UsageIndex implements UsageHistory {
     if (this.#pending.length >= MAX_PENDING) this.#isBehind = true;
     if (!this.#isBehind) {
       this.#pending.push(usage);
-      if (usage.request !== undefined) this.#pendingRequests.set(nameOf(usage.request), usage);
+      this.#notePending(usage);
     } else if (this.#pending.length > 0) {
       this.#pending = [];
       this.#pendingRequests.clear();
     }
+  }
+
+  #notePending(usage: LoggedUsage): void {
+    const { request } = usage;
+    if (request === undefined) return;
+    const name = nameOf(request);
+    if (request.startsUse !== true && this.#pendingRequests.has(name)) return;
+    this.#pendingRequests.set(name, usage);
   }
 
   /** Buffers usage without an audit entry, such as a verification. Only the index holds it, so a rebuild loses it. */
@@ -197,10 +207,15 @@ export class UsageIndex implements UsageHistory {
     if (this.#unlogged.length < MAX_PENDING) this.#unlogged.push({ leafIndex: this.#size, timeMs, charges });
   }
 
-  /** Returns the request's first audit entry. @throws if the index cannot be read */
+  /** Returns the first audit entry of the id's latest use. @throws if the index cannot be read */
   find(subject: string, id: string): (LoggedRequest & { readonly leafIndex: number }) | undefined {
-    const pending = this.#pendingRequests.get(nameOf({ subject, id }));
-    if (pending?.request !== undefined) return { ...pending.request, leafIndex: pending.leafIndex };
+    const usage = this.#pendingRequests.get(nameOf({ subject, id }));
+    const pending = usage?.request && { ...usage.request, leafIndex: usage.leafIndex };
+    if (pending?.startsUse === true) return pending;
+    return this.#findWritten(subject, id) ?? pending;
+  }
+
+  #findWritten(subject: string, id: string): (LoggedRequest & { readonly leafIndex: number }) | undefined {
     this.#findStatement ??= this.#db.prepare(
       'SELECT leaf, digest, rule, lasting FROM request WHERE subject = ? AND id = ?',
     );
@@ -240,7 +255,9 @@ export class UsageIndex implements UsageHistory {
     if (upTo > this.#size && !this.#isBehind) {
       const due = this.#pending.filter(({ leafIndex }) => leafIndex < upTo);
       this.#write(due, upTo, nowMs);
-      for (const { request } of due) if (request !== undefined) this.#pendingRequests.delete(nameOf(request));
+      for (const [name, { leafIndex }] of this.#pendingRequests) {
+        if (leafIndex < upTo) this.#pendingRequests.delete(name);
+      }
       this.#pending = this.#pending.filter(({ leafIndex }) => leafIndex >= upTo);
     }
     this.#settled = Math.max(this.#settled, logSize);
@@ -347,13 +364,7 @@ export class UsageIndex implements UsageHistory {
       );
       for (const { counter, subject, perMs, slice, startMs, lastMs, amount } of rows)
         put.run(counter, subject, perMs, slice, startMs, lastMs, amount);
-      const know = this.#db.prepare('INSERT OR IGNORE INTO request VALUES (?, ?, ?, ?, ?, ?, ?)');
-      for (const { leafIndex, timeMs, request } of usages) {
-        if (request === undefined) continue;
-        const { subject, id, digest, rule, isDurable } = request;
-        const until = Math.ceil(timeMs) + (isDurable ? DURABLE_REQUEST_MS : REQUEST_MS);
-        if (until > nowMs) know.run(subject, id, leafIndex, digest, rule, isDurable ? 1 : 0, until);
-      }
+      this.#writeRequests(usages, nowMs);
       this.#db.prepare('UPDATE state SET size = ?').run(size);
       this.#db.exec('COMMIT');
     } catch (error) {
@@ -361,6 +372,19 @@ export class UsageIndex implements UsageHistory {
       throw error;
     }
     this.#size = size;
+  }
+
+  #writeRequests(usages: readonly LoggedUsage[], nowMs: number): void {
+    const add = this.#db.prepare('INSERT OR IGNORE INTO request VALUES (?, ?, ?, ?, ?, ?, ?)');
+    const replace = this.#db.prepare('INSERT OR REPLACE INTO request VALUES (?, ?, ?, ?, ?, ?, ?)');
+    for (const { leafIndex, timeMs, request } of usages) {
+      if (request === undefined) continue;
+      const { subject, id, digest, rule, isDurable, startsUse } = request;
+      const until = Math.ceil(timeMs) + (isDurable ? DURABLE_REQUEST_MS : REQUEST_MS);
+      if (until <= nowMs) continue;
+      const put = startsUse === true ? replace : add;
+      put.run(subject, id, leafIndex, digest, rule, isDurable ? 1 : 0, until);
+    }
   }
 }
 

@@ -182,7 +182,9 @@ export class Sender {
     this.#needsFence = true;
     this.#hasUnsent = true;
     // A key use never reached a token, even if it was charged. An operator's change may have been applied.
-    for (const { step, caller } of outgoing.waiting)
-      caller?.reject(unavailable(why, outgoing.wasSent && step !== 'spend' ? 'unknown' : 'no'));
+    const { wasSent } = outgoing;
+    for (const { step, caller } of outgoing.waiting) {
+      caller?.reject(unavailable(why, wasSent && step !== 'spend' ? 'unknown' : 'no', wasSent));
+    }
   }
 }
