@@ -11,6 +11,7 @@ import { BILLING, PAYMENTS } from '../fakes/instance-clients.ts';
 import { editYaml, putFile } from '../fakes/instance-config.ts';
 import { lastmile, makePerson } from '../fakes/instance-people.ts';
 import { endPolicyWith } from '../fakes/instance-policy.ts';
+import { testVendor } from '../fakes/key-attestation.ts';
 import { typeIn } from '../fakes/terminal.ts';
 
 async function prepare(directory: string): Promise<void> {
@@ -36,6 +37,15 @@ async function writeTrustFile(directory: string): Promise<void> {
     const { code, err } = await typeIn(directory, line.split(' '), '', { LASTMILE_INSTANCE: directory });
     if (code !== 0) throw new Error(`${line}: ${err}`);
   }
+}
+
+/** Writes a test vendor's attestation of the key, and returns the options that name it and `vendor.root`. */
+async function writeEvidence(directory: string, publicKeyPem: string): Promise<string> {
+  const vendor = await testVendor('yubihsm');
+  const files = [await vendor.attest(publicKeyPem), ...vendor.chain];
+  for (const { name, bytes } of files) await writeFile(join(directory, name), bytes);
+  await writeFile(join(directory, 'vendor.root'), vendor.root);
+  return `${files.map(({ name }) => `--attestation ${name}`).join(' ')} --attestation-root vendor.root`;
 }
 
 export async function currentCommandResults(): Promise<readonly string[]> {
@@ -164,6 +174,22 @@ export async function currentCommandResults(): Promise<readonly string[]> {
   await run('keys unused', 'keys unused --as auditor');
   await run('audit grants', `audit grants --workload ${PAYMENTS} --as auditor`);
   await run('policy history', 'policy history --as operator');
+
+  await run('audit access-review, one key', 'audit access-review --key billing/invoices --as auditor');
+  await run('audit report', 'audit report --since 1d --as auditor');
+  await run('audit query, unknown name', 'audit query --key payments/jwr --as auditor');
+  await run('certificates list', 'certificates list --as operator');
+  const dossier = await run('keys dossier', 'keys dossier mint/tokens --as operator');
+  await run('keys dossier, not attested', 'keys dossier mint/tokens --require-attestation --as operator');
+  const evidence = await writeEvidence(directory, dossier?.versions?.[0]?.replicas?.[0]?.publicKeyPem);
+  await run('keys dossier, with evidence', `keys dossier mint/tokens ${evidence} --as operator`);
+  await run(
+    'keys dossier, to a file',
+    `keys dossier mint/tokens ${evidence} --out dossier.json --as operator`,
+  );
+  const verifyDossier = 'audit verify --dossier dossier.json --verifier-key @log.vkey';
+  await run('audit verify, dossier', `${verifyDossier} --attestation-root vendor.root`);
+  await run('audit verify, dossier without a root', verifyDossier);
 
   await instance.end();
   const { code } = await lastmile(instance, ['status', '--as', 'operator', '--timeout', '1']);

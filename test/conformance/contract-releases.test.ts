@@ -107,6 +107,16 @@ describe('the public interface', () => {
     const remaining = current.filter((item) => item !== removed);
     expect(missingItems(releasedItems('0.7.0').surface, remaining)).toEqual([removed]);
   });
+
+  test.each([
+    'usage lastmile keys dossier: --attestation=',
+    'usage lastmile audit verify: --require-attestation',
+    'usage lastmile audit access-review: --key=',
+    'keys policy .certificateProfiles[]: mlDsaIssuer',
+  ])('the compatibility check against 0.8.0 reports the removal of "%s"', (removed) => {
+    const remaining = current.filter((item) => item !== removed);
+    expect(missingItems(releasedItems('0.8.0').surface, remaining)).toEqual([removed]);
+  });
 });
 
 describe('the compatibility check', () => {
