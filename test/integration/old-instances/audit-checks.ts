@@ -76,9 +76,10 @@ export async function expectImpact(stored: StoredInstance, source: string): Prom
 }
 
 /** The expected report on a bundle of the payments workload for the recorded period. */
-export function bundleReport({ from, to }: ReleaseRecord): object {
+export function bundleReport({ from, to, since070 }: ReleaseRecord): object {
   // A minute after the first refusal, the broker adds an entry that sums up its repeats.
-  const summaries = Date.parse(to) - Date.parse(from) > 60_000 ? 1 : 0;
+  // In the recordings from release 0.7.0 on, a read of the log makes it do so earlier.
+  const summaries = since070 !== undefined || Date.parse(to) - Date.parse(from) > 60_000 ? 1 : 0;
   return {
     verdict: 'sound',
     subject: PAYMENTS,

@@ -1,7 +1,7 @@
 /**
  * Creates the stored-data fixtures of a release: `node test/integration/old-instances/make.ts COMMIT [CHECKOUT]`.
  * CHECKOUT is a copy of COMMIT with its node_modules; without it, the script exports and installs one. Needs root,
- * SoftHSM2, OpenSSL, OpenSSH, a C compiler and PostgreSQL.
+ * SoftHSM2, OpenSSL, OpenSSH, a C compiler, PostgreSQL, and the NSS of test/counterparts/newer-nss.ts.
  *
  * - `COMMIT.tar.gz`: an instance whose broker was killed, with its archive, envelopes, an audit bundle, a backup,
  *   the agent's settings and Transit ciphertext, a sealed PIN, a posture baseline, a bootstrap CA, a deploy gate's files
@@ -9,6 +9,9 @@
  * - `COMMIT-cluster.tar.gz`: the founder of a cluster, a dump of its PostgreSQL journal, envelopes, a deploy gate's files,
  *   a removed member, and the key of an added one.
  * - `COMMIT-rsa.tar.gz`: an instance with fields sealed under RSA keys, which need another PKCS#11 module.
+ * - `COMMIT-attested.tar.gz`: an instance whose tokens pass as hardware, with dossiers, their evidence and its roots.
+ * - `COMMIT-ml-dsa.tar.gz`: an instance with an ML-DSA CA, and the NSS database that holds its key.
+ * - `COMMIT-claims.tar.gz`: a cluster's only member and a dump of its journal, with object claims and a leftover object.
  *
  * The release's own `lastmile` and SDK write the stored data; this tree only edits YAML files and sends requests.
  * The keys and PINs in the fixtures belong to temporary instances with software tokens and protect nothing.
@@ -37,6 +40,8 @@ import { credentialKeyOf } from '../../../broker/identity/credential-key.ts';
 import { addClient } from '../../../broker/server/dev/add-client.ts';
 import { loopbackConnectionSettings } from '../../../broker/server/dev/client-profiles.ts';
 import { findSoftHsm2 } from '../../../broker/server/dev/module-path.ts';
+import { startCluster } from '../../fakes/cluster.ts';
+import { FaultyCryptoki } from '../../fakes/faulty-cryptoki.ts';
 import { type RunningInstance, runLastmile, serveInstance, startInstance } from '../../fakes/instance.ts';
 import {
   BILLING,
@@ -51,6 +56,7 @@ import { editYaml, putFile, reload } from '../../fakes/instance-config.ts';
 import { makePerson } from '../../fakes/instance-people.ts';
 import { endPolicyWith } from '../../fakes/instance-policy.ts';
 import { PASSWORD, Postgres } from '../../fakes/postgres.ts';
+import { useOnlyToken } from '../../with-tools/cluster/leftovers.ts';
 import {
   connectJob,
   ENCRYPTION_CONTEXT,
@@ -84,9 +90,13 @@ import {
   RULES_SINCE_0_6_0,
 } from './data-since-0-6-0.ts';
 import { RULES_SINCE_0_7_0 } from './data-since-0-7-0.ts';
+import { disguiseTokens, NSS_DATABASE } from './data-since-0-8-0.ts';
 import { ALICES_RUN, LOGIN_ACTORS, listFreezesAs, PEOPLE_PREFIX, svidOptions } from './logins.ts';
 import { leaveAcceptances, leaveCarriedAlarm, prepareDismissal } from './record-acceptances.ts';
+import { addLegacyObject, leaveClaims } from './record-claims.ts';
+import { leaveDossiers } from './record-dossiers.ts';
 import { holdDestruction, leaveVersion4Envelopes, scheduleDestructions } from './record-encrypted-data.ts';
+import { addNssToken, leaveMlDsaIssuer } from './record-ml-dsa.ts';
 import { addApprovers, approve, leaveProofs, leaveWaitingApprovals } from './record-quorums.ts';
 import { addHosts, leaveRenewalLines, turnRenewalOn } from './record-renewals.ts';
 import { Release } from './release.ts';
@@ -157,6 +167,9 @@ if (givenCheckout === undefined)
 const release = new Release(checkout);
 const { program } = release;
 const lastmile = release.lastmile.bind(release);
+await makeMlDsa();
+await makeAttested();
+await makeClaims();
 await makeRsa();
 await makeCluster();
 await makeStandalone();
@@ -229,6 +242,58 @@ async function makeRsa(): Promise<void> {
   const fields = await sealFields(instance, 'RSA-OAEP-256');
   await instance.end();
   pack(instance, { commit, fields }, `${commit}-rsa`);
+}
+
+async function makeAttested(): Promise<void> {
+  await using cleanup = new AsyncDisposableStack();
+  const instance = await startInstance({
+    program,
+    prepare: async (directory) => {
+      prolongCa(directory);
+      await disguiseTokens({ directory }, cleanup);
+    },
+  });
+  cleanup.defer(async () => void (await instance.stop()));
+  const record = await leaveDossiers(release, instance);
+  await instance.end();
+  pack(instance, { commit, ...record }, `${commit}-attested`);
+}
+
+async function makeMlDsa(): Promise<void> {
+  await using cleanup = new AsyncDisposableStack();
+  let database = '';
+  const instance = await startInstance({
+    program,
+    prepare: async (directory) => {
+      prolongCa(directory);
+      database = await addNssToken({ directory }, cleanup);
+    },
+  });
+  cleanup.defer(async () => void (await instance.stop()));
+  const record = await leaveMlDsaIssuer(release, instance);
+  await instance.end();
+  shell('cp -a "$1" "$2"', database, join(instance.directory, '..', NSS_DATABASE));
+  pack(instance, { commit, ...record }, `${commit}-ml-dsa`);
+}
+
+async function makeClaims(): Promise<void> {
+  await using cleanup = new AsyncDisposableStack();
+  const front = cleanup.adopt(new FaultyCryptoki(findSoftHsm2()), (one) => one.remove());
+  await using cluster = await startCluster({
+    brokers: 2,
+    programs: [program, program],
+    isDirect: true,
+    prepare: async (directory) => {
+      prolongCa(directory);
+      addLegacyObject(directory);
+      useOnlyToken(directory, front);
+    },
+  });
+  const record = await leaveClaims(release, cluster, front);
+  const { instance } = cluster.brokers[0]!;
+  await instance.end();
+  copyFileSync(await cluster.postgres.backup(), join(instance.directory, '../journal.dump'));
+  pack(instance, { commit, ...record }, `${commit}-claims`);
 }
 
 async function makeCluster(): Promise<void> {
@@ -387,9 +452,13 @@ async function sealFields(instance: RunningInstance, algorithm: string): Promise
   return fields;
 }
 
-async function prepare(directory: string): Promise<void> {
-  // The CA of `lastmile init` expires after ten years. The broker renews the other certificates when it starts.
+/** The CA of `lastmile init` expires after ten years. The broker renews the other certificates when it starts. */
+function prolongCa(directory: string): void {
   shell('openssl x509 -in "$1/ca.crt" -key "$1/ca.key" -days 36500 -out "$1/ca.crt"', join(directory, 'pki'));
+}
+
+async function prepare(directory: string): Promise<void> {
+  prolongCa(directory);
   await editYaml({ directory }, (yaml) => yaml.setIn(['audit', 'compression'], 'zstd'));
   await trustJobIssuer({ directory });
   const { block } = await makePerson(directory, 'alice');
@@ -739,7 +808,7 @@ async function leaveWorkUnderWay(instance: RunningInstance): Promise<WorkUnderWa
   return { openFinding, acknowledgedFinding };
 }
 
-function pack({ directory }: RunningInstance, record: Partial<ReleaseRecord>, name: string): void {
+function pack({ directory }: RunningInstance, record: object, name: string): void {
   writeFileSync(join(directory, 'made.json'), `${JSON.stringify(record, null, 2)}\n`);
   const parent = dirname(directory);
   // The signed audit log names the instance's temporary directory. It must not name a checkout.

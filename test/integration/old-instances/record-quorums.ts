@@ -3,12 +3,15 @@
 import { execFileSync } from 'node:child_process';
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { runLastmile } from '../../fakes/instance.ts';
 import { type At, operator, refusal, workload } from '../../fakes/instance-clients.ts';
 import { makePerson } from '../../fakes/instance-people.ts';
 import { runCommand } from '../../fakes/run-command.ts';
 import { GATED_FILES, type RecordSince060, WAITING_KEYS, WAITING_MESSAGE } from './data-since-0-6-0.ts';
 import type { Release } from './release.ts';
+
+const LONG_WAIT_MS = 86_400_000;
 
 /** Returns the lines of `approvers` for bob, who has an SSH key, and carol. Call it before the broker starts. */
 export async function addApprovers(directory: string): Promise<string> {
@@ -77,6 +80,8 @@ export async function leaveWaitingApprovals(release: Release, at: At): Promise<R
   }
 
   const interrupted = await meetQuorum(WAITING_KEYS.restarted, ['carol']);
+  // The announced end is rounded up to a second, so a quick restart would not move it.
+  await sleep(Math.max(0, Date.parse(interrupted.waitsUntil) - LONG_WAIT_MS - Date.now()) + 1000);
   await release.lastmile(at, 'freeze approver carol --reason suspected --as operator');
   await request(WAITING_KEYS.restarted);
   await release.lastmile(at, 'unfreeze approver carol --reason cleared --as operator');

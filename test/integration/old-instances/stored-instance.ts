@@ -30,6 +30,8 @@ export const SINCE_0_6_0 = SINCE_0_5_0.filter((commit) => commit !== 'dfc593d1')
 
 export const SINCE_0_7_0 = SINCE_0_6_0.filter((commit) => commit !== '272d8b9d');
 
+export const SINCE_0_8_0 = SINCE_0_7_0.filter((commit) => commit !== 'd82c93cc');
+
 /** The downtime that the standalone broker had not accepted, at least. */
 export const DOWNTIME_MS = 2 * 86_400_000;
 
