@@ -32,7 +32,9 @@ export const FEATURES: Readonly<Record<string, Feature>> = {
       ...words('broker/keyuse/certificates/ broker/keyuse/renewal/'),
       ...commands('ca/ certificates sign-certificate sign-ssh-certificate'),
     ],
-    topics: words('certificate certificates own-ca issuing renewal revocation linters step-ca krill'),
+    topics: words(
+      'certificate certificates own-ca issuing renewal revocation linters step-ca krill ml-dsa-issuer',
+    ),
   },
   keys: {
     sources: ['broker/keys/', ...commands('keys/ rotate/ inventory/')],
@@ -47,7 +49,7 @@ export const FEATURES: Readonly<Record<string, Feature>> = {
       ...words('policy/ broker/server/policy/ broker/keyuse/enforcement/'),
       ...commands('policy/ tenants workload/'),
     ],
-    topics: words('policy governance tenants rules zones workload-commands simulator'),
+    topics: words('policy governance tenants rules zones workload-commands simulator journeys/limits'),
   },
   approvals: {
     sources: ['broker/approvals/', 'broker/api/approver-pages/', ...commands('approvals/')],

@@ -1,6 +1,6 @@
 /** Keys, rotations, the log's key and certificates on two real brokers with one PostgreSQL and the same tokens. */
 
-import { generateKeyPairSync, X509Certificate } from 'node:crypto';
+import { generateKeyPairSync, randomUUID, X509Certificate } from 'node:crypto';
 import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
@@ -139,7 +139,8 @@ test(
       dnsNames: ['api.example'],
       lifetimeSeconds: 3600,
     };
-    const issue = async () => new X509Certificate((await client.signCertificate(request)).pem);
+    const issue = async () =>
+      new X509Certificate((await client.signCertificate(request, { requestId: randomUUID() })).pem);
     const kept = await issue();
     await until('a CRL is served', async () => (await verdict(two, kept)) === 'good', PATIENCE_MS);
     await until('it is resumed', () => signs(two, 'billing/k'), PATIENCE_MS);
@@ -156,6 +157,8 @@ test(
     two.path.mend();
     await until('it is suspended', async () => !(await signs(one, 'billing/k')), PATIENCE_MS);
     const serial = leaf.serialNumber.toLowerCase();
+    const logged = await run(two, 'audit query --operation sign-certificate --format jsonl');
+    expect(logged.toLowerCase()).toContain(serial);
     await until(
       'it is listed',
       async () => (await run(one, 'certificates list')).toLowerCase().includes(serial),
