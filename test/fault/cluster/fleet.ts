@@ -4,8 +4,18 @@ import type { ClusterBroker } from '../../fakes/cluster.ts';
 import type { RunningInstance } from '../../fakes/instance.ts';
 
 const SKEWED_CLOCK = new URL('./skewed-clock.ts', import.meta.url);
+const FORGETFUL = new URL('./forgetful.ts', import.meta.url);
 const REJOINS = /resends them at its next start/;
 export const REMOVED = /was removed from the cluster/;
+
+/** Starts a broker that forgets requests quickly, with this error in its clock. */
+export async function startForgetful(broker: ClusterBroker, skewMs = 0): Promise<void> {
+  const preload = `import '${FORGETFUL}'; import '${SKEWED_CLOCK}?ms=${skewMs}';`;
+  await broker.start(`data:text/javascript,${encodeURIComponent(preload)}`);
+  for (const edit of ['response cache', 'retention'])
+    if (!broker.instance.output().includes(`forgetful: ${edit}`))
+      throw new Error(`forgetful.ts no longer finds the ${edit} in the broker's code`);
+}
 
 export class Fleet {
   /** The brokers that random faults may hit, and that must serve in the end. */
@@ -39,8 +49,14 @@ export class Fleet {
   }
 
   async start(broker: ClusterBroker): Promise<void> {
-    await broker.start(`${SKEWED_CLOCK}?ms=${this.skews.get(broker) ?? 0}`);
+    await startForgetful(broker, this.skews.get(broker));
     this.#watch(broker);
+  }
+
+  /** Sets a running broker's clock forward by more than the policy's `maxDoubt`. */
+  async stepClock({ instance }: ClusterBroker): Promise<void> {
+    process.kill(instance.pid, 'SIGUSR2');
+    await instance.says(/the clock has stepped/);
   }
 
   /** Counts the matches of a global pattern in the output of all runs of one broker, or of all brokers. */

@@ -9,8 +9,20 @@ import { type ControlClient, connectControl } from '../../../broker/client/contr
 import { Person } from '../../fakes/approval-fixture.ts';
 import type { ClusterBroker } from '../../fakes/cluster.ts';
 import { connectOptions, issueSvid, PAYMENTS } from '../../fakes/instance-clients.ts';
+import { editYaml } from '../../fakes/instance-config.ts';
 import { typeIn } from '../../fakes/terminal.ts';
-import { emptyHistory, type History, KINDS, type Kind, RULES, type Try, usesOf } from './history.ts';
+import {
+  emptyHistory,
+  type History,
+  KINDS,
+  type Kind,
+  RULES,
+  type Spent,
+  type Try,
+  usesOf,
+} from './history.ts';
+import { loggedUse, type Received, received, receivedJwt, signatureMarks } from './marks.ts';
+import { type Asked, budgetOfRule, REUSE_PROFILE, Reuse, reuseRules } from './reuse.ts';
 import { dice } from './schedule.ts';
 
 const BUDGETS = 40;
@@ -44,12 +56,14 @@ export async function addRules(directory: string): Promise<void> {
         `budget-${i}`,
       ),
     ),
+    ...reuseRules().map((one) => `  - ${JSON.stringify(one)}`),
     `approvers: ${JSON.stringify([{ id: alice.id, spiffeId: alice.spiffeId, keys: [alice.key] }])}`,
     'groups: { people: [alice] }',
     // A broker that comes back with an earlier clock than its log has would use no approval for ten minutes.
     'clock: { maxDoubt: 5m }',
   ];
   await appendFile(join(directory, 'policy.yaml'), `\n${lines.join('\n')}\n`);
+  await editYaml({ directory }, (yaml) => yaml.addIn(['certificateProfiles'], REUSE_PROFILE), 'policy.yaml');
 }
 
 interface Clients {
@@ -75,17 +89,30 @@ export class Load {
   readonly #clients: Clients[] = [];
   readonly #roll: (below: number) => number;
   #began = 0;
+  /** When the preparations ended. */
+  startedAt = 0;
   readonly #values = { monotonic: 0, unique: 0 };
   /** By the request's value, the approval id from the latest refusal. */
   readonly #asked = new Map<number, string>();
+  readonly #approvals = new Map<string, Omit<Spent, 'used'>>();
   #stoppedAt = Number.POSITIVE_INFINITY;
+  /** Requests whose IDs may be sent again much later. */
+  readonly #earlier: { readonly kind: Kind; readonly value: number; readonly id: Buffer }[] = [];
+  readonly #keepsRecords: boolean;
+  readonly reuse: Reuse;
 
-  private constructor(seed: number) {
+  private constructor(seed: number, keepsRecords: boolean) {
     this.#roll = dice(`load ${seed}`);
+    this.#keepsRecords = keepsRecords;
+    this.reuse = new Reuse(seed, {
+      record: (what, call) => this.#record(what, call),
+      vote: (id) => this.#voteFor(id, this.#anyMember()),
+    });
   }
 
-  static async open(brokers: readonly ClusterBroker[], seed: number): Promise<Load> {
-    const load = new Load(seed);
+  /** @param keepsRecords no fault loses a record for good */
+  static async open(brokers: readonly ClusterBroker[], seed: number, keepsRecords: boolean): Promise<Load> {
+    const load = new Load(seed, keepsRecords);
     for (const broker of brokers) await load.connect(broker);
     for (const kind of KINDS)
       await load.#clients[0]!.operator.admin(
@@ -94,6 +121,8 @@ export class Load {
         { deadlineMs: 60_000 },
       );
     load.#began = performance.now();
+    await load.reuse.prepare(brokers[0]!);
+    load.startedAt = load.now;
     return load;
   }
 
@@ -105,6 +134,7 @@ export class Load {
       keyFile: pki('alice.key'),
       trustBundleFile: pki('ca.crt'),
     };
+    await this.reuse.connect(broker);
     // If a broker is down, move to another instead of retrying.
     const control = { ...connectOptions(broker, 'operator', 'control'), maxAttempts: 1 };
     this.#clients.push({
@@ -145,6 +175,8 @@ export class Load {
       ...Array.from({ length: 2 }, () => () => this.#request('unique', guarded('unique'))),
       () => this.#approve().then(() => pause(APPROVALS_MS)),
       () => this.#freeze(),
+      () => this.#sendAgain(),
+      ...this.reuse.turns(),
     ];
     await Promise.all(
       turns.map(async (turn) => {
@@ -158,16 +190,14 @@ export class Load {
   }
 
   hasSigned(origin: string, kind: Kind, from: number): boolean {
-    return this.history.tries.some(
-      (one) => one.origin === origin && one.kind === kind && one.signed !== undefined && one.asked >= from,
-    );
+    return usesOf(this.history, kind).some((use) => use.origin === origin && use.asked >= from);
   }
 
   /** Requests a stake's approval at `broker` and votes for it. Returns true on success. */
   async approveStake(stake: number, broker: ClusterBroker): Promise<boolean> {
     const clients = this.#clientsOf(broker);
-    const { signed } = await this.#try('approved', stake, randomBytes(16), clients);
-    return signed !== undefined || (await this.#vote(stake, clients));
+    const { content } = await this.#try('approved', stake, randomBytes(16), clients);
+    return content !== undefined || (await this.#vote(stake, clients));
   }
 
   /** Tries to spend all of a stake at each broker. Returns true if each of its parts has ever been signed. */
@@ -188,7 +218,7 @@ export class Load {
   }
 
   /** Sends each kind of request to each member with unused values. @returns descriptions of the refusals */
-  async probe(kinds: readonly Exclude<Kind, 'approved'>[]): Promise<string[]> {
+  async probe(kinds: readonly Exclude<Kind, 'approved' | 'unapproved'>[]): Promise<string[]> {
     const missing: string[] = [];
     const fresh = { plain: 0, small: 0, leased: 0, budget: BUDGETS };
     for (const clients of this.#clients)
@@ -201,15 +231,41 @@ export class Load {
     return missing;
   }
 
-  /** Adds the approval uses in the brokers' audit logs to the history. It reads the files, because some brokers are gone. */
+  /** Adds to the history what a member has counted for the budgets and approvals. */
+  async readCounters(): Promise<void> {
+    const { operator, approver } = this.#anyMember();
+    const { counters } = await operator.admin('ListBudgets', { limit: 1000 });
+    for (const { limit, used, isLost } of counters) {
+      const counted = this.#counted(limit);
+      if (counted !== undefined && !isLost) this.history.spent.push({ ...counted, used: Number(used) });
+    }
+    for (const approvals of Map.groupBy(
+      this.#approvals,
+      ([, { operation, value }]) => `${operation} ${value}`,
+    ).values()) {
+      let used = 0;
+      for (const [id] of approvals)
+        used += (await attempt(approver.approvals('Get', { id })))?.approval?.used ?? 0;
+      this.history.spent.push({ ...approvals[0]![1], used });
+    }
+  }
+
+  #counted(rule: string): Omit<Spent, 'used'> | undefined {
+    const [, value] = /^budget-(\d+)$/.exec(rule) ?? [];
+    return value === undefined ? budgetOfRule(rule) : { kind: 'budget', value: Number(value) };
+  }
+
+  /** Adds the permitted uses in the brokers' audit logs to the history. It reads the files, because some brokers are gone. */
   async readLogs(): Promise<void> {
-    const query = `audit query --directory audit --key ${keyOf('approved')} --kind key-use --decision allow --all --format jsonl`;
-    for (const { broker } of this.#clients) {
+    const query = 'audit query --directory audit --kind key-use --decision allow --all --format jsonl';
+    for (const { broker, origin } of this.#clients) {
       const { code, out, err } = await typeIn(broker.directory, query.split(' '));
       // 5 says that the other members' logs are missing.
       if (code !== 0 && code !== 5) throw new Error(err);
       for (const line of out.split('\n').filter(Boolean)) {
-        const { inputs, performed, request = '' } = JSON.parse(line);
+        const entry = JSON.parse(line);
+        const { leaf, inputs, performed, request = '' } = entry;
+        this.history.entries.set(`${origin} ${leaf}`, loggedUse(entry));
         const cited = inputs?.approval as { id: string; use: number } | undefined;
         if (cited === undefined || performed === 'no') continue;
         this.history.approvalUses.push({ approval: cited.id, use: cited.use, request });
@@ -218,6 +274,7 @@ export class Load {
   }
 
   [Symbol.dispose](): void {
+    this.reuse.close();
     for (const { workload, operator, approver } of this.#clients)
       for (const client of [workload, operator, approver]) client.close();
   }
@@ -246,31 +303,52 @@ export class Load {
     const once = () => this.#try(kind, value, id, this.#anyBroker());
     const [{ refusal = '' }] = await Promise.all(this.#roll(6) === 0 ? [once(), once()] : [once()]);
     if (/UNREACHABLE|LOST|UNAVAILABLE|DEADLINE|BUSY/.test(refusal) || this.#roll(8) === 0) await once();
+    // After the loss of its record, a request may rightly get a second content.
+    if (this.#keepsRecords || kind === 'leased') this.#earlier.push({ kind, value, id });
   }
 
-  async #try(kind: Kind, value: number, requestId: Buffer, { origin, workload }: Clients): Promise<Try> {
+  /** Sends an old request again, when no broker has its response any more. */
+  async #sendAgain(): Promise<void> {
+    if (this.#earlier.length === 0) return;
+    const { kind, value, id } = this.#earlier[this.#roll(this.#earlier.length)]!;
+    await this.#try(kind, value, id, this.#anyBroker());
+  }
+
+  #try(kind: Kind, value: number, requestId: Buffer, { origin, workload }: Clients): Promise<Try> {
     const key = keyOf(kind);
     const request = requestId.toString('base64url');
-    const asked = this.now;
-    let outcome: Pick<Try, 'signed' | 'refusal'>;
-    try {
+    return this.#record({ kind, request, value, origin }, async () => {
       if (kind === 'approved') {
-        await workload.sign({ key, algorithm: 'ES256', message: Buffer.from(`pay ${value}`) }, { requestId });
-        outcome = { signed: 'pay' };
-      } else {
-        const claims = { sub: String(value), value };
-        const { jwt } = await workload.signJwt({ key, claims, lifetimeSeconds: 600 }, { requestId });
-        outcome = { signed: jwt.slice(0, jwt.lastIndexOf('.')) };
+        const message = Buffer.from(`pay ${value}`);
+        const { signature, log } = await workload.sign({ key, algorithm: 'ES256', message }, { requestId });
+        // One approval covers identical payments, and each request is another payment.
+        return received(request, log, 'sign', signatureMarks(message, signature));
       }
+      const claims = { sub: String(value), value };
+      const { jwt, log } = await workload.signJwt({ key, claims, lifetimeSeconds: 600 }, { requestId });
+      return receivedJwt(jwt, log);
+    });
+  }
+
+  async #record(what: Asked, call: () => Promise<Received>): Promise<Try & { readonly approval?: string }> {
+    const asked = this.now;
+    let outcome: Pick<Try, 'content' | 'cites' | 'refusal' | 'message' | 'performed'>;
+    let approval: string | undefined;
+    try {
+      outcome = await call();
     } catch (error) {
       if (!(error instanceof LastmileError)) throw error;
-      const { approval } = error.metadata;
-      if (approval !== undefined) this.#asked.set(value, approval);
-      outcome = { refusal: error.reason };
+      outcome = { refusal: error.reason, message: error.message, performed: error.performed };
+      approval = error.metadata['approval'];
     }
-    const done = { kind, request, value, origin, asked, answered: this.now, ...outcome };
+    const { kind, operation, value } = what;
+    if (approval !== undefined && kind === 'approved') {
+      this.#approvals.set(approval, { kind, operation, value });
+      if (operation === undefined) this.#asked.set(value, approval);
+    }
+    const done = { ...what, asked, answered: this.now, ...outcome };
     this.history.tries.push(done);
-    return done;
+    return { ...done, ...(approval && { approval }) };
   }
 
   /** Votes at one broker, then sends more requests than the approval allows, to random brokers. */
@@ -280,9 +358,12 @@ export class Load {
   }
 
   /** Returns true if the vote was accepted. */
-  async #vote(value: number, { approver }: Clients): Promise<boolean> {
+  async #vote(value: number, clients: Clients): Promise<boolean> {
     const id = this.#asked.get(value);
-    if (id === undefined) return false;
+    return id !== undefined && (await this.#voteFor(id, clients));
+  }
+
+  async #voteFor(id: string, { approver }: Clients): Promise<boolean> {
     const shown = await attempt(approver.approvals('Get', { id }));
     if (!shown?.approval) return false;
     const { signature: jws } = (await alice.sign(shown.approval.act)) as { signature: string };

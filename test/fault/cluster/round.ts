@@ -3,9 +3,10 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import { type ClusterBroker, type RunningCluster, startCluster } from '../../fakes/cluster.ts';
 import type { Standby } from '../../fakes/postgres.ts';
-import { Fleet } from './fleet.ts';
+import { Fleet, startForgetful } from './fleet.ts';
 import { fullestWindow, KINDS, RULES, usesOf, violations } from './history.ts';
 import { addRules, Load, PATIENCE_MS } from './load.ts';
+import { lackingReuse, reuseReport } from './reuse.ts';
 import { type BrokerFault, type DatabaseFault, schedule, zoneSchedule } from './schedule.ts';
 import { WENT_ON, Zones } from './zones.ts';
 
@@ -37,7 +38,11 @@ export async function runRound(settings: RoundSettings): Promise<string[]> {
     standby: settings.standby,
     prepare: addRules,
   });
-  using load = await Load.open(cluster.brokers, settings.seed);
+  for (const broker of cluster.brokers) {
+    await broker.stop();
+    await startForgetful(broker);
+  }
+  using load = await Load.open(cluster.brokers, settings.seed, settings.standby === 'synchronous');
   return await new Round(settings, cluster, load).run();
 }
 
@@ -80,6 +85,8 @@ class Round {
     };
     if (!(await this.#until(isAllSigned)))
       this.#wrong.push(`when all was mended, this was refused: ${missing.join('; ')}`);
+    else if (!hasZones) await this.#refuseInCalm();
+    await load.readCounters().catch((error) => this.#wrong.push(`the counters cannot be read: ${error}`));
     await this.#fleet.stopWatching();
     await load.readLogs().catch((error) => this.#wrong.push(`the logs cannot be read: ${error}`));
     const wrong = [...violations(load.history), ...this.#wrong, ...this.#lacking()];
@@ -87,12 +94,24 @@ class Round {
     return wrong;
   }
 
+  /** While faults go on, most refusals may leave a write unacknowledged. These cannot, and so must spend nothing. */
+  async #refuseInCalm(): Promise<void> {
+    const load = this.#load;
+    load.history.calmFrom = load.now;
+    for (const { origin } of this.#fleet.members) await load.reuse.askUnapproved(origin);
+    const stepped = this.#fleet.members.at(-1)!;
+    await this.#fleet.stepClock(stepped);
+    const isBusy = async () =>
+      (await load.reuse.askUnapproved(stepped.origin)).every((reason) => reason === 'BUSY');
+    if (!(await this.#until(isBusy))) this.#wrong.push('an uncertain clock refused no approval');
+  }
+
   async #inTurn<T extends { atMs: number }>(
     faults: readonly T[],
     befall: (fault: T) => Promise<void>,
   ): Promise<void> {
     for (const fault of faults) {
-      await pause(Math.max(0, fault.atMs - this.#load.now));
+      await pause(Math.max(0, this.#load.startedAt + fault.atMs - this.#load.now));
       if (this.#wrong.length > 0) return;
       try {
         await befall(fault);
@@ -203,15 +222,25 @@ class Round {
     if (!history.tries.some(({ kind, refusal }) => kind === 'budget' && refusal === 'RATE_LIMITED'))
       yield 'no budget was used up';
     if (!history.freezes.some(({ confirmed }) => confirmed.length > 1)) yield 'no freeze was confirmed';
-    for (const reason of new Set(history.tries.flatMap(({ refusal }) => refusal ?? [])))
-      if (NEVER.test(reason)) yield `a request was refused with ${reason}`;
+    yield* lackingReuse(history);
+    const unjustified = history.tries
+      .filter(
+        ({ refusal = '', isAltered }) => NEVER.test(refusal) && !(isAltered && refusal === 'REQUEST_INVALID'),
+      )
+      .map(
+        ({ kind, operation = '', refusal, message }) =>
+          `${kind} ${operation} was refused with ${refusal}: ${message}`,
+      );
+    yield* new Set(unjustified);
   }
 
   #report(wrong: readonly string[]): string {
     const { history } = this.#load;
     const kinds = KINDS.map((kind) => {
       const refusals = Map.groupBy(
-        history.tries.flatMap((one) => (one.kind === kind ? (one.refusal ?? []) : [])),
+        history.tries.flatMap((one) =>
+          one.kind === kind && one.operation === undefined ? (one.refusal ?? []) : [],
+        ),
         (reason) => reason,
       );
       const refused = [...refusals].map(([reason, { length }]) => `${length} ${reason}`).sort();
@@ -223,6 +252,7 @@ class Round {
     const lastWords = this.#fleet.lastWords();
     return [
       ...kinds,
+      ...reuseReport(history),
       `  ${history.tries.length} tries, ${history.voted.size} approvals, ${history.freezes.length} freezes; fullest windows: ${windows.join(', ')}`,
       ...(wrong.length === 0 ? ['  all holds'] : [...wrong.map((what) => `  WRONG: ${what}`), ...lastWords]),
     ].join('\n');

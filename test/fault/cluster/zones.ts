@@ -2,9 +2,8 @@
 
 import { setTimeout as pause } from 'node:timers/promises';
 import type { ClusterBroker, RunningCluster } from '../../fakes/cluster.ts';
-import { MAIN } from '../../fakes/instance.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
-import { type Fleet, REMOVED } from './fleet.ts';
+import { type Fleet, REMOVED, startForgetful } from './fleet.ts';
 import type { Load } from './load.ts';
 import type { ZoneFault } from './schedule.ts';
 
@@ -88,6 +87,7 @@ export class Zones {
   }
 
   async #giveUp(broker: ClusterBroker): Promise<void> {
+    this.#stage.load.history.countsLostAt = this.#stage.load.now;
     await this.#administer(`cluster go-on --without ${broker.origin}`);
     await this.#remove(broker);
     await this.#addHost();
@@ -107,7 +107,7 @@ export class Zones {
       yaml.setIn(['cluster', 'members'], members);
       yaml.setIn(['cluster', 'added_at'], added.addedAt);
     });
-    await this.#stage.undisturbed(() => broker.startWith(MAIN));
+    await this.#stage.undisturbed(() => startForgetful(broker));
     await load.connect(broker);
     fleet.add(broker);
     note(`${broker.origin} has joined`);
