@@ -5,12 +5,9 @@ export const READS =
   /\.(Get|List|Watch|Count|Query$|Tail$|Export$|ReadTile$|AttestBroker$|PlanRotations$|DiffConfiguration$|CheckPolicy$|ExplainPolicy$)/;
 
 const NO_SUPERVISOR = 'acts on the supervisor process and its sockets, which are not simulated';
-const LIKE_SIGN = 'changes the same state as Sign, and differs only in how it builds the signed bytes';
 
 export const EXEMPTIONS: Readonly<Record<string, string>> = {
   'KeyUse.SignStream': 'carries Sign requests, and its stream ends at the gateway',
-  'KeyUse.SignDsse': LIKE_SIGN,
-  'KeyUse.SignSshCertificate': LIKE_SIGN,
   'Attestation.Attest': 'needs the verifier process; simulated callers have X.509-SVIDs',
   'Admin.UpgradeBroker': NO_SUPERVISOR,
   'Admin.RollBackBroker': NO_SUPERVISOR,

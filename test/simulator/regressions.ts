@@ -2,6 +2,20 @@
 
 /** Each of these once failed. */
 export const REGRESSIONS: Readonly<Record<string, string>> = {
+  'a retry gets no further JWT from a rate limit after its response was evicted':
+    '1 shorten-memory spend-metered:0:16 reuse-ids',
+  'a retry gets no further SSH certificate from a rate limit after a restart':
+    '1 spend-metered:0:0 restart reuse-ids',
+  'a retry gets no further certificate from a lifetime budget after its record has expired':
+    '1 spend-metered:0:32 outwait-memory reuse-ids find-released',
+  "a retry gets no further JWT from a user's daily budget in a cluster that has dropped its record":
+    '2 shorten-memory spend-metered:0:24 outwait-memory reuse-ids reuse-ids:1 minutes-pass:0:1 reuse-ids',
+  'a retry gets no further JWT from a leased limit at the member that paid for it':
+    '2 shorten-memory spend-leased reuse-ids reuse-ids:1',
+  'refusals under an uncertain clock burn no budget':
+    '1 wrong-clock:0:2 insist-on-approved ask-budgets repair spend-approved',
+  'a certificate that is issued during a database outage has its audit entry':
+    '2 partition:0:6 issue-with-id:0:1 repair find-released',
   'the remedy closes a finding whose id another member also has':
     '2 get-approval:1:87 days-pass:1:84 downtime:0:94 spend-again:0:41 wrong-date:2:88 repair:2:85 restrict-everything:2:98 use-everywhere:2:79 prune:0:72 replace-version:1:41 repair',
   "a member's wrong clock may leave a gap in the search for reads, even once it is corrected":
@@ -129,6 +143,16 @@ export const REGRESSIONS: Readonly<Record<string, string>> = {
 
 /** These reach RPCs and actions that the fixed seeds may miss. */
 export const RARE_PATHS: Readonly<Record<string, string>> = {
+  'each operation keeps to a budget, however its requests are retried':
+    '2 shorten-memory retry-each-operation:0:0',
+  'each operation keeps to a rate limit, however its requests are retried':
+    '1 shorten-memory retry-each-operation:0:3',
+  'a retry gets nothing outside its time window, and no second signature from an approved list':
+    '1 spend-metered:0:51 sign-list restart reuse-ids hours-pass:0:1 reuse-any-id',
+  'a retry of a certificate that a wrong clock has dated needs a new ID':
+    '1 wrong-clock:1:92 issue-with-id:1:39 repair reuse-ids',
+  'a renewal and a certificate that an accident interrupted can be retried at any member':
+    '2 renew retry-renewal retry-renewal:1:1 repair retry-through-fault:0:22 repair reuse-ids:1 ask-budgets',
   'a workload withdraws its own request': '1 release withdraw:0:1',
   'quarterly and yearly budgets last through a restart and a failover':
     '2 spend-quarterly spend-yearly restart failover repair spend-quarterly:1 spend-yearly:1 months-pass:0:4 spend-quarterly spend-yearly',

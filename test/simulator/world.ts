@@ -5,11 +5,13 @@ import { vote } from './actions/votes.ts';
 import { Deployment } from './deployment/deployment.ts';
 import type { Host } from './deployment/host.ts';
 import { type PolicyChoices, policyText } from './deployment/policy.ts';
+import { resultOf } from './deployment/results.ts';
 import { jump, START, sleep, trueTime } from './deployment/virtual-time.ts';
+import { sum } from './model/answers.ts';
 import { recordCommand } from './model/commands.ts';
 import { awaitedApprovals } from './model/governance.ts';
 import { Model } from './model/model.ts';
-import { type CommandResult, mayHaveReserved, type Use } from './model/outcome.ts';
+import { type CommandResult, mayHaveReserved, mayHaveSpent, type Use } from './model/outcome.ts';
 import { DATABASE_TROUBLES } from './model/situation.ts';
 import { DAY, KEYS, RETENTION_DAYS, SECURITY_TEAM } from './model/terms.ts';
 
@@ -27,11 +29,14 @@ const RPCS = {
   'verify-mac': 'VerifyMac',
   'sign-jwt': 'SignJwt',
   'sign-certificate': 'SignCertificate',
+  'sign-ssh-certificate': 'SignSshCertificate',
+  'sign-dsse': 'SignDsse',
+  random: 'GenerateRandom',
   'claim-key': 'ClaimKey',
 };
 
 export interface Request
-  extends Pick<Use, 'workload' | 'key' | 'input' | 'content' | 'retryOf' | 'fields' | 'deserves'> {
+  extends Pick<Use, 'workload' | 'key' | 'input' | 'content' | 'file' | 'fields' | 'deserves'> {
   readonly operation: keyof typeof RPCS;
 }
 
@@ -114,7 +119,8 @@ export class World implements AsyncDisposable {
   /** Records refusals last, because a request that is answered later may have taken what they asked for. */
   async requestAtOnce(requests: readonly (readonly [Host, Request])[]): Promise<Use[]> {
     const answered = await Promise.all(requests.map(([host, request]) => this.#send(host, request)));
-    answered.sort((a, b) => Number(mayHaveReserved(b)) - Number(mayHaveReserved(a)));
+    const taken = (use) => Number(mayHaveSpent(use)) + Number(mayHaveReserved(use));
+    answered.sort((a, b) => taken(b) - taken(a));
     this.#noteCurrentVersions();
     const uses = answered.map((use) => this.model.used({ ...use, concurrent: answered }));
     this.#noteCurrentVersions();
@@ -142,6 +148,7 @@ export class World implements AsyncDisposable {
     const serials = Object.values(this.deployment.hsms)
       .filter(works)
       .map(({ device }) => device.info.serial);
+    if (operation === 'random') return serials.length > 0;
     const isNeeded = ({ version, state }) => {
       if (version === input?.version) return true;
       // These try several versions, or the simulator does not track their input.
@@ -154,13 +161,14 @@ export class World implements AsyncDisposable {
     return needed.every(({ objects }) => objects.some(isShown));
   }
 
-  async #send(host: Host, request: Request): Promise<Omit<Use, 'order' | 'at'>> {
+  async #send(host: Host, request: Request): Promise<Omit<Use, 'order' | 'at' | 'paidAt'>> {
     const { workload, operation, key, input, fields } = request;
     const call = (more = {}) =>
       this.deployment.network.call(host, workload, `KeyUse.${RPCS[operation]}`, { key, ...fields, ...more });
+    const wasPartitioned = host.isPartitioned;
     let outcome = await call();
     if (outcome.response?.valid === false && outcome.response.versionsUntried)
-      outcome = await call({ version: input.version });
+      outcome = await call({ version: input.version, requestId: undefined });
     if (outcome.response?.valid === false)
       outcome = { refusal: { reason: 'not valid', message: 'it does not verify', performed: 'yes' } };
     const versions = ['KEY_UNUSABLE', 'BUSY'].includes(outcome.refusal?.reason)
@@ -179,16 +187,34 @@ export class World implements AsyncDisposable {
       (hsm) => workload === 'app' && !hsm.wasReplaced,
     );
     const signedOn = signers.filter(({ signed }) => signed.has(digest)).map(({ name }) => name);
+    const result = outcome.response && resultOf(operation, outcome.response);
     return {
       ...request,
       ...outcome,
       host: host.name,
+      result,
+      signings: sum(
+        Object.values(this.deployment.hsms).map(({ signed }) => signed.get(result?.content) ?? 0),
+      ),
+      lackedDatabase: host.isPartitioned || this.model.situation.hasAny(...DATABASE_TROUBLES),
+      entry: await this.#entryOf(host, outcome.response?.log),
+      wasCutOff: host.isPartitioned && !wasPartitioned,
+      activeVersion: host.versions(key).findLast(({ state }) => state === 'active')?.version,
       lacksActiveVersion,
       showsDestroyedVersion,
       hasWorkingHsm,
       hasAblePeer,
       signedOn,
     };
+  }
+
+  /** A response names an entry of the broker that gave it. Returns undefined if that broker has stopped since. */
+  async #entryOf(
+    host: Host,
+    place: { origin: string; leafIndex: number } | undefined,
+  ): Promise<Use['entry']> {
+    if (place?.origin !== host.origin) return undefined;
+    return await host.broker?.entryAt(place.leafIndex);
   }
 
   /** Runs `lastmile LINE`. If the change needs approval, the operator tries again after each vote. */

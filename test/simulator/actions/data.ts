@@ -9,7 +9,7 @@ import { type Actions, action, type Turn } from './action.ts';
 
 const workload = 'app';
 const ML_DSA_APPLICANT = generateKeyPairSync('ml-dsa-87').publicKey.export({ type: 'spki', format: 'der' });
-const APPLICANT = generateKeyPairSync('ec', { namedCurve: 'P-256' }).publicKey.export({
+export const APPLICANT = generateKeyPairSync('ec', { namedCurve: 'P-256' }).publicKey.export({
   type: 'spki',
   format: 'der',
 });

@@ -18,6 +18,7 @@ import { GRANTS, QUOTAS, RETRIES } from './quotas.ts';
 import { RENEWAL } from './renewal.ts';
 import { REPAIRS } from './repair.ts';
 import { MIGRATIONS } from './retirement.ts';
+import { REUSE } from './reuse.ts';
 import { RULES } from './rules.ts';
 import { APPROVALS, BUDGETS } from './spending.ts';
 import { REPLACEMENTS, TOKENS } from './tokens.ts';
@@ -37,7 +38,7 @@ export const GROUPS: readonly (readonly [share: number, groups: Record<string, A
     { APPROVALS: { ...APPROVALS, ...GRANTS }, ROTATIONS: { ...ROTATIONS, ...ROTATION_DEADLINES }, QUOTAS },
   ],
   [0.3, { AGEING, CLOCKS, TOKENS, MEMBERS, SNAPSHOTS, WAITS, GOVERNANCE, INCIDENTS }],
-  [0.2, { RULES: { ...RULES, ...WINDOW_DEADLINES }, REPLACEMENTS, RENEWAL, TENANT }],
+  [0.2, { RULES: { ...RULES, ...WINDOW_DEADLINES }, REPLACEMENTS, RENEWAL, TENANT, REUSE }],
 ];
 
 export const ACTIONS: Actions = Object.assign({}, ...GROUPS.flatMap(([, groups]) => Object.values(groups)));

@@ -88,6 +88,12 @@ const DURING_AN_OUTAGE = [
   ...PROBE,
   'repair',
 ];
+const REUSE_IDS = [
+  ['spend-metered', 'spend-metered', 'spend-metered', 'spend-approved', 'sign-list', 'spend-guarded'],
+  'reuse-ids',
+  ['outwait-memory', 'outwait-memory', 'restart', 'crash', 'failover', 'rotate'],
+  'reuse-ids',
+];
 
 export const PLOTS: readonly Plot[] = [
   // An accident follows changes.
@@ -306,7 +312,32 @@ export const PLOTS: readonly Plot[] = [
     'minutes-pass',
     ...PROBE,
   ),
-  plot([1], ['renew'], 'renew', 'renew', SHOCK, 'renew-copy', 'renew', 'stop-renewing'),
+  plot([1], ['renew'], 'renew', ['renew', 'retry-renewal'], SHOCK, 'renew-copy', 'renew', 'stop-renewing'),
+
+  // A client sends its request IDs again after the brokers have forgotten the responses.
+  plot(
+    [1, 2],
+    ['shorten-memory'],
+    'shorten-memory',
+    ...REUSE_IDS,
+    ...REUSE_IDS,
+    'reuse-any-id',
+    'find-released',
+    'ask-budgets',
+  ),
+  plot(
+    [1, 2],
+    ['spend-metered'],
+    ...REUSE_IDS,
+    'retry-through-fault',
+    ['partition', 'wrong-clock'],
+    'issue-with-id',
+    'insist-on-approved',
+    'repair',
+    'reuse-any-id',
+    'find-released',
+    'ask-budgets',
+  ),
 ];
 
 /** Consecutive seeds go through this list, so that a few minutes try every plot on a new deployment. */

@@ -2,10 +2,11 @@
 
 import type { Host } from '../deployment/host.ts';
 import { idOf } from '../deployment/policy.ts';
-import { KEYS, MINUTE, RECENT_READ } from '../model/terms.ts';
+import { KEYS, LIFETIME, MINUTE, RECENT_READ } from '../model/terms.ts';
 import type { World } from '../world.ts';
 import { canRestoreState } from './disks.ts';
 import { ROTATED_KEYS } from './keys.ts';
+import { reusable } from './reuse.ts';
 
 /** It must send no request, or a replay would differ from its seed. */
 type Precondition = (world: World, host: Host) => boolean;
@@ -42,6 +43,8 @@ const hasRenewal: Precondition = ({ deployment }) => deployment.hasRenewal;
 const hasRecentRequest: Precondition = ({ model }) =>
   model.now() - model.uses.findLast(({ fields }) => fields.requestId)?.at < MINUTE;
 
+const hasReusableId: Precondition = (world) => reusable(world).length > 0;
+
 const hasOldCiphertext: Precondition = ({ model }, host) => {
   const current = host.versions(KEYS.data).findLast(({ state }) => state === 'active')?.version;
   return model.holdings.of(KEYS.data).some(({ version, isLeftBehind }) => version < current && !isLeftBehind);
@@ -60,7 +63,7 @@ export const PRECONDITIONS: Readonly<Record<string, Precondition>> = {
   status: isHealthy,
   'ask-accidents': ({ model }) =>
     model.situation.hasAny('stopped', 'crashed', 'partitioned', 'unreachable-hsm'),
-  'ask-budgets': ({ model }) => model.uses.some(({ workload }) => workload === 'trial'),
+  'ask-budgets': ({ model }) => model.uses.some(({ workload }) => workload in LIFETIME),
   'ask-pool': ({ model }) => model.uses.some(({ operation }) => operation === 'claim-key'),
   'ask-denials': ({ model }) => model.uses.some(({ workload }) => workload === 'stranger'),
   'ask-revocations': hasRestriction('revoke'),
@@ -91,6 +94,10 @@ export const PRECONDITIONS: Readonly<Record<string, Precondition>> = {
 
   retry: hasRecentRequest,
   'retry-success': hasRecentRequest,
+  'shorten-memory': ({ model }) => !model.retries.isMemoryShort,
+  'reuse-ids': hasReusableId,
+  'reuse-any-id': hasReusableId,
+  'outwait-memory': hasReusableId,
   approve: hasRequest('release'),
   reject: hasRequest('release'),
   withdraw: hasRequest('release'),
@@ -102,6 +109,7 @@ export const PRECONDITIONS: Readonly<Record<string, Precondition>> = {
   'change-policy': canWrite,
   'stage-policy': all(isCluster, canWrite),
   revoke: ({ model }) => model.uses.some(({ fields, response }) => fields.profile === 'leaf' && response),
+  'retry-renewal': hasRenewal,
   'renew-copy': all(isHealthy, hasRenewal),
   'stop-renewing': all(isHealthy, hasRenewal),
   'rotate-renewal-ca': hasRenewal,

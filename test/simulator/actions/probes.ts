@@ -3,15 +3,15 @@
 import { flipped } from '../../fakes/fake-token-crypto.ts';
 import type { Host } from '../deployment/host.ts';
 import { idOf } from '../deployment/policy.ts';
-import { DAILY_MAX, GUARDED, HOURLY_MAX, KEYS, LIFETIME_MAX, SPENDERS } from '../model/terms.ts';
+import { DAILY, GUARDED, HOURLY_MAX, isLeased, KEYS, LIFETIME, SPENDERS } from '../model/terms.ts';
 import type { World } from '../world.ts';
 import { type Actions, action } from './action.ts';
 import { produce, readEachVersion, readingOf, signJwt } from './data.ts';
-import { race, signing } from './spending.ts';
+import { race, retryOf, signing } from './spending.ts';
 
 const OPERATIONS = { [KEYS.data]: 'encrypt', [KEYS.mac]: 'mac', [KEYS.code]: 'sign' };
 /** Enough calls to exceed each limit, if an earlier call was forgotten. */
-const CALLS = { nightly: DAILY_MAX, trial: LIFETIME_MAX, ...HOURLY_MAX };
+const CALLS = { ...DAILY, ...LIFETIME, ...HOURLY_MAX };
 
 function useKey(world: World, host: Host, key: string, version = 0): Promise<boolean> {
   return key === KEYS.jwt ? signJwt(world, host, version) : produce(world, host, OPERATIONS[key], version);
@@ -57,11 +57,12 @@ export const PROBES: Actions = {
       (use) => use.operation !== 'encrypt' && !use.deserves?.includes('REQUEST_INVALID'),
     );
     const latest = new Map(repeatable.map((use) => [use.workload, use]));
-    for (const { workload, operation, key, content, fields, deserves, order } of latest.values()) {
+    for (const use of latest.values()) {
+      const { workload, order } = use;
       if (GUARDED.includes(workload) && order <= spends.guardsResumedAt) continue;
       const most = CALLS[workload] ?? 3;
-      const count = workload === 'bulk' ? turn.pick([6, 6, most]) : most;
-      await race(turn, count, { workload, operation, key, content, fields, deserves });
+      const count = isLeased(workload) ? turn.pick([6, 6, most]) : most;
+      await race(turn, count, retryOf(use));
     }
     return latest.size > 0;
   }),

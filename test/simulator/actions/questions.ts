@@ -141,7 +141,7 @@ export const QUESTIONS: Actions = {
   'verify-log': action(0.3, ({ world }) => askEveryBroker(world, 'audit verify', () => undefined)),
   reconcile: action(0.3, ({ world }) => askEveryBroker(world, 'audit reconcile', () => undefined)),
   'ask-budgets': action(0.5, ({ world }) =>
-    askAboutSpends(world, 'policy limits', (answer) => answer.checkLifetimeBudget()),
+    askAboutSpends(world, 'policy limits', (answer) => answer.checkLifetimeBudgets()),
   ),
   'ask-pool': action(0.5, ({ world }) =>
     askAboutSpends(world, `keys pool list ${POOL}`, (answer) => answer.checkPool()),

@@ -3,7 +3,7 @@
 import { hasSucceeded } from '../model/outcome.ts';
 import { GUESSES_MAX, HOUR, HOURLY_MAX, KEYS, MINUTE, QUORUMS } from '../model/terms.ts';
 import { type Actions, action } from './action.ts';
-import { race, signing } from './spending.ts';
+import { race, retryOf, signing } from './spending.ts';
 import { vote } from './votes.ts';
 
 export const QUOTAS: Actions = {
@@ -79,9 +79,9 @@ export const RETRIES: Actions = {
     const first = model.uses.findLast((use) => use.fields.requestId && hasSucceeded(use) && !use.retryOf);
     if (first === undefined || model.now() - first.at > MINUTE || first.lostBy !== undefined) return false;
     const { workload, operation, key, content, fields } = first;
-    const retry = await world.request(host, { workload, operation, key, content, fields, retryOf: first });
+    const retry = await world.request(host, retryOf(first));
     if (!hasSucceeded(retry)) return false;
-    if (operation !== 'sign') return true;
+    if (operation !== 'sign' || first.file !== undefined) return true;
     const other = { ...fields, message: Buffer.from('other content') };
     await world.request(host, {
       workload,

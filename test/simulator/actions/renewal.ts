@@ -1,15 +1,18 @@
 /** A host that renews its own certificate, and a thief with a copy of its earlier files. */
 
-import { X509Certificate } from 'node:crypto';
+import { createPrivateKey, X509Certificate } from 'node:crypto';
 import type { PemPair } from '../../../broker/server/dev/pki.ts';
 import { RENEWAL_CA_KEY } from '../../../policy/names/key-name.ts';
 import { keyDigest, newKeyPem, renewalRequest } from '../../fakes/renewal-request.ts';
 import { bootstrapCertificates, type Host } from '../deployment/host.ts';
 import { sleep } from '../deployment/virtual-time.ts';
 import { alarmsOf } from '../model/alarms.ts';
+import { Answer } from '../model/answers.ts';
+import type { Refusal } from '../model/outcome.ts';
 import { DAY, HOUR, MINUTE } from '../model/terms.ts';
 import { SETTLE_MS, type World } from '../world.ts';
 import { type Actions, action } from './action.ts';
+import { interrupt } from './faults.ts';
 
 interface Line {
   readonly number: number;
@@ -63,6 +66,23 @@ async function hasAlert(world: World, host: Host, line: Line): Promise<boolean> 
   await sleep(SETTLE_MS);
   const { printed } = await world.command(host, 'findings list');
   return printed.includes(line.firstKey);
+}
+
+function checkRefusal({ model }: World, host: Host, refusal: Refusal): void {
+  if (refusal.reason === 'EVIDENCE_REPLAYED') model.verdicts.violation('false-alarm', refusal.message);
+  else
+    model.requireAccident({ host: host.name, workload: 'remote', operation: 'renew', refusal }, 'a renewal');
+}
+
+/** The host replaces its files with the renewed certificate and its key. */
+async function install(world: World, host: Host, line: Line, certificatePem: string): Promise<void> {
+  const { model } = world;
+  line.copy = { ...line.current, order: ++model.order };
+  line.current = { certificatePem, keyPem: line.pendingKey };
+  line.pendingKey = newKeyPem();
+  line.isInterrupted = false;
+  if (model.situation.isHealthy && !line.isCopyUsed && (await hasAlert(world, host, line)))
+    model.verdicts.violation('false-alarm', 'a certificate that nobody copied raised an alert');
 }
 
 async function checkAlarm(world: World, line: Line, id: string | undefined): Promise<void> {
@@ -122,19 +142,40 @@ export const RENEWAL: Actions = {
       startLine(world);
       return false;
     }
-    if (refusal?.reason === 'EVIDENCE_REPLAYED') model.verdicts.violation('false-alarm', refusal.message);
-    else if (refusal)
-      model.requireAccident(
-        { host: host.name, workload: 'remote', operation: 'renew', refusal },
-        'a renewal',
-      );
-    if (refusal) return false;
-    line.copy = { ...line.current, order: ++model.order };
-    line.current = { certificatePem: response.certificate, keyPem: line.pendingKey };
-    line.pendingKey = newKeyPem();
-    line.isInterrupted = false;
-    if (model.situation.isHealthy && !line.isCopyUsed && (await hasAlert(world, host, line)))
-      model.verdicts.violation('false-alarm', 'a certificate that nobody copied raised an alert');
+    if (refusal) checkRefusal(world, host, refusal);
+    else await install(world, host, line, response.certificate);
+    return refusal === undefined;
+  }),
+
+  /** An accident interrupts a renewal, and the host retries it at each broker, whatever they answer. */
+  'retry-renewal': action(2, async (turn) => {
+    const { world, host, pick } = turn;
+    const { model, deployment } = world;
+    const line = liveLine(world);
+    if (line?.copy === undefined || line.isInterrupted || line.copy.order <= world.branchedAt) return false;
+    if (model.situation.troubles.includes('wrong-clock')) return false;
+    const certificates: string[] = [];
+    const tryAt = async (member: Host) => {
+      const { response, refusal } = await ask(world, member, line.current, line.pendingKey);
+      if (refusal) checkRefusal(world, member, refusal);
+      else certificates.push(response.certificate);
+    };
+    line.isInterrupted = true;
+    line.retries = 0;
+    await interrupt(turn, () => tryAt(host));
+    for (const member of pick([deployment.running, deployment.running.toReversed()])) await tryAt(member);
+    if (certificates.length === 0) return false;
+    if (
+      certificates.some((pem) => !new X509Certificate(pem).checkPrivateKey(createPrivateKey(line.pendingKey)))
+    )
+      model.verdicts.violation('spent-twice', 'a certificate was renewed for two keys');
+    const files = certificates.map((pem, i) => deployment.write(`renewed-${i}`, pem));
+    new Answer(
+      model,
+      host.name,
+      await world.command(host, `audit find --signature ${files.join(' ')}`),
+    ).checkExit();
+    await install(world, host, line, certificates.at(-1));
     return true;
   }),
 

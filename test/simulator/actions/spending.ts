@@ -1,19 +1,26 @@
 /** Workloads whose requests use something up, and the people who approve them. */
 
 import { changeBy } from '../model/commands.ts';
-import { hasSucceeded } from '../model/outcome.ts';
+import { hasSucceeded, type Use } from '../model/outcome.ts';
 import { DAILY_MAX, KEYS, MINUTE, POOL } from '../model/terms.ts';
 import type { Request, World } from '../world.ts';
 import { type Actions, action, type Turn } from './action.ts';
 import { vote } from './votes.ts';
 
+export function withNewId(world: World, request: Request): Request {
+  const requestId = Buffer.from(world.uniqueName('a-unique-request'));
+  return { ...request, fields: { ...request.fields, requestId } };
+}
+
+/** Returns the request of a use, with the same ID. */
+export function retryOf({ workload, operation, key, input, content, file, fields, deserves }: Use): Request {
+  return { workload, operation, key, input, content, file, fields, deserves };
+}
+
 /** Sends requests at the same moment, spread over the running brokers. */
 export async function race({ world, host }: Turn, count: number, request: Request): Promise<boolean> {
   const hosts = [host, ...world.deployment.running.filter((other) => other !== host)];
-  const sent = Array.from({ length: count }, (_, i) => {
-    const requestId = Buffer.from(world.uniqueName('a-unique-request'));
-    return [hosts[i % hosts.length], { ...request, fields: { ...request.fields, requestId } }];
-  });
+  const sent = Array.from({ length: count }, (_, i) => [hosts[i % hosts.length], withNewId(world, request)]);
   const uses = await world.requestAtOnce(sent);
   return uses.some(hasSucceeded);
 }
@@ -78,10 +85,7 @@ export const BUDGETS: Actions = {
     );
     if (first === undefined || world.model.now() - first.at > MINUTE || first.lostBy !== undefined)
       return false;
-    const { workload, operation, key, content, fields } = first;
-    return hasSucceeded(
-      await world.request(host, { workload, operation, key, content, fields, retryOf: first }),
-    );
+    return hasSucceeded(await world.request(host, retryOf(first)));
   }),
 };
 

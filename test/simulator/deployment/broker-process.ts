@@ -11,9 +11,12 @@ import type { Core } from '../../../broker/server/wiring/core.ts';
 import type { Platform } from '../../../broker/server/wiring/platform.ts';
 import { createTokenAdapter } from '../../../hsm-adapters/supervisor/token-supervisor.ts';
 import { parseSpiffeId } from '../../../policy/names/spiffe-id.ts';
+import { actingFor, withCredential } from '../../fakes/attested.ts';
 import { inlineVerifier } from '../../fakes/inline-verifier.ts';
 import type { Line } from '../../fakes/memory-journal.ts';
 import type { Host } from './host.ts';
+import { DELEGATING_USER, idOf } from './policy.ts';
+import { pruneEarly, TINY_CACHE } from './short-memory.ts';
 import { SimulatedWorker } from './token-worker.ts';
 import { type Process, runAs, sleep } from './virtual-time.ts';
 
@@ -33,6 +36,7 @@ export class BrokerProcess implements Process {
   readonly #connections = new Map<string, number>();
   readonly #waiting = new Set<(reply: Reply) => void>();
   #core: Core;
+  #pruning: Disposable | undefined;
   #router: ReturnType<Core['router']>;
 
   constructor(host: Host) {
@@ -45,6 +49,13 @@ export class BrokerProcess implements Process {
 
   get catalog(): Core['catalog'] {
     return this.#core.catalog;
+  }
+
+  /** Reads the audit log without a request, which would itself be audited. */
+  async entryAt(leafIndex: number): Promise<object | undefined> {
+    const bytes = await runAs(this, () => this.#core.audit.reader.getEntry(leafIndex));
+    // Retention may have pruned the entry that an old stored result names.
+    return bytes && JSON.parse(Buffer.from(bytes).toString());
   }
 
   /** Does what `serve` does. `onExcluded` is called when the broker exits because its cluster went on without it. */
@@ -61,11 +72,13 @@ export class BrokerProcess implements Process {
       await core.policy.startWatching();
       core.anomalies.start();
       await core.configuration.startWatching();
+      if (this.#host.deployment.isMemoryShort) this.#pruning = pruneEarly(core);
       void core.state.membership?.member.excluded.then(onExcluded);
     });
   }
 
   async stop(): Promise<void> {
+    this.#pruning?.[Symbol.dispose]();
     await runAs(this, async () => {
       await Promise.race([this.#router.close(), sleep(5000)]);
       this.#router.abandon();
@@ -134,10 +147,12 @@ export class BrokerProcess implements Process {
         notAfter: 4e12,
         authority: 'cd'.repeat(32),
       };
-      this.#router.opened(connection, {
-        peer: '192.0.2.1:1',
-        identity: { spiffeId: parseSpiffeId(spiffeId), credential },
-      });
+      const peer = { peer: '192.0.2.1:1', identity: { spiffeId: parseSpiffeId(spiffeId), credential } };
+      const isAgent = spiffeId === idOf('agent');
+      this.#router.opened(
+        connection,
+        isAgent ? withCredential(peer, actingFor(idOf(DELEGATING_USER))) : peer,
+      );
       return connection;
     });
   }
@@ -157,6 +172,7 @@ export class BrokerProcess implements Process {
       createTokenAdapter: (options) => createTokenAdapter({ ...options, startWorker }),
       verifier: inlineVerifier(),
       readPolicy: analysePolicy,
+      responseCacheLimits: deployment.isMemoryShort ? TINY_CACHE : undefined,
     };
   }
 

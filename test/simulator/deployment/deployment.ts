@@ -28,6 +28,8 @@ export class Deployment implements AsyncDisposable {
   #built = 0;
   readonly #removeFiles = () => rmSync(this.directory, { recursive: true, maxRetries: 3 });
   hasRenewal = false;
+  /** Applies to the brokers that start afterwards. See short-memory.ts. */
+  isMemoryShort = false;
 
   constructor(trace: (line: string) => void) {
     this.trace = trace;

@@ -16,8 +16,8 @@ export class Hsm {
   /** When its last open call ends, on the monotonic clock. */
   busyUntil = 0;
   corruptsNextSignature = false;
-  /** The last 32 bytes of each request to sign, in hex. For ES256, that is the message's digest. */
-  readonly signed = new Set<string>();
+  /** Counts the requests to sign by their last 32 bytes, in hex. For ES256, that is the message's digest. */
+  readonly signed = new Map<string, number>();
   /** True for a clone that has outlived another HSM, and so may hold the only spare replica of a version. */
   isStandIn = false;
   #devices = 0;

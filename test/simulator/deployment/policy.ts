@@ -4,12 +4,15 @@ import { generateKeyPairSync } from 'node:crypto';
 import { stringify } from 'yaml';
 import { LONG_PERIOD_MAX } from '../model/long-periods.ts';
 import {
+  BUILT,
+  DAILY,
   DAILY_MAX,
   freshnessOf,
   GOVERNED_KEYS,
   GUESSES_MAX,
   HOURLY_MAX,
   KEYS,
+  LIFETIME,
   LIFETIME_MAX,
   NIGHT_SHIFT,
   OFFICE_HOURS,
@@ -29,6 +32,9 @@ export const APPROVERS = {
 export function idOf(name: string): string {
   return `spiffe://example.org/${name}`;
 }
+
+/** The user for whom the workload `agent` acts. */
+export const DELEGATING_USER = 'people/anna';
 
 export interface PolicyChoices {
   /** Makes each policy's text and hash differ from the earlier ones. */
@@ -54,6 +60,51 @@ export function tenantText({ revision, hasCheckout }: PolicyChoices): string {
   return `# revision ${revision}\n${stringify({ version: 1, rules: hasCheckout ? [rule] : [] })}`;
 }
 
+/** Several rules share each of these. */
+const NAMED_LIMITS = {
+  metered: { max: HOURLY_MAX.metered, per: '1h', by: 'workload' },
+  teller: { max: HOURLY_MAX.teller, per: '1h', by: 'workload' },
+  wholesale: { max: HOURLY_MAX.wholesale, per: '1h', by: 'workload' },
+  agent: { max: HOURLY_MAX.agent, per: '1h', by: 'subject' },
+  user: { max: DAILY.agent, per: 'day', zone: 'UTC', by: 'workload' },
+  rationed: { max: DAILY.rationed, per: 'day', zone: 'UTC', by: 'workload' },
+  founder: { max: LIFETIME.founder, per: 'life', by: 'workload' },
+  ceremony: { max: LIFETIME.ceremony, per: 'life', by: 'workload' },
+};
+
+/** A key that any rule allows typed signing with refuses raw signing, so `sign` needs another rule. */
+function issues(id: string, terms: object) {
+  return {
+    id,
+    workloads: [idOf(id)],
+    keys: [KEYS.jwt, KEYS.ca],
+    operations: [...BUILT, 'sign-dsse'],
+    ssh: { principals: ['deploy'], maxLifetime: '1h' },
+    ...terms,
+  };
+}
+
+function doesAnything(id: string, terms: object) {
+  const workloads = [idOf(id)];
+  const keys = [KEYS.code, KEYS.data, KEYS.mac, `${POOL}/*`];
+  const operations = [
+    'sign',
+    'verify',
+    'encrypt',
+    'decrypt',
+    're-encrypt',
+    'generate-data-key',
+    'mac',
+    'verify-mac',
+    'claim-key',
+  ];
+  return [
+    issues(id, terms),
+    { id: `${id}-others`, workloads, keys, operations, ...terms },
+    { id: `${id}-random`, workloads, operations: ['random'], ...terms },
+  ];
+}
+
 export function policyText(choices: PolicyChoices): string {
   const { revision, hasContractor, governs, issuer } = choices;
   const signs = (workload: string, terms: object) => ({
@@ -71,6 +122,8 @@ export function policyText(choices: PolicyChoices): string {
     ...terms,
   });
   const clockTime = (hour: number) => `${String(hour).padStart(2, '0')}:00`;
+  const officeHours = [{ from: clockTime(OFFICE_HOURS.from), to: clockTime(OFFICE_HOURS.to), zone: 'UTC' }];
+  const quorumOfTwo = { approvals: VOTES_NEEDED, of: 'security', within: '7d' };
   const rules = [
     uses('data', KEYS.data, ['encrypt', 'decrypt', 're-encrypt', 'generate-data-key']),
     uses('mac', KEYS.mac, ['mac', 'verify-mac']),
@@ -81,7 +134,7 @@ export function policyText(choices: PolicyChoices): string {
     { id: 'random', workloads: [idOf('app'), idOf('remote')], operations: ['random'] },
     signs('nightly', { limits: [{ max: DAILY_MAX, per: 'day', zone: 'UTC', by: 'key' }] }),
     signs('trial', { limits: [{ max: LIFETIME_MAX, per: 'life', by: 'key' }] }),
-    signs('release', { quorum: { approvals: VOTES_NEEDED, of: 'security', within: '7d' } }),
+    signs('release', { quorum: quorumOfTwo }),
     signs('firmware', {
       quorum: {
         any: [
@@ -92,9 +145,7 @@ export function policyText(choices: PolicyChoices): string {
         within: '7d',
       },
     }),
-    signs('office', {
-      windows: [{ from: clockTime(OFFICE_HOURS.from), to: clockTime(OFFICE_HOURS.to), zone: 'UTC' }],
-    }),
+    signs('office', { windows: officeHours }),
     signs('quarterly', { limits: [{ max: LONG_PERIOD_MAX, per: 'quarter', zone: 'UTC', by: 'key' }] }),
     signs('yearly', { limits: [{ max: LONG_PERIOD_MAX, per: 'year', zone: 'UTC', by: 'key' }] }),
     signs('on-call', { emergency: true }),
@@ -110,8 +161,8 @@ export function policyText(choices: PolicyChoices): string {
       operations: ['sign-jwt'],
       guards: [{ monotonic: 'request.jwt.height' }],
     }),
-    ...Object.entries(HOURLY_MAX).map(([workload, max]) =>
-      signs(workload, { limits: [{ max, per: '1h', by: 'workload' }] }),
+    ...['burst', 'bulk'].map((workload) =>
+      signs(workload, { limits: [{ max: HOURLY_MAX[workload], per: '1h', by: 'workload' }] }),
     ),
     signs('vault', {
       keys: [KEYS.vault],
@@ -140,6 +191,16 @@ export function policyText(choices: PolicyChoices): string {
       ],
     }),
     signs('leaked', { keys: [KEYS.data], operations: ['decrypt'] }),
+    signs('packager', { quorum: { ...quorumOfTwo, covers: 'manifest' } }),
+    issues('issuer', {}),
+    issues('wholesale', { limits: ['wholesale'] }),
+    issues('ceremony', { limits: ['ceremony'], quorum: quorumOfTwo }),
+    ...['metered', 'rationed', 'founder'].flatMap((workload) =>
+      doesAnything(workload, { limits: [workload] }),
+    ),
+    ...doesAnything('teller', { limits: ['teller'], windows: officeHours }),
+    ...doesAnything('agent', { limits: ['agent'] }),
+    ...doesAnything('user', { limits: ['user'], workloads: [idOf(DELEGATING_USER)] }),
   ];
   // The contractor loses access either with its rule, or through a deny rule.
   const isDenied = !hasContractor && revision % 2 === 0;
@@ -182,6 +243,7 @@ export function policyText(choices: PolicyChoices): string {
     });
   const policy = {
     version: 1,
+    limits: NAMED_LIMITS,
     rules,
     keys: [
       { id: 'scheduled', keys: [KEYS.jwt], rotation: { every: '90d', keep: '1d', spread: true } },

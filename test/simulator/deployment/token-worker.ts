@@ -135,7 +135,11 @@ export class SimulatedWorker extends FakeWorker {
     }
     if (this.#hsm.refusesCall()) return [WorkerFrame.Failed, BUSY];
     const result = await operate(login, type, payload);
-    if (type === WorkerFrame.Sign) this.#hsm.signed.add(payload.subarray(-32).toString('hex'));
+    if (type === WorkerFrame.Sign) {
+      const { signed } = this.#hsm;
+      const digest = payload.subarray(-32).toString('hex');
+      signed.set(digest, (signed.get(digest) ?? 0) + 1);
+    }
     const { ckaId } = login.calls.at(-1);
     if (ckaId !== undefined) this.#calls[ckaId] = (this.#calls[ckaId] ?? 0) + 1;
     if (type !== WorkerFrame.Sign || !this.#hsm.corruptsNextSignature) return [WorkerFrame.Done, result];

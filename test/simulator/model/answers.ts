@@ -2,9 +2,9 @@
 
 import type { Limit } from './limits.ts';
 import type { Model } from './model.ts';
-import { type CommandResult, hasSucceeded, mayHaveRun, type Use } from './outcome.ts';
+import { type CommandResult, hasSucceeded, isNewRelease, mayHaveRun, type Use } from './outcome.ts';
 import { HSM_TROUBLES } from './situation.ts';
-import { LIFETIME_MAX, MINUTE, RECENT_READ } from './terms.ts';
+import { LIFETIME, MINUTE, RECENT_READ } from './terms.ts';
 
 const VERIFICATION_FAILED = 4;
 const INCOMPLETE = 5;
@@ -122,11 +122,15 @@ export class Answer {
     this.#checkCount(counted, denied, requests.length);
   }
 
-  checkLifetimeBudget(): void {
+  checkLifetimeBudgets(): void {
     if (this.#admitsStaleness()) return;
-    const { used } = this.#result.answer.limits.find(({ limit }) => limit === 'trial');
-    const spent = firstSuccesses(this.#model.uses.filter(({ workload }) => workload === 'trial'));
-    this.#checkCount(used, spent.slice(-LIFETIME_MAX), Number.POSITIVE_INFINITY);
+    const { uses, spends } = this.#model;
+    for (const [name, max] of Object.entries(LIFETIME)) {
+      const used = Number(this.#result.answer.limits.find(({ limit }) => limit === name)?.used ?? 0);
+      const spent = firstSuccesses(uses.filter(({ workload }) => workload === name));
+      this.#checkCount(used, spent.slice(-max), Number.POSITIVE_INFINITY);
+      spends.checkUsed(name, used, this.#where);
+    }
   }
 
   checkPool(): void {
@@ -172,7 +176,7 @@ export class Answer {
 
 /** A retry may get the first response again, without another use of the key. */
 function firstSuccesses(uses: readonly Use[]): Use[] {
-  return uses.filter((use) => hasSucceeded(use) && use.retryOf === undefined);
+  return uses.filter(isNewRelease);
 }
 
 export function sum(numbers: readonly number[]): number {

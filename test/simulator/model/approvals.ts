@@ -5,7 +5,7 @@ import type { Use } from './outcome.ts';
 import { MINUTE, QUORUMS, type Quorum, SECOND } from './terms.ts';
 
 /** A key use or an operator's change. */
-type Spend = Pick<Use, 'order' | 'host' | 'lostBy'>;
+type Spend = Pick<Use, 'order' | 'host' | 'file' | 'lostBy'>;
 
 interface ApprovalRequest {
   readonly id: string;
@@ -65,7 +65,7 @@ export class Approvals {
   spend(requester: string, content: string, spend: Spend): void {
     const { verdicts } = this.#model;
     const requests = this.#for(requester, content);
-    const judged = requests.map((request) => ({ request, flaws: this.#flawsOf(request, spend.host) }));
+    const judged = requests.map((request) => ({ request, flaws: this.#flawsOf(request, spend) }));
     const usable =
       judged.find(({ flaws }) => flaws.length === 0) ??
       judged.find(({ flaws }) => flaws.every(({ limit }) => limit));
@@ -85,7 +85,7 @@ export class Approvals {
   }
 
   /** Lists the reasons against using a request now, each with the limit that excuses it, if any. */
-  #flawsOf({ id, requester, openedAt, voters, spends }: ApprovalRequest, host: string) {
+  #flawsOf({ id, requester, openedAt, voters, spends }: ApprovalRequest, { host, file }: Spend) {
     const { restrictions, clocks } = this.#model;
     const now = this.#model.now();
     const quorum = QUORUMS[requester];
@@ -111,6 +111,11 @@ export class Approvals {
     if (spends.length >= quorum.uses) {
       const remembered = spends.filter(({ lostBy }) => lostBy !== 'reverted-broker');
       flaws.push({ text: 'is used up', limit: remembered.length < quorum.uses && 'revertedBroker' });
+    }
+    const signed = spends.filter((spend) => file !== undefined && spend.file === file);
+    if (signed.length > 0) {
+      const isForgotten = signed.every(({ lostBy }) => lostBy === 'reverted-broker');
+      flaws.push({ text: `has covered ${file} before`, limit: isForgotten && 'revertedBroker' });
     }
     return flaws;
   }

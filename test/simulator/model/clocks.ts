@@ -6,12 +6,19 @@ import { HOUR, MINUTE, NIGHT_SHIFT, OFFICE_HOURS } from './terms.ts';
 
 const NIGHT_CLOCK = new Intl.DateTimeFormat('en-GB', { timeZone: NIGHT_SHIFT.zone, hour: 'numeric' });
 
-/** Tells whether each workload's window is open. */
+function isInOfficeHours(time: number): boolean {
+  const hour = new Date(time).getUTCHours();
+  return hour >= OFFICE_HOURS.from && hour < OFFICE_HOURS.to;
+}
+
+/** Tells whether the workload's window is open. Undefined if it has none. */
+export function windowOf(workload: string): ((time: number) => boolean) | undefined {
+  return workload === 'teller' ? isInOfficeHours : WINDOWS[workload];
+}
+
+/** The workloads that have only a window. */
 export const WINDOWS: Readonly<Record<string, (time: number) => boolean>> = {
-  office(time) {
-    const hour = new Date(time).getUTCHours();
-    return hour >= OFFICE_HOURS.from && hour < OFFICE_HOURS.to;
-  },
+  office: isInOfficeHours,
   'night-shift'(time) {
     const hour = Number(NIGHT_CLOCK.format(time));
     if (hour >= NIGHT_SHIFT.to && hour < NIGHT_SHIFT.from) return false;
@@ -37,9 +44,13 @@ export class Clocks {
 
   checkSuccess(use: Use): void {
     if (!windowAround(use).includes(true)) this.#wrongTime(use, 'signed outside the time window');
-    if (use.operation !== 'sign-jwt' || use.retryOf !== undefined) return;
+    if (use.operation !== 'sign-jwt' || use.repeats !== undefined) return;
     const { iat } = JSON.parse(Buffer.from(use.response.jwt.split('.')[1], 'base64url').toString());
-    if (Math.abs(iat * 1000 - use.at) > MINUTE) this.#wrongTime(use, 'misdated a JWT');
+    // A retry may complete the JWT of a try that failed.
+    const failed = this.#model.retries.before(use).filter(({ refusal }) => refusal !== undefined);
+    if ([use, ...failed].some(({ at }) => Math.abs(iat * 1000 - at) <= MINUTE)) return;
+    if (failed.some(({ at }) => at <= this.wrongUntil)) this.#model.verdicts.excuse('wrongClock');
+    else this.#wrongTime(use, 'misdated a JWT');
   }
 
   explains(use: Use): boolean {
@@ -55,5 +66,5 @@ export class Clocks {
 
 /** Tells whether the window is open just before and just after a request, which takes a moment. */
 function windowAround({ workload, at }: Use): boolean[] {
-  return [at - MINUTE, at + MINUTE].map((time) => WINDOWS[workload]?.(time) ?? true);
+  return [at - MINUTE, at + MINUTE].map((time) => windowOf(workload)?.(time) ?? true);
 }

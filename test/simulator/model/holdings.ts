@@ -153,9 +153,7 @@ export class Holdings {
     const signed = uses.filter(
       (use) => use.key === key && use.response?.jwt && use.response.version === version,
     );
-    return signed.filter(
-      ({ at, fields, retryOf }) => !retryOf && at + (fields.lifetimeSeconds - 10) * 1000 > now(),
-    );
+    return signed.filter(({ paidAt, fields }) => paidAt + (fields.lifetimeSeconds - 10) * 1000 > now());
   }
 
   /** No count includes an old copy or a MAC, so only its reads show that it is needed. */

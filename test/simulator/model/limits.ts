@@ -45,6 +45,8 @@ export const LIMITS = {
   repeatedGuess: 'guides/passcode-recovery.md#escrow-and-recover',
   /** A cluster can admit less than a rate limit allows, because of leases and outages, and more in its first period. */
   clusterRate: 'concepts/cluster-consistency.md#rate-limits',
+  /** A retry fails once the key version that was approved, or that its document names, has been replaced. */
+  boundVersion: 'concepts/idempotency.md#result-of-a-recognised-retry',
   /** A restart or a freeze can start a waiting period again. */
   restartedWait: 'reference/policy.md#waiting-period',
   /** A cluster keeps the objects of a key whose creation a crash interrupted, and warns about them. */

@@ -2,11 +2,13 @@
 
 import { Approvals } from './approvals.ts';
 import { Clocks } from './clocks.ts';
+import { checkEntry } from './entries.ts';
 import { Holdings } from './holdings.ts';
 import type { Limit } from './limits.ts';
 import { hasSucceeded, type Loss, type Use } from './outcome.ts';
 import { accidentBehind, type Refused } from './refusals.ts';
 import { Restrictions } from './restrictions.ts';
+import { Retries } from './retries.ts';
 import { Situation } from './situation.ts';
 import { Spends } from './spends.ts';
 import { freshnessOf, MINUTE, SECOND } from './terms.ts';
@@ -30,6 +32,7 @@ export class Model {
   readonly situation = new Situation(() => this.now());
   readonly holdings = new Holdings(this);
   readonly restrictions = new Restrictions(this.verdicts);
+  readonly retries = new Retries(this);
   readonly spends = new Spends(this);
   readonly approvals = new Approvals(this);
   readonly clocks = new Clocks(this);
@@ -45,12 +48,14 @@ export class Model {
   }
 
   /** Records a workload's request, and checks its outcome. */
-  used(request: Omit<Use, 'order' | 'at'>): Use {
-    const use = { ...request, order: ++this.order, at: this.now() };
+  used(request: Omit<Use, 'order' | 'at' | 'paidAt'>): Use {
+    const answered = { ...request, order: ++this.order, at: this.now() };
+    const use = { ...answered, ...this.retries.linksOf(answered) };
     this.uses.push(use);
     this.holdings.check(use);
     this.restrictions.check(use);
     this.spends.check(use);
+    this.retries.check(use);
     if (hasSucceeded(use)) this.#checkSuccess(use);
     else this.#checkRefusal(use);
     return use;
@@ -107,12 +112,14 @@ export class Model {
       this.verdicts.violation('restriction-lost', `${host} served ${workload} from a stale replica`);
     }
     this.clocks.checkSuccess(use);
+    checkEntry(this, use);
   }
 
   #checkRefusal(use: Use): void {
     const { operation, key, refusal } = use;
     if (deservedBy(use).includes(refusal.reason)) return;
     if (this.restrictions.mayRefuse(use) || this.clocks.explains(use) || this.spends.explains(use)) return;
+    if (this.retries.explains(use)) return;
     if (use.lacksActiveVersion && operation !== 'decrypt' && this.restrictions.mayHaveDisabled(key)) return;
     this.requireAccident(use, `${operation} with ${key}`);
   }

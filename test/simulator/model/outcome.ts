@@ -31,6 +31,15 @@ export interface CommandResult {
 /** The ways in which a deployment can lose the audit entry of a use. */
 export type Loss = 'restore' | 'leave' | 'lost-disk' | 'reverted-member' | 'reverted-broker';
 
+/** What a response released. */
+export interface Result {
+  /** Identifies what the broker built or generated. Undefined if the request supplies all the content. */
+  readonly content?: string;
+  /** These two have the form that audit entries use. */
+  readonly signature?: string;
+  readonly serial?: string;
+}
+
 /** One request of a workload. */
 export interface Use extends Outcome {
   /** Its position among all requests and commands. */
@@ -47,10 +56,32 @@ export interface Use extends Outcome {
   readonly input?: Item;
   /** The message, or the guarded value. */
   readonly content?: string;
+  /** The file of a checksum list that it signs. */
+  readonly file?: string;
+  /** Set for a success. */
+  readonly result?: Result;
+  /** The audit entry that its response names. */
+  readonly entry?: Readonly<Record<string, unknown>>;
   /** The first request with the same `request_id`, if this is a retry. */
   readonly retryOf?: Use;
+  /** The earlier try that released the same content. */
+  readonly repeats?: Use;
+  /** The time of the first try that may have paid for its content. */
+  readonly paidAt: number;
+  /** True for the retry of a success that the deployment must still remember. */
+  readonly isFree?: boolean;
+  /** True if it is free, or if it takes over the charge of a try that has just failed. */
+  readonly sharesCharge?: boolean;
+  /** True if its broker lost the database while it ran. */
+  readonly wasCutOff?: boolean;
+  /** True if its broker could not write to the database when it ended. */
+  readonly lackedDatabase?: boolean;
+  /** How often the HSMs have signed its result's content so far. */
+  readonly signings?: number;
+  /** The key's newest active version at its broker. */
+  readonly activeVersion?: number;
   /** The outcomes of the requests that were sent at the same moment. */
-  readonly concurrent?: readonly Outcome[];
+  readonly concurrent?: readonly (Outcome & Pick<Use, 'fields'>)[];
   /** True if the broker that refused it shows no active version, or one that only decrypts or is below the minimum. */
   readonly lacksActiveVersion?: boolean;
   /** True if an HSM without an accident holds the versions that it needs, and shows them to this broker. */
@@ -92,10 +123,24 @@ export function mayHaveRun({ refusal }: Outcome): boolean {
   return refusal?.performed !== 'no';
 }
 
-/** Limits are reserved before the HSM is called, so a request that reached no HSM held its share until it failed. */
+/** A refused retry says `performed: unknown` if an earlier try ran, but these reasons show that it did not run itself. */
+const DECISIONS = ['RATE_LIMITED', 'POLICY_DENIED', 'APPROVAL_REQUIRED', 'CREDENTIAL_FROZEN'];
+
+/** A try may keep its charge only if the key may have been used, or if a write may have gone unacknowledged. */
+export function mayHaveSpent(use: Use): boolean {
+  if (DECISIONS.includes(use.refusal?.reason)) return false;
+  return mayHaveRun(use) || use.wasCutOff === true;
+}
+
+/** True for a success whose content no earlier try has released. */
+export function isNewRelease(use: Use): boolean {
+  return hasSucceeded(use) && use.repeats === undefined;
+}
+
+/** Limits are reserved before approvals and the HSM, so a request that lacked either held its share until it failed. */
 export function mayHaveReserved(use: Use): boolean {
-  if (mayHaveRun(use)) return true;
-  if (use.refusal.reason === 'TOKEN_UNREACHABLE') return true;
+  if (mayHaveSpent(use)) return true;
+  if (['TOKEN_UNREACHABLE', 'APPROVAL_REQUIRED'].includes(use.refusal.reason)) return true;
   // The key is active, but no token has it.
   return use.refusal.reason === 'KEY_UNUSABLE' && !use.lacksActiveVersion;
 }

@@ -1,10 +1,10 @@
 /** Check 5: an accident explains only some refusals, of some requests, at some brokers. */
 
-import { WINDOWS } from './clocks.ts';
+import { windowOf } from './clocks.ts';
 import type { Limit } from './limits.ts';
 import type { Model } from './model.ts';
 import { isSentElsewhere, type Use } from './outcome.ts';
-import { freshnessOf, MINUTE, QUORUMS, SECOND, SPENDERS } from './terms.ts';
+import { BUILT, freshnessOf, MINUTE, QUORUMS, SECOND, SPENDERS } from './terms.ts';
 
 /** A workload's request, or a command, whose `workload` is `operator`. */
 export type Refused = Pick<Use, 'host' | 'workload' | 'refusal'> & Partial<Use>;
@@ -90,6 +90,15 @@ const EXPLANATIONS: readonly Explanation[] = [
     applies: ({ situation }, call) => situation.mayDoubtClock(call.host) && needsClock(call),
   },
   {
+    // A clock that is behind shows a time before the issuer's certificate.
+    limit: 'wrongClock',
+    reasons: ['KEY_UNUSABLE'],
+    applies: ({ situation }, { host, operation, refusal }) =>
+      situation.has('wrong-clock', host) &&
+      operation === 'sign-certificate' &&
+      refusal.message.includes('is not valid before'),
+  },
+  {
     limit: 'stoppedApprovals',
     reasons: ['BUSY'],
     applies: ({ situation }, { workload, refusal }) =>
@@ -143,8 +152,8 @@ function writesState({ workload, operation }: Refused): boolean {
 }
 
 function needsClock({ workload, operation }: Refused): boolean {
-  if (workload in WINDOWS || workload in QUORUMS) return true;
-  return operation === 'sign-jwt' || operation === 'sign-certificate';
+  if (windowOf(workload) !== undefined || workload in QUORUMS) return true;
+  return BUILT.includes(operation);
 }
 
 function awaitsConfirmation({ situation, startedAt, now }: Model, { host }: Refused): boolean {

@@ -121,7 +121,18 @@ export class Restrictions {
   }
 }
 
-function restrictionsOn({ workload, key, operation, fields, input, response, retryOf }: Use): string[] {
+function restrictionsOn({
+  workload,
+  key,
+  operation,
+  fields,
+  input,
+  response,
+  retryOf,
+  repeats,
+  paidAt,
+  at,
+}: Use): string[] {
   const names = [
     `freeze workload spiffe://example.org/${workload}`,
     `freeze key ${key}`,
@@ -137,6 +148,6 @@ function restrictionsOn({ workload, key, operation, fields, input, response, ret
   if (!produces) return names;
   names.push(...onVersion(result.version, ['suspend', 'compromise', 'destroy']));
   // A retry may get the response that the version produced while it was active.
-  if (retryOf === undefined) names.push(...onVersion(result.version, ['deactivate']));
+  if (repeats === undefined && paidAt === at) names.push(...onVersion(result.version, ['deactivate']));
   return names;
 }

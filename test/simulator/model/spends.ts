@@ -1,18 +1,29 @@
-/** Check 2: no budget, approval, guard value or pool key is spent twice. Also tells which refusals these explain. */
+/**
+ * Check 2: a limit, approval, guard value or pool key releases no more distinct contents than it allows, and is spent
+ * only by tries that may have run. Also tells which refusals these explain.
+ */
 
 import type { Limit } from './limits.ts';
 import { LONG_PERIOD_MAX, longPeriodOf } from './long-periods.ts';
 import type { Model } from './model.ts';
-import { hasSucceeded, mayHaveReserved, mayHaveRun, type Use } from './outcome.ts';
+import {
+  hasSucceeded,
+  isNewRelease,
+  mayHaveReserved,
+  mayHaveRun,
+  mayHaveSpent,
+  type Use,
+} from './outcome.ts';
 import { HSM_TROUBLES } from './situation.ts';
 import {
-  DAILY_MAX,
+  DAILY,
   DAY,
   GUARDED,
   GUESSES_MAX,
   HOUR,
   HOURLY_MAX,
-  LIFETIME_MAX,
+  isLeased,
+  LIFETIME,
   MINUTE,
   QUORUMS,
 } from './terms.ts';
@@ -49,60 +60,76 @@ export class Spends {
     if (use.workload in QUORUMS) this.#checkApproval(use);
     if (isGuess(use))
       this.#requireAtMost(GUESSES_MAX, this.#guessesAt(use, isTested), 'the limit on guesses');
-    if (!hasSucceeded(use)) return;
-    const spent = this.#requestsLike(use, hasSucceeded);
+    if (!isNewRelease(use)) return;
+    // A result counts in the period that paid for it.
+    const spent = this.#triesOf(use.workload, isNewRelease).map((one) => ({ ...one, at: one.paidAt }));
+    this.#checkRelease(spent.at(-1), spent);
+  }
+
+  /** Checks what `policy limits` shows as used of a lifetime budget. */
+  checkUsed(workload: string, used: number, where: string): void {
+    const { length } = this.#chargesOf(workload, mayHaveSpent);
+    if (used <= length || this.#excuses('spentByRecovery', this.#exhaustedOn !== undefined)) return;
+    const text = `${where} shows ${used} uses of the budget of ${workload}, but only ${length} tries can have run`;
+    this.#model.verdicts.violation('budget-withheld', text);
+  }
+
+  #checkRelease(use: Use, spent: Use[]): void {
     const sameContent = spent.filter(({ content }) => content === use.content);
     if (use.operation === 'claim-key') {
-      const claims = spent.filter(
-        ({ response }) => response.key === use.response.key && response.version === use.response.version,
-      );
+      const claims = this.#claims(isNewRelease).filter(({ result }) => result.content === use.result.content);
       this.#requireAtMost(1, claims, `the pool key ${use.response.key}`);
     }
     if (longPeriodOf(use.workload, use.at) !== undefined) this.#checkLongPeriod(use, spent);
-    if (use.workload === 'trial') this.#requireAtMost(LIFETIME_MAX, spent, 'the lifetime budget');
+    if (use.workload in LIFETIME) this.#requireAtMost(LIFETIME[use.workload], spent, 'the lifetime budget');
     if (GUARDED.includes(use.workload)) this.#requireAtMost(1, sameContent, `the guard value ${use.content}`);
-    if (use.workload === 'nightly') this.#checkDay(use, spent);
+    if (use.workload in DAILY) this.#checkDay(use, spent);
     if (use.workload in HOURLY_MAX) this.#checkHour(use, spent);
   }
 
   explains(use: Use): boolean {
     const { reason } = use.refusal;
-    if (this.#isFreeRetry(use)) return false;
-    if (use.operation === 'claim-key') return reason === 'KEY_UNUSABLE' && this.#mayPoolBeEmpty(use);
-    if (GUARDED.includes(use.workload)) return reason === 'POLICY_DENIED' && this.#isRepeated(use);
+    // Even a recognised retry needs an approval that is still valid, and the highest value of a sequence.
     if (use.workload in QUORUMS && reason === 'APPROVAL_REQUIRED') return this.#mayNeedVotes(use);
+    if (use.workload in QUORUMS && reason === 'RATE_LIMITED' && this.#mayHaveToPause()) return true;
+    if (use.workload === 'validator' && reason === 'POLICY_DENIED' && this.#isOvertaken(use)) return true;
+    if (use.isFree) return false;
+    if (use.file !== undefined && reason === 'POLICY_DENIED') return this.#mayHaveSigned(use);
+    if (use.operation === 'claim-key' && reason === 'KEY_UNUSABLE') return this.#mayPoolBeEmpty();
+    if (GUARDED.includes(use.workload)) return reason === 'POLICY_DENIED' && this.#isRepeated(use);
     return reason === 'RATE_LIMITED' && this.#mayBeSpent(use);
   }
 
-  /** True for the retry of a success that the deployment still remembers. */
-  #isFreeRetry({ retryOf, workload }: Use): boolean {
-    if (retryOf === undefined || !hasSucceeded(retryOf)) return false;
-    // Another member charges a leased limit again, and an approval must still be valid.
-    if (workload === 'bulk' || workload in QUORUMS) return false;
-    return !this.#model.situation.hadSince(retryOf.at, 'recovery', 'membership', 'wrong-clock');
+  /** After a rejection or a withdrawal, the workload must pause before it asks again. */
+  #mayHaveToPause(): boolean {
+    return this.#model.restrictions.subjects('close').length > 0;
   }
 
   #mayBeSpent(use: Use): boolean {
-    // After a rejection or a withdrawal, the workload must pause before it asks again.
-    if (use.workload in QUORUMS) return this.#model.restrictions.subjects('close').length > 0;
-    const charged = this.#requestsLike(use, (other) => mayCountAgainst(use, other));
-    if (use.workload in HOURLY_MAX) return this.#isHourSpent(use, charged);
-    if (longPeriodOf(use.workload, use.at) !== undefined) return this.#isLongPeriodSpent(use, charged);
-    if (isGuess(use)) {
-      if (this.#guessesAt(use, mayHaveRun).length >= GUESSES_MAX) return true;
-      if (this.#excuses('adoptedRecords', this.hasAdoptedRecords)) return true;
-      const [first] = this.#guessesAt(use, () => true);
-      if (this.#excuses('repeatedGuess', this.#model.situation.hadSince(first.at, ...HSM_TROUBLES)))
-        return true;
-      return this.#excuses('spentByRecovery', this.#exhaustedOn !== undefined);
-    }
-    if (use.workload === 'trial') {
-      return (
-        charged.length >= LIFETIME_MAX || this.#excuses('spentByRecovery', this.#exhaustedOn !== undefined)
-      );
-    }
-    if (use.workload !== 'nightly') return false;
-    if (onDayOf(use, charged).length >= DAILY_MAX) return true;
+    const { workload } = use;
+    if (isGuess(use)) return this.#areGuessesSpent(use);
+    const charged = this.#chargesOf(workload, (other) => mayCountAgainst(use, other));
+    if (workload in HOURLY_MAX && this.#isHourSpent(use, charged)) return true;
+    if (longPeriodOf(workload, use.at) !== undefined) return this.#isLongPeriodSpent(use, charged);
+    if (workload in DAILY) return this.#isDaySpent(use, charged);
+    if (!(workload in LIFETIME)) return false;
+    return (
+      charged.length >= LIFETIME[workload] ||
+      this.#excuses('spentByRecovery', this.#exhaustedOn !== undefined)
+    );
+  }
+
+  #areGuessesSpent(use: Use): boolean {
+    if (this.#guessesAt(use, mayHaveRun).length >= GUESSES_MAX) return true;
+    if (this.#excuses('adoptedRecords', this.hasAdoptedRecords)) return true;
+    const [first] = this.#guessesAt(use, () => true);
+    if (this.#excuses('repeatedGuess', this.#model.situation.hadSince(first.at, ...HSM_TROUBLES)))
+      return true;
+    return this.#excuses('spentByRecovery', this.#exhaustedOn !== undefined);
+  }
+
+  #isDaySpent(use: Use, charged: Use[]): boolean {
+    if (onDayOf(use, charged).length >= DAILY[use.workload]) return true;
     return (
       this.#excuses('spentByRecovery', this.#exhaustedOn === dayOf(use.at)) ||
       this.#excusesPeriod(use, charged)
@@ -115,7 +142,7 @@ export class Spends {
   }
 
   #guessesAt(use: Use, counts: (use: Use) => boolean): Use[] {
-    return this.#requestsLike(use, counts).filter(({ content }) => content === use.content);
+    return this.#triesOf(use.workload, counts).filter(({ content }) => content === use.content);
   }
 
   #checkHour(use: Use, spent: Use[]): void {
@@ -123,7 +150,7 @@ export class Spends {
     // A large smooth window admits 5% more.
     const max = Math.floor(1.05 * HOURLY_MAX[use.workload]);
     const since = use.at - HOUR + MINUTE;
-    const within = spent.filter(({ at }) => at > since);
+    const within = spent.filter(({ at }) => at > since && at <= use.at);
     if (within.length <= max) return;
     if (
       this.#excuses('changesAfterBackup', this.#model.mayHaveLosses && situation.hadSince(since, 'recovery'))
@@ -147,7 +174,7 @@ export class Spends {
     if (this.#excuses('wrongClock', since <= clocks.wrongUntil)) return true;
     if (situation.foundedAt === undefined) return false;
     const wasDisturbed = situation.hadSince(since, 'stopped', 'crashed', 'partitioned', 'failover', 'vacuum');
-    return this.#excuses('clusterRate', wasDisturbed || use.workload === 'bulk');
+    return this.#excuses('clusterRate', wasDisturbed || isLeased(use.workload));
   }
 
   #checkLongPeriod(use: Use, spent: Use[]): void {
@@ -171,13 +198,29 @@ export class Spends {
     return this.#excuses('unseenTime', this.#model.clocks.unseenAt >= 0 && hasEarlier);
   }
 
-  #mayPoolBeEmpty(use: Use): boolean {
-    const claims = this.#requestsLike(use, mayHaveRun).filter(({ order }) => order > this.pool.order);
+  #claims(counts: (use: Use) => boolean): Use[] {
+    return this.#model.uses.filter((use) => use.operation === 'claim-key' && counts(use));
+  }
+
+  #mayPoolBeEmpty(): boolean {
+    const claims = this.#claims(
+      (use) => mayHaveSpent(use) && !use.sharesCharge && use.order > this.pool.order,
+    );
     return claims.length >= this.pool.unused;
   }
 
   #isRepeated(use: Use): boolean {
-    return this.#requestsLike(use, () => true).filter(({ content }) => content === use.content).length > 1;
+    const others = this.#triesOf(use.workload, (other) => other !== use && other.content === use.content);
+    return others.some((other) => other.fields !== use.fields || (mayHaveSpent(other) && !use.sharesCharge));
+  }
+
+  /** A list's approval covers each file once. */
+  #mayHaveSigned(use: Use): boolean {
+    return this.#triesOf(use.workload, mayHaveSpent).some(({ file }) => file === use.file);
+  }
+
+  #isOvertaken({ workload, content }: Use): boolean {
+    return this.#triesOf(workload, mayHaveSpent).some((other) => Number(other.content) > Number(content));
   }
 
   #mayNeedVotes({ workload, content, refusal }: Use): boolean {
@@ -187,10 +230,10 @@ export class Spends {
 
   #checkDay(use: Use, spent: Use[]): void {
     const today = onDayOf(use, spent);
-    if (today.length <= DAILY_MAX) return;
+    if (today.length <= DAILY[use.workload]) return;
     // The rest of a delayed period can be spent on the day that the next one opens. Each wrong date can open another.
     const periods = this.#excusesPeriod(use, spent) ? 2 + this.#model.clocks.wrongDates : 1;
-    this.#requireAtMost(periods * DAILY_MAX, today, "today's budget");
+    this.#requireAtMost(periods * DAILY[use.workload], today, "today's budget");
   }
 
   #checkApproval(use: Use): void {
@@ -198,7 +241,7 @@ export class Spends {
     const opened = use.refusal?.metadata?.approval;
     if (opened !== undefined) approvals.opened(opened, use.workload, use.content);
     if (mayHaveRun(use)) approvals.forgetGrants();
-    if (this.#requestsLike(use, hasSucceeded).includes(use)) approvals.spend(use.workload, use.content, use);
+    if (isNewRelease(use)) approvals.spend(use.workload, use.content, use);
   }
 
   /** True if the manual lets the open period differ from today. */
@@ -209,25 +252,26 @@ export class Spends {
     return this.#excuses('unseenTime', this.#model.clocks.unseenAt > periodOpenedAt);
   }
 
-  /** Returns the workload's requests for the same operation. A request and its retries count once. */
-  #requestsLike({ workload, operation }: Use, counts: (use: Use) => boolean): Use[] {
-    const same = this.#model.uses.filter(
-      (use) => use.workload === workload && use.operation === operation && counts(use),
-    );
-    return [...Map.groupBy(same, (use) => use.retryOf ?? use).values()].map(([first]) => first);
+  #triesOf(workload: string, counts: (use: Use) => boolean): Use[] {
+    return this.#model.uses.filter((use) => use.workload === workload && counts(use));
+  }
+
+  /** Returns the tries that may have been charged. A retry that the deployment must recognise is not among them. */
+  #chargesOf(workload: string, counts: (use: Use) => boolean): Use[] {
+    return this.#triesOf(workload, (use) => counts(use) && !use.sharesCharge);
   }
 
   #requireAtMost(max: number, spent: Use[], what: string): void {
     if (spent.length <= max) return;
     const remembered = spent.filter(({ lostBy }) => lostBy !== 'reverted-broker');
     if (this.#excuses('revertedBroker', remembered.length <= max)) return;
-    this.#model.verdicts.violation('spent-twice', `${what} allows ${max} uses, and had ${spent.length}`);
+    this.#model.verdicts.violation('spent-twice', `${what} allows ${max} results, and gave ${spent.length}`);
   }
 }
 
 function mayCountAgainst(use: Use, other: Use): boolean {
   const isConcurrent = use.concurrent !== undefined && other.concurrent === use.concurrent;
-  return isConcurrent ? mayHaveReserved(other) : mayHaveRun(other);
+  return isConcurrent ? mayHaveReserved(other) : mayHaveSpent(other);
 }
 
 function isGuess({ workload, operation }: Use): boolean {

@@ -30,8 +30,8 @@ export function checkTrail(model: Model, trail: Trail): void {
   for (const use of model.uses) {
     const place = use.response?.log;
     if (use.workload !== workload || place?.origin !== origin || shown.has(place.leafIndex)) continue;
-    // A retry's response may name the entry of its first request.
-    if (use.retryOf !== undefined) continue;
+    // A retry's response may name the entry of an earlier try.
+    if (use.repeats !== undefined || use.paidAt !== use.at) continue;
     if (use.at < since + MINUTE || use.at >= until) continue;
     if (use.lostBy !== undefined) verdicts.excuse(use.unnoticed ?? 'incompleteHistory');
     else if (use.at <= model.clocks.wrongUntil) verdicts.excuse('wrongClock');
