@@ -479,6 +479,27 @@ describe('a retry after a crash at each step', () => {
   });
 });
 
+test('a retry gets an approved certificate that was stored, although the local log has no entry for it', async () => {
+  const approving = (people: readonly Person[]) =>
+    policyText(people).replace(
+      '[sign-certificate]',
+      '$&\n    quorum: {approvals: 2, of: treasury, within: 15m}',
+    );
+  const request = { key: CA, profile: 'self', publicKey: { spki: Buffer.alloc(0) }, requestId: ID };
+  const first = await fixture.restartedAt(approving);
+  await first.approve((await failureOf(first.call('SignCertificate', request))).metadata['approval']!);
+  first.recordCrashPoints();
+  const { certificate } = await first.call('SignCertificate', request);
+  const later = await first.restartedAt(
+    approving,
+    first.crashPoints.find(({ step }) => step === 'before the entry of sign-certificate'),
+  );
+  await first.close();
+  await expect(later.call('SignCertificate', request).finally(() => later.close())).resolves.toMatchObject({
+    certificate,
+  });
+});
+
 test('after a restart, a retry gets the stored certificate only if it comes from the CI run that was approved', async () => {
   const bound = (people: readonly Person[]) =>
     policyText(people).replace(

@@ -1,6 +1,7 @@
 /** Makes a retry follow what its earlier try stored: its time, its key version and, for a certificate, its result. */
 
 import { Failure } from '../../common/errors/failure.ts';
+import type { ContentForApprovers } from '../content-for-approvers.ts';
 import type { RetryState } from '../idempotency/retry-state.ts';
 import type { StoredResult } from '../idempotency/stored-request.ts';
 import { isDecrypting } from '../key-checks.ts';
@@ -41,12 +42,13 @@ export async function returnStored(
   permitted: Permitted,
   retry: RetryState,
   { bytes, input, output, detail, claimSets = [] }: StoredResult,
+  shown: (() => ContentForApprovers) | undefined,
 ): Promise<object> {
   const otherRun = checkSameRun(parts, permitted.decision, claimSets, permitted);
   if (otherRun !== undefined) throw new Refused(permitted, otherRun, permitted.decision);
   let leafIndex = retry.earlier?.describesResult === true ? retry.earlier.leafIndex : undefined;
   if (leafIndex === undefined) {
-    const reserved = await reserveWithoutToken(parts, permitted, permitted);
+    const reserved = await reserveWithoutToken(parts, permitted, permitted, shown);
     const attempts = retry.earlier?.attempts ?? [];
     leafIndex = await conclude(parts, { ...reserved, attempts, input }, { output, detail });
   } else {

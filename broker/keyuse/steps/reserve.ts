@@ -41,8 +41,9 @@ export async function reserveWithoutToken<P extends Permitted>(
   parts: StepParts,
   permitted: P,
   use: Use,
+  shown?: () => ContentForApprovers,
 ): Promise<Reserved<P>> {
-  const reservation = await reserve(parts, permitted);
+  const reservation = await reserve(parts, permitted, shown);
   try {
     await permitted.call.request?.takeOver();
   } catch (error) {
@@ -54,7 +55,7 @@ export async function reserveWithoutToken<P extends Permitted>(
   await reservation.settle('no');
   if (change instanceof Failure) throw new Refused(use, change, permitted.decision);
   // A new policy allows the use too, but may have other costs.
-  return reserveWithoutToken(parts, { ...permitted, decision: change }, use);
+  return reserveWithoutToken(parts, { ...permitted, decision: change }, use, shown);
 }
 
 async function reserveWhenApproved(

@@ -64,9 +64,11 @@ export async function useKey(
       const earlier = await loadEarlierTry(retry, permitted, operation);
       if (earlier !== undefined) return await useKey(parts, caller, call, earlier);
     }
-    if (retry?.result !== undefined) return await returnStored(parts, permitted, retry, retry.result);
-    // Reserve limits and approvals (2).
     const work = operation.plan(permitted, use);
+    if (retry?.result !== undefined) {
+      return await returnStored(parts, permitted, retry, retry.result, work.shown);
+    }
+    // Reserve limits and approvals (2).
     const reserving = reserveUse(parts, permitted, work);
     const reserved = reserving instanceof Promise ? await reserving : reserving;
     // Recheck (3), call a token and check its result, with one failover.
