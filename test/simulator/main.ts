@@ -3,6 +3,7 @@
 import { randomInt } from 'node:crypto';
 import { enableCompileCache } from 'node:module';
 import { Command, InvalidArgumentError, Option } from 'commander';
+import { parsePoliciesInline } from './deployment/inline-policy.ts';
 import { installVirtualTime } from './deployment/virtual-time.ts';
 
 const USAGE_ERROR = 2;
@@ -10,6 +11,7 @@ const INTERRUPTED = 130;
 
 enableCompileCache();
 installVirtualTime();
+parsePoliciesInline();
 const { DENSE, STANDARD } = await import('./mixes.ts');
 const { formatFailure, Report } = await import('./report.ts');
 const { run, shrink, signatureOf } = await import('./run.ts');

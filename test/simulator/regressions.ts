@@ -12,6 +12,8 @@ export const REGRESSIONS: Readonly<Record<string, string>> = {
     '2 shorten-memory spend-metered:0:24 outwait-memory reuse-ids reuse-ids:1 minutes-pass:0:1 reuse-ids',
   'a retry gets no further JWT from a leased limit at the member that paid for it':
     '2 shorten-memory spend-leased reuse-ids reuse-ids:1',
+  'a retry at another member gets the stored certificate that was approved':
+    '2 spend-approved:0:4 reuse-ids:1',
   'refusals under an uncertain clock burn no budget':
     '1 wrong-clock:0:2 insist-on-approved ask-budgets repair spend-approved',
   'a certificate that is issued during a database outage has its audit entry':
