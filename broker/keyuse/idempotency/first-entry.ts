@@ -3,7 +3,7 @@
 import type { Entry } from '../../audit/entry/entry-format.ts';
 import type { StoredRequest } from './stored-request.ts';
 
-export interface IndexedRequest {
+interface IndexedRequest {
   readonly leafIndex: number;
   readonly digest: string;
   readonly rule: string;
