@@ -55,14 +55,18 @@ export class FairQueue<T> {
     }
   }
 
-  /** Removes the first item, in fair order, that `serve` accepts, and returns true. Tries only each flow's first. */
-  take(serve: (item: T) => boolean): boolean {
+  /**
+   * Removes the first item, in fair order, that `serve` accepts, and returns true. Tries only each flow's first.
+   * An item that is `dropped` costs its flow no turn.
+   */
+  take(serve: (item: T) => boolean | 'dropped'): boolean {
     const passed: Flow<T>[] = [];
     let taken = false;
     for (;;) {
       const flow = this.#removeFirst();
       if (flow === undefined) break;
-      if (!serve(flow.first)) {
+      const outcome = serve(flow.first);
+      if (outcome === false) {
         passed.push(flow);
         continue;
       }
@@ -70,7 +74,7 @@ export class FairQueue<T> {
       this.#virtualTime = flow.tag;
       flow.shift();
       this.#size--;
-      flow.tag += 1 / Math.max(1, this.#weightOf(flow.name));
+      if (outcome === true) flow.tag += 1 / Math.max(1, this.#weightOf(flow.name));
       if (flow.length > 0) this.#add(flow);
       else this.#retire(flow);
       break;

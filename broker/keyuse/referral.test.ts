@@ -64,6 +64,10 @@ async function rotate(key: string): Promise<void> {
   await fixture.catalog.changeStates([before], 'deactivated');
   fixture.forgetWhatWas();
 }
+function slowDown(ms: number): void {
+  const operation = { version: fixture.catalog.find(KEYS.sign, 1), call: 'sign', algorithm: 'ES256' };
+  fixture.pool.health(token).slowOperations.set(operation, ms);
+}
 const peerIsAsSick = () => {
   peer = { isLive: true, reports: ownReports() };
 };
@@ -104,6 +108,23 @@ describe('a caller is sent to another member', () => {
     });
     expect(await failureOf(uses.encrypt())).toMatchObject(REFERRAL);
     await uses.decrypt();
+  });
+
+  it('for the key that is slow here, and for no other', async () => {
+    slowDown(600);
+    expect(await failureOf(uses.sign(callerOf(), callFor(2_000)))).toMatchObject(REFERRAL);
+    await uses.encrypt(callerOf(), callFor(2_000));
+    expect(ownReports()['serving-tokens']).toEqual({
+      'serial-one': { isSlow: false, unusable: [], slow: [{ version: `${KEYS.sign}#1`, ms: 600 }] },
+    });
+  });
+
+  it('whose token is slow too, only if that one can answer in time', async () => {
+    slowDown(600);
+    peerIsAsSick();
+    slowDown(6000);
+    expect(await failureOf(uses.sign(callerOf(), callFor(5_000)))).toMatchObject(REFERRAL);
+    await uses.sign(callerOf(), callFor(2_000));
   });
 
   it('from a slow token, only if the deadline is in danger', async () => {

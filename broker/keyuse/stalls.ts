@@ -105,7 +105,7 @@ export class Stalls {
     const timeMs = call.deadline - call.started;
     const fastestMs = this.#pool.fastestMs(operation);
     if (fastestMs === undefined) return timeMs / 2;
-    const usualMs = this.#pool.health(token).usual.of(operation) ?? fastestMs;
+    const usualMs = this.#pool.expectedMs(token, operation) ?? fastestMs;
     const patienceMs = Math.min(MAX_PATIENCE_MS, timeMs * PATIENCE_SHARE);
     // The token's own usual time may come from its first response, which may have stalled too.
     const inTimeMs = Math.max(timeMs / 2, URGENT_STALL_FACTOR * fastestMs);

@@ -23,6 +23,7 @@ export interface TokenServices {
   readonly drainToken: (name: string, check: () => void) => Promise<number>;
   readonly undrainToken: (name: string) => Promise<void>;
   readonly marks: TokenMarks;
+  readonly fitness: LossSources['fitness'];
   readonly tokenLoad: (token: TokenKeys['tokens'][number]) => TokenLoad;
 }
 
@@ -110,7 +111,9 @@ function requireStranded(services: LossSources, name: string, stranded: number):
   );
 }
 
-export function describeTokens(services: Pick<TokenServices, 'catalog' | 'keys' | 'freezes' | 'tokenLoad'>) {
+export function describeTokens(
+  services: Pick<TokenServices, 'catalog' | 'keys' | 'freezes' | 'fitness' | 'tokenLoad'>,
+) {
   const { keys, tokenLoad } = services;
   const losses = tokenLossImpact(services);
   return keys.tokens.map((token) => {
@@ -152,6 +155,7 @@ export function describeTokens(services: Pick<TokenServices, 'catalog' | 'keys' 
       stranger: token.unrecognisedSerial !== undefined,
       namesakes: token.info?.namesakes ?? [],
       soleKeys: loss?.soleKeys ?? [],
+      keysLeftSlow: loss?.keysLeftSlow ?? [],
       capacityPercent: Math.round(100 * (loss?.capacity ?? 0)),
     };
   });

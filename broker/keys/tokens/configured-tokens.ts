@@ -25,7 +25,7 @@ import { shareTokens } from './cluster/share.ts';
 import { PinRetryLedger } from './pin-retry-ledger.ts';
 import type { ProcessUsers } from './process-users.ts';
 import { TokenAuditor } from './token-audit.ts';
-import { PIPELINING } from './token-pool.ts';
+import { PIPELINING } from './token-ranking.ts';
 import { ActivePins } from './workers/active-pins.ts';
 import { restrictedUnderOtherName } from './workers/renamed-tokens.ts';
 import type { Swapped, SwappingToken } from './workers/swapping-token.ts';

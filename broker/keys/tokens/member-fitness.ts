@@ -5,7 +5,7 @@ import type { Cluster, Peer } from '../../state/cluster/cluster.ts';
 import type { KeyVersion } from '../key-catalog.ts';
 import type { TokenKeys } from '../token-keys.ts';
 import { brokersWith } from './cluster/token-reports.ts';
-import { FITNESS, type Fitness, type TokenFitness } from './token-fitness.ts';
+import { FITNESS, type Fitness, fitnessWithin, type TokenFitness } from './token-fitness.ts';
 
 const REPORT = 'serving-tokens';
 /** A token that fails more versions is left out of the report, so no caller is sent to it. */
@@ -14,20 +14,27 @@ export const MAX_LISTED_VERSIONS = 256;
 /** By serial, the tokens that answer, each with the ids of the versions that it cannot use. */
 const SERVING_TOKENS = z.record(
   z.string(),
-  z.object({ region: z.string().optional(), isSlow: z.boolean(), unusable: z.array(z.string()) }),
+  z.object({
+    region: z.string().optional(),
+    isSlow: z.boolean(),
+    unusable: z.array(z.string()),
+    /** The duration of each trial that found a version slow, or without a version, everything. Release 0.8.0 omits it. */
+    slow: z.array(z.object({ version: z.string().optional(), ms: z.number() })).optional(),
+  }),
 );
 type ServingTokens = z.infer<typeof SERVING_TOKENS>;
 
-/** Returns the fitness of a member's best token among those that hold the version and whose serial is allowed. */
+/** Like `TokenFitness.within`, for a member's best token among those that hold the version and whose serial is allowed. */
 export type FitnessOfMember = (
   version: KeyVersion | undefined,
   isAllowed: (serial: string) => boolean,
+  timeMs: number,
 ) => Fitness;
 
 interface Options {
   readonly cluster: Pick<Cluster, 'report' | 'peers'>;
   readonly keys: Pick<TokenKeys, 'tokens' | 'regions'>;
-  readonly fitness: Pick<TokenFitness, 'of' | 'versionsFailingOn'>;
+  readonly fitness: Pick<TokenFitness, 'of' | 'versionsFailingOn' | 'slowTimes'>;
   /** True if the peer is live and ready. */
   readonly isServing: (peer: Peer) => boolean;
 }
@@ -61,7 +68,11 @@ export class MemberFitness implements Disposable {
       if (overall >= FITNESS.failing) return [];
       const unusable = fitness.versionsFailingOn(token, MAX_LISTED_VERSIONS);
       if (unusable === undefined) return [];
-      return [[token.knownSerial, { region: token.region, isSlow: overall === FITNESS.slow, unusable }]];
+      const slow = fitness
+        .slowTimes(token)
+        .map(({ version, ms }) => ({ version: version?.id, ms: Math.ceil(ms) }));
+      const report = { region: token.region, isSlow: overall === FITNESS.slow, unusable };
+      return [[token.knownSerial, slow.length === 0 ? report : { ...report, slow }]];
     });
     return Object.fromEntries(entries);
   }
@@ -75,14 +86,26 @@ function fitnessOfPeer(peer: Peer, keys: Options['keys']): FitnessOfMember {
   const report = peer.reports[REPORT];
   if (report === undefined) return fitnessWithoutReport(peer);
   const tokens = Object.entries(SERVING_TOKENS.safeParse(report).data ?? {});
-  return (version, isAllowed) => {
+  return (version, isAllowed, timeMs) => {
     const able = tokens.filter(
       ([serial, token]) =>
         isAllowed(serial) && (version === undefined || serves(serial, token, version, keys)),
     );
-    if (able.length === 0) return FITNESS.unable;
-    return able.every(([, { isSlow }]) => isSlow) ? FITNESS.slow : FITNESS.fit;
+    const each = able.map(([, token]) => fitnessWithin(timeMs, slowMsOf(token, version)));
+    return Math.min(FITNESS.unable, ...each) as Fitness;
   };
+}
+
+/** Returns the time of the version's slowest operation, if one is slow. */
+function slowMsOf(
+  { isSlow, slow = [] }: ServingTokens[string],
+  version: KeyVersion | undefined,
+): number | undefined {
+  const times = slow
+    .filter((one) => one.version === undefined || one.version === version?.id)
+    .map(({ ms }) => ms);
+  if (times.length > 0) return Math.max(...times);
+  return isSlow ? Number.POSITIVE_INFINITY : undefined;
 }
 
 function serves(

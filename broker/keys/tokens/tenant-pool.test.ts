@@ -87,3 +87,17 @@ it('rate-limits a tenant, with at most one second of burst', async () => {
     pool.release(await choose(other));
   }
 });
+
+it("refuses a request that has waited for the tenant's sessions until it cannot finish", async () => {
+  limits = { ...limits, sessions: 1 };
+  for (let i = 0; i < 16; i++) {
+    const binding = await choose();
+    vi.advanceTimersByTime(100);
+    pool.release(binding);
+  }
+  const first = await choose();
+  const late = failureOf(choose(own, callFor(150)));
+  vi.advanceTimersByTime(100);
+  pool.release(first);
+  expect(await late).toMatchObject({ reason: 'BUSY', metadata: { cause: 'tenant-quota' } });
+});

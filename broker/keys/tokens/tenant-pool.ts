@@ -3,6 +3,7 @@
 import { Failure } from '../../common/errors/failure.ts';
 import { FairQueue } from '../../common/fair-queue.ts';
 import type { Binding } from '../token-keys.ts';
+import { LateRequests } from './late-requests.ts';
 import { type SpareRequest, TokenPool } from './token-pool.ts';
 
 export interface TenantShare {
@@ -15,6 +16,7 @@ type ChooseArguments = Parameters<TokenPool['choose']>;
 
 interface Waiting {
   readonly asked: ChooseArguments;
+  readonly queuedAt: number;
   readonly resolve: (binding: Binding | Promise<Binding>) => void;
   readonly reject: (failure: unknown) => void;
 }
@@ -28,6 +30,7 @@ interface Account {
   left: number;
   at: number;
   readonly waiting: FairQueue<Waiting>;
+  readonly late: LateRequests;
   sweep: NodeJS.Timeout | undefined;
 }
 
@@ -76,7 +79,7 @@ export class TenantPool extends TokenPool {
     if (account.taken < sessions && account.waiting.size === 0) return this.#enter(account, request);
     account.sweep ??= setInterval(() => this.#sweep(account), SWEEP_MS);
     return new Promise((resolve, reject) =>
-      account.waiting.push(subject, { asked: request, resolve, reject }),
+      account.waiting.push(subject, { asked: request, queuedAt: performance.now(), resolve, reject }),
     );
   }
 
@@ -122,6 +125,7 @@ export class TenantPool extends TokenPool {
         left: limits.rate,
         at: now,
         waiting: new FairQueue(() => 1),
+        late: new LateRequests(),
         sweep: undefined,
       };
       this.#accounts.set(id, account);
@@ -153,18 +157,38 @@ export class TenantPool extends TokenPool {
   }
 
   #admit(account: Account, sessions: number): void {
-    const serve = (waiting: Waiting): boolean => {
+    const serve = (waiting: Waiting): true | 'dropped' => {
+      if (rejectIfExpired(waiting)) return 'dropped';
       try {
-        if (!rejectIfExpired(waiting)) waiting.resolve(this.#enter(account, waiting.asked));
+        this.#requireTime(account, waiting);
+        waiting.resolve(this.#enter(account, waiting.asked));
+        return true;
       } catch (failure) {
         waiting.reject(failure);
+        return 'dropped';
       }
-      return true;
     };
     while (account.taken < sessions && account.waiting.take(serve));
     if (account.waiting.size > 0) return;
     clearInterval(account.sweep);
     account.sweep = undefined;
+  }
+
+  /** @throws Failure BUSY */
+  #requireTime({ late }: Account, { asked, queuedAt }: Waiting): void {
+    const [subject, version, context, except, only, operation] = asked;
+    const now = performance.now();
+    const needMs = this.leastMs({ subject, version, context, except, only, operation }, now);
+    const queued = { queuedAt, deadline: context.deadline };
+    if (!late.isTooLate(queued, needMs, now)) return;
+    late.noteRefusal(queued, needMs, now);
+    throw new Failure(
+      'BUSY',
+      "so much work waits for the sessions of this key's tenant that the deadline cannot be met",
+      {
+        because: 'tenant-quota',
+      },
+    );
   }
 
   #sweep(account: Account): void {

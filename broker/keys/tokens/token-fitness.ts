@@ -10,9 +10,10 @@ import type { TokenHealth } from './token-health.ts';
 import type { TokenMarks } from './token-marks.ts';
 
 /**
- * From best to worst. A request goes only to the best tokens that it may use, so `slow` and `failing` are last resorts.
+ * From best to worst. A `slow` token gets the work that it can answer in time, if no `fit` one would be sooner. A
+ * `failing` one is the last resort.
  * - `fit`: nothing is known against the token. It may still have to run the version's self-test.
- * - `slow`: it answers the broker's own input correctly, but far more slowly than usual.
+ * - `slow`: it answers the broker's own input correctly, but far more slowly than usual, for this operation or for all.
  * - `failing`: it has failed the broker's own input, and has not passed a test since.
  * - `unable`: it never serves. It is down, quarantined, drained or frozen, or it has no verified copy of the version.
  */
@@ -46,13 +47,42 @@ export class TokenFitness {
     if (circuit === 'open') return FITNESS.unable;
     if (circuit === 'half-open') return FITNESS.failing;
     if (operation !== undefined && marks.has(token, operation)) return FITNESS.failing;
-    if (health.slowMs !== undefined) return FITNESS.slow;
+    if (health.verdictOn(operation) !== undefined) return FITNESS.slow;
     return FITNESS.fit;
   }
 
+  /** Like `of`, but a slow token counts as fit if it can answer within `timeMs`. */
+  within(
+    timeMs: number,
+    token: TokenAdapter,
+    version: KeyVersion | undefined,
+    operation: KeyOperation | undefined,
+    now = performance.now(),
+  ): Fitness {
+    const fitness = this.of(token, version, operation, now);
+    if (fitness !== FITNESS.slow) return fitness;
+    return fitnessWithin(timeMs, this.#sources.healthOf(token, now).verdictOn(operation)?.ms);
+  }
+
   /** Returns the token's fitness for the operation of the version that it does worst. */
-  ofVersion(token: TokenAdapter, version: KeyVersion): Fitness {
-    return Math.max(...operationsOf(version).map((one) => this.of(token, version, one))) as Fitness;
+  ofVersion(token: TokenAdapter, version: KeyVersion, timeMs = 0): Fitness {
+    return Math.max(
+      ...operationsOf(version).map((one) => this.within(timeMs, token, version, one)),
+    ) as Fitness;
+  }
+
+  /** Returns the fitness of the best of `tokens` for each of the version's operations. */
+  bestOf(tokens: readonly TokenAdapter[], version: KeyVersion): Fitness[] {
+    return operationsOf(version).map(
+      (one) => Math.min(FITNESS.unable, ...tokens.map((token) => this.of(token, version, one))) as Fitness,
+    );
+  }
+
+  /** Returns the duration of each trial that found the token slow: for a version, or else for everything. */
+  slowTimes(token: TokenAdapter): { readonly version?: KeyVersion; readonly ms: number }[] {
+    const { slowMs, slowOperations } = this.#sources.healthOf(token, performance.now());
+    if (slowMs !== undefined) return [{ ms: slowMs }];
+    return slowOperations.all().map(({ operation, ms }) => ({ version: operation.version, ms }));
   }
 
   /** Returns the ids of the versions that have failed a test on the token, or undefined if there are more than `limit`. */
@@ -102,6 +132,11 @@ export class TokenFitness {
     if (keys.bindings(version.id).some((binding) => binding.token === token)) return true;
     return keys.isUntested(token, version);
   }
+}
+
+/** Returns the fitness of a working token for a request that has `timeMs` left. `slowMs` is set if the token is slow. */
+export function fitnessWithin(timeMs: number, slowMs: number | undefined): Fitness {
+  return slowMs === undefined || slowMs < timeMs ? FITNESS.fit : FITNESS.slow;
 }
 
 /** Returns what requests can ask of a token. The broker encrypts with an RSA public key itself. */

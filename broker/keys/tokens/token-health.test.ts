@@ -8,7 +8,7 @@ import { Failure } from '../../common/errors/failure.ts';
 import type { KeyVersion } from '../key-catalog.ts';
 import type { Binding } from '../token-keys.ts';
 import { MEASURE_MS, OPEN_MS, TokenHealth, TokenProbe } from './token-health.ts';
-import { PIPELINING } from './token-pool.ts';
+import { PIPELINING } from './token-ranking.ts';
 
 /** Uses virtual time, so tests set each token's latency and simulate seconds instantly. */
 

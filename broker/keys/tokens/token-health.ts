@@ -8,6 +8,8 @@ import {
   type TokenAdapter,
 } from '../../../hsm-adapters/adapter.ts';
 import type { KeyOperation } from '../key-self-test.ts';
+import { RecentTimes } from './recent-times.ts';
+import { type Slowness, SlowOperations } from './slow-operations.ts';
 import { UsualTimes } from './usual-times.ts';
 
 /** An `open` circuit gets no work for a while. It is then `half-open`, and the last resort, until a trial passes. */
@@ -45,8 +47,10 @@ const PAUSE_PER_TRIAL_MS = 30;
 /** Faster responses weigh more than slower ones, so that one pause of the host does not mark a token as slow. */
 const WEIGHT_OF_FASTER = 0.3;
 const WEIGHT_OF_SLOWER = 0.1;
-/** Responses needed before the estimate may be used to reject requests. */
+/** Responses needed before the estimate may shorten the worker's queue. */
 const ANSWERS_TO_ESTIMATE = 16;
+/** For this long after a caller's deadline has passed at a token, its trial comes before all requests. */
+const URGENT_TRIAL_MS = 20_000;
 /** Steps of `headroom`, in operations. Growth is gradual, so that one pause of the broker lengthens no queue much. */
 const HEADROOM_GROWTH = 1 / 2;
 const HEADROOM_DECAY = 1 / 8;
@@ -57,10 +61,18 @@ const MAX_ERROR_NAMES = 64;
 export class TokenHealth {
   /** Set while the token's usage counters are read. Work goes to other tokens or waits. */
   isPaused = false;
+  /** Set while a trial waits for the token to become idle. */
+  awaitsIdleTrial = false;
   readonly usual = new UsualTimes();
+  readonly slowOperations = new SlowOperations();
+  /** The last operations of two different key versions that took their usual time, the latest first. */
+  lastAnswered: readonly KeyOperation[] = [];
+  #recent = new RecentTimes();
   readonly #requestTrial: (operation: KeyOperation | undefined) => void;
   #isDoubted = false;
-  #slowMs: number | undefined;
+  /** Set if the token is slow for everything. */
+  #slow: Slowness | undefined;
+  #missedAt = Number.NEGATIVE_INFINITY;
   #dueAt = Number.NEGATIVE_INFINITY;
   #serviceMs = 0;
   #answers = 0;
@@ -68,6 +80,8 @@ export class TokenHealth {
   #givenAt = Number.NEGATIVE_INFINITY;
   /** The time of the last response, or of the change from idle to busy. */
   #progressAt = 0;
+  /** When it got the first operation after its last response. An older one may be slow for its own reasons. */
+  #silentSince: number | undefined;
   #failuresInRow = 0;
   #circuit: Circuit = 'closed';
   #openUntil = 0;
@@ -79,18 +93,33 @@ export class TokenHealth {
     this.#requestTrial = requestTrial;
   }
 
-  /** Why the token is too slow to use, if its trials have shown that. It outlasts a login. */
-  get slowness(): string | undefined {
-    return this.#slowMs === undefined ? undefined : `a test took ${Math.round(this.#slowMs)} ms`;
+  /** The duration of the trial that found the token slow for everything, if one has. It outlasts a login. */
+  get slowMs(): number | undefined {
+    return this.#slow?.ms;
   }
 
-  /** The duration of the trial that last found the token slow. Undefined if it is not slow. */
-  get slowMs(): number | undefined {
-    return this.#slowMs;
+  /** Returns the verdict that the operation is slow here, alone or like everything else. */
+  verdictOn(operation: KeyOperation | undefined): Slowness | undefined {
+    return this.#slow ?? this.slowOperations.of(operation);
+  }
+
+  /** Returns how long the operation has recently taken on one session, unless too few have completed. */
+  recentMs(operation: KeyOperation | undefined, now: number): number | undefined {
+    return (this.slowOperations.of(operation)?.recent ?? this.#recent.of(operation)).ms(now);
+  }
+
+  /** Like `recentMs`, for the token's mix of work. */
+  recentOverallMs(now: number): number | undefined {
+    return this.#recent.overall.ms(now);
+  }
+
+  /** True if callers are missing their deadlines here, so that finding the cause matters more than a further delay. */
+  isTrialUrgent(now: number): boolean {
+    return now - this.#missedAt < URGENT_TRIAL_MS;
   }
 
   get needsTrial(): boolean {
-    return this.#isDoubted || this.#slowMs !== undefined || this.#circuit !== 'closed';
+    return this.#isDoubted || this.#slow !== undefined || this.#circuit !== 'closed';
   }
 
   /** Error counts since the broker started, by CKR name or else by reason. */
@@ -104,6 +133,8 @@ export class TokenHealth {
     this.#login = login;
     this.#serviceMs = 0;
     this.#answers = 0;
+    this.#recent = new RecentTimes();
+    this.#silentSince = undefined;
     this.#headroom = 0;
     this.#circuit = 'closed';
     this.#failuresInRow = 0;
@@ -127,16 +158,17 @@ export class TokenHealth {
 
   /** Asks for a trial of the operation. That alone moves no work, because a caller can cause a timeout at will. */
   doubt(operation: KeyOperation | undefined): void {
-    this.#isDoubted = true;
+    if (this.slowOperations.of(operation) === undefined) this.#isDoubted = true;
     this.#requestTrial(operation);
   }
 
-  /** `ms` is the trial's duration, if no other work ran beside it. It then replaces an estimate that no work updates. */
+  /** Call it if the token as a whole is well. `ms` is the trial's duration, if it began on an idle token. */
   passedTrial(now: number, ms: number | undefined): void {
     this.#isDoubted = false;
-    this.#slowMs = undefined;
+    this.#slow = undefined;
     if (this.circuit(now) === 'half-open') this.#circuit = 'closed';
     if (ms === undefined) return;
+    // No work updates the estimate of a token that is avoided.
     this.#serviceMs = ms;
     this.#dueAt = now + Math.max(MEASURE_MS, PAUSE_PER_TRIAL_MS * ms);
   }
@@ -147,7 +179,8 @@ export class TokenHealth {
 
   /** The token answers, so it is better than one whose circuit is open. */
   foundSlow(ms: number): void {
-    this.#slowMs = ms;
+    this.#slow = { ms, at: performance.now() };
+    this.slowOperations.clear();
     if (this.#circuit === 'half-open') this.#circuit = 'closed';
   }
 
@@ -158,7 +191,8 @@ export class TokenHealth {
 
   /** Records the start of an operation. `before` is the number already in flight. */
   given(now: number, before: number, capacity: number, operation?: KeyOperation): InFlightOperation {
-    if (before === 0) this.#progressAt = now;
+    if (before === 0) this.#progressed(now);
+    if (this.slowOperations.of(operation) === undefined) this.#silentSince ??= now;
     this.#givenAt = now;
     this.#dueAt = now + MEASURE_MS;
     return {
@@ -174,27 +208,51 @@ export class TokenHealth {
     if (inFlight.login !== this.#login) return;
     const { operation } = inFlight;
     const ms = (now - inFlight.givenAt) / inFlight.rounds;
+    // A slow operation says nothing about the token's other work.
+    const isTypical = this.slowOperations.of(operation) === undefined;
     switch (verdict) {
       case 'answered':
-        this.#progressAt = now;
-        this.#updateEstimate(ms);
+        this.#progressed(now);
         this.#failuresInRow = 0;
-        if (error === undefined) this.usual.add(operation, ms);
+        if (isTypical) this.#updateEstimate(ms);
+        if (error === undefined) this.#completed(operation, ms, now);
         break;
       case 'failed':
-        this.#progressAt = now;
+        this.#progressed(now);
         this.#failuresInRow++;
         if (this.#circuit !== 'closed' || this.#failuresInRow >= FAILURES_TO_OPEN) this.#open(now, operation);
         break;
       case 'unanswered':
         // The elapsed time is a lower bound. `serviceMs` separately accounts for a token that has stopped responding.
-        this.#updateEstimate(Math.max(this.#serviceMs, ms));
+        if (isTypical) this.#updateEstimate(Math.max(this.#serviceMs, ms));
+        this.#missedAt = now;
         this.doubt(operation);
         break;
       case 'nothing':
         break;
       default:
         verdict satisfies never;
+    }
+  }
+
+  #progressed(now: number): void {
+    this.#progressAt = now;
+    this.#silentSince = undefined;
+  }
+
+  #completed(operation: KeyOperation | undefined, ms: number, now: number): void {
+    const slow = this.slowOperations.of(operation);
+    if (slow !== undefined) {
+      slow.recent.add(ms, now);
+      return;
+    }
+    const isUsual = this.usual.add(operation, ms);
+    // A stall, or a pause of the host, must not refuse the requests that follow it.
+    if (!isUsual && this.#slow === undefined) return;
+    this.#recent.of(operation).add(ms, now);
+    this.#recent.overall.add(ms, now);
+    if (isUsual && operation !== undefined && operation.version.id !== this.lastAnswered[0]?.version.id) {
+      this.lastAnswered = [operation, ...this.lastAnswered.slice(0, 1)];
     }
   }
 
@@ -211,19 +269,19 @@ export class TokenHealth {
 
   /** Records the result of a probe, which uses no key. */
   probed(verdict: Verdict, now: number): void {
-    if (verdict === 'answered') this.#progressAt = now;
+    if (verdict === 'answered') this.#progressed(now);
     else if (verdict === 'unanswered') this.doubt(undefined);
     else if (verdict === 'failed') this.#open(now, undefined);
   }
 
   /** Estimates one operation on one session; 0 if unknown. If `isBusy`, the time without a response counts too. */
   serviceMs(now: number, isBusy: boolean): number {
-    const silenceMs = isBusy ? now - this.#progressAt : 0;
+    const silenceMs = isBusy ? now - (this.#silentSince ?? now) : 0;
     if (this.#answers === 0 && silenceMs < MIN_SERVICE_MS) return 0;
     return Math.max(MIN_SERVICE_MS, this.#serviceMs, silenceMs);
   }
 
-  /** The estimate from responses alone. Undefined until there are enough to reject requests on. */
+  /** The estimate without the present silence. Undefined until there are enough responses. */
   get estimateMs(): number | undefined {
     return this.#answers < ANSWERS_TO_ESTIMATE ? undefined : this.#serviceMs;
   }

@@ -9,14 +9,20 @@ beforeEach(() => {
 });
 afterEach(() => fixture.close());
 
-const sources = () => ({ ...fixture, tokenLoad: (token) => fixture.pool.load(token) });
+const sources = () => ({
+  ...fixture,
+  fitness: fixture.pool.fitness,
+  tokenLoad: (token) => fixture.pool.load(token),
+});
 
 function losses(serviceMs: Readonly<Record<string, number>> = {}): Record<string, unknown> {
   const found = tokenLossImpact({
-    ...fixture,
+    ...sources(),
     tokenLoad: (token) => ({ ...fixture.pool.load(token), serviceMs: serviceMs[token.name] ?? 0 }),
   });
-  return Object.fromEntries([...found].map(([token, loss]) => [token.name, loss]));
+  return Object.fromEntries(
+    [...found].map(([{ name }, { soleKeys, capacity }]) => [name, { soleKeys, capacity }]),
+  );
 }
 
 it('lists for each token the keys that would become unavailable if that token were lost', async () => {
@@ -94,4 +100,19 @@ it('does not count a token that fails to encrypt as a fallback, unless all fail'
   expect([...strandedWithout([fixture.token], sources()).values()]).toEqual([['app/box#1']]);
   await refuseEncryption(fixture.token);
   expect(losses()).toMatchObject({ one: { soleKeys: [] }, two: { soleKeys: [] } });
+});
+
+it('lists the keys that only slow tokens would serve, and does not count them as stranded', async () => {
+  const version = await fixture.create('app/slow', 'ES256');
+  await fixture.create('app/fast', 'ES256');
+  const left = () =>
+    [...tokenLossImpact(sources()).values()].map(({ soleKeys, keysLeftSlow }) => [soleKeys, keysLeftSlow]);
+  const health = fixture.pool.health(fixture.token);
+  health.slowOperations.set({ version, call: 'sign', algorithm: 'ES256' }, 3000);
+  expect(left()).toEqual([
+    [[], []],
+    [[], ['app/slow#1']],
+  ]);
+  health.foundSlow(3000);
+  expect(left()[1][1].toSorted()).toEqual(['app/fast#1', 'app/slow#1']);
 });

@@ -6,11 +6,14 @@ import type { Freezes } from '../../state/freezes.ts';
 import type { KeyCatalog, KeyVersion } from '../key-catalog.ts';
 import { needsToken, replicasOf } from '../replicas.ts';
 import type { TokenKeys } from '../token-keys.ts';
+import { FITNESS, type TokenFitness } from './token-fitness.ts';
 import type { TokenLoad } from './token-pool.ts';
 
 interface Loss {
   /** The `name#version` of each key that no other token serves now. */
   readonly soleKeys: readonly string[];
+  /** The same for each other key that it serves at the usual speed, while all other tokens are slow. */
+  readonly keysLeftSlow: readonly string[];
   /** Its share of all serving capacity, from 0 to 1. 0 if it is not serving. */
   readonly capacity: number;
 }
@@ -22,13 +25,14 @@ export interface LossSources {
     'tokens' | 'tokenOf' | 'bindings' | 'report' | 'isRefuted' | 'isUntested' | 'test' | 'regions'
   >;
   readonly freezes: Pick<Freezes, 'isFrozen'>;
-  readonly tokenLoad: (token: TokenAdapter) => Pick<TokenLoad, 'serviceMs' | 'marks'>;
+  readonly fitness: Pick<TokenFitness, 'bestOf'>;
+  readonly tokenLoad: (token: TokenAdapter) => Pick<TokenLoad, 'serviceMs'>;
 }
 
 /** Tests the keys of `leaving` on the tokens that would take over. Until then, an untested replica does not count. */
 export async function testOtherReplicas(
   leaving: readonly TokenAdapter[],
-  { catalog, keys, freezes }: Omit<LossSources, 'tokenLoad'>,
+  { catalog, keys, freezes }: Pick<LossSources, 'catalog' | 'keys' | 'freezes'>,
 ): Promise<void> {
   const serials = new Set(leaving.map(({ knownSerial }) => knownSerial));
   const staying = keys.tokens.filter(
@@ -55,13 +59,22 @@ export function tokenLossImpact({
   catalog,
   keys,
   freezes,
+  fitness,
   tokenLoad,
 }: LossSources): ReadonlyMap<TokenAdapter, Loss> {
   const serving = keys.tokens.filter((token) => isServing(token) && !freezes.isFrozen('token', token.name));
   const soleKeys = new Map<TokenAdapter, string[]>(
     keys.tokens.flatMap((token) => (token.state === 'draining' ? [] : [[token, []]])),
   );
-  const isLastCapable = lastCapableCheck(keys.tokens, tokenLoad);
+  const keysLeftSlow = new Map<TokenAdapter, string[]>();
+  const compare = (version: KeyVersion, live: readonly TokenAdapter[]): void => {
+    for (const token of live) {
+      const others = live.filter((other) => other !== token);
+      const left = leftWithout(token, others, version, fitness);
+      if (left === 'failing') soleKeys.get(token)?.push(version.id);
+      if (left === 'slow') keysLeftSlow.getOrInsert(token, []).push(version.id);
+    }
+  };
   for (const version of catalog.all()) {
     // Skip the log key, because a drained token still signs checkpoints.
     if (isLogKeyName(version.name, catalog.logKey) || !needsToken(version)) continue;
@@ -70,16 +83,10 @@ export function tokenLossImpact({
     );
     const live = holders.filter(({ state, token }) => state === 'live' && serving.includes(token!));
     if (live.length > 1) {
-      const tokens = live.flatMap(({ token }) => token ?? []);
-      for (const token of tokens)
-        if (
-          isLastCapable(
-            version,
-            token,
-            tokens.filter((other) => other !== token),
-          )
-        )
-          soleKeys.get(token)?.push(version.id);
+      compare(
+        version,
+        live.flatMap(({ token }) => token ?? []),
+      );
       continue;
     }
     // If no token serves the key now, every token that might serve it again counts as its last.
@@ -95,7 +102,8 @@ export function tokenLossImpact({
   return new Map(
     [...soleKeys].map(([token, sole]) => {
       const at = serving.indexOf(token);
-      return [token, { soleKeys: sole, capacity: at === -1 ? 0 : capacities[at]! / all }];
+      const capacity = (capacities[at] ?? 0) / (all || 1);
+      return [token, { soleKeys: sole, keysLeftSlow: keysLeftSlow.get(token) ?? [], capacity }];
     }),
   );
 }
@@ -103,13 +111,12 @@ export function tokenLossImpact({
 /** Returns, per token, the `name#version` of each key that only `leaving` serve. Includes the log key. */
 export function strandedWithout<Token extends TokenAdapter>(
   leaving: readonly Token[],
-  { catalog, keys, freezes, tokenLoad }: LossSources,
+  { catalog, keys, freezes, fitness }: Omit<LossSources, 'tokenLoad'>,
 ): ReadonlyMap<Token, readonly string[]> {
   const stranded = new Map<Token, string[]>();
   if (leaving.length === 0) return stranded;
   const stays = (token: TokenAdapter) =>
     !leaving.some((one) => one === token) && !freezes.isFrozen('token', token.name);
-  const isLastCapable = lastCapableCheck(keys.tokens, tokenLoad);
   for (const version of catalog.all().filter(needsToken)) {
     const replicas = replicasOf(version, keys).filter(
       ({ token }) => token !== undefined && keys.regions.admits(version.name, token),
@@ -120,27 +127,24 @@ export function strandedWithout<Token extends TokenAdapter>(
     for (const token of leaving) {
       if (!replicas.some((replica) => replica.token === token)) continue;
       if (keys.isRefuted(token, version.id)) continue;
-      if (staying.length > 0 && !isLastCapable(version, token, staying)) continue;
+      if (staying.length > 0 && leftWithout(token, staying, version, fitness) !== 'failing') continue;
       stranded.set(token, [...(stranded.get(token) ?? []), version.id]);
     }
   }
   return stranded;
 }
 
-/** Returns a test of whether `token` performs an operation with the version for which all `others` are marked. */
-function lastCapableCheck(
-  tokens: readonly TokenAdapter[],
-  tokenLoad: LossSources['tokenLoad'],
-): (version: KeyVersion, token: TokenAdapter, others: readonly TokenAdapter[]) => boolean {
-  const marks = new Map(
-    tokens.map((token) => [token, Map.groupBy(tokenLoad(token).marks, ({ version }) => version.id)]),
-  );
-  return ({ id }, token, others) => {
-    const failing = (one: TokenAdapter): readonly string[] =>
-      (marks.get(one)?.get(id) ?? []).map(({ call, algorithm }) => `${call} ${algorithm}`);
-    return others
-      .flatMap(failing)
-      .filter((operation) => !failing(token).includes(operation))
-      .some((operation) => others.every((other) => failing(other).includes(operation)));
-  };
+/** Returns the worst that `others` do with an operation of the version for which `token` is better than all of them. */
+function leftWithout(
+  token: TokenAdapter,
+  others: readonly TokenAdapter[],
+  version: KeyVersion,
+  fitness: LossSources['fitness'],
+): 'failing' | 'slow' | undefined {
+  const left = fitness.bestOf(others, version);
+  if (left.every((one) => one === FITNESS.fit)) return undefined;
+  const own = fitness.bestOf([token], version);
+  // A token that is down or drained may return, and serve what the others fail.
+  if (left.some((one, i) => one >= FITNESS.failing && own[i] !== FITNESS.failing)) return 'failing';
+  return left.some((one, i) => one === FITNESS.slow && own[i] === FITNESS.fit) ? 'slow' : undefined;
 }

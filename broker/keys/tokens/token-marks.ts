@@ -42,7 +42,7 @@ interface Options extends SelfTestOptions {
   readonly log: Log;
 }
 
-/** The maps are keyed by `nameOf`. */
+/** The maps are keyed by `operationName`. */
 class TokenRecord {
   readonly marks = new Map<string, ScheduledMark>();
   readonly running = new Map<string, Promise<Outcome>>();
@@ -83,7 +83,7 @@ export class TokenMarks {
 
   has(token: TokenAdapter, operation: KeyOperation): boolean {
     const { marks } = this.#record(token);
-    return marks.size > 0 && marks.has(nameOf(operation));
+    return marks.size > 0 && marks.has(operationName(operation));
   }
 
   /** False if no request can ask the token for this operation any more. */
@@ -142,7 +142,7 @@ export class TokenMarks {
     deadline: number,
     trace?: TokenTrace,
   ): Promise<Outcome> {
-    const earlier = Promise.resolve(this.#record(binding.token).running.get(nameOf(operation)));
+    const earlier = Promise.resolve(this.#record(binding.token).running.get(operationName(operation)));
     return await byDeadline(
       earlier.then(() => this.#test(binding, operation, trace)),
       deadline,
@@ -245,7 +245,7 @@ export class TokenMarks {
     const { name, version: number, id } = operation.version;
     const version = this.#options.catalog.find(name, number);
     if (version === undefined || !isNeeded(token, { ...operation, version })) {
-      this.#record(token).marks.delete(nameOf(operation));
+      this.#record(token).marks.delete(operationName(operation));
       return 'unknown';
     }
     const binding = this.#bindingOn(token, id);
@@ -268,7 +268,7 @@ export class TokenMarks {
     const binding = this.#bindingOn(token, operation.version.id);
     if (binding === undefined) return 'failed';
     const { running, triggered, marks } = this.#record(binding.token);
-    const name = nameOf(operation);
+    const name = operationName(operation);
     if (!running.has(name)) {
       const count = triggered.get(name) ?? 0;
       if (count >= TRIGGERED_TESTS_PER_TICK) return marks.has(name) ? 'failed' : 'unknown';
@@ -280,7 +280,7 @@ export class TokenMarks {
   /** Starts a test, or joins the running one. Never rejects. */
   #test(binding: Binding, operation: KeyOperation, trace?: TokenTrace): Promise<Outcome> {
     const { running } = this.#record(binding.token);
-    const name = nameOf(operation);
+    const name = operationName(operation);
     const test =
       running.get(name) ?? this.#run(binding, operation, trace).finally(() => running.delete(name));
     running.set(name, test);
@@ -329,7 +329,7 @@ export class TokenMarks {
 
   #mark(token: TokenAdapter, operation: KeyOperation, why: string): void {
     const { marks } = this.#record(token);
-    const name = nameOf(operation);
+    const name = operationName(operation);
     const before = marks.get(name)?.failures ?? 0;
     const dueAtTick = this.#ticks + (BACK_OFF[before] ?? MAX_BACK_OFF);
     const { version, call, algorithm } = operation;
@@ -339,7 +339,7 @@ export class TokenMarks {
   }
 
   #unmark(token: TokenAdapter, operation: KeyOperation): void {
-    const name = nameOf(operation);
+    const name = operationName(operation);
     if (this.#record(token).marks.delete(name))
       this.#options.log('info', 'a token performs an operation again', {
         token: token.name,
@@ -353,10 +353,10 @@ export function hasFailed(outcome: Outcome): boolean {
 }
 
 export function describeMark(mark: Mark): string {
-  return `${nameOf(mark)}: ${mark.why}`;
+  return `${operationName(mark)}: ${mark.why}`;
 }
 
-function nameOf({ version, call, algorithm }: KeyOperation): string {
+export function operationName({ version, call, algorithm }: KeyOperation): string {
   return `${call} ${algorithm} with ${version.id}`;
 }
 

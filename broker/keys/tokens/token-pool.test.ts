@@ -5,7 +5,8 @@ import { callFor, failureOf, KeyUseFixture } from '../../../test/fakes/key-use-f
 import type { Call } from '../../keyuse/idempotency/call.ts';
 import type { KeyVersion } from '../key-catalog.ts';
 import type { Binding } from '../token-keys.ts';
-import { PIPELINING, TokenPool } from './token-pool.ts';
+import { TokenPool } from './token-pool.ts';
+import { PIPELINING } from './token-ranking.ts';
 
 let fixture: KeyUseFixture;
 let version: KeyVersion;

@@ -8,12 +8,14 @@ import type { Freezes } from '../../state/freezes.ts';
 import type { KeyVersion } from '../key-catalog.ts';
 import type { KeyOperation } from '../key-self-test.ts';
 import type { Binding, DueTest, TokenKeys } from '../token-keys.ts';
+import { LateRequests, type QueuedRequest } from './late-requests.ts';
 import { MacDisagreements } from './mac-disagreements.ts';
 import { noUsableTokenFailure, placementOf } from './placement.ts';
 import { SelfTestWaits } from './self-test-waits.ts';
 import { FITNESS, type Fitness, TokenFitness } from './token-fitness.ts';
 import { type Circuit, type InFlightOperation, TokenHealth, verdictOf } from './token-health.ts';
-import type { Mark, TokenMarks } from './token-marks.ts';
+import { type Mark, operationName, type TokenMarks } from './token-marks.ts';
+import { DOUBTFUL_SERVICE_MS, PIPELINING, TokenRanking } from './token-ranking.ts';
 import { TokenTrials } from './token-trials.ts';
 
 interface TokenRequest {
@@ -26,13 +28,13 @@ interface TokenRequest {
 }
 
 /** Asks for a free session on another token than `beside`. */
-export interface SpareRequest extends Pick<TokenRequest, 'subject' | 'version' | 'only' | 'operation'> {
+export interface SpareRequest extends Omit<TokenRequest, 'except'> {
   readonly beside: TokenAdapter;
   /** True if the token must be a peer: as near as `beside`, and about as fast. */
   readonly needsPeer: boolean;
 }
 
-interface Waiting {
+interface Waiting extends QueuedRequest {
   readonly request: TokenRequest;
   readonly resolve: (binding: Binding | Promise<Binding>) => void;
   readonly reject: (failure: Failure) => void;
@@ -42,6 +44,7 @@ interface Waiting {
 /** Operations waiting for one set of tokens. `given` counts those served, each divided by the waiting workloads. */
 interface Queue {
   readonly items: FairQueue<Waiting>;
+  readonly late: LateRequests;
   given: number;
   /** Operations served since `since`, which gives the queue's recent throughput. */
   served: number;
@@ -62,29 +65,14 @@ export interface TokenLoad {
   /** Error counts since the broker started, by CKR name or else by reason. */
   readonly errors: ReadonlyMap<string, number>;
   readonly marks: readonly Mark[];
-  /** Why the token is too slow to use, if it is. */
-  readonly slowness: string | undefined;
 }
 
 const MAX_WAITING_PER_WORKLOAD = 2048;
 const MAX_WAITING = 16_384;
-/** Per session, enough to hide the worker round trip. The adapter allows more, for self-tests and checkpoints. */
-export const PIPELINING = 4;
-/** An estimate of the round trip to a worker on an idle host. A slow token needs only enough extra work to hide this. */
-const ROUND_TRIP_MS = 1;
-/** Tokens whose latencies are within this factor count as equal, and load alone decides between them. */
-const EQUAL_LATENCY_FACTOR = 2;
-const DEGRADED_FACTOR = 2;
-/** Penalty while a token generates an RSA key, so that another is preferred unless it is equally backlogged. */
-const OCCUPIED_MS = 500;
 const SWEEP_MS = 25;
 const RATE_WINDOW_MS = 1000;
-/** Assumed latency of an unmeasured token. It is low so that the token gets work and is measured soon. */
-const UNKNOWN_SERVICE_MS = 0.2;
-/** A token whose estimate is above this may be sick, so only the broker's own input measures it again. */
-const DOUBTFUL_SERVICE_MS = 250;
-/** A request measures a slower token only if its deadline allows this many times the estimate. */
-const MEASURING_MARGIN = 4;
+/** A slow token takes a request that a fit one could serve later only if it has this many times its last trial left. */
+const OVERFLOW_MARGIN = 1.5;
 /** A peer usually takes at most this factor longer, plus a margin for the noise in measuring a fast token. */
 const PEER_FACTOR = 3;
 const PEER_MARGIN_MS = 5;
@@ -102,6 +90,7 @@ export class TokenPool {
   readonly disagreements = new MacDisagreements();
   readonly #keys: TokenKeys;
   readonly #trials: TokenTrials;
+  readonly #ranking: TokenRanking;
   readonly #weightOf: (subject: string) => number;
   /** One queue per set of tokens, so that work for a stuck token does not block work for others. */
   readonly #queues = new Map<string, Queue>();
@@ -112,7 +101,6 @@ export class TokenPool {
   readonly #selfTests = new SelfTestWaits(MAX_WAITING_PER_WORKLOAD);
   #waiting = 0;
   #sweep: NodeJS.Timeout | undefined;
-  #turn = 0;
   #isClosed = false;
 
   constructor(
@@ -127,6 +115,7 @@ export class TokenPool {
     const healthOf = (token: TokenAdapter, now?: number): TokenHealth => this.health(token, now);
     const fitness = new TokenFitness({ keys, freezes, marks, healthOf });
     this.fitness = fitness;
+    this.#ranking = new TokenRanking(healthOf, (token) => this.#inFlight(token));
     this.#trials = new TokenTrials({ keys, marks, fitness, healthOf, changed: () => this.pump() });
   }
 
@@ -159,7 +148,6 @@ export class TokenPool {
       circuit: health.circuit(now),
       errors: health.errors,
       marks: this.marks.of(token),
-      slowness: health.slowness,
     };
   }
 
@@ -181,24 +169,43 @@ export class TokenPool {
   }
 
   #choose(request: TokenRequest): Binding | Promise<Binding> {
-    const { subject, version, context, only } = request;
     const now = performance.now();
     const candidates = this.#candidates(request, now);
     if (candidates instanceof Promise) return this.#chooseAfter(candidates, request);
-    const placement = only === undefined ? placementOf(version) : [...only].sort().join(' ');
-    let queue = this.#queues.get(placement);
+    const name = this.#queueName(request, now);
+    let queue = this.#queues.get(name);
     if (queue === undefined || queue.items.size === 0) {
-      const free = this.#bestAvailable(candidates, request, 0, now);
+      const free = this.#ranking.best(candidates, request, 0, now);
       if (free !== undefined) return this.#take(free, request.operation, now);
     }
     if (queue === undefined) {
-      queue = { items: new FairQueue(this.#weightOf), given: this.#given, served: 0, since: now };
-      this.#queues.set(placement, queue);
+      const items = new FairQueue<Waiting>(this.#weightOf);
+      queue = { items, late: new LateRequests(), given: this.#given, served: 0, since: now };
+      this.#queues.set(name, queue);
     }
-    if (now + this.#leastWaitMs(queue, subject, candidates, now) > context.deadline) {
-      throw new Failure('BUSY', 'so much work waits for the token that the deadline cannot be met', {
-        because: 'token-overloaded',
-      });
+    return this.#enqueue(queue, request, candidates, now);
+  }
+
+  /** An operation that is slow somewhere has fewer tokens to wait for, and must not hold up the others. */
+  #queueName({ version, only, operation }: TokenRequest, now: number): string {
+    const placement = only === undefined ? placementOf(version) : [...only].sort().join(' ');
+    if (operation === undefined) return placement;
+    const isSlow = (token: TokenAdapter): boolean =>
+      this.health(token, now).slowOperations.of(operation) !== undefined;
+    return this.#keys.tokens.some(isSlow) ? `${placement} ${operationName(operation)}` : placement;
+  }
+
+  #enqueue(
+    queue: Queue,
+    request: TokenRequest,
+    candidates: readonly Binding[],
+    now: number,
+  ): Promise<Binding> {
+    const { subject, context, operation } = request;
+    const queued = { queuedAt: now, deadline: context.deadline };
+    const needMs = this.#ranking.leastMs(candidates, operation, now);
+    if (needMs > 0 && now + this.#leastWaitMs(queue, subject, candidates, now) + needMs > context.deadline) {
+      throw tooLate(queue, queued, needMs, now);
     }
     if (this.#waiting >= MAX_WAITING || queue.items.lengthOf(subject) >= MAX_WAITING_PER_WORKLOAD) {
       throw new Failure('BUSY', 'too much work is waiting for the token: slow down and try again', {
@@ -210,12 +217,19 @@ export class TokenPool {
       queue.served = 0;
       queue.since = now;
     }
-    const waiters = queue.items;
     this.#waiting++;
     this.#sweep ??= setInterval(() => this.#sweepAll(), SWEEP_MS);
     return new Promise((resolve, reject) =>
-      waiters.push(subject, { request, resolve, reject, isOver: false }),
+      queue.items.push(subject, { ...queued, request, resolve, reject, isOver: false }),
     );
+  }
+
+  /** Returns the operation's recent duration on the fastest token that it would go to, or 0 if that is unknown. */
+  protected leastMs(request: TokenRequest, now: number): number {
+    const eligible = this.#bound(request.version).filter(({ token }) =>
+      this.#isEligible(token, request, now),
+    );
+    return this.#ranking.leastMs(this.#preferred(eligible, request, now), request.operation, now);
   }
 
   async #chooseAfter(selfTest: Promise<void>, request: TokenRequest): Promise<Binding> {
@@ -228,15 +242,21 @@ export class TokenPool {
     if (this.#isClosed) return undefined;
     const now = performance.now();
     const free = this.#others(request, now).filter(({ token }) => this.#hasFreeSession(token, now));
-    const [fastest] = this.#keys.regions
-      .nearest(free)
-      .toSorted((a, b) => this.#serviceMs(a.token, now) - this.#serviceMs(b.token, now));
+    const costOf = ({ token }: Binding): number =>
+      this.health(token, now).verdictOn(request.operation)?.ms ?? this.#ranking.serviceMs(token, now);
+    const [fastest] = this.#keys.regions.nearest(free).toSorted((a, b) => costOf(a) - costOf(b));
     return fastest && this.#take(fastest, request.operation, now);
   }
 
-  /** Returns the operation's usual duration on the fastest token, if any has completed it. */
+  /** Returns the operation's usual duration on the token, or that of its last trial if it is slow there. */
+  expectedMs(token: TokenAdapter, operation: KeyOperation | undefined): number | undefined {
+    const health = this.health(token);
+    return health.verdictOn(operation)?.ms ?? health.usual.of(operation);
+  }
+
+  /** Returns `expectedMs` of the fastest token, if any has completed the operation. */
   fastestMs(operation: KeyOperation | undefined): number | undefined {
-    const known = this.#keys.tokens.flatMap((token) => this.health(token).usual.of(operation) ?? []);
+    const known = this.#keys.tokens.flatMap((token) => this.expectedMs(token, operation) ?? []);
     return known.length === 0 ? undefined : Math.min(...known);
   }
 
@@ -248,6 +268,7 @@ export class TokenPool {
       only: undefined,
       beside: token,
       needsPeer: true,
+      context: { deadline: 0 },
     };
     return this.#others(request, performance.now()).length > 0;
   }
@@ -259,11 +280,12 @@ export class TokenPool {
   }
 
   #others(request: Omit<SpareRequest, 'subject'>, now: number): readonly Binding[] {
-    const { version, operation, beside, needsPeer } = request;
+    const { version, operation, context, beside, needsPeer } = request;
+    const timeMs = needsPeer ? 0 : context.deadline - now;
     return this.#bound(version).filter(({ token }) => {
       if (token === beside) return false;
       if (!this.#isEligible(token, request, now)) return false;
-      if (this.fitness.of(token, undefined, operation, now) !== FITNESS.fit) return false;
+      if (this.fitness.within(timeMs, token, undefined, operation, now) !== FITNESS.fit) return false;
       return !needsPeer || this.#isPeer(token, beside, operation, now);
     });
   }
@@ -273,11 +295,12 @@ export class TokenPool {
     const limitMs = PEER_FACTOR * (this.health(of, now).usual.of(operation) ?? Infinity) + PEER_MARGIN_MS;
     if ((this.health(token, now).usual.of(operation) ?? 0) > limitMs) return false;
     // The usual time does not show a stall that has just begun.
-    return this.#serviceMs(token, now) <= Math.max(DOUBTFUL_SERVICE_MS, limitMs);
+    return this.#ranking.serviceMs(token, now) <= Math.max(DOUBTFUL_SERVICE_MS, limitMs);
   }
 
   #hasFreeSession(token: TokenAdapter, now: number): boolean {
-    if (token.isGeneratingKey || this.health(token, now).isPaused) return false;
+    const { isPaused, awaitsIdleTrial } = this.health(token, now);
+    if (token.isGeneratingKey || isPaused || awaitsIdleTrial) return false;
     return this.#inFlight(token) < token.capacity;
   }
 
@@ -325,62 +348,59 @@ export class TokenPool {
         : [...this.#queues.values()].sort((a, b) => a.given - b.given);
     for (const queue of queues) {
       const { flows } = queue.items;
-      if (flows === 0 || !queue.items.take((waiting) => this.#serve(waiting, queue))) continue;
-      this.#given = Math.max(this.#given, queue.given);
-      queue.given += 1 / flows;
-      return true;
+      if (queue.items.take((waiting) => this.#serve(waiting, queue, flows))) return true;
     }
     return false;
   }
 
-  /** Returns true if `waiting` got a token, was rejected, or now waits for a self-test. */
-  #serve(waiting: Waiting, queue: Queue): boolean {
-    if (this.#rejectIfExpired(waiting)) {
-      this.#waiting--;
-      return true;
-    }
+  /** Returns true if `waiting` got a token or now waits for a self-test, and `dropped` if it was rejected. */
+  #serve(waiting: Waiting, queue: Queue, flows: number): boolean | 'dropped' {
+    const outcome = this.#rejectIfExpired(waiting) ? 'dropped' : this.#dispatch(waiting, queue);
+    if (outcome !== false) this.#waiting--;
+    if (outcome !== true) return outcome;
+    this.#given = Math.max(this.#given, queue.given);
+    queue.given += 1 / flows;
+    return true;
+  }
+
+  #dispatch(waiting: Waiting, queue: Queue): boolean | 'dropped' {
+    const { request } = waiting;
     const now = performance.now();
     let binding: Binding | undefined;
     try {
-      const candidates = this.#candidates(waiting.request, now);
+      const candidates = this.#candidates(request, now);
       if (candidates instanceof Promise) {
-        waiting.resolve(this.#chooseAfter(candidates, waiting.request));
-        this.#waiting--;
+        waiting.resolve(this.#chooseAfter(candidates, request));
         return true;
       }
-      binding = this.#bestAvailable(candidates, waiting.request, queue.items.size - 1, now);
+      const needMs = this.#ranking.leastMs(candidates, request.operation, now);
+      if (queue.late.isTooLate(waiting, needMs, now)) throw tooLate(queue, waiting, needMs, now);
+      binding = this.#ranking.best(candidates, request, queue.items.size - 1, now);
     } catch (error) {
       waiting.reject(
         error instanceof Failure ? error : new Failure('INTERNAL', 'internal error', { cause: error }),
       );
-      this.#waiting--;
-      return true;
+      return 'dropped';
     }
     if (binding === undefined) return false;
-    this.#waiting--;
     queue.served++;
     if (now - queue.since > RATE_WINDOW_MS) {
       queue.served /= 2;
       queue.since = (queue.since + now) / 2;
     }
-    waiting.resolve(this.#take(binding, waiting.request.operation, now));
+    waiting.resolve(this.#take(binding, request.operation, now));
     return true;
   }
 
-  /** Returns a lower bound, in milliseconds, on the completion time of an operation that `subject` queues now. */
+  /** Returns a lower bound, in milliseconds, on the wait of an operation that `subject` queues now. */
   #leastWaitMs(queue: Queue, subject: string, candidates: readonly Binding[], now: number): number {
-    const ahead = queue.items.ahead(subject);
-    let perMs = queue.served / Math.max(1, now - queue.since);
-    let least = Number.POSITIVE_INFINITY;
     let fastest = 0;
     for (const { token } of candidates) {
-      const { estimateMs } = this.health(token, now);
-      if (estimateMs === undefined) return 0;
-      least = Math.min(least, estimateMs);
-      fastest += token.capacity / Math.max(estimateMs, Number.MIN_VALUE);
+      const ms = this.health(token, now).recentOverallMs(now);
+      if (ms === undefined) return 0;
+      fastest += token.capacity / Math.max(ms, Number.MIN_VALUE);
     }
-    perMs = Math.max(perMs, fastest);
-    return ahead / perMs + least;
+    return queue.items.ahead(subject) / Math.max(fastest, queue.served / Math.max(1, now - queue.since));
   }
 
   #rejectIfExpired(waiting: Waiting): boolean {
@@ -436,7 +456,29 @@ export class TokenPool {
       if (due.length > 0) return this.#testOnDemand(request, proven, due);
     }
     if (proven.length === 0) throw noUsableTokenFailure(version, this.#keys);
-    return this.#preferred(proven, request, now);
+    const preferred = this.#preferred(proven, request, now);
+    return preferred.length === proven.length
+      ? preferred
+      : this.#withOverflow(preferred, proven, request, now);
+  }
+
+  /** Adds the slow tokens that can answer in time, unless they are further away than the preferred ones. */
+  #withOverflow(
+    preferred: readonly Binding[],
+    proven: readonly Binding[],
+    { context, except, operation }: TokenRequest,
+    now: number,
+  ): readonly Binding[] {
+    const timeMs = (context.deadline - now) / OVERFLOW_MARGIN;
+    const slow = proven.filter((binding) => {
+      const { token } = binding;
+      if (token === except || preferred.includes(binding)) return false;
+      if (this.fitness.of(token, undefined, operation, now) !== FITNESS.slow) return false;
+      return this.fitness.within(timeMs, token, undefined, operation, now) === FITNESS.fit;
+    });
+    if (slow.length === 0) return preferred;
+    const near = this.#keys.regions.nearest([...preferred, ...slow]);
+    return [...preferred, ...slow.filter((binding) => near.includes(binding))];
   }
 
   /** Starts the due tests. The request waits only if the version is proven on none of the tokens that it prefers. */
@@ -479,7 +521,7 @@ export class TokenPool {
     return working.length === 0 ? all : working;
   }
 
-  /** A slow or failing token is the last resort, because it may have recovered since its last test. */
+  /** Even a token that is too slow or failing is a last resort, because it may have recovered since its last test. */
   #fittest<T extends OnToken>(
     all: readonly T[],
     operation: KeyOperation | undefined,
@@ -502,66 +544,15 @@ export class TokenPool {
     if (only !== undefined && !only.has(token.info?.serial ?? '')) return false;
     return this.fitness.of(token, undefined, undefined, now) !== FITNESS.unable;
   }
-
-  /** Picks the token expected to finish first, or none if waiting is faster. A slower one gets little but overflow. */
-  #bestAvailable(
-    candidates: readonly Binding[],
-    request: TokenRequest,
-    waiting: number,
-    now: number,
-  ): Binding | undefined {
-    let fastest = Number.POSITIVE_INFINITY;
-    for (const { token } of candidates) fastest = Math.min(fastest, this.#serviceMs(token, now));
-    let best: Binding | undefined;
-    let leastCost = Number.POSITIVE_INFINITY;
-    const first = this.#turn++;
-    for (let i = 0; i < candidates.length; i++) {
-      const candidate = candidates[(first + i) % candidates.length]!;
-      const { token } = candidate;
-      const health = this.health(token, now);
-      if (health.isPaused) continue;
-      const inFlight = this.#inFlight(token);
-      const known = this.#serviceMs(token, now);
-      const isEqual = known <= fastest * EQUAL_LATENCY_FACTOR;
-      const isDegraded = token.state === 'degraded';
-      const serviceMs = (isEqual ? fastest : known) * (isDegraded ? DEGRADED_FACTOR : 1);
-      const hasCapacity = inFlight < this.#depth(token, health);
-      if (!isEqual && this.#isMeasuredBy(request, token, known, now)) return candidate;
-      const rounds = 1 + (inFlight + (hasCapacity ? 0 : waiting)) / token.capacity;
-      const cost = serviceMs * rounds + (token.isGeneratingKey ? OCCUPIED_MS : 0);
-      if (cost < leastCost) {
-        best = hasCapacity ? candidate : undefined;
-        leastCost = cost;
-      }
-    }
-    return best;
-  }
-
-  /** True if the request should update the estimate of a slower, idle token. If it may be sick, a trial does that. */
-  #isMeasuredBy(request: TokenRequest, token: TokenAdapter, serviceMs: number, now: number): boolean {
-    const health = this.health(token, now);
-    if (!health.isDue(now) || health.needsTrial) return false;
-    if (this.#inFlight(token) > 0 || token.isGeneratingKey) return false;
-    // The probe watches a degraded token.
-    if (token.state === 'degraded') return false;
-    const hasTime = request.context.deadline - now > MEASURING_MARGIN * serviceMs;
-    if (hasTime && serviceMs < DOUBTFUL_SERVICE_MS) return true;
-    health.doubt(request.operation);
-    return false;
-  }
-
-  #serviceMs(token: TokenAdapter, now: number): number {
-    return this.health(token, now).serviceMs(now, this.#inFlight(token) > 0) || UNKNOWN_SERVICE_MS;
-  }
-
-  /** Work beyond a token's sessions waits in FIFO order and bypasses fair queuing, so a slow token gets little extra. */
-  #depth(token: TokenAdapter, { estimateMs, headroom }: TokenHealth): number {
-    const more = estimateMs === undefined ? PIPELINING : ROUND_TRIP_MS / estimateMs;
-    const depth = Math.ceil(token.capacity * (1 + more)) + headroom;
-    return Math.min(depth, token.capacity * PIPELINING);
-  }
 }
 
 function isSlot(binding: Binding): binding is Slot {
   return 'inFlight' in binding;
+}
+
+function tooLate({ late }: Queue, request: QueuedRequest, needMs: number, now: number): Failure {
+  late.noteRefusal(request, needMs, now);
+  return new Failure('BUSY', 'so much work waits for the token that the deadline cannot be met', {
+    because: 'token-overloaded',
+  });
 }

@@ -31,18 +31,19 @@ export class UsualTimes {
     return this.#byKind.size === 0 ? undefined : Math.max(...this.#byKind.values());
   }
 
-  /** Ignores a response that is too slow, or a lasting fault would become usual. */
-  add(operation: KeyOperation | undefined, ms: number): void {
+  /** Ignores a response that is too slow, or a lasting fault would become usual. Returns false for such a one. */
+  add(operation: KeyOperation | undefined, ms: number): boolean {
     const kind = kindOf(operation);
     const usual = this.#byKind.get(kind) ?? ms;
-    if (ms > slowAboveMs(usual)) return;
+    if (ms > slowAboveMs(usual)) return false;
     const weight = ms < usual ? WEIGHT_OF_FASTER : WEIGHT_OF_SLOWER;
     this.#byKind.set(kind, usual + weight * (ms - usual));
+    return true;
   }
 }
 
 /** Combines all that decides an operation's cost into a number, which is cheaper than a string on every request. */
-function kindOf(operation: KeyOperation | undefined): number {
+export function kindOf(operation: KeyOperation | undefined): number {
   if (operation === undefined) return RANDOM;
   const { version, algorithm, call, bytes = 0 } = operation;
   const keyBits = version.spec.type === 'rsa' ? version.spec.modulusBits : 0;

@@ -27,6 +27,8 @@ interface Need {
   /** The serials that the request itself allows. */
   readonly only: Permitted['only'];
   readonly here: Fitness;
+  /** The time within which a slow token must pass its test to count as fit. */
+  readonly timeMs: number;
 }
 
 /** Call before the first attempt: once a sick token has been called, the key may have been used. */
@@ -36,10 +38,10 @@ export function referFirst(
   { laterVersion }: Pick<TokenWork<unknown>, 'laterVersion'>,
 ): Failure | undefined {
   if (!mayRefer(parts, use)) return undefined;
-  const timeLeftMs = use.nextCall().deadline - performance.now();
+  const timeMs = (use.nextCall().deadline - performance.now()) / SLOW_MARGIN;
   const { version, only } = use.permitted;
-  const first = { version, only, here: fitnessHere(parts, use, only, timeLeftMs) };
-  const later = laterVersion === undefined ? [] : [laterNeed(parts, laterVersion, timeLeftMs)];
+  const first = { version, only, timeMs, here: fitnessHere(parts, use, only, timeMs) };
+  const later = laterVersion === undefined ? [] : [laterNeed(parts, laterVersion, timeMs)];
   return referral(parts, use, [first, ...later]);
 }
 
@@ -54,7 +56,7 @@ export function referAfter(
   if (!isDueToTokens(failure)) return failure;
   // One request's error proves nothing against a token, and might be the same at every member.
   const here = failure instanceof NoUsableToken ? FITNESS.unable : fitnessHere(parts, use, only, 0);
-  return referral(parts, use, [{ version: use.permitted.version, only, here }]) ?? failure;
+  return referral(parts, use, [{ version: use.permitted.version, only, timeMs: 0, here }]) ?? failure;
 }
 
 function mayRefer({ members }: StepParts, use: AttemptedUse): boolean {
@@ -67,36 +69,23 @@ function isDueToTokens(failure: Failure): boolean {
   return failure.cause instanceof AdapterError && TOKEN_FAULTS.has(failure.reason);
 }
 
-function fitnessHere(
-  parts: StepParts,
-  use: AttemptedUse,
-  only: Permitted['only'],
-  timeLeftMs: number,
-): Fitness {
+function fitnessHere(parts: StepParts, use: AttemptedUse, only: Permitted['only'], timeMs: number): Fitness {
   const { version } = use.permitted;
   const operation = keyOperationOf(use.permitted, undefined);
   const tokens = parts.keys.tokens.filter(({ knownSerial = '' }) => only?.has(knownSerial) ?? true);
-  return best(parts, tokens, timeLeftMs, (token) => parts.pool.fitness.of(token, version, operation));
+  return best(tokens, (token) => parts.pool.fitness.within(timeMs, token, version, operation));
 }
 
-function laterNeed(parts: StepParts, version: KeyVersion, timeLeftMs: number): Need {
-  const fitnessOf = (token: TokenAdapter): Fitness => parts.pool.fitness.ofVersion(token, version);
-  return { version, only: undefined, here: best(parts, parts.keys.tokens, timeLeftMs, fitnessOf) };
+function laterNeed({ keys, pool }: StepParts, version: KeyVersion, timeMs: number): Need {
+  const here = best(keys.tokens, (token) => pool.fitness.ofVersion(token, version, timeMs));
+  return { version, only: undefined, timeMs, here };
 }
 
-function best(
-  { pool }: StepParts,
-  tokens: readonly TokenAdapter[],
-  timeLeftMs: number,
-  fitnessOf: (token: TokenAdapter) => Fitness,
-): Fitness {
+function best(tokens: readonly TokenAdapter[], fitnessOf: (token: TokenAdapter) => Fitness): Fitness {
   let found: Fitness = FITNESS.unable;
   for (const token of tokens) {
     const fitness = fitnessOf(token);
     if (fitness === FITNESS.fit) return fitness;
-    if (fitness === FITNESS.slow && SLOW_MARGIN * (pool.health(token).slowMs ?? 0) < timeLeftMs) {
-      return FITNESS.fit;
-    }
     if (fitness < found) found = fitness;
   }
   return found;
@@ -125,8 +114,8 @@ function areAllFrozen({ keys, pool }: StepParts, { version, only }: Need): boole
 
 /** True if the member serves one need better and none worse. So it cannot find this member better in turn. */
 function isBetter(parts: StepParts, member: FitnessOfMember, needs: readonly [Need, ...Need[]]): boolean {
-  const there = ({ version, only }: Need): Fitness =>
-    member(version, (serial) => isAllowed(parts, only, serial));
+  const there = ({ version, only, timeMs }: Need): Fitness =>
+    member(version, (serial) => isAllowed(parts, only, serial), timeMs);
   if (there(needs[0]) >= FITNESS.failing) return false;
   if (needs.some((need) => there(need) > need.here)) return false;
   return needs.some((need) => there(need) < need.here);

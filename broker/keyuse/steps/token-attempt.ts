@@ -158,7 +158,8 @@ export class TokenAttempt<T> {
     }
     const { version } = permitted;
     const needsPeer = need === 'peer';
-    return this.#parts.pool.spare({ subject, version, only, operation: this.operation, beside, needsPeer });
+    const { operation, call: context } = this;
+    return this.#parts.pool.spare({ subject, version, only, operation, context, beside, needsPeer });
   }
 
   /** Reserves a slot on a token that has already answered this use, unless it may no longer serve. */

@@ -30,7 +30,7 @@ export function tokenChanges(sources: TokenSources): ReloadableComponent {
     const busy = leaving(next).find((token) => tokens.workers.pins.describe(token).isRunning);
     if (busy !== undefined) return [`tokens[${busy.name}] cannot be removed while its PIN is being changed`];
     return (
-      [...strandedWithout(leaving(next), { ...sources, tokenLoad: (token) => pool.load(token) })]
+      [...strandedWithout(leaving(next), { ...sources, fitness: pool.fitness })]
         // A lost device must be removable, so exempt a token that is both unreachable and drained by an operator.
         .filter(([token]) => isLoggedIn(token) || !token.isDrained)
         .map(([{ name }, ids]) => {

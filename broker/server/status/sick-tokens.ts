@@ -8,6 +8,7 @@ import type { KeyCatalog, KeyVersion } from '../../keys/key-catalog.ts';
 import { needsToken } from '../../keys/replicas.ts';
 import type { MacDisagreement } from '../../keys/tokens/mac-disagreements.ts';
 import { FITNESS } from '../../keys/tokens/token-fitness.ts';
+import { operationName } from '../../keys/tokens/token-marks.ts';
 import type { TokenPool } from '../../keys/tokens/token-pool.ts';
 import { listed } from './listed.ts';
 import { versionName } from './version-steps.ts';
@@ -26,24 +27,43 @@ const SPEED_UP: Remedy = [
 ];
 
 export function sickTokenAlarms(sources: Sources): Alarm[] {
-  const { tokens, pool } = sources;
-  const slow = tokens.filter((token) => pool.fitness.of(token) === FITNESS.slow);
+  const { tokens, catalog, pool } = sources;
+  const working = tokens.filter((token) => pool.fitness.of(token) < FITNESS.failing);
+  const slow = working.filter((token) => pool.fitness.of(token) === FITNESS.slow);
+  const troubled = new Set(
+    working.flatMap((token) => pool.fitness.slowTimes(token)).map(({ version }) => version?.id),
+  );
+  const isOnlySlow = (version: KeyVersion): boolean =>
+    (slow.length > 0 || troubled.has(version.id)) &&
+    needsToken(version) &&
+    pool.fitness.bestOf(tokens, version).includes(FITNESS.slow);
+  const onlySlow = troubled.size === 0 ? [] : catalog.all().filter(isOnlySlow);
   return [
     ...slow.map((token) => slowTokenAlarm(token, sources)),
-    ...(slow.length === 0 ? [] : slowKeyAlarms(sources)),
+    ...working.flatMap((token) => slowReplicaAlarms(token, onlySlow, sources)),
+    ...slowKeyAlarms(onlySlow),
     ...pool.disagreements.all().map(disagreementAlarm),
   ];
 }
 
 function slowTokenAlarm(token: TokenAdapter, { pool }: Sources): Alarm {
-  const summary = `token ${token.name} is too slow to use: ${pool.health(token).slowness}`;
+  const summary = `token ${token.name} is too slow to use: a test took ${Math.round(pool.health(token).slowMs ?? 0)} ms`;
   return alarm('token-slow', { about: [token.name], summary, remedy: SPEED_UP });
 }
 
-function slowKeyAlarms({ tokens, catalog, pool }: Sources): Alarm[] {
-  const isSlow = (version: KeyVersion): boolean =>
-    Math.min(...tokens.map((token) => pool.fitness.of(token, version))) === FITNESS.slow;
-  const versions = catalog.all().filter((version) => needsToken(version) && isSlow(version));
+/** Leaves out the versions that `key-slow` names. */
+function slowReplicaAlarms(token: TokenAdapter, onlySlow: readonly KeyVersion[], { pool }: Sources): Alarm[] {
+  const slow = pool
+    .health(token)
+    .slowOperations.all()
+    .filter(({ operation }) => !onlySlow.some(({ id }) => id === operation.version.id));
+  if (slow.length === 0) return [];
+  const each = slow.map(({ operation, ms }) => `${operationName(operation)} took ${Math.round(ms)} ms`);
+  const summary = `token ${token.name} is slow for some keys, which other tokens serve: ${listed(each)}`;
+  return [alarm('replica-slow', { about: [token.name], summary, remedy: SPEED_UP })];
+}
+
+function slowKeyAlarms(versions: readonly KeyVersion[]): Alarm[] {
   if (versions.length === 0) return [];
   const summary = `only slow tokens can use: ${listed(versions.map(({ id }) => id))}`;
   return [alarm('key-slow', { about: versions.map(versionName), summary, remedy: SPEED_UP })];

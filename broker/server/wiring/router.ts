@@ -120,6 +120,7 @@ export function createRouter(
         undrainToken: (name) => tokens.undrain(name),
         workers: () => tokens.workers,
         marks: pool.marks,
+        fitness: pool.fitness,
         tokenLoad: (token) => pool.load(token),
         budgets: parts.budgets,
         renewals: { monitor: parts.renewal.monitor, clients: parts.clientCertificates },

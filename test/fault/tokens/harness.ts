@@ -9,7 +9,8 @@ import type { KeyCatalog, KeyVersion } from '../../../broker/keys/key-catalog.ts
 import { KeyPools } from '../../../broker/keys/pools/key-pools.ts';
 import { SELF_TEST_RETRY_MS, TokenKeys } from '../../../broker/keys/token-keys.ts';
 import { TokenMarks } from '../../../broker/keys/tokens/token-marks.ts';
-import { PIPELINING, TokenPool } from '../../../broker/keys/tokens/token-pool.ts';
+import { TokenPool } from '../../../broker/keys/tokens/token-pool.ts';
+import { PIPELINING } from '../../../broker/keys/tokens/token-ranking.ts';
 import { Enforcer } from '../../../broker/keyuse/enforcement/enforcer.ts';
 import { StateStore } from '../../../broker/state/sqlite/database.ts';
 import type { TokenAdapter, TokenConfig } from '../../../hsm-adapters/adapter.ts';

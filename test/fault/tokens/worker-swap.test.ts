@@ -1,7 +1,7 @@
 import { appendFileSync, copyFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { afterAll, beforeAll, beforeEach, expect, it } from 'vitest';
 import { AuditError } from '../../../broker/audit/entry/entry.ts';
-import { PIPELINING } from '../../../broker/keys/tokens/token-pool.ts';
+import { PIPELINING } from '../../../broker/keys/tokens/token-ranking.ts';
 import { SwappingToken } from '../../../broker/keys/tokens/workers/swapping-token.ts';
 import type { TokenConfig } from '../../../hsm-adapters/adapter.ts';
 import { systemTimers, type Timers } from '../../../hsm-adapters/processes/child-process.ts';

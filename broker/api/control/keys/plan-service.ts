@@ -22,7 +22,7 @@ import { describeForecast, describePlan } from './plan-description.ts';
 
 export interface PlanServices
   extends RotationServices,
-    Pick<TokenServices, 'keys' | 'freezes' | 'tokenLoad'> {
+    Pick<TokenServices, 'keys' | 'freezes' | 'fitness' | 'tokenLoad'> {
   readonly plans: () => RotationPlans;
   readonly clock: OperatorClock;
 }

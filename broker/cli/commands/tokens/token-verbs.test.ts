@@ -86,6 +86,14 @@ describe('tokens', () => {
     expect((await shell.run(['tokens', 'status', 'z'])).code).toBe(2);
   });
 
+  it('`tokens drain` warns of keys that only slow tokens will serve, and drains', async () => {
+    shell.answers('ListTokens', { tokens: [{ ...TOKEN, state: 'ready', keysLeftSlow: ['payments/jwt#1'] }] });
+    shell.answers('DrainToken', { log: LOG, inFlight: 0 });
+    const { code, err } = await shell.run(['tokens', 'drain', 'a', '--reason', 'firmware']);
+    expect(err).toMatch(/warning: without a, 1 key has only slow tokens.*payments\/jwt#1/);
+    expect(code).toBe(0);
+  });
+
   it('`tokens drain` warns of lost capacity and of keys with no other token, and sends the count confirmed with --stranded', async () => {
     const soleKeys = ['payments/jwt#1', 'payments/data#2'];
     shell.answers('ListTokens', { tokens: [{ ...TOKEN, state: 'ready', capacityPercent: 75, soleKeys }] });

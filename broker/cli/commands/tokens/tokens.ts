@@ -56,7 +56,7 @@ export function addTokens(program: Command, context: CliContext): void {
     },
     examples: ['lastmile tokens drain a --wait --reason "firmware update, ticket 4711"'],
     notes:
-      'The command first prints the capacity that will be lost and any keys that have no other token. If there are such keys, it needs confirmation or --stranded.',
+      'The command first prints the capacity that will be lost and any keys that have no other token. If there are such keys, it needs confirmation or --stranded. It warns of keys whose other tokens are all slow.',
     connection: CONTROL,
     async run(client, { args: { token }, flags }) {
       const listed = await whileSelfTestsProgress(client, () =>
@@ -64,6 +64,7 @@ export function addTokens(program: Command, context: CliContext): void {
       );
       const before = findToken(listed.tokens, token);
       await write(context.stderr, `${lossText(before)}\n`);
+      if (before.keysLeftSlow.length > 0) context.warn?.(slownessText(before));
       const stranded = flags.stranded ?? (await confirmStrandedKeys(context, before));
       const drained = await client.admin('DrainToken', { token, reason: flags.reason, stranded });
       let left = drained.inFlight;
@@ -231,6 +232,14 @@ function lossText({ name, state, capacityPercent, soleKeys }: TokenStatus__Outpu
       ? 'every key on it has another serving token'
       : `${soleKeys.length} ${soleKeys.length === 1 ? 'key has' : 'keys have'} no other serving token: ${soleKeys.join(', ')}`;
   return printable(`draining ${name} removes ${capacityPercent} % of capacity; ${keys}`);
+}
+
+function slownessText({ name, keysLeftSlow }: TokenStatus__Output): string {
+  const count = keysLeftSlow.length === 1 ? '1 key has' : `${keysLeftSlow.length} keys have`;
+  const undo = lastmile`tokens undrain ${name} --reason '…'`;
+  return printable(
+    `without ${name}, ${count} only slow tokens, so their requests may miss their deadlines: ${keysLeftSlow.join(', ')}; ${lastmile`status`} names those tokens, and ${undo} ends the drain`,
+  );
 }
 
 /** Returns the number of keys that the user confirms may be left without a token, or 0 if there was no prompt. */

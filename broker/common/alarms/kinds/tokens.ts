@@ -88,8 +88,16 @@ export const TOKEN_ALARMS = {
     severity: 'warning',
     about: 'tokens',
     cause:
-      "A token answers the broker's own input far more slowly than usual, so it gets only work that no other token can do.",
+      "A token answers all of the broker's own input far more slowly than usual, so it gets only work that no other token would finish sooner.",
     ends: 'A test is fast again.',
+    isNew: true,
+  },
+  'replica-slow': {
+    severity: 'warning',
+    about: 'tokens',
+    cause:
+      'An operation of some key versions is far slower than usual on a token, and other tokens have taken it over.',
+    ends: 'A test of each such operation is fast again.',
     isNew: true,
   },
   'key-slow': {

@@ -38,6 +38,7 @@ export interface TokenStatus {
   'untestedKeys'?: (number);
   'passedSelfTests'?: (number | string | Long);
   'marks'?: (string)[];
+  'keysLeftSlow'?: (string)[];
 }
 
 export interface TokenStatus__Output {
@@ -76,4 +77,5 @@ export interface TokenStatus__Output {
   'untestedKeys': (number);
   'passedSelfTests': (number);
   'marks': (string)[];
+  'keysLeftSlow': (string)[];
 }

@@ -1,0 +1,36 @@
+/** Decides which queued requests are too late to start, so that an overloaded token does no work for nobody. */
+
+/** A queue counts as overloaded for this long after it has refused a request. */
+const OVERLOADED_MS = 1000;
+/** Covers a wait in the worker's queue, and a second call that checks the result. */
+const SAFETY_FACTOR = 4;
+/** Covers the audit entry and the way back to the caller. */
+const RESPONSE_MS = 250;
+
+export interface QueuedRequest {
+  readonly queuedAt: number;
+  readonly deadline: number;
+}
+
+/**
+ * A request that cannot finish is always refused. Under overload the oldest request is always one that can only just
+ * finish, and many such would fail. Some request must be refused then in any case, so it needs a margin to start.
+ * The margin is at most half of its time, so a request that has hardly waited is never refused for it.
+ */
+export class LateRequests {
+  #refusedAt = Number.NEGATIVE_INFINITY;
+
+  /** `needMs` is the operation's recent duration on the fastest token that it may use, or 0 if that is unknown. */
+  isTooLate({ queuedAt, deadline }: QueuedRequest, needMs: number, now: number): boolean {
+    if (needMs === 0) return false;
+    const leftMs = deadline - now;
+    if (leftMs < needMs) return true;
+    if (now - this.#refusedAt > OVERLOADED_MS) return false;
+    return leftMs < Math.min(SAFETY_FACTOR * needMs + RESPONSE_MS, (deadline - queuedAt) / 2);
+  }
+
+  noteRefusal({ queuedAt, deadline }: QueuedRequest, needMs: number, now: number): void {
+    // A deadline that even a short queue would miss is no sign of overload.
+    if (deadline - queuedAt >= 2 * needMs) this.#refusedAt = now;
+  }
+}

@@ -1,0 +1,51 @@
+/** Estimates how long operations take now, from completed calls alone. Only these estimates may refuse a request. */
+
+import type { KeyOperation } from '../key-self-test.ts';
+import { kindOf } from './usual-times.ts';
+
+const ANSWERS_TO_ESTIMATE = 4;
+/** An estimate is stale after this long without a response, or after `STALE_FACTOR` times its value if that is longer. */
+export const STALE_MS = 2000;
+const STALE_FACTOR = 3;
+/** Faster responses weigh more, so that the estimate errs towards serving a request. */
+const WEIGHT_OF_FASTER = 0.3;
+const WEIGHT_OF_SLOWER = 0.1;
+
+/** Milliseconds for one operation on one session. Times are from `performance.now()`. */
+export class RecentTime {
+  #ms = 0;
+  #answers = 0;
+  #answeredAt = 0;
+
+  /** Undefined if there are too few responses, or none for a while. */
+  ms(now: number): number | undefined {
+    return this.#answers < ANSWERS_TO_ESTIMATE || this.#isStale(now) ? undefined : this.#ms;
+  }
+
+  add(ms: number, now: number): void {
+    if (this.#isStale(now)) this.#answers = 0;
+    if (this.#answers === 0) this.#ms = ms;
+    this.#ms += (ms < this.#ms ? WEIGHT_OF_FASTER : WEIGHT_OF_SLOWER) * (ms - this.#ms);
+    this.#answers++;
+    this.#answeredAt = now;
+  }
+
+  #isStale(now: number): boolean {
+    return now - this.#answeredAt > Math.max(STALE_MS, STALE_FACTOR * this.#ms);
+  }
+}
+
+export class RecentTimes {
+  /** Of the token's whole mix of work, which gives its throughput. */
+  readonly overall = new RecentTime();
+  readonly #byKind = new Map<number, RecentTime>();
+
+  /** An undefined operation stands for random bytes. */
+  of(operation: KeyOperation | undefined): RecentTime {
+    return this.#byKind.getOrInsertComputed(kindOf(operation), newRecentTime);
+  }
+}
+
+function newRecentTime(): RecentTime {
+  return new RecentTime();
+}

@@ -1,0 +1,159 @@
+/** Ranks the tokens that may serve a request by when each would answer it. */
+
+import type { OperationContext, TokenAdapter } from '../../../hsm-adapters/adapter.ts';
+import type { KeyOperation } from '../key-self-test.ts';
+import type { Binding } from '../token-keys.ts';
+import type { TokenHealth } from './token-health.ts';
+
+interface RankedRequest {
+  readonly context: Pick<OperationContext, 'deadline'>;
+  readonly operation: KeyOperation | undefined;
+}
+
+/** Per session, enough to hide the worker round trip. The adapter allows more, for self-tests and checkpoints. */
+export const PIPELINING = 4;
+/** An estimate of the round trip to a worker on an idle host. A slow token needs only enough extra work to hide this. */
+const ROUND_TRIP_MS = 1;
+/** Tokens whose latencies are within this factor count as equal, and load alone decides between them. */
+const EQUAL_LATENCY_FACTOR = 2;
+const DEGRADED_FACTOR = 2;
+/** Penalty while a token generates an RSA key, so that another is preferred unless it is equally backlogged. */
+const OCCUPIED_MS = 500;
+/** Assumed latency of an unmeasured token. It is low so that the token gets work and is measured soon. */
+const UNKNOWN_SERVICE_MS = 0.2;
+/** A token whose estimate is above this may be sick, so only the broker's own input measures it again. */
+export const DOUBTFUL_SERVICE_MS = 250;
+/** A request measures a slower token only if its deadline allows this many times the estimate. */
+const MEASURING_MARGIN = 4;
+
+export class TokenRanking {
+  readonly #healthOf: (token: TokenAdapter, now: number) => TokenHealth;
+  readonly #inFlight: (token: TokenAdapter) => number;
+  #turn = 0;
+
+  constructor(
+    healthOf: (token: TokenAdapter, now: number) => TokenHealth,
+    inFlight: (token: TokenAdapter) => number,
+  ) {
+    this.#healthOf = healthOf;
+    this.#inFlight = inFlight;
+  }
+
+  /**
+   * Picks the token expected to finish first, or none if waiting is faster. A slower one gets little but overflow.
+   * `waiting` is the number of other queued requests.
+   */
+  best(all: readonly Binding[], request: RankedRequest, waiting: number, now: number): Binding | undefined {
+    const candidates = this.#accepting(all, now);
+    const { operation } = request;
+    const fastest = this.#fastestMs(candidates, operation, now);
+    let best: Binding | undefined;
+    let leastCost = Number.POSITIVE_INFINITY;
+    const first = this.#turn++;
+    for (let i = 0; i < candidates.length; i++) {
+      const candidate = candidates[(first + i) % candidates.length];
+      if (candidate === undefined) continue;
+      const { token } = candidate;
+      const known = this.#operationMs(token, operation, now);
+      const isEqual = known <= fastest * EQUAL_LATENCY_FACTOR;
+      if (!isEqual && this.#isMeasuredBy(request, token, known, now)) return candidate;
+      const hasCapacity = this.#inFlight(token) < this.#depth(token, operation, now);
+      const cost = this.#cost(token, isEqual ? fastest : known, hasCapacity ? 0 : waiting);
+      if (cost >= leastCost) continue;
+      best = hasCapacity ? candidate : undefined;
+      leastCost = cost;
+    }
+    return best ?? this.#insteadOfWaiting(candidates, request, leastCost, now);
+  }
+
+  /** Estimates one operation on one session, from the token's recent work and its present silence. */
+  serviceMs(token: TokenAdapter, now: number): number {
+    return this.#healthOf(token, now).serviceMs(now, this.#inFlight(token) > 0) || UNKNOWN_SERVICE_MS;
+  }
+
+  /** Returns the operation's recent duration on the fastest candidate, or 0 if one of them may be faster than is known. */
+  leastMs(candidates: readonly Binding[], operation: KeyOperation | undefined, now: number): number {
+    let least = Number.POSITIVE_INFINITY;
+    for (const { token } of candidates) {
+      const health = this.#healthOf(token, now);
+      const ms = health.recentMs(operation, now);
+      if (ms === undefined && health.verdictOn(operation) === undefined) return 0;
+      least = Math.min(least, ms ?? least);
+    }
+    return Number.isFinite(least) ? least : 0;
+  }
+
+  /** A token that awaits a trial takes work only if no other can, and no caller has missed its deadline there. */
+  #accepting(all: readonly Binding[], now: number): readonly Binding[] {
+    const isFree = ({ token }: Binding): boolean => {
+      const health = this.#healthOf(token, now);
+      return !health.isPaused && !health.awaitsIdleTrial;
+    };
+    if (all.every(isFree)) return all;
+    const free = all.filter(isFree);
+    if (free.length > 0) return free;
+    return all.filter(({ token }) => {
+      const health = this.#healthOf(token, now);
+      return !health.isPaused && !health.isTrialUrgent(now);
+    });
+  }
+
+  #fastestMs(candidates: readonly Binding[], operation: KeyOperation | undefined, now: number): number {
+    let fastest = Number.POSITIVE_INFINITY;
+    for (const { token } of candidates) fastest = Math.min(fastest, this.#operationMs(token, operation, now));
+    return fastest;
+  }
+
+  #operationMs(token: TokenAdapter, operation: KeyOperation | undefined, now: number): number {
+    return this.#healthOf(token, now).verdictOn(operation)?.ms ?? this.serviceMs(token, now);
+  }
+
+  #cost(token: TokenAdapter, serviceMs: number, waiting: number): number {
+    const rounds = 1 + (this.#inFlight(token) + waiting) / token.capacity;
+    const factor = token.state === 'degraded' ? DEGRADED_FACTOR : 1;
+    return serviceMs * factor * rounds + (token.isGeneratingKey ? OCCUPIED_MS : 0);
+  }
+
+  /**
+   * One stalled call can make a token look slow until it gets more work. So if the queue's `waitMs` nears the deadline,
+   * returns a token with a free session that no trial has found slow.
+   */
+  #insteadOfWaiting(
+    candidates: readonly Binding[],
+    { operation, context }: RankedRequest,
+    waitMs: number,
+    now: number,
+  ): Binding | undefined {
+    if (now + 2 * waitMs < context.deadline) return undefined;
+    return candidates.find(({ token }) => {
+      const health = this.#healthOf(token, now);
+      if (token.isGeneratingKey || this.#inFlight(token) >= token.capacity) return false;
+      if (health.verdictOn(operation) !== undefined) return false;
+      return now + (health.usual.of(operation) ?? 0) < context.deadline;
+    });
+  }
+
+  /** True if the request should update the estimate of a slower, idle token. If it may be sick, a trial does that. */
+  #isMeasuredBy(request: RankedRequest, token: TokenAdapter, serviceMs: number, now: number): boolean {
+    const health = this.#healthOf(token, now);
+    if (!health.isDue(now) || health.needsTrial) return false;
+    if (health.verdictOn(request.operation) !== undefined) return false;
+    if (this.#inFlight(token) > 0 || token.isGeneratingKey) return false;
+    // The probe watches a degraded token.
+    if (token.state === 'degraded') return false;
+    const hasTime = request.context.deadline - now > MEASURING_MARGIN * serviceMs;
+    if (hasTime && serviceMs < DOUBTFUL_SERVICE_MS) return true;
+    health.doubt(request.operation);
+    return false;
+  }
+
+  /** Work beyond a token's sessions waits in FIFO order and bypasses fair queuing, so a slow token gets little extra. */
+  #depth(token: TokenAdapter, operation: KeyOperation | undefined, now: number): number {
+    const health = this.#healthOf(token, now);
+    if (health.verdictOn(operation) !== undefined) return token.capacity;
+    const { estimateMs, headroom } = health;
+    const more = estimateMs === undefined ? PIPELINING : ROUND_TRIP_MS / estimateMs;
+    const depth = Math.ceil(token.capacity * (1 + more)) + headroom;
+    return Math.min(depth, token.capacity * PIPELINING);
+  }
+}

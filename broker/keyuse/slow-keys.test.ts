@@ -1,0 +1,129 @@
+// @module-tag heavy
+
+/** Slowness belongs to an operation of a key version on a token, and ranks the tokens. */
+
+import { describe, expect, it, vi } from 'vitest';
+import { expectAlarm } from '../../test/fakes/alarms.ts';
+import { inTime, NEAR_MS } from '../../test/fakes/half-working.ts';
+import { failureOf } from '../../test/fakes/key-use-fixture.ts';
+import { timedTokens } from '../../test/fakes/timed-device.ts';
+import { MAX_SLOW_PAUSE_MS } from '../keys/tokens/token-trials.ts';
+
+const world = timedTokens();
+const freeze = (subject: string) =>
+  world.fixture.freezes.put({ kind: 'token', subject, reason: 'r', by: 'b', since: 's' });
+const requestsOn = ({ ran }: typeof world.one) => ran.filter(({ isOwn }) => !isOwn).length;
+const RARE = { key: 'app/rare', rate: 1, seconds: 30 };
+
+describe('a key that is slow on one token', () => {
+  it('costs no request of another key that needs both tokens', async () => {
+    world.one.ms = world.only('app/rare', 6000, 100);
+    world.two.ms = () => 100;
+    const [usual] = await world.run({ rate: 54, seconds: 30 }, { ...RARE, rate: 1 / 3 });
+    expect(usual).toEqual([]);
+    expect([...world.raised]).toEqual(['replica-slow']);
+  });
+
+  it('moves to the other token, is named in a warning, and returns by itself', async () => {
+    world.one.ms = world.only('app/rare', 3000);
+    expect(await world.run(RARE)).toEqual([[]]);
+    const { summary } = await expectAlarm('replica-slow', world.alarms());
+    expect(summary).toContain('sign ES256 with app/rare#1 took 3000 ms');
+    const before = requestsOn(world.one);
+    await world.run({ ...RARE, rate: 20, seconds: 2 });
+    expect(requestsOn(world.one)).toBe(before);
+    world.one.ms = () => NEAR_MS;
+    await vi.advanceTimersByTimeAsync(MAX_SLOW_PAUSE_MS + 3000);
+    expect(world.alarms()).toEqual([]);
+    const tests = world.one.ran.length;
+    await vi.advanceTimersByTimeAsync(2 * MAX_SLOW_PAUSE_MS);
+    expect(world.one.ran).toHaveLength(tests);
+  });
+
+  it('is still found while requests for another key stall now and then', async () => {
+    const slow = world.only('app/rare', 3000);
+    let calls = 0;
+    world.one.ms = (call) => Math.max(slow(call), ++calls % 15 === 0 ? 400 : 0);
+    await world.run({ rate: 30, seconds: 30 }, RARE);
+    expect([...world.raised]).toEqual(['replica-slow']);
+  });
+
+  it('is told from the other keys on a device that runs one command at a time', async () => {
+    world.one.isSerial = true;
+    world.one.ms = world.only('app/rare', 1500);
+    expect(await world.run({ rate: 10, seconds: 30 }, RARE)).toEqual([[], []]);
+    const slow = world.fixture.pool.health(world.fixture.token).slowOperations.all();
+    expect(slow.map(({ operation }) => operation.version.name)).toEqual(['app/rare']);
+    expect([...world.raised]).toEqual(['replica-slow']);
+  });
+
+  it('raises the critical alarm for that key alone if no other token serves', async () => {
+    freeze('two');
+    world.one.ms = world.only('app/rare', 3000);
+    await world.run({ rate: 10, seconds: 15 }, { ...RARE, seconds: 15 });
+    expect(world.alarms()).toMatchObject([{ id: 'key-slow', about: ['app/rare@1'] }]);
+  });
+
+  it('is forgotten once the key is destroyed', async () => {
+    world.one.ms = world.only('app/rare', 3000);
+    await world.run(RARE);
+    vi.spyOn(world.fixture.pool.marks, 'isNeeded').mockReturnValue(false);
+    await vi.advanceTimersByTimeAsync(MAX_SLOW_PAUSE_MS + 3000);
+    expect(world.alarms()).toEqual([]);
+  });
+});
+
+describe('a slow token that can answer in time', () => {
+  async function slowDownSecond(): Promise<void> {
+    world.two.ms = () => 600;
+    await world.run({ rate: 10, seconds: 10 });
+    expect(world.alarms()).toMatchObject([{ id: 'token-slow', about: ['two'] }]);
+  }
+
+  it('gets the second attempt of a stalled request, unless the time is too short for it', async () => {
+    await slowDownSecond();
+    world.one.ms = () => 3000;
+    const before = requestsOn(world.two);
+    await inTime(world.sign('app/usual'));
+    expect((await inTime(failureOf(world.sign('app/usual', 500)))).reason).toBe('DEADLINE_EXCEEDED');
+    expect(requestsOn(world.two)).toBe(before + 1);
+  });
+
+  it('takes the work that the fast token has no room for', async () => {
+    await slowDownSecond();
+    const [one, two] = world.fixture.tokens;
+    one.capacity = 1;
+    two.capacity = 16;
+    world.one.ms = () => 50;
+    expect(await world.run({ rate: 35, seconds: 15 })).toEqual([[]]);
+  });
+});
+
+describe('a token that is slow for everything', () => {
+  it('is found although it is never idle, and raises one alarm for all its keys', async () => {
+    freeze('two');
+    world.one.ms = () => 3000;
+    await world.run({ rate: 10, seconds: 15 }, { ...RARE, rate: 10, seconds: 15 });
+    expect([...world.raised].sort()).toEqual(['key-slow', 'token-slow']);
+  });
+});
+
+describe('a healthy device that runs one command at a time', () => {
+  it.each([1, 2])('is slow for no other key of an impatient workload, with %i tokens', async (tokens) => {
+    if (tokens === 1) freeze('two');
+    for (const device of [world.one, world.two]) {
+      device.isSerial = true;
+      device.ms = world.only('app/rare', 850);
+    }
+    const slowKeys = new Set<string>();
+    const watch = setInterval(() => {
+      for (const token of world.fixture.tokens)
+        for (const { version } of world.fixture.pool.fitness.slowTimes(token)) slowKeys.add(version?.name);
+    }, 50);
+    await world.run({ ...RARE, rate: 8, deadlineMs: 500 }, { rate: 5, seconds: 30 });
+    clearInterval(watch);
+    slowKeys.delete('app/rare');
+    expect([...slowKeys]).toEqual([]);
+    expect(world.one.ran.some(({ isOwn }) => isOwn)).toBe(true);
+  });
+});

@@ -1,0 +1,134 @@
+/** Gives a fake token a worker and a device in virtual time: a queue, sessions, durations and deadlines. */
+
+import { afterEach, beforeEach, vi } from 'vitest';
+import { sickTokenAlarms } from '../../broker/server/status/sick-tokens.ts';
+import { AdapterError, type OperationContext } from '../../hsm-adapters/adapter.ts';
+import type { FakeToken, TokenCall } from './fake-token.ts';
+import { inTime, NEAR_MS } from './half-working.ts';
+import { API, callerOf, callFor, KeyUseFixture } from './key-use-fixture.ts';
+
+export class TimedDevice {
+  ms: (call: TokenCall) => number = () => NEAR_MS;
+  /** True if the device runs one command at a time, whatever the number of sessions. */
+  isSerial = false;
+  /** The calls that the device has run. */
+  readonly ran: (TokenCall & { readonly isOwn: boolean })[] = [];
+  readonly #token: FakeToken;
+  readonly #queue: (() => void)[] = [];
+  #running = 0;
+  #freeAt = 0;
+
+  constructor(token: FakeToken) {
+    this.#token = token;
+    Object.defineProperty(token, 'inFlight', { get: () => this.#running + this.#queue.length });
+    for (const method of ['sign', 'encrypt', 'decrypt', 'random'] as const) {
+      const run = token[method].bind(token) as (...args: unknown[]) => Promise<unknown>;
+      const timed = (...args: unknown[]) => {
+        const context = args.findLast((one) => typeof one === 'object') as OperationContext;
+        return this.#call(() => run(...args), context);
+      };
+      Object.assign(token, { [method]: timed });
+    }
+  }
+
+  /** Like a worker, it drops a call that expires in its queue, and finishes one that has begun. */
+  #call(run: () => Promise<unknown>, { deadline, isOwn, trace }: OperationContext): Promise<unknown> {
+    const { promise, resolve, reject } = Promise.withResolvers();
+    const start = (): void => {
+      const began = performance.now();
+      if (began >= deadline) return;
+      this.#running++;
+      const answer = run();
+      answer.catch(() => undefined);
+      const call = this.#token.calls.at(-1)!;
+      this.ran.push({ ...call, isOwn: isOwn === true });
+      this.#freeAt = Math.max(began, this.isSerial ? this.#freeAt : 0) + this.ms(call);
+      setTimeout(() => {
+        clearTimeout(timer);
+        trace?.called(began, performance.now());
+        answer.then(resolve, reject);
+        this.#running--;
+        this.#next();
+      }, this.#freeAt - began);
+    };
+    const timer = setTimeout(() => {
+      const place = this.#queue.indexOf(start);
+      if (place >= 0) this.#queue.splice(place, 1);
+      reject(new AdapterError('DEADLINE_EXCEEDED', 'late', { performed: place >= 0 ? 'no' : 'unknown' }));
+    }, deadline - performance.now());
+    this.#queue.push(start);
+    this.#next();
+    return promise;
+  }
+
+  #next(): void {
+    while (this.#running < this.#token.capacity && this.#queue.length > 0) this.#queue.shift()!();
+  }
+}
+
+export interface Load {
+  readonly key?: string;
+  readonly rate: number;
+  readonly seconds: number;
+  readonly deadlineMs?: number;
+  readonly workload?: string;
+}
+
+/** Registers the hooks. Two tokens hold the signing keys `app/usual` and `app/rare`, and have served both. */
+export function timedTokens() {
+  const world = {} as {
+    fixture: KeyUseFixture;
+    one: TimedDevice;
+    two: TimedDevice;
+    /** Returns a duration function under which only this key takes `ms`. */
+    only(key: string, ms: number, otherMs?: number): TimedDevice['ms'];
+    sign(key: string, deadlineMs?: number, workload?: string): Promise<unknown>;
+    /** Sends the loads side by side, and returns the reasons of each one's failures. */
+    run(...loads: Load[]): Promise<string[][]>;
+    /** The IDs of all alarms that have stood during a load. */
+    raised: Set<string>;
+    alarms(): ReturnType<typeof sickTokenAlarms>;
+  };
+  world.alarms = () => sickTokenAlarms(world.fixture);
+  world.only = (key, ms, otherMs = NEAR_MS) => {
+    const ids = world.fixture.catalog.find(key, 1)!.objects.map(({ ckaId }) => ckaId);
+    return ({ ckaId = '' }) => (ids.includes(ckaId) ? ms : otherMs);
+  };
+  world.sign = (key, deadlineMs = 2000, workload = API) => {
+    const content = { kind: 'message', bytes: Buffer.from('m') } as const;
+    const request = { key, version: 0, algorithm: 'ES256', content, der: false };
+    return world.fixture.keyUse.signing.sign(callerOf(workload), callFor(deadlineMs), request);
+  };
+  const send = async ({ key = 'app/usual', rate, seconds, deadlineMs, workload }: Load) => {
+    const failed: string[] = [];
+    const running: Promise<unknown>[] = [];
+    const start = performance.now();
+    for (let sent = 1; sent <= rate * seconds; sent++) {
+      running.push(world.sign(key, deadlineMs, workload).catch((error) => failed.push(error.reason)));
+      await new Promise((resolve) => setTimeout(resolve, start + (1000 * sent) / rate - performance.now()));
+    }
+    await Promise.all(running);
+    return failed;
+  };
+  world.run = (...loads) => {
+    const watch = setInterval(() => world.alarms().map(({ id }) => world.raised.add(id)), 200);
+    return inTime(Promise.all(loads.map(send))).finally(() => clearInterval(watch));
+  };
+  beforeEach(async () => {
+    vi.useFakeTimers({
+      toFake: ['performance', 'setTimeout', 'clearTimeout', 'setInterval', 'clearInterval'],
+    });
+    const fixture = new KeyUseFixture();
+    for (const key of ['app/usual', 'app/rare']) await fixture.create(key, 'ES256');
+    const [one, two] = fixture.tokens.map((token) => new TimedDevice(token));
+    Object.assign(world, { fixture, one, two, raised: new Set() });
+    for (const key of ['app/rare', 'app/usual']) {
+      await inTime(Promise.all(Array.from({ length: 16 }, () => world.sign(key))));
+    }
+  });
+  afterEach(async () => {
+    await inTime(world.fixture.close());
+    vi.useRealTimers();
+  });
+  return world;
+}
