@@ -1,17 +1,18 @@
-/** Compares the CPU time per ES256 signature with another build's, across all of Lastmile's processes. */
+/** Compares the CPU time of all of Lastmile's processes, and the throughput, with another build's. */
 
-import { FULL_PATH_KEYS } from './bench-instance.ts';
-import { FullPath } from './full-path.ts';
+import { VendorModule } from '../test/fakes/vendor-module.ts';
+import { MODULE } from '../test/integration/pkcs11/soft-token.ts';
+import { FULL_PATH_KEYS, type FullPathKey } from './bench-instance.ts';
+import { FullPath, type FullPathSample } from './full-path.ts';
+import { FAR, keyOn, openBroker } from './network-hsm.ts';
 import { type Load, loadName } from './scenarios.ts';
-import { median } from './statistics.ts';
+import { median, rate } from './statistics.ts';
 import type { Row } from './targets.ts';
 import { medianRatioRows } from './traces.ts';
 
-const [KEY] = FULL_PATH_KEYS;
-const LOADS: readonly Load[] = [
-  { mode: 'unary', inFlight: 64 },
-  { mode: 'stream', inFlight: 64 },
-];
+const [ES256, , , , A256GCM] = FULL_PATH_KEYS;
+const UNARY: Load = { mode: 'unary', inFlight: 64 };
+const STREAM: Load = { mode: 'stream', inFlight: 64 };
 /** Enough for the JIT, and to fill the response cache. */
 const WARM_UP_OPERATIONS = 20_000;
 
@@ -23,45 +24,95 @@ interface BaselineOptions {
   readonly rounds: number;
 }
 
+interface Comparison extends BaselineOptions {
+  readonly own: FullPath;
+  readonly other: FullPath;
+}
+
 export async function baselineRows(options: BaselineOptions): Promise<readonly Row[]> {
+  return [...(await localRows(options)), ...(await networkRows(options))];
+}
+
+async function localRows(options: BaselineOptions): Promise<Row[]> {
   await using stack = new AsyncDisposableStack();
   const open = async (program: string | undefined): Promise<FullPath> =>
-    stack.adopt(await FullPath.open(program, undefined, [KEY]), (path) => path.close());
-  const own = await open(options.program);
-  const other = await open(options.baseline);
+    stack.adopt(await FullPath.open(program, undefined, [ES256, A256GCM]), (path) => path.close());
+  const comparison = { ...options, own: await open(options.program), other: await open(options.baseline) };
   const rows: Row[] = [];
-  for (const load of LOADS) rows.push(...(await compare(own, other, load, options)));
+  for (const [key, load] of [
+    [ES256, UNARY],
+    [ES256, STREAM],
+    [A256GCM, UNARY],
+  ] as const) {
+    await warmUp(comparison, key, load);
+    rows.push(...(await compare(comparison, `${key.algorithm.toLowerCase()}_${loadName(load)}`, key, load)));
+  }
   return rows;
 }
 
-async function compare(own: FullPath, other: FullPath, load: Load, options: BaselineOptions): Promise<Row[]> {
-  const { signal, seconds, rounds } = options;
-  const microsOf = async (path: FullPath): Promise<number> => {
-    signal.throwIfAborted();
-    const { cpuUsPerOperation, failures } = await path.run(KEY, load, seconds);
-    if (Object.keys(failures).length > 0) throw new Error(`requests failed: ${JSON.stringify(failures)}`);
-    const { load: _generator, ...roles } = cpuUsPerOperation;
-    return Object.values(roles).reduce((sum, micros) => sum + micros, 0);
+/** Encrypts on two distant tokens, whose sessions are the limit. */
+async function networkRows(options: BaselineOptions): Promise<Row[]> {
+  await using stack = new AsyncDisposableStack();
+  const key = keyOn('A256GCM', 'a', 'b');
+  const open = (program: string | undefined): Promise<FullPath> => {
+    const device = stack.adopt(new VendorModule(MODULE, { aesKwpMechanism: 0x210b }), (one) => one.remove());
+    return openBroker(device, FAR, [key], { program }, stack);
   };
-  // They warm up in turns too. V8 may shrink an idle process's heap, which makes its next rounds cost more.
+  const comparison = { ...options, own: await open(options.program), other: await open(options.baseline) };
+  return await compare(comparison, 'network_a256gcm', key, UNARY);
+}
+
+/** They warm up in turns too. V8 may shrink an idle process's heap, which makes its next rounds cost more. */
+async function warmUp(comparison: Comparison, key: FullPathKey, load: Load): Promise<void> {
+  const { own, other } = comparison;
   const warmAt = new Map([own, other].map((path) => [path, path.checkedResults + WARM_UP_OPERATIONS]));
   while ([...warmAt].some(([path, operations]) => path.checkedResults < operations)) {
-    await microsOf(own);
-    await microsOf(other);
+    await sample(comparison, own, key, load);
+    await sample(comparison, other, key, load);
   }
+}
+
+async function compare(comparison: Comparison, name: string, key: FullPathKey, load: Load): Promise<Row[]> {
+  const { own, other, rounds } = comparison;
+  const take = (path: FullPath) => sample(comparison, path, key, load);
   const micros: number[] = [];
-  const ratios: number[] = [];
+  const cpuRatios: number[] = [];
+  const rateRatios: number[] = [];
   for (let round = 0; round < rounds; round++) {
     // Each round runs own, other, other, own, so that drift affects both equally.
-    const first = await microsOf(own);
-    const baseline = (await microsOf(other)) + (await microsOf(other));
-    const measured = first + (await microsOf(own));
-    micros.push(measured / 2);
-    ratios.push(measured / baseline);
+    const first = await take(own);
+    const baseline = [await take(other), await take(other)];
+    const measured = [first, await take(own)];
+    micros.push(sum(measured, cpuMicros) / 2);
+    cpuRatios.push(sum(measured, cpuMicros) / sum(baseline, cpuMicros));
+    rateRatios.push(sum(measured, rate) / sum(baseline, rate));
   }
-  const name = `es256_${loadName(load)}_cpu`;
   return [
-    { measure: `${name}_us`, value: median(micros), unit: 'µs' },
-    ...medianRatioRows(`${name}_vs_baseline`, ratios),
+    { measure: `${name}_cpu_us`, value: median(micros), unit: 'µs' },
+    ...medianRatioRows(`${name}_cpu_vs_baseline`, cpuRatios),
+    ...medianRatioRows(`${name}_rate_vs_baseline`, rateRatios),
   ];
+}
+
+/** @throws Error if a request fails */
+async function sample(
+  { signal, seconds }: BaselineOptions,
+  path: FullPath,
+  key: FullPathKey,
+  load: Load,
+): Promise<FullPathSample> {
+  signal.throwIfAborted();
+  const taken = await path.run(key, load, seconds);
+  if (Object.keys(taken.failures).length > 0) {
+    throw new Error(`requests failed: ${JSON.stringify(taken.failures)}`);
+  }
+  return taken;
+}
+
+function cpuMicros({ cpuUsPerOperation: { load: _generator, ...roles } }: FullPathSample): number {
+  return Object.values(roles).reduce((total, micros) => total + micros, 0);
+}
+
+function sum(samples: readonly FullPathSample[], of: (sample: FullPathSample) => number): number {
+  return samples.reduce((total, one) => total + of(one), 0);
 }

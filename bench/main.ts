@@ -37,6 +37,7 @@ import { identitiesRows } from './identity/identities.ts';
 import { keyReviewRows } from './key-review.ts';
 import { moduleSwapRows } from './module-swap.ts';
 import { networkHsmRows } from './network-hsm.ts';
+import { overloadRows } from './overload.ts';
 import { policyDiffRows } from './policy-diff.ts';
 import { policyReloadRows } from './policy-reload.ts';
 import { PROFILED_ROLES, profiles } from './probe/profile.ts';
@@ -66,14 +67,14 @@ Builds the source tree and measures the headline rows in under 5 minutes: a netw
 
   --all         run every benchmark, in about half an hour; --long and --entries imply it unless there is --only
   --json FILE   save the numbers as an array of {measure, value, unit}
-  --only NAME   only scenarios whose name contains NAME, and the parts \`refusals\`, \`memory\`, \`decisions\`, \`simulate\`, \`failover\`, \`module-swap\`, \`fairness\`, \`network-hsm\`, \`agent\`, \`sdk\`, \`estate\`, \`slow-token\`, \`two-tokens\`, \`approvals\`, \`proof\`, \`upgrade\`, \`traces\`, \`detection-cost\`, \`handshake\`, \`exchange\`, \`identities\`, \`hardware\`, \`anomaly\`, \`published-keys\`, \`config-reload\`, \`key-review\`, \`policy-diff\`, \`policy-history\`, \`policy-reload\`, \`rotation\` and ${Object.keys(AUDIT_PARTS).join(', ')}; may be repeated
+  --only NAME   only scenarios whose name contains NAME, and the parts \`refusals\`, \`memory\`, \`decisions\`, \`simulate\`, \`failover\`, \`module-swap\`, \`fairness\`, \`overload\`, \`network-hsm\`, \`agent\`, \`sdk\`, \`estate\`, \`slow-token\`, \`two-tokens\`, \`approvals\`, \`proof\`, \`upgrade\`, \`traces\`, \`detection-cost\`, \`handshake\`, \`exchange\`, \`identities\`, \`hardware\`, \`anomaly\`, \`published-keys\`, \`config-reload\`, \`key-review\`, \`policy-diff\`, \`policy-history\`, \`policy-reload\`, \`rotation\` and ${Object.keys(AUDIT_PARTS).join(', ')}; may be repeated
                 \`cluster\` and \`container\` (as root) run only when they are named, after \`bash deploy/bootstrap.sh --all\`; so do \`reconnect\` and \`go-library\`, which need Go
   --seconds N   duration of each sample, default 1; twice as long in \`network-hsm\`, \`agent\`, \`sdk\`, \`go-library\` and \`estate\`
   --rounds N    samples per scenario, default 3
   --long        run a million operations before measuring memory, and use full-size audit logs
   --entries N   size of the largest audit log: 100,000 by default, 10 million with --long
   --program FILE  the program to measure, such as dist/broker/main.js; default with --all or --only: this source tree, built for --only estate
-  --baseline FILE  instead of measures, compare the CPU time per signature with that of another build's program
+  --baseline FILE  instead of measures, compare the CPU time per signature and the throughput with those of another build's program
   --profile ROLE  instead of measures, show the 20 most expensive functions of ${PROFILED_ROLES.join(', ')} in each scenario of the full path
   --slowest     instead of measures, show the time per step in the slowest 1% of requests of each full-path scenario
 `;
@@ -128,6 +129,7 @@ const STANDALONE_PARTS: Readonly<
   'module-swap': moduleSwapRows,
   fairness: fairnessRows,
   flood: floodRows,
+  overload: overloadRows,
   'slow-token': slowTokenRows,
   'two-tokens': twoTokensRows,
   approvals: approvalRows,

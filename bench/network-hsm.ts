@@ -32,7 +32,13 @@ export interface NetworkSettings {
 export const FAR = { delayMicros: 10_000, sessions: 16, delayed: ['a', 'b'] } as const;
 /** Token `b` stays plain SoftHSM2, so that one broker serves both sides of the ratio. */
 const NEAR = { delayMicros: 2000, sessions: 32, delayed: ['a'] } as const;
-type Network = typeof FAR | typeof NEAR;
+
+interface Network {
+  readonly delayMicros: number;
+  readonly sessions: number;
+  readonly delayed: readonly string[];
+}
+
 const LOAD: Load = { mode: 'unary', inFlight: 64 };
 /** For each key, so that V8 has compiled the request path. */
 const WARM_UP_SECONDS = 2;
@@ -115,7 +121,8 @@ export async function configureTokens(
       set(['module'], device.module);
       set(['profile'], 'generic');
       // SoftHSM2 then signs with the same OpenSSL as under its own profile.
-      set(['overrides'], { deep_bind: false });
+      // It also hides the length of a secret key that it has unwrapped, such as a replica.
+      set(['overrides'], { deep_bind: false, key_wrap: { hides_unwrapped_length: true } });
       for (const [variable, value] of Object.entries(device.environment))
         set(['environment', variable], value);
     }
@@ -123,11 +130,11 @@ export async function configureTokens(
 }
 
 /** Sets the delay last, to keep startup, key generation and warm-up short. */
-async function openBroker(
+export async function openBroker(
   device: VendorModule,
   network: Network,
   keys: readonly FullPathKey[],
-  { program }: NetworkSettings,
+  { program }: Pick<NetworkSettings, 'program'>,
   resources: AsyncDisposableStack,
 ): Promise<FullPath> {
   const configure = (directory: string) => configureTokens(directory, device, network);

@@ -50,6 +50,8 @@ export const TARGETS: readonly Target[] = [
   { measure: 'fair_share_b', relation: 'at least', bound: 0.9 },
   { measure: 'fair_p99_b_vs_alone', relation: 'at most', bound: 3 },
   { measure: 'flood_quiet_vs_alone', relation: 'at least', bound: 0.5 },
+  { measure: 'overload_results_vs_capacity', relation: 'at least', bound: 0.9 },
+  { measure: 'overload_retried_results_vs_capacity', relation: 'at least', bound: 0.9 },
   { measure: 'slow_token_use', relation: 'at least', bound: 0.97 },
   { measure: 'grant_rps_vs_no_quorum', relation: 'at least', bound: 0.8 },
   { measure: 'proof_cost_per_verify', relation: 'at most', bound: 1.8 },
