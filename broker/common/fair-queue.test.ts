@@ -100,3 +100,12 @@ describe('FairQueue', () => {
     );
   });
 });
+
+it('charges a flow no turn for an item that is dropped', () => {
+  const queue = new FairQueue<string>(() => 1);
+  for (const item of ['late', 'late', 'late', 'a', 'a']) queue.push('a', item);
+  for (const item of ['b', 'b', 'b', 'b']) queue.push('b', item);
+  const served: string[] = [];
+  while (served.length < 4) queue.take((item) => (item === 'late' ? 'dropped' : served.push(item) > 0));
+  expect(served.toSorted()).toEqual(['a', 'a', 'b', 'b']);
+});

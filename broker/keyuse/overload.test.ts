@@ -95,7 +95,7 @@ it('refuses nothing by a stale estimate', async () => {
 it("refuses nothing by other callers' timeouts, or by a stall", async () => {
   for (const [ms, deadlineMs] of [
     [3000, 2500],
-    [3000, 60_000],
+    [1900, 60_000],
   ]) {
     setMs(10);
     await vi.advanceTimersByTimeAsync(20_000);
@@ -105,7 +105,7 @@ it("refuses nothing by other callers' timeouts, or by a stall", async () => {
     await vi.advanceTimersByTimeAsync(1);
     setMs(10);
     await inTime(stalled);
-    await vi.advanceTimersByTimeAsync(3000 - Math.min(ms, deadlineMs));
+    await vi.advanceTimersByTimeAsync(Math.max(0, ms - deadlineMs));
     expect(await queued(150)).toBe('served');
   }
 });

@@ -5,7 +5,7 @@
 import { describe, expect, it, vi } from 'vitest';
 import { expectAlarm } from '../../test/fakes/alarms.ts';
 import { inTime, NEAR_MS } from '../../test/fakes/half-working.ts';
-import { failureOf } from '../../test/fakes/key-use-fixture.ts';
+import { callFor, failureOf } from '../../test/fakes/key-use-fixture.ts';
 import { timedTokens } from '../../test/fakes/timed-device.ts';
 import { MAX_SLOW_PAUSE_MS } from '../keys/tokens/token-trials.ts';
 
@@ -22,6 +22,20 @@ describe('a key that is slow on one token', () => {
     const [usual] = await world.run({ rate: 54, seconds: 30 }, { ...RARE, rate: 1 / 3 });
     expect(usual).toEqual([]);
     expect([...world.raised]).toEqual(['replica-slow']);
+  });
+
+  it("costs no request of a burst that begins while its call is the token's only one", async () => {
+    for (const device of [world.one, world.two]) device.ms = () => 100;
+    const stalled = await world.fixture.pool.choose(
+      'a',
+      undefined,
+      callFor(),
+      undefined,
+      new Set(['serial-one']),
+    );
+    await vi.advanceTimersByTimeAsync(2000);
+    expect(await world.run({ rate: 60, seconds: 6 })).toEqual([[]]);
+    world.fixture.pool.release(stalled);
   });
 
   it('moves to the other token, is named in a warning, and returns by itself', async () => {
