@@ -137,6 +137,11 @@ export class RepeatedRejection extends AdapterError {
   }
 }
 
+/** True if the rejection's return code can also mean overload, so that it must not quarantine the token. */
+export function isAmbiguousRejection(error: AdapterError): boolean {
+  return error instanceof RepeatedRejection ? error.isAmbiguous : mayMeanOverload(error.ckr);
+}
+
 /** Copies an error for an attempt of several calls, whose `performed` differs from that of the failed call. */
 export function withPerformed(error: AdapterError, performed: Performed): AdapterError {
   if (error instanceof DeviceRefusal) return new DeviceRefusal(error.reason, error, performed);

@@ -98,6 +98,11 @@ export class GuardedToken {
     this.#isReserved = false;
   }
 
+  /** For the check of a result, whose content another attempt of the use has reserved. */
+  reserveNothing(): void {
+    this.#isReserved = true;
+  }
+
   /** @throws Error if the operation did not reserve its content, which is a bug. Its result is discarded. */
   assertReserved(): void {
     if (!this.#isReserved) throw new Error('an operation used a token before its costs were reserved');

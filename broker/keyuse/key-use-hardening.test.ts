@@ -36,7 +36,7 @@ const sign = (key: string) =>
     der: false,
   });
 
-describe('a new ciphertext that fails the decryption check', () => {
+describe('a new ciphertext that fails the decryption check of a token without a free peer', () => {
   it.each([
     { reason: 'CIPHERTEXT_REJECTED', performed: 'no' },
     { reason: 'REQUEST_INVALID', performed: 'no' },
@@ -44,6 +44,7 @@ describe('a new ciphertext that fails the decryption check', () => {
     await fixture.create(KEYS.encrypt, 'A256GCM');
     let isFirst = true;
     for (const token of fixture.tokens) {
+      token.isGeneratingKey = true;
       token.fault = ({ kind }) => {
         if (kind !== 'decrypt' || !isFirst) return undefined;
         isFirst = false;

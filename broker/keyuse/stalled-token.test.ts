@@ -294,6 +294,8 @@ describe('a healthy token', () => {
   ] as const)('makes no more calls for `%s` than %i', async (name, calls) => {
     await load(name, 20);
     const { toOne, toTwo } = world;
-    expect(toOne.callers + toTwo.callers + toOne.own + toTwo.own).toBe(800 * calls);
+    expect(toOne.callers + toTwo.callers).toBe(800 * calls);
+    // Each token runs the known-answer test of the two secret keys once.
+    expect(toOne.own + toTwo.own).toBe(name === 'sign' ? 0 : 4);
   });
 });

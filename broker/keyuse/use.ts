@@ -1,6 +1,6 @@
 /** The types that describe a key use at each stage of the request path in steps/use-key.ts. */
 
-import type { OperationContext } from '../../hsm-adapters/adapter.ts';
+import type { EncryptResult, OperationContext } from '../../hsm-adapters/adapter.ts';
 import type { Algorithm } from '../../hsm-adapters/algorithms.ts';
 import type { Decision, DecisionInputs } from '../../policy/decision.ts';
 import type { Operation } from '../../policy/operations.ts';
@@ -101,6 +101,8 @@ export interface TokenWork<T> {
   readonly run: TokenOperation<T>;
   /** Returns what is wrong with a result. The result is then withheld, and its token is quarantined. */
   readonly check?: (value: T, tokenSerial: string) => string | undefined | Promise<string | undefined>;
+  /** Returns the AES ciphertext in a result. The steps decrypt it before the release, on a peer if they can. */
+  readonly newCiphertext?: ((value: T) => NewCiphertext | undefined) | undefined;
   /** Returns the content for approvers, if there is any to show. */
   readonly shown?: () => ContentForApprovers;
   /** Set if no token accepts the input. The use then fails before it spends a budget or an approval. */
@@ -113,6 +115,13 @@ export interface TokenWork<T> {
   readonly laterVersion?: KeyVersion | undefined;
   /** Plans the encrypting half of a re-encryption, under the same reservation and audit entry. @throws Refused */
   readonly secondHalf?: (value: T) => { readonly permitted: KeyPermitted; readonly work: TokenWork<T> };
+}
+
+/** An AES-GCM ciphertext that no token has decrypted yet. */
+export interface NewCiphertext extends EncryptResult {
+  readonly version: KeyVersion;
+  readonly plaintext: Uint8Array;
+  readonly associatedData: Uint8Array;
 }
 
 /** Computes a MAC once. Only another computation can check it, so the steps decide where else to run it. */

@@ -221,6 +221,8 @@ describe('a lone token', () => {
     await vi.advanceTimersByTimeAsync(KNOWN_ANSWER_MS);
     await mac();
     await vi.advanceTimersByTimeAsync(100);
-    expect(world.one.findings).toEqual([`it no longer gives the known answer of ${KEYS.mac}#1`]);
+    expect(world.one.findings).toEqual([
+      expect.stringContaining(`it no longer gives the known answer of ${KEYS.mac}#1; its results since`),
+    ]);
   });
 });

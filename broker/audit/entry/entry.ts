@@ -55,9 +55,9 @@ export interface Attempt {
   readonly reason?: string | undefined;
   readonly performed: 'no' | 'unknown' | 'yes';
   readonly micros: number;
-  /** 1 if an attempt at `mac` made only one of the two computations. */
+  /** The calls with the key, if an attempt at a MAC or an AES encryption did not make both the result and its check. */
   readonly calls?: number | undefined;
-  /** Set if the attempt only checked another attempt's MAC, and so is no use of its own. */
+  /** Set if the attempt only checked another attempt's MAC or ciphertext, and so is no use of its own. */
   readonly confirms?: true | undefined;
 }
 

@@ -2,6 +2,7 @@ import { expect, it } from 'vitest';
 import { callsOfUse } from './entry-calls.ts';
 
 const OK = { token: 'a', outcome: 'ok' };
+const CHECK = { ...OK, calls: 1, confirms: true };
 const catalog = {
   find: (_key, version) => ({ spec: { type: 'aes' }, objects: [{ tokenSerial: 'a', ckaId: `v${version}` }] }),
 };
@@ -9,6 +10,16 @@ const catalog = {
 it.each([
   [{ operation: 'decrypt-raw', version: 1, attempts: [OK] }, ['v1 1']],
   [{ operation: 're-encrypt', version: 2, attempts: [OK, OK] }, ['v1 1', 'v2 2']],
+  [{ operation: 'encrypt', version: 1, attempts: [OK] }, ['v1 2']],
+  [{ operation: 'encrypt', version: 1, attempts: [{ ...OK, calls: 1 }, CHECK] }, ['v1 1', 'v1 1']],
+  [
+    { operation: 're-encrypt', version: 2, attempts: [OK, { ...OK, calls: 1 }, CHECK] },
+    ['v1 1', 'v2 1', 'v2 1'],
+  ],
+  [
+    { operation: 'generate-data-key', version: 1, attempts: [{ ...OK, outcome: 'failed', calls: 0 }, OK] },
+    ['v1 0', 'v1 2'],
+  ],
   [{ operation: 'verify-mac', version: 3, attempts: [OK, OK], inputs: { tried: [3, 1] } }, ['v3 1', 'v1 1']],
   // The stored entry has lost its first attempt.
   [

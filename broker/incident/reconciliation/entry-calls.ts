@@ -18,8 +18,8 @@ export function callsOfUse(entry: EntryDraft, catalog: Catalog, onCalls: OnCalls
   for (const [index, { token, outcome, calls }] of attempts.entries()) {
     const opened = isOpening ? entry.inputs?.['pinned'] : undefined;
     const used = catalog.find(key, Number(opened ?? triedVersion(entry, index) ?? version));
-    // Before release, a MAC is recomputed and a ciphertext decrypted. RSA encrypts off the token, so it totals one
-    // call.
+    // Without `calls`, the token has also recomputed its MAC or decrypted its ciphertext. RSA encrypts off the token, so
+    // it totals one call.
     const isTwice = operation === 'mac' || (seals && !isOpening && used?.spec.type === 'aes');
     reportCalls(used, token, calls ?? (isTwice ? 2 : 1), onCalls);
     if (outcome === 'ok') isOpening = false;

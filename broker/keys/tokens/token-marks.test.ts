@@ -70,7 +70,8 @@ describe('a token that refuses to encrypt', () => {
 
   it('gets no more encryptions, and still decrypts', async () => {
     await Promise.all(Array.from({ length: 40 }, () => uses.encrypt()));
-    expect(token.calls).toEqual([]);
+    expect(token.count('encrypt')).toBe(0);
+    fixture.forgetWhatWas();
     await Promise.all(Array.from({ length: 40 }, () => uses.decrypt()));
     expect(token.count('decrypt')).toBeGreaterThan(0);
   });
@@ -198,6 +199,7 @@ describe('a rejected ciphertext', () => {
 
   it('quarantines a token that has just produced it and decrypts the canary', async () => {
     failRequests(REJECTED);
+    other.isGeneratingKey = true;
     await onToken(uses.encrypt);
     expect(token.state).toBe('blocked');
   });
@@ -206,6 +208,8 @@ describe('a rejected ciphertext', () => {
     'moves a request to %s, and the key, off a token that also rejects the canary',
     async (use) => {
       fail('decrypt', REJECTED);
+      // A free peer would check the ciphertext instead.
+      other.isGeneratingKey = true;
       await onToken(uses[use]);
       expect(fixture.log.uses[0]?.attempts).toMatchObject([{ outcome: 'failed' }, { outcome: 'ok' }]);
       expect([token.state, ...fixture.keys.report(token).unusable.keys()]).toEqual(['ready', 'app/box#1']);

@@ -3,6 +3,7 @@
 import {
   AdapterError,
   DeviceRefusal,
+  isAmbiguousRejection,
   type TokenAdapter,
   type TokenTrace,
 } from '../../../hsm-adapters/adapter.ts';
@@ -21,6 +22,7 @@ import {
 } from '../key-self-test.ts';
 import { isDestroyedOrDestroying } from '../key-state.ts';
 import { type Binding, isLoggedIn, type TokenKeys } from '../token-keys.ts';
+import { type Doubt, doubtedUses, ResultDoubts } from './result-doubts.ts';
 
 /** An operation that has failed on one token with the broker's own input. */
 export interface Mark extends KeyOperation {
@@ -68,6 +70,7 @@ const GONE = 'the object is gone';
  * Invariants: a request's return code only triggers a test, and the test's outcome decides. Each test is audited.
  */
 export class TokenMarks {
+  readonly doubts = new ResultDoubts();
   readonly #options: Options;
   readonly #records = new WeakMap<TokenAdapter, TokenRecord>();
   #ticks = 0;
@@ -84,6 +87,13 @@ export class TokenMarks {
   has(token: TokenAdapter, operation: KeyOperation): boolean {
     const { marks } = this.#record(token);
     return marks.size > 0 && marks.has(operationName(operation));
+  }
+
+  /** Returns the doubts about versions that are still unusable on the token, the oldest first. */
+  standingDoubts(token: TokenAdapter): Doubt[] {
+    return this.doubts
+      .of(token)
+      .filter(({ version }) => this.#options.keys.report(token).unusable.has(version.id));
   }
 
   /** False if no request can ask the token for this operation any more. */
@@ -155,6 +165,7 @@ export class TokenMarks {
     const retests = this.#options.keys.tokens.map((token) => {
       const record = this.#record(token);
       record.triggered.clear();
+      this.#endDoubts(token);
       record.retesting ??= this.#retest(token, record).finally(() => {
         record.retesting = undefined;
       });
@@ -293,24 +304,48 @@ export class TokenMarks {
     if (this.#isClosed) return 'unknown';
     if (!this.#isCurrent(binding, id)) return 'failed';
     const object = operation.version.objects.find(({ tokenSerial }) => tokenSerial === token.info?.serial);
+    const beganAt = Date.now();
     let finding: string | undefined;
     try {
       finding = await testOperation(binding, operation, this.#options, trace);
     } catch (error) {
       // The token was not called, such as when the encryption could not be counted.
       if (!(error instanceof AdapterError)) return 'unknown';
+      if (rejectsCanary(operation, error)) this.#doubt(token, operation, isCertainRejection(error));
       const outcome = this.#applyError(binding, operation, error);
       const incomplete = { finding: deviceErrorText(error), isTransient: true };
       await auditSelfTest(token, operation.version, object, incomplete, this.#options, operation);
       return outcome;
     }
-    if (finding === undefined) this.#unmark(token, operation);
-    else {
+    if (finding === undefined) {
+      this.#unmark(token, operation);
+      if (hasKnownAnswer(operation)) this.doubts.passed(token, operation.version, beganAt);
+    } else {
+      this.#doubt(token, operation, true);
       this.#options.keys.refused(binding, id, finding);
       if (!isCoveredBySelfTest(operation)) this.#mark(token, operation, finding);
     }
     await auditSelfTest(token, operation.version, object, { finding }, this.#options, operation);
     return finding === undefined ? 'passed' : 'wrong';
+  }
+
+  /** A version is bound again only after it has passed its self-test. */
+  #endDoubts(token: TokenAdapter): void {
+    for (const { version } of this.doubts.of(token)) {
+      if (this.#bindingOn(token, version.id) !== undefined) this.doubts.end(token, version);
+    }
+  }
+
+  #doubt(token: TokenAdapter, operation: KeyOperation, isCertain: boolean): void {
+    if (!hasKnownAnswer(operation)) return;
+    const doubt = this.doubts.failed(token, operation.version, isCertain);
+    if (doubt === undefined) return;
+    this.#options.log('error', 'a token failed a known-answer test, so its results are in doubt', {
+      token: token.name,
+      key: operation.version.id,
+      since: doubt.since,
+      command: doubtedUses(token, doubt),
+    });
   }
 
   #applyError(binding: Binding, operation: KeyOperation, error: AdapterError): Outcome {
@@ -376,6 +411,23 @@ function isNeeded(token: TokenAdapter, { version, call, algorithm }: KeyOperatio
 /** True if a revoked binding cannot return until this operation works. */
 function isCoveredBySelfTest({ version, call }: KeyOperation): boolean {
   return call !== 'encrypt' && version.algorithms.length === 1;
+}
+
+/** True for the test that compares a secret key with its reference value. */
+function hasKnownAnswer({ version, call, algorithm }: KeyOperation): boolean {
+  if (call === 'mac') return algorithm === version.algorithms[0];
+  return call === 'decrypt' && algorithm === 'A256GCM';
+}
+
+/** A module with one code for everything makes a rejected canary look like a key that it refuses. */
+function rejectsCanary({ call }: KeyOperation, error: AdapterError): boolean {
+  if (call !== 'decrypt') return false;
+  if (error instanceof DeviceRefusal) return error.reason !== 'SESSION_LIMIT';
+  return error.reason === 'CIPHERTEXT_REJECTED';
+}
+
+function isCertainRejection(error: AdapterError): boolean {
+  return !(error instanceof DeviceRefusal) && !isAmbiguousRejection(error);
 }
 
 /** The circuit breaker and the supervisor handle these. */

@@ -32,6 +32,9 @@ export interface SpareRequest extends Omit<TokenRequest, 'except'> {
   readonly beside: TokenAdapter;
   /** True if the token must be a peer: as near as `beside`, and about as fast. */
   readonly needsPeer: boolean;
+  /** What `beside` does for the request, if that is not `operation`. */
+  readonly besideOperation?: KeyOperation | undefined;
+  readonly accepts?: ((token: TokenAdapter) => boolean) | undefined;
 }
 
 interface Waiting extends QueuedRequest {
@@ -241,7 +244,8 @@ export class TokenPool {
   spare(request: SpareRequest): Binding | undefined {
     if (this.#isClosed) return undefined;
     const now = performance.now();
-    const free = this.#others(request, now).filter(({ token }) => this.#hasFreeSession(token, now));
+    const free = this.#freeOthers(request, now);
+    if (free.length === 0) return undefined;
     const costOf = ({ token }: Binding): number =>
       this.health(token, now).verdictOn(request.operation)?.ms ?? this.#ranking.serviceMs(token, now);
     const [fastest] = this.#keys.regions.nearest(free).toSorted((a, b) => costOf(a) - costOf(b));
@@ -260,42 +264,35 @@ export class TokenPool {
     return known.length === 0 ? undefined : Math.min(...known);
   }
 
-  /** True if another token could confirm this one's answers, whenever it has a free session. */
-  hasPeer(token: TokenAdapter, operation: KeyOperation): boolean {
-    const request = {
-      version: operation.version,
-      operation,
-      only: undefined,
-      beside: token,
-      needsPeer: true,
-      context: { deadline: 0 },
-    };
-    return this.#others(request, performance.now()).length > 0;
-  }
-
   /** Reserves a slot for one more call on a token that has just served the request, even if the token is full. */
   again(token: TokenAdapter, operation: KeyOperation): Binding | undefined {
     const binding = this.fitness.bindingOn(token, operation.version);
     return binding && this.#take(binding, operation, performance.now());
   }
 
-  #others(request: Omit<SpareRequest, 'subject'>, now: number): readonly Binding[] {
+  #freeOthers(request: SpareRequest, now: number): readonly Binding[] {
     const { version, operation, context, beside, needsPeer } = request;
     const timeMs = needsPeer ? 0 : context.deadline - now;
     return this.#bound(version).filter(({ token }) => {
-      if (token === beside) return false;
+      if (token === beside || !this.#hasFreeSession(token, now)) return false;
+      if (request.accepts?.(token) === false) return false;
       if (!this.#isEligible(token, request, now)) return false;
       if (this.fitness.within(timeMs, token, undefined, operation, now) !== FITNESS.fit) return false;
-      return !needsPeer || this.#isPeer(token, beside, operation, now);
+      return !needsPeer || this.#isPeer(token, request, now);
     });
   }
 
-  #isPeer(token: TokenAdapter, of: TokenAdapter, operation: KeyOperation | undefined, now: number): boolean {
-    if (token.region !== of.region) return false;
-    const limitMs = PEER_FACTOR * (this.health(of, now).usual.of(operation) ?? Infinity) + PEER_MARGIN_MS;
+  #isPeer(token: TokenAdapter, request: SpareRequest, now: number): boolean {
+    const { beside, operation, besideOperation = operation } = request;
+    if (token.region !== beside.region) return false;
+    const besideMs = this.health(beside, now).usual.of(besideOperation) ?? Infinity;
+    const limitMs = PEER_FACTOR * besideMs + PEER_MARGIN_MS;
+    const serviceMs = this.#ranking.serviceMs(token, now);
+    // Under a load that only encrypts, nothing else would correct a usual time for decryption that is too long.
+    if (besideOperation !== operation && serviceMs <= limitMs) return true;
     if ((this.health(token, now).usual.of(operation) ?? 0) > limitMs) return false;
     // The usual time does not show a stall that has just begun.
-    return this.#ranking.serviceMs(token, now) <= Math.max(DOUBTFUL_SERVICE_MS, limitMs);
+    return serviceMs <= Math.max(DOUBTFUL_SERVICE_MS, limitMs);
   }
 
   #hasFreeSession(token: TokenAdapter, now: number): boolean {

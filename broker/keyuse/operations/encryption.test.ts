@@ -136,21 +136,36 @@ describe('checks before a ciphertext is released', () => {
   });
 
   it.each([
-    ['wrong bytes from the encryption', 'encrypt', 'wrong-bytes', 'does not decrypt to its plaintext'],
-    ['wrong bytes from the decryption check', 'decrypt', 'wrong-bytes', 'does not decrypt to its plaintext'],
-    ['an IV of zeros', 'encrypt', 'zero-iv', 'an IV of app/box#1'],
-    ['an IV of the wrong length', 'encrypt', 'short-iv', 'an IV of app/box#1'],
-  ] as const)('quarantines the token and fails over on %s', async (_what, kind, fault, finding) => {
-    await fixture.create('app/box', 'A256GCM');
-    failFirst(kind, 1, fault);
-    const { ciphertext } = await encrypt();
-    expect(Buffer.from((await decrypt(ciphertext)).plaintext)).toEqual(plaintext);
-    expect(fixture.log.uses[0]!.attempts!.map(({ outcome }) => outcome)).toEqual(['mismatch', 'ok']);
-    const [liar] = fixture.tokens.filter(({ findings }) => findings.length > 0);
-    expect(liar!.findings[0]).toContain(finding);
-    expect(liar!.state).toBe('blocked');
-    expect(fixture.log.of('token')).toHaveLength(1);
-  });
+    [
+      'wrong bytes from the encryption',
+      'encrypt',
+      'wrong-bytes',
+      'does not decrypt to its plaintext',
+      'mismatch failed mismatch ok',
+    ],
+    [
+      'wrong bytes from the decryption check',
+      'decrypt',
+      'wrong-bytes',
+      'two decryptions of one ciphertext',
+      'ok mismatch ok ok',
+    ],
+    ['an IV of zeros', 'encrypt', 'zero-iv', 'an IV of app/box#1', 'mismatch ok'],
+    ['an IV of the wrong length', 'encrypt', 'short-iv', 'an IV of app/box#1', 'mismatch ok'],
+  ] as const)(
+    'quarantines the token and still answers on %s',
+    async (_what, kind, fault, finding, outcomes) => {
+      await fixture.create('app/box', 'A256GCM');
+      failFirst(kind, 1, fault);
+      const { ciphertext } = await encrypt();
+      expect(Buffer.from((await decrypt(ciphertext)).plaintext)).toEqual(plaintext);
+      expect(fixture.log.uses[0]!.attempts!.map(({ outcome }) => outcome)).toEqual(outcomes.split(' '));
+      const [liar] = fixture.tokens.filter(({ findings }) => findings.length > 0);
+      expect(liar!.findings[0]).toContain(finding);
+      expect(liar!.state).toBe('blocked');
+      expect(fixture.log.of('token')).toHaveLength(1);
+    },
+  );
 
   it('quarantines a token that repeats an IV', async () => {
     await fixture.create('app/box', 'A256GCM', { tokens: ['one'] });
@@ -339,7 +354,11 @@ describe('re-encryption', () => {
         inputs: { pinned: 1 },
         input: { kind: 'ciphertext', sha256: sha256Text(ciphertext) },
         output: { kind: 'ciphertext', sha256: sha256Text(done.ciphertext) },
-        attempts: [{ outcome: 'ok' }, { outcome: 'ok' }],
+        attempts: [
+          { outcome: 'ok' },
+          { outcome: 'ok', calls: 1 },
+          { outcome: 'ok', calls: 1, confirms: true },
+        ],
         performed: 'yes',
       },
     ]);

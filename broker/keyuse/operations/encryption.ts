@@ -3,16 +3,13 @@
 import { hash as digestNow } from 'node:crypto';
 import {
   AdapterError,
-  type DecryptOperation,
   DeviceRefusal,
   MessageTooLong,
   mayMeanOverload,
   type OperationContext,
-  RepeatedRejection,
   withPerformed,
 } from '../../../hsm-adapters/adapter.ts';
 import type { DigestedContent } from '../../audit/entry/entry.ts';
-import { sameBytes } from '../../common/crypto/same-bytes.ts';
 import { toFailure } from '../../common/errors/adapter-failure.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { Caller } from '../../identity/caller.ts';
@@ -26,10 +23,12 @@ import type { GuardedToken } from '../guarded-token.ts';
 import type { Call } from '../idempotency/call.ts';
 import { permitReEncryption } from '../key-checks.ts';
 import { associatedDataProblem, MAX_PLAINTEXT_BYTES } from '../request-validation.ts';
+import { roundTripFinding } from '../round-trip.ts';
 import type { OperationParts } from '../steps/operation.ts';
 import {
   type CompletedUse,
   type KeyPermitted,
+  type NewCiphertext,
   Refused,
   type TokenOperation,
   type TokenWork,
@@ -73,22 +72,17 @@ interface GeneratedDataKey extends CompletedUse {
   readonly shared: boolean;
 }
 
-interface RoundTrip {
-  readonly isEmpty: boolean;
-  readonly operation: DecryptOperation;
-  readonly context: OperationContext;
-}
-
 interface Encrypted {
   readonly plaintext: Uint8Array;
   readonly ciphertext: Uint8Array;
   /** Set if the result is wrong. The result is then withheld and the token is quarantined. */
   readonly finding: string | undefined;
+  readonly unchecked?: NewCiphertext;
 }
 
 /**
- * Decrypts every new ciphertext before returning it, and quarantines a token that fails this check or repeats an IV.
- * Counts each use of an AES-GCM key before calling the token.
+ * Every new ciphertext is decrypted before its release: one of RSA here, and one of AES by `steps/confirm-ciphertext.ts`.
+ * Counts each use of an AES-GCM key before calling the token, and quarantines a token that repeats an IV.
  */
 export class Encryption {
   readonly #parts: OperationParts;
@@ -225,7 +219,8 @@ export class Encryption {
         const permitted = this.#permitSealing(readable.permitted, plaintext.length, associatedData);
         const content = (): Uint8Array => digestNow('sha256', readable.record, 'buffer');
         const run = this.#encryptor(permitted, associatedData, () => plaintext, content);
-        return { permitted, work: { input: decryption.input, run, check: findingOf } };
+        const newCiphertext = newCiphertextOf(permitted);
+        return { permitted, work: { input: decryption.input, run, check: findingOf, newCiphertext } };
       },
     };
   }
@@ -245,6 +240,7 @@ export class Encryption {
         digestNow('sha256', plaintext, 'buffer'),
       ),
       check: findingOf,
+      newCiphertext: newCiphertextOf(permitted),
       rejection: this.#checkLength(permitted, input.bytes, associatedData),
       recorded: guessLimit && { maxDecryptions: guessLimit.max },
     };
@@ -297,19 +293,8 @@ export class Encryption {
     if (!this.#ivs.admit(version.id, iv)) {
       return { plaintext, ciphertext, finding: `an IV of ${version.id} is zero or was used before` };
     }
-    const opened = await decryptAsCheck(token, {
-      isEmpty: plaintext.length === 0,
-      operation: {
-        object,
-        algorithm: 'A256GCM',
-        iv,
-        sealed,
-        associatedData: bound,
-        notSession: session,
-      },
-      context,
-    });
-    return { plaintext, ciphertext, finding: roundTripFinding(opened, plaintext, version) };
+    const unchecked = { version, plaintext, iv, sealed, session, associatedData: bound };
+    return { plaintext, ciphertext, finding: undefined, unchecked };
   }
 
   /** Encrypts in the broker with the public key. The token then decrypts the ciphertext as a check. */
@@ -322,19 +307,15 @@ export class Encryption {
     context: OperationContext,
   ): Promise<Encrypted> {
     const sealed = encryptForPublicKey(token.publicKeyOf(version), plaintext);
-    const opened = await decryptAsCheck(token, {
-      isEmpty: plaintext.length === 0,
-      operation: {
-        object,
-        algorithm: 'RSA-OAEP-256',
-        iv: EMPTY,
-        sealed,
-        associatedData: EMPTY,
-      },
-      context,
-    });
-    const ciphertext = joinCiphertext(header, EMPTY, sealed);
-    return { plaintext, ciphertext, finding: roundTripFinding(opened, plaintext, version) };
+    const operation = {
+      object,
+      algorithm: 'RSA-OAEP-256',
+      iv: EMPTY,
+      sealed,
+      associatedData: EMPTY,
+    } as const;
+    const finding = await roundTripFinding(token, { version, plaintext }, operation, context);
+    return { plaintext, ciphertext: joinCiphertext(header, EMPTY, sealed), finding };
   }
 
   #planDecryption({ permitted, parsed, record, associatedData }: PermittedCiphertext): TokenWork<Encrypted> {
@@ -394,6 +375,11 @@ function describeCiphertext(ciphertext: Uint8Array): DigestedContent {
 }
 
 const findingOf = ({ finding }: Encrypted): string | undefined => finding;
+const uncheckedOf = ({ unchecked }: Encrypted): NewCiphertext | undefined => unchecked;
+
+function newCiphertextOf({ jose }: KeyPermitted): TokenWork<Encrypted>['newCiphertext'] {
+  return jose === 'RSA-OAEP-256' ? undefined : uncheckedOf;
+}
 
 /** @throws Refused if the key uses RSA-OAEP-256 and the input is too long, or has associated data or a context */
 function assertEncryptable(permitted: KeyPermitted, bytes: number, associatedData: Uint8Array): void {
@@ -407,44 +393,4 @@ function assertEncryptable(permitted: KeyPermitted, bytes: number, associatedDat
   if (associatedData.length > 0) throw invalid('RSA-OAEP-256 has no associated data');
   if (bytes > room)
     throw invalid(`RSA-OAEP-256 with this key takes at most ${room} bytes: wrap a data key instead`);
-}
-
-/**
- * Decrypts a ciphertext that was just produced. Returns undefined if the token rejects it but still decrypts the
- * canary, which shows that the ciphertext is wrong. Errors become `performed: unknown`, because the key was used.
- */
-async function decryptAsCheck(
-  token: GuardedToken,
-  { isEmpty, operation, context }: RoundTrip,
-): Promise<Uint8Array | undefined> {
-  try {
-    return await token.decrypt(operation, context);
-  } catch (error) {
-    if (!(error instanceof AdapterError)) throw error;
-    const isRejected = error.reason === 'CIPHERTEXT_REJECTED' || error.reason === 'REQUEST_INVALID';
-    if (!isRejected) throw withPerformed(error, 'unknown');
-    // A refusal, such as a quota, does not show that the ciphertext is wrong.
-    if (error instanceof DeviceRefusal) throw new DeviceRefusal('SESSION_LIMIT', error, 'unknown');
-    // The caller chooses the length, and must not be able to quarantine a token that cannot decrypt that length.
-    if (isEmpty || error.ckr?.endsWith('_LEN_RANGE') === true)
-      throw new DeviceRefusal('REQUEST_INVALID', error, 'unknown');
-    if (isAmbiguous(error)) throw new DeviceRefusal('SESSION_LIMIT', error, 'unknown');
-    if (await token.decryptsCanary()) return undefined;
-    throw new DeviceRefusal('SESSION_LIMIT', error, 'unknown');
-  }
-}
-
-/** True if the rejection's return code can also mean overload, so that it must not quarantine the token. */
-function isAmbiguous(error: AdapterError): boolean {
-  return error instanceof RepeatedRejection ? error.isAmbiguous : mayMeanOverload(error.ckr);
-}
-
-function roundTripFinding(
-  opened: Uint8Array | undefined,
-  plaintext: Uint8Array,
-  version: KeyVersion,
-): string | undefined {
-  return opened !== undefined && sameBytes(opened, plaintext)
-    ? undefined
-    : `a ciphertext of ${version.id} does not decrypt to its plaintext`;
 }

@@ -2,11 +2,18 @@
 
 import type { TokenAdapter } from '../../../hsm-adapters/adapter.ts';
 import { Failure } from '../../common/errors/failure.ts';
-import type { TokenWork } from '../use.ts';
+import type { Permitted, TokenWork } from '../use.ts';
+import { CiphertextConfirmation } from './confirm-ciphertext.ts';
 import type { StepParts } from './parts.ts';
 import { referAfter, referFirst } from './refer.ts';
 import { askPeer, withSecondAttempt } from './second-attempt.ts';
-import { type Answer, type AttemptedUse, TokenAttempt } from './token-attempt.ts';
+import {
+  type Answer,
+  type AttemptedUse,
+  type AttemptOutcome,
+  TokenAttempt,
+  type TokenFault,
+} from './token-attempt.ts';
 
 /** Makes attempts until one succeeds, with one failover after a token's fault. @throws Refused; Failure, audited */
 export async function attemptOnTokens<T>(
@@ -32,11 +39,11 @@ export async function tryOnTokens<T>(
   let faultyToken: TokenAdapter | undefined;
   let failure: Failure | undefined;
   while (failure === undefined) {
-    const attempt = new TokenAttempt(parts, use, work, only);
+    const confirmation = work.newCiphertext && new CiphertextConfirmation(parts, use, work);
+    const attempt = new TokenAttempt(parts, use, confirmation?.work ?? work, only);
     let outcome = await withSecondAttempt(parts, use, attempt, attempt.make(faultyToken));
-    if (outcome.kind === 'token-fault' && outcome.isRejection) {
-      outcome = (await confirmRejection(parts, use, attempt, outcome.token)) ?? outcome;
-    }
+    if (confirmation !== undefined) outcome = await confirmation.confirm(outcome);
+    else if (isRejection(outcome)) outcome = await confirmRejection(parts, use, attempt, outcome);
     switch (outcome.kind) {
       case 'succeeded':
         return outcome;
@@ -54,10 +61,20 @@ export async function tryOnTokens<T>(
           failure = referAfter(parts, use, outcome.report(), only);
         }
         faultyToken = outcome.token;
+        only = narrowed(only, outcome.retryOn);
         break;
     }
   }
   return failure;
+}
+
+function narrowed(only: Permitted['only'], serials: readonly string[] | undefined): Permitted['only'] {
+  if (serials === undefined) return only;
+  return new Set(serials.filter((serial) => only?.has(serial) ?? true));
+}
+
+function isRejection<T>(outcome: AttemptOutcome<T>): outcome is TokenFault & { isRejection: true } {
+  return outcome.kind === 'token-fault' && outcome.isRejection;
 }
 
 /**
@@ -68,12 +85,12 @@ async function confirmRejection<T>(
   parts: StepParts,
   use: AttemptedUse,
   attempt: TokenAttempt<T>,
-  token: TokenAdapter,
-): Promise<Answer<T> | undefined> {
+  rejection: TokenFault,
+): Promise<AttemptOutcome<T>> {
   const { operation } = attempt;
-  if (operation?.call !== 'decrypt' || operation.algorithm !== 'A256GCM') return undefined;
-  if (use.allowsExtraSend?.() !== true) return undefined;
+  if (operation?.call !== 'decrypt' || operation.algorithm !== 'A256GCM') return rejection;
+  if (use.allowsExtraSend?.() !== true) return rejection;
   const rejections = use.attempts.filter(({ reason }) => reason === 'CIPHERTEXT_REJECTED');
-  if (new Set(rejections.map((rejection) => rejection.token)).size > 1) return undefined;
-  return await askPeer(parts, attempt, token);
+  if (new Set(rejections.map(({ token }) => token)).size > 1) return rejection;
+  return (await askPeer(parts, attempt, rejection.token)) ?? rejection;
 }

@@ -81,7 +81,7 @@ export class MacDispute {
   async #test(token: TokenAdapter): Promise<void> {
     const { deadline } = this.#use.nextCall();
     for (let test = 0; test < TESTS_PER_ROUND; test++) {
-      if (await this.#parts.knownAnswers.test(token, this.#version, deadline)) continue;
+      if ((await this.#parts.knownAnswers.test(token, this.#version, deadline)) !== 'wrong') continue;
       this.#blame(token);
       return;
     }

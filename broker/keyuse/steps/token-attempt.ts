@@ -8,6 +8,7 @@ import { Failure } from '../../common/errors/failure.ts';
 import type { KeyOperation } from '../../keys/key-self-test.ts';
 import type { Binding } from '../../keys/token-keys.ts';
 import { tokensAcceptingMessage } from '../../keys/tokens/placement.ts';
+import type { SpareRequest } from '../../keys/tokens/token-pool.ts';
 import type { UseReservation } from '../enforcement/reservation.ts';
 import { GuardedToken } from '../guarded-token.ts';
 import type { Call } from '../idempotency/call.ts';
@@ -52,15 +53,19 @@ export type AttemptOutcome<T> =
   | PolicyChanged
   /** The token was not called, because only the tokens with these serials accept a message of this length. */
   | { readonly kind: 'needs-other-token'; readonly serials: ReadonlySet<string> }
-  /** The token failed or gave a wrong result. If no attempt follows, `report` returns the error for the caller. */
-  | {
-      readonly kind: 'token-fault';
-      readonly token: TokenAdapter;
-      readonly mayFailOver: boolean;
-      /** True if the device has judged the ciphertext invalid, and has shown no fault. */
-      readonly isRejection: boolean;
-      readonly report: () => Failure;
-    };
+  | TokenFault;
+
+/** The token failed or gave a wrong result. If no attempt follows, `report` returns the error for the caller. */
+export interface TokenFault {
+  readonly kind: 'token-fault';
+  readonly token: TokenAdapter;
+  readonly mayFailOver: boolean;
+  /** True if the device has judged the ciphertext invalid, and has shown no fault. */
+  readonly isRejection: boolean;
+  /** If set, only the tokens with these serials may get the failover. */
+  readonly retryOn?: readonly string[];
+  readonly report: () => Failure;
+}
 
 /** Ends an attempt before the key is used: a new policy allows the use too, but may have other costs. */
 export class PolicyChanged extends Error {
@@ -79,6 +84,9 @@ export class PolicyChanged extends Error {
  */
 type Role = 'turn' | 'second' | 'check';
 
+/** The call under which the decryption of a new ciphertext is routed, timed and diagnosed. */
+type CiphertextCheck = 'encrypt' | 'decrypt';
+
 /** The audited reason of an attempt that the use stopped waiting for. */
 const SUPERSEDED = 'SUPERSEDED';
 
@@ -92,6 +100,9 @@ export class TokenAttempt<T> {
   readonly #use: AttemptedUse;
   readonly #work: TokenWork<T>;
   readonly #only: Permitted['only'];
+  readonly #checksAs: CiphertextCheck | undefined;
+  /** What the use asks of a token. It differs from `operation` only for a peer's check of a ciphertext. */
+  readonly #requested: KeyOperation | undefined;
   #role: Role = 'turn';
   #trace: Call['trace'];
   /** The slot on the token, while this attempt holds it. */
@@ -104,14 +115,23 @@ export class TokenAttempt<T> {
   #isRecorded = false;
   #isAbandoned = false;
 
-  constructor(parts: StepParts, use: AttemptedUse, work: TokenWork<T>, only: Permitted['only']) {
+  constructor(
+    parts: StepParts,
+    use: AttemptedUse,
+    work: TokenWork<T>,
+    only: Permitted['only'],
+    checksAs?: CiphertextCheck,
+  ) {
+    this.#checksAs = checksAs;
     this.#parts = parts;
     this.#use = use;
     this.#work = work;
     this.#only = only;
     this.call = use.nextCall();
     this.#trace = this.call.trace;
-    this.operation = keyOperationOf(use.permitted, work.input?.bytes);
+    const requested = keyOperationOf(use.permitted, work.input?.bytes);
+    this.#requested = requested;
+    this.operation = requested && checksAs ? { ...requested, call: checksAs } : requested;
   }
 
   /** The token that has been called, until it gives a result. After an error, its diagnosis waits for the token too. */
@@ -131,7 +151,7 @@ export class TokenAttempt<T> {
 
   /** Returns a new attempt at the same work. */
   another(): TokenAttempt<T> {
-    return new TokenAttempt(this.#parts, this.#use, this.#work, this.#only);
+    return new TokenAttempt(this.#parts, this.#use, this.#work, this.#only, this.#checksAs);
   }
 
   /** Waits for a slot on a token, if possible not on `avoided`, runs the operation and checks its result. */
@@ -147,7 +167,11 @@ export class TokenAttempt<T> {
   }
 
   /** Reserves a free session on another token that this use may go to, if there is one. */
-  spareSlot(beside: TokenAdapter, need: 'any' | 'peer'): Binding | undefined {
+  spareSlot(
+    beside: TokenAdapter,
+    need: 'any' | 'peer',
+    accepts?: SpareRequest['accepts'],
+  ): Binding | undefined {
     const { subject, permitted } = this.#use;
     let only: Permitted['only'];
     try {
@@ -159,7 +183,18 @@ export class TokenAttempt<T> {
     const { version } = permitted;
     const needsPeer = need === 'peer';
     const { operation, call: context } = this;
-    return this.#parts.pool.spare({ subject, version, only, operation, context, beside, needsPeer });
+    const besideOperation = this.#requested;
+    return this.#parts.pool.spare({
+      subject,
+      version,
+      only,
+      operation,
+      context,
+      beside,
+      besideOperation,
+      needsPeer,
+      accepts,
+    });
   }
 
   /** Reserves a slot on a token that has already answered this use, unless it may no longer serve. */
@@ -223,7 +258,7 @@ export class TokenAttempt<T> {
     this.#record(token, 'ok');
     const { operation } = this;
     if (operation !== undefined) {
-      const isUnconfirmed = operation.call === 'mac' && this.#guarded?.keyCalls === 2;
+      const isUnconfirmed = this.#guarded?.keyCalls === 2;
       this.#parts.knownAnswers.used(token, operation, this.#started, isUnconfirmed);
     }
     return { kind: 'succeeded', value, token };
@@ -240,8 +275,15 @@ export class TokenAttempt<T> {
   #add(attempt: Attempt): void {
     if (this.#isAbandoned) return;
     this.#isRecorded = true;
-    const described = this.operation?.call === 'mac' ? this.#withMacCalls(attempt) : attempt;
-    this.#use.attempts = [...this.#use.attempts, described];
+    this.#use.attempts = [...this.#use.attempts, this.#withCalls(attempt)];
+  }
+
+  /** Without `calls`, an attempt at an AES encryption stands for the encryption and its check. */
+  #withCalls(attempt: Attempt): Attempt {
+    const calls = this.#guarded?.keyCalls ?? 0;
+    if (this.#checksAs !== undefined) return { ...attempt, calls, confirms: true };
+    if (this.operation?.call === 'encrypt') return calls === 2 ? attempt : { ...attempt, calls };
+    return this.operation?.call === 'mac' ? this.#withMacCalls(attempt) : attempt;
   }
 
   /** Without `calls`, an attempt at `mac` stands for both computations. */

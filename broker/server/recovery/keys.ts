@@ -219,6 +219,11 @@ interface EncryptionTally extends EntryPosition {
   readonly count: number;
 }
 
+/** Counts every attempt, regardless of its outcome, except those that only decrypted another's ciphertext. */
+function encryptionsOf({ attempts = [] }: Entry): number {
+  return attempts.filter(({ confirms }) => confirms !== true).length;
+}
+
 /** Restores encryption counts. Every encryption in the audit log counts, even beyond the state's reservation. */
 export class EncryptionReplay implements Replayer {
   readonly #keys: KeyRows;
@@ -235,8 +240,7 @@ export class EncryptionReplay implements Replayer {
     const isProof = kind === 'key-proof';
     if (!isProof && (kind !== 'key-use' || !ENCRYPTING.has(operation))) return;
     if (key === undefined || version === undefined) return;
-    // Count every attempt, regardless of its outcome.
-    const more = isProof ? 1 : (entry.attempts?.length ?? 0);
+    const more = isProof ? 1 : encryptionsOf(entry);
     const id = `${key}#${version}`;
     const { count = 0, isSymmetric = false } = this.#tallies.get(id) ?? {};
     this.#tallies.set(id, {

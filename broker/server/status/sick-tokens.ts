@@ -1,4 +1,4 @@
-/** Raises alarms for tokens that report no error, but are too slow to use or disagree with each other. */
+/** Raises alarms for tokens that report no error, but are too slow to use, disagree with each other or may have answered wrongly. */
 
 import type { TokenAdapter } from '../../../hsm-adapters/adapter.ts';
 import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
@@ -7,6 +7,7 @@ import { lastmileLine } from '../../common/command-hint.ts';
 import type { KeyCatalog, KeyVersion } from '../../keys/key-catalog.ts';
 import { needsToken } from '../../keys/replicas.ts';
 import type { MacDisagreement } from '../../keys/tokens/mac-disagreements.ts';
+import { doubtedUses } from '../../keys/tokens/result-doubts.ts';
 import { FITNESS } from '../../keys/tokens/token-fitness.ts';
 import { operationName } from '../../keys/tokens/token-marks.ts';
 import type { TokenPool } from '../../keys/tokens/token-pool.ts';
@@ -16,7 +17,7 @@ import { versionName } from './version-steps.ts';
 interface Sources {
   readonly tokens: readonly TokenAdapter[];
   readonly catalog: Pick<KeyCatalog, 'all'>;
-  readonly pool: Pick<TokenPool, 'fitness' | 'health' | 'disagreements'>;
+  readonly pool: Pick<TokenPool, 'fitness' | 'health' | 'disagreements' | 'marks'>;
 }
 
 const SPEED_UP: Remedy = [
@@ -43,6 +44,7 @@ export function sickTokenAlarms(sources: Sources): Alarm[] {
     ...working.flatMap((token) => slowReplicaAlarms(token, onlySlow, sources)),
     ...slowKeyAlarms(onlySlow),
     ...pool.disagreements.all().map(disagreementAlarm),
+    ...tokens.flatMap((token) => doubtAlarms(token, sources)),
   ];
 }
 
@@ -67,6 +69,25 @@ function slowKeyAlarms(versions: readonly KeyVersion[]): Alarm[] {
   if (versions.length === 0) return [];
   const summary = `only slow tokens can use: ${listed(versions.map(({ id }) => id))}`;
   return [alarm('key-slow', { about: versions.map(versionName), summary, remedy: SPEED_UP })];
+}
+
+/** Leaves out a quarantined token, whose finding says the same. */
+function doubtAlarms(token: TokenAdapter, { pool }: Sources): Alarm[] {
+  if (token.state === 'blocked') return [];
+  const doubts = pool.marks.standingDoubts(token);
+  const [oldest] = doubts;
+  if (oldest === undefined) return [];
+  const keys = listed(doubts.map(({ version }) => version.id));
+  return [
+    alarm('results-in-doubt', {
+      about: [token.name],
+      summary: `the results of token ${token.name} since ${oldest.since} are in doubt: it fails the known-answer test of ${keys}`,
+      remedy: [
+        { command: doubtedUses(token, oldest), note: 'list those results' },
+        { page: 'docs/runbooks/hsm-down.md#results-in-doubt', note: 'check them, and repair the key' },
+      ],
+    }),
+  ];
 }
 
 function disagreementAlarm({ version, logins }: MacDisagreement): Alarm {

@@ -107,6 +107,13 @@ export const TOKEN_ALARMS = {
     ends: 'A test is fast again on one of them, or another token that holds the version serves.',
     isNew: true,
   },
+  'results-in-doubt': {
+    severity: 'warning',
+    about: 'tokens',
+    cause:
+      'A token has failed the known-answer test of a secret key in use, so its recent results may be wrong.',
+    ends: 'The key passes its self-test on that token again.',
+  },
   'tokens-disagree': {
     severity: 'critical',
     about: 'key versions',
