@@ -116,7 +116,11 @@ describe('a shared approval budget', () => {
   test("a use that is refused after its reservation is released together with its holder's", async () => {
     const id = await approved();
     const writer = new SqliteWriter(a.member.store);
-    const holder = { noteUnacknowledged: vi.fn(), releaseWith: vi.fn((uses) => writer.write(uses)) };
+    const holder = {
+      noteWritten: vi.fn(),
+      noteUnacknowledged: vi.fn(),
+      releaseWith: vi.fn((uses) => writer.write(uses)),
+    };
     const alongside = () => {
       vi.spyOn(Entitlement.prototype, 'ever').mockImplementationOnce(() => {
         throw new Failure('BUSY', 'refused');
@@ -124,14 +128,14 @@ describe('a shared approval budget', () => {
       return [{ kind: 'remove-request', subject: 'a', id: Buffer.alloc(16) }] as const;
     };
     await expect(a.service.take({ ...ONCE, holder, alongside })).rejects.toThrow('refused');
-    expect(holder.releaseWith).toHaveBeenCalledOnce();
+    expect(holder.releaseWith).toHaveBeenCalledAfter(holder.noteWritten);
     expect(holder.noteUnacknowledged).not.toHaveBeenCalled();
     expect((await b.seen(id)).used).toBe(0);
   });
 
   test('tells the holder if the write that reserves a use is not acknowledged', async () => {
     await approved();
-    const holder = { noteUnacknowledged: vi.fn(), releaseWith: vi.fn() };
+    const holder = { noteWritten: vi.fn(), noteUnacknowledged: vi.fn(), releaseWith: vi.fn() };
     const alongside = () => {
       a.member.line.mishap = 'held up';
       return [];

@@ -62,6 +62,7 @@ export class SharedUses implements ApprovalUses {
     const entitled = this.#entitlement.now(open, approvalRequirement);
     const cited = await copies.cite(open, entitled.counting);
     const { number, record, isWritten } = await this.#reserveOne(open, approvalRequirement, entitled, cited);
+    if (isWritten) approvalRequirement.holder?.noteWritten();
     try {
       await mirror.refresh();
       // Check again: the approval may have changed during the audit and journal writes.

@@ -43,6 +43,8 @@ export interface ApprovalRequirement {
 
 /** Holds a request's other reservations while `take` runs. */
 export interface UseHolder {
+  /** In a cluster, called once `alongside`'s writes are durable. */
+  noteWritten(): void;
   /** Called if the write that reserves the use is not acknowledged, and so may have been applied. */
   noteUnacknowledged(): void;
   /** Releases a use that was reserved and then refused: commits `uses`, and undoes `alongside`'s writes. */

@@ -64,6 +64,10 @@ async function used({ member }: Consuming): Promise<number> {
   return new BudgetRows(member.store).used('r/limit', '') ?? 0;
 }
 
+async function pruneAll({ member }: Consuming): Promise<void> {
+  await portOf(RequestRows, member.store).prune(Date.now() + 2 * 86_400_000);
+}
+
 async function cut({ member }: Consuming): Promise<void> {
   member.line.isCut = true;
   await once(member, () => member.cluster.writeBlockedReason !== undefined);
@@ -114,6 +118,15 @@ describe('a database outage that begins after the reservation', () => {
   test('leaves the budget spent if a retry at another broker has taken it over meanwhile', async () => {
     expect(await a.sign(budget(1), { id: ID, whileQueued: () => cut(a) })).toBe('STATE_UNAVAILABLE');
     expect(await b.sign(budget(1), { id: ID })).toBe('a');
+    await reconnect(a);
+    await stop(a);
+    expect(await used(b)).toBe(1);
+  });
+
+  test("leaves the budget spent if that retry's record has been pruned too", async () => {
+    expect(await a.sign(budget(1), { id: ID, whileQueued: () => cut(a) })).toBe('STATE_UNAVAILABLE');
+    expect(await b.sign(budget(1), { id: ID })).toBe('a');
+    await pruneAll(b);
     await reconnect(a);
     await stop(a);
     expect(await used(b)).toBe(1);
@@ -172,6 +185,18 @@ describe('a retry at another broker', () => {
     let asked = 0;
     expect(await a.sign(budget(1), { id: ID, token: () => (asked++ === 0 ? token() : 'yes') })).toBe('a');
     expect(await used(c)).toBe(1);
+  });
+
+  test('builds no second content for an attempt that was queued until the record was pruned', async () => {
+    let isFirst = true;
+    const whileQueued = async () => {
+      if (!isFirst) return;
+      isFirst = false;
+      expect(await b.sign(budget(1), { id: ID, isBuilt: true })).toBe('a built by b');
+      await pruneAll(b);
+    };
+    expect(await a.sign(budget(1), { id: ID, isBuilt: true, whileQueued })).toBe('BUSY');
+    expect(await a.sign(budget(1), { id: ID, isBuilt: true })).toBe('RATE_LIMITED');
   });
 
   test('counts against the budget if the original request failed and was refunded', async () => {

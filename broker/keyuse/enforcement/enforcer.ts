@@ -383,6 +383,7 @@ export class Enforcer {
       ...approvalRequirement,
       alongside: (...cited) => request.take(withApproval(record, ...cited)),
       holder: {
+        noteWritten: () => request.noteWritten(),
         noteUnacknowledged: () => undefined,
         releaseWith: (uses) => this.#releases.write([...request.forget(), ...uses], request),
       },

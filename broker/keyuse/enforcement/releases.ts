@@ -37,12 +37,12 @@ export class Releases {
 
   /** Sends the waiting releases again. Call it every second. Never rejects. */
   async resend(): Promise<void> {
-    const due = this.#waiting.splice(0).filter(({ isCurrent }) => isCurrent());
-    await Promise.allSettled(due.map((release) => this.#send(release)));
+    await Promise.allSettled(this.#waiting.splice(0).map((release) => this.#send(release)));
   }
 
   async #send(release: Release): Promise<void> {
     try {
+      if (!release.isCurrent()) throw new Error('the request has reserved again since');
       await this.#writer.write(release.writes);
     } catch (error) {
       if (error instanceof Failure && error.reason === 'STATE_UNAVAILABLE' && !isUnacknowledged(error)) {

@@ -114,8 +114,10 @@ export class NewReservation implements UseReservation, UseHolder {
   #isUnacknowledged = false;
   #isSettled = false;
 
+  /** Construct it once its limits and its approval, if any, are reserved. */
   constructor(options: NewReservationOptions) {
     this.#options = options;
+    this.noteWritten();
   }
 
   get rule(): string {
@@ -169,6 +171,10 @@ export class NewReservation implements UseReservation, UseHolder {
     if (guards.length === 0) return;
     this.#reservation = reservation;
     this.#content = Buffer.from(content);
+  }
+
+  noteWritten(): void {
+    this.#options.request?.noteWritten();
   }
 
   noteUnacknowledged(): void {

@@ -120,6 +120,17 @@ describe.each([JWT, X509, SSH])('a retry of $method', ({ method, request, conten
     expect(use?.repeats).toBeUndefined();
   });
 
+  test("keeps a later use's reservation, if the broker stopped before it built the content", async () => {
+    await start('max: 2, per: life');
+    await issue();
+    await forgetRequests();
+    broker.recordCrashPoints();
+    await issue();
+    await restart(broker.crashPoints.find(({ step }) => step === 'when the token is asked for random bytes'));
+    broker.store.sql('UPDATE request SET at = at + 60000').run();
+    await expect(issue()).resolves.toBeDefined();
+  });
+
   test('is a new use if the state is from a backup that has its reservation but not its content', async () => {
     await start('max: 1, per: life');
     broker.recordCrashPoints();

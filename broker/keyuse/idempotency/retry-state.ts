@@ -6,16 +6,19 @@ import type { Attempt, EntryValue } from '../../audit/entry/entry.ts';
 import { sameBytes } from '../../common/crypto/same-bytes.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { Caller } from '../../identity/caller.ts';
+import { isUnacknowledged } from '../../state/sqlite/port.ts';
 import { digestOfBody, type RequestAttempt, type RequestStore } from '../../state/tables/request-rows.ts';
 import type { StateWriter, Write } from '../../state/tables/writes.ts';
 import type { Call } from './call.ts';
-import { contentOf, entryOfGeneratedContent, type FirstEntry, type LoggedRequests } from './first-entry.ts';
+import { type FoundTries, type LoggedRequests, triesOfGeneratedContent } from './first-entry.ts';
 import type { RequestSecret } from './request-secret.ts';
-import { rowOf, type StoredRequest, type StoredResult, storedRequest } from './stored-request.ts';
+import { rowOf, type StoredResult, storedRequest } from './stored-request.ts';
 
 /** A `request_id` is long enough to avoid chance collisions and short enough to fit in every audit entry. */
 export const MIN_REQUEST_ID_BYTES = 16;
 export const MAX_REQUEST_ID_BYTES = 64;
+/** Expects a row, and matches the body of none. */
+const NO_DIGEST = '';
 
 /** A request's reservations under the deciding rule, encoded as in audit entries. */
 export interface ReservationRecord {
@@ -117,6 +120,8 @@ export class RetryState implements RequestKey {
   #isStored = false;
   /** In a cluster, the condition for this try's writes. Set once the try relies on its row, or on the row's absence. */
   #try: RequestAttempt | undefined;
+  /** True once this try knows that its row is durable. */
+  #hasWritten = false;
   #record: ReservationRecord | undefined;
   #content: Uint8Array | undefined;
   #attempts: readonly Attempt[] = [];
@@ -192,8 +197,7 @@ export class RetryState implements RequestKey {
     };
   }
 
-  /** Returns only the row and the entry that a retry may rely on. With neither, it is a new use. */
-  async #findEarlierTries(): Promise<{ row?: StoredRequest | undefined; logged?: FirstEntry | undefined }> {
+  async #findEarlierTries(): Promise<FoundTries> {
     const { store, logged } = this.#memory;
     const found = await store.find(this.subject, this.#idBytes);
     const row = found && storedRequest(found);
@@ -204,9 +208,7 @@ export class RetryState implements RequestKey {
     }
     if (indexed !== undefined && !this.#matches(indexed.digest)) throw requestIdReused();
     if (this.origin !== 'generated') return { row, logged: indexed };
-    // The row may be from a backup that was taken before its content was built and released.
-    if (indexed !== undefined && row !== undefined && contentOf(row) === undefined) return {};
-    return { row, logged: await entryOfGeneratedContent(logged, indexed, row) };
+    return await triesOfGeneratedContent(logged, indexed, row);
   }
 
   #unauditedAttempts(
@@ -221,8 +223,20 @@ export class RetryState implements RequestKey {
 
   /** True if another broker has advanced the request. This try can write no more, and the row must be reloaded. */
   async isOvertaken(): Promise<boolean> {
-    if (this.#try === undefined) return false;
-    return this.#memory.store.isOvertaken(this.subject, this.#idBytes, this.#try);
+    const by = this.#expectation;
+    return by !== undefined && this.#memory.store.isOvertaken(this.subject, this.#idBytes, by);
+  }
+
+  /** Call it once the writes from `take` are durable. */
+  noteWritten(): void {
+    this.#hasWritten = this.#isStored;
+  }
+
+  /** A row that this try has written must still exist: another broker may have used it before it was pruned. */
+  get #expectation(): RequestAttempt | undefined {
+    const by = this.#try;
+    if (by === undefined || !this.#hasWritten) return by;
+    return { writer: by.writer, found: by.found ?? NO_DIGEST };
   }
 
   /** Prepends the attempts of a shared row. Call it only for a try that may have used the key, and so owns the row. */
@@ -283,11 +297,13 @@ export class RetryState implements RequestKey {
 
   /** Stores the result. Call it before writing the audit entry. */
   async keep(result: StoredResult): Promise<void> {
+    const { revision } = this;
     const hasRow = this.#isStored;
     this.result = result;
     try {
       await this.#memory.writer.write(this.#put());
     } catch (error) {
+      if (!isUnacknowledged(error)) this.revision = revision;
       // Without a row, no other try can sign this content, so a database outage need not withhold it.
       const isOutage = error instanceof Failure && error.reason === 'STATE_UNAVAILABLE';
       if (hasRow || !isOutage) throw error;
@@ -305,7 +321,9 @@ export class RetryState implements RequestKey {
     this.#attempts = [];
     if (!this.#isStored) return [];
     this.#isStored = false;
-    return [...this.#condition(), { kind: 'remove-request', subject: this.subject, id: this.#idBytes }];
+    const condition = this.#condition();
+    this.#hasWritten = false;
+    return [...condition, { kind: 'remove-request', subject: this.subject, id: this.#idBytes }];
   }
 
   /** Records a finished try that counts as a use. `leafIndex` is undefined if its entry could not be written. */
@@ -330,7 +348,7 @@ export class RetryState implements RequestKey {
 
   #condition(): readonly Write[] {
     if (this.#try === undefined) this.#expectRow(undefined);
-    const by = this.#try;
+    const by = this.#expectation;
     return by === undefined ? [] : [{ kind: 'own-request', subject: this.subject, id: this.#idBytes, by }];
   }
 
