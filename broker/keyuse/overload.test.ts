@@ -23,6 +23,15 @@ beforeEach(async () => {
   await world.run({ rate: 16, seconds: 4 });
 });
 
+/** The fixture's policy has one workload, so each key stands for one. */
+function separateWorkloads(): void {
+  const { pool } = world.fixture;
+  const choose = pool.choose.bind(pool);
+  vi.spyOn(pool, 'choose').mockImplementation((_, version, ...rest) =>
+    choose(version.name, version, ...rest),
+  );
+}
+
 /** Sends a request while the tokens are full. Resolves to `served`, or to the reason and the time of its failure. */
 async function queued(deadlineMs: number): Promise<string> {
   const others = Array.from({ length: 6 }, () => world.sign('app/usual', 60_000));
@@ -65,12 +74,7 @@ it('does so too if each request comes from another workload', async () => {
 });
 
 it('serves every request of a quiet workload meanwhile', async () => {
-  const { pool } = world.fixture;
-  const choose = pool.choose.bind(pool);
-  // The fixture's policy has one workload, so each key stands for one.
-  vi.spyOn(pool, 'choose').mockImplementation((_, version, ...rest) =>
-    choose(version.name, version, ...rest),
-  );
+  separateWorkloads();
   const quiet = { key: 'app/rare', rate: 2, seconds: SECONDS, deadlineMs: 1000 };
   const [, failed] = await world.run({ rate: 3 * CAPACITY, seconds: SECONDS }, quiet);
   expect(failed).toEqual([]);
@@ -82,6 +86,7 @@ it('serves a burst that only just fits its deadline', async () => {
 });
 
 it('refuses a queued request as soon as it cannot finish', async () => {
+  await inTime(Promise.all(Array.from({ length: 24 }, () => world.sign('app/usual'))));
   expect(await queued(150)).toBe('BUSY after 000 ms');
   expect(await queued(300)).toBe('BUSY after 100 ms');
 });
@@ -120,6 +125,15 @@ it("estimates each kind of operation apart, so a costly one's time refuses no ch
     world.fixture.keyUse.signing.sign(callerOf(), callFor(150), request),
   );
   await expect(inTime(Promise.all(burst))).resolves.toHaveLength(20);
+});
+
+it("refuses a cheap key's requests by no costly key of the same kind", async () => {
+  separateWorkloads();
+  for (const token of world.fixture.tokens) token.capacity = 4;
+  for (const device of [world.one, world.two]) device.ms = world.only('app/rare', 450, 5);
+  const costly = { key: 'app/rare', rate: 24, seconds: 30, deadlineMs: 3000 };
+  const [, failed] = await world.run(costly, { rate: 2, seconds: 30, deadlineMs: 400 });
+  expect(failed.length).toBeLessThan(10);
 });
 
 it('moves no caller to another member', async () => {

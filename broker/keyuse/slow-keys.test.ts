@@ -7,7 +7,7 @@ import { expectAlarm } from '../../test/fakes/alarms.ts';
 import { inTime, NEAR_MS } from '../../test/fakes/half-working.ts';
 import { callFor, failureOf } from '../../test/fakes/key-use-fixture.ts';
 import { timedTokens } from '../../test/fakes/timed-device.ts';
-import { MAX_SLOW_PAUSE_MS } from '../keys/tokens/token-trials.ts';
+import { MAX_PAUSE_MS, MAX_SLOW_PAUSE_MS } from '../keys/tokens/token-trials.ts';
 
 const world = timedTokens();
 const freeze = (subject: string) =>
@@ -87,6 +87,22 @@ describe('a key that is slow on one token', () => {
   });
 });
 
+it("refuses a slow key's queued requests by its trial's time, until a request shows that it is fast again", async () => {
+  freeze('two');
+  world.one.ms = world.only('app/rare', 3000);
+  await world.run({ ...RARE, rate: 0.2, seconds: 20 });
+  const queued = async () => {
+    const others = Array.from({ length: 8 }, () => world.sign('app/usual'));
+    const outcome = world.sign('app/rare').catch(({ reason }) => reason);
+    await inTime(Promise.all(others));
+    return await inTime(outcome);
+  };
+  expect(await queued()).toBe('BUSY');
+  world.one.ms = () => NEAR_MS;
+  await inTime(world.sign('app/rare'));
+  expect(await queued()).toHaveProperty('signature');
+});
+
 describe('a slow token that can answer in time', () => {
   async function slowDownSecond(): Promise<void> {
     world.two.ms = () => 600;
@@ -114,6 +130,32 @@ describe('a slow token that can answer in time', () => {
 });
 
 describe('a token that is slow for everything', () => {
+  it('is found although its patient callers miss no deadline', async () => {
+    freeze('two');
+    world.one.ms = () => 3000;
+    expect(await world.run({ rate: 0.5, seconds: 60, deadlineMs: 30_000 })).toEqual([[]]);
+    expect([...world.raised].sort()).toEqual(['key-slow', 'token-slow']);
+  });
+
+  it("is ranked by its operation's time, not by that of its faster probe", async () => {
+    world.two.ms = ({ ckaId }) => (ckaId === undefined ? 600 : 5000);
+    await world.run({ rate: 10, seconds: 20 });
+    expect(world.fixture.pool.health(world.fixture.tokens[1]).slowMs).toBeGreaterThanOrEqual(5000);
+  });
+
+  it('is found by its keys alone if its probe stays fast', async () => {
+    const keys = Array.from({ length: 8 }, (_, i) => `app/key-${i}`);
+    for (const key of keys) await inTime(world.fixture.create(key, 'ES256'));
+    world.one.ms = ({ ckaId }) => (ckaId === undefined ? NEAR_MS : 3000);
+    await world.run(...keys.map((key) => ({ key, rate: 0.5, seconds: 90 })));
+    world.raised.clear();
+    await world.run({ rate: 1, seconds: 90 });
+    expect([...world.raised]).toEqual(['token-slow']);
+    world.one.ms = () => NEAR_MS;
+    await vi.advanceTimersByTimeAsync(MAX_PAUSE_MS + 6000);
+    expect(world.alarms()).toEqual([]);
+  });
+
   it('is found although it is never idle, and raises one alarm for all its keys', async () => {
     freeze('two');
     world.one.ms = () => 3000;
@@ -123,21 +165,32 @@ describe('a token that is slow for everything', () => {
 });
 
 describe('a healthy device that runs one command at a time', () => {
-  it.each([1, 2])('is slow for no other key of an impatient workload, with %i tokens', async (tokens) => {
-    if (tokens === 1) freeze('two');
-    for (const device of [world.one, world.two]) {
-      device.isSerial = true;
-      device.ms = world.only('app/rare', 850);
-    }
-    const slowKeys = new Set<string>();
-    const watch = setInterval(() => {
-      for (const token of world.fixture.tokens)
-        for (const { version } of world.fixture.pool.fitness.slowTimes(token)) slowKeys.add(version?.name);
-    }, 50);
-    await world.run({ ...RARE, rate: 8, deadlineMs: 500 }, { rate: 5, seconds: 30 });
-    clearInterval(watch);
-    slowKeys.delete('app/rare');
-    expect([...slowKeys]).toEqual([]);
-    expect(world.one.ran.some(({ isOwn }) => isOwn)).toBe(true);
-  });
+  it.each([
+    [1, 'random'],
+    [2, 'random'],
+    [1, 'token-info'],
+  ])(
+    'is slow for no other key of an impatient workload, with %i tokens and the probe %s',
+    async (tokens, probe) => {
+      if (tokens === 1) freeze('two');
+      if (probe === 'token-info') {
+        const settings = { profile: 'generic', overrides: { probe } };
+        Object.assign(world.fixture.token, { settings, probe: async () => undefined });
+      }
+      for (const device of [world.one, world.two]) {
+        device.isSerial = true;
+        device.ms = world.only('app/rare', 850);
+      }
+      const slowKeys = new Set<string>();
+      const watch = setInterval(() => {
+        for (const token of world.fixture.tokens)
+          for (const { version } of world.fixture.pool.fitness.slowTimes(token)) slowKeys.add(version?.name);
+      }, 50);
+      await world.run({ ...RARE, rate: 8, deadlineMs: 500 }, { rate: 5, seconds: 30 });
+      clearInterval(watch);
+      slowKeys.delete('app/rare');
+      expect([...slowKeys]).toEqual([]);
+      expect(world.one.ran.some(({ isOwn }) => isOwn)).toBe(true);
+    },
+  );
 });

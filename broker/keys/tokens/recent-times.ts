@@ -12,37 +12,69 @@ const WEIGHT_OF_FASTER = 0.3;
 const WEIGHT_OF_SLOWER = 0.1;
 
 /** Milliseconds for one operation on one session. Times are from `performance.now()`. */
-export class RecentTime {
+class RecentTime {
   #ms = 0;
   #answers = 0;
   #answeredAt = 0;
 
   /** Undefined if there are too few responses, or none for a while. */
   ms(now: number): number | undefined {
-    return this.#answers < ANSWERS_TO_ESTIMATE || this.#isStale(now) ? undefined : this.#ms;
+    return this.#answers < ANSWERS_TO_ESTIMATE || this.isStale(now) ? undefined : this.#ms;
   }
 
   add(ms: number, now: number): void {
-    if (this.#isStale(now)) this.#answers = 0;
+    if (this.isStale(now)) this.#answers = 0;
     if (this.#answers === 0) this.#ms = ms;
     this.#ms += (ms < this.#ms ? WEIGHT_OF_FASTER : WEIGHT_OF_SLOWER) * (ms - this.#ms);
     this.#answers++;
     this.#answeredAt = now;
   }
 
-  #isStale(now: number): boolean {
+  isStale(now: number): boolean {
     return now - this.#answeredAt > Math.max(STALE_MS, STALE_FACTOR * this.#ms);
   }
 }
 
+/** An undefined operation stands for random bytes. */
 export class RecentTimes {
-  /** Of the token's whole mix of work, which gives its throughput. */
-  readonly overall = new RecentTime();
+  readonly #overall = new RecentTime();
   readonly #byKind = new Map<number, RecentTime>();
+  /** By version id and kind. It has only the versions that have recently completed while work was waiting. */
+  readonly #byVersion = new Map<string, Map<number, RecentTime>>();
+  #sweptAt = 0;
 
-  /** An undefined operation stands for random bytes. */
-  of(operation: KeyOperation | undefined): RecentTime {
-    return this.#byKind.getOrInsertComputed(kindOf(operation), newRecentTime);
+  /** Of the token's whole mix of work, which gives its throughput. */
+  overallMs(now: number): number | undefined {
+    return this.#overall.ms(now);
+  }
+
+  /** Of all operations of this kind, whose keys may differ widely in cost. */
+  kindMs(operation: KeyOperation | undefined, now: number): number | undefined {
+    return this.#byKind.get(kindOf(operation))?.ms(now);
+  }
+
+  /** Of this operation with this version. */
+  ownMs(operation: KeyOperation | undefined, now: number): number | undefined {
+    if (operation === undefined) return this.kindMs(operation, now);
+    return this.#byVersion.get(operation.version.id)?.get(kindOf(operation))?.ms(now);
+  }
+
+  addTypical(operation: KeyOperation | undefined, ms: number, now: number): void {
+    this.#overall.add(ms, now);
+    this.#byKind.getOrInsertComputed(kindOf(operation), newRecentTime).add(ms, now);
+    if (this.#byVersion.size > 0 && now - this.#sweptAt > STALE_MS) this.#forgetStale(now);
+  }
+
+  addOwn(operation: KeyOperation, ms: number, now: number): void {
+    const kinds = this.#byVersion.getOrInsertComputed(operation.version.id, () => new Map());
+    kinds.getOrInsertComputed(kindOf(operation), newRecentTime).add(ms, now);
+  }
+
+  #forgetStale(now: number): void {
+    this.#sweptAt = now;
+    for (const [id, kinds] of this.#byVersion) {
+      if ([...kinds.values()].every((time) => time.isStale(now))) this.#byVersion.delete(id);
+    }
   }
 }
 

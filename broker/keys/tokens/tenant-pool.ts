@@ -46,6 +46,8 @@ export class TenantPool extends TokenPool {
   /** Keyed by tenant id, so that a policy change does not reset the counts. */
   readonly #accounts = new Map<string, Account>();
   readonly #accountOf = new WeakMap<Binding, Account>();
+  /** The number of tenants with waiting operations. */
+  #queues = 0;
 
   constructor(
     tenantOf: (key: string) => TenantShare | undefined,
@@ -77,6 +79,7 @@ export class TenantPool extends TokenPool {
     }
     account.left--;
     if (account.taken < sessions && account.waiting.size === 0) return this.#enter(account, request);
+    if (account.sweep === undefined) this.#queues++;
     account.sweep ??= setInterval(() => this.#sweep(account), SWEEP_MS);
     return new Promise((resolve, reject) =>
       account.waiting.push(subject, { asked: request, queuedAt: performance.now(), resolve, reject }),
@@ -102,6 +105,10 @@ export class TenantPool extends TokenPool {
     if (account === undefined) return;
     this.#accountOf.delete(binding);
     this.#leave(account);
+  }
+
+  protected override get isWorkWaiting(): boolean {
+    return super.isWorkWaiting || this.#queues > 0;
   }
 
   override close(): void {
@@ -169,7 +176,8 @@ export class TenantPool extends TokenPool {
       }
     };
     while (account.taken < sessions && account.waiting.take(serve));
-    if (account.waiting.size > 0) return;
+    if (account.waiting.size > 0 || account.sweep === undefined) return;
+    this.#queues--;
     clearInterval(account.sweep);
     account.sweep = undefined;
   }
@@ -178,7 +186,11 @@ export class TenantPool extends TokenPool {
   #requireTime({ late }: Account, { asked, queuedAt }: Waiting): void {
     const [subject, version, context, except, only, operation] = asked;
     const now = performance.now();
-    const needMs = this.leastMs({ subject, version, context, except, only, operation }, now);
+    const needMs = this.leastMs(
+      { subject, version, context, except, only, operation },
+      context.deadline - queuedAt,
+      now,
+    );
     const queued = { queuedAt, deadline: context.deadline };
     if (!late.isTooLate(queued, needMs, now)) return;
     late.noteRefusal(queued, needMs, now);

@@ -61,13 +61,15 @@ const MAX_ERROR_NAMES = 64;
 export class TokenHealth {
   /** Set while the token's usage counters are read. Work goes to other tokens or waits. */
   isPaused = false;
-  /** Set while a trial waits for the token to become idle. */
-  awaitsIdleTrial = false;
+  /** Set while a trial waits for the token to become idle: about how long that may take. */
+  idleTrialWaitMs: number | undefined;
   readonly usual = new UsualTimes();
   readonly slowOperations = new SlowOperations();
   /** The last operations of two different key versions that took their usual time, the latest first. */
   lastAnswered: readonly KeyOperation[] = [];
-  #recent = new RecentTimes();
+  recent = new RecentTimes();
+  /** True if the token was found slow for everything but its probe. */
+  isProbeFast = false;
   readonly #requestTrial: (operation: KeyOperation | undefined) => void;
   #isDoubted = false;
   /** Set if the token is slow for everything. */
@@ -103,16 +105,6 @@ export class TokenHealth {
     return this.#slow ?? this.slowOperations.of(operation);
   }
 
-  /** Returns how long the operation has recently taken on one session, unless too few have completed. */
-  recentMs(operation: KeyOperation | undefined, now: number): number | undefined {
-    return (this.slowOperations.of(operation)?.recent ?? this.#recent.of(operation)).ms(now);
-  }
-
-  /** Like `recentMs`, for the token's mix of work. */
-  recentOverallMs(now: number): number | undefined {
-    return this.#recent.overall.ms(now);
-  }
-
   /** True if callers are missing their deadlines here, so that finding the cause matters more than a further delay. */
   isTrialUrgent(now: number): boolean {
     return now - this.#missedAt < URGENT_TRIAL_MS;
@@ -133,7 +125,7 @@ export class TokenHealth {
     this.#login = login;
     this.#serviceMs = 0;
     this.#answers = 0;
-    this.#recent = new RecentTimes();
+    this.recent = new RecentTimes();
     this.#silentSince = undefined;
     this.#headroom = 0;
     this.#circuit = 'closed';
@@ -166,6 +158,7 @@ export class TokenHealth {
   passedTrial(now: number, ms: number | undefined): void {
     this.#isDoubted = false;
     this.#slow = undefined;
+    this.isProbeFast = false;
     if (this.circuit(now) === 'half-open') this.#circuit = 'closed';
     if (ms === undefined) return;
     // No work updates the estimate of a token that is avoided.
@@ -179,7 +172,7 @@ export class TokenHealth {
 
   /** The token answers, so it is better than one whose circuit is open. */
   foundSlow(ms: number): void {
-    this.#slow = { ms, at: performance.now() };
+    this.#slow = { ms, at: performance.now(), isOutdated: false };
     this.slowOperations.clear();
     if (this.#circuit === 'half-open') this.#circuit = 'closed';
   }
@@ -203,7 +196,13 @@ export class TokenHealth {
     };
   }
 
-  ended(inFlight: InFlightOperation, verdict: Verdict, now: number, error?: unknown): void {
+  ended(
+    inFlight: InFlightOperation,
+    verdict: Verdict,
+    now: number,
+    error?: unknown,
+    hasBacklog = false,
+  ): void {
     this.#countError(verdict, error);
     if (inFlight.login !== this.#login) return;
     const { operation } = inFlight;
@@ -215,7 +214,7 @@ export class TokenHealth {
         this.#progressed(now);
         this.#failuresInRow = 0;
         if (isTypical) this.#updateEstimate(ms);
-        if (error === undefined) this.#completed(operation, ms, now);
+        if (error === undefined) this.#completed(operation, ms, now, hasBacklog);
         break;
       case 'failed':
         this.#progressed(now);
@@ -240,17 +239,15 @@ export class TokenHealth {
     this.#silentSince = undefined;
   }
 
-  #completed(operation: KeyOperation | undefined, ms: number, now: number): void {
-    const slow = this.slowOperations.of(operation);
-    if (slow !== undefined) {
-      slow.recent.add(ms, now);
-      return;
-    }
+  #completed(operation: KeyOperation | undefined, ms: number, now: number, hasBacklog: boolean): void {
     const isUsual = this.usual.add(operation, ms);
+    const verdict = this.verdictOn(operation);
     // A stall, or a pause of the host, must not refuse the requests that follow it.
-    if (!isUsual && this.#slow === undefined) return;
-    this.#recent.of(operation).add(ms, now);
-    this.#recent.overall.add(ms, now);
+    if (!isUsual && verdict === undefined) return;
+    if (isUsual && verdict !== undefined) verdict.isOutdated = true;
+    if (hasBacklog && operation !== undefined) this.recent.addOwn(operation, ms, now);
+    if (this.slowOperations.of(operation) !== undefined) return;
+    this.recent.addTypical(operation, ms, now);
     if (isUsual && operation !== undefined && operation.version.id !== this.lastAnswered[0]?.version.id) {
       this.lastAnswered = [operation, ...this.lastAnswered.slice(0, 1)];
     }

@@ -126,6 +126,10 @@ export class TokenPool {
     return this.#waiting;
   }
 
+  protected get isWorkWaiting(): boolean {
+    return this.#waiting > 0;
+  }
+
   /** True if an operation waits for a session, here or in a worker. */
   get hasBacklog(): boolean {
     if (this.#waiting > 0) return true;
@@ -206,7 +210,7 @@ export class TokenPool {
   ): Promise<Binding> {
     const { subject, context, operation } = request;
     const queued = { queuedAt: now, deadline: context.deadline };
-    const needMs = this.#ranking.leastMs(candidates, operation, now);
+    const needMs = this.#ranking.leastMs(candidates, operation, context.deadline - now, now);
     if (needMs > 0 && now + this.#leastWaitMs(queue, subject, candidates, now) + needMs > context.deadline) {
       throw tooLate(queue, queued, needMs, now);
     }
@@ -228,11 +232,11 @@ export class TokenPool {
   }
 
   /** Returns the operation's recent duration on the fastest token that it would go to, or 0 if that is unknown. */
-  protected leastMs(request: TokenRequest, now: number): number {
+  protected leastMs(request: TokenRequest, timeMs: number, now: number): number {
     const eligible = this.#bound(request.version).filter(({ token }) =>
       this.#isEligible(token, request, now),
     );
-    return this.#ranking.leastMs(this.#preferred(eligible, request, now), request.operation, now);
+    return this.#ranking.leastMs(this.#preferred(eligible, request, now), request.operation, timeMs, now);
   }
 
   async #chooseAfter(selfTest: Promise<void>, request: TokenRequest): Promise<Binding> {
@@ -296,8 +300,8 @@ export class TokenPool {
   }
 
   #hasFreeSession(token: TokenAdapter, now: number): boolean {
-    const { isPaused, awaitsIdleTrial } = this.health(token, now);
-    if (token.isGeneratingKey || isPaused || awaitsIdleTrial) return false;
+    const { isPaused, idleTrialWaitMs } = this.health(token, now);
+    if (token.isGeneratingKey || isPaused || idleTrialWaitMs !== undefined) return false;
     return this.#inFlight(token) < token.capacity;
   }
 
@@ -308,7 +312,7 @@ export class TokenPool {
     if (isSlot(binding)) {
       const now = performance.now();
       const health = this.health(token, now);
-      health.ended(binding.inFlight, verdictOf(error), now, error);
+      health.ended(binding.inFlight, verdictOf(error), now, error, this.isWorkWaiting);
       // The round trip is longer on a busy host. The token then finishes all that it has while work waits here.
       const hasRunDry = error === undefined && token.inFlight === 0 && this.#waiting > 0;
       health.adjustHeadroom(hasRunDry, token.capacity * (PIPELINING - 1));
@@ -370,7 +374,12 @@ export class TokenPool {
         waiting.resolve(this.#chooseAfter(candidates, request));
         return true;
       }
-      const needMs = this.#ranking.leastMs(candidates, request.operation, now);
+      const needMs = this.#ranking.leastMs(
+        candidates,
+        request.operation,
+        waiting.deadline - waiting.queuedAt,
+        now,
+      );
       if (queue.late.isTooLate(waiting, needMs, now)) throw tooLate(queue, waiting, needMs, now);
       binding = this.#ranking.best(candidates, request, queue.items.size - 1, now);
     } catch (error) {
@@ -393,7 +402,7 @@ export class TokenPool {
   #leastWaitMs(queue: Queue, subject: string, candidates: readonly Binding[], now: number): number {
     let fastest = 0;
     for (const { token } of candidates) {
-      const ms = this.health(token, now).recentOverallMs(now);
+      const ms = this.health(token, now).recent.overallMs(now);
       if (ms === undefined) return 0;
       fastest += token.capacity / Math.max(ms, Number.MIN_VALUE);
     }

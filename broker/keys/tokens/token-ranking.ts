@@ -25,6 +25,8 @@ const UNKNOWN_SERVICE_MS = 0.2;
 export const DOUBTFUL_SERVICE_MS = 250;
 /** A request measures a slower token only if its deadline allows this many times the estimate. */
 const MEASURING_MARGIN = 4;
+/** A request waits for a trial only while it has this many times the trial's expected wait left. */
+const TRIAL_WAIT_MARGIN = 3;
 
 export class TokenRanking {
   readonly #healthOf: (token: TokenAdapter, now: number) => TokenHealth;
@@ -44,7 +46,7 @@ export class TokenRanking {
    * `waiting` is the number of other queued requests.
    */
   best(all: readonly Binding[], request: RankedRequest, waiting: number, now: number): Binding | undefined {
-    const candidates = this.#accepting(all, now);
+    const candidates = this.#accepting(all, request, now);
     const { operation } = request;
     const fastest = this.#fastestMs(candidates, operation, now);
     let best: Binding | undefined;
@@ -71,30 +73,46 @@ export class TokenRanking {
     return this.#healthOf(token, now).serviceMs(now, this.#inFlight(token) > 0) || UNKNOWN_SERVICE_MS;
   }
 
-  /** Returns the operation's recent duration on the fastest candidate, or 0 if one of them may be faster than is known. */
-  leastMs(candidates: readonly Binding[], operation: KeyOperation | undefined, now: number): number {
+  /**
+   * Returns the operation's recent duration on the fastest candidate, or 0 if one of them may be faster than is known.
+   * `timeMs` is the time that the request had when it was queued.
+   */
+  leastMs(
+    candidates: readonly Binding[],
+    operation: KeyOperation | undefined,
+    timeMs: number,
+    now: number,
+  ): number {
     let least = Number.POSITIVE_INFINITY;
     for (const { token } of candidates) {
-      const health = this.#healthOf(token, now);
-      const ms = health.recentMs(operation, now);
-      if (ms === undefined && health.verdictOn(operation) === undefined) return 0;
-      least = Math.min(least, ms ?? least);
+      least = Math.min(least, this.#recentMs(token, operation, timeMs, now));
     }
     return Number.isFinite(least) ? least : 0;
   }
 
-  /** A token that awaits a trial takes work only if no other can, and no caller has missed its deadline there. */
-  #accepting(all: readonly Binding[], now: number): readonly Binding[] {
+  #recentMs(token: TokenAdapter, operation: KeyOperation | undefined, timeMs: number, now: number): number {
+    const health = this.#healthOf(token, now);
+    const ownMs = health.recent.ownMs(operation, now);
+    if (ownMs !== undefined) return ownMs;
+    const verdict = health.verdictOn(operation);
+    if (verdict !== undefined) return verdict.isOutdated ? 0 : verdict.ms;
+    // Other keys' times must leave a request the chance to show its own.
+    return Math.min(health.recent.kindMs(operation, now) ?? 0, timeMs / 2);
+  }
+
+  /** A token that awaits a trial takes only a request that has no other token and cannot wait, unless callers are failing there. */
+  #accepting(all: readonly Binding[], { context }: RankedRequest, now: number): readonly Binding[] {
     const isFree = ({ token }: Binding): boolean => {
       const health = this.#healthOf(token, now);
-      return !health.isPaused && !health.awaitsIdleTrial;
+      return !health.isPaused && health.idleTrialWaitMs === undefined;
     };
     if (all.every(isFree)) return all;
     const free = all.filter(isFree);
     if (free.length > 0) return free;
     return all.filter(({ token }) => {
       const health = this.#healthOf(token, now);
-      return !health.isPaused && !health.isTrialUrgent(now);
+      if (health.isPaused || health.isTrialUrgent(now)) return false;
+      return context.deadline - now < TRIAL_WAIT_MARGIN * (health.idleTrialWaitMs ?? 0);
     });
   }
 

@@ -13,7 +13,7 @@ const FIRST_DELAY_MS = 100;
 const MIN_PAUSE_MS = 1000;
 export const MAX_PAUSE_MS = 8000;
 /** A slow operation's trial keeps a session from the healthy keys, so its pause is this many times as long, up to a limit. */
-const PAUSE_PER_SLOW_MS = 5;
+const PAUSE_PER_SLOW_MS = 15;
 export const MAX_SLOW_PAUSE_MS = 30_000;
 const MAX_DOUBTS_PER_TOKEN = 256;
 

@@ -11,6 +11,7 @@ import { slowAboveMs } from './usual-times.ts';
 
 /** Applies if the token has never completed such an operation, or has been slow from the start. */
 const SLOW_WITHOUT_HISTORY_MS = 2000;
+const SLOW_VERSIONS_TO_IGNORE_PROBE = 3;
 
 export interface TrialSources {
   readonly keys: Pick<TokenKeys, 'tokens' | 'isUntested'>;
@@ -97,17 +98,32 @@ export class TrialTiming {
     return own === undefined ? besideFastest : Math.min(slowAboveMs(own), besideFastest);
   }
 
+  hasOtherWork(operation: KeyOperation | undefined): boolean {
+    return this.#otherWork(operation).length > 0;
+  }
+
+  /** True if enough keys are slow to judge the token by its keys alone. */
+  get ignoresProbe(): boolean {
+    const health = this.#sources.healthOf(this.#token);
+    return health.isProbeFast || health.slowOperations.versions >= SLOW_VERSIONS_TO_IGNORE_PROBE;
+  }
+
   /** The probe comes first, so that it waits for no slow key on a device that runs one command at a time. */
   #otherWork(tested: KeyOperation | undefined): (KeyOperation | undefined)[] {
-    const health = this.#sources.healthOf(this.#token);
-    const other = health.lastAnswered
-      .filter(({ version }) => version.id !== tested?.version.id)
-      .map(asTest)
-      .find((one) => health.slowOperations.of(one) === undefined && this.isTestable(one));
-    if (other === undefined) return [undefined];
+    const other = this.#otherKey(tested);
+    if (tested === undefined) return [other];
     // A module can answer such a probe without its device.
-    if (tested === undefined || profileOf(this.#token)?.probe === 'token-info') return [other];
-    return [undefined, other];
+    const isProbeTelling = profileOf(this.#token)?.probe !== 'token-info';
+    if (other === undefined) return isProbeTelling ? [undefined] : [];
+    return isProbeTelling && !this.ignoresProbe ? [undefined, other] : [other];
+  }
+
+  /** Prefers a key that has recently taken its usual time. */
+  #otherKey(tested: KeyOperation | undefined): KeyOperation | undefined {
+    const { lastAnswered, slowOperations } = this.#sources.healthOf(this.#token);
+    const healthy = lastAnswered.map(asTest).filter((one) => slowOperations.of(one) === undefined);
+    const slow = this.ignoresProbe ? slowOperations.all().map(({ operation }) => asTest(operation)) : [];
+    return [...healthy, ...slow].find((one) => one.version.id !== tested?.version.id && this.isTestable(one));
   }
 
   /** A device may run one command at a time, and no timer sees that queue. This allows twice its longest usual wait. */

@@ -69,23 +69,32 @@ export class Trial {
       const [own, beside] = await this.#measureBeside(0);
       if (own === undefined) return;
       if (!own.isSlow || beside?.isSlow === false) return this.#settle(own);
-    } else if (this.#hasRecentVerdict()) return;
+    } else if (this.#keepsRecentVerdict(first)) return;
     await this.#measureOnIdleToken(first);
   }
 
-  #hasRecentVerdict(): boolean {
+  #keepsRecentVerdict({ ms }: Measurement): boolean {
     const verdict = this.#health.verdictOn(this.#operation);
-    return verdict !== undefined && performance.now() - verdict.at < VERDICT_MS;
+    if (verdict === undefined || performance.now() - verdict.at >= VERDICT_MS) return false;
+    verdict.ms = ms;
+    verdict.isOutdated = false;
+    return true;
   }
 
   async #measureOnIdleToken(first: Measurement): Promise<void> {
-    const others = await this.#startWhenIdle(undefined, () => this.#timing.measureOtherWork(this.#operation));
-    if (others === undefined) return;
-    if (others.isSlow) {
-      this.#health.foundSlow(first.beganIdle ? first.ms : others.ms);
-      return;
+    const operation = this.#operation;
+    const timing = this.#timing;
+    if (timing.hasOtherWork(operation)) {
+      const { ignoresProbe } = timing;
+      const others = await this.#startWhenIdle(first, undefined, () => timing.measureOtherWork(operation));
+      if (others === undefined) return;
+      if (others.isSlow) {
+        this.#health.foundSlow(Math.max(first.ms, others.ms));
+        this.#health.isProbeFast = ignoresProbe;
+        return;
+      }
     }
-    const own = await this.#startWhenIdle(this.#operation, () => this.#timing.measure(this.#operation));
+    const own = await this.#startWhenIdle(first, operation, () => timing.measure(operation));
     if (own !== undefined) this.#settle(own);
   }
 
@@ -106,18 +115,19 @@ export class Trial {
 
   /** Keeps new work from the token until it is idle, and for as long as a healthy token needs for the test. */
   async #startWhenIdle(
+    first: Measurement,
     operation: KeyOperation | undefined,
     measure: () => Promise<Measurement | undefined>,
   ): Promise<Measurement | undefined> {
     let measuring: Promise<Measurement | undefined> | undefined;
     await this.#idling.enqueue(async () => {
-      this.#health.awaitsIdleTrial = true;
+      this.#health.idleTrialWaitMs = first.ms;
       try {
         if (!(await this.#untilIdle())) return;
         measuring = measure();
         await endsWithin(measuring, this.#timing.limitMs(operation));
       } finally {
-        this.#health.awaitsIdleTrial = false;
+        this.#health.idleTrialWaitMs = undefined;
         this.#sources.changed();
       }
     });
