@@ -7,6 +7,7 @@ import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { connect, type LastmileClient } from '../../broker/client/client.ts';
 import { type ControlClient, connectControl } from '../../broker/client/control-client.ts';
+import { SELF_TEST_RETRY_MS } from '../../broker/keys/token-keys.ts';
 import { createInstance } from '../../broker/server/dev/instance.ts';
 import { FlatCryptoki } from '../../test/fakes/flat-cryptoki.ts';
 import { MAIN, type RunningInstance, serveInstance } from '../../test/fakes/instance.ts';
@@ -127,6 +128,24 @@ export class Estate {
     this.device.delay(0);
     await this.#untilTested();
     this.device.delay(ROUND_TRIP_MS);
+  }
+
+  /**
+   * Call after `finishTests`. After a login, the broker also lists the token's keys, at the first of its periodic
+   * checks. That may come before or after the last test, and no status shows it.
+   * @param since the device's calls before the start
+   * @returns the module calls since then without any listing, and those of one listing
+   */
+  async callsApartFromListing(since: number): Promise<{ others: number; listing: number }> {
+    this.device.delay(0);
+    await delay(SELF_TEST_RETRY_MS, undefined, { signal: this.#settings.signal });
+    // A search waits for the broker's own listing, and then makes another.
+    await this.operator.admin('ListUnknownVersions', {});
+    const afterTwo = this.device.calls;
+    await this.operator.admin('ListUnknownVersions', {});
+    const listing = this.device.calls - afterTwo;
+    this.device.delay(ROUND_TRIP_MS);
+    return { others: afterTwo - since - 2 * listing, listing };
   }
 
   /**

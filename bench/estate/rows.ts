@@ -3,7 +3,8 @@
  *
  * - A start counts from spawning `lastmile serve`, and a worker restart from the crash, including back-off. The client
  *   retries every 20 ms.
- * - Calls per test are the difference between 3,000 and 30 versions, divided by 2,970.
+ * - Calls per test are the difference between 3,000 and 30 versions, divided by 2,970. The listing of the token's keys
+ *   that also follows a login is counted apart, in the same way.
  * - "Undisturbed" is the rate before the crash, or while the plan that rotates all other keys is paused.
  *   `estate_*_versions_per_s` shows whether signing starves that work.
  * - CPU time covers the broker, its children and any agent. A new key counts until its watcher has seen it and they are
@@ -56,13 +57,13 @@ export async function estateRows(settings: NetworkSettings): Promise<readonly Ro
   return figures.rows();
 }
 
-/** Returns the time to the first signature, and the module calls until every version is tested. */
-async function restart(estate: Estate): Promise<{ ms: number; calls: number }> {
+/** Returns the time to the first signature, and the device's count of calls before the start. */
+async function restart(estate: Estate): Promise<{ ms: number; callsBefore: number }> {
   await estate.stop();
-  const before = estate.device.calls;
+  const callsBefore = estate.device.calls;
   const ms = await estate.timeStart();
   await estate.finishTests();
-  return { ms, calls: estate.device.calls - before };
+  return { ms, callsBefore };
 }
 
 async function measureRestarts(large: Estate, figures: Figures, settings: NetworkSettings): Promise<void> {
@@ -71,13 +72,17 @@ async function measureRestarts(large: Estate, figures: Figures, settings: Networ
   const small = await Estate.open(30, settings, resources);
   for (let round = 0; round < rounds; round++) {
     const smallStart = await restart(small);
+    const smallCalls = await small.callsApartFromListing(smallStart.callsBefore);
     const smallWorkerMs = await small.timeWorkerRestart();
     await small.finishTests();
     const largeStart = await restart(large);
+    const largeCalls = await large.callsApartFromListing(largeStart.callsBefore);
     figures.compare('start', largeStart.ms, smallStart.ms, 30);
     // The difference leaves out the login. Rounding leaves out a few health probes and sessions.
-    const calls = (largeStart.calls - smallStart.calls) / (large.versions - small.versions);
-    figures.add('calls_per_test', Number(calls.toFixed(1)), '1');
+    const perVersion = (kind: keyof typeof largeCalls): number =>
+      Number(((largeCalls[kind] - smallCalls[kind]) / (large.versions - small.versions)).toFixed(1));
+    figures.add('calls_per_test', perVersion('others'), '1');
+    figures.add('calls_per_listed_key', perVersion('listing'), '1');
 
     // The first load warms up the new broker.
     await large.load(seconds);
