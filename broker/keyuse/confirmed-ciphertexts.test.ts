@@ -122,6 +122,33 @@ describe('a new AES ciphertext', () => {
     expect(lastAttempts().map(({ token }) => token)).toEqual(['serial-one', 'serial-two']);
   });
 
+  it('is sent to a token that is fast now, although its last decryptions were slow', async () => {
+    preferOne();
+    vi.spyOn(world.fixture.pool.health(world.two).usual, 'of').mockReturnValue(200);
+    await encrypt();
+    expect([world.toOne.callers, world.toTwo.callers]).toEqual([1, 1]);
+  });
+
+  it('is made again elsewhere if its token is frozen before the check', async () => {
+    preferOne();
+    world.one.fault = () => void freeze('token', 'one');
+    await encrypt();
+    expect(lastAttempts()).toMatchObject([
+      { outcome: 'failed', calls: 1 },
+      { token: 'serial-two', outcome: 'ok' },
+    ]);
+    expectExactCalls();
+  });
+
+  it('is not sent to the token that its first attempt has stalled on', async () => {
+    preferOne();
+    world.toOne.ms = () => 1500;
+    // Otherwise the silence alone would rule the token out.
+    vi.spyOn(world.fixture.pool.health(world.one), 'serviceMs').mockReturnValue(10);
+    await encrypt();
+    expect([world.toOne.callers, world.toTwo.callers]).toEqual([1, 2]);
+  });
+
   it('is withheld if its key is frozen before the check', async () => {
     preferOne();
     world.one.fault = () => void freeze('key', KEYS.encrypt);
@@ -192,6 +219,13 @@ describe('a ciphertext that the peer does not confirm', () => {
     preferOne();
     world.two.encrypt = () => Promise.reject(new AdapterError('SESSION_LOST', 'lost', { performed: 'no' }));
     failDecryptions(world.two, () => REJECTED);
+    world.fixture.pool.marks.restore(world.two, {
+      key: KEYS.encrypt,
+      version: 1,
+      call: 'encrypt',
+      algorithm: 'A256GCM',
+      why: 'w',
+    });
     failDecryptions(world.one, () => ({ reason: 'QUEUE_FULL', performed: 'no' }), true);
     await failureOf(encrypt());
     expect(world.one.count('encrypt')).toBe(1);
@@ -214,7 +248,9 @@ describe('a ciphertext that the peer does not confirm', () => {
     damage(world.two);
     expect(await decrypt(await encrypt())).toEqual(plaintext);
     expect(world.one.count('encrypt')).toBe(1);
-    expect((await expectAlarm('results-in-doubt', sickTokenAlarms(world.fixture))).about).toEqual(['two']);
+    expect((await expectAlarm('token-results-in-doubt', sickTokenAlarms(world.fixture))).about).toEqual([
+      'two',
+    ]);
   });
 
   it.each([
@@ -273,7 +309,7 @@ describe('the known-answer test of a key in use', () => {
     await vi.advanceTimersByTimeAsync(KNOWN_ANSWER_MS);
     await encrypt();
     await vi.advanceTimersByTimeAsync(100);
-    const raised = await expectAlarm('results-in-doubt', sickTokenAlarms(world.fixture));
+    const raised = await expectAlarm('token-results-in-doubt', sickTokenAlarms(world.fixture));
     expect(raised.remedy[0].command).toMatch(/^lastmile audit query .*--token serial-one --since 20/);
     expect(states()).toEqual(['ready', 'draining']);
 

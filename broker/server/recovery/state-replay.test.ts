@@ -750,9 +750,11 @@ describe('recovery of a state database that is older than the audit log', () => 
         algorithm: 'A256GCM',
         decision: 'allow',
         performed: 'yes',
-        attempts: Array.from({ length: attempts }, () => ({
+        // A peer's check follows each attempt, and is no encryption.
+        attempts: Array.from({ length: 2 * attempts }, (_, index) => ({
           token: 'cafe',
           outcome: 'ok' as const,
+          confirms: index % 2 === 1 ? (true as const) : undefined,
           performed: 'yes' as const,
           micros: 1,
         })),

@@ -79,7 +79,7 @@ function doubtAlarms(token: TokenAdapter, { pool }: Sources): Alarm[] {
   if (oldest === undefined) return [];
   const keys = listed(doubts.map(({ version }) => version.id));
   return [
-    alarm('results-in-doubt', {
+    alarm('token-results-in-doubt', {
       about: [token.name],
       summary: `the results of token ${token.name} since ${oldest.since} are in doubt: it fails the known-answer test of ${keys}`,
       remedy: [

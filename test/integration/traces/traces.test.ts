@@ -206,11 +206,11 @@ describe('a trace', () => {
     );
   });
 
-  it('shows each PKCS#11 call', async () => {
+  it("shows an attempt's PKCS#11 call, and a peer's decryption as its check", async () => {
     expect(tree(await spansOf(ids.encrypt)).slice(4, 7)).toEqual([
       '        lastmile: token CLIENT',
       '          lastmile-token-worker: C_Encrypt SERVER',
-      '          lastmile-token-worker: C_Decrypt SERVER',
+      '        lastmile: verify INTERNAL',
     ]);
   });
 

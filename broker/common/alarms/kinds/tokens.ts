@@ -107,7 +107,7 @@ export const TOKEN_ALARMS = {
     ends: 'A test is fast again on one of them, or another token that holds the version serves.',
     isNew: true,
   },
-  'results-in-doubt': {
+  'token-results-in-doubt': {
     severity: 'warning',
     about: 'tokens',
     cause:
