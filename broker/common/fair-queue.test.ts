@@ -23,6 +23,18 @@ describe('FairQueue', () => {
     );
   });
 
+  it("keeps a caller's order and turn while its first item cannot be served, and others come and go", () => {
+    const queue = new FairQueue<string>(() => 1);
+    for (const item of ['served', 'served', 'blocked']) queue.push('a', item);
+    takeOne(queue);
+    takeOne(queue);
+    for (const _ of [1, 2, 3]) queue.push('b', 'other');
+    while (queue.take((item) => item === 'other'));
+    expect(queue.lengthOf('a')).toBe(1);
+    queue.push('a', 'later');
+    expect([takeOne(queue), takeOne(queue)]).toEqual(['blocked', 'later']);
+  });
+
   it('serves callers in proportion to their weights', () => {
     const queue = new FairQueue<string>((flow) => (flow === 'heavy' ? 3 : 1));
     for (let i = 0; i < 400; i++) {

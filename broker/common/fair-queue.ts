@@ -61,8 +61,8 @@ export class FairQueue<T> {
    */
   take(serve: (item: T) => boolean | 'dropped'): boolean {
     const passed: Flow<T>[] = [];
-    let taken = false;
-    for (;;) {
+    let taken: Flow<T> | undefined;
+    while (taken === undefined) {
       const flow = this.#removeFirst();
       if (flow === undefined) break;
       const outcome = serve(flow.first);
@@ -70,17 +70,17 @@ export class FairQueue<T> {
         passed.push(flow);
         continue;
       }
-      taken = true;
+      taken = flow;
       this.#virtualTime = flow.tag;
       flow.shift();
       this.#size--;
       if (outcome === true) flow.tag += 1 / Math.max(1, this.#weightOf(flow.name));
       if (flow.length > 0) this.#add(flow);
-      else this.#retire(flow);
-      break;
     }
     for (const flow of passed) this.#add(flow);
-    return taken;
+    // Retire it only now, because `#retire` clears all flows if the heap is empty.
+    if (taken?.length === 0) this.#retire(taken);
+    return taken !== undefined;
   }
 
   /** Removes all items for which `isDone` is true, without charging their flows. */
