@@ -62,6 +62,16 @@ describe('a key that is slow on one token', () => {
     expect([...world.raised]).toEqual(['replica-slow']);
   });
 
+  it('is found although its own calls fill many sessions', async () => {
+    for (const token of world.fixture.tokens) token.capacity = 32;
+    for (const device of [world.one, world.two]) device.ms = () => 100;
+    await world.run({ rate: 50, seconds: 5 });
+    freeze('two');
+    world.one.ms = world.only('app/rare', 3000, 100);
+    await world.run({ rate: 10, seconds: 10 }, { ...RARE, rate: 8, seconds: 10 });
+    expect([...world.raised]).toEqual(['key-slow']);
+  });
+
   it('is told from the other keys on a device that runs one command at a time', async () => {
     world.one.isSerial = true;
     world.one.ms = world.only('app/rare', 1500);

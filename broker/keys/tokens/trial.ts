@@ -51,10 +51,14 @@ export class Trial {
   async #measureBeside(afterMs: number): Promise<[Measurement | undefined, Measurement | undefined]> {
     const measuring = this.#timing.measure(this.#operation);
     const hasEnded = afterMs > 0 && (await endsWithin(measuring, afterMs));
-    return await Promise.all([
+    const [own, others] = await Promise.all([
       measuring,
       hasEnded ? undefined : this.#timing.measureOtherWork(this.#operation),
     ]);
+    if (own === undefined || others?.isSlow !== false) return [own, others];
+    // The other work has measured the device's queue. Its estimate grows with the slow operation's own pending calls.
+    const isSlow = own.isSlow || own.ms > this.#timing.limitMs(this.#operation) + others.ms;
+    return [{ ...own, isSlow }, others];
   }
 
   async #findCause(first: Measurement, others: Measurement | undefined): Promise<void> {
