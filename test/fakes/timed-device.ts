@@ -2,19 +2,40 @@
 
 import { afterEach, beforeEach, vi } from 'vitest';
 import { sickTokenAlarms } from '../../broker/server/status/sick-tokens.ts';
-import { AdapterError, type OperationContext } from '../../hsm-adapters/adapter.ts';
+import {
+  AdapterError,
+  isServing,
+  type OperationContext,
+  type Performed,
+} from '../../hsm-adapters/adapter.ts';
 import type { FakeToken, TokenCall } from './fake-token.ts';
 import { inTime, NEAR_MS } from './half-working.ts';
 import { API, callerOf, callFor, KeyUseFixture } from './key-use-fixture.ts';
 
+export type Method = 'sign' | 'encrypt' | 'decrypt' | 'random';
+/** `lost`: it failed, or its worker ended while it ran. */
+export type CallEnd = 'done' | 'lost' | 'not-started';
+
+/** Returns the key and the input of an adapter's call. */
+export function inputOf(method: Method, args: readonly unknown[]): { object?: number; bytes: number } {
+  if (method === 'random') return { bytes: 0 };
+  if (method === 'encrypt') return { object: args[0] as number, bytes: (args[1] as Uint8Array).length };
+  const { object, data, sealed } = args[0] as { object: number; data?: Uint8Array; sealed?: Uint8Array };
+  return { object, bytes: (data ?? sealed)!.length };
+}
+
 export class TimedDevice {
-  ms: (call: TokenCall) => number = () => NEAR_MS;
+  ms: (call: TokenCall, bytes: number) => number = () => NEAR_MS;
   /** True if the device runs one command at a time, whatever the number of sessions. */
   isSerial = false;
+  /** Gets each call that the worker accepts, and may return a function to call when it ends there. */
+  accepted?: (object: number | undefined, isOwn: boolean) => (end: CallEnd) => void;
   /** The calls that the device has run. */
   readonly ran: (TokenCall & { readonly isOwn: boolean })[] = [];
   readonly #token: FakeToken;
   readonly #queue: (() => void)[] = [];
+  /** Each function fails one pending call. */
+  readonly #aborts = new Set<() => void>();
   #running = 0;
   #freeAt = 0;
 
@@ -25,27 +46,54 @@ export class TimedDevice {
       const run = token[method].bind(token) as (...args: unknown[]) => Promise<unknown>;
       const timed = (...args: unknown[]) => {
         const context = args.findLast((one) => typeof one === 'object') as OperationContext;
-        return this.#call(() => run(...args), context);
+        return this.#call(() => run(...args), context, inputOf(method, args));
       };
       Object.assign(token, { [method]: timed });
     }
   }
 
+  /** Fails every pending call, as the end of a worker does. */
+  endWorker(): void {
+    this.#queue.length = 0;
+    this.#running = 0;
+    this.#freeAt = 0;
+    for (const abort of [...this.#aborts]) abort();
+  }
+
   /** Like a worker, it drops a call that expires in its queue, and finishes one that has begun. */
-  #call(run: () => Promise<unknown>, { deadline, isOwn, trace }: OperationContext): Promise<unknown> {
+  #call(
+    run: () => Promise<unknown>,
+    { deadline, isOwn, trace }: OperationContext,
+    { object, bytes }: ReturnType<typeof inputOf>,
+  ): Promise<unknown> {
+    if (!isServing(this.#token)) return Promise.reject(unreachable('no'));
     const { promise, resolve, reject } = Promise.withResolvers();
+    const ended = this.accepted?.(object, isOwn === true);
+    let finish: NodeJS.Timeout | undefined;
+    const end = (how: CallEnd): void => {
+      clearTimeout(timer);
+      clearTimeout(finish);
+      if (this.#aborts.delete(abort)) ended?.(how);
+    };
+    const abort = (): void => {
+      end(finish === undefined ? 'not-started' : 'lost');
+      reject(unreachable('unknown'));
+    };
     const start = (): void => {
       const began = performance.now();
       if (began >= deadline) return;
       this.#running++;
       const answer = run();
-      answer.catch(() => undefined);
+      let isDone = true;
+      answer.catch(() => {
+        isDone = false;
+      });
       const call = this.#token.calls.at(-1)!;
       this.ran.push({ ...call, isOwn: isOwn === true });
-      this.#freeAt = Math.max(began, this.isSerial ? this.#freeAt : 0) + this.ms(call);
-      setTimeout(() => {
-        clearTimeout(timer);
-        trace?.called(began, performance.now());
+      this.#freeAt = Math.max(began, this.isSerial ? this.#freeAt : 0) + this.ms(call, bytes);
+      finish = setTimeout(() => {
+        end(isDone ? 'done' : 'lost');
+        if (isDone) trace?.called(began, performance.now());
         answer.then(resolve, reject);
         this.#running--;
         this.#next();
@@ -54,8 +102,10 @@ export class TimedDevice {
     const timer = setTimeout(() => {
       const place = this.#queue.indexOf(start);
       if (place >= 0) this.#queue.splice(place, 1);
+      if (finish === undefined) end('not-started');
       reject(new AdapterError('DEADLINE_EXCEEDED', 'late', { performed: place >= 0 ? 'no' : 'unknown' }));
     }, deadline - performance.now());
+    this.#aborts.add(abort);
     this.#queue.push(start);
     this.#next();
     return promise;
@@ -64,6 +114,10 @@ export class TimedDevice {
   #next(): void {
     while (this.#running < this.#token.capacity && this.#queue.length > 0) this.#queue.shift()!();
   }
+}
+
+function unreachable(performed: Performed): AdapterError {
+  return new AdapterError('TOKEN_UNREACHABLE', 'the worker has ended', { performed });
 }
 
 export interface Load {

@@ -1,0 +1,87 @@
+/** Each rule of the judge rejects a history that breaks it. */
+
+import { expect, it } from 'vitest';
+import { judge } from './judge.ts';
+import type { History } from './play.ts';
+import { LOAD_MS, type Scenario, type Trouble, type Workload } from './scenario.ts';
+
+const key = 'app/box';
+const ALWAYS = { from: 0, until: LOAD_MS };
+const workload: Workload = {
+  name: 'w',
+  key,
+  operation: 'encrypt',
+  bytes: 32,
+  rate: 10,
+  deadlineMs: 2000,
+  ...ALWAYS,
+};
+const bypass = { kind: 'around-the-broker', token: 'a', key, at: 0 } as const;
+
+const answered = (outcome: string, from = 5000, ms = 20) => ({
+  answers: [{ workload, outcome, from, until: from + ms }],
+});
+const alarmed = (id: string, summary = '') => ({ alarms: [{ at: 5000, id, about: ['a'], summary }] });
+
+function broken(seen: Partial<History>, ...troubles: (Partial<Trouble> & Pick<Trouble, 'kind'>)[]): string[] {
+  const scenario: Scenario = {
+    seed: 1,
+    tokens: ['a', 'b'].map((name) => ({ name, sessions: 4, ms: 10 })),
+    keys: [key, 'app/other'].map((name) => ({ name, kind: 'aes', tokens: ['a', 'b'] })),
+    workloads: [workload],
+    troubles: troubles.map((trouble) => ({ token: 'a', ms: 3000, oneIn: 1, ...ALWAYS, ...trouble })),
+    bypasses: [],
+  };
+  const { violations } = judge(scenario, {
+    answers: [],
+    alarms: [],
+    quarantines: new Map(),
+    full: new Map([
+      ['a', []],
+      ['b', []],
+    ]),
+    bypasses: [],
+    findings: [],
+    failed: { 'around-the-broker': [], 'no-entry': [] },
+    ...seen,
+  });
+  return violations.map(({ rule }) => rule);
+}
+
+it('rejects a failure or a late answer, unless no token could serve the request', () => {
+  expect(broken(answered('right'))).toEqual([]);
+  expect(broken(answered('right', 5000, 2001))).toEqual(['served']);
+  for (const kind of ['slow', 'stalling', 'hanging', 'unreachable', 'lost-key', 'wrong-bit'] as const) {
+    expect(broken(answered('BUSY'), { kind })).toEqual(['served']);
+    expect(broken(answered('BUSY'), { kind }, { kind, token: 'b' })).toEqual([]);
+  }
+});
+
+it('rejects a wrong ciphertext, unless there was no peer and no known-answer test was due', () => {
+  const damaged = { kind: 'damaged-key' } as const;
+  const noPeer = { kind: 'unreachable', token: 'b' } as const;
+  expect(broken(answered('wrong'), damaged)).toEqual(['right']);
+  expect(broken(answered('wrong'), damaged, noPeer)).toEqual([]);
+  expect(broken(answered('wrong', 30_000), damaged, noPeer)).toEqual(['right']);
+});
+
+it('rejects an alarm that calls a healthy token or key slow', () => {
+  expect(broken(alarmed('token-slow'), { kind: 'slow' })).toEqual([]);
+  expect(broken(alarmed('token-slow'), { kind: 'serial' })).toEqual(['not-slow']);
+  expect(broken(alarmed('token-slow'), { kind: 'slow', key })).toEqual(['not-slow']);
+  expect(broken(alarmed('replica-slow', key), { kind: 'slow', key })).toEqual([]);
+  expect(broken(alarmed('replica-slow', 'app/other'), { kind: 'slow', key })).toEqual(['not-slow']);
+});
+
+it('rejects the quarantine of a token that gave no wrong answer', () => {
+  const quarantined = { quarantines: new Map([['a', 5000]]) };
+  expect(broken(quarantined, { kind: 'wrong-bit' })).toEqual([]);
+  expect(broken(quarantined, { kind: 'wrong-bit', token: 'b' })).toEqual(['not-quarantined']);
+});
+
+it('rejects a missed bypass, and a finding without one', () => {
+  const findings = [{ ...bypass, count: 1 }];
+  expect(broken({ bypasses: [bypass], findings })).toEqual([]);
+  expect(broken({ bypasses: [bypass] })).toEqual(['reconciled']);
+  expect(broken({ findings })).toEqual(['reconciled']);
+});

@@ -1,0 +1,18 @@
+/** Judges a history by the scenario's troubles and the answers, without the broker's estimates or counters. */
+
+import { judgeFailures } from './judge-failures.ts';
+import { judgeFindings } from './judge-findings.ts';
+import { judgeResults } from './judge-results.ts';
+import { judgeTokens } from './judge-tokens.ts';
+import type { History } from './play.ts';
+import type { Scenario } from './scenario.ts';
+import { Verdicts } from './verdicts.ts';
+
+export function judge(scenario: Scenario, history: History): Verdicts {
+  const verdicts = new Verdicts();
+  judgeFailures(scenario, history, verdicts);
+  judgeResults(scenario, history, verdicts);
+  judgeTokens(scenario, history, verdicts);
+  judgeFindings(history, verdicts);
+  return verdicts;
+}
