@@ -50,7 +50,13 @@ describe.each(USES)('returning the result of a %s request to the caller', (use) 
       const failure = await failureOf(uses[use]());
       expect(failure).toMatchObject({ reason, performed: 'yes' });
       expect(failure.message).not.toContain('the disk is full');
-      expect(Object.keys(failure).sort()).toEqual(['metadata', 'name', 'performed', 'reason']);
+      expect(Object.keys(failure).sort()).toEqual([
+        'isUnacknowledged',
+        'metadata',
+        'name',
+        'performed',
+        'reason',
+      ]);
     },
   );
 

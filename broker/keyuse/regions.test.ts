@@ -104,7 +104,7 @@ describe('a key replicated to all regions', () => {
   });
 
   test("does not count a token outside the key's required region (`residency`) as a fallback", () => {
-    const sources = { ...fixture, tokenLoad: () => ({ serviceMs: 1, marks: [] }) };
+    const sources = { ...fixture, fitness: fixture.pool.fitness, tokenLoad: () => ({ serviceMs: 1 }) };
     expect(tokenLossImpact(sources).get(us)!.soleKeys).toEqual([]);
     inForce('', 'us');
     expect(tokenLossImpact(sources).get(us)!.soleKeys).toEqual(['app/k#1']);
