@@ -53,6 +53,8 @@ const APART = [
   'fair_share_b',
   'fair_p99_b_vs_alone',
   'flood_quiet_vs_alone',
+  'overload_results_vs_capacity',
+  'overload_retried_results_vs_capacity',
   'slow_token_use',
   'grant_rps_vs_no_quorum',
   'proof_cost_per_verify',

@@ -112,6 +112,7 @@ export function operatorServicesOf(
     },
     undrainToken: async (name) => named(name).undrain(),
     marks: fixture.pool.marks,
+    fitness: fixture.pool.fitness,
     tokenLoad: (token) => fixture.pool.load(token),
     workers: () => {
       throw new Error('not asked here');

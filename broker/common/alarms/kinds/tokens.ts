@@ -113,6 +113,7 @@ export const TOKEN_ALARMS = {
     cause:
       'A token has failed the known-answer test of a secret key in use, so its recent results may be wrong.',
     ends: 'The key passes its self-test on that token again.',
+    isNew: true,
   },
   'tokens-disagree': {
     severity: 'critical',
