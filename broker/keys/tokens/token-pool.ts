@@ -209,10 +209,10 @@ export class TokenPool {
     now: number,
   ): Promise<Binding> {
     const { subject, context, operation } = request;
-    const queued = { queuedAt: now, deadline: context.deadline };
-    const needMs = this.#ranking.leastMs(candidates, operation, context.deadline - now, now);
-    if (needMs > 0 && now + this.#leastWaitMs(queue, subject, candidates, now) + needMs > context.deadline) {
-      throw tooLate(queue, queued, needMs, now);
+    const { deadline } = context;
+    const needMs = this.#ranking.leastMs(candidates, operation, deadline - now, now);
+    if (needMs > 0 && now + this.#leastWaitMs(queue, subject, candidates, now) + needMs > deadline) {
+      throw tooLate(queue, { queuedAt: now, deadline }, needMs, now);
     }
     if (this.#waiting >= MAX_WAITING || queue.items.lengthOf(subject) >= MAX_WAITING_PER_WORKLOAD) {
       throw new Failure('BUSY', 'too much work is waiting for the token: slow down and try again', {
@@ -227,7 +227,7 @@ export class TokenPool {
     this.#waiting++;
     this.#sweep ??= setInterval(() => this.#sweepAll(), SWEEP_MS);
     return new Promise((resolve, reject) =>
-      queue.items.push(subject, { ...queued, request, resolve, reject, isOver: false }),
+      queue.items.push(subject, { queuedAt: now, deadline, request, resolve, reject, isOver: false }),
     );
   }
 
@@ -254,6 +254,14 @@ export class TokenPool {
       this.health(token, now).verdictOn(request.operation)?.ms ?? this.#ranking.serviceMs(token, now);
     const [fastest] = this.#keys.regions.nearest(free).toSorted((a, b) => costOf(a) - costOf(b));
     return fastest && this.#take(fastest, request.operation, now);
+  }
+
+  /** False if `spare` would certainly find nothing. Under load that is the usual answer, and this is far cheaper. */
+  mayHaveSpare(beside: TokenAdapter): boolean {
+    for (const token of this.#keys.tokens) {
+      if (token !== beside && this.#inFlight(token) < token.capacity) return true;
+    }
+    return false;
   }
 
   /** Returns the operation's usual duration on the token, or that of its last trial if it is slow there. */

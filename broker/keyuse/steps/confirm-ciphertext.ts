@@ -1,7 +1,8 @@
 /** Decrypts each new AES ciphertext before its release, on another token if it can. */
 
-import type { TokenAdapter } from '../../../hsm-adapters/adapter.ts';
+import type { OperationContext, TokenAdapter } from '../../../hsm-adapters/adapter.ts';
 import { Failure } from '../../common/errors/failure.ts';
+import type { GuardedToken } from '../guarded-token.ts';
 import { roundTripFinding } from '../round-trip.ts';
 import type { NewCiphertext, TokenOperation, TokenWork } from '../use.ts';
 import type { StepParts } from './parts.ts';
@@ -13,6 +14,8 @@ import {
   TokenAttempt,
   type TokenFault,
 } from './token-attempt.ts';
+
+type BoundKey = Parameters<TokenOperation<unknown>>[1];
 
 /** What followed one attempt's encryption: a finding of its own token, or a question to a peer. */
 interface Check<T> {
@@ -68,7 +71,7 @@ export class CiphertextConfirmation<T> {
     return this.#checks.find((check) => check.value === value);
   }
 
-  async #onToken(...[token, bound, context]: Parameters<TokenOperation<T>>): Promise<T> {
+  async #onToken(token: GuardedToken, bound: BoundKey, context: OperationContext): Promise<T> {
     this.#encrypting.push(token.name);
     const value = await this.#encryption.run(token, bound, context);
     const ciphertext = this.#encryption.newCiphertext?.(value);
@@ -143,7 +146,9 @@ export class CiphertextConfirmation<T> {
 
 function decryptOwn(
   ciphertext: NewCiphertext,
-  ...[token, { object }, context]: Parameters<TokenOperation<unknown>>
+  token: GuardedToken,
+  { object }: BoundKey,
+  context: OperationContext,
 ): Promise<string | undefined> {
   const { iv, sealed, associatedData, session: notSession } = ciphertext;
   const operation = { object, algorithm: 'A256GCM', iv, sealed, associatedData, notSession } as const;

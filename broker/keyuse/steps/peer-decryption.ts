@@ -46,7 +46,7 @@ export class PeerDecryption {
   ): PeerDecryption | undefined {
     if (ciphertext.version.objects.length < 2) return undefined;
     const beside = parts.keys.tokens.find((token) => token.name === name);
-    if (beside === undefined) return undefined;
+    if (beside === undefined || !parts.pool.mayHaveSpare(beside)) return undefined;
     const bytes = ciphertext.plaintext.length + ciphertext.associatedData.length;
     const accepts = (token: TokenAdapter): boolean =>
       !excluded.includes(token.name) && bytes <= (profileOf(token)?.maxMessageBytes ?? bytes);
