@@ -105,7 +105,7 @@ export function retestMs(trouble: Trouble): number {
   // The pause between failed self-tests doubles, in ticks of five seconds.
   if (!isAmong(DELAYS, trouble)) return until - from + 10_000;
   const ms = kind === 'hanging' ? HANG_LIMIT_MS : trouble.ms;
-  return ms + Math.min(30_000, Math.max(8000, 5 * ms)) + 2000;
+  return ms + Math.min(30_000, Math.max(8000, 15 * ms)) + 2000;
 }
 
 /** True if requests still meet the delay, because no test has found it yet or none can. */
