@@ -140,6 +140,26 @@ describe('a slow token that can answer in time', () => {
 });
 
 describe('a token that is slow for everything', () => {
+  it("gets no quiet workload's request because of another's long queue, before its verdict", async () => {
+    const { pool, tokens } = world.fixture;
+    const choose = (subject: string, only?: Set<string>) =>
+      pool.choose(subject, undefined, callFor(2000), undefined, only);
+    const stalled = await choose('a', new Set(['serial-two']));
+    await vi.advanceTimersByTimeAsync(20_000);
+    const flood = Array.from({ length: 400 }, () => Promise.resolve(choose('loud')));
+    const quiet = Promise.resolve(choose('quiet'));
+    const served = flood.map(async (slot) => {
+      const binding = await slot;
+      await new Promise((resolve) => setTimeout(resolve, 100));
+      pool.release(binding);
+    });
+    const ended = Promise.allSettled(served);
+    const binding = await inTime(quiet);
+    expect(binding.token).toBe(tokens[0]);
+    for (const slot of [binding, stalled]) pool.release(slot);
+    await inTime(ended);
+  });
+
   it('is found although its patient callers miss no deadline', async () => {
     freeze('two');
     world.one.ms = () => 3000;

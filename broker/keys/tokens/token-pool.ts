@@ -182,7 +182,7 @@ export class TokenPool {
     const name = this.#queueName(request, now);
     let queue = this.#queues.get(name);
     if (queue === undefined || queue.items.size === 0) {
-      const free = this.#ranking.best(candidates, request, 0, now);
+      const free = this.#ranking.best(candidates, request, 0, now, now);
       if (free !== undefined) return this.#take(free, request.operation, now);
     }
     if (queue === undefined) {
@@ -389,7 +389,7 @@ export class TokenPool {
         now,
       );
       if (queue.late.isTooLate(waiting, needMs, now)) throw tooLate(queue, waiting, needMs, now);
-      binding = this.#ranking.best(candidates, request, queue.items.size - 1, now);
+      binding = this.#ranking.best(candidates, request, queue.items.size - 1, waiting.queuedAt, now);
     } catch (error) {
       waiting.reject(
         error instanceof Failure ? error : new Failure('INTERNAL', 'internal error', { cause: error }),

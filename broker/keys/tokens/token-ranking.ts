@@ -43,9 +43,15 @@ export class TokenRanking {
 
   /**
    * Picks the token expected to finish first, or none if waiting is faster. A slower one gets little but overflow.
-   * `waiting` is the number of other queued requests.
+   * `waiting` is the number of other queued requests, and `queuedAt` is when this one began to wait.
    */
-  best(all: readonly Binding[], request: RankedRequest, waiting: number, now: number): Binding | undefined {
+  best(
+    all: readonly Binding[],
+    request: RankedRequest,
+    waiting: number,
+    queuedAt: number,
+    now: number,
+  ): Binding | undefined {
     const candidates = this.#accepting(all, request, now);
     const { operation } = request;
     const fastest = this.#fastestMs(candidates, operation, now);
@@ -65,7 +71,8 @@ export class TokenRanking {
       best = hasCapacity ? candidate : undefined;
       leastCost = cost;
     }
-    return best ?? this.#insteadOfWaiting(candidates, request, leastCost, now);
+    if (best !== undefined || !isAtRisk(queuedAt, request.context.deadline, leastCost, now)) return best;
+    return this.#insteadOfWaiting(candidates, request, now);
   }
 
   /** Estimates one operation on one session, from the token's recent work and its present silence. */
@@ -133,16 +140,14 @@ export class TokenRanking {
   }
 
   /**
-   * One stalled call can make a token look slow until it gets more work. So if the queue's `waitMs` nears the deadline,
+   * One stalled call can make a token look slow until it gets more work. So for a request at risk, this
    * returns a token with a free session that no trial has found slow.
    */
   #insteadOfWaiting(
     candidates: readonly Binding[],
     { operation, context }: RankedRequest,
-    waitMs: number,
     now: number,
   ): Binding | undefined {
-    if (now + 2 * waitMs < context.deadline) return undefined;
     return candidates.find(({ token }) => {
       const health = this.#healthOf(token, now);
       if (token.isGeneratingKey || this.#inFlight(token) >= token.capacity) return false;
@@ -174,4 +179,9 @@ export class TokenRanking {
     const depth = Math.ceil(token.capacity * (1 + more)) + headroom;
     return Math.min(depth, token.capacity * PIPELINING);
   }
+}
+
+/** A long queue alone is no risk to a quiet workload, whose turn comes soon. So the request must have waited too. */
+function isAtRisk(queuedAt: number, deadline: number, queueMs: number, now: number): boolean {
+  return now - queuedAt >= (deadline - queuedAt) / 4 && now + 2 * queueMs >= deadline;
 }
