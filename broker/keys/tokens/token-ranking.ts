@@ -71,8 +71,7 @@ export class TokenRanking {
       best = hasCapacity ? candidate : undefined;
       leastCost = cost;
     }
-    if (best !== undefined || !isAtRisk(queuedAt, request.context.deadline, leastCost, now)) return best;
-    return this.#insteadOfWaiting(candidates, request, now);
+    return best ?? this.#insteadOfWaiting(candidates, request, { queuedAt, queueMs: leastCost }, now);
   }
 
   /** Estimates one operation on one session, from the token's recent work and its present silence. */
@@ -146,8 +145,10 @@ export class TokenRanking {
   #insteadOfWaiting(
     candidates: readonly Binding[],
     { operation, context }: RankedRequest,
+    { queuedAt, queueMs }: { readonly queuedAt: number; readonly queueMs: number },
     now: number,
   ): Binding | undefined {
+    if (!isAtRisk(queuedAt, context.deadline, queueMs, now)) return undefined;
     return candidates.find(({ token }) => {
       const health = this.#healthOf(token, now);
       if (token.isGeneratingKey || this.#inFlight(token) >= token.capacity) return false;
