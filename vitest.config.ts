@@ -5,12 +5,12 @@ import { availableParallelism } from 'node:os';
 import { resolve } from 'node:path';
 import { defineConfig } from 'vitest/config';
 import { BaseSequencer, type ProjectConfig, type TestSpecification } from 'vitest/node';
-import { CHILDREN, THREADS } from './test/fakes/start-from-build.ts';
+import { CHILDREN, THREADS } from './test/fakes/runner/start-from-build.ts';
 
 const ROOT = import.meta.dirname;
 const MINUTE = 60_000;
 const BUILT_CHILDREN = { env: { CHILDREN_FROM: 'build' } };
-const BUILD = 'test/fakes/run-cache.ts';
+const BUILD = 'test/fakes/runner/run-cache.ts';
 /** Runs files after all others, and one at a time. */
 const ALONE = { sequence: { groupOrder: 1 }, maxWorkers: 1 };
 
@@ -38,7 +38,7 @@ const UNIT = {
   test: { globalSetup: [], isolate: false, setupFiles: ['test/fakes/reset-between-files.ts'] },
 };
 
-const SUITE_TAGS = ['smoke', 'acceptance', 'heavy', 'demos', 'drills', 'sweeps', 'containers', 'long'];
+const SUITE_TAGS = ['smoke', 'acceptance', 'heavy', 'slow'];
 const SETTING_TAGS = ['isolated', 'from-sources', 'alone'];
 
 /** Reads the file's `@module-tag` lines. Vitest's own filter would load every file to skip most of them. */
@@ -90,7 +90,7 @@ export default defineConfig({
     projects: projects(),
     tags: [...SUITE_TAGS, ...SETTING_TAGS, 'starts-first'].map((name) => ({ name })),
     reporters: ['minimal', './.ci/progress.ts'],
-    setupFiles: ['test/fakes/setup.ts'],
+    setupFiles: ['test/fakes/runner/setup.ts'],
     pool: 'forks',
     // Many tests wait for a timer or another process, so one file for each processor would leave them idle.
     maxWorkers: Math.ceil(availableParallelism() * 1.5),

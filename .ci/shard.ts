@@ -32,19 +32,16 @@ const STEP_SECONDS = new Map([
   ['fresh', 600],
 ]);
 
-/** What a file adds to its suite's time while others run beside it, roughly. The first match on `SUITE PATH` counts. */
+/** What a file adds to its suite's time while others run beside it, roughly. The first match counts. */
 const FILE_SECONDS = [
-  { file: / test\/simulator\/planted\//, seconds: 600 },
-  { file: /^containers /, seconds: 180 },
-  { file: /^(demos|drills|sweeps) /, seconds: 60 },
-  { file: / test\/(journeys|with-tools\/deploy)\//, seconds: 80 },
-  { file: / test\/(with-tools|fault)\//, seconds: 35 },
+  { file: /^test\/(simulator\/planted|with-tools\/container)\//, seconds: 180 },
+  { file: /^test\/(journeys|with-tools\/deploy)\//, seconds: 80 },
+  { file: /^test\/(with-tools|fault)\//, seconds: 35 },
 ];
 const OTHER_FILE_SECONDS = 15;
 
-function estimate({ suite, path }: TestFile): number {
-  const seconds =
-    FILE_SECONDS.find((kind) => kind.file.test(`${suite} ${path}`))?.seconds ?? OTHER_FILE_SECONDS;
+function estimate({ path }: TestFile): number {
+  const seconds = FILE_SECONDS.find((kind) => kind.file.test(path))?.seconds ?? OTHER_FILE_SECONDS;
   // Such a file takes minutes, or has the machine to itself.
   const isSlow = /^\/\/ @module-tag (starts-first|alone)$/m.test(readFileSync(join(ROOT, path), 'utf8'));
   return isSlow ? 2 * seconds : seconds;

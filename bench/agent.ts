@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { connect } from '../broker/client/client.ts';
-import { startAgent } from '../test/fakes/agent.ts';
+import { startAgent } from '../test/fakes/agent/agent.ts';
 import { connection, FULL_PATH_KEYS, startBenchInstance } from './bench-instance.ts';
 import { promised, runClosedLoop, type Sample } from './closed-loop.ts';
 import { proportionalMib } from './linux-processes.ts';

@@ -29,29 +29,52 @@ interface Comparison extends BaselineOptions {
   readonly other: FullPath;
 }
 
-export async function baselineRows(options: BaselineOptions): Promise<readonly Row[]> {
-  return [...(await localRows(options)), ...(await networkRows(options))];
+/** One scenario's result with one pair of brokers. */
+interface Round {
+  readonly name: string;
+  readonly cpuMicros: number;
+  readonly cpuRatio: number;
+  readonly rateRatio: number;
 }
 
-async function localRows(options: BaselineOptions): Promise<Row[]> {
+/** Each round starts new brokers, because two starts of one build can differ by 5% for as long as they run. */
+export async function baselineRows(options: BaselineOptions): Promise<readonly Row[]> {
+  const rounds: Round[] = [];
+  for (let round = 0; round < options.rounds; round++) {
+    rounds.push(...(await localRound(options)), await networkRound(options));
+  }
+  return [...Map.groupBy(rounds, ({ name }) => name)].flatMap(([name, all]) => [
+    { measure: `${name}_cpu_us`, value: median(all.map((one) => one.cpuMicros)), unit: 'µs' },
+    ...medianRatioRows(
+      `${name}_cpu_vs_baseline`,
+      all.map((one) => one.cpuRatio),
+    ),
+    ...medianRatioRows(
+      `${name}_rate_vs_baseline`,
+      all.map((one) => one.rateRatio),
+    ),
+  ]);
+}
+
+async function localRound(options: BaselineOptions): Promise<Round[]> {
   await using stack = new AsyncDisposableStack();
   const open = async (program: string | undefined): Promise<FullPath> =>
     stack.adopt(await FullPath.open(program, undefined, [ES256, A256GCM]), (path) => path.close());
   const comparison = { ...options, own: await open(options.program), other: await open(options.baseline) };
-  const rows: Row[] = [];
+  const rounds: Round[] = [];
   for (const [key, load] of [
     [ES256, UNARY],
     [ES256, STREAM],
     [A256GCM, UNARY],
   ] as const) {
     await warmUp(comparison, key, load);
-    rows.push(...(await compare(comparison, `${key.algorithm.toLowerCase()}_${loadName(load)}`, key, load)));
+    rounds.push(await compare(comparison, `${key.algorithm.toLowerCase()}_${loadName(load)}`, key, load));
   }
-  return rows;
+  return rounds;
 }
 
 /** Encrypts on two distant tokens, whose sessions are the limit. */
-async function networkRows(options: BaselineOptions): Promise<Row[]> {
+async function networkRound(options: BaselineOptions): Promise<Round> {
   await using stack = new AsyncDisposableStack();
   const key = keyOn('A256GCM', 'a', 'b');
   const open = (program: string | undefined): Promise<FullPath> => {
@@ -72,26 +95,19 @@ async function warmUp(comparison: Comparison, key: FullPathKey, load: Load): Pro
   }
 }
 
-async function compare(comparison: Comparison, name: string, key: FullPathKey, load: Load): Promise<Row[]> {
-  const { own, other, rounds } = comparison;
+async function compare(comparison: Comparison, name: string, key: FullPathKey, load: Load): Promise<Round> {
+  const { own, other } = comparison;
   const take = (path: FullPath) => sample(comparison, path, key, load);
-  const micros: number[] = [];
-  const cpuRatios: number[] = [];
-  const rateRatios: number[] = [];
-  for (let round = 0; round < rounds; round++) {
-    // Each round runs own, other, other, own, so that drift affects both equally.
-    const first = await take(own);
-    const baseline = [await take(other), await take(other)];
-    const measured = [first, await take(own)];
-    micros.push(sum(measured, cpuMicros) / 2);
-    cpuRatios.push(sum(measured, cpuMicros) / sum(baseline, cpuMicros));
-    rateRatios.push(sum(measured, rate) / sum(baseline, rate));
-  }
-  return [
-    { measure: `${name}_cpu_us`, value: median(micros), unit: 'µs' },
-    ...medianRatioRows(`${name}_cpu_vs_baseline`, cpuRatios),
-    ...medianRatioRows(`${name}_rate_vs_baseline`, rateRatios),
-  ];
+  // The order is own, other, other, own, so that drift affects both equally.
+  const first = await take(own);
+  const baseline = [await take(other), await take(other)];
+  const measured = [first, await take(own)];
+  return {
+    name,
+    cpuMicros: sum(measured, cpuMicros) / 2,
+    cpuRatio: sum(measured, cpuMicros) / sum(baseline, cpuMicros),
+    rateRatio: sum(measured, rate) / sum(baseline, rate),
+  };
 }
 
 /** @throws Error if a request fails */

@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import type { ConnectOptions } from '../broker/client/client.ts';
 import { connectControl } from '../broker/client/control-client.ts';
 import { loadPolicy } from '../policy/load/load.ts';
-import { type RunningInstance, startInstance } from '../test/fakes/instance.ts';
+import { type RunningInstance, startInstance } from '../test/fakes/instance/instance.ts';
 import type { FullPathAlgorithm } from './algorithms.ts';
 
 /** Starts a `lastmile init` instance with the benchmark keys and the policy of a large organisation. */

@@ -1,7 +1,7 @@
 import { rmSync } from 'node:fs';
 import type { TokenAdapter, TokenConfig } from '../hsm-adapters/adapter.ts';
 import { createTokenAdapter } from '../hsm-adapters/supervisor/token-supervisor.ts';
-import { FakeLedger } from '../test/fakes/fake-token-worker.ts';
+import { FakeLedger } from '../test/fakes/tokens/fake-token-worker.ts';
 import { MODULE, makeDirectory, makeToken, type SoftToken } from '../test/integration/pkcs11/soft-token.ts';
 import { BENCH_ALGORITHMS, type BenchAlgorithm, KEY_OF } from './algorithms.ts';
 

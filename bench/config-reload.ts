@@ -1,7 +1,7 @@
 /** Counts failed requests during 100 reloads of lastmile.yaml. The client does not retry, so no failure is hidden. */
 
-import { startInstance } from '../test/fakes/instance.ts';
-import { operator, workload } from '../test/fakes/instance-clients.ts';
+import { startInstance } from '../test/fakes/instance/instance.ts';
+import { operator, workload } from '../test/fakes/instance/instance-clients.ts';
 import { editYaml, reload } from '../test/fakes/instance-config.ts';
 import { promised, runClosedLoop } from './closed-loop.ts';
 import { countOf, median } from './statistics.ts';

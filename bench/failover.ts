@@ -1,6 +1,6 @@
 import { join } from 'node:path';
-import { startInstance } from '../test/fakes/instance.ts';
-import { operator, status, workload } from '../test/fakes/instance-clients.ts';
+import { startInstance } from '../test/fakes/instance/instance.ts';
+import { operator, status, workload } from '../test/fakes/instance/instance-clients.ts';
 import { edit } from '../test/fault/broker/harness.ts';
 import type { Row } from './targets.ts';
 

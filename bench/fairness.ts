@@ -1,4 +1,4 @@
-import { callerOf } from '../test/fakes/key-use-fixture.ts';
+import { callerOf } from '../test/fakes/key-use/key-use-fixture.ts';
 import { FaultyTokens } from '../test/fault/tokens/harness.ts';
 import { percentile } from './statistics.ts';
 import type { Row } from './targets.ts';

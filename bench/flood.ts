@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { type RunningInstance, startInstance } from '../test/fakes/instance.ts';
-import { issueSvid, readProfile, workload } from '../test/fakes/instance-clients.ts';
+import { type RunningInstance, startInstance } from '../test/fakes/instance/instance.ts';
+import { issueSvid, readProfile, workload } from '../test/fakes/instance/instance-clients.ts';
 import { BenchChild } from './child.ts';
 import { promised, runClosedLoop } from './closed-loop.ts';
 import type { FloodAnswer, FloodRequest } from './flooder.ts';

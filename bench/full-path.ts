@@ -1,4 +1,4 @@
-import type { RunningInstance } from '../test/fakes/instance.ts';
+import type { RunningInstance } from '../test/fakes/instance/instance.ts';
 import { connection, FULL_PATH_KEYS, type FullPathKey, startBenchInstance } from './bench-instance.ts';
 import { BenchChild } from './child.ts';
 import type { Sample } from './closed-loop.ts';

@@ -1,4 +1,4 @@
-import { type IssuedPem, SvidIssuer } from '../test/fakes/svid-files.ts';
+import { type IssuedPem, SvidIssuer } from '../test/fakes/identity/svid-files.ts';
 import { BenchChild } from './child.ts';
 import type { Sample } from './closed-loop.ts';
 import type { EchoClientRequest } from './grpc-echo-client.ts';

@@ -3,9 +3,9 @@
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { formatYaml } from '../policy/source/edit.ts';
-import { MAIN, runLastmile, startInstance } from '../test/fakes/instance.ts';
-import { operator } from '../test/fakes/instance-clients.ts';
-import { onboardedRules } from '../test/fakes/onboarded-rules.ts';
+import { MAIN, runLastmile, startInstance } from '../test/fakes/instance/instance.ts';
+import { operator } from '../test/fakes/instance/instance-clients.ts';
+import { onboardedRules } from '../test/fakes/policy/onboarded-rules.ts';
 import { cpuSeconds } from './command-cpu.ts';
 import { median } from './statistics.ts';
 import type { Row } from './targets.ts';

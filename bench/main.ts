@@ -1,7 +1,7 @@
 import { writeFile } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
-import { setup as buildInCache } from '../test/fakes/run-cache.ts';
+import { setup as buildInCache } from '../test/fakes/runner/run-cache.ts';
 import { agentRows } from './agent.ts';
 import { anomalyRows } from './anomaly/detection.ts';
 import { detectionRows } from './anomaly/signing-cost.ts';

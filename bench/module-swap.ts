@@ -3,9 +3,9 @@
  * aborts the run.
  */
 
-import { installNextVersion, ownModule, runTokens } from '../test/fakes/changing-tokens.ts';
-import { startInstance } from '../test/fakes/instance.ts';
-import { workload } from '../test/fakes/instance-clients.ts';
+import { installNextVersion, ownModule, runTokens } from '../test/fakes/instance/changing-tokens.ts';
+import { startInstance } from '../test/fakes/instance/instance.ts';
+import { workload } from '../test/fakes/instance/instance-clients.ts';
 import type { Row } from './targets.ts';
 
 const LANES = 24;

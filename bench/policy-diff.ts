@@ -3,7 +3,7 @@
 import { diffPolicies } from '../policy/diff/diff.ts';
 import { diffLines } from '../policy/diff/format-diff.ts';
 import { formatYaml } from '../policy/source/edit.ts';
-import { DENY_ALL, onboardedRules } from '../test/fakes/onboarded-rules.ts';
+import { DENY_ALL, onboardedRules } from '../test/fakes/policy/onboarded-rules.ts';
 import { median } from './statistics.ts';
 import type { Row } from './targets.ts';
 

@@ -2,8 +2,8 @@
 
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { startInstance } from '../test/fakes/instance.ts';
-import { workload } from '../test/fakes/instance-clients.ts';
+import { startInstance } from '../test/fakes/instance/instance.ts';
+import { workload } from '../test/fakes/instance/instance-clients.ts';
 import { putFile } from '../test/fakes/instance-config.ts';
 import { promised, runClosedLoop } from './closed-loop.ts';
 import { policyOf } from './decisions.ts';

@@ -7,8 +7,14 @@ import { join } from 'node:path';
 import { unaryProof } from '../broker/client/proof/make-proof.ts';
 import { codec } from '../broker/proto/codec.ts';
 import { signWithKey } from '../broker/proto/key-signature.ts';
-import { startInstance } from '../test/fakes/instance.ts';
-import { operator, PAYMENTS, rawCall, rawClient, readProfile } from '../test/fakes/instance-clients.ts';
+import { startInstance } from '../test/fakes/instance/instance.ts';
+import {
+  operator,
+  PAYMENTS,
+  rawCall,
+  rawClient,
+  readProfile,
+} from '../test/fakes/instance/instance-clients.ts';
 import { cpuMs } from './linux-processes.ts';
 import { median } from './statistics.ts';
 import type { Row } from './targets.ts';

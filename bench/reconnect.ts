@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
-import { startInstance } from '../test/fakes/instance.ts';
+import { startInstance } from '../test/fakes/instance/instance.ts';
 import { editYaml } from '../test/fakes/instance-config.ts';
 import { brokerProcesses, cpuMs } from './linux-processes.ts';
 import { median } from './statistics.ts';

@@ -1,7 +1,7 @@
 import type { LastmileClient } from '../broker/client/client.ts';
 import type { ControlClient } from '../broker/client/control-client.ts';
-import { startInstance } from '../test/fakes/instance.ts';
-import { operator, workload } from '../test/fakes/instance-clients.ts';
+import { startInstance } from '../test/fakes/instance/instance.ts';
+import { operator, workload } from '../test/fakes/instance/instance-clients.ts';
 import { promised, runClosedLoop, type Sample } from './closed-loop.ts';
 import { countOf, median, percentile } from './statistics.ts';
 import type { Row } from './targets.ts';

@@ -1,5 +1,5 @@
 /**
- * Generates the last section of docs/reference/performance.md, and its plot, from the figures in scale.json.
+ * Generates the last section of docs/contributing/measurements.md, and its plot, from the figures in scale.json.
  *
  *   node bench/scale.ts [FILE]   FILE, from `npm run bench -- --json`, first replaces those figures
  */
@@ -7,7 +7,7 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import type { Row } from './targets.ts';
 
-const PAGE = '../docs/reference/performance.md';
+const PAGE = '../docs/contributing/measurements.md';
 const HEADING = '## Attestation at scale';
 const STARTS_PER_DAY = 12e9;
 const DAY_S = 86_400;
@@ -147,7 +147,7 @@ export function scaleFiles(
   return {
     'scale.json': `${JSON.stringify(rows, null, 2)}\n`,
     [PAGE]: `${handWritten}${section(rows)}`,
-    '../docs/reference/attestation-scale.svg': plot(rows),
+    '../docs/contributing/attestation-scale.svg': plot(rows),
   };
 }
 

@@ -3,7 +3,7 @@
 import { appendFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { connect, type LastmileClient } from '../broker/client/client.ts';
-import type { RunningInstance } from '../test/fakes/instance.ts';
+import type { RunningInstance } from '../test/fakes/instance/instance.ts';
 import { VendorModule } from '../test/fakes/vendor-module.ts';
 import { MODULE } from '../test/integration/pkcs11/soft-token.ts';
 import { connection, FULL_PATH_KEYS, rule, startBenchInstance } from './bench-instance.ts';

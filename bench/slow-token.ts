@@ -1,4 +1,4 @@
-import { callFor } from '../test/fakes/key-use-fixture.ts';
+import { callFor } from '../test/fakes/key-use/key-use-fixture.ts';
 import { FaultyTokens } from '../test/fault/tokens/harness.ts';
 import type { Row } from './targets.ts';
 

@@ -3,8 +3,8 @@
 import * as openTelemetry from '@opentelemetry/api';
 import { NodeSDK } from '@opentelemetry/sdk-node';
 import type { LastmileClient } from '../broker/client/client.ts';
-import { startInstance } from '../test/fakes/instance.ts';
-import { operator, workload } from '../test/fakes/instance-clients.ts';
+import { startInstance } from '../test/fakes/instance/instance.ts';
+import { operator, workload } from '../test/fakes/instance/instance-clients.ts';
 import { editYaml, reload } from '../test/fakes/instance-config.ts';
 import { brokerProcesses, cpuMs } from './linux-processes.ts';
 import { KeptSpans } from './probe/kept-spans.ts';

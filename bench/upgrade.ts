@@ -1,6 +1,6 @@
-import { upgrade } from '../test/fakes/builds.ts';
-import { startInstance } from '../test/fakes/instance.ts';
-import { workload } from '../test/fakes/instance-clients.ts';
+import { upgrade } from '../test/fakes/instance/builds.ts';
+import { startInstance } from '../test/fakes/instance/instance.ts';
+import { workload } from '../test/fakes/instance/instance-clients.ts';
 import { median } from './statistics.ts';
 import type { Row } from './targets.ts';
 

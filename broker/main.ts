@@ -1,4 +1,6 @@
-#!/usr/bin/env -S node --
+#!/bin/sh
+// 2>/dev/null; exec node -- "$0" "$@"
+// The shell runs the line above, and Node skips it. deploy/build/command-header.ts explains why.
 /** The entry point of the `lastmile` command. */
 
 import { inspect } from 'node:util';
@@ -8,6 +10,9 @@ import { standardError, standardOutput } from './common/fs/standard-streams.ts';
 import { isStderrJournal, withPriority } from './common/telemetry/journal.ts';
 
 const isJournal = isStderrJournal(process.env);
+
+/** How long a finished command's connections have to close in good order. */
+const LINGER_MS = 500;
 
 if (isJournal) {
   // Node's own report would have no priority.
@@ -21,7 +26,17 @@ if (process.argv[2] === 'serve') {
   await serve();
 } else {
   const { loadCommands } = await import('./cli/code-cache/load-commands.ts');
+  const { exitNow } = await import('./client/exit-now.ts');
   await runCommand(await loadCommands(process.argv.slice(2)));
+  // Usually nothing is left, and the process ends before this.
+  setTimeout(() => exitOnceWritten(exitNow), LINGER_MS).unref();
+}
+
+/** Ends a finished command that something still holds, such as a library's socket to a peer that never answers. */
+async function exitOnceWritten(exit: () => never): Promise<void> {
+  const lost = [await standardOutput().flush(), await standardError().flush()];
+  if (process.exitCode === 0 && lost.some((failure) => failure !== undefined)) process.exitCode = 1;
+  exit();
 }
 
 async function serve(): Promise<void> {

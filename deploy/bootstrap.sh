@@ -4,15 +4,15 @@
 # Ubuntu packages. Without the rights to install those, it prints the commands and stops.
 #
 # Usage: bash deploy/bootstrap.sh [--all] [--tools] [--hsm] [--opensc] [--pyjwt] [--postgresql] [--tpm] [--fresh] [--build] [-- COMMAND ...]
-#   --all         for `npm run test:with-tools`, add OpenSC, Python with gRPC, protoc, Chromium, kubectl, systemd, Compose,
+#   --all         for the `with-tools` tests, add OpenSC, Python with gRPC, protoc, Chromium, kubectl, systemd, Compose,
 #                 PostgreSQL and more PKCS#11 modules (openCryptoki, NSS, p11-kit, tpm2-pkcs11 with a software TPM);
 #                 unpack rsyslog, syslog-ng, Prometheus, Alertmanager and Docker without installing them
-#   --tools       for `npm run test:counterparts`, add the programs that use lastmile-agent (p11tool, OpenSSL's PKCS#11
+#   --tools       for the `counterparts` tests, add the programs that use lastmile-agent (p11tool, OpenSSL's PKCS#11
 #                 engine, a JDK, apksigner, osslsigncode, rpm) and their verifiers; unpack nginx, Apache, HAProxy, sshd,
 #                 Knot, FORT, an image registry and, with --all, a newer NSS; as root, also create the `sshd` system account
-#   --hsm         for `npm run test:journeys`, add Yubico's, Nitrokey's and OpenSC's PKCS#11 modules, and yubihsm-shell,
+#   --hsm         for the `journeys` tests, add Yubico's, Nitrokey's and OpenSC's PKCS#11 modules, and yubihsm-shell,
 #                 from newer Debian suites if necessary, without changing apt's sources; --all and --tools include it
-#   --opensc      for `npm run test:integration`, add pkcs11-tool and jq
+#   --opensc      for the `integration` tests, add pkcs11-tool and jq
 #   --pyjwt       for `npm run rotate-all`, add Python's JWT library
 #   --postgresql  for `npm run demo:cluster`, add PostgreSQL
 #   --tpm         for `npm run demo:attestation`, add a software TPM and tpm2-tools
@@ -152,6 +152,7 @@ dpkg-dev /usr/bin/dpkg-buildpackage
 devscripts /usr/bin/debsign
 aptly /usr/bin/aptly
 ansible-core /usr/bin/ansible-playbook
+busybox /bin/busybox
 END
 }
 
@@ -510,7 +511,7 @@ unpack_docker_engine() {
   download_and_unpack "$root" "$scratch"
 }
 
-# Installing docker-registry would start a registry on every address. test/fakes/image-registry.ts finds it here.
+# Installing docker-registry would start a registry on every address. test/fakes/releases/image-registry.ts finds it here.
 unpack_registry() {
   local root="$PWD/node_modules/.registry" scratch
   if [ -d "$root" ] || ! command -v apt-get >/dev/null; then return; fi

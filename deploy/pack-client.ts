@@ -19,6 +19,7 @@ import { fileURLToPath } from 'node:url';
 import type protobuf from 'protobufjs';
 import { build, type OutputChunk } from 'rolldown';
 import { loadDefinitions as loadWorkloadApi } from '../broker/client/workload-api/definitions.ts';
+import { restoreCommandHeader } from './build/command-header.ts';
 import { loadProtoFiles, tableLiteral, typeTable } from './build/type-table.ts';
 import { writeSbom } from './release/sbom.ts';
 
@@ -49,6 +50,10 @@ try {
   const kept = files.filter((file) => file.endsWith('.d.ts') || file.startsWith(AGENT));
   keepOnly(new Set(kept));
   for (const file of kept) indentWithTabs(join(stage, file));
+  for (const command of [ENTRY.agent, ENTRY.gpg]) {
+    const file = join(stage, command);
+    writeFileSync(file, restoreCommandHeader(readFileSync(file, 'utf8')));
+  }
   for (const { fileName, code } of sdk) {
     mkdirSync(dirname(join(stage, fileName)), { recursive: true });
     writeFileSync(join(stage, fileName), code);

@@ -512,6 +512,16 @@ interface TokenRequirement {
   readonly mode?: Exclude<TokenMode, 'unknown'> | undefined;
 }
 
+/** A NetHSM's REST API, from which the worker reads the keys' usage counters with its PIN. */
+export interface UsageApi {
+  readonly url: string;
+  readonly user: string;
+  /** SHA-256 digests of the device's TLS certificates, in lower-case hex. */
+  readonly fingerprints: readonly string[];
+  /** The absolute path of the module's configuration file. */
+  readonly moduleConfig: string;
+}
+
 export interface TokenConfig {
   readonly name: string;
   /** The device's location. The worker does not use it. */
@@ -530,6 +540,7 @@ export interface TokenConfig {
   readonly role?: 'crypto-user' | undefined;
   readonly nextPin?: PinReference | undefined;
   readonly require?: TokenRequirement | undefined;
+  readonly usageApi?: UsageApi | undefined;
   readonly sessions: number;
   /** The worker's working directory, against which SoftHSM resolves relative paths. */
   readonly directory: string;

@@ -177,7 +177,7 @@ export interface Decision {
   readonly observed?: readonly DryRunOutcome[] | undefined;
   /** For an allowed request for emergency access, why a rule with `emergency` does not match, if the caller can fix it. */
   readonly emergencyDenial?: Decision | undefined;
-  /** For a denial, the identity and context terms that the caller did not meet. Safe to return to the caller. */
+  /** For a denial, the terms on identity, address and context that the caller did not meet. Safe to return to the caller. */
   readonly missing?: readonly string[] | undefined;
   /** For a denial, the time windows that alone keep a rule from allowing the request. Safe to return to the caller. */
   readonly closedWindows?: readonly string[] | undefined;
@@ -191,14 +191,16 @@ export interface Decision {
 
 export type ClientFeature = 'proof' | 'hardware-evidence' | 'delegation';
 
-export type IdentityInputs = IdentityFacts & Pick<DecisionInputs, 'now' | 'clockDoubtMs'>;
+export type IdentityInputs = IdentityFacts &
+  Pick<DecisionInputs, 'now' | 'clockDoubtMs'> &
+  Partial<Pick<DecisionInputs, 'peerAddress'>>;
 
 /** An allow rule, reduced to the fields that a matching workload may see. */
 export interface OwnRule {
   readonly id: string;
   readonly keys: string[];
   readonly operations: Operation[];
-  /** The `evidence`, `proof` and `subjects` terms that the identity does not meet. */
+  /** The `networks`, `evidence`, `proof` and `subjects` terms that the caller does not meet. */
   readonly missing: string[];
 }
 
@@ -301,6 +303,17 @@ export interface PolicySet extends ApprovalPolicy {
   readonly ownership: Ownership;
   decide(query: KeyUseQuery): Decision;
   explain(query: KeyUseQuery): ExplainedDecision;
+  /**
+   * True if `decide` denies the request, and would allow it from an address that the rules' `networks` treat differently.
+   * Limits and approvals are not considered. It evaluates nothing if no rule for the caller and key has `networks`.
+   */
+  isDeniedOnlyByAddress(query: KeyUseQuery): boolean;
+  /**
+   * False if `networks` keep the workload from doing anything from `address`, which is empty if unknown: every allow
+   * rule excludes the address, or deny rules cover all that the others grant. A deny rule with `when` or `windows` leaves
+   * some requests, and does not count. True for an ID without allow rules. Roles and approvers are not considered.
+   */
+  worksFrom(spiffeId: string, address: string, now: number): boolean;
   decideMethod(query: MethodQuery): MethodDecision;
   /** With `subject`, returns those that both may perform. `GetPublicKey` and `ListKeys` must hide a key with none. */
   usableOperations(spiffeId: string, key: string, subject?: string): readonly Operation[];

@@ -42,7 +42,7 @@ export const FEATURES: Readonly<Record<string, Feature>> = {
   },
   HSMs: {
     sources: ['hsm-adapters/', 'broker/keys/tokens/', ...commands('tokens/ drain doctor/ pin/')],
-    topics: words('pkcs11 hsm token tokens modules pin first-hour unknown-device kryoptic isolation'),
+    topics: words('pkcs11 hsm nethsm token tokens modules pin first-hour unknown-device kryoptic isolation'),
   },
   policy: {
     sources: [
@@ -68,14 +68,14 @@ export const FEATURES: Readonly<Record<string, Feature>> = {
       'broker/cli/key-attestation/',
       ...commands('audit/ receipt'),
     ],
-    topics: words('audit log prove verifier ocsf clickhouse quiet-year key-attestation'),
+    topics: words('audit log prove verifier ocsf clickhouse quiet-year key-attestation yubihsm'),
   },
   incidents: {
     sources: [
       ...words('broker/incident/ broker/cli/investigation/'),
       ...commands('incident findings/ freeze unfreeze'),
     ],
-    topics: words('incident freeze containment conclusions key-compromise runbooks'),
+    topics: words('incident freeze containment conclusions key-compromise runbooks stolen-files'),
   },
   console: { sources: ['broker/cli/console/', ...commands('console')], topics: ['console'] },
   'state and clusters': {
@@ -121,7 +121,7 @@ export const FEATURES: Readonly<Record<string, Feature>> = {
   },
   'the agent': { sources: ['broker/client/agent/'], topics: words('agent vault gpg') },
   deployment: {
-    sources: ['deploy/', 'broker/cli/site/', ...commands('init/')],
+    sources: ['deploy/', 'broker/cli/broker-files/', ...commands('init/')],
     topics: words('package deploy container kubernetes ansible offline-host production'),
   },
   'the checks': { sources: words('.ci/ vitest.config.ts'), topics: words('integration/ci journeys/harness') },

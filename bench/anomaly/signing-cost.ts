@@ -1,7 +1,7 @@
 /** Measures the cost of anomaly detection as the CPU time per signature across all of Lastmile's processes. */
 
-import { startInstance } from '../../test/fakes/instance.ts';
-import { operator, workload } from '../../test/fakes/instance-clients.ts';
+import { startInstance } from '../../test/fakes/instance/instance.ts';
+import { operator, workload } from '../../test/fakes/instance/instance-clients.ts';
 import { editYaml, reload } from '../../test/fakes/instance-config.ts';
 import { brokerProcesses, cpuMs } from '../linux-processes.ts';
 import { median } from '../statistics.ts';

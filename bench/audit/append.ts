@@ -10,7 +10,7 @@ import { join } from 'node:path';
 import { openAuditLog } from '../../broker/audit/sequencer.ts';
 import { FileStorage } from '../../broker/audit/write/file-storage.ts';
 import { encodeBatch } from '../../broker/audit/write/segment.ts';
-import { makeLogSigner } from '../../test/fakes/log-signer.ts';
+import { makeLogSigner } from '../../test/fakes/audit/log-signer.ts';
 import { median } from '../statistics.ts';
 import type { Row } from '../targets.ts';
 import { generatedUse } from './traffic.ts';

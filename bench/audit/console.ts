@@ -9,7 +9,7 @@ import { FileStorage } from '../../broker/audit/write/file-storage.ts';
 import { overview } from '../../broker/cli/console/views/overview.ts';
 import { renderHtml } from '../../broker/cli/document/html.ts';
 import { LastmileError } from '../../broker/client/transport/errors.ts';
-import { makeLogSigner } from '../../test/fakes/log-signer.ts';
+import { makeLogSigner } from '../../test/fakes/audit/log-signer.ts';
 import { median } from '../statistics.ts';
 import type { Row } from '../targets.ts';
 import { appendTraffic } from './generated-log.ts';

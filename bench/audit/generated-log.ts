@@ -8,7 +8,7 @@ import type { CheckpointSigner } from '../../broker/audit/publish/signers.ts';
 import { openAuditLog, type Sequencer } from '../../broker/audit/sequencer.ts';
 import { systemClock } from '../../broker/audit/write/clock.ts';
 import { FileStorage } from '../../broker/audit/write/file-storage.ts';
-import { makeLogSigner } from '../../test/fakes/log-signer.ts';
+import { makeLogSigner } from '../../test/fakes/audit/log-signer.ts';
 import { GENERATION, generatedUse } from './traffic.ts';
 
 const ORIGIN = 'log.example.org/bench';

@@ -3,7 +3,7 @@
  * each 1%.
  */
 
-import { openLogOf } from '../../test/fakes/instance-log.ts';
+import { openLogOf } from '../../test/fakes/instance/instance-log.ts';
 import { appendTraffic } from './generated-log.ts';
 
 const uses = Number(process.argv[3]);

@@ -3,8 +3,13 @@
 import { execFile } from 'node:child_process';
 import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
-import { MAIN, type RunningInstance, serveInstance, startInstance } from '../../test/fakes/instance.ts';
-import { workload } from '../../test/fakes/instance-clients.ts';
+import {
+  MAIN,
+  type RunningInstance,
+  serveInstance,
+  startInstance,
+} from '../../test/fakes/instance/instance.ts';
+import { workload } from '../../test/fakes/instance/instance-clients.ts';
 import { Load } from '../../test/fault/broker/harness.ts';
 import { residentMib } from '../linux-processes.ts';
 import { median } from '../statistics.ts';

@@ -7,7 +7,7 @@ import { execFile } from 'node:child_process';
 import { readdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import { PASSWORD, type Postgres, postgresPrograms } from '../../test/fakes/postgres.ts';
+import { PASSWORD, type Postgres, postgresPrograms } from '../../test/fakes/cluster/postgres.ts';
 import { median } from '../statistics.ts';
 
 const TRANSACTIONS = 1000;

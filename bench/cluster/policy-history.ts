@@ -11,8 +11,8 @@ import { policyHash } from '../../broker/server/policy/history.ts';
 import { StateStore } from '../../broker/state/sqlite/database.ts';
 import { portOf } from '../../broker/state/sqlite/port.ts';
 import { ActivationRows } from '../../broker/state/tables/activation-rows.ts';
-import { MemoryCluster, type MemoryMember, once } from '../../test/fakes/memory-cluster.ts';
-import { OPERATOR, signing } from '../../test/fakes/policy-cluster.ts';
+import { MemoryCluster, type MemoryMember, once } from '../../test/fakes/cluster/memory-cluster.ts';
+import { OPERATOR, signing } from '../../test/fakes/cluster/policy-cluster.ts';
 import type { Row } from '../targets.ts';
 
 /** The snapshot is taken when the leader has only the active text left, or after this long. */

@@ -9,9 +9,9 @@ import { createSecureContext, type SecureContext } from 'node:tls';
 import { selfSignedOrigin } from '../../broker/client/identity/self-signed.ts';
 import { codec } from '../../broker/proto/codec.ts';
 import { attestSigningInput, signWithKey } from '../../broker/proto/key-signature.ts';
-import { type RunningInstance, startInstance } from '../../test/fakes/instance.ts';
+import { attestationOf, type FakeIssuer } from '../../test/fakes/identity/issuers.ts';
+import { type RunningInstance, startInstance } from '../../test/fakes/instance/instance.ts';
 import { editYaml } from '../../test/fakes/instance-config.ts';
-import { attestationOf, type FakeIssuer } from '../../test/fakes/issuers.ts';
 
 export const LANES = 32;
 export const GET_IDENTITY = '/lastmile.v1.Attestation/GetIdentity';

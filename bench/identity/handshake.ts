@@ -6,8 +6,8 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { createSecureContext } from 'node:tls';
-import { issueX509Svid } from '../../broker/server/dev/pki.ts';
-import { startInstance } from '../../test/fakes/instance.ts';
+import { issueX509Svid } from '../../broker/server/ca/pki.ts';
+import { startInstance } from '../../test/fakes/instance/instance.ts';
 import { BenchChild } from '../child.ts';
 import { UNARY } from '../grpc-echo-messages.ts';
 import type { EchoServerRequest } from '../grpc-echo-server.ts';

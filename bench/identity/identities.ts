@@ -1,6 +1,6 @@
 /** Measures memory while 50,000 SPIFFE IDs each obtain a one-hour credential and present it once. */
 
-import { FakeIssuer } from '../../test/fakes/issuers.ts';
+import { FakeIssuer } from '../../test/fakes/identity/issuers.ts';
 import { brokerProcesses, residentMib } from '../linux-processes.ts';
 import type { Row } from '../targets.ts';
 import {

@@ -5,8 +5,8 @@ import { chmodSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'nod
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { MODULE } from '../../test/fakes/instance/instance-tokens.ts';
 import { editYaml } from '../../test/fakes/instance-config.ts';
-import { MODULE } from '../../test/fakes/instance-tokens.ts';
 
 export class ModuleTime implements Disposable {
   readonly #directory = mkdtempSync(join(tmpdir(), 'lastmile-timing-'));

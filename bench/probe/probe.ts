@@ -5,7 +5,7 @@ import { mkdtempSync, readFileSync, rmSync, truncateSync, watch } from 'node:fs'
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { MAIN } from '../../test/fakes/instance.ts';
+import { MAIN } from '../../test/fakes/instance/instance.ts';
 import type { Observation } from './inside.ts';
 
 const ANSWER_LIMIT_MS = 30_000;

@@ -7,13 +7,13 @@ import {
   failureOf,
   KeyUseFixture,
   policyOf,
-} from '../../test/fakes/key-use-fixture.ts';
+} from '../../test/fakes/key-use/key-use-fixture.ts';
 import {
   ALICE,
   callAdmin,
   OPERATORS_POLICY,
   operatorServicesOf,
-} from '../../test/fakes/operator-services.ts';
+} from '../../test/fakes/key-use/operator-services.ts';
 import { AuditError } from '../audit/entry/entry.ts';
 import { Failure } from '../common/errors/failure.ts';
 import { FreezeRows } from '../state/tables/freeze-rows.ts';

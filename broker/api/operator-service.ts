@@ -42,6 +42,7 @@ import { type PlanServices, servePlans } from './control/keys/plan-service.ts';
 import { serveReadmission } from './control/keys/readmission-service.ts';
 import { serveUnknownVersions, type UnknownVersionParts } from './control/keys/unknown-version-service.ts';
 import { type OperatorMethodsServices, operatorMethods } from './control/operator-methods.ts';
+import { servePinDates } from './control/pin-date-service.ts';
 import {
   type CheckConfigEdit,
   type ClusterPolicyControl,
@@ -126,6 +127,7 @@ export function operatorHandlers(services: OperatorServices): ReadonlyMap<string
   serveTokens(methods, services);
   serveInventory(methods, services);
   serveWorkers(methods, services);
+  if (services.pinDates !== undefined) servePinDates(methods, services, services.pinDates);
   serveReadmission(methods, services);
   if (services.reconciler !== undefined) serveReconciliation(methods, services.reconciler);
   if (services.anomalies !== undefined) serveFindings(methods, services.anomalies, services);

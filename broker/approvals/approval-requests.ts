@@ -27,10 +27,10 @@ import {
 } from './refusals.ts';
 import { approvalDocument, approvalId, approvalTimestamp } from './request/approval-request.ts';
 import type { ApprovalRequirement } from './request/approval-requirement.ts';
-import { encodeQuorumColumn, openingFactsOf } from './request/opening-facts.ts';
+import { openingFactsOf } from './request/opening-facts.ts';
 import { type ApprovalTerms, buildApprovalRequest, listingOf, requestKeyOf } from './request/terms.ts';
 import { type ClaimSet, checkOwnRun } from './request/verified-claims.ts';
-import { type RunActors, runsOf } from './run-actors.ts';
+import { type RunActors, runNamesOf } from './run-actors.ts';
 import { VOIDED_OUTCOME } from './validity.ts';
 import type { VoteCheck } from './vote-check.ts';
 
@@ -85,7 +85,7 @@ export class ApprovalRequests {
     const barred = [...policy().approvers.values()]
       .filter((one) => checkOwnRun(one, acted))
       .map(({ id, alsoActsAs }) => [id, alsoActsAs]);
-    const runs = claimSets.flatMap((token) => runsOf(token).map((run) => `${token.issuer} ${run}`));
+    const runs = claimSets.flatMap((token) => runNamesOf(token).map((run) => `${token.issuer} ${run}`));
     let key = sharedKey;
     for (const scope of [barred, runs]) {
       if (scope.length === 0) continue;
@@ -147,7 +147,8 @@ export class ApprovalRequests {
       requestKey,
       act: document,
       catalogEntry: approvalRequirement.catalogEntry,
-      quorum: encodeQuorumColumn(quorum, facts),
+      quorum: JSON.stringify(quorum),
+      facts,
       why: approvalRequirement.why ?? '',
       openedAt: now,
       notAfter: Date.parse(act.notAfter),

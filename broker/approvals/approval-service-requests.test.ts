@@ -8,7 +8,7 @@ import {
   failureOf,
   QUORUM,
   SETTLE,
-} from '../../test/fakes/approval-fixture.ts';
+} from '../../test/fakes/approvals/approval-fixture.ts';
 import { AuditError } from '../audit/entry/entry.ts';
 import { ApprovalRows } from '../state/tables/approval-rows.ts';
 

@@ -7,7 +7,7 @@ import {
   failureOf,
   QUORUM,
   SETTLE,
-} from '../../test/fakes/approval-fixture.ts';
+} from '../../test/fakes/approvals/approval-fixture.ts';
 import type { ApprovalRequirement, ApprovalUse } from './request/approval-requirement.ts';
 
 let fixture: ApprovalFixture;

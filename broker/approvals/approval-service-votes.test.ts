@@ -6,9 +6,9 @@ import {
   approvalRequirement,
   failureOf,
   SETTLE,
-} from '../../test/fakes/approval-fixture.ts';
-import { makePasskey, passkeyAssertion } from '../../test/fakes/passkey.ts';
-import { skPublicKey, skSignature } from '../../test/fakes/ssh-sk.ts';
+} from '../../test/fakes/approvals/approval-fixture.ts';
+import { makePasskey, passkeyAssertion } from '../../test/fakes/approvals/passkey.ts';
+import { skPublicKey, skSignature } from '../../test/fakes/approvals/ssh-sk.ts';
 import {
   approvalDigest,
   approvalDocument,

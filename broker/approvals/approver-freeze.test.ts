@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import { ApprovalFixture, approvalRequirement } from '../../test/fakes/approval-fixture.ts';
+import { ApprovalFixture, approvalRequirement } from '../../test/fakes/approvals/approval-fixture.ts';
 import { Failure } from '../common/errors/failure.ts';
 
 let fixture: ApprovalFixture;

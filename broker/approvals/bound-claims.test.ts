@@ -3,8 +3,12 @@
 import { hash } from 'node:crypto';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import type { Quorum } from '../../policy/quorum.ts';
-import { startApprovalCluster } from '../../test/fakes/approval-cluster.ts';
-import { ApprovalFixture, approvalRequirement, failureOf } from '../../test/fakes/approval-fixture.ts';
+import { startApprovalCluster } from '../../test/fakes/approvals/approval-cluster.ts';
+import {
+  ApprovalFixture,
+  approvalRequirement,
+  failureOf,
+} from '../../test/fakes/approvals/approval-fixture.ts';
 import { createPageApprovals } from '../api/approver-pages/server/page-approvals.ts';
 import { contentForApprovers } from '../keyuse/content-for-approvers.ts';
 import { ApprovalRows } from '../state/tables/approval-rows.ts';

@@ -1,14 +1,14 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import { startApprovalCluster } from '../../test/fakes/approval-cluster.ts';
+import { startApprovalCluster } from '../../test/fakes/approvals/approval-cluster.ts';
 import {
   ApprovalFixture,
   approvalRequirement,
   failureOf,
   Person,
   START,
-} from '../../test/fakes/approval-fixture.ts';
+} from '../../test/fakes/approvals/approval-fixture.ts';
 import { canonicalize } from '../audit/entry/canonical.ts';
 import { warningsOf } from '../common/alarms/alarm.ts';
 import { quorumAlarms } from '../server/status/quorums.ts';

@@ -1,6 +1,6 @@
 import { expect, it, vi } from 'vitest';
-import { approvalRequirement } from '../../test/fakes/approval-fixture.ts';
-import { People } from '../../test/fakes/approvers.ts';
+import { approvalRequirement } from '../../test/fakes/approvals/approval-fixture.ts';
+import { People } from '../../test/fakes/approvals/approvers.ts';
 import { Failure } from '../common/errors/failure.ts';
 import { withApproval } from './governed-change.ts';
 

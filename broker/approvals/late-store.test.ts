@@ -2,8 +2,12 @@
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
-import { ApprovalFixture, approvalRequirement, failureOf } from '../../test/fakes/approval-fixture.ts';
-import { type Awkwardness, awkward } from '../../test/fakes/awkward-store.ts';
+import {
+  ApprovalFixture,
+  approvalRequirement,
+  failureOf,
+} from '../../test/fakes/approvals/approval-fixture.ts';
+import { type Awkwardness, awkward } from '../../test/fakes/cluster/awkward-store.ts';
 import { AuditError } from '../audit/entry/entry.ts';
 import { Failure } from '../common/errors/failure.ts';
 import { SqliteWriter, type Write } from '../state/tables/writes.ts';

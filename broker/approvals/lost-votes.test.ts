@@ -4,7 +4,7 @@ import {
   approvalRequirement,
   failureOf,
   Person,
-} from '../../test/fakes/approval-fixture.ts';
+} from '../../test/fakes/approvals/approval-fixture.ts';
 import { createPageApprovals } from '../api/approver-pages/server/page-approvals.ts';
 
 let fixture: ApprovalFixture;

@@ -1,7 +1,11 @@
 import { hash } from 'node:crypto';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
-import { startApprovalCluster } from '../../test/fakes/approval-cluster.ts';
-import { ApprovalFixture, approvalRequirement, failureOf } from '../../test/fakes/approval-fixture.ts';
+import { startApprovalCluster } from '../../test/fakes/approvals/approval-cluster.ts';
+import {
+  ApprovalFixture,
+  approvalRequirement,
+  failureOf,
+} from '../../test/fakes/approvals/approval-fixture.ts';
 import { AuditError } from '../audit/entry/entry.ts';
 import { contentProof, parseApprovalRequest } from './request/approval-request.ts';
 import { findCoverageGap } from './request/coverage.ts';

@@ -16,6 +16,7 @@ import type {
   ApprovalStore,
   ApprovalVoteRow,
   NewApproval,
+  OpeningFacts,
 } from '../state/tables/approval-rows.ts';
 import { numbersIn, type UseCount } from '../state/tables/approval-uses.ts';
 import { REASON_STATE_RESTORED } from './refusals.ts';
@@ -24,7 +25,6 @@ import {
   parseApprovalRequest,
   type VoteSignature,
 } from './request/approval-request.ts';
-import { decodeQuorumColumn, type OpeningFacts } from './request/opening-facts.ts';
 import type { ApprovalQuota } from './request-quota.ts';
 import type { CastVote } from './signatures/tally.ts';
 
@@ -213,7 +213,8 @@ export function approvalOf(
   return {
     row,
     act: parseApprovalRequest(row.act),
-    ...decodeQuorumColumn(row.quorum),
+    quorum: JSON.parse(row.quorum) as Quorum,
+    facts: row.facts,
     isApproved: state === 'approved',
     votes: votes.flatMap(({ approver, key, signature, leaf, origin }) =>
       leaf === null

@@ -4,7 +4,7 @@ import {
   approvalRequirement,
   failureOf,
   SETTLE,
-} from '../../test/fakes/approval-fixture.ts';
+} from '../../test/fakes/approvals/approval-fixture.ts';
 import type { ApprovalRequirement } from './request/approval-requirement.ts';
 
 let fixture: ApprovalFixture;

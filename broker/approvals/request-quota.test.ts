@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { rejectionOf } from '../../test/fakes/rejection.ts';
+import { rejectionOf } from '../../test/fakes/runner/rejection.ts';
 import { Failure } from '../common/errors/failure.ts';
 import type { ApprovalRow } from '../state/tables/approval-rows.ts';
 import { DEFAULT_LIMITS } from './approval-service.ts';

@@ -1,14 +1,14 @@
 // @module-tag heavy
 
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
-import { startApprovalCluster } from '../../test/fakes/approval-cluster.ts';
+import { startApprovalCluster } from '../../test/fakes/approvals/approval-cluster.ts';
 import {
   ApprovalFixture,
   approvalRequirement,
   failureOf,
   SETTLE,
-} from '../../test/fakes/approval-fixture.ts';
-import { once } from '../../test/fakes/memory-cluster.ts';
+} from '../../test/fakes/approvals/approval-fixture.ts';
+import { once } from '../../test/fakes/cluster/memory-cluster.ts';
 import { createPageApprovals } from '../api/approver-pages/server/page-approvals.ts';
 import { BearerReplay } from '../server/recovery/bearer-tokens.ts';
 import { StateDifferences } from '../server/recovery/differences.ts';

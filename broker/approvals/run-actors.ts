@@ -8,14 +8,12 @@
 import { hash } from 'node:crypto';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { ApprovalPolicy } from '../../policy/quorum.ts';
-import { canonicalize } from '../audit/entry/canonical.ts';
 import { Failure } from '../common/errors/failure.ts';
+import { type Account, RUN_ACTORS } from '../state/records/namespaces.ts';
+import { type LoggedRecord, loggedRecord, RecordStore } from '../state/records/record-store.ts';
 import type { StateStore } from '../state/sqlite/database.ts';
-import { type Port, portOf } from '../state/sqlite/port.ts';
 import { ApprovalRows } from '../state/tables/approval-rows.ts';
-import { type BearerRow, BearerRows } from '../state/tables/bearer-rows.ts';
 import { asFailure, awaitStore } from './refusals.ts';
-import { decodeQuorumColumn } from './request/opening-facts.ts';
 import { type ClaimSet, checkOwnRun } from './request/verified-claims.ts';
 
 export interface RunActorsOptions {
@@ -24,23 +22,26 @@ export interface RunActorsOptions {
   readonly hasIssuer?: ((name: string) => boolean) | undefined;
 }
 
-const RUN_CLAIMS = ['run_id', 'pipeline_id'];
+interface Run {
+  /** The claim that identifies the run. */
+  readonly claim: keyof typeof RUN_ACTORS;
+  readonly runId: string;
+}
+
+const RUN_CLAIMS = ['run_id', 'pipeline_id'] as const;
 /** Stored even if no approver is linked by them, so that a later link applies to earlier requests. */
 const ACCOUNT_CLAIMS = ['actor', 'actor_id', 'user_email', 'user_id', 'user_login'];
-const NEVER = Number.MAX_SAFE_INTEGER;
 const PAGE = 200;
 
 export class RunActors {
   readonly #options: RunActorsOptions;
-  readonly #replica: BearerRows;
-  readonly #store: Port<BearerRows>;
+  readonly #records: RecordStore;
   /** The last change to an approval that `recordOpeners` has read. */
   #change = 0;
 
   constructor(options: RunActorsOptions) {
     this.#options = options;
-    this.#replica = new BearerRows(options.state);
-    this.#store = portOf(BearerRows, options.state);
+    this.#records = new RecordStore(options.state);
   }
 
   /** Returns the account claims of everyone who acted in the runs of these tokens. In a cluster, catch up first. */
@@ -48,8 +49,7 @@ export class RunActors {
     const { hasIssuer = () => true } = this.#options;
     return tokens.flatMap((token) =>
       runsOf(token)
-        .flatMap((run) => this.#replica.under(run))
-        .map(({ holder }) => JSON.parse(holder) as ClaimSet)
+        .flatMap((run) => this.#records.list(RUN_ACTORS[run.claim], run))
         // An issuer that is no longer configured may be this one under its old name.
         .filter(({ issuer }) => issuer === token.issuer || !hasIssuer(issuer))
         .map(({ claims }) => ({ issuer: token.issuer, claims })),
@@ -58,26 +58,30 @@ export class RunActors {
 
   /** Durably records the actors of a request that needs approval. @throws Failure BUSY, STATE_UNAVAILABLE */
   async record(tokens: readonly ClaimSet[] = []): Promise<void> {
-    for (const row of this.#rowsOf(tokens)) await awaitStore(this.#put(row));
+    for (const actor of this.#actorsOf(tokens)) {
+      await awaitStore(this.#records.insert(RUN_ACTORS[actor.claim], actor));
+    }
   }
 
   /**
-   * Records an approver's job when it attests, whatever it requests afterwards. Returns the rows for the audit entry,
-   * from which a restore recovers them. Other jobs are left out, or every CI run would add a permanent row.
+   * Records an approver's job when it attests, whatever it requests afterwards. Returns the records for the audit entry,
+   * from which a restore recovers them. Other jobs are left out, or every CI run would add a permanent record.
    * @throws Failure BUSY
    */
-  async recordApprovers(tokens: readonly ClaimSet[]): Promise<readonly BearerRow[]> {
-    const rows = this.#rowsOf(tokens.filter((token) => runsOf(token).length > 0 && this.#isApprover(token)));
-    for (const row of rows) {
+  async recordApprovers(tokens: readonly ClaimSet[]): Promise<readonly LoggedRecord[]> {
+    const actors = this.#actorsOf(
+      tokens.filter((token) => runsOf(token).length > 0 && this.#isApprover(token)),
+    );
+    for (const actor of actors) {
       try {
-        await this.#put(row);
+        await this.#records.insert(RUN_ACTORS[actor.claim], actor);
       } catch (error) {
-        // Attestation must work without the cluster's database. The row waits in the durable outbox.
+        // Attestation must work without the cluster's database. The record waits in the durable outbox.
         if (error instanceof Failure && error.reason === 'STATE_UNAVAILABLE') continue;
         throw asFailure(error);
       }
     }
-    return rows;
+    return actors.map((actor) => loggedRecord(RUN_ACTORS[actor.claim], actor));
   }
 
   /** Records who opened the stored approvals, because a 0.3.0 broker does not. @throws Failure; the next call resumes */
@@ -85,8 +89,8 @@ export class RunActors {
     const approvals = new ApprovalRows(this.#options.state);
     for (;;) {
       const page = approvals.changedSince(this.#change, PAGE);
-      for (const { quorum, change } of page) {
-        await this.record(decodeQuorumColumn(quorum).facts?.claimSets);
+      for (const { facts, change } of page) {
+        await this.record(facts?.claimSets);
         this.#change = change;
         if (page.length === PAGE) await nextTurn();
       }
@@ -99,21 +103,11 @@ export class RunActors {
     return [...approvers.values()].some((approver) => checkOwnRun(approver, [token]) !== undefined);
   }
 
-  async #put(row: BearerRow): Promise<void> {
-    if (this.#replica.last(row.digest) === undefined) await this.#store.put(row);
+  #actorsOf(tokens: readonly ClaimSet[]): (Run & Account)[] {
+    return tokens.flatMap((token) => runsOf(token).map((run) => ({ ...run, ...this.#accountOf(token) })));
   }
 
-  #rowsOf(tokens: readonly ClaimSet[]): BearerRow[] {
-    return tokens.flatMap((token) =>
-      runsOf(token).map((run) => {
-        const holder = canonicalize(this.#accountOf(token));
-        const digest = `${run}/${hash('sha256', holder, 'base64url')}`;
-        return { digest, number: 0, holder, pod: '', at: 0, expires: NEVER };
-      }),
-    );
-  }
-
-  #accountOf({ issuer, claims }: ClaimSet): ClaimSet {
+  #accountOf({ issuer, claims }: ClaimSet): Account {
     const names = new Set(ACCOUNT_CLAIMS);
     for (const { alsoActsAs = [] } of this.#options.policy().approvers.values())
       for (const link of alsoActsAs) if (link.issuer === issuer) names.add(link.claim);
@@ -121,10 +115,15 @@ export class RunActors {
   }
 }
 
-/** Returns the keys of a token's runs. They omit the issuer's name, which can change. */
-export function runsOf({ claims }: ClaimSet): string[] {
-  return RUN_CLAIMS.flatMap((name) => {
-    const id = claims[name];
-    return id ? `${name}/${hash('sha256', String(id), 'base64url')}` : [];
+/** Returns a token's runs. They omit the issuer's name, which can change. */
+function runsOf({ claims }: ClaimSet): Run[] {
+  return RUN_CLAIMS.flatMap((claim) => {
+    const id = claims[claim];
+    return id ? { claim, runId: String(id) } : [];
   });
+}
+
+/** Names a token's runs in the request keys of approvals. Those keys are stored, so the format must not change. */
+export function runNamesOf(token: ClaimSet): string[] {
+  return runsOf(token).map(({ claim, runId }) => `${claim}/${hash('sha256', runId, 'base64url')}`);
 }

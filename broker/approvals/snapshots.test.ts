@@ -1,8 +1,8 @@
 // @module-tag heavy
 
 import { afterEach, beforeEach, expect, it } from 'vitest';
-import { ApprovalFixture, approvalRequirement, Person } from '../../test/fakes/approval-fixture.ts';
-import { AuditLogFixture } from '../../test/fakes/audit-log-fixture.ts';
+import { ApprovalFixture, approvalRequirement, Person } from '../../test/fakes/approvals/approval-fixture.ts';
+import { AuditLogFixture } from '../../test/fakes/audit/audit-log-fixture.ts';
 import { ApprovalRows } from '../state/tables/approval-rows.ts';
 import { OPEN_STATES } from './open-approvals.ts';
 import { readSnapshot } from './snapshots.ts';

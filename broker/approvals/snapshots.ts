@@ -12,7 +12,7 @@ import type { ApprovalRow, ApprovalVoteRow } from '../state/tables/approval-rows
 import { numbersIn } from '../state/tables/approval-uses.ts';
 import type { OpenApproval } from './open-approvals.ts';
 import { MAX_MANIFEST_FILES } from './request/manifest.ts';
-import { decodeQuorumColumn, factsDigest } from './request/opening-facts.ts';
+import { factsDigest } from './request/opening-facts.ts';
 
 const SNAPSHOT = { kind: 'log', operation: 'approvals.snapshot' } as const;
 /** Keeps one approval within one entry. Free use numbers beyond this limit count as spent after a restart. */
@@ -108,13 +108,13 @@ export async function readSnapshot(
 
 /** Hashes everything that startup would otherwise compare with the first `size` entries, except for the uses. */
 function digestOf(
-  { id, act, openedLeaf, quorum }: OpenApproval['row'],
+  { id, act, openedLeaf, facts }: OpenApproval['row'],
   votes: readonly Pick<ApprovalVoteRow, 'leaf' | 'signature'>[],
   size: number,
 ): string {
   const cast = votes.flatMap(({ leaf, signature }) =>
     leaf !== null && leaf < size ? `${leaf} ${signature}` : [],
   );
-  const facts = factsDigest(decodeQuorumColumn(quorum).facts) ?? '';
-  return hash('sha256', JSON.stringify([id, act, openedLeaf, cast.sort()]) + facts, 'base64url');
+  const digest = factsDigest(facts) ?? '';
+  return hash('sha256', JSON.stringify([id, act, openedLeaf, cast.sort()]) + digest, 'base64url');
 }

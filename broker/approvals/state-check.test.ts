@@ -1,7 +1,7 @@
 // @module-tag heavy
 
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
-import { ApprovalFixture, approvalRequirement } from '../../test/fakes/approval-fixture.ts';
+import { ApprovalFixture, approvalRequirement } from '../../test/fakes/approvals/approval-fixture.ts';
 import { Failure } from '../common/errors/failure.ts';
 
 let fixture: ApprovalFixture;

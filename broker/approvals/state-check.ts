@@ -12,7 +12,7 @@ import { type ApprovalDetail, OPERATIONS } from './audit/approval-entries.ts';
 import { citedApproval } from './audit/used-approval.ts';
 import { OPEN_STATES } from './open-approvals.ts';
 import { parseApprovalRequest } from './request/approval-request.ts';
-import { decodeQuorumColumn, factsDigest } from './request/opening-facts.ts';
+import { factsDigest } from './request/opening-facts.ts';
 import { type ApprovalSnapshot, readSnapshot, type SnapshotLog } from './snapshots.ts';
 
 export interface ApprovalLog extends SnapshotLog {
@@ -124,10 +124,7 @@ class LogComparison {
           if (isNew) this.#reportMissing(leafIndex, 'an approval request');
           return;
         }
-        if (
-          canonicalize(detail.act) !== row.act ||
-          factsDigest(detail.facts) !== factsDigest(decodeQuorumColumn(row.quorum).facts)
-        ) {
+        if (canonicalize(detail.act) !== row.act || factsDigest(detail.facts) !== factsDigest(row.facts)) {
           this.#reportMissing(leafIndex, 'a different approval request under the same id');
           return;
         }

@@ -1,16 +1,18 @@
 /** Tracks the jobs that have asked for a bound approval, so that it is withdrawn only when all of them are cancelled. */
 
+import { WAITING_JOBS } from '../state/records/namespaces.ts';
+import { RecordStore } from '../state/records/record-store.ts';
 import type { StateStore } from '../state/sqlite/database.ts';
-import { type Port, portOf } from '../state/sqlite/port.ts';
-import { BearerRows } from '../state/tables/bearer-rows.ts';
 import type { OpenApproval } from './open-approvals.ts';
 import { awaitStore } from './refusals.ts';
 
+type JobEvent = keyof typeof WAITING_JOBS;
+
 export class WaitingJobs {
-  readonly #store: Port<BearerRows>;
+  readonly #records: RecordStore;
 
   constructor(state: StateStore) {
-    this.#store = portOf(BearerRows, state);
+    this.#records = new RecordStore(state);
   }
 
   /** Returns true the first time that the job asks. @throws Failure */
@@ -22,18 +24,19 @@ export class WaitingJobs {
   async leave(open: OpenApproval, job: string): Promise<boolean> {
     // Write first: of two jobs that are cancelled at once, the later one then sees both marks.
     await awaitStore(this.#mark('cancelled', open, job));
-    const asked = await this.#jobs('asked', open);
-    return asked.isSubsetOf(await this.#jobs('cancelled', open));
+    return awaitStore(this.#areAllCancelled(open));
   }
 
-  async #jobs(event: string, { row }: OpenApproval): Promise<Set<string>> {
-    const marks = await awaitStore(this.#store.under(`${event}/${row.id}`));
-    return new Set(marks.map(({ holder }) => holder));
+  async #areAllCancelled(open: OpenApproval): Promise<boolean> {
+    return this.#jobs('asked', open).isSubsetOf(this.#jobs('cancelled', open));
   }
 
-  async #mark(event: string, { row }: OpenApproval, job: string): Promise<boolean> {
-    const digest = `${event}/${row.id}/${job}`;
-    if ((await this.#store.last(digest)) !== undefined) return false;
-    return this.#store.put({ digest, number: 0, holder: job, pod: '', at: 0, expires: row.notAfter });
+  #jobs(event: JobEvent, { row }: OpenApproval): Set<string> {
+    const marks = this.#records.list(WAITING_JOBS[event], { approvalId: row.id });
+    return new Set(marks.map(({ job }) => job));
+  }
+
+  #mark(event: JobEvent, { row }: OpenApproval, job: string): Promise<boolean> {
+    return this.#records.insert(WAITING_JOBS[event], { approvalId: row.id, job, notAfter: row.notAfter });
   }
 }

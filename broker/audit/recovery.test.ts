@@ -2,11 +2,11 @@ import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it, onTestFinished } from 'vitest';
-import { AgedLog } from '../../test/fakes/aged-log.ts';
-import { AuditLogFixture, draftOf, ORIGIN } from '../../test/fakes/audit-log-fixture.ts';
-import { FakeStorage } from '../../test/fakes/fake-storage.ts';
-import { makeLogSigner } from '../../test/fakes/log-signer.ts';
-import { rejectionOf } from '../../test/fakes/rejection.ts';
+import { AgedLog } from '../../test/fakes/audit/aged-log.ts';
+import { AuditLogFixture, draftOf, ORIGIN } from '../../test/fakes/audit/audit-log-fixture.ts';
+import { FakeStorage } from '../../test/fakes/audit/fake-storage.ts';
+import { makeLogSigner } from '../../test/fakes/audit/log-signer.ts';
+import { rejectionOf } from '../../test/fakes/runner/rejection.ts';
 import { AuditError } from './entry/entry.ts';
 import type { SignedTree } from './options.ts';
 import { signNote } from './publish/signers.ts';

@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import { AuditLogFixture, draftOf, ORIGIN } from '../../test/fakes/audit-log-fixture.ts';
-import { makeLogSigner } from '../../test/fakes/log-signer.ts';
+import { AuditLogFixture, draftOf, ORIGIN } from '../../test/fakes/audit/audit-log-fixture.ts';
+import { makeLogSigner } from '../../test/fakes/audit/log-signer.ts';
 import { parseEntry } from './entry/entry-format.ts';
 import { parseVerifierKey } from './tlog/note.ts';
 import { verifyConsistency } from './tlog/proof.ts';

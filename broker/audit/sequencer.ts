@@ -56,6 +56,8 @@ export class Sequencer implements AuditLog {
   readonly #refusals: RefusalCounter;
   /** Set once the policy is loaded. A denial for such a key is logged even beyond its subject's limits. */
   isCanary: (key: string) => boolean = () => false;
+  /** Set once the policy is loaded. A workload's denials from any other address are marked, and counted apart. */
+  worksFrom: (workload: string, address: string) => boolean = () => true;
   readonly #watch: DirectoryWatch;
   readonly #onHalted: AuditLogOptions['onHalted'];
   #halting: Promise<unknown> | undefined;
@@ -143,6 +145,7 @@ export class Sequencer implements AuditLog {
       clock: this.#clock,
       append: (draft) => this.#append(draft),
       isCanary: (key) => this.isCanary(key),
+      worksFrom: (workload, address) => this.worksFrom(workload, address),
       isSpaceLow: () => {
         // Publishing measures free space again. Without new entries, nothing else would trigger it.
         if (this.#schedule.isSpaceLow) this.#schedule.later();
@@ -166,6 +169,11 @@ export class Sequencer implements AuditLog {
   /** Equals `size`, but is undefined while an audited change is in progress, because its outcome is not yet known. */
   get settledSize(): number | undefined {
     return this.#begun.size === 0 ? this.size : undefined;
+  }
+
+  /** How long the running write of entries has taken so far, or 0 without one. */
+  get writingMs(): number {
+    return this.#writer.writingMs;
   }
 
   /** Why the last tiles or checkpoint could not be written. */
@@ -213,8 +221,8 @@ export class Sequencer implements AuditLog {
     return this.#refusals.flush();
   }
 
-  isOverQuota(subject: string): boolean {
-    return this.#refusals.isOverQuota(subject);
+  isOverQuota(subject: string, peer?: string): boolean {
+    return this.#refusals.isOverQuota(subject, peer);
   }
 
   /** `others` add their signatures. @throws TlogError if a key does not belong to this log */

@@ -6,9 +6,9 @@ import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Command } from 'commander';
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
-import { CommandLine } from '../../test/fakes/command-line.ts';
-import { refusal } from '../../test/fakes/fake-broker.ts';
-import { textForms } from '../../test/fakes/text-forms.ts';
+import { CommandLine } from '../../test/fakes/commands/command-line.ts';
+import { textForms } from '../../test/fakes/commands/text-forms.ts';
+import { refusal } from '../../test/fakes/network/fake-broker.ts';
 import { CLIENT_REASONS, LastmileError } from '../client/transport/errors.ts';
 import { REASONS } from '../proto/reasons.ts';
 import { TOP_LEVEL_COMMANDS } from './command-list.ts';
@@ -172,6 +172,7 @@ describe('help', async () => {
       'tokens hold',
       'tokens release',
       'tokens swap-module',
+      'tokens declare-pin-change',
       'inventory',
       'freeze',
       'unfreeze',
@@ -233,6 +234,7 @@ describe('help', async () => {
       'audit attest-broker',
       'audit reconcile',
       'audit acknowledge',
+      'audit collect-yubihsm',
       'audit rotate-key',
       'audit fsck',
       'audit copy',
@@ -258,6 +260,7 @@ describe('help', async () => {
       'ca replace',
       'ca passphrase',
       'client add',
+      'client remove',
       'client sso',
       'pin seal',
       'pin unseal',

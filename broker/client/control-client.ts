@@ -25,7 +25,7 @@ const KEY_GENERATION_WAITS = { isLongPoll: true, connectLimitMs: 10_000 } as con
 const confirmed = codec<never, Confirmed__Output>('lastmile.v1.Confirmed');
 
 /** The part of `Transport` that the control client needs. */
-type ControlTransport = Pick<Transport, 'unary' | 'close'>;
+type ControlTransport = Pick<Transport, 'unary' | 'close' | 'svid'>;
 
 /** `rpc` is a name such as `Admin.GetStatus`. */
 export type ResponseObserver = (rpc: string, request: unknown, response: unknown) => void;
@@ -58,6 +58,11 @@ export class ControlClient implements AsyncDisposable {
 
   constructor(transport: ControlTransport) {
     this.#transport = transport;
+  }
+
+  /** The caller's own SPIFFE ID. */
+  get spiffeId(): string {
+    return this.#transport.svid.spiffeId;
   }
 
   admin<M extends AdminMethod>(

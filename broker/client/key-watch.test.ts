@@ -2,8 +2,8 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest';
-import { type Answer, FakeBroker, refusal } from '../../test/fakes/fake-broker.ts';
-import { SvidIssuer, writeSvidFiles } from '../../test/fakes/svid-files.ts';
+import { SvidIssuer, writeSvidFiles } from '../../test/fakes/identity/svid-files.ts';
+import { type Answer, FakeBroker, refusal } from '../../test/fakes/network/fake-broker.ts';
 import { connect, type LastmileClient } from './client.ts';
 
 const BROKER = 'spiffe://example.org/lastmile/broker';

@@ -275,11 +275,15 @@ function asStreamFailure(error: LastmileError): LastmileError {
   });
 }
 
+/** How long the broker has to end a half-closed stream. A silent connection would stay open until its keepalive fails. */
+const END_LIMIT_MS = 1000;
 const retiring = new WeakSet<Pipe>();
 
 /** Half-closes a retired stream once no request is waiting on it. `retire` marks the stream as retired. */
 function halfCloseWhenIdle(pipe: Pipe, retire: boolean): void {
   if (retire) retiring.add(pipe);
-  if (retiring.has(pipe) && pipe.waiting.size === 0 && !pipe.isOver && !pipe.stream.writableEnded)
-    pipe.stream.end();
+  if (!retiring.has(pipe) || pipe.waiting.size > 0 || pipe.isOver || pipe.stream.writableEnded) return;
+  pipe.stream.end();
+  const timer = setTimeout(() => pipe.stream.cancel(), END_LIMIT_MS);
+  void pipe.over.then(() => clearTimeout(timer));
 }

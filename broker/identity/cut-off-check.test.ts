@@ -1,14 +1,14 @@
 import { createPublicKey } from 'node:crypto';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import { appraised } from '../../test/fakes/attested.ts';
-import { AttestingFixture, type Party } from '../../test/fakes/attesting-fixture.ts';
-import { API, callerOf, callFor, OTHER, policyOf } from '../../test/fakes/key-use-fixture.ts';
+import { appraised } from '../../test/fakes/identity/attested.ts';
+import { AttestingFixture, type Party } from '../../test/fakes/identity/attesting-fixture.ts';
+import { API, callerOf, callFor, OTHER, policyOf } from '../../test/fakes/key-use/key-use-fixture.ts';
 import {
   ALICE,
   callAdmin,
   OPERATORS_POLICY,
   operatorServicesOf,
-} from '../../test/fakes/operator-services.ts';
+} from '../../test/fakes/key-use/operator-services.ts';
 import { createTestPki } from '../../test/fakes/pki.ts';
 import { CallerValidator } from './caller-validator.ts';
 import { credentialKeyOf } from './credential-key.ts';

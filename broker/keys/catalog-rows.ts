@@ -11,22 +11,13 @@ import {
 import type { KeyVersion, TokenObject, Verification } from './key-catalog.ts';
 import type { KeyState } from './key-state.ts';
 
-/**
- * Returns the `spec` column, which also holds `extraUsages`. An older broker in the same cluster stores that column
- * verbatim, so it refuses the key until it is upgraded and then accepts it. It would drop a new column for good.
- */
-export function storedSpec({ spec, extraUsages }: KeyVersion): string {
-  return JSON.stringify({ ...spec, extraUsages });
-}
-
-export function fromRow(row: KeyVersionRow): KeyVersion {
-  const { extraUsages, ...spec } = JSON.parse(row.spec) as KeySpec & Pick<KeyVersion, 'extraUsages'>;
+export function fromRow({ extraUsages, ...row }: KeyVersionRow): KeyVersion {
   return {
     ...row,
     id: `${row.name}#${row.version}`,
     purpose: row.purpose as KeyPurpose,
     algorithms: row.algorithms as readonly Algorithm[],
-    spec,
+    spec: JSON.parse(row.spec) as KeySpec,
     ...(extraUsages === undefined ? {} : { extraUsages }),
     state: row.state as KeyState,
     verify: row.verify as Verification,
@@ -47,7 +38,7 @@ export function withRestrictions(version: KeyVersion, pending: readonly KeyRestr
   for (const [name, number, wanted, at] of pending) {
     if (name !== version.name || number !== version.version) continue;
     const state = stateAfterRestriction(now, wanted) as KeyState;
-    if (state !== now.state) now = { ...now, state, stateSince: at };
+    if (state !== now.state) now = { ...now, state, stateSince: at, stateMark: undefined };
     if (wanted.startsWith('compromised') && now.compromisedAt === '') now = { ...now, compromisedAt: at };
   }
   return now;

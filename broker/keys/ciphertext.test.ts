@@ -2,7 +2,7 @@ import { randomBytes } from 'node:crypto';
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { MAX_KEY_NAME_LENGTH } from '../../policy/names/key-name.ts';
-import { openWith, sealWith } from '../../test/fakes/fake-token-crypto.ts';
+import { openWith, sealWith } from '../../test/fakes/tokens/fake-token-crypto.ts';
 import { associatedDataFor, ciphertextHeader, joinCiphertext, parseCiphertext } from './ciphertext.ts';
 
 const name = fc.stringMatching(/^[A-Za-z0-9._-]{1,40}(\/[A-Za-z0-9._-]{1,40}){0,2}$/);

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
-import { FakeToken } from '../../test/fakes/fake-token.ts';
-import { KeyUseFixture } from '../../test/fakes/key-use-fixture.ts';
+import { KeyUseFixture } from '../../test/fakes/key-use/key-use-fixture.ts';
+import { FakeToken } from '../../test/fakes/tokens/fake-token.ts';
 import { TokenKeys } from './token-keys.ts';
 
 it('does not use a second token with the same serial number', async () => {

@@ -1,8 +1,8 @@
 /** Finds a token object for import, optionally restricts its attributes, and checks that no other key owns it. */
 
-import { createPublicKey } from 'node:crypto';
+import { createPublicKey, type KeyObject } from 'node:crypto';
 import { AdapterError, type ObjectAttributes, type TokenAdapter } from '../../hsm-adapters/adapter.ts';
-import type { KeyPurpose } from '../../hsm-adapters/algorithms.ts';
+import { CURVE_FACTS, CURVES, type KeyPurpose, ML_DSA_FACTS } from '../../hsm-adapters/algorithms.ts';
 import { profileOf } from '../../hsm-adapters/profiles/token-profile.ts';
 import { excessUsages, unneededUsages } from '../../hsm-adapters/usages.ts';
 import type { EntryValue } from '../audit/entry/entry.ts';
@@ -184,13 +184,42 @@ export function refuseOwned(
 
 /** Converts PEM to SubjectPublicKeyInfo DER. The self-test later checks that it matches the wrapped key. */
 export function publicKeyOf(pem: string): Uint8Array {
+  const { key, spki } = parsePublicKey(pem);
+  checkKeyType(key);
+  return spki;
+}
+
+function parsePublicKey(pem: string): { key: KeyObject; spki: Uint8Array } {
   try {
     // `createPublicKey` also accepts private keys, which must never appear in a request.
     if (!/^-----BEGIN (?:RSA )?PUBLIC KEY-----/.test(pem.trimStart())) throw new Error('not a public key');
-    return new Uint8Array(createPublicKey(pem).export({ type: 'spki', format: 'der' }));
+    const key = createPublicKey(pem);
+    return { key, spki: new Uint8Array(key.export({ type: 'spki', format: 'der' })) };
   } catch (cause) {
     throw new Failure('REQUEST_INVALID', 'public_key_pem is not a PEM public key', { cause });
   }
+}
+
+/** OpenSSL's names of the key types and curves that some algorithm uses. */
+const KEY_TYPES: readonly string[] = [
+  'rsa',
+  'ed25519',
+  ...[...Object.values(CURVE_FACTS), ...Object.values(ML_DSA_FACTS)].map(({ opensslName }) => opensslName),
+];
+
+function checkKeyType(key: KeyObject): void {
+  const type = key.asymmetricKeyDetails?.namedCurve ?? key.asymmetricKeyType ?? 'unknown';
+  if (KEY_TYPES.includes(type)) return;
+  if (type === 'rsa-pss') {
+    throw new Failure(
+      'REQUEST_INVALID',
+      'the public key has the type RSA-PSS, and a token holds only plain RSA keys, also for PS256: convert the key as in docs/guides/import-keys.md#1-convert-the-key',
+    );
+  }
+  throw new Failure(
+    'REQUEST_INVALID',
+    `the public key has the unsupported type ${type}: import an RSA, ${CURVES.join(', ')}, Ed25519 or ML-DSA key`,
+  );
 }
 
 /** Returns undefined for a key that has no modulus. */

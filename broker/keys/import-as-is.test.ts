@@ -2,9 +2,9 @@ import { generateKeyPairSync } from 'node:crypto';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import type { NewObject, ObjectAttributes } from '../../hsm-adapters/adapter.ts';
 import { recordedExcess } from '../../hsm-adapters/usages.ts';
-import { callerOf, callFor, failureOf, KeyUseFixture } from '../../test/fakes/key-use-fixture.ts';
-import { KeysCluster } from '../../test/fakes/keys-cluster.ts';
-import { once } from '../../test/fakes/memory-cluster.ts';
+import { KeysCluster } from '../../test/fakes/cluster/keys-cluster.ts';
+import { once } from '../../test/fakes/cluster/memory-cluster.ts';
+import { callerOf, callFor, failureOf, KeyUseFixture } from '../../test/fakes/key-use/key-use-fixture.ts';
 import { catalogEntryOf } from './key-catalog.ts';
 import type { ImportKeyOptions } from './new-key-request.ts';
 

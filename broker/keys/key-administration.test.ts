@@ -1,8 +1,8 @@
 import { createHash, createPublicKey, generateKeyPairSync, type KeyObject } from 'node:crypto';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import type { NewObject, ObjectAttributes } from '../../hsm-adapters/adapter.ts';
-import { makeMaterial } from '../../test/fakes/fake-token-crypto.ts';
-import { callerOf, callFor, failureOf, KeyUseFixture } from '../../test/fakes/key-use-fixture.ts';
+import { callerOf, callFor, failureOf, KeyUseFixture } from '../../test/fakes/key-use/key-use-fixture.ts';
+import { makeMaterial } from '../../test/fakes/tokens/fake-token-crypto.ts';
 import type { Content } from '../keyuse/request-validation.ts';
 import type { ImportKeyOptions } from './new-key-request.ts';
 
@@ -140,6 +140,28 @@ describe('importing a key from an HSM token', () => {
     expect(fixture.token.imports.map((request) => Buffer.from(request.publicKey ?? []))).toEqual([
       publicKey.export({ type: 'spki', format: 'der' }),
     ]);
+  });
+
+  it.for([
+    ['RSA-PSS', 'rsa-pss', { modulusLength: 2048 }],
+    ['dsa', 'dsa', { modulusLength: 1024 }],
+    ['dh', 'dh', { group: 'modp14' }],
+    ['brainpoolP256r1', 'ec', { namedCurve: 'brainpoolP256r1' }],
+    ['secp224r1', 'ec', { namedCurve: 'P-224' }],
+    ['ed448', 'ed448', {}],
+    ['x25519', 'x25519', {}],
+  ])('names the type of a public key that no algorithm uses: %s', async ([name, type, options]) => {
+    const { publicKey } = generateKeyPairSync(type, options);
+    const publicKeyPem = publicKey.export({ type: 'spki', format: 'pem' }).toString();
+    const wrapped = { blob: Buffer.alloc(40), unwrappingKeyId: '01', mechanism: 'aes-kwp' };
+    for (const object of [wrapped, { ckaId: CKA_ID }]) {
+      const source = { ...object, publicKeyPem };
+      expect(await failureOf(fixture.administration.importKey(bound({ source })))).toMatchObject({
+        reason: 'REQUEST_INVALID',
+        message: expect.stringContaining(`type ${name}`),
+      });
+    }
+    expect(fixture.token.imports).toEqual([]);
   });
 
   it.each([3072, 4096])('unwraps an RSA key with the %i bits of its public key', async (modulusBits) => {

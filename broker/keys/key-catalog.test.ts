@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import { awkward } from '../../test/fakes/awkward-store.ts';
-import { catalogIn } from '../../test/fakes/stores.ts';
+import { awkward } from '../../test/fakes/cluster/awkward-store.ts';
+import { catalogIn } from '../../test/fakes/cluster/stores.ts';
 import { StateStore } from '../state/sqlite/database.ts';
 import { asPort, type Port } from '../state/sqlite/port.ts';
 import { KeyRows } from '../state/tables/key-rows.ts';

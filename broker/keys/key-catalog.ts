@@ -17,9 +17,11 @@ import {
   type KeyStore,
   type KeyVersionRow,
   type RotationStep,
+  type StateTime,
+  stateStamp,
 } from '../state/tables/key-rows.ts';
 import { sha256Text } from './algorithms.ts';
-import { fromRow, type KeyRestriction, keysNamedIn, storedSpec, withRestrictions } from './catalog-rows.ts';
+import { fromRow, type KeyRestriction, keysNamedIn, withRestrictions } from './catalog-rows.ts';
 import { CompromisedKeys } from './compromised-keys.ts';
 import { currentVersion } from './current-version.ts';
 import { isCompromised, isInService, type KeyState } from './key-state.ts';
@@ -37,7 +39,7 @@ export interface TokenObject {
   readonly isRestored?: true;
 }
 
-export interface KeyVersion {
+export interface KeyVersion extends StateTime {
   readonly name: string;
   readonly version: number;
   /** `name#version`. */
@@ -46,8 +48,6 @@ export interface KeyVersion {
   readonly algorithms: readonly Algorithm[];
   readonly spec: KeySpec;
   readonly state: KeyState;
-  /** RFC 3339, or empty if unknown. */
-  readonly stateSince: string;
   /** When the version was reported compromised (RFC 3339), or empty. Later state changes keep it. */
   readonly compromisedAt: string;
   readonly createdAt: string;
@@ -239,7 +239,7 @@ export class KeyCatalog {
   async add(version: KeyVersion): Promise<void> {
     const objects = version.objects.map((object) => ({ ...object, takenOffAt: '' }));
     try {
-      await this.#store.insert({ ...version, spec: storedSpec(version), objects });
+      await this.#store.insert({ ...version, spec: JSON.stringify(version.spec), objects });
     } catch (error) {
       if (!(await this.#isStored(version))) throw error;
     }
@@ -277,7 +277,7 @@ export class KeyCatalog {
     to: KeyState,
     unchanged: readonly KeyVersion[] = [],
     during?: RotationStep,
-    at: string = new Date().toISOString(),
+    { stateSince: at = new Date().toISOString(), stateMark }: Partial<StateTime> = {},
   ): Promise<readonly KeyVersion[] | undefined> {
     const [first] = versions;
     if (first === undefined) return [];
@@ -291,7 +291,7 @@ export class KeyCatalog {
         version: one.version,
         from: one.state,
         // A broker that was rolled back to an older release may lack the mark, and must reach the same result.
-        ...(!isRetired(one) && { since: one.stateSince }),
+        ...(!isRetired(one) && { since: stateStamp(one) }),
         to,
         ...(rewritesTime && { rewritesTime }),
       })),
@@ -301,17 +301,19 @@ export class KeyCatalog {
       ...version,
       state: to,
       stateSince: at,
+      stateMark,
       compromisedAt: version.compromisedAt === '' && isCompromised(to) ? at : version.compromisedAt,
     }));
     let isDone: boolean;
     try {
-      isDone = await this.#store.changeStates(first.name, changes, at, during);
+      isDone = await this.#store.changeStates(first.name, changes, { stateSince: at, stateMark }, during);
     } catch (error) {
       // The write may have succeeded even though its response was lost.
       await this.reload();
-      isDone = now.every(
-        ({ name, version, stateSince }) => this.find(name, version)?.stateSince === stateSince,
-      );
+      isDone = now.every((expected) => {
+        const stored = this.find(expected.name, expected.version);
+        return stored !== undefined && stateStamp(stored) === stateStamp(expected);
+      });
       if (!isDone) throw error;
     }
     // A restriction or a change of replicas may have arrived while the store was being written.
@@ -350,7 +352,7 @@ export class KeyCatalog {
         };
         // An older peer's `restrict` does not suspend a rolled-back version, but it follows this.
         if (this.#cluster !== undefined && to === 'suspended' && isRolledBack(current)) {
-          const change = { version, from: current.state, since: current.stateSince, to };
+          const change = { version, from: current.state, since: stateStamp(current), to };
           await this.#store.changeStates(name, [change], restriction[3]).catch(unlessDown);
         }
         await this.#store.restrict(...restriction).catch(unlessDown);
@@ -440,6 +442,7 @@ function makeCatalogEntry(entry: KeyVersion): string {
     createdAt: _then,
     state: _now,
     stateSince: _since,
+    stateMark: _how,
     compromisedAt: _lost,
     ...held
   } = others;

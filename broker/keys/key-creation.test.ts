@@ -2,8 +2,8 @@
 
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { needsKeyPerToken } from '../../hsm-adapters/algorithms.ts';
-import type { CallKind, TokenFault } from '../../test/fakes/fake-token.ts';
-import { callerOf, callFor, failureOf, KeyUseFixture } from '../../test/fakes/key-use-fixture.ts';
+import { callerOf, callFor, failureOf, KeyUseFixture } from '../../test/fakes/key-use/key-use-fixture.ts';
+import type { CallKind, TokenFault } from '../../test/fakes/tokens/fake-token.ts';
 import { AuditError } from '../audit/entry/entry.ts';
 import { Failure } from '../common/errors/failure.ts';
 import { KeyRows } from '../state/tables/key-rows.ts';

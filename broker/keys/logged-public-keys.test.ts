@@ -1,7 +1,7 @@
 import { createPublicKey, ECDH, generateKeyPairSync, hash } from 'node:crypto';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
-import { AuditLogFixture } from '../../test/fakes/audit-log-fixture.ts';
-import { KeyUseFixture } from '../../test/fakes/key-use-fixture.ts';
+import { AuditLogFixture } from '../../test/fakes/audit/audit-log-fixture.ts';
+import { KeyUseFixture } from '../../test/fakes/key-use/key-use-fixture.ts';
 import type { EntryDraft } from '../audit/entry/entry.ts';
 import type { Sequencer } from '../audit/sequencer.ts';
 import { callsOfSelfTest } from '../incident/reconciliation/entry-calls.ts';

@@ -2,17 +2,22 @@
  * Decides, for the whole cluster, whether a token object outside the catalog is imported or deleted. The first claim wins.
  *
  * Without it, one member could delete the object of a failed key creation while an operator imports it at another.
- * Claims never expire, so no clock can cause a deletion. Each is an insert-only `BearerRow`.
+ * Claims never expire, so no clock can cause a deletion.
  */
 
-import { hash, randomUUID } from 'node:crypto';
+import { randomUUID } from 'node:crypto';
 import { Failure } from '../common/errors/failure.ts';
 import { membersWithout, requireCapability } from '../state/capabilities/members.ts';
-import { type Call, callOf } from '../state/cluster/call.ts';
+import type { Call } from '../state/cluster/call.ts';
 import type { Cluster } from '../state/cluster/cluster.ts';
+import {
+  OBJECT_CLAIMS,
+  type ObjectId,
+  type ObjectPurpose,
+  RECORD_LOSSES,
+} from '../state/records/namespaces.ts';
+import { insertCall, RecordStore } from '../state/records/record-store.ts';
 import type { StateStore } from '../state/sqlite/database.ts';
-import { portOf } from '../state/sqlite/port.ts';
-import { BearerRows } from '../state/tables/bearer-rows.ts';
 import { ownershipLabel } from './new-object.ts';
 
 interface ClaimedObject {
@@ -21,31 +26,21 @@ interface ClaimedObject {
   readonly label?: string | undefined;
 }
 
-type Purpose = 'import' | 'removal';
-
-const PERMANENT = { pod: '', at: 0, expires: Number.MAX_SAFE_INTEGER };
-const LOSSES = 'object/losses';
-
 /** Returns the write that must accompany giving up records, since those may include an import and its claim. */
 export function recordLoss(): Call {
-  return callOf(BearerRows, 'put', {
-    ...PERMANENT,
-    digest: `${LOSSES}/${randomUUID()}`,
-    number: 0,
-    holder: '',
-  });
+  return insertCall(RECORD_LOSSES, { id: randomUUID() });
 }
 
-function digestOf({ serial, ckaId, label = '' }: ClaimedObject): string {
-  return `object/${hash('sha256', JSON.stringify([serial, ckaId, ownershipLabel({ ckaId, label })]))}`;
+function idOf({ serial, ckaId, label = '' }: ClaimedObject): ObjectId {
+  return { serial, ckaId, label: ownershipLabel({ ckaId, label }) };
 }
 
 export class ObjectClaims {
-  readonly #store: StateStore;
+  readonly #records: RecordStore;
   readonly #cluster: Cluster;
 
   constructor(store: StateStore, cluster: Cluster) {
-    this.#store = store;
+    this.#records = new RecordStore(store);
     this.#cluster = cluster;
   }
 
@@ -65,8 +60,7 @@ export class ObjectClaims {
    */
   losses(): string | undefined {
     if (membersWithout(this.#cluster, 'object claims').length > 0) return undefined;
-    const digests = new BearerRows(this.#store).under(LOSSES).map(({ digest }) => digest);
-    return hash('sha256', digests.join());
+    return this.#records.fingerprint(RECORD_LOSSES, 'all');
   }
 
   /**
@@ -82,8 +76,8 @@ export class ObjectClaims {
   }
 
   /** Reads the local replica. */
-  purposeOf(object: ClaimedObject): Purpose | undefined {
-    return new BearerRows(this.#store).last(digestOf(object))?.holder as Purpose | undefined;
+  purposeOf(object: ClaimedObject): ObjectPurpose | undefined {
+    return this.#records.get(OBJECT_CLAIMS, idOf(object))?.purpose;
   }
 
   async #hasLostRecordsSince(losses: string): Promise<boolean> {
@@ -94,18 +88,11 @@ export class ObjectClaims {
     return this.losses() !== losses;
   }
 
-  async #claim(object: ClaimedObject, purpose: Purpose): Promise<boolean> {
+  async #claim(object: ClaimedObject, purpose: ObjectPurpose): Promise<boolean> {
     const known = this.purposeOf(object);
     // A sweep repeats every few seconds, and must not write each time.
     if (known !== undefined) return known === purpose;
-    const claim = {
-      ...PERMANENT,
-      digest: digestOf(object),
-      holder: purpose,
-      rebindsPerHour: 0,
-      issuedAt: Number.MAX_SAFE_INTEGER,
-    };
-    const [result] = await portOf(BearerRows, this.#store).bind([[claim]], 0);
-    return result !== undefined && 'rows' in result;
+    const claimed = await this.#records.claim(OBJECT_CLAIMS, { ...idOf(object), purpose });
+    return claimed !== undefined;
   }
 }

@@ -1,7 +1,6 @@
 // @module-tag heavy
 
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import type { FakeToken } from '../../test/fakes/fake-token.ts';
 import {
   callerOf,
   callFor,
@@ -9,7 +8,8 @@ import {
   isSettled,
   KeyUseFixture,
   OTHER,
-} from '../../test/fakes/key-use-fixture.ts';
+} from '../../test/fakes/key-use/key-use-fixture.ts';
+import type { FakeToken } from '../../test/fakes/tokens/fake-token.ts';
 import { Regions } from './regions/regions.ts';
 import { isLost, replicasOf } from './replicas.ts';
 

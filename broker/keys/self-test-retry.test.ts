@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
-import { callFor, failureOf, KeyUseFixture } from '../../test/fakes/key-use-fixture.ts';
+import { callFor, failureOf, KeyUseFixture } from '../../test/fakes/key-use/key-use-fixture.ts';
 import { Failure } from '../common/errors/failure.ts';
 import { isLost } from './replicas.ts';
 

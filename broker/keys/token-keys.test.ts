@@ -2,7 +2,7 @@
 
 import { hash } from 'node:crypto';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import { callerOf, callFor, failureOf, KeyUseFixture } from '../../test/fakes/key-use-fixture.ts';
+import { callerOf, callFor, failureOf, KeyUseFixture } from '../../test/fakes/key-use/key-use-fixture.ts';
 import { AuditError } from '../audit/entry/entry.ts';
 import type { KeyVersion } from './key-catalog.ts';
 import { RESERVED_PREFIX } from './key-self-test.ts';

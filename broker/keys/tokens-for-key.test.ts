@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import type { FakeToken } from '../../test/fakes/fake-token.ts';
-import { KeyUseFixture } from '../../test/fakes/key-use-fixture.ts';
+import { KeyUseFixture } from '../../test/fakes/key-use/key-use-fixture.ts';
+import type { FakeToken } from '../../test/fakes/tokens/fake-token.ts';
 import type { KeyVersion } from './key-catalog.ts';
 
 let fixture: KeyUseFixture;

@@ -2,8 +2,8 @@ import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'n
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
-import { expectRemedy } from '../../test/fakes/alarms.ts';
-import { KeyUseFixture } from '../../test/fakes/key-use-fixture.ts';
+import { KeyUseFixture } from '../../test/fakes/key-use/key-use-fixture.ts';
+import { expectRemedy } from '../../test/fakes/monitoring/alarms.ts';
 import { warningsOf } from '../common/alarms/alarm.ts';
 import { KeyRows } from '../state/tables/key-rows.ts';
 import { KeyAdministration } from './key-administration.ts';

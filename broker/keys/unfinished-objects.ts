@@ -20,7 +20,7 @@ import { ownershipLabel } from './new-object.ts';
 import type { ObjectClaims } from './object-claims.ts';
 import { isLoggedIn, SELF_TEST_RETRY_MS, type TokenKeys } from './token-keys.ts';
 
-const RUNBOOK = 'docs/guides/maintain-tokens.md#leftovers-of-an-interrupted-key-creation';
+const RUNBOOK = 'docs/reference/token-maintenance.md#leftovers-of-an-interrupted-key-creation';
 const BY_HAND = "import it, or remove it with the token's tools";
 
 type Unfinished = z.infer<typeof UNFINISHED_OBJECTS>[number];

@@ -8,7 +8,7 @@ import {
   failureOf,
   KeyUseFixture,
   policyOf,
-} from '../../test/fakes/key-use-fixture.ts';
+} from '../../test/fakes/key-use/key-use-fixture.ts';
 import { sha256Text } from '../keys/algorithms.ts';
 
 const RULES = `version: 1\nrules: [{ id: a, workloads: ["${API}"], keys: [app/k], operations: [sign] }]\n`;

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { callerOf, callFor } from '../../test/fakes/key-use-fixture.ts';
+import { callerOf, callFor } from '../../test/fakes/key-use/key-use-fixture.ts';
 import { CachedUse, UseSnapshots } from './cached-use.ts';
 import type { Permitted } from './use.ts';
 
@@ -54,7 +54,7 @@ test.each<[string, Partial<Permitted>, boolean]>([
         const grounds = shared.of(use);
         const { call: _call, ...rest } = use;
         expect(
-          new CachedUse(async () => undefined, grounds, use.decisionInputs, 'id', 1).before,
+          new CachedUse(async () => undefined, grounds, use.decisionInputs, 'id', 1, 'rule').before,
         ).toStrictEqual(rest);
         return grounds;
       });

@@ -25,6 +25,8 @@ export class CachedUse implements RepeatableResult {
   readonly request: string | undefined;
   /** The leaf index of the use's audit entry, or undefined if it has none. */
   readonly repeats: number | undefined;
+  /** The rule under which the result was released. */
+  readonly rule: string;
   readonly #authoriseRetry: AuthoriseRetry;
   readonly #snapshot: UseSnapshot;
   readonly #now: number;
@@ -38,9 +40,11 @@ export class CachedUse implements RepeatableResult {
     moment: PerUseFields,
     request: string | undefined,
     repeats: number | undefined,
+    rule: string,
   ) {
     this.request = request;
     this.repeats = repeats;
+    this.rule = rule;
     this.#authoriseRetry = authoriseRetry;
     this.#snapshot = snapshot;
     this.#now = moment.now;

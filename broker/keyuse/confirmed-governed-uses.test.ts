@@ -3,9 +3,9 @@
 /** A peer checks the ciphertext of a use that gets no second attempt, and that check spends nothing. */
 
 import { afterEach, expect, test } from 'vitest';
-import { type Person, SETTLE } from '../../test/fakes/approval-fixture.ts';
-import { RepeatFixture } from '../../test/fakes/idempotency-fixture.ts';
-import { failureOf } from '../../test/fakes/key-use-fixture.ts';
+import { type Person, SETTLE } from '../../test/fakes/approvals/approval-fixture.ts';
+import { RepeatFixture } from '../../test/fakes/key-use/idempotency-fixture.ts';
+import { failureOf } from '../../test/fakes/key-use/key-use-fixture.ts';
 
 const KEY = 'treasury/box';
 const REQUEST = { key: KEY, plaintext: Buffer.from('a secret'), associatedData: Buffer.alloc(32, 1) };

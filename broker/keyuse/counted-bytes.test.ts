@@ -1,7 +1,14 @@
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import type { KeyUseQuery, PolicySet } from '../../policy/decision.ts';
 import { OPERATIONS, type Operation } from '../../policy/operations.ts';
-import { CertificateFixture, NONE, NOW, ROOT, SELF } from '../../test/fakes/certificate-fixture.ts';
+import {
+  CertificateFixture,
+  NONE,
+  NOW,
+  ROOT,
+  SELF,
+} from '../../test/fakes/certificates/certificate-fixture.ts';
+import { SSH_REQUEST } from '../../test/fakes/certificates/ssh-request.ts';
 import {
   API,
   callerOf,
@@ -10,9 +17,8 @@ import {
   KeyUseFixture,
   policyOf,
   SECRET,
-} from '../../test/fakes/key-use-fixture.ts';
-import { SSH_REQUEST } from '../../test/fakes/ssh-request.ts';
-import { typedSigner } from '../../test/fakes/typed-signer.ts';
+} from '../../test/fakes/key-use/key-use-fixture.ts';
+import { typedSigner } from '../../test/fakes/key-use/typed-signer.ts';
 import { parseCiphertext } from '../keys/ciphertext.ts';
 import { type Applicant, certificateRequest } from './certificates/issuance/sign-certificate.ts';
 import { dsseRequest } from './typed/sign-dsse.ts';

@@ -8,7 +8,7 @@ import {
   KeyUseFixture,
   policyOf,
   USES,
-} from '../../test/fakes/key-use-fixture.ts';
+} from '../../test/fakes/key-use/key-use-fixture.ts';
 import { SqliteWriter } from '../state/tables/writes.ts';
 import { decodeCharges } from './enforcement/rate-limits/charges.ts';
 import { MemoryLimits } from './enforcement/rate-limits/memory-limits.ts';

@@ -2,9 +2,9 @@
 
 import { decodeJwt } from 'jose';
 import { afterEach, expect, it, vi } from 'vitest';
-import { type Person, SETTLE } from '../../test/fakes/approval-fixture.ts';
-import { RepeatFixture } from '../../test/fakes/idempotency-fixture.ts';
-import { callerOf, failureOf } from '../../test/fakes/key-use-fixture.ts';
+import { type Person, SETTLE } from '../../test/fakes/approvals/approval-fixture.ts';
+import { RepeatFixture } from '../../test/fakes/key-use/idempotency-fixture.ts';
+import { callerOf, failureOf } from '../../test/fakes/key-use/key-use-fixture.ts';
 import { retryAfterMs } from '../proto/retry-delay.ts';
 import { BrokerClock } from './enforcement/clock.ts';
 

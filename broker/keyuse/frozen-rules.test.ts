@@ -10,7 +10,7 @@ import {
   POLICY,
   policyOf,
   USES,
-} from '../../test/fakes/key-use-fixture.ts';
+} from '../../test/fakes/key-use/key-use-fixture.ts';
 
 let fixture: KeyUseFixture;
 let uses: Awaited<ReturnType<typeof everyUse>>;

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { beforeEach, expect, it, onTestFinished, vi } from 'vitest';
 import { diffPolicies } from '../../policy/diff/diff.ts';
 import { diffLines } from '../../policy/diff/format-diff.ts';
-import { AgedLog } from '../../test/fakes/aged-log.ts';
+import { AgedLog } from '../../test/fakes/audit/aged-log.ts';
 import {
   API,
   callerOf,
@@ -14,7 +14,7 @@ import {
   OTHER,
   policyOf,
   SECRET,
-} from '../../test/fakes/key-use-fixture.ts';
+} from '../../test/fakes/key-use/key-use-fixture.ts';
 import { StateDifferences } from '../server/recovery/differences.ts';
 import { lifetimeAllowancesOf, loadValidPolicy, planExhaustion } from '../server/recovery/exhaust.ts';
 import { StateStore } from '../state/sqlite/database.ts';

@@ -1,4 +1,5 @@
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
+import { ANNA, BEN, PEOPLE } from '../../test/fakes/approvals/quorum-policy.ts';
 import {
   API,
   callerOf,
@@ -7,8 +8,7 @@ import {
   KEYS,
   KeyUseFixture,
   policyOf,
-} from '../../test/fakes/key-use-fixture.ts';
-import { ANNA, BEN, PEOPLE } from '../../test/fakes/quorum-policy.ts';
+} from '../../test/fakes/key-use/key-use-fixture.ts';
 import type { Approvals, ApprovalUse } from '../approvals/request/approval-requirement.ts';
 import { Failure } from '../common/errors/failure.ts';
 import type { Call } from './idempotency/call.ts';

@@ -2,7 +2,6 @@
 
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import type { AdapterReason } from '../../hsm-adapters/adapter.ts';
-import type { FakeToken, TokenFault } from '../../test/fakes/fake-token.ts';
 import {
   API,
   callerOf,
@@ -11,7 +10,8 @@ import {
   KeyUseFixture,
   POLICY,
   policyOf,
-} from '../../test/fakes/key-use-fixture.ts';
+} from '../../test/fakes/key-use/key-use-fixture.ts';
+import type { FakeToken, TokenFault } from '../../test/fakes/tokens/fake-token.ts';
 import type { FreezeKind } from '../state/freezes.ts';
 import type { Call } from './idempotency/call.ts';
 
@@ -372,7 +372,10 @@ describe('final checks before a token call', () => {
     const gate = fixture.token.hold('sign');
     const all = Array.from({ length: 6 }, () => sign());
     await gate.reached;
-    fixture.policy = policyOf((await import('../../test/fakes/key-use-fixture.ts')).POLICY, 'sha256:second');
+    fixture.policy = policyOf(
+      (await import('../../test/fakes/key-use/key-use-fixture.ts')).POLICY,
+      'sha256:second',
+    );
     gate.release();
     expect(await Promise.all(all)).toHaveLength(6);
   });

@@ -1,7 +1,6 @@
 // @module-tag heavy
 
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import type { CallKind } from '../../test/fakes/fake-token.ts';
 import {
   API,
   callerOf,
@@ -12,7 +11,8 @@ import {
   KeyUseFixture,
   POLICY,
   policyOf,
-} from '../../test/fakes/key-use-fixture.ts';
+} from '../../test/fakes/key-use/key-use-fixture.ts';
+import type { CallKind } from '../../test/fakes/tokens/fake-token.ts';
 import { Failure } from '../common/errors/failure.ts';
 import type { Caller } from '../identity/caller.ts';
 import type { FreezeKind } from '../state/freezes.ts';

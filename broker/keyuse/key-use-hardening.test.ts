@@ -6,7 +6,7 @@ import {
   KEYS,
   KeyUseFixture,
   OTHER,
-} from '../../test/fakes/key-use-fixture.ts';
+} from '../../test/fakes/key-use/key-use-fixture.ts';
 
 const NONE = new Uint8Array();
 const plaintext = Buffer.from('plaintext');

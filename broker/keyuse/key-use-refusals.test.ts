@@ -16,7 +16,7 @@ import {
   OTHER,
   USES,
   type UseName,
-} from '../../test/fakes/key-use-fixture.ts';
+} from '../../test/fakes/key-use/key-use-fixture.ts';
 import { AuditError } from '../audit/entry/entry.ts';
 import type { KeyVersion } from '../keys/key-catalog.ts';
 import type { KeyState } from '../keys/key-state.ts';
@@ -100,6 +100,7 @@ describe('policy denials', () => {
     fixture.policy = {
       ...policy,
       hash: policy.hash,
+      isDeniedOnlyByAddress: () => false,
       decide: () => ({ effect: 'allow', rule: 'careless', policyHash: policy.hash }),
       usableOperations: () => ['sign', 'verify'],
       keyPatterns: () => [parseKeyPattern('**')],
@@ -223,6 +224,7 @@ describe('order of checks', () => {
       ...policy,
       hash: policy.hash,
       usableOperations: (...asked) => policy.usableOperations(...asked),
+      isDeniedOnlyByAddress: () => false,
       decide: (query) => {
         asked.push(query.algorithm);
         return policy.decide(query);

@@ -13,7 +13,7 @@ import {
   KeyUseFixture,
   SECRET,
   USES,
-} from '../../test/fakes/key-use-fixture.ts';
+} from '../../test/fakes/key-use/key-use-fixture.ts';
 import { AuditError, type EntryDraft } from '../audit/entry/entry.ts';
 import { ecdsaFromDer, FACTS, normaliseEcdsa } from '../keys/algorithms.ts';
 

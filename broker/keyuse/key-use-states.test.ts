@@ -1,7 +1,6 @@
 // @module-tag heavy
 
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
-import type { CallKind } from '../../test/fakes/fake-token.ts';
 import {
   API,
   callerOf,
@@ -11,7 +10,8 @@ import {
   KEYS,
   KeyUseFixture,
   type UseName,
-} from '../../test/fakes/key-use-fixture.ts';
+} from '../../test/fakes/key-use/key-use-fixture.ts';
+import type { CallKind } from '../../test/fakes/tokens/fake-token.ts';
 import { Failure } from '../common/errors/failure.ts';
 import type { KeyState } from '../keys/key-state.ts';
 

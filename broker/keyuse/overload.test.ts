@@ -2,10 +2,11 @@
 
 /** Under overload, the tokens work for requests that can still finish. */
 
-import { beforeEach, expect, it, vi } from 'vitest';
-import { inTime } from '../../test/fakes/half-working.ts';
-import { API, callerOf, callFor, failureOf } from '../../test/fakes/key-use-fixture.ts';
-import { timedTokens } from '../../test/fakes/timed-device.ts';
+import { beforeEach, describe, expect, it, vi } from 'vitest';
+import { API, callerOf, callFor, failureOf } from '../../test/fakes/key-use/key-use-fixture.ts';
+import { inTime } from '../../test/fakes/tokens/half-working.ts';
+import { timedTokens } from '../../test/fakes/tokens/timed-device.ts';
+import { Failure } from '../common/errors/failure.ts';
 import { STALE_MS } from '../keys/tokens/recent-times.ts';
 
 const world = timedTokens();
@@ -78,6 +79,88 @@ it('serves every request of a quiet workload meanwhile', async () => {
   const quiet = { key: 'app/rare', rate: 2, seconds: SECONDS, deadlineMs: 1000 };
   const [, failed] = await world.run({ rate: 3 * CAPACITY, seconds: SECONDS }, quiet);
   expect(failed).toEqual([]);
+});
+
+describe('at three times the capacity, callers get nine tenths of it', () => {
+  /** Returns the share of `capacity` that callers get in the last four seconds of the load. */
+  async function usefulShare(capacity: number, seconds: number, deadlineMs = 2000): Promise<number> {
+    const { log } = world.fixture;
+    const results = () => log.uses.filter(({ attempts }) => attempts.at(-1)?.outcome === 'ok').length;
+    const counts: number[] = [];
+    for (const second of [seconds - 4, seconds]) setTimeout(() => counts.push(results()), 1000 * second);
+    await world.run({ rate: 3 * capacity, seconds, deadlineMs });
+    await vi.advanceTimersByTimeAsync(60_000);
+    return (counts[1] - counts[0]) / 4 / capacity;
+  }
+
+  /** Replaces the usual times that the hooks have taught the pool. */
+  async function relearn(rate: number): Promise<void> {
+    for (const token of world.fixture.tokens) await world.fixture.pool.forget(token);
+    await world.run({ rate, seconds: 8, deadlineMs: 10_000 });
+  }
+
+  it('again after a stall of all tokens has left no estimate', async () => {
+    setTimeout(setMs, 3000, 3000);
+    setTimeout(setMs, 3300, 200);
+    expect(await usefulShare(CAPACITY, 14)).toBeGreaterThan(0.9);
+  });
+
+  it('again if the tokens are far slower after that stall, but not slow', async () => {
+    setMs(20);
+    await relearn(4);
+    setMs(3000);
+    setTimeout(setMs, 500, 400);
+    expect(await usefulShare(CAPACITY / 2, 15)).toBeGreaterThan(0.9);
+  });
+
+  it('from the healthy token while the other hangs', async () => {
+    world.two.ms = () => 30_000;
+    expect(await usefulShare(CAPACITY / 2, 10)).toBeGreaterThan(0.9);
+  });
+
+  it('from devices that run one command at a time', async () => {
+    for (const token of world.fixture.tokens) token.capacity = 4;
+    for (const device of [world.one, world.two]) device.isSerial = true;
+    await relearn(5);
+    expect(await usefulShare(CAPACITY / 2, 8)).toBeGreaterThan(0.9);
+  });
+
+  it('although an operation takes nearly half of their time', async () => {
+    setMs(400);
+    await relearn(5);
+    expect(await usefulShare(CAPACITY / 2, 8, 1000)).toBeGreaterThan(0.9);
+  });
+
+  it('from a fast and a slower token together', async () => {
+    const [one, two] = world.fixture.tokens;
+    one.capacity = 1;
+    two.capacity = 8;
+    world.one.ms = () => 50;
+    world.two.ms = () => 450;
+    await relearn(20);
+    expect(await usefulShare(20 + 8000 / 450, 10, 1500)).toBeGreaterThan(0.9);
+  });
+});
+
+it("sends no quiet workload to a token that has stalled, because of another's backlog", async () => {
+  const { pool, tokens } = world.fixture;
+  const choose = (subject: string, only?: Set<string>) =>
+    Promise.resolve(pool.choose(subject, undefined, callFor(60_000), undefined, only));
+  const onSecond = new Set(['serial-two']);
+  const stalled = await Promise.all([1, 2, 3].map(() => choose('a', onSecond)));
+  await vi.advanceTimersByTimeAsync(2000);
+  const flood = Array.from({ length: 200 }, async () => {
+    const binding = await choose('loud');
+    await new Promise((resolve) => setTimeout(resolve, 200));
+    pool.release(binding);
+  });
+  await vi.advanceTimersByTimeAsync(450);
+  const quiet = choose('quiet');
+  for (const binding of stalled) pool.release(binding, new Failure('CANCELLED', 'the caller went away'));
+  const binding = await inTime(quiet);
+  pool.release(binding);
+  await inTime(Promise.all(flood));
+  expect(binding.token).toBe(tokens[0]);
 });
 
 it('serves a burst that only just fits its deadline', async () => {

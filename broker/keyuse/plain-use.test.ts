@@ -9,7 +9,7 @@ import {
   POLICY,
   policyOf,
   USES,
-} from '../../test/fakes/key-use-fixture.ts';
+} from '../../test/fakes/key-use/key-use-fixture.ts';
 import { SqliteWriter } from '../state/tables/writes.ts';
 import { MemoryLimits } from './enforcement/rate-limits/memory-limits.ts';
 

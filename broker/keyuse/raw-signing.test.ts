@@ -6,7 +6,7 @@ import {
   failureOf,
   KeyUseFixture,
   policyOf,
-} from '../../test/fakes/key-use-fixture.ts';
+} from '../../test/fakes/key-use/key-use-fixture.ts';
 import type { TypedRequest } from './typed-request.ts';
 
 /** A key named by a typed signing rule signs raw bytes only if `rawSigning` is set in the catalog. */

@@ -2,7 +2,6 @@
 
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { AdapterError } from '../../hsm-adapters/adapter.ts';
-import type { FakeToken } from '../../test/fakes/fake-token.ts';
 import {
   callerOf,
   callFor,
@@ -12,7 +11,8 @@ import {
   KeyUseFixture,
   OTHER,
   USES,
-} from '../../test/fakes/key-use-fixture.ts';
+} from '../../test/fakes/key-use/key-use-fixture.ts';
+import type { FakeToken } from '../../test/fakes/tokens/fake-token.ts';
 import { Regions } from '../keys/regions/regions.ts';
 import { MAX_LISTED_VERSIONS, MemberFitness } from '../keys/tokens/member-fitness.ts';
 import { WorkloadUse } from './steps/perform.ts';

@@ -2,9 +2,9 @@
 
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { diffPolicies } from '../../policy/diff/diff.ts';
-import { expectAlarm } from '../../test/fakes/alarms.ts';
-import type { FakeToken } from '../../test/fakes/fake-token.ts';
-import { API, callerOf, callFor, KeyUseFixture, policyOf } from '../../test/fakes/key-use-fixture.ts';
+import { API, callerOf, callFor, KeyUseFixture, policyOf } from '../../test/fakes/key-use/key-use-fixture.ts';
+import { expectAlarm } from '../../test/fakes/monitoring/alarms.ts';
+import type { FakeToken } from '../../test/fakes/tokens/fake-token.ts';
 import { warningsOf } from '../common/alarms/alarm.ts';
 import { Regions } from '../keys/regions/regions.ts';
 import { tokenLossImpact } from '../keys/tokens/token-loss-impact.ts';

@@ -4,9 +4,9 @@
 
 import { createPublicKey, hash, verify } from 'node:crypto';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
-import { type Person, SETTLE } from '../../test/fakes/approval-fixture.ts';
-import { RepeatFixture } from '../../test/fakes/idempotency-fixture.ts';
-import { API, failureOf } from '../../test/fakes/key-use-fixture.ts';
+import { type Person, SETTLE } from '../../test/fakes/approvals/approval-fixture.ts';
+import { RepeatFixture } from '../../test/fakes/key-use/idempotency-fixture.ts';
+import { API, failureOf } from '../../test/fakes/key-use/key-use-fixture.ts';
 import { findCoverageGap } from '../approvals/request/coverage.ts';
 import { certifyOpenPgp } from '../client/openpgp-certification.ts';
 import { KeyConsumers } from '../keys/consumers/key-consumers.ts';

@@ -3,10 +3,10 @@
 /** Slowness belongs to an operation of a key version on a token, and ranks the tokens. */
 
 import { describe, expect, it, vi } from 'vitest';
-import { expectAlarm } from '../../test/fakes/alarms.ts';
-import { inTime, NEAR_MS } from '../../test/fakes/half-working.ts';
-import { callFor, failureOf } from '../../test/fakes/key-use-fixture.ts';
-import { timedTokens } from '../../test/fakes/timed-device.ts';
+import { callFor, failureOf } from '../../test/fakes/key-use/key-use-fixture.ts';
+import { expectAlarm } from '../../test/fakes/monitoring/alarms.ts';
+import { inTime, NEAR_MS } from '../../test/fakes/tokens/half-working.ts';
+import { type Load, timedTokens } from '../../test/fakes/tokens/timed-device.ts';
 import { MAX_PAUSE_MS, MAX_SLOW_PAUSE_MS } from '../keys/tokens/token-trials.ts';
 
 const world = timedTokens();
@@ -195,6 +195,29 @@ describe('a token that is slow for everything', () => {
 });
 
 describe('a healthy device that runs one command at a time', () => {
+  /** Returns the names of all keys that were slow during the loads, and undefined if a whole token was. */
+  async function slowKeysDuring(...loads: Load[]): Promise<(string | undefined)[]> {
+    for (const device of [world.one, world.two]) {
+      device.isSerial = true;
+      device.ms = world.only('app/rare', 850);
+    }
+    const slowKeys = new Set<string | undefined>();
+    const watch = setInterval(() => {
+      for (const token of world.fixture.tokens)
+        for (const { version } of world.fixture.pool.fitness.slowTimes(token)) slowKeys.add(version?.name);
+    }, 50);
+    await world.run(...loads);
+    clearInterval(watch);
+    return [...slowKeys];
+  }
+
+  it('is slow for no other key of a patient workload, although the module answers the probe without the device', async () => {
+    freeze('two');
+    world.fixture.token.probe = async () => undefined;
+    const costly = { ...RARE, rate: 2, seconds: 20, deadlineMs: 30_000 };
+    expect(await slowKeysDuring(costly, { rate: 2, seconds: 20 })).toEqual(['app/rare']);
+  });
+
   it.each([
     [1, 'random'],
     [2, 'random'],
@@ -207,19 +230,8 @@ describe('a healthy device that runs one command at a time', () => {
         const settings = { profile: 'generic', overrides: { probe } };
         Object.assign(world.fixture.token, { settings, probe: async () => undefined });
       }
-      for (const device of [world.one, world.two]) {
-        device.isSerial = true;
-        device.ms = world.only('app/rare', 850);
-      }
-      const slowKeys = new Set<string>();
-      const watch = setInterval(() => {
-        for (const token of world.fixture.tokens)
-          for (const { version } of world.fixture.pool.fitness.slowTimes(token)) slowKeys.add(version?.name);
-      }, 50);
-      await world.run({ ...RARE, rate: 8, deadlineMs: 500 }, { rate: 5, seconds: 30 });
-      clearInterval(watch);
-      slowKeys.delete('app/rare');
-      expect([...slowKeys]).toEqual([]);
+      const slowKeys = await slowKeysDuring({ ...RARE, rate: 8, deadlineMs: 500 }, { rate: 5, seconds: 30 });
+      expect(slowKeys.filter((name) => name !== 'app/rare')).toEqual([]);
       expect(world.one.ran.some(({ isOwn }) => isOwn)).toBe(true);
     },
   );

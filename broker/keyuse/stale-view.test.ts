@@ -11,7 +11,7 @@ import {
   POLICY,
   policyOf,
   USES,
-} from '../../test/fakes/key-use-fixture.ts';
+} from '../../test/fakes/key-use/key-use-fixture.ts';
 
 const STRICT = POLICY.replaceAll(/- id: app-\w+/g, '$&\n    freshness: 2s');
 const STALE = { reason: 'STATE_UNAVAILABLE', performed: 'no' };

@@ -1,8 +1,6 @@
 // @module-tag heavy
 
 import { describe, expect, it, vi } from 'vitest';
-import { expectAlarm } from '../../test/fakes/alarms.ts';
-import { DEADLINE_MS, inTime, NEAR_MS, twoTokens } from '../../test/fakes/half-working.ts';
 import {
   API,
   callerOf,
@@ -11,7 +9,9 @@ import {
   KEYS,
   USES,
   type UseName,
-} from '../../test/fakes/key-use-fixture.ts';
+} from '../../test/fakes/key-use/key-use-fixture.ts';
+import { expectAlarm } from '../../test/fakes/monitoring/alarms.ts';
+import { DEADLINE_MS, inTime, NEAR_MS, twoTokens } from '../../test/fakes/tokens/half-working.ts';
 import { callsOfUse } from '../incident/reconciliation/entry-calls.ts';
 import { FITNESS } from '../keys/tokens/token-fitness.ts';
 import { MAX_PAUSE_MS } from '../keys/tokens/token-trials.ts';
@@ -148,7 +148,7 @@ describe('a second attempt', () => {
     expect(world.toOne.callers + world.toTwo.callers).toBe(1);
   });
 
-  it('takes no session that is in use', async () => {
+  it('does not wait behind another stalled call', async () => {
     for (const token of world.fixture.tokens) token.capacity = 1;
     world.toOne.ms = () => STALL_MS;
     world.toTwo.ms = () => STALL_MS;

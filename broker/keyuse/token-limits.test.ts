@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { AdapterError, DeviceRefusal, MessageTooLong } from '../../hsm-adapters/adapter.ts';
-import type { FakeToken } from '../../test/fakes/fake-token.ts';
-import { callerOf, callFor, failureOf, KeyUseFixture } from '../../test/fakes/key-use-fixture.ts';
+import { callerOf, callFor, failureOf, KeyUseFixture } from '../../test/fakes/key-use/key-use-fixture.ts';
+import type { FakeToken } from '../../test/fakes/tokens/fake-token.ts';
 
 let fixture: KeyUseFixture;
 beforeEach(() => {

@@ -1,6 +1,6 @@
 import { describe, expect, it, vi } from 'vitest';
-import { ANNA, actingFor, appraised, BEN, withCredential } from '../../test/fakes/attested.ts';
-import { API, callerOf, callFor, OTHER } from '../../test/fakes/key-use-fixture.ts';
+import { ANNA, actingFor, appraised, BEN, withCredential } from '../../test/fakes/identity/attested.ts';
+import { API, callerOf, callFor, OTHER } from '../../test/fakes/key-use/key-use-fixture.ts';
 import { ownApprovalHandlers } from '../api/workload/own-approvals.ts';
 import { codec } from '../proto/codec.ts';
 import { isRequester } from './withdrawal.ts';
@@ -11,13 +11,14 @@ const OWN = { requester: API };
 const FOR_ANNA = { ...OWN, onBehalfOf: { subject: ANNA } };
 const OF_RUN = { ...OWN, bound: { run_id: '42', 'issued by': 'github' } };
 
-function serve(caller, act) {
+function serve(caller, act, isInWrongNetwork = false) {
   const view = { id: 'a1', state: 'open', quorum: { approvals: 1 }, act };
   const withdraw = vi.fn(async () => ({ ...view, state: 'withdrawn' }));
   const identify = vi.fn();
   const handlers = ownApprovalHandlers(
     { get: async () => view, list: async (isVisible) => (isVisible(act) ? [view] : []), withdraw },
     { identify, refuse: async (_caller, _call, _method, failure) => failure },
+    () => isInWrongNetwork,
   );
   async function call(method: string, request = {}) {
     const payload = codec(`lastmile.v1.${method}Request`).encode(request);
@@ -53,6 +54,14 @@ describe('listing and withdrawing an approval request', () => {
     await expect(call('WithdrawOwnApproval', { id: 'a1' })).rejects.toMatchObject({
       reason: 'POLICY_DENIED',
       message: expect.stringContaining('another workload or run'),
+    });
+    expect(withdraw).not.toHaveBeenCalled();
+  });
+
+  it("withdraws nothing from an address at which the workload's rules allow nothing", async () => {
+    const { call, withdraw } = serve(callerOf(), OWN, true);
+    await expect(call('WithdrawOwnApproval', { id: 'a1' })).rejects.toMatchObject({
+      reason: 'POLICY_DENIED',
     });
     expect(withdraw).not.toHaveBeenCalled();
   });

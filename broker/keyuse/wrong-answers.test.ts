@@ -1,10 +1,10 @@
 // @module-tag heavy
 
 import { describe, expect, it, vi } from 'vitest';
-import { expectAlarm } from '../../test/fakes/alarms.ts';
-import type { FakeToken } from '../../test/fakes/fake-token.ts';
-import { inTime, twoTokens } from '../../test/fakes/half-working.ts';
-import { callerOf, callFor, failureOf, KEYS } from '../../test/fakes/key-use-fixture.ts';
+import { callerOf, callFor, failureOf, KEYS } from '../../test/fakes/key-use/key-use-fixture.ts';
+import { expectAlarm } from '../../test/fakes/monitoring/alarms.ts';
+import type { FakeToken } from '../../test/fakes/tokens/fake-token.ts';
+import { inTime, twoTokens } from '../../test/fakes/tokens/half-working.ts';
 import { Failure } from '../common/errors/failure.ts';
 import { callsOfUse } from '../incident/reconciliation/entry-calls.ts';
 import { KNOWN_ANSWER_MS } from '../keys/tokens/known-answers.ts';

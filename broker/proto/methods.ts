@@ -123,6 +123,7 @@ const ADMIN = {
   ChangePin: { effect: 'permissive' },
   HoldLogins: { effect: 'restrictive' },
   ReleaseLogins: { effect: 'permissive' },
+  DeclarePinChange: { effect: 'local' },
   SwapModule: { effect: 'local' },
   ListTokenChanges: { effect: 'none' },
   ReadmitToken: { effect: 'mixed' },

@@ -1,7 +1,7 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import { AnswerLost, awkward } from '../../test/fakes/awkward-store.ts';
-import { freezesIn } from '../../test/fakes/stores.ts';
+import { AnswerLost, awkward } from '../../test/fakes/cluster/awkward-store.ts';
+import { freezesIn } from '../../test/fakes/cluster/stores.ts';
 import { FREEZE_KINDS, Freezes } from './freezes.ts';
 import { RestrictionWrites } from './restriction-writes.ts';
 import { StateStore } from './sqlite/database.ts';

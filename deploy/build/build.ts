@@ -6,10 +6,11 @@ import { ensureShim, isInstalled } from '../launcher/addon.cjs';
 import { isNodeAtLeast, REQUIRED_NODE } from '../launcher/node.cjs';
 import { writeSbom } from '../release/sbom.ts';
 import { bundle, COMMAND_DIRECTORY } from './bundle.ts';
+import { COMMAND_HEADER } from './command-header.ts';
 import { licences } from './licences.ts';
 
 /** Checks the version before anything that an old Node cannot parse. */
-const MAIN = `#!/usr/bin/env -S node --
+const MAIN = `${COMMAND_HEADER}
 ${isNodeAtLeast}
 if (isNodeAtLeast('${REQUIRED_NODE}')) await import('./${relative('broker', COMMAND_DIRECTORY)}/main.js');
 else {

@@ -4,6 +4,7 @@ import { dirname, join, relative } from 'node:path';
 import { build, type OutputOptions, type Plugin } from 'rolldown';
 import { CACHED_BUNDLE } from '../../broker/cli/code-cache/cached-bundle.ts';
 import { NATIVE_PACKAGE, ROLES } from '../../hsm-adapters/processes/role-code.ts';
+import { restoreCommandHeader } from './command-header.ts';
 
 /**
  * The output directory of the `lastmile` command. It is split into chunks, so that each command loads only its own
@@ -70,7 +71,7 @@ export async function bundleProgram(
     external: [NATIVE_PACKAGE, 'pg-native', 'pg-cloudflare'],
     // Resolve packages as Node does. Their `module` builds are not the code that the tests run.
     resolve: { mainFields: ['main'] },
-    plugins: [sourceUrls(source, directory)],
+    plugins: [sourceUrls(source, directory), commandHeaders()],
     logLevel: 'warn',
     checks: { pluginTimings: false, ineffectiveDynamicImport: false },
     output: { dir: join(out, directory), format: 'esm', comments: { jsdoc: false }, ...options },
@@ -88,6 +89,17 @@ function sourceUrls(source: string, directory: string): Plugin {
         const path = relative(join(source, directory), id).replace(/\.ts$/, '.js');
         return code.replaceAll('import.meta.url', `new URL(${JSON.stringify(path)}, import.meta.url).href`);
       },
+    },
+  };
+}
+
+function commandHeaders(): Plugin {
+  return {
+    name: 'command-headers',
+    generateBundle(_options, files) {
+      for (const file of Object.values(files)) {
+        if (file.type === 'chunk' && file.isEntry) file.code = restoreCommandHeader(file.code);
+      }
     },
   };
 }

@@ -39,6 +39,17 @@ const SETUP = join(MOUNTED, 'setup.sh');
 /** The content type of a TLS handshake record (RFC 8446, 5.1). No HTTP request starts with this byte. */
 const TLS_HANDSHAKE = 22;
 
+/**
+ * GitLab passes a job's variables to its services. Those with our prefix describe the job's own client, and would point
+ * the commands at another instance or profile.
+ */
+const ENVIRONMENT = {
+  ...Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith('LASTMILE_'))),
+  LASTMILE_INSTANCE: INSTANCE,
+  // In seconds. A shared runner can be slow to generate a key.
+  LASTMILE_TIMEOUT: '100',
+};
+
 function say(text: string): void {
   process.stderr.write(`lastmile-test: ${text}\n`);
 }
@@ -50,7 +61,7 @@ function fail(why: string): never {
 }
 
 function start(program: string, args: readonly string[], stdout: 'inherit' | 'pipe'): ChildProcess {
-  return spawn(program, args, { stdio: ['ignore', stdout, 'inherit'] });
+  return spawn(program, args, { env: ENVIRONMENT, stdio: ['ignore', stdout, 'inherit'] });
 }
 
 async function run(failure: string, program: string, ...args: readonly string[]): Promise<void> {

@@ -1,4 +1,6 @@
-#!/usr/bin/env -S node --
+#!/bin/sh
+// 2>/dev/null; exec node -- "$0" "$@"
+// The shell runs the line above, and Node skips it. deploy/build/command-header.ts explains why.
 /** The `lastmile` command of the npm package and of a clone: runs the program on Node 26, whatever Node started this. */
 
 const { existsSync } = require('node:fs');

@@ -97,9 +97,9 @@ tests:
     interval: 1m
     input_series:
       - series: 'lastmile_gateway_restarts_total{gateway="gateway-1",job="lastmile",instance="bad"}'
-        values: "0 0 0 0+1x60"
+        values: "0 0 0 1 2 3x60"
       - series: 'lastmile_gateway_restarts_total{gateway="gateway-1",job="lastmile",instance="near"}'
-        values: "0 0 0 1x60"
+        values: "_ _ 5 6 7x60"
     promql_expr_test:
       - expr: 'count by (instance) (ALERTS{alertname="LastmileGatewayRestarting",alertstate="firing"})'
         eval_time: 2m
@@ -257,9 +257,9 @@ tests:
     interval: 1m
     input_series:
       - series: 'lastmile_token_restarts_total{token="a",job="lastmile",instance="bad"}'
-        values: "0 0 0 0+1x60"
+        values: "0 0 0 1 2 3x60"
       - series: 'lastmile_token_restarts_total{token="a",job="lastmile",instance="near"}'
-        values: "0 0 0 1x60"
+        values: "_ _ 5 6 7x60"
     promql_expr_test:
       - expr: 'count by (instance) (ALERTS{alertname="LastmileTokenWorkerRestarting",alertstate="firing"})'
         eval_time: 2m

@@ -1,4 +1,4 @@
-# One alerting rule for each symptom (docs/guides/monitoring.md#one-alert-for-each-symptom). rules.yaml alerts on causes
+# One alerting rule for each symptom (docs/reference/alerting.md#one-alert-for-each-symptom). rules.yaml alerts on causes
 # instead: load only one of the two files. The rules expect a scrape job named `lastmile`, as in prometheus.yaml.
 # A failed scrape ends every series of a broker, which would restart `for`. So the rules read each gauge's last value of
 # three minutes, by when LastmileDown has fired.
@@ -58,7 +58,7 @@ groups:
           summary: "The broker restarted {{ $value }} times in 30 minutes"
           runbook: docs/runbooks/alerts.md#lastmilerestarting
       - alert: LastmileGatewayRestarting
-        expr: increase(lastmile_gateway_restarts_total[15m]) > 2
+        expr: increase(lastmile_gateway_restarts_total[15m]) >= 3
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.gateway }} keeps restarting"
@@ -141,7 +141,7 @@ groups:
           summary: "Token {{ $labels.token }} is unreachable or degraded"
           runbook: docs/runbooks/hsm-down.md
       - alert: LastmileTokenWorkerRestarting
-        expr: increase(lastmile_token_restarts_total[15m]) > 2
+        expr: increase(lastmile_token_restarts_total[15m]) >= 3
         labels: { severity: warning }
         annotations:
           summary: "The worker for token {{ $labels.token }} keeps restarting"

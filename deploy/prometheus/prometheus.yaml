@@ -10,3 +10,5 @@ scrape_configs:
   - job_name: lastmile
     static_configs:
       - targets: ["127.0.0.1:9464"]
+        # If several deployments share an Alertmanager, give all brokers of each one the same name.
+        # labels: { deployment: production }

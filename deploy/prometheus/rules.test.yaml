@@ -226,11 +226,27 @@ tests:
           series: 'lastmile_alarm_causes{id="tls-certificate-expired",severity="critical",job="lastmile",instance="explained"}',
           values: "1x90",
         }
+      - {
+          series: 'lastmile_handshakes_refused_total{reason="untrusted",job="lastmile",instance="locked-out"}',
+          values: "0+9x90",
+        }
+      - {
+          series: 'lastmile_alarms{id="workloads-refused",severity="critical",job="lastmile",instance="locked-out"}',
+          values: "1x90",
+        }
+      - {
+          series: 'lastmile_alarm_causes{id="tls-file-rejected",severity="critical",job="lastmile",instance="locked-out"}',
+          values: "1x90",
+        }
     promql_expr_test:
       - expr: *fired
         eval_time: 20m
         exp_samples:
           - { labels: '{alertname="LastmileHandshakesRefused",instance="bad"}', value: 1 }
+          - {
+              labels: '{alertname="LastmileCritical",instance="locked-out",id="tls-file-rejected"}',
+              value: 1,
+            }
           - {
               labels: '{alertname="LastmileCritical",instance="explained",id="tls-certificate-expired"}',
               value: 1,
@@ -277,8 +293,13 @@ tests:
           series: 'lastmile_alarm_causes{id="broker-stopping",severity="critical",job="lastmile",instance="upgraded"}',
           values: "0x40",
         }
-      - { series: 'lastmile_gateway_restarts_total{job="lastmile",instance="gateway"}', values: "0+1x40" }
-      - { series: 'lastmile_token_restarts_total{job="lastmile",instance="worker"}', values: "0+1x40" }
+      - { series: 'lastmile_gateway_restarts_total{job="lastmile",instance="gateway"}', values: "0 1 2 3x40" }
+      - { series: 'lastmile_token_restarts_total{job="lastmile",instance="worker"}', values: "0 1 2 3x40" }
+      - { series: 'lastmile_gateway_restarts_total{job="lastmile",instance="twice"}', values: "_x4 5 6 7x40" }
+      - {
+          series: 'lastmile_token_restarts_total{job="lastmile",instance="unblocked"}',
+          values: "_x4 5 6 7x40",
+        }
       - {
           series: 'lastmile_token_restarts_total{job="lastmile",instance="explained"}',
           values: "0+1x24 24x16",
@@ -605,3 +626,38 @@ tests:
         exp_samples:
           - labels: '{alertname="LastmileCritical",instance="older",id="client-certificate-expiring"}'
             value: 1
+  - name: alerts keep the label of their deployment, and a member of the same name in another one silences none
+    interval: 15s
+    input_series:
+      - {
+          series: 'lastmile_requests_total{method="KeyUse.Sign",outcome="INTERNAL",job="lastmile",instance="s",deployment="staging"}',
+          values: "0+10x60",
+        }
+      - {
+          series: 'lastmile_requests_total{method="KeyUse.Sign",outcome="BUSY",job="lastmile",instance="s",deployment="staging"}',
+          values: "0+10x60",
+        }
+      - {
+          series: 'lastmile_queue_waiting{job="lastmile",instance="s",deployment="staging"}',
+          values: "101x60",
+        }
+      - {
+          series: 'lastmile_cluster_member{member="west",job="lastmile",instance="s",deployment="staging"}',
+          values: "1x60",
+        }
+      - {
+          series: 'lastmile_alarm_causes{id="witness-failing",severity="warning",job="lastmile",instance="s",deployment="staging"}',
+          values: "1x60",
+        }
+      - {
+          series: 'lastmile_alarm_causes{id="cluster-member-silent",severity="warning",member="west",job="lastmile",instance="p",deployment="production"}',
+          values: "1x60",
+        }
+    promql_expr_test:
+      - expr: 'count by (alertname, deployment) (ALERTS{alertstate="firing", instance!=""})'
+        eval_time: 14m
+        exp_samples:
+          - { labels: '{alertname="LastmileRequestsFailing",deployment="staging"}', value: 1 }
+          - { labels: '{alertname="LastmileOverloaded",deployment="staging"}', value: 1 }
+          - { labels: '{alertname="LastmileWarning",deployment="staging"}', value: 1 }
+          - { labels: '{alertname="LastmileWarning",deployment="production"}', value: 1 }

@@ -58,7 +58,7 @@ groups:
           (
             label_replace(max without (id) (lastmile:token_down_causes), "id", "token-down", "", "")
               or (lastmile:reported_causes unless lastmile:token_down_causes)
-          ) unless on (job, member) (
+          ) unless on (job, deployment, environment, env, member) (
             lastmile:member and on (job, instance) (
               ALERTS{alertname="LastmileDown", alertstate="firing"} or lastmile:reported_causes{member=""}
             )
@@ -87,6 +87,9 @@ groups:
             {{ if match "^(token-down|no-token-serves|key-unusable)$" $labels.id }}docs/runbooks/hsm-down.md
             {{- else if match "^(token-login-blocked|pin-rejected-at-member)$" $labels.id }}docs/runbooks/pin-changed.md
             {{- else if match "^(disk-almost-full|log-unwritable|checkpoint-unwritable)$" $labels.id }}docs/runbooks/disk-full.md
+            {{- else if eq $labels.id "workloads-refused" }}docs/runbooks/workloads-refused.md
+            {{- else if eq $labels.id "gateways-down" }}docs/runbooks/connections-dropped.md
+            {{- else if eq $labels.id "cluster-database-unreachable" }}docs/runbooks/database-lost.md
             {{- else if match "^clock-" $labels.id }}docs/runbooks/wrong-clock.md
             {{- else if match "^credential-" $labels.id }}docs/runbooks/workload-compromised.md
             {{- else }}docs/reference/alarms.md#{{ $labels.id }}{{ end }}
@@ -148,9 +151,10 @@ groups:
           runbook: docs/runbooks/alerts.md#lastmilerecordsexhausted
 
       # Each remaining rule leaves out what the alert for a cause on the same broker explains.
+      # Sums use `without`, which keeps the target's labels for the route.
       - alert: LastmileRequestsFailing
         expr: |-
-          sum by (job, instance) (
+          sum without (method, outcome) (
             rate(lastmile_requests_total{method=~"KeyUse[.].*", outcome="INTERNAL"}[5m])
               or (
                 rate(lastmile_requests_total{method=~"KeyUse[.].*", outcome=~"TOKEN_.*|KEY_UNUSABLE"}[5m])
@@ -165,7 +169,7 @@ groups:
                 rate(lastmile_requests_total{method=~"KeyUse[.].*", outcome=~"AUDIT_.*"}[5m])
                   unless on (job, instance) ALERTS{alertstate="firing", severity="critical", id=~"log-(unwritable|inconsistent)|disk-.*|path-.*|sink-.*|egress-down|witness-conflict"}
               )
-          ) / sum by (job, instance) (rate(lastmile_requests_total{method=~"KeyUse[.].*"}[5m])) > 0.01
+          ) / sum without (method, outcome) (rate(lastmile_requests_total{method=~"KeyUse[.].*"}[5m])) > 0.01
         for: 5m
         labels: { severity: critical }
         annotations:
@@ -174,12 +178,12 @@ groups:
       - alert: LastmileOverloaded
         expr: |-
           (
-            sum by (job, instance) (rate(lastmile_requests_total{method=~"KeyUse[.].*", outcome=~"BUSY|DEADLINE_EXCEEDED"}[5m]))
-              / sum by (job, instance) (rate(lastmile_requests_total{method=~"KeyUse[.].*"}[5m])) > 0.01
-              or histogram_quantile(0.99, sum by (job, instance, le) (
+            sum without (method, outcome) (rate(lastmile_requests_total{method=~"KeyUse[.].*", outcome=~"BUSY|DEADLINE_EXCEEDED"}[5m]))
+              / sum without (method, outcome) (rate(lastmile_requests_total{method=~"KeyUse[.].*"}[5m])) > 0.01
+              or histogram_quantile(0.99, sum without (method) (
                 rate(lastmile_request_duration_seconds_bucket{method=~"KeyUse[.].*", method!="KeyUse.WatchKeys"}[5m])
               )) > 1
-              or max by (job, instance) (last_over_time(lastmile_queue_waiting[3m])) > 100
+              or max without () (last_over_time(lastmile_queue_waiting[3m])) > 100
           ) unless on (job, instance) ALERTS{alertstate="firing", id=~"token-(down|slow)|key-slow|cluster-database-unreachable|cluster-standby-away|log-unwritable"}
         for: 10m
         labels: { severity: warning }
@@ -190,6 +194,7 @@ groups:
         expr: |-
           rate(lastmile_handshakes_refused_total{reason=~"expired|not-yet-valid|untrusted|broker-not-believed"}[5m]) > 0.1
             unless on (job, instance) ALERTS{alertstate="firing", severity="critical", id=~".*-certificate-(expired|invalid)|renewal-expired|no-valid-trust-root|trust-bundle-empty|clock-.*"}
+            unless on (job, instance) max_over_time(lastmile_alarms{id="workloads-refused"}[1m]) > 0
         for: 15m
         labels: { severity: warning }
         annotations:
@@ -207,6 +212,7 @@ groups:
           summary: "The {{ $labels.directory }} disk will be full within a day"
           runbook: docs/runbooks/disk-full.md
       # A live upgrade or rollback is no restart. The second term serves release 0.7.0, which cannot tell them apart.
+      # `increase` extrapolates, so two restarts give slightly more than 2.
       - alert: LastmileRestarting
         expr: |-
           changes(lastmile_cold_start_time_seconds[30m]) > 2
@@ -215,11 +221,11 @@ groups:
                 unless on (job, instance) last_over_time(lastmile_alarm_causes{id="broker-stopping"}[30m])
             )
             or (
-              increase(lastmile_gateway_restarts_total[15m]) > 2
+              increase(lastmile_gateway_restarts_total[15m]) >= 3
                 unless on (job, instance) (ALERTS{id="gateways-down"} or last_over_time(ALERTS{id="gateways-down", alertstate="firing"}[15m]))
             )
             or (
-              increase(lastmile_token_restarts_total[15m]) > 2
+              increase(lastmile_token_restarts_total[15m]) >= 3
                 unless on (job, instance) (ALERTS{id="token-down"} or last_over_time(ALERTS{id="token-down", alertstate="firing"}[15m]))
             )
         labels: { severity: warning }

@@ -46,7 +46,7 @@ interface Package extends Packing {
 const SUMMARY = 'Key-use broker in front of HSMs';
 const DESCRIPTION =
   'Includes Node, lastmile-agent and the systemd units. Installing never starts or restarts the broker.';
-const UNITS = 'deploy/systemd/lastmile{,-backup,-renew@}.{service,socket,timer}';
+const UNITS = 'deploy/systemd/lastmile{,-backup,-renew@,-yubihsm@}.{service,socket,timer}';
 const IS_ARM = process.arch === 'arm64';
 
 /** Writes one file for each format into `directory`, and returns their names. */

@@ -1,12 +1,12 @@
 /** Configures VitePress to render the manual as GitHub does. SITE_BASE is the site's URL path, such as /lastmile/. */
 
-import { readFileSync } from 'node:fs';
+import { fileURLToPath } from 'node:url';
 import { defineConfig } from 'vitepress';
 import { drawDiagrams } from './diagrams.ts';
 import { sidebarOf } from './navigation.ts';
 import { renderRowAnchors } from './row-anchors.ts';
 
-const index = readFileSync(new URL('../README.md', import.meta.url), 'utf8');
+const docs = fileURLToPath(new URL('..', import.meta.url));
 
 function gitHubSlug(heading: string): string {
   return heading
@@ -43,7 +43,7 @@ export default defineConfig({
       { text: 'Runbooks', link: '/runbooks/' },
       { text: 'CLI', link: '/reference/cli' },
     ],
-    sidebar: sidebarOf(index),
+    sidebar: sidebarOf(docs),
     outline: [2, 3],
     search: {
       provider: 'local',

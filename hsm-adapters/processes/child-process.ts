@@ -22,6 +22,8 @@ export interface ChildSpec {
   readonly cwd: string;
   /** The user that the child switches to after loading. Absent if processes share the broker's user id. */
   readonly user?: ChildUser | undefined;
+  /** For a role that needs the network only with some settings. The child passes it to `connectToParent`. */
+  readonly needsNetwork?: true | undefined;
   /** Adds a pipe as descriptor 5. Called synchronously at each start with the parent's end, which is then closed. */
   readonly wireDescriptor5?: ((parentEnd: Duplex) => void) | undefined;
   /** The same for descriptor 6. */
@@ -221,10 +223,10 @@ export class SupervisedChild {
 
   #spawn(): void {
     this.#starts += 1;
-    const { role, name, user, flags, entry, env, cwd, sockets = [] } = this.#spec;
+    const { role, name, user, needsNetwork, flags, entry, env, cwd, sockets = [] } = this.#spec;
     const wires = [this.#spec.wireDescriptor5, this.#spec.wireDescriptor6];
     while (wires.length > 0 && wires.at(-1) === undefined) wires.pop();
-    const argument = JSON.stringify(user === undefined ? { role, name } : { role, name, user });
+    const argument = JSON.stringify({ role, name, user, needsNetwork });
     const fips = fipsSettings();
     const command = [process.execPath, ...fips.flags, ...flags, fileURLToPath(entry), argument];
     let child: ChildProcess;

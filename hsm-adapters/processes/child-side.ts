@@ -23,6 +23,7 @@ interface ChildArguments {
   readonly name: string;
   /** Absent if processes share the broker's user id. */
   readonly user?: ChildUser | undefined;
+  readonly needsNetwork?: true;
 }
 
 type PermissionScope =
@@ -37,9 +38,14 @@ export function readChildArguments(): ChildArguments {
   if (text === undefined) throw new Error('this program is started by the broker');
   const parsed: unknown = JSON.parse(text);
   if (typeof parsed !== 'object' || parsed === null) throw new Error('argument is not an object');
-  const { role, name, user } = parsed as Record<string, unknown>;
+  const { role, name, user, needsNetwork } = parsed as Record<string, unknown>;
   if (typeof role !== 'string' || typeof name !== 'string') throw new Error('argument lacks role or name');
-  return user === undefined ? { role, name } : { role, name, user: readUser(user) };
+  return {
+    role,
+    name,
+    ...(user !== undefined && { user: readUser(user) }),
+    ...(needsNetwork === true && { needsNetwork }),
+  };
 }
 
 function readUser(value: unknown): ChildUser {

@@ -88,11 +88,18 @@ interface WorkerFiles {
   readonly receipt?: string | undefined;
   /** The PKCS#11 library. The worker reads it to compute the digest for the runtime manifest. */
   readonly module: string;
+  /** The module's configuration, which a worker with a `UsageApi` checks. */
+  readonly moduleConfig?: string | undefined;
 }
 
-/** A worker drops all permissions before the module runs, and can then use only the add-on already loaded. */
+/**
+ * A worker drops all permissions before the module runs, and can then use only the add-on already loaded. Only a worker
+ * with a `UsageApi` keeps the network.
+ */
 export function workerFlags(root: string, files: WorkerFiles, code: RoleCode = WORKER_CODE): string[] {
-  const granted = [files.module, files.pinFile, files.nextPinFile].filter((file) => file !== undefined);
+  const granted = [files.module, files.moduleConfig, files.pinFile, files.nextPinFile].filter(
+    (file) => file !== undefined,
+  );
   return [
     ...COMMON_FLAGS,
     '--allow-addons',

@@ -38,6 +38,7 @@ export const GATEWAY_CODE: RoleCode = {
     'broker/api/gateway/child/opening/',
     'broker/api/gateway/child/page-files',
     'broker/api/gateway/child/pages',
+    'broker/api/gateway/child/refused-clients',
     'broker/api/gateway/child/refused-connections',
     'broker/api/gateway/child/unauthenticated-pool',
     'broker/api/gateway/child/timing',

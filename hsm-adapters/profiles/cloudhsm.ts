@@ -14,6 +14,7 @@ export const cloudhsm: Profile = {
   name: 'cloudhsm',
   module: 'AWS CloudHSM, Client SDK 5',
   tested: 'untested on hardware',
+  usageRecord: 'none',
   custody: 'hardware',
   unfit: undefined,
   transport: {

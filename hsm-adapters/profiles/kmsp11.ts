@@ -13,6 +13,7 @@ export const kmsp11: Profile = {
   name: 'kmsp11',
   module: 'Google Cloud KMS, libkmsp11',
   tested: 'untested on hardware',
+  usageRecord: 'vendor log',
   transport: { kind: 'authenticated and encrypted', says: 'TLS to Cloud KMS, with a service account' },
   lacks: ['ES512', 'ES256K', 'Ed25519', 'RS384', 'PS384', ...ML_DSA],
   // Generation accepts only a label and vendor attributes. Create keys in Cloud KMS and import them.
@@ -25,7 +26,7 @@ export const kmsp11: Profile = {
     CKR_FUNCTION_FAILED: 'TOKEN_UNREACHABLE',
     CKR_GENERAL_ERROR: 'TOKEN_UNREACHABLE',
   },
-  login: { pin: 'any text: the library ignores the PIN', lockout: 'none' },
+  login: { pin: 'any text: the library ignores the PIN', lockout: 'none', isIgnored: true },
   keyWrap: { ...generic.keyWrap, aesKwp: undefined, aesKw: undefined, wraps: [], unwraps: [] },
   // CKM_CLOUDKMS_AES_GCM.
   gcmMechanism: 0x8001_e101,

@@ -23,7 +23,8 @@ export const luna: Profile = {
   // A partition in FIPS mode refuses Ed25519 and generates the GCM IV. docs/hsm/luna.md has the overrides for it.
   lacks: [...ML_DSA],
   makes: ['ec', 'ed25519', 'rsa', 'aes', 'hmac'],
-  refinements: {},
+  // CKR_KEY_NOT_ACTIVE: the key has reached its CKA_USAGE_LIMIT. The partition's other keys still work.
+  refinements: { '0x80000136': 'KEY_UNUSABLE' },
   // The code for a bad tag is not documented. An unlisted one would let bad ciphertexts take the token out of service.
   ambiguousRejections: {
     A256GCM: ['CKR_GENERAL_ERROR', 'CKR_FUNCTION_FAILED'],
@@ -52,6 +53,7 @@ export const luna: Profile = {
   crossedUsages: false,
   // CKA_USAGE_COUNT, which a key has once CKA_USAGE_LIMIT is set on it. See "Object Usage Count" in the SDK guide.
   usageCounter: 0x8000_0101,
+  usageRecord: 'attribute counter',
   libraryParameters: undefined,
   tokenDirectory: undefined,
   sessions: {

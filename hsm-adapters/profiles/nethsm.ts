@@ -15,6 +15,7 @@ export const nethsm: Profile = {
   lostDeviceCodes: GENERIC_CODES,
   module: 'Nitrokey NetHSM',
   tested: 'untested on hardware',
+  usageRecord: 'api counter',
   transport: { kind: 'authenticated and encrypted', says: 'HTTPS, unless danger_insecure_cert is set' },
   lacks: ['HS256', 'HS384', 'HS512', 'A256GCM', ...ML_DSA],
   // A generated RSA key can both sign and decrypt, whatever the template says.

@@ -14,6 +14,7 @@ export const nshield: Profile = {
   name: 'nshield',
   module: 'Entrust nShield, Security World 13',
   tested: 'untested on hardware',
+  usageRecord: 'vendor log',
   custody: 'hardware',
   unfit: undefined,
   transport: {

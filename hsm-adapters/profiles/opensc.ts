@@ -12,6 +12,7 @@ import { GENERIC_CODES } from './return-codes.ts';
 export const opensc: Profile = {
   ...generic,
   name: 'opensc',
+  usageRecord: 'none',
   lostDeviceCodes: GENERIC_CODES,
   module: 'OpenSC with a SmartCard-HSM or Nitrokey HSM 2',
   tested: 'untested on hardware',

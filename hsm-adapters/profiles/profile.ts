@@ -94,6 +94,14 @@ export interface Profile {
    * Set if every C_FindObjectsInit reads every object. Bulk lookups then use one listing instead of a search per key.
    */
   readonly searchReadsAll?: true;
+  /**
+   * What the device records about key use, which decides the remedy of `token-without-usage-log`. Undefined if unknown.
+   * Any value but `none` needs the section "Detect direct use" in docs/hsm/NAME.md.
+   *
+   * - `collected log`: a log for which Lastmile has a collector. `vendor log`: one for which it has none.
+   * - `api counter`: counters behind `tokens[].usage_api`. `attribute counter`: counters in `usageCounter`.
+   */
+  readonly usageRecord?: 'collected log' | 'vendor log' | 'api counter' | 'attribute counter' | 'none';
   /** The vendor attribute (a CK_ULONG) that counts a key's uses. Reconciliation reads it. */
   readonly usageCounter?: number;
   /** The environment variable whose value is passed to C_Initialize as library parameters, if any. */
@@ -224,6 +232,8 @@ export interface Login {
   readonly pin: string;
   /** Describes the PIN retry limit and the effect of reaching it. */
   readonly lockout: string;
+  /** True if the module accepts any PIN. Such a PIN protects nothing, and so has no age. */
+  readonly isIgnored?: true;
 }
 
 interface Sessions {

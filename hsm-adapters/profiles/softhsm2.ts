@@ -9,6 +9,7 @@ export const softhsm2: Profile = {
   lostDeviceCodes: ['CKR_GENERAL_ERROR'],
   module: 'SoftHSM 2.6.1',
   tested: 'run',
+  usageRecord: 'none',
   custody: 'software',
   unfit: undefined,
   // Signs with elliptic curves a quarter faster on Node's OpenSSL than on Debian 12's, and both are OpenSSL 3.

@@ -12,6 +12,7 @@ export const yubihsm: Profile = {
   lostDeviceCodes: GENERIC_CODES,
   module: 'YubiHSM 2',
   tested: 'untested on hardware',
+  usageRecord: 'collected log',
   custody: 'hardware',
   transport: { kind: 'authenticated and encrypted', says: 'an SCP03 session that ends in the device' },
   lacks: ['A256GCM', ...ML_DSA],

@@ -7,6 +7,7 @@ import type {
   Performed,
   TokenConfig,
   TokenInfo,
+  UsageApi,
   WrappedImport,
 } from '../adapter.ts';
 import type { KeyPurpose, KeySpec } from '../algorithms.ts';
@@ -79,6 +80,7 @@ export interface WorkerStart {
   readonly pin: PinInput | 'none';
   readonly role?: TokenConfig['role'];
   readonly sessions: number;
+  readonly usageApi?: UsageApi | undefined;
   readonly change?: { readonly next: PinInput; readonly receipt: string } | undefined;
 }
 
@@ -87,17 +89,29 @@ export const PIN_RECEIPTS = ['unsent', 'begun', 'changed', 'refused'] as const;
 export type PinReceipt = (typeof PIN_RECEIPTS)[number];
 export const RECEIPT_BYTES = 32;
 
-/** Requests the token's usage counters by reading a vendor attribute from each of these objects. */
+/** A vendor attribute of each key, or the device's `UsageApi`. */
+export type CounterSource = number | 'api';
+
+/** Requests the token's usage counters of these objects. */
 export interface CounterQuery {
-  readonly attribute: number;
+  readonly source: CounterSource;
   readonly ckaIds: readonly string[];
+  /** Those that may be gone. The worker searches for them, because a token can give their handles to other keys. */
+  readonly mayBeGone?: readonly string[];
 }
 
-/** Both records are keyed by CKA_ID in hex. */
-export interface WorkerCounts {
+/** Objects are named by CKA_ID in hex. One that is in neither `counters` nor `absent` has no readable counter. */
+export interface TokenCounters {
+  readonly counters: Readonly<Record<string, number>>;
+  /** The objects that the token does not have. */
+  readonly absent?: readonly string[];
+  /** Why no counter could be read. */
+  readonly problem?: string;
+}
+
+export interface WorkerCounts extends TokenCounters {
   /** Successful C_Sign, C_Encrypt and C_Decrypt calls since the last Counted frame. Omits objects with none. */
   readonly calls: Readonly<Record<string, number>>;
-  readonly counters: Readonly<Record<string, number>>;
 }
 
 export interface WorkerFailure {

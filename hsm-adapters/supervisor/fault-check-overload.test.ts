@@ -1,5 +1,5 @@
 import { beforeEach, expect, it } from 'vitest';
-import { FakeTimers } from '../../test/fakes/fake-token-worker.ts';
+import { FakeTimers } from '../../test/fakes/tokens/fake-token-worker.ts';
 import { AdapterError, type AdapterReason, MAX_ATTEMPTS, RepeatedRejection } from '../adapter.ts';
 import { cloudhsm } from '../profiles/cloudhsm.ts';
 import { BUSY_MS, FaultCheck } from './fault-check.ts';

@@ -6,7 +6,7 @@ import {
   openToken,
   serve,
   sign,
-} from '../../test/fakes/token-supervisor-fixture.ts';
+} from '../../test/fakes/tokens/token-supervisor-fixture.ts';
 import { DeviceRefusal, MAX_ATTEMPTS, mayMeanOverload } from '../adapter.ts';
 import { WorkerFrame } from '../protocol/worker-frames.ts';
 

@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { beforeEach, expect, it } from 'vitest';
-import { openToken, serve } from '../../test/fakes/token-supervisor-fixture.ts';
+import { openToken, serve } from '../../test/fakes/tokens/token-supervisor-fixture.ts';
 import { WorkerFrame } from '../protocol/worker-frames.ts';
 import { custodyFile, type SealedPinReference, sealId } from './pin-custody.ts';
 

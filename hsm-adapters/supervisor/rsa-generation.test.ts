@@ -1,6 +1,12 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { expect, test } from 'vitest';
-import { failure, failureOf, openToken, serve, sign } from '../../test/fakes/token-supervisor-fixture.ts';
+import {
+  failure,
+  failureOf,
+  openToken,
+  serve,
+  sign,
+} from '../../test/fakes/tokens/token-supervisor-fixture.ts';
 import type { NewObject } from '../adapter.ts';
 import { WorkerFrame } from '../protocol/worker-frames.ts';
 

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { find, openToken, serve } from '../../test/fakes/token-supervisor-fixture.ts';
+import { find, openToken, serve } from '../../test/fakes/tokens/token-supervisor-fixture.ts';
 import { sharedPlaceholderProblem } from './token-identity.ts';
 
 const BY_LABEL = { serial: undefined, label: 'hsm' };

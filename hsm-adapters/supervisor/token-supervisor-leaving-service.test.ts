@@ -8,7 +8,7 @@ import {
   openToken,
   serve,
   sign,
-} from '../../test/fakes/token-supervisor-fixture.ts';
+} from '../../test/fakes/tokens/token-supervisor-fixture.ts';
 import { WorkerFrame } from '../protocol/worker-frames.ts';
 
 describe('quarantining or closing a token', () => {

@@ -6,7 +6,7 @@ import {
   openToken,
   serve,
   sign,
-} from '../../test/fakes/token-supervisor-fixture.ts';
+} from '../../test/fakes/tokens/token-supervisor-fixture.ts';
 import { WorkerFrame } from '../protocol/worker-frames.ts';
 
 test('without a login, neither PIN flags nor an interrupted start block the token', async () => {

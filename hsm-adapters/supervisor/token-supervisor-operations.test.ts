@@ -6,7 +6,7 @@ import {
   openToken,
   serve,
   sign,
-} from '../../test/fakes/token-supervisor-fixture.ts';
+} from '../../test/fakes/tokens/token-supervisor-fixture.ts';
 import { MAX_ATTEMPTS } from '../adapter.ts';
 import { TIMED } from '../processes/frame-channel.ts';
 import { WorkerFrame } from '../protocol/worker-frames.ts';

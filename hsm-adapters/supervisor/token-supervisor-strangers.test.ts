@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest';
-import { FakeLedger } from '../../test/fakes/fake-token-worker.ts';
-import { failureOf, find, openToken, serve, sign } from '../../test/fakes/token-supervisor-fixture.ts';
+import { FakeLedger } from '../../test/fakes/tokens/fake-token-worker.ts';
+import { failureOf, find, openToken, serve, sign } from '../../test/fakes/tokens/token-supervisor-fixture.ts';
 import { WorkerFrame } from '../protocol/worker-frames.ts';
 
 const NEW_SERIAL = 'cafe0002';

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest';
-import { FakeLedger } from '../../test/fakes/fake-token-worker.ts';
+import { FakeLedger } from '../../test/fakes/tokens/fake-token-worker.ts';
 import {
   answered,
   failureOf,
@@ -7,7 +7,7 @@ import {
   openToken,
   serve,
   sign,
-} from '../../test/fakes/token-supervisor-fixture.ts';
+} from '../../test/fakes/tokens/token-supervisor-fixture.ts';
 import { WorkerFrame } from '../protocol/worker-frames.ts';
 
 describe('configuration', () => {

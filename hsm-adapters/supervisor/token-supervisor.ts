@@ -50,7 +50,7 @@ import { type Phase, TokenStatus } from './token-status.ts';
 import { type UseMeter, WorkerMeter } from './use-meter.ts';
 import { WorkerExit } from './worker-exit.ts';
 import { readFailure, readLoginOutcome, readNothing, readTokenInfo } from './worker-messages.ts';
-import { type PinChangeOptions, startMessage, workerSpec } from './worker-start.ts';
+import { type PinChangeOptions, startMessage, usageApiOf, workerSpec } from './worker-start.ts';
 
 /** The part of `SupervisedChild` that the supervisor uses, so that tests can supply a fake. */
 export type WorkerProcess = Pick<
@@ -78,6 +78,8 @@ interface TokenAdapterOptions extends Pick<ChildSpec, 'beforeStart'> {
   readonly isDrained?: boolean | undefined;
   /** Called before every login. A reason withholds the PIN and blocks the device until `reconnect` or `unblock`. */
   readonly loginCheck?: ((found: TokenInfo) => string | TokenProblem | undefined) | undefined;
+  /** True while a worker with a new PIN is taking over, so that this worker's PIN may be outdated. */
+  readonly isPinBeingReplaced?: (() => boolean) | undefined;
   /** Enables a PIN change to `config.nextPin`. The worker records its progress in this file (see `pin-receipt.ts`). */
   readonly pinReceipt?: string | undefined;
   readonly meter?: UseMeter | undefined;
@@ -114,6 +116,7 @@ class TokenSupervisor implements PinChanger {
   readonly #gate: PinRetryGate;
   readonly #rsaGeneration: RsaGenerationTracker;
   readonly #loginBlocker: TokenAdapterOptions['loginCheck'];
+  readonly #isPinBeingReplaced: TokenAdapterOptions['isPinBeingReplaced'];
   readonly #user: ChildUser | undefined;
   readonly #worker: WorkerProcess;
   readonly #exit: WorkerExit;
@@ -151,6 +154,7 @@ class TokenSupervisor implements PinChanger {
     this.#user = user;
     this.#meter = options.meter;
     this.#loginBlocker = options.loginCheck;
+    this.#isPinBeingReplaced = options.isPinBeingReplaced;
     this.#log = (line) => log(`token \`${config.name}\`: ${line}`);
     this.#timers = options.timers ?? systemTimers;
     this.#isDrained = options.isDrained ?? false;
@@ -210,7 +214,7 @@ class TokenSupervisor implements PinChanger {
       log: this.#log,
     });
     this.#exit = new WorkerExit(this.#worker, this.#timers);
-    this.#logsInPerSession = profile.loginPerSession === true;
+    this.#logsInPerSession = profile.loginPerSession === true || config.usageApi !== undefined;
     this.#startWorker();
   }
 
@@ -632,8 +636,10 @@ class TokenSupervisor implements PinChanger {
         this.#checked.reset();
         this.#operations.meter =
           this.#meter &&
-          new WorkerMeter(this.#meter.of(info.serial), (query) =>
-            this.#channel?.send(WorkerFrame.Count, 0, query),
+          new WorkerMeter(
+            this.#meter.of(info.serial),
+            (query) => this.#channel?.send(WorkerFrame.Count, 0, query),
+            () => this.#usageApiProblem(info),
           );
         this.#successesToRecover = 0;
         this.#inFlightLimit = this.capacity * this.#pipelining;
@@ -649,6 +655,16 @@ class TokenSupervisor implements PinChanger {
       default:
         outcome satisfies never;
     }
+  }
+
+  /** Each request to the `UsageApi` carries the PIN, so whatever stops a login stops it too. */
+  #usageApiProblem(info: TokenInfo): string | undefined {
+    if (this.#phase.kind !== 'serving') return `the token is ${this.state}`;
+    const hold = this.#loginBlocker?.(info);
+    if (hold !== undefined) return typeof hold === 'string' ? hold : hold.summary;
+    if (this.#isPinBeingReplaced?.() === true) return 'a worker with the new PIN is taking over';
+    if (usageApiOf(this.#config, this.#pinOrder) === undefined) return 'its worker runs without `usage_api`';
+    return undefined;
   }
 
   #gone(failure: WorkerFailure): void {

@@ -3,7 +3,7 @@
 import type { ObjectRef } from '../adapter.ts';
 import { FrameError } from '../processes/frame-channel.ts';
 import type { CounterQuery } from '../protocol/worker-frames.ts';
-import { readCounted } from './worker-messages.ts';
+import { type CounterReading, readCounted } from './worker-messages.ts';
 
 /** The totals for one object across all workers since this broker started. Only `pending` can decrease. */
 export class Tally {
@@ -69,11 +69,13 @@ export class MeteredObject {
   }
 }
 
-/** The token's usage counters by CKA_ID, or undefined if the worker exited first. */
-type Counters = ReadonlyMap<string, number> | undefined;
+/** Undefined if the worker exited first. */
+type Counters = CounterReading | undefined;
 
 /** Counts the calls of one worker from its login until it exits. */
 export class WorkerMeter {
+  /** Returns why this worker must not send its PIN to the device's `UsageApi` now. */
+  readonly apiProblem: () => string | undefined;
   readonly #token: TokenMeter;
   readonly #send: (payload: Buffer) => void;
   readonly #byRef = new Map<ObjectRef, MeteredObject>();
@@ -81,7 +83,12 @@ export class WorkerMeter {
   readonly #waiting: ((counters: Counters) => void)[] = [];
 
   /** `send` writes a Count frame to the worker. */
-  constructor(token: TokenMeter, send: (payload: Buffer) => void) {
+  constructor(
+    token: TokenMeter,
+    send: (payload: Buffer) => void,
+    apiProblem: WorkerMeter['apiProblem'] = () => undefined,
+  ) {
+    this.apiProblem = apiProblem;
     this.#token = token;
     this.#send = send;
     token.workers.add(this);
@@ -111,7 +118,7 @@ export class WorkerMeter {
 
   /** Handles a Counted frame. @throws FrameError */
   counted(payload: Buffer): void {
-    const { calls, counters } = readCounted(payload);
+    const { calls, ...counters } = readCounted(payload);
     if (this.#waiting.length === 0) throw new FrameError('token worker: a reply that matches no request');
     if ([...calls.keys()].some((ckaId) => !this.#byCkaId.has(ckaId)))
       throw new FrameError('token worker: a counter of an object that was never bound');
@@ -139,6 +146,18 @@ export class TokenMeter {
       this.tallies.set(ckaId, tally);
     }
     return tally;
+  }
+
+  /** Reads usage counters through one worker. Has no timeout. @throws Error if no worker may send its PIN */
+  async readCounters(query: CounterQuery): Promise<Counters> {
+    const workers = [...this.workers];
+    // The oldest worker has bound the most keys, so it has the fewest to search for.
+    if (query.source !== 'api') return await workers[0]?.count(query);
+    // The newest has the latest settings.
+    const worker = workers.findLast((one) => one.apiProblem() === undefined);
+    const problem = worker === undefined ? workers.at(-1)?.apiProblem() : undefined;
+    if (problem !== undefined) throw new Error(problem);
+    return await worker?.count(query);
   }
 }
 

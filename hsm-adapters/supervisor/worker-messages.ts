@@ -13,7 +13,7 @@ import type {
 import { CUSTODIES, OBJECT_KINDS, TOKEN_MODES } from '../adapter.ts';
 import { ALGORITHMS, type Algorithm, CURVES, HASH_BYTES, type KeySpec, ML_DSA_SETS } from '../algorithms.ts';
 import { FrameError } from '../processes/frame-channel.ts';
-import type { WorkerCounts, WorkerFailure } from '../protocol/worker-frames.ts';
+import type { WorkerFailure } from '../protocol/worker-frames.ts';
 
 /** The worker may be compromised by vendor code, so every type and length is checked. A `FrameError` kills it. */
 type Json = Readonly<Record<string, unknown>>;
@@ -100,14 +100,28 @@ export function readFailure(payload: Buffer): WorkerFailure {
   };
 }
 
-export function readCounted(payload: Buffer): Record<keyof WorkerCounts, ReadonlyMap<string, number>> {
+export function readCounted(
+  payload: Buffer,
+): CounterReading & { readonly calls: ReadonlyMap<string, number> } {
   const json = parse(payload);
-  const counts = (name: keyof WorkerCounts, most: number): ReadonlyMap<string, number> => {
+  const counts = (name: 'calls' | 'counters', most: number): ReadonlyMap<string, number> => {
     const all = Object.entries(object(json[name], name));
     return new Map(all.map(([ckaId, count]) => [ckaId, integer({ count }, 'count', 0, most)]));
   };
-  // The bounds keep sums small enough for an audit entry to represent.
-  return { calls: counts('calls', 2 ** 32), counters: counts('counters', 2 ** 48) };
+  return {
+    // The bounds keep sums small enough for an audit entry to represent.
+    calls: counts('calls', 2 ** 32),
+    counters: counts('counters', 2 ** 48),
+    absent: new Set(json['absent'] === undefined ? [] : list(json, 'absent').map(String)),
+    problem: json['problem'] === undefined ? undefined : text(json, 'problem'),
+  };
+}
+
+/** The checked form of `TokenCounters`. */
+export interface CounterReading {
+  readonly counters: ReadonlyMap<string, number>;
+  readonly absent: ReadonlySet<string>;
+  readonly problem: string | undefined;
 }
 
 function isReason(value: string): value is AdapterReason {

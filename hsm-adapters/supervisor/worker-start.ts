@@ -1,6 +1,6 @@
 /** Builds a token worker's process settings and its Start message. */
 
-import type { TokenConfig } from '../adapter.ts';
+import type { TokenConfig, UsageApi } from '../adapter.ts';
 import type { ChildSpec } from '../processes/child-process.ts';
 import type { ChildUser } from '../processes/child-side.ts';
 import { entryUrl, treeRoot, workerFlags } from '../processes/isolation.ts';
@@ -36,8 +36,10 @@ export function workerSpec(
   root: string = treeRoot(),
   order?: PinChangeOptions,
 ): ChildSpec {
+  const usageApi = usageApiOf(config, order);
   const files = {
     module: config.module,
+    moduleConfig: usageApi?.moduleConfig,
     pinFile: pin.file,
     nextPinFile: order?.next.file,
     receipt: order?.receipt,
@@ -50,6 +52,7 @@ export function workerSpec(
     env: workerEnvironment(config),
     cwd: config.directory,
     user,
+    ...(usageApi && { needsNetwork: true }),
     wireDescriptor5: pin.wire,
     wireDescriptor6: order?.next.wire,
     logOnce: MISSING_ATTRIBUTE,
@@ -73,9 +76,15 @@ export function startMessage(
     pin: pin.start,
     role: config.role,
     sessions,
+    usageApi: usageApiOf(config, order),
     change: order && changeOf(order),
   };
   return Buffer.from(JSON.stringify(start));
+}
+
+/** The worker of a PIN change reads no counters, because its PIN becomes wrong. */
+export function usageApiOf(config: TokenConfig, order: PinChangeOptions | undefined): UsageApi | undefined {
+  return order === undefined ? config.usageApi : undefined;
 }
 
 function changeOf({ next, receipt }: PinChangeOptions): WorkerStart['change'] {

@@ -5,6 +5,7 @@
 
 import type { ASTNode } from '@marcbachmann/cel-js';
 import { nearestName } from '../source/source-issue.ts';
+import { networkSearchedAsText, neverFoundInAddress } from './address-text.ts';
 import { FactError } from './bounds.ts';
 import {
   BOOL,
@@ -69,9 +70,15 @@ const CONVERSIONS: { readonly [name: string]: Shape } = {
   has: BOOL,
 };
 
+function isAddress(shape: Shape | undefined): boolean {
+  return shape?.kind === 'text' && shape.isAddress === true;
+}
+
 class FactCheck {
   readonly warnings: FactWarning[] = [];
   readonly #messages: TypeErrorFormatter;
+  /** The string literals that each variable of an enclosing loop ranges over. */
+  #loopTexts: ReadonlyMap<string, readonly string[]> = new Map();
 
   constructor(source: string) {
     this.#messages = new TypeErrorFormatter(source);
@@ -305,7 +312,8 @@ class FactCheck {
     const [name, receiver, args] = node.args;
     const shape = this.shapeOf(receiver, scope);
     if (COMPREHENSIONS.has(name)) return this.#loop(name, receiver, shape, args, scope);
-    for (const arg of args) this.shapeOf(arg, scope);
+    const [first] = args.map((arg) => this.shapeOf(arg, scope));
+    this.#warnOfAddressText(node, shape, first);
     if (name === 'size') {
       this.#mustBe(
         receiver,
@@ -333,8 +341,31 @@ class FactCheck {
       );
     }
     this.#mustBe(receiver, shape, ['text'], 'a string');
-    if (shape.kind === 'text' && shape.isAddress === true) this.#rejectMappedAddress(name, receiver, args);
+    if (isAddress(shape)) this.#rejectMappedAddress(name, receiver, args);
     return result;
+  }
+
+  #warnOfAddressText(
+    node: ASTNode & { readonly op: 'rcall' },
+    shape: Shape,
+    ofArgument: Shape | undefined,
+  ): void {
+    const [method, receiver, [argument]] = node.args;
+    const messages = [
+      ...(isAddress(shape) ? this.#textsOf(argument).map((text) => neverFoundInAddress(method, text)) : []),
+      ...(isAddress(ofArgument)
+        ? this.#textsOf(receiver).map((text) => networkSearchedAsText(method, text))
+        : []),
+    ];
+    const message = messages.find((one) => one !== undefined);
+    if (message !== undefined) this.warnings.push({ offset: receiver.start, message });
+  }
+
+  /** Returns the string literals that the node is, lists or ranges over. */
+  #textsOf(node: ASTNode | undefined): readonly string[] {
+    if (node?.op === 'value' && typeof node.args === 'string') return [node.args];
+    if (node?.op === 'list') return node.args.flatMap((item) => this.#textsOf(item));
+    return (node?.op === 'id' && this.#loopTexts.get(node.args)) || [];
   }
 
   /** Listeners on `[::]` once reported IPv4 peers as IPv4-mapped IPv6 addresses, and rules relied on that form. */
@@ -354,8 +385,12 @@ class FactCheck {
         range,
         `${this.#messages.named(range, shape)}, but ${name}() requires a list or a map`,
       );
-    const inner = new Map(scope).set(variable?.op === 'id' ? variable.args : '', item);
+    const itemName = variable?.op === 'id' ? variable.args : '';
+    const inner = new Map(scope).set(itemName, item);
+    const outerTexts = this.#loopTexts;
+    this.#loopTexts = new Map(outerTexts).set(itemName, this.#textsOf(range));
     const shapes = bodies.map((body) => this.shapeOf(body, inner));
+    this.#loopTexts = outerTexts;
     const [predicate] = bodies;
     if (name !== 'map' && predicate !== undefined)
       this.#mustBe(predicate, shapes[0] ?? UNKNOWN, ['bool'], 'a boolean');

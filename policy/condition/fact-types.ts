@@ -4,6 +4,7 @@ import { canonicalAlgorithmName } from '../../hsm-adapters/algorithms.ts';
 import { peerAddress } from '../names/peer-address.ts';
 
 import { nearestName } from '../source/source-issue.ts';
+import { USE_NETWORKS } from './address-text.ts';
 import { BOOL, DURATION, INTEGER_SHAPE, type RecordShape, type Shape, TEXT, UNKNOWN } from './fact-shapes.ts';
 
 export function literal(value: unknown): Shape {
@@ -64,7 +65,9 @@ function stringMismatch(a: TextShape, b: TextShape): string | undefined {
   const [word] = literals ?? [];
   if (isAddress === true && word !== undefined && word !== '') {
     const meant = peerAddress(word);
-    if (meant === undefined) return 'it is a single IP address, such as 10.0.0.7 or 2001:db8::1';
+    if (meant === undefined) {
+      return `it is a single IP address, such as 10.0.0.7 or 2001:db8::1; ${USE_NETWORKS}`;
+    }
     return meant === word ? undefined : `write "${meant}"`;
   }
   if (word === undefined || possible === undefined || isLiteral === true || possible.includes(word))

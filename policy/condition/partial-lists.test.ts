@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 import { checkOwnRun } from '../../broker/approvals/request/verified-claims.ts';
 import { Freezes } from '../../broker/state/freezes.ts';
-import { appraised } from '../../test/fakes/attested.ts';
+import { appraised } from '../../test/fakes/identity/attested.ts';
 import { partialList } from '../names/partial-list.ts';
 import { Activation, compileExpression } from './expression.ts';
 

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { OK, policyBytes, rules } from '../../test/fakes/rule-lines.ts';
+import { OK, policyBytes, rules } from '../../test/fakes/policy/rule-lines.ts';
 import type { PolicyOptions } from '../load/load.ts';
 import { formatSourceIssue, PolicyError } from '../source/source-issue.ts';
 import { compilePolicy } from './compile.ts';

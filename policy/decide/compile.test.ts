@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { policyBytes } from '../../test/fakes/rule-lines.ts';
+import { policyBytes } from '../../test/fakes/policy/rule-lines.ts';
 import type { KeyUseQuery, MethodQuery, PolicySet } from '../decision.ts';
 import { checkPolicy } from '../load/check.ts';
 import { loadPolicy, type PolicyOptions } from '../load/load.ts';

@@ -44,6 +44,7 @@ import {
 } from './compiled-rule.ts';
 import { combineDecisions, subjectQuery } from './delegation.ts';
 import { ownershipOf } from './ownership.ts';
+import { OtherAddresses, worksFrom } from './place.ts';
 import { evaluatePlan, makePlan, type Plan } from './plan.ts';
 import { decideMigration } from './raw-migration.ts';
 import { lifecycleQuorumOf, quorumsOf } from './rule-quorum.ts';
@@ -130,7 +131,10 @@ class CompiledPolicy implements PolicySet {
   readonly #takesRaw = new RecentCache<boolean>(KEY_CACHE_SIZE);
   readonly #weightOf = new RecentCache<number>(IDENTITY_CACHE_SIZE);
   readonly #identities = new RecentCache<ReadonlySet<number>>(IDENTITY_CACHE_SIZE);
+  /** By the values of `#identities`. */
+  readonly #isTied = new WeakMap<ReadonlySet<number>, boolean>();
   readonly #pairs = new RecentCache<PairRules>(PAIR_CACHE_SIZE);
+  readonly #otherAddresses = new OtherAddresses();
   #budgets: readonly Budget[] | undefined;
 
   constructor(loaded: LoadedPolicy, table: RuleTable) {
@@ -260,6 +264,26 @@ class CompiledPolicy implements PolicySet {
     const ofSubject =
       theirs === undefined ? [] : verdicts(theirs).map((one) => ({ ...one, forSubject: true }));
     return { ...decision, considered: [...verdicts(query), ...ofSubject] };
+  }
+
+  isDeniedOnlyByAddress(query: KeyUseQuery): boolean {
+    if (this.#table.withNetworks.size === 0) return false;
+    const subject = query.decisionInputs?.attested?.onBehalfOf?.subject;
+    const ids = subject === undefined ? [query.spiffeId] : [query.spiffeId, subject];
+    const rules = ids.flatMap((id) => this.#pair(id, query.key)?.rules ?? []);
+    return this.#otherAddresses.wouldAllow(query, rules, (moved) => this.decide(moved));
+  }
+
+  worksFrom(spiffeId: string, address: string, now: number): boolean {
+    if (this.#table.withNetworks.size === 0) return true;
+    const mine = this.#identity(spiffeId);
+    if (mine === undefined || !this.#hasNetworks(mine)) return true;
+    const rules = [...mine].map((index) => this.#table.rule(index));
+    return worksFrom(rules, address, now);
+  }
+
+  #hasNetworks(rules: ReadonlySet<number>): boolean {
+    return this.#isTied.getOrInsertComputed(rules, () => !rules.isDisjointFrom(this.#table.withNetworks));
   }
 
   ownRules(spiffeId: string, identity: IdentityInputs): OwnRule[] {

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
-import { ANNA, actingFor } from '../../test/fakes/attested.ts';
-import { NOON, queryAtNoon } from '../../test/fakes/combined-rules.ts';
+import { ANNA, actingFor } from '../../test/fakes/identity/attested.ts';
+import { NOON, queryAtNoon } from '../../test/fakes/policy/combined-rules.ts';
 import { combineDecisions, subjectQuery } from './delegation.ts';
 
 const attested = actingFor(ANNA);

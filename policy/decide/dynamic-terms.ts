@@ -1,12 +1,15 @@
 /** Evaluates the dynamic terms of a rule, which depend on the time, the evidence or the request's content. */
 
 import type { Guard, IdentityInputs, JwtNotBefore, Limit } from '../decision.ts';
+import type { NetworkSet } from '../names/network.ts';
 import type { Operation } from '../operations.ts';
 import type { Quorum } from '../quorum.ts';
 import { exceededMaxAge, NO_PROOF } from '../rule/identity-terms.ts';
 import { isUsableClock, type Schedule } from '../rule/windows.ts';
 import { MAX_DRY_RUN_MS } from '../terms/dry-run.ts';
 import type { EvaluationContext } from '../terms/evaluation-context.ts';
+import { IDENTITY } from '../terms/identity.ts';
+import { networkSetOf } from '../terms/networks.ts';
 import { TERMS_BY_STAGE } from '../terms/rule-terms.ts';
 import { SCHEDULE } from '../terms/schedule.ts';
 import type { AllowCheck, Caller, DenyCheck, DynamicParts } from '../terms/term.ts';
@@ -23,6 +26,8 @@ export class DynamicTermsEvaluator {
   readonly isEmergency: true | undefined;
   readonly exceptsEmergency: true | undefined;
   readonly schedule: Schedule;
+  readonly networks: NetworkSet | undefined;
+  readonly hasCondition: boolean;
   readonly jwtNotBefore: JwtNotBefore | undefined;
   readonly allowsPayload: boolean;
   readonly #parts: DynamicParts;
@@ -32,6 +37,7 @@ export class DynamicTermsEvaluator {
   readonly #requestChecks: AllowCheck[] = [];
   readonly #clockChecks: AllowCheck[] = [];
   readonly #scheduleCheck: AllowCheck | undefined;
+  readonly #identityCheck: AllowCheck | undefined;
   readonly #denyChecks: readonly DenyCheck[];
 
   constructor(parts: DynamicParts, operations: readonly Operation[]) {
@@ -42,6 +48,8 @@ export class DynamicTermsEvaluator {
     this.isEmergency = parts.isEmergency;
     this.exceptsEmergency = parts.exceptsEmergency;
     this.schedule = parts.schedule;
+    this.networks = parts.networks && networkSetOf(parts.networks);
+    this.hasCondition = parts.when !== undefined;
     this.jwtNotBefore = parts.typed.jwt?.notBefore;
     this.allowsPayload = parts.typed.jwt?.finishedPayload === true;
     this.#parts = parts;
@@ -51,6 +59,7 @@ export class DynamicTermsEvaluator {
       if (check === undefined) continue;
       this.#checks.push(check);
       if (term === SCHEDULE) this.#scheduleCheck = check;
+      if (term === IDENTITY) this.#identityCheck = check;
       if (term.stage === 'caller') this.#callerChecks.push(check);
       else if (term.stage !== 'expression') this.#requestChecks.push(check);
       if (term.readsClock(parts)) this.#clockChecks.push(check);
@@ -86,8 +95,7 @@ export class DynamicTermsEvaluator {
     const { when = '', guards } = this.#parts;
     const expressions = [when, ...guards.map(({ expression }) => expression)];
     if (!/\b(claims|evidence|subject)\b/.test(expressions.join())) return false;
-    const ofIdentity = this.#callerChecks.filter((check) => check.identityGaps !== undefined);
-    return gapsOf(ofIdentity, context, [], true).some((gap) => gap !== NO_PROOF);
+    return this.#identityCheck?.gaps(context, []).some((gap) => gap !== NO_PROOF) === true;
   }
 
   /** Returns the rule's `max_age` if new hardware evidence would close `gap`. */
@@ -95,7 +103,7 @@ export class DynamicTermsEvaluator {
     return exceededMaxAge(gap, this.#parts.identity, query.spiffeId, decisionInputs);
   }
 
-  /** Returns the unmet terms that the caller may see and can fix: those on its identity and its context. */
+  /** Returns the unmet terms that the caller may see and can fix: those on its identity, address and context. */
   callerGaps(context: EvaluationContext): readonly string[] {
     return gapsOf(this.#callerChecks, context, [], true);
   }

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import { appraised } from '../../test/fakes/attested.ts';
-import { OK, policyBytes, refusals, rules } from '../../test/fakes/rule-lines.ts';
+import { appraised } from '../../test/fakes/identity/attested.ts';
+import { OK, policyBytes, refusals, rules } from '../../test/fakes/policy/rule-lines.ts';
 import { explainRequest, explainText } from '../replay/explain.ts';
 import { readSources } from '../rule/read-sources.ts';
 import { describedFacts, describedIdentity, recordedAttested } from '../schema/identity-schema.ts';

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { OK, policyBytes, rules } from '../../test/fakes/rule-lines.ts';
+import { OK, policyBytes, rules } from '../../test/fakes/policy/rule-lines.ts';
 import { compilePolicy } from './compile.ts';
 import { hasPolicyAccess } from './has-access.ts';
 

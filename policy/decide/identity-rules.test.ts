@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import { ANNA, actingFor, appraised, BEN } from '../../test/fakes/attested.ts';
-import { OK, policyBytes, refusals, rules } from '../../test/fakes/rule-lines.ts';
+import { ANNA, actingFor, appraised, BEN } from '../../test/fakes/identity/attested.ts';
+import { OK, policyBytes, refusals, rules } from '../../test/fakes/policy/rule-lines.ts';
 import type { DecisionInputs, KeyUseQuery } from '../decision.ts';
 import { checkPolicy } from '../load/check.ts';
 import type { AppraisedEvidence } from '../names/attested.ts';

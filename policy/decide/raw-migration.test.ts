@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
-import { NOON, policyWithApprovers, queryAtNoon, quorumOf } from '../../test/fakes/combined-rules.ts';
-import { base } from '../../test/fakes/rule-lines.ts';
+import { NOON, policyWithApprovers, queryAtNoon, quorumOf } from '../../test/fakes/policy/combined-rules.ts';
+import { base } from '../../test/fakes/policy/rule-lines.ts';
 
 const LIMIT = 'limits: [{max: 1, per: 1h, by: workload}]';
 const ENDING = 'not-after: "2026-06-01T12:30:00Z"';

@@ -25,6 +25,8 @@ export class RuleTable {
   readonly otherRegions = new Map<string, readonly string[]>();
   readonly allowRules = new Map<string, AllowTerms>();
   readonly observing: { readonly rule: string; readonly until: number }[] = [];
+  /** The positions of the rules that have `networks`. */
+  readonly withNetworks = new Set<number>();
   /** The indexes store positions in this list. */
   readonly #rules: LoadedRule[] = [];
   /** Built on first use, because most rules of a large policy are never evaluated. */
@@ -38,6 +40,7 @@ export class RuleTable {
     if (rule.otherRegions !== undefined) this.otherRegions.set(rule.id, rule.otherRegions);
     const { id, index, effect, operations, dormantAfterMs, freshnessMs, dynamic } = rule;
     this.#rules.push(rule);
+    if (dynamic?.networks !== undefined) this.withNetworks.add(index);
     for (const pattern of rule.workloads) this.byWorkload.add(pattern, index);
     const isTyped = effect === 'allow' && TYPED_OPERATIONS.some((typed) => operations.includes(typed));
     for (const pattern of rule.keys) {

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { OK, policyBytes, refusals, rules } from '../../test/fakes/rule-lines.ts';
+import { OK, policyBytes, refusals, rules } from '../../test/fakes/policy/rule-lines.ts';
 import { loadPolicy } from '../load/load.ts';
 import { describedFacts, describedIdentity } from '../schema/identity-schema.ts';
 import { authorityOf } from './authority.ts';

@@ -2,7 +2,7 @@
 
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { DENY_ALL, onboardedRules } from '../../test/fakes/onboarded-rules.ts';
+import { DENY_ALL, onboardedRules } from '../../test/fakes/policy/onboarded-rules.ts';
 import { compileLoadedPolicy } from '../decide/compile.ts';
 import { readPolicyText } from '../load/policy-text.ts';
 import { matchesPattern, parseKeyPattern } from '../rule/pattern.ts';

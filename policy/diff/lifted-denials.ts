@@ -4,7 +4,7 @@ import { implies } from '../condition/implication.ts';
 import { canonical } from '../names/canonical.ts';
 import { areWindowsWithin } from '../rule/window-sets.ts';
 import type { Schedule } from '../rule/windows.ts';
-import { deniesByRequest } from '../terms/rule-terms.ts';
+import { networkSetOf } from '../terms/networks.ts';
 import type { ResolvedRule } from './compared-rules.ts';
 import { widenings } from './direction.ts';
 import { READ_BY_CONDITION, type RuleTerms } from './directions.ts';
@@ -33,12 +33,12 @@ export function liftedDenials(
   });
 }
 
-/** Leaves out the schedule, `when` and `except-emergency`. */
+/** Leaves out the schedule, `when`, `networks` and `except-emergency`. */
 function conditionsText({ rule, written, operation }: ResolvedRule): string {
   const { when, windows, 'not-before': notBefore, 'not-after': notAfter, ...others } = written;
-  const { 'except-emergency': exception, ...conditions } = others;
+  const { 'except-emergency': exception, networks, ...conditions } = others;
   // A condition sees `decrypt-raw` as `decrypt`, unless its rule lists `decrypt-raw`.
-  const seesOperation = deniesByRequest(rule.dynamic) && rule.operations.includes(operation);
+  const seesOperation = when !== undefined && rule.operations.includes(operation);
   return canonical([conditions, seesOperation]);
 }
 
@@ -47,6 +47,7 @@ function wholeText(rule: ResolvedRule): string {
     conditionsText(rule),
     rule.rule.dynamic?.when ?? '',
     rule.rule.dynamic?.exceptsEmergency ?? false,
+    rule.rule.dynamic?.networks ?? [],
     scheduleOf(rule),
     settingsReadBy(rule),
   ]);
@@ -54,7 +55,13 @@ function wholeText(rule: ResolvedRule): string {
 
 function coversCondition({ rule: heir }: ResolvedRule, { rule }: ResolvedRule): boolean {
   if (heir.dynamic?.exceptsEmergency && !rule.dynamic?.exceptsEmergency) return false;
+  if (!coversNetworks(heir.dynamic?.networks, rule.dynamic?.networks)) return false;
   return implies(rule.dynamic?.when ?? '', heir.dynamic?.when ?? '');
+}
+
+function coversNetworks(wide: readonly string[] | undefined, narrow: readonly string[] | undefined): boolean {
+  if (wide === undefined) return true;
+  return narrow !== undefined && networkSetOf(wide).covers(networkSetOf(narrow));
 }
 
 function scheduleOf({ rule }: ResolvedRule): Schedule {

@@ -1,7 +1,7 @@
 // @module-tag heavy
 
 import { expect, it } from 'vitest';
-import { ruleOf, withTenants } from '../../test/fakes/tenant-policy.ts';
+import { ruleOf, withTenants } from '../../test/fakes/policy/tenant-policy.ts';
 import { readPolicyText } from '../load/policy-text.ts';
 import { newlyCombinedRules } from './combined-rules.ts';
 import { diffPolicyTexts } from './diff.ts';

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { file, NOW, RULE } from '../../test/fakes/quorum-policy.ts';
+import { file, NOW, RULE } from '../../test/fakes/approvals/quorum-policy.ts';
 import { diffPolicies } from './diff.ts';
 
 const DAY = { zone: 'UTC', from: '00:00', to: '23:00' };

@@ -20,7 +20,7 @@ export function quorumLines(
   return [replacementLine(field, seatsText(old), seatsText(next)), ...settings];
 }
 
-function quorumText(quorum: PolicyDocument): string {
+export function quorumText(quorum: PolicyDocument): string {
   const settings = Object.entries(settingsOf(quorum)).map(
     ([name, value]) => `${name} ${typeof value === 'string' ? value : canonical(value)}`,
   );

@@ -13,6 +13,7 @@ import { readSources } from '../rule/read-sources.ts';
 import { areWindowsWithin } from '../rule/window-sets.ts';
 import type { Window } from '../rule/windows.ts';
 import { ROLE_METHODS, roleMethodMatches } from '../schema/vocabulary.ts';
+import { fewerNetworks } from '../terms/direction.ts';
 import { expressionsOf } from '../terms/expressions.ts';
 import { RESTRICTING_FIELDS, STATIC_FIELDS } from '../terms/rule-terms.ts';
 import { listOf } from './diff-parts.ts';
@@ -94,7 +95,7 @@ function deniesAsMuch(
   if (!isWithin(was.rule, now.rule)) return false;
   return terms.every((field) => {
     if (field === 'except-emergency') return now.source[field] === undefined;
-    return field === 'windows' && isStricter(field, now.source[field], was.source[field]);
+    return ['windows', 'networks'].includes(field) && isStricter(field, now.source[field], was.source[field]);
   });
 }
 
@@ -122,6 +123,9 @@ function isStricter(field: string, before: unknown, after: unknown): boolean {
   if (before === undefined) return RESTRICTING_FIELDS.has(field);
   if (field === 'windows') {
     return after !== undefined && areWindowsWithin(after as Window[], before as Window[]);
+  }
+  if (field === 'networks') {
+    return after !== undefined && fewerNetworks(before as string[], after as string[]).length === 0;
   }
   if (field !== 'limits') return false;
   // A counter's id covers every field except `max`, so changing any other field resets the count.

@@ -8,7 +8,7 @@ import {
   QUORUM,
   refusals,
   warnings,
-} from '../../test/fakes/quorum-policy.ts';
+} from '../../test/fakes/approvals/quorum-policy.ts';
 import { possibleGain } from '../diff/restrictive-change.ts';
 import type { EvidenceSource } from '../names/identity-facts.ts';
 import { readPolicyText } from './policy-text.ts';

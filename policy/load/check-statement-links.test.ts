@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { policyOf, QUORUM, warnings } from '../../test/fakes/quorum-policy.ts';
+import { policyOf, QUORUM, warnings } from '../../test/fakes/approvals/quorum-policy.ts';
 
 const BUILD = { issuer: 'build', subject: 'request.digest' };
 const SCAN = { issuer: 'scan', subject: 'request.digest' };

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { base, OK, policyBytes, rules } from '../../test/fakes/rule-lines.ts';
+import { base, OK, policyBytes, rules } from '../../test/fakes/policy/rule-lines.ts';
 import { formatSourceIssue } from '../source/source-issue.ts';
 import { checkPolicy } from './check.ts';
 import type { PolicyOptions } from './load.ts';

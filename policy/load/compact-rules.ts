@@ -36,13 +36,14 @@ export class RuleCompactor {
   }
 
   #dynamic(dynamic: DynamicParts): DynamicParts {
-    const { schedule, when, evidence, context, typed, limits, guards } = dynamic;
+    const { schedule, when, evidence, context, networks, typed, limits, guards } = dynamic;
     return {
       ...dynamic,
       schedule: this.#internObject(schedule),
       when: when && this.#internString(when),
       evidence: this.#internObject(evidence),
       context: context && this.#internObject(context),
+      networks: networks && this.#internObject(networks),
       typed: this.#internObject(typed),
       limits: limits.map((limit) => this.#limit(limit)),
       guards: this.#internObject(guards),

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import { file, load, refusals, warnings } from '../../test/fakes/quorum-policy.ts';
-import { id, ruleOf, withTenants } from '../../test/fakes/tenant-policy.ts';
+import { file, load, refusals, warnings } from '../../test/fakes/approvals/quorum-policy.ts';
+import { id, ruleOf, withTenants } from '../../test/fakes/policy/tenant-policy.ts';
 import { compilePolicy } from '../decide/compile.ts';
 import { anyGain } from '../diff/any-gain.ts';
 import { diffPolicyTexts } from '../diff/diff.ts';

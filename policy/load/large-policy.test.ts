@@ -1,7 +1,7 @@
 // @module-tag heavy
 
 import { expect, it } from 'vitest';
-import { file } from '../../test/fakes/quorum-policy.ts';
+import { file } from '../../test/fakes/approvals/quorum-policy.ts';
 import { compilePolicy } from '../decide/compile.ts';
 
 it('loads a policy with separate settings for each of 3,000 keys', () => {

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { file, GROUPS, PEOPLE } from '../../test/fakes/quorum-policy.ts';
+import { file, GROUPS, PEOPLE } from '../../test/fakes/approvals/quorum-policy.ts';
 import { checkPolicy } from './check.ts';
 
 const quorum = { approvals: 2, of: 'treasury', within: '1d' };

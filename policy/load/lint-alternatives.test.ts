@@ -1,8 +1,8 @@
 // @module-tag heavy
 
 import { describe, expect, it } from 'vitest';
-import { ANNA, BEN, DAN, file, load, person, warnings } from '../../test/fakes/quorum-policy.ts';
-import { id, ruleOf, withTenants } from '../../test/fakes/tenant-policy.ts';
+import { ANNA, BEN, DAN, file, load, person, warnings } from '../../test/fakes/approvals/quorum-policy.ts';
+import { id, ruleOf, withTenants } from '../../test/fakes/policy/tenant-policy.ts';
 
 const PEOPLE = {
   approvers: [person('anna', ANNA), person('ben', BEN)],

@@ -14,7 +14,7 @@ import {
   sshLine,
   warnings,
   x,
-} from '../../test/fakes/quorum-policy.ts';
+} from '../../test/fakes/approvals/quorum-policy.ts';
 
 describe('duplicate approvers', () => {
   const withPeople = (...approvers: object[]): string =>

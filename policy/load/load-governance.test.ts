@@ -8,7 +8,7 @@ import {
   person,
   refusals,
   warnings,
-} from '../../test/fakes/quorum-policy.ts';
+} from '../../test/fakes/approvals/quorum-policy.ts';
 import { compilePolicy } from '../decide/compile.ts';
 
 /** Tests the approvals required for policy changes and key lifecycle operations. */
@@ -50,6 +50,19 @@ describe('governance', () => {
       'cannot get 2 approvals',
     );
     expect(refusals(governed({ ...GOVERNANCE, approvals: 1 }, parts), { administrators: [alice] })).toBe('');
+  });
+  it('reads an active policy without its administrators, although no member of a role can meet its quorums', () => {
+    const alice = 'spiffe://example.org/human/alice';
+    const policy = governed(GOVERNANCE, {
+      approvers: [person('anna', ANNA, { spiffeId: alice }), person('ben', BEN)],
+      groups: { treasury: ['anna', 'ben'] },
+      roles: [{ id: 'operators', members: [alice], allow: { methods: ['Admin.*'] } }],
+      lifecycle: [{ id: 'removal', methods: ['Admin.DestroyKeyVersion'], quorum: GOVERNANCE }],
+    });
+    expect(refusals(policy, { administrators: ['spiffe://example.org/human/root'] })).toBe('');
+    expect(refusals(policy, { isInForce: true })).toBe('');
+    expect(refusals(policy, { isInForce: true, administrators: [alice] })).toContain('cannot get 2');
+    expect(refusals(policy)).toContain('cannot get 2');
   });
   it('warns about approvers who could approve their own proposals', () => {
     expect(warnings(governed(GOVERNANCE))).toEqual([

@@ -13,7 +13,7 @@ import {
   SETTLE,
   sshLine,
   warnings,
-} from '../../test/fakes/quorum-policy.ts';
+} from '../../test/fakes/approvals/quorum-policy.ts';
 import { compilePolicy } from '../decide/compile.ts';
 import { explainRequest, explainText } from '../replay/explain.ts';
 

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { base, JWT, OK, policyBytes, refusals, rules } from '../../test/fakes/rule-lines.ts';
+import { base, JWT, OK, policyBytes, refusals, rules } from '../../test/fakes/policy/rule-lines.ts';
 import { loadPolicy } from './load.ts';
 
 const NOW = Date.parse('2026-11-23T12:00:00Z');

@@ -9,7 +9,7 @@ import {
   RULE,
   refusals,
   SETTLE,
-} from '../../test/fakes/quorum-policy.ts';
+} from '../../test/fakes/approvals/quorum-policy.ts';
 import { authorityOf } from '../decide/authority.ts';
 import { quorumOfRule } from '../decide/rule-quorum.ts';
 import { diffPolicyTexts } from '../diff/diff.ts';

@@ -155,7 +155,7 @@ function checkRequesters(seats: LoadedSeats, at: YamlPath, context: SeatContext)
   const needed =
     (seats.all ?? seats.any)
       ? describeBranches(branchesOf(seats))
-      : `${seats.approvals} approvals from ${seats.groups.join(' and ')}`;
+      : `${seats.approvals} approvals from ${seats.groups.join(' or ')}`;
   const why = `requests from ${quoteSource(first.text)} cannot get ${needed}: approvers cannot approve their own requests`;
   if (stuck.length === requesters.length) report.refuse(at, why);
   else report.warn(at, why);

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { JWT, OK, policyBytes, refusals } from '../../test/fakes/rule-lines.ts';
+import { JWT, OK, policyBytes, refusals } from '../../test/fakes/policy/rule-lines.ts';
 import { compilePolicy } from '../decide/compile.ts';
 import { loadPolicy } from './load.ts';
 

@@ -158,8 +158,11 @@ export function loadComposed(composed: ComposedPolicy, options: PolicyOptions = 
     compactor.compact(loadRule(rule, i, contexts.get(tenantOf(rule.id)) ?? context)),
   );
   // Returns the identities that may call a method. A tenant's owners count only for that tenant's rules.
+  // A reader of an active policy may not know the administrators, who may be the only callers that can meet a quorum.
+  const areCallersKnown = options.isInForce !== true || options.administrators !== undefined;
+  const callerRoles = areCallersKnown ? roles : [];
   const callers = (method: string, rule = ''): readonly Pattern[] =>
-    roles.flatMap(({ members, methods, tenant }) =>
+    callerRoles.flatMap(({ members, methods, tenant }) =>
       (tenant === undefined || isIdOf(tenant, rule)) && methods.some((one) => roleMethodMatches(one, method))
         ? members
         : [],

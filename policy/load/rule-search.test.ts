@@ -1,8 +1,8 @@
 // @module-tag heavy
 
 import { expect, it } from 'vitest';
-import { quorumOf } from '../../test/fakes/combined-rules.ts';
-import { policyBytes, rules } from '../../test/fakes/rule-lines.ts';
+import { quorumOf } from '../../test/fakes/policy/combined-rules.ts';
+import { policyBytes, rules } from '../../test/fakes/policy/rule-lines.ts';
 import { loadPolicy } from './load.ts';
 
 const publicKey = JSON.stringify({

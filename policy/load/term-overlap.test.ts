@@ -1,5 +1,13 @@
 import { describe, expect, it } from 'vitest';
-import { file, GROUPS, load, PEOPLE, QUORUM, RULE, warnings } from '../../test/fakes/quorum-policy.ts';
+import {
+  file,
+  GROUPS,
+  load,
+  PEOPLE,
+  QUORUM,
+  RULE,
+  warnings,
+} from '../../test/fakes/approvals/quorum-policy.ts';
 
 const JWT = { ...RULE, operations: ['sign-jwt'] };
 const policy = (terms: object[]) =>

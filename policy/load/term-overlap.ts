@@ -7,6 +7,7 @@ import { coveredOperations, OPERATION_ALGORITHMS, type Operation } from '../oper
 import { patternsOverlap } from '../rule/pattern.ts';
 import { scheduleOverlap } from '../rule/schedule-overlap.ts';
 import type { Schedule } from '../rule/windows.ts';
+import { networkSetOf } from '../terms/networks.ts';
 import { constraintsOverlap } from './content-overlap.ts';
 import type { LoadedRule } from './load-rule.ts';
 import { type RuleSearch, ruleSearch } from './rule-search.ts';
@@ -48,11 +49,15 @@ export class TermOverlaps {
     for (const a of ours) {
       for (const b of theirs) {
         if (sharedOperations(a, b).length === 0) return undefined;
-        const overlap = this.#of(a, b, callers === 'any callers' ? CALLER : undefined);
+        const overlap = callers === 'any callers' ? this.#of(a, b, CALLER) : this.#ofOneCaller(a, b);
         if (overlap !== 'none') return { a, b, overlap };
       }
     }
     return undefined;
+  }
+
+  #ofOneCaller(a: LoadedRule, b: LoadedRule): Overlap {
+    return shareAddress(a, b) ? this.#of(a, b) : 'none';
   }
 
   /** @param unshared matches the expressions that may have another value under each rule */
@@ -127,6 +132,7 @@ function otherTermsMayConflict({ dynamic: a }: LoadedRule, { dynamic: b }: Loade
     .flatMap(({ when = '', guards }) => [when, ...guards.map((one) => one.expression)])
     .join();
   if (both.some(({ identity }) => identity) && CLAIMS.test(expressions)) return true;
+  if (both.some(({ networks }) => networks) && expressions.includes('connection')) return true;
   return both.some(({ typed }) => Object.keys(typed).length > 0) && expressions.includes('request');
 }
 
@@ -138,6 +144,11 @@ function shareAlgorithm(a: LoadedRule, b: LoadedRule, operation: Operation): boo
   return OPERATION_ALGORITHMS[operation].some((name) =>
     [a, b].every(({ algorithms }) => algorithms?.includes(name) ?? true),
   );
+}
+
+function shareAddress({ dynamic: a }: LoadedRule, { dynamic: b }: LoadedRule): boolean {
+  if (a?.networks === undefined || b?.networks === undefined) return true;
+  return networkSetOf(a.networks).overlaps(networkSetOf(b.networks));
 }
 
 function shareNames(a: LoadedRule, b: LoadedRule): boolean {

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { textForms } from '../../test/fakes/text-forms.ts';
+import { textForms } from '../../test/fakes/commands/text-forms.ts';
 import { formatSourceIssue } from '../source/source-issue.ts';
 import { withTenantFile } from '../tenants/parts.ts';
 import { loadPolicy } from './load.ts';

@@ -33,7 +33,8 @@ function isIpv4(text: string): boolean {
   return parts.length === 4 && parts.every((part) => /^(0|[1-9]\d{0,2})$/.test(part) && Number(part) < 256);
 }
 
-function groupsOf(text: string): number[] | undefined {
+/** Returns the eight 16-bit groups of an IPv6 address. */
+export function groupsOf(text: string): number[] | undefined {
   const [address = ''] = text.split('%', 1);
   const halves = address.split('::');
   if (halves.length > 2) return undefined;
@@ -44,12 +45,12 @@ function groupsOf(text: string): number[] | undefined {
   return zeros < 1 ? undefined : [...head, ...Array.from({ length: zeros }, () => 0), ...tail];
 }
 
-function groupsOfHalf(half: string, _at: number, all: readonly string[]): number[] | undefined {
+function groupsOfHalf(half: string, at: number, all: readonly string[]): number[] | undefined {
   if (half === '') return all.length === 2 ? [] : undefined;
   const parts = half.split(':');
   const last = parts.at(-1) ?? '';
   // Dotted IPv4 notation is valid only at the end of an address.
-  if (isIpv4(last) && half === all.at(-1)) {
+  if (isIpv4(last) && at === all.length - 1) {
     const [a = 0, b = 0, c = 0, d = 0] = last.split('.').map(Number);
     parts.splice(-1, 1, (a * 256 + b).toString(16), (c * 256 + d).toString(16));
   }

@@ -79,7 +79,13 @@ const requestFields = {
     .optional()
     .describe("The request's context: `tool`, `artefact`, `reason` and `ticket`."),
   emergency: z.boolean().optional().describe('The request asks for emergency access.'),
-  peer: z.string().max(64).optional().describe("The peer's IP address, without the port."),
+  peer: z
+    .string()
+    .max(64)
+    .optional()
+    .describe(
+      "The caller's IP address, without the port. Defaults to `127.0.0.1`. An empty string means that it is unknown.",
+    ),
   request: z
     .strictObject({
       jwt: z.unknown().optional(),

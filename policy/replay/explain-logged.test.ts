@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { policyBytes, rules } from '../../test/fakes/rule-lines.ts';
+import { policyBytes, rules } from '../../test/fakes/policy/rule-lines.ts';
 import { compilePolicy } from '../decide/compile.ts';
 import { explainLogged } from './explain-logged.ts';
 import { decodeInputs } from './replay-inputs.ts';

@@ -7,12 +7,13 @@ import type { PolicySet } from '../decision.ts';
 import type { LoadedPolicy } from '../load/load.ts';
 import { ADMINISTRATORS_ROLE, type LoadedRole } from '../load/load-roles.ts';
 import type { LoadedRule } from '../load/load-rule.ts';
-import type { Quorum } from '../quorum.ts';
+import type { Approver, Quorum } from '../quorum.ts';
 import { describeQuorum } from '../rule/describe-quorum.ts';
 import { matchesPattern, type Pattern } from '../rule/pattern.ts';
 import { isMember, seatsMet } from '../rule/seats.ts';
 import { maxUseOfPermission, type Period } from './blast-radius.ts';
 import { type Freeze, Frozen } from './frozen.ts';
+import { People } from './people.ts';
 import { type KeyAbility, type Permission, Permissions } from './permissions.ts';
 import { StandIns } from './stand-ins.ts';
 
@@ -40,6 +41,15 @@ export interface RoleHolder extends Identity {
   readonly roles: readonly string[];
   /** An administrator can lift freezes even while frozen. */
   readonly isAdministrator: boolean;
+  /** For an administrator, the approvers who have this ID among their names. */
+  readonly alsoApprover: readonly string[];
+}
+
+/** What a quorum guards. Both lists are empty for `governance`, and `keys` is empty for every key. */
+export interface Guarded {
+  /** Operations, or the methods of a `lifecycle` rule. */
+  readonly actions: readonly string[];
+  readonly keys: readonly string[];
 }
 
 export interface Approval {
@@ -53,9 +63,19 @@ export interface Approval {
     /** Only the groups of this quorum. */
     readonly groups: readonly string[];
     readonly isFrozen: boolean;
+    /** True if one of the approver's names is an administrator. */
+    readonly isAdministrator: boolean;
   }[];
-  /** False if the approvers who are not frozen cannot fill the seats. */
+  /** False if the approvers who are not frozen, and have a key for one of its methods, cannot fill the seats. */
   readonly canBeMet: boolean;
+}
+
+/** One person who can both propose a change and vote on it. */
+interface ApprovingAdministrator {
+  readonly approver: string;
+  readonly administrator: string;
+  /** False if the approver lists the administrator's ID under `alsoRequestsAs`. */
+  readonly isOwnId: boolean;
 }
 
 export class AccessModel {
@@ -67,6 +87,9 @@ export class AccessModel {
   readonly #forRules: StandIns;
   readonly #forRoles: StandIns;
   readonly #approvals = new Map<string, Approval>();
+  readonly #rules: ReadonlyMap<string, LoadedRule>;
+  #people: People | undefined;
+  #approvingAdministrators: readonly ApprovingAdministrator[] | undefined;
 
   /** @throws PolicyError */
   constructor(loaded: LoadedPolicy, { abilities, frozen, now }: BrokerFacts) {
@@ -75,9 +98,19 @@ export class AccessModel {
     this.policy = this.permissions.policy;
     this.frozen = new Frozen(frozen);
     this.now = now;
+    this.#rules = new Map(loaded.rules.map((rule) => [rule.id, rule]));
     const denies = loaded.rules.filter(({ effect }) => effect === 'deny');
     this.#forRules = new StandIns(denies.flatMap(({ workloads }) => workloads));
     this.#forRoles = new StandIns(loaded.roles.flatMap(({ members }) => members));
+  }
+
+  get people(): People {
+    this.#people ??= new People(this.loaded);
+    return this.#people;
+  }
+
+  ruleNamed(id: string): LoadedRule | undefined {
+    return this.#rules.get(id);
   }
 
   /** Returns the allow and deny rules that name a key. */
@@ -174,29 +207,71 @@ export class AccessModel {
 
   holderOf(member: Pattern): RoleHolder {
     const roles = this.policy.ownRoles(this.#forRoles.longest(member));
-    return { ...this.identityOf(member), roles, isAdministrator: roles.includes(ADMINISTRATORS_ROLE) };
+    const alsoApprover = this.approvingAdministrators()
+      .filter(({ administrator }) => administrator === member.text)
+      .map(({ approver }) => approver);
+    return {
+      ...this.identityOf(member),
+      roles,
+      isAdministrator: roles.includes(ADMINISTRATORS_ROLE),
+      alsoApprover,
+    };
   }
 
-  /** Returns who can approve under `governance`, each `lifecycle` rule and each rule that has not expired. */
+  administrators(): string[] {
+    const role = this.loaded.roles.find(({ id }) => id === ADMINISTRATORS_ROLE);
+    return role?.members.map(({ text }) => text) ?? [];
+  }
+
+  /** Returns everybody who is both an administrator and an approver. */
+  approvingAdministrators(): readonly ApprovingAdministrator[] {
+    this.#approvingAdministrators ??= this.administrators().flatMap((text) =>
+      this.people
+        .approversWith(text)
+        .map(({ name, ownIds }) => ({ approver: name, administrator: text, isOwnId: ownIds.includes(text) })),
+    );
+    return this.#approvingAdministrators;
+  }
+
+  /** Returns the quorums of `governance`, of each `lifecycle` rule and of each rule that has not expired. */
+  quorums(): PolicySet['quorums'] {
+    return this.policy.quorums.filter(({ rule }) => {
+      const named = this.ruleNamed(rule);
+      return named === undefined || !this.hasExpired(named);
+    });
+  }
+
+  guardedBy(rule: string): Guarded {
+    const use = this.ruleNamed(rule);
+    const lifecycle = this.loaded.lifecycle.find(({ id }) => id === rule);
+    const keys = (use ?? lifecycle)?.keys ?? [];
+    return { actions: use?.operations ?? lifecycle?.methods ?? [], keys: keys.map(({ text }) => text) };
+  }
+
+  /** A freeze of the approver's `spiffeId` stops their votes too. One of another name does not. */
+  isApproverFrozen({ id, spiffeId = '' }: Approver): boolean {
+    return this.frozen.has('approver', id) || this.frozen.ofIdentity(spiffeId).length > 0;
+  }
+
+  /** Returns who can approve under each of `quorums`. */
   approvals(): Approval[] {
-    const expired = new Set(this.loaded.rules.filter((rule) => this.hasExpired(rule)).map(({ id }) => id));
-    return this.policy.quorums
-      .filter(({ rule }) => !expired.has(rule))
-      .map(({ rule, quorum }) => this.approvalOf(rule, quorum));
+    return this.quorums().map(({ rule, quorum }) => this.approvalOf(rule, quorum));
   }
 
   approvalOf(rule: string, quorum: Quorum): Approval {
     const known = this.#approvals.get(rule);
     if (known !== undefined) return known;
-    const approvers = this.loaded.approvers
-      .filter(({ id }) => isMember(id, quorum, this.policy))
-      .map(({ id, spiffeId = '' }) => ({
-        id,
-        spiffeId,
-        groups: quorum.groups.filter((group) => this.policy.groupMembers(group).has(id)),
-        isFrozen: this.frozen.has('approver', id) || this.frozen.ofIdentity(spiffeId).length > 0,
-      }));
-    const able = approvers.filter(({ isFrozen }) => !isFrozen).map(({ id }) => id);
+    const members = this.loaded.approvers.filter(({ id }) => isMember(id, quorum, this.policy));
+    const approvers = members.map((member) => ({
+      id: member.id,
+      spiffeId: member.spiffeId ?? '',
+      groups: quorum.groups.filter((group) => this.policy.groupMembers(group).has(member.id)),
+      isFrozen: this.isApproverFrozen(member),
+      isAdministrator: this.approvingAdministrators().some(({ approver }) => approver === member.id),
+    }));
+    const able = members
+      .filter((member) => !this.isApproverFrozen(member) && canSign(member, quorum))
+      .map(({ id }) => id);
     const canBeMet = seatsMet(quorum, able, this.policy);
     const approval = { rule, quorum: describeQuorum(quorum), approvers, canBeMet };
     this.#approvals.set(rule, approval);
@@ -207,6 +282,10 @@ export class AccessModel {
 /** @param kind one of the kinds that `freezesOn` returns */
 export function describeFreeze(kind: string): string {
   return kind === 'approver' ? 'too many approvers are frozen' : `the ${kind} is frozen`;
+}
+
+export function canSign({ keys }: Approver, { methods }: Quorum): boolean {
+  return keys.some(({ method }) => methods.includes(method));
 }
 
 function denyCount({ denies }: Permission): number {

@@ -5,6 +5,7 @@ import { AccessModel } from './access-model.ts';
 import { reviewAccess } from './access-review.ts';
 import { accessToKey } from './key-access.ts';
 import { keysOf } from './key-users.ts';
+import { accessOfPerson } from './person-access.ts';
 
 const id = (path: string) => `spiffe://example.org/${path}`;
 const API = id('w/api');
@@ -154,4 +155,17 @@ describe('the managers of a key', () => {
     expect(powersOver('k')).toEqual(new Array(3).fill(['root']));
     expect(powersOver('pay/k')).toEqual(new Array(3).fill(['root', 'owner']));
   });
+});
+
+it('counts no vote of an approver who has no key for the methods of a quorum', () => {
+  const { x } = generateKeyPairSync('ed25519').publicKey.export({ format: 'jwk' });
+  const blob = Buffer.concat([Buffer.from('\0\0\0\x0bssh-ed25519\0\0\0\x20'), Buffer.from(x, 'base64url')]);
+  const keys = [{ method: 'sshsig', publicKey: `ssh-ed25519 ${blob.toString('base64')}` }];
+  const approvers = [...PEOPLE.approvers, { id: 'dee', keys }];
+  const quorum = { ...SECURITY, methods: ['sshsig'] };
+  const model = modelOf([{ quorum }], { approvers, groups: { security: ['cy', 'dee'] } }, ['approver dee']);
+  expect(model.approvals()).toMatchObject([{ canBeMet: false }]);
+  expect(accessOfPerson(model, model.people.find('cy')).votes).toMatchObject([
+    { stoppedBy: ['the approver has no key for sshsig'] },
+  ]);
 });

@@ -2,7 +2,7 @@
 
 import type { LoadedRule } from '../load/load-rule.ts';
 import { describeRate } from '../rule/describe-limit.ts';
-import { type Pattern, patternsOverlap } from '../rule/pattern.ts';
+import { matchesPattern, type Pattern, patternsOverlap } from '../rule/pattern.ts';
 import { type AccessModel, describeFreeze, type Identity } from './access-model.ts';
 import type { Permission } from './permissions.ts';
 
@@ -48,6 +48,18 @@ export function keysOf(model: AccessModel, identity: string, permissions: Iterab
     if (model.reachOf(identity, permission, instantOf(model)).stoppedBy === '') usable.add(permission.key);
   }
   return { usable: [...usable].sort(), blocked: [...all.difference(usable)].sort() };
+}
+
+/** Returns what one allow rule permits to a workload or a wildcard, for each key and operation. */
+export function usesOfRule(model: AccessModel, pattern: Pattern, rule: LoadedRule) {
+  const denies = model.loaded.rules
+    .filter((one) => one.effect === 'deny' && !model.hasExpired(one))
+    .filter(({ workloads }) => workloads.some((other) => patternsOverlap(pattern, other)));
+  return model.permittedTo(pattern, rule).map((permission) => {
+    const segments = permission.key.split('/');
+    const forKey = denies.filter(({ keys }) => keys.some((key) => matchesPattern(key, segments)));
+    return { key: permission.key, ...useOf(model, pattern, permission, forKey).terms };
+  });
 }
 
 function instantOf({ now }: AccessModel) {

@@ -2,22 +2,12 @@
 
 import { formatDuration } from '../names/duration.ts';
 import type { Branch, Quorum, Seats } from '../quorum.ts';
+import { branchesOf } from './seats.ts';
 
-export function describeQuorum({
-  approvals,
-  groups,
-  all,
-  any,
-  waitMs,
-  withinMs,
-  uses,
-  covers,
-  bind,
-  emergency,
-}: Quorum): string {
-  const branches = any ?? (all && [all]);
+export function describeQuorum(quorum: Quorum): string {
+  const { waitMs, withinMs, uses, covers, bind, emergency } = quorum;
   const parts = [
-    branches ? describeBranches(branches) : `${countText(approvals)} of ${groups.join(', ')}`,
+    describeBranches(branchesOf(quorum)),
     ...(waitMs === undefined ? [] : [`then a wait of ${formatDuration(waitMs)}`]),
     `within ${formatDuration(withinMs)}`,
     ...(covers === 'rule'

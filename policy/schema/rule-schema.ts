@@ -11,6 +11,8 @@ import { quorum } from './quorum-schema.ts';
 import { duration, id, keyPatterns, owner, workloadPatterns } from './schema-parts.ts';
 import { EVIDENCE_KINDS, STRENGTHS } from './vocabulary.ts';
 
+const MAX_NETWORKS = 256;
+
 const instant = z.string().min(1).max(40);
 const description = z.string().max(1024).optional().describe('A free-text description.');
 const texts = (what: string) =>
@@ -308,6 +310,14 @@ export const rule = z.strictObject({
     .optional()
     .describe(
       "Allows failover to tokens in these regions when none is available in the broker's own. `*` means any region. By default there is no failover.",
+    ),
+  networks: z
+    .array(z.string().min(1).max(64))
+    .min(1)
+    .max(MAX_NETWORKS)
+    .optional()
+    .describe(
+      "IPv4 or IPv6 networks such as `10.0.0.0/24`, or single addresses. The rule matches only if the caller's address is in one of them. An unknown address fails an allow rule and matches a deny rule.",
     ),
   when: z
     .string()

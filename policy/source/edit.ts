@@ -11,13 +11,11 @@ import {
   parseDocument,
   stringify,
   visit,
-  type YAMLMap,
-  type YAMLSeq,
 } from 'yaml';
 
 export type YamlPath = readonly (string | number)[];
 
-class YamlEditError extends Error {
+export class YamlEditError extends Error {
   override readonly name = 'YamlEditError';
 }
 
@@ -71,20 +69,75 @@ export function replaceYamlValue(text: string, path: YamlPath, value: unknown, n
   return document.toString({ lineWidth: 0 });
 }
 
-/** Removes an item of a top-level list. A block list cannot be empty, so its last item takes the key along. @throws YamlEditError */
+/** Removes an item of a top-level list. @throws YamlEditError */
 export function removeYamlItem(text: string, key: string, index: number): string {
-  return verified(text, [key, index], (document, expected) => {
-    expected.deleteIn([key, index]);
-    const list = document.get(key) as YAMLSeq<Node>;
-    const [start, end] = [list.items[index]!.range![0], endOf(list.items[index])];
-    if (list.flow && index > 0) return splice(text, endOf(list.items[index - 1]), end);
-    if (list.flow) return splice(text, start, list.items[1]?.range?.[0] ?? list.range![1] - 1);
-    const rest = splice(text, text.lastIndexOf('\n', text.lastIndexOf('-', start)) + 1, lineEnd(text, end));
-    if (list.items.length > 1) return rest;
-    expected.delete(key);
-    const [at] = (document.contents as YAMLMap<Node>).items.find(({ value }) => value === list)!.key.range!;
-    return rest.slice(0, at) + rest.slice(at).replace(/^.*?: *(\r?\n)?/, '');
+  return removeYamlValues(text, [[key, index]]);
+}
+
+/** Removes a key of a mapping. This undoes the `setYamlValue` that added it. @throws YamlEditError */
+export function removeYamlKey(text: string, path: YamlPath): string {
+  return removeYamlValues(text, [path]);
+}
+
+/**
+ * Removes list items and keys, each with the comment that ends its line. All paths refer to `text`, and none may lie
+ * within another. A block collection cannot be empty, so the last item of a top-level one takes its key along.
+ * @throws YamlEditError
+ */
+export function removeYamlValues(text: string, paths: readonly YamlPath[]): string {
+  const [first] = paths;
+  if (first === undefined) return text;
+  return verified(text, first, (document, expected) => {
+    const spans: Span[] = [];
+    const deletions: (() => void)[] = [];
+    for (const siblings of Map.groupBy(paths, (path) => JSON.stringify(path.slice(0, -1))).values()) {
+      const parent = siblings[0]?.slice(0, -1) ?? [];
+      const collection = document.getIn(parent) as Collection;
+      const removed = new Set(siblings.map((path) => indexIn(collection, path.at(-1))));
+      spans.push(...[...removed].map((index) => itemSpan(text, collection, index, removed)));
+      const copy = expected.getIn(parent) as Collection;
+      const gone = siblings.map((path) => copy.items[indexIn(copy, path.at(-1))]);
+      deletions.push(() => Object.assign(copy, { items: copy.items.filter((item) => !gone.includes(item)) }));
+      if (collection.flow || removed.size < collection.items.length) continue;
+      spans.push(keySpan(text, document, parent));
+      deletions.push(() => expected.deleteIn(parent));
+    }
+    for (const deletion of deletions) deletion();
+    return spans.sort(([a], [b]) => b - a).reduce((rest, [from, to]) => splice(rest, from, to), text);
   });
+}
+
+type Span = readonly [from: number, to: number];
+type Collection = { readonly items: readonly unknown[]; readonly flow?: boolean; readonly range: Span };
+
+function indexIn({ items }: Collection, key: string | number | undefined): number {
+  if (typeof key === 'number') return key;
+  return items.findIndex((item) => isPair(item) && isScalar(item.key) && String(item.key.value) === key);
+}
+
+function itemSpan(text: string, collection: Collection, index: number, removed: ReadonlySet<number>): Span {
+  const { items, flow, range } = collection;
+  const item = items[index];
+  const start = flow || isPair(item) ? startOf(item) : text.lastIndexOf('-', startOf(item) - 1);
+  const end = endOf(item);
+  const line = lineStart(text, start);
+  const beginsLine = text.slice(line, start).trim() === '';
+  if (!flow) return beginsLine ? [line, lineEnd(text, end)] : [start, startOf(items[index + 1])];
+  const hasOwnLine = beginsLine && /^ *,? *(#.*)?\r?\n$/.test(text.slice(end, lineEnd(text, end)));
+  // Without a comment, the file may be JSON, which allows no comma after the last item.
+  if (hasOwnLine && text.slice(range[0], range[1]).includes(' #')) return [line, lineEnd(text, end)];
+  const isTail = items.every((_, i) => i <= index || removed.has(i));
+  if (!isTail) return [start, startOf(items[index + 1])];
+  if (index > 0) return [endOf(items[index - 1]), end];
+  return [start, items.length === 1 ? range[1] - 1 : end];
+}
+
+/** Covers a top-level key and its colon, but no comment that follows them. */
+function keySpan(text: string, document: Document, [key]: YamlPath): Span {
+  const top = document.contents as unknown as Collection;
+  const start = startOf(top.items[indexIn(top, key)]);
+  const [written = ''] = /^.*?: *(\r?\n)?/.exec(text.slice(start)) ?? [];
+  return [start, start + written.length];
 }
 
 const sorted = (value: unknown): string =>
@@ -111,12 +164,17 @@ function verified(
   );
 }
 
+function startOf(node: unknown): number {
+  return isPair(node) ? startOf(node.key) : (node as { range: Span }).range[0];
+}
+
 /** Returns the end of a node's last value. A block collection's own range may include the comments after it. */
 function endOf(node: unknown): number {
   if (isPair(node)) return endOf(node.value);
   return isCollection(node) && !node.flow ? endOf(node.items.at(-1)) : (node as Node).range![1];
 }
 
+const lineStart = (text: string, at: number): number => text.lastIndexOf('\n', at) + 1;
 const lineEnd = (text: string, end: number): number => text.indexOf('\n', end - 1) + 1 || text.length;
 const splice = (text: string, from: number, to: number, insert = ''): string =>
   text.slice(0, from) + insert + text.slice(to);

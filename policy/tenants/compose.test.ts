@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import { ANNA, BEN, file, load, NOW, person, refusals, x } from '../../test/fakes/quorum-policy.ts';
-import { id, profileOf, ruleOf, tenant, withTenants } from '../../test/fakes/tenant-policy.ts';
+import { ANNA, BEN, file, load, NOW, person, refusals, x } from '../../test/fakes/approvals/quorum-policy.ts';
+import { id, profileOf, ruleOf, tenant, withTenants } from '../../test/fakes/policy/tenant-policy.ts';
 import { compilePolicy } from '../decide/compile.ts';
 import { diffPolicies } from '../diff/diff.ts';
 import { diffLines } from '../diff/format-diff.ts';

@@ -3,6 +3,7 @@
 import { implies } from '../condition/implication.ts';
 import { canonical } from '../names/canonical.ts';
 import { parseDuration } from '../names/duration.ts';
+import { NetworkSet } from '../names/network.ts';
 import { matchesText } from '../names/text-pattern.ts';
 import { parseKeyPattern, parseSpiffeIdPattern, patternCovers } from '../rule/pattern.ts';
 import { readSources } from '../rule/read-sources.ts';
@@ -80,6 +81,9 @@ export const fewerKeys = narrower<string>((wide, narrow) =>
 );
 /** Only a `*` of the wide glob can match a `*` of the narrow one. */
 export const fewerGlobs = narrower(matchesText);
+export const fewerNetworks: Direction<readonly string[]> = safeIf((old = [], next = []) =>
+  new NetworkSet(old).covers(new NetworkSet(next)),
+);
 export const openLess: Direction<readonly Window[]> = safeIf((old = [], next = []) =>
   areWindowsWithin(next, old),
 );

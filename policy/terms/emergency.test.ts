@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { GROUPS, PEOPLE, QUORUM } from '../../test/fakes/quorum-policy.ts';
+import { GROUPS, PEOPLE, QUORUM } from '../../test/fakes/approvals/quorum-policy.ts';
 import { compilePolicy } from '../decide/compile.ts';
 import { diffPolicies } from '../diff/diff.ts';
 import { diffLines } from '../diff/format-diff.ts';

@@ -11,8 +11,8 @@ import {
   QUORUM,
   refusals,
   warnings,
-} from '../../test/fakes/quorum-policy.ts';
-import { id, ruleOf, withTenants } from '../../test/fakes/tenant-policy.ts';
+} from '../../test/fakes/approvals/quorum-policy.ts';
+import { id, ruleOf, withTenants } from '../../test/fakes/policy/tenant-policy.ts';
 import { authorityOf } from '../decide/authority.ts';
 import { compilePolicy } from '../decide/compile.ts';
 import { anyGain } from '../diff/any-gain.ts';

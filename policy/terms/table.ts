@@ -24,6 +24,7 @@ import {
   fewer,
   fewerGlobs,
   fewerKeys,
+  fewerNetworks,
   fewerWorkloads,
   higher,
   later,
@@ -46,6 +47,7 @@ import { checkExpression } from './expressions.ts';
 import { GUARDS } from './guards.ts';
 import { IDENTITY } from './identity.ts';
 import { LIMITS } from './limits.ts';
+import { NETWORKS } from './networks.ts';
 import { QUORUM } from './quorum.ts';
 import { SCHEDULE } from './schedule.ts';
 import { TYPED } from './typed.ts';
@@ -81,6 +83,12 @@ export const RULE_FIELDS = {
     addingRestricts: true,
     keepsState: false,
     direction: () => addedOr(earlier),
+  },
+  networks: {
+    term: NETWORKS,
+    addingRestricts: true,
+    keepsState: false,
+    direction: () => addedOr(fewerNetworks),
   },
   when: {
     term: CONDITION,

@@ -25,6 +25,8 @@ export interface DynamicParts {
   readonly evidence: readonly string[];
   readonly identity: IdentityTerms | undefined;
   readonly context: ContextTerms | undefined;
+  /** In CIDR notation, canonical and sorted. */
+  readonly networks: readonly string[] | undefined;
   readonly typed: TypedConstraints;
   readonly limits: readonly Limit[];
   readonly guards: readonly LoadedGuard[];
@@ -77,7 +79,7 @@ export interface RulePatterns {
 /**
  * The inputs that a term can read, in the order of evaluation:
  * - `time`: the clock.
- * - `caller`: the identity and the context. A denial shows these gaps to the caller, so they must be safe to reveal.
+ * - `caller`: the identity, the address and the context. A denial shows these gaps to the caller, so they must be safe to reveal.
  * - `content`: the rest of the request.
  * - `expression`: the value of a CEL expression.
  */
@@ -89,7 +91,7 @@ export type Caller = Pick<KeyUseQuery, 'spiffeId' | 'actor'>;
 export interface AllowCheck {
   /** Returns why the request does not meet the term, or nothing if it does. Missing input must be a gap. */
   gaps(context: EvaluationContext, guards: Guard[]): readonly string[];
-  /** For a term on the identity: the gaps that do not depend on the request. */
+  /** For a term on the identity or the address: the gaps that do not depend on the request. */
   identityGaps?(caller: Caller, facts: IdentityInputs | undefined): readonly string[];
   /** Returns the context in which the later terms are evaluated. */
   contextAfter?(context: EvaluationContext): EvaluationContext;

@@ -20,6 +20,7 @@ const OF_PLATFORMS: Readonly<Record<string, RegExp>> = {
     /^--(mono|page|card|line|text|muted|link|bar|good|warning|bad|pin|tone)$/,
   // V8's flags.
   'broker/cli/code-cache/cached-bundle.ts': /^--(no-)?lazy$/,
+  'broker/cli/commands/audit/reconcile/yubihsm/shell.ts': /^--(authkey|password|action|opt-name|outformat)$/,
   'broker/cli/input/file-attributes.ts': /^--(attributes-only|(no-)?preserve)$/,
   'broker/cli/commands/init/container.ts':
     /^--(detach|restart|stop-timeout|read-only|tmpfs|mount|ulimit|security-opt|cap-(add|drop)|volume|publish|device|group-add)$/,
@@ -28,7 +29,7 @@ const OF_PLATFORMS: Readonly<Record<string, RegExp>> = {
   'broker/cli/commands/init/init-overlay.ts': /^--(kustomize|raw)$/,
   'broker/cli/commands/init/kubernetes-flags.ts': /^--raw$/,
   'broker/cli/commands/cluster/pods.ts': /^--kustomize$/,
-  'broker/cli/site/overlay.ts': /^--(namespace|kustomize|server-side|field-manager)$/,
+  'broker/cli/broker-files/overlay.ts': /^--(namespace|kustomize|server-side|field-manager)$/,
   'broker/cli/commands/workload/jwt-identity.ts': /^--raw$/,
   'broker/cli/commands/init/systemd.ts': /^--(now|inline)$/,
   'broker/cli/commands/ca/auto-renew.ts': /^--now$/,

@@ -29,6 +29,7 @@ test('only the standing risks can be accepted', () => {
   expect(IDS.filter((id) => ALARM_KINDS[id].isAcceptable).sort()).toEqual([
     'backup-old',
     'log-not-witnessed',
+    'pin-old',
     'shared-user',
     'token-not-hardware',
     'token-without-usage-log',

@@ -2,7 +2,7 @@
 
 import { describe, expect, test } from 'vitest';
 import { ALARM_KINDS } from '../../broker/common/alarms/kinds/table.ts';
-import { alertsOf, RULE_FILES } from '../fakes/alert-rules.ts';
+import { alertsOf, RULE_FILES } from '../fakes/monitoring/alert-rules.ts';
 
 /** A broker that is down, failing or slow requests, a filling disk, and restarts over time. */
 const ONLY_PROMETHEUS_SEES = [
@@ -101,7 +101,7 @@ const PAIRS = {
   KeyPoolLow: ['key-pool-low'],
   BackupOld: ['backup-old'],
   KeyUsedAroundBroker: ['broker-bypassed', 'reconciliation-mismatch'],
-  ReconciliationIncomplete: ['usage-count-unreadable', 'usage-count-short'],
+  ReconciliationIncomplete: ['usage-count-unreadable', 'usage-count-short', 'usage-count-gap'],
   AnomalyDetected: ['anomaly-notice'],
   AnomalyDetectionStalled: ['anomaly-detection-stalled'],
   WrongHolder: ['credential-wrong-holder'],

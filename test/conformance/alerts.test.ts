@@ -8,12 +8,17 @@ import { REFUSALS } from '../../broker/api/gateway/protocol.ts';
 import { ALARM_KINDS } from '../../broker/common/alarms/kinds/table.ts';
 import { REASONS } from '../../broker/proto/reasons.ts';
 import { TOKEN_STATES } from '../../hsm-adapters/adapter.ts';
-import { anchorsOf } from '../fakes/alarms.ts';
-import { ALERTS, alertsOf, RULE_FILES, rulesOf } from '../fakes/alert-rules.ts';
+import { anchorsOf } from '../fakes/monitoring/alarms.ts';
+import { ALERTS, alertsOf, RULE_FILES, rulesOf } from '../fakes/monitoring/alert-rules.ts';
 
 const RUNBOOK = 'docs/runbooks/alerts.md';
 /** Alert rules installed from earlier releases link to this page. */
 const POINTER = 'deploy/runbooks/alerts.md';
+const MONITORING_PAGES = [
+  'docs/guides/monitoring.md',
+  'docs/reference/alerting.md',
+  'docs/reference/health-checks.md',
+];
 const read = (path: string): string => readFileSync(new URL(`../../${path}`, import.meta.url), 'utf8');
 
 const ALL_ALERTS = RULE_FILES.flatMap(alertsOf);
@@ -52,7 +57,7 @@ test('deploy/runbooks/alerts.md keeps the headings that older alert rules link t
   for (const anchor of anchors) expect(read(POINTER)).toContain(`(../../${RUNBOOK}#${anchor})`);
 });
 
-test.each([RUNBOOK, POINTER, 'docs/guides/monitoring.md'])('%s links to sections that exist', (page) => {
+test.each([RUNBOOK, POINTER, ...MONITORING_PAGES])('%s links to sections that exist', (page) => {
   for (const [, path, anchor] of read(page).matchAll(/\]\(([^)#]*)#([^)]+)\)/g))
     expectToResolve(`${path === '' ? page : join(dirname(page), path!)}#${anchor}`);
 });

@@ -8,13 +8,13 @@ import { shortProof } from '../../broker/audit/tlog/bundle/short-proof.ts';
 import type { BundleReport, ProvenBundle } from '../../broker/audit/tlog/bundle/verify-bundle.ts';
 import { parseWitnessPolicy } from '../../broker/audit/tlog/witness/policy.ts';
 import { checkBundle } from '../../broker/cli/commands/audit/bundle/check.ts';
+import { SETTLE } from '../fakes/approvals/quorum-policy.ts';
+import { ExportingLog, minute } from '../fakes/audit/exporting-log.ts';
+import { makeLogSigner } from '../fakes/audit/log-signer.ts';
+import { withholding } from '../fakes/audit/own-trail.ts';
+import { cosigned, type SampleBundle, sampleBundle } from '../fakes/audit/sample-bundle.ts';
+import { inField, linesOf, sealed, tamperedBundles } from '../fakes/audit/tampered-bundle.ts';
 import { jwsVoter, passkeyVoter, sshVoter } from '../fakes/bundle-voters.ts';
-import { ExportingLog, minute } from '../fakes/exporting-log.ts';
-import { makeLogSigner } from '../fakes/log-signer.ts';
-import { withholding } from '../fakes/own-trail.ts';
-import { SETTLE } from '../fakes/quorum-policy.ts';
-import { cosigned, type SampleBundle, sampleBundle } from '../fakes/sample-bundle.ts';
-import { inField, linesOf, sealed, tamperedBundles } from '../fakes/tampered-bundle.ts';
 
 export type VerifyBundle = (
   bytes: Uint8Array,

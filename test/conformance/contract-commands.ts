@@ -6,13 +6,13 @@
 import { rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { startInstance } from '../fakes/instance.ts';
-import { BILLING, PAYMENTS } from '../fakes/instance-clients.ts';
+import { typeIn } from '../fakes/commands/terminal.ts';
+import { startInstance } from '../fakes/instance/instance.ts';
+import { BILLING, PAYMENTS } from '../fakes/instance/instance-clients.ts';
+import { lastmile, makePerson } from '../fakes/instance/instance-people.ts';
+import { endPolicyWith } from '../fakes/instance/instance-policy.ts';
 import { editYaml, putFile } from '../fakes/instance-config.ts';
-import { lastmile, makePerson } from '../fakes/instance-people.ts';
-import { endPolicyWith } from '../fakes/instance-policy.ts';
 import { testVendor } from '../fakes/key-attestation.ts';
-import { typeIn } from '../fakes/terminal.ts';
 
 async function prepare(directory: string): Promise<void> {
   await putFile({ directory }, 'message', 'a message');

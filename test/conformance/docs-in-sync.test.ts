@@ -17,11 +17,21 @@ describe('links between documents', () => {
     .split('\n')
     .filter((path) => existsSync(join(root, path)));
 
-  test('the index of the manual links to every page', () => {
-    const index = read('docs/README.md');
-    const pages = documents.flatMap((path) => /^docs\/((?!runbooks\/)\w+\/.+)$/.exec(path)?.[1] ?? []);
+  const linkedFrom = (index: string) =>
+    [...read(index).matchAll(/\]\(([^)#:]+)\)/g)].map(([, target = '']) => join(dirname(index), target));
+
+  test("the manual's index, or the index of a part that it links to, links to every page", () => {
+    const front = linkedFrom('docs/README.md');
+    const parts = front.filter((page) => page.endsWith('/README.md'));
+    const listed = new Set([...front, ...parts.flatMap(linkedFrom)]);
+    const pages = documents.filter((path) => /^docs\/\w+\//.test(path));
     expect(pages.length).toBeGreaterThan(0);
-    expect(pages.filter((page) => !index.includes(`](${page})`))).toEqual([]);
+    expect(pages.filter((page) => !listed.has(page))).toEqual([]);
+  });
+
+  test("the manual's index shows at most 25 pages beside the indexes of its parts", () => {
+    const pages = linkedFrom('docs/README.md').filter((page) => !page.endsWith('/README.md'));
+    expect(pages.length).toBeLessThanOrEqual(25);
   });
 
   test.each(documents)('%s links to files that exist', (document) => {
@@ -33,7 +43,7 @@ describe('links between documents', () => {
   });
 
   // Matches `steps.ts` and `api/wire/router.ts` by path suffix, and `KeyUseSteps.conclude` by its declaration.
-  test.each(documents.filter((document) => document !== 'CHANGELOG.md'))(
+  test.each(documents.filter((document) => !/changelog\.md$/i.test(document)))(
     '%s names files and methods that exist',
     (document) => {
       const names = [...read(document).matchAll(/`([\w./-]+)`/g)].map((match) => match[1] ?? '');

@@ -4,7 +4,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, expect, test } from 'vitest';
-import { Guide, missingFrom, type Reader } from '../fakes/guide.ts';
+import { Guide, missingFrom, type Reader } from '../fakes/commands/guide.ts';
 
 const cwd = mkdtempSync(join(tmpdir(), 'lastmile-guide-'));
 afterAll(() => rmSync(cwd, { recursive: true }));

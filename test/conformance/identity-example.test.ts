@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
 import { parseConfig } from '../../broker/server/config/config.ts';
-import { SMALLEST_CONFIG } from '../fakes/smallest-config.ts';
+import { SMALLEST_CONFIG } from '../fakes/instance/smallest-config.ts';
 
 const read = (path: string): string => readFileSync(new URL(`../../${path}`, import.meta.url), 'utf8');
 

@@ -47,6 +47,8 @@ describe('the import graph', () => {
       'broker/api/egress/child/hook.ts',
       // Runs in the approver's own terminal and environment.
       'broker/cli/commands/approvals/approver-signature.ts',
+      // The collector, a service of its own, runs yubihsm-shell. A broker never does.
+      'broker/cli/commands/audit/reconcile/yubihsm/shell.ts',
       // Runs in the auditor's own terminal and environment.
       'broker/cli/commands/audit/review/linters.ts',
       // Runs as a workload, to verify the result with openssl.
@@ -115,6 +117,7 @@ describe('the import check', () => {
     ['broker/keyuse/operations/signing.ts', 'broker/keyuse/steps/attempt.ts'],
     ['broker/keyuse/operations/signing.ts', 'broker/keys/tokens/token-pool.ts'],
     ['broker/keys/key-state.ts', 'broker/identity/caller.ts'],
+    ['broker/keys/key-catalog.ts', 'broker/state/encodings/state-mark.ts'],
     ['broker/api/gateway/child/gateway.ts', 'broker/common/errors/failure.ts'],
     ['broker/api/gateway/child/gateway.ts', 'broker/api/gateway/parent/gateway-process.ts'],
     ['broker/api/gateway/parent/gateway-process.ts', 'broker/api/gateway/child/listener.ts'],

@@ -117,6 +117,8 @@ const CONFINED: Record<string, string[]> = {
 
 /** Files and packages that only the listed prefixes may import. A package that is not listed may not be imported. */
 const IMPORTERS: Record<string, string[]> = {
+  // Other code sees typed fields.
+  'broker/state/encodings/': ['broker/state/tables/', 'broker/state/cluster/journal-parameters.ts'],
   // Other commands are plain clients of the API.
   'broker/server/': [
     'broker/main.ts',
@@ -138,7 +140,7 @@ const IMPORTERS: Record<string, string[]> = {
       'upgrade.ts',
       'workload/',
     ].map((name) => `broker/cli/commands/${name}`),
-    'broker/cli/site/',
+    'broker/cli/broker-files/',
     'broker/cli/shared/local-tasks.ts',
     'broker/cli/shared/write-files.ts',
     'broker/cli/commands/audit/attest/expectation.ts',
@@ -204,7 +206,7 @@ const IMPORTERS: Record<string, string[]> = {
     'broker/cli/console/views/workload.ts',
     'broker/cli/document/activity.ts',
     'broker/cli/reports/dossier/collect.ts',
-    'broker/cli/reports/periodic.ts',
+    'broker/cli/reports/periodic/periodic.ts',
   ],
   // `History` chooses the checks for gaps. An impact assessment also tells gaps in its window from earlier ones.
   'broker/audit/history/gap-search.ts': ['broker/audit/history/', 'broker/incident/impact/'],
@@ -250,7 +252,7 @@ const IMPORTERS: Record<string, string[]> = {
     'broker/identity/x509/',
     'broker/keyuse/certificates/',
   ],
-  '@peculiar/x509': ['broker/server/dev/'],
+  '@peculiar/x509': ['broker/server/ca/'],
   '@phala/dcap-qvl': ['broker/identity/enclave/'],
   '@sigstore/': ['broker/identity/statement/verify/'],
   '@simplewebauthn/server': ['broker/approvals/signatures/'],
@@ -273,7 +275,7 @@ const IMPORTERS: Record<string, string[]> = {
   ],
   'rate-limiter-flexible': ['broker/keyuse/enforcement/'],
   re2js: ['policy/condition/'],
-  'reflect-metadata': ['broker/server/dev/'],
+  'reflect-metadata': ['broker/server/ca/'],
   'shamir-secret-sharing': ['broker/cli/commands/pin/'],
   yaml: ['policy/source/', 'broker/cli/commands/policy/policy-trust.ts', 'broker/client/agent/core/'],
   zod: ['broker/', 'policy/source/', 'policy/schema/', 'policy/replay/'],

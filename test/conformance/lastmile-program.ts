@@ -2,7 +2,7 @@
 import { PassThrough } from 'node:stream';
 import { type Command, CommanderError } from 'commander';
 import { buildProgram } from '../../broker/cli/program.ts';
-import { words } from '../fakes/shell-words.ts';
+import { words } from '../fakes/commands/shell-words.ts';
 
 export { words };
 

@@ -21,7 +21,7 @@ const sorted = (names: Iterable<string>) => [...new Set(names)].sort();
 function headOf(source: string): string {
   const [comment = ''] =
     /^(?:\/\*\*(?:(?!\*\/)[\s\S])*\*\/\n|(?:\/\/.*\n)+)(?!import |\/\/)/.exec(
-      source.replace(/^#!.*\n/, ''),
+      source.replace(/^#!.*\n(?:\/\/.*\n)*/, ''),
     ) ?? [];
   return comment.replaceAll(/^[ /*]+/gm, '').replaceAll(/\s+/g, ' ');
 }

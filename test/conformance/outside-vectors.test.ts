@@ -33,13 +33,20 @@ const PATHS = {
   "HSMs' key attestations": [
     // ThalesGroup/luna-pkc-validator at 4718eb0: tests/
     'key-attestation/luna',
+    // pkic/remote-key-attestation at 0082061: the root in validation/thales-luna7.md
+    'key-attestation/luna/luna-rsa-root-reissued.pem',
     // niklasgillstrom/hsm at 0b5a8e5: the request and chain in examples/yubico/request.json as key.csr, key.pem,
     // device.pem and intermediate.pem, and the root in YubicoVerifier.java as root.pem.
     'key-attestation/yubihsm',
+    // blechschmidt/secsy-pki at 56361f8: the certificates in server/internal/hsmattest/fixtures_test.go
+    'key-attestation/yubihsm/yubihsm-2.4-key.pem',
+    'key-attestation/yubihsm/yubihsm-2.4-device.pem',
     // PeculiarVentures/attestation at d8c0697: the attestation and certificates in packages/marvell/src/ as ec.dat.gz,
     // chains.pem, google-root.pem and marvell-root-2015.pem.
     // Azure/azure-managed-hsm-key-attestation at ebb7cbd: marvell-root-2024.pem and marvell-ls2-root.pem.
     'key-attestation/marvell',
+    // PeculiarVentures/attestation at d8c0697: the RSA attestation in the tests of the Marvell parser
+    'key-attestation/marvell/marvell-rsa-imported.dat.gz',
   ],
   // C2SP/wycheproof: testvectors_v1/
   'signatures, ciphers and MACs': [

@@ -4,7 +4,11 @@ import { checkPolicy } from '../../policy/load/check.ts';
 import { formatSourceIssue } from '../../policy/source/source-issue.ts';
 
 /** Whole policies in documentation: they begin with their version, and are no tests of one. */
-const examples = ['docs/reference/policy.md', 'docs/guides/write-policy.md'].flatMap((file) =>
+const examples = [
+  'docs/reference/policy.md',
+  'docs/guides/write-policy.md',
+  'docs/guides/tie-to-a-network.md',
+].flatMap((file) =>
   [
     ...readFileSync(new URL(`../../${file}`, import.meta.url), 'utf8').matchAll(
       /```yaml\n(version: 1\n.*?)```/gs,

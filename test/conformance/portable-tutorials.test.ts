@@ -2,7 +2,7 @@
 
 import { readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
-import { blocksOf, commandsOf } from '../fakes/guide.ts';
+import { blocksOf, commandsOf } from '../fakes/commands/guide.ts';
 
 const PAGES = [
   'docs/tutorials/quickstart.md',

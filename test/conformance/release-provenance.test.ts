@@ -5,7 +5,7 @@ import { expect, test } from 'vitest';
 import { parse } from 'yaml';
 import { compilePolicy } from '../../policy/decide/compile.ts';
 import { describedFacts, describedIdentity } from '../../policy/schema/identity-schema.ts';
-import { policyOf, QUORUM, warnings } from '../fakes/quorum-policy.ts';
+import { policyOf, QUORUM, warnings } from '../fakes/approvals/quorum-policy.ts';
 
 const page = readFileSync(new URL('../../docs/tutorials/sign-a-release.md', import.meta.url), 'utf8');
 const rules = [...page.replaceAll('prod.example', 'example.org').matchAll(/```yaml\n(.*?)```/gs)]

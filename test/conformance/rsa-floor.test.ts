@@ -14,7 +14,7 @@ import { sshString } from '../../broker/proto/ssh-format.ts';
 import type { ObjectAttributes } from '../../hsm-adapters/adapter.ts';
 import { readApproverKey } from '../../policy/load/approver-key.ts';
 import { rsaProblem } from '../../policy/names/rsa-limits.ts';
-import { openssl } from '../fakes/certificate-fixture.ts';
+import { openssl } from '../fakes/certificates/certificate-fixture.ts';
 
 /** Tests that the same minimum requirements apply to RSA keys everywhere. */
 

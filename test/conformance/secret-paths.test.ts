@@ -10,8 +10,8 @@ import { TransitPort } from '../../broker/client/agent/transit/port.ts';
 import { connect } from '../../broker/client/client.ts';
 import { withProfile } from '../../broker/client/connect-options.ts';
 import { fetchJwt } from '../../broker/client/identity/evidence.ts';
-import { CommandLine } from '../fakes/command-line.ts';
-import { ORDINARY_PATHS, SECRET_CONTENT, SECRETS } from '../fakes/secret-cases.ts';
+import { CommandLine } from '../fakes/commands/command-line.ts';
+import { ORDINARY_PATHS, SECRET_CONTENT, SECRETS } from '../fakes/commands/secret-cases.ts';
 
 const cli = await CommandLine.start();
 afterAll(() => cli.stop());

@@ -2,7 +2,7 @@ import { execFileSync } from 'node:child_process';
 import { globSync, readFileSync } from 'node:fs';
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { SEED } from '../fakes/seed.ts';
+import { SEED } from '../fakes/runner/seed.ts';
 
 test("property-based tests use the test suite's shared random seed", () => {
   expect(fc.check(fc.property(fc.nat(), () => true)).seed).toBe(SEED);
@@ -10,7 +10,7 @@ test("property-based tests use the test suite's shared random seed", () => {
 
 test('LASTMILE_TEST_SEED overrides the seed, and must be a number', () => {
   const seedWith = (value) =>
-    execFileSync(process.execPath, ['-p', 'require("./test/fakes/seed.ts").SEED'], {
+    execFileSync(process.execPath, ['-p', 'require("./test/fakes/runner/seed.ts").SEED'], {
       env: { LASTMILE_TEST_SEED: value },
       stdio: 'pipe',
     });
@@ -19,7 +19,7 @@ test('LASTMILE_TEST_SEED overrides the seed, and must be a number', () => {
 });
 
 test('no test calls Math.random', () => {
-  const files = globSync(['{broker,policy,hsm-adapters,bench,test}/**/*.test.ts', 'test/fakes/*.ts']);
-  expect(files).toContain('test/fakes/seed.ts');
+  const files = globSync(['{broker,policy,hsm-adapters,bench,test}/**/*.test.ts', 'test/fakes/**/*.ts']);
+  expect(files).toContain('test/fakes/runner/seed.ts');
   expect(files.filter((file) => /Math\.random\(/.test(readFileSync(file, 'utf8')))).toEqual([]);
 });

@@ -21,7 +21,7 @@ function folderWith(files: Record<string, string>): string {
 }
 
 test('the sidebar has every page of the manual', () => {
-  const sidebar = JSON.stringify(sidebarOf(readFileSync(join(ROOT, 'docs/README.md'), 'utf8')));
+  const sidebar = JSON.stringify(sidebarOf(join(ROOT, 'docs')));
   const pages = globSync('*/*.md', { cwd: join(ROOT, 'docs') });
   expect(pages.filter((page) => !sidebar.includes(`"/${page.replace('README.md', '')}"`))).toEqual([]);
 });

@@ -4,7 +4,7 @@ import { expect, it } from 'vitest';
 import { parse } from 'yaml';
 import { parseConfig } from '../../broker/server/config/config.ts';
 import { PROFILES } from '../../hsm-adapters/profiles/profiles.ts';
-import { SMALLEST_CONFIG } from '../fakes/smallest-config.ts';
+import { SMALLEST_CONFIG } from '../fakes/instance/smallest-config.ts';
 
 const DIRECTORY = join(import.meta.dirname, '../../docs/hsm');
 const read = (page: string): string => readFileSync(join(DIRECTORY, page), 'utf8');

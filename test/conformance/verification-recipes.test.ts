@@ -3,7 +3,7 @@
 import { globSync, readFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import { expect, test } from 'vitest';
-import { blocksOf, commandsOf } from '../fakes/guide.ts';
+import { blocksOf, commandsOf } from '../fakes/commands/guide.ts';
 
 const ROOT = fileURLToPath(new URL('../../', import.meta.url));
 /** Matches `verify`, `-verify`, `verify-tag`, `transit/verify` and the verifiers with other names. */

@@ -4,10 +4,10 @@ import { cp, readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
-import { startAgent } from '../fakes/agent.ts';
-import { Guide } from '../fakes/guide.ts';
-import { type RunningInstance, startInstance } from '../fakes/instance.ts';
-import { allowPayments } from '../fakes/instance-clients.ts';
+import { startAgent } from '../fakes/agent/agent.ts';
+import { Guide } from '../fakes/commands/guide.ts';
+import { type RunningInstance, startInstance } from '../fakes/instance/instance.ts';
+import { allowPayments } from '../fakes/instance/instance-clients.ts';
 import { built, counterpart, GO, HERE, must, PYTHON, put, ROOT } from './support.ts';
 
 const PAGE = 'docs/integrations/go-and-python.md';

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { P11_KIT_CLIENT } from '../demos/integrations/jar.ts';
-import { pathWithAgent } from '../fakes/agent.ts';
+import { pathWithAgent } from '../fakes/agent/agent.ts';
 import { condaBin, MICROMAMBA } from './conda.ts';
 import { counterpart, JAVAC, must, ROOT } from './support.ts';
 

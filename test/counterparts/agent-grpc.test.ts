@@ -3,11 +3,11 @@
 import { appendFileSync, copyFileSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { pathWithAgent, startAgent } from '../fakes/agent.ts';
-import { detachedForgeries, expectRefusals } from '../fakes/forgeries.ts';
-import { Guide } from '../fakes/guide.ts';
-import { type RunningInstance, startInstance } from '../fakes/instance.ts';
-import { entries, operator, PAYMENTS, refusal, workload } from '../fakes/instance-clients.ts';
+import { pathWithAgent, startAgent } from '../fakes/agent/agent.ts';
+import { detachedForgeries, expectRefusals } from '../fakes/commands/forgeries.ts';
+import { Guide } from '../fakes/commands/guide.ts';
+import { type RunningInstance, startInstance } from '../fakes/instance/instance.ts';
+import { entries, operator, PAYMENTS, refusal, workload } from '../fakes/instance/instance-clients.ts';
 import { counterpart, HERE, must, PROTOC, ROOT } from './support.ts';
 
 const PLUGIN = { what: '/usr/bin/grpc_python_plugin', from: 'bash deploy/bootstrap.sh --all' };

@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag slow
 
 /** Moves an expired GnuPG key and its signing subkey into a token as the guides say, and maintains its certificate. */
 
@@ -6,8 +6,8 @@ import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { readPacketFile } from '../../broker/client/agent/openpgp/public-keys.ts';
-import { pathWithAgent } from '../fakes/agent.ts';
-import { Guide, type Reader } from '../fakes/guide.ts';
+import { pathWithAgent } from '../fakes/agent/agent.ts';
+import { Guide, type Reader } from '../fakes/commands/guide.ts';
 import { startTreasury, type Treasury } from '../integration/approvals/treasury.ts';
 import { counterpart } from './support.ts';
 

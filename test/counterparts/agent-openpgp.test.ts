@@ -7,10 +7,10 @@ import { afterAll, beforeAll, expect, it } from 'vitest';
 import { AGENT_OPTIONS, Agent, type AgentClient } from '../../broker/client/agent/core/agent.ts';
 import { readSettings } from '../../broker/client/agent/core/settings.ts';
 import { OPENPGP } from '../../broker/client/agent/openpgp/command.ts';
-import { pathWithAgent } from '../fakes/agent.ts';
-import { expectRefusals } from '../fakes/forgeries.ts';
-import { Guide } from '../fakes/guide.ts';
-import { PAYMENTS, workload } from '../fakes/instance-clients.ts';
+import { pathWithAgent } from '../fakes/agent/agent.ts';
+import { expectRefusals } from '../fakes/commands/forgeries.ts';
+import { Guide } from '../fakes/commands/guide.ts';
+import { PAYMENTS, workload } from '../fakes/instance/instance-clients.ts';
 import { startTreasury, type Treasury } from '../integration/approvals/treasury.ts';
 import { counterpart } from './support.ts';
 

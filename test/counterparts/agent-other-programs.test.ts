@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag slow
 
 /** Runs the manual's lines for Vault's auto-unseal, OpenTofu's state encryption, jsign and attestable keys. */
 
@@ -8,11 +8,11 @@ import { mkdtempSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
-import { pathWithAgent } from '../fakes/agent.ts';
-import { expectRefusals, OTHER_SIGNER } from '../fakes/forgeries.ts';
-import { freePort, freePorts } from '../fakes/free-port.ts';
-import { Guide, type Reader } from '../fakes/guide.ts';
-import { type RunningInstance, startInstance } from '../fakes/instance.ts';
+import { pathWithAgent } from '../fakes/agent/agent.ts';
+import { expectRefusals, OTHER_SIGNER } from '../fakes/commands/forgeries.ts';
+import { Guide, type Reader } from '../fakes/commands/guide.ts';
+import { type RunningInstance, startInstance } from '../fakes/instance/instance.ts';
+import { freePort, freePorts } from '../fakes/network/free-port.ts';
 import { condaBin, MICROMAMBA } from './conda.ts';
 import { built, counterpart, MAVEN, must } from './support.ts';
 import { windowsExecutable } from './unsigned-files.ts';

@@ -3,11 +3,11 @@
 import { readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { pathWithAgent } from '../fakes/agent.ts';
-import { expectRefusals } from '../fakes/forgeries.ts';
-import { Guide } from '../fakes/guide.ts';
-import { startInstance } from '../fakes/instance.ts';
-import { MODULE } from '../fakes/instance-tokens.ts';
+import { pathWithAgent } from '../fakes/agent/agent.ts';
+import { expectRefusals } from '../fakes/commands/forgeries.ts';
+import { Guide } from '../fakes/commands/guide.ts';
+import { startInstance } from '../fakes/instance/instance.ts';
+import { MODULE } from '../fakes/instance/instance-tokens.ts';
 
 const PAGE = 'docs/guides/move-from-a-shared-pin.md';
 

@@ -12,10 +12,10 @@ import { calculateJwkThumbprint, createLocalJWKSet, EmbeddedJWK, jwtVerify } fro
 // @ts-expect-error The package has no type declarations.
 import Provider from 'oidc-provider';
 import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
-import { pathWithAgent } from '../fakes/agent.ts';
-import { Guide } from '../fakes/guide.ts';
-import { type RunningInstance, startInstance } from '../fakes/instance.ts';
-import { sinkCertificates } from '../fakes/sinks.ts';
+import { pathWithAgent } from '../fakes/agent/agent.ts';
+import { sinkCertificates } from '../fakes/audit/sinks.ts';
+import { Guide } from '../fakes/commands/guide.ts';
+import { type RunningInstance, startInstance } from '../fakes/instance/instance.ts';
 
 let instance: RunningInstance;
 let cwd: string;

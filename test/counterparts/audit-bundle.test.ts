@@ -2,8 +2,8 @@ import { mkdtempDisposable, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { beforeAll, expect, test } from 'vitest';
-import { type SampleBundle, sampleBundle } from '../fakes/sample-bundle.ts';
-import { tamperedBundles } from '../fakes/tampered-bundle.ts';
+import { type SampleBundle, sampleBundle } from '../fakes/audit/sample-bundle.ts';
+import { tamperedBundles } from '../fakes/audit/tampered-bundle.ts';
 import { built, counterpart, GO, goInstall, HERE, type Ran, run } from './support.ts';
 
 const MODULE = join(HERE, 'bundle');

@@ -6,10 +6,17 @@ import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { beforeAll, expect, test } from 'vitest';
-import { startInstance } from '../fakes/instance.ts';
-import { operator, PAYMENTS, refusal, status, untilStatus, workload } from '../fakes/instance-clients.ts';
+import { startInstance } from '../fakes/instance/instance.ts';
+import {
+  operator,
+  PAYMENTS,
+  refusal,
+  status,
+  untilStatus,
+  workload,
+} from '../fakes/instance/instance-clients.ts';
+import { lastmile } from '../fakes/instance/instance-people.ts';
 import { editYaml } from '../fakes/instance-config.ts';
-import { lastmile } from '../fakes/instance-people.ts';
 import { built, counterpart, HERE, must, PYTHON, ROOT } from './support.ts';
 
 const REQUIREMENTS = join(HERE, 'clickhouse/requirements.txt');

@@ -10,9 +10,9 @@ import { SignJWT } from 'jose';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { parse, stringify } from 'yaml';
 import { connect } from '../../broker/client/client.ts';
-import { pathWithAgent } from '../fakes/agent.ts';
-import { Guide } from '../fakes/guide.ts';
-import { type RunningInstance, startInstance } from '../fakes/instance.ts';
+import { pathWithAgent } from '../fakes/agent/agent.ts';
+import { Guide } from '../fakes/commands/guide.ts';
+import { type RunningInstance, startInstance } from '../fakes/instance/instance.ts';
 import { built, counterpart, HERE, must, PYTHON, put, ROOT } from './support.ts';
 
 const REQUIREMENTS = join(HERE, 'aws/requirements.txt');

@@ -2,7 +2,7 @@
 
 import { join } from 'node:path';
 import { beforeAll, expect, test } from 'vitest';
-import { Guide } from '../fakes/guide.ts';
+import { Guide } from '../fakes/commands/guide.ts';
 import { condaBin, MICROMAMBA } from './conda.ts';
 import { counterpart, ROOT, run } from './support.ts';
 

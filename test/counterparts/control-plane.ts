@@ -6,7 +6,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { request } from 'node:https';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
-import { freePort } from '../fakes/free-port.ts';
+import { freePort } from '../fakes/network/free-port.ts';
 import { condaBin } from './conda.ts';
 
 export type ControlPlane = Awaited<ReturnType<typeof configureControlPlane>>;

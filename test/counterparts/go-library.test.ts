@@ -7,10 +7,10 @@ import { createInterface } from 'node:readline';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { CLIENT_REASONS } from '../../broker/client/transport/errors.ts';
 import { REASONS } from '../../broker/proto/reasons.ts';
-import { Guide } from '../fakes/guide.ts';
-import { type RunningInstance, startInstance } from '../fakes/instance.ts';
-import { allowPayments, workload } from '../fakes/instance-clients.ts';
-import { startTestContainer } from '../fakes/test-container.ts';
+import { Guide } from '../fakes/commands/guide.ts';
+import { type RunningInstance, startInstance } from '../fakes/instance/instance.ts';
+import { allowPayments, workload } from '../fakes/instance/instance-clients.ts';
+import { startTestContainer } from '../fakes/instance/test-container.ts';
 import { releasedClient } from '../journeys/clients/released.ts';
 import { GO_LIBRARY, goExample } from './go-program.ts';
 import { counterpart, GO, HERE, must, put, ROOT, run } from './support.ts';
@@ -132,17 +132,16 @@ counterpart('the Go library', [GO], () => {
 
   test("the page's fragments compile", { timeout: BUILD_MS }, async () => {
     const source = `package main
-import ("context"; "crypto/tls"; "crypto/x509"; "errors"; "log"; "os"; "time"
+import ("context"; "errors"; "log"; "os"; "time"
   "github.com/spiffe/go-spiffe/v2/workloadapi"
   "lastmile.example/lastmile"; "lastmile.example/lastmile/spiffe"; pb "lastmile.example/lastmile/lastmilev1")
-var (ctx context.Context; client *lastmile.Client; request *pb.SignRequest; leaf *x509.Certificate; config tls.Config; csr []byte)
+var (ctx context.Context; client *lastmile.Client; request *pb.SignRequest; csr []byte)
 func check(error) {}
 func main() {
   { ${guide.take('Identity')}; client.Close() }
   { ${guide.take('Identity')}; client.Close() }
   { ${guide.take('Other methods')} }
   { ${guide.take('Errors')} }
-  { ${guide.take('crypto.Signer')} }
 }`;
     const cwd = await service('fragments', source, await readFile(DRIVER_MODULE, 'utf8'));
     expect(await run('go', ['vet', '-trimpath', '.'], { cwd })).toMatchObject({ code: 0 });
@@ -202,6 +201,32 @@ func main() {
       expect(await signer(step)).toContain(error);
     },
   );
+
+  test("the page's lines serve TLS 1.2 and 1.3 with each kind of key", { timeout: BUILD_MS }, async () => {
+    const program = await readFile(join(HERE, 'library-signer/tls/main.go'), 'utf8');
+    const lines = guide.take('crypto.Signer', { '"payments/tls"': 'name' });
+    const server = await build(await service('tls', program.replace("// The page's lines go here.", lines)));
+    const algorithms = [
+      'ES256',
+      'ES384',
+      'ES512',
+      'Ed25519',
+      'PS256',
+      'PS384',
+      'PS512',
+      'RS256',
+      'RS512',
+      'RS256-PS384',
+    ];
+    const names = algorithms.map((algorithm) => `go/tls-${algorithm.toLowerCase()}`);
+    for (const [index, algorithm] of algorithms.entries())
+      await keys(
+        `create ${names[index]} --purpose sign --token a --algorithm ${algorithm.replace('-', ' --algorithm ')}`,
+      );
+    // TLS 1.3 has no PKCS#1 v1.5 signatures in its handshake.
+    const expected = names.map((name) => (/tls-rs\d+$/.test(name) ? `${name} 1.2` : `${name} 1.2 1.3`));
+    expect((await must(server, names, { env })).trim().split('\n')).toEqual(expected);
+  });
 
   test('there is no signer for a key that has a key pair on each token', async () => {
     const signer = await signerOf('go/pairs', 'Ed25519');

@@ -4,8 +4,8 @@ import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { parseGpgCall } from '../../broker/client/agent/openpgp/gpg-options.ts';
-import { pathWithAgent } from '../fakes/agent.ts';
-import { Guide } from '../fakes/guide.ts';
+import { pathWithAgent } from '../fakes/agent/agent.ts';
+import { Guide } from '../fakes/commands/guide.ts';
 import { startTreasury, type Treasury } from '../integration/approvals/treasury.ts';
 import { counterpart } from './support.ts';
 

@@ -2,8 +2,8 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { ownProtoFiles } from '../conformance/contract.ts';
-import { type RunningInstance, startInstance } from '../fakes/instance.ts';
-import { readProfile } from '../fakes/instance-clients.ts';
+import { type RunningInstance, startInstance } from '../fakes/instance/instance.ts';
+import { readProfile } from '../fakes/instance/instance-clients.ts';
 import { condaBin, MICROMAMBA } from './conda.ts';
 import { counterpart, must, PROTOC, ROOT, run } from './support.ts';
 

@@ -4,11 +4,18 @@ import { join } from 'node:path';
 import { beforeAll, expect, test } from 'vitest';
 import { ocsfLine } from '../../broker/api/egress/ocsf/event.ts';
 import { ENTRY_KINDS } from '../../broker/audit/entry/entry-format.ts';
-import { distortedSamplesOf, entryText, samplesOf } from '../fakes/entry-samples.ts';
-import { startInstance } from '../fakes/instance.ts';
-import { BILLING, operator, refusal, status, untilStatus, workload } from '../fakes/instance-clients.ts';
+import { distortedSamplesOf, entryText, samplesOf } from '../fakes/audit/entry-samples.ts';
+import { typeIn } from '../fakes/commands/terminal.ts';
+import { startInstance } from '../fakes/instance/instance.ts';
+import {
+  BILLING,
+  operator,
+  refusal,
+  status,
+  untilStatus,
+  workload,
+} from '../fakes/instance/instance-clients.ts';
 import { editYaml } from '../fakes/instance-config.ts';
-import { typeIn } from '../fakes/terminal.ts';
 import { built, counterpart, HERE, must, PYTHON } from './support.ts';
 
 const REQUIREMENTS = join(HERE, 'ocsf/requirements.txt');

@@ -5,7 +5,7 @@ import { generateKeyPairSync, X509Certificate } from 'node:crypto';
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
-import { serveInstance } from '../fakes/instance.ts';
+import { serveInstance } from '../fakes/instance/instance.ts';
 import { NSS_DATABASE } from '../integration/old-instances/data-since-0-8-0.ts';
 import { addNssToken, issue, revoke } from '../integration/old-instances/record-ml-dsa.ts';
 import { SINCE_0_8_0, unpackInstance } from '../integration/old-instances/stored-instance.ts';

@@ -4,8 +4,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { SignatureFormat } from '../../broker/proto/gen/lastmile/v1/SignatureFormat.ts';
-import { FakeBroker } from '../fakes/fake-broker.ts';
-import { SvidIssuer } from '../fakes/svid-files.ts';
+import { SvidIssuer } from '../fakes/identity/svid-files.ts';
+import { FakeBroker } from '../fakes/network/fake-broker.ts';
 import { put, type Ran, ROOT } from './support.ts';
 
 const BROKER = 'spiffe://example.org/lastmile/broker';

@@ -1,30 +1,15 @@
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { ownProtoFiles } from '../conformance/contract.ts';
-import { type RunningInstance, startInstance } from '../fakes/instance.ts';
-import { built, counterpart, HERE, must, PYTHON, put, ROOT } from './support.ts';
-
-const PROTO = join(ROOT, 'broker/proto');
-const REQUIREMENTS = join(HERE, 'python/requirements.txt');
+import { type RunningInstance, startInstance } from '../fakes/instance/instance.ts';
+import { stockPython } from './python-program.ts';
+import { counterpart, HERE, must, PYTHON } from './support.ts';
 
 counterpart('a Python client that uses only the standard grpcio package', [PYTHON], () => {
   let python: string;
   let stubs: string;
   let instance: RunningInstance;
   beforeAll(async () => {
-    const place = await built('python-client', [REQUIREMENTS, PROTO], async (directory) => {
-      await must('python3', ['-m', 'venv', join(directory, 'venv')]);
-      const inside = join(directory, 'venv/bin/python');
-      const pip = ['-m', 'pip', 'install', '--quiet', '--require-hashes', '--only-binary=:all:'];
-      await must(inside, [...pip, '-r', REQUIREMENTS]);
-      const output = join(directory, 'stubs');
-      await put(join(output, 'README'), 'made by protoc\n');
-      const includes = [`--proto_path=${PROTO}`, `--proto_path=${PROTO}/third-party`];
-      const outputs = [`--python_out=${output}`, `--grpc_python_out=${output}`];
-      await must(inside, ['-m', 'grpc_tools.protoc', ...includes, ...outputs, ...ownProtoFiles()]);
-    });
-    python = join(place, 'venv/bin/python');
-    stubs = join(place, 'stubs');
+    ({ python, stubs } = await stockPython());
     instance = await startInstance();
   });
   afterAll(async () => {

@@ -1,8 +1,8 @@
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
-import { operator, workload } from '../fakes/instance-clients.ts';
-import { issuingCa } from '../fakes/issuing-ca.ts';
-import { startPublishingInstance } from '../fakes/publishing-instance.ts';
+import { issuingCa } from '../fakes/certificates/issuing-ca.ts';
+import { operator, workload } from '../fakes/instance/instance-clients.ts';
+import { startPublishingInstance } from '../fakes/instance/publishing-instance.ts';
 import { built, counterpart, GO, goInstall, HERE, must } from './support.ts';
 
 const MODULE = join(HERE, 'renewal');

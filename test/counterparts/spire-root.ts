@@ -4,9 +4,9 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { expect } from 'vitest';
 import { parse, stringify } from 'yaml';
-import { pathWithAgent } from '../fakes/agent.ts';
-import { Guide } from '../fakes/guide.ts';
-import type { RunningInstance } from '../fakes/instance.ts';
+import { pathWithAgent } from '../fakes/agent/agent.ts';
+import { Guide } from '../fakes/commands/guide.ts';
+import type { RunningInstance } from '../fakes/instance/instance.ts';
 import { VAULT_OFFLINE } from './vault.ts';
 
 export async function createSpireRoot(instance: RunningInstance, bin: string) {

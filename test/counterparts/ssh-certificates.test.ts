@@ -14,9 +14,9 @@ import {
 import { tmpdir, userInfo } from 'node:os';
 import { dirname, join } from 'node:path';
 import { afterAll, beforeAll, expect, it, vi } from 'vitest';
-import { freePort } from '../fakes/free-port.ts';
-import { Guide } from '../fakes/guide.ts';
-import { type RunningInstance, startInstance } from '../fakes/instance.ts';
+import { Guide } from '../fakes/commands/guide.ts';
+import { type RunningInstance, startInstance } from '../fakes/instance/instance.ts';
+import { freePort } from '../fakes/network/free-port.ts';
 import { SERVER_ENV, SSHD } from './debian-tools.ts';
 
 const { username: account, uid } = userInfo();

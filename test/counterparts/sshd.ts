@@ -2,7 +2,7 @@
 
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { freePort } from '../fakes/free-port.ts';
+import { freePort } from '../fakes/network/free-port.ts';
 import { must } from './support.ts';
 
 /** The arguments of `ssh` that select this server. */

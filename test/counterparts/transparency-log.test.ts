@@ -5,12 +5,12 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { ED25519_COSIGNATURE, formatKeyOfType, makeVerifierKey } from '../../broker/audit/tlog/note.ts';
-import { freePort } from '../fakes/free-port.ts';
-import { MAIN, type RunningInstance, startInstance } from '../fakes/instance.ts';
-import { operator, untilStatus, workload } from '../fakes/instance-clients.ts';
+import { witnessPolicyText } from '../fakes/audit/witness.ts';
+import { MAIN, type RunningInstance, startInstance } from '../fakes/instance/instance.ts';
+import { operator, untilStatus, workload } from '../fakes/instance/instance-clients.ts';
+import { copyLiveLog } from '../fakes/instance/live-files.ts';
 import { editYaml, reload } from '../fakes/instance-config.ts';
-import { copyLiveLog } from '../fakes/live-files.ts';
-import { witnessPolicyText } from '../fakes/witness.ts';
+import { freePort } from '../fakes/network/free-port.ts';
 import { Daemon } from '../with-tools/modules/daemon.ts';
 import { built, counterpart, GO, goInstall, HERE, must, type Need, type Ran, run } from './support.ts';
 

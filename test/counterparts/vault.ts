@@ -6,7 +6,7 @@ import { once } from 'node:events';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { freePorts } from '../fakes/free-port.ts';
+import { freePorts } from '../fakes/network/free-port.ts';
 import { condaBin } from './conda.ts';
 
 /** For every `vault` process. Its linked database drivers can look for cloud metadata services and a session bus. */

@@ -10,8 +10,8 @@ import {
 } from '../../broker/approvals/request/approval-request.ts';
 import { readApproverKey } from '../../policy/load/approver-key.ts';
 import type { ApproverKey } from '../../policy/quorum.ts';
-import { makePasskey, passkeyAssertion } from './passkey.ts';
-import { skPublicKey, skSignature } from './ssh-sk.ts';
+import { makePasskey, passkeyAssertion } from './approvals/passkey.ts';
+import { skPublicKey, skSignature } from './approvals/ssh-sk.ts';
 
 export interface Voter {
   readonly key: ApproverKey;

@@ -4,7 +4,7 @@ import { readFile, rename, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { type Document, parseDocument } from 'yaml';
 import type { ControlClient } from '../../broker/client/control-client.ts';
-import type { At } from './instance-clients.ts';
+import type { At } from './instance/instance-clients.ts';
 
 /** Replaces the file atomically. */
 export async function putFile({ directory }: At, name: string, text: string): Promise<void> {

@@ -6,6 +6,7 @@ import { gzipSync } from 'node:zlib';
 import type { EvidenceFile, KeyAttestation } from '../../broker/cli/key-attestation/attestation.ts';
 import { oid } from '../../broker/cli/key-attestation/der-values.ts';
 import { encodeDer } from '../../broker/common/text/der.ts';
+import { pastedDer } from '../../broker/common/text/pem.ts';
 
 export type Format = KeyAttestation['format'];
 
@@ -184,6 +185,21 @@ export function marvellAttestation(objects: readonly MarvellObject[], partition:
   const buffer = Buffer.concat([uint32(0x0001_0003, 0x0008_0000 + second), ...encoded]);
   const signed = Buffer.concat([uint32(0, 3, 32 + buffer.length + 256, buffer.length, 0, 1, 0, 2), buffer]);
   return Buffer.concat([signed, sign('sha256', signed, partition.privateKey)]);
+}
+
+/** Cloud KMS's KeyOperationAttestation, built from Google's reference. No real sample is published. */
+export function googleJson(attestation: EvidenceFile, chain: readonly EvidenceFile[]) {
+  const certificates = chain.flatMap(({ bytes }) => pastedDer(Buffer.from(bytes).toString(), 'CERTIFICATE'));
+  const [partition, card, googleCard, googlePartition] = certificates.map((der) => [pem(der)]);
+  return {
+    format: 'CAVIUM_V2_COMPRESSED',
+    content: Buffer.from(attestation.bytes).toString('base64'),
+    certChains: {
+      caviumCerts: [...partition!, ...card!],
+      googleCardCerts: googleCard ?? [],
+      googlePartitionCerts: googlePartition ?? [],
+    },
+  };
 }
 
 export function testVendor(format: Format): Promise<TestVendor> {

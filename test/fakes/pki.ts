@@ -16,6 +16,8 @@ export interface TestPki extends TestAuthority {
   readonly trustDomain: string;
   /** The root, for a trust bundle. */
   readonly rootPem: string;
+  /** Returns the same root with another expiry. */
+  rootUntil(notAfter: Date): Promise<string>;
 }
 
 export interface TestAuthority {
@@ -85,18 +87,23 @@ export async function createTestPki(
 ): Promise<TestPki> {
   const keys = await generateKeys(options.key ?? 'P-256');
   const name = options.subject ?? `CN=root of ${options.trustDomain}`;
-  const root = await x509.X509CertificateGenerator.create({
-    ...validity(options),
-    serialNumber: serial(),
-    subject: name,
-    issuer: name,
-    publicKey: keys.publicKey,
-    signingKey: keys.privateKey,
-    signingAlgorithm: signing(keys, options.hash),
-    extensions: await authorityExtensions(options, keys),
+  const createRoot = async (notAfter: Date | undefined) =>
+    x509.X509CertificateGenerator.create({
+      ...validity({ ...options, notAfter }),
+      serialNumber: serial(),
+      subject: name,
+      issuer: name,
+      publicKey: keys.publicKey,
+      signingKey: keys.privateKey,
+      signingAlgorithm: signing(keys, options.hash),
+      extensions: await authorityExtensions(options, keys),
+    });
+  const root = await createRoot(options.notAfter);
+  return Object.assign(new Authority(root, keys, []), {
+    trustDomain: options.trustDomain,
+    rootPem: pem(root),
+    rootUntil: (notAfter: Date) => createRoot(notAfter).then(pem),
   });
-  const authority = new Authority(root, keys, []);
-  return Object.assign(authority, { trustDomain: options.trustDomain, rootPem: pem(root) });
 }
 
 class Authority implements TestAuthority {

@@ -4,7 +4,7 @@ import { execFileSync } from 'node:child_process';
 import { mkdirSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import pkcs11 from 'pkcs11js';
-import { MODULE } from './instance-tokens.ts';
+import { MODULE } from './instance/instance-tokens.ts';
 
 export interface ExistingKey {
   readonly type: 'ec' | 'rsa' | 'aes' | 'hmac';

@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag slow
 
 /**
  * An operator manages a production broker with the Ansible example, through Ansible's local connection.
@@ -7,7 +7,7 @@
 
 import { cpSync, renameSync } from 'node:fs';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { freePorts } from '../fakes/free-port.ts';
+import { freePorts } from '../fakes/network/free-port.ts';
 import { eventually, Site, spiffeId } from './harness/site.ts';
 import { softHsmToken, tokenOptions } from './harness/tokens.ts';
 

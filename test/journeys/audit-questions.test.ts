@@ -1,12 +1,13 @@
 /**
- * A standard auditor asks the manual's 24 questions and its five common ones, each with one command on a terminal of
- * 100 by 40. Every answer must agree with what `history.ts` did. The tests run in order.
+ * A standard auditor asks the manual's 31 questions and its five common ones, each with one command on a terminal of
+ * 100 by 40. Every answer must agree with what `history.ts` and `departure.ts` did. The tests run in order.
  * To read the screens, name a file for them in `LASTMILE_JOURNEY_SCREENS`.
  */
 
 import { readFileSync } from 'node:fs';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { commandsOf } from '../fakes/guide.ts';
+import { commandsOf } from '../fakes/commands/guide.ts';
+import { GUS, joinAndWork, LEAVING, leave, tryToGoOn } from './audit-questions/departure.ts';
 import {
   approve,
   COMMIT,
@@ -28,6 +29,7 @@ const COMMANDS = new Map(
   ]),
 );
 const THIEF = spiffeId('refunds');
+const FRANK = spiffeId('frank');
 
 let site: Site;
 let operator: ReturnType<Site['as']>;
@@ -35,10 +37,14 @@ let operator: ReturnType<Site['as']>;
 const screens = new Map<string, Screen>();
 const asked = new Map<string, Screen>();
 
-/** Tests the answer to one of the 24 questions. */
-function answers(question: string, check: (screen: Screen) => unknown, { isLong = false } = {}): void {
+/** Tests the answer to one of the manual's questions. */
+function answers(
+  question: string,
+  check: (screen: Screen) => unknown,
+  { isLong = false, time = () => '' } = {},
+): void {
   it(question, async () => {
-    const command = COMMANDS.get(question);
+    const command = COMMANDS.get(question)?.replace(/2026-03-01\S*/, time());
     if (command === undefined) throw new Error('the manual has no command for this question');
     const screen = screens.get(command) ?? (await typeAsAuditor(site, question, command));
     screens.set(command, screen);
@@ -278,10 +284,99 @@ describe('the audit log', () => {
   });
 });
 
-it("has asked all of the manual's 24 questions, and at least 22 answers fit on one screen", () => {
+describe('a departure', () => {
+  let openRequest: string;
+  let beforeLeaving: string;
+  let afterLeaving: string;
+
+  beforeAll(async () => {
+    openRequest = await joinAndWork(site);
+  });
+
+  const expectAllPowers = (screen: Screen): void => {
+    expect(screen.words).toContain('gus is both an administrator and an approver');
+    expect(listed(screen, 'Roles').match(/(?<=- )\w+/g)).toEqual(['administrators', 'operators']);
+    expect(listed(screen, 'Votes').match(/(?<=- )[\w-]+(?=:)/g)).toEqual(['keep-cards', 'release']);
+    expect(new Set(namesIn(screen.text))).toEqual(new Set(['gkim']));
+  };
+
+  answers('What can this person do?', expectAllPowers);
+
+  answers('What did this person do?', (screen) => {
+    expect(rowsOf(screen, / allow /).map((row) => row.split(/ +/).slice(3))).toEqual([
+      ['approver/gus', 'Approvals.Approve', 'release/code'],
+      [GUS, 'Admin.CreateKey', 'billing/jwt'],
+    ]);
+  });
+
+  it('one command removes the person', async () => {
+    beforeLeaving = new Date().toISOString();
+    expect(await leave(site)).toMatch(/^gus is frozen and removed/);
+    afterLeaving = new Date().toISOString();
+    for (const file of ['policy.yaml', 'lastmile.yaml'])
+      expect(site.read(`.lastmile/${file}`).toString()).not.toMatch(/\b(gus|gkim)\b/);
+  });
+
+  it('nothing that the person still holds works, even after a restart', () => tryToGoOn(site, openRequest));
+
+  const beforehand = { time: () => beforeLeaving };
+
+  answers(
+    'Who removed them, and why?',
+    (screen) => {
+      const changes = listed(screen, 'Access changes, most').replaceAll(/\s+/g, ' ').split(' - ').slice(1);
+      const removal = `announced by ${FRANK}: ${GUS} is no longer an administrator`;
+      // The file watcher can apply the edit before the command's reload, which then changes nothing.
+      const ofConfiguration = screen.text.includes('Apply changed files')
+        ? [`Reload configuration, by ${FRANK}`, `Apply changed files, ${removal}`]
+        : [`Reload configuration, ${removal}`];
+      expect(changes.map((change) => change.replace(/^.*? UTC /, ''))).toEqual([
+        expect.stringContaining(`announced by ${FRANK}: ${GUS} left the role operators`),
+        ...ofConfiguration,
+        `Freeze workload ${GUS}, by ${FRANK}: ${LEAVING}`,
+        `Freeze approver gus, by ${FRANK}: ${LEAVING}`,
+      ]);
+    },
+    beforehand,
+  );
+
+  answers('What could they do before they left?', expectAllPowers, beforehand);
+
+  answers(
+    'Who had power over this key then?',
+    (screen) => {
+      expect(screen.words).toContain('can be approved by ann, bob, cyd, gus.');
+      expect(namesIn(listed(screen, 'Can rotate it'))).toContain('gkim');
+      expect(screen.text).not.toContain('frozen');
+    },
+    beforehand,
+  );
+
+  answers('Do they still have any access?', (screen) => {
+    expect(screen.words).toMatch(/^Conclusion: gus has no role, no vote and no rule\./);
+    expect(listed(screen, 'Freezes')).toMatch(new RegExp(`approver gus .*workload ${GUS} `, 's'));
+  });
+
+  answers(
+    'Did anything succeed after they left?',
+    async ({ text }) => {
+      expect(text).toMatch(/^0 entries and no more/);
+      // The same search does see the person: it has their three attempts, before and after the restart.
+      const erin = site.as('erin');
+      const { groups } = await erin.json(
+        `audit query --person gus --since ${afterLeaving} --count-by workload`,
+      );
+      expect(groups).toMatchObject([{ workload: GUS, allowed: 0, denied: 6 }]);
+      expect(await erin.run('audit verify')).toMatch(/^result: +valid$/m);
+    },
+    { time: () => afterLeaving },
+  );
+});
+
+it("has asked all of the manual's 31 questions, and at least 29 answers fit on one screen", () => {
   expect([...asked.keys()].sort()).toEqual([...COMMANDS.keys()].sort());
-  expect(asked.size).toBe(24);
-  expect([...asked.values()].filter(({ fits }) => fits).length).toBeGreaterThanOrEqual(22);
+  expect(asked.size).toBe(31);
+  expect([...asked.values()].filter(({ fits }) => fits).length).toBeGreaterThanOrEqual(29);
 });
 
 it('the auditor reads the policy and its history without a denial, and changes nothing', async () => {
@@ -300,7 +395,7 @@ it('the auditor reads the policy and its history without a denial, and changes n
   expect(err).not.toContain('add these lines');
 });
 
-it("no panel of the auditor's console is unavailable", async () => {
+it("no panel of the auditor's console is unavailable, and it shows the one administrator who left", async () => {
   const server = site.spawn('lastmile console --as erin');
   await server.says(/secret=\S+\n/);
   const [address] = /http:\S+/.exec(server.printed())!;
@@ -314,6 +409,8 @@ it("no panel of the auditor's console is unavailable", async () => {
     expect(response.status, path).toBe(200);
     expect(page, path).not.toMatch(/not available|your role/i);
   }
+  const access = await (await fetch(`${base}access`, { headers: { cookie } })).text();
+  expect(access.match(/spiffe:[\w/.]+(?= is no longer an administrator)/g)).toEqual([GUS]);
   server.child.kill();
   await server.ended;
 });

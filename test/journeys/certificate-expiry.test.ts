@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag slow
 
 /** An operator whose CA is offline relies on the nightly job. A service has its own copy of its files. Each test builds on those before it. */
 

@@ -1,9 +1,9 @@
-// @module-tag long
+// @module-tag slow
 
 /** The long round of clients.test.ts: credentials expire, connections are forgotten and brokers die. */
 
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { NetworkPath } from '../fakes/network-path.ts';
+import { NetworkPath } from '../fakes/network/network-path.ts';
 import { CREDENTIAL_LIFETIME_MS, certificateOf, POD, targetOf } from './clients/deployment.ts';
 import { keepSigning } from './clients/load.ts';
 import {

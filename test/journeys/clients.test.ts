@@ -10,13 +10,15 @@
 import { createHash, verify, X509Certificate } from 'node:crypto';
 import { cpSync, statSync } from 'node:fs';
 import { createLocalJWKSet, decodeJwt, decodeProtectedHeader, importSPKI, jwtVerify } from 'jose';
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 import { codec } from '../../broker/proto/codec.ts';
 import { must, ROOT } from '../counterparts/support.ts';
-import { NetworkPath } from '../fakes/network-path.ts';
-import { SvidIssuer } from '../fakes/svid-files.ts';
-import { startTestContainer } from '../fakes/test-container.ts';
-import { FakeWorkloadApi } from '../fakes/workload-api.ts';
+import { textForms } from '../fakes/commands/text-forms.ts';
+import { SvidIssuer } from '../fakes/identity/svid-files.ts';
+import { FakeWorkloadApi } from '../fakes/identity/workload-api.ts';
+import { startTestContainer } from '../fakes/instance/test-container.ts';
+import { DEAD_ENDS, type DeadEnd, HangingBalancer } from '../fakes/network/dead-ends.ts';
+import { NetworkPath } from '../fakes/network/network-path.ts';
 import { certificateOf, targetOf } from './clients/deployment.ts';
 import { Client, hex } from './clients/driver.ts';
 import {
@@ -32,6 +34,7 @@ import {
   pod,
   SIGN,
   startClients,
+  startDriver,
   writeToken,
 } from './clients/set-up.ts';
 import { TutorialProject } from './clients/tutorial/project.ts';
@@ -574,6 +577,29 @@ describe("the workload's identity", () => {
     await client.call('close');
   });
 
+  it.each(LANGUAGES)('%s reads PEM files and tokens as editors and shells save them', async (language) => {
+    const path = `tokens/${language}-forms`;
+    const files = { ...certificateOf(`app/${language}`), trustBundle: 'svid/svid_bundle.pem', path };
+    for (const [index, [form]] of textForms('').entries()) {
+      function saved(field: keyof typeof files): string {
+        const [, bytes] = textForms(deployment.home.read(`.lastmile/${files[field]}`).toString())[index];
+        const copy = `forms/${language}-${index}-${field}`;
+        deployment.home.write(`.lastmile/${copy}`, bytes);
+        return copy;
+      }
+      const trustBundle = saved('trustBundle');
+      writeToken(path);
+      for (const identity of [
+        { certificate: saved('certificate'), key: saved('key') },
+        { evidence: { from: 'file', path: saved('path') } },
+      ]) {
+        const client = await connect(language, { ...identity, trustBundle });
+        expect((await client.attempt('sign', SIGN)).error, form).toBeUndefined();
+        await client.call('close');
+      }
+    }
+  });
+
   it.each(LANGUAGES)("%s takes its SVID from the language's SPIFFE library", async (language) => {
     const name = `app/${language}`;
     const read = (file: string) => deployment.home.read(`.lastmile/${file}`).toString();
@@ -648,21 +674,63 @@ describe.each(SMALL)('what %s leaves to the agent', (language) => {
 });
 
 describe('outages', () => {
-  it.each(LANGUAGES)(
-    '%s fails by its deadline if no broker answers, and says that the key was not used',
-    async (language) => {
-      await using network = await NetworkPath.to([deployment.ports[0]]);
-      const client = await connectApp(language, { target: targetOf(network.ports) });
-      network.blackHole();
-      expect(await client.refusal('sign', { ...SIGN, deadlineMs: 1000 })).toMatchObject({
-        reason: expect.stringMatching(/^(DEADLINE_EXCEEDED|BROKER_UNREACHABLE)$/),
+  const BRIEF = { ...SIGN, deadlineMs: 1000 };
+  const TIMED_OUT = expect.stringMatching(/^(DEADLINE_EXCEEDED|BROKER_UNREACHABLE)$/);
+
+  /** Returns a client in a process of its own, whose only target is `end`. */
+  async function serviceBehind(end: DeadEnd, language: string) {
+    const driver = startDriver(language);
+    const fields = { ...certificateOf(`app/${language}`), target: targetOf([end.port]) };
+    const client = await driver.connect(deployment.profile(fields));
+    const closeAndExit = async () => {
+      expect(end.clientSockets(), language).not.toEqual([]);
+      await client.call('close');
+      // Sooner than a limit on connecting, or the keepalive, would end them.
+      await vi.waitFor(() => expect(end.clientSockets(), language).toEqual([]), 4000);
+      expect(await driver.end(), language).toBe(0);
+      expect(driver.stderr, language).toBe('');
+    };
+    return { client, closeAndExit };
+  }
+
+  /** Makes a call that fails unsent, and returns the socket of its attempt to connect. */
+  async function hangingSocket(end: DeadEnd, client: Client, language: string): Promise<string> {
+    // A JVM's first call can end before it has dialled.
+    return await eventually(async () => {
+      expect(await client.refusal('sign', BRIEF), language).toMatchObject({
+        reason: TIMED_OUT,
         performed: 'no',
       });
-      network.mend();
-      await client.call('sign', SIGN);
-      await client.call('close');
+      expect(end.clientSockets(), language).toHaveLength(1);
+      return end.clientSockets()[0];
+    });
+  }
+
+  it.each(DEAD_ENDS)(
+    'if the target %s, every client fails by its deadline, ends the attempt, dials again, closes its socket and exits',
+    async (_, start) => {
+      await inEach(async (language) => {
+        await using end = await start();
+        const { client, closeAndExit } = await serviceBehind(end, language);
+        const first = await hangingSocket(end, client, language);
+        await vi.waitFor(() => expect(end.clientSockets(), language).not.toContain(first), 40_000);
+        await hangingSocket(end, client, language);
+        await closeAndExit();
+      });
     },
   );
+
+  it('every client recovers from one unanswered handshake, and exits although its connection then goes silent', async () => {
+    await inEach(async (language) => {
+      await using balancer = await HangingBalancer.start();
+      const { client, closeAndExit } = await serviceBehind(balancer, language);
+      await hangingSocket(balancer, client, language);
+      balancer.forwardTo(deployment.ports[0]);
+      await vi.waitFor(() => client.call('sign', BRIEF), 60_000);
+      balancer.hang();
+      await closeAndExit();
+    });
+  });
 });
 
 it('after a rotation, every client verifies and decrypts earlier results with the same call, and re-encrypts', async () => {

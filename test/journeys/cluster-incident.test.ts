@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag slow
 // @module-tag starts-first
 
 /** A security team investigates a stolen identity in a cluster of three production brokers, through one client profile. */

@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag slow
 
 /** A security team relies on the approvers' diff, the posture check and the impact report of a policy with 300 rules. */
 

@@ -4,7 +4,7 @@
  */
 
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { probe } from '../fakes/scraper.ts';
+import { probe } from '../fakes/monitoring/scraper.ts';
 import { eventually, Site, spiffeId } from './harness/site.ts';
 import { softHsmToken } from './harness/tokens.ts';
 

@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag slow
 
 /**
  * A DNS operator signs a zone as docs/integrations/dnssec-and-rpki.md says, and ldns validates it. With ldns the key

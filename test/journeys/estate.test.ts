@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag slow
 // @module-tag starts-first
 
 /**
@@ -11,9 +11,9 @@ import { afterAll, afterEach, beforeAll, expect, it } from 'vitest';
 import type { LastmileClient } from '../../broker/client/client.ts';
 import { type ControlClient, connectControl } from '../../broker/client/control-client.ts';
 import { roleUsers } from '../../hsm-adapters/processes/isolation.ts';
-import { ALWAYS } from '../fakes/faulty-cryptoki.ts';
-import { FlatCryptoki } from '../fakes/flat-cryptoki.ts';
-import type { Filling } from '../fakes/guide.ts';
+import type { Filling } from '../fakes/commands/guide.ts';
+import { ALWAYS } from '../fakes/modules/faulty-cryptoki.ts';
+import { FlatCryptoki } from '../fakes/modules/flat-cryptoki.ts';
 import { type EstateKey, SteadyUse } from './estate/steady-use.ts';
 import { installedSdk } from './harness/packages.ts';
 import { eventually, Site } from './harness/site.ts';

@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag slow
 // @module-tag starts-first
 
 import { expect, it, onTestFinished } from 'vitest';
@@ -60,4 +60,22 @@ it('changes the NetHSM passphrase only after the token is drained, and never sen
   await operator.run('tokens undrain a --reason journey');
   await expectRecovery();
   expect(device.failedLogins).toBe(0);
+});
+
+it('drains and undrains the NetHSM itself when one command changes the passphrase', async () => {
+  const operator = site().as('operator');
+  site().editConfig(({ tokens: [token] }) => {
+    token.pin = token.next_pin;
+    delete token.next_pin;
+  });
+  await operator.run('config reload');
+  site().write('third.pin', 'the third passphrase\n');
+  const change = 'tokens change-pin a --new-pin-file third.pin --others-hold --reason journey';
+  const stranded = (await status()).soleKeys.length;
+  expect((await operator.attempt(change)).err).toContain(`add --stranded ${stranded}`);
+  await operator.run(`${change} --stranded ${stranded}`);
+  await expectRecovery();
+  await site().restart();
+  await expectRecovery();
+  expect([site().read('next.pin').toString(), device.failedLogins]).toEqual(['the third passphrase', 0]);
 });

@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag slow
 // @module-tag starts-first
 
 import { expect, it, onTestFinished } from 'vitest';

@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag slow
 
 /** Two teams release files and images on a cluster, and a gate without a broker refuses what the holder of the PIN signs. */
 
@@ -9,7 +9,7 @@ import { approvalDocument } from '../../broker/approvals/request/approval-reques
 import { isP256Spki, parseVerifierKey } from '../../broker/audit/tlog/note.ts';
 import { ecdsaToDer } from '../../broker/keys/algorithms.ts';
 import { citeVotes, describeUse, forgeProof, openProof } from '../fakes/forged-proof.ts';
-import { MODULE } from '../fakes/instance-tokens.ts';
+import { MODULE } from '../fakes/instance/instance-tokens.ts';
 import { eventually, type Site } from './harness/site.ts';
 import { Run } from './release/ci.ts';
 import { type Images, setUpImages } from './release/images.ts';

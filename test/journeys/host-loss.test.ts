@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag slow
 
 /**
  * Follows the host-loss runbook on an empty Debian host with systemd, from what the backup guide says to keep.

@@ -5,7 +5,7 @@
 
 import { createPublicKey, generateKeyPairSync, hash } from 'node:crypto';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import type { Guide } from '../fakes/guide.ts';
+import type { Guide } from '../fakes/commands/guide.ts';
 import { CA, certify, party, pem, testVendor } from '../fakes/key-attestation.ts';
 import { YubiHsm } from './devices/yubihsm.ts';
 import { eventually, Site } from './harness/site.ts';
@@ -32,8 +32,11 @@ beforeAll(async () => {
   await device.manufacture(intermediate);
   await device.start();
   site.write('intermediate.pem', pem(certify(intermediate, root, { extensions: [CA] })));
-  for (const one of [site, auditor])
+  const notAfter = new Date('2025-11-16T00:00:00Z');
+  for (const one of [site, auditor]) {
     one.write('vendor-root.pem', pem(certify(root, root, { extensions: [CA] })));
+    one.write('expired-root.pem', pem(certify(root, root, { extensions: [CA], notAfter })));
+  }
 
   await site.init(vendorToken(site, device));
   await site.addWorkload('payments', ['sign']);
@@ -104,15 +107,17 @@ it("attests a key with the evidence that Yubico's tool fetches", async () => {
 
 it('does not attest the version that a rotation adds, at the broker or offline', async () => {
   await guide.next('4.');
-  await eventually(() => rememberPublicKey(2));
+  auditor.write('rotated-key.pem', await eventually(() => rememberPublicKey(2)));
+  site.write('before-rotation.html', site.read('dossier.html'));
 
   const result = await dossier(['key-1.pem', ...CHAIN]);
-  expect(result).toMatchObject({ code: 5, err: expect.stringContaining(`not attested: ${KEY}@2`) });
+  const cause = expect.stringContaining(`not attested: ${KEY}@2 (no evidence was given`);
+  expect(result).toMatchObject({ code: 5, err: cause });
   const offline = await verify(
     site.read('offered.html'),
     '--attestation-root vendor-root.pem --require-attestation --json',
   );
-  expect(offline.code).toBe(5);
+  expect(offline).toMatchObject({ code: 5, err: cause });
   expect(versionsIn(offline.out)).toEqual([
     [1, true, digests[0]],
     [2, false, digests[1]],
@@ -160,6 +165,32 @@ it('attests both versions once the new evidence is added, and keeps the doubts t
   site.write('dossier.json', out);
 });
 
+it('names an expired root as the cause, at the broker and offline', async () => {
+  const cause = expect.stringContaining(`not attested: ${KEY}@1, ${KEY}@2 (its chain expired on 2025-11-16)`);
+  const files = ['key-1.pem', 'key-2.pem', ...CHAIN];
+  expect(await dossier(files, NEW_DOSSIER, 'expired-root.pem')).toMatchObject({ code: 5, err: cause });
+  expect(await dossier(files, '--out offered.html', 'expired-root.pem')).toMatchObject({
+    code: 0,
+    err: cause,
+  });
+  expect(
+    await verify(site.read('offered.html'), '--attestation-root expired-root.pem --require-attestation'),
+  ).toMatchObject({ code: 5, err: cause });
+});
+
+it('warns of a private key that `cat *.pem` put among the evidence, and leaves it out', async () => {
+  const secret = generateKeyPairSync('ed25519').privateKey.export({ type: 'pkcs8', format: 'pem' });
+  const files = ['key-1.pem', 'key-2.pem', ...CHAIN].map((name) => site.read(name));
+  site.write('all.pem', [secret, ...files].join(''));
+
+  const { code, out, err } = await dossier(['./all.pem'], '--require-attestation --json');
+  expect({ code, err }).toEqual({ code: 0, err: expect.stringMatching(/all\.pem.*private key/) });
+  const [embedded] = JSON.parse(out).attestationFiles;
+  expect(embedded.name).toBe('all.pem');
+  expect(Buffer.from(embedded.bytes, 'base64').toString()).toBe(files.join(''));
+  expect(await verify(out)).toMatchObject({ code: 0, err: '' });
+});
+
 it('lets an auditor check the dossier on another machine, with the broker and the device stopped', async () => {
   await site.stop();
   await device.stop();
@@ -167,9 +198,28 @@ it('lets an auditor check the dossier on another machine, with the broker and th
   const page = auditor.guide('docs/guides/attest-a-key.md');
 
   expect(await page.next('5.')).toMatch(new RegExp(`@1\\s.*${digests[0]}.*@2\\s.*${digests[1]}`, 's'));
-  expect(await page.next('5.')).toContain(digests[0]);
+  expect(await page.next('5.')).toMatch(/expected public key is attested/);
   expect(guide.without('5.').left()).toEqual([]);
   expect(page.only('5.').left()).toEqual([]);
+});
+
+it('fails a dossier for another key than the auditor expects', async () => {
+  const options = '--attestation-root vendor-root.pem --expect-key payments/root-ca';
+  expect(await verify(site.read('dossier.html'), options)).toMatchObject({
+    code: 4,
+    err: expect.stringContaining(`about ${KEY}, not payments/root-ca`),
+  });
+});
+
+it('fails a dossier from before the rotation, which lacks a public key that the auditor sees in use', async () => {
+  const expected = '--expect-public-key public-key.pem --expect-public-key rotated-key.pem';
+  const options = `--attestation-root vendor-root.pem --require-attestation --expect-key ${KEY} ${expected}`;
+  expect(await verify(site.read('before-rotation.html'))).toMatchObject({ code: 0 });
+  expect(await verify(site.read('before-rotation.html'), options)).toMatchObject({
+    code: 5,
+    err: expect.stringMatching(new RegExp(`${digests[1]}.*rotated-key\\.pem`)),
+  });
+  expect(await verify(site.read('dossier.html'), options)).toMatchObject({ code: 0 });
 });
 
 it("refuses the dossier without a root, or under another root with the vendor's name", async () => {

@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag slow
 
 /**
  * An AES key and an RSA key are stolen, and their owner follows docs/runbooks/key-compromised.md. The journey keeps
@@ -17,7 +17,7 @@ import {
 } from '../../broker/client/envelope/envelope.ts';
 import { EnvelopeError } from '../../broker/client/envelope/frames.ts';
 import { ciphertextHeader, joinCiphertext } from '../../broker/keys/ciphertext.ts';
-import { workload } from '../fakes/instance-clients.ts';
+import { workload } from '../fakes/instance/instance-clients.ts';
 import { YubiHsm } from './devices/yubihsm.ts';
 import { Site } from './harness/site.ts';
 import { softHsmToken, vendorToken } from './harness/tokens.ts';

@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag slow
 
 /** The team of "Sign a release in CI" releases before, during and after a rotation of its packages key. */
 

@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag slow
 
 /**
  * One of three production members loses one key, then all keys, and gets them back. Its callers are the four libraries,
@@ -8,7 +8,7 @@
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, afterEach, beforeAll, beforeEach, expect, it } from 'vitest';
-import type { HidingCryptoki } from '../fakes/hiding-cryptoki.ts';
+import type { HidingCryptoki } from '../fakes/modules/hiding-cryptoki.ts';
 import { hex } from './clients/driver.ts';
 import { keepSigning } from './clients/load.ts';
 import { eventually } from './harness/site.ts';

@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag slow
 // @module-tag starts-first
 
 /**
@@ -15,8 +15,8 @@ import { roleUsers } from '../../hsm-adapters/processes/isolation.ts';
 import { condaBin } from '../counterparts/conda.ts';
 import { built, must } from '../counterparts/support.ts';
 import { startVault } from '../counterparts/vault.ts';
-import { freePort } from '../fakes/free-port.ts';
-import { MODULE } from '../fakes/instance-tokens.ts';
+import { MODULE } from '../fakes/instance/instance-tokens.ts';
+import { freePort } from '../fakes/network/free-port.ts';
 import { eventually, Site, spiffeId } from './harness/site.ts';
 import { softHsmToken } from './harness/tokens.ts';
 import { Cluster } from './migration/cluster.ts';

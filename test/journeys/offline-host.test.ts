@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag slow
 // @module-tag starts-first
 
 /**
@@ -12,7 +12,7 @@ import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { VERSION } from '../../broker/common/telemetry/version.ts';
-import { OLD_NODE, RELEASE_0_5_0 } from '../fakes/old-node.ts';
+import { OLD_NODE, RELEASE_0_5_0 } from '../fakes/instance/old-node.ts';
 import { IS_ROOT } from '../with-tools/deploy/own-root.ts';
 import { commandsOf } from '../with-tools/deploy/printed-steps.ts';
 import { repackage } from '../with-tools/deploy/releases.ts';

@@ -11,7 +11,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { connect } from 'node:tls';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import type { LastmileClient } from '../../broker/client/client.ts';
-import { startPrometheus } from '../fakes/prometheus.ts';
+import { startPrometheus } from '../fakes/monitoring/prometheus.ts';
 import { YubiHsm } from './devices/yubihsm.ts';
 import { eventually, type Site, spiffeId } from './harness/site.ts';
 import { softHsmToken, vendorToken } from './harness/tokens.ts';
@@ -237,7 +237,7 @@ describe('on SoftHSM2', () => {
   });
 
   it("terminates a removed person's session, and refuses another login", async () => {
-    await guide('remove-access').follow('A person who uses single sign-on');
+    await guide('single-sign-on').follow('Remove a person');
     const refused = { code: 1, err: expect.stringContaining('FROZEN') };
     expect(await site.as(person.profile).attempt('audit query')).toMatchObject(refused);
     expect(await person.logIn()).toMatchObject(refused);

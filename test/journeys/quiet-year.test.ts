@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag slow
 
 /**
  * One production broker runs the jobs of docs/guides/scheduled-jobs.md for twelve months. The operator follows only the

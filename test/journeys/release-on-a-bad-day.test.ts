@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag slow
 
 /**
  * A release job, an approver, a deploy job and an operator work in a real shell, with a full disk and with file names,

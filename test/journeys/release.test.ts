@@ -4,8 +4,8 @@
 
 import { createPublicKey, hash, verify } from 'node:crypto';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { detachedForgeries, expectRefusals } from '../fakes/forgeries.ts';
-import { runsOf } from '../fakes/property-runs.ts';
+import { detachedForgeries, expectRefusals } from '../fakes/commands/forgeries.ts';
+import { runsOf } from '../fakes/runner/property-runs.ts';
 import { overflowing } from '../with-tools/console/request-page.ts';
 import { eventually } from './harness/site.ts';
 import { type Job, Run } from './release/ci.ts';

@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag slow
 
 /**
  * A service on another host renews its certificate every day for a year, and nobody touches that host. Then thieves
@@ -74,7 +74,11 @@ beforeAll(async () => {
 afterAll(() => opened.disposeAsync());
 
 it('turns renewal on as the tutorial says', async () => {
-  const fill = { ...DOMAIN, 'lastmile.example.org:7443': `127.0.0.1:${broker.site.broker.workloadsPort}` };
+  const fill = {
+    ...DOMAIN,
+    '10.0.8.0/24': '127.0.0.0/8',
+    'lastmile.example.org:7443': `127.0.0.1:${broker.site.broker.workloadsPort}`,
+  };
   await broker.site.guide(TUTORIAL, { fill }).next(SELF_RENEWAL);
   await deployment.deliver('invoices');
   await host.site.run(`chown -R ${SERVICE_USER}:${SERVICE_USER} /etc/lastmile; chmod 0400 ${KEY}`);

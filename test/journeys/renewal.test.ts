@@ -6,7 +6,7 @@
 import { hash, X509Certificate } from 'node:crypto';
 import { existsSync, mkdirSync, statSync } from 'node:fs';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { commandsOf, expectAlarm, expectRemedy } from '../fakes/alarms.ts';
+import { commandsOf, expectAlarm, expectRemedy } from '../fakes/monitoring/alarms.ts';
 import { Driver } from './clients/driver.ts';
 import { keepSigning } from './clients/load.ts';
 import { INSTALLERS, inEach, LANGUAGES, SIGN } from './clients/set-up.ts';

@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag slow
 
 /** An operator replaces the only HSM of a host under systemd: first with an empty device, then with a clone of that. */
 
@@ -7,7 +7,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { type Document, parse, parseDocument } from 'yaml';
-import type { Guide } from '../fakes/guide.ts';
+import type { Guide } from '../fakes/commands/guide.ts';
 import { IS_ROOT } from '../with-tools/deploy/own-root.ts';
 import { commandsOf } from '../with-tools/deploy/printed-steps.ts';
 import { repackage } from '../with-tools/deploy/releases.ts';

@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag slow
 // @module-tag alone
 
 /**
@@ -39,6 +39,7 @@ const EVENTS = {
   scheduled: () => events.rotateOnSchedule(),
   'identity-renewal': () => events.renewIdentities(),
   'pin-change': () => events.changePins(),
+  'pin-change-in-one-command': () => events.changePinFiles(),
   'token-drain': () => events.drainTokens(),
   'live-upgrade': () => events.upgrade(),
   'scheduled-deactivation': () => events.awaitDeactivation(),
@@ -134,3 +135,6 @@ it('no client request has failed and the audit log verifies at the end of the ke
   const counts = loads.map(({ consumer, results }) => `${consumer.name} ${results.length}`);
   process.stdout.write(`requests served: ${counts.join(', ')}\n`);
 });
+
+it('both tokens log in after a restart, with the PINs that the events have left in their files', () =>
+  events.restart());

@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag slow
 
 /**
  * A security team writes three ordinary rules for a production cluster: one approval from each of two teams, a monthly
@@ -7,7 +7,7 @@
  */
 
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { Postgres } from '../fakes/postgres.ts';
+import { Postgres } from '../fakes/cluster/postgres.ts';
 import { eventually, spiffeId } from './harness/site.ts';
 import { Cluster } from './years/cluster.ts';
 import type { Member } from './years/member.ts';

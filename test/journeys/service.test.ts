@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag slow
 
 /**
  * A web service on the packaged SDK takes orders without pause, through HAProxy and two production brokers. It lives
@@ -11,7 +11,7 @@ import { readFileSync, symlinkSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { createLocalJWKSet, jwtVerify } from 'jose';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { NetworkPath } from '../fakes/network-path.ts';
+import { NetworkPath } from '../fakes/network/network-path.ts';
 import { createCluster } from './harness/cluster.ts';
 import { installedSdk } from './harness/packages.ts';
 import { eventually, type Site, spiffeId } from './harness/site.ts';

@@ -21,7 +21,7 @@ it.each([
     expect(device.objectCount).toBe(objectCount);
 
     const init = /^lastmile init .*/m.exec(advice)![0].replace('SPIFFE-ID', spiffeId('operator'));
-    const steps = await site.run(`${init} --pin-file ${token.pin.file} --directory advised`);
+    const steps = await site.run(`${init} --pin-file ${token.pin.file} --directory advised --data data`);
     const { tokens } = parse(site.read('advised/lastmile.yaml').toString());
     expect(tokens).toEqual([{ ...parse(advice.split('For lastmile.yaml:')[1]!).tokens[0], name: 'a' }]);
     await site.init(token);

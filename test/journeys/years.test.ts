@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag slow
 // @module-tag starts-first
 
 /**
@@ -106,6 +106,39 @@ async function expectNoAlerts() {
   });
 }
 
+/** Both brokers warn of the PIN's age, and the operator changes it as docs/guides/cluster.md describes. */
+async function changeOldPin() {
+  const expectWarning = (isRaised: boolean) =>
+    cluster.until(async () => {
+      for (const member of cluster.members) {
+        const { alarms } = await member.json('status');
+        expect(
+          alarms.some(({ id }) => id === 'pin-old'),
+          member.name,
+        ).toBe(isRaised);
+      }
+    });
+  await expectWarning(true);
+  const file = `/etc/lastmile/pin-${quarters}`;
+  const [{ name }] = await east.json('tokens list');
+  await cluster.atEach(async (member) => {
+    await member.site.run(`umask 077; echo pin-of-quarter-${quarters} > ${file}`);
+    member.site.editConfig(({ tokens: [token] }) => {
+      token.next_pin = { file };
+    });
+    await member.run('config reload');
+  });
+  await west.run(`tokens change-pin ${name} --reason yearly`);
+  await cluster.atEach(async (member) => {
+    member.site.editConfig(({ tokens: [token] }) => {
+      token.pin = token.next_pin;
+      delete token.next_pin;
+    });
+    await member.run('config reload');
+  });
+  await expectWarning(false);
+}
+
 async function restartWithStep({ site, clock }: Member, seconds: number) {
   await site.stop();
   clock.step(seconds);
@@ -129,7 +162,10 @@ describe('the first year', () => {
     keysAfterFirstYear = (await orders.keySet(east)).keys.length;
   });
 
-  it('raises no alert', expectNoAlerts);
+  it('asks for a new PIN, and then raises no alert', async () => {
+    await changeOldPin();
+    await expectNoAlerts();
+  });
 });
 
 describe('the second year', () => {
@@ -241,6 +277,8 @@ describe('the second year', () => {
   });
 
   it('keeps its schedule after the wrong year', passQuarter);
+
+  it('asks for a new PIN again', changeOldPin);
 });
 
 describe('the third year', () => {
@@ -313,7 +351,9 @@ describe('the third year', () => {
 });
 
 describe('after three years', () => {
-  // First, because decrypting every record is an anomaly.
+  it('both brokers ask for a new PIN, although one has not served for a year', changeOldPin);
+
+  // Early, because decrypting every record is an anomaly.
   it('no alert fires', expectNoAlerts);
 
   it('every ciphertext decrypts at both brokers', async () => {

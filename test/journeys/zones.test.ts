@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag slow
 
 /**
  * One production broker grows to three, each in a zone with a PostgreSQL server. Under load, the zone of the first broker
@@ -8,7 +8,7 @@
 
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { parse } from 'yaml';
-import { PASSWORD, Postgres } from '../fakes/postgres.ts';
+import { PASSWORD, Postgres } from '../fakes/cluster/postgres.ts';
 import { eventually, Site, spiffeId } from './harness/site.ts';
 import { softHsmToken } from './harness/tokens.ts';
 import { Traffic } from './zones/traffic.ts';

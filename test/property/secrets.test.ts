@@ -6,10 +6,10 @@ import { DatabaseSync } from 'node:sqlite';
 import fc from 'fast-check';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { writeSnapshot } from '../../broker/server/recovery/snapshots.ts';
-import { SETTLE } from '../fakes/approval-fixture.ts';
-import { callerWithKey, RepeatFixture } from '../fakes/idempotency-fixture.ts';
-import { API } from '../fakes/key-use-fixture.ts';
-import { runsOf } from '../fakes/property-runs.ts';
+import { SETTLE } from '../fakes/approvals/approval-fixture.ts';
+import { callerWithKey, RepeatFixture } from '../fakes/key-use/idempotency-fixture.ts';
+import { API } from '../fakes/key-use/key-use-fixture.ts';
+import { runsOf } from '../fakes/runner/property-runs.ts';
 
 /** A generated secret is handed out once, and nothing stored depends on a secret input. */
 

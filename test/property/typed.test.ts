@@ -8,7 +8,7 @@ import type { CertificateProfile } from '../../broker/keyuse/certificates/issuan
 import { certificateRequest } from '../../broker/keyuse/certificates/issuance/sign-certificate.ts';
 import { jwtRequest } from '../../broker/keyuse/typed/sign-jwt.ts';
 import type { FactValue } from '../../policy/decision.ts';
-import { typedSigner } from '../fakes/typed-signer.ts';
+import { typedSigner } from '../fakes/key-use/typed-signer.ts';
 
 /** The facts that a rule evaluates must equal the signed content. */
 

@@ -101,6 +101,5 @@ for (const [name, script] of work()) {
   if (options.bail && report.failures.length > 0) break;
 }
 print(report.format(process.uptime()));
-report.seconds = process.uptime();
 if (options.json) process.stdout.write(`${JSON.stringify(report)}\n`);
 process.exitCode = report.failures.length === 0 ? 0 : 1;

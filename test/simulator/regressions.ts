@@ -26,6 +26,13 @@ export const REGRESSIONS: Readonly<Record<string, string>> = {
     '1 approve-firmware:2:48 replace-version:1:99 clean-up:1:80 wrong-date:1:83 minutes-pass:1:69 spend-again:0:62 repair:0:98 spend-again:0:14 await-destruction:2:89 repair:0:0',
   'a remedy that needs approvals works once the cooldown after a rejection has passed':
     '1 replace-version:1:83 clean-up:1:37 repair:2:41 govern:1:18 misuse-approval:1:7 repair:0:0',
+  'a retry gets its cached signature after the time window has closed': '1 await-window:2:64 reuse-ids:1:30',
+  'the gap that a wrong clock leaves in the search for reads ends 30 days after the dates have caught up':
+    '1 encrypt replace-version:0:9 wrong-clock:0:9 repair months-pass ask-outstanding months-pass ask-outstanding',
+  'a restored member that is cut off shows a cancelled destruction, and drops it once it has the database':
+    '2 replace-version:2:0 clean-up:2:97 backup:2:40 relax-everything:2:39 partition:1:24 restore-state:1:23 try-restricted:1:91 repair days-pass try-restricted',
+  'the remedy gives up the records of an absent member that runs again without them':
+    '3 backup:2:50 zone-fails:2:50 lose-absent:1:32 repair:1:34',
   'a rotation may wait for a confirmation, and the remedy ends that wait': '1 rotate:0:58 status repair',
   'requests that reach no HSM hold their budget only until they fail':
     '1 unreachable-hsm:2:90 spend-everything:1:29 hsm-drops-out:1:80 spend-again:1:64 repair spend-again:1:64',
@@ -155,6 +162,8 @@ export const RARE_PATHS: Readonly<Record<string, string>> = {
     '1 wrong-clock:1:92 issue-with-id:1:39 repair reuse-ids',
   'a renewal and a certificate that an accident interrupted can be retried at any member':
     '2 renew retry-renewal retry-renewal:1:1 repair retry-through-fault:0:22 repair reuse-ids:1 ask-budgets',
+  'a copied credential neither signs, replays nor renews in another network, and its owner goes on':
+    '2 copy-elsewhere renew renew-elsewhere:1 renew restart copy-elsewhere:1:1 repair',
   'a workload withdraws its own request': '1 release withdraw:0:1',
   'quarterly and yearly budgets last through a restart and a failover':
     '2 spend-quarterly spend-yearly restart failover repair spend-quarterly:1 spend-yearly:1 months-pass:0:4 spend-quarterly spend-yearly',
@@ -162,6 +171,8 @@ export const RARE_PATHS: Readonly<Record<string, string>> = {
     '2 break-glass sign-as-other freeze-on-call break-glass:1 unfreeze break-glass ask-denials ask-report',
   'a cluster goes on without a member that was lost during a failover':
     '3 spend-lifetime:2 remove-member:2:2 add-member repair add-member partition:2:6 failover remove-member:2:2 repair rewrite-journal',
+  'members share a declared PIN change, and the remedy of an old PIN ends its alarm':
+    '2 declare-pin-change:0:0 declare-pin-change:1:1 restart repair declare-pin-change:0:2 status',
   'a replacement HSM can be accepted, and a quarantined one unblocked':
     '1 hold-logins faulty-hsm repair replace-hsm accept-hsm repair',
   'every member reports refused snapshots and a subscriber in the quorum, and recovers by itself':
@@ -201,6 +212,10 @@ export const RARE_PATHS: Readonly<Record<string, string>> = {
     '1 spend-daily:0:2 retry retry-success release reject minutes-pass release-other freeze-approver unfreeze approve-slowly hours-pass:0:3 sign-firmware',
   'changes need approvals, and a tenant stays within its keys':
     '1 sign-as-tenant govern:0:2 misuse-approval:0:5 minutes-pass repeat-change edit-policy-file change-tenant freeze-tenant-key leave-tenant',
+  'a person is removed from a single broker, and again under governance':
+    '1 remove-person ask-freezes govern:0:1 remove-person restart ask-freezes ask-policy repair',
+  'a person is removed from a cluster while a member is down':
+    '3 stop:2 remove-person start change-policy remove-person ask-freezes ask-policy repair',
   'an operator accepts the reads of an old MAC, and ends an incident':
     '1 mac replace-version read-old accept-reads await-destruction await-rotation steal respond end-incident ask-impact forge busy-hsm',
   'a member that lacks a key sends its callers to another, and no member does so while both HSMs are down':
@@ -215,4 +230,5 @@ export const RARE_PATHS: Readonly<Record<string, string>> = {
     '1 certify-ml-dsa-key restart certify-ml-dsa-key:0:1 read-trail',
   'a time window opens and closes between two steps of a sequence':
     '1 spend-sequence await-window spend-sequence ask-budgets',
+  "a delegating workload's trail has its evidence": '1 spend-metered:1:89 read-trail:1:83',
 };

@@ -8,7 +8,6 @@ import { formatScenario } from './scenario.ts';
 
 export class Report {
   runs = 0;
-  seconds = 0;
   readonly actions = Object.fromEntries(
     Object.keys(ACTIONS).map((name) => [name, { tried: 0, succeeded: 0, seconds: 0 }]),
   );

@@ -1,6 +1,6 @@
 /** Runs one scenario on a new deployment, and shrinks one that fails. */
 
-import { undeclaredFiles, undeclaredMessage } from '../fakes/undeclared-files.ts';
+import { undeclaredFiles, undeclaredMessage } from '../fakes/instance/undeclared-files.ts';
 import { ACTIONS } from './actions/groups.ts';
 import { setUp } from './actions/set-up.ts';
 import { trueTime } from './deployment/virtual-time.ts';

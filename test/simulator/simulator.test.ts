@@ -4,7 +4,7 @@ import { globSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { beforeAll, describe, expect, it } from 'vitest';
 import { CONTROL_TRAITS, METHODS } from '../../broker/proto/methods.ts';
-import { IS_FULL } from '../fakes/property-runs.ts';
+import { IS_FULL } from '../fakes/runner/property-runs.ts';
 import { OPENINGS } from './actions/plots.ts';
 import { EXEMPTIONS, READS } from './exemptions.ts';
 import { LIMITS } from './model/limits.ts';

@@ -36,7 +36,7 @@ const RPCS = {
 };
 
 export interface Request
-  extends Pick<Use, 'workload' | 'key' | 'input' | 'content' | 'file' | 'fields' | 'deserves'> {
+  extends Pick<Use, 'workload' | 'key' | 'input' | 'content' | 'file' | 'fields' | 'deserves' | 'from'> {
   readonly operation: keyof typeof RPCS;
 }
 
@@ -87,7 +87,7 @@ export class World implements AsyncDisposable {
   readonly heardUntil = new Map<Host, number>();
   readonly #stoppedAt = new Map<Host, number>();
   #names = 0;
-  #signingVersion: number | undefined;
+  #signingVersions: string | undefined;
 
   constructor(trace: (line: string) => void) {
     this.deployment = new Deployment(trace);
@@ -132,8 +132,9 @@ export class World implements AsyncDisposable {
     for (const host of this.deployment.running) {
       const current = (key) => host.versions(key).findLast(({ state }) => state === 'active')?.version;
       for (const key of [KEYS.data, KEYS.mac]) this.model.holdings.isStillCurrent(`${key}@${current(key)}`);
-      if (current(KEYS.code) !== this.#signingVersion) this.model.approvals.forgetGrants();
-      this.#signingVersion = current(KEYS.code);
+      const signing = [KEYS.code, KEYS.jwt].map(current).join();
+      if (signing !== this.#signingVersions) this.model.approvals.signingKeyChanged();
+      this.#signingVersions = signing;
     }
   }
 
@@ -162,9 +163,15 @@ export class World implements AsyncDisposable {
   }
 
   async #send(host: Host, request: Request): Promise<Omit<Use, 'order' | 'at' | 'paidAt'>> {
-    const { workload, operation, key, input, fields } = request;
+    const { workload, operation, key, input, fields, from } = request;
     const call = (more = {}) =>
-      this.deployment.network.call(host, workload, `KeyUse.${RPCS[operation]}`, { key, ...fields, ...more });
+      this.deployment.network.call(
+        host,
+        workload,
+        `KeyUse.${RPCS[operation]}`,
+        { key, ...fields, ...more },
+        from,
+      );
     const wasPartitioned = host.isPartitioned;
     let outcome = await call();
     if (outcome.response?.valid === false && outcome.response.versionsUntried)

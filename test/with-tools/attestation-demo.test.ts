@@ -1,4 +1,4 @@
-// @module-tag demos
+// @module-tag slow
 
 import { expect, it } from 'vitest';
 import { ROOT, run } from '../counterparts/support.ts';

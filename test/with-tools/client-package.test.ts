@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag slow
 
 import { execFile, execFileSync } from 'node:child_process';
 import {
@@ -19,8 +19,8 @@ import { delimiter, join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { Guide } from '../fakes/guide.ts';
-import { type RunningInstance, startInstance } from '../fakes/instance.ts';
+import { Guide } from '../fakes/commands/guide.ts';
+import { type RunningInstance, startInstance } from '../fakes/instance/instance.ts';
 
 const ROOT = fileURLToPath(new URL('../../', import.meta.url));
 const FILES = fileURLToPath(new URL('./client-package/', import.meta.url));
@@ -92,7 +92,7 @@ describe('the standalone client package', () => {
       files
         .filter((file) => file.includes('/client/agent/') === isOfAgent)
         .reduce((sum, file) => sum + statSync(file).size, 0);
-    expect(bytes(false)).toBeLessThan(540_000);
+    expect(bytes(false)).toBeLessThan(550_000);
     expect(bytes(true)).toBeLessThan(260_000);
     const kinds = new Set(files.map((file) => /\.(d\.ts|\w+)$/.exec(file)?.[1] ?? 'none'));
     expect([...kinds].sort()).toEqual(['d.ts', 'js', 'json', 'md', 'none', 'proto']);

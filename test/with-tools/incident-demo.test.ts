@@ -1,4 +1,4 @@
-// @module-tag demos
+// @module-tag slow
 
 import { existsSync, mkdtempDisposableSync, readFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';

@@ -5,11 +5,11 @@ import { createCipheriv } from 'node:crypto';
 import { appendFileSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { type RunningInstance, startInstance } from '../fakes/instance.ts';
-import { workload } from '../fakes/instance-clients.ts';
-import { placeForeign } from '../fakes/instance-tokens.ts';
-import { Postgres, postgresPrograms } from '../fakes/postgres.ts';
-import { runCommand } from '../fakes/run-command.ts';
+import { Postgres, postgresPrograms } from '../fakes/cluster/postgres.ts';
+import { runCommand } from '../fakes/commands/run-command.ts';
+import { type RunningInstance, startInstance } from '../fakes/instance/instance.ts';
+import { workload } from '../fakes/instance/instance-clients.ts';
+import { placeForeign } from '../fakes/instance/instance-tokens.ts';
 
 const GUIDE = readFileSync(new URL('../../docs/guides/migrate-ciphertexts.md', import.meta.url), 'utf8');
 const step = (start) => new RegExp(`^lastmile (${start}.*?)( <.*)?$`, 'm').exec(GUIDE)[1];

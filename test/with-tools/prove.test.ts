@@ -14,11 +14,11 @@ import { parseVerifierKey } from '../../broker/audit/tlog/note.ts';
 import { parseTlogProof, verifyTlogProof } from '../../broker/audit/tlog/tlog-proof.ts';
 import { FileStorage } from '../../broker/audit/write/file-storage.ts';
 import { ecdsaFromDer, FACTS } from '../../broker/keys/algorithms.ts';
-import { type RunningInstance, runLastmile, startInstance } from '../fakes/instance.ts';
-import { operator, PAYMENTS, workload } from '../fakes/instance-clients.ts';
-import { endPolicyWith } from '../fakes/instance-policy.ts';
-import { copyLiveLog } from '../fakes/live-files.ts';
-import { makeLogSigner } from '../fakes/log-signer.ts';
+import { makeLogSigner } from '../fakes/audit/log-signer.ts';
+import { type RunningInstance, runLastmile, startInstance } from '../fakes/instance/instance.ts';
+import { operator, PAYMENTS, workload } from '../fakes/instance/instance-clients.ts';
+import { endPolicyWith } from '../fakes/instance/instance-policy.ts';
+import { copyLiveLog } from '../fakes/instance/live-files.ts';
 
 /**
  * A third party with a signature, a copy of the audit log and its verifier keys can prove the signature's origin, using

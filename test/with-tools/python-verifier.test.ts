@@ -2,10 +2,10 @@
 
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import type { LastmileClient } from '../../broker/client/client.ts';
-import { runLastmile } from '../fakes/instance.ts';
-import { workload } from '../fakes/instance-clients.ts';
-import { startPublishingInstance } from '../fakes/publishing-instance.ts';
-import { startPythonVerifier } from '../fakes/python-verifier.ts';
+import { runLastmile } from '../fakes/instance/instance.ts';
+import { workload } from '../fakes/instance/instance-clients.ts';
+import { startPublishingInstance } from '../fakes/instance/publishing-instance.ts';
+import { startPythonVerifier } from '../fakes/key-use/python-verifier.ts';
 
 const AUDIENCE = 'https://bank.example';
 

@@ -1,8 +1,8 @@
-// @module-tag long
+// @module-tag slow
 
 import { expect, it } from 'vitest';
 import { soak } from '../demos/soak/soak.ts';
-import { SEED } from '../fakes/seed.ts';
+import { SEED } from '../fakes/runner/seed.ts';
 
 /** `npm run soak` does this for ten minutes. */
 it('no response is lost, wrong or duplicated while processes are killed under load', async () => {

@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag slow
 
 /** Runs docs/guides/attest-a-tpm.md against a real broker and swtpm, then uses its set-up from the SDK and the agent. */
 
@@ -9,16 +9,16 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { afterAll, beforeAll, expect, it, vi } from 'vitest';
 import { parse } from 'yaml';
 import { LastmileClient } from '../../broker/client/client.ts';
-import { pathWithAgent } from '../fakes/agent.ts';
-import { createTpmCa, issueEkCertificate } from '../fakes/ek-certificate.ts';
-import { FakeAttestation } from '../fakes/fake-attestation.ts';
-import { Guide } from '../fakes/guide.ts';
-import { type RunningInstance, startInstance } from '../fakes/instance.ts';
-import { PAYMENTS, refusal, workload } from '../fakes/instance-clients.ts';
+import { pathWithAgent } from '../fakes/agent/agent.ts';
+import { Guide } from '../fakes/commands/guide.ts';
+import { createTpmCa, issueEkCertificate } from '../fakes/identity/ek-certificate.ts';
+import { FakeAttestation } from '../fakes/identity/fake-attestation.ts';
+import { SvidIssuer } from '../fakes/identity/svid-files.ts';
+import { type Swtpm, startSwtpm } from '../fakes/identity/swtpm.ts';
+import { type RunningInstance, startInstance } from '../fakes/instance/instance.ts';
+import { PAYMENTS, refusal, workload } from '../fakes/instance/instance-clients.ts';
 import { putFile } from '../fakes/instance-config.ts';
-import { SvidIssuer } from '../fakes/svid-files.ts';
-import { type Swtpm, startSwtpm } from '../fakes/swtpm.ts';
-import { TransportFixture } from '../fakes/transport-fixture.ts';
+import { TransportFixture } from '../fakes/network/transport-fixture.ts';
 
 const ca = await createTpmCa();
 let instance: RunningInstance;

@@ -1,5 +1,5 @@
 import { expect, it, vi } from 'vitest';
-import { API, callerOf, callFor, OTHER } from '../../../test/fakes/key-use-fixture.ts';
+import { API, callerOf, callFor, OTHER } from '../../../test/fakes/key-use/key-use-fixture.ts';
 import { codec } from '../../proto/codec.ts';
 import { approvalsHandlers } from './approvals-service.ts';
 

@@ -199,6 +199,7 @@ function wireApproval(view: ApprovalView) {
     votes: view.votes,
     used: view.used,
     openedAt: view.openedAt,
+    closedAt: view.closedAt,
     why: view.why,
     reason: view.reason,
     closedBy: view.closedBy,

@@ -1,14 +1,18 @@
 import { hash } from 'node:crypto';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import { AuditLogFixture } from '../../../test/fakes/audit-log-fixture.ts';
+import { AuditLogFixture } from '../../../test/fakes/audit/audit-log-fixture.ts';
 import {
   callerOf,
   callFor,
   failureOf,
   KeyUseFixture,
   policyOf,
-} from '../../../test/fakes/key-use-fixture.ts';
-import { ALICE, OPERATORS_POLICY, operatorServicesOf } from '../../../test/fakes/operator-services.ts';
+} from '../../../test/fakes/key-use/key-use-fixture.ts';
+import {
+  ALICE,
+  OPERATORS_POLICY,
+  operatorServicesOf,
+} from '../../../test/fakes/key-use/operator-services.ts';
 import { EvidenceStore } from '../../audit/write/evidence-store.ts';
 import type { Call } from '../../keyuse/idempotency/call.ts';
 import { codec } from '../../proto/codec.ts';

@@ -1,9 +1,9 @@
 // @module-tag heavy
 
 import { expect, it, onTestFinished } from 'vitest';
-import { IssuingFixture } from '../../../test/fakes/issuing-fixture.ts';
-import { callAdmin, operatorServicesOf } from '../../../test/fakes/operator-services.ts';
-import { ParentCa } from '../../../test/fakes/parent-ca.ts';
+import { IssuingFixture } from '../../../test/fakes/certificates/issuing-fixture.ts';
+import { ParentCa } from '../../../test/fakes/certificates/parent-ca.ts';
+import { callAdmin, operatorServicesOf } from '../../../test/fakes/key-use/operator-services.ts';
 
 const AHEAD_MS = 400 * 86_400_000;
 

@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import { failureOf, KeyUseFixture, policyOf } from '../../../test/fakes/key-use-fixture.ts';
-import { ALICE, callAdmin, operatorServicesOf } from '../../../test/fakes/operator-services.ts';
+import { failureOf, KeyUseFixture, policyOf } from '../../../test/fakes/key-use/key-use-fixture.ts';
+import { ALICE, callAdmin, operatorServicesOf } from '../../../test/fakes/key-use/operator-services.ts';
 import { BrokerClock } from '../../keyuse/enforcement/clock.ts';
 import type { OperatorServices } from '../operator-service.ts';
 

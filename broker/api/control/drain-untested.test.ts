@@ -1,7 +1,11 @@
 import { afterEach, beforeEach, expect, it } from 'vitest';
-import type { FakeToken } from '../../../test/fakes/fake-token.ts';
-import { callFor, failureOf, KeyUseFixture, policyOf } from '../../../test/fakes/key-use-fixture.ts';
-import { callAdmin, OPERATORS_POLICY, operatorServicesOf } from '../../../test/fakes/operator-services.ts';
+import { callFor, failureOf, KeyUseFixture, policyOf } from '../../../test/fakes/key-use/key-use-fixture.ts';
+import {
+  callAdmin,
+  OPERATORS_POLICY,
+  operatorServicesOf,
+} from '../../../test/fakes/key-use/operator-services.ts';
+import type { FakeToken } from '../../../test/fakes/tokens/fake-token.ts';
 
 let fixture: KeyUseFixture;
 let two: FakeToken;

@@ -1,5 +1,6 @@
-/** Warns when a freeze locks out the last administrator, and names the way back. */
+/** Warns when a freeze hits an administrator, who can lift it, or locks out the last one. */
 
+import type { PolicySet } from '../../../policy/decision.ts';
 import { firstEntries, type LogQueries } from '../../audit/query/queries.ts';
 import { lastmile } from '../../common/command-hint.ts';
 import type { WorkloadIdentity } from '../../identity/identity.ts';
@@ -7,6 +8,7 @@ import type { Freezes } from '../../state/freezes.ts';
 import type { FreezeRow } from '../../state/tables/freeze-rows.ts';
 
 interface LockoutSources {
+  readonly policy: () => PolicySet;
   readonly freezes: Freezes;
   readonly administrators: () => readonly string[];
 }
@@ -15,7 +17,48 @@ interface LockoutSources {
 export type SearchLog = <T>(query: (log: LogQueries) => Promise<T>) => Promise<T | undefined>;
 
 /** Call it once `row` and its key are frozen. */
-export async function lockoutWarning(
+export async function administratorWarning(
+  sources: LockoutSources,
+  row: FreezeRow,
+  caller: WorkloadIdentity,
+  search: SearchLog,
+): Promise<string | undefined> {
+  const lockout = await lockoutWarning(sources, row, caller, search);
+  if (lockout !== undefined) return lockout;
+  const id = await administratorBehind(sources, row, search);
+  if (id === undefined) return undefined;
+  if (row.kind === 'approver') {
+    // The ID may match only a wildcard under `alsoRequestsAs`, and be somebody else's.
+    const name = `approver/${row.subject}`;
+    return `the policy counts ${id} as a name of this approver. That ID is an administrator, and can lift this freeze. To remove the person, run ${lastmile`client remove ${name} --reason '…'`}`;
+  }
+  const remove = lastmile`client remove ${id} --reason '…'`;
+  if (row.kind === 'credential') {
+    return `this credential is that of the administrator ${id}, who can lift the freeze with a certificate for any other key. To remove the person, run ${remove}`;
+  }
+  return `${id} is an administrator, and can lift this freeze. To remove the person, run ${remove}; if their key was stolen, freeze the certificate as a credential`;
+}
+
+async function administratorBehind(
+  { policy, freezes, administrators }: LockoutSources,
+  { kind, subject }: FreezeRow,
+  search: SearchLog,
+): Promise<string | undefined> {
+  const ids = administrators();
+  if (kind === 'workload' || kind === 'subject') return ids.find((id) => id === subject);
+  if (kind === 'approver') return ids.find((id) => policy().isOwnRequest(subject, id));
+  if (kind !== 'credential') return undefined;
+  const keys = [subject, ...freezes.keysFrozenWith(subject)];
+  return await search(async (log) => {
+    for (const filter of [{ credentialKey: keys }, { credential: subject }]) {
+      const [last] = (await firstEntries(log, { workload: ids, ...filter }, { limit: 1 })).entries;
+      if (last !== undefined) return last.entry.subject;
+    }
+    return undefined;
+  });
+}
+
+async function lockoutWarning(
   { freezes, administrators }: LockoutSources,
   { kind, subject }: FreezeRow,
   caller: WorkloadIdentity,

@@ -1,8 +1,8 @@
 import { createPublicKey } from 'node:crypto';
 import { afterEach, beforeEach, expect, it } from 'vitest';
-import { AttestingFixture, type Party } from '../../../test/fakes/attesting-fixture.ts';
-import { API, policyOf } from '../../../test/fakes/key-use-fixture.ts';
-import { ALICE, OPERATORS_POLICY } from '../../../test/fakes/operator-services.ts';
+import { AttestingFixture, type Party } from '../../../test/fakes/identity/attesting-fixture.ts';
+import { API, policyOf } from '../../../test/fakes/key-use/key-use-fixture.ts';
+import { ALICE, OPERATORS_POLICY } from '../../../test/fakes/key-use/operator-services.ts';
 import { credentialKeyOf } from '../../identity/credential-key.ts';
 
 const OLD = 'a'.repeat(64);

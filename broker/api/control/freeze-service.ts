@@ -19,7 +19,7 @@ import type { Obstacle } from '../../state/cluster/obstacle.ts';
 import { CUT_OFF, cutOffSubject, MAX_ADMITTED_KEYS, parseCutOff } from '../../state/cut-offs.ts';
 import { FREEZE_KINDS, type FreezeKind, type Freezes, keySubject } from '../../state/freezes.ts';
 import type { FreezeRow } from '../../state/tables/freeze-rows.ts';
-import { digestsOfIdentity, lockoutWarning, type SearchLog } from './freeze-lockout.ts';
+import { administratorWarning, digestsOfIdentity, type SearchLog } from './freeze-lockout.ts';
 import {
   type OperatorMethods,
   type Permission,
@@ -109,6 +109,13 @@ export function serveFreezes({ serve, change, position }: OperatorMethods, servi
     return key;
   }
 
+  async function warningsFor(permission: Permission, row: FreezeRow, search: SearchLog): Promise<string[]> {
+    // A tenant's owners must not learn who the administrators are.
+    if (permission.decision.tenant) return [];
+    const warning = await administratorWarning(services, row, permission.caller.identity, search);
+    return warning === undefined ? [] : [warning];
+  }
+
   serve('Admin', 'Freeze', async (request, permission, call) => {
     const { kind, subject, reason } = request;
     requireReason(reason);
@@ -131,9 +138,7 @@ export function serveFreezes({ serve, change, position }: OperatorMethods, servi
     await Promise.allSettled([frozen, keyFrozen]);
     const log = await frozen;
     const key = await keyFrozen;
-    const warnings = [await lockoutWarning(services, row, permission.caller.identity, search)].filter(
-      (text) => text !== undefined,
-    );
+    const warnings = await warningsFor(permission, row, search);
     if (what !== 'credential') return { log, warnings };
     for (const origin of services.peersWithoutKeyFreezes()) {
       warnings.push(

@@ -1,11 +1,11 @@
 import { expect, it, onTestFinished } from 'vitest';
-import { callerOf, KeyUseFixture, policyOf } from '../../../test/fakes/key-use-fixture.ts';
+import { callerOf, KeyUseFixture, policyOf } from '../../../test/fakes/key-use/key-use-fixture.ts';
 import {
   ALICE,
   callAdmin,
   OPERATORS_POLICY,
   operatorServicesOf,
-} from '../../../test/fakes/operator-services.ts';
+} from '../../../test/fakes/key-use/operator-services.ts';
 
 it('denies a single sign-on login whose role could activate a policy', async () => {
   const fixture = new KeyUseFixture();

@@ -1,10 +1,10 @@
 // @module-tag heavy
 
 import { afterAll, afterEach, beforeEach, expect, it, vi } from 'vitest';
-import { IssuingFixture } from '../../../test/fakes/issuing-fixture.ts';
-import { failureOf } from '../../../test/fakes/key-use-fixture.ts';
-import { callAdmin, operatorServicesOf } from '../../../test/fakes/operator-services.ts';
-import { ParentCa } from '../../../test/fakes/parent-ca.ts';
+import { IssuingFixture } from '../../../test/fakes/certificates/issuing-fixture.ts';
+import { ParentCa } from '../../../test/fakes/certificates/parent-ca.ts';
+import { failureOf } from '../../../test/fakes/key-use/key-use-fixture.ts';
+import { callAdmin, operatorServicesOf } from '../../../test/fakes/key-use/operator-services.ts';
 import { AuditError } from '../../audit/entry/entry.ts';
 import type { Entry } from '../../audit/entry/entry-format.ts';
 import { StateDifferences } from '../../server/recovery/differences.ts';

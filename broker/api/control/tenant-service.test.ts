@@ -2,18 +2,18 @@
 
 import { readFile, writeFile } from 'node:fs/promises';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import { GovernanceFixture } from '../../../test/fakes/governance-fixture.ts';
+import { GovernanceFixture } from '../../../test/fakes/approvals/governance-fixture.ts';
+import { ANNA, BEN, file, person, x } from '../../../test/fakes/approvals/quorum-policy.ts';
+import { MemoryCluster, once } from '../../../test/fakes/cluster/memory-cluster.ts';
 import {
   callerOf,
   callFor,
   failureOf,
   KeyUseFixture,
   policyOf,
-} from '../../../test/fakes/key-use-fixture.ts';
-import { MemoryCluster, once } from '../../../test/fakes/memory-cluster.ts';
-import { callAdmin, operatorServicesOf } from '../../../test/fakes/operator-services.ts';
-import { ANNA, BEN, file, person, x } from '../../../test/fakes/quorum-policy.ts';
-import { id, ruleOf, tenant, withTenants } from '../../../test/fakes/tenant-policy.ts';
+} from '../../../test/fakes/key-use/key-use-fixture.ts';
+import { callAdmin, operatorServicesOf } from '../../../test/fakes/key-use/operator-services.ts';
+import { id, ruleOf, tenant, withTenants } from '../../../test/fakes/policy/tenant-policy.ts';
 import { codec } from '../../proto/codec.ts';
 import type { PolicyHolder } from '../../server/policy/policy-holder.ts';
 import { SharedFreezes } from '../../state/cluster/shared-freezes.ts';
@@ -262,4 +262,25 @@ it("an owner's freeze does not overwrite an operator's freeze that has not repli
   await b.cluster.catchUp();
   expect(freezes!.list()).toEqual([operators]);
   expect((await failureOf(call('Unfreeze'))).reason).toBe('POLICY_DENIED');
+});
+
+it("tells an operator, but no owner, that an approver's name is an administrator", async () => {
+  const administrator = id('people/shop/root');
+  await open({ shop: { approvers: [person('shop.anna', ANNA, { alsoRequestsAs: [id('people/shop/*')] })] } });
+  const roles = [{ id: 'operators', members: [id('operator')], allow: { methods: ['Admin.Freeze'] } }];
+  const approvers = [person('anna', ANNA, { alsoRequestsAs: [id('people/*/*')] })];
+  const platform = policyOf(new TextDecoder().decode(file({ roles, approvers })));
+  const freeze = (policy, subject: string, caller: string) =>
+    callAdmin(
+      operatorServicesOf(keys, { policy: () => policy, administrators: () => [administrator] }),
+      'Freeze',
+      { kind: 'approver', subject, reason: 'test' },
+      { caller: callerOf(id(caller)) },
+    );
+  expect
+    .soft(JSON.stringify(await freeze(held.current, 'shop.anna', 'owner/shop')))
+    .not.toContain(administrator);
+  expect(await freeze(platform, 'anna', 'operator')).toMatchObject({
+    warnings: [expect.stringMatching(/shop\/root.*client remove approver\/anna /)],
+  });
 });

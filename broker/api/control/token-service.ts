@@ -6,12 +6,16 @@ import { lastmile } from '../../common/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { KeyCatalog } from '../../keys/key-catalog.ts';
 import type { TokenKeys } from '../../keys/token-keys.ts';
+import type { PinDates } from '../../keys/tokens/pin-age/pin-dates.ts';
 import { type LossSources, testOtherReplicas, tokenLossImpact } from '../../keys/tokens/token-loss-impact.ts';
 import { describeMark, type TokenMarks } from '../../keys/tokens/token-marks.ts';
 import type { TokenLoad } from '../../keys/tokens/token-pool.ts';
 import type { Call } from '../../keyuse/idempotency/call.ts';
 import type { Freezes } from '../../state/freezes.ts';
 import { type OperatorMethods, requireReason, truncateForAudit } from './operator-methods.ts';
+import { describePinAge } from './pin-date-service.ts';
+
+const PIN_DATES_WAIT_MS = 2000;
 
 export interface TokenServices {
   readonly catalog: KeyCatalog;
@@ -25,11 +29,13 @@ export interface TokenServices {
   readonly marks: TokenMarks;
   readonly fitness: LossSources['fitness'];
   readonly tokenLoad: (token: TokenKeys['tokens'][number]) => TokenLoad;
+  readonly pinDates?: PinDates;
 }
 
 export function serveTokens({ serve, change, position }: OperatorMethods, services: TokenServices): void {
   serve('Admin', 'ListTokens', async ({ beforeDrain }, _permission, call) => {
     await testBeforeDrain(services, beforeDrain, call);
+    await refreshPinDates(services, call);
     return { tokens: describeTokens(services) };
   });
   serve('Admin', 'UnblockToken', async ({ token, reason }, permission) => {
@@ -81,6 +87,13 @@ export function serveTokens({ serve, change, position }: OperatorMethods, servic
   });
 }
 
+/** Lets the answer show a change that has just ended. A slow query of the audit log delays it only briefly. */
+async function refreshPinDates({ pinDates }: TokenServices, call: Call): Promise<void> {
+  const late = Promise.withResolvers<void>();
+  const timer = setTimeout(late.resolve, Math.min(PIN_DATES_WAIT_MS, call.answerBy - performance.now()));
+  await Promise.race([pinDates?.refresh(), late.promise]).finally(() => clearTimeout(timer));
+}
+
 /** Gives up before the caller does, so that no drain takes effect after its call has failed. @throws Failure */
 async function testBeforeDrain(services: LossSources, name: string, call: Call): Promise<void> {
   const token = services.keys.tokens.find((one) => one.name === name);
@@ -112,10 +125,11 @@ function requireStranded(services: LossSources, name: string, stranded: number):
 }
 
 export function describeTokens(
-  services: Pick<TokenServices, 'catalog' | 'keys' | 'freezes' | 'fitness' | 'tokenLoad'>,
+  services: Pick<TokenServices, 'catalog' | 'keys' | 'freezes' | 'fitness' | 'tokenLoad' | 'pinDates'>,
 ) {
-  const { keys, tokenLoad } = services;
+  const { keys, tokenLoad, pinDates } = services;
   const losses = tokenLossImpact(services);
+  const pinAgeOf = (token: TokenKeys['tokens'][number]) => pinDates && describePinAge(pinDates.ageOf(token));
   return keys.tokens.map((token) => {
     const load = tokenLoad(token);
     const loss = losses.get(token);
@@ -133,6 +147,7 @@ export function describeTokens(
       advice: token.advice ?? '',
       software: reportedCustody(token) !== 'hardware',
       pinInCustody: token.isPinInCustody ?? false,
+      ...pinAgeOf(token),
       custody: reportedCustody(token),
       mode: token.info?.mode ?? 'unknown',
       sessionsLimit: token.info?.sessions ?? 0,

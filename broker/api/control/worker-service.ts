@@ -83,6 +83,7 @@ export function serveWorkers(
         pinRunning: isRunning,
         pinProblem: problem,
         pinAdvice: advice,
+        pinInUse: workers().pins.settingInUse(token) ?? '',
         inCluster: others !== undefined,
         othersBehind: others?.lines ?? [],
         othersRunning: others?.isAwaited ?? false,

@@ -34,6 +34,8 @@ import type { RenewalMaterial } from '../../identity/x509/client-trust.ts';
  * | PageCall            | gateway | page call   | JSON `PageCall` (proto/page-calls.ts) |
  * | PageResponse          | broker  | page call   | JSON `PageResponse` |
  * | RefusedPeer         | gateway | 0           | JSON `RefusedPeer`: details of one counted refusal, for the operational log |
+ * | RefusedClient       | gateway | 0           | JSON `RefusedClient`: what a client proved in a handshake that it finished and that was refused |
+ * | Ping                | both    | 0           | none: the gateway answers each with one of its own |
  * | Renewed             | gateway | update      | none: acknowledges Certificates, Limits, Health or Metrics |
  * | Documents           | broker  | parts left  | the next part of JSON `StaticDocument[]`. The last part replaces all documents |
  * | Update              | broker  | 0           | JSON `CertificateUpdate`. The next one waits for Updated |
@@ -45,6 +47,8 @@ import type { RenewalMaterial } from '../../identity/x509/client-trust.ts';
  * | LogFile             | broker  | HTTP status | the file |
  * | Health              | broker  | update      | JSON `string[]`: the reasons why key use is stopped |
  * | Metrics             | broker  | update      | gzipped Prometheus exposition text |
+ * | Sockets             | broker  | count       | none: how many connections its limit of open files allows. Every kind of gateway gets this |
+ * | Full                | gateway | its limit   | the `Capacity` that bars new connections from now on, or none |
  *
  * The publication gateway uses Documents through LogFile, plus the listener frames: Configure, Listening, ListenFailed,
  * Refused, Certificates, Limits, Renewed, Accept and Drain. Health and Metrics go to the metrics gateway, which sends
@@ -94,6 +98,10 @@ export const GatewayFrame = {
   Departed: 34,
   ReplyPart: 36,
   EndWait: 37,
+  RefusedClient: 38,
+  Sockets: 39,
+  Full: 40,
+  Ping: 41,
 } as const;
 
 export interface InheritedSockets {
@@ -223,6 +231,13 @@ export type PublicationHttpStatus = (typeof PUBLICATION_HTTP_STATUSES)[number];
 export const SHED_REASONS = ['BUSY', 'REQUEST_INVALID', 'DEADLINE_EXCEEDED'] as const;
 export type ShedReason = (typeof SHED_REASONS)[number];
 
+/** Why a gateway drops new connections. All but the first are keys of `limits`. */
+export const CAPACITIES = ['descriptors', 'max_connections', 'max_connections_per_address'] as const;
+export type Capacity = (typeof CAPACITIES)[number];
+
+/** With fewer free sockets, handshakes evict each other, so the gateway counts as out of descriptors. */
+export const MIN_FREE_SOCKETS = 8;
+
 export const FAILURE_HEADER_BYTES = 7;
 
 export const REQUEST_HEADER_BYTES = 9;
@@ -272,6 +287,31 @@ export interface RefusedPeer {
 }
 /** Measured as JSON. */
 export const MAX_REFUSED_PEER_BYTES = 8 * 1024;
+
+/** The faults of a chain that a client's operator cannot have caused by retiring it. */
+export const CHAIN_FAULTS = [
+  'root-expired',
+  'root-removed',
+  'intermediate-expired',
+  'not-yet-valid',
+] as const;
+export type ChainFault = (typeof CHAIN_FAULTS)[number];
+
+/** Unlike `RefusedPeer`, it holds only what the client has proved. It is used for an alarm, and grants nothing. */
+export interface RefusedClient {
+  readonly reason: Refusal;
+  /** `credentialKeyOf` the key that signed the handshake. */
+  readonly key: string;
+  /** Set if that key's certificate leads to a current or recently removed root. */
+  readonly chain?: ProvenChain | undefined;
+}
+
+interface ProvenChain {
+  readonly spiffeId: string;
+  /** Hex SHA-256 of the root's DER. */
+  readonly root: string;
+  readonly fault?: ChainFault | undefined;
+}
 
 export interface GatewayRequest {
   /** Unique in the broker among open connections of all gateways. */

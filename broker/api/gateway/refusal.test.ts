@@ -1,6 +1,6 @@
 import { X509Certificate } from 'node:crypto';
 import { expect, it } from 'vitest';
-import { SvidIssuer } from '../../../test/fakes/svid-files.ts';
+import { SvidIssuer } from '../../../test/fakes/identity/svid-files.ts';
 import { refusedPeer } from './refusal.ts';
 
 it('describes a refused client whose certificate has malformed alternative names', async () => {

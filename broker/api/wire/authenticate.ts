@@ -20,7 +20,7 @@ export interface AuthenticationServices {
 }
 
 /** Only these services use credentials. Operators, auditors and approvers are always identified by their X.509-SVID. */
-const FOR_WORKLOADS: ReadonlySet<Method['service']> = new Set([
+export const FOR_WORKLOADS: ReadonlySet<Method['service']> = new Set([
   'KeyUse',
   'Attestation',
   'Health',

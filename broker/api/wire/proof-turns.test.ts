@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
-import { FakeLog } from '../../../test/fakes/fake-log.ts';
-import { callerOf } from '../../../test/fakes/key-use-fixture.ts';
+import { FakeLog } from '../../../test/fakes/audit/fake-log.ts';
+import { callerOf } from '../../../test/fakes/key-use/key-use-fixture.ts';
 import { createTestPki } from '../../../test/fakes/pki.ts';
 import type { KeyUseHandlers } from './handler.ts';
 import { Router } from './router.ts';

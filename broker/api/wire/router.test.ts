@@ -2,8 +2,8 @@
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
-import { FakeLog } from '../../../test/fakes/fake-log.ts';
-import { API, callerOf, isSettled } from '../../../test/fakes/key-use-fixture.ts';
+import { FakeLog } from '../../../test/fakes/audit/fake-log.ts';
+import { API, callerOf, isSettled } from '../../../test/fakes/key-use/key-use-fixture.ts';
 import { createTestPki } from '../../../test/fakes/pki.ts';
 import { AuditError } from '../../audit/entry/entry.ts';
 import { asFailure, Failure } from '../../common/errors/failure.ts';
@@ -16,6 +16,8 @@ import { Unreadable } from './messages.ts';
 import { Router } from './router.ts';
 
 const CONNECTION = 7;
+/** The peer of a copy that is outside its workload's networks. */
+const ELSEWHERE = '198.51.100.9:1';
 const numberOf = (name: string): number =>
   [...methodsOf('workload'), ...methodsOf('control')].find((method) => method.name === name)!.number;
 
@@ -71,6 +73,7 @@ beforeEach(() => {
     }),
     operators: new Map([['/lastmile.v1.Admin/GetStatus', unary]]),
     audit: log,
+    isOutsideNetworks: (_workload, peer) => peer === ELSEWHERE,
     onOverQuota: (connection) => closed.push(connection),
     onInternalError: (method, error) => internal.push([method, error]),
     notServing: () =>
@@ -284,6 +287,15 @@ describe('audit log quotas', () => {
       expect(closed).toEqual([CONNECTION]);
     },
   );
+
+  it("disconnects a copy that floods from outside the networks, but neither the original nor a role's holder", async () => {
+    const peer = '203.0.113.9:1';
+    log.overQuota.add(`${API} ${peer}`);
+    for (const connection of [8, 9]) router.opened(connection, { ...callerOf(), peer });
+    const answers = [ask('Sign'), ask('Sign', new Uint8Array(1), 8), ask('GetStatus', new Uint8Array(1), 9)];
+    await Promise.all(answers.map(({ arrived }) => arrived));
+    expect(closed).toEqual([8]);
+  });
 });
 
 describe('the limit on payload bytes of pending requests', () => {
@@ -311,6 +323,33 @@ describe('the limit on payload bytes of pending requests', () => {
     const after = ask('Sign', megabytes(32));
     await after.arrived;
     expect(after.sent).toEqual([{ ok: 'done' }]);
+  });
+});
+
+describe("a copy outside its workload's networks", () => {
+  beforeEach(() => router.opened(8, { ...callerOf(), peer: ELSEWHERE }));
+
+  it("has its own limit on pending bytes, apart from the original's and a role's", async () => {
+    const { promise, resolve } = Promise.withResolvers<Buffer>();
+    handler = () => promise;
+    const copy = [32 << 20, 1].map((bytes) => ask('Sign', new Uint8Array(bytes), 8));
+    const others = [ask('Sign'), ask('GetStatus', new Uint8Array(1), 8)];
+    resolve(Buffer.from('done'));
+    await Promise.all([...copy, ...others].map(({ arrived }) => arrived));
+    expect(copy.flatMap(({ sent }) => sent)).toMatchObject([{ ok: 'done' }, { reason: 'BUSY' }]);
+    expect(others.flatMap(({ sent }) => sent)).toEqual([{ ok: 'done' }, { ok: 'done' }]);
+  });
+
+  it("neither queues nor throttles the original's requests behind its own", async () => {
+    vi.useFakeTimers({ toFake: ['performance', 'setTimeout', 'clearTimeout'] });
+    onTestFinished(() => void vi.useRealTimers());
+    for (let i = 0; i < 2_100; i++) ask('GetPublicKey', new Uint8Array(1), 8);
+    ask('ListKeys');
+    while (ended.length < 2_101) await nextTurn();
+    expect(ended.findIndex(([name]) => name === 'ListKeys')).toBeLessThan(64);
+    const later = ask('ListKeys');
+    while (ended.length < 2_102) await nextTurn();
+    expect([later.sent, router.openRequests]).toEqual([[{ ok: 'done' }], 99]);
   });
 });
 

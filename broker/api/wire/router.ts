@@ -11,7 +11,12 @@ import { Call } from '../../keyuse/idempotency/call.ts';
 import { type ListenerRole, type Method, methodByNumber } from '../../proto/methods.ts';
 import type { Reason } from '../../proto/reasons.ts';
 import { reflect } from '../../proto/reflection/reflection.ts';
-import { type AuthenticationServices, authenticate, queueNameBeforeProof } from './authenticate.ts';
+import {
+  type AuthenticationServices,
+  authenticate,
+  FOR_WORKLOADS,
+  queueNameBeforeProof,
+} from './authenticate.ts';
 import type { RenewalHandler } from './handler.ts';
 import {
   type AttestationHandlers,
@@ -49,8 +54,12 @@ interface RouterOptions extends AuthenticationServices {
   readonly approvalLink?: (id: string) => string | undefined;
   /** Must close the connection, which floods the audit log with denials or keeps calling with an expired credential. */
   readonly onOverQuota: (connection: number) => void;
+  /** True if the workload's rules allow nothing from the peer's address. */
+  readonly isOutsideNetworks?: (workload: string, peer: string) => boolean;
   readonly onInternalError: (method: string, error: unknown) => void;
   readonly notServing: () => readonly string[];
+  /** Called when a KeyUse request or stream message of an identified caller ends. */
+  readonly onCallerEnd?: (identity: Caller['identity'], reason: Reason | undefined) => void;
   /** Called when a request or stream message ends, except health checks. `reason` is undefined on success. */
   readonly onEnd?: (method: Method, reason: Reason | undefined, milliseconds: number) => void;
 }
@@ -79,8 +88,10 @@ interface Authentication {
 }
 
 interface OpenRequest {
-  /** The name under which the request is queued and counted. */
+  /** The caller's name, as far as it is known before a proof is verified. */
   readonly id: string;
+  /** The name under which the request is queued, counted and throttled. */
+  readonly share: string;
   readonly method: Method;
   readonly request: IncomingRequest;
   readonly reply: Reply;
@@ -208,14 +219,16 @@ export class Router {
       ? callerName(authentication.caller ?? connected)
       : queueNameBeforeProof(this.#options, connected, request);
     reply.trace?.admit(this.#options.tracer, id, method);
+    const share = this.#shareOf(id, connected, method);
     const size = bytesOf(request);
-    if (!this.#workloads.tryReserve(id, size, method)) {
+    if (!this.#workloads.tryReserve(share, size, method)) {
       refuse(reply, new Failure('BUSY', 'too much request data is pending: slow down and try again'));
       if (method.service !== 'Health') this.#options.onEnd?.(method, 'BUSY', 0);
       return;
     }
     const own: OpenRequest = {
       id,
+      share,
       method,
       request,
       reply,
@@ -228,16 +241,22 @@ export class Router {
       answerNow: undefined,
     };
     this.#open.set(reply, own);
-    this.#scheduler.add(id, () => {
+    this.#scheduler.add(share, () => {
       // The request was cancelled while queued.
       if (!this.#open.has(reply)) {
-        this.#workloads.release(id, size, method);
+        this.#workloads.release(share, size, method);
         this.#options.onEnd?.(method, 'CANCELLED', performance.now() - own.since);
         return false;
       }
       this.#begin(own, authentication ?? this.#authenticate(connected, request, method));
       return true;
     });
+  }
+
+  /** Callers outside a workload's networks may hold a copy, so they get a share of their own. Roles have no networks. */
+  #shareOf(id: string, { peer }: ConnectedPeer, { service }: Method): string {
+    if (!FOR_WORKLOADS.has(service)) return id;
+    return this.#options.isOutsideNetworks?.(id, peer) === true ? `${id} elsewhere` : id;
   }
 
   #authenticate(connected: ConnectedPeer, request: IncomingRequest, method: Method): Authentication {
@@ -297,11 +316,15 @@ export class Router {
 
   /** Reports the outcome, and sends the response at once or after its throttle delay. */
   #end(own: OpenRequest, answer: () => void): void {
-    const { id, method, reply, reason } = own;
+    const { share, method, reply, reason } = own;
     if (method.service !== 'Health') this.#options.onEnd?.(method, reason, performance.now() - own.since);
+    if (method.service === 'KeyUse' && own.origin.identity) {
+      this.#options.onCallerEnd?.(own.origin.identity, reason);
+    }
     if (reply.trace !== undefined) reply.trace.reason = reason;
     // Never throttle a cancelled request, or its caller could make the broker hold it indefinitely.
-    const waitMs = isMetered(own) || own.isCancelled || this.#isHurried ? 0 : this.#throttleDelay(id, method);
+    const waitMs =
+      isMetered(own) || own.isCancelled || this.#isHurried ? 0 : this.#throttleDelay(share, method);
     if (waitMs === 0) {
       this.#send(own, answer);
       return;
@@ -309,23 +332,30 @@ export class Router {
     const timer = setTimeout(() => this.#send(own, answer), waitMs);
     const answerNow = (): void => {
       clearTimeout(timer);
-      this.#scheduler.refundRefusal(id);
+      this.#scheduler.refundRefusal(share);
       this.#send(own, answer);
     };
     own.answerNow = answerNow;
   }
 
   #send(own: OpenRequest, answer: () => void): void {
-    const { id, method, request, reply, origin } = own;
+    const { share, method, request, reply, origin } = own;
     own.answerNow = undefined;
     answer();
     // Release only when the work ends, because a cancelled request may still hold its bytes.
     this.#forget(reply);
-    this.#workloads.release(id, bytesOf(request), method);
+    this.#workloads.release(share, bytesOf(request), method);
     // Check after every response, because a denied stream message is a normal response. Unauthenticated peers share
     // one quota, so it is not applied to them: a flood must not lock out clients that need to attest.
-    if (origin.identity ? this.#options.audit.isOverQuota(id) : this.#leases.isOverdue(origin, Date.now()))
+    if (origin.identity ? this.#isOverQuota(own) : this.#leases.isOverdue(origin, Date.now())) {
       this.#options.onOverQuota(request.connection);
+    }
+  }
+
+  /** Roles have no networks, so the address counts only for a workload's requests. */
+  #isOverQuota({ id, method, origin }: OpenRequest): boolean {
+    const isWorkload = method.service === 'KeyUse' || method.service === 'Attestation';
+    return this.#options.audit.isOverQuota(id, isWorkload ? origin.peer : undefined);
   }
 
   #newCall(own: OpenRequest, deadline = own.request.deadline, traceparent?: string): Call {
@@ -342,10 +372,10 @@ export class Router {
   }
 
   /** A caller with only one request in flight, not counting watches, is not flooding and gets no delay. */
-  #throttleDelay(spiffeId: string, { isWatch }: Method): number {
-    const { requests, watches } = this.#workloads.of(spiffeId);
+  #throttleDelay(share: string, { isWatch }: Method): number {
+    const { requests, watches } = this.#workloads.of(share);
     return (isWatch ? requests : requests - watches) > 1
-      ? this.#scheduler.refusalDelay(spiffeId, performance.now())
+      ? this.#scheduler.refusalDelay(share, performance.now())
       : 0;
   }
 

@@ -4,11 +4,11 @@
 import { publicEncrypt } from 'node:crypto';
 import { afterEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { OPERATIONS } from '../../../policy/operations.ts';
-import { type Person, SETTLE } from '../../../test/fakes/approval-fixture.ts';
-import { ExportingLog, minute } from '../../../test/fakes/exporting-log.ts';
-import { RepeatFixture } from '../../../test/fakes/idempotency-fixture.ts';
-import { callerOf, callFor, failureOf, policyOf } from '../../../test/fakes/key-use-fixture.ts';
-import { typedSigner } from '../../../test/fakes/typed-signer.ts';
+import { type Person, SETTLE } from '../../../test/fakes/approvals/approval-fixture.ts';
+import { ExportingLog, minute } from '../../../test/fakes/audit/exporting-log.ts';
+import { RepeatFixture } from '../../../test/fakes/key-use/idempotency-fixture.ts';
+import { callerOf, callFor, failureOf, policyOf } from '../../../test/fakes/key-use/key-use-fixture.ts';
+import { typedSigner } from '../../../test/fakes/key-use/typed-signer.ts';
 import { SerialWork } from '../../common/serial-work.ts';
 import { TokenPool } from '../../keys/tokens/token-pool.ts';
 import { Enforcer } from '../../keyuse/enforcement/enforcer.ts';
@@ -273,7 +273,7 @@ async function send(method: KeyUseMethod, request: object) {
   const profileOf = (id: string) => broker.policy.certificateProfile(id);
   const handlers = {
     ...keyUseHandlers(keyUse, receipts, { profileOf, notBeforeOf: () => 'none', now: Date.now }),
-    ...ownApprovalHandlers(approvals, callerValidator),
+    ...ownApprovalHandlers(approvals, callerValidator, () => false),
     GetTrail: ownTrailHandler({ callerValidator, audit, exported: () => trail.log, verifierKeys: () => [] }),
     SignStream: (caller, call, payload) =>
       handlers.signStream(

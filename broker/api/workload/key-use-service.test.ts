@@ -1,8 +1,8 @@
 import { createPublicKey, verify } from 'node:crypto';
 import { calculateJwkThumbprint } from 'jose';
 import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
-import { ANNA, actingFor, BEN, withCredential } from '../../../test/fakes/attested.ts';
-import { formatEntry } from '../../../test/fakes/entry-text.ts';
+import { formatEntry } from '../../../test/fakes/audit/entry-text.ts';
+import { ANNA, actingFor, BEN, withCredential } from '../../../test/fakes/identity/attested.ts';
 import {
   API,
   callerOf,
@@ -11,7 +11,7 @@ import {
   isSettled,
   KeyUseFixture,
   OTHER,
-} from '../../../test/fakes/key-use-fixture.ts';
+} from '../../../test/fakes/key-use/key-use-fixture.ts';
 import type { Failure } from '../../common/errors/failure.ts';
 import type { Call } from '../../keyuse/idempotency/call.ts';
 import { codec } from '../../proto/codec.ts';

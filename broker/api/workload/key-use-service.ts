@@ -7,7 +7,7 @@ import type { WatchedKey } from '../../keyuse/operations/key-watch.ts';
 import type { Signed } from '../../keyuse/operations/signing.ts';
 import type { Content } from '../../keyuse/request-validation.ts';
 import type { SignRequest__Output } from '../../proto/gen/lastmile/v1/SignRequest.ts';
-import { isResumed, isRolledBack } from '../../state/tables/key-rows.ts';
+import { isResumed, isRolledBack, stateStamp } from '../../state/tables/key-rows.ts';
 import type { KeyUseHandlers } from '../wire/handler.ts';
 import { methodCodec } from '../wire/messages.ts';
 import { wireStatus } from '../wire/status.ts';
@@ -209,19 +209,17 @@ function watchedKey({ name, versions, needs, mayConfirm }: WatchedKey) {
     needs,
     mayConfirm,
     purpose: versions[0].version.purpose,
-    versions: versions.map(
-      ({ version: { version, state, stateSince, algorithms }, publicKeys, isWithdrawn, usedFrom }) => ({
-        version,
-        state,
-        algorithms,
-        kids: publicKeys.map(({ kid }) => kid),
-        jwks: isWithdrawn ? [] : publicKeys.map(({ jwk }) => JSON.stringify(jwk)),
-        usedFrom,
-        stateSince,
-        rolledBack: isRolledBack({ state, stateSince }),
-        resumed: isResumed({ state, stateSince }),
-      }),
-    ),
+    versions: versions.map(({ version, publicKeys, isWithdrawn, usedFrom }) => ({
+      version: version.version,
+      state: version.state,
+      algorithms: version.algorithms,
+      kids: publicKeys.map(({ kid }) => kid),
+      jwks: isWithdrawn ? [] : publicKeys.map(({ jwk }) => JSON.stringify(jwk)),
+      usedFrom,
+      stateSince: stateStamp(version),
+      rolledBack: isRolledBack(version),
+      resumed: isResumed(version),
+    })),
   };
 }
 

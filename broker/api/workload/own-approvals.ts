@@ -3,17 +3,21 @@
 import type { ApprovalService } from '../../approvals/approval-service.ts';
 import type { ApprovalView } from '../../approvals/views/approval-view.ts';
 import { Failure } from '../../common/errors/failure.ts';
+import type { Caller } from '../../identity/caller.ts';
 import type { CallerValidator } from '../../identity/caller-validator.ts';
 import { actorOf, isRequester, jobOf } from '../../keyuse/withdrawal.ts';
 import { MAX_OWN_APPROVALS } from '../../proto/list-limits.ts';
 import type { KeyUseHandlers } from '../wire/handler.ts';
 import { methodCodec } from '../wire/messages.ts';
+import { WRONG_NETWORK } from './own-network.ts';
 
 const NOT_YOURS = 'the approval request does not exist, or belongs to another workload or run';
 
+/** @param stopsAtAddress true if the caller's rules allow nothing from its address, which it then also reports */
 export function ownApprovalHandlers(
   approvals: ApprovalService,
   callerValidator: Pick<CallerValidator, 'identify' | 'refuse'>,
+  stopsAtAddress: (caller: Caller, operation: string) => boolean,
 ): Pick<KeyUseHandlers, 'ListOwnApprovals' | 'WithdrawOwnApproval'> {
   const listCodec = methodCodec('KeyUse', 'ListOwnApprovals');
   const withdrawCodec = methodCodec('KeyUse', 'WithdrawOwnApproval');
@@ -33,28 +37,34 @@ export function ownApprovalHandlers(
       const by = actorOf(caller);
       const view = await approvals.get(id, by);
       await callerValidator.identify(caller, call, 'Approvals.Withdraw');
-      if (view === undefined || !isRequester(caller, view.act))
-        throw await callerValidator.refuse(
-          caller,
-          call,
-          'Approvals.Withdraw',
-          new Failure('POLICY_DENIED', NOT_YOURS),
-        );
+      const deny = (why: string): Promise<Failure> =>
+        callerValidator.refuse(caller, call, 'Approvals.Withdraw', new Failure('POLICY_DENIED', why));
+      if (view === undefined || !isRequester(caller, view.act)) throw await deny(NOT_YOURS);
+      // A thief could otherwise cancel each request of the original.
+      if (stopsAtAddress(caller, 'Approvals.Withdraw')) throw await deny(WRONG_NETWORK);
       const isOpen = view.state === 'open' || view.state === 'approved';
       if (!isOpen) return withdrawCodec.encode({ approval: summaryOf(view) });
       if (unlessNeeded && !(await approvals.leave(id, jobOf(caller))))
         return withdrawCodec.encode({ approval: summaryOf(view) });
-      try {
-        return withdrawCodec.encode({ approval: summaryOf(await approvals.withdraw(id, by)) });
-      } catch (error) {
-        // The jobs of a cancelled run arrive together, and another one may have been first.
-        const now = await approvals.get(id, by);
-        if (now?.state !== 'withdrawn') throw error;
-        if (!(error instanceof Failure) || error.reason !== 'REQUEST_INVALID') throw error;
-        return withdrawCodec.encode({ approval: summaryOf(now) });
-      }
+      return withdrawCodec.encode({ approval: summaryOf(await withdraw(approvals, id, by)) });
     },
   };
+}
+
+async function withdraw(
+  approvals: ApprovalService,
+  id: string,
+  by: ReturnType<typeof actorOf>,
+): Promise<ApprovalView> {
+  try {
+    return await approvals.withdraw(id, by);
+  } catch (error) {
+    // The jobs of a cancelled run arrive together, and another one may have been first.
+    const now = await approvals.get(id, by);
+    if (now?.state !== 'withdrawn') throw error;
+    if (!(error instanceof Failure) || error.reason !== 'REQUEST_INVALID') throw error;
+    return now;
+  }
 }
 
 /** Leaves out the content, which another job with the same identity may have sent. */

@@ -1,10 +1,10 @@
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { ownVerifier } from '../../../test/conformance/bundle-verifier.ts';
+import { SETTLE } from '../../../test/fakes/approvals/quorum-policy.ts';
+import { ExportingLog, minute } from '../../../test/fakes/audit/exporting-log.ts';
+import { ownTrail } from '../../../test/fakes/audit/own-trail.ts';
 import { jwsVoter } from '../../../test/fakes/bundle-voters.ts';
-import { ExportingLog, minute } from '../../../test/fakes/exporting-log.ts';
-import { callerOf, callFor } from '../../../test/fakes/key-use-fixture.ts';
-import { ownTrail } from '../../../test/fakes/own-trail.ts';
-import { SETTLE } from '../../../test/fakes/quorum-policy.ts';
+import { callerOf, callFor } from '../../../test/fakes/key-use/key-use-fixture.ts';
 import { codec } from '../../proto/codec.ts';
 import type { Handler } from '../wire/handler.ts';
 import { ownTrailHandler } from './own-trail.ts';

@@ -22,7 +22,7 @@ export interface ReceiptSource {
   getManifest?(digest: string, before: number): Promise<Uint8Array | undefined>;
 }
 
-const OPERATION = 'get-receipt';
+export const RECEIPT_OPERATION = 'get-receipt';
 /** Every file of a release asks for the same list. */
 const CACHED_MANIFESTS = 8;
 
@@ -49,7 +49,7 @@ export function receiptHandler(keyUse: Pick<KeyUse, 'callerValidator'>, source: 
   return async (caller, call, payload) => {
     const { callerValidator } = keyUse;
     const { leafIndex, origin, withApproval } = codec.decode(payload);
-    await callerValidator.identify(caller, call, OPERATION);
+    await callerValidator.identify(caller, call, RECEIPT_OPERATION);
     if (origin !== '' && origin !== source.origin) {
       throw new Failure(
         'REQUEST_INVALID',
@@ -62,12 +62,12 @@ export function receiptHandler(keyUse: Pick<KeyUse, 'callerValidator'>, source: 
     // Another workload's entry must look like a missing one. A denial's entry is withheld because it reveals more
     // than the error did.
     if (entry === undefined || use === undefined) {
-      throw await callerValidator.refuse(caller, call, OPERATION, denied());
+      throw await callerValidator.refuse(caller, call, RECEIPT_OPERATION, denied());
     }
     const receipt = await signedReceipt(source, leafIndex);
     const approval = withApproval ? await approvalOf(source, use, leafIndex).catch(unreadable) : undefined;
     // The caller may have been frozen during the wait for a checkpoint.
-    await callerValidator.identify(caller, call, OPERATION);
+    await callerValidator.identify(caller, call, RECEIPT_OPERATION);
     return codec.encode({ receipt, entry, leafHash: leafHash(entry), ...approval });
   };
 }

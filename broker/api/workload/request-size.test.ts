@@ -1,5 +1,5 @@
 import { expect, it, vi } from 'vitest';
-import { callerOf, callFor } from '../../../test/fakes/key-use-fixture.ts';
+import { callerOf, callFor } from '../../../test/fakes/key-use/key-use-fixture.ts';
 import { codec } from '../../proto/codec.ts';
 import { attestationHandlers } from './attestation-service.ts';
 import { operationHandler } from './operation-handler.ts';

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest';
-import { ROOT } from '../../../test/fakes/certificate-fixture.ts';
-import { callerOf } from '../../../test/fakes/key-use-fixture.ts';
+import { ROOT } from '../../../test/fakes/certificates/certificate-fixture.ts';
+import { callerOf } from '../../../test/fakes/key-use/key-use-fixture.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import { Call } from '../../keyuse/idempotency/call.ts';
 import type { TypedRequest } from '../../keyuse/typed-request.ts';

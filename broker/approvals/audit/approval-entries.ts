@@ -4,8 +4,9 @@ import type { ApproverKey } from '../../../policy/quorum.ts';
 import type { EntryDraft, EntryValue } from '../../audit/entry/entry.ts';
 import { BOUNDS } from '../../audit/entry/entry-format.ts';
 import type { Failure } from '../../common/errors/failure.ts';
+import type { OpeningFacts } from '../../state/tables/approval-rows.ts';
 import type { ApprovalRequest, VoteSignature } from '../request/approval-request.ts';
-import { factsDigest, type OpeningFacts } from '../request/opening-facts.ts';
+import { factsDigest } from '../request/opening-facts.ts';
 import { type CastVote, isThreshold } from '../signatures/tally.ts';
 
 /** The caller, as authenticated by its connection. */

@@ -12,7 +12,7 @@ import {
   QUORUM,
   SETTLE,
   START,
-} from '../../../test/fakes/approval-fixture.ts';
+} from '../../../test/fakes/approvals/approval-fixture.ts';
 import { canonicalize } from '../../audit/entry/canonical.ts';
 import type { ApprovalRequirement } from '../request/approval-requirement.ts';
 import { type LoggedValue, type ProvenEntry, type UseEvidence, verifyApprovalUse } from './logged-use.ts';

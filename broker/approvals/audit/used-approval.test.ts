@@ -6,9 +6,9 @@ import {
   approvalRequirement,
   failureOf,
   SETTLE,
-} from '../../../test/fakes/approval-fixture.ts';
-import { formatEntry } from '../../../test/fakes/entry-text.ts';
-import { policyOf, refusals } from '../../../test/fakes/quorum-policy.ts';
+} from '../../../test/fakes/approvals/approval-fixture.ts';
+import { policyOf, refusals } from '../../../test/fakes/approvals/quorum-policy.ts';
+import { formatEntry } from '../../../test/fakes/audit/entry-text.ts';
 import { parseEntry } from '../../audit/entry/entry-format.ts';
 import { MAX_GUARDS_BYTES } from '../../keyuse/enforcement/guards/guard-entries.ts';
 import { JWS_TYPE } from '../request/approval-request.ts';

@@ -7,14 +7,14 @@ import {
   type ApprovalCluster,
   type ApprovingBroker,
   startApprovalCluster,
-} from '../../../test/fakes/approval-cluster.ts';
+} from '../../../test/fakes/approvals/approval-cluster.ts';
 import {
   approvalRequirement,
   failureOf,
   Person,
   QUORUM,
   SETTLE,
-} from '../../../test/fakes/approval-fixture.ts';
+} from '../../../test/fakes/approvals/approval-fixture.ts';
 import { portOf } from '../../state/sqlite/port.ts';
 import { ApprovalRows } from '../../state/tables/approval-rows.ts';
 

@@ -7,9 +7,14 @@ import {
   type ApprovalCluster,
   type ApprovingBroker,
   startApprovalCluster,
-} from '../../../test/fakes/approval-cluster.ts';
-import { approvalRequirement, failureOf, QUORUM, SETTLE } from '../../../test/fakes/approval-fixture.ts';
-import { once } from '../../../test/fakes/memory-cluster.ts';
+} from '../../../test/fakes/approvals/approval-cluster.ts';
+import {
+  approvalRequirement,
+  failureOf,
+  QUORUM,
+  SETTLE,
+} from '../../../test/fakes/approvals/approval-fixture.ts';
+import { once } from '../../../test/fakes/cluster/memory-cluster.ts';
 import { canonicalize } from '../../audit/entry/canonical.ts';
 import { AuditError, type EntryValue } from '../../audit/entry/entry.ts';
 import { Failure } from '../../common/errors/failure.ts';

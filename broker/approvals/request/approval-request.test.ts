@@ -3,7 +3,7 @@
 import { createHash } from 'node:crypto';
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { approvalRequirement } from '../../../test/fakes/approval-fixture.ts';
+import { approvalRequirement } from '../../../test/fakes/approvals/approval-fixture.ts';
 import {
   ActError,
   APPROVAL_DOMAIN,

@@ -4,11 +4,11 @@ import { isPartialList } from '../../../policy/names/partial-list.ts';
 import type { Approver, Quorum } from '../../../policy/quorum.ts';
 import { isRecord } from '../../common/unknown.ts';
 import { isHardware } from '../../proto/hardware-kinds.ts';
+import type { ClaimSet } from '../../state/tables/approval-rows.ts';
 
 export type ClaimValues = Readonly<Record<string, string>>;
 
-/** The recorded claims of one token or hardware report. */
-export type ClaimSet = { readonly issuer: string; readonly claims: ClaimValues; readonly isSubject?: true };
+export type { ClaimSet };
 
 /** Names the issuers among claim values. A claim's name has no spaces, so the two cannot collide. */
 const ISSUERS = 'issued by';

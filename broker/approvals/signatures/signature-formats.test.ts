@@ -2,7 +2,7 @@
 
 import { generateKeyPairSync, hash, sign } from 'node:crypto';
 import { describe, expect, test } from 'vitest';
-import { makePasskey, passkeyAssertion } from '../../../test/fakes/passkey.ts';
+import { makePasskey, passkeyAssertion } from '../../../test/fakes/approvals/passkey.ts';
 import { sshString } from '../../proto/ssh-format.ts';
 import { approvalDigest, JWS_TYPE, SSHSIG_NAMESPACE } from '../request/approval-request.ts';
 import { signatureDigest, spkiOf, storedSignature, verifyVote } from './vote-signature.ts';

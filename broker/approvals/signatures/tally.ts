@@ -11,8 +11,8 @@ import {
   seatsMet,
   sortedBranches,
 } from '../../../policy/rule/seats.ts';
+import type { OpeningFacts } from '../../state/tables/approval-rows.ts';
 import type { RequesterChain, VoteSignature } from '../request/approval-request.ts';
-import type { OpeningFacts } from '../request/opening-facts.ts';
 import { type ClaimSet, checkOwnRun } from '../request/verified-claims.ts';
 import type { VerifiedVote } from './vote-signature.ts';
 

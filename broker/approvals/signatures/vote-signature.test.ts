@@ -8,8 +8,8 @@ import { join } from 'node:path';
 import { CompactSign, FlattenedSign } from 'jose';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import type { ApproverKey } from '../../../policy/quorum.ts';
-import { makePasskey, passkeyAssertion } from '../../../test/fakes/passkey.ts';
-import { skPublicKey, skSignature } from '../../../test/fakes/ssh-sk.ts';
+import { makePasskey, passkeyAssertion } from '../../../test/fakes/approvals/passkey.ts';
+import { skPublicKey, skSignature } from '../../../test/fakes/approvals/ssh-sk.ts';
 import {
   approvalDigest,
   JWS_TYPE,

@@ -14,7 +14,6 @@ import {
   parseApprovalRequest,
   type VoteSignature,
 } from '../request/approval-request.ts';
-import { decodeQuorumColumn } from '../request/opening-facts.ts';
 import { type ClaimSet, claimsForApprovers } from '../request/verified-claims.ts';
 import { type QuorumProgress, voteKeyOf } from '../signatures/tally.ts';
 import { keyVersionOf, type RunSource, runSourceOf } from './release-facts.ts';
@@ -63,6 +62,7 @@ export interface ApprovalView {
   readonly digest?: string | undefined;
   /** RFC 3339. */
   readonly openedAt: string;
+  readonly closedAt?: string;
   /** Why the approval was closed, and by whom: an approver's id, the requester's SPIFFE ID or `lastmile`. */
   readonly reason: string;
   readonly closedBy: string;
@@ -79,7 +79,7 @@ export function viewOf(
   objections?: ReadonlyMap<string, string | undefined>,
   neededWhenClosed: number = quorum.approvals,
 ): ApprovalView {
-  const { facts } = decodeQuorumColumn(row.quorum);
+  const { facts } = row;
   const { counting = [], approvals = 0, openSeats = [], openBranches = [], wait } = progress ?? {};
   const places = new Set(counting.map(voteKeyOf));
   return {
@@ -113,6 +113,7 @@ export function viewOf(
     why: row.why,
     ...(facts && { claims: claimsForApprovers(facts.claimSets), ...facts }),
     openedAt: new Date(row.openedAt).toISOString(),
+    ...(row.closedAt > 0 && { closedAt: new Date(row.closedAt).toISOString() }),
     reason: row.reason,
     closedBy: row.closedBy,
     openedLeaf: row.openedLeaf ?? 0,

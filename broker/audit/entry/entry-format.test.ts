@@ -1,7 +1,7 @@
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { formatEntry } from '../../../test/fakes/entry-text.ts';
+import { formatEntry } from '../../../test/fakes/audit/entry-text.ts';
 import { canonicalize } from './canonical.ts';
 import type { EntryDraft } from './entry.ts';
 import { BOUNDS, boundString, parseEntry, type SequencerFields } from './entry-format.ts';

@@ -153,6 +153,9 @@ export interface AuditLog {
    * @param onCounted called for a denial that is only counted, with the leaf index of the first of its kind, if any
    */
   appendRefusal(draft: EntryDraft, onCounted?: (first?: number) => void): Promise<Appended | undefined>;
-  /** True while the subject is over its quota of log bytes. The caller should then close the subject's connections. */
-  isOverQuota(subject: string): boolean;
+  /**
+   * True while the subject is over its quota of log bytes. The caller should then close the subject's connection.
+   * @param peer if it is outside the subject's networks, the quota for denials in wrong networks applies too
+   */
+  isOverQuota(subject: string, peer?: string): boolean;
 }

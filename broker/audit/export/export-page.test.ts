@@ -1,9 +1,9 @@
 import { buffer } from 'node:stream/consumers';
 import { expect, it, onTestFinished } from 'vitest';
 import { ownVerifier } from '../../../test/conformance/bundle-verifier.ts';
-import { AgedLog, signatureDraft } from '../../../test/fakes/aged-log.ts';
-import { ExportingLog, minute, pagesOf } from '../../../test/fakes/exporting-log.ts';
-import { linesOf } from '../../../test/fakes/tampered-bundle.ts';
+import { AgedLog, signatureDraft } from '../../../test/fakes/audit/aged-log.ts';
+import { ExportingLog, minute, pagesOf } from '../../../test/fakes/audit/exporting-log.ts';
+import { linesOf } from '../../../test/fakes/audit/tampered-bundle.ts';
 import { fetchBundle } from '../../cli/commands/audit/bundle/fetch.ts';
 import { Archive } from '../retention/archive.ts';
 import { restoreArchived } from '../retention/restore.ts';

@@ -1,6 +1,6 @@
 import { beforeAll, beforeEach, expect, it } from 'vitest';
-import { AgedLog, signatureDraft } from '../../../test/fakes/aged-log.ts';
-import type { FakeStorage } from '../../../test/fakes/fake-storage.ts';
+import { AgedLog, signatureDraft } from '../../../test/fakes/audit/aged-log.ts';
+import type { FakeStorage } from '../../../test/fakes/audit/fake-storage.ts';
 import { Archive } from '../retention/archive.ts';
 import { EvidenceStore } from '../write/evidence-store.ts';
 import { fsck, fsckAndRepair } from './fsck.ts';

@@ -2,7 +2,7 @@
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
-import { AuditLogFixture, draftOf } from '../../../test/fakes/audit-log-fixture.ts';
+import { AuditLogFixture, draftOf } from '../../../test/fakes/audit/audit-log-fixture.ts';
 import type { Sequencer } from '../sequencer.ts';
 import type { Commitment } from '../tlog/heads/commitment.ts';
 import { verifyHeadProof } from '../tlog/heads/heads-map.ts';

@@ -1,7 +1,7 @@
 import { hash } from 'node:crypto';
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { runsOf } from '../../../test/fakes/property-runs.ts';
+import { runsOf } from '../../../test/fakes/runner/property-runs.ts';
 import type { EntryRow } from '../write/batch.ts';
 import { Backlog } from './backlog.ts';
 

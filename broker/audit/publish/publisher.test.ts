@@ -1,6 +1,6 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { expect, it, vi } from 'vitest';
-import { AuditLogFixture, draftOf } from '../../../test/fakes/audit-log-fixture.ts';
+import { AuditLogFixture, draftOf } from '../../../test/fakes/audit/audit-log-fixture.ts';
 
 // After an upgrade, the old broker and its tokens keep running while the new broker owns the audit log.
 it('writes no files after close, despite in-flight or later publish calls', async () => {

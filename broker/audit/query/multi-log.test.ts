@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { signatureDraft } from '../../../test/fakes/aged-log.ts';
-import { AuditLogFixture } from '../../../test/fakes/audit-log-fixture.ts';
+import { signatureDraft } from '../../../test/fakes/audit/aged-log.ts';
+import { AuditLogFixture } from '../../../test/fakes/audit/audit-log-fixture.ts';
 import { History } from '../history/history.ts';
 import { mergedLog, originOf } from './multi-log.ts';
 import { allPages, countAll } from './queries.ts';

@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
-import { FakeClock } from '../../../test/fakes/fake-clock.ts';
-import { FakeStorage } from '../../../test/fakes/fake-storage.ts';
+import { FakeClock } from '../../../test/fakes/audit/fake-clock.ts';
+import { FakeStorage } from '../../../test/fakes/audit/fake-storage.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import { auditedChange } from '../entry/audited-change.ts';
 import { openAuditLog, type Sequencer } from '../sequencer.ts';

@@ -42,7 +42,7 @@ interface CountOptions extends LeafRange {
   readonly maxSummaries?: number;
 }
 
-const SUMMARIES: Filter = { kind: 'refusals' };
+export const SUMMARIES: Filter = { kind: 'refusals' };
 /** A `refusals` entry follows its first repeat within two windows, and `audit.refusal_window` is at most an hour. */
 const MAX_DELAY_MS = 2 * 3_600_000;
 const NO_REQUESTS = { requests: 0, allowed: 0, denied: 0, rejected: 0, begun: 0 };
@@ -59,9 +59,12 @@ export async function countRequests(
     return { ...(await addEntries(sums, log, filter, by, range)), groups: sums.list() };
   }
   const single = await addEntries(sums, log, narrowed(filter, { not: SUMMARIES }), by, range);
-  const summaries = await countAll(log, narrowed(filter, SUMMARIES), by, range);
+  const repeats = await addRepeats(sums, log, filter, by, { ...range, maxSummaries });
+  const shortfall = typeof repeats === 'string' ? repeats : undefined;
+  // Entries that could not be read count at their own time.
+  const summaries =
+    typeof repeats === 'string' ? await countAll(log, narrowed(filter, SUMMARIES), by, range) : repeats;
   for (const group of summaries.groups) sums.add({ ...group, ...NO_REQUESTS });
-  const shortfall = await addRepeats(sums, log, filter, by, { ...range, maxSummaries });
   const total = single.total + summaries.total;
   return { ...single, total, groups: sums.list(), ...(shortfall && { shortfall }) };
 }
@@ -115,16 +118,18 @@ async function addEntries(
   return counts;
 }
 
-/** Returns the shortfall, if there is one. */
+/** Returns the counts of the `refusals` entries that hold those repeats, or else the shortfall. */
 async function addRepeats(
   sums: GroupSums,
   log: LogQueries,
   filter: Filter,
   by: readonly Dimension[],
   { maxSummaries, ...range }: CountOptions,
-): Promise<string | undefined> {
+): Promise<Pick<Counts, 'groups' | 'total'> | string> {
   const candidates = summariesFor(filter);
-  if ((await countAll(log, candidates, [], range)).total === 0) return undefined;
+  if ((await countAll(log, candidates, [], range)).total === 0) return { groups: [], total: 0 };
+  const entries = new GroupSums();
+  let total = 0;
   let read = 0;
   try {
     for await (const { entry } of allEntries(log, candidates, range)) {
@@ -132,13 +137,19 @@ async function addRepeats(
         return 'the period has too many repeated denials to count them all; choose a shorter one';
       }
       read++;
-      for (const group of repeatsIn(entry, filter, by)) sums.add(group);
+      const groups = repeatsIn(entry, filter, by);
+      for (const group of groups) sums.add(group);
+      const [first] = groups;
+      if (first === undefined) continue;
+      total++;
+      const values = by.map((name) => valueIn({ ...entry, time: first.firstAt }, name));
+      entries.add({ ...first, values, count: 1 });
     }
   } catch (error) {
     if ((error as { reason?: unknown }).reason !== 'POLICY_DENIED') throw error;
     return 'repeated denials are not counted, because your role does not allow Audit.Query';
   }
-  return undefined;
+  return { groups: entries.list(), total };
 }
 
 /** Matches the `refusals` entries that may stand for requests that match `filter`. */
@@ -151,21 +162,19 @@ export function summariesFor(filter: Filter): Filter {
   };
 }
 
-/** RFC 3339 ends with the year 9999. */
-function delayed(until: string): string {
+/** Returns the time by which all repeats before `until` are logged. RFC 3339 ends with the year 9999. */
+export function delayed(until: string): string {
   const later = new Date(Date.parse(until) + MAX_DELAY_MS);
   return later.getUTCFullYear() > 9999 ? until : later.toISOString();
 }
 
 /** Repeats have no times of their own. If they span a bound of the period, all count, so that none is hidden. */
 export function repeatsIn(entry: Entry, filter: Filter, by: readonly Dimension[]): RequestGroup[] {
-  const { from, repeatedFrom = from, to } = entry.detail ?? {};
   const since = filter.since ? Date.parse(filter.since) : 0;
   const until = filter.until ? Date.parse(filter.until) : Number.POSITIVE_INFINITY;
-  // The clock may have been set back between the two.
-  const times = [repeatedFrom, to].map((time) => Date.parse(String(time)) || Date.parse(entry.time));
-  const first = Math.max(Math.min(...times), since);
-  const last = Math.min(Math.max(...times), until - 1);
+  const whole = repeatSpan(entry);
+  const first = Math.max(whole.first, since);
+  const last = Math.min(whole.last, until - 1);
   if (first > last) return [];
   const firstAt = new Date(first).toISOString();
   const span = { firstAt, lastAt: new Date(last).toISOString(), firstLeaf: entry.leaf, lastLeaf: entry.leaf };
@@ -177,6 +186,14 @@ export function repeatsIn(entry: Entry, filter: Filter, by: readonly Dimension[]
       ...span,
       ...outcomes(count, entry.decision, reason),
     }));
+}
+
+/** Returns the times of a `refusals` entry's first and last repeat, in Unix milliseconds. */
+export function repeatSpan(entry: Entry): { readonly first: number; readonly last: number } {
+  const { from, repeatedFrom = from, to } = entry.detail ?? {};
+  const times = [repeatedFrom, to].map((time) => Date.parse(String(time)) || Date.parse(entry.time));
+  // The clock may have been set back between the two.
+  return { first: Math.min(...times), last: Math.max(...times) };
 }
 
 function valueIn(entry: Entry, name: Dimension): string {

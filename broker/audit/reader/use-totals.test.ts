@@ -1,5 +1,5 @@
 import { afterEach, expect, it } from 'vitest';
-import { AuditLogFixture } from '../../../test/fakes/audit-log-fixture.ts';
+import { AuditLogFixture } from '../../../test/fakes/audit/audit-log-fixture.ts';
 import type { EntryDraft } from '../entry/entry.ts';
 import { useTotals } from './use-totals.ts';
 

@@ -1,10 +1,10 @@
 // @module-tag heavy
 
 import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
-import { AgedLog, DAY_MS, signatureDraft } from '../../../test/fakes/aged-log.ts';
-import { expectAlarm } from '../../../test/fakes/alarms.ts';
-import { draftOf, ORIGIN } from '../../../test/fakes/audit-log-fixture.ts';
-import { FakeStorage } from '../../../test/fakes/fake-storage.ts';
+import { AgedLog, DAY_MS, signatureDraft } from '../../../test/fakes/audit/aged-log.ts';
+import { draftOf, ORIGIN } from '../../../test/fakes/audit/audit-log-fixture.ts';
+import { FakeStorage } from '../../../test/fakes/audit/fake-storage.ts';
+import { expectAlarm } from '../../../test/fakes/monitoring/alarms.ts';
 import { warningsOf } from '../../common/alarms/alarm.ts';
 import { outstandingOf } from '../../keys/consumers/outstanding-ciphertexts.ts';
 import { scanLastActivation } from '../../server/policy/activations.ts';

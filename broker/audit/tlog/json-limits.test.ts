@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { ownVerifier } from '../../../test/conformance/bundle-verifier.ts';
-import { ExportingLog } from '../../../test/fakes/exporting-log.ts';
-import { inField, linesOf, sealed } from '../../../test/fakes/tampered-bundle.ts';
+import { ExportingLog } from '../../../test/fakes/audit/exporting-log.ts';
+import { inField, linesOf, sealed } from '../../../test/fakes/audit/tampered-bundle.ts';
 import { exceededJsonLimit } from './json-limits.ts';
 
 it.each([

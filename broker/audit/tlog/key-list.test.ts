@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, expect, it } from 'vitest';
-import { AuditLogFixture, draftOf, ORIGIN } from '../../../test/fakes/audit-log-fixture.ts';
-import { makeLogSigner } from '../../../test/fakes/log-signer.ts';
+import { AuditLogFixture, draftOf, ORIGIN } from '../../../test/fakes/audit/audit-log-fixture.ts';
+import { makeLogSigner } from '../../../test/fakes/audit/log-signer.ts';
 import { type CheckpointSigner, signNote } from '../publish/signers.ts';
 import type { Sequencer } from '../sequencer.ts';
 import { readIfPresent } from '../write/storage.ts';

@@ -1,6 +1,6 @@
 import { generateKeyPairSync, hash } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
-import { makeLogSigner } from '../../../test/fakes/log-signer.ts';
+import { makeLogSigner } from '../../../test/fakes/audit/log-signer.ts';
 import { ecdsaFromDer, ecdsaToDer, FACTS } from '../../keys/algorithms.ts';
 import { TlogError } from './hash.ts';
 import { formatVerifierKey, parseCosignatureKey, parseVerifierKey, verifySignature } from './note.ts';

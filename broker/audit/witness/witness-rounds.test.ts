@@ -1,10 +1,10 @@
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
-import { expectAlarm, expectRemedy } from '../../../test/fakes/alarms.ts';
-import { AuditLogFixture, draftOf, ORIGIN } from '../../../test/fakes/audit-log-fixture.ts';
-import { FakeClock } from '../../../test/fakes/fake-clock.ts';
-import { FakeStorage } from '../../../test/fakes/fake-storage.ts';
-import { makeLogSigner } from '../../../test/fakes/log-signer.ts';
-import { FakeWitness, witnessPolicyText } from '../../../test/fakes/witness.ts';
+import { AuditLogFixture, draftOf, ORIGIN } from '../../../test/fakes/audit/audit-log-fixture.ts';
+import { FakeClock } from '../../../test/fakes/audit/fake-clock.ts';
+import { FakeStorage } from '../../../test/fakes/audit/fake-storage.ts';
+import { makeLogSigner } from '../../../test/fakes/audit/log-signer.ts';
+import { FakeWitness, witnessPolicyText } from '../../../test/fakes/audit/witness.ts';
+import { expectAlarm, expectRemedy } from '../../../test/fakes/monitoring/alarms.ts';
 import { signNote } from '../publish/signers.ts';
 import type { Sequencer } from '../sequencer.ts';
 import { formatTreeHead } from '../tlog/checkpoint.ts';

@@ -1,6 +1,6 @@
 import { beforeEach, expect, it } from 'vitest';
-import { FakeLog } from '../../../test/fakes/fake-log.ts';
-import { FakeStorage } from '../../../test/fakes/fake-storage.ts';
+import { FakeLog } from '../../../test/fakes/audit/fake-log.ts';
+import { FakeStorage } from '../../../test/fakes/audit/fake-storage.ts';
 import type { Entry } from '../entry/entry-format.ts';
 import { EvidenceStore } from './evidence-store.ts';
 

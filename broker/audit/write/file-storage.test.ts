@@ -4,7 +4,7 @@ import { mkdtemp, readdir, readFile, readlink, rm, stat } from 'node:fs/promises
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import { canMount } from '../../../test/fakes/mounting.ts';
+import { canMount } from '../../../test/fakes/system/mounting.ts';
 import { FileStorage } from './file-storage.ts';
 
 let directory: string;

@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import { FakeClock } from '../../../test/fakes/fake-clock.ts';
-import { FakeStorage } from '../../../test/fakes/fake-storage.ts';
+import { FakeClock } from '../../../test/fakes/audit/fake-clock.ts';
+import { FakeStorage } from '../../../test/fakes/audit/fake-storage.ts';
 import type { EntryDraft } from '../entry/entry.ts';
 import type { AuditLimits } from '../options.ts';
 import { openAuditLog, type Sequencer } from '../sequencer.ts';
@@ -41,6 +41,40 @@ async function closeWindow(): Promise<void> {
 
 const counts = async () =>
   (await log.reader.query({ kind: 'refusals', limit: 1000 })).map(({ entry }) => entry);
+
+describe("denials from outside a workload's networks", () => {
+  const from = (address: string, more = {}) => log.appendRefusal(refusal({ peer: `${address}:1`, ...more }));
+  beforeEach(async () => {
+    await open({ quotaBytesPerHour: 4096 });
+    log.worksFrom = (_workload, address) => address === '10.0.0.1';
+  });
+
+  it("are marked, and counted apart from the owner's and from another address's", async () => {
+    for (const address of ['10.0.0.1', '192.0.2.1', '192.0.2.2']) {
+      expect(await from(address)).toBeDefined();
+      expect(await from(address)).toBeUndefined();
+    }
+    await closeWindow();
+    const marks = (await counts()).map(({ subject, detail }) => `${subject} ${detail?.['wrongNetwork']}`);
+    expect(marks.sort()).toEqual([`${MALLORY} outside`, `${MALLORY} outside`, `${MALLORY} undefined`]);
+  });
+
+  it("have their own quota, so that they cannot get the owner's connections closed", async () => {
+    for (let i = 0; i < 50; i++) await from('192.0.2.1', { key: `key/${i}` });
+    expect(log.size).toBeLessThan(25);
+    expect(log.isOverQuota(MALLORY)).toBe(false);
+    for (let i = 0; i < 50; i++) await from('10.0.0.1', { key: `key/${i}` });
+    expect(log.isOverQuota(MALLORY)).toBe(true);
+  });
+
+  it('put only the addresses outside over the quota', async () => {
+    const areOver = () => ['10.0.0.1:2', '192.0.2.1:2'].map((peer) => log.isOverQuota(MALLORY, peer));
+    await from('192.0.2.1');
+    expect(areOver()).toEqual([false, false]);
+    for (let i = 0; i < 50; i++) await from('192.0.2.1', { key: `key/${i}` });
+    expect(areOver()).toEqual([false, true]);
+  });
+});
 
 describe('denial aggregation', () => {
   it('logs the first denial, counts repeats and logs the count when the window closes', async () => {

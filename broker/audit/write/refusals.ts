@@ -1,6 +1,8 @@
 /** Coalesces repeated denials into `refusals` entries, so that a caller cannot flood the log. */
 
+import { hostOfPeer } from '../../../policy/names/peer-address.ts';
 import { type Appended, AuditError, type EntryDraft } from '../entry/entry.ts';
+import { withWrongNetwork, wrongNetworkOf } from '../entry/wrong-network.ts';
 import type { Clock } from './clock.ts';
 
 export interface RefusalLimits {
@@ -22,11 +24,12 @@ interface RefusalCounterOptions {
   /** True while the remaining disk space is reserved for allowed operations. */
   readonly isSpaceLow: () => boolean;
   readonly isCanary: (key: string) => boolean;
+  readonly worksFrom: (workload: string, address: string) => boolean;
   readonly onWarning: (message: string, error: unknown) => void;
 }
 
 const HOUR_MS = 3_600_000;
-/** Kinds per subject that differ only by certificate or measurements. The cap keeps denied replicas from exhausting the quota. */
+/** Kinds per subject that differ only by their holder. The cap keeps denied replicas from exhausting the quota. */
 const MAX_EXTRA_CREDENTIALS = 4;
 const OTHER = '+';
 const CANARY = '!';
@@ -65,6 +68,9 @@ interface Subject {
  * The first denial of each kind gets its own entry before the caller gets a response. Repeats are counted, and the
  * count becomes one `refusals` entry when its window closes, or earlier with `flush`.
  *
+ * A subject's denials in a wrong network have their own kinds and quota. A thief there can therefore neither hide
+ * among the owner's denials, nor get the owner's connections closed.
+ *
  * A crash loses the open counts. The next `log.open` entry records that.
  */
 export class RefusalCounter {
@@ -85,7 +91,13 @@ export class RefusalCounter {
     return sum;
   }
 
-  isOverQuota(name: string): boolean {
+  isOverQuota(subject: string, peer?: string): boolean {
+    if (this.#isExhausted(subject)) return true;
+    if (peer === undefined || !this.#isExhausted(wrongNetworkAccount(subject))) return false;
+    return !this.#options.worksFrom(subject, hostOfPeer(peer));
+  }
+
+  #isExhausted(name: string): boolean {
     const subject = this.#subjects.get(name);
     if (subject === undefined) return false;
     this.#resetQuotaIfDue(subject);
@@ -93,12 +105,14 @@ export class RefusalCounter {
   }
 
   async appendRefusal(
-    draft: EntryDraft,
+    denial: EntryDraft,
     onCounted?: (first?: number) => void,
   ): Promise<Appended | undefined> {
     const { limits, clock, isSpaceLow, isCanary } = this.#options;
-    const subject = this.#subject(draft.subject);
-    const isOver = this.isOverQuota(draft.subject);
+    const draft = this.#markIfOutside(denial);
+    const account = accountOf(draft);
+    const subject = this.#subject(account);
+    const isOver = this.#isExhausted(account);
     let name = this.#nameOf(draft, subject.kinds, !isOver && subject.kinds.size < limits.kindsPerSubject);
     // `*` records no key, so a sweep of key names would hide a canary. One such denial per window is exempt.
     if (name === '*' && !subject.kinds.has(CANARY) && draft.key && isCanary(draft.key) && !isSpaceLow())
@@ -128,6 +142,14 @@ export class RefusalCounter {
       subject.kinds.delete(name);
       throw error;
     }
+  }
+
+  /** Marks every refusal, whatever its reason, because a thief can choose the reason. Roles have no networks. */
+  #markIfOutside(draft: EntryDraft): EntryDraft {
+    const { kind, subject, peer } = draft;
+    if (kind !== 'key-use' && kind !== 'attestation') return draft;
+    if (peer === undefined || wrongNetworkOf(draft) !== undefined) return draft;
+    return this.#options.worksFrom(subject, hostOfPeer(peer)) ? draft : withWrongNetwork(draft, 'outside');
   }
 
   /** A subject over its limit of kinds or bytes gets the counter `*` for every new kind. */
@@ -273,6 +295,7 @@ export class RefusalCounter {
         to: new Date(repeats.to).toISOString(),
         first: kind.firstLeaf,
         mixed: isShared ? Object.fromEntries(repeats.byReason) : undefined,
+        wrongNetwork: wrongNetworkOf(kind.draft),
       },
     });
     subject[quota] += bytes;
@@ -306,11 +329,22 @@ function addRepeats(kind: Kind, more: Repeats): void {
   sum.to = Math.max(sum.to, more.to);
 }
 
-/** A copied SVID has the same credential on every machine, so the measurements are part of the holder. */
-function holderOf({ credential, attested }: EntryDraft): string {
+/** Returns the name under which a denial is counted. No subject contains a space. */
+function accountOf(draft: EntryDraft): string {
+  return wrongNetworkOf(draft) === undefined ? draft.subject : wrongNetworkAccount(draft.subject);
+}
+
+function wrongNetworkAccount(subject: string): string {
+  return `${subject} elsewhere`;
+}
+
+/** A copied SVID has the same credential on every machine, so measurements and a wrong address are part of the holder. */
+function holderOf(draft: EntryDraft): string {
+  const { credential, attested, peer = '' } = draft;
+  const address = wrongNetworkOf(draft) === undefined ? '' : hostOfPeer(peer);
   const evidence: readonly { strength?: unknown; claims?: unknown }[] = attested?.evidence ?? [];
   const measured = evidence.filter(({ strength }) => strength === 'hardware-signed');
-  return `${credential}${measured.map(({ claims }) => JSON.stringify(claims))}`;
+  return `${credential}${measured.map(({ claims }) => JSON.stringify(claims))} ${address}`;
 }
 
 function kindOf({ operation, key, reason, detail, proof, inputs }: EntryDraft): string {
@@ -318,6 +352,6 @@ function kindOf({ operation, key, reason, detail, proof, inputs }: EntryDraft): 
   const measured = operation === 'Attestation.Attest' && detail?.['issuer'] !== undefined ? [detail] : [];
   // A caller that adds what a denial asked for and is denied again gets a new entry. Callers learn whether they were
   // counted, so a kind must depend only on what they already know.
-  const stage = [proof === true, inputs?.['missing'] === undefined];
+  const stage = [proof === true, inputs?.['missing'] === undefined, wrongNetworkOf({ detail })];
   return JSON.stringify([operation, key ?? null, reason ?? null, stage, ...measured]);
 }

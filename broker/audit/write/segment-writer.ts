@@ -63,6 +63,8 @@ export class SegmentWriter {
   #isStopped = false;
   readonly #stopped = Promise.withResolvers<void>();
   #cancelWatchdog: (() => void) | undefined;
+  /** When the running write began, as a `performance.now()` value. */
+  #writingSince: number | undefined;
 
   constructor(options: SegmentWriterOptions) {
     this.#options = options;
@@ -110,6 +112,11 @@ export class SegmentWriter {
   /** Batches that were taken but are not yet acknowledged. */
   get pending(): readonly Batch[] {
     return this.#pending;
+  }
+
+  /** How long the running write has taken so far, or 0 without one. */
+  get writingMs(): number {
+    return this.#writingSince === undefined ? 0 : performance.now() - this.#writingSince;
   }
 
   /** @throws TlogError if another writer has created a segment, or the latest segment was deleted or replaced */
@@ -161,8 +168,11 @@ export class SegmentWriter {
         continue;
       }
       try {
+        this.#writingSince = performance.now();
         await this.#write(batches);
+        this.#writingSince = undefined;
       } catch (error) {
+        this.#writingSince = undefined;
         this.#options.onFailure(error);
         await this.#abandonCurrent();
         await Promise.race([sleep(this.#options.clock, retryMs), this.#stopped.promise]);

@@ -11,7 +11,7 @@
  * A file from `createDurable` may have trailing zeros until it is closed. After a crash or a failed `append`, they
  * remain.
  *
- * Paths are relative to the log directory and use `/`. test/fakes/fake-storage.ts provides only these guarantees, and
+ * Paths are relative to the log directory and use `/`. test/fakes/audit/fake-storage.ts provides only these guarantees, and
  * fails any caller that breaks the third rule.
  */
 

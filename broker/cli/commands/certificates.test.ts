@@ -1,5 +1,5 @@
 import { afterAll, expect, it } from 'vitest';
-import { CommandLine } from '../../../test/fakes/command-line.ts';
+import { CommandLine } from '../../../test/fakes/commands/command-line.ts';
 
 const shell = await CommandLine.start();
 afterAll(() => shell.stop());

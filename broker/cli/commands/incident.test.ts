@@ -1,6 +1,6 @@
 import { expect, it, onTestFinished } from 'vitest';
-import { CommandLine } from '../../../test/fakes/command-line.ts';
-import { refusal } from '../../../test/fakes/fake-broker.ts';
+import { CommandLine } from '../../../test/fakes/commands/command-line.ts';
+import { refusal } from '../../../test/fakes/network/fake-broker.ts';
 
 it('`audit report` warns that findings may be missing if anomaly detection is stalled', async () => {
   const cli = await CommandLine.start();

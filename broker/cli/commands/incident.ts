@@ -5,6 +5,8 @@ import { commandName } from '../../common/command-hint.ts';
 import { timeOrAgo } from '../input/time.ts';
 import { ALSO, HISTORY } from '../investigation/query/open-history.ts';
 import { gatherReport } from '../reports/gather.ts';
+import { linkedPeople } from '../reports/linked-people.ts';
+import { notIncluded } from '../reports/linked-powers.ts';
 import {
   formatOf,
   REPORT_OPTIONS,
@@ -28,7 +30,7 @@ export function addIncident(program: Command, context: CliContext): void {
   commandsOf(incident, context)('report', {
     summary: 'write the report of an incident',
     description:
-      "Write an incident's timeline, impact, actions taken and still open, and the times to freeze and to rotate. The report gathers the audit entries whose --reason contains the reference as a whole word. Exit code 5 if it may be incomplete.",
+      "Write an incident's timeline, impact, actions taken and still open, and the times to freeze and to rotate. The report gathers the commands and emergency uses whose --reason contains the reference as a whole word. Exit code 5 if it may be incomplete.",
     arguments: {
       '<reference>': {
         help: 'the reference in the --reason of the commands, such as INC-12',
@@ -59,7 +61,9 @@ export function addIncident(program: Command, context: CliContext): void {
       const { incidentDocument } = await import('../reports/incident-document.ts');
       const { omittedRows } = await import('../investigation/impact/tables.ts');
       const query = { reference: args.reference, since, detectedAt };
-      const data = await gatherReport(opened, (logs) => gatherIncident(logs, query, Date.now()));
+      const found = await gatherReport(opened, (logs) => gatherIncident(logs, query, Date.now()));
+      const linked = await linkedPeople(opened.client, found.subjects);
+      const data = { ...found, notes: [...found.notes, ...linked.map(notIncluded)] };
       const omitted = omittedRows(data.merged, `${commandName('audit impact')} lists them`);
       return { data, omitted, document: incidentDocument(data) };
     },

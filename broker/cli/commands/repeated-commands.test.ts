@@ -3,8 +3,8 @@
 import { execFileSync } from 'node:child_process';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { afterAll, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
-import { CommandLine } from '../../../test/fakes/command-line.ts';
-import { SvidIssuer } from '../../../test/fakes/svid-files.ts';
+import { CommandLine } from '../../../test/fakes/commands/command-line.ts';
+import { SvidIssuer } from '../../../test/fakes/identity/svid-files.ts';
 import { ProgressLine } from '../shared/progress.ts';
 
 const cli = await CommandLine.start();

@@ -2,7 +2,7 @@ import { execSync } from 'node:child_process';
 import { hash } from 'node:crypto';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { afterAll, beforeEach, expect, it, vi } from 'vitest';
-import { CommandLine } from '../../../test/fakes/command-line.ts';
+import { CommandLine } from '../../../test/fakes/commands/command-line.ts';
 
 const cli = await CommandLine.start();
 afterAll(() => cli.stop());
@@ -82,6 +82,47 @@ it.each([
   expect((await signFiles(`${words} --proof`)).err).toContain(warning);
   expect(sign).toHaveBeenCalled();
 });
+
+/** Lists `names` beside `a`, each with the content of `sub/a`, and stops at the first signature. */
+async function warningsOfList(names: string[], own = '') {
+  const lines = names.map((name) => `${hash('sha256', 'sub/a')}  ${name}\r\n`);
+  writeFileSync(cli.path('SUMS'), `${hash('sha256', 'a')}  a\r\n${lines.join('')}`);
+  sign.mockImplementation(() => {
+    throw new Error('no signature');
+  });
+  const { err } = await signFiles(`--list SUMS --proof ${own}`.trim());
+  expect(sign).toHaveBeenCalled();
+  return err.split('\n').filter((line) => line.includes('--release'));
+}
+
+it.each([
+  ['sub\\a', ''],
+  ['.\\sub\\a', ''],
+  ['D:\\build\\sub\\a', ''],
+  ['\\\\server\\share\\sub\\a', ''],
+  ['sub\\a', 'a'],
+  ['elsewhere\\c', 'a'],
+  ['..\\c', 'a'],
+  ['D:\\build\\c', 'a'],
+  ['D:/build/c', 'a'],
+])('warns of the Windows path %s, and still signs, given the files "%s"', async (name, own) => {
+  expect(await warningsOfList([name], own)).toEqual([expect.stringContaining('it is a Windows path')]);
+});
+
+it('gives one warning for all paths that have the same problem', async () => {
+  expect(await warningsOfList(['x\\1', 'x\\2', 'x\\3', '/x'], 'a')).toEqual([
+    expect.stringContaining('`x\\1` and 2 more'),
+    expect.stringContaining('`/x` in a whole release'),
+  ]);
+});
+
+it.each(['', 'a'])(
+  'does not warn of a backslash that is part of a name, given the files "%s"',
+  async (own) => {
+    writeFileSync(cli.path('b\\x2dc.mount'), 'sub/a');
+    expect(await warningsOfList(['b\\x2dc.mount', 'sub/a'], own)).toEqual([]);
+  },
+);
 
 it.each(['binary', 'hex', 'base64', 'base64url'])(
   'reports that it replaces its own %s output',

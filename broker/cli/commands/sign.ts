@@ -46,7 +46,9 @@ const TRACEABLE: Connection<ConnectionFlags & Pick<Flags, 'trace'>, LastmileClie
   ...WORKLOAD,
   open(context, flags, use) {
     if (flags.trace !== true) return withWorkloadClient(context, flags, use);
-    return inTrace(context, 'sign', (more) => withWorkloadClient(context, flags, use, () => more));
+    return inTrace(context, 'sign', flags.timeout, (more) =>
+      withWorkloadClient(context, flags, use, () => more),
+    );
   },
 };
 

@@ -1,6 +1,6 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
-import { CommandLine } from '../../../test/fakes/command-line.ts';
+import { CommandLine } from '../../../test/fakes/commands/command-line.ts';
 
 const LOG = { origin: 'example.org/log', leafIndex: 7 };
 const CSR = Buffer.from([0x30, 0x01, 0x00]);

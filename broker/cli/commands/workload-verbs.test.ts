@@ -10,8 +10,8 @@ import {
 } from 'node:crypto';
 import { existsSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
-import { CommandLine } from '../../../test/fakes/command-line.ts';
-import { refusal } from '../../../test/fakes/fake-broker.ts';
+import { CommandLine } from '../../../test/fakes/commands/command-line.ts';
+import { refusal } from '../../../test/fakes/network/fake-broker.ts';
 
 const LOG = { origin: 'example.org/log', leafIndex: 7 };
 const TOKEN_KEY = randomBytes(32);

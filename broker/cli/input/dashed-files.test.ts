@@ -1,6 +1,6 @@
 import { rmSync, symlinkSync } from 'node:fs';
 import { afterAll, expect, it, onTestFinished } from 'vitest';
-import { CommandLine } from '../../../test/fakes/command-line.ts';
+import { CommandLine } from '../../../test/fakes/commands/command-line.ts';
 import { buildProgram } from '../program.ts';
 import { FILE_ARGUMENTS } from './dashed-files.ts';
 

@@ -11,10 +11,10 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { CommandLine } from '../../../test/fakes/command-line.ts';
-import { makeLogSigner } from '../../../test/fakes/log-signer.ts';
+import { makeLogSigner } from '../../../test/fakes/audit/log-signer.ts';
+import { CommandLine } from '../../../test/fakes/commands/command-line.ts';
+import { textForms } from '../../../test/fakes/commands/text-forms.ts';
 import { createTestPki } from '../../../test/fakes/pki.ts';
-import { textForms } from '../../../test/fakes/text-forms.ts';
 import { FileStorage } from '../../audit/write/file-storage.ts';
 import { readManifest } from '../../server/backup/manifest.ts';
 import { certificatesIn } from '../commands/audit/review/certificate-files.ts';

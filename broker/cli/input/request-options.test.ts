@@ -1,9 +1,9 @@
 import { writeFileSync } from 'node:fs';
 import { Writable } from 'node:stream';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it, vi } from 'vitest';
-import { CommandLine } from '../../../test/fakes/command-line.ts';
-import { type Answer, refusal } from '../../../test/fakes/fake-broker.ts';
-import { rejectionOf } from '../../../test/fakes/rejection.ts';
+import { CommandLine } from '../../../test/fakes/commands/command-line.ts';
+import { type Answer, refusal } from '../../../test/fakes/network/fake-broker.ts';
+import { rejectionOf } from '../../../test/fakes/runner/rejection.ts';
 import type { CallOptions } from '../../client/client.ts';
 import { LastmileError } from '../../client/transport/errors.ts';
 import { callWithApproval } from './request-options.ts';

@@ -9,6 +9,9 @@ export interface EvidenceFile {
 /** The size limit of each file, also after decompression. */
 export const MAX_EVIDENCE_BYTES: number = 256 * 1024;
 
+/** The size limit of a ZIP archive, which may also hold unrelated files. */
+export const MAX_ARCHIVE_BYTES: number = 16 * 1024 * 1024;
+
 /** What a device has signed about one key, verified up to one of the user's roots. */
 export interface KeyAttestation {
   readonly format: 'luna' | 'yubihsm' | 'marvell';

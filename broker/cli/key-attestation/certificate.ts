@@ -1,8 +1,7 @@
 /** Parses a vendor's certificate, which may be X.509 version 1 or lack the extensions that RFC 5280 requires. */
 
 import { hash, type KeyObject, X509Certificate } from 'node:crypto';
-import { CURVE_FACTS } from '../../proto/algorithms.ts';
-import { jwkOfPublicKey, publicKeyOfJwk } from '../../proto/jwk.ts';
+import { canonicalKey } from '../../common/crypto/public-key-digest.ts';
 import { printable } from '../shared/output.ts';
 import { type DerValue, inside, MalformedError, oid, oidOf, soleValue, TAG, tagged } from './der-values.ts';
 
@@ -17,12 +16,14 @@ export interface Signed {
 /** The fields are parsed but not yet trusted. */
 export interface Certificate extends Signed {
   readonly file: string;
+  readonly der: Buffer;
   readonly sha256: string;
   /** The subject and issuer as printable text, for messages only. */
   readonly subject: string;
   readonly issuer: string;
-  readonly subjectDer: Buffer;
-  readonly issuerDer: Buffer;
+  /** Digests of the whole names as text, so that a reissued certificate may use another ASN.1 string type. */
+  readonly subjectId: string;
+  readonly issuerId: string;
   /** Empty unless the subject has exactly one common name. */
   readonly commonName: string;
   readonly issuerCommonName: string;
@@ -43,7 +44,6 @@ interface Extension {
 const MAX_CERTIFICATE_BYTES = 16 * 1024;
 const MAX_NAME_LENGTH = 200;
 const COMMON_NAME = oid('2.5.4.3');
-const KEY_CURVES: readonly string[] = Object.values(CURVE_FACTS).map(({ opensslName }) => opensslName);
 
 /** @throws MalformedError */
 export function parseCertificate(der: Buffer, file: string): Certificate {
@@ -59,19 +59,19 @@ export function parseCertificate(der: Buffer, file: string): Certificate {
   return {
     ...readWithOpenSsl(der),
     file,
+    der,
     sha256: hash('sha256', der),
     signedBytes: tagged(toBeSigned, TAG.sequence).whole,
     algorithm: oidOf(inside(algorithm)[0]),
     signature: tagged(signature, TAG.bitString).content.subarray(1),
-    subjectDer: tagged(subject, TAG.sequence).whole,
-    issuerDer: tagged(issuer, TAG.sequence).whole,
     commonName: commonNameOf(subject),
     issuerCommonName: commonNameOf(issuer),
     extensions: extensionsOf(optional.find(({ tag }) => tag === TAG.context3)),
   };
 }
 
-type OpenSslField = 'subject' | 'issuer' | 'key' | 'keySha256' | 'notBefore' | 'notAfter' | 'isCa';
+type OpenSslField =
+  'subject' | 'issuer' | 'subjectId' | 'issuerId' | 'key' | 'keySha256' | 'notBefore' | 'notAfter' | 'isCa';
 
 function readWithOpenSsl(der: Buffer): Pick<Certificate, OpenSslField> {
   try {
@@ -81,10 +81,12 @@ function readWithOpenSsl(der: Buffer): Pick<Certificate, OpenSslField> {
     const notBefore = x509.validFromDate;
     const notAfter = x509.validToDate;
     if (Number.isNaN(notBefore.getTime() + notAfter.getTime())) throw new MalformedError('invalid date');
-    const key = canonical(x509.publicKey);
+    const key = canonicalKey(x509.publicKey);
     return {
       subject: nameText(x509.subject),
       issuer: nameText(x509.issuer),
+      subjectId: nameId(x509.subject),
+      issuerId: nameId(x509.issuer),
       key,
       keySha256: hash('sha256', key.export({ format: 'der', type: 'spki' })),
       notBefore,
@@ -104,16 +106,14 @@ function checkNotInfinity(keyInfo: DerValue | undefined): void {
   }
 }
 
-/** A key object keeps a compressed point or explicit curve parameters, which would change its digest. */
-function canonical(key: KeyObject): KeyObject {
-  if (!KEY_CURVES.includes(key.asymmetricKeyDetails?.namedCurve ?? '')) return key;
-  return publicKeyOfJwk(jwkOfPublicKey(key));
-}
-
 /** Node gives undefined for an empty name. */
 function nameText(name: string | undefined): string {
   const line = (name ?? '').replaceAll('\n', ', ').replaceAll(/\\([, ])/g, '$1');
   return printable(line.slice(0, MAX_NAME_LENGTH).trim());
+}
+
+function nameId(name: string | undefined): string {
+  return hash('sha256', name ?? '');
 }
 
 function commonNameOf(name: DerValue | undefined): string {

@@ -111,11 +111,14 @@ class ChainSearch {
   readonly chains: Chain[] = [];
   readonly #request: ChainRequest;
   readonly #trust: Trust;
+  readonly #intermediates: readonly Certificate[];
   #closest: DeadEnd | undefined;
 
   constructor(request: ChainRequest, trust: Trust) {
     this.#request = request;
     this.#trust = trust;
+    // A self-issued certificate among the evidence is a copy of some root, and has no role.
+    this.#intermediates = request.pool.filter(({ subjectId, issuerId }) => subjectId !== issuerId);
   }
 
   /** Tries every issuer of `last`, the end of `path`, in the first of the remaining roles. */
@@ -125,7 +128,8 @@ class ChainSearch {
       return;
     }
     const isRoot = above.length === 0;
-    const named = this.#candidates(isRoot).filter(({ subjectDer }) => subjectDer.equals(last.issuerDer));
+    const candidates = isRoot ? this.#trust.roots : this.#intermediates;
+    const named = candidates.filter(({ subjectId }) => subjectId === last.issuerId);
     if (named.length === 0) this.#note({ path, last, error: this.#missing(last, role, isRoot) });
     for (const issuer of named) {
       const error = this.#rejection(last, issuer, role);
@@ -147,12 +151,6 @@ class ChainSearch {
       }
     }
     return error;
-  }
-
-  /** A self-issued certificate among the evidence is a copy of some root, and has no role. */
-  #candidates(isRoot: boolean): readonly Certificate[] {
-    if (isRoot) return this.#trust.roots;
-    return this.#request.pool.filter(({ subjectDer, issuerDer }) => !subjectDer.equals(issuerDer));
   }
 
   #rejection(certificate: Certificate, issuer: Certificate, role: Role): CliError | undefined {
@@ -194,6 +192,7 @@ class ChainSearch {
 
   /** Keeps the longest attempt. Between equals, a failed check says more than a missing certificate. */
   #note(deadEnd: DeadEnd): void {
+    this.#trust.checker.countDeadEnd();
     const rank = ({ path, error }: DeadEnd): number =>
       path.length * 2 + (error.exitCode === EXIT.unverified ? 1 : 0);
     if (this.#closest === undefined || rank(deadEnd) > rank(this.#closest)) this.#closest = deadEnd;

@@ -3,13 +3,14 @@ import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { gunzipSync } from 'node:zlib';
 import { describe, expect, it } from 'vitest';
-import { pem } from '../../../test/fakes/key-attestation.ts';
-import { IS_FULL } from '../../../test/fakes/property-runs.ts';
-import { randomFrom, SEED } from '../../../test/fakes/seed.ts';
+import { googleJson, pem } from '../../../test/fakes/key-attestation.ts';
+import { IS_FULL } from '../../../test/fakes/runner/property-runs.ts';
+import { randomFrom, SEED } from '../../../test/fakes/runner/seed.ts';
 import { CliError } from '../../common/errors/cli-error.ts';
 import { pastedDer } from '../../common/text/pem.ts';
 import type { EvidenceFile } from './attestation.ts';
 import { inside, soleValue, TAG } from './der-values.ts';
+import { readPrivateKey, SIGNATURE_BYTES } from './marvell-attributes.ts';
 import { verifyAttestations } from './verify.ts';
 
 const VECTORS = join(import.meta.dirname, '../../../../shared/vectors/key-attestation');
@@ -157,6 +158,47 @@ describe.skipIf(!existsSync(VECTORS))('real attestations in ../shared/vectors', 
     const files = SAMPLES.flatMap((sample) => sample.files);
     const results = verify([...files.toReversed(), ...files], ROOTS);
     expect(results).toEqual(SAMPLES.flatMap((sample) => verify(sample.files, [sample.root])).toReversed());
+  });
+
+  it("verifies a Luna's RSA key under the root's SHA-384 issue", () => {
+    const reissued = 'luna/luna-rsa-root-reissued.pem';
+    const [original] = verify(['luna/rsa-pkc.p7b'], ROOTS);
+    const sha256 = hash('sha256', certificatesIn(reissued)[0]!);
+    expect(sha256).not.toBe(original!.root.sha256);
+    expect(verify(['luna/rsa-pkc.p7b'], [reissued])).toEqual([
+      { ...original, root: { ...original!.root, sha256 } },
+    ]);
+  });
+
+  it("verifies a P-256 key on a YubiHSM's firmware 2.4", () => {
+    const files = [
+      'yubihsm/yubihsm-2.4-key.pem',
+      'yubihsm/yubihsm-2.4-device.pem',
+      'yubihsm/intermediate.pem',
+    ];
+    const { publicKey } = new X509Certificate(read(files[0]!).bytes);
+    expect(verify(files, ROOTS)).toMatchObject([
+      {
+        device: 'YubiHSM 2, serial 31650425, firmware 2.4.0',
+        publicKeySha256: hash('sha256', publicKey.export({ type: 'spki', format: 'der' })),
+        isGenerated: true,
+        isExportable: false,
+      },
+    ]);
+  });
+
+  it("reads Marvell's imported RSA key as not generated, and refuses it under another card's chain", () => {
+    const name = 'marvell/marvell-rsa-imported.dat.gz';
+    const signed = gunzipSync(read(name).bytes).subarray(0, -SIGNATURE_BYTES);
+    expect(readPrivateKey(signed)).toMatchObject({ isGenerated: false });
+    expect(() => verify([name], ROOTS)).toThrow(refusal(2, 'lacks the certificate of its partition'));
+    expect(() => verify([name, 'marvell/chains.pem'], ROOTS)).toThrow(refusal(4, 'was not given'));
+  });
+
+  it("reads the Marvell sample inside Google's JSON", () => {
+    const attestation = googleJson(read('marvell/ec.dat.gz'), [read('marvell/chains.pem')]);
+    const json = { name: 'marvell/ec.dat.gz', bytes: Buffer.from(JSON.stringify({ attestation })) };
+    expect(verifyAttestations([json], ROOTS.map(read), NOW)).toEqual(verify(MARVELL, ROOTS));
   });
 
   it('reads a PKC as PEM', () => {

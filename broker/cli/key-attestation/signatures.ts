@@ -1,12 +1,13 @@
-/** Checks the signatures in evidence, up to a fixed number, so that hostile certificates cause bounded work. */
+/** Checks the signatures in evidence, and limits the search for chains, so that hostile certificates cause bounded work. */
 
-import { type KeyObject, verify } from 'node:crypto';
+import { type KeyObject, verify, X509Certificate } from 'node:crypto';
 import { rsaProblem } from '../../../policy/names/rsa-limits.ts';
-import type { Signed } from './certificate.ts';
+import type { Certificate, Signed } from './certificate.ts';
 import { inside, MalformedError, oid, soleValue, TAG, tagged } from './der-values.ts';
 import { tooMuch } from './refusals.ts';
 
 const MAX_CHECKS = 10_000;
+const MAX_DEAD_ENDS = 10_000;
 
 export const RSA_SHA256: string = oid('1.2.840.113549.1.1.11');
 
@@ -31,6 +32,22 @@ export function hasKnownAlgorithm({ algorithm }: Signed): boolean {
 
 export class SignatureChecker {
   #checks = 0;
+  #deadEnds = 0;
+
+  /** Counts a chain that was given up, which may have needed no signature check. @throws CliError at the limit */
+  countDeadEnd(): void {
+    if (++this.#deadEnds > MAX_DEAD_ENDS) throw tooMuch('rejected certificate chains', MAX_DEAD_ENDS);
+  }
+
+  /**
+   * Whether `certificate` is an undamaged issue of `root`. Nothing is trusted on its account, so its signature may have
+   * any algorithm, such as the SHA-1 of the Luna RSA root's first issue.
+   */
+  isIssueOf(certificate: Certificate, root: Certificate): boolean {
+    if (certificate.keySha256 !== root.keySha256) return false;
+    if (this.isSignedBy(certificate, root.key)) return true;
+    return new X509Certificate(certificate.der).verify(root.key);
+  }
 
   /** False also for a weak or unknown algorithm or key. @throws CliError when the limit is reached */
   isSignedBy(signed: Signed, key: KeyObject): boolean {

@@ -22,7 +22,7 @@ import {
   yubihsmDevice,
   yubihsmKey,
 } from '../../../test/fakes/key-attestation.ts';
-import { runsOf } from '../../../test/fakes/property-runs.ts';
+import { runsOf } from '../../../test/fakes/runner/property-runs.ts';
 import { CliError } from '../../common/errors/cli-error.ts';
 import { encodeDer } from '../../common/text/der.ts';
 import { pastedDer } from '../../common/text/pem.ts';
@@ -101,6 +101,15 @@ describe.for(FORMATS)('%s', (format) => {
     const files = [await vendor.attest(pemOf(key)), ...vendor.chain, rootOf(format)];
     const others = FORMATS.filter((other) => other !== format).map(rootOf);
     expect(() => verify(files, others)).toThrow(refusal(2, 'needs the root'));
+  });
+
+  it('accepts a root that was reissued with another string type in its name', async () => {
+    const files = [await vendor.attest(pemOf(key)), ...vendor.chain, rootOf(format)];
+    const reissued = pastedDer(vendor.root, 'CERTIFICATE').map((der) =>
+      Buffer.from(der.toString('hex').replaceAll('06035504030c', '060355040313'), 'hex'),
+    );
+    const evidence = format === 'luna' ? files.slice(0, 1) : files;
+    expect(verify(evidence, [pemFile('root.pem', ...reissued)])).toMatchObject([{ format }]);
   });
 
   it('refuses a root with the right name and another key', async () => {
@@ -189,6 +198,36 @@ describe("a Luna's roles", () => {
     expect(run([leaf, deviceAs(15), certify(root, root)])).toHaveLength(1);
     for (const extra of [certify(owner, root), certify(root, owner)])
       expect(() => run([leaf, deviceAs(15), extra])).toThrow(refusal(4, 'no part of its chain'));
+  });
+
+  it('accepts a PKC whose copy of the root has a SHA-1 signature, under any issue of the root', () => {
+    const rsaRoot = named(rsaSigner, 'Root');
+    const asRoot = { extensions: [lunaRole(14)] };
+    const firstIssue = certify(rsaRoot, rsaRoot, { ...asRoot, digest: 'sha1' });
+    const pkc = file(
+      'pkc',
+      pkcs7(leaf, certify(device, rsaRoot, { extensions: [lunaRole(15)] }), firstIssue),
+    );
+    for (const issue of [firstIssue, certify(rsaRoot, rsaRoot, asRoot)])
+      expect(verify([pkc], [pemFile('root.pem', issue)])).toHaveLength(1);
+  });
+
+  it('checks the roles of certificates outside PKCS#7, in one file or several', () => {
+    const runLoose = (...files: EvidenceFile[]) => verify(files, [selfSigned(root, [lunaRole(14)])]);
+    const other = certify(owner, device, { extensions: [lunaRole(13)] });
+    expect(runLoose(pemFile('both.pem', leaf, deviceAs(15), other, deviceAs(15)))).toHaveLength(2);
+    expect(runLoose(pemFile('leaf.pem', leaf), pemFile('device.pem', deviceAs(15)))).toHaveLength(1);
+    expect(() => runLoose(pemFile('all.pem', leaf, deviceAs(12)))).toThrow(refusal(4, 'in the place of'));
+    const extended = certify(fourth, key, { extensions: [lunaRole(13)] });
+    expect(() => runLoose(pemFile('all.pem', extended, leaf, deviceAs(15)))).toThrow(
+      refusal(4, BY_ATTESTED_KEY),
+    );
+  });
+
+  it('names the format that has the whole chain', () => {
+    expect(() => run([leaf])).toThrow(
+      expect.objectContaining({ exitCode: 2, advice: expect.stringContaining('Chrysalis-ITS') }),
+    );
   });
 
   it("does not take a device's own certificate for a statement", () => {
@@ -460,6 +499,37 @@ describe("a Marvell card's roles and objects", () => {
       }
     });
     fc.assert(property, { numRuns: runsOf(20_000) });
+  });
+});
+
+describe('the search for a chain', () => {
+  const issuer = named(second, 'Issuer');
+  /** Certificates that differ only in their signatures. */
+  const copies = (der: Buffer) =>
+    Array.from({ length: 101 }, (_, i) => Buffer.concat([der.subarray(0, -1), Buffer.of(i)]));
+  const issuers = pemFile('issuers.pem', ...copies(certify(issuer, owner)));
+  const unsupported = (subject: Party) =>
+    pemFile('sha1.pem', ...copies(certify(subject, named(rsaSigner, 'Issuer'), { digest: 'sha1' })));
+  const LIMIT = refusal(2, 'limit of 10000 rejected certificate chains');
+  const partition = named(rsaSigner, 'HSM:1:PARTN:1');
+  const statement = file('key.dat', marvellAttestation(marvellObjects(key.publicKey), partition));
+
+  it('counts candidates that are rejected without a signature check', () => {
+    expect(() => verify([statement, unsupported(partition), issuers])).toThrow(LIMIT);
+  });
+
+  it('counts candidates whose issuer is missing, across statements', () => {
+    const root = named(first, 'cavium-liquidsecurity-ls2');
+    const card = named(third, 'HSM:1');
+    const chain = pemFile('chain.pem', certify(partition, card), certify(card, root));
+    const statements = Array.from({ length: 100 }, (_, i) => {
+      const object: MarvellObject = [...marvellObjects(key.publicKey)[1], [0x0102, Buffer.of(i)]];
+      return file('key.dat', marvellAttestation([object], partition));
+    });
+    const run = (given: EvidenceFile[]) =>
+      verify([...given, chain, unsupported(partition)], [selfSigned(root)]);
+    expect(() => run(statements)).toThrow(LIMIT);
+    expect(run(Array(100).fill(statement))).toHaveLength(1);
   });
 });
 

@@ -1,9 +1,11 @@
 /** Applies the gate's rules to a release before it is sent for approval. */
 
+import { existsSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import type { ReleaseFile } from '../input/release-files.ts';
 import type { CliContext } from '../shared/context.ts';
-import { isUtf8Name, leavesDirectory, placeProblem } from './release-directory.ts';
+import { listedNameProblem } from './listed-names.ts';
+import { placeProblem } from './release-directory.ts';
 
 /**
  * Only warns: a gate that checks single files ignores their names, and a later step may decode a signature or replace a
@@ -19,24 +21,28 @@ export async function warnOfGateRefusals(
     context.warn?.(`the gate will refuse a signature in ${encoding}: omit --encoding with --proof`);
   }
   const own = new Set(files);
+  const namesByProblem = new Map<string, string[]>();
   for (const file of listed) {
-    let problem = nameProblem(file.name);
-    if (own.has(file)) problem ??= await pathProblem(context, file);
-    if (problem === undefined) continue;
-    context.warn?.(`the gate will refuse \`${file.name}\` in a whole release: ${problem}`);
+    const problem = await problemOf(context, file, own.has(file));
+    if (problem !== undefined) namesByProblem.getOrInsert(problem, []).push(file.name);
+  }
+  for (const [problem, [first, ...others]] of namesByProblem) {
+    const more = others.length === 0 ? '' : ` and ${others.length} more`;
+    context.warn?.(`the gate will refuse \`${first}\`${more} in a whole release (--release): ${problem}`);
   }
 }
 
-function nameProblem(name: string): string | undefined {
-  if (leavesDirectory(name)) return 'a listed path cannot be absolute or contain `..`';
-  if (!isUtf8Name(name)) return 'its name is not UTF-8';
-  return undefined;
-}
-
-async function pathProblem(context: CliContext, { name, path }: ReleaseFile): Promise<string | undefined> {
+async function problemOf(
+  context: CliContext,
+  { name, path }: ReleaseFile,
+  isOwn: boolean,
+): Promise<string | undefined> {
   const actual = resolve(context.cwd, path);
   const below = join(name);
-  // The gate takes a backslash as part of a name.
-  if (!actual.endsWith(`/${below}`)) return `the file is at \`${path}\`, not at its listed path`;
+  const isPresent = actual.endsWith(`/${below}`) && existsSync(actual);
+  const problem = listedNameProblem(name, isPresent);
+  if (problem !== undefined) return problem;
+  if (!isOwn) return undefined;
+  if (!isPresent) return `the file is at \`${path}\`, not at its listed path`;
   return await placeProblem(context, actual.slice(0, -below.length), below);
 }

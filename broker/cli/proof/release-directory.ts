@@ -5,6 +5,7 @@ import { join, relative, resolve } from 'node:path';
 import { cannotRead } from '../input/files.ts';
 import type { CliContext } from '../shared/context.ts';
 import { type Refused, realPathOf } from './gate-files.ts';
+import { isUtf8Name, leavesDirectory } from './listed-names.ts';
 
 interface Found {
   /** The regular files, each as `join(directory, its path below the directory)`. */
@@ -59,13 +60,4 @@ export async function placeProblem(
   const status = await lstat(direct);
   if (status.isDirectory()) throw cannotRead(join(directory, path), { code: 'EISDIR' });
   return status.isFile() ? undefined : IRREGULAR;
-}
-
-/** Node decodes every invalid byte as U+FFFD, so two such files could pass as one. */
-export function isUtf8Name(name: string): boolean {
-  return !name.includes('\ufffd');
-}
-
-export function leavesDirectory(path: string): boolean {
-  return path.startsWith('/') || path.split('/').includes('..');
 }

@@ -19,7 +19,8 @@ import {
   type Verdict,
   withoutSidecars,
 } from './gate-files.ts';
-import { findRelease, leavesDirectory } from './release-directory.ts';
+import { listedNameProblem } from './listed-names.ts';
+import { findRelease } from './release-directory.ts';
 import { sidecarsOf } from './sidecars.ts';
 
 const NO_LIST = 'its votes are for a single file, not for a list (`covers: manifest`)';
@@ -44,8 +45,8 @@ export async function checkWholeRelease(
   if (list === undefined) {
     return verdicts.map((one) => (isRefused(one) ? one : { name: one.name, problem: NO_LIST }));
   }
-  const outside = list.names.filter(leavesDirectory);
-  if (outside.length > 0) return refuseAll(outside, `this listed path is not below \`${directory}\``);
+  const misnamed = refuseListedNames(list, directory, new Set(files));
+  if (misnamed.length > 0) return misnamed;
 
   const listed = Map.groupBy(list.names, (name) => join(directory, name));
   const unchecked = new Set(files).difference(new Set(proven));
@@ -58,6 +59,13 @@ export async function checkWholeRelease(
     ...refuseAll([...missing], 'it is in the approved list, but is missing'),
     ...refuseAll(extra, 'it is not in the approved list'),
   ];
+}
+
+function refuseListedNames(list: Manifest, directory: string, files: ReadonlySet<string>): Refused[] {
+  return list.names.flatMap((name) => {
+    const problem = listedNameProblem(name, files.has(join(directory, name)));
+    return problem === undefined ? [] : [{ name, problem }];
+  });
 }
 
 function hasProof({ context, proofDir }: Gate, name: string): boolean {

@@ -33,7 +33,8 @@ export function actor(change: Change): Inline {
 function policyAuthor({ by, detail, proposedBy }: Change): Inline {
   const name = by === 'lastmile' ? authorText(authorshipOf(detail)) : code(by);
   const author = isAnnounced(detail) ? ['announced by ', name] : name;
-  return proposedBy ? [author, ', proposed by ', code(proposedBy)] : author;
+  if (proposedBy === undefined) return author;
+  return proposedBy === by ? [author, ', who proposed it'] : [author, ', proposed by ', code(proposedBy)];
 }
 
 /** Whoever reloads the files did not necessarily edit them. */

@@ -5,7 +5,6 @@ import type { Filter } from '../../audit/query/filter.ts';
 import { allEntries, countAll, firstEntries, type LogQueries } from '../../audit/query/queries.ts';
 import { USED } from '../../incident/impact/log-snapshot.ts';
 import type { Citation } from '../../incident/impact/report.ts';
-import type { ClosedPeriod } from '../document/activity.ts';
 import { isEmergencyUse } from '../investigation/query/emergency.ts';
 import { byTime, citationOf, type Logs } from './log-records.ts';
 
@@ -29,8 +28,11 @@ const MAY_BE_EMERGENCY: Filter = {
 };
 
 /** Oldest first. */
-export async function emergencyUsesOf(logs: Logs, period: ClosedPeriod): Promise<EmergencyUse[]> {
-  const used: Filter = { allOf: [USED, MAY_BE_EMERGENCY], ...period };
+export async function emergencyUsesOf(
+  logs: Logs,
+  among: Pick<Filter, 'since' | 'until' | 'anyOf'>,
+): Promise<EmergencyUse[]> {
+  const used: Filter = { allOf: [USED, MAY_BE_EMERGENCY], ...among };
   const found = new Map<string, EmergencyUse>();
   for (const { origin, log } of logs) {
     const rules = await emergencyRules(log, used);

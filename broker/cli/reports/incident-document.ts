@@ -12,6 +12,7 @@ import { pairText, recordTables, type Table } from '../investigation/impact/tabl
 import * as part from './blocks.ts';
 import { actor, cited, table, when } from './blocks.ts';
 import type { IncidentReport } from './incident.ts';
+import { openingSentences } from './incident-opening.ts';
 import { byTime, describeChange } from './log-records.ts';
 
 const HARMS = {
@@ -71,14 +72,17 @@ export function incidentDocument(report: IncidentReport & { detector?: string | 
     { label: 'Still open', value: open.length, tone: open.length > 0 ? 'warning' : undefined },
   ];
   const subjects = report.subjects.map(({ kind, name, frozen, unfrozen }): Inline => {
-    const state = unfrozen
-      ? [', unfrozen in ', cited(unfrozen)]
-      : frozen && [', frozen since ', cited(frozen)];
+    const state = unfrozen ? [', unfrozen in ', cited(unfrozen)] : frozen && [', frozen in ', cited(frozen)];
     return [`Affected ${kind} `, code(name), state ?? ''];
   });
   const basis = `The assessment starts ${report.impactBasis}. It includes legitimate uses by the same subjects.`;
   const sections = part.sectionsOf({
-    '': [headline(report), { type: 'stats', stats }, report.notes.map((note) => notice('warning', note))],
+    '': [
+      openingSentences(report).map((sentence) => paragraph(sentence)),
+      headline(report),
+      { type: 'stats', stats },
+      report.notes.map((note) => notice('warning', note)),
+    ],
     Summary: [
       part.list(subjects),
       part.fields({
@@ -157,6 +161,18 @@ function timeline(report: IncidentReport): Block[] {
       };
     }),
     ...report.actions.map((one) => ({ ...one, what: describeChange(one), who: actor(one) })),
+    ...report.emergencyUses.map((one) => ({
+      ...one,
+      what: [
+        `Emergency access: ${one.operation} `,
+        code(one.key),
+        ' under ',
+        code(one.rule),
+        `, uses: ${one.count}`,
+      ],
+      who: code(one.workload),
+      reason: [one.ticket, one.reason].filter(Boolean).join(': '),
+    })),
   ].sort((one, other) => byTime(one, other) || one.leaf - other.leaf);
   return table(
     events,

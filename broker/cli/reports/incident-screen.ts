@@ -7,13 +7,15 @@ import { type Screen, someOf, tally } from '../shared/screen.ts';
 import { detectorWarnings } from './blocks.ts';
 import type { IncidentReport } from './incident.ts';
 import { NO_SUBJECT, nothingOpen, responseTime, rotationCaveat } from './incident-document.ts';
+import { openingSentences } from './incident-opening.ts';
 
 export function incidentScreen(report: IncidentReport & { readonly detector: string | null }): Screen {
   const { merged, open, start } = report;
   const subjects = report.subjects.map(({ kind, name }) => `${kind} ${name}`);
+  const verdict = report.impact.length > 0 ? harmAndVerdict(merged) : [NO_SUBJECT, report.containment];
   return {
     gaps: textsOf(report.gaps),
-    conclusion: report.impact.length > 0 ? harmAndVerdict(merged) : [NO_SUBJECT, report.containment],
+    conclusion: [...openingSentences(report), ...verdict],
     lists: [
       { title: `Still open (${formatCount(open.length)})`, items: open, least: 2 },
       keyUseList(merged),

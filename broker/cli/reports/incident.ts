@@ -2,10 +2,9 @@
 
 import { describedGap, gapText } from '../../audit/history/gap-advice.ts';
 import { History } from '../../audit/history/history.ts';
-import { distinctGaps, messagesOf, unreadGaps, verdictOf } from '../../audit/history/verdict.ts';
+import { distinctGaps, unreadGaps, verdictOf } from '../../audit/history/verdict.ts';
 import { advice, commandStep, distinctTexts, mention, suggest, type Text } from '../../common/advice.ts';
-import { lastmile, lastmileLine } from '../../common/command-hint.ts';
-import { CliError, EXIT } from '../../common/errors/cli-error.ts';
+import { lastmileLine } from '../../common/command-hint.ts';
 import { findingIdIn } from '../../incident/findings/finding-id.ts';
 import { type Assessment, type LogFacts, mergeFacts } from '../../incident/impact/assessment.ts';
 import { KEY_FREEZE } from '../../incident/impact/freezes.ts';
@@ -25,6 +24,7 @@ import { containmentOf } from '../investigation/impact/containment.ts';
 import { LOOKBACK_MS } from '../investigation/impact/finding-containment.ts';
 import { nextSteps } from '../investigation/impact/next-steps.ts';
 import { gapAdvice } from '../investigation/query/gap-output.ts';
+import { requestsNaming, unknownReference, wordMatcher } from './incident-reference.ts';
 import * as records from './log-records.ts';
 import { byTime, type Change, citationOf, type Finding, type Logs } from './log-records.ts';
 import { claimSelector, mistakenFreezes } from './mistaken-freezes.ts';
@@ -49,13 +49,6 @@ interface Rotation {
   activated?: Citation;
 }
 
-/** Matches the reference as a whole word, in any case. A final `…` marks a truncated reason, and so a partial word. */
-function wordMatcher(reference: string): (text: string) => boolean {
-  const literal = reference.replace(/[$()*+.?[\\\]^{|}]/g, '\\$&');
-  const word = new RegExp(`(?<![\\p{L}\\p{N}_]|\\d[-.])${literal}(?![\\p{L}\\p{N}_]|[-.]\\d|…$)`, 'iu');
-  return (text) => word.test(text);
-}
-
 const shifted = (time: string, ms: number): string => new Date(Date.parse(time) + ms).toISOString();
 const isFreeze = ({ kind }: Change): boolean => kind.endsWith('freeze');
 const frozenName = ({ detail }: Change): string => `${detail.what} ${detail.whom}`;
@@ -69,17 +62,14 @@ export async function gatherIncident(logs: Logs, query: IncidentQuery, now: numb
   // The reason of an automatic freeze can quote text that a workload chose.
   const quoted = changes.filter((one) => mentions(one.reason));
   const own = quoted.filter((one) => !(isFreeze(one) && one.by === 'lastmile')).sort(byTime);
-  const [first] = own;
-  if (first === undefined) {
-    const unsearched = messagesOf(await new History(logs).gaps({ about: 'report' }));
-    if (unsearched.length > 0) throw unknownReference(reference, unsearched);
-    const sources = await checkSources(logs, {});
-    throw unknownReference(reference, [...sources.gaps, ...sources.doubts]);
-  }
+  // The context of a request is its caller's own claim, so it starts only a report that has no command.
+  const { claims, emergencyUses } = await requestsNaming(logs, reference);
+  const first: Citation | undefined = own[0] ?? emergencyUses[0];
+  if (first === undefined) throw await unknownReference(logs, reference, claims);
   const done = changes.filter(({ outcome }) => outcome === 'done');
   const taken = own.filter(({ outcome }) => outcome === 'done');
   const from = query.since ?? shifted(first.time, -LOOKBACK_MS);
-  const isNear = ({ time }: Citation) => time >= from && time <= shifted(own.at(-1)!.time, DAY_MS);
+  const isNear = ({ time }: Citation) => time >= from && time <= shifted((own.at(-1) ?? first).time, DAY_MS);
 
   const all = await records.findingsOf(logs, done);
   const closed = all.filter(({ acknowledged }) => acknowledged && mentions(acknowledged.reason));
@@ -167,13 +157,14 @@ export async function gatherIncident(logs: Logs, query: IncidentQuery, now: numb
     ...impactSteps(merged, rotations, reference),
     ...closingSteps(logs, attempts, findings, subjects, reference),
   ];
+  const notes: Text[] = [...(older.length > 0 ? [OLDER_COMMANDS] : []), ...ignored.map(ignoredNote)];
   const found = { subjects, findings, actions, attempts, rotations, impact };
   return {
     reference,
     generatedAt: new Date(now).toISOString(),
     gaps: distinctGaps([...missing.map(describedGap), ...unreadGaps(merged.gaps)]),
     gapAdvice: gapAdvice(missing),
-    notes: [...(older.length > 0 ? [OLDER_COMMANDS] : []), ...ignored.map(ignoredNote)],
+    notes,
     start,
     ...responseTimes(start, responses, rotations),
     ...found,
@@ -186,8 +177,20 @@ export async function gatherIncident(logs: Logs, query: IncidentQuery, now: numb
     impactBasis: query.since
       ? 'at the time given with --since'
       : '7 days before the first sign of the incident; if the compromise began earlier, give --since',
-    claims: await claimsOf(logs, reference),
+    claims,
+    emergencyUses,
+    liftedFreezes: liftedFreezesOf(subjects.length > 0 ? subjects : mistaken, freezes, merged),
   };
+}
+
+/** Omits a workload that got new credentials, because its unfreeze ends a recovery and clears no suspicion. */
+function liftedFreezesOf(subjects: readonly Subject[], freezes: readonly Change[], { suspects }: Assessment) {
+  const recovered = suspects.filter(({ recovery }) => recovery?.isCutOff).map(({ name }) => name);
+  return subjects.flatMap(({ kind, name }) => {
+    const last = freezes.findLast((one) => frozenName(one) === `${kind} ${name}`);
+    if (last?.kind !== 'unfreeze' || recovered.includes(name)) return [];
+    return { ...citationOf(last), kind, name, by: last.by, reason: last.reason };
+  });
 }
 
 /** True if the subject's freeze was lifted, and no finding that the incident closed names it. */
@@ -236,15 +239,6 @@ function subjectOf(id: string, freezes: readonly Change[]) {
     unfrozen,
     changedAt: last?.time,
   };
-}
-
-function unknownReference(reference: string, gaps: readonly Text[]): CliError {
-  const message = `no command in the audit log has \`${reference}\` in its reason`;
-  if (gaps.length > 0)
-    return new CliError(EXIT.incomplete, `${message}, but the search is incomplete: ${gaps.join('; ')}`);
-  return new CliError(EXIT.failed, message, {
-    advice: `check the spelling: the reference must be a whole word in the --reason of a command, as in ${lastmile`freeze workload ID --reason ${reference}`}`,
-  });
 }
 
 /** Follows each rotation that the incident began, including steps with another reason, until a new rotation begins. */
@@ -411,16 +405,4 @@ function* closingSteps(
       yield advice`When it is safe again, lift the freeze of ${kind} ${name} with ${mention('unfreeze')}.`;
     }
   }
-}
-
-/** Returns the requests whose unverified context names the reference. They affect nothing else in the report. */
-async function claimsOf(logs: Logs, reference: string) {
-  const anyOf = [{ contextTicket: `*${reference}*` }, { contextReason: `*${reference}*` }];
-  const rows = await records.countsOf(logs, { anyOf }, 'workload', 'contextTicket', 'contextReason');
-  return rows.flatMap(({ workload, contextTicket, contextReason, count, origin, lastLeaf: leaf }) => {
-    const texts = [contextTicket, contextReason].filter(Boolean);
-    return texts.some(wordMatcher(reference))
-      ? { workload, text: texts.join(': '), count, origin, leaf }
-      : [];
-  });
 }

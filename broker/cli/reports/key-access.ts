@@ -9,12 +9,16 @@ import { type ScreenList, screenText, someOf } from '../shared/screen.ts';
 interface KeyReview extends KeyAccess {
   /** `seen` lists the workloads in the audit log that a wildcard matches. */
   readonly workloads: (KeyUser & { readonly seen: readonly string[] })[];
-  /** The approved requests for the key that still have uses left. */
-  readonly approved: readonly {
-    readonly requester: string;
-    readonly id: string;
-    readonly notAfter: string;
-  }[];
+  /** Set for a review of a past time. */
+  readonly at?: string;
+  /** The approved requests for the key that still have uses left. Null if they are not known for a past time. */
+  readonly approved:
+    | readonly {
+        readonly requester: string;
+        readonly id: string;
+        readonly notAfter: string;
+      }[]
+    | null;
 }
 
 /** Leaves room for the command and the next prompt. */
@@ -49,6 +53,9 @@ export function marksOf(one: Identity | RoleHolder): string[] {
   if (frozen.length > 0 && 'isAdministrator' in one && one.isAdministrator) {
     marks.push('can still lift freezes');
   }
+  if ('alsoApprover' in one && one.alsoApprover.length > 0) {
+    marks.push(`also the approver ${one.alsoApprover.join(', ')}`);
+  }
   if (frozenMatches.length > 0) marks.push(`except the frozen ${frozenMatches.join(', ')}`);
   if (cutOff.length === 0) return marks;
   return [...marks, `older credentials${isWildcard ? ` of ${cutOff.join(', ')}` : ''} are frozen`];
@@ -61,8 +68,12 @@ export function withMarks(name: string, marks: readonly string[]): string {
 /** Names the group of each approver only if the quorum has several. */
 export function approverNames({ approvers }: Approval): string[] {
   const hasSeveralGroups = new Set(approvers.flatMap(({ groups }) => groups)).size > 1;
-  return approvers.map(({ id, groups, isFrozen }) =>
-    withMarks(id, [...(hasSeveralGroups ? [groups.join(', ')] : []), ...(isFrozen ? ['frozen'] : [])]),
+  return approvers.map(({ id, groups, isFrozen, isAdministrator }) =>
+    withMarks(id, [
+      ...(hasSeveralGroups ? [groups.join(', ')] : []),
+      ...(isFrozen ? ['frozen'] : []),
+      ...(isAdministrator ? ['also an administrator'] : []),
+    ]),
   );
 }
 
@@ -78,21 +89,30 @@ function conclusionOf(review: KeyReview): string {
   return sentences.filter(Boolean).join(' ');
 }
 
-function useSentence({ key, isFrozen, hasUsableVersion, workloads }: KeyReview): string {
-  if (isFrozen) return `The key ${key} is frozen, so nobody can use it now.`;
+function tenseOf({ at }: KeyReview) {
+  if (at === undefined) return { can: 'can', is: 'is', has: 'has', now: 'now' };
+  return { can: 'could', is: 'was', has: 'had', now: 'then' };
+}
+
+function useSentence(review: KeyReview): string {
+  const { key, isFrozen, hasUsableVersion, workloads } = review;
+  const { can, is, has, now } = tenseOf(review);
+  if (isFrozen) return `The key ${key} ${is} frozen, so nobody ${can} use it ${now}.`;
   if (!hasUsableVersion) {
-    return `The broker has no usable version of a key named ${key}. Check the name, and the state of its versions.`;
+    return `The broker ${has} no usable version of a key named ${key}. Check the name, and the state of its versions.`;
   }
   const able = workloads.filter(({ stoppedBy }) => stoppedBy.length === 0);
   const names = new Set(able.map(({ identity }) => identity));
   const blocked = workloads.filter(({ identity }) => !names.has(identity));
-  const rest = blocked.length === 0 ? '' : ` Blocked at present: ${countOf(blocked)}.`;
-  if (able.length === 0) return `No workload can use ${key} now.${rest}`;
+  const rest = blocked.length === 0 ? '' : ` Blocked ${review.at ? now : 'at present'}: ${countOf(blocked)}.`;
+  if (able.length === 0) return `No workload ${can} use ${key} ${now}.${rest}`;
   const alone = able.filter(({ quorum }) => quorum === '');
-  if (alone.length === 0) return `${countOf(able)} can use ${key} now, only with approval.${rest}`;
-  if (alone.length === able.length) return `${countOf(able)} can use ${key} now, without approval.${rest}`;
+  if (alone.length === 0) return `${countOf(able)} ${can} use ${key} ${now}, only with approval.${rest}`;
+  if (alone.length === able.length) {
+    return `${countOf(able)} ${can} use ${key} ${now}, without approval.${rest}`;
+  }
   const free = [...new Set(alone.flatMap(({ operations }) => operations))].join(', ');
-  return `${countOf(able)} can use ${key} now; ${countOf(alone)} can do so without approval (${free}).${rest}`;
+  return `${countOf(able)} ${can} use ${key} ${now}; ${countOf(alone)} ${can} do so without approval (${free}).${rest}`;
 }
 
 /** Returns, for example, `2 workloads and the matches of 1 wildcard`. */
@@ -112,8 +132,14 @@ function listsOf(review: KeyReview, most: number): ScreenList[] {
     stoppedBy.length === 0 ? 'able' : 'blocked',
   );
   return [
-    { title: 'Can use it now:', items: able.map((one) => userText(one, most)) },
-    { title: 'Permitted, but blocked now:', items: blocked.map((one) => userText(one, most)) },
+    {
+      title: review.at ? 'Could use it then:' : 'Can use it now:',
+      items: able.map((one) => userText(one, most)),
+    },
+    {
+      title: `Permitted, but blocked ${tenseOf(review).now}:`,
+      items: blocked.map((one) => userText(one, most)),
+    },
     {
       title: 'Deny rules:',
       items: review.denyRules.map(
@@ -124,7 +150,7 @@ function listsOf(review: KeyReview, most: number): ScreenList[] {
     { title: 'Can approve:', items: review.approvals.map((one) => approvalText(one, most)) },
     {
       title: 'Approved already:',
-      items: review.approved.map(({ requester, notAfter, id }) => `${requester}, until ${notAfter} (${id})`),
+      items: approvedItems(review),
     },
     ...powerLists(review),
     {
@@ -132,6 +158,11 @@ function listsOf(review: KeyReview, most: number): ScreenList[] {
       items: review.otherFreezes.map(({ kind, subject }) => `${kind} ${subject} is frozen`),
     },
   ];
+}
+
+function approvedItems({ approved }: KeyReview): string[] {
+  if (approved === null) return ['not known for that time'];
+  return approved.map(({ requester, notAfter, id }) => `${requester}, until ${notAfter} (${id})`);
 }
 
 function userText(user: KeyReview['workloads'][number], most: number): string {

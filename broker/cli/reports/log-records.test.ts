@@ -1,5 +1,5 @@
 import { expect, onTestFinished, test } from 'vitest';
-import { AuditLogFixture } from '../../../test/fakes/audit-log-fixture.ts';
+import { AuditLogFixture } from '../../../test/fakes/audit/audit-log-fixture.ts';
 import { type FindingDetail, findingEntry } from '../../incident/findings/records.ts';
 import { findingsOf } from './log-records.ts';
 

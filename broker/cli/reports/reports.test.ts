@@ -1,7 +1,7 @@
 // @module-tag heavy
 
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import { AuditLogFixture, draftOf } from '../../../test/fakes/audit-log-fixture.ts';
+import { AuditLogFixture, draftOf } from '../../../test/fakes/audit/audit-log-fixture.ts';
 import { auditedChange } from '../../audit/entry/audited-change.ts';
 import type { EntryDraft } from '../../audit/entry/entry.ts';
 import { messagesOf } from '../../audit/history/verdict.ts';
@@ -12,10 +12,11 @@ import { renderHtml } from '../document/html.ts';
 import { renderMarkdown } from '../document/markdown.ts';
 import { gatherIncident } from './incident.ts';
 import { incidentDocument } from './incident-document.ts';
+import { incidentScreen } from './incident-screen.ts';
 import { describeChange } from './log-records.ts';
 import { overdueRotations } from './overdue-rotations.ts';
-import { gatherPeriod, usesOverTime } from './periodic.ts';
-import { periodicDocument } from './periodic-document.ts';
+import { gatherPeriod, usesOverTime } from './periodic/periodic.ts';
+import { periodicDocument } from './periodic/periodic-document.ts';
 
 const THIEF = 'spiffe://example.org/thief';
 const [MINUTE, DAY] = [60_000, 86_400_000];
@@ -80,6 +81,50 @@ const partial = (): [Partial<Coverage>, RegExp][] => [
 ];
 
 describe('incident report', () => {
+  const emergency = (callerContext) =>
+    use('job', { rule: 'hotfix', inputs: { breakGlass: true }, callerContext });
+  const conclusionOf = (report) => incidentScreen({ ...report, detector: null }).conclusion.map(String);
+
+  it('opens with the emergency uses that name the incident, whether or not a command does', async () => {
+    await emergency({ reason: 'inc-12: outage' });
+    await emergency({ reason: 'INC-123: another outage' });
+    const alone = await incident();
+    expect(alone.emergencyUses).toMatchObject([{ rule: 'hotfix', count: 1, reason: 'inc-12: outage' }]);
+    expect(conclusionOf(alone)[0]).toMatch(
+      /^Emergency access: \S+job used payments.jwt to sign at .* hotfix/,
+    );
+    expect(alone.verdict).not.toBe('contained');
+    pass(MINUTE);
+    await freeze('INC-12');
+    await emergency({ reason: 'outage', ticket: 'INC-12' });
+    const report = await incident();
+    expect(report.start.time).toBe(report.actions[0].time);
+    expect(renderMarkdown(incidentDocument(report)).match(/Emergency access: sign/g)).toHaveLength(2);
+  });
+
+  it('points to the ordinary requests that name the incident, if nothing else does', async () => {
+    await use('job', { callerContext: { ticket: 'INC-12' } });
+    const error = await incident().catch((thrown) => thrown);
+    expect(error.exitCode).toBe(1);
+    expect(String(error.advice)).toMatch(/^1 request names it.*audit query --ticket '\*INC-12\*'/);
+  });
+
+  it.each([true, false])('says first who lifted a freeze and why (with requests: %s)', async (isActive) => {
+    if (isActive) await use();
+    await freeze('INC-12');
+    expect((await incident()).liftedFreezes).toEqual([]);
+    pass(MINUTE);
+    await unfreeze('false alarm');
+    const report = await incident();
+    const sentence =
+      /spiffe:..example.org.operator lifted the freeze of workload \S+thief at .*: "false alarm"/;
+    expect(conclusionOf(report)[0]).toMatch(sentence);
+    expect(JSON.stringify(incidentDocument(report).sections[0].blocks[0])).toContain('lifted the freeze');
+    expect(report.verdict).not.toBe('contained');
+    await freeze('INC-12 after all');
+    expect((await incident()).liftedFreezes).toEqual([]);
+  });
+
   it('matches the incident ID in command reasons as a whole word, so INC-1 does not match INC-12', async () => {
     const matching = ['INC-1', 'see (inc-1).', 'INC-1: stolen', 'INC-7,INC-1', 'INC-1-followup'];
     for (const why of [...matching, 'INC-12', 'ZINC-1', 'INC-1a', 'INC-1.2', 'INC-1-2', 'truncated INC-1…'])

@@ -2,9 +2,9 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { text } from 'node:stream/consumers';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { CommandLine } from '../../../test/fakes/command-line.ts';
-import { refusal } from '../../../test/fakes/fake-broker.ts';
-import { MAIN } from '../../../test/fakes/run-command.ts';
+import { CommandLine } from '../../../test/fakes/commands/command-line.ts';
+import { MAIN } from '../../../test/fakes/commands/run-command.ts';
+import { refusal } from '../../../test/fakes/network/fake-broker.ts';
 
 let shell: CommandLine;
 beforeAll(async () => {

@@ -46,7 +46,7 @@ export const CAUSE_HINTS: Readonly<Record<Cause, string>> = {
   'token-overloaded': 'try again; if this persists, the tokens have too few sessions for the load',
   'token-refused': "if this persists, an operator must check the key's permissions and the quotas on the HSM",
   'key-served-elsewhere':
-    'try again at another member: give the client the addresses of all members, or that of a load balancer',
+    "try again at another member: give a Lastmile client all members' addresses, and a stock gRPC client that of a load balancer",
   'method-not-served':
     'check that the address belongs to the correct listener, and that the broker has this feature',
   'tenant-quota': 'send fewer requests, and try again later',

@@ -2,7 +2,7 @@ import { expect, it } from 'vitest';
 import { diffPolicyTexts } from '../../../policy/diff/diff.ts';
 import { gainsOf } from '../../../policy/diff/gains.ts';
 import { readPolicyText } from '../../../policy/load/policy-text.ts';
-import { file } from '../../../test/fakes/quorum-policy.ts';
+import { file } from '../../../test/fakes/approvals/quorum-policy.ts';
 import { fields } from './output.ts';
 import { gainsField, gainsFieldIfAny } from './policy-gains.ts';
 

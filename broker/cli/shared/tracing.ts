@@ -1,5 +1,6 @@
 /** Implements `--trace`, which starts an OpenTelemetry trace for the command's request. */
 
+import { setTimeout as delay } from 'node:timers/promises';
 import type { ConnectOptions } from '../../client/transport/transport.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { CliContext } from './context.ts';
@@ -9,6 +10,7 @@ import { write } from './output.ts';
 export async function inTrace<T>(
   context: CliContext,
   name: string,
+  timeoutMs: number,
   use: (more: Pick<ConnectOptions, 'openTelemetry'>) => Promise<T>,
 ): Promise<T> {
   const [{ NodeSDK }, openTelemetry] = await Promise.all([
@@ -33,14 +35,15 @@ export async function inTrace<T>(
     } finally {
       span.end();
       await write(context.stderr, `trace ${span.spanContext().traceId}\n`);
-      await sdk
-        .shutdown()
-        .catch((error: NodeJS.ErrnoException) =>
-          write(
-            context.stderr,
-            `could not export this command's spans: ${error.code ?? error.name}; set OTEL_EXPORTER_OTLP_ENDPOINT to the collector\n`,
-          ),
-        );
+      // The exporter's own timeout starts only once it has connected.
+      const failure = await Promise.race([
+        sdk.shutdown().catch((error: NodeJS.ErrnoException) => error.code ?? error.name),
+        delay(timeoutMs, 'no answer within --timeout', { ref: false }),
+      ]);
+      if (failure !== undefined) {
+        const advice = 'set OTEL_EXPORTER_OTLP_ENDPOINT to the collector';
+        await write(context.stderr, `could not export this command's spans: ${failure}; ${advice}\n`);
+      }
     }
   });
 }

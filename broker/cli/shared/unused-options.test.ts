@@ -1,6 +1,6 @@
 import { writeFileSync } from 'node:fs';
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
-import { CommandLine } from '../../../test/fakes/command-line.ts';
+import { CommandLine } from '../../../test/fakes/commands/command-line.ts';
 
 let shell: CommandLine;
 beforeAll(async () => {

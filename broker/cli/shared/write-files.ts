@@ -5,7 +5,7 @@ import { rm } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { createFileAtomically, createPrivateDirectory } from '../../common/fs/replace-file.ts';
 import { readTextSync } from '../../common/text/read-file.ts';
-import { InitError } from '../../server/dev/init-error.ts';
+import { InitError } from '../../server/instance/init-error.ts';
 
 /** File contents by absolute path, in the order of writing. */
 export type Files = readonly (readonly [path: string, text: string])[];

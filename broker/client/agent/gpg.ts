@@ -1,4 +1,6 @@
-#!/usr/bin/env node
+#!/bin/sh
+// 2>/dev/null; exec node -- "$0" "$@"
+// The shell runs the line above, and Node skips it. deploy/build/command-header.ts explains why.
 /** The `lastmile-gpg` command, which takes gpg's place in programs that sign. */
 
 import { isClosedPipe, printOutput, standardError } from '../../common/fs/standard-streams.ts';

@@ -1,10 +1,13 @@
-#!/usr/bin/env node
+#!/bin/sh
+// 2>/dev/null; exec node -- "$0" "$@"
+// The shell runs the line above, and Node skips it. deploy/build/command-header.ts explains why.
 /** The `lastmile-agent` command, which serves the protocols of existing software with one workload's keys. */
 
 import { existsSync, readFileSync } from 'node:fs';
 import { setFlagsFromString } from 'node:v8';
 import { isClosedPipe, printOutput, standardError } from '../../common/fs/standard-streams.ts';
 import { shownName } from '../../common/text/secret-path.ts';
+import { exitNow } from '../exit-now.ts';
 import {
   AGENT_OPTIONS,
   CONNECTION_OPTIONS,
@@ -112,4 +115,4 @@ process.exitCode = await main(process.argv.slice(2)).catch((error: unknown) => {
 });
 // Exit once the log is written, even if a call is still retrying.
 await standardError().flush();
-process.exit();
+exitNow();

@@ -1,8 +1,8 @@
 // @module-tag heavy
 
 import { expect, it, onTestFinished } from 'vitest';
-import { startAgent } from '../../../test/fakes/agent.ts';
-import { CommandLine } from '../../../test/fakes/command-line.ts';
+import { startAgent } from '../../../test/fakes/agent/agent.ts';
+import { CommandLine } from '../../../test/fakes/commands/command-line.ts';
 
 it("prints the path of the Transit port's token, but never the token", async () => {
   const cli = await CommandLine.start();

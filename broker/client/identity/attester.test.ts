@@ -1,10 +1,10 @@
 // @module-tag heavy
 
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
-import { FakeAttestation, unsignedJwt } from '../../../test/fakes/fake-attestation.ts';
-import { refusal } from '../../../test/fakes/fake-broker.ts';
-import { SvidIssuer, writeSvidFiles } from '../../../test/fakes/svid-files.ts';
-import { PAYMENTS, TransportFixture } from '../../../test/fakes/transport-fixture.ts';
+import { FakeAttestation, unsignedJwt } from '../../../test/fakes/identity/fake-attestation.ts';
+import { SvidIssuer, writeSvidFiles } from '../../../test/fakes/identity/svid-files.ts';
+import { refusal } from '../../../test/fakes/network/fake-broker.ts';
+import { PAYMENTS, TransportFixture } from '../../../test/fakes/network/transport-fixture.ts';
 import { type ConnectOptions, LastmileClient } from '../client.ts';
 
 const issuer = await SvidIssuer.create();

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { AUDIENCE, FakeIssuer } from '../../../test/fakes/issuers.ts';
+import { AUDIENCE, FakeIssuer } from '../../../test/fakes/identity/issuers.ts';
 import { connect } from '../client.ts';
 import { fetchJwt } from './evidence.ts';
 

@@ -3,10 +3,10 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
-import { FakeAttestation, unsignedJwt } from '../../../test/fakes/fake-attestation.ts';
-import { refusal } from '../../../test/fakes/fake-broker.ts';
-import { SvidIssuer } from '../../../test/fakes/svid-files.ts';
-import { TransportFixture } from '../../../test/fakes/transport-fixture.ts';
+import { FakeAttestation, unsignedJwt } from '../../../test/fakes/identity/fake-attestation.ts';
+import { SvidIssuer } from '../../../test/fakes/identity/svid-files.ts';
+import { refusal } from '../../../test/fakes/network/fake-broker.ts';
+import { TransportFixture } from '../../../test/fakes/network/transport-fixture.ts';
 import { validateClientProfile } from '../../cli/shared/profile.ts';
 import { evidenceBinding } from '../../proto/hardware-evidence.ts';
 import { AGENT_OPTIONS } from '../agent/core/agent.ts';

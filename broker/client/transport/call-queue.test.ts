@@ -1,8 +1,8 @@
 import { afterEach, beforeEach, expect, it } from 'vitest';
-import { FakeAttestation, unsignedJwt } from '../../../test/fakes/fake-attestation.ts';
-import { refusal } from '../../../test/fakes/fake-broker.ts';
-import { SvidIssuer } from '../../../test/fakes/svid-files.ts';
-import { OK, TransportFixture } from '../../../test/fakes/transport-fixture.ts';
+import { FakeAttestation, unsignedJwt } from '../../../test/fakes/identity/fake-attestation.ts';
+import { SvidIssuer } from '../../../test/fakes/identity/svid-files.ts';
+import { refusal } from '../../../test/fakes/network/fake-broker.ts';
+import { OK, TransportFixture } from '../../../test/fakes/network/transport-fixture.ts';
 import { LastmileClient } from '../client.ts';
 
 const issuer = await SvidIssuer.create();

@@ -1,10 +1,9 @@
 /** Switches to a channel with a renewed SVID without failing any call. */
 
-import { type Channel, waitUntilConnected } from './channel.ts';
+import { type Channel, MAX_CONNECT_MS } from './channel.ts';
 import type { LastmileError } from './errors.ts';
 import type { Svid } from './svid.ts';
 
-const CONNECT_TIMEOUT_MS = 10_000;
 /** Delay before retrying an SVID that the broker rejected, while the previous one still works. */
 const REJECTED_SVID_RETRY_MS = 5000;
 
@@ -87,8 +86,8 @@ export class ChannelRotator {
 
   /** Never rejects. */
   async #promote(channel: Channel): Promise<void> {
-    const context = { deadlineAt: performance.now() + CONNECT_TIMEOUT_MS, signal: undefined };
-    const isUp = await waitUntilConnected(channel.client, context).catch(() => false);
+    const context = { deadlineAt: performance.now() + MAX_CONNECT_MS, signal: undefined };
+    const isUp = (await channel.connect(MAX_CONNECT_MS)) === 'connected';
     if (this.#successor !== channel) return;
     const overLimit = isUp ? await channel.limitRefusal(context) : undefined;
     if (this.#successor !== channel) return;

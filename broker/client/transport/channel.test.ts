@@ -1,6 +1,5 @@
 import { Metadata, status } from '@grpc/grpc-js';
 import { describe, expect, it } from 'vitest';
-import { preventDialAfterClose } from '../workload-api/until-closed.ts';
 import { call } from './channel.ts';
 import { fromServiceError } from './errors.ts';
 
@@ -32,13 +31,6 @@ describe('fallback when grpc-js internals change', () => {
     controller.abort();
     await expect(pending).rejects.toMatchObject({ reason: 'CANCELLED' });
     expect(cancellations).toBe(1);
-  });
-
-  it('preventDialAfterClose tolerates channel credentials that lack the expected private methods', () => {
-    expect(preventDialAfterClose({})).toEqual({});
-    expect(preventDialAfterClose({ _createSecureConnector: () => ({}) })._createSecureConnector()).toEqual(
-      {},
-    );
   });
 });
 

@@ -1,8 +1,15 @@
 /** Wraps one gRPC channel and its SVID, and makes unary calls on it. */
 
-import { Client, connectivityState, credentials, Metadata, type StatusObject, status } from '@grpc/grpc-js';
+import {
+  type Client,
+  connectivityState,
+  credentials,
+  Metadata,
+  type StatusObject,
+  status,
+} from '@grpc/grpc-js';
 import type { Codec } from '../../proto/codec.ts';
-import { preventDialAfterClose } from '../workload-api/until-closed.ts';
+import { BoundedClient } from '../workload-api/bounded-client.ts';
 import { deferred } from './deferred.ts';
 import { fromServiceError, LastmileError } from './errors.ts';
 import { brokerIdentityCheck, serverName, type Target } from './handshake.ts';
@@ -18,6 +25,8 @@ interface ChannelHooks {
   readonly wall: () => number;
 }
 
+/** No attempt to connect takes longer. The gateway itself ends a handshake after 5 s. */
+export const MAX_CONNECT_MS = 10_000;
 /** grpc-js cannot send an HTTP/2 ping on demand. No broker has this method, so the gateway itself answers at once. */
 const PING_PATH = '/lastmile.v1.Connection/Ping';
 const NO_RESPONSE: Pick<Codec<never, object>, 'decode'> = { decode: () => ({}) };
@@ -47,26 +56,22 @@ export class Channel {
       onDead: () => onDead(this),
       wall,
     });
-    this.client = new Client(
+    this.client = new BoundedClient(
       target.host.includes(':') ? `[${target.host}]:${target.port}` : `${target.host}:${target.port}`,
-      preventDialAfterClose(
-        credentials.createFromSecureContext(svid.secureContext, {
-          checkServerIdentity: (host, peer) => {
-            const error = brokerIdentityCheck(brokerId)(host, peer);
-            if (error === undefined) onBrokerCertificate?.(peer.raw);
-            return error;
-          },
-        }),
-      ),
+      credentials.createFromSecureContext(svid.secureContext, {
+        checkServerIdentity: (host, peer) => {
+          const error = brokerIdentityCheck(brokerId)(host, peer);
+          if (error === undefined) onBrokerCertificate?.(peer.raw);
+          return error;
+        },
+      }),
+      MAX_CONNECT_MS,
       {
         'grpc.ssl_target_name_override': serverName(target, brokerId),
         // Operators see this in a key's consumer list. A test checks it against the version in package.json.
         'grpc.primary_user_agent': 'lastmile-client/0.9.0',
-        // Never share a subchannel, which could reuse another channel's credentials.
-        'grpc.use_local_subchannel_pool': 1,
         // A retry policy from a DNS record could repeat key uses without the client's knowledge.
         'grpc.service_config_disable_resolution': 1,
-        'grpc.enable_http_proxy': 0,
         'grpc.enable_channelz': 0,
         // Delay redialling, so that the failed call has time to diagnose the failure and replace the channel.
         'grpc.initial_reconnect_backoff_ms': 1000,
@@ -88,6 +93,24 @@ export class Channel {
     metadata?: Metadata,
   ): Promise<Out> {
     return call(this.client, path, request, response, context, metadata, this.liveness);
+  }
+
+  /** Starts connecting, and waits for the result. Never rejects. */
+  async connect(limitMs: number): Promise<'connected' | 'failed' | 'timed out'> {
+    const channel = this.client.getChannel();
+    const deadlineAt = performance.now() + limitMs;
+    for (;;) {
+      const state = channel.getConnectivityState(true);
+      if (state === connectivityState.READY) return 'connected';
+      if (state === connectivityState.TRANSIENT_FAILURE || state === connectivityState.SHUTDOWN) {
+        return 'failed';
+      }
+      const remainingMs = deadlineAt - performance.now();
+      if (remainingMs <= 0) return 'timed out';
+      await new Promise((changed) =>
+        channel.watchConnectivityState(state, Date.now() + remainingMs, changed),
+      );
+    }
   }
 
   #ping(onAnswer: () => void): () => void {
@@ -153,29 +176,6 @@ export class Channel {
   get isReady(): boolean {
     if (this.liveness.isDead) return false;
     return this.client.getChannel().getConnectivityState(false) === connectivityState.READY;
-  }
-}
-
-/** Returns false if connecting fails. @throws LastmileError if the deadline passes or the signal aborts */
-export async function waitUntilConnected(client: Client, context: CallContext): Promise<boolean> {
-  const channel = client.getChannel();
-  const { signal } = context;
-  for (;;) {
-    const state = channel.getConnectivityState(true);
-    if (state === connectivityState.READY) return true;
-    if (state === connectivityState.TRANSIENT_FAILURE || state === connectivityState.SHUTDOWN) return false;
-    const remainingMs = context.deadlineAt - performance.now();
-    if (remainingMs <= 0) throw deadlineExceeded('no');
-    const { promise, resolve, reject } = deferred<void>();
-    const abort = (): void => reject(cancelled(signal!, 'no'));
-    signal?.addEventListener('abort', abort, { once: true });
-    // A watcher cannot be removed. It ends at the next state change or at this deadline.
-    channel.watchConnectivityState(state, Date.now() + remainingMs, () => resolve());
-    try {
-      await promise;
-    } finally {
-      signal?.removeEventListener('abort', abort);
-    }
   }
 }
 

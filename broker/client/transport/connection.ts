@@ -1,7 +1,7 @@
 /** Manages the connection to a broker: certificate renewal, failover between targets, and diagnosis of failures. */
 
 import { alternativeNamesOf } from '../../common/text/alternative-names.ts';
-import { Channel, waitUntilConnected } from './channel.ts';
+import { Channel, MAX_CONNECT_MS } from './channel.ts';
 import { ChannelRotator } from './channel-rotator.ts';
 import { LastmileError, Retryable } from './errors.ts';
 import { type Probe, parseTargets, probe, probeToError, type Target } from './handshake.ts';
@@ -44,9 +44,14 @@ export interface Routes {
   close(): void;
 }
 
+/** `replaced`: the only target did not answer in time, and a new channel leads to it. */
+type Dialled = 'connected' | 'failed' | 'replaced';
+
 const PROBE_TIMEOUT_MS = 2000;
-/** With several targets, the initial connect timeout. After a timeout, the next target gets twice as long. */
-const CONNECT_TIMEOUT_MS = 1000;
+/** The limits on connecting. After a timeout, the next attempt gets twice as long. */
+const SEVERAL_TARGETS_CONNECT = { firstMs: 1000, longestMs: 4000 } as const;
+/** A single target may be a load balancer. The first limit leaves time for a second attempt within the default deadline. */
+const SINGLE_TARGET_CONNECT = { firstMs: 4000, longestMs: MAX_CONNECT_MS } as const;
 /** Minimum interval between failovers, in case every broker returns the same error. */
 const MIN_FAILOVER_INTERVAL_MS = 1000;
 /** Errors that may affect only one broker, so another is worth trying. */
@@ -60,8 +65,12 @@ export class Connection implements Routes {
   readonly #source: SvidSource;
   readonly #channels: ChannelRotator;
   readonly #diagnoses = new Map<Target, Promise<Probe>>();
+  readonly #connecting = new Map<Channel, Promise<Dialled>>();
+  /** Ends the probes. */
+  readonly #closed = new AbortController();
   #targetIndex: number;
-  #connectMs = CONNECT_TIMEOUT_MS;
+  /** The attempts to connect that have timed out since the last success. */
+  #timeouts = 0;
   #lastFailoverAt = Number.NEGATIVE_INFINITY;
 
   constructor(
@@ -128,10 +137,16 @@ export class Connection implements Routes {
   /** Lets calls in flight finish, and rejects new ones. */
   close(): void {
     this.#channels.close();
+    this.#closed.abort();
     this.#source.close();
   }
 
-  async acquire(context: CallContext): Promise<Route> {
+  acquire(context: CallContext): Promise<Route> {
+    return this.#acquire(context, undefined);
+  }
+
+  /** @param waitsSince when this attempt began to wait for a connection, if it has */
+  async #acquire(context: CallContext, waitsSince: number | undefined): Promise<Route> {
     const svid = this.#source.current();
     this.#channels.adopt(svid instanceof Promise ? await svid : svid);
     // Reread the files before connecting, so that a removed root is never trusted for a new connection.
@@ -142,6 +157,7 @@ export class Connection implements Routes {
     const channel = this.#channels.current;
     channel.retain();
     if (channel.isReady && !channel.liveness.isIdle) return { channel };
+    const since = waitsSince ?? performance.now();
     try {
       if (await this.#prepare(channel, context)) return { channel };
     } catch (error) {
@@ -149,48 +165,59 @@ export class Connection implements Routes {
       throw error;
     }
     channel.release();
-    return await this.acquire(context);
+    const { connectLimitMs = Number.POSITIVE_INFINITY } = context;
+    if (performance.now() - since >= connectLimitMs) throw noAnswer(channel, connectLimitMs);
+    return await this.#acquire(context, since);
   }
 
   /**
    * Connects the channel, or checks an idle one, so that no request is lost on a connection that has died meanwhile.
-   * Returns false if it has.
+   * Returns false if the call needs a new channel.
    */
   async #prepare(channel: Channel, context: CallContext): Promise<boolean> {
     if (channel.isReady) {
       await withinDeadline(channel.liveness.check(), context, 'no');
       return channel.isReady;
     }
-    if (!(await this.#waitUntilConnected(channel, context))) {
-      throw await this.diagnoseFailure(channel, context);
-    }
+    const outcome = await withinDeadline(this.#connect(channel), context, 'no');
+    if (outcome === 'failed') throw await this.diagnoseFailure(channel, context);
+    if (outcome === 'replaced') return false;
     channel.liveness.heard();
     return true;
   }
 
   /** True if the silent channel's target answers a new connection, or there is another target to try. */
   async #isReplaceable({ target, svid }: Channel): Promise<boolean> {
+    const { outcome } = await this.#shakeHands(target, svid);
     if (this.#channels.isClosed) return false;
-    const { outcome } = await probe(target, svid, this.#brokerId, PROBE_TIMEOUT_MS);
     return outcome !== 'unreachable' || this.#targets.length > 1;
   }
 
-  /** Like `waitUntilConnected`, but fails over after a short timeout if there are several targets, or after `connectLimitMs`. */
-  async #waitUntilConnected(channel: Channel, context: CallContext): Promise<boolean> {
-    const { connectLimitMs = Number.POSITIVE_INFINITY } = context;
-    const limitMs = this.#targets.length === 1 ? connectLimitMs : this.#connectMs;
-    const deadlineAt = performance.now() + limitMs;
-    if (deadlineAt >= context.deadlineAt) return await waitUntilConnected(channel.client, context);
-    try {
-      const isUp = await waitUntilConnected(channel.client, { ...context, deadlineAt });
-      if (isUp) this.#connectMs = CONNECT_TIMEOUT_MS;
-      return isUp;
-    } catch (cause) {
-      if (!(cause instanceof LastmileError) || cause.reason !== 'DEADLINE_EXCEEDED') throw cause;
-      if (this.#failOver(channel)) this.#connectMs = Math.min(2 * limitMs, 4 * CONNECT_TIMEOUT_MS);
-      const text = `no broker answers at ${channel.target.text} within ${limitMs} ms`;
-      throw new LastmileError('BROKER_UNREACHABLE', text, { performed: 'no', cause });
-    }
+  /**
+   * Starts connecting or joins the running attempt. Its limit is independent of the calls' deadlines, which may all be
+   * shorter.
+   *
+   * @throws LastmileError BROKER_UNREACHABLE after a timeout, if the next call goes to another target
+   */
+  #connect(channel: Channel): Promise<Dialled> {
+    const attempt =
+      this.#connecting.get(channel) ??
+      this.#connectOrFailOver(channel).finally(() => this.#connecting.delete(channel));
+    this.#connecting.set(channel, attempt);
+    return attempt;
+  }
+
+  async #connectOrFailOver(channel: Channel): Promise<Dialled> {
+    const { firstMs, longestMs } =
+      this.#targets.length === 1 ? SINGLE_TARGET_CONNECT : SEVERAL_TARGETS_CONNECT;
+    const limitMs = Math.min(firstMs * 2 ** this.#timeouts, longestMs);
+    const outcome = await channel.connect(limitMs);
+    if (outcome === 'connected') this.#timeouts = 0;
+    if (outcome === 'connected' || outcome === 'failed') return outcome;
+    if (this.#failOver(channel)) this.#timeouts++;
+    // A broker that is starting accepts connections before it answers them, so a patient call keeps waiting.
+    if (this.#targets.length === 1) return 'replaced';
+    throw noAnswer(channel, limitMs);
   }
 
   /** Opens a channel to the next target. Returns false if the client is closed or another call has already done so. */
@@ -264,14 +291,17 @@ export class Connection implements Routes {
   }
 
   async #probe({ target, svid }: Channel): Promise<Probe> {
-    const shakeHands = (): Promise<Probe> => probe(target, svid, this.#brokerId, PROBE_TIMEOUT_MS);
-    const result = await shakeHands();
+    const result = await this.#shakeHands(target, svid);
     const isExplained = result.outcome !== 'refused' || result.alert !== undefined;
     // A gateway that exits mid-handshake looks like a silent rejection. Probe again: only a rejection repeats.
     const [fault] = findSvidFault(svid, this.#brokerId, Date.now()) ?? [];
     // The broker may accept self-signed certificates or other trust domains, so those faults prove nothing.
     const isSure = fault !== undefined && fault !== 'SVID_FOREIGN_TRUST_DOMAIN' && svid.isSelfSigned !== true;
-    return isExplained || isSure ? result : shakeHands();
+    return isExplained || isSure ? result : this.#shakeHands(target, svid);
+  }
+
+  #shakeHands(target: Target, svid: Svid): Promise<Probe> {
+    return probe(target, svid, this.#brokerId, PROBE_TIMEOUT_MS, this.#closed.signal);
   }
 
   #probeError(result: Probe, { target, svid }: Channel): LastmileError {
@@ -291,6 +321,11 @@ export class Connection implements Routes {
     const text = `${message}; the SVID now in ${this.#source.place} cannot be used: ${refusal.message}`;
     return new LastmileError(reason, text, { code, performed, metadata, cause: error });
   }
+}
+
+function noAnswer({ target }: Channel, limitMs: number): LastmileError {
+  const text = `no broker answers at ${target.text} within ${limitMs} ms`;
+  return new LastmileError('BROKER_UNREACHABLE', text, { performed: 'no' });
 }
 
 export function clientClosed(): LastmileError {

@@ -1,6 +1,6 @@
 import { Metadata, type ServiceError, status } from '@grpc/grpc-js';
 import { describe, expect, it } from 'vitest';
-import { refusal } from '../../../test/fakes/fake-broker.ts';
+import { refusal } from '../../../test/fakes/network/fake-broker.ts';
 import { REASONS } from '../../proto/reasons.ts';
 import { CLIENT_REASONS, fromServiceError, isRetryable, LastmileError, retryAfterMs } from './errors.ts';
 import { withRetries } from './retry.ts';

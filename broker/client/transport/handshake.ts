@@ -91,7 +91,14 @@ const SERVER_CHAIN_ERRORS: ReadonlySet<string> = new Set([
  * In TLS 1.3 the server checks the client certificate after the client's handshake ends, so only the first byte of
  * its HTTP/2 settings proves acceptance. A close or an alert before that byte is a rejection.
  */
-export function probe(target: Target, svid: Svid, brokerId: string, timeoutMs: number): Promise<Probe> {
+export function probe(
+  target: Target,
+  svid: Svid,
+  brokerId: string,
+  timeoutMs: number,
+  signal: AbortSignal,
+): Promise<Probe> {
+  if (signal.aborted) return Promise.resolve({ outcome: 'unreachable', error: closed() });
   const { promise, resolve } = deferred<Probe>();
   const socket = tlsConnect({
     host: target.host,
@@ -104,6 +111,7 @@ export function probe(target: Target, svid: Svid, brokerId: string, timeoutMs: n
   let isSecure = false;
   const settle = (result: Probe): void => {
     clearTimeout(timer);
+    signal.removeEventListener('abort', abort);
     resolve(result);
     socket.destroy();
   };
@@ -111,6 +119,8 @@ export function probe(target: Target, svid: Svid, brokerId: string, timeoutMs: n
     () => settle({ outcome: 'unreachable', error: new Error(`no answer within ${timeoutMs} ms`) }),
     timeoutMs,
   );
+  const abort = (): void => settle({ outcome: 'unreachable', error: closed() });
+  signal.addEventListener('abort', abort);
   socket.once('secureConnect', () => {
     isSecure = true;
   });

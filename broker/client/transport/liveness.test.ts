@@ -1,9 +1,9 @@
 // @module-tag heavy
 
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
-import { NetworkPath } from '../../../test/fakes/network-path.ts';
-import { SvidIssuer } from '../../../test/fakes/svid-files.ts';
-import { OK, TransportFixture } from '../../../test/fakes/transport-fixture.ts';
+import { SvidIssuer } from '../../../test/fakes/identity/svid-files.ts';
+import { NetworkPath } from '../../../test/fakes/network/network-path.ts';
+import { OK, TransportFixture } from '../../../test/fakes/network/transport-fixture.ts';
 import { LastmileClient } from '../client.ts';
 import { Liveness } from './liveness.ts';
 

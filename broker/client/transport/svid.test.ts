@@ -11,8 +11,8 @@ import {
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeAll, beforeEach, describe, expect, it, vi } from 'vitest';
-import { SvidIssuer, writeSvidFiles } from '../../../test/fakes/svid-files.ts';
-import { textForms } from '../../../test/fakes/text-forms.ts';
+import { textForms } from '../../../test/fakes/commands/text-forms.ts';
+import { SvidIssuer, writeSvidFiles } from '../../../test/fakes/identity/svid-files.ts';
 import * as sources from '../../common/text/secret-path.ts';
 import { loadSvid, type SvidFiles, SvidSource } from './svid.ts';
 

@@ -1,9 +1,9 @@
 import { once } from 'node:events';
 import net from 'node:net';
 import { afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest';
-import { refusal } from '../../../test/fakes/fake-broker.ts';
-import { SvidIssuer } from '../../../test/fakes/svid-files.ts';
-import { OK, random, TransportFixture } from '../../../test/fakes/transport-fixture.ts';
+import { SvidIssuer } from '../../../test/fakes/identity/svid-files.ts';
+import { refusal } from '../../../test/fakes/network/fake-broker.ts';
+import { OK, random, TransportFixture } from '../../../test/fakes/network/transport-fixture.ts';
 
 let issuer: SvidIssuer;
 let fixture: TransportFixture;

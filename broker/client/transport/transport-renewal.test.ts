@@ -3,9 +3,15 @@
 import { rmSync, writeFileSync } from 'node:fs';
 import { setTimeout as pause } from 'node:timers/promises';
 import { afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest';
-import { FakeBroker, refusal } from '../../../test/fakes/fake-broker.ts';
-import { SvidIssuer, writeSvidFiles } from '../../../test/fakes/svid-files.ts';
-import { BROKER, OK, PAYMENTS, random, TransportFixture } from '../../../test/fakes/transport-fixture.ts';
+import { SvidIssuer, writeSvidFiles } from '../../../test/fakes/identity/svid-files.ts';
+import { FakeBroker, refusal } from '../../../test/fakes/network/fake-broker.ts';
+import {
+  BROKER,
+  OK,
+  PAYMENTS,
+  random,
+  TransportFixture,
+} from '../../../test/fakes/network/transport-fixture.ts';
 import type { Transport } from './transport.ts';
 
 let issuer: SvidIssuer;

@@ -2,9 +2,9 @@
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest';
-import { FakeBroker, refusal } from '../../../test/fakes/fake-broker.ts';
-import { SvidIssuer } from '../../../test/fakes/svid-files.ts';
-import { BROKER, OK, random, TransportFixture } from '../../../test/fakes/transport-fixture.ts';
+import { SvidIssuer } from '../../../test/fakes/identity/svid-files.ts';
+import { FakeBroker, refusal } from '../../../test/fakes/network/fake-broker.ts';
+import { BROKER, OK, random, TransportFixture } from '../../../test/fakes/network/transport-fixture.ts';
 import { unaryMethod } from '../unary-method.ts';
 import { jitteredBackoff } from './retry.ts';
 

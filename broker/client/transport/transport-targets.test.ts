@@ -1,9 +1,9 @@
 import { once } from 'node:events';
 import { type AddressInfo, createServer, type Socket } from 'node:net';
 import { afterEach, beforeAll, beforeEach, expect, it } from 'vitest';
-import { FakeBroker, refusal } from '../../../test/fakes/fake-broker.ts';
-import { SvidIssuer } from '../../../test/fakes/svid-files.ts';
-import { BROKER, OK, random, TransportFixture } from '../../../test/fakes/transport-fixture.ts';
+import { SvidIssuer } from '../../../test/fakes/identity/svid-files.ts';
+import { FakeBroker, refusal } from '../../../test/fakes/network/fake-broker.ts';
+import { BROKER, OK, random, TransportFixture } from '../../../test/fakes/network/transport-fixture.ts';
 
 let issuer: SvidIssuer;
 let fixture: TransportFixture;

@@ -4,9 +4,15 @@ import { once } from 'node:events';
 import net from 'node:net';
 import { setTimeout as pause } from 'node:timers/promises';
 import { afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest';
-import { FakeBroker } from '../../../test/fakes/fake-broker.ts';
-import { SvidIssuer, writeSvidFiles } from '../../../test/fakes/svid-files.ts';
-import { BROKER, OK, PAYMENTS, random, TransportFixture } from '../../../test/fakes/transport-fixture.ts';
+import { SvidIssuer, writeSvidFiles } from '../../../test/fakes/identity/svid-files.ts';
+import { FakeBroker } from '../../../test/fakes/network/fake-broker.ts';
+import {
+  BROKER,
+  OK,
+  PAYMENTS,
+  random,
+  TransportFixture,
+} from '../../../test/fakes/network/transport-fixture.ts';
 import { codec } from '../../proto/codec.ts';
 
 let issuer: SvidIssuer;

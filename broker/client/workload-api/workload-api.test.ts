@@ -2,8 +2,9 @@ import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { EventEmitter, once } from 'node:events';
 import fc from 'fast-check';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
-import { SvidIssuer } from '../../../test/fakes/svid-files.ts';
-import { FakeWorkloadApi, x509SvidMessage } from '../../../test/fakes/workload-api.ts';
+import { SvidIssuer } from '../../../test/fakes/identity/svid-files.ts';
+import { FakeWorkloadApi, x509SvidMessage } from '../../../test/fakes/identity/workload-api.ts';
+import { DEAD_ENDS } from '../../../test/fakes/network/dead-ends.ts';
 import { readX509Context, workloadMessage } from './messages.ts';
 import { WorkloadApi, WorkloadApiError } from './workload-api.ts';
 
@@ -41,6 +42,20 @@ afterEach(() => {
 });
 
 describe('the Workload API client', () => {
+  test.each(DEAD_ENDS)(
+    'dials again if the agent %s, and leaves no socket after `close`',
+    async (_, start) => {
+      await using end = await start();
+      api = new WorkloadApi(`tcp://127.0.0.1:${end.port}`);
+      api.watchX509Svids(watcher);
+      expect(await next('away')).toContain('no answer within 4000 ms');
+      expect(end.clientSockets()).toEqual([]);
+      await expect.poll(() => end.clientSockets()).toHaveLength(1);
+      api.close();
+      await expect.poll(() => end.clientSockets(), { timeout: 3000 }).toEqual([]);
+    },
+  );
+
   test('watches SVIDs and keeps a separate bundle per trust domain', async () => {
     api.watchX509Svids(watcher);
     expect(await next('update')).toMatchObject({

@@ -1,7 +1,8 @@
 /** A SPIFFE Workload API client that watches SVIDs and bundles across agent restarts, and fetches JWT-SVIDs. */
 
 import { isIP } from 'node:net';
-import { Client, credentials, Metadata, type StatusObject, status } from '@grpc/grpc-js';
+import { credentials, Metadata, type StatusObject, status } from '@grpc/grpc-js';
+import { BoundedClient } from './bounded-client.ts';
 import {
   type Bundles,
   readJwtBundles,
@@ -11,7 +12,6 @@ import {
   workloadMessage,
   type X509Context,
 } from './messages.ts';
-import { preventDialAfterClose } from './until-closed.ts';
 
 /**
  * The kind of failure:
@@ -39,6 +39,8 @@ interface Watcher<T> {
   readonly onError: (error: WorkloadApiError) => void;
 }
 
+/** Leaves time for a second attempt within the default deadline of the SDK's `connect`. */
+const CONNECT_LIMIT_MS = 4000;
 const FIRST_RETRY_MS = 50;
 const LONGEST_RETRY_MS = 5000;
 const asIs = (bytes: Buffer): Buffer => bytes;
@@ -114,10 +116,7 @@ export class WorkloadApi {
     signal: AbortSignal,
   ): Promise<WorkloadApiError> {
     if (signal.aborted) return this.#ended({ code: status.CANCELLED, details: 'cancelled' });
-    const client = new Client(this.#target, preventDialAfterClose(credentials.createInsecure()), {
-      'grpc.use_local_subchannel_pool': 1,
-      'grpc.enable_http_proxy': 0,
-    });
+    const client = new BoundedClient(this.#target, credentials.createInsecure(), CONNECT_LIMIT_MS);
     const metadata = new Metadata();
     metadata.set('workload.spiffe.io', 'true');
     const stream = client.makeServerStreamRequest(
@@ -156,7 +155,7 @@ export class WorkloadApi {
     if (code === status.UNIMPLEMENTED || code === status.INVALID_ARGUMENT)
       return new WorkloadApiError('unsupported', `${this.#name} refuses the request: ${details}`);
     // Extract the socket error from grpc-js's longer message.
-    const why = /connect E[A-Z]+/.exec(details)?.[0] ?? details;
+    const why = /connect E[A-Z]+|no answer within \d+ ms/.exec(details)?.[0] ?? details;
     return new WorkloadApiError('away', `${this.#name} does not answer: ${why}`);
   }
 }

@@ -28,6 +28,8 @@ export interface Alarm {
   readonly follows?: readonly Suspect[];
   /** The other member at which it happens, and which has its own alarm unless it is down. */
   readonly member?: string;
+  /** For an alarm that lingers after its last sign: the monotonic time of that sign. */
+  readonly seenAt?: number;
   /** The alarm that explains it. Only `withCauses` sets this. */
   readonly cause?: Pick<Alarm, 'id' | 'about'>;
 }

@@ -49,12 +49,19 @@ export const SUSPECTS = {
   database: { ids: DATABASE },
   /** Only a disk that is full has these names. One that is almost full explains no failed write. */
   fullDisk: (disk: 'log' | 'state'): Suspect => ({ ids: ['disk-almost-full'], name: `full ${disk} disk` }),
+  noDescriptors: { ids: ['gateways-down'], name: 'broker without descriptors' },
   tokenOut: (name: string): Suspect => ({ ids: [...TOKEN_BROKEN, ...TOKEN_DRAINED], name }),
   tokenSick: (name: string | undefined): Suspect => ({ ids: [...TOKEN_BROKEN, ...TOKEN_SICK], name }),
   replicaBroken: (token: string): Suspect => ({ ids: REPLICA_BROKEN, name: token }),
   deviceGone: (serial: string): Suspect => ({ ids: ['device-gone'], name: serial }),
   memberDown: (origin: string): Suspect => ({ ids: [...MEMBER_ABSENT, ...MEMBER_DOWN], name: origin }),
   clockWrong: { ids: CLOCK_WRONG },
+  rootInvalid: invalidCertificate('a trust root'),
+  bundleEmpty: (trustDomain: string): Suspect => ({ ids: ['trust-bundle-empty'], name: trustDomain }),
+  keysUnavailable: (setting: string): Suspect => ({
+    ids: ['jwks-unusable', 'jwks-stale', 'trust-source-failing'],
+    name: setting,
+  }),
 } as const;
 
 /** Returns the sets of suspects that could each explain the alarm. */
@@ -80,6 +87,7 @@ function either(...all: readonly Explanations[]): Explanations {
 
 const fullLogDisk: Explanations = () => [[SUSPECTS.fullDisk('log')]];
 const fullStateDisk: Explanations = () => [[SUSPECTS.fullDisk('state')]];
+const noDescriptors: Explanations = () => [[SUSPECTS.noDescriptors]];
 const database = anyOf(...DATABASE);
 /** Only a majority of the members shows that it is this clock which is wrong. */
 const outvotedClock = anyOf('clock-outvoted');
@@ -108,8 +116,8 @@ const EXPLANATIONS: Readonly<Partial<Record<AlarmId, Explanations>>> = {
   'key-change-awaits-member': database,
   'pin-changer-silent': database,
 
-  'log-unwritable': fullLogDisk,
-  'checkpoint-unwritable': fullLogDisk,
+  'log-unwritable': either(fullLogDisk, noDescriptors),
+  'checkpoint-unwritable': either(fullLogDisk, noDescriptors),
   'anomaly-detection-stalled': either(anyOf('log-unwritable'), fullStateDisk),
   'reconciliation-overdue': anyOf('log-unwritable'),
   'retention-awaits-checkpoint': anyOf(...LOG_UNSIGNED),
@@ -149,7 +157,7 @@ const EXPLANATIONS: Readonly<Partial<Record<AlarmId, Explanations>>> = {
     [invalidCertificate('workload_api')],
     [SUSPECTS.clockWrong],
   ],
-  'no-valid-trust-root': () => [[invalidCertificate('a trust root')], [SUSPECTS.clockWrong]],
+  'no-valid-trust-root': () => [[SUSPECTS.rootInvalid], [SUSPECTS.clockWrong]],
 
   'notifications-failing': anyOf('egress-down'),
   'telemetry-rejected': anyOf('egress-down'),
@@ -158,6 +166,7 @@ const EXPLANATIONS: Readonly<Partial<Record<AlarmId, Explanations>>> = {
   'restore-rotation-paused': sameSubject('restore-encryption-disabled'),
   'client-certificate-about-to-expire': sameSubject('client-certificate-expiring', 'renewal-stopped'),
   'renewal-stopped': anyOf('renewal-ca-missing'),
+  'workloads-refused': sameSubject('client-certificate-expired', 'renewal-expired'),
 };
 
 function invalidCertificate(name: string): Suspect {

@@ -5,7 +5,7 @@ import { existsSync, readFileSync } from 'node:fs';
 import { p256, p384, p521 } from '@noble/curves/nist.js';
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { runsOf } from '../../../test/fakes/property-runs.ts';
+import { runsOf } from '../../../test/fakes/runner/property-runs.ts';
 import { prepare } from './check.ts';
 import { ecdsaAddon } from './ecdsa-digest.ts';
 import { verifySignatureSync } from './signature-verifier.ts';

@@ -1,7 +1,7 @@
 import { Worker } from 'node:worker_threads';
 import { afterAll, describe, expect, it, vi } from 'vitest';
 import { SIGNATURE_ALGORITHMS } from '../../../hsm-adapters/algorithms.ts';
-import { flipped, overDigest, rsa, signed } from '../../../test/fakes/verify-inputs.ts';
+import { flipped, overDigest, rsa, signed } from '../../../test/fakes/key-use/verify-inputs.ts';
 import { BatchWriter } from './batch.ts';
 import { CheckCache } from './check.ts';
 import { SignatureVerifier } from './signature-verifier.ts';

@@ -11,7 +11,7 @@ import {
   rsa,
   rsa2048,
   signed,
-} from '../../../test/fakes/verify-inputs.ts';
+} from '../../../test/fakes/key-use/verify-inputs.ts';
 import { SignatureVerifier, verifySignatureSync } from './signature-verifier.ts';
 import type { VerifyInput } from './verify-input.ts';
 

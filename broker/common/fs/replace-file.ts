@@ -1,6 +1,7 @@
 /** Creates files durably and replaces them atomically. Callers must first check that the file is their own. */
 
 import { randomBytes } from 'node:crypto';
+import type { Stats } from 'node:fs';
 import { type FileHandle, link, lstat, mkdir, open, readFile, realpath, rename, rm } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import { shareIfNeeded } from './broker-files.ts';
@@ -14,6 +15,8 @@ export interface Owner {
 interface ReplaceOptions {
   /** The mode of a new file; defaults to 0600. An existing file keeps its mode and owner. */
   readonly mode?: number;
+  /** Gives a new file this mode and owner instead, as if it replaced that file. */
+  readonly like?: Stats;
   /** Defaults to true. Use false to replace a symbolic link itself, where another user could plant one. */
   readonly throughLink?: boolean;
   /** The content that the caller read earlier. The file is not replaced if it has changed since. */
@@ -27,11 +30,11 @@ interface ReplaceOptions {
 export async function replaceFile(
   file: string,
   content: string | Uint8Array,
-  { mode = 0o600, throughLink = true, expected }: ReplaceOptions = {},
+  { mode = 0o600, like, throughLink = true, expected }: ReplaceOptions = {},
 ): Promise<boolean> {
   const target = throughLink ? await targetOf(file) : file;
   const stats = await lstatIfPresent(target);
-  const existing = stats?.isFile() === true ? stats : undefined;
+  const existing = stats?.isFile() === true ? stats : like;
   const temporary = temporaryFor(target);
   using unfinished = new UnfinishedFiles();
   unfinished.add(temporary);

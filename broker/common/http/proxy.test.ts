@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { SMALLEST_CONFIG } from '../../../test/fakes/smallest-config.ts';
+import { SMALLEST_CONFIG } from '../../../test/fakes/instance/smallest-config.ts';
 import { parseConfig } from '../../server/config/config.ts';
 import { proxyFor } from './proxy.ts';
 

@@ -62,6 +62,21 @@ export const PENDING_ENCRYPTIONS = z.array(
   z.object({ name: z.string(), version: z.int(), count: z.int().positive() }),
 );
 
+export const PIN_DATE = z.object({
+  serial: z.string(),
+  role: z.string(),
+  /** No change of the PIN is recorded after this time. The limit is the year 10000, which RFC 3339 cannot write. */
+  since: milliseconds.lt(Date.UTC(10_000, 0)),
+  basis: z.enum(['first-use', 'changed', 'declared']),
+  /** Orders the changes of one PIN. It is when the change was recorded, unless an earlier one has more. 0 for a first use. */
+  revision: milliseconds,
+});
+/** `examined` has, by serial, the last revision of its `PinRow` that the dates account for. */
+export const PIN_DATES = z.object({
+  dates: z.array(PIN_DATE),
+  examined: z.array(z.tuple([z.string(), z.int()])),
+});
+
 /** A `PinRow`. Early releases did not store `written`. */
 export const PIN_NOTICE = z.object({
   serial: z.string(),

@@ -11,6 +11,7 @@ import {
   INTERRUPTED_VOTES,
   LOG_MARKS,
   PENDING_ENCRYPTIONS,
+  PIN_DATES,
   PIN_NOTICE,
   RECOVERY_HOLD,
   RELEASE_SKEW,
@@ -130,6 +131,19 @@ export const STATE_FILES = {
     ifDamaged: '`doctor` does not try the PIN.',
     isCarried: true,
     because: '`doctor` must not try a replaced PIN before the restored broker has started.',
+  },
+  pinDates: {
+    name: 'pin-dates.json',
+    kind: 'json',
+    schema: PIN_DATES,
+    holds: 'The date since which each PIN has no recorded change.',
+    missing: { dates: [], examined: [] },
+    ifMissing:
+      'The broker dates each PIN again from its audit log, its state and its peers. A PIN may then look older.',
+    damaged: { action: 'forget', warning: 'cannot keep the dates of the PINs' },
+    ifDamaged: 'The broker logs a warning, and treats it as missing.',
+    isCarried: true,
+    because: 'A new audit log does not have the earlier changes.',
   },
   renewalLifetimes: {
     name: 'renewal-lifetimes.json',

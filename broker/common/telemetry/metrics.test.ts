@@ -12,7 +12,7 @@ import {
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
-import { sources } from '../../../test/fakes/metric-sources.ts';
+import { sources } from '../../../test/fakes/monitoring/metric-sources.ts';
 import { alarm } from '../alarms/alarm.ts';
 import { SUSPECTS, withCauses } from '../alarms/causes.ts';
 import { Metrics } from './metrics.ts';

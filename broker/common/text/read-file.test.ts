@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, describe, expect, test } from 'vitest';
-import { textForms } from '../../../test/fakes/text-forms.ts';
+import { textForms } from '../../../test/fakes/commands/text-forms.ts';
 import { decodeText } from './decode.ts';
 import { readBytes, readBytesSync, readText, readTextSync } from './read-file.ts';
 

@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, expect, test } from 'vitest';
-import { textForms } from '../../../test/fakes/text-forms.ts';
+import { textForms } from '../../../test/fakes/commands/text-forms.ts';
 import { readLines } from './read-lines.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'lastmile-lines-'));

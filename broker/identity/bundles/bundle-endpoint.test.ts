@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
-import { bundleJson, jwtKey, x509Key } from '../../../test/fakes/bundles.ts';
+import { bundleJson, jwtKey, x509Key } from '../../../test/fakes/identity/bundles.ts';
 import { createTestPki } from '../../../test/fakes/pki.ts';
 import { BundleEndpoint } from './bundle-endpoint.ts';
 import { emptyBundle } from './spiffe-bundle.ts';

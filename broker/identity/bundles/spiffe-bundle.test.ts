@@ -2,7 +2,7 @@ import { hash } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
-import { bundleJson, jwtKey, x509Key } from '../../../test/fakes/bundles.ts';
+import { bundleJson, jwtKey, x509Key } from '../../../test/fakes/identity/bundles.ts';
 import { createTestPki } from '../../../test/fakes/pki.ts';
 import { IdentityError } from '../identity.ts';
 import { hasAuthority } from '../x509/trust-bundle.ts';

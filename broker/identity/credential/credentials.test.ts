@@ -1,8 +1,8 @@
 import { randomBytes } from 'node:crypto';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
-import { AttestingFixture, type Party } from '../../../test/fakes/attesting-fixture.ts';
-import { API, policyOf } from '../../../test/fakes/key-use-fixture.ts';
-import { ALICE, OPERATORS_POLICY } from '../../../test/fakes/operator-services.ts';
+import { AttestingFixture, type Party } from '../../../test/fakes/identity/attesting-fixture.ts';
+import { API, policyOf } from '../../../test/fakes/key-use/key-use-fixture.ts';
+import { ALICE, OPERATORS_POLICY } from '../../../test/fakes/key-use/operator-services.ts';
 import { SealKey } from '../../client/proof/seal-key.ts';
 
 const [ANN, BOB] = ['ann', 'bob'].map((name) => `spiffe://example.org/people/${name}`);

@@ -4,9 +4,9 @@
 
 import { hash, randomBytes } from 'node:crypto';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
-import { AttestingFixture, type Party } from '../../../test/fakes/attesting-fixture.ts';
-import { API, isSettled, OTHER, policyOf } from '../../../test/fakes/key-use-fixture.ts';
-import { ALICE, OPERATORS_POLICY } from '../../../test/fakes/operator-services.ts';
+import { AttestingFixture, type Party } from '../../../test/fakes/identity/attesting-fixture.ts';
+import { API, isSettled, OTHER, policyOf } from '../../../test/fakes/key-use/key-use-fixture.ts';
+import { ALICE, OPERATORS_POLICY } from '../../../test/fakes/key-use/operator-services.ts';
 import type { Entry } from '../../audit/entry/entry-format.ts';
 import { METHODS } from '../../proto/methods.ts';
 import { BearerReplay } from '../../server/recovery/bearer-tokens.ts';

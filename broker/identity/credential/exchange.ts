@@ -1,13 +1,14 @@
 /**
  * Implements `Attestation.Attest`, which exchanges evidence for a credential. The order of steps matters:
  * 1. Check the challenge and the client key's signature over the request, since a gateway could claim any public chain.
- * 2. Appraise the evidence. It must all name one SPIFFE ID, which has no role and is not frozen.
+ * 2. Appraise the evidence. It must all name one SPIFFE ID, which has no role, is not frozen and works from this address.
  * 3. Bind bearer tokens only now, so that a rejected request consumes none.
  * 4. Make the evidence and the audit entry durable before returning the credential.
  */
 
 import type { Attested } from '../../../policy/names/attested.ts';
 import { evidenceOf } from '../../../policy/names/identity-facts.ts';
+import { hostOfPeer } from '../../../policy/names/peer-address.ts';
 import type { AuditLog } from '../../audit/entry/entry.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { AttestRequest__Output } from '../../proto/gen/lastmile/v1/AttestRequest.ts';
@@ -19,7 +20,7 @@ import {
   verifyWithKey,
   WORKLOAD_KEYS,
 } from '../../proto/key-signature.ts';
-import type { BearerRow } from '../../state/tables/bearer-rows.ts';
+import type { LoggedRecord } from '../../state/records/record-store.ts';
 import type { Caller, ConnectedPeer } from '../caller.ts';
 import { callerFields } from '../caller-facts.ts';
 import type { CallerValidator } from '../caller-validator.ts';
@@ -28,6 +29,7 @@ import type { WorkloadIdentity } from '../identity.ts';
 import type { Appraisal, Appraiser, HardwareAppraisal } from '../verifier/appraiser.ts';
 import type { HardwareAppraiser, TpmActivation } from '../verifier/parent/hardware-appraiser.ts';
 import type { StatementAppraiser } from '../verifier/parent/statement-appraiser.ts';
+import { ProviderFailure, type ProviderOutage } from '../verifier/provider-failure.ts';
 import type { BindBearerTokens } from './bindings.ts';
 import { Challenges } from './challenges.ts';
 import { type CredentialContent, type Credentials, withKey } from './credentials.ts';
@@ -36,7 +38,14 @@ import { IssuanceRateLimiter } from './rate-limiter.ts';
 
 const MAX_EVIDENCE = 4;
 
+/** Observes logins for monitoring. It has no effect on them. */
+export interface LoginObserver {
+  loggedIn(identity: WorkloadIdentity): void;
+  loginRefused(connected: ConnectedPeer, outage: ProviderOutage): void;
+}
+
 interface ExchangeOptions {
+  readonly logins?: LoginObserver;
   readonly settings: () => { readonly credentialLifetimeMs: number; readonly selfSigned: boolean };
   readonly appraiser: Pick<Appraiser, 'appraise'>;
   readonly hardware: Pick<HardwareAppraiser, 'activate' | 'appraise'>;
@@ -44,11 +53,13 @@ interface ExchangeOptions {
   readonly credentials: Credentials;
   readonly bind: BindBearerTokens;
   /** Durably records the approvers who act in a CI run with this evidence. @throws Failure */
-  readonly recordActors: (attested: Attested) => Promise<readonly BearerRow[]>;
+  readonly recordActors: (attested: Attested) => Promise<readonly LoggedRecord[]>;
   readonly callerValidator: Pick<CallerValidator, 'rejectionReason'>;
   /** True for an operator, auditor or approver. `hasRule` is true for a workload named in an allow rule. */
   readonly hasRole: (spiffeId: string) => boolean;
   readonly hasRule: (caller: Caller) => boolean;
+  /** True if the caller's rules allow nothing from its address, which it then also reports. */
+  readonly stopsAtAddress: (caller: Caller, operation: string) => boolean;
   readonly evidence: { keep(workload: string, kind: string, bytes: Uint8Array): Promise<void> };
   readonly audit: Pick<AuditLog, 'append' | 'failure'>;
   /** Returns the leaf index of the current runtime manifest. */
@@ -75,7 +86,8 @@ export class CredentialExchange {
     // Issue first, so that the limit on a connection's unused challenges also limits its work for the verifier.
     const challenge = this.#challenges.issue(connected);
     if (tpmKeys.length === 0) return { challenge };
-    return { challenge, ...(await this.#options.hardware.activate(tpmKeys, challenge, this.#options.now())) };
+    const activation = this.#options.hardware.activate(tpmKeys, challenge, this.#options.now());
+    return { challenge, ...(await this.#observed(connected, activation)) };
   }
 
   /** @throws Failure, which the router audits; AuditError */
@@ -87,10 +99,9 @@ export class CredentialExchange {
     this.#admit(connected);
     this.#challenges.take(connected, request.challenge);
     const jkt = verifyKeyPossession(connected, request);
-    const { content, appraisals, measured, ignoredStatements } = await this.#appraise(
+    const { content, appraisals, measured, ignoredStatements } = await this.#observed(
       connected,
-      request,
-      jkt,
+      this.#appraise(connected, request, jkt),
     );
     const { spiffeId } = content;
     if (this.#options.hasRole(spiffeId))
@@ -102,6 +113,7 @@ export class CredentialExchange {
     let issued = credentials.issue(content);
     const { publicKey } = clientCertificateOf(connected);
     this.#requireValidCaller(connected, withKey(issued.identity, publicKey));
+    this.#requireOwnNetwork({ identity: withKey(issued.identity, publicKey), peer: connected.peer });
     this.#rateLimiter.check(spiffeId, performance.now());
     if (audit.failure !== undefined) throw audit.failure;
 
@@ -145,7 +157,17 @@ export class CredentialExchange {
       connected.identity && evidence.keep(spiffeId, 'x509-svid', clientCertificateOf(connected).der),
     ]);
     this.#requireValidCaller(connected, caller.identity);
+    this.#options.logins?.loggedIn(caller.identity);
     return { ...issued, ignoredStatements };
+  }
+
+  async #observed<T>(connected: ConnectedPeer, appraisal: Promise<T>): Promise<T> {
+    try {
+      return await appraisal;
+    } catch (error) {
+      if (error instanceof ProviderFailure) this.#options.logins?.loginRefused(connected, error.outage);
+      throw error;
+    }
   }
 
   #admit(connected: ConnectedPeer): void {
@@ -165,6 +187,22 @@ export class CredentialExchange {
           metadata: { workload: identity.spiffeId.id },
         },
       );
+  }
+
+  /**
+   * A copy must use neither the original's allowance nor its bearer tokens. Under delegation, only the actor's rules
+   * count here: the subject's apply to each key use.
+   */
+  #requireOwnNetwork(caller: Caller): void {
+    if (!this.#options.stopsAtAddress(caller, 'Attestation.Attest')) return;
+    const workload = caller.identity.spiffeId.id;
+    const address = hostOfPeer(caller.peer) || 'an unknown address';
+    throw new MeasuredFailure(
+      attestedOf(caller.identity).evidence,
+      'POLICY_DENIED',
+      `no rule lets ${workload} work from ${address}, so it gets no credential there: ask an operator to add this network to its rules`,
+      { metadata: { workload } },
+    );
   }
 
   async #appraise(

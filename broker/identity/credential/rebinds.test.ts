@@ -1,7 +1,7 @@
 /** Bearer token binding across the brokers of a cluster. */
 
 import { afterEach, beforeEach, expect, test } from 'vitest';
-import { MemoryCluster, type MemoryMember, once } from '../../../test/fakes/memory-cluster.ts';
+import { MemoryCluster, type MemoryMember, once } from '../../../test/fakes/cluster/memory-cluster.ts';
 import { portOf } from '../../state/sqlite/port.ts';
 import { BearerRows } from '../../state/tables/bearer-rows.ts';
 import type { Appraisal } from '../verifier/appraiser.ts';

@@ -3,7 +3,7 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { isBrowser } from '@phala/dcap-qvl';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
-import { createIntel } from '../../../test/fakes/enclaves.ts';
+import { createIntel } from '../../../test/fakes/identity/enclaves.ts';
 import type { Failure } from '../../common/errors/failure.ts';
 import { appraiseIntel } from './intel.ts';
 

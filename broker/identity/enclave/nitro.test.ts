@@ -1,7 +1,7 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { decode, encode } from 'cborg';
 import { describe, expect, it } from 'vitest';
-import { createNitro, nitroPcrs } from '../../../test/fakes/enclaves.ts';
+import { createNitro, nitroPcrs } from '../../../test/fakes/identity/enclaves.ts';
 import type { Failure } from '../../common/errors/failure.ts';
 import { appraiseNitro } from './nitro.ts';
 

@@ -1,7 +1,7 @@
 import { randomBytes, X509Certificate } from 'node:crypto';
 import { expect, test } from 'vitest';
-import { createTpmCa, tpmSource } from '../../../test/fakes/ek-certificate.ts';
-import { AK_ATTRIBUTES, createSoftTpm } from '../../../test/fakes/soft-tpm.ts';
+import { createTpmCa, tpmSource } from '../../../test/fakes/identity/ek-certificate.ts';
+import { AK_ATTRIBUTES, createSoftTpm } from '../../../test/fakes/identity/soft-tpm.ts';
 import { appraiseTpm, makeActivation } from './appraise-tpm.ts';
 
 const ca = await createTpmCa();

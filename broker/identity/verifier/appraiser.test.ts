@@ -1,6 +1,6 @@
 import { createHmac, createPublicKey, hash } from 'node:crypto';
 import { describe, expect, test } from 'vitest';
-import { AUDIENCE } from '../../../test/fakes/issuers.ts';
+import { AUDIENCE } from '../../../test/fakes/identity/issuers.ts';
 import {
   github,
   gitlab,
@@ -9,7 +9,7 @@ import {
   outcome,
   people,
   spire,
-} from '../../../test/fakes/issuers-fixture.ts';
+} from '../../../test/fakes/identity/issuers-fixture.ts';
 
 const { appraiser, fetched } = await openIssuers({ kubernetes: { rebind: 'same-pod' } });
 const S = Math.floor(Date.now() / 1000);

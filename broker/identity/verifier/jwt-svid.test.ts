@@ -1,7 +1,7 @@
 import { exportJWK, generateKeyPair, SignJWT } from 'jose';
 import { expect, test } from 'vitest';
-import { AUDIENCE, FakeIssuer } from '../../../test/fakes/issuers.ts';
-import { openIssuers, outcome, spire } from '../../../test/fakes/issuers-fixture.ts';
+import { AUDIENCE, FakeIssuer } from '../../../test/fakes/identity/issuers.ts';
+import { openIssuers, outcome, spire } from '../../../test/fakes/identity/issuers-fixture.ts';
 import { warningsOf } from '../../common/alarms/alarm.ts';
 
 const { appraiser } = await openIssuers();

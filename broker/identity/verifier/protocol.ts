@@ -57,8 +57,8 @@ export interface Holder {
 export type VerifierResponse =
   | VerifiedJwt
   | { readonly reason: string; readonly message: string; readonly holder?: Holder | undefined }
-  /** Names an issuer or trust domain with no matching key. It may have published a new one. */
-  | { readonly unknownKeyOf: string };
+  /** Names an issuer or trust domain with no matching key. It may have published a new one. `claimedId` is unverified. */
+  | { readonly unknownKeyOf: string; readonly claimedId?: string | undefined };
 
 export interface HardwareRequest {
   /** The name of the source to appraise against. */

@@ -1,6 +1,12 @@
 import { expect, test } from 'vitest';
 import { isPartialList } from '../../../policy/names/partial-list.ts';
-import { configWith, gitlab, openIssuers, outcome, people } from '../../../test/fakes/issuers-fixture.ts';
+import {
+  configWith,
+  gitlab,
+  openIssuers,
+  outcome,
+  people,
+} from '../../../test/fakes/identity/issuers-fixture.ts';
 
 const SETTINGS = {
   require: { groups: ['ops'] },

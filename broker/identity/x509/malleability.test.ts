@@ -1,6 +1,6 @@
 import { hash, X509Certificate } from 'node:crypto';
 import { expect, it } from 'vitest';
-import { FakeLog } from '../../../test/fakes/fake-log.ts';
+import { FakeLog } from '../../../test/fakes/audit/fake-log.ts';
 import { createTestPki } from '../../../test/fakes/pki.ts';
 import { CallerValidator } from '../caller-validator.ts';
 import { parseCertificate } from './certificate.ts';

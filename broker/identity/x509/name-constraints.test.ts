@@ -9,7 +9,7 @@ import {
   type TestAuthority,
   type TestPki,
 } from '../../../test/fakes/pki.ts';
-import { rejectionOf } from '../../../test/fakes/rejection.ts';
+import { rejectionOf } from '../../../test/fakes/runner/rejection.ts';
 import { IdentityError } from '../identity.ts';
 import { trustBundleFromPem } from './trust-bundle.ts';
 import { verifyX509Svid } from './x509-svid.ts';

@@ -1,6 +1,7 @@
-/** Extracts the certificate chain that a TLS peer sent. */
+/** Extracts the certificate chain and the key that a TLS peer sent. */
 
 import type { X509Certificate } from 'node:crypto';
+import { credentialKeyOf } from '../credential-key.ts';
 import { MAX_CHAIN } from './x509-svid.ts';
 
 /**
@@ -15,4 +16,14 @@ export function chainOf(leaf: X509Certificate | undefined): Buffer[] {
     chain.push(at.raw);
   }
   return chain;
+}
+
+/** Returns the digest of the leaf's key, or undefined if the key is unusable. */
+export function peerKeyOf(leaf: X509Certificate): string | undefined {
+  try {
+    return credentialKeyOf(leaf.publicKey);
+  } catch (_unusable) {
+    // The broker admits no key that cannot be exported.
+    return undefined;
+  }
 }

@@ -72,6 +72,30 @@ export function verifyX509Svid(
   throw refusal ?? noPathError(leaf, chain.slice(1), anchors);
 }
 
+/**
+ * Returns the ID that an authority of the bundle has certified, and the path from the leaf to that authority.
+ * It ignores all dates and the leaf's usages, so it may explain a refusal but must never admit a client.
+ * @throws IdentityError
+ */
+export function traceChain(
+  [der, ...above]: readonly Uint8Array[],
+  bundle: TrustBundle,
+): { readonly spiffeId: SpiffeId; readonly path: readonly ParsedCertificate[] } | undefined {
+  if (der === undefined) return undefined;
+  const leaf = parseCertificate(der);
+  const spiffeId = spiffeIdOf(leaf);
+  if (spiffeId.trustDomain !== bundle.trustDomain) return undefined;
+  // A renewed root may share its key with an expired copy, which is then not at fault.
+  const [found] = [...pathsOf(leaf, above, withLimitedCas(bundle))].sort(
+    (a, b) => b.root.validToDate.getTime() - a.root.validToDate.getTime(),
+  );
+  if (found === undefined) return undefined;
+  const path = [...found.below, parsedRoot(found.root)];
+  checkAuthorities(path);
+  checkLimitedCas(path, { leaf, root: found.root }, spiffeId, bundle);
+  return { spiffeId, path };
+}
+
 function withLimitedCas(bundle: TrustBundle): TrustBundle {
   const { roots, people, renewal } = bundle;
   const ofPeople = people?.prefix === undefined ? [] : people.roots;
@@ -238,6 +262,10 @@ function checkLeaf(leaf: ParsedCertificate): SpiffeId {
   if (leaf.subjectIsEmpty && !leaf.alternativeNamesAreCritical) {
     throw invalid('subject is empty and the alternative name is not critical');
   }
+  return spiffeIdOf(leaf);
+}
+
+function spiffeIdOf(leaf: ParsedCertificate): SpiffeId {
   const uris = leaf.alternativeNames.flatMap((name) => name.uniformResourceIdentifier ?? []);
   if (uris.length !== 1) throw invalid(`a leaf must have one URI name, this one has ${uris.length}`);
   const spiffeId = parse(uris[0]!);

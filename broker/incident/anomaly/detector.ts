@@ -126,11 +126,16 @@ export class AnomalyDetector {
       const text = `Requested ${seen.operation} with the canary key ${key}, which no workload should use. The request was ${outcome}.`;
       this.#raise('canary', key, seen, text).alert = 'a canary key';
     }
+    if (!seen.isReported) this.#checkBaseline(seen, this.#startedAt);
+  }
+
+  #checkBaseline(seen: Observation, startedAt: number): void {
+    const { key, time } = seen;
     const workload = this.#workloads.get(seen.workload) ?? this.#admit(seen);
     if (workload === undefined) return;
     // A clock that steps back must not reopen the learning period.
     workload.lastAt = Math.max(workload.lastAt, time);
-    const isBrokerLearning = time - this.#startedAt < this.#learningMs;
+    const isBrokerLearning = time - startedAt < this.#learningMs;
     if (workload.since === null && !seen.isDenied) this.#start(workload, seen, isBrokerLearning);
     const age = workload.since === null ? -1 : workload.lastAt - workload.since;
     const isLearning = age < this.#learningMs;

@@ -15,6 +15,9 @@ export const SIGNALS = [
 /** Renewal raises this alert itself. It needs no baseline, and cannot be turned off or expected. */
 export const COPIED_CREDENTIAL = 'copied-credential';
 
+/** The same holds for this alert, about a valid credential that only its address stopped. It never freezes. */
+export const WRONG_NETWORK = 'wrong-network';
+
 export type Signal = (typeof SIGNALS)[number];
 
 /**
@@ -41,8 +44,10 @@ export interface Observation {
   measurement: string;
   /** The rule that decided the request. */
   rule?: string;
-  /** The sender may hold only a frozen, revoked or expired credential of the workload. */
+  /** The sender may hold only a frozen, revoked or expired credential of the workload, or a copy in a wrong network. */
   isUnverified?: boolean;
+  /** A `wrong-network` finding covers the request, so it is checked only for a canary key. */
+  isReported?: boolean;
   /** An operator's procedure causes such requests in bulk, so their volume is reported but freezes nothing. */
   isRoutine?: boolean;
 }

@@ -13,7 +13,7 @@ const NAMED_FINDINGS = 5;
 const MEANINGS = {
   'credential-copied': 'about a copied certificate, which may be stolen',
   'canary-requested': 'about a request for a canary key',
-  'anomaly-alert': 'about use that is far from normal',
+  'anomaly-alert': 'about use that is far from normal, or from a wrong network',
   'anomaly-notice': 'about new behaviour',
 } as const;
 type FindingAlarmId = keyof typeof MEANINGS;

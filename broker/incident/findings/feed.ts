@@ -1,6 +1,7 @@
-/** Turns rows of the audit index into the detector's observations. It parses only the rare entries that need it. */
+/** Turns rows of the audit index into the detector's observations. It parses only denials and acknowledgements. */
 
 import { type Entry, parseEntry } from '../../audit/entry/entry-format.ts';
+import { wrongNetworkOf } from '../../audit/entry/wrong-network.ts';
 import {
   FAILURE_REASONS,
   NOT_KEY_USE,
@@ -85,23 +86,25 @@ export class IndexFeed {
       let measurement = '';
       for (const { label, column } of claims)
         if (column.codes[row] !== 0) measurement += `${measurement && ' '}${label}=${at(column, row)}`;
-      target.observe({
+      const seen: Observation = {
         leaf,
         time: times[row]!,
         workload,
         key: at(keys, row),
         operation,
         isDenied,
-        count: isSummary ? observedIn(await this.#entry(leaf)) : 1,
+        count: 1,
         isWaiting: reason === 'APPROVAL_REQUIRED',
         issuer: isSummary ? '' : issuerByCode[code],
         peer: at(peers, row),
         measurement,
         rule: at(rules, row),
-        // The broker rejects a malformed request before it revalidates the caller, and a mixed count has no reasons.
-        isUnverified: isDenied && (reason === 'REQUEST_INVALID' || operation === '*'),
+        isUnverified: false,
+        isReported: false,
         isRoutine: isDenied ? reason === KEY_WITHDRAWN : operation === 're-encrypt',
-      });
+      };
+      if (isDenied) addDenial(seen, await this.#entry(leaf));
+      target.observe(seen);
     }
   }
 
@@ -123,10 +126,20 @@ export class IndexFeed {
   }
 }
 
+/** Adds what only the entry of a denial says. */
+function addDenial(seen: Observation, entry: Entry): void {
+  const wrongNetwork = wrongNetworkOf(entry);
+  seen.count = observedIn(entry);
+  // The broker rejects a malformed request before it revalidates the caller, and a mixed count has no reasons.
+  const isUnchecked = entry.reason === 'REQUEST_INVALID' || entry.operation === '*';
+  seen.isUnverified = isUnchecked || wrongNetwork !== undefined;
+  seen.isReported = wrongNetwork === 'sole-cause';
+}
+
 /** A mixed count may include waits and failures, which are not denials. */
-function observedIn(summary: Entry): number {
-  const isMixed = summary.operation === '*';
-  return requestsIn(summary)
+function observedIn(denial: Entry): number {
+  const isMixed = denial.operation === '*';
+  return requestsIn(denial)
     .filter(({ reason }) => !isMixed || !UNSERVED_REASONS.includes(reason))
     .reduce((sum, { count }) => sum + count, 0);
 }

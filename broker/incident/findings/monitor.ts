@@ -194,13 +194,19 @@ export class AnomalyMonitor implements AsyncDisposable {
     return this.#records.all();
   }
 
+  finding(id: string): FindingRecord | undefined {
+    return this.#records.get(id);
+  }
+
   openFindings(): FindingRecord[] {
     return this.findings().filter(({ acknowledged }) => !acknowledged);
   }
 
   /** Records an alert that another component found in the entry `leaf`, even while the detector is off. */
   async raiseAlert(
-    found: Pick<FindingDetail, 'signal' | 'workload' | 'text' | 'alertReason'>,
+    found: Pick<FindingDetail, 'signal' | 'workload' | 'text' | 'alertReason' | 'network'> & {
+      count?: number;
+    },
     leaf: number,
   ): Promise<void> {
     const { audit, now, onFinding, onAlert } = this.#options;
@@ -209,7 +215,7 @@ export class AnomalyMonitor implements AsyncDisposable {
       ...found,
       id: `${found.signal}-${leaf}`,
       key: '',
-      count: 1,
+      count: found.count ?? 1,
       firstAt: at,
       lastAt: at,
       leaves: [leaf],
@@ -220,6 +226,11 @@ export class AnomalyMonitor implements AsyncDisposable {
     this.#records.add(record);
     onFinding(record);
     onAlert?.(record);
+  }
+
+  /** Adds requests to such an alert. This writes no entry, so a restart may lose them. */
+  repeatAlert({ id, count }: FindingRecord, more: number): void {
+    this.#records.update(id, { count: count + more, lastAt: new Date(this.#options.now()).toISOString() });
   }
 
   /** Applies an entry that matches `RECORD_ENTRIES`, even while the detector is off or behind. */
@@ -383,13 +394,13 @@ export class AnomalyMonitor implements AsyncDisposable {
   async #load(settings: AnomalyDetectionConfig): Promise<void> {
     const reader = this.#reader;
     const snapshot = await loadSnapshot(this.#options.snapshotFile, reader).catch((error: unknown) => {
-      this.#noteGap(
+      this.noteGap(
         `the anomaly snapshot was discarded, because ${messageOf(error)}: recent entries were only learnt from`,
       );
       return undefined;
     });
     const records = new FindingRecords(snapshot?.records ?? [], () =>
-      this.#noteGap('too many findings are open: the oldest are only in the audit log'),
+      this.noteGap('too many findings are open: the oldest are only in the audit log'),
     );
     if (snapshot?.expected) this.patterns.importState(snapshot.expected);
     for (const origin of snapshot?.peers ?? []) this.sharing?.known.add(origin);
@@ -403,13 +414,15 @@ export class AnomalyMonitor implements AsyncDisposable {
     }
     if (snapshot === undefined) {
       const { restoredAt, prunedBefore } = await logStartOf(log, reader);
-      if (restoredAt) this.#noteGap(restoreNote(restoredAt));
-      if (prunedBefore)
-        this.#noteGap(`entries before #${prunedBefore} were pruned: findings among them are not listed`);
-      if (records.all().length > 0)
-        this.#noteGap(
+      if (restoredAt) this.noteGap(restoreNote(restoredAt));
+      if (prunedBefore) {
+        this.noteGap(`entries before #${prunedBefore} were pruned: findings among them are not listed`);
+      }
+      if (records.all().length > 0) {
+        this.noteGap(
           'anomaly baselines were rebuilt from the audit log: recent findings and repeats may be missing',
         );
+      }
     }
     this.#records = records;
     this.#gaps = { ...snapshot?.gaps, ...this.#gaps };
@@ -455,7 +468,7 @@ export class AnomalyMonitor implements AsyncDisposable {
   async #readBlock(detector: AnomalyDetector, size: number, firstDetected: number): Promise<void> {
     const { prunedBefore } = this.#reader;
     if (Math.max(this.#next, firstDetected) < prunedBefore) {
-      this.#noteGap(`entries before #${prunedBefore} were pruned before the anomaly detector read them`);
+      this.noteGap(`entries before #${prunedBefore} were pruned before the anomaly detector read them`);
     }
     this.#next = Math.max(this.#next, prunedBefore);
     if (this.#next >= size) return;
@@ -484,8 +497,9 @@ export class AnomalyMonitor implements AsyncDisposable {
         else if (known === undefined) detector.acknowledge(finding.id);
       }
       const losses = this.#countLosses();
-      if (losses > this.#losses && !isHistory)
-        this.#noteGap('the anomaly detector reached a memory limit, and did not check every request');
+      if (losses > this.#losses && !isHistory) {
+        this.noteGap('the anomaly detector reached a memory limit, and did not check every request');
+      }
       this.#losses = losses;
     }
   }
@@ -588,7 +602,8 @@ export class AnomalyMonitor implements AsyncDisposable {
     return untrackedEntries + saturatedSignals + droppedFindings;
   }
 
-  #noteGap(text: string): void {
+  /** Says for a week why findings may be missing. */
+  noteGap(text: string): void {
     this.#gaps[text] = this.#options.now() + GAP_SHOWN_MS;
   }
 }

@@ -29,6 +29,8 @@ export type FindingDetail = {
   readonly leaves: readonly number[];
   readonly frozen: boolean;
   readonly severity: Severity;
+  /** The prefix that a `wrong-network` finding covers. Empty if the address is unknown. */
+  readonly network?: string;
   /** Why it is an alert. */
   readonly alertReason?: string;
   /** Why the broker acknowledged the finding itself. */

@@ -2,15 +2,15 @@
 
 import { hash } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
-import { draftOf } from '../../../test/fakes/audit-log-fixture.ts';
-import { randomFrom, SEED } from '../../../test/fakes/seed.ts';
+import { draftOf } from '../../../test/fakes/audit/audit-log-fixture.ts';
 import {
   ALL_CLEAR,
   conclude,
   manifestWith,
   spread,
   withOneMissing,
-} from '../../../test/fakes/spread-history.ts';
+} from '../../../test/fakes/audit/spread-history.ts';
+import { randomFrom, SEED } from '../../../test/fakes/runner/seed.ts';
 import { mergeFacts } from './assessment.ts';
 import { assessImpact } from './impact.ts';
 

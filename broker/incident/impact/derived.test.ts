@@ -1,7 +1,7 @@
 // @module-tag heavy
 
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import { AuditLogFixture, draftOf } from '../../../test/fakes/audit-log-fixture.ts';
+import { AuditLogFixture, draftOf } from '../../../test/fakes/audit/audit-log-fixture.ts';
 import type { LogQueries } from '../../audit/query/queries.ts';
 import type { Sequencer } from '../../audit/sequencer.ts';
 import { containmentOf } from '../../cli/investigation/impact/containment.ts';

@@ -2,7 +2,7 @@
 
 import { hash } from 'node:crypto';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import { AuditLogFixture, draftOf } from '../../../test/fakes/audit-log-fixture.ts';
+import { AuditLogFixture, draftOf } from '../../../test/fakes/audit/audit-log-fixture.ts';
 import type { EntryDraft } from '../../audit/entry/entry.ts';
 import type { LogQueries } from '../../audit/query/queries.ts';
 import type { Sequencer } from '../../audit/sequencer.ts';

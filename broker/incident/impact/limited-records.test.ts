@@ -2,7 +2,7 @@
 
 import { hash } from 'node:crypto';
 import { expect, it, onTestFinished } from 'vitest';
-import { AuditLogFixture, draftOf } from '../../../test/fakes/audit-log-fixture.ts';
+import { AuditLogFixture, draftOf } from '../../../test/fakes/audit/audit-log-fixture.ts';
 import { mergedLog } from '../../audit/query/multi-log.ts';
 import { impact as impactView } from '../../cli/console/views/impact.ts';
 import { plainText } from '../../cli/document/builders.ts';

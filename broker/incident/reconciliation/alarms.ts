@@ -7,16 +7,16 @@ import {
   WORKER_FAULTS,
 } from '../../audit/tlog/reconciled/record.ts';
 import { type Alarm, alarm, warningsOf } from '../../common/alarms/alarm.ts';
-import type { Step } from '../../common/alarms/remedy.ts';
+import type { Remedy, Step } from '../../common/alarms/remedy.ts';
 import { lastmile, lastmileLine } from '../../common/command-hint.ts';
 import type { Reconciler } from './reconciler.ts';
 import type { Finding } from './records.ts';
 import type { TokenAccount } from './token-account.ts';
+import { limitAccessStep } from './unobserved-remedy.ts';
 
 const SHOWN_FINDINGS = 5;
 const RELOAD: Step = { command: lastmileLine`config reload` };
 const COMPARE_AGAIN: Step = { command: lastmileLine`audit reconcile`, note: 'compare the counts again' };
-const CONFIGURE = 'docs/guides/reconcile.md#configure-the-hsms-count';
 const INCOMPLETE = 'docs/guides/reconcile.md#when-reconciliation-is-incomplete';
 const EXPLAINED = "you have explained or dealt with all of the token's findings";
 
@@ -37,14 +37,17 @@ export function reconciliationAlarms(reconciler: Reconciler): Alarm[] {
 }
 
 /** `tokens` are those whose usage count is not read. */
-export function unobservedAlarms(tokens: readonly string[]): Alarm[] {
+export function unobservedAlarms(
+  tokens: readonly { readonly name: string; readonly remedy: Remedy }[],
+): Alarm[] {
   const text = (names: string): string => `${BROKER_BYPASS}: not observable on token ${names}`;
-  return tokens.map((name) =>
+  const all = tokens.map(({ name }) => name).join(', ');
+  return tokens.map(({ name, remedy }) =>
     alarm('token-without-usage-log', {
       about: [name],
       summary: inPlainWords(text(name)),
-      warning: text(tokens.join(', ')),
-      remedy: [{ page: CONFIGURE, note: "add the HSM's usage log or counter to `reconciliation.tokens`" }],
+      warning: text(all),
+      remedy,
     }),
   );
 }
@@ -68,6 +71,7 @@ export function sharedCountAlarm(token: string): Alarm {
         when: 'it does not count their uses',
       },
       RELOAD,
+      { ...limitAccessStep('the members share its counter'), when: 'the HSM has no log of key use' },
     ],
   });
 }
@@ -160,7 +164,7 @@ function problemAlarms({ accounts, silent, lostState, isOverdue }: Reconciler): 
   return found;
 }
 
-function countAlarms({ name, problem, readProblem, shortfall }: TokenAccount): Alarm[] {
+function countAlarms({ name, problem, readProblem, gap, shortfall }: TokenAccount): Alarm[] {
   const prefix = `${BROKER_BYPASS}: token ${name}: `;
   const shared = { about: [name], warning: `${prefix}${problem}` };
   const found: Alarm[] = [];
@@ -169,7 +173,22 @@ function countAlarms({ name, problem, readProblem, shortfall }: TokenAccount): A
       alarm('usage-count-unreadable', {
         ...shared,
         summary: inPlainWords(prefix + readProblem),
-        remedy: [{ page: INCOMPLETE, note: 'make the count readable' }, COMPARE_AGAIN],
+        remedy: [
+          { page: INCOMPLETE, note: 'make the count readable, or repair its collector' },
+          COMPARE_AGAIN,
+        ],
+      }),
+    );
+  }
+  if (gap !== undefined) {
+    found.push(
+      alarm('usage-count-gap', {
+        ...shared,
+        summary: inPlainWords(prefix + gap),
+        remedy: [
+          { page: INCOMPLETE, note: 'find the cause of the gap' },
+          acknowledge(name, 'you know the cause'),
+        ],
       }),
     );
   }

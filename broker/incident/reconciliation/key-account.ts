@@ -50,6 +50,8 @@ export class KeyAccount {
   #idle: { readonly asked: number; readonly since: number } | undefined;
   /** Set while readings only establish a baseline. `first` is the first such reading. */
   #baseline: { first?: TallySnapshots } | undefined;
+  /** The most of the uncounted calls that a gap can have lost. The others are only late. */
+  #maybeLost = 0;
   #token = 0;
   #excused = 0;
   #recorded = { entries: 0, own: 0, worker: 0, unreported: 0, token: 0, excused: 0 };
@@ -59,9 +61,10 @@ export class KeyAccount {
   }
 
   /** Resumes from the balance that an earlier broker process recorded. */
-  restore({ due = 0, doubtful = 0, counter, baseline }: KeyRow): void {
-    this.#doneCounted -= due;
-    this.#doubtSpent -= doubtful;
+  restore({ due = 0, doubtful = 0, maybeLost = 0, counter, baseline }: KeyRow): void {
+    this.#doneCounted -= due + maybeLost;
+    this.#doubtSpent -= doubtful - maybeLost;
+    this.#maybeLost = maybeLost;
     this.counter = counter;
     if (baseline === true) this.takeBaseline();
   }
@@ -74,6 +77,14 @@ export class KeyAccount {
   /** Restarts from a new baseline, because the token's count so far cannot be compared. */
   takeBaseline(): void {
     this.#baseline ??= {};
+  }
+
+  /**
+   * Notes that a gap before the reading `cut` may have lost any call that is uncounted. Call it before comparing that
+   * reading. Unlike a new baseline, this still finds the bypasses that the count does have.
+   */
+  forgiveMissing({ after }: TallySnapshots): void {
+    this.#maybeLost = Math.max(0, after.done + after.pending - this.#doneCounted);
   }
 
   /** Stops waiting for the calls that the token's count lacks. */
@@ -119,10 +130,24 @@ export class KeyAccount {
     this.#doubtSpent += excused;
     this.#excused += excused;
     this.#doneCounted -= excess;
-    this.behind = Math.max(0, this.#doneEarlier.update(before.done, now, delayMs) - this.#doneCounted);
+    const overdue = Math.max(0, this.#doneEarlier.update(before.done, now, delayMs) - this.#doneCounted);
+    this.behind = overdue - this.#writeOffLost(overdue, after);
     // Expire the allowance for failed calls that the token never counted, or it could grow and hide a bypass.
     if (this.#isSettled(cut) && this.#doneCounted === after.done) this.#doubtSpent = after.doubtful;
     return excess - excused;
+  }
+
+  /**
+   * Writes off the overdue calls that a gap explains, and returns their number. On a busy key, lines of newer calls
+   * stand in for some lost ones, so later readings write off the rest. A fixed allowance for them could never lapse:
+   * kept, it would excuse bypasses, and dropped, it would turn late lines into findings.
+   */
+  #writeOffLost(overdue: number, after: Readonly<Tally>): number {
+    const uncounted = after.done + after.pending - this.#doneCounted;
+    const lost = Math.min(overdue, this.#maybeLost);
+    this.#doneCounted += lost;
+    this.#maybeLost = Math.min(this.#maybeLost, uncounted) - lost;
+    return lost;
   }
 
   /** True if the key has been idle long enough for the token to count every call. */
@@ -156,10 +181,12 @@ export class KeyAccount {
     const { done, doubtful, pending } = this.#tally;
     const { counter } = this;
     if (this.#baseline !== undefined) return { counter, baseline: true };
+    // Releases up to 0.8.0 ignore `maybeLost`, and must neither expect those calls nor take them for bypasses.
     return {
       counter,
-      due: done - this.#doneCounted || undefined,
-      doubtful: doubtful + pending - this.#doubtSpent || undefined,
+      due: done - this.#doneCounted - this.#maybeLost || undefined,
+      doubtful: doubtful + pending - this.#doubtSpent + this.#maybeLost || undefined,
+      maybeLost: this.#maybeLost || undefined,
     };
   }
 }

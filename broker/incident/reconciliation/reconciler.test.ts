@@ -3,8 +3,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { UseMeter, WorkerMeter } from '../../../hsm-adapters/supervisor/use-meter.ts';
-import { expectAlarm, expectRemedy } from '../../../test/fakes/alarms.ts';
-import { AuditLogFixture, draftOf } from '../../../test/fakes/audit-log-fixture.ts';
+import { AuditLogFixture, draftOf } from '../../../test/fakes/audit/audit-log-fixture.ts';
+import { expectAlarm, expectRemedy } from '../../../test/fakes/monitoring/alarms.ts';
+import { sumRecords } from '../../cli/reports/dossier/usage-counts.ts';
 import { warningsOf } from '../../common/alarms/alarm.ts';
 import type { KeyVersion } from '../../keys/key-catalog.ts';
 import { problemsOf, reconciliationAlarms, sharedCountAlarm } from './alarms.ts';
@@ -39,6 +40,9 @@ function versionOf(ckaId: string, more: Partial<KeyVersion> = {}): KeyVersion {
 const line = (ckaId = KEY, serial = 'S1'): string => `2026-03-01T12:00:00Z ${serial} ${ckaId} sign\n`;
 const tokenLogs = (text = line()): void => appendFileSync(file, text);
 
+const sleep = vi.fn(async (ms: number) => {
+  fixture.clock.advance(ms);
+});
 const log = vi.fn((_level, message) => expect.fail(message));
 
 async function start() {
@@ -47,15 +51,18 @@ async function start() {
   const worker = {
     calls: {} as Record<string, number>,
     counters: {} as Record<string, number>,
+    absent: [] as string[],
     untestedCounters: undefined as Record<string, number> | undefined,
   };
   const metered = new WorkerMeter(meter.of('S1'), () => {
-    metered.counted(Buffer.from(JSON.stringify({ calls: worker.calls, counters: worker.counters })));
+    metered.counted(
+      Buffer.from(JSON.stringify({ calls: worker.calls, counters: worker.counters, absent: worker.absent })),
+    );
     worker.calls = {};
   });
   const told: string[] = [];
   const named = (name: string) => versions.filter((version) => version.name === name);
-  const pause = () => () => undefined;
+  const pause = vi.fn(() => () => undefined);
   const reconciler = new Reconciler({
     audit,
     meter,
@@ -69,6 +76,7 @@ async function start() {
     onFindings: (findings) => told.push(...findings.map(({ kind }) => kind)),
     log,
     now: () => fixture.clock.now(),
+    sleep,
   });
   audit.onSequenced = (entry) => reconciler.entered(entry);
   /** @returns a function that makes the worker respond */
@@ -88,7 +96,7 @@ async function start() {
     await audit.append(draftOf('api', { key: KEY, version: 1, attempts }));
   };
   await reconciler.reconcile();
-  return { audit, reconciler, worker, metered, told, ask, use };
+  return { audit, reconciler, worker, metered, told, ask, use, pause };
 }
 
 async function restart(how: 'in order' | 'crashed', meanwhile = (): void => undefined): Promise<void> {
@@ -230,6 +238,36 @@ describe("reconciliation with the HSM's own usage log", () => {
     expect(await round()).toEqual([]);
   });
 
+  it('a change of the log raises no alarm, but leaves a doubt for dossiers, unlike a restart', async () => {
+    const uncounted = async () => (await sumRecords(broker.audit.reader.queries(), KEY, 'S1', 0)).uncounted;
+    await restart('in order');
+    await broker.use();
+    await round();
+    expect(await uncounted()).toBe(0);
+    tokenLogs();
+    renameSync(file, `${file}.moved`);
+    file = `${file}.moved`;
+    counts = [{ name: 'a', log: file, delayMs: 0 }];
+    expect(await round()).toEqual([]);
+    await broker.use();
+    await round();
+    expect(await uncounted()).toBe(1);
+  });
+
+  it("waits for a collector's next heartbeat, but not for ever", async () => {
+    const heartbeat = () => `# heartbeat time=${new Date().toISOString()} token=S1 max-silence=60\n`;
+    tokenLogs(heartbeat());
+    sleep.mockClear().mockImplementationOnce(async () => {
+      fixture.clock.advance(50_000);
+      tokenLogs(line() + heartbeat());
+    });
+    expect(await round()).toEqual(['around-the-broker aa 1']);
+    expect(sleep).toHaveBeenCalledTimes(1);
+    fixture.clock.advance(1000);
+    await round();
+    expect(sleep).toHaveBeenCalledTimes(5);
+  });
+
   it("still detects a key use that bypasses the broker after an operator acknowledges that the HSM's log missed an earlier call", async () => {
     await broker.use('');
     await round();
@@ -246,6 +284,82 @@ it('reports a usage counter that decreased, and keys without a counter', async (
   expect(await round()).toEqual([expect.stringMatching(/not observable .* ff#1/)]);
   broker.worker.counters = { aa: 6, ff: 1 };
   expect(await round()).toEqual(['count-broken aa 1']);
+});
+
+describe('counters from a NetHSM', () => {
+  const LATER = '9999-01-01T00:00:00.000Z';
+
+  beforeEach(async () => {
+    counts = [{ name: 'a', counter: 'api', delayMs: 0 }];
+    broker.worker.counters = { aa: 7, ff: 7 };
+    expect(await round()).toEqual([]);
+  });
+
+  it('pauses for every used key on demand, but only a few times in a scheduled round', async () => {
+    const ids = Array.from({ length: 40 }, (_, i) => `b${i}`);
+    versions.push(...ids.map((id) => versionOf(id)));
+    const pausesOf = async (run: () => Promise<void>) => {
+      for (const id of ids) {
+        broker.reconciler.accounts[0].meter.of(id).asked += 1;
+        broker.worker.counters[id] = 0;
+      }
+      broker.pause.mockClear();
+      await run();
+      return broker.pause.mock.calls.length;
+    };
+    const { reconciler } = broker;
+    expect(await pausesOf(() => reconciler.schedule())).toBe(4);
+    expect(await pausesOf(() => Promise.all([reconciler.schedule(), reconciler.reconcile()]))).toBe(10);
+    expect(await pausesOf(() => reconciler.schedule())).toBe(4);
+    await reconciler.close(Promise.resolve());
+  });
+
+  it('a power cut is one gap and no finding, also for a counter that only lags, and counting goes on', async () => {
+    versions.push(versionOf('bb'));
+    broker.worker.counters['bb'] = 3;
+    await round();
+    await broker.use();
+    broker.worker.counters = { aa: 7, bb: 0, ff: 2 };
+    const gap = expect.stringMatching(/has a gap, .*: the counter of ff#1 fell[^;]*$/);
+    expect(await round()).toEqual([gap]);
+    broker.worker.counters = { aa: 8, bb: 1, ff: 2 };
+    expect(await round()).toEqual(['around-the-broker aa 1', 'around-the-broker bb 1', gap]);
+  });
+
+  it.each([
+    [
+      'generated since counting began',
+      { provenance: 'created', createdAt: LATER },
+      ['around-the-broker bb 1'],
+    ],
+    ['generated earlier', { provenance: 'created', createdAt: '2000-01-01T00:00:00.000Z' }, []],
+    ['imported', { provenance: 'bound', createdAt: LATER }, []],
+  ] as const)('judges the first reading of a key that was %s', async (_, facts, found) => {
+    versions.push(versionOf('bb', facts));
+    broker.worker.counters['bb'] = 1;
+    expect(await round()).toEqual(found);
+  });
+
+  it.each(['deactivated', 'destroying', 'destroyed'] as const)(
+    'detects the use of a %s version that is still on the token',
+    async (state) => {
+      versions[0] = versionOf(KEY, { state });
+      broker.worker.counters['aa'] = 8;
+      expect(await round()).toEqual(['around-the-broker aa 1']);
+    },
+  );
+
+  it('expects no counter of a destroyed version only if the token says that it is absent', async () => {
+    delete broker.worker.counters['aa'];
+    broker.worker.absent = ['aa'];
+    const unobserved = [expect.stringMatching(/not observable .* aa#1/)];
+    expect(await round()).toEqual(unobserved);
+    versions[0] = versionOf(KEY, { state: 'destroyed' });
+    broker.worker.absent = [];
+    expect(await round()).toEqual(unobserved);
+    broker.worker.absent = ['aa'];
+    expect(await round()).toEqual([]);
+  });
 });
 
 it('reads the usage counters only after the self-tests, which find the objects', async () => {

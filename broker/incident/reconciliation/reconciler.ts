@@ -1,5 +1,6 @@
 /** Periodically compares the audit log with worker and token counts, and carries the balances across restarts. */
 
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { UseMeter } from '../../../hsm-adapters/supervisor/use-meter.ts';
 import type { EntryDraft } from '../../audit/entry/entry.ts';
 import type { Sequencer } from '../../audit/sequencer.ts';
@@ -33,9 +34,13 @@ interface ReconcilerOptions {
   readonly log: Log;
   /** Milliseconds of a monotonic clock. */
   readonly now?: () => number;
+  readonly sleep?: (ms: number) => Promise<void>;
 }
 
 const WORKER_MS = 2000;
+/** A round reads a usage log again this often, and at most this many times, until its collector has caught up. */
+const REREAD_MS = 1000;
+const REREADS = 4;
 /** Kept short, because an upgrade holds requests while the broker closes. */
 const CLOSING_MS = 100;
 /** Rewriting unchanged state shows that the count is still read, and keeps the newest record from being pruned. */
@@ -56,6 +61,7 @@ export class Reconciler {
   readonly #reported = new WeakSet<Finding>();
   readonly #queue = new SerialWork();
   #nextRound: Promise<void> | undefined;
+  #isNextRoundOnDemand = false;
   #timer: NodeJS.Timeout | undefined;
   #upgradeFrom: number | undefined;
   #roundAt: number;
@@ -102,7 +108,7 @@ export class Reconciler {
   async schedule(): Promise<void> {
     const { intervalMs, tokens } = this.#options.settings();
     const round = () =>
-      this.reconcile().catch((error: unknown) =>
+      this.#runRound().catch((error: unknown) =>
         this.#options.log('error', 'cannot record reconciliation in the audit log', { error: String(error) }),
       );
     clearInterval(this.#timer);
@@ -111,24 +117,22 @@ export class Reconciler {
     if (tokens.length > 0 || this.accounts.some(({ source }) => source !== undefined)) await round();
   }
 
-  /** Runs a round that starts after this call, shared by callers that arrive before then. @throws AuditError */
+  /** Runs a round on demand, which unlike a scheduled one pauses for every used counter. @throws AuditError */
   reconcile(): Promise<void> {
+    this.#isNextRoundOnDemand = true;
+    return this.#runRound();
+  }
+
+  /** Runs a round that starts after this call, shared by callers that arrive before then. */
+  #runRound(): Promise<void> {
     this.#nextRound ??= this.#enqueue(async () => {
+      const isOnDemand = this.#isNextRoundOnDemand;
+      this.#isNextRoundOnDemand = false;
       this.#nextRound = undefined;
       if (this.#closing.signal.aborted) return;
       await this.#compareWorkers(WORKER_MS);
-      const isAlone = (): boolean => this.#upgradeFrom === undefined;
-      const configured = this.#configured();
-      // Pause one token at a time, so that the other replicas keep serving.
-      for (const account of isAlone() ? [...this.#accounts.values()] : []) {
-        const pause = configured.get(account);
-        const count = pause && this.#options.settings().tokens.find(({ name }) => name === account.name);
-        // A worker can read the counters only of the keys that it has bound.
-        if (count !== undefined && count.log === undefined)
-          await this.#options.selfTestsEnded?.(account.name);
-        if (this.#closing.signal.aborted) return;
-        await account.compareToken(count, { pause: pause ?? (() => () => undefined), isAlone });
-      }
+      await this.#compareTokens([...this.#accounts.values()], isOnDemand);
+      await this.#awaitCollectors();
       if (this.#closing.signal.aborted) return;
       await this.#record('round');
       this.#roundAt = this.#now();
@@ -224,6 +228,34 @@ export class Reconciler {
 
   #enqueue<T>(work: () => Promise<T>): Promise<T> {
     return this.#queue.enqueue(work);
+  }
+
+  async #compareTokens(accounts: readonly TokenAccount[], isOnDemand = false): Promise<void> {
+    const isAlone = (): boolean => this.#upgradeFrom === undefined;
+    const configured = this.#configured();
+    // Pause one token at a time, so that the other replicas keep serving.
+    for (const account of isAlone() ? accounts : []) {
+      const pause = configured.get(account);
+      const count = pause && this.#options.settings().tokens.find(({ name }) => name === account.name);
+      // A worker can read the counters only of the keys that it has bound.
+      if (count !== undefined && count.log === undefined) await this.#options.selfTestsEnded?.(account.name);
+      if (this.#closing.signal.aborted) return;
+      await account.compareToken(count, { pause: pause ?? (() => () => undefined), isAlone, isOnDemand });
+    }
+  }
+
+  /**
+   * Lets each collector report up to the start of the round. One round then sets a baseline, closes a gap or finds the
+   * latest bypass, and a collector that starts together with the broker is not recorded as silent.
+   */
+  async #awaitCollectors(): Promise<void> {
+    const firstReadAt = this.#now();
+    for (let rereads = 0; rereads < REREADS && !this.#closing.signal.aborted; rereads++) {
+      const waiting = [...this.#accounts.values()].filter((account) => account.awaitsHeartbeat(firstReadAt));
+      if (waiting.length === 0) return;
+      await (this.#options.sleep?.(REREAD_MS) ?? sleep(REREAD_MS, undefined, { ref: false }));
+      await this.#compareTokens(waiting);
+    }
   }
 
   async #compareWorkers(limitMs: number): Promise<void> {

@@ -4,6 +4,8 @@ import type { EntryDraft } from '../../audit/entry/entry.ts';
 import { parseEntry } from '../../audit/entry/entry-format.ts';
 import type { LogReader } from '../../audit/reader/log-reader.ts';
 import { FINDING_OPERATION, type FindingKind, RECORD_OPERATION } from '../../audit/tlog/reconciled/record.ts';
+import type { Heartbeat } from './collector-watch.ts';
+import type { OpenGaps } from './count-gaps.ts';
 import type { Cursor } from './token-log.ts';
 
 type Optional<T> = { readonly [Name in keyof T]?: T[Name] | undefined };
@@ -16,6 +18,7 @@ export type KeyRow = { readonly ckaId: string } & Optional<
   > & {
     key: string;
     baseline: true;
+    maybeLost: number;
     open: Partial<Record<FindingKind, number>>;
   }
 >;
@@ -30,7 +33,9 @@ export type TokenRecord = {
   since: string;
   until: string;
   problem: string;
+  gaps: OpenGaps;
   cursor: Cursor;
+  heartbeat: Heartbeat;
   interrupted: true;
 }>;
 
@@ -122,7 +127,9 @@ export async function lastRecord(
 /** A change in this summary requires a new record. It is empty if no count is read and no finding is open. */
 export function stateOf(records: readonly TokenRecord[]): string {
   return records
-    .flatMap(({ token, source, since, problem, interrupted, keys }) => [
+    .flatMap(({ token, source, since, problem, gaps, heartbeat, interrupted, keys }) => [
+      ...(heartbeat === undefined ? [] : ['heartbeat']),
+      ...(gaps === undefined ? [] : [gaps.count, gaps.at]),
       ...(source === undefined ? [] : [token, source, since, problem === undefined, interrupted]),
       ...keys.flatMap(({ ckaId, open, baseline }) =>
         open === undefined && baseline === undefined ? [] : ckaId,

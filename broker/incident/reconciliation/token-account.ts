@@ -1,28 +1,43 @@
 /** Reconciles all keys on one token against its usage count, and tracks the open findings. */
 
+import type { CounterSource } from '../../../hsm-adapters/protocol/worker-frames.ts';
 import { Tally, type TokenMeter } from '../../../hsm-adapters/supervisor/use-meter.ts';
 import type { FindingKind } from '../../audit/tlog/reconciled/record.ts';
 import { optionalCode } from '../../common/optional-code.ts';
 import { messageOf } from '../../common/unknown.ts';
 import { everyObject, type KeyCatalog, type KeyVersion } from '../../keys/key-catalog.ts';
 import { isDestroyedOrDestroying } from '../../keys/key-state.ts';
+import { CollectorWatch } from './collector-watch.ts';
 import type { UsageCountSource } from './config.ts';
+import { CountGaps, describeGaps } from './count-gaps.ts';
+import { CounterReader, counterName } from './counter-reader.ts';
 import { KeyAccount, type TallySnapshots } from './key-account.ts';
 import type { Finding, KeyRow, TokenRecord } from './records.ts';
 import type { Cursor } from './token-log.ts';
-import { type Pause, resultWithin, whileTokenPaused } from './waiting.ts';
+import { type Pause, whileTokenPaused } from './waiting.ts';
 
-/** Each counter costs a round trip to the HSM, which blocks the worker. */
-const COUNTERS_PER_BATCH = 16;
-const COUNTERS_MS = 5000;
 const UNUSED = new Tally();
 
 export const loadTokenLogCode = optionalCode('usage logs', () => import('./token-log.ts'));
 
 interface Reading {
-  readonly pause: Pause;
+  /** Undefined for a reading that need not wait for calls in flight. */
+  readonly pause: Pause | undefined;
   /** False during an upgrade, when another process also uses the token. A count that is read then is discarded. */
   readonly isAlone: () => boolean;
+  /** True if a caller awaits the result, which is then worth a pause for every used counter. */
+  readonly isOnDemand: boolean;
+}
+
+function joined(...problems: readonly (string | undefined)[]): string | undefined {
+  return problems.filter((problem) => problem !== undefined).join('; ') || undefined;
+}
+
+/** False if a line of a usage log is about another object, which shares the version's ID. */
+function isOfType(version: KeyVersion | undefined, keyType: string | undefined): boolean {
+  if (version === undefined || keyType === undefined) return true;
+  const { type } = version.spec;
+  return keyType === (type === 'hmac' || type === 'aes' ? type : 'asymmetric');
 }
 
 export class TokenAccount {
@@ -30,7 +45,7 @@ export class TokenAccount {
   readonly meter: TokenMeter;
   /** The token's latest name in lastmile.yaml. */
   name: string;
-  /** `log PATH` or `counter ATTRIBUTE`. Undefined if broker bypass cannot be detected on this token. */
+  /** `log PATH`, `counter ATTRIBUTE` or `counter API`. Undefined if broker bypass cannot be detected on this token. */
   source: string | undefined;
   /** RFC 3339 times of the first and the latest reading of `source`. */
   since: string | undefined;
@@ -44,6 +59,9 @@ export class TokenAccount {
   readonly #open = new Map<string, Partial<Record<FindingKind, number>>>();
   /** Objects seen in the catalog at an earlier reading. A backward clock step must not make them look new. */
   readonly #adopted = new Set<string>();
+  readonly #gaps = new CountGaps();
+  #collector: CollectorWatch;
+  readonly #counters: CounterReader;
   #cursor: Cursor | undefined;
   #readProblem: string | undefined;
   /** When this broker learned that one of its processes exited without recording its calls to the token. */
@@ -56,6 +74,13 @@ export class TokenAccount {
     this.meter = meter;
     this.#catalog = catalog;
     this.#now = now;
+    this.#counters = new CounterReader(this, {
+      versions: this.#versions,
+      listKeys: () => this.#listKeys(),
+      compare: (ckaId, counted, cut) => this.#compare(ckaId, counted, cut),
+      countBroken: (ckaId) => this.#found('count-broken', ckaId, 1),
+    });
+    this.#collector = new CollectorWatch(now);
   }
 
   account(ckaId: string): KeyAccount {
@@ -70,6 +95,8 @@ export class TokenAccount {
   restore(record: TokenRecord): void {
     ({ name: this.name, source: this.source, since: this.since, until: this.until } = record);
     this.#cursor = record.cursor;
+    this.#gaps.open = record.gaps;
+    this.#collector.heard(record.heartbeat);
     if (record.interrupted === true) this.interrupt();
     for (const row of record.keys) {
       if (row.ckaId !== '') this.account(row.ckaId).restore(row);
@@ -80,6 +107,15 @@ export class TokenAccount {
 
   interrupt(): void {
     this.#interruptedAt = this.#now();
+  }
+
+  /**
+   * Notes that the token's count has lost a period, which leaves the token's keys unproven. `reason` is a clause.
+   * The caller must also stop expecting the lost calls, with `KeyAccount.takeBaseline` or `forgiveMissing`.
+   */
+  noteGap(reason: string): void {
+    this.#gaps.note(reason);
+    this.since = undefined;
   }
 
   /** Compares entries with the workers' reports so far. `graceMs` is how long a request may lack its entry. */
@@ -94,7 +130,7 @@ export class TokenAccount {
   /** A failed reading sets `problem`, and the next reading catches up. */
   async compareToken(count: UsageCountSource | undefined, reading: Reading): Promise<void> {
     this.#setSource(
-      count && (count.log === undefined ? `counter 0x${count.counter.toString(16)}` : `log ${count.log}`),
+      count && (count.log === undefined ? `counter ${counterName(count.counter)}` : `log ${count.log}`),
     );
     if (count === undefined) return;
     const [began, time] = [this.#now(), new Date().toISOString()];
@@ -106,13 +142,24 @@ export class TokenAccount {
       return;
     }
     this.since ??= time;
-    this.until = time;
-    if (began - (this.#interruptedAt ?? began) >= count.delayMs) this.#interruptedAt = undefined;
+    this.until = this.#collector.completeUntil(this.since, time);
+    const delayMs = Math.max(count.delayMs, this.#collector.lagMs());
+    if (began - (this.#interruptedAt ?? began) >= delayMs) this.#interruptedAt = undefined;
+  }
+
+  /** True if the token's log has a collector that has not yet vouched for the time `at` of the monotonic clock. */
+  awaitsHeartbeat(at: number): boolean {
+    return this.#collector.isBehind(at);
   }
 
   /** The reason why a broker bypass could go undetected despite the token's count, if any. */
   get problem(): string | undefined {
-    return [this.#readProblem ?? [], this.shortfall ?? []].flat().join('; ') || undefined;
+    return joined(this.#readProblem, this.gap, this.shortfall);
+  }
+
+  /** Describes the unacknowledged gaps in the token's count, if any. */
+  get gap(): string | undefined {
+    return describeGaps(this.#gaps.open);
   }
 
   get readProblem(): string | undefined {
@@ -121,7 +168,8 @@ export class TokenAccount {
 
   /** Describes the broker's calls that the token's count lacks, if any. */
   get shortfall(): string | undefined {
-    const behind = [...this.#accounts.values()].reduce((sum, account) => sum + account.behind, 0);
+    const observed = [...this.#accounts].filter(([ckaId]) => !this.#collector.isUnobserved(ckaId));
+    const behind = observed.reduce((sum, [, account]) => sum + account.behind, 0);
     if (behind === 0) return undefined;
     return `its count lacks ${behind} of the broker’s own calls, which can hide as many bypasses: the count has stopped, was edited, or needs a longer \`delay\``;
   }
@@ -135,6 +183,7 @@ export class TokenAccount {
 
   acknowledge(): void {
     this.#open.clear();
+    this.#gaps.open = undefined;
     for (const account of this.#accounts.values()) account.writeOff();
   }
 
@@ -150,7 +199,10 @@ export class TokenAccount {
 
   /** Returns a snapshot record, and a callback to run once it is durable. */
   record(): { readonly record: TokenRecord; readonly recorded: () => void } {
-    const { serial: token, name, source, since, until, problem } = this;
+    const { serial: token, name, source, since, until } = this;
+    const gapPeriod = this.#gaps.period();
+    const problem = joined(this.#readProblem, gapPeriod.problem, this.shortfall);
+    const position = { gaps: this.#gaps.open, cursor: this.#cursor, heartbeat: this.#collector.heartbeat };
     const periods = new Map([...this.#accounts].map(([ckaId, account]) => [ckaId, account.period()]));
     const keys = [...new Set([...periods.keys(), ...this.#open.keys()])].flatMap((ckaId): KeyRow[] => {
       const balance = source === undefined ? undefined : this.#accounts.get(ckaId)?.balance();
@@ -160,18 +212,23 @@ export class TokenAccount {
     });
     const interrupted = (source !== undefined && this.#interruptedAt !== undefined) || undefined;
     return {
-      record: { token, name, source, since, until, problem, cursor: this.#cursor, interrupted, keys },
+      record: { token, name, source, since, until, problem, ...position, interrupted, keys },
       recorded: () => {
+        gapPeriod.recorded();
         for (const { recorded } of periods.values()) recorded();
       },
     };
   }
 
-  /** Resets the reading state if the source changed, because counts from different sources are not comparable. */
+  /**
+   * Resets the reading state if the source changed, because counts from different sources are not comparable.
+   * The new `since` tells dossiers that a period was not compared.
+   */
   #setSource(source: string | undefined): void {
     if (source === this.source) return;
     this.source = source;
     this.since = this.until = this.#cursor = this.#readProblem = undefined;
+    this.#collector = new CollectorWatch(this.#now);
     for (const account of this.#accounts.values()) {
       account.counter = undefined;
       account.writeOff();
@@ -182,65 +239,61 @@ export class TokenAccount {
     const { TokenLog } = await loadTokenLogCode();
     await using opened = new AsyncDisposableStack();
     const take = async () => opened.use(await TokenLog.open(path));
-    const { taken: log, cutOf } = await this.#cut(take, () => this.meter.tallies.keys(), delayMs, reading);
+    const {
+      taken: log,
+      cutOf,
+      now,
+    } = await this.#cut(take, () => this.meter.tallies.keys(), delayMs, reading);
     this.#listKeys();
     // Count only the broker's objects. Other applications may use their own objects on the same token.
     const counted = new Map([...this.#accounts.keys()].map((ckaId) => [ckaId, 0]));
-    const { cursor, isNew, unreadableLines } = await log.read(this.#cursor, this.serial, (ckaId) => {
+    const read = await log.read(this.#cursor, this.serial, (ckaId, keyType) => {
       const before = counted.get(ckaId);
-      if (before !== undefined) counted.set(ckaId, before + 1);
+      if (before !== undefined && isOfType(this.#versions.get(ckaId), keyType)) {
+        counted.set(ckaId, before + 1);
+      }
     });
+    const { cursor, isNew, unreadableLines, heartbeat, gaps } = read;
     // Do not await below. A record must see the cursor and the balances both before this reading, or both after it.
     this.#found('count-broken', '', unreadableLines + Number(isNew && this.#cursor !== undefined));
     if (isNew) this.since = undefined;
     this.#cursor = cursor;
-    this.#readProblem = undefined;
+    this.#collector.heard(heartbeat);
+    for (const reason of gaps) this.noteGap(reason);
+    // Calls since the latest heartbeat are not overdue, however long the collector is silent.
+    const lagMs = Math.max(delayMs, this.#collector.read(now, gaps.length > 0));
     for (const [ckaId, calls] of counted) {
-      const version = this.#versions.get(ckaId);
-      // Ignore uses of an object from before the broker imported it.
-      const wasForeign =
-        version === undefined ||
-        (['bound', 'adopted'].includes(version.provenance) &&
-          version.createdAt >= (this.until ?? '') &&
-          !this.#adopted.has(ckaId));
-      if (version !== undefined) this.#adopted.add(ckaId);
-      if (isNew || wasForeign) this.account(ckaId).takeBaseline();
-      this.#compare(ckaId, calls, cutOf(ckaId));
+      const account = this.account(ckaId);
+      const cut = { ...cutOf(ckaId), delayMs: lagMs };
+      if (this.#wasForeign(ckaId) || isNew) account.takeBaseline();
+      if (gaps.length > 0) account.forgiveMissing(cut);
+      this.#compare(ckaId, calls, cut);
+      this.#collector.compared(ckaId, account.totals().token, account.behind);
     }
+    this.#readProblem = joined(this.#collector.silence(delayMs), this.#unobserved());
   }
 
-  async #readCounters(attribute: number, delayMs: number, reading: Reading): Promise<void> {
-    this.#listKeys();
-    const wanted = [...this.#versions]
-      .filter(([, { state }]) => !isDestroyedOrDestroying(state))
-      .map(([ckaId]) => ckaId);
-    const without: string[] = [];
-    for (let at = 0; at < wanted.length; at += COUNTERS_PER_BATCH) {
-      const ckaIds = wanted.slice(at, at + COUNTERS_PER_BATCH);
-      // Use the oldest worker, because a replacement worker may not have bound every key yet.
-      const take = () => resultWithin(COUNTERS_MS, [...this.meter.workers][0]?.count({ attribute, ckaIds }));
-      const { taken: counters, cutOf } = await this.#cut(take, () => ckaIds, delayMs, reading);
-      if (counters === undefined) throw new Error('no worker responds');
-      for (const ckaId of ckaIds) {
-        const counter = counters.get(ckaId);
-        if (counter === undefined) without.push(this.#versions.get(ckaId)!.id);
-        else this.#compareCounter(ckaId, counter, cutOf(ckaId));
-      }
-    }
-    if (without.length > 0 && without.length === wanted.length) throw new Error('no key has that counter');
-    this.#readProblem =
-      without.length === 0
-        ? undefined
-        : `not observable for keys without a counter: ${without.length}, such as ${without[0]}`;
+  /** True if the log may have uses of the object from before the broker imported it. Ask once for each reading. */
+  #wasForeign(ckaId: string): boolean {
+    const version = this.#versions.get(ckaId);
+    if (version === undefined) return true;
+    if (this.#adopted.has(ckaId)) return false;
+    this.#adopted.add(ckaId);
+    return ['bound', 'adopted'].includes(version.provenance) && version.createdAt >= (this.until ?? '');
   }
 
-  #compareCounter(ckaId: string, counter: number, cut: TallySnapshots): void {
-    const account = this.account(ckaId);
-    const counted = counter - (account.counter ?? counter);
-    if (counted < 0) this.#found('count-broken', ckaId, 1);
-    if (counted < 0 || account.counter === undefined) account.takeBaseline();
-    account.counter = counter;
-    this.#compare(ckaId, Math.max(0, counted), cut);
+  #unobserved(): string | undefined {
+    const keys = [...this.#versions]
+      .filter(([ckaId, { state }]) => !isDestroyedOrDestroying(state) && this.#collector.isUnobserved(ckaId))
+      .map(([, { id }]) => id);
+    if (keys.length === 0) return undefined;
+    return `not observable for keys that its log does not name by their CKA_ID: ${keys.length}, such as ${keys[0]}`;
+  }
+
+  async #readCounters(source: CounterSource, delayMs: number, reading: Reading): Promise<void> {
+    this.#readProblem = await this.#counters.read(source, reading.isOnDemand, (take, ckaIds, needsPause) =>
+      this.#cut(take, () => ckaIds, delayMs, { ...reading, pause: needsPause ? reading.pause : undefined }),
+    );
   }
 
   /** Reads the token's count between two snapshots of the tallies. */
@@ -257,7 +310,7 @@ export class TokenAccount {
         now,
         delayMs,
       });
-      return { taken, cutOf };
+      return { taken, cutOf, now };
     });
   }
 

@@ -2,7 +2,7 @@ import { appendFileSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, expect, it } from 'vitest';
-import { textForms } from '../../../test/fakes/text-forms.ts';
+import { textForms } from '../../../test/fakes/commands/text-forms.ts';
 import { TokenLog } from './token-log.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'token-log-'));

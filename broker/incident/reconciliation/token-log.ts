@@ -1,7 +1,8 @@
-/** Follows an HSM's usage log, which has one line per key use: `TIME SERIAL CKA_ID`, then optional text. */
+/** Follows an HSM's usage log, which has one line per key use (see docs/reference/usage-log.md). */
 
 import { hash } from 'node:crypto';
 import { constants, type FileHandle, open } from 'node:fs/promises';
+import type { Heartbeat } from './collector-watch.ts';
 
 /** The position at which reading resumes. It is identified by content, so it survives rotation by rename or by copy. */
 export type Cursor = {
@@ -10,14 +11,23 @@ export type Cursor = {
   readonly tail: string;
 };
 
-interface LogReading {
+interface LinesRead {
   readonly cursor: Cursor;
   /** True if there was no cursor, or it no longer matches the file. Nothing was read, and `cursor` is at the end. */
   readonly isNew: boolean;
   readonly unreadableLines: number;
 }
 
-type OnUse = (ckaId: string) => void;
+/** What the collector says about the token in comments, which releases without this feature ignore. */
+interface Notes {
+  /** The latest one in this reading. */
+  heartbeat: Heartbeat | undefined;
+  /** The reason for each gap. */
+  readonly gaps: string[];
+}
+
+/** `keyType` is set if the line has one, for an HSM whose IDs are unique only within a type. */
+type OnUse = (ckaId: string, keyType: string | undefined) => void;
 /** Returns false for a line that cannot be read. */
 type OnLine = (line: string) => boolean;
 
@@ -28,6 +38,9 @@ const CHUNK_BYTES = 64 * 1024;
 const TIME_PART =
   /^(?:\d\d?:\d\d\S*|[+-]\d\d:?(?:\d\d)?|\d{1,9}(?:z|[+-][\d:]+)?|z|utc|gmt|[a-z]{1,3}[sde]t|[ap]m|jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)$/;
 const CKA_ID = /^(?:[0-9a-f]+|[0-9a-f]{2}(?::[0-9a-f]{2})+|-)$/;
+const KEY_TYPE = /\skey-type=(asymmetric|hmac|aes)(?!\S)/;
+const NOTE = /^# (heartbeat|gap) (.*?)(?: reason=(.*))?$/;
+const MAX_SILENCE_SECONDS = 3600;
 
 const normalised = (field: string): string => field.toLowerCase().replace(/^0x/, '');
 
@@ -38,7 +51,8 @@ function readLine(line: string, serial: string, onUse: OnUse): boolean {
   let at = 1;
   while (fields[at] !== serial && TIME_PART.test(fields[at] ?? '')) at++;
   if (fields[at] === serial) {
-    if (isBeforeId(at)) onUse(fields[at + 1]!.replaceAll(':', ''));
+    const ckaId = fields[at + 1] ?? '';
+    if (isBeforeId(at)) onUse(ckaId.replaceAll(':', ''), KEY_TYPE.exec(line)?.[1]);
     return isBeforeId(at);
   }
   // A use of this token in an unknown layout must not pass for a line of another token.
@@ -49,6 +63,30 @@ function readLine(line: string, serial: string, onUse: OnUse): boolean {
     fields[0]!.startsWith('#') ||
     fields.some((_, i) => i > 0 && i <= at && isBeforeId(i))
   );
+}
+
+/** Adds the line to `notes` if it is a note about the token `serial`. Returns false if it is no note about any token. */
+function readNote(line: string, serial: string, notes: Notes): boolean {
+  const [, kind, text = '', reason = 'the collector gave no reason'] = NOTE.exec(line) ?? [];
+  const field = (name: string) => new RegExp(`(?:^| )${name}=(\\S+)`).exec(text)?.[1];
+  const token = field('token');
+  if (token === undefined) return false;
+  if (normalised(token) !== serial) return true;
+  const heartbeat = kind === 'heartbeat' ? heartbeatOf(field) : undefined;
+  if (heartbeat !== undefined) notes.heartbeat = heartbeat;
+  else notes.gaps.push(kind === 'gap' ? reason.replaceAll(/[^ -~]/g, '?') : 'a heartbeat is malformed');
+  return true;
+}
+
+function heartbeatOf(field: (name: string) => string | undefined): Heartbeat | undefined {
+  const time = Date.parse(field('time') ?? '');
+  const maxSilence = Number(field('max-silence'));
+  const idBytes = field('id-bytes');
+  if (Number.isNaN(time)) return undefined;
+  if (!(maxSilence >= 1 && maxSilence <= MAX_SILENCE_SECONDS)) return undefined;
+  const heartbeat = { time: new Date(time).toISOString(), maxSilenceMs: Math.round(maxSilence * 1000) };
+  if (idBytes === undefined) return heartbeat;
+  return /^[1-9]\d?$/.test(idBytes) ? { ...heartbeat, idBytes: Number(idBytes) } : undefined;
 }
 
 /** Reads the usage log up to the size that it had when it was opened. */
@@ -75,15 +113,23 @@ export class TokenLog implements AsyncDisposable {
   }
 
   /** Reports the token's uses in the complete lines after `from`. After a rotation, finishes `PATH.1` first. */
-  async read(from: Cursor | undefined, serial: string, onUse: OnUse): Promise<LogReading> {
-    const onLine: OnLine = (line) => readLine(line, normalised(serial), onUse);
-    if (from === undefined) return await this.#skip();
+  async read(from: Cursor | undefined, serial: string, onUse: OnUse): Promise<LinesRead & Notes> {
+    const token = normalised(serial);
+    const notes: Notes = { heartbeat: undefined, gaps: [] };
+    const onNote: OnLine = (line) => line.startsWith('#') && readNote(line, token, notes);
+    const read = await this.#readFrom(from, (line) => onNote(line) || readLine(line, token, onUse), onNote);
+    // Skipped lines show that the log has heartbeats, but their gaps precede the comparison.
+    return { ...read, heartbeat: notes.heartbeat, gaps: read.isNew ? [] : notes.gaps };
+  }
+
+  async #readFrom(from: Cursor | undefined, onLine: OnLine, onSkipped: OnLine): Promise<LinesRead> {
+    if (from === undefined) return await this.#skip(onSkipped);
     if (await this.#has(from)) return await this.#lines(from.offset, onLine);
     await using rotated = await TokenLog.open(`${this.#path}.1`).catch((error: NodeJS.ErrnoException) => {
       if (error.code !== 'ENOENT') throw error;
       return undefined;
     });
-    if (rotated === undefined || !(await rotated.#has(from))) return await this.#skip();
+    if (rotated === undefined || !(await rotated.#has(from))) return await this.#skip(onSkipped);
     const rest = await rotated.#lines(from.offset, onLine);
     const next = await this.#lines(0, onLine);
     // Until the new file has a line, its writer may still be writing to the old one.
@@ -95,12 +141,12 @@ export class TokenLog implements AsyncDisposable {
     return this.#file.close();
   }
 
-  async #skip(): Promise<LogReading> {
-    const { cursor } = await this.#lines(Math.max(0, this.#size - CHUNK_BYTES), () => true);
+  async #skip(onSkipped: OnLine): Promise<LinesRead> {
+    const { cursor } = await this.#lines(Math.max(0, this.#size - CHUNK_BYTES), onSkipped);
     return { cursor, isNew: true, unreadableLines: 0 };
   }
 
-  async #lines(from: number, onLine: OnLine): Promise<LogReading> {
+  async #lines(from: number, onLine: OnLine): Promise<LinesRead> {
     let offset = from;
     let unreadableLines = 0;
     for (;;) {

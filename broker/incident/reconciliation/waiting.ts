@@ -10,13 +10,14 @@ const MAX_PAUSE_MS = 100;
 
 /**
  * Waits for in-flight calls before `read`. They may or may not be counted yet, so a busy key could otherwise always
- * hide that many bypasses. If the pause times out, only that precision is lost.
+ * hide that many bypasses. If the pause times out, only that precision is lost. Without `pause`, reads at once.
  */
 export async function whileTokenPaused<T>(
   meter: TokenMeter,
-  pause: Pause,
+  pause: Pause | undefined,
   read: () => Promise<T>,
 ): Promise<T> {
+  if (pause === undefined) return await read();
   const until = performance.now() + MAX_PAUSE_MS;
   const resume = pause();
   const timer = setTimeout(resume, MAX_PAUSE_MS);

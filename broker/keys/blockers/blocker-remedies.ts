@@ -202,7 +202,7 @@ function stepsFor(blocker: Blocker, key: string, retry: Step): Remedy {
       ];
     case 'rotation-token-affected':
       return [
-        { page: 'docs/guides/rotate-keys.md#rotate-in-bulk', note: 'update or replace the token' },
+        { page: 'docs/reference/rotation.md#bulk-rotation', note: 'update or replace the token' },
         giveUp,
       ];
     case 'rotation-postponed-by-restore':
@@ -220,7 +220,7 @@ function stepsFor(blocker: Blocker, key: string, retry: Step): Remedy {
       return [
         { command: lastmileLine`keys resume ${key} --reason '…'`, note: 'cancel the destruction' },
         {
-          page: 'docs/guides/retire-keys.md#what-stops-a-destruction',
+          page: 'docs/reference/key-destruction.md#what-stops-a-destruction',
           when: 'data still needs the version',
           note: 're-encrypt that data, or replace its MACs',
         },

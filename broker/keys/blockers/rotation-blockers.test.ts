@@ -1,6 +1,6 @@
 import { expect, it, onTestFinished } from 'vitest';
-import { commandsOf, expectAlarm } from '../../../test/fakes/alarms.ts';
-import { RotatingFixture } from '../../../test/fakes/rotating-fixture.ts';
+import { RotatingFixture } from '../../../test/fakes/key-use/rotating-fixture.ts';
+import { commandsOf, expectAlarm } from '../../../test/fakes/monitoring/alarms.ts';
 import { rotationAlarms } from '../../server/status/rotations.ts';
 import { keyMetrics } from '../../server/wiring/key-metrics.ts';
 import { LeaderNotes } from '../cluster/leader-tasks.ts';

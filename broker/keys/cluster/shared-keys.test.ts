@@ -2,9 +2,9 @@
 
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { z } from 'zod';
-import { ABSENCE } from '../../../test/fakes/absences.ts';
-import { cutOff, type KeysBroker, KeysCluster } from '../../../test/fakes/keys-cluster.ts';
-import { once } from '../../../test/fakes/memory-cluster.ts';
+import { ABSENCE } from '../../../test/fakes/cluster/absences.ts';
+import { cutOff, type KeysBroker, KeysCluster } from '../../../test/fakes/cluster/keys-cluster.ts';
+import { once } from '../../../test/fakes/cluster/memory-cluster.ts';
 import { portOf } from '../../state/sqlite/port.ts';
 import { AbsenceRows } from '../../state/tables/absence-rows.ts';
 import { EncryptionRows } from '../../state/tables/encryption-rows.ts';

@@ -1,5 +1,5 @@
 import { beforeEach, describe, expect, it } from 'vitest';
-import { awkward } from '../../../test/fakes/awkward-store.ts';
+import { awkward } from '../../../test/fakes/cluster/awkward-store.ts';
 import { StateStore } from '../../state/sqlite/database.ts';
 import { asPort } from '../../state/sqlite/port.ts';
 import { ConsumerRows, type ConsumerStore } from '../../state/tables/consumer-rows.ts';

@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import { AuditLogFixture, draftOf } from '../../../test/fakes/audit-log-fixture.ts';
+import { AuditLogFixture, draftOf } from '../../../test/fakes/audit/audit-log-fixture.ts';
 import { joinSums } from '../../audit/publish/pruned-sums.ts';
 import { PrunedSummary } from '../../audit/retention/pruned-summary.ts';
 import type { Sequencer } from '../../audit/sequencer.ts';

@@ -2,10 +2,10 @@
 
 import { hash } from 'node:crypto';
 import { afterEach, beforeEach, expect, it } from 'vitest';
-import { ABSENCE } from '../../../test/fakes/absences.ts';
-import { commandsOf, expectAlarm } from '../../../test/fakes/alarms.ts';
-import { type KeysBroker, KeysCluster } from '../../../test/fakes/keys-cluster.ts';
-import { once } from '../../../test/fakes/memory-cluster.ts';
+import { ABSENCE } from '../../../test/fakes/cluster/absences.ts';
+import { type KeysBroker, KeysCluster } from '../../../test/fakes/cluster/keys-cluster.ts';
+import { once } from '../../../test/fakes/cluster/memory-cluster.ts';
+import { commandsOf, expectAlarm } from '../../../test/fakes/monitoring/alarms.ts';
 import { destructionAlarms } from '../../server/status/destructions.ts';
 import { portOf } from '../../state/sqlite/port.ts';
 import { AbsenceRows } from '../../state/tables/absence-rows.ts';

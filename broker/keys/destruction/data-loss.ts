@@ -4,8 +4,7 @@ import { commandName, lastmile } from '../../common/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { ScheduleClock } from '../../common/schedule-clock.ts';
 import type { AcceptedRead } from '../../state/tables/accepted-read-rows.ts';
-import { overridesOf, type RefusedDecryption } from '../../state/tables/destruction-marks.ts';
-import type { DestructionRow } from '../../state/tables/destruction-rows.ts';
+import type { DestructionRow, RefusedDecryption } from '../../state/tables/destruction-rows.ts';
 import { Blocked } from '../blockers/blocker.ts';
 import { finalLogBlocker, uncountedReason } from '../cluster/former-uses.ts';
 import type { SharedUses } from '../cluster/shared-uses.ts';
@@ -186,7 +185,7 @@ function readWarning(id: string, { last }: RecentReads, clock: ScheduleClock): s
 /** The last check, after the waiting period. @throws Failure CONFLICT if more may be lost than the row accepts */
 export function requireAcceptedLoss(version: KeyVersion, row: DestructionRow, dependents: Dependents): void {
   const { total, gaps, refused, tooOld } = dependents;
-  const { without, despiteReads } = overridesOf(row);
+  const { without = [], despiteReads } = row;
   if (tooOld.length > 0) throw new Blocked({ id: 'key-change-awaits-upgrade', fact: upgradeAdvice(tooOld) });
   if (refused !== undefined && !despiteReads) throw stillRead(version, refused);
   requireComplete(version, gaps, without);

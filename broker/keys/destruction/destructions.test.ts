@@ -2,17 +2,22 @@
 
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { AdapterError } from '../../../hsm-adapters/adapter.ts';
-import { commandsOf, expectAlarm } from '../../../test/fakes/alarms.ts';
-import { API, callerOf, callFor, failureOf, KeyUseFixture } from '../../../test/fakes/key-use-fixture.ts';
-import { logEvidenceOf } from '../../../test/fakes/log-evidence.ts';
-import { scheduleClock } from '../../../test/fakes/schedule-clock.ts';
+import { logEvidenceOf } from '../../../test/fakes/audit/log-evidence.ts';
+import {
+  API,
+  callerOf,
+  callFor,
+  failureOf,
+  KeyUseFixture,
+} from '../../../test/fakes/key-use/key-use-fixture.ts';
+import { scheduleClock } from '../../../test/fakes/key-use/schedule-clock.ts';
+import { commandsOf, expectAlarm } from '../../../test/fakes/monitoring/alarms.ts';
 import type { Entry } from '../../audit/entry/entry-format.ts';
 import { gapsIn } from '../../audit/history/log-gaps.ts';
 import { destructionAlarms } from '../../server/status/destructions.ts';
 import { CAPABILITIES } from '../../state/capabilities/table.ts';
 import { asPort } from '../../state/sqlite/port.ts';
 import { AcceptedReadRows } from '../../state/tables/accepted-read-rows.ts';
-import { refusalMark } from '../../state/tables/destruction-marks.ts';
 import { DestructionRows } from '../../state/tables/destruction-rows.ts';
 import { KeyLifecycle } from '../lifecycle/key-lifecycle.ts';
 import { Destructions, type DestructionsOptions } from './destructions.ts';
@@ -633,8 +638,8 @@ describe('a decryption that is refused during the waiting period', () => {
 
   it('holds the destruction if another member stores it at the last moment', async () => {
     const { stateSince: scheduledAt } = await destructions.begin(asked);
-    const mark = refusalMark({ workload: API, at: '', scheduledAt });
-    meanwhile('destroying', () => options.store.putDone(KEY, 1, mark));
+    const refused = { workload: API, at: '', scheduledAt };
+    meanwhile('destroying', () => options.store.putDone(KEY, 1, { refused }));
     await pass(WEEK);
     expect(stateOf()).toBe('destroy-scheduled');
   });

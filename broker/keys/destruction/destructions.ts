@@ -21,18 +21,13 @@ import type { Cluster } from '../../state/cluster/cluster.ts';
 import type { Freezes } from '../../state/freezes.ts';
 import type { AcceptedRead, AcceptedReadStore } from '../../state/tables/accepted-read-rows.ts';
 import {
-  type Overrides,
-  overrideMarks,
-  overridesOf,
-  type RefusedDecryption,
-  refusalMark,
-  refusalOf,
-} from '../../state/tables/destruction-marks.ts';
-import {
   type DestructionRow,
   DestructionRows,
   type DestructionStore,
+  type RefusedDecryption,
+  refusalOf,
 } from '../../state/tables/destruction-rows.ts';
+import { stateStamp } from '../../state/tables/key-rows.ts';
 import {
   Blocked,
   type Blocker,
@@ -81,7 +76,7 @@ export interface DestructionsOptions extends DataLossSources {
   readonly log: Log;
 }
 
-interface DestructionRequest extends Omit<DestructionRow, 'dueAt' | 'done'>, Partial<Overrides> {
+interface DestructionRequest extends Omit<DestructionRow, 'dueAt' | 'done' | 'refusals'> {
   /** The reads that the requester accepts, from `check`. */
   readonly reads?: readonly AcceptedRead[];
 }
@@ -176,7 +171,7 @@ export class Destructions {
 
   /** Reads that a scheduled destruction has accepted do not count as stopping it. @throws see `outstandingIn` */
   async dependentsOf(version: KeyVersion, signal: AbortSignal): Promise<Dependents> {
-    const accepted = await this.#options.acceptedReads.of(version.name, version.version, version.stateSince);
+    const accepted = await this.#options.acceptedReads.of(version.name, version.version, stateStamp(version));
     return outstandingIn(this.#options, version, accepted, signal);
   }
 
@@ -192,16 +187,12 @@ export class Destructions {
   }
 
   /** Durably disables the version and starts the cancellation period. @throws Failure see `KeyLifecycle.check` */
-  async begin(
-    { without = [], despiteReads = false, reads = [], ...request }: DestructionRequest,
-    recheck?: () => void,
-  ): Promise<KeyVersion> {
+  async begin({ reads = [], ...request }: DestructionRequest, recheck?: () => void): Promise<KeyVersion> {
     const { lifecycle, store } = this.#options;
     // Change the state first. A row without the state has no effect, whereas a missing row is recreated.
     const scheduled = await lifecycle.change('destroy', request.key, request.version, 0, undefined, recheck);
     await this.#accept(scheduled, reads);
-    const done = overrideMarks({ without, despiteReads });
-    await store.put({ ...request, dueAt: this.#dueAt(request.key), done });
+    await store.put({ ...request, dueAt: this.#dueAt(request.key), done: [] });
     this.#failed.delete(scheduled.id);
     this.#problems.delete(scheduled.id);
     this.#rows = await store.all();
@@ -210,13 +201,10 @@ export class Destructions {
   }
 
   /** If this write is lost, the reads hold the destruction. */
-  async #accept(
-    { name: key, version, stateSince }: KeyVersion,
-    accepted: readonly AcceptedRead[],
-  ): Promise<void> {
+  async #accept(version: KeyVersion, accepted: readonly AcceptedRead[]): Promise<void> {
     if (accepted.length === 0) return;
     const reads = accepted.map(({ origin, leaf }) => ({ origin, leaf }));
-    await this.#options.acceptedReads.put(key, version, stateSince, reads);
+    await this.#options.acceptedReads.put(version.name, version.version, stateStamp(version), reads);
   }
 
   /** Waits for any token operation in progress. */
@@ -309,17 +297,17 @@ export class Destructions {
   async #mark(row: DestructionRow, refused: RefusedDecryption | undefined): Promise<void> {
     const { store } = this.#options;
     if (refused === undefined) return;
-    if (overridesOf(row).despiteReads) return;
+    if (row.despiteReads) return;
     if (this.#refusalOf(row) !== undefined) return;
-    await store.putDone(row.key, row.version, refusalMark(refused));
+    await store.putDone(row.key, row.version, { refused });
     this.#rows = await store.all();
   }
 
   #refusalOf(row: DestructionRow): RefusedDecryption | undefined {
     const version = this.#options.catalog.find(row.key, row.version);
     if (version?.state !== 'destroy-scheduled') return undefined;
-    if (overridesOf(row).despiteReads) return undefined;
-    return refusalOf(row, version.stateSince);
+    if (row.despiteReads) return undefined;
+    return refusalOf(row, version);
   }
 
   /** Recreates missing rows. State recovered from the audit log shows which versions to destroy, but not when. */
@@ -396,7 +384,7 @@ export class Destructions {
     if (version.purpose !== 'encrypt') return;
     const uncounted = await sharedUses.uncounted(version);
     const gaps = [...memberGaps(uncounted), ...(await logEvidence.ownGaps(version))];
-    requireComplete(version, gaps, overridesOf(row).without, uncounted);
+    requireComplete(version, gaps, row.without ?? [], uncounted);
   }
 
   /**
@@ -424,7 +412,7 @@ export class Destructions {
     const now = catalog.find(name, version);
     if (now?.state !== state || now.stateSince !== stateSince) return false;
     const refused = this.#refusalOf(row) ?? refusedDecryptions.known(now);
-    if (refused !== undefined && !overridesOf(row).despiteReads) throw stillRead(now, refused);
+    if (refused !== undefined && !row.despiteReads) throw stillRead(now, refused);
     if (clock.now() < dueAt) return false;
     if (clock.earliestNow() < dueAt) {
       const why = this.#postponement(dueAt);

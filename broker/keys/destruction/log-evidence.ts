@@ -6,7 +6,8 @@ import type { LogStart } from '../../audit/query/queries.ts';
 import type { LogReader } from '../../audit/reader/log-reader.ts';
 import { membersWithout } from '../../state/capabilities/members.ts';
 import type { Cluster } from '../../state/cluster/cluster.ts';
-import { REFUSED_DECRYPTION } from '../../state/tables/destruction-marks.ts';
+import { REFUSED_DECRYPTION } from '../../state/tables/destruction-rows.ts';
+import { stateStamp } from '../../state/tables/key-rows.ts';
 import type { Peers } from '../cluster/shared-uses.ts';
 import { READ_GAP, type ReadGap } from '../cluster/usage-format.ts';
 import type { KeyCatalog, KeyVersion } from '../key-catalog.ts';
@@ -76,7 +77,7 @@ export class LogEvidence {
     return {
       // Only ciphertexts are counted.
       gaps: version.purpose === 'encrypt' ? all.flatMap(({ gaps }) => gaps) : [],
-      refused: refusals.find((refused) => refused?.scheduledAt === version.stateSince),
+      refused: refusals.find((refused) => refused?.scheduledAt === stateStamp(version)),
       tooOld,
       readHistory: {
         successor,

@@ -1,9 +1,9 @@
 // @module-tag heavy
 
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
-import { AuditLogFixture } from '../../../test/fakes/audit-log-fixture.ts';
-import { type KeysBroker, KeysCluster } from '../../../test/fakes/keys-cluster.ts';
-import { once } from '../../../test/fakes/memory-cluster.ts';
+import { AuditLogFixture } from '../../../test/fakes/audit/audit-log-fixture.ts';
+import { type KeysBroker, KeysCluster } from '../../../test/fakes/cluster/keys-cluster.ts';
+import { once } from '../../../test/fakes/cluster/memory-cluster.ts';
 import { formerReadGaps } from '../cluster/former-uses.ts';
 
 const DAY = 86_400_000;

@@ -3,7 +3,8 @@
 import type { EntryDraft } from '../../audit/entry/entry.ts';
 import type { Entry } from '../../audit/entry/entry-format.ts';
 import type { LogReader } from '../../audit/reader/log-reader.ts';
-import type { RefusedDecryption } from '../../state/tables/destruction-marks.ts';
+import type { RefusedDecryption } from '../../state/tables/destruction-rows.ts';
+import { stateStamp } from '../../state/tables/key-rows.ts';
 import { READ_OPERATIONS } from '../cluster/usage-format.ts';
 import type { KeyCatalog, KeyVersion } from '../key-catalog.ts';
 import { isSecret, lastEntry } from './read-search.ts';
@@ -65,10 +66,11 @@ export class RefusedDecryptions {
     const unheld = waiting.filter((version) => this.#first.get(periodOf(version)) === undefined);
     for (const version of unheld) {
       const at = new Date(this.#options.clock.now()).toISOString();
-      this.#first.set(periodOf(version), { workload, at, scheduledAt: version.stateSince });
+      this.#first.set(periodOf(version), { workload, at, scheduledAt: stateStamp(version) });
       this.onFirst();
     }
-    return unheld[0]?.stateSince;
+    const [first] = unheld;
+    return first && stateStamp(first);
   }
 
   /** Returns a refusal of the version's current waiting period, if there was one. @throws errors from the audit log */
@@ -90,7 +92,8 @@ export class RefusedDecryptions {
 
   async #search(version: KeyVersion, signal: AbortSignal): Promise<RefusedDecryption | undefined> {
     const { reader } = this.#options;
-    const { name: key, stateSince: scheduledAt } = version;
+    const key = version.name;
+    const scheduledAt = stateStamp(version);
     const uses = { kind: 'key-use', key, isVisible: (entry: Entry) => isInWaitingPeriod(entry, version) };
     let found = await lastEntry(reader, { ...uses, operation: OPERATIONS, reason: REASON }, signal);
     if (isTriedUnnamed(version)) {
@@ -114,7 +117,7 @@ function periodOf({ id, stateSince }: KeyVersion): string {
 function isInWaitingPeriod(entry: Entry, version: KeyVersion): boolean {
   if (!isRefusalOf(entry, version)) return false;
   // The mark does not depend on clocks. Entries of releases before 0.6.0 have only their time.
-  return entry.detail?.['destructionScheduledAt'] === version.stateSince || entry.time >= version.stateSince;
+  return entry.detail?.['destructionScheduledAt'] === stateStamp(version) || entry.time >= version.stateSince;
 }
 
 function isRefusalOf({ inputs, detail, reason }: Entry, version: KeyVersion): boolean {

@@ -1,7 +1,7 @@
 // @module-tag heavy
 
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import { failureOf, KeyUseFixture } from '../../../test/fakes/key-use-fixture.ts';
+import { failureOf, KeyUseFixture } from '../../../test/fakes/key-use/key-use-fixture.ts';
 import { KeyRows } from '../../state/tables/key-rows.ts';
 import type { KeyState } from '../key-state.ts';
 import { KeyLifecycle, stateAfter, TRANSITIONS, type Transition } from './key-lifecycle.ts';

@@ -4,7 +4,7 @@ import { isServing } from '../../../hsm-adapters/adapter.ts';
 import { isLogKeyName } from '../../../policy/names/key-name.ts';
 import { lastmile } from '../../common/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
-import { isRetired, isRolledBack, type RotationStep, rollbackTime } from '../../state/tables/key-rows.ts';
+import { isRetired, isRolledBack, type RotationStep, type StateMark } from '../../state/tables/key-rows.ts';
 import { Blocked, tokenBlocker } from '../blockers/blocker.ts';
 import type { SharedKeys } from '../cluster/shared-keys.ts';
 import type { KeyCatalog, KeyVersion } from '../key-catalog.ts';
@@ -67,15 +67,21 @@ export function stateAfter(
   transition: Transition,
   {
     state,
-    stateSince,
+    stateMark,
     compromisedAt,
     provenance,
-  }: Pick<KeyVersion, 'state' | 'stateSince' | 'compromisedAt' | 'provenance'>,
+  }: Pick<KeyVersion, 'state' | 'stateMark' | 'compromisedAt' | 'provenance'>,
 ): KeyState {
   if (transition !== 'resume') return TRANSITIONS[transition].to;
-  if (isRetired({ state, stateSince })) return 'deactivated';
+  if (isRetired({ state, stateMark })) return 'deactivated';
   if (state === 'destroy-scheduled') return compromisedAt === '' ? 'deactivated' : 'compromised';
   return provenance === 'adopted' ? 'deactivated' : 'active';
+}
+
+function markAfter(transition: Transition, to: KeyState): StateMark | undefined {
+  if (transition === 'roll-back') return 'rolled-back';
+  if (transition === 'resume' && to === 'active') return 'resumed';
+  return undefined;
 }
 
 /** Holds no state: the store picks the winner of concurrent changes. Only activation waits for a token's self-test. */
@@ -129,9 +135,8 @@ export class KeyLifecycle {
         continue;
       }
       const others = this.#catalog.versions(name).filter((one) => one.version === remaining);
-      const isMarked = transition === 'roll-back' || (transition === 'resume' && to === 'active');
-      const at = isMarked ? rollbackTime(new Date().toISOString()) : undefined;
-      const changed = await this.#catalog.changeStates([current], to, others, step, at);
+      const stateMark = markAfter(transition, to);
+      const changed = await this.#catalog.changeStates([current], to, others, step, { stateMark });
       if (changed !== undefined) return changed[0]!;
       if (step !== undefined) {
         throw new Failure('CONFLICT', `${current.id} or its rotation has changed at another broker`, {

@@ -1,9 +1,9 @@
 // @module-tag heavy
 
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
-import { expectAlarm } from '../../../test/fakes/alarms.ts';
-import { AuditLogFixture, draftOf, ORIGIN } from '../../../test/fakes/audit-log-fixture.ts';
-import { RotatingFixture } from '../../../test/fakes/rotating-fixture.ts';
+import { AuditLogFixture, draftOf, ORIGIN } from '../../../test/fakes/audit/audit-log-fixture.ts';
+import { RotatingFixture } from '../../../test/fakes/key-use/rotating-fixture.ts';
+import { expectAlarm } from '../../../test/fakes/monitoring/alarms.ts';
 import { AuditError, type AuditLog } from '../../audit/entry/entry.ts';
 import type { Sequencer } from '../../audit/sequencer.ts';
 import { hasSignatureLineFor } from '../../audit/tlog/key-list.ts';

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
-import { ABSENCE, beginAbsence, keyRow, switchedStore } from '../../../test/fakes/absences.ts';
-import { KeyUseFixture } from '../../../test/fakes/key-use-fixture.ts';
-import { MemoryCluster, once } from '../../../test/fakes/memory-cluster.ts';
+import { ABSENCE, beginAbsence, keyRow, switchedStore } from '../../../test/fakes/cluster/absences.ts';
+import { MemoryCluster, once } from '../../../test/fakes/cluster/memory-cluster.ts';
+import { KeyUseFixture } from '../../../test/fakes/key-use/key-use-fixture.ts';
 import { announceCapabilities, membersWithout } from '../../state/capabilities/members.ts';
 import { callOf } from '../../state/cluster/call.ts';
 import { heldCallFailure } from '../../state/cluster/holds.ts';

@@ -3,7 +3,7 @@
 import type { Algorithm } from '../../../hsm-adapters/algorithms.ts';
 import type { PolicySet, Publication } from '../../../policy/decision.ts';
 import type { StaticDocument } from '../../proto/static-document.ts';
-import { isRetired, unmarkedTime } from '../../state/tables/key-rows.ts';
+import { isRetired } from '../../state/tables/key-rows.ts';
 import { CompromisedKeys } from '../compromised-keys.ts';
 import { everyObject, type KeyVersion, publishKey } from '../key-catalog.ts';
 import { isWithdrawn, type KeyState } from '../key-state.ts';
@@ -56,7 +56,7 @@ function keysWithState(version: KeyVersion, compromised: CompromisedKeys): reado
     // Keep reporting a compromise after destruction, which does not make an attacker's signatures trustworthy.
     const lostAt = compromised.since(key.spki);
     if (lostAt !== undefined) return { ...key, version, state: 'compromised', since: lostAt };
-    return { ...key, version, state: version.state, since: unmarkedTime(version.stateSince) };
+    return { ...key, version, state: version.state, since: version.stateSince };
   });
 }
 

@@ -8,7 +8,7 @@ import type { Log } from '../../common/telemetry/log.ts';
 import { messageOf } from '../../common/unknown.ts';
 import { requireCapability } from '../../state/capabilities/members.ts';
 import type { Cluster } from '../../state/cluster/cluster.ts';
-import { isRetired } from '../../state/tables/key-rows.ts';
+import { isRetired, stateStamp } from '../../state/tables/key-rows.ts';
 import { Blocked, type Blocker, blockerOf, problemText } from '../blockers/blocker.ts';
 import { blockerAlarms } from '../blockers/blocker-alarms.ts';
 import { type LeaderNote, LeaderNotes } from '../cluster/leader-tasks.ts';
@@ -145,7 +145,8 @@ export class RetirementSchedule implements AsyncDisposable {
     const setting = settingOf(version.name);
     if (setting === undefined) return undefined;
     if (isRetired(version) && !isToDestroy(version, setting)) return undefined;
-    if (catalog.find(version.name, version.version)?.stateSince !== version.stateSince) return undefined;
+    const latest = catalog.find(version.name, version.version);
+    if (latest === undefined || stateStamp(latest) !== stateStamp(version)) return undefined;
     if (retirement.obstacle(version) !== undefined) return undefined;
     const since = this.#unneededSince.get(version) ?? Date.parse(version.stateSince);
     return retirement.waitReason(since + setting.afterMs) === undefined ? setting : undefined;

@@ -1,11 +1,11 @@
 // @module-tag heavy
 
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
-import { expectRemedy } from '../../../test/fakes/alarms.ts';
-import { People } from '../../../test/fakes/approvers.ts';
-import { policyOf } from '../../../test/fakes/key-use-fixture.ts';
-import { type KeysBroker, KeysCluster } from '../../../test/fakes/keys-cluster.ts';
-import { once } from '../../../test/fakes/memory-cluster.ts';
+import { People } from '../../../test/fakes/approvals/approvers.ts';
+import { type KeysBroker, KeysCluster } from '../../../test/fakes/cluster/keys-cluster.ts';
+import { once } from '../../../test/fakes/cluster/memory-cluster.ts';
+import { policyOf } from '../../../test/fakes/key-use/key-use-fixture.ts';
+import { expectRemedy } from '../../../test/fakes/monitoring/alarms.ts';
 import { warningsOf } from '../../common/alarms/alarm.ts';
 import { openRetirement, type RetirementComponents } from '../../server/wiring/retirement.ts';
 import { announceCapabilities } from '../../state/capabilities/members.ts';

@@ -9,7 +9,7 @@ import type { VersionUses } from '../../audit/entry/version-use.ts';
 import { commandName } from '../../common/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { Freezes } from '../../state/freezes.ts';
-import { isRolledBack, retirementTime } from '../../state/tables/key-rows.ts';
+import { isRolledBack, type StateTime } from '../../state/tables/key-rows.ts';
 import { type Blocker, problemText } from '../blockers/blocker.ts';
 import type { SharedUses } from '../cluster/shared-uses.ts';
 import type { KeyCatalog, KeyVersion } from '../key-catalog.ts';
@@ -90,7 +90,7 @@ export class Retirement {
     if (obstacle !== undefined) {
       throw new Failure('CONFLICT', `${version.id} is not retired: ${obstacle}`, { because: 'data-at-risk' });
     }
-    const at = retirementTime(version.stateSince);
+    const at: StateTime = { stateSince: version.stateSince, stateMark: 'retired' };
     const changed = await this.#options.catalog.changeStates([version], 'deactivated', [], undefined, at);
     if (changed?.[0] === undefined) {
       throw new Failure('CONFLICT', `${version.id} has changed meanwhile`, {

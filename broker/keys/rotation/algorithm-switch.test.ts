@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, expect, it } from 'vitest';
-import { expectAlarm, expectRemedy } from '../../../test/fakes/alarms.ts';
-import { RotatingFixture } from '../../../test/fakes/rotating-fixture.ts';
+import { RotatingFixture } from '../../../test/fakes/key-use/rotating-fixture.ts';
+import { expectAlarm, expectRemedy } from '../../../test/fakes/monitoring/alarms.ts';
 import { rotationAlarms } from '../../server/status/rotations.ts';
 
 const key = 'app/a';

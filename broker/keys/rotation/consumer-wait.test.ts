@@ -2,10 +2,10 @@
 
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import type { KeyPolicy } from '../../../policy/decision.ts';
-import { commandsOf, expectAlarm, expectRemedy } from '../../../test/fakes/alarms.ts';
-import { KeyUseFixture } from '../../../test/fakes/key-use-fixture.ts';
-import { withoutUses } from '../../../test/fakes/rotating-fixture.ts';
-import { scheduleClock } from '../../../test/fakes/schedule-clock.ts';
+import { KeyUseFixture } from '../../../test/fakes/key-use/key-use-fixture.ts';
+import { withoutUses } from '../../../test/fakes/key-use/rotating-fixture.ts';
+import { scheduleClock } from '../../../test/fakes/key-use/schedule-clock.ts';
+import { commandsOf, expectAlarm, expectRemedy } from '../../../test/fakes/monitoring/alarms.ts';
 import { warningsOf } from '../../common/alarms/alarm.ts';
 import { rotationAlarms } from '../../server/status/rotations.ts';
 import { asPort } from '../../state/sqlite/port.ts';

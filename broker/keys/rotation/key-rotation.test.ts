@@ -4,11 +4,11 @@
 
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import type { KeyPolicy } from '../../../policy/decision.ts';
-import { expectAlarm, expectRemedy } from '../../../test/fakes/alarms.ts';
-import { awkward } from '../../../test/fakes/awkward-store.ts';
-import { failureOf, isSettled, KeyUseFixture } from '../../../test/fakes/key-use-fixture.ts';
-import { withoutUses } from '../../../test/fakes/rotating-fixture.ts';
-import { scheduleClock } from '../../../test/fakes/schedule-clock.ts';
+import { awkward } from '../../../test/fakes/cluster/awkward-store.ts';
+import { failureOf, isSettled, KeyUseFixture } from '../../../test/fakes/key-use/key-use-fixture.ts';
+import { withoutUses } from '../../../test/fakes/key-use/rotating-fixture.ts';
+import { scheduleClock } from '../../../test/fakes/key-use/schedule-clock.ts';
+import { expectAlarm, expectRemedy } from '../../../test/fakes/monitoring/alarms.ts';
 import { rotationAlarms } from '../../server/status/rotations.ts';
 import { RestrictionWrites } from '../../state/restriction-writes.ts';
 import { asPort } from '../../state/sqlite/port.ts';

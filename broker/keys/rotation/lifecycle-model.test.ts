@@ -4,8 +4,8 @@
 
 import fc from 'fast-check';
 import { expect, it } from 'vitest';
-import { API, callerOf, callFor } from '../../../test/fakes/key-use-fixture.ts';
-import { RotatingFixture } from '../../../test/fakes/rotating-fixture.ts';
+import { API, callerOf, callFor } from '../../../test/fakes/key-use/key-use-fixture.ts';
+import { RotatingFixture } from '../../../test/fakes/key-use/rotating-fixture.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import { isRolledBack } from '../../state/tables/key-rows.ts';
 

@@ -1,9 +1,9 @@
 import { hash } from 'node:crypto';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
-import { expectAlarm, expectRemedy } from '../../../test/fakes/alarms.ts';
-import { ANNA, actingFor, withCredential } from '../../../test/fakes/attested.ts';
-import { API, callerOf, callFor, OTHER } from '../../../test/fakes/key-use-fixture.ts';
-import { RotatingFixture } from '../../../test/fakes/rotating-fixture.ts';
+import { ANNA, actingFor, withCredential } from '../../../test/fakes/identity/attested.ts';
+import { API, callerOf, callFor, OTHER } from '../../../test/fakes/key-use/key-use-fixture.ts';
+import { RotatingFixture } from '../../../test/fakes/key-use/rotating-fixture.ts';
+import { expectAlarm, expectRemedy } from '../../../test/fakes/monitoring/alarms.ts';
 import { warningsOf } from '../../common/alarms/alarm.ts';
 import { checkKeyState } from '../../keyuse/key-checks.ts';
 import { rotationAlarms } from '../../server/status/rotations.ts';

@@ -19,13 +19,13 @@ const MIN_QUIET_MS = 30_000;
 
 type Options = Pick<RotationStepOptions, 'catalog' | 'terms' | 'clock' | 'missingIssuerCertificate'>;
 
-/** The mark names the version, so that it lapses if the version is replaced. */
+/** A confirmation names the version, so that it lapses if the version is replaced. */
 export function confirmed(row: RotationRow): RotationRow {
-  return { ...row, token: `confirmed ${row.version}` };
+  return { ...row, confirmedVersion: row.version };
 }
 
 export function isConfirmed(row: RotationRow): boolean {
-  return row.token === confirmed(row).token;
+  return row.confirmedVersion === row.version;
 }
 
 /** Returns the key's settings if its next version awaits a confirmation. An urgent rotation awaits none. */
@@ -41,7 +41,7 @@ function unconfirmed(row: RotationRow, { catalog, terms }: Options): RotationPol
 export function withPause(row: RotationRow, isPaused: boolean, options: RotationStepOptions): RotationRow {
   if (unconfirmed(row, options)) return { ...row, isPaused };
   const changed = pausedOrResumed(row, isPaused, options.clock.now());
-  // The mark tells it from an urgent rotation, so that `withWaitLimit` restores the wait for signers.
+  // The confirmation tells it from an urgent rotation, so that `withWaitLimit` restores the wait for signers.
   return changed.waitMs === row.waitMs ? changed : confirmed(changed);
 }
 

@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import { expectAlarm } from '../../../test/fakes/alarms.ts';
-import { API } from '../../../test/fakes/key-use-fixture.ts';
-import { RotatingFixture } from '../../../test/fakes/rotating-fixture.ts';
+import { API } from '../../../test/fakes/key-use/key-use-fixture.ts';
+import { RotatingFixture } from '../../../test/fakes/key-use/rotating-fixture.ts';
+import { expectAlarm } from '../../../test/fakes/monitoring/alarms.ts';
 import { rotationAlarms } from '../../server/status/rotations.ts';
 
 const KEY = 'app/jwt';

@@ -2,10 +2,10 @@
 
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import { planOfKeys } from '../../../test/conformance/state/rotation-store.ts';
-import { expectAlarm } from '../../../test/fakes/alarms.ts';
-import { policyOf } from '../../../test/fakes/key-use-fixture.ts';
-import { cutOff, type KeysBroker, KeysCluster } from '../../../test/fakes/keys-cluster.ts';
-import { once } from '../../../test/fakes/memory-cluster.ts';
+import { cutOff, type KeysBroker, KeysCluster } from '../../../test/fakes/cluster/keys-cluster.ts';
+import { once } from '../../../test/fakes/cluster/memory-cluster.ts';
+import { policyOf } from '../../../test/fakes/key-use/key-use-fixture.ts';
+import { expectAlarm } from '../../../test/fakes/monitoring/alarms.ts';
 import { rotationAlarms } from '../../server/status/rotations.ts';
 
 const HOUR = 3_600_000;

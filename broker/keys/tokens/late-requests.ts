@@ -25,12 +25,29 @@ export class LateRequests {
     if (needMs === 0) return false;
     const leftMs = deadline - now;
     if (leftMs < needMs) return true;
-    if (now - this.#refusedAt > OVERLOADED_MS) return false;
-    return leftMs < Math.min(SAFETY_FACTOR * needMs + RESPONSE_MS, (deadline - queuedAt) / 2);
+    if (!this.isOverloaded(now)) return false;
+    return leftMs < Math.min(safeMs(needMs), (deadline - queuedAt) / 2);
+  }
+
+  isOverloaded(now: number): boolean {
+    return now - this.#refusedAt <= OVERLOADED_MS;
   }
 
   noteRefusal({ queuedAt, deadline }: QueuedRequest, needMs: number, now: number): void {
     // A deadline that even a short queue would miss is no sign of overload.
     if (deadline - queuedAt >= 2 * needMs) this.#refusedAt = now;
   }
+}
+
+/**
+ * A stricter margin for the requests that cause an overload. `answerMs` is the time on the token that this one would get.
+ * Half of its time is no margin for a long operation, so it may wait for only half of the time that it can spare.
+ */
+export function lacksMargin({ queuedAt, deadline }: QueuedRequest, answerMs: number, now: number): boolean {
+  const spareMs = deadline - queuedAt - answerMs;
+  return deadline - now < Math.min(safeMs(answerMs), answerMs + spareMs / 2);
+}
+
+function safeMs(needMs: number): number {
+  return SAFETY_FACTOR * needMs + RESPONSE_MS;
 }

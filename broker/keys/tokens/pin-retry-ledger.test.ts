@@ -1,8 +1,8 @@
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { WorkerFrame } from '../../../hsm-adapters/protocol/worker-frames.ts';
-import { awkward } from '../../../test/fakes/awkward-store.ts';
-import { ledgerIn } from '../../../test/fakes/stores.ts';
-import { answered, find, openToken } from '../../../test/fakes/token-supervisor-fixture.ts';
+import { awkward } from '../../../test/fakes/cluster/awkward-store.ts';
+import { ledgerIn } from '../../../test/fakes/cluster/stores.ts';
+import { answered, find, openToken } from '../../../test/fakes/tokens/token-supervisor-fixture.ts';
 import { RestrictionWrites } from '../../state/restriction-writes.ts';
 import { StateStore } from '../../state/sqlite/database.ts';
 import { TokenRows, type TokenStore } from '../../state/tables/token-rows.ts';

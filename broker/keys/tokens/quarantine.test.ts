@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
-import { callerOf, callFor, KeyUseFixture } from '../../../test/fakes/key-use-fixture.ts';
+import { callerOf, callFor, KeyUseFixture } from '../../../test/fakes/key-use/key-use-fixture.ts';
 
 let fixture: KeyUseFixture;
 beforeEach(async () => {

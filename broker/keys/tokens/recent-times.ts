@@ -42,6 +42,7 @@ export class RecentTimes {
   /** By version id and kind. It has only the versions that have recently completed while work was waiting. */
   readonly #byVersion = new Map<string, Map<number, RecentTime>>();
   #sweptAt = 0;
+  #trial: { readonly kind: number; readonly ms: number; readonly at: number } | undefined;
 
   /** Of the token's whole mix of work, which gives its throughput. */
   overallMs(now: number): number | undefined {
@@ -57,6 +58,25 @@ export class RecentTimes {
   ownMs(operation: KeyOperation | undefined, now: number): number | undefined {
     if (operation === undefined) return this.kindMs(operation, now);
     return this.#byVersion.get(operation.version.id)?.get(kindOf(operation))?.ms(now);
+  }
+
+  /**
+   * For want of completed requests, from a trial that has just found the token well. Without this, a queue in which
+   * every request starts too late would never get an estimate again. `usualMs` covers what the trial has not measured.
+   */
+  testedMs(
+    operation: KeyOperation | undefined,
+    usualMs: number | undefined,
+    now: number,
+  ): number | undefined {
+    const trial = this.#trial;
+    if (trial === undefined || now - trial.at > STALE_MS) return undefined;
+    const isSameKind = trial.kind === kindOf(operation && { ...operation, bytes: undefined });
+    return isSameKind ? Math.max(trial.ms, usualMs ?? 0) : usualMs;
+  }
+
+  addTrial(operation: KeyOperation | undefined, ms: number, now: number): void {
+    this.#trial = { kind: kindOf(operation), ms, at: now };
   }
 
   addTypical(operation: KeyOperation | undefined, ms: number, now: number): void {

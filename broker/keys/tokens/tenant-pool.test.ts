@@ -1,5 +1,11 @@
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
-import { API, callFor, failureOf, isSettled, KeyUseFixture } from '../../../test/fakes/key-use-fixture.ts';
+import {
+  API,
+  callFor,
+  failureOf,
+  isSettled,
+  KeyUseFixture,
+} from '../../../test/fakes/key-use/key-use-fixture.ts';
 import type { KeyVersion } from '../key-catalog.ts';
 import { TenantPool } from './tenant-pool.ts';
 

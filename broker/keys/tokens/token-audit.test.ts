@@ -1,8 +1,8 @@
 import { beforeEach, describe, expect, it } from 'vitest';
-import { FakeClock } from '../../../test/fakes/fake-clock.ts';
-import { FakeLog } from '../../../test/fakes/fake-log.ts';
-import { FakeToken } from '../../../test/fakes/fake-token.ts';
-import { FakeLedger } from '../../../test/fakes/fake-token-worker.ts';
+import { FakeClock } from '../../../test/fakes/audit/fake-clock.ts';
+import { FakeLog } from '../../../test/fakes/audit/fake-log.ts';
+import { FakeToken } from '../../../test/fakes/tokens/fake-token.ts';
+import { FakeLedger } from '../../../test/fakes/tokens/fake-token-worker.ts';
 import { AuditError } from '../../audit/entry/entry.ts';
 import { TokenAuditor } from './token-audit.ts';
 

@@ -2,8 +2,8 @@
 
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { AdapterError, type TokenAdapter } from '../../../hsm-adapters/adapter.ts';
-import type { FakeToken } from '../../../test/fakes/fake-token.ts';
-import { callFor, failureOf, KeyUseFixture } from '../../../test/fakes/key-use-fixture.ts';
+import { callFor, failureOf, KeyUseFixture } from '../../../test/fakes/key-use/key-use-fixture.ts';
+import type { FakeToken } from '../../../test/fakes/tokens/fake-token.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { KeyVersion } from '../key-catalog.ts';
 import type { Binding } from '../token-keys.ts';

@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, expect, it } from 'vitest';
-import { KeyUseFixture } from '../../../test/fakes/key-use-fixture.ts';
+import { KeyUseFixture } from '../../../test/fakes/key-use/key-use-fixture.ts';
 import { KeyLifecycle } from '../lifecycle/key-lifecycle.ts';
 import { strandedWithout, tokenLossImpact } from './token-loss-impact.ts';
 

@@ -1,14 +1,14 @@
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { AdapterError } from '../../../hsm-adapters/adapter.ts';
-import { expectAlarm } from '../../../test/fakes/alarms.ts';
-import type { CallKind, FakeToken, TokenFault } from '../../../test/fakes/fake-token.ts';
 import {
   callerOf,
   callFor,
   everyUse,
   failureOf,
   KeyUseFixture,
-} from '../../../test/fakes/key-use-fixture.ts';
+} from '../../../test/fakes/key-use/key-use-fixture.ts';
+import { expectAlarm } from '../../../test/fakes/monitoring/alarms.ts';
+import type { CallKind, FakeToken, TokenFault } from '../../../test/fakes/tokens/fake-token.ts';
 import { warningsOf } from '../../common/alarms/alarm.ts';
 import { callsOfSelfTest } from '../../incident/reconciliation/entry-calls.ts';
 import { markAlarms } from '../../server/status/mark-alarms.ts';

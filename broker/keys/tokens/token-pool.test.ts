@@ -1,7 +1,7 @@
 import fc from 'fast-check';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
-import type { FakeToken } from '../../../test/fakes/fake-token.ts';
-import { callFor, failureOf, KeyUseFixture } from '../../../test/fakes/key-use-fixture.ts';
+import { callFor, failureOf, KeyUseFixture } from '../../../test/fakes/key-use/key-use-fixture.ts';
+import type { FakeToken } from '../../../test/fakes/tokens/fake-token.ts';
 import type { Call } from '../../keyuse/idempotency/call.ts';
 import type { KeyVersion } from '../key-catalog.ts';
 import type { Binding } from '../token-keys.ts';

@@ -8,7 +8,7 @@ import type { Freezes } from '../../state/freezes.ts';
 import type { KeyVersion } from '../key-catalog.ts';
 import type { KeyOperation } from '../key-self-test.ts';
 import type { Binding, DueTest, TokenKeys } from '../token-keys.ts';
-import { LateRequests, type QueuedRequest } from './late-requests.ts';
+import { LateRequests, lacksMargin, type QueuedRequest } from './late-requests.ts';
 import { MacDisagreements } from './mac-disagreements.ts';
 import { noUsableTokenFailure, placementOf } from './placement.ts';
 import { SelfTestWaits } from './self-test-waits.ts';
@@ -72,6 +72,8 @@ export interface TokenLoad {
 
 const MAX_WAITING_PER_WORKLOAD = 2048;
 const MAX_WAITING = 16_384;
+/** A second attempt may pass this many queued requests. Under overload, it would only take another request's result. */
+const SHORT_QUEUE = 8;
 const SWEEP_MS = 25;
 const RATE_WINDOW_MS = 1000;
 /** A slow token takes a request that a fit one could serve later only if it has this many times its last trial left. */
@@ -244,11 +246,11 @@ export class TokenPool {
     return this.#choose(request);
   }
 
-  /** Reserves a session that is free now until `release`, or returns undefined. It never delays queued work. */
+  /** Reserves a slot now until `release`, or returns undefined. A peer's slot never delays queued work. */
   spare(request: SpareRequest): Binding | undefined {
     if (this.#isClosed) return undefined;
     const now = performance.now();
-    const free = this.#freeOthers(request, now);
+    const free = this.#spareOthers(request, now);
     if (free.length === 0) return undefined;
     const costOf = ({ token }: Binding): number =>
       this.health(token, now).verdictOn(request.operation)?.ms ?? this.#ranking.serviceMs(token, now);
@@ -282,11 +284,18 @@ export class TokenPool {
     return binding && this.#take(binding, operation, performance.now());
   }
 
-  #freeOthers(request: SpareRequest, now: number): readonly Binding[] {
+  /** The fastest token may never have a free session, because it gets work first. A second attempt may then follow that work. */
+  #spareOthers(request: SpareRequest, now: number): readonly Binding[] {
+    const free = this.#others(request, (token) => this.#inFlight(token) < token.capacity, now);
+    if (free.length > 0 || request.needsPeer || this.#waiting > SHORT_QUEUE) return free;
+    return this.#others(request, (token) => this.#ranking.answersAfterBacklog(token, request, now), now);
+  }
+
+  #others(request: SpareRequest, hasRoom: (token: TokenAdapter) => boolean, now: number): readonly Binding[] {
     const { version, operation, context, beside, needsPeer } = request;
     const timeMs = needsPeer ? 0 : context.deadline - now;
     return this.#bound(version).filter(({ token }) => {
-      if (token === beside || !this.#hasFreeSession(token, now)) return false;
+      if (token === beside || !hasRoom(token) || this.#isOccupied(token, now)) return false;
       if (request.accepts?.(token) === false) return false;
       if (!this.#isEligible(token, request, now)) return false;
       if (this.fitness.within(timeMs, token, undefined, operation, now) !== FITNESS.fit) return false;
@@ -307,10 +316,9 @@ export class TokenPool {
     return serviceMs <= Math.max(DOUBTFUL_SERVICE_MS, limitMs);
   }
 
-  #hasFreeSession(token: TokenAdapter, now: number): boolean {
+  #isOccupied(token: TokenAdapter, now: number): boolean {
     const { isPaused, idleTrialWaitMs } = this.health(token, now);
-    if (token.isGeneratingKey || isPaused || idleTrialWaitMs !== undefined) return false;
-    return this.#inFlight(token) < token.capacity;
+    return token.isGeneratingKey || isPaused || idleTrialWaitMs !== undefined;
   }
 
   /** Frees the binding's slot. `error` is undefined on success; a `Failure` means that the operation never started. */
@@ -364,7 +372,7 @@ export class TokenPool {
 
   /** Returns true if `waiting` got a token or now waits for a self-test, and `dropped` if it was rejected. */
   #serve(waiting: Waiting, queue: Queue, flows: number): boolean | 'dropped' {
-    const outcome = this.#rejectIfExpired(waiting) ? 'dropped' : this.#dispatch(waiting, queue);
+    const outcome = this.#rejectIfExpired(waiting) ? 'dropped' : this.#dispatch(waiting, queue, flows);
     if (outcome !== false) this.#waiting--;
     if (outcome !== true) return outcome;
     this.#given = Math.max(this.#given, queue.given);
@@ -372,7 +380,7 @@ export class TokenPool {
     return true;
   }
 
-  #dispatch(waiting: Waiting, queue: Queue): boolean | 'dropped' {
+  #dispatch(waiting: Waiting, queue: Queue, flows: number): boolean | 'dropped' {
     const { request } = waiting;
     const now = performance.now();
     let binding: Binding | undefined;
@@ -389,7 +397,12 @@ export class TokenPool {
         now,
       );
       if (queue.late.isTooLate(waiting, needMs, now)) throw tooLate(queue, waiting, needMs, now);
-      binding = this.#ranking.best(candidates, request, queue.items.size - 1, waiting.queuedAt, now);
+      // A quiet workload's turn comes soon, so another's backlog neither sends it to a slower token nor refuses it.
+      const own = queue.items.lengthOf(request.subject);
+      const backlog = Math.min(queue.items.size, own * flows);
+      const isQuiet = own === 1 && backlog < queue.items.size;
+      binding = this.#ranking.best(candidates, request, backlog - 1, waiting.queuedAt, now);
+      if (binding !== undefined && !isQuiet) this.#requireMargin(binding.token, waiting, queue, now);
     } catch (error) {
       waiting.reject(
         error instanceof Failure ? error : new Failure('INTERNAL', 'internal error', { cause: error }),
@@ -404,6 +417,14 @@ export class TokenPool {
     }
     waiting.resolve(this.#take(binding, request.operation, now));
     return true;
+  }
+
+  /** Under overload, a request that just fits the fastest token may not fit this one. @throws Failure BUSY */
+  #requireMargin(token: TokenAdapter, waiting: Waiting, queue: Queue, now: number): void {
+    if (!queue.late.isOverloaded(now)) return;
+    const timeMs = waiting.deadline - waiting.queuedAt;
+    const answerMs = this.#ranking.answerMs(token, waiting.request.operation, timeMs, now);
+    if (answerMs > 0 && lacksMargin(waiting, answerMs, now)) throw tooLate(queue, waiting, answerMs, now);
   }
 
   /** Returns a lower bound, in milliseconds, on the wait of an operation that `subject` queues now. */

@@ -27,6 +27,8 @@ export const DOUBTFUL_SERVICE_MS = 250;
 const MEASURING_MARGIN = 4;
 /** A request waits for a trial only while it has this many times the trial's expected wait left. */
 const TRIAL_WAIT_MARGIN = 3;
+/** Covers a second call that checks the result. */
+const BACKLOG_MARGIN = 2;
 
 export class TokenRanking {
   readonly #healthOf: (token: TokenAdapter, now: number) => TokenHealth;
@@ -43,7 +45,7 @@ export class TokenRanking {
 
   /**
    * Picks the token expected to finish first, or none if waiting is faster. A slower one gets little but overflow.
-   * `waiting` is the number of other queued requests, and `queuedAt` is when this one began to wait.
+   * `waiting` is the number of other queued requests that its workload must wait for, and `queuedAt` is when this one began to wait.
    */
   best(
     all: readonly Binding[],
@@ -79,6 +81,16 @@ export class TokenRanking {
     return this.#healthOf(token, now).serviceMs(now, this.#inFlight(token) > 0) || UNKNOWN_SERVICE_MS;
   }
 
+  /** True if the token's worker takes one more operation, and would answer it in time after those that it has. */
+  answersAfterBacklog(token: TokenAdapter, { operation, context }: RankedRequest, now: number): boolean {
+    if (this.#inFlight(token) >= token.capacity * PIPELINING) return false;
+    const health = this.#healthOf(token, now);
+    if (health.verdictOn(operation) !== undefined) return false;
+    const serviceMs = this.serviceMs(token, now);
+    const hasStalled = serviceMs > EQUAL_LATENCY_FACTOR * health.serviceMs(now, false);
+    return !hasStalled && now + BACKLOG_MARGIN * this.#cost(token, serviceMs, 0) < context.deadline;
+  }
+
   /**
    * Returns the operation's recent duration on the fastest candidate, or 0 if one of them may be faster than is known.
    * `timeMs` is the time that the request had when it was queued.
@@ -90,20 +102,40 @@ export class TokenRanking {
     now: number,
   ): number {
     let least = Number.POSITIVE_INFINITY;
+    let leastUnknown = Number.POSITIVE_INFINITY;
     for (const { token } of candidates) {
-      least = Math.min(least, this.#recentMs(token, operation, timeMs, now));
+      const ms = this.#recentMs(token, operation, timeMs, now);
+      if (ms === undefined) leastUnknown = Math.min(leastUnknown, this.serviceMs(token, now));
+      else least = Math.min(least, ms);
     }
-    return Number.isFinite(least) ? least : 0;
+    // A token that hangs never gets an estimate, and must not keep the others working for expired requests.
+    return leastUnknown > least * EQUAL_LATENCY_FACTOR ? least : 0;
   }
 
-  #recentMs(token: TokenAdapter, operation: KeyOperation | undefined, timeMs: number, now: number): number {
+  /** Like `leastMs` for one token, plus the wait in its worker's queue. */
+  answerMs(token: TokenAdapter, operation: KeyOperation | undefined, timeMs: number, now: number): number {
+    const ms = this.#recentMs(token, operation, timeMs, now);
+    if (ms === undefined) return 0;
+    const ahead = Math.max(0, this.#inFlight(token) + 1 - token.capacity);
+    const eachMs = this.#healthOf(token, now).recent.overallMs(now) ?? 0;
+    return ms + (ahead * eachMs) / token.capacity;
+  }
+
+  #recentMs(
+    token: TokenAdapter,
+    operation: KeyOperation | undefined,
+    timeMs: number,
+    now: number,
+  ): number | undefined {
     const health = this.#healthOf(token, now);
     const ownMs = health.recent.ownMs(operation, now);
     if (ownMs !== undefined) return ownMs;
     const verdict = health.verdictOn(operation);
-    if (verdict !== undefined) return verdict.isOutdated ? 0 : verdict.ms;
+    if (verdict !== undefined) return verdict.isOutdated ? undefined : verdict.ms;
+    const { recent, usual } = health;
+    const ms = recent.kindMs(operation, now) ?? recent.testedMs(operation, usual.of(operation), now);
     // Other keys' times must leave a request the chance to show its own.
-    return Math.min(health.recent.kindMs(operation, now) ?? 0, timeMs / 2);
+    return ms === undefined ? undefined : Math.min(ms, timeMs / 2);
   }
 
   /** A token that awaits a trial takes only a request that has no other token and cannot wait, unless callers are failing there. */

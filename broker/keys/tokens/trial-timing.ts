@@ -80,6 +80,13 @@ export class TrialTiming {
     return all.find((one) => one?.outcome === 'passed' && !one.isSlow) ?? all.find((one) => one?.isSlow);
   }
 
+  /** Like `measureOtherWork` without the probe, which a module may answer while its device is busy. */
+  async measureOtherKey(operation: KeyOperation | undefined): Promise<Measurement | undefined> {
+    const other = this.#otherKey(operation);
+    const measured = other && (await this.#measureStrictly(other));
+    return measured?.outcome === 'passed' ? measured : undefined;
+  }
+
   /** Other work shows that the device has no queue, so it gets no allowance for one, or for a lack of history. */
   async #measureStrictly(operation: KeyOperation | undefined): Promise<Measurement | undefined> {
     const measured = await this.measure(operation);

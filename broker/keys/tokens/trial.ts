@@ -13,7 +13,7 @@ const POLL_MS = 5;
 
 /**
  * A device may run one command at a time, so a test that ran beside requests may only have waited for them, and their
- * cost is unknown if their callers gave up. A test therefore counts as slow only if other work has overtaken it, or if
+ * cost is unknown if their callers gave up. A test therefore counts as slow only if another key has overtaken it, or if
  * it began on an idle token. No workload's deadline or load can cause either.
  */
 export class Trial {
@@ -40,7 +40,9 @@ export class Trial {
     if (wanted !== undefined && this.#sources.keys.isUntested(this.#token, wanted.version)) return true;
     if (wanted !== undefined && this.#timing.isTestable(wanted)) this.#operation = wanted;
     else this.#health.slowOperations.delete(wanted);
-    const [own, others] = await this.#measureBeside(this.#timing.limitMs(this.#operation));
+    const [own, others] = await this.#measureBeside(this.#timing.limitMs(this.#operation), () =>
+      this.#timing.measureOtherWork(this.#operation),
+    );
     if (own === undefined) return true;
     if (own.isSlow && !hasFailed(own.outcome)) await this.#findCause(own, others);
     else this.#settle(own);
@@ -48,13 +50,13 @@ export class Trial {
   }
 
   /** Tests the operation, and also the token's other work if that takes longer than `afterMs`. */
-  async #measureBeside(afterMs: number): Promise<[Measurement | undefined, Measurement | undefined]> {
+  async #measureBeside(
+    afterMs: number,
+    measureOthers: () => Promise<Measurement | undefined>,
+  ): Promise<[Measurement | undefined, Measurement | undefined]> {
     const measuring = this.#timing.measure(this.#operation);
     const hasEnded = afterMs > 0 && (await endsWithin(measuring, afterMs));
-    const [own, others] = await Promise.all([
-      measuring,
-      hasEnded ? undefined : this.#timing.measureOtherWork(this.#operation),
-    ]);
+    const [own, others] = await Promise.all([measuring, hasEnded ? undefined : measureOthers()]);
     if (own === undefined || others?.isSlow !== false) return [own, others];
     // The other work has measured the device's queue. Its estimate grows with the slow operation's own pending calls.
     const isSlow = own.isSlow || own.ms > this.#timing.limitMs(this.#operation) + others.ms;
@@ -70,7 +72,7 @@ export class Trial {
     }
     if (isOvertaken) {
       // One stalled call is no verdict, and the first test may have left a queue just before the others came.
-      const [own, beside] = await this.#measureBeside(0);
+      const [own, beside] = await this.#measureBeside(0, () => this.#timing.measureOtherKey(this.#operation));
       if (own === undefined) return;
       if (!own.isSlow || beside?.isSlow === false) return this.#settle(own);
     } else if (this.#keepsRecentVerdict(first)) return;
@@ -109,10 +111,12 @@ export class Trial {
     const now = performance.now();
     if (hasFailed(outcome)) {
       health.failedTrial(now);
+      if (!isSlow) health.slowOperations.delete(operation);
       return;
     }
     if (!isSlow && outcome !== 'passed') return;
     health.passedTrial(now, beganIdle && !isSlow ? ms : undefined);
+    if (!isSlow) health.recent.addTrial(operation, ms, now);
     if (isSlow && operation !== undefined) health.slowOperations.set(operation, ms);
     else health.slowOperations.delete(operation);
   }

@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
-import { expectAlarm } from '../../../test/fakes/alarms.ts';
-import { KeyUseFixture } from '../../../test/fakes/key-use-fixture.ts';
+import { KeyUseFixture } from '../../../test/fakes/key-use/key-use-fixture.ts';
+import { expectAlarm } from '../../../test/fakes/monitoring/alarms.ts';
 import { countReplicaShortages, replicaAlarms } from '../../server/status/replica-alarms.ts';
 import { notServingReasons } from '../../server/status/serving.ts';
 import { WorkloadKeys } from './workload-keys.ts';

@@ -1,8 +1,8 @@
 import { expect, it } from 'vitest';
-import { KeysCluster } from '../../../test/fakes/keys-cluster.ts';
-import { once } from '../../../test/fakes/memory-cluster.ts';
+import { KeysCluster } from '../../../test/fakes/cluster/keys-cluster.ts';
+import { once } from '../../../test/fakes/cluster/memory-cluster.ts';
+import { Dismissals } from '../../state/tables/object-dismissals.ts';
 import { planAdoption } from './adoption.ts';
-import { Dismissals } from './dismissals.ts';
 import { UnknownVersions } from './unknown-versions.ts';
 
 it('adoptions in any order and dismissals reach the other broker, which cannot adopt a version again', async () => {

@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
-import { commandsOf, expectAlarm } from '../../../test/fakes/alarms.ts';
-import { RotatingFixture } from '../../../test/fakes/rotating-fixture.ts';
+import { RotatingFixture } from '../../../test/fakes/key-use/rotating-fixture.ts';
+import { commandsOf, expectAlarm } from '../../../test/fakes/monitoring/alarms.ts';
 import { warningsOf } from '../../common/alarms/alarm.ts';
 import { adoptedKeyAlarms } from '../../server/status/adopted-keys.ts';
 import { unknownVersionAlarms } from '../../server/status/unknown-versions.ts';

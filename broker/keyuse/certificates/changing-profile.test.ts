@@ -1,8 +1,8 @@
 import { expect, it, onTestFinished } from 'vitest';
-import { IssuingFixture, issuingPolicy } from '../../../test/fakes/issuing-fixture.ts';
-import { callerOf, callFor, policyOf } from '../../../test/fakes/key-use-fixture.ts';
-import { ParentCa, webProfile } from '../../../test/fakes/parent-ca.ts';
-import { typedSigner } from '../../../test/fakes/typed-signer.ts';
+import { IssuingFixture, issuingPolicy } from '../../../test/fakes/certificates/issuing-fixture.ts';
+import { ParentCa, webProfile } from '../../../test/fakes/certificates/parent-ca.ts';
+import { callerOf, callFor, policyOf } from '../../../test/fakes/key-use/key-use-fixture.ts';
+import { typedSigner } from '../../../test/fakes/key-use/typed-signer.ts';
 import { typedHandlers } from '../../api/workload/typed-handlers.ts';
 import type { Failure } from '../../common/errors/failure.ts';
 import { codec } from '../../proto/codec.ts';

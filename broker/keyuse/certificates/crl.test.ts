@@ -1,11 +1,11 @@
 // @module-tag heavy
 
 import { afterAll, afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
-import { commandsOf, expectAlarm, expectRemedy } from '../../../test/fakes/alarms.ts';
-import { formatEntry } from '../../../test/fakes/entry-text.ts';
-import { IssuingFixture, issuingPolicy } from '../../../test/fakes/issuing-fixture.ts';
-import { API, callerOf, failureOf, OTHER, policyOf } from '../../../test/fakes/key-use-fixture.ts';
-import { ParentCa, webProfile } from '../../../test/fakes/parent-ca.ts';
+import { formatEntry } from '../../../test/fakes/audit/entry-text.ts';
+import { IssuingFixture, issuingPolicy } from '../../../test/fakes/certificates/issuing-fixture.ts';
+import { ParentCa, webProfile } from '../../../test/fakes/certificates/parent-ca.ts';
+import { API, callerOf, failureOf, OTHER, policyOf } from '../../../test/fakes/key-use/key-use-fixture.ts';
+import { commandsOf, expectAlarm, expectRemedy } from '../../../test/fakes/monitoring/alarms.ts';
 import { parseEntry } from '../../audit/entry/entry-format.ts';
 import { warningsOf } from '../../common/alarms/alarm.ts';
 import { profileFindingsOf } from '../../server/policy/profile-check.ts';
@@ -277,7 +277,7 @@ describe('revocation and CRLs of an issuing CA key', () => {
     const restores = new RestoreRows(ca.store);
     const numberFloor = Date.now() * 1000;
     restores.leaveLog();
-    restores.put({ origin: 'new', predecessor: 'old', at: '', numberFloor, sums: '' });
+    restores.put({ origin: 'new', predecessor: 'old', at: '', numberFloor, sums: '{}' });
     await ca.restart(ca.store);
     await ca.pass(0);
     expect([await ca.verdict(leaf), number() > numberFloor]).toEqual(['revoked', true]);

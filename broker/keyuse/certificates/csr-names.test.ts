@@ -1,10 +1,10 @@
 import { execFileSync } from 'node:child_process';
 import { X509Certificate } from 'node:crypto';
 import { afterAll, afterEach, beforeEach, expect, it, vi } from 'vitest';
-import { expectAlarm } from '../../../test/fakes/alarms.ts';
-import { ROOT } from '../../../test/fakes/certificate-fixture.ts';
-import { ParentCa } from '../../../test/fakes/parent-ca.ts';
-import { RotatingFixture } from '../../../test/fakes/rotating-fixture.ts';
+import { ROOT } from '../../../test/fakes/certificates/certificate-fixture.ts';
+import { ParentCa } from '../../../test/fakes/certificates/parent-ca.ts';
+import { RotatingFixture } from '../../../test/fakes/key-use/rotating-fixture.ts';
+import { expectAlarm } from '../../../test/fakes/monitoring/alarms.ts';
 import { warningsOf } from '../../common/alarms/alarm.ts';
 import { rotationAlarms } from '../../server/status/rotations.ts';
 import { issuerCsrs } from './issuer-csr.ts';

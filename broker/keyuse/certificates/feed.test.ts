@@ -1,9 +1,9 @@
 // @module-tag heavy
 
 import { afterAll, afterEach, beforeEach, expect, it } from 'vitest';
-import { expectAlarm } from '../../../test/fakes/alarms.ts';
-import { IssuingFixture } from '../../../test/fakes/issuing-fixture.ts';
-import { ParentCa, renewalPathOf } from '../../../test/fakes/parent-ca.ts';
+import { IssuingFixture } from '../../../test/fakes/certificates/issuing-fixture.ts';
+import { ParentCa, renewalPathOf } from '../../../test/fakes/certificates/parent-ca.ts';
+import { expectAlarm } from '../../../test/fakes/monitoring/alarms.ts';
 import { RenewalInfo } from '../../api/gateway/child/publication/renewal-info.ts';
 import { StaticDocuments } from '../../api/gateway/child/publication/static-documents.ts';
 import { warningsOf } from '../../common/alarms/alarm.ts';

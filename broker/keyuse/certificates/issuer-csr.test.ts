@@ -2,10 +2,10 @@
 
 import { X509Certificate } from 'node:crypto';
 import { afterAll, afterEach, beforeEach, expect, it, vi } from 'vitest';
-import { expectAlarm } from '../../../test/fakes/alarms.ts';
-import { ROOT, spkiOf } from '../../../test/fakes/certificate-fixture.ts';
-import { failureOf, isSettled, KeyUseFixture } from '../../../test/fakes/key-use-fixture.ts';
-import { ParentCa } from '../../../test/fakes/parent-ca.ts';
+import { ROOT, spkiOf } from '../../../test/fakes/certificates/certificate-fixture.ts';
+import { ParentCa } from '../../../test/fakes/certificates/parent-ca.ts';
+import { failureOf, isSettled, KeyUseFixture } from '../../../test/fakes/key-use/key-use-fixture.ts';
+import { expectAlarm } from '../../../test/fakes/monitoring/alarms.ts';
 import { AuditError } from '../../audit/entry/entry.ts';
 import { distinctPublicKeys } from '../../keys/public-keys.ts';
 import { issuerAlarms, issuerWarnings } from '../../server/policy/issuer-validity.ts';

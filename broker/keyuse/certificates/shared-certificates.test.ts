@@ -1,12 +1,12 @@
 // @module-tag heavy
 
 import { afterAll, afterEach, beforeEach, expect, it } from 'vitest';
-import { expectAlarm } from '../../../test/fakes/alarms.ts';
-import { IssuingFixture } from '../../../test/fakes/issuing-fixture.ts';
-import { cutOff } from '../../../test/fakes/keys-cluster.ts';
-import { MemoryCluster, type MemoryMember, once } from '../../../test/fakes/memory-cluster.ts';
-import { ParentCa } from '../../../test/fakes/parent-ca.ts';
-import { scheduleClock } from '../../../test/fakes/schedule-clock.ts';
+import { IssuingFixture } from '../../../test/fakes/certificates/issuing-fixture.ts';
+import { ParentCa } from '../../../test/fakes/certificates/parent-ca.ts';
+import { cutOff } from '../../../test/fakes/cluster/keys-cluster.ts';
+import { MemoryCluster, type MemoryMember, once } from '../../../test/fakes/cluster/memory-cluster.ts';
+import { scheduleClock } from '../../../test/fakes/key-use/schedule-clock.ts';
+import { expectAlarm } from '../../../test/fakes/monitoring/alarms.ts';
 import { warningsOf } from '../../common/alarms/alarm.ts';
 import { portOf } from '../../state/sqlite/port.ts';
 import { CertificateRows } from '../../state/tables/certificate-rows.ts';

@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, expect, it } from 'vitest';
-import { failureOf, KeyUseFixture, policyOf } from '../../../test/fakes/key-use-fixture.ts';
-import { ParentCa, webProfile } from '../../../test/fakes/parent-ca.ts';
-import { withTenants } from '../../../test/fakes/tenant-policy.ts';
+import { ParentCa, webProfile } from '../../../test/fakes/certificates/parent-ca.ts';
+import { failureOf, KeyUseFixture, policyOf } from '../../../test/fakes/key-use/key-use-fixture.ts';
+import { withTenants } from '../../../test/fakes/policy/tenant-policy.ts';
 import { distinctPublicKeys } from '../../keys/public-keys.ts';
 import { checkNextIssuerKey } from '../../server/policy/issuer-validity.ts';
 import { profileFindingsOf } from '../../server/policy/profile-check.ts';

@@ -5,9 +5,9 @@
 import { randomBytes } from 'node:crypto';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import type { Limit } from '../../../policy/decision.ts';
-import { Consuming } from '../../../test/fakes/enforcement-fixture.ts';
-import { callerOf, withoutLimits } from '../../../test/fakes/key-use-fixture.ts';
-import { MemoryCluster } from '../../../test/fakes/memory-cluster.ts';
+import { MemoryCluster } from '../../../test/fakes/cluster/memory-cluster.ts';
+import { Consuming } from '../../../test/fakes/key-use/enforcement-fixture.ts';
+import { callerOf, withoutLimits } from '../../../test/fakes/key-use/key-use-fixture.ts';
 import { planExhaustion } from '../../server/recovery/exhaust.ts';
 import { StateStore } from '../../state/sqlite/database.ts';
 import { BudgetRows } from '../../state/tables/budget-rows.ts';

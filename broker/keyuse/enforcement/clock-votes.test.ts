@@ -1,7 +1,7 @@
 /** Tests how members judge each other's clocks, over heartbeats that the test delivers. */
 
 import { beforeEach, describe, expect, it } from 'vitest';
-import { MemoryCluster, once } from '../../../test/fakes/memory-cluster.ts';
+import { MemoryCluster, once } from '../../../test/fakes/cluster/memory-cluster.ts';
 import { warningsOf } from '../../common/alarms/alarm.ts';
 import { pruningTime } from '../../common/schedule-clock.ts';
 import { BrokerClock } from './clock.ts';

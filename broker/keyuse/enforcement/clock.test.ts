@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { expectAlarm, expectRemedy } from '../../../test/fakes/alarms.ts';
+import { expectAlarm, expectRemedy } from '../../../test/fakes/monitoring/alarms.ts';
 import {
   BrokerClock,
   type BrokerClockOptions,

@@ -5,9 +5,9 @@
 import { randomBytes } from 'node:crypto';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import type { Allowance, Limit } from '../../../policy/decision.ts';
-import { Consuming } from '../../../test/fakes/enforcement-fixture.ts';
-import type { FakeLog } from '../../../test/fakes/fake-log.ts';
-import { MemoryCluster, type MemoryMember, once } from '../../../test/fakes/memory-cluster.ts';
+import type { FakeLog } from '../../../test/fakes/audit/fake-log.ts';
+import { MemoryCluster, type MemoryMember, once } from '../../../test/fakes/cluster/memory-cluster.ts';
+import { Consuming } from '../../../test/fakes/key-use/enforcement-fixture.ts';
 import { warningsOf } from '../../common/alarms/alarm.ts';
 import { portOf } from '../../state/sqlite/port.ts';
 import { BudgetRows } from '../../state/tables/budget-rows.ts';

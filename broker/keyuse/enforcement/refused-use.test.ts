@@ -4,9 +4,9 @@
 
 import { randomBytes } from 'node:crypto';
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
-import { type Person, SETTLE } from '../../../test/fakes/approval-fixture.ts';
-import { RepeatFixture } from '../../../test/fakes/idempotency-fixture.ts';
-import { failureOf } from '../../../test/fakes/key-use-fixture.ts';
+import { type Person, SETTLE } from '../../../test/fakes/approvals/approval-fixture.ts';
+import { RepeatFixture } from '../../../test/fakes/key-use/idempotency-fixture.ts';
+import { failureOf } from '../../../test/fakes/key-use/key-use-fixture.ts';
 import { Entitlement } from '../../approvals/entitlement.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import { ApprovalRows } from '../../state/tables/approval-rows.ts';

@@ -5,9 +5,9 @@
 import { generateKeyPairSync, randomBytes, X509Certificate } from 'node:crypto';
 import { decodeJwt } from 'jose';
 import { afterEach, describe, expect, test, vi } from 'vitest';
-import { SETTLE } from '../../../test/fakes/approval-fixture.ts';
-import { type CrashPoint, RepeatFixture } from '../../../test/fakes/idempotency-fixture.ts';
-import { failureOf } from '../../../test/fakes/key-use-fixture.ts';
+import { SETTLE } from '../../../test/fakes/approvals/approval-fixture.ts';
+import { type CrashPoint, RepeatFixture } from '../../../test/fakes/key-use/idempotency-fixture.ts';
+import { failureOf } from '../../../test/fakes/key-use/key-use-fixture.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import { sshKeyBlob } from '../../proto/ssh-format.ts';
 import { WriteRows } from '../../state/tables/writes.ts';

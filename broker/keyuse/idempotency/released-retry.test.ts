@@ -3,9 +3,9 @@
 import { randomBytes } from 'node:crypto';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { AdapterError } from '../../../hsm-adapters/adapter.ts';
-import { SETTLE } from '../../../test/fakes/approval-fixture.ts';
-import { type CrashPoint, RepeatFixture } from '../../../test/fakes/idempotency-fixture.ts';
-import { failureOf } from '../../../test/fakes/key-use-fixture.ts';
+import { SETTLE } from '../../../test/fakes/approvals/approval-fixture.ts';
+import { type CrashPoint, RepeatFixture } from '../../../test/fakes/key-use/idempotency-fixture.ts';
+import { failureOf } from '../../../test/fakes/key-use/key-use-fixture.ts';
 import { FITNESS } from '../../keys/tokens/token-fitness.ts';
 import { TokenPool } from '../../keys/tokens/token-pool.ts';
 import { WriteRows } from '../../state/tables/writes.ts';

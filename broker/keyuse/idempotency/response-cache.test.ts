@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import { afterEach, describe, expect, test, vi } from 'vitest';
-import { API, callerOf, callFor, failureOf, OTHER } from '../../../test/fakes/key-use-fixture.ts';
+import { API, callerOf, callFor, failureOf, OTHER } from '../../../test/fakes/key-use/key-use-fixture.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { Caller } from '../../identity/caller.ts';
 import type { Call } from './call.ts';
@@ -77,6 +77,27 @@ describe('ResponseCache', () => {
     expect(await ask(all[20]!)).toBe('answered');
     expect(await ask(all[19]!)).toBe('ran');
     expect(await ask(mine, { caller: callerOf(OTHER) })).toBe('answered');
+  });
+
+  test('runs a request once, even if running requests already fill the cache', async () => {
+    open({ perWorkload: 2 });
+    const signed = Promise.withResolvers<void>();
+    const started: Uint8Array[] = [];
+    const send = (id: Uint8Array) => {
+      const call = callFor();
+      const request = { id, method: 'KeyUse.Sign', isSecret: false, digests: () => ({ digest: 'A' }) };
+      return cache.once(callerOf(), call, request, async () => {
+        started.push(id);
+        await signed.promise;
+        release(call);
+        return {};
+      });
+    };
+    const all = ids(3);
+    const answers = [...all, all[2]].map(send);
+    expect(started).toEqual(all);
+    signed.resolve();
+    await Promise.all(answers);
   });
 
   test('bounds the bytes per workload and the total number of responses', async () => {

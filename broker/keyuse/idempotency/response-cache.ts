@@ -225,6 +225,8 @@ export class ResponseCache {
   ): Promise<T> {
     const waiting: (() => void)[] = [];
     slot.waiting = waiting;
+    // Only now, or a new slot could be evicted at once, and a concurrent retry would run beside this try.
+    this.#evict(slot.workload);
     call.request = state;
     try {
       const answer = await (this.#options.requests.isShared === true
@@ -287,7 +289,6 @@ export class ResponseCache {
       this.#counted.add(identity);
       this.#count(slot, CREDENTIAL_BYTES);
     }
-    this.#evict(workload);
     this.#sweep ??= setInterval(() => this.#forgetExpired(), SWEEP_MS).unref();
     return slot;
   }

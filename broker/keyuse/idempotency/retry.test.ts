@@ -5,10 +5,10 @@
 import { generateKeyPairSync, randomBytes } from 'node:crypto';
 import { decodeJwt } from 'jose';
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
-import { type Person, SETTLE } from '../../../test/fakes/approval-fixture.ts';
-import { withCredential } from '../../../test/fakes/attested.ts';
-import { type CrashPoint, RepeatFixture } from '../../../test/fakes/idempotency-fixture.ts';
-import { API, callerOf, failureOf } from '../../../test/fakes/key-use-fixture.ts';
+import { type Person, SETTLE } from '../../../test/fakes/approvals/approval-fixture.ts';
+import { withCredential } from '../../../test/fakes/identity/attested.ts';
+import { type CrashPoint, RepeatFixture } from '../../../test/fakes/key-use/idempotency-fixture.ts';
+import { API, callerOf, failureOf } from '../../../test/fakes/key-use/key-use-fixture.ts';
 import type { EntryDraft } from '../../audit/entry/entry.ts';
 import { ApprovalRows } from '../../state/tables/approval-rows.ts';
 
@@ -161,7 +161,7 @@ describe('a retry with the same request_id', () => {
   test('withholds the cached response after a freeze or a policy denial', async () => {
     await fixture.call('Sign', sign('m'));
     const policy = fixture.policy;
-    fixture.policy = (await import('../../../test/fakes/key-use-fixture.ts')).policyOf(
+    fixture.policy = (await import('../../../test/fakes/key-use/key-use-fixture.ts')).policyOf(
       'version: 1\nrules: []\n',
       'sha256:empty',
     );

@@ -3,9 +3,9 @@
 import { randomBytes } from 'node:crypto';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { AdapterError } from '../../../hsm-adapters/adapter.ts';
-import { SETTLE } from '../../../test/fakes/approval-fixture.ts';
-import { callerWithKey, RepeatFixture } from '../../../test/fakes/idempotency-fixture.ts';
-import { failureOf } from '../../../test/fakes/key-use-fixture.ts';
+import { SETTLE } from '../../../test/fakes/approvals/approval-fixture.ts';
+import { callerWithKey, RepeatFixture } from '../../../test/fakes/key-use/idempotency-fixture.ts';
+import { failureOf } from '../../../test/fakes/key-use/key-use-fixture.ts';
 
 const BOX = 'cards/box';
 const TAG = 'cards/tag';

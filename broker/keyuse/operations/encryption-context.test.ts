@@ -8,7 +8,7 @@ import {
   failureOf,
   KeyUseFixture,
   policyOf,
-} from '../../../test/fakes/key-use-fixture.ts';
+} from '../../../test/fakes/key-use/key-use-fixture.ts';
 import { associatedDataFor, parseCiphertext } from '../../keys/ciphertext.ts';
 
 const NONE = new Uint8Array();

@@ -1,5 +1,4 @@
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
-import type { TokenFault } from '../../../test/fakes/fake-token.ts';
 import {
   API,
   callerOf,
@@ -7,7 +6,8 @@ import {
   failureOf,
   KeyUseFixture,
   policyOf,
-} from '../../../test/fakes/key-use-fixture.ts';
+} from '../../../test/fakes/key-use/key-use-fixture.ts';
+import type { TokenFault } from '../../../test/fakes/tokens/fake-token.ts';
 import { sha256Text } from '../../keys/algorithms.ts';
 import { parseCiphertext } from '../../keys/ciphertext.ts';
 import { MAX_ENCRYPTIONS } from '../../keys/gcm-limits.ts';

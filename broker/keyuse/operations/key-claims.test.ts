@@ -7,7 +7,7 @@ import {
   KeyUseFixture,
   OTHER,
   policyOf,
-} from '../../../test/fakes/key-use-fixture.ts';
+} from '../../../test/fakes/key-use/key-use-fixture.ts';
 import type { Entry } from '../../audit/entry/entry-format.ts';
 import { requireRotatable } from '../../keys/new-key-request.ts';
 import { StateDifferences } from '../../server/recovery/differences.ts';

@@ -9,7 +9,10 @@ import type { Rotations } from '../../keys/rotation/key-rotation.ts';
 import type { Call } from '../idempotency/call.ts';
 import type { OperationParts } from '../steps/operation.ts';
 import { Refused } from '../use.ts';
-import { lookupIntent } from './usable-keys.ts';
+import { isOutsideNetworks, lookupIntent } from './usable-keys.ts';
+
+const OPERATION = 'confirm-key-version';
+const WRONG_NETWORK = 'no rule lets this workload work from your address';
 
 export interface KeyConfirmationOptions extends OperationParts {
   readonly confirmations?: (() => Pick<Rotations, 'isConfirmable' | 'confirm'>) | undefined;
@@ -37,12 +40,15 @@ export class KeyConfirmation {
     call: Call,
     { key, version }: { readonly key: string; readonly version: number },
   ): Promise<void> {
-    const { useKey, policy, confirmations } = this.#options;
+    const { useKey, policy, confirmations, onWrongNetwork } = this.#options;
     return useKey(caller, call, {
-      intent: lookupIntent('confirm-key-version', key, version),
+      intent: lookupIntent(OPERATION, key, version),
       answer: async (use, access) => {
         const authorise = (): void => {
           if (!mayConfirm(policy(), caller, key)) throw new Refused(use, denied());
+          if (!isOutsideNetworks(this.#options, caller)) return;
+          onWrongNetwork?.(caller, OPERATION);
+          throw new Refused(use, denied({ missing: [WRONG_NETWORK] }));
         };
         authorise();
         const rotations = confirmations?.();

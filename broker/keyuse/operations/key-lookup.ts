@@ -17,7 +17,14 @@ import type { OperationParts } from '../steps/operation.ts';
 import { Refused, type Use } from '../use.ts';
 import { mayConfirm } from './key-confirmation.ts';
 import { publishedKeysOf } from './key-watch.ts';
-import { candidateNames, ITEMS_PER_TURN, lookupIntent, namesProblem, operationsOn } from './usable-keys.ts';
+import {
+  candidateNames,
+  ITEMS_PER_TURN,
+  isOutsideNetworks,
+  lookupIntent,
+  namesProblem,
+  operationsOn,
+} from './usable-keys.ts';
 
 export interface Published {
   readonly version: KeyVersion;
@@ -138,7 +145,9 @@ export class KeyLookup {
     const key = version.name;
     const needs = policy().keyTerms(key)?.rotation.needs ?? '';
     if (request.passive === true) {
-      if (holder !== '' && needs === '') consumers.leased(workload, caller, key, known.version, holder);
+      if (holder !== '' && needs === '' && !isOutsideNetworks(this.#parts, caller)) {
+        consumers.leased(workload, caller, key, known.version, holder);
+      }
       const activeVersions = catalog
         .versions(key)
         .flatMap((one) => (one.state === 'active' ? one.version : []));
@@ -147,6 +156,7 @@ export class KeyLookup {
         rotation: { activeVersions, needs, mayConfirm: mayConfirm(policy(), caller, key) },
       };
     }
+    if (isOutsideNetworks(this.#parts, caller)) return published;
     if (holder === '') consumers.looked(workload, caller, key, known.version, accepts);
     else consumers.held(workload, caller, key, known.version, holder, needs === '');
     return published;

@@ -8,7 +8,7 @@ import {
   KeyUseFixture,
   OTHER,
   policyOf,
-} from '../../../test/fakes/key-use-fixture.ts';
+} from '../../../test/fakes/key-use/key-use-fixture.ts';
 import type { KeyState } from '../../keys/key-state.ts';
 
 let fixture: KeyUseFixture;
@@ -171,7 +171,7 @@ it('withdraws a deactivated version from watchers only once it is retired', asyn
   await fixture.create('app/k', 'ES256');
   await change('app/k', 1, 'deactivated');
   expect((await news()).keys).toMatchObject([{ versions: [{ isWithdrawn: false }] }]);
-  Object.assign(fixture.catalog.find('app/k', 1)!, { stateSince: '2026-01-01T00:00:00.000-00:00' });
+  Object.assign(fixture.catalog.find('app/k', 1)!, { stateMark: 'retired' });
   fixture.keyUse.watch.changed('app/k');
   expect((await news()).keys).toMatchObject([{ versions: [{ isWithdrawn: true }] }]);
 });

@@ -16,7 +16,14 @@ import { acceptsProblem } from '../request-validation.ts';
 import type { OperationParts, RecordAccess } from '../steps/operation.ts';
 import type { Use } from '../use.ts';
 import { mayConfirm } from './key-confirmation.ts';
-import { candidateNames, ITEMS_PER_TURN, lookupIntent, namesProblem, operationsOn } from './usable-keys.ts';
+import {
+  candidateNames,
+  ITEMS_PER_TURN,
+  isOutsideNetworks,
+  lookupIntent,
+  namesProblem,
+  operationsOn,
+} from './usable-keys.ts';
 
 /** The limit per response. Clients accept 4 MiB, which is also gRPC's default. */
 const MAX_RESPONSE_BYTES = 4_000_000;
@@ -154,6 +161,7 @@ export class KeyWatch {
     accepts: readonly string[],
     hasCursor: boolean,
   ): void {
+    if (isOutsideNetworks(this.#options, caller)) return;
     const { consumers } = this.#options;
     for (const { name, versions } of keys) {
       const { version, publicKeys } = versions.at(-1)!;

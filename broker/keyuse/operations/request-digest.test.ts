@@ -1,6 +1,12 @@
 import { hash } from 'node:crypto';
 import { beforeEach, expect, it } from 'vitest';
-import { API, callerOf, callFor, KeyUseFixture, policyOf } from '../../../test/fakes/key-use-fixture.ts';
+import {
+  API,
+  callerOf,
+  callFor,
+  KeyUseFixture,
+  policyOf,
+} from '../../../test/fakes/key-use/key-use-fixture.ts';
 
 const key = 'app/sign';
 const DIGEST = hash('sha256', 'release', 'buffer');

@@ -9,7 +9,7 @@ import {
   isSettled,
   KeyUseFixture,
   policyOf,
-} from '../../../test/fakes/key-use-fixture.ts';
+} from '../../../test/fakes/key-use/key-use-fixture.ts';
 import { keyUseHandlers } from '../../api/workload/key-use-service.ts';
 
 let fixture: KeyUseFixture;

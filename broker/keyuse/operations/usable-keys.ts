@@ -2,11 +2,13 @@
 
 import type { PolicySet } from '../../../policy/decision.ts';
 import { isReservedKeyName } from '../../../policy/names/key-name.ts';
+import { hostOfPeer } from '../../../policy/names/peer-address.ts';
 import { type Operation, PURPOSE_OF } from '../../../policy/operations.ts';
 import { literalPrefix, matchesPattern } from '../../../policy/rule/pattern.ts';
 import type { Caller } from '../../identity/caller.ts';
 import type { KeyCatalog } from '../../keys/key-catalog.ts';
 import { allowedOperations } from '../key-checks.ts';
+import type { OperationParts } from '../steps/operation.ts';
 import type { Intent } from '../use.ts';
 
 const MAX_NAMES = 100;
@@ -22,6 +24,11 @@ export function lookupIntent(recordedAs: string, key = '', version = 0): Intent 
     content: 'none',
     bytes: 0,
   };
+}
+
+/** True if the caller's rules allow nothing from its address. It may be a copy, so it must not affect a rotation. */
+export function isOutsideNetworks({ policy, clock }: OperationParts, { identity, peer }: Caller): boolean {
+  return !policy().worksFrom(identity.spiffeId.id, hostOfPeer(peer), clock.now());
 }
 
 export function namesProblem(named: readonly string[]): string | undefined {

@@ -3,9 +3,9 @@ import { mkdtempDisposable } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { expectAlarm } from '../../../test/fakes/alarms.ts';
-import { MemoryCluster, once } from '../../../test/fakes/memory-cluster.ts';
-import { scheduleClock } from '../../../test/fakes/schedule-clock.ts';
+import { MemoryCluster, once } from '../../../test/fakes/cluster/memory-cluster.ts';
+import { scheduleClock } from '../../../test/fakes/key-use/schedule-clock.ts';
+import { expectAlarm } from '../../../test/fakes/monitoring/alarms.ts';
 import { warningsOf } from '../../common/alarms/alarm.ts';
 import { lineAlarms } from '../../server/status/renewal-alarms.ts';
 import { announceCapabilities, membersWithout } from '../../state/capabilities/members.ts';
@@ -76,7 +76,7 @@ it("dates a line by a late retry, whose certificate has a full lifetime, and end
   ]);
   // A copy of the superseded certificate is still judged from the first attempt.
   expect([...successors.historyOf({ workload, firstKey: keyOf('a') }).values()]).toEqual([
-    { holder: keyOf('a', 1), at: START },
+    { newKey: keyOf('a', 1), at: START },
   ]);
 });
 

@@ -7,12 +7,13 @@ import { SerialWork } from '../../common/serial-work.ts';
 import type { Log } from '../../common/telemetry/log.ts';
 import type { IdentityFreezes } from '../../identity/origin.ts';
 import { isCutOff } from '../../state/cut-offs.ts';
+import type { LineId } from '../../state/records/namespaces.ts';
 import type { StateStore } from '../../state/sqlite/database.ts';
 import { portOf } from '../../state/sqlite/port.ts';
 import { type RenewalDismissal, RenewalDismissalRows } from '../../state/tables/renewal-dismissal-rows.ts';
 import type { LifetimeHistory } from './lifetime-history.ts';
 import type { RenewalSettings } from './lines.ts';
-import { KEPT_MS, type LineId, type Successors } from './successors.ts';
+import { KEPT_MS, type Successors } from './successors.ts';
 
 /** With the default lifetime, a daily renewal that misses a weekend has not stopped. */
 const STOPPED_SHARE = 0.6;
@@ -189,7 +190,7 @@ export class LineMonitor {
 
   #hasFrozenKey(line: StoredLine): boolean {
     const { successors, freezes } = this.#options;
-    line.keys ??= [...new Set([...successors.historyOf(line)].flatMap(([key, { holder }]) => [key, holder]))];
+    line.keys ??= [...new Set([...successors.historyOf(line)].flatMap(([key, { newKey }]) => [key, newKey]))];
     return line.keys.some((key) => freezes.isFrozen('credential', key));
   }
 

@@ -10,7 +10,8 @@ import type { IdentityFreezes } from '../../identity/origin.ts';
 import { isCreatedByInit } from '../../identity/x509/bootstrap-root.ts';
 import type { TrustBundle } from '../../identity/x509/trust-bundle.ts';
 import type { KeyCatalog } from '../../keys/key-catalog.ts';
-import type { LineHistory, LineId, Successors } from './successors.ts';
+import type { LineId } from '../../state/records/namespaces.ts';
+import type { LineHistory, Successors } from './successors.ts';
 import { SupersededUses } from './superseded-uses.ts';
 
 const REREAD_MS = 60_000;
@@ -126,7 +127,7 @@ export class RenewalLines implements Disposable {
     }
     const renewal = history.get(key);
     if (!isJudged || renewal === undefined) return undefined;
-    const isSuccessorUsed = history.has(renewal.holder) || this.#hasMadeRequest(line, renewal.holder);
+    const isSuccessorUsed = history.has(renewal.newKey) || this.#hasMadeRequest(line, renewal.newKey);
     this.#superseded.judge({ name, supersededAt: renewal.at, graceMs, isSuccessorUsed }, () =>
       this.onCopy({ ...line, caller, sign: 'superseded' }),
     );
@@ -144,8 +145,8 @@ export class RenewalLines implements Disposable {
 
   #hasFrozenKey(history: LineHistory): boolean {
     const { freezes } = this.#options;
-    for (const [key, { holder }] of history) {
-      if (freezes.isFrozen('credential', key) || freezes.isFrozen('credential', holder)) return true;
+    for (const [key, { newKey }] of history) {
+      if (freezes.isFrozen('credential', key) || freezes.isFrozen('credential', newKey)) return true;
     }
     return false;
   }

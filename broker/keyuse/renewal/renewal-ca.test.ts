@@ -2,7 +2,7 @@
 
 import { createPublicKey, sign, X509Certificate } from 'node:crypto';
 import { expect, it } from 'vitest';
-import { keyDigest, newKeyPem, renewalRequest } from '../../../test/fakes/renewal-request.ts';
+import { keyDigest, newKeyPem, renewalRequest } from '../../../test/fakes/certificates/renewal-request.ts';
 import { checkCutOffs } from '../../identity/cut-off-check.ts';
 import { verifyX509Svid } from '../../identity/x509/x509-svid.ts';
 import { signed } from '../certificates/issuance/der.ts';
@@ -82,6 +82,7 @@ const renewals = new Renewals({
   audit: { append: () => undefined },
   tls: { chain: [] },
   hasAccess: () => true,
+  stopsAtAddress: () => false,
   generation: () => '',
   now: () => NOW,
 });

@@ -3,8 +3,14 @@
 import { createPublicKey, generateKeyPairSync, sign, X509Certificate } from 'node:crypto';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { RENEWAL_CA_KEY } from '../../../policy/names/key-name.ts';
-import { API, callerOf, callFor, failureOf, KeyUseFixture } from '../../../test/fakes/key-use-fixture.ts';
-import { newKeyPem, renewalRequest } from '../../../test/fakes/renewal-request.ts';
+import { keyDigest, newKeyPem, renewalRequest } from '../../../test/fakes/certificates/renewal-request.ts';
+import {
+  API,
+  callerOf,
+  callFor,
+  failureOf,
+  KeyUseFixture,
+} from '../../../test/fakes/key-use/key-use-fixture.ts';
 import { KeyLifecycle } from '../../keys/lifecycle/key-lifecycle.ts';
 import { renewalSigningInput } from '../../proto/key-signature.ts';
 import { signed } from '../certificates/issuance/der.ts';
@@ -27,6 +33,9 @@ let call: ReturnType<typeof callFor>;
 let workloads: string[];
 const bind = vi.fn();
 const hasAccess = vi.fn();
+const stopsAtAddress = vi.fn();
+const onCopy = vi.fn();
+let history: Map<string, object>;
 beforeEach(async () => {
   fixture = new KeyUseFixture(['a', 'b', 'c']);
   await fixture.create(RENEWAL_CA_KEY, 'ES256');
@@ -35,6 +44,9 @@ beforeEach(async () => {
   workloads = [API];
   bind.mockReset().mockReturnValue([]);
   hasAccess.mockReturnValue(true);
+  stopsAtAddress.mockReset().mockReturnValue(false);
+  onCopy.mockReset();
+  history = new Map();
 });
 afterEach(async () => {
   vi.restoreAllMocks();
@@ -42,11 +54,15 @@ afterEach(async () => {
 });
 
 function renew(asked = request) {
+  return newRenewals().renew(caller, asked, call);
+}
+
+function newRenewals() {
   const { keyUse, freezes, catalog, log } = fixture;
-  const renewals = new Renewals({
+  return new Renewals({
     settings: () => ({ workloads, lifetimeMs: 60_000 }),
-    lines: { bootstrapRoots: () => [], isRootTrusted: () => true },
-    successors: { historyOf: () => new Map(), bind },
+    lines: { bootstrapRoots: () => [], isRootTrusted: () => true, onCopy },
+    successors: { historyOf: () => history, bind },
     callerValidator: keyUse.callerValidator,
     signing: keyUse.ownSigning,
     audit: log,
@@ -55,10 +71,10 @@ function renew(asked = request) {
     generation: () => 7,
     now: Date.now,
     hasAccess,
+    stopsAtAddress,
     freezes,
     catalog,
   });
-  return renewals.renew(caller, asked, call);
 }
 
 const signatures = () => fixture.tokens.reduce((sum, token) => sum + token.count('sign'), 0);
@@ -78,6 +94,37 @@ it('refuses an ML-DSA key, which could not authenticate', async () => {
   expect(signatures()).toBe(0);
 });
 
+describe('from an address where no rule lets the workload work', () => {
+  beforeEach(() => {
+    caller = { ...caller, peer: '[2001:db8::7]:4000' };
+    stopsAtAddress.mockImplementation(({ peer }) => peer === caller.peer);
+  });
+
+  it("signs nothing, is reported, and uses none of the owner's tries", async () => {
+    const renewals = newRenewals();
+    for (let i = 0; i < 11; i++) {
+      expect(await failureOf(renewals.renew(caller, request, call))).toMatchObject({
+        reason: 'POLICY_DENIED',
+      });
+    }
+    expect([signatures(), bind.mock.calls]).toEqual([0, []]);
+    expect(stopsAtAddress).toHaveBeenCalledWith(caller, 'Attestation.RenewCertificate');
+    await renewals.renew({ ...caller, peer: '10.0.0.1:1' }, request, call);
+  });
+
+  it("is not reported without the key's signature", async () => {
+    const unproven = { ...request, oldKeySignature: Buffer.alloc(64, 1) };
+    expect(await failureOf(renew(unproven))).toMatchObject({ reason: 'PROOF_INVALID' });
+    expect(stopsAtAddress).not.toHaveBeenCalled();
+  });
+
+  it('is still detected as a copy', async () => {
+    history.set(keyDigest(keyPem), { newKey: 'the key of the owner', at: 0 });
+    expect(await failureOf(renew())).toMatchObject({ reason: 'EVIDENCE_REPLAYED' });
+    expect(onCopy).toHaveBeenCalledOnce();
+  });
+});
+
 /** Runs `change` before the next call of a method returns. */
 function during(object, method, change): void {
   const original = object[method].bind(object);
@@ -93,6 +140,7 @@ describe.each([
   ['its root is distrusted', 'SVID_UNTRUSTED', () => Object.assign(caller, { isDistrusted: true })],
   ['it opts out', 'POLICY_DENIED', () => workloads.pop()],
   ['it loses its access', 'POLICY_DENIED', () => hasAccess.mockReturnValue(false)],
+  ['its rules lose its network', 'POLICY_DENIED', () => stopsAtAddress.mockReturnValue(true)],
   ['it cancels', 'CANCELLED', () => call.cancel()],
   ['its deadline passes', 'DEADLINE_EXCEEDED', () => Object.assign(call, { deadline: 0 })],
   ['the CA is frozen', 'CONFLICT', () => freeze('key')],

@@ -1,12 +1,15 @@
 /**
  * Implements `Attestation.RenewCertificate`. The order of steps matters:
  * 1. Verify the old key's signature, since a gateway could claim any public chain. Only its holder can raise an alert.
- * 2. Sign before binding, so that an unavailable HSM supersedes no certificate.
- * 3. Make the binding and the audit entry durable before returning the certificate.
+ * 2. Detect a copy before checking the address, so that a thief in a wrong network is reported as one. Check the
+ *    address before counting the try, so that the thief cannot use up the owner's tries.
+ * 3. Sign before binding, so that an unavailable HSM supersedes no certificate.
+ * 4. Make the binding and the audit entry durable before returning the certificate.
  */
 
 import { hash, X509Certificate } from 'node:crypto';
 import { RENEWAL_CA_KEY } from '../../../policy/names/key-name.ts';
+import { hostOfPeer } from '../../../policy/names/peer-address.ts';
 import type { AuditLog } from '../../audit/entry/entry.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { Caller, ConnectedPeer } from '../../identity/caller.ts';
@@ -19,6 +22,7 @@ import { type IdentityFreezes, originText } from '../../identity/origin.ts';
 import type { KeyCatalog, KeyVersion } from '../../keys/key-catalog.ts';
 import type { RenewCertificateRequest__Output } from '../../proto/gen/lastmile/v1/RenewCertificateRequest.ts';
 import { renewalSigningInput, verifyWithKey } from '../../proto/key-signature.ts';
+import type { LineId } from '../../state/records/namespaces.ts';
 import { signed } from '../certificates/issuance/der.ts';
 import { identityKey, type SubjectKey } from '../certificates/issuance/subject-key.ts';
 import type { IssuerSigning, SignedRenewal } from '../certificates/issuer-signing.ts';
@@ -28,8 +32,9 @@ import { expectsSuccessor, noActiveVersion } from '../key-checks.ts';
 import { type Copy, lineIdOf, type RenewalLines, type RenewalSettings } from './lines.ts';
 import { requireOptedIn, requireValidCaller } from './opt-in.ts';
 import { encodeRenewal, type RenewalPlan } from './renewal-ca.ts';
-import type { LineId, Successors } from './successors.ts';
+import type { Successors } from './successors.ts';
 
+const OPERATION = 'Attestation.RenewCertificate';
 const DAY_MS = 86_400_000;
 const BACKDATED_MS = 5 * 60_000;
 /** Covers a clock that is set to any local time in place of UTC. */
@@ -50,6 +55,8 @@ interface RenewalsOptions {
   readonly tls: { readonly brokerId: string; readonly chain: readonly X509Certificate[] };
   readonly hasAccess: (spiffeId: string) => boolean;
   readonly hasRole: (spiffeId: string) => boolean;
+  /** True if the caller's rules allow nothing from its address, which it then also reports. */
+  readonly stopsAtAddress: (caller: Caller, operation: string) => boolean;
   readonly generation: () => number;
   readonly now: () => number;
 }
@@ -82,6 +89,7 @@ export class Renewals {
     const newKey = credentialKeyOf(key.key);
     const id = lineIdOf(caller.identity, oldKey);
     this.#checkSuccession(caller, id, oldKey, newKey);
+    this.#requireOwnNetwork(caller);
     const waitMs = await this.#chargeTry(oldKey);
     if (waitMs > 0) throw tooOften(waitMs);
 
@@ -90,12 +98,12 @@ export class Renewals {
     const { message, signature, recheck } = await this.#sign(caller, call, line, key, validity);
     const certificate = new X509Certificate(signed(message, 'ES256', signature));
     recheck();
-    const rows = await successors.bind(id, oldKey, newKey, caller.identity.credential.notAfter);
-    if (rows === undefined) throw this.#reportCopy({ ...id, caller, sign: 'second-key' });
+    const bound = await successors.bind(id, oldKey, newKey, caller.identity.credential.notAfter);
+    if (bound === undefined) throw this.#reportCopy({ ...id, caller, sign: 'second-key' });
     await audit.append({
       kind: 'attestation',
       ...callerFields(caller),
-      operation: 'Attestation.RenewCertificate',
+      operation: OPERATION,
       decision: 'allow',
       generation: generation(),
       detail: {
@@ -104,7 +112,7 @@ export class Renewals {
         firstKey: id.firstKey,
         root: line.root,
         notAfter: certificate.validToDate.toISOString(),
-        bound: rows.map((row) => ({ ...row })),
+        bound,
       },
     });
     recheck();
@@ -120,6 +128,15 @@ export class Renewals {
     requireOptedIn(settings(), id);
     if (id === tls.brokerId) throw denied("only its own CA can renew the broker's certificate");
     if (!hasAccess(id)) throw denied(`the policy gives ${id} no access, so its certificate is not renewed`);
+  }
+
+  #requireOwnNetwork(caller: Caller): void {
+    if (!this.#options.stopsAtAddress(caller, OPERATION)) return;
+    const { id } = caller.identity.spiffeId;
+    const address = hostOfPeer(caller.peer);
+    throw denied(
+      `no rule lets ${id} work from ${address || 'an unknown address'}, so its certificate is not renewed there: renew on the workload's own host, or ask an operator to add this network to its rules`,
+    );
   }
 
   #lineOf({ identity: { spiffeId, credential } }: Caller): RenewalLine {
@@ -153,7 +170,7 @@ export class Renewals {
   #checkSuccession(caller: Caller, id: LineId, oldKey: string, newKey: string): void {
     const { successors, lines, freezes, now } = this.#options;
     const history = successors.historyOf(id);
-    const successor = history.get(oldKey)?.holder;
+    const successor = history.get(oldKey)?.newKey;
     if (successor !== undefined) {
       if (successor !== newKey) throw this.#reportCopy({ ...id, caller, sign: 'second-key' });
       if (history.has(newKey)) throw this.#reportCopy({ ...id, caller, sign: 'superseded' });
@@ -217,7 +234,10 @@ export class Renewals {
       expiresAt: validity.notAfter,
       detail: { workload: spiffeId, newKey: credentialKeyOf(key.key) },
       build: (publicKey) => encodeRenewal(publicKey, plan),
-      requireEligible: () => this.#requireEligible(spiffeId),
+      requireEligible: () => {
+        this.#requireEligible(spiffeId);
+        this.#requireOwnNetwork(caller);
+      },
     });
   }
 

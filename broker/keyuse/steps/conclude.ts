@@ -41,7 +41,7 @@ export async function conclude(
     recordConsumer(parts, permitted);
     if (request !== undefined) {
       request.used(reservation.record, attempts, leafIndex);
-      request.released = repeatableResult(parts, permitted, leafIndex);
+      request.released = repeatableResult(parts, permitted, leafIndex, reservation.rule);
     }
     if (reservation.allowance?.isBreakGlass) await parts.emergencyUses?.announce(leafIndex, draft);
     return leafIndex;

@@ -1,7 +1,7 @@
 /** Evaluates the policy for a use. It sees the key's name only, and never looks the key up. */
 
 import { canonicalAlgorithmName } from '../../../hsm-adapters/algorithms.ts';
-import type { Decision, DecisionInputs } from '../../../policy/decision.ts';
+import type { Decision, DecisionInputs, KeyUseQuery } from '../../../policy/decision.ts';
 import { describeRuleDenial } from '../../../policy/replay/explain.ts';
 import { denied } from '../../common/errors/failure.ts';
 import { staleReplicaFailure } from '../../state/cluster/freshness.ts';
@@ -27,12 +27,27 @@ function refusalOf(parts: StepParts, use: Use, denial: Decision): Refused {
 
 /** Without `viewAgeMs`, the rules' `freshness` counts as met. */
 export function evaluate(
-  { policy, freezes }: StepParts,
-  { caller, operation, key, algorithm }: Omit<Use, 'call'>,
+  parts: StepParts,
+  use: Omit<Use, 'call'>,
   decisionInputs: DecisionInputs,
   viewAgeMs?: number,
 ): Decision {
-  return policy().decide({
+  return parts.policy().decide(queryOf(parts, use, decisionInputs, viewAgeMs));
+}
+
+/** False for a request that is audited under another name, such as a lookup, because no rule decides it. */
+export function isDeniedOnlyByAddress(parts: StepParts, use: Use): boolean {
+  if (use.recordedAs !== undefined) return false;
+  return parts.policy().isDeniedOnlyByAddress(queryOf(parts, use, use.decisionInputs));
+}
+
+function queryOf(
+  { freezes }: StepParts,
+  { caller, operation, key, algorithm }: Omit<Use, 'call'>,
+  decisionInputs: DecisionInputs,
+  viewAgeMs?: number,
+): KeyUseQuery {
+  return {
     spiffeId: caller.identity.spiffeId.id,
     operation,
     key,
@@ -40,7 +55,7 @@ export function evaluate(
     decisionInputs,
     frozenRules: freezes.rules,
     viewAgeMs,
-  });
+  };
 }
 
 /**

@@ -9,7 +9,7 @@ import { needsNoEnforcement, type Permitted, Refused } from '../use.ts';
 import { conclude } from './conclude.ts';
 import type { AnyKeyOperation } from './operation.ts';
 import type { StepParts } from './parts.ts';
-import { checkSameRun, repeatableResult } from './repeat.ts';
+import { checkSameRun, repeatableResult, ruleForRepeat } from './repeat.ts';
 import { reserveWithoutToken } from './reserve.ts';
 
 /** Only certificates and reservations are stored. A ciphertext names its version itself. */
@@ -46,13 +46,15 @@ export async function returnStored(
 ): Promise<object> {
   const otherRun = checkSameRun(parts, permitted.decision, claimSets, permitted);
   if (otherRun !== undefined) throw new Refused(permitted, otherRun, permitted.decision);
+  const rule = ruleForRepeat(permitted.decision, retry.earlier?.record?.rule ?? retry.earlier?.countedBy);
   let leafIndex = retry.earlier?.describesResult === true ? retry.earlier.leafIndex : undefined;
-  if (leafIndex === undefined) {
+  // This try may come from an address whose rules need an approval that the earlier try did not have.
+  if (leafIndex === undefined || rule === undefined) {
     const reserved = await reserveWithoutToken(parts, permitted, permitted, shown);
     const attempts = retry.earlier?.attempts ?? [];
     leafIndex = await conclude(parts, { ...reserved, attempts, input }, { output, detail });
   } else {
-    retry.released = repeatableResult(parts, permitted, leafIndex);
+    retry.released = repeatableResult(parts, permitted, leafIndex, rule);
     await retry.released.handOut(permitted.caller, permitted.call);
   }
   return { result: bytes, version: permitted.version?.version, leafIndex };

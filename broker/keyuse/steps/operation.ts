@@ -11,7 +11,10 @@ import type { RecordAccess } from './record-access.ts';
 
 /** Offers no token, enforcer or audit log, so an operation reaches those only through `useKey`. */
 export interface OperationParts
-  extends Pick<StepParts, 'policy' | 'callerValidator' | 'catalog' | 'consumers' | 'keyPools'> {
+  extends Pick<
+    StepParts,
+    'policy' | 'callerValidator' | 'catalog' | 'consumers' | 'keyPools' | 'clock' | 'onWrongNetwork'
+  > {
   /** Returns the longest message that any of the version's tokens accepts. */
   messageLimit(version: KeyVersion): number;
   useKey<V, R>(caller: Caller, call: Call, operation: KeyOperation<V, R>): Promise<R & CompletedUse>;

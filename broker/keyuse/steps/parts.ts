@@ -3,6 +3,7 @@
 import type { PolicySet } from '../../../policy/decision.ts';
 import type { AuditLog, EntryDraft } from '../../audit/entry/entry.ts';
 import type { Log } from '../../common/telemetry/log.ts';
+import type { Caller } from '../../identity/caller.ts';
 import type { CallerValidator } from '../../identity/caller-validator.ts';
 import type { KeyConsumers } from '../../keys/consumers/key-consumers.ts';
 import type { RefusedDecryptions } from '../../keys/destruction/refused-decryptions.ts';
@@ -44,6 +45,8 @@ export interface StepOptions {
   readonly enforcer: Enforcer;
   /** Announces a use under an emergency rule without a quorum. It never rejects. */
   readonly emergencyUses?: { announce(leafIndex: number, entry: EntryDraft): Promise<void> };
+  /** Called for each request of a valid caller that only its address stopped. It must not throw. */
+  readonly onWrongNetwork?: (caller: Caller, operation: string) => void;
   readonly consumers: KeyConsumers;
   /** The broker's clock. One that never steps needs only the time and its uncertainty. */
   readonly clock: Pick<BrokerClock, 'now' | 'uncertaintyMs'> &

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { callerOf, callFor } from '../../../test/fakes/key-use-fixture.ts';
+import { callerOf, callFor } from '../../../test/fakes/key-use/key-use-fixture.ts';
 import { recheck } from './recheck.ts';
 
 const allowanceOf = (rule, more = {}) => ({ rule, isOpenAt: () => true, ...more });

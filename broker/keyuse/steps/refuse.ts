@@ -2,9 +2,11 @@
 
 import { auditFailure } from '../../audit/entry/audit-failure.ts';
 import type { EntryDraft } from '../../audit/entry/entry.ts';
+import { withWrongNetwork } from '../../audit/entry/wrong-network.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { Refused, Use } from '../use.ts';
 import { baseUseEntry, decisionInputFields, refusalDetail } from '../use-entry.ts';
+import { isDeniedOnlyByAddress } from './decide.ts';
 import type { StepParts } from './parts.ts';
 
 /** Audits a refusal and returns the error for the caller. If the entry cannot be written, returns that failure. */
@@ -24,11 +26,14 @@ export function refuse(parts: StepParts, refused: Refused): Promise<Failure> {
 
 /** Writes or counts the entry of a request that reached no token, and returns the error for the caller. */
 export async function appendRefusal(
-  { audit, successors, refusedDecryptions }: StepParts,
+  parts: StepParts,
   use: Use,
   failure: Failure,
-  draft: EntryDraft,
+  refusal: EntryDraft,
 ): Promise<Failure> {
+  const { audit, successors, refusedDecryptions } = parts;
+  const isWrongNetwork = failure.reason === 'POLICY_DENIED' && isDeniedOnlyByAddress(parts, use);
+  const draft = isWrongNetwork ? withWrongNetwork(refusal, 'sole-cause') : refusal;
   let entry: string | number | undefined;
   const onCounted = (first?: number): void => {
     entry = first === undefined ? 'counted' : `counted:${first}`;
@@ -43,6 +48,7 @@ export async function appendRefusal(
     return auditFailure(error, 'no');
   }
   use.call.trace?.recorded();
+  if (isWrongNetwork) parts.onWrongNetwork?.(use.caller, use.operation);
   if (failure.reason !== 'POLICY_DENIED' || entry === undefined) {
     return successors.delayUntilActive(use, failure);
   }

@@ -13,7 +13,7 @@ import {
   KeyUseFixture,
   POLICY,
   policyOf,
-} from '../../../test/fakes/key-use-fixture.ts';
+} from '../../../test/fakes/key-use/key-use-fixture.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import { SqliteWriter } from '../../state/tables/writes.ts';
 import { MemoryLimits } from '../enforcement/rate-limits/memory-limits.ts';

@@ -33,7 +33,9 @@ export async function verifyInBroker(
   if (matched === undefined) assertStillPermitted(parts, reserved);
   const decisive = matched ?? first;
   recordConsumer(parts, decisive);
-  if (call.request !== undefined) call.request.released = repeatableResult(parts, decisive, undefined);
+  if (call.request !== undefined) {
+    call.request.released = repeatableResult(parts, decisive, undefined, reservation.rule);
+  }
   return search.verdict(first, matched);
 }
 

@@ -8,7 +8,7 @@ import {
   failureOf,
   KeyUseFixture,
   policyOf,
-} from '../../../test/fakes/key-use-fixture.ts';
+} from '../../../test/fakes/key-use/key-use-fixture.ts';
 import { UseSums } from '../../audit/reader/use-sums.ts';
 import { rowOf } from '../../audit/write/batch.ts';
 import { SqliteWriter } from '../../state/tables/writes.ts';

@@ -1,7 +1,7 @@
 /** Tests the checks on a finished JWT payload, and how rules, approvals and the policy tools treat one. */
 
 import { describe, expect, it } from 'vitest';
-import { API, policyOf } from '../../../test/fakes/key-use-fixture.ts';
+import { API, policyOf } from '../../../test/fakes/key-use/key-use-fixture.ts';
 import { factsInText, factsWithoutTimestamps } from '../../approvals/request/facts-for-approvers.ts';
 import { jwtMessage } from '../../client/typed-signing.ts';
 import { factsForApprovers } from '../content-for-approvers.ts';

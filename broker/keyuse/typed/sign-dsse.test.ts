@@ -2,7 +2,7 @@ import { createHash, verify } from 'node:crypto';
 import { dsse } from '@sigstore/core';
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
-import { typedSigner } from '../../../test/fakes/typed-signer.ts';
+import { typedSigner } from '../../../test/fakes/key-use/typed-signer.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import { IN_TOTO_PAYLOAD_TYPE } from '../../identity/statement/in-toto.ts';
 import { dsseRequest } from './sign-dsse.ts';

@@ -2,7 +2,7 @@ import { X509Certificate } from 'node:crypto';
 import { rootCertificates } from 'node:tls';
 import { decodeJwt, decodeProtectedHeader, EmbeddedJWK, jwtVerify } from 'jose';
 import { describe, expect, test } from 'vitest';
-import { typedSigner } from '../../../test/fakes/typed-signer.ts';
+import { typedSigner } from '../../../test/fakes/key-use/typed-signer.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import { type JwtInput, jwtRequest } from './sign-jwt.ts';
 

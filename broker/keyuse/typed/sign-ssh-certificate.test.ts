@@ -3,7 +3,7 @@ import { generateKeyPairSync } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
 import { readApproverKey } from '../../../policy/load/approver-key.ts';
 import { parseSshCertificate } from '../../../policy/load/ssh-key.ts';
-import { typedSigner } from '../../../test/fakes/typed-signer.ts';
+import { typedSigner } from '../../../test/fakes/key-use/typed-signer.ts';
 import { signaturesIn } from '../../cli/investigation/find/signature-file.ts';
 import { sshKeyBlob, sshStrings } from '../../proto/ssh-format.ts';
 import { factsForApprovers } from '../content-for-approvers.ts';

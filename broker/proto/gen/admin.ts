@@ -62,6 +62,8 @@ import type { CreateKeyResponse as _lastmile_v1_CreateKeyResponse, CreateKeyResp
 import type { Csr as _lastmile_v1_Csr, Csr__Output as _lastmile_v1_Csr__Output } from './lastmile/v1/Csr.ts';
 import type { DeactivateKeyVersionRequest as _lastmile_v1_DeactivateKeyVersionRequest, DeactivateKeyVersionRequest__Output as _lastmile_v1_DeactivateKeyVersionRequest__Output } from './lastmile/v1/DeactivateKeyVersionRequest.ts';
 import type { DeactivateKeyVersionResponse as _lastmile_v1_DeactivateKeyVersionResponse, DeactivateKeyVersionResponse__Output as _lastmile_v1_DeactivateKeyVersionResponse__Output } from './lastmile/v1/DeactivateKeyVersionResponse.ts';
+import type { DeclarePinChangeRequest as _lastmile_v1_DeclarePinChangeRequest, DeclarePinChangeRequest__Output as _lastmile_v1_DeclarePinChangeRequest__Output } from './lastmile/v1/DeclarePinChangeRequest.ts';
+import type { DeclarePinChangeResponse as _lastmile_v1_DeclarePinChangeResponse, DeclarePinChangeResponse__Output as _lastmile_v1_DeclarePinChangeResponse__Output } from './lastmile/v1/DeclarePinChangeResponse.ts';
 import type { DestroyKeyVersionRequest as _lastmile_v1_DestroyKeyVersionRequest, DestroyKeyVersionRequest__Output as _lastmile_v1_DestroyKeyVersionRequest__Output } from './lastmile/v1/DestroyKeyVersionRequest.ts';
 import type { DestroyKeyVersionResponse as _lastmile_v1_DestroyKeyVersionResponse, DestroyKeyVersionResponse__Output as _lastmile_v1_DestroyKeyVersionResponse__Output } from './lastmile/v1/DestroyKeyVersionResponse.ts';
 import type { DiffConfigurationRequest as _lastmile_v1_DiffConfigurationRequest, DiffConfigurationRequest__Output as _lastmile_v1_DiffConfigurationRequest__Output } from './lastmile/v1/DiffConfigurationRequest.ts';
@@ -366,6 +368,8 @@ export interface ProtoGrpcType {
       Csr: MessageTypeDefinition<_lastmile_v1_Csr, _lastmile_v1_Csr__Output>
       DeactivateKeyVersionRequest: MessageTypeDefinition<_lastmile_v1_DeactivateKeyVersionRequest, _lastmile_v1_DeactivateKeyVersionRequest__Output>
       DeactivateKeyVersionResponse: MessageTypeDefinition<_lastmile_v1_DeactivateKeyVersionResponse, _lastmile_v1_DeactivateKeyVersionResponse__Output>
+      DeclarePinChangeRequest: MessageTypeDefinition<_lastmile_v1_DeclarePinChangeRequest, _lastmile_v1_DeclarePinChangeRequest__Output>
+      DeclarePinChangeResponse: MessageTypeDefinition<_lastmile_v1_DeclarePinChangeResponse, _lastmile_v1_DeclarePinChangeResponse__Output>
       DestroyKeyVersionRequest: MessageTypeDefinition<_lastmile_v1_DestroyKeyVersionRequest, _lastmile_v1_DestroyKeyVersionRequest__Output>
       DestroyKeyVersionResponse: MessageTypeDefinition<_lastmile_v1_DestroyKeyVersionResponse, _lastmile_v1_DestroyKeyVersionResponse__Output>
       DiffConfigurationRequest: MessageTypeDefinition<_lastmile_v1_DiffConfigurationRequest, _lastmile_v1_DiffConfigurationRequest__Output>

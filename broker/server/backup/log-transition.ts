@@ -236,7 +236,7 @@ function signedAcceptance({ leafIndex, entry }: OldEntry, signedSize: number): A
 function withDeferredDestructions(keys: KeyRows, replay: () => void): void {
   const before = keys.all();
   replay();
-  for (const { name, version, state, stateSince } of before) {
+  for (const { name, version, state, stateSince, stateMark } of before) {
     const now = keys.settings(name, version);
     if (now === undefined || now.state === state) continue;
     const isUsable = (): boolean => {
@@ -244,8 +244,9 @@ function withDeferredDestructions(keys: KeyRows, replay: () => void): void {
       return keys.all(name).some((one) => one.version === version && isRolledBack(one));
     };
     const isRevived = state === 'destroy-scheduled' && isUsable();
-    if (now.state === 'destroying' || isRevived)
-      keys.putSettings({ ...now, state: 'destroy-scheduled' }, stateSince);
+    if (now.state === 'destroying' || isRevived) {
+      keys.putSettings({ ...now, state: 'destroy-scheduled' }, { stateSince, stateMark });
+    }
   }
 }
 

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
-import { ABSENCE } from '../../../test/fakes/absences.ts';
-import { FakeLog } from '../../../test/fakes/fake-log.ts';
-import { MemoryCluster, once } from '../../../test/fakes/memory-cluster.ts';
+import { FakeLog } from '../../../test/fakes/audit/fake-log.ts';
+import { ABSENCE } from '../../../test/fakes/cluster/absences.ts';
+import { MemoryCluster, once } from '../../../test/fakes/cluster/memory-cluster.ts';
 import { warningsOf } from '../../common/alarms/alarm.ts';
 import { portOf } from '../../state/sqlite/port.ts';
 import { AbsenceRows } from '../../state/tables/absence-rows.ts';

@@ -4,10 +4,10 @@
 
 import { createPublicKey, hash } from 'node:crypto';
 import { afterEach, describe, expect, it } from 'vitest';
-import { commandsOf, expectAlarm } from '../../../test/fakes/alarms.ts';
-import { policyOf } from '../../../test/fakes/key-use-fixture.ts';
-import { type KeysBroker, KeysCluster } from '../../../test/fakes/keys-cluster.ts';
-import { MemoryCluster, once } from '../../../test/fakes/memory-cluster.ts';
+import { type KeysBroker, KeysCluster } from '../../../test/fakes/cluster/keys-cluster.ts';
+import { MemoryCluster, once } from '../../../test/fakes/cluster/memory-cluster.ts';
+import { policyOf } from '../../../test/fakes/key-use/key-use-fixture.ts';
+import { commandsOf, expectAlarm } from '../../../test/fakes/monitoring/alarms.ts';
 import { warningsOf } from '../../common/alarms/alarm.ts';
 import { NO_PEERS, SharedUses } from '../../keys/cluster/shared-uses.ts';
 import { partOfOutstanding } from '../../keys/consumers/outstanding-ciphertexts.ts';

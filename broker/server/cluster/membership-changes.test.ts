@@ -4,14 +4,14 @@
 
 import { generateKeyPairSync, randomUUID } from 'node:crypto';
 import { afterEach, describe, expect, test } from 'vitest';
-import { once } from '../../../test/fakes/memory-cluster.ts';
+import { once } from '../../../test/fakes/cluster/memory-cluster.ts';
 import {
   APPROVERS,
   OPERATOR,
   type PolicyBroker,
   PolicyCluster,
   signing,
-} from '../../../test/fakes/policy-cluster.ts';
+} from '../../../test/fakes/cluster/policy-cluster.ts';
 import { governanceRequirement } from '../../approvals/governed-change.ts';
 import { announceCapabilities } from '../../state/capabilities/members.ts';
 import { callOf, encodeCall } from '../../state/cluster/call.ts';

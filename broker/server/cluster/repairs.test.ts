@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, expect, test } from 'vitest';
-import { ABSENCE, keyRow } from '../../../test/fakes/absences.ts';
-import { expectAlarm } from '../../../test/fakes/alarms.ts';
-import { MemoryCluster, type MemoryMember, once } from '../../../test/fakes/memory-cluster.ts';
+import { ABSENCE, keyRow } from '../../../test/fakes/cluster/absences.ts';
+import { MemoryCluster, type MemoryMember, once } from '../../../test/fakes/cluster/memory-cluster.ts';
+import { expectAlarm } from '../../../test/fakes/monitoring/alarms.ts';
 import { warningsOf } from '../../common/alarms/alarm.ts';
 import { ObjectClaims } from '../../keys/object-claims.ts';
 import { announceCapabilities } from '../../state/capabilities/members.ts';

@@ -2,15 +2,20 @@
 
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { compilePolicy } from '../../../policy/decide/compile.ts';
-import { AuditLogFixture } from '../../../test/fakes/audit-log-fixture.ts';
-import { callerOf, KeyUseFixture, policyOf } from '../../../test/fakes/key-use-fixture.ts';
+import { AuditLogFixture } from '../../../test/fakes/audit/audit-log-fixture.ts';
+import {
+  OPERATOR,
+  type PolicyBroker,
+  PolicyCluster,
+  signing,
+} from '../../../test/fakes/cluster/policy-cluster.ts';
+import { callerOf, KeyUseFixture, policyOf } from '../../../test/fakes/key-use/key-use-fixture.ts';
 import {
   ALICE,
   callAdmin,
   OPERATORS_POLICY,
   operatorServicesOf,
-} from '../../../test/fakes/operator-services.ts';
-import { OPERATOR, type PolicyBroker, PolicyCluster, signing } from '../../../test/fakes/policy-cluster.ts';
+} from '../../../test/fakes/key-use/operator-services.ts';
 import { gapRequest } from '../../api/control/audit/gap-approval.ts';
 import { governanceRequirement } from '../../approvals/governed-change.ts';
 import { acceptedGapsIn } from '../../audit/query/accepted-gaps.ts';

@@ -11,7 +11,7 @@ import { itemName } from '../../common/config/values.ts';
 
 export const ACCEPTED_RISKS = 'accepted_risks';
 export const BROKER_RISKS = ['log-not-witnessed', 'shared-user', 'backup-old'] as const;
-export const TOKEN_RISKS = ['token-without-usage-log', 'token-not-hardware'] as const;
+export const TOKEN_RISKS = ['token-without-usage-log', 'token-not-hardware', 'pin-old'] as const;
 const RISKS: readonly string[] = [...BROKER_RISKS, ...TOKEN_RISKS];
 
 /** A switch such as `no`, which would accept the risk, is no reason. Neither is the remedy's placeholder. */
@@ -57,6 +57,7 @@ export const acceptedRisksSchema = group({
     'By token name, the reason to use a token on which a bypass of the broker cannot be detected.',
   ),
   'token-not-hardware': byToken('By token name, the reason to use a token that is not known to be hardware.'),
+  'pin-old': byToken('By token name, the reason to keep a PIN for longer than `pin_max_age`.'),
 })
   .prefault({})
   .meta(MAY_BE_EMPTY)

@@ -1,8 +1,8 @@
 import { readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
 import { parse as parseYaml } from 'yaml';
-import { AUDIENCE, FakeIssuer } from '../../../test/fakes/issuers.ts';
-import { SMALLEST_CONFIG } from '../../../test/fakes/smallest-config.ts';
+import { AUDIENCE, FakeIssuer } from '../../../test/fakes/identity/issuers.ts';
+import { SMALLEST_CONFIG } from '../../../test/fakes/instance/smallest-config.ts';
 import { PRESETS } from '../../identity/oidc/issuer.ts';
 import { mapClaims } from '../../identity/oidc/mapped-claims.ts';
 import { changesBetween } from './changes.ts';

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it, onTestFinished } from 'vitest';
 import { PROFILE_NAMES } from '../../../hsm-adapters/profiles/profiles.ts';
-import { ORDINARY_PATHS, SECRETS } from '../../../test/fakes/secret-cases.ts';
+import { ORDINARY_PATHS, SECRETS } from '../../../test/fakes/commands/secret-cases.ts';
 import { ConfigError, type LastmileConfig, loadConfig, parseConfig } from './config.ts';
 
 const MINIMAL = `version: 1

@@ -24,8 +24,8 @@ import { logOrigin } from '../../common/config/values.ts';
 import { deniedMessage } from '../../common/fs/file-content.ts';
 import { isDenied, readBytesSync, readTextSync } from '../../common/text/read-file.ts';
 import { looksLikeCredential, looksLikePath } from '../../common/text/secret-path.ts';
-import { messageOf } from '../../common/unknown.ts';
-import { toReconciliation } from '../../incident/reconciliation/config.ts';
+import { isRecord, messageOf } from '../../common/unknown.ts';
+import { toReconciliation, toUsageApi } from '../../incident/reconciliation/config.ts';
 import { explainUnacceptable, withoutEmptiedMappings } from './accepted-risks.ts';
 import { toAttestation } from './attestation.ts';
 import { toBrokerEvidence } from './broker-evidence.ts';
@@ -319,6 +319,7 @@ function toConfig(document: ConfigDocument, written: unknown, file: string, sha2
     dataId: document.data_id,
     audit: toAudit(document, at),
     tokens,
+    pinMaxAgeMs: document.pin_max_age,
     reconciliation: toReconciliation(document, at),
     anomalyDetection: document.anomaly_detection,
     acceptedRisks: document.accepted_risks,
@@ -373,6 +374,15 @@ function toAudit({ audit }: ConfigDocument, at: (path: string) => string) {
   } as const;
 }
 
+/** True if lastmile.yaml itself has the key at this path, even with the default value. */
+export function hasSetting({ settings }: Pick<LastmileConfig, 'settings'>, path: readonly string[]): boolean {
+  const found = path.reduce<unknown>(
+    (value, key) => (isRecord(value) ? value[key] : undefined),
+    settings.written,
+  );
+  return found !== undefined;
+}
+
 function toToken(token: ConfigDocument['tokens'][number], at: (path: string) => string): TokenConfig {
   return {
     name: token.name,
@@ -390,6 +400,7 @@ function toToken(token: ConfigDocument['tokens'][number], at: (path: string) => 
     environment: token.environment,
     groups: token.groups,
     hangLimitMs: token.hang_limit,
+    ...(token.usage_api && { usageApi: toUsageApi(token.usage_api, at(token.directory), token.environment) }),
     ...(token.identity === undefined ? {} : { identity: token.identity }),
     ...(token.overrides === undefined ? {} : { overrides: toOverrides(token.overrides) }),
   };

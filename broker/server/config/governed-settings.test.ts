@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 import { parse } from 'yaml';
-import { SMALLEST_CONFIG } from '../../../test/fakes/smallest-config.ts';
+import { SMALLEST_CONFIG } from '../../../test/fakes/instance/smallest-config.ts';
 import { parseConfig } from './config.ts';
 import { authenticationSettings, governedSettings } from './governed-settings.ts';
 

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { SMALLEST_CONFIG } from '../../../test/fakes/smallest-config.ts';
+import { SMALLEST_CONFIG } from '../../../test/fakes/instance/smallest-config.ts';
 import { evidenceSources } from '../wiring/evidence-sources.ts';
 import { changesBetween } from './changes.ts';
 import { parseConfig } from './config.ts';

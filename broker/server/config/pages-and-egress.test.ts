@@ -2,7 +2,7 @@ import { chmodSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:f
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import { SMALLEST_CONFIG } from '../../../test/fakes/smallest-config.ts';
+import { SMALLEST_CONFIG } from '../../../test/fakes/instance/smallest-config.ts';
 import { ConfigError, type LastmileConfig, loadBackupConfig, loadConfig, parseConfig } from './config.ts';
 
 const BASE = `${SMALLEST_CONFIG}tokens:

@@ -2,7 +2,7 @@ import { expect, it } from 'vitest';
 import { findProfile } from '../../../hsm-adapters/profiles/profiles.ts';
 import { unverifiedAttributes } from '../../../hsm-adapters/profiles/template-changes.ts';
 import { describeOverrides } from '../../../hsm-adapters/profiles/token-profile.ts';
-import { SMALLEST_CONFIG } from '../../../test/fakes/smallest-config.ts';
+import { SMALLEST_CONFIG } from '../../../test/fakes/instance/smallest-config.ts';
 import { parseConfig } from './config.ts';
 
 function tokens(...settings: readonly string[]) {

@@ -22,7 +22,7 @@ import {
 } from '../../common/config/values.ts';
 import { looksLikeCredential, looksLikePath } from '../../common/text/secret-path.ts';
 import { anomalyDetectionSchema } from '../../incident/findings/config.ts';
-import { reconciliationSchema } from '../../incident/reconciliation/config.ts';
+import { reconciliationSchema, usageApiSchema } from '../../incident/reconciliation/config.ts';
 import { acceptedRisksSchema } from './accepted-risks.ts';
 import { attestationSchema } from './attestation.ts';
 import { brokerEvidenceSchema } from './broker-evidence.ts';
@@ -153,6 +153,12 @@ const token = group({
     description: `Conditions on the properties that the token reports, as shown by ${commandName('tokens list')}. A token that fails them is never sent the PIN and is not used; ${commandName('status')} shows why.`,
     reload: LIVE,
     security: rules.REMOVING_WEAKENS,
+  }),
+  usage_api: setting(usageApiSchema.optional(), {
+    description:
+      'For a NetHSM in `reconciliation.tokens`: the REST API from which the worker reads each key’s usage counter, with the PIN. Only a worker with this setting keeps its network permission.',
+    reload: LIVE,
+    security: rules.ANY,
   }),
   region: setting(region().optional(), {
     description: 'The device’s region. Required if the broker has a `region`, and not allowed otherwise.',
@@ -499,6 +505,12 @@ export const configSchema = group({
     description: 'The HSM tokens that hold keys. Each has its own worker process.',
     reload: LIVE,
     security: rules.ANY,
+  }),
+  pin_max_age: setting(duration({ min: '1d', max: '3650d' }).prefault('365d'), {
+    description:
+      'How long a token’s PIN may go [without a recorded change](../guides/pin-age.md) before `pin-old` warns.',
+    reload: LIVE,
+    security: rules.HIGHER_WEAKENS,
   }),
   reconciliation: reconciliationSchema,
   anomaly_detection: anomalyDetectionSchema,

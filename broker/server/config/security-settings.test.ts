@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { SMALLEST_CONFIG } from '../../../test/fakes/smallest-config.ts';
+import { SMALLEST_CONFIG } from '../../../test/fakes/instance/smallest-config.ts';
 import { stringSettingsOf } from '../../common/config/paths.ts';
 import { parseConfig } from './config.ts';
 import { configSchema } from './schema.ts';

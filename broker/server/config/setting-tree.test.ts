@@ -2,7 +2,7 @@
 
 import { isDeepStrictEqual } from 'node:util';
 import { expect, it } from 'vitest';
-import { type Case, edited, generate } from '../../../test/fakes/config-cases.ts';
+import { type Case, edited, generate } from '../../../test/fakes/instance/config-cases.ts';
 import { changesBetween } from './changes.ts';
 import { authenticationSettings } from './governed-settings.ts';
 import { type ConfigDocument, configSchema } from './schema.ts';

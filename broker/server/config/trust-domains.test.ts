@@ -3,9 +3,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { parse } from 'yaml';
-import { bundleJson, x509Key } from '../../../test/fakes/bundles.ts';
+import { bundleJson, x509Key } from '../../../test/fakes/identity/bundles.ts';
+import { SMALLEST_CONFIG } from '../../../test/fakes/instance/smallest-config.ts';
 import { createTestPki } from '../../../test/fakes/pki.ts';
-import { SMALLEST_CONFIG } from '../../../test/fakes/smallest-config.ts';
 import { findDevelopmentRoot } from '../../common/config/file-checks.ts';
 import { parseConfig } from './config.ts';
 

@@ -4,8 +4,9 @@ import { access, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { parseSpiffeId, type SpiffeId, SpiffeIdError } from '../../../policy/names/spiffe-id.ts';
 import { createFile, isFileMissing } from '../../common/fs/replace-file.ts';
-import { type ConnectionSettings, createClientProfile } from './client-profiles.ts';
-import { InitError } from './init-error.ts';
+import type { ConnectionSettings } from '../instance/client-profile.ts';
+import { InitError } from '../instance/init-error.ts';
+import { createClientProfile } from './client-profiles.ts';
 import { requireDevelopmentInstance } from './instance.ts';
 import { requireAuthority } from './renew.ts';
 
@@ -27,7 +28,7 @@ export async function addClient(
   for (const file of [`pki/${name}.crt`, `pki/${name}.key`, `client/${name}.json`])
     if (await exists(join(directory, file))) throw nameTakenError(file);
   const authority = await requireAuthority(directory, now);
-  const { issueX509Svid, trustDomainOf } = await import('./pki.ts');
+  const { issueX509Svid, trustDomainOf } = await import('../ca/pki.ts');
   checkSpiffeId(spiffeId, trustDomainOf(authority.certificatePem), reach.brokerId);
   const svid = await issueX509Svid(authority, { spiffeId }, now);
   const written: string[] = [];

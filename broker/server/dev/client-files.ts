@@ -1,19 +1,17 @@
 /** Creates and updates a development instance's client profiles from its configuration. */
 
 import { X509Certificate } from 'node:crypto';
-import { isAbsolute, join, relative } from 'node:path';
+import { join } from 'node:path';
 import { formatAddress } from '../../common/config/values.ts';
 import type { Log } from '../../common/telemetry/log.ts';
 import { readText } from '../../common/text/read-file.ts';
 import { parseCertificate } from '../../identity/x509/certificate.ts';
 import { type LastmileConfig, loadConfig } from '../config/config.ts';
+import type { ConnectionSettings } from '../instance/client-profile.ts';
+import { InitError } from '../instance/init-error.ts';
+import { withinInstance } from '../instance/paths.ts';
 import { addClient } from './add-client.ts';
-import {
-  type ConnectionSettings,
-  managedProfileAddresses,
-  updateManagedProfiles,
-} from './client-profiles.ts';
-import { InitError } from './init-error.ts';
+import { managedProfileAddresses, updateManagedProfiles } from './client-profiles.ts';
 import { requireDevelopmentInstance } from './instance.ts';
 
 export async function syncClientProfiles(
@@ -84,10 +82,4 @@ async function brokerIdOf({ broker, workloadApi, trustDomain }: LastmileConfig):
   return (
     parseCertificate(raw).alternativeNames.flatMap((name) => name.uniformResourceIdentifier ?? [])[0] ?? ''
   );
-}
-
-/** Returns a relative path for a file inside the instance, so that the instance can be moved. */
-export function withinInstance(directory: string, file: string): string {
-  const path = relative(directory, file);
-  return path.startsWith('..') || isAbsolute(path) ? file : path;
 }

@@ -1,4 +1,4 @@
-/** Writes and updates the client profiles that `--as NAME` selects. */
+/** Writes and updates the client profiles of a development instance. */
 
 import { readdir } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -6,29 +6,10 @@ import { isDeepStrictEqual } from 'node:util';
 import { createFile, isFileMissing, replaceFile } from '../../common/fs/replace-file.ts';
 import { decodeText, InputFileError } from '../../common/text/decode.ts';
 import { readBytes } from '../../common/text/read-file.ts';
-import { BROKER_DNS_NAME, BROKER_ID } from './demo-identities.ts';
-import { InitError } from './init-error.ts';
-
-export interface ConnectionSettings {
-  /** `host:port` of KeyUse. */
-  readonly target: string;
-  /** `host:port` of Admin, Audit and Approvals. */
-  readonly control: string;
-  /** The exact SPIFFE ID that the broker must prove. */
-  readonly brokerId: string;
-  /** For TLS clients that verify DNS names instead of SPIFFE IDs. Absent if `broker.dns_name` is not set. */
-  readonly brokerDnsName?: string | undefined;
-  /** Relative to the instance, or absolute. */
-  readonly trustBundle: string;
-}
-
-/** The content of `client/<name>.json`. Paths are relative to the instance. */
-export interface ClientProfile extends ConnectionSettings {
-  readonly certificate: string;
-  readonly key: string;
-  /** Present while the broker manages this file. */
-  readonly maintained?: string;
-}
+import type { ClientProfile, ConnectionSettings } from '../instance/client-profile.ts';
+import { BROKER_DNS_NAME } from '../instance/client-profile.ts';
+import { InitError } from '../instance/init-error.ts';
+import { BROKER_ID } from './demo-identities.ts';
 
 /** Marks a managed profile. Removing the field stops the broker from updating the file. */
 const MAINTAINED =

@@ -1,8 +1,6 @@
 /** Lists a new development instance's identities and keys. The demo, docs and generated files use these names. */
 export const TRUST_DOMAIN = 'example.org';
 export const BROKER_ID = 'spiffe://example.org/lastmile/broker';
-/** Standard gRPC clients verify a DNS name. Only the broker's certificate has this one. */
-export const BROKER_DNS_NAME = 'lastmile.internal';
 
 /** The identities that get a client profile. `--as NAME` selects one by its name. */
 export const CLIENTS = [

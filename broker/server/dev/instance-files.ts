@@ -2,14 +2,8 @@
 
 import { AUDITOR_METHODS } from '../../../policy/schema/standard-roles.ts';
 import { commandName } from '../../common/command-hint.ts';
-import {
-  ADMINISTRATOR,
-  AUDITOR,
-  BROKER_DNS_NAME,
-  BROKER_ID,
-  CLIENTS,
-  TRUST_DOMAIN,
-} from './demo-identities.ts';
+import { BROKER_DNS_NAME } from '../instance/client-profile.ts';
+import { ADMINISTRATOR, AUDITOR, BROKER_ID, CLIENTS, TRUST_DOMAIN } from './demo-identities.ts';
 
 interface InstanceTexts {
   readonly workloadsPort: number;
@@ -61,7 +55,7 @@ listen:
   control: 127.0.0.1:${texts.controlPort}
   # The number of gateway processes that share the port for workloads.
   gateways: 1
-  # The approvers' page. Passkeys work only if the browser trusts its certificate: see docs/guides/approvals.md.
+  # The approvers' page. Passkeys work only if the browser trusts its certificate: see docs/guides/try-a-passkey.md.
   pages: { address: "127.0.0.1:${texts.pagesPort}", name: localhost, certificate: pki/broker.crt, key: pki/broker.key }
 
 # Administrators can call every Admin and Audit method without a role, so they can repair a broken policy.

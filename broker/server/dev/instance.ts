@@ -6,9 +6,10 @@ import { dirname, join, resolve } from 'node:path';
 import { commandName } from '../../common/command-hint.ts';
 import { isFileMissing, syncDirectory } from '../../common/fs/replace-file.ts';
 import { UnfinishedFiles, uninterrupted } from '../../common/fs/unfinished-files.ts';
+import { BROKER_DNS_NAME } from '../instance/client-profile.ts';
+import { InitError } from '../instance/init-error.ts';
 import { createClientProfile, loopbackConnectionSettings } from './client-profiles.ts';
-import { BROKER_DNS_NAME, BROKER_ID, CLIENTS, TRUST_DOMAIN } from './demo-identities.ts';
-import { InitError } from './init-error.ts';
+import { BROKER_ID, CLIENTS, TRUST_DOMAIN } from './demo-identities.ts';
 import {
   DEVELOPMENT_MARKER,
   lastmileYaml,
@@ -234,7 +235,7 @@ async function populate(
 
 async function writePki(directory: string, now: number): Promise<void> {
   // Imported lazily, because the certificate libraries are slow to load and most commands do not need them.
-  const { createDevelopmentCa, issueX509Svid } = await import('./pki.ts');
+  const { createDevelopmentCa, issueX509Svid } = await import('../ca/pki.ts');
   const ca = await createDevelopmentCa(TRUST_DOMAIN, now);
   await write(join(directory, 'pki', 'DEVELOPMENT'), DEVELOPMENT_MARKER);
   await write(join(directory, 'pki', 'ca.crt'), ca.certificatePem);

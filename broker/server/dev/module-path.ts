@@ -1,7 +1,7 @@
 /** Finds SoftHSM2's PKCS#11 library. */
 
 import { statSync } from 'node:fs';
-import { InitError } from './init-error.ts';
+import { InitError } from '../instance/init-error.ts';
 
 /** A test checks that deploy/bootstrap.sh has the same list. */
 export const SOFTHSM2_PATHS = [

@@ -17,8 +17,8 @@ import {
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
+import { createDevelopmentCa, issueX509Svid, type PemPair } from '../ca/pki.ts';
 import { createInstance } from './instance.ts';
-import { createDevelopmentCa, issueX509Svid, type PemPair } from './pki.ts';
 import { renewSvids } from './renew.ts';
 
 const DAY_MS = 24 * 60 * 60 * 1000;

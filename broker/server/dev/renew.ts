@@ -10,9 +10,9 @@ import { InputFileError } from '../../common/text/decode.ts';
 import { pemBlocks } from '../../common/text/pem.ts';
 import { readBytes, readText } from '../../common/text/read-file.ts';
 import { DEVELOPMENT_CA_NAME } from '../../identity/x509/bootstrap-root.ts';
-import { InitError } from './init-error.ts';
+import type { PemPair } from '../ca/pki.ts';
+import { InitError } from '../instance/init-error.ts';
 import { requireDevelopmentInstance } from './instance.ts';
-import type { PemPair } from './pki.ts';
 
 const DAY_MS = 24 * 60 * 60 * 1000;
 /** A third of an SVID's lifetime, so that an instance that is rarely started still renews in time. */
@@ -65,13 +65,14 @@ async function renewIfDue(
   const why = renewalRejection(certificate, authority);
   if (why !== undefined) return { why };
 
-  const { reissueCertificate } = await import('./pki.ts');
+  const { reissueCertificate } = await import('../ca/pki.ts');
   const pem = await reissueCertificate(authority, certificate.toString(), now);
   const text = content.toString('utf8').replace(PEM_CERTIFICATE, () => pem.trimEnd());
   if (await replaceFile(file, text, { expected: content })) return 'renewed';
   return { why: 'another process changed it during the renewal' };
 }
 
+/** Returns the development CA. @throws InitError if it is missing, foreign or expired */
 export async function requireAuthority(directory: string, now: number): Promise<PemPair> {
   const authority = await readAuthority(directory, now);
   if (typeof authority !== 'string') return authority;

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 import type { PolicySet } from '../../../policy/decision.ts';
-import { formatEntry } from '../../../test/fakes/entry-text.ts';
+import { formatEntry } from '../../../test/fakes/audit/entry-text.ts';
 import type { ApprovalUse } from '../../approvals/request/approval-requirement.ts';
 import { parseEntry } from '../../audit/entry/entry-format.ts';
 import { activationEntry } from './activations.ts';

@@ -2,7 +2,13 @@
 
 import { writeFile } from 'node:fs/promises';
 import { afterEach, beforeEach, expect, it } from 'vitest';
-import { ALICE, BOB, GovernanceFixture, policy, UNGOVERNED } from '../../../test/fakes/governance-fixture.ts';
+import {
+  ALICE,
+  BOB,
+  GovernanceFixture,
+  policy,
+  UNGOVERNED,
+} from '../../../test/fakes/approvals/governance-fixture.ts';
 import type { PolicyHolder } from './policy-holder.ts';
 
 const EVE = 'spiffe://example.org/human/eve';

@@ -1,8 +1,8 @@
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
-import { AuditLogFixture, draftOf } from '../../../test/fakes/audit-log-fixture.ts';
-import { API, policyOf } from '../../../test/fakes/key-use-fixture.ts';
-import { scheduleClock } from '../../../test/fakes/schedule-clock.ts';
-import { freezesIn } from '../../../test/fakes/stores.ts';
+import { AuditLogFixture, draftOf } from '../../../test/fakes/audit/audit-log-fixture.ts';
+import { freezesIn } from '../../../test/fakes/cluster/stores.ts';
+import { API, policyOf } from '../../../test/fakes/key-use/key-use-fixture.ts';
+import { scheduleClock } from '../../../test/fakes/key-use/schedule-clock.ts';
 import { unreadGaps } from '../../audit/history/verdict.ts';
 import type { Sequencer } from '../../audit/sequencer.ts';
 import type { Peer } from '../../state/cluster/cluster.ts';

@@ -1,7 +1,7 @@
 import { writeFile } from 'node:fs/promises';
 import { expect, it, onTestFinished } from 'vitest';
-import { GovernanceFixture, UNGOVERNED } from '../../../test/fakes/governance-fixture.ts';
-import { OK, policyBytes, rules } from '../../../test/fakes/rule-lines.ts';
+import { GovernanceFixture, UNGOVERNED } from '../../../test/fakes/approvals/governance-fixture.ts';
+import { OK, policyBytes, rules } from '../../../test/fakes/policy/rule-lines.ts';
 
 it('rejects a policy that names an unconfigured OIDC issuer, and applies it once that issuer is configured', async () => {
   const fixture = await GovernanceFixture.make();

@@ -1,7 +1,14 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { expectAlarm, expectRemedy } from '../../../test/fakes/alarms.ts';
-import { CertificateFixture, DAY, issue, NOW, ROOT, SELF } from '../../../test/fakes/certificate-fixture.ts';
-import { typedSigner } from '../../../test/fakes/typed-signer.ts';
+import {
+  CertificateFixture,
+  DAY,
+  issue,
+  NOW,
+  ROOT,
+  SELF,
+} from '../../../test/fakes/certificates/certificate-fixture.ts';
+import { typedSigner } from '../../../test/fakes/key-use/typed-signer.ts';
+import { expectAlarm, expectRemedy } from '../../../test/fakes/monitoring/alarms.ts';
 import { warningsOf } from '../../common/alarms/alarm.ts';
 import type { KeyVersion } from '../../keys/key-catalog.ts';
 import {

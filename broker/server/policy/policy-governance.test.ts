@@ -3,8 +3,6 @@
 import { rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import { commandsOf, expectAlarm } from '../../../test/fakes/alarms.ts';
-import { awkward } from '../../../test/fakes/awkward-store.ts';
 import {
   ALICE,
   GovernanceFixture,
@@ -13,7 +11,9 @@ import {
   propose,
   TWO,
   UNGOVERNED,
-} from '../../../test/fakes/governance-fixture.ts';
+} from '../../../test/fakes/approvals/governance-fixture.ts';
+import { awkward } from '../../../test/fakes/cluster/awkward-store.ts';
+import { commandsOf, expectAlarm } from '../../../test/fakes/monitoring/alarms.ts';
 import { AuditError, type EntryDraft } from '../../audit/entry/entry.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import { StateStore } from '../../state/sqlite/database.ts';

@@ -4,7 +4,6 @@ import { readdir, readFile, rename, rm, symlink, writeFile } from 'node:fs/promi
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it, test } from 'vitest';
 import { parse } from 'yaml';
-import { expectAlarm } from '../../../test/fakes/alarms.ts';
 import {
   ALICE,
   BOB,
@@ -15,8 +14,9 @@ import {
   propose,
   TWO,
   UNGOVERNED,
-} from '../../../test/fakes/governance-fixture.ts';
-import { ruleOf, id as spiffeId, withTenants } from '../../../test/fakes/tenant-policy.ts';
+} from '../../../test/fakes/approvals/governance-fixture.ts';
+import { expectAlarm } from '../../../test/fakes/monitoring/alarms.ts';
+import { ruleOf, id as spiffeId, withTenants } from '../../../test/fakes/policy/tenant-policy.ts';
 import { AuditError } from '../../audit/entry/entry.ts';
 import { AT_ONCE, documentedRollout, findProposal, policyApprovalRequirement } from './proposal.ts';
 

@@ -1,6 +1,10 @@
-/** Restores bearer token bindings from the audit log, so that an attacker cannot rebind a stolen token. */
+/**
+ * Restores bearer token bindings from the audit log, so that an attacker cannot rebind a stolen token. It also restores
+ * the `RecordStore`'s records that attestation entries carry.
+ */
 
 import type { Entry } from '../../audit/entry/entry-format.ts';
+import { recoveredKindOf } from '../../state/records/namespaces.ts';
 import type { BearerRow, BearerRows } from '../../state/tables/bearer-rows.ts';
 import type { Replayer, StateDifferences } from './differences.ts';
 import { type EntryPosition, entryPosition } from './restrictions.ts';
@@ -30,7 +34,7 @@ export class BearerReplay implements Replayer {
   settle(differences: StateDifferences): void {
     this.#sweep();
     for (const [row, place] of this.#found) {
-      if (this.#rows.put(row)) differences.add(kindOf(row), row.digest, place);
+      if (this.#rows.put(row)) differences.add(recoveredKindOf(row), row.digest, place);
     }
   }
 
@@ -39,9 +43,4 @@ export class BearerReplay implements Replayer {
     this.#found = this.#found.filter(([{ expires }]) => expires + MARGIN_MS > this.#time);
     this.#sweepAt = 1024 + 2 * this.#found.length;
   }
-}
-
-function kindOf({ digest }: BearerRow): 'renewal' | 'actor' | 'bearer' {
-  if (digest.startsWith('renewal/')) return 'renewal';
-  return digest.includes('/') ? 'actor' : 'bearer';
 }

@@ -4,12 +4,7 @@ import { ENCRYPTING } from '../../../policy/operations.ts';
 import type { Entry } from '../../audit/entry/entry-format.ts';
 import type { DestructionRows } from '../../state/tables/destruction-rows.ts';
 import type { EncryptionRows } from '../../state/tables/encryption-rows.ts';
-import {
-  isRolledBack,
-  type KeyRows,
-  type KeySettingsRow,
-  rollbackTime,
-} from '../../state/tables/key-rows.ts';
+import { isRolledBack, type KeyRows, type KeySettingsRow } from '../../state/tables/key-rows.ts';
 import type { RotationRows } from '../../state/tables/rotation-rows.ts';
 import type { Replayer, StateDifferences } from './differences.ts';
 import { type EntryPosition, entryPosition, Restrictions, stageOf } from './restrictions.ts';
@@ -95,11 +90,18 @@ export class KeySettingsReplay implements Replayer {
       // Only a change of state clears the mark of a rollback.
       if (row.state === ROLLED_BACK && stricter.state === 'deactivated')
         this.#rows.putSettings({ ...row, state: 'suspended' }, place.time);
-      if (stricter.state !== ROLLED_BACK) this.#rows.putSettings(stricter, place.time);
-      else this.#rows.putSettings({ ...stricter, state: 'deactivated' }, rollbackTime(place.time));
+      this.#put(stricter, place.time);
       differences.add('key-settings', id, place);
     }
     for (const compromised of this.#compromised) this.#rows.putCompromised(...compromised);
+  }
+
+  #put(settings: KeySettingsRow, stateSince: string): void {
+    if (settings.state === ROLLED_BACK) {
+      this.#rows.putSettings({ ...settings, state: 'deactivated' }, { stateSince, stateMark: 'rolled-back' });
+    } else {
+      this.#rows.putSettings(settings, stateSince);
+    }
   }
 
   #stored(name: string, version: number): KeySettingsRow | undefined {

@@ -13,9 +13,9 @@ import {
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import { commandsOf, expectAlarm } from '../../../test/fakes/alarms.ts';
-import { ALICE, ONE as GOVERNED, hashOf, People } from '../../../test/fakes/governance-fixture.ts';
-import { SMALLEST_CONFIG } from '../../../test/fakes/smallest-config.ts';
+import { ALICE, ONE as GOVERNED, hashOf, People } from '../../../test/fakes/approvals/governance-fixture.ts';
+import { SMALLEST_CONFIG } from '../../../test/fakes/instance/smallest-config.ts';
+import { commandsOf, expectAlarm } from '../../../test/fakes/monitoring/alarms.ts';
 import { warningsOf } from '../../common/alarms/alarm.ts';
 import { KeyCatalog } from '../../keys/key-catalog.ts';
 import { Replica } from '../../state/cluster/replica.ts';

@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, expect, it } from 'vitest';
-import { keyRow } from '../../../test/fakes/absences.ts';
-import { commandsOf, expectAlarm } from '../../../test/fakes/alarms.ts';
+import { keyRow } from '../../../test/fakes/cluster/absences.ts';
+import { commandsOf, expectAlarm } from '../../../test/fakes/monitoring/alarms.ts';
 import { StateStore } from '../../state/sqlite/database.ts';
 import { KeyRows } from '../../state/tables/key-rows.ts';
 import { RestoreRows } from '../../state/tables/restore-rows.ts';

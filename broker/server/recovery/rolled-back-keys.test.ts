@@ -1,6 +1,6 @@
 import { expect, it, onTestFinished } from 'vitest';
-import { KeyUseFixture } from '../../../test/fakes/key-use-fixture.ts';
-import { isRolledBack, KeyRows, rollbackTime } from '../../state/tables/key-rows.ts';
+import { KeyUseFixture } from '../../../test/fakes/key-use/key-use-fixture.ts';
+import { isRolledBack, KeyRows } from '../../state/tables/key-rows.ts';
 import { StateDifferences } from './differences.ts';
 import { KeySettingsReplay } from './keys.ts';
 
@@ -15,7 +15,7 @@ it.each(['suspended', 'deactivated'])(
     await fixture.create(key, 'ES256');
     const rows = new KeyRows(fixture.store);
     const settings = rows.settings(key, 1);
-    rows.putSettings({ ...settings, state: 'deactivated' }, rollbackTime(time));
+    rows.putSettings({ ...settings, state: 'deactivated' }, { stateSince: time, stateMark: 'rolled-back' });
     expect(rows.all(key).map(isRolledBack)).toEqual([true]);
 
     const replay = new KeySettingsReplay(rows);

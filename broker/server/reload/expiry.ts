@@ -39,30 +39,41 @@ export function certificateExpiry(
 }
 
 /**
- * Returns the root that expires last, and any that open connections depend on; others can expire silently.
+ * Returns the root that expires last, and any that connections or refused workloads depend on; others expire silently.
  * @param connections counts the connections that depend on a root, given the hex SHA-256 of its DER
+ * @param lockedOut counts the workloads that are refused because of a root's dates
  */
 export function rootExpiries(
   { key, path }: Pick<ConfiguredPath, 'key' | 'path'>,
   { roots }: TrustBundle,
   connections: (authority: string) => number,
+  lockedOut: (authority: string) => number = () => 0,
 ): readonly CertificateExpiry[] {
   const latest = Math.max(...roots.map(expiryOf));
   return roots.flatMap((root) => {
-    const count = connections(createHash('sha256').update(root.raw).digest('hex'));
+    const authority = createHash('sha256').update(root.raw).digest('hex');
+    const count = connections(authority);
+    const refused = lockedOut(authority);
     const isLast = expiryOf(root) === latest;
-    if (!isLast && count === 0) return [];
+    if (!isLast && count + refused === 0) return [];
     // Node leaves `subject` undefined if the certificate's name is empty.
     return {
       key,
       path,
       isRoot: true,
       what: `the root ${(root.subject ?? '').replaceAll('\n', ', ').slice(0, 200)}`,
-      consequence: `${count === 1 ? '1 open connection depends' : `${count} open connections depend`} on it${isLast ? ', and no other root of the bundle lasts longer' : ''}`,
+      consequence: `${dependents(count, refused)} on it${isLast ? ', and no other root of the bundle lasts longer' : ''}`,
       notBefore: root.validFromDate.getTime(),
       notAfter: expiryOf(root),
     };
   });
+}
+
+function dependents(connections: number, refused: number): string {
+  if (refused > 0) {
+    return refused === 1 ? '1 refused workload depends' : `${refused} refused workloads depend`;
+  }
+  return connections === 1 ? '1 open connection depends' : `${connections} open connections depend`;
 }
 
 /** Returns undefined while more than a third of the lifetime remains. */

@@ -4,7 +4,8 @@ import { chmodSync, mkdtempDisposableSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
-import { AUDIENCE, FakeIssuer } from '../../../test/fakes/issuers.ts';
+import { textForms } from '../../../test/fakes/commands/text-forms.ts';
+import { AUDIENCE, FakeIssuer } from '../../../test/fakes/identity/issuers.ts';
 import {
   configWith,
   github,
@@ -13,8 +14,7 @@ import {
   outcome,
   people,
   spire,
-} from '../../../test/fakes/issuers-fixture.ts';
-import { textForms } from '../../../test/fakes/text-forms.ts';
+} from '../../../test/fakes/identity/issuers-fixture.ts';
 import { warningsOf } from '../../common/alarms/alarm.ts';
 import { readJwks } from '../../identity/jwt/jwks.ts';
 

@@ -4,9 +4,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setImmediate as settled } from 'node:timers/promises';
 import { expect, test } from 'vitest';
-import { expectRemedy } from '../../../test/fakes/alarms.ts';
-import { FakeLog } from '../../../test/fakes/fake-log.ts';
-import { FakeIssuer } from '../../../test/fakes/issuers.ts';
+import { FakeLog } from '../../../test/fakes/audit/fake-log.ts';
+import { FakeIssuer } from '../../../test/fakes/identity/issuers.ts';
 import {
   configWith,
   github,
@@ -14,7 +13,8 @@ import {
   openIssuers,
   outcome,
   spire,
-} from '../../../test/fakes/issuers-fixture.ts';
+} from '../../../test/fakes/identity/issuers-fixture.ts';
+import { expectRemedy } from '../../../test/fakes/monitoring/alarms.ts';
 import { warningsOf } from '../../common/alarms/alarm.ts';
 import { JwksCache } from '../../identity/oidc/jwks-cache.ts';
 

@@ -35,6 +35,7 @@ import { jwksAlarms, missingJwtKeysAlarm } from './trust-alarms.ts';
 interface IssuersOptions {
   readonly config: LastmileConfig;
   readonly tls: Pick<TlsReloader, 'bundles' | 'follow' | 'missedJwtKey'> & {
+    readonly failingSourceOf?: TlsReloader['failingSourceOf'];
     readonly fetcher: { readonly fetch: Fetch };
   };
   readonly log: Log;
@@ -281,6 +282,7 @@ export class IssuerReloader implements ReloadableComponent {
       bundles: jwtSvid ? tls.bundles : [],
       issuers: this.#issuers(),
       missedBundleKey: (trustDomain) => tls.missedJwtKey(trustDomain),
+      failingSourceOf: (trustDomain) => tls.failingSourceOf?.(trustDomain),
     });
     await Promise.all([
       trusted,

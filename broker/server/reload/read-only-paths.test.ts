@@ -5,7 +5,7 @@ import { access } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it, onTestFinished, vi } from 'vitest';
-import { expectRemedy } from '../../../test/fakes/alarms.ts';
+import { expectRemedy } from '../../../test/fakes/monitoring/alarms.ts';
 import type { ConfiguredPathKind } from '../../common/config/paths.ts';
 import { readOnlyPathAlarms } from './read-only-paths.ts';
 

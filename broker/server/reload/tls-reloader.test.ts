@@ -3,9 +3,9 @@ import { chmod, mkdir, mkdtemp, rename, rm, symlink, writeFile } from 'node:fs/p
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeAll, beforeEach, describe, expect, test, vi } from 'vitest';
-import { expectRemedy } from '../../../test/fakes/alarms.ts';
+import { SMALLEST_CONFIG } from '../../../test/fakes/instance/smallest-config.ts';
+import { expectRemedy } from '../../../test/fakes/monitoring/alarms.ts';
 import { createTestPki, type IssuedSvid, type TestPki } from '../../../test/fakes/pki.ts';
-import { SMALLEST_CONFIG } from '../../../test/fakes/smallest-config.ts';
 import { warningsOf } from '../../common/alarms/alarm.ts';
 import { type LastmileConfig, parseConfig } from '../config/config.ts';
 import { type TlsChange, TlsError, TlsReloader } from './tls-reloader.ts';

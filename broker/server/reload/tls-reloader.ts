@@ -91,6 +91,7 @@ export class TlsReloader {
   #followed: Promise<unknown> = Promise.resolve();
   readonly #followers = new Set<TlsFollower>();
   readonly #counters = new Set<(authority: string) => number>();
+  #countLockedOut: (authority: string) => number = () => 0;
   readonly #expiryLogger: ExpiryLogger;
 
   private constructor({ config, log, now = Date.now }: TlsReloaderOptions) {
@@ -260,6 +261,11 @@ export class TlsReloader {
     this.#counters.add(counter);
   }
 
+  /** Sets the function that counts the workloads that an authority's dates lock out. They have no connections. */
+  countLockedOutBy(counter: (authority: string) => number): void {
+    this.#countLockedOut = counter;
+  }
+
   async startWatching(): Promise<void> {
     await this.#watched.start();
     await this.#sources.trust
@@ -342,6 +348,12 @@ export class TlsReloader {
     return this.#failingSources().map(({ problem }) => problem);
   }
 
+  /** Returns the key of the endpoint or the Workload API that supplies a trust domain's bundle, while it fails. */
+  failingSourceOf(trustDomain: string): string | undefined {
+    const key = this.#active.find(({ bundle }) => bundle.trustDomain === trustDomain)?.source.key;
+    return this.#sources.trust.problems().find((one) => one.key === key)?.key;
+  }
+
   #failingSources(): ReturnType<TrustSources['problems']> {
     const { trust, svid } = this.#sources;
     return [...trust.problems(), ...(svid?.refusal ? [{ key: 'workload_api', problem: svid.refusal }] : [])];
@@ -381,7 +393,9 @@ export class TlsReloader {
           ? certificateExpiry('places' in one ? one.places[0] : trust.agentPlace, one.value, consequence)
           : [],
       ),
-      ...this.#active.flatMap(({ source, bundle }) => rootExpiries(source, bundle, count)),
+      ...this.#active.flatMap(({ source, bundle }) =>
+        rootExpiries(source, bundle, count, this.#countLockedOut),
+      ),
       ...(people ? rootExpiries(people.places[0], people.value, count) : []),
     ];
   }

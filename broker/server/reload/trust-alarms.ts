@@ -66,8 +66,9 @@ export function jwksAlarms(key: string, { keys, problem, skipped }: JwksCache): 
     .filter(({ isExpected }) => !isExpected)
     .map(({ message }) => skippedAlarm(key, message));
   if (problem === '') return found;
-  const summary = `${key}: its cached keys stay valid for \`jwks_max_age\`: ${problem}`;
-  return [...found, alarm('jwks-stale', { about, summary, remedy })];
+  const effect =
+    'JWTs signed with a new key are refused, and its cached keys stay in use only for `jwks_max_age`';
+  return [...found, alarm('jwks-stale', { about, summary: `${key}: ${effect}: ${problem}`, remedy })];
 }
 
 export function missingJwtKeysAlarm(): Alarm {

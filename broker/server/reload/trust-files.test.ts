@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeEach, expect, it } from 'vitest';
-import { SMALLEST_CONFIG } from '../../../test/fakes/smallest-config.ts';
+import { SMALLEST_CONFIG } from '../../../test/fakes/instance/smallest-config.ts';
 import { parseConfig } from '../config/config.ts';
 import { activeSettings, trustFileDigests, watchTrustFiles } from './trust-files.ts';
 

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { parse } from 'yaml';
-import { expectRemedy } from '../../../test/fakes/alarms.ts';
-import { SMALLEST_CONFIG } from '../../../test/fakes/smallest-config.ts';
+import { SMALLEST_CONFIG } from '../../../test/fakes/instance/smallest-config.ts';
+import { expectRemedy } from '../../../test/fakes/monitoring/alarms.ts';
 import { alarm, needsPerson } from '../../common/alarms/alarm.ts';
 import { ALARM_KINDS } from '../../common/alarms/kinds/table.ts';
 import { TOKEN_RISKS } from '../config/accepted-risks.ts';
@@ -28,6 +28,7 @@ const ALL = {
   'backup-old': 'why',
   'token-without-usage-log': { a: 'why' },
   ...software({ a: 'why' }),
+  'pin-old': { a: 'why' },
 };
 
 it('accepts exactly the kinds that are marked as acceptable', () => {
@@ -82,7 +83,7 @@ it.each([
 it('under governance, refuses each new acceptance, and lets a token leave with its own', () => {
   const reasons = (from, to) => checkGovernedSettings(authenticationSettings(from), to);
   const both = config(software({ a: 'why', b: 'why' }));
-  expect(reasons(config(undefined), config(ALL))).toHaveLength(5);
+  expect(reasons(config(undefined), config(ALL))).toHaveLength(6);
   expect(reasons(config(ALL), both)).toEqual([
     expect.stringContaining('token-not-hardware.b silences an alarm'),
   ]);
@@ -95,16 +96,16 @@ it.each([null, {}, software(null), software({}), { 'token-without-usage-log': nu
   (risks) => {
     const emptied = config(risks);
     const alarms = Object.keys(ALL).map((id) => raised(id, 'a'));
-    expect(withAcceptedRisks(alarms, emptied.acceptedRisks).filter(needsPerson)).toHaveLength(5);
+    expect(withAcceptedRisks(alarms, emptied.acceptedRisks).filter(needsPerson)).toHaveLength(6);
     expect(checkGovernedSettings(authenticationSettings(config(ALL)), emptied)).toEqual([]);
-    expect(checkGovernedSettings(authenticationSettings(emptied), config(ALL))).toHaveLength(5);
+    expect(checkGovernedSettings(authenticationSettings(emptied), config(ALL))).toHaveLength(6);
     const changes = changesBetween(config(ALL).settings, emptied.settings);
-    expect(changes.map(({ needsRestart }) => needsRestart)).toEqual(Array(5).fill(''));
+    expect(changes.map(({ needsRestart }) => needsRestart)).toEqual(Array(6).fill(''));
     const drift = (from) =>
       compareSettings(...[from, emptied].map((one) => securitySettings(one, () => ''))).map(
         ({ direction }) => direction,
       );
-    expect(drift(config(ALL))).toEqual(Array(5).fill('stronger'));
+    expect(drift(config(ALL))).toEqual(Array(6).fill('stronger'));
     expect(drift(config(undefined))).toEqual([]);
   },
 );
@@ -113,12 +114,13 @@ describe('an acceptance that covers nothing', () => {
   const UNCONTROLLED = { witnesses: undefined, isIsolated: false, counted: [], custody: 'software' };
 
   function alarmsOf(risks, controls = {}) {
-    const { witnesses, isIsolated, counted, custody, module } = { ...UNCONTROLLED, ...controls };
+    const { witnesses, isIsolated, counted, custody, module, pin = 'old' } = { ...UNCONTROLLED, ...controls };
     return acceptanceAlarms({
       configuration: { current: { ...config(risks), witnesses } },
       users: { isIsolated: () => isIsolated },
       tokens: { all: [{ name: 'a', info: custody && { custody, ...module } }, { name: 'b' }] },
       reconciling: { countedTokens: () => counted },
+      pinDates: { ageOf: () => ({ state: pin }) },
     });
   }
 
@@ -127,6 +129,8 @@ describe('an acceptance that covers nothing', () => {
     ['shared-user', { isIsolated: true }],
     ['token-without-usage-log.a', { counted: ['a', 'b'] }],
     ['token-not-hardware.a', { custody: 'hardware' }],
+    ['pin-old.a', { pin: 'young' }],
+    ['pin-old.a', { pin: 'exempt' }],
   ])('is reported until it is deleted: %s', async (key, controls) => {
     const risks = structuredClone(ALL);
     const read = () => alarmsOf(risks, controls);
@@ -153,6 +157,7 @@ describe('an acceptance that covers nothing', () => {
     ['may be hardware', { custody: 'unknown' }],
     ['has not answered since the start', { custody: undefined }],
     ['lacks the usage log that another has', { counted: ['b'] }],
+    ['has a PIN whose date is not known yet', { pin: 'unknown' }],
   ])('is not one for a token that %s', (_, controls) => {
     expect(alarmsOf(ALL, controls)).toEqual([]);
   });
@@ -162,10 +167,10 @@ it('reports accepting as weaker, withdrawing as stronger, and no drift from a re
   const settings = (risks) => securitySettings(config(risks), () => '');
   const drift = (from, to) => compareSettings(from, to).map(({ direction }) => direction);
   const none = settings(undefined);
-  expect(drift(none, settings(ALL))).toEqual(Array(5).fill('weaker'));
-  expect(drift(settings(ALL), none)).toEqual(Array(5).fill('stronger'));
+  expect(drift(none, settings(ALL))).toEqual(Array(6).fill('weaker'));
+  expect(drift(settings(ALL), none)).toEqual(Array(6).fill('stronger'));
   expect(drift(settings(software({ a: 'why' })), settings(software({ b: 'why' })))).toEqual(['weaker']);
   const older = Object.fromEntries(Object.entries(none).filter(([key]) => !key.startsWith('accepted_risks')));
   expect(drift(older, none)).toEqual([]);
-  expect(drift(older, settings(ALL))).toEqual(Array(5).fill('changed'));
+  expect(drift(older, settings(ALL))).toEqual(Array(6).fill('changed'));
 });

@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
-import { expectAlarm } from '../../../test/fakes/alarms.ts';
+import { expectAlarm } from '../../../test/fakes/monitoring/alarms.ts';
 import { alarm } from '../../common/alarms/alarm.ts';
 import { AlarmCollector } from './alarm-collector.ts';
 
@@ -133,4 +133,23 @@ it('gives two metrics of one scrape the same answer from one read', async () => 
   await vi.advanceTimersByTimeAsync(100);
   expect(await asked).toEqual([[FAULT], [FAULT]]);
   expect(slow).toHaveBeenCalledOnce();
+});
+
+it('ends a lingering effect with its cause, and raises it again at its next sign', () => {
+  const { quick, collector } = setUp();
+  const follows = [{ ids: [FAULT.id] }];
+  const refused = (seenAt) => ({ ...alarm('workloads-refused', { ...FAULT, follows }), seenAt });
+  const idsWith = (...alarms) => {
+    quick.mockReturnValue(alarms);
+    return idsOf(collector.immediate());
+  };
+  expect(idsWith(refused(1))).toEqual(['workloads-refused']);
+  expect(idsWith(FAULT, refused(2))).toEqual([FAULT.id, 'workloads-refused']);
+  expect(idsWith(refused(3))).toEqual([]);
+  // The workload that was refused last has been served.
+  expect(idsWith(refused(2))).toEqual([]);
+  expect(idsWith(refused(4))).toEqual(['workloads-refused']);
+  idsWith(FAULT, refused(5));
+  idsWith();
+  expect(idsWith(refused(6))).toEqual(['workloads-refused']);
 });

@@ -4,6 +4,7 @@ import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
 import { withCauses } from '../../common/alarms/causes.ts';
 import { messageOf } from '../../common/unknown.ts';
 import { waitAtMost } from '../process/timeout.ts';
+import { RepairedEffects } from './repaired-effects.ts';
 
 type Alarms = readonly Alarm[];
 
@@ -34,6 +35,7 @@ export class AlarmCollector {
   readonly #local: readonly (() => Alarms)[];
   readonly #slow: readonly SlowCheck[];
   readonly #loading: readonly SlowCheck[];
+  readonly #repaired = new RepairedEffects();
   /** The IDs of the quick sources' alarms at the last scrape. */
   #quickIds = '';
 
@@ -83,7 +85,7 @@ export class AlarmCollector {
   }
 
   #with(slow: readonly Alarms[], quick: Alarms = this.#quickAlarms()): Alarms {
-    return withCauses(this.#sources.accept([...quick, ...slow.flat()]));
+    return this.#repaired.omit(withCauses(this.#sources.accept([...quick, ...slow.flat()])));
   }
 }
 

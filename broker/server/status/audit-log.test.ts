@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
-import { AgedLog, DAY_MS } from '../../../test/fakes/aged-log.ts';
-import { expectAlarm, expectRemedy } from '../../../test/fakes/alarms.ts';
-import { draftOf } from '../../../test/fakes/audit-log-fixture.ts';
+import { AgedLog, DAY_MS } from '../../../test/fakes/audit/aged-log.ts';
+import { draftOf } from '../../../test/fakes/audit/audit-log-fixture.ts';
+import { expectAlarm, expectRemedy } from '../../../test/fakes/monitoring/alarms.ts';
 import type { Sequencer } from '../../audit/sequencer.ts';
 import { logWriteAlarms, retentionAlarms } from './audit-log.ts';
 

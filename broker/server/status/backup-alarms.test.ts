@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
-import { expectRemedy } from '../../../test/fakes/alarms.ts';
+import { expectRemedy } from '../../../test/fakes/monitoring/alarms.ts';
 import { backupAlarms } from './backup-alarms.ts';
 import { recordBackup } from './last-backup.ts';
 

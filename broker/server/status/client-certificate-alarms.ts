@@ -1,6 +1,7 @@
 /** Describes the client certificates that are due for renewal or have expired. */
 
 import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
+import { SUSPECTS } from '../../common/alarms/causes.ts';
 import type { Remedy } from '../../common/alarms/remedy.ts';
 import { lastmile, lastmileLine } from '../../common/command-hint.ts';
 import { fromNow, isInLastTenth, type Lifetime } from '../../identity/x509/lifetime.ts';
@@ -44,6 +45,19 @@ export function aboutToExpireAlarms(due: readonly (DueClient & Lifetime)[], now:
   if (about.length === 0) return [];
   const summary = `less than a tenth of the certificate's lifetime is left for: ${listed(about)}`;
   return [alarm('client-certificate-about-to-expire', { about, summary, remedy: RENEW, warning: '' })];
+}
+
+/** Puts the clients whose chains ended with a root under that root's alarm. `rootEnds` are the roots' `notAfter`. */
+export function underExpiredRoots(
+  alarms: readonly Alarm[],
+  due: readonly DueClient[],
+  rootEnds: readonly number[],
+): Alarm[] {
+  const ended = new Set(due.filter(({ notAfter }) => rootEnds.includes(notAfter)).map(({ id }) => id));
+  return alarms.map((one) => {
+    const isEffect = one.id === 'client-certificate-expired' && one.about.every((id) => ended.has(id));
+    return isEffect ? { ...one, follows: [SUSPECTS.rootInvalid] } : one;
+  });
 }
 
 function idOf({ notAfter }: DueClient, now: number): Alarm['id'] {

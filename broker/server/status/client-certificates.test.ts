@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { beforeEach, expect, it, vi } from 'vitest';
-import { expectAlarm, expectRemedy } from '../../../test/fakes/alarms.ts';
+import { expectAlarm, expectRemedy } from '../../../test/fakes/monitoring/alarms.ts';
 import { warningsOf } from '../../common/alarms/alarm.ts';
 import { ClientCertificates } from './client-certificates.ts';
 

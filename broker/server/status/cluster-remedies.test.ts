@@ -3,9 +3,14 @@
 /** Causes each obstacle in a cluster, and ends it as its alarm or its refusal to start says. */
 
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
-import { ABSENCE } from '../../../test/fakes/absences.ts';
-import { commandsOf, expectAlarm, expectRemedy, expectUsableStep } from '../../../test/fakes/alarms.ts';
-import { MemoryCluster, type MemoryMember, once } from '../../../test/fakes/memory-cluster.ts';
+import { ABSENCE } from '../../../test/fakes/cluster/absences.ts';
+import { MemoryCluster, type MemoryMember, once } from '../../../test/fakes/cluster/memory-cluster.ts';
+import {
+  commandsOf,
+  expectAlarm,
+  expectRemedy,
+  expectUsableStep,
+} from '../../../test/fakes/monitoring/alarms.ts';
 import { encodeCall } from '../../state/cluster/call.ts';
 import { freshnessOf } from '../../state/cluster/freshness.ts';
 import { HeartbeatSender, ownHeartbeat } from '../../state/cluster/member/heartbeat.ts';

@@ -2,11 +2,12 @@
 
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import { compilePolicy } from '../../../policy/decide/compile.ts';
-import { expectAlarm, expectRemedy } from '../../../test/fakes/alarms.ts';
-import { MemoryCluster, type MemoryMember, once } from '../../../test/fakes/memory-cluster.ts';
-import { ANNA, file, person } from '../../../test/fakes/quorum-policy.ts';
-import { ruleOf } from '../../../test/fakes/tenant-policy.ts';
+import { ANNA, file, person } from '../../../test/fakes/approvals/quorum-policy.ts';
+import { MemoryCluster, type MemoryMember, once } from '../../../test/fakes/cluster/memory-cluster.ts';
+import { expectAlarm, expectRemedy } from '../../../test/fakes/monitoring/alarms.ts';
+import { ruleOf } from '../../../test/fakes/policy/tenant-policy.ts';
 import { needsPerson, warningsOf } from '../../common/alarms/alarm.ts';
+import { withCauses } from '../../common/alarms/causes.ts';
 import { announceCapabilities } from '../../state/capabilities/members.ts';
 import type { Cluster, Peer } from '../../state/cluster/cluster.ts';
 import { freshnessOf } from '../../state/cluster/freshness.ts';
@@ -212,6 +213,25 @@ test("names the member that a peer's alarm is about, and advises the removal tha
   expect(listed.remedy.at(-1).setting).toBe('cluster.members');
   const skewed = await expectAlarm('cluster-clocks-differ', alarms({}, 0, [{}, { skewMs: 90_000 }]));
   expect(skewed.about).toEqual(['c']);
+});
+
+test('offers no removal of a member that the database may have silenced', () => {
+  const silent = { isLive: false, silentMs: 70_000 };
+  const shown = (seen: Partial<Cluster>, peer: Partial<Peer> = silent) => {
+    const found = withCauses(alarms({ isSwitchedOver: true, ...seen }, 0, [peer]));
+    expect(JSON.stringify(found)).not.toContain('remove');
+    return found.map(({ id, cause }) => (cause === undefined ? id : `effect ${id}`));
+  };
+  const databaseTrouble = { condition: 'read-only', problem: 'it is read-only' } as const;
+  expect(shown({ databaseTrouble })).toEqual([
+    'cluster-database-unreachable',
+    'effect cluster-member-silent',
+  ]);
+  expect(shown({ excusedSilenceMs: 80_000 })).toEqual([]);
+  expect(shown({ isDatabaseFull: true })).toEqual(['cluster-member-silent']);
+  const reports = { databaseTrouble: 'the shared database is slow' };
+  expect(shown({}, { ...silent, reports })).toEqual(['cluster-member-silent']);
+  expect(shown({}, { ...silent, reports, silentMs: 7000 })).toEqual(['cluster-member-blocked']);
 });
 
 test('names the policy that a failover lost', async () => {

@@ -4,6 +4,7 @@ import { z } from 'zod';
 import type { PolicySet } from '../../../policy/decision.ts';
 import { formatDuration } from '../../../policy/names/duration.ts';
 import type { Alarm } from '../../common/alarms/alarm.ts';
+import { SUSPECTS } from '../../common/alarms/causes.ts';
 import type { Remedy, Step } from '../../common/alarms/remedy.ts';
 import type { ClusterMetrics } from '../../common/telemetry/metric-table.ts';
 import { VERSION } from '../../common/telemetry/version.ts';
@@ -14,25 +15,31 @@ import {
   type ClusterRepair,
   compactionFailuresOf,
   type Peer,
+  STALE_REPLICA_MS,
   UNCOMPARED,
 } from '../../state/cluster/cluster.ts';
 import type { Freshness } from '../../state/cluster/freshness.ts';
 import { absenceAlarms, absentOrigins } from './absence-alarms.ts';
 import { clusterAlarm } from './cluster-alarm.ts';
-import { compactionAlarm, lossRiskAlarm, obstacleAlarm } from './database-alarms.ts';
+import { CONDITION_STEPS, compactionAlarm, lossRiskAlarm, writeAlarms } from './database-alarms.ts';
 import {
   blockedMemberAlarm,
   clockSkewAlarms,
   downMemberAlarm,
   removedWriterAlarms,
   roughly,
+  silencedMemberAlarm,
 } from './member-alarms.ts';
 
 const REPORT = 'status';
-const STALE_REPLICA_MS = 2000;
+/** The `problem` of `Cluster.databaseTrouble`. Release 0.8.0 neither sends nor reads it. */
+const DATABASE_REPORT = 'databaseTrouble';
+/** A member with a slow database misses heartbeats. It counts as silent only after this long. */
+const SLOW_MEMBER_MS = 60_000;
 /** In a live upgrade or rollback, the old process announces a stop shortly before the new one's first heartbeat. */
 const HANDOVER_MS = 30_000;
 const SHOWN_RULES = 50;
+const IF_LOST: Step = { page: 'docs/runbooks/broker-lost.md', when: 'its host no longer exists' };
 const CATCH_UP: Step = { page: 'docs/runbooks/alerts.md#lastmileviewold' };
 
 const count = z.int().nonnegative();
@@ -64,12 +71,14 @@ interface ClusterStatusOptions {
 
 export class ClusterStatus implements Disposable {
   readonly #options: ClusterStatusOptions;
-  readonly #reporting: Disposable;
+  readonly #reporting = new DisposableStack();
 
   constructor(options: ClusterStatusOptions) {
     this.#options = options;
-    this.#reporting = options.cluster.report(REPORT, () => this.#own());
-    options.cluster.announce();
+    const { cluster } = options;
+    this.#reporting.use(cluster.report(REPORT, () => this.#own()));
+    this.#reporting.use(cluster.report(DATABASE_REPORT, () => cluster.databaseTrouble?.problem));
+    cluster.announce();
   }
 
   #own(): z.infer<typeof REPORTED> {
@@ -104,14 +113,13 @@ export class ClusterStatus implements Disposable {
 
   alarms(): Alarm[] {
     const { cluster, freshness, policy, notServing } = this.#options;
-    const { obstacle, lossRisk, compactionFailure, unsentCount } = cluster;
+    const { lossRisk, compactionFailure, unsentCount } = cluster;
     const awaited = cluster.awaited();
-    const blocked = obstacle && obstacleAlarm(obstacle, awaited);
+    const found = writeAlarms(cluster, awaited);
+    const [blocked] = found;
     // The effects of an obstacle end with it.
     const remedy: Remedy = [blocked?.remedy[0] ?? CATCH_UP];
     const stale = stalenessAlarm(freshness, remedy, notServing().length === 0);
-    const found: Alarm[] = [];
-    if (blocked !== undefined) found.push(blocked);
     if (cluster.isUncompared) {
       found.push(clusterAlarm('cluster-not-synchronised', { summary: UNCOMPARED, remedy }));
     }
@@ -122,7 +130,7 @@ export class ClusterStatus implements Disposable {
     if (compactionFailure !== undefined) found.push(compactionAlarm(cluster.origin, compactionFailure));
     found.push(...databaseRuleAlarms(policy().allowRules, freshness.graceMs()));
     // Heartbeats travel through the database, so a broker with a stale replica cannot tell whether its peers are down.
-    if (stale === undefined) found.push(...peerAlarms(cluster));
+    if (stale === undefined) found.push(...peerAlarms(cluster, remedy));
     return [...found, ...clockSkewAlarms(cluster)];
   }
 
@@ -133,7 +141,7 @@ export class ClusterStatus implements Disposable {
       viewAgeSeconds: freshness.ageMs() / 1000,
       graceSeconds: freshness.graceMs() / 1000,
       version: cluster.version,
-      isInTouch: cluster.writeBlockedReason === undefined,
+      isInTouch: cluster.writeBlockedReason === undefined && cluster.databaseTrouble === undefined,
       mayLoseSpends: cluster.durability === 'asynchronous',
       unsent: cluster.unsentCount,
       removedWriters: removedWriterAlarms(cluster).length,
@@ -230,15 +238,40 @@ function peerStatus(peer: Peer) {
   };
 }
 
-function peerAlarms(cluster: Cluster): Alarm[] {
+/** @param remedy of this broker's own trouble with the database, if it has one */
+function peerAlarms(cluster: Cluster, remedy: Remedy): Alarm[] {
   return cluster.peers().flatMap((peer) => {
-    if (peer.hasStopped && peer.silentMs < HANDOVER_MS) return [];
-    if (!peer.isLive) return [downMemberAlarm(peer, cluster)];
+    if (peer.hasStopped) return peer.silentMs < HANDOVER_MS ? [] : [downMemberAlarm(peer, cluster)];
+    if (!peer.isLive) return silenceAlarms(peer, cluster, remedy);
     const found = compactionFailuresOf([peer]).map((failure) => ({
       ...compactionAlarm(peer.origin, failure),
       member: peer.origin,
     }));
-    const obstacle = reportOf(peer)?.obstacle ?? '';
-    return obstacle === '' ? found : [blockedMemberAlarm(peer.origin, obstacle), ...found];
+    const obstacle = reportOf(peer)?.obstacle || databaseTroubleOf(peer);
+    return obstacle === undefined ? found : [blockedMemberAlarm(peer.origin, obstacle), ...found];
   });
+}
+
+function databaseTroubleOf({ reports }: Peer): string | undefined {
+  return z.string().safeParse(reports[DATABASE_REPORT]).data;
+}
+
+/** Blames the member only if nothing suggests that the database has kept its heartbeats out. */
+function silenceAlarms(peer: Peer, cluster: Cluster, remedy: Remedy): Alarm[] {
+  const { origin, silentMs } = peer;
+  if (!Number.isFinite(silentMs)) return [downMemberAlarm(peer, cluster)];
+  if (cluster.databaseTrouble !== undefined) {
+    const effect = silencedMemberAlarm(peer, 'its heartbeats go through the same database', remedy);
+    return [{ ...effect, follows: [SUSPECTS.database] }];
+  }
+  if (cluster.isDatabaseFull) {
+    const why = 'the shared database has no connection left for it';
+    return [silencedMemberAlarm(peer, why, [CONDITION_STEPS['no-connections']])];
+  }
+  if (silentMs < cluster.excusedSilenceMs) return [];
+  const reported = databaseTroubleOf(peer);
+  if (reported === undefined) return [downMemberAlarm(peer, cluster)];
+  const blocked = blockedMemberAlarm(origin, reported);
+  if (silentMs < SLOW_MEMBER_MS) return [blocked];
+  return [silencedMemberAlarm(peer, `it last reported that ${reported}`, [...blocked.remedy, IF_LOST])];
 }

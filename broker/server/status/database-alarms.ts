@@ -3,16 +3,40 @@
 import type { Alarm } from '../../common/alarms/alarm.ts';
 import type { Remedy, Step } from '../../common/alarms/remedy.ts';
 import { lastmileLine } from '../../common/command-hint.ts';
+import type { Cluster, DatabaseTrouble } from '../../state/cluster/cluster.ts';
+import type { DatabaseCondition } from '../../state/cluster/journal.ts';
 import type { Obstacle } from '../../state/cluster/obstacle.ts';
 import { goOnStep } from '../../state/cluster/remedies.ts';
 import { type Trouble, troubleText } from '../../state/cluster/trouble.ts';
 import { clusterAlarm } from './cluster-alarm.ts';
 
 const BLOCKED = 'replicated state cannot be changed, and limits, guards and approvals cannot be used';
+const IMPAIRED = 'changes, and requests under limits, guards or approvals, are delayed or fail';
+const OUTAGE = 'docs/runbooks/database-lost.md';
 const DIVERGED = 'docs/runbooks/database-restored.md#diverged-broker';
 const RESTART = 'docs/runbooks/alerts.md#restart-the-broker';
 const STANDBYS = 'docs/reference/cluster-operations.md#database-standbys';
 const REWRITE_JOURNAL = lastmileLine`cluster rewrite-journal --reason '…'`;
+
+const RECONNECT: Remedy = [
+  { page: 'docs/runbooks/partition.md', note: "restore this broker's connection to the database" },
+  { page: OUTAGE, when: 'no broker reaches the database' },
+];
+const REFUSED = `${OUTAGE}#the-database-refuses-writes`;
+export const CONDITION_STEPS: Readonly<Record<DatabaseCondition, Step>> = {
+  slow: {
+    page: `${OUTAGE}#the-database-is-slow`,
+    note: "check the database's load and locks, its synchronous standby, and this broker's network path to it",
+  },
+  'read-only': {
+    page: REFUSED,
+    note: 'make the database writable; a managed one turns read-only when its disk is full',
+  },
+  'disk-full': { page: REFUSED, note: "free or add space on the database's disk" },
+  locked: { page: REFUSED, note: "end the database session that locks Lastmile's tables" },
+  denied: { page: REFUSED, note: "give the brokers' database role its privileges back" },
+  'no-connections': { page: REFUSED, note: 'close other connections to the database, or raise its limit' },
+};
 
 interface Diagnosis {
   readonly id: Alarm['id'];
@@ -21,7 +45,27 @@ interface Diagnosis {
   readonly remedy: Remedy;
 }
 
-export function obstacleAlarm(obstacle: Obstacle, awaited: readonly string[]): Alarm {
+/** Returns the alarms about why this broker's writes fail or are slow. */
+export function writeAlarms(
+  { obstacle, databaseTrouble }: Pick<Cluster, 'obstacle' | 'databaseTrouble'>,
+  awaited: readonly string[],
+): Alarm[] {
+  if (databaseTrouble === undefined) return obstacle === undefined ? [] : [obstacleAlarm(obstacle, awaited)];
+  const troubled = troubleAlarm(databaseTrouble);
+  if (obstacle === undefined || obstacle.cause === 'database-unreachable') return [troubled];
+  // A slow standby counts as away for a moment whenever a commit times out.
+  if (obstacle.cause === 'standby-away') return [troubled];
+  return [obstacleAlarm(obstacle, awaited), troubled];
+}
+
+function troubleAlarm({ condition, problem, isFailing }: DatabaseTrouble): Alarm {
+  return clusterAlarm('cluster-database-unreachable', {
+    summary: `${isFailing === true ? BLOCKED : IMPAIRED}: ${problem}`,
+    remedy: condition === undefined ? RECONNECT : [CONDITION_STEPS[condition]],
+  });
+}
+
+function obstacleAlarm(obstacle: Obstacle, awaited: readonly string[]): Alarm {
   const { id, about = [], remedy } = diagnose(obstacle, awaited);
   return clusterAlarm(id, {
     about,
@@ -34,13 +78,7 @@ export function obstacleAlarm(obstacle: Obstacle, awaited: readonly string[]): A
 function diagnose(obstacle: Obstacle, awaited: readonly string[]): Diagnosis {
   switch (obstacle.cause) {
     case 'database-unreachable':
-      return {
-        id: 'cluster-database-unreachable',
-        remedy: [
-          { page: 'docs/runbooks/partition.md', note: "restore this broker's connection to the database" },
-          { page: 'docs/runbooks/database-lost.md', when: 'no broker reaches the database' },
-        ],
-      };
+      return { id: 'cluster-database-unreachable', remedy: RECONNECT };
     case 'replica-unwritable':
       return {
         id: 'cluster-replica-unwritable',

@@ -8,7 +8,6 @@ import { blockerAlarms } from '../../keys/blockers/blocker-alarms.ts';
 import type { BlockedTask } from '../../keys/blockers/blocker-remedies.ts';
 import { destroyLine } from '../../keys/destruction/destroy-command.ts';
 import type { Destruction, Destructions } from '../../keys/destruction/destructions.ts';
-import { overridesOf } from '../../state/tables/destruction-marks.ts';
 
 export function destructionAlarms(destructions: Pick<Destructions, 'list'>, now: number): Alarm[] {
   return destructions.list().flatMap((destruction) => {
@@ -36,7 +35,7 @@ export function blockedDestruction(destruction: Destruction, blocker: Blocker): 
 /** Some blockers, such as a lost log or a higher count of ciphertexts, end only if the destruction is cancelled. */
 function furtherSteps(id: string, destruction: Destruction, blocker: Blocker): Step[] {
   if (!destruction.isCancellable) return [];
-  const { without, despiteReads } = overridesOf(destruction);
+  const { without = [], despiteReads = false } = destruction;
   const accepted = { abandoned: destruction.abandoned, despiteGaps: without.length > 0, despiteReads };
   if ('loss' in blocker) {
     const command = destroyLine(id, { ...accepted, ...blocker.loss });

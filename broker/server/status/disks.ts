@@ -1,9 +1,9 @@
-/** Warns about low disk space, which affects callers and checkpoints long before an audit write fails. */
+/** Warns about a disk that is low on space or inodes, which affects callers and checkpoints long before an audit write fails. */
 
-import { stat } from 'node:fs/promises';
+import type { StatsFs } from 'node:fs';
+import { stat, statfs } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { DEFAULT_LIMITS } from '../../audit/options.ts';
-import { FileStorage } from '../../audit/write/file-storage.ts';
 import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
 import { SUSPECTS } from '../../common/alarms/causes.ts';
 import { messageOf } from '../../common/unknown.ts';
@@ -11,6 +11,10 @@ import { messageOf } from '../../common/unknown.ts';
 const MIB = 1024 * 1024;
 /** The threshold of LastmileDiskAlmostFull. */
 const ALMOST_FULL_BYTES = 256 * MIB;
+/** The log creates about two files for 256 entries, so these last about as long as `ALMOST_FULL_BYTES`. */
+const ALMOST_FULL_INODES = 1_024;
+/** A failed write removes its temporary files, so a full disk can show a few free inodes. */
+const FULL_INODES = 64;
 const RUNBOOK = 'docs/runbooks/disk-full.md';
 
 const CONSEQUENCES = {
@@ -20,8 +24,26 @@ const CONSEQUENCES = {
 
 type Disk = keyof typeof CONSEQUENCES;
 
-export async function diskSpaceAlarms(directories: Readonly<Record<Disk, string>>): Promise<Alarm[]> {
-  return [...(await alarmsOf('log', directories.log)), ...(await alarmsOf('state', directories.state))];
+type Usage = Pick<StatsFs, 'bavail' | 'bsize' | 'files' | 'ffree'>;
+type Measure = (directory: string) => Promise<Usage>;
+
+/** Space or inodes that are running out. The amounts include their unit. */
+interface Lack {
+  readonly free: string;
+  readonly goal: string;
+  readonly action: string;
+  readonly isFull: boolean;
+  readonly consequences: Readonly<Record<Disk, string>>;
+}
+
+export async function diskSpaceAlarms(
+  directories: Readonly<Record<Disk, string>>,
+  measure: Measure = statfs,
+): Promise<Alarm[]> {
+  return [
+    ...(await alarmsOf('log', directories.log, measure)),
+    ...(await alarmsOf('state', directories.state, measure)),
+  ];
 }
 
 /** Returns undefined if the file's directory is on another file system, or cannot be examined. */
@@ -41,12 +63,12 @@ async function deviceOf(directory: string): Promise<number | undefined> {
   return stats?.dev;
 }
 
-async function alarmsOf(what: Disk, directory: string): Promise<Alarm[]> {
+async function alarmsOf(what: Disk, directory: string, measure: Measure): Promise<Alarm[]> {
   const disk = `the disk of the ${what}, ${directory},`;
   const about = [directory];
-  let free: number;
+  let usage: Usage;
   try {
-    free = await new FileStorage(directory).freeBytes();
+    usage = await measure(directory);
   } catch (error) {
     const summary = `${disk} cannot be measured: ${messageOf(error)}`;
     const setting = what === 'log' ? 'audit.directory' : 'state';
@@ -58,22 +80,47 @@ async function alarmsOf(what: Disk, directory: string): Promise<Alarm[]> {
       }),
     ];
   }
-  if (free >= ALMOST_FULL_BYTES) return [];
-  const space = `${disk} has ${Math.floor(free / MIB)} MiB free`;
-  const remedy = [
-    { page: RUNBOOK, note: `free some space, until ${ALMOST_FULL_BYTES / MIB} MiB are free` },
-  ] as const;
-  if (free >= DEFAULT_LIMITS.reservedBytes) {
-    return [alarm('disk-almost-full', { about, summary: space, remedy, warning: '' })];
-  }
-  const summary = `${space}: ${CONSEQUENCES[what]}`;
+  const lacks = [lackOfSpace(usage), lackOfInodes(usage)].filter((lack) => lack !== undefined);
+  const [first, ...rest] = lacks.map(
+    ({ action, goal }) => ({ page: RUNBOOK, note: `${action}, until ${goal} are free` }) as const,
+  );
+  if (first === undefined) return [];
+  const remedy = [first, ...rest] as const;
+  const left = `${disk} has ${lacks.map(({ free }) => free).join(' and ')} free`;
+  const full = lacks.find(({ isFull }) => isFull);
+  if (full === undefined) return [alarm('disk-almost-full', { about, summary: left, remedy, warning: '' })];
+  const summary = `${left}: ${full.consequences[what]}`;
   return [
     alarm('disk-almost-full', {
       about,
       place: SUSPECTS.fullDisk(what).name,
       summary,
       remedy,
-      warning: `${summary}; free some space (${RUNBOOK})`,
+      warning: `${summary}; ${full.action} (${RUNBOOK})`,
     }),
   ];
+}
+
+function lackOfSpace({ bavail, bsize }: Usage): Lack | undefined {
+  const free = bavail * bsize;
+  if (free >= ALMOST_FULL_BYTES) return undefined;
+  return {
+    free: `${Math.floor(free / MIB)} MiB`,
+    goal: `${ALMOST_FULL_BYTES / MIB} MiB`,
+    action: 'free some space',
+    isFull: free < DEFAULT_LIMITS.reservedBytes,
+    consequences: CONSEQUENCES,
+  };
+}
+
+function lackOfInodes({ files, ffree }: Usage): Lack | undefined {
+  // A file system without a fixed number, such as btrfs, reports a total of 0. Some report -1 for either number.
+  if (files <= 0 || ffree < 0 || ffree >= ALMOST_FULL_INODES) return undefined;
+  return {
+    free: ffree === 1 ? '1 inode' : `${ffree} inodes`,
+    goal: `${ALMOST_FULL_INODES} inodes`,
+    action: 'delete unrelated files or add inodes',
+    isFull: ffree < FULL_INODES,
+    consequences: { ...CONSEQUENCES, log: 'key use stops when no file can be created' },
+  };
 }

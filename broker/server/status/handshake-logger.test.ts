@@ -1,5 +1,5 @@
 import { beforeEach, describe, expect, it } from 'vitest';
-import { FakeClock } from '../../../test/fakes/fake-clock.ts';
+import { FakeClock } from '../../../test/fakes/audit/fake-clock.ts';
 import type { RefusedPeer } from '../../api/gateway/protocol.ts';
 import { RefusedHandshakeLogger } from './handshake-logger.ts';
 

@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import { expectAlarm } from '../../../test/fakes/alarms.ts';
-import { makeMaterial } from '../../../test/fakes/fake-token-crypto.ts';
-import { failureOf, KeyUseFixture } from '../../../test/fakes/key-use-fixture.ts';
+import { failureOf, KeyUseFixture } from '../../../test/fakes/key-use/key-use-fixture.ts';
+import { expectAlarm } from '../../../test/fakes/monitoring/alarms.ts';
+import { makeMaterial } from '../../../test/fakes/tokens/fake-token-crypto.ts';
 import { warningsOf } from '../../common/alarms/alarm.ts';
 import type { ImportKeyOptions } from '../../keys/new-key-request.ts';
 import { logKeyAlarms } from './log-key.ts';

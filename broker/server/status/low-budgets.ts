@@ -21,7 +21,7 @@ export async function lowBudgetAlarms(budgets: Pick<BudgetSurvey, 'low'>): Promi
     const summary = `the budgets cannot be read: ${messageOf(error)}`;
     const remedy: Remedy = [
       { page: 'docs/runbooks/alerts.md#restart-the-broker', note: "repair the state's disk, and restart" },
-      { page: 'docs/guides/backup-restore.md#restore-only-the-state', when: 'state.db is damaged' },
+      { page: 'docs/reference/recovery.md#restore-only-the-state', when: 'state.db is damaged' },
     ];
     return [alarm('budgets-unreadable', { summary, remedy })];
   }
@@ -81,7 +81,7 @@ function lostCountRemedy(limit: string, resetsAt: string): Remedy {
   }
   return [
     {
-      page: 'docs/guides/backup-restore.md#bridge-a-calendar-budget',
+      page: 'docs/reference/recovery.md#bridge-a-calendar-budget',
       when: 'the budget is needed before its next period',
     },
     { untilMs: Date.parse(resetsAt) },
@@ -91,5 +91,5 @@ function lostCountRemedy(limit: string, resetsAt: string): Remedy {
 /** A calendar limit keeps its name and `max`, which all later periods need. */
 function lostCountAdvice(resetsAt: string): string {
   if (resetsAt === '') return 'rename the limit or its rule, or remove it';
-  return `wait until ${resetsAt}; or, unless its rule has guards, give the rule that time as \`not-before\`, and add a copy with a new id, that time as \`not-after\` and a limit of its own whose \`max\` is what remains (docs/guides/backup-restore.md#bridge-a-calendar-budget)`;
+  return `wait until ${resetsAt}; or, unless its rule has guards, give the rule that time as \`not-before\`, and add a copy with a new id, that time as \`not-after\` and a limit of its own whose \`max\` is what remains (docs/reference/recovery.md#bridge-a-calendar-budget)`;
 }

@@ -91,6 +91,12 @@ export function downMemberAlarm({ origin, silentMs, hasStopped }: Peer, cluster:
   });
 }
 
+/** For a member that the database may have silenced. It is probably running, so its removal is not offered. */
+export function silencedMemberAlarm({ origin, silentMs }: Peer, why: string, remedy: Remedy): Alarm {
+  const summary = `${origin} has been silent for ${roughly(silentMs)}: ${why}`;
+  return clusterAlarm('cluster-member-silent', { about: [origin], member: origin, summary, remedy });
+}
+
 function lostMemberStep(origin: string, { isSwitchedOver }: Cluster): Step {
   const when = `${origin} is permanently gone`;
   if (isSwitchedOver) return removalStep(origin, when);

@@ -1,9 +1,9 @@
 import { X509Certificate } from 'node:crypto';
 import { afterEach, beforeEach, expect, it } from 'vitest';
-import { expectAlarm } from '../../../test/fakes/alarms.ts';
-import { issue, ROOT, SELF } from '../../../test/fakes/certificate-fixture.ts';
-import { KeyUseFixture } from '../../../test/fakes/key-use-fixture.ts';
-import { typedSigner } from '../../../test/fakes/typed-signer.ts';
+import { issue, ROOT, SELF } from '../../../test/fakes/certificates/certificate-fixture.ts';
+import { KeyUseFixture } from '../../../test/fakes/key-use/key-use-fixture.ts';
+import { typedSigner } from '../../../test/fakes/key-use/typed-signer.ts';
+import { expectAlarm } from '../../../test/fakes/monitoring/alarms.ts';
 import { warningsOf } from '../../common/alarms/alarm.ts';
 import { messageLimitAlarms } from './message-limits.ts';
 

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { expectAlarm, expectRemedy } from '../../../test/fakes/alarms.ts';
+import { expectAlarm, expectRemedy } from '../../../test/fakes/monitoring/alarms.ts';
 import { idleRuleAlarms, observingAlarms } from './policy-rules.ts';
 
 it('asks for a change of the policy only once a dry run has ended', async () => {

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 import { compilePolicy } from '../../../policy/decide/compile.ts';
-import { commandsOf, expectAlarm } from '../../../test/fakes/alarms.ts';
-import { GROUPS, policyOf, QUORUM, RULE } from '../../../test/fakes/quorum-policy.ts';
+import { GROUPS, policyOf, QUORUM, RULE } from '../../../test/fakes/approvals/quorum-policy.ts';
+import { commandsOf, expectAlarm } from '../../../test/fakes/monitoring/alarms.ts';
 import { warningsOf } from '../../common/alarms/alarm.ts';
 import { quorumAlarms } from './quorums.ts';
 

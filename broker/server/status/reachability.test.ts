@@ -1,6 +1,6 @@
 import { X509Certificate } from 'node:crypto';
 import { expect, it } from 'vitest';
-import { expectAlarm } from '../../../test/fakes/alarms.ts';
+import { expectAlarm } from '../../../test/fakes/monitoring/alarms.ts';
 import { createTestPki } from '../../../test/fakes/pki.ts';
 import { unreachableReasons } from './reachability.ts';
 

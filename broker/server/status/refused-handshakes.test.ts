@@ -1,6 +1,6 @@
 import { beforeEach, describe, expect, it } from 'vitest';
-import { FakeClock } from '../../../test/fakes/fake-clock.ts';
-import { FakeLog } from '../../../test/fakes/fake-log.ts';
+import { FakeClock } from '../../../test/fakes/audit/fake-clock.ts';
+import { FakeLog } from '../../../test/fakes/audit/fake-log.ts';
 import { AuditError } from '../../audit/entry/entry.ts';
 import { RefusedHandshakes } from './refused-handshakes.ts';
 

@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import { commandsOf, expectAlarm } from '../../../test/fakes/alarms.ts';
-import type { FakeToken } from '../../../test/fakes/fake-token.ts';
-import { KeyUseFixture } from '../../../test/fakes/key-use-fixture.ts';
+import { KeyUseFixture } from '../../../test/fakes/key-use/key-use-fixture.ts';
+import { commandsOf, expectAlarm } from '../../../test/fakes/monitoring/alarms.ts';
+import type { FakeToken } from '../../../test/fakes/tokens/fake-token.ts';
 import { warningsOf } from '../../common/alarms/alarm.ts';
 import { replicasOf } from '../../keys/replicas.ts';
 import { countReplicaShortages, replicaAlarms } from './replica-alarms.ts';

@@ -1,7 +1,7 @@
 // @module-tag heavy
 
 import { afterEach, beforeEach, expect, it } from 'vitest';
-import { KeyUseFixture } from '../../../test/fakes/key-use-fixture.ts';
+import { KeyUseFixture } from '../../../test/fakes/key-use/key-use-fixture.ts';
 import { incidentsOf, withCauses } from '../../common/alarms/causes.ts';
 import { markAlarms } from './mark-alarms.ts';
 import { replicaAlarms } from './replica-alarms.ts';

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest';
 import { TOKEN_STATES, type TokenState } from '../../../hsm-adapters/adapter.ts';
-import { expectAlarm } from '../../../test/fakes/alarms.ts';
+import { expectAlarm } from '../../../test/fakes/monitoring/alarms.ts';
 import { notServingAlarms, notServingReasons } from './serving.ts';
 
 const judge = (

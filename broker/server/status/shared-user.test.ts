@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { expectAlarm } from '../../../test/fakes/alarms.ts';
+import { expectAlarm } from '../../../test/fakes/monitoring/alarms.ts';
 import { metricsFileAlarms, sharedUserAlarm } from './shared-user.ts';
 
 it.each([

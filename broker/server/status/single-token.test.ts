@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, expect, it } from 'vitest';
-import { expectAlarm } from '../../../test/fakes/alarms.ts';
-import { KeyUseFixture } from '../../../test/fakes/key-use-fixture.ts';
+import { KeyUseFixture } from '../../../test/fakes/key-use/key-use-fixture.ts';
+import { expectAlarm } from '../../../test/fakes/monitoring/alarms.ts';
 import { warningsOf } from '../../common/alarms/alarm.ts';
 import { Regions } from '../../keys/regions/regions.ts';
 import { singleTokenAlarms } from './single-token.ts';

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { expectAlarm } from '../../../test/fakes/alarms.ts';
+import { expectAlarm } from '../../../test/fakes/monitoring/alarms.ts';
 import { warningsOf } from '../../common/alarms/alarm.ts';
 import { frozenBlocker } from '../../keys/blockers/blocker.ts';
 import { destructionAlarms } from './destructions.ts';

@@ -1,8 +1,8 @@
 import { expect, it } from 'vitest';
 import { WorkerFrame } from '../../../hsm-adapters/protocol/worker-frames.ts';
-import { commandsOf, expectAlarm, expectRemedy } from '../../../test/fakes/alarms.ts';
-import { FakeToken } from '../../../test/fakes/fake-token.ts';
-import { failure, find, openToken, serve } from '../../../test/fakes/token-supervisor-fixture.ts';
+import { commandsOf, expectAlarm, expectRemedy } from '../../../test/fakes/monitoring/alarms.ts';
+import { FakeToken } from '../../../test/fakes/tokens/fake-token.ts';
+import { failure, find, openToken, serve } from '../../../test/fakes/tokens/token-supervisor-fixture.ts';
 import { needsPerson, warningsOf } from '../../common/alarms/alarm.ts';
 import { notHardwareAlarms, sharedLabelAlarms, tokenStateAlarms } from './token-state.ts';
 

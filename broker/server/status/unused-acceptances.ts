@@ -27,6 +27,7 @@ const WHY_ABSENT: Readonly<Record<BrokerRisk | TokenRisk, string>> = {
   'shared-user': 'the processes are isolated',
   'token-without-usage-log': "the broker reads that token's usage log or counter",
   'token-not-hardware': 'that token is hardware',
+  'pin-old': 'that token has a recent PIN, or needs none',
 };
 
 /** @param tokens the names of the configured tokens */

@@ -1,8 +1,8 @@
 import { generateKeyPairSync } from 'node:crypto';
 import { afterAll, expect, it } from 'vitest';
 import { compilePolicy } from '../../../policy/decide/compile.ts';
-import { expectAlarm } from '../../../test/fakes/alarms.ts';
-import { KeyUseFixture } from '../../../test/fakes/key-use-fixture.ts';
+import { KeyUseFixture } from '../../../test/fakes/key-use/key-use-fixture.ts';
+import { expectAlarm } from '../../../test/fakes/monitoring/alarms.ts';
 import { warningsOf } from '../../common/alarms/alarm.ts';
 import type { KeyVersion } from '../../keys/key-catalog.ts';
 import type { KeyState } from '../../keys/key-state.ts';

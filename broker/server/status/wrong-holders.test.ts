@@ -1,6 +1,6 @@
 import { expect, it, onTestFinished } from 'vitest';
-import { expectAlarm } from '../../../test/fakes/alarms.ts';
-import { AuditLogFixture, draftOf } from '../../../test/fakes/audit-log-fixture.ts';
+import { AuditLogFixture, draftOf } from '../../../test/fakes/audit/audit-log-fixture.ts';
+import { expectAlarm } from '../../../test/fakes/monitoring/alarms.ts';
 import { RequestCounter } from '../../common/telemetry/request-counter.ts';
 import { EarlierWrongHolders, wrongHolderAlarms } from './wrong-holders.ts';
 

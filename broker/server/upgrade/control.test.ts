@@ -1,12 +1,15 @@
 import { afterEach, expect, it, vi } from 'vitest';
+import { parse } from 'yaml';
 import { loadPolicy } from '../../../policy/load/load.ts';
-import { acceptReads, schedule } from '../../../test/fakes/accepted-reads.ts';
+import { acceptReads, schedule } from '../../../test/fakes/cluster/accepted-reads.ts';
+import { SMALLEST_CONFIG } from '../../../test/fakes/instance/smallest-config.ts';
 import type { StoredData } from '../../state/capabilities/row.ts';
+import { CAPABILITY_NAMES } from '../../state/capabilities/table.ts';
 import { StateStore } from '../../state/sqlite/database.ts';
 import { ApprovalRows } from '../../state/tables/approval-rows.ts';
-import { overrideMarks, refusalMark } from '../../state/tables/destruction-marks.ts';
 import { DestructionRows } from '../../state/tables/destruction-rows.ts';
 import { FormatRows } from '../../state/tables/format-rows.ts';
+import { hasSetting, parseConfig } from '../config/config.ts';
 import { UpgradeControl } from './control.ts';
 import { OFFERED_CAPABILITIES } from './rollback.ts';
 
@@ -43,6 +46,7 @@ async function rollBack(offer: object, use: Use) {
     catalog: { all: () => [] },
     activePolicy: async () => undefined,
     isLogCompressed: async () => false,
+    hasSetting: () => false,
   };
   await use(control.storedData);
   const { noWayBack, rollbackWarnings } = await control.describe();
@@ -103,12 +107,7 @@ it.each<[string, 'ends' | 'blocks' | 'warns', number, Use]>([
     policy({ limits: { unused: { max: 1, per: 'year', zone: 'UTC', by: 'key' } } }),
   ],
   ['ES256K keys', 'warns', 3, key({ algorithms: ['ES256K'] })],
-  [
-    'retired key versions',
-    'warns',
-    4,
-    key({ state: 'deactivated', stateSince: '2026-01-01T00:00:00-00:00' }),
-  ],
+  ['retired key versions', 'warns', 4, key({ state: 'deactivated', stateMark: 'retired' })],
   [
     'a frozen credential',
     'warns',
@@ -146,9 +145,9 @@ it('warns that 0.4.0 logs digests of plaintexts, and of nothing in a plain rollb
 });
 
 const OFFER_OF_0_6 = { indexFormat: 8, ...FLAGS, features: ['destruction-holds'] };
-const REFUSED = [refusalMark({ workload: 'w', at: '', scheduledAt: '' })];
+const REFUSED = { refusals: [{ workload: 'w', at: '', scheduledAt: '' }] };
 
-function destruction(purpose: string, dueAt: number, done: string[] = []): Use {
+function destruction(purpose: string, dueAt: number, more: object = {}): Use {
   return (data) => {
     key({ version: 1, purpose, state: 'destroy-scheduled' })(data);
     new DestructionRows(data.store).put({
@@ -156,9 +155,10 @@ function destruction(purpose: string, dueAt: number, done: string[] = []): Use {
       version: 1,
       dueAt,
       abandoned: 0,
-      done,
+      done: [],
       by: '',
       reason: '',
+      ...more,
     });
   };
 }
@@ -178,7 +178,7 @@ it.each<[string, Use]>([
   ['is not due', destruction('mac', Number.MAX_SAFE_INTEGER)],
   ['is of a signing version', destruction('sign', 0)],
   ['a refused read holds', destruction('mac', 0, REFUSED)],
-  ['ignores reads', destruction('mac', 0, overrideMarks({ without: [], despiteReads: true }))],
+  ['ignores reads', destruction('mac', 0, { despiteReads: true })],
 ])('allows a rollback to 0.6.0 with a destruction that %s', async (_, use) => {
   expect((await rollBack(OFFER_OF_0_6, use)).blocks).toContain(PERMITTED);
 });
@@ -191,4 +191,28 @@ it('blocks a rollback to 0.6.0 while a rule has `operations: [all]`', async () =
   const use = rule({ effect: 'deny', operations: ['all'] });
   expect((await rollBack(OFFER_OF_0_6, use)).blocks).toContain('`operations: [all]`');
   expect((await rollBack(OFFERS[5], use)).blocks).toContain(PERMITTED);
+});
+
+it('blocks a rollback to 0.8.0 while a rule has `networks`', async () => {
+  const older = { features: OFFERS[5].features.filter((name) => name !== 'networks') };
+  const use = rule({ networks: ['10.0.0.0/8'] });
+  expect((await rollBack(older, use)).blocks).toContain('`networks`');
+  expect((await rollBack(older, rule({}))).blocks).toContain(PERMITTED);
+  expect((await rollBack(OFFERS[5], use)).blocks).toContain(PERMITTED);
+});
+
+it.each([
+  ['pin_max_age', { pin_max_age: '365d' }],
+  ['accepted_risks.pin-old', { accepted_risks: { 'pin-old': { a: 'why' } } }],
+])('blocks a rollback to 0.8.0 while lastmile.yaml has `%s`', async (key, more) => {
+  const features = CAPABILITY_NAMES.filter((name) => name !== 'PIN ages');
+  const settings = (added: object): Use => {
+    const tokens = [{ name: 'a', module: '/m.so', label: 'a', pin: { file: 'pin' } }];
+    const text = JSON.stringify({ ...parse(SMALLEST_CONFIG), tokens, ...added });
+    const config = parseConfig(Buffer.from(text), { file: '/nowhere/lastmile.yaml' });
+    return (data) => Object.assign(data, { hasSetting: (...path) => hasSetting(config, path) });
+  };
+  expect((await rollBack({ features }, settings(more))).blocks).toContain(`\`${key}\`: remove it`);
+  expect((await rollBack({ features }, settings({}))).blocks).toContain(PERMITTED);
+  expect((await rollBack(OFFERED_CAPABILITIES, settings(more))).blocks).toContain(PERMITTED);
 });

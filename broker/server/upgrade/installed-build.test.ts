@@ -2,7 +2,7 @@ import { mkdirSync, mkdtempDisposableSync, rmSync, symlinkSync, writeFileSync } 
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import { commandsOf, expectAlarm, expectRemedy } from '../../../test/fakes/alarms.ts';
+import { commandsOf, expectAlarm, expectRemedy } from '../../../test/fakes/monitoring/alarms.ts';
 import { UpgradeControl } from './control.ts';
 
 it('reports that a restart would run another build or Node, until the link points back', async () => {

@@ -2,7 +2,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, expect, it } from 'vitest';
-import { AuditLogFixture } from '../../../test/fakes/audit-log-fixture.ts';
+import { AuditLogFixture } from '../../../test/fakes/audit/audit-log-fixture.ts';
 import { checkLogFormat, claimCompressedFormat, claimLogFormat, isLogCompressed } from './log-format.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'lastmile-format-'));

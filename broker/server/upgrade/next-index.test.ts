@@ -4,7 +4,7 @@ import { mkdirSync, mkdtempDisposableSync, readdirSync, rmSync, writeFileSync } 
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, it, vi } from 'vitest';
-import { AuditLogFixture, draftOf, ORIGIN } from '../../../test/fakes/audit-log-fixture.ts';
+import { AuditLogFixture, draftOf, ORIGIN } from '../../../test/fakes/audit/audit-log-fixture.ts';
 import { recover } from '../../audit/recovery.ts';
 import { FileStorage } from '../../audit/write/file-storage.ts';
 import { NextIndex } from './next-index.ts';

@@ -66,7 +66,8 @@ export function preMigrationStatePath({ stateDirectory, stateSchema }: Offered):
 export async function rollbackBlocker(offer: Offered): Promise<string> {
   if (!(await checkLogFormat(offer.logDirectory)))
     return 'the previous build cannot read the log, which now has a newer format: stay on this build or a later one';
-  if (offer.stateSchema < STATE_SCHEMA)
-    return `the previous build cannot read the state any more: to roll back, stop the broker and replace state.db with ${preMigrationStatePath(offer)} (docs/guides/upgrade.md)`;
+  if (offer.stateSchema < STATE_SCHEMA) {
+    return `the previous build cannot read the state any more: to roll back, stop the broker and replace state.db with ${preMigrationStatePath(offer)} (docs/reference/live-upgrade.md#after-a-schema-change)`;
+  }
   return '';
 }

@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs';
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { SMALLEST_CONFIG } from '../../../test/fakes/smallest-config.ts';
+import { SMALLEST_CONFIG } from '../../../test/fakes/instance/smallest-config.ts';
 import { parseConfig } from '../config/config.ts';
 import { stopLimitOf } from '../serving.ts';
 import { BrokerSupervisor } from './supervisor.ts';

@@ -2,12 +2,12 @@
 
 import type { UnknownVersionParts } from '../../api/control/keys/unknown-version-service.ts';
 import type { LogQueries } from '../../audit/query/queries.ts';
-import { Dismissals } from '../../keys/unknown/dismissals.ts';
 import { loggedStates } from '../../keys/unknown/logged-states.ts';
 import type { UnknownVersions } from '../../keys/unknown/unknown-versions.ts';
 import type { StateStore } from '../../state/sqlite/database.ts';
 import { portOf } from '../../state/sqlite/port.ts';
 import { BudgetRows } from '../../state/tables/budget-rows.ts';
+import { Dismissals } from '../../state/tables/object-dismissals.ts';
 
 export function adoptionParts(
   versions: UnknownVersions,

@@ -1,13 +1,16 @@
 /** Connects anomaly detection to the audit log, the configuration, the policy, freezes and notifications. */
 
+import { hostOfPeer } from '../../../policy/names/peer-address.ts';
 import { claimDimension } from '../../audit/query/dimensions.ts';
 import { statePath } from '../../common/state-files/names.ts';
+import type { Caller } from '../../identity/caller.ts';
 import { ORIGIN_ISSUER } from '../../identity/origin.ts';
-import { COPIED_CREDENTIAL, SIGNALS } from '../../incident/anomaly/signals.ts';
+import { COPIED_CREDENTIAL, SIGNALS, WRONG_NETWORK } from '../../incident/anomaly/signals.ts';
 import { anomalyAlarms } from '../../incident/findings/alarms.ts';
 import { freezeWorkload } from '../../incident/findings/freeze.ts';
 import { AnomalyMonitor, loadDetectorCode, needsDetector } from '../../incident/findings/monitor.ts';
 import { type FindingRecord, scopedKeyOf } from '../../incident/findings/records.ts';
+import { WrongNetworkAlerts } from '../../incident/findings/wrong-networks.ts';
 import { throttle } from '../../keyuse/enforcement/rate-limits/throttle.ts';
 import { isHardware } from '../../proto/hardware-kinds.ts';
 import { evidenceSources } from './evidence-sources.ts';
@@ -21,15 +24,29 @@ const NOTIFICATIONS_PER_MINUTE = 30;
 
 type Needs = Pick<
   BrokerComponents,
-  'configuration' | 'signedLog' | 'policy' | 'freezes' | 'pagesAndEgress' | 'cluster' | 'renewal' | 'log'
+  | 'configuration'
+  | 'signedLog'
+  | 'policy'
+  | 'freezes'
+  | 'pagesAndEgress'
+  | 'cluster'
+  | 'renewal'
+  | 'enforcement'
+  | 'log'
 >;
 
 /** While detection is off, the monitor still keeps the findings and records the alerts of other features. */
-export const ANOMALIES: Feature<Needs, Pick<BrokerComponents, 'anomalies'>, 'anomalies'> = {
+export const ANOMALIES: Feature<Needs, Pick<BrokerComponents, 'anomalies' | 'wrongNetworks'>, 'anomalies'> = {
   async load({ anomalyDetection, cluster }) {
     if (needsDetector(anomalyDetection, cluster !== undefined)) await loadDetectorCode();
   },
-  open: (needs) => ({ anomalies: openAnomalyMonitor(needs) }),
+  open(needs) {
+    const { signedLog, policy, enforcement, log } = needs;
+    const { audit } = signedLog;
+    audit.worksFrom = (id, address) => policy.current.worksFrom(id, address, enforcement.clock.now());
+    const monitor = openAnomalyMonitor(needs);
+    return { anomalies: monitor, wrongNetworks: new WrongNetworkAlerts({ monitor, audit, log }) };
+  },
   restored: ({ anomalies }) => anomalies.load(),
   alarms({ anomalies, configuration, carried }) {
     const found = anomalyAlarms(anomalies, configuration.current.anomalyDetection);
@@ -39,13 +56,35 @@ export const ANOMALIES: Feature<Needs, Pick<BrokerComponents, 'anomalies'>, 'ano
     anomalies: () => {
       const open = Map.groupBy(anomalies.openFindings(), ({ signal }) => signal);
       return {
-        open: [...SIGNALS, COPIED_CREDENTIAL].map((signal) => [signal, open.get(signal)?.length ?? 0]),
+        open: [...SIGNALS, COPIED_CREDENTIAL, WRONG_NETWORK].map((signal) => [
+          signal,
+          open.get(signal)?.length ?? 0,
+        ]),
         isStalled: anomalies.status().state === 'stalled',
       };
     },
   }),
-  close: ({ anomalies }) => anomalies[Symbol.asyncDispose](),
+  async close({ anomalies, wrongNetworks }) {
+    await anomalies[Symbol.asyncDispose]();
+    await wrongNetworks.settled();
+  },
 };
+
+/**
+ * Returns the check for a request that no single rule decides. It is true, and raises an alert, if the caller's rules
+ * allow nothing from its address. Call it only for a valid caller whom nothing else stops.
+ */
+export function addressCheck(
+  parts: Pick<BrokerComponents, 'policy' | 'enforcement' | 'wrongNetworks'>,
+): (caller: Caller, operation: string) => boolean {
+  const { policy, enforcement, wrongNetworks } = parts;
+  return (caller, operation) => {
+    const { id } = caller.identity.spiffeId;
+    if (policy.current.worksFrom(id, hostOfPeer(caller.peer), enforcement.clock.now())) return false;
+    wrongNetworks.report(caller, operation);
+    return true;
+  };
+}
 
 export function openAnomalyMonitor(parts: Needs): AnomalyMonitor {
   const { configuration, policy, freezes, pagesAndEgress, log } = parts;

@@ -1,6 +1,7 @@
 /** Builds the components that exchange evidence for credentials and verify those credentials. */
 
 import type { PolicySet } from '../../../policy/decision.ts';
+import { hostOfPeer } from '../../../policy/names/peer-address.ts';
 import type { AttestationHandlers } from '../../api/wire/handler.ts';
 import { attestationHandlers } from '../../api/workload/attestation-service.ts';
 import { claimSetsOf } from '../../approvals/request/verified-claims.ts';
@@ -13,7 +14,7 @@ import { identityFacts } from '../../identity/caller-facts.ts';
 import type { CallerValidator } from '../../identity/caller-validator.ts';
 import { createBearerBinder } from '../../identity/credential/bindings.ts';
 import { Credentials } from '../../identity/credential/credentials.ts';
-import { CredentialExchange } from '../../identity/credential/exchange.ts';
+import { CredentialExchange, type LoginObserver } from '../../identity/credential/exchange.ts';
 import { followRebinds } from '../../identity/credential/rebinds.ts';
 import type { Appraiser } from '../../identity/verifier/appraiser.ts';
 import type { HardwareAppraiser } from '../../identity/verifier/parent/hardware-appraiser.ts';
@@ -29,12 +30,14 @@ import type { AttestationConfig } from '../config/attestation.ts';
 
 interface AttestingOptions {
   readonly settings: () => Pick<AttestationConfig, 'credentialLifetimeMs' | 'selfSigned'>;
+  readonly logins?: LoginObserver;
   readonly appraiser: Appraiser;
   readonly hardware: Pick<HardwareAppraiser, 'activate' | 'appraise' | 'isTrusted'>;
   readonly statements: StatementAppraiser;
   readonly tls: { readonly bundles: TrustBundles };
   readonly policy: { readonly current: PolicySet };
   readonly callerValidator: CallerValidator;
+  readonly stopsAtAddress: (caller: Caller, operation: string) => boolean;
   readonly freezes: Pick<Freezes, 'rules'>;
   readonly store: StateStore;
   readonly cluster?: Cluster | undefined;
@@ -62,6 +65,7 @@ export function openAttestation(options: AttestingOptions): AttestationComponent
         ...identityFacts(caller),
         now: clock.now(),
         clockDoubtMs: clock.uncertaintyMs(),
+        peerAddress: hostOfPeer(caller.peer),
       })
       .map((rule) =>
         freezes.rules.has(rule.id) ? { ...rule, missing: ['the rule is frozen', ...rule.missing] } : rule,

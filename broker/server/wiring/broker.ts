@@ -47,7 +47,7 @@ import { announceControlAddress } from '../cluster/control-addresses.ts';
 import { FormerMembers } from '../cluster/former-members.ts';
 import { openClusterStatus, openFreezes, recordReplicaVersionInEntries } from '../cluster/replica-wiring.ts';
 import { VersionSkewMonitor } from '../cluster/version-skew.ts';
-import type { LastmileConfig } from '../config/config.ts';
+import { hasSetting, type LastmileConfig } from '../config/config.ts';
 import { processUsers } from '../config/process-users.ts';
 import { DormantRules } from '../policy/dormant-rules.ts';
 import { readPolicy } from '../policy/reader.ts';
@@ -63,9 +63,11 @@ import { graceExceededMessage, isServingPeer } from '../status/cluster-status.ts
 import { RefusedHandshakeLogger } from '../status/handshake-logger.ts';
 import { unreachableReasons } from '../status/reachability.ts';
 import { RefusedHandshakes } from '../status/refused-handshakes.ts';
+import { RefusedWorkloads } from '../status/refused-workloads/refused-workloads.ts';
 import { notServingReasons } from '../status/serving.ts';
 import { claimLogFormat, isLogCompressed } from '../upgrade/log-format.ts';
 import { adoptionParts } from './adoption.ts';
+import { addressCheck } from './anomalies.ts';
 import { approvalService } from './approvals.ts';
 import { openAttestation } from './attestation.ts';
 import { incidentAlarms } from './cluster-alarms.ts';
@@ -75,6 +77,7 @@ import { EmergencyUses } from './emergency-uses.ts';
 import { openFeatures, type PartsOf } from './features.ts';
 import { FIRST_KEY_WAIT_MS, FirstLogKey } from './first-log-key.ts';
 import { openHistory } from './history.ts';
+import { watchAuditDisk, watchDescriptors } from './host-alarms.ts';
 import { createSelfTestedKeys, keysOnTokens } from './keys-on-tokens.ts';
 import { openMetrics } from './metrics.ts';
 import { markIfNew, openDataId, requirePinnedData, requireState } from './missing-data.ts';
@@ -150,6 +153,7 @@ export async function openCore(
     services,
     () => rotations,
     () => features.certificates,
+    () => features.wrongNetworks,
   );
   const { keyUse, sharedUses, consumers } = uses;
   const { witnesses, firstLogKey, history } = await startLogSigning(services);
@@ -198,7 +202,7 @@ export async function openCore(
   opened.use(onTokens.unknownVersions);
   opened.adopt(setInterval(retryOnTokens, SELF_TEST_RETRY_MS).unref(), clearInterval);
   const features = await openFeatures('afterKeyUse', opened, { ...services, ...deciding, ...uses });
-  const callers = await openCallers(services, keyUse);
+  const callers = await openCallers(services, keyUse, features.wrongNetworks);
   // Await here, or the stacks would be disposed before `assembleCore` takes them over.
   return await assembleCore(services, {
     ...uses,
@@ -359,6 +363,12 @@ async function openServices(storage: Storage) {
     pagesAndEgress,
     stateDirectory: config.state,
   });
+  opened.defer(() => requireApprovals().close());
+  const { unfounded } = await approvals.start(audit.reader);
+  if (unfounded > 0) state.differences.add('approval', 'contradicted by the audit log', undefined, unfounded);
+  await state.settle(onTokens.encryptions);
+  await tls.record.open(audit);
+  const { configuration, manifest } = openRuntimeManifest({ ...storage, policy, tokens });
   if (control) {
     control.storedData = {
       store,
@@ -369,14 +379,9 @@ async function openServices(storage: Storage) {
         return bytes && (await readPolicy({ bytes, options: { isInForce: true }, before: undefined })).loaded;
       },
       isLogCompressed: () => isLogCompressed(config.audit.directory),
+      hasSetting: (...path) => hasSetting(configuration.current, path),
     };
   }
-  opened.defer(() => requireApprovals().close());
-  const { unfounded } = await approvals.start(audit.reader);
-  if (unfounded > 0) state.differences.add('approval', 'contradicted by the audit log', undefined, unfounded);
-  await state.settle(onTokens.encryptions);
-  await tls.record.open(audit);
-  const { configuration, manifest } = openRuntimeManifest({ ...storage, policy, tokens });
   const counting = { ...onTokens, configuration, audit, catalog, pagesAndEgress, firstLeaf, log };
   const needs = { ...storage, ...deciding, ...counting, manifest, isSuccessor: adopted !== undefined };
   const features = { ...early, ...(await openFeatures('beforeKeyUse', opened, needs)) };
@@ -385,11 +390,12 @@ async function openServices(storage: Storage) {
   return { ...storage, ...hsm, ...decisions, ...reporting, ...features, features, configuration, manifest };
 }
 
-/** Opens key use. Rotations and certificates depend on it, so they are bound late. */
+/** Opens key use. Rotations, certificates and alerts open after it, so they are bound late. */
 async function openKeyUse(
   services: Services,
   rotations: () => BrokerComponents['rotations'],
   certificates: () => BrokerComponents['certificates'],
+  wrongNetworks: () => BrokerComponents['wrongNetworks'],
 ) {
   const { log, tls, opened, store, cluster, catalog, audit, writes, verifier } = services;
   const { policy, freezes, sinks, enforcement, configuration, manifest, clusterCode } = services;
@@ -443,6 +449,7 @@ async function openKeyUse(
     minDecrypt,
     refusedDecryptions,
     emergencyUses: services.emergencyUses,
+    onWrongNetwork: (caller, operation) => wrongNetworks().report(caller, operation),
     keys,
     pool,
     freezes,
@@ -509,14 +516,27 @@ async function startLogSigning(services: Services) {
   return { witnesses, firstLogKey, history };
 }
 
-/** Opens attestation and the record of client certificates. */
-async function openCallers(services: Services, keyUse: KeyUse) {
+/** Opens attestation, and the records of client certificates and refused workloads. */
+async function openCallers(
+  services: Services,
+  keyUse: KeyUse,
+  wrongNetworks: BrokerComponents['wrongNetworks'],
+) {
   const { config, log, tls, issuers, opened, deciding, evidence, configuration, manifest, renewal } =
     services;
   const { policy, freezes, clock } = deciding;
+  const hasAccess = (spiffeId: string): boolean => {
+    if (configuration.current.administrators.includes(spiffeId)) return true;
+    if (freezes.isFrozen('workload', spiffeId)) return false;
+    return hasPolicyAccess(policy.current, spiffeId, clock.now());
+  };
+  const refusedWorkloads = new RefusedWorkloads({ hasAccess, freezes, now: () => performance.now() });
+  tls.countLockedOutBy((authority) => refusedWorkloads.countLockedOutBy(authority));
   const attesting = opened.use(
     openAttestation({
       ...deciding,
+      logins: refusedWorkloads,
+      stopsAtAddress: addressCheck({ ...services, wrongNetworks }),
       settings: () => configuration.current.attestation,
       appraiser: issuers.appraiser,
       hardware: issuers.hardware,
@@ -527,11 +547,6 @@ async function openCallers(services: Services, keyUse: KeyUse) {
       generation: () => manifest.current,
     }),
   );
-  const hasAccess = (spiffeId: string): boolean => {
-    if (configuration.current.administrators.includes(spiffeId)) return true;
-    if (freezes.isFrozen('workload', spiffeId)) return false;
-    return hasPolicyAccess(policy.current, spiffeId, clock.now());
-  };
   const isKeyRetired = (workload: string, key: string): boolean => {
     if (freezes.isFrozen('credential', key)) return true;
     // Its host may have renewed at another member.
@@ -545,7 +560,7 @@ async function openCallers(services: Services, keyUse: KeyUse) {
     opened.use(new ReplacedCertificates(services.cluster, clientCertificates, Date.now));
   }
 
-  return { attesting, clientCertificates };
+  return { attesting, clientCertificates, refusedWorkloads };
 }
 
 /** Adds monitoring and reloading, and hands everything that is open to the core. */
@@ -564,6 +579,7 @@ async function assembleCore(
       | 'retiring'
       | 'attesting'
       | 'clientCertificates'
+      | 'refusedWorkloads'
     >,
 ): Promise<Core> {
   const { config, log, control, tls, issuers, workers, opened, store, cluster, audit, signedLog } = services;
@@ -617,6 +633,9 @@ async function assembleCore(
     carried: await CarriedAlarms.open(config.state, log),
     requests: new RequestCounter(),
     control,
+    descriptors: watchDescriptors(tokens, log, opened),
+    auditDisk: watchAuditDisk(audit, log, opened),
+    gateways: () => report?.gatewayProcesses() ?? [],
     notServing: () => notServingReasons(parts.servingSources()),
     servingSources: () => ({
       isClosing: isClosing || control?.isDraining === true,
@@ -625,7 +644,7 @@ async function assembleCore(
         {
           tls,
           allowsSelfSigned: configuration.current.attestation.selfSigned,
-          gateways: report?.gatewayProcesses() ?? [],
+          gateways: parts.gateways(),
         },
         Date.now(),
       ),

@@ -9,6 +9,7 @@ import { EGRESS } from './egress.ts';
 import type { Feature } from './feature.ts';
 import { loadCoreOptions } from './optional-features.ts';
 import type { BrokerComponents } from './parts.ts';
+import { PIN_AGE } from './pin-age.ts';
 import { PUBLICATION } from './publication.ts';
 import { RECONCILIATION } from './reconciliation.ts';
 import { RENEWAL } from './renewal.ts';
@@ -21,7 +22,7 @@ const FEATURES = {
   /** These must see every key use, from the first to the last. */
   beforeKeyUse: [RECONCILIATION, RENEWAL],
   /** These open before the first request, and may use keys themselves. */
-  afterKeyUse: [CERTIFICATES, PUBLICATION, ANOMALIES, TELEMETRY],
+  afterKeyUse: [CERTIFICATES, PUBLICATION, ANOMALIES, PIN_AGE, TELEMETRY],
 } as const;
 
 type Stage = keyof typeof FEATURES;

@@ -1,5 +1,5 @@
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { KeyUseFixture } from '../../../test/fakes/key-use-fixture.ts';
+import { KeyUseFixture } from '../../../test/fakes/key-use/key-use-fixture.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import { KeyRows } from '../../state/tables/key-rows.ts';
 import { FirstLogKey } from './first-log-key.ts';

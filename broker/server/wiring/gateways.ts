@@ -19,6 +19,7 @@ import { waitAtMost } from '../process/timeout.ts';
 import type { TlsChange, TlsReloader } from '../reload/tls-reloader.ts';
 import { TrustedConnections } from '../reload/trusted-connections.ts';
 import type { ClientCertificates } from '../status/client-certificates.ts';
+import type { RefusedWorkloads } from '../status/refused-workloads/refused-workloads.ts';
 import type { PagesAndEgress, PagesWiring } from './pages-and-egress.ts';
 import type { PublicationService } from './publication-service.ts';
 
@@ -35,6 +36,7 @@ export interface GatewayBackend {
   readonly router: (connections: ConnectionControl) => Router;
   readonly refused: (reason: Refusal, count: number) => void;
   readonly clientCertificates: ClientCertificates;
+  readonly refusedWorkloads: Pick<RefusedWorkloads, 'handshakeRefused'>;
   readonly refusedPeer: (peer: RefusedPeer) => void;
   /** Counts requests that a gateway rejects itself. The router counts all others. */
   readonly requests: Pick<RequestCounter, 'count'>;
@@ -138,6 +140,8 @@ async function startGroup(
   const pages = role === 'control' ? config.listen.pages : undefined;
   const held = new HeldRequests();
   let router: Routing = held;
+  /** Until the core answers, it has served no workload that could be refused. */
+  let refusedWorkloads: GatewayBackend['refusedWorkloads'] | undefined;
   const answering = Promise.withResolvers<{ core: GatewayBackend; desk: PagesWiring | undefined }>();
   const refused = (reason: Refusal, count: number): void =>
     void answering.promise.then(({ core }) => core.refused(reason, count));
@@ -207,6 +211,7 @@ async function startGroup(
     onShed: ({ service, name }, reason, count) =>
       void answering.promise.then(({ core }) => core.requests.count(`${service}.${name}`, reason, count)),
     onRefusedPeer: (peer) => void answering.promise.then(({ core }) => core.refusedPeer(peer)),
+    onRefusedClient: (client) => refusedWorkloads?.handshakeRefused(client),
     onPage: pages && ((call) => answering.promise.then(({ desk }) => desk!.onPage(call))),
     onPagesGone: () => void answering.promise.then(({ desk }) => desk?.onPagesGone()),
   });
@@ -229,6 +234,7 @@ async function startGroup(
       answering.resolve({ core, desk: pages && core.pages() });
       connections.recogniseOwnKeys((digest) => core.catalog.withKeyDigest(digest).length > 0);
       for (const connection of connections.revalidateAll()) gateway.reject(connection, 'SVID_UNTRUSTED');
+      refusedWorkloads = core.refusedWorkloads;
       const own = core.router(gateway);
       router = own;
       held.releaseTo(own);

@@ -1,12 +1,18 @@
 /** Collects the alarms about the broker's host, its files and its audit log. */
 
+import type { Sequencer } from '../../audit/sequencer.ts';
 import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
+import { SAMPLE_MS } from '../../common/alarms/lasting-shortage.ts';
+import type { Log } from '../../common/telemetry/log.ts';
 import { isLoggedIn } from '../../keys/token-keys.ts';
 import { readOnlyPathAlarms } from '../reload/read-only-paths.ts';
 import { logWriteAlarms, retentionAlarms } from '../status/audit-log.ts';
+import { fullGatewayAlarms, ownDescriptorAlarms } from '../status/capacity-alarms.ts';
+import { DescriptorWatch } from '../status/descriptor-watch.ts';
 import { diskSpaceAlarms } from '../status/disks.ts';
 import { notServingAlarms } from '../status/serving.ts';
 import { metricsFileAlarms, sharedUserAlarm } from '../status/shared-user.ts';
+import { SlowDiskWatch } from '../status/slow-disk.ts';
 import type { BrokerComponents } from './parts.ts';
 
 const DEVELOPMENT = alarm('development-instance', {
@@ -20,7 +26,10 @@ export function hostAlarms(parts: BrokerComponents): Alarm[] {
   const ofRetention = retentionAlarms(audit.retention, signsWithinMs(parts));
   return [
     ...notServingAlarms(parts.servingSources()),
+    ...ownDescriptorAlarms(parts.descriptors.shortage),
+    ...fullGatewayAlarms(parts.gateways()),
     ...logWriteAlarms(audit),
+    ...parts.auditDisk.alarms(),
     ...parts.carried.untilChecked('retention', ofRetention, audit.retention.isChecked),
     ...parts.tls.alarms(),
     ...configuration.alarms(),
@@ -28,6 +37,24 @@ export function hostAlarms(parts: BrokerComponents): Alarm[] {
     ...(config.profile === 'development' ? [DEVELOPMENT] : []),
     ...(users.isIsolated(parts.tokens.users) ? [] : [sharedUserAlarm(config, parts.tokens.users)]),
   ];
+}
+
+export function watchDescriptors(
+  tokens: BrokerComponents['tokens'],
+  log: Log,
+  opened: AsyncDisposableStack,
+): DescriptorWatch {
+  const workers = () =>
+    tokens.all.map(({ name, worker }) => ({ name: `token worker ${name}`, pid: worker?.pid }));
+  const watch = new DescriptorWatch({ log, workers });
+  opened.adopt(setInterval(() => watch.sample(), SAMPLE_MS).unref(), clearInterval);
+  return watch;
+}
+
+export function watchAuditDisk(audit: Sequencer, log: Log, opened: AsyncDisposableStack): SlowDiskWatch {
+  const watch = new SlowDiskWatch(audit, log);
+  opened.adopt(setInterval(() => watch.sample(), SAMPLE_MS).unref(), clearInterval);
+  return watch;
 }
 
 export function installationAlarms({ control, configuration }: BrokerComponents): Alarm[] {

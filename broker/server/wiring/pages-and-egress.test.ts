@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { expectAlarm } from '../../../test/fakes/alarms.ts';
+import { expectAlarm } from '../../../test/fakes/monitoring/alarms.ts';
 import { chatMessage } from '../../api/egress/child/chat.ts';
 import {
   MAX_NOTIFICATION_BYTES,

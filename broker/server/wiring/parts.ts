@@ -3,6 +3,7 @@
 import type { BrokerControl } from '../../api/control/broker-service.ts';
 import type { UnknownVersionParts } from '../../api/control/keys/unknown-version-service.ts';
 import type { Sinks } from '../../api/egress/parent/sinks/sinks.ts';
+import type { ListenerProcessStatus } from '../../api/gateway/parent/listener-process.ts';
 import type { KeyUse } from '../../api/workload/key-use.ts';
 import type { ApprovalService } from '../../approvals/approval-service.ts';
 import type { Sequencer } from '../../audit/sequencer.ts';
@@ -10,6 +11,7 @@ import type { SignatureVerifier } from '../../common/crypto/signature-verifier.t
 import type { Log } from '../../common/telemetry/log.ts';
 import type { RequestCounter } from '../../common/telemetry/request-counter.ts';
 import type { AnomalyMonitor } from '../../incident/findings/monitor.ts';
+import type { WrongNetworkAlerts } from '../../incident/findings/wrong-networks.ts';
 import type { SharedUses } from '../../keys/cluster/shared-uses.ts';
 import type { KeyConsumers } from '../../keys/consumers/key-consumers.ts';
 import type { Destructions } from '../../keys/destruction/destructions.ts';
@@ -17,6 +19,7 @@ import type { KeyCatalog } from '../../keys/key-catalog.ts';
 import type { MinDecryptVersions } from '../../keys/lifecycle/min-decrypt-versions.ts';
 import type { RotationPlans } from '../../keys/rotation/bulk/rotation-plans.ts';
 import type { Rotations } from '../../keys/rotation/key-rotation.ts';
+import type { PinDates } from '../../keys/tokens/pin-age/pin-dates.ts';
 import type { ProcessUsers } from '../../keys/tokens/process-users.ts';
 import type { Certificates } from '../../keyuse/certificates/certificates.ts';
 import type { Enforcement } from '../../keyuse/enforcement/open-enforcement.ts';
@@ -43,8 +46,11 @@ import type { StaleFileDetector } from '../reload/stale-files.ts';
 import type { TlsReloader } from '../reload/tls-reloader.ts';
 import type { CarriedAlarms } from '../status/carried-alarms.ts';
 import type { ClientCertificates } from '../status/client-certificates.ts';
+import type { DescriptorWatch } from '../status/descriptor-watch.ts';
 import type { RefusedHandshakes } from '../status/refused-handshakes.ts';
+import type { RefusedWorkloads } from '../status/refused-workloads/refused-workloads.ts';
 import type { ServingSources } from '../status/serving.ts';
+import type { SlowDiskWatch } from '../status/slow-disk.ts';
 import type { AttestationComponents } from './attestation.ts';
 import type { EmergencyUses } from './emergency-uses.ts';
 import type { FirstLogKey } from './first-log-key.ts';
@@ -112,6 +118,8 @@ export interface BrokerComponents extends KeysOnTokens {
   readonly plans: RotationPlans;
   readonly reconciling: ReconciliationService;
   readonly anomalies: AnomalyMonitor;
+  readonly pinDates: PinDates;
+  readonly wrongNetworks: WrongNetworkAlerts;
   readonly destructions: Destructions;
   readonly retiring: RetirementComponents;
   readonly formerMembers: FormerMembers | undefined;
@@ -129,8 +137,13 @@ export interface BrokerComponents extends KeysOnTokens {
   readonly manifest: RuntimeManifest;
   readonly versionSkew: VersionSkewMonitor | undefined;
   readonly refusedHandshakes: RefusedHandshakes;
+  readonly refusedWorkloads: RefusedWorkloads;
   readonly requests: RequestCounter;
   readonly control: BrokerControl | undefined;
+  readonly descriptors: DescriptorWatch;
+  readonly auditDisk: SlowDiskWatch;
+  /** Empty until the listeners have started. */
+  readonly gateways: () => readonly ListenerProcessStatus[];
   /** Returns the reasons why key use is stopped, or an empty list while serving. */
   readonly notServing: () => readonly string[];
   readonly servingSources: () => ServingSources;

@@ -2,6 +2,7 @@
 
 import { readFileSync } from 'node:fs';
 import type { Gateway } from '../../api/gateway/parent/gateway-supervisor.ts';
+import { isOutOfDescriptors } from '../../common/descriptors.ts';
 import type { BrokerComponents } from './parts.ts';
 
 export function processTable(parts: BrokerComponents, gateways: ReturnType<Gateway['processes']>) {
@@ -46,6 +47,8 @@ function residentBytes(pid: number | undefined): number {
   try {
     return Number(/^VmRSS:\s+(\d+) kB/m.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))?.[1] ?? 0) * 1024;
   } catch (error) {
+    // `status` must still answer, because it reports that shortage.
+    if (isOutOfDescriptors(error)) return 0;
     // The process has just exited, or this system has no /proc.
     if (
       (error as NodeJS.ErrnoException).code === 'ENOENT' ||

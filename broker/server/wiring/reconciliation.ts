@@ -1,6 +1,7 @@
 /** Connects reconciliation to the tokens, the audit log, the configuration and notifications. */
 
 import type { TokenAdapter } from '../../../hsm-adapters/adapter.ts';
+import { profileOf } from '../../../hsm-adapters/profiles/token-profile.ts';
 import type { Notification } from '../../api/egress/notification.ts';
 import type { Sequencer } from '../../audit/sequencer.ts';
 import type { Alarm } from '../../common/alarms/alarm.ts';
@@ -15,6 +16,7 @@ import {
 import type { UsageCountSource } from '../../incident/reconciliation/config.ts';
 import { Reconciler } from '../../incident/reconciliation/reconciler.ts';
 import { loadTokenLogCode } from '../../incident/reconciliation/token-account.ts';
+import { unobservedRemedy } from '../../incident/reconciliation/unobserved-remedy.ts';
 import type { KeyCatalog } from '../../keys/key-catalog.ts';
 import type { TokenKeys } from '../../keys/token-keys.ts';
 import type { ConfiguredTokens } from '../../keys/tokens/configured-tokens.ts';
@@ -124,7 +126,13 @@ function openReconciliation(parts: Needs): ReconciliationService {
     close: () => reconciler.close(keys.stopBackground()),
     alarms: () => {
       const counted = new Set(countedTokens());
-      const unobserved = tokens.all.map(({ name }) => name).filter((name) => !counted.has(name));
+      const isCluster = configuration.current.cluster !== undefined;
+      const unobserved = tokens.all
+        .filter(({ name }) => !counted.has(name))
+        .map((token) => ({
+          name: token.name,
+          remedy: unobservedRemedy(token.name, profileOf(token), isCluster),
+        }));
       const shared = configuration.current.reconciliation.tokens.filter((count) => !isCompared(count));
       return [
         ...reconciliationAlarms(reconciler),

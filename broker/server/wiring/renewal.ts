@@ -18,6 +18,7 @@ import type { Renewals } from '../../keyuse/renewal/renewals.ts';
 import { Successors } from '../../keyuse/renewal/successors.ts';
 import type { StateStore } from '../../state/sqlite/database.ts';
 import { lineAlarms, missingCaAlarm } from '../status/renewal-alarms.ts';
+import { addressCheck } from './anomalies.ts';
 import { hasRole } from './attestation.ts';
 import type { Feature } from './feature.ts';
 import type { BrokerComponents } from './parts.ts';
@@ -106,6 +107,7 @@ function issuingOptions(parts: BrokerComponents): ConstructorParameters<typeof R
     audit: parts.signedLog.audit,
     hasAccess: (id) => hasPolicyAccess(policy.current, id, now()),
     hasRole: (id) => hasRole(policy.current, id),
+    stopsAtAddress: addressCheck(parts),
     generation: () => parts.manifest.current,
     freezes,
     catalog,

@@ -1,12 +1,17 @@
 /** Connects each API method to the component that handles it. */
 
+import { hostOfPeer } from '../../../policy/names/peer-address.ts';
 import { approvalsHandlers } from '../../api/control/approvals-service.ts';
 import { operatorHandlers } from '../../api/operator-service.ts';
+import type { KeyUseHandlers } from '../../api/wire/handler.ts';
 import { Router } from '../../api/wire/router.ts';
+import type { TrailSource } from '../../api/wire/trail-page.ts';
 import { keyUseHandlers } from '../../api/workload/key-use-service.ts';
 import { ownApprovalHandlers } from '../../api/workload/own-approvals.ts';
+import { TRAIL_OPERATION } from '../../api/workload/own-entries.ts';
+import { onlyFromOwnNetwork } from '../../api/workload/own-network.ts';
 import { ownTrailHandler } from '../../api/workload/own-trail.ts';
-import { receiptSource } from '../../api/workload/receipts.ts';
+import { RECEIPT_OPERATION, receiptSource } from '../../api/workload/receipts.ts';
 import type { Metrics } from '../../common/telemetry/metrics.ts';
 import { ProofVerifier } from '../../identity/proof/proofs.ts';
 import { exactly, type ResponseOf } from '../../proto/message-types.ts';
@@ -16,12 +21,33 @@ import { clusterHandlingOf } from '../cluster/replica-wiring.ts';
 import { storedPolicies } from '../policy/reader.ts';
 import { configEditRefusal } from '../reload/config-edits.ts';
 import { activeSettings } from '../reload/trust-files.ts';
+import { addressCheck } from './anomalies.ts';
 import { evidenceSources } from './evidence-sources.ts';
 import type { ConnectionControl } from './gateways.ts';
 import type { BrokerComponents } from './parts.ts';
 import { describeFiles, reloadAll } from './reload.ts';
 import { renewalHandler } from './renewal.ts';
 import type { StatusReport } from './status-report.ts';
+
+function workloadHandlers(parts: BrokerComponents, trails: TrailSource): KeyUseHandlers {
+  const { policy, keyUse, approvals, enforcement } = parts;
+  const { audit } = parts.signedLog;
+  const { evidence } = parts.attesting;
+  const { callerValidator } = keyUse;
+  const checks = { callerValidator, stopsAtAddress: addressCheck(parts) };
+  const handlers = keyUseHandlers(keyUse, receiptSource(audit.reader, evidence), {
+    profileOf: (id) => policy.current.certificateProfile(id),
+    notBeforeOf: (...asked) => policy.current.jwtNotBefore(...asked),
+    now: () => enforcement.clock.now(),
+  });
+  const trail = ownTrailHandler({ ...trails, callerValidator, audit, evidence });
+  return {
+    ...handlers,
+    ...ownApprovalHandlers(approvals, callerValidator, checks.stopsAtAddress),
+    GetReceipt: onlyFromOwnNetwork(checks, RECEIPT_OPERATION, handlers.GetReceipt),
+    GetTrail: onlyFromOwnNetwork(checks, TRAIL_OPERATION, trail),
+  };
+}
 
 /** @param connections controls the connections of the gateways that this router serves */
 export function createRouter(
@@ -40,20 +66,7 @@ export function createRouter(
   const { audit } = signedLog;
   const trails = { exported: () => audit, verifierKeys: () => signedLog.signers.verifierKeys() };
   return new Router({
-    keyUse: {
-      ...keyUseHandlers(keyUse, receiptSource(audit.reader, parts.attesting.evidence), {
-        profileOf: (id) => policy.current.certificateProfile(id),
-        notBeforeOf: (...asked) => policy.current.jwtNotBefore(...asked),
-        now: () => enforcement.clock.now(),
-      }),
-      ...ownApprovalHandlers(approvals, keyUse.callerValidator),
-      GetTrail: ownTrailHandler({
-        ...trails,
-        callerValidator: keyUse.callerValidator,
-        audit,
-        evidence: parts.attesting.evidence,
-      }),
-    },
+    keyUse: workloadHandlers(parts, trails),
     attestation: parts.attesting.handlers,
     renewCertificate: renewalHandler(parts),
     credentials: parts.attesting.credentials,
@@ -119,6 +132,7 @@ export function createRouter(
         drainToken: (name, check) => tokens.drain(name, check),
         undrainToken: (name) => tokens.undrain(name),
         workers: () => tokens.workers,
+        pinDates: parts.pinDates,
         marks: pool.marks,
         fitness: pool.fitness,
         tokenLoad: (token) => pool.load(token),
@@ -165,7 +179,9 @@ export function createRouter(
       if (service === 'KeyUse') parts.clusterPolicy?.count(name, reason, milliseconds);
       metrics.took(`${service}.${name}`, milliseconds);
     },
+    onCallerEnd: (identity, reason) => parts.refusedWorkloads.requestEnded(identity, reason),
     onAuthenticated: (connection, spiffeId) => connections.attested(connection, spiffeId),
+    isOutsideNetworks: (id, peer) => !audit.worksFrom(id, hostOfPeer(peer)),
     onOverQuota: (connection) => connections.reject(connection, 'too many refused requests'),
     onInternalError: (method, error) =>
       log('error', 'internal error', {

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 import type { LoadedPolicy } from '../../../policy/load/load.ts';
-import { MemoryCluster, once } from '../../../test/fakes/memory-cluster.ts';
+import { MemoryCluster, once } from '../../../test/fakes/cluster/memory-cluster.ts';
 import type { Peer } from '../cluster/cluster.ts';
 import { announceCapabilities, introducedTerms, membersWithout, requireCapability } from './members.ts';
 import { CAPABILITY_NAMES } from './table.ts';

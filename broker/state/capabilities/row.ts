@@ -3,7 +3,7 @@
 import type { LoadedPolicy } from '../../../policy/load/load.ts';
 import type { Freezes } from '../freezes.ts';
 import type { StateStore } from '../sqlite/database.ts';
-import type { KeyVersionRow } from '../tables/key-rows.ts';
+import type { KeyVersionRow, StateTime } from '../tables/key-rows.ts';
 
 /** The reports of a heartbeat, or an upgrade's offer. Any release may have written it. */
 export type Announcement = Readonly<Record<string, unknown>>;
@@ -11,7 +11,8 @@ export type Announcement = Readonly<Record<string, unknown>>;
 /** A build lists its capabilities by name. A function also recognises a release that has one without listing it. */
 type Announced = 'listed' | ((announcement: Announcement) => boolean);
 
-interface StoredVersion extends Pick<KeyVersionRow, 'name' | 'version' | 'purpose' | 'state' | 'stateSince'> {
+interface StoredVersion
+  extends Pick<KeyVersionRow, 'name' | 'version' | 'purpose' | 'state' | keyof StateTime> {
   readonly algorithms: readonly string[];
   readonly spec: { readonly type: string };
 }
@@ -24,6 +25,8 @@ export interface StoredData {
   /** Parses the policy, which can take seconds. Undefined if its text is missing. */
   activePolicy(): Promise<LoadedPolicy | undefined>;
   isLogCompressed(): Promise<boolean>;
+  /** True if the active lastmile.yaml has the key at this path. */
+  hasSetting(...path: readonly string[]): boolean;
 }
 
 export interface RollbackRule {

@@ -17,8 +17,7 @@ import { AcceptedReadRows, type VersionName } from '../tables/accepted-read-rows
 import { ApprovalRows } from '../tables/approval-rows.ts';
 import { CertificateRows } from '../tables/certificate-rows.ts';
 import { type CrlRow, CrlRows } from '../tables/crl-rows.ts';
-import { overridesOf, refusalOf } from '../tables/destruction-marks.ts';
-import { type DestructionRow, DestructionRows } from '../tables/destruction-rows.ts';
+import { type DestructionRow, DestructionRows, refusalOf } from '../tables/destruction-rows.ts';
 import { isRetired } from '../tables/key-rows.ts';
 import { type RenewalDismissal, RenewalDismissalRows } from '../tables/renewal-dismissal-rows.ts';
 import type { Announcement, CapabilityRow, RollbackRule, RowWithTable, StoredData } from './row.ts';
@@ -214,6 +213,14 @@ const TABLE = {
     rollback: { effect: 'blocks', uses: (data) => neededMlDsaCrls(data).map(unsignableCrl) },
   },
   mlDsaSubjects: profileTerm('mlDsaSubjects'),
+  'Admin.DeclarePinChange': roleMethod('Admin.DeclarePinChange'),
+  'PIN ages': {
+    heartbeat: 'listed',
+    offer: 'listed',
+    neededBy: 'no member',
+    inPolicy: 'never',
+    rollback: unknownSettings(['pin_max_age'], ['accepted_risks', 'pin-old']),
+  },
   'object claims': {
     heartbeat: 'listed',
     offer: 'listed',
@@ -221,6 +228,7 @@ const TABLE = {
     inPolicy: 'never',
     rollback: 'stores nothing',
   },
+  networks: policyTerm(({ rules }) => rules.some(({ dynamic }) => dynamic?.networks !== undefined)),
 } satisfies Record<string, CapabilityRow> & Record<CapabilityWithTable, RowWithTable>;
 
 export type Capability = keyof typeof TABLE;
@@ -270,6 +278,13 @@ function unreadable(
   return { effect, uses: async (data) => ((await isStored(data)) ? [use] : []) };
 }
 
+/** An older build rejects a lastmile.yaml that has one of these keys. */
+function unknownSettings(...paths: readonly (readonly string[])[]): RollbackRule {
+  const use = (path: readonly string[]): string =>
+    `cannot load a lastmile.yaml with \`${path.join('.')}\`: remove it, and run ${lastmile`config reload`}`;
+  return { effect: 'blocks', uses: (data) => paths.filter((path) => data.hasSetting(...path)).map(use) };
+}
+
 function warning(use: string, applies: (data: StoredData) => boolean): RollbackRule {
   return { effect: 'warns', uses: (data) => (applies(data) ? [use] : []) };
 }
@@ -316,13 +331,13 @@ function scheduledDestructions({ store, catalog }: StoredData): ScheduledDestruc
   const scheduled = catalog
     .all()
     .filter(({ state, purpose }) => state === 'destroy-scheduled' && purpose !== 'sign');
-  return scheduled.flatMap(({ name, version, stateSince }) => {
-    const row = new DestructionRows(store).find(name, version);
+  return scheduled.flatMap((version) => {
+    const row = new DestructionRows(store).find(version.name, version.version);
     if (row === undefined) return [];
     return {
       ...row,
       isOverdue: row.dueAt <= Date.now(),
-      hasRefusal: refusalOf(row, stateSince) !== undefined,
+      hasRefusal: refusalOf(row, version) !== undefined,
     };
   });
 }
@@ -335,7 +350,7 @@ function mayBeHeld({ isOverdue, hasRefusal }: ScheduledDestruction): boolean {
 /** A recent read leaves no mark either. A build with `destruction-holds` obeys the mark of a refusal. */
 function mayBeHeldByRead(destruction: ScheduledDestruction): boolean {
   if (destruction.hasRefusal) return false;
-  if (overridesOf(destruction).despiteReads) return false;
+  if (destruction.despiteReads) return false;
   return destruction.isOverdue;
 }
 

@@ -1,6 +1,7 @@
 /** Represents a call to a replicated method as data, and serialises it for journal records. */
 
 import type { RowsClass } from '../sqlite/database.ts';
+import { journalParameters } from './journal-parameters.ts';
 import { nameOfPort } from './ports.ts';
 
 export interface Call {
@@ -36,7 +37,7 @@ export function isCallOf<T extends object, K extends keyof T & string>(
  * @throws TypeError for a function, a symbol or a class instance, which would not survive a round trip
  */
 export function encodeCall({ port, method, parameters }: Call): string {
-  return JSON.stringify([port, method, tagged(parameters)]);
+  return JSON.stringify([port, method, tagged(journalParameters(port, method, parameters))]);
 }
 
 /** @throws if `text` is not the output of `encodeCall` */

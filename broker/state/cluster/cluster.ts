@@ -7,7 +7,7 @@ import type { StartRefusal } from '../start-refusal.ts';
 import type { Absence, UsedWindow } from '../tables/absence-rows.ts';
 import type { LastHeartbeat } from '../tables/member-rows.ts';
 import type { Call, CallOf } from './call.ts';
-import type { Durability } from './journal.ts';
+import type { DatabaseCondition, Durability } from './journal.ts';
 import type { Obstacle } from './obstacle.ts';
 import type { Trouble } from './trouble.ts';
 
@@ -57,6 +57,19 @@ export interface Exclusion {
   readonly rejoins: boolean;
 }
 
+/** A replica of this age raises an alarm. */
+export const STALE_REPLICA_MS = 2000;
+
+/** How the shared database fails this broker. */
+export interface DatabaseTrouble {
+  /** Undefined if the database cannot be reached, or gives a reason that is not known here. */
+  readonly condition: DatabaseCondition | undefined;
+  /** It may name hosts, so only operators may see it. */
+  readonly problem: string;
+  /** True if calls fail now. Otherwise they are slow, or fail from time to time. */
+  readonly isFailing?: boolean;
+}
+
 export interface Cluster {
   /** The origin of this broker's audit log. */
   readonly origin: string;
@@ -68,6 +81,12 @@ export interface Cluster {
   readonly obstacle: Obstacle | undefined;
   /** The message of `obstacle`, for operators. */
   readonly writeBlockedReason: string | undefined;
+  /** Set from a failed call until writes succeed again, and while calls are slow. Unlike `obstacle`, it refuses nothing. */
+  readonly databaseTrouble: DatabaseTrouble | undefined;
+  /** The longest silence of a peer that recent failed or slow calls would explain. 0 if there were none. */
+  readonly excusedSilenceMs: number;
+  /** True if the database has lately had no connection left, so that a peer may be locked out. */
+  readonly isDatabaseFull: boolean;
   /** Why the replica counts as stale whatever `cluster.grace` is: this broker rejects the database's records. */
   readonly divergence?: string | undefined;
   /** True until this run has compared its audit log with its earlier heartbeats, which would show a reverted disk. */

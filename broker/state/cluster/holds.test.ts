@@ -6,7 +6,7 @@ import {
   beginAbsence,
   keyRow,
   switchedStore,
-} from '../../../test/fakes/absences.ts';
+} from '../../../test/fakes/cluster/absences.ts';
 import { createBearerBinder } from '../../identity/credential/bindings.ts';
 import type { Appraisal } from '../../identity/verifier/appraiser.ts';
 import { encodeCharges } from '../../keyuse/enforcement/rate-limits/charges.ts';

@@ -96,6 +96,8 @@ export interface JournalPoll extends Page, Replication {
   /** Each broker's latest heartbeat, with its age on the database's clock. */
   readonly heartbeats: readonly (Signed & { readonly ageMs: number })[];
   readonly snapshot: SnapshotDescriptor | undefined;
+  /** True if the database would refuse another connection. */
+  readonly lacksConnections?: boolean;
 }
 
 interface AppendRequest {
@@ -137,6 +139,9 @@ export interface SnapshotUpload extends SnapshotDescriptor {
 
 export const PIECE_BYTES: number = 2 ** 20;
 
+/** Why a database that can be reached does not serve. */
+export type DatabaseCondition = 'slow' | 'read-only' | 'disk-full' | 'locked' | 'denied' | 'no-connections';
+
 export class JournalError extends Error {
   override readonly name = 'JournalError';
   /**
@@ -145,11 +150,17 @@ export class JournalError extends Error {
    * - `unfit`: the database is unusable and retrying cannot help, as when its schema is too new.
    */
   readonly kind: 'away' | 'unknown' | 'unfit';
+  readonly condition: DatabaseCondition | undefined;
 
   /** @param message shown to operators, so it must not contain secrets */
-  constructor(kind: JournalError['kind'], message: string, options?: ErrorOptions) {
+  constructor(
+    kind: JournalError['kind'],
+    message: string,
+    options?: ErrorOptions & { readonly condition?: DatabaseCondition | undefined },
+  ) {
     super(message, options);
     this.kind = kind;
+    this.condition = options?.condition;
   }
 }
 

@@ -6,7 +6,7 @@ import {
   beginAbsence,
   keyRow,
   switchedStore,
-} from '../../../test/fakes/absences.ts';
+} from '../../../test/fakes/cluster/absences.ts';
 import { AbsenceRows } from '../tables/absence-rows.ts';
 import { ActivationRows } from '../tables/activation-rows.ts';
 import { ApprovalRows } from '../tables/approval-rows.ts';

@@ -9,6 +9,8 @@
  * Give every `LIMIT` a total order, check and write in one method, and write no record when idle. Use a new method for
  * a new kind of parameter: an older broker stops at an unknown method, but would ignore an unknown kind.
  *
+ * Some parameters have another form in the journal: see journal-parameters.ts.
+ *
  * Each write declares its `Step` and its `Hold`. For a new one, also decide how it is resent (lost-calls.ts).
  */
 

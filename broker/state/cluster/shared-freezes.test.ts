@@ -1,8 +1,8 @@
 // @module-tag heavy
 
 import { afterEach, beforeEach, expect, test } from 'vitest';
-import { appraised } from '../../../test/fakes/attested.ts';
-import { MemoryCluster, type MemoryMember, once } from '../../../test/fakes/memory-cluster.ts';
+import { MemoryCluster, type MemoryMember, once } from '../../../test/fakes/cluster/memory-cluster.ts';
+import { appraised } from '../../../test/fakes/identity/attested.ts';
 import { keySubject } from '../freezes.ts';
 import { RestrictionWrites } from '../restriction-writes.ts';
 import { type FreezeRow, FreezeRows } from '../tables/freeze-rows.ts';

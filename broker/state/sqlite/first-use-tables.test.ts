@@ -10,7 +10,7 @@ import {
   SCHEDULED_AT,
   schedule,
   schemaOf,
-} from '../../../test/fakes/accepted-reads.ts';
+} from '../../../test/fakes/cluster/accepted-reads.ts';
 import { AcceptedReadRows } from '../tables/accepted-read-rows.ts';
 import { MAX_STATE_SCHEMA, STATE_SCHEMA, StateStore } from './database.ts';
 import { FIRST_USE_TABLE_NAMES } from './first-use-tables.ts';

@@ -18,7 +18,7 @@ export type AcceptedReadStore = Port<AcceptedReadRows>;
 
 const DELETE = 'DELETE FROM key_accepted_read WHERE key = ? AND version = ?';
 
-/** `scheduledAt` is the version's `stateSince`, which tells this waiting period from a cancelled one. */
+/** `scheduledAt` is the version's `stateStamp`, which tells this waiting period from a cancelled one. */
 export class AcceptedReadRows {
   readonly #store: StateStore;
 

@@ -1,5 +1,6 @@
 /** Stores approvals, their votes, and their undelivered notifications. */
 
+import { decodeQuorumColumn, encodeApproval } from '../encodings/approval-facts.ts';
 import type { StateStore } from '../sqlite/database.ts';
 import type { Port } from '../sqlite/port.ts';
 import {
@@ -13,6 +14,16 @@ import {
 import { LogRows } from './log-rows.ts';
 import { type Write, WriteRows } from './writes.ts';
 
+/** The recorded claims of one token or hardware report. */
+export type ClaimSet = {
+  readonly issuer: string;
+  readonly claims: Readonly<Record<string, string>>;
+  readonly isSubject?: true;
+};
+
+/** The unsigned facts about the request that opened an approval. */
+export type OpeningFacts = { readonly claimSets: readonly ClaimSet[]; readonly digest?: string };
+
 /** One approval request. The row is not authoritative: the signatures and the audit log are. */
 export interface ApprovalRow extends UseCount {
   readonly id: string;
@@ -23,6 +34,7 @@ export interface ApprovalRow extends UseCount {
   readonly catalogEntry: string;
   /** `Quorum` as JSON. */
   readonly quorum: string;
+  readonly facts?: OpeningFacts | undefined;
   readonly state: string;
   /** The requester's justification, or empty. */
   readonly why: string;
@@ -161,9 +173,10 @@ export class ApprovalRows {
   }
 
   #rows(where: string, ...values: (string | number)[]): readonly ApprovalRow[] {
-    return this.#store
+    const rows = this.#store
       .sql(`SELECT ${COLUMNS} FROM approval WHERE ${where}`)
       .all(...values) as unknown as ApprovalRow[];
+    return rows.map((row) => ({ ...row, ...decodeQuorumColumn<OpeningFacts>(row.quorum) }));
   }
 
   lastChange(): number {
@@ -198,7 +211,7 @@ export class ApprovalRows {
           row.requestKey,
           row.act,
           row.catalogEntry,
-          row.quorum,
+          encodeApproval(row).quorum,
           row.why,
           row.openedAt,
           row.notAfter,

@@ -1,9 +1,6 @@
 /**
  * Stores the key that each bearer token is bound to, until the token expires. Rows hold digests, never the tokens.
- * `Successors` binds renewed keys in the same way, and `ObjectClaims` token objects.
- *
- * `RunActors` and `WaitingJobs` keep their insert-only records here too, under paths in place of digests. A 0.3.0 broker
- * replicates, recovers and prunes such rows, whereas a new table would rule out a rollback and a mixed cluster.
+ * The table also holds the records of `RecordStore`, which is the only way to keep other state here.
  */
 
 import type { StateStore } from '../sqlite/database.ts';

@@ -1,21 +1,36 @@
 /** Stores scheduled destructions of key versions, with their due time, requester and progress. */
 
+import {
+  type DestructionItems,
+  type DestructionProgress,
+  decodeDoneColumn,
+  encodeDestruction,
+  encodeProgress,
+  REFUSED_DECRYPTION,
+  type RefusedDecryption,
+} from '../encodings/destruction-items.ts';
 import type { StateStore } from '../sqlite/database.ts';
 import type { Port } from '../sqlite/port.ts';
 import { forgetAcceptedReads } from './accepted-read-rows.ts';
+import { type StateTime, stateStamp } from './key-rows.ts';
 
-export interface DestructionRow {
+export { REFUSED_DECRYPTION, type RefusedDecryption };
+
+export interface DestructionRow extends DestructionItems {
   readonly key: string;
   readonly version: number;
   /** Unix milliseconds. The destruction can be cancelled until then. */
   readonly dueAt: number;
   /** The number of ciphertexts that the requester agreed to lose. */
   readonly abandoned: number;
-  /** The serials of the tokens on which the version has been destroyed, and the items of destruction-marks.ts. */
-  readonly done: readonly string[];
   /** The operator's SPIFFE ID, or `lastmile` if the state had lost that information. */
   readonly by: string;
   readonly reason: string;
+}
+
+/** Ignores the refusal of an earlier waiting period, which a slow broker may have added. */
+export function refusalOf(row: DestructionRow, version: StateTime): RefusedDecryption | undefined {
+  return row.refusals?.find(({ scheduledAt }) => scheduledAt === stateStamp(version));
 }
 
 /** The version's own state determines whether it is to be destroyed. This row only adds the details. */
@@ -40,7 +55,9 @@ export class DestructionRows {
   }
 
   /** Replaces any existing row. */
-  put({ key, version, dueAt, abandoned, done, by, reason }: DestructionRow): void {
+  put(row: DestructionRow): void {
+    const { key, version, dueAt, abandoned, by, reason } = row;
+    const { done } = encodeDestruction(row);
     this.#store
       .sql(
         `INSERT OR REPLACE INTO key_destruction (key, version, due_at, abandoned, done, by, reason)
@@ -54,14 +71,14 @@ export class DestructionRows {
     if (this.find(row.key, row.version) === undefined) this.put(row);
   }
 
-  /** Records the destruction on one more token. Safe when two brokers report different tokens concurrently. */
-  putDone(key: string, version: number, tokenSerial: string): void {
+  /** Adds one more token or refusal. Safe when two brokers report different ones concurrently. */
+  putDone(key: string, version: number, progress: DestructionProgress): void {
     this.#store
       .sql(
         `UPDATE key_destruction SET done = json_insert(done, '$[#]', ?3)
          WHERE key = ?1 AND version = ?2 AND NOT EXISTS (SELECT 1 FROM json_each(done) WHERE value = ?3)`,
       )
-      .run(key, version, tokenSerial);
+      .run(key, version, encodeProgress(progress));
   }
 
   /** Also forgets the accepted reads, so that a plan which recovery has dropped leaves none of its overrides. */
@@ -83,5 +100,5 @@ export class DestructionRows {
 
 function fromTable(columns: object): DestructionRow {
   const row = columns as Omit<DestructionRow, 'done'> & { readonly done: string };
-  return { ...row, done: JSON.parse(row.done) as readonly string[] };
+  return { ...row, ...decodeDoneColumn(row.done) };
 }

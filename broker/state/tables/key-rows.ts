@@ -1,8 +1,12 @@
 /** Stores the key catalog: key versions, and the token objects that hold them. */
 
+import { decodeSpecColumn, encodeExtraUsages } from '../encodings/extra-usages.ts';
+import { decodeStateTime, encodeStateTime, type StateMark, type StateTime } from '../encodings/state-mark.ts';
 import type { StateStore } from '../sqlite/database.ts';
 import type { Port } from '../sqlite/port.ts';
 import { forgetAcceptedReads } from './accepted-read-rows.ts';
+
+export type { StateMark, StateTime };
 
 export interface TokenObjectRow {
   readonly tokenSerial: string;
@@ -17,16 +21,16 @@ export interface TokenObjectRow {
   readonly isRestored?: true;
 }
 
-export interface KeyVersionRow {
+export interface KeyVersionRow extends StateTime {
   readonly name: string;
   readonly version: number;
   readonly purpose: string;
   readonly algorithms: readonly string[];
   /** `KeySpec` as JSON. */
   readonly spec: string;
+  /** The usages beyond its purpose with which its objects were accepted. */
+  readonly extraUsages?: readonly string[];
   readonly state: string;
-  /** RFC 3339, or empty if unknown. */
-  readonly stateSince: string;
   /** When the version was marked compromised (RFC 3339), or empty. It is kept through later state changes. */
   readonly compromisedAt: string;
   readonly createdAt: string;
@@ -53,10 +57,10 @@ export interface KeySettingsRow {
 export interface StateChange {
   readonly version: number;
   readonly from: string;
-  /** If set, `stateSince` must also equal this. */
+  /** If set, the version's `stateStamp` must also equal this. */
   readonly since?: string;
   readonly to: string;
-  /** Writes the time although the state stays, to set or clear the mark of `retirementTime`. */
+  /** Writes the time although the state stays, to set or clear the mark `retired`. */
   readonly rewritesTime?: true;
 }
 
@@ -113,9 +117,9 @@ export class KeyRows {
       version: row.version,
       purpose: row.purpose,
       algorithms: row.algorithms.split(' '),
-      spec: row.spec,
+      ...decodeSpecColumn(row.spec),
       state: row.state,
-      stateSince: row.state_since,
+      ...decodeStateTime(row.state, row.state_since),
       compromisedAt: row.compromised_at,
       createdAt: row.created_at,
       provenance: row.provenance,
@@ -147,9 +151,9 @@ export class KeyRows {
           row.version,
           row.purpose,
           row.algorithms.join(' '),
-          row.spec,
+          encodeExtraUsages(row).spec,
           row.state,
-          row.stateSince,
+          encodeStateTime(row),
           row.compromisedAt,
           row.createdAt,
           row.provenance,
@@ -180,9 +184,15 @@ export class KeyRows {
   /**
    * Applies all transitions atomically and durably, or returns false if a version is not in its `from` state. A
    * transition with `from` equal to `to` is only a precondition. Scheduling a destruction deletes any earlier plan.
-   * `at` is RFC 3339. `during` also requires the key's rotation to be at this step and not paused.
+   * `time` is RFC 3339, or has a mark too. `during` also requires the key's rotation to be at this step and not paused.
    */
-  changeStates(name: string, changes: readonly StateChange[], at: string, during?: RotationStep): boolean {
+  changeStates(
+    name: string,
+    changes: readonly StateChange[],
+    time: StateTime | string,
+    during?: RotationStep,
+  ): boolean {
+    const at = encodeStateTime(time);
     return this.#store.transaction(() => {
       if (during !== undefined && !this.#isAt(name, during)) return false;
       const isInExpectedState = ({ version, from, since }: StateChange): boolean =>
@@ -302,10 +312,10 @@ export class KeyRows {
     return { name, version, state, verify, decryptOnly: decryptOnly === 1, rawSigning: rawSigning === 1 };
   }
 
-  /** @param since stored as `stateSince` only if the state changes */
+  /** @param since is stored only if the state changes */
   putSettings(
     { name, version, state, verify, decryptOnly, rawSigning }: KeySettingsRow,
-    since: string,
+    since: StateTime | string,
   ): void {
     if (this.settings(name, version)?.state !== state) {
       forgetAcceptedReads(this.#store, name, version);
@@ -316,7 +326,16 @@ export class KeyRows {
         `UPDATE key_version SET state_since = CASE state WHEN ? THEN state_since ELSE ? END,
            state = ?, verify = ?, decrypt_only = ?, raw_signing = ? WHERE name = ? AND version = ?`,
       )
-      .run(state, since, state, verify, decryptOnly ? 1 : 0, rawSigning ? 1 : 0, name, version);
+      .run(
+        state,
+        encodeStateTime(since),
+        state,
+        verify,
+        decryptOnly ? 1 : 0,
+        rawSigning ? 1 : 0,
+        name,
+        version,
+      );
   }
 
   /** Returns true for an AES key, whose encryptions are counted. Undefined if the version does not exist. */
@@ -363,42 +382,32 @@ const RESTRICTED_STATES: Readonly<Record<string, Readonly<Record<string, string>
 };
 
 /** The result never allows more than `from`, so a restriction is safe to apply late or twice. */
-export function stateAfterRestriction(row: StateAndTime, wanted: string): string {
+export function stateAfterRestriction(row: MarkedState, wanted: string): string {
   if (wanted === 'suspended' && isRolledBack(row)) return wanted;
   return RESTRICTED_STATES[wanted]?.[row.state] ?? row.state;
 }
 
-type StateAndTime = Pick<KeyVersionRow, 'state' | 'stateSince'>;
+type MarkedState = Pick<KeyVersionRow, 'state' | 'stateMark'>;
 
-/**
- * A rollback deactivates a version, and marks it by writing the time's zone as `+00:00` instead of `Z`. An older broker
- * in the cluster stores that verbatim and lets the version decrypt, whereas it would stop at a new state or drop a new
- * column. Every later change of state clears the mark.
- */
-export function rollbackTime(at: string): string {
-  return at.replace('Z', '+00:00');
-}
-
-/** On an active version, the mark of `rollbackTime` says that it has been active before. */
-export function isResumed({ state, stateSince }: StateAndTime): boolean {
-  return state === 'active' && stateSince.endsWith('+00:00');
+/** A resumed version has been active before. */
+export function isResumed({ state, stateMark }: MarkedState): boolean {
+  return state === 'active' && stateMark === 'resumed';
 }
 
 /** Unlike other deactivated versions, a rolled-back one can be resumed or suspended. */
-export function isRolledBack({ state, stateSince }: StateAndTime): boolean {
-  return state === 'deactivated' && stateSince.endsWith('+00:00');
-}
-
-/** Marks a deactivation time as retired with the zone `-00:00`, for the reasons given at `rollbackTime`. */
-export function retirementTime(deactivatedAt: string): string {
-  return unmarkedTime(deactivatedAt).replace('Z', '-00:00');
-}
-
-export function unmarkedTime(stateSince: string): string {
-  return stateSince.replace(/[+-]00:00$/, 'Z');
+export function isRolledBack({ state, stateMark }: MarkedState): boolean {
+  return state === 'deactivated' && stateMark === 'rolled-back';
 }
 
 /** A retired version is deactivated, and its public key is no longer published. */
-export function isRetired({ state, stateSince }: StateAndTime): boolean {
-  return state === 'deactivated' && stateSince.endsWith('-00:00');
+export function isRetired({ state, stateMark }: MarkedState): boolean {
+  return state === 'deactivated' && stateMark === 'retired';
+}
+
+/**
+ * Returns the RFC 3339 text by which every release identifies the version's last change of state. Use it where brokers
+ * compare that text, and in answers that have always shown it. Conclude nothing from its spelling.
+ */
+export function stateStamp(version: StateTime): string {
+  return encodeStateTime(version);
 }

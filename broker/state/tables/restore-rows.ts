@@ -27,10 +27,12 @@ export class RestoreRows {
     this.#store = store;
   }
 
+  /** Leaves out the earlier members, which `EarlierMemberRows` keeps in the same column. */
   last(): RestoreRow | undefined {
     return this.#store
       .sql(
-        'SELECT origin, predecessor, at, number_floor AS numberFloor, sums FROM restore ORDER BY rowid DESC LIMIT 1',
+        `SELECT origin, predecessor, at, number_floor AS numberFloor, json_remove(sums, '$.members') AS sums
+         FROM restore ORDER BY rowid DESC LIMIT 1`,
       )
       .get() as RestoreRow | undefined;
   }

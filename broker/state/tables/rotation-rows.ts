@@ -1,5 +1,6 @@
 /** Stores the key rotations in progress, one row per key. */
 
+import { decodeTokenColumn, encodeRotation } from '../encodings/rotation-confirmation.ts';
 import type { StateStore } from '../sqlite/database.ts';
 import type { Port } from '../sqlite/port.ts';
 
@@ -27,8 +28,10 @@ export interface RotationRow {
   readonly overruleWorkloads?: true | undefined;
   /** The id of its bulk plan, or empty. */
   readonly plan: string;
-  /** For the log key, the token on which to create the new version. For other keys, see `confirmed` in rollout-wait.ts. */
+  /** For the log key, the token on which to create the new version. */
   readonly token?: string;
+  /** The version whose activation was confirmed. It has no effect once `version` differs. Not for the log key. */
+  readonly confirmedVersion?: number;
 }
 
 /** A key has at most one rotation at a time across the cluster. */
@@ -72,7 +75,7 @@ function valuesOf(row: RotationRow): Record<string, string | number | null> {
     reason,
     algorithm,
     plan,
-    token: row.token ?? null,
+    token: encodeRotation(row).token ?? null,
   };
 }
 
@@ -93,7 +96,7 @@ export class RotationRows {
       )
       .all(...values) as unknown as readonly (Omit<
       RotationRow,
-      'keepMs' | 'waitMs' | 'isPaused' | 'token'
+      'keepMs' | 'waitMs' | 'isPaused' | 'token' | 'confirmedVersion'
     > & {
       readonly token: string | null;
       readonly keepMs: number | null;
@@ -103,7 +106,7 @@ export class RotationRows {
     })[];
     return rows.map(({ paused, overrules, keepMs, waitMs, token, ...row }) => ({
       ...row,
-      ...(token === null ? {} : { token }),
+      ...decodeTokenColumn(token),
       keepMs: keepMs ?? undefined,
       waitMs: waitMs ?? undefined,
       isPaused: paused === 1,

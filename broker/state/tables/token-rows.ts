@@ -166,6 +166,22 @@ export class KnownTokenRows {
     return row?.serial;
   }
 
+  /** Returns when a label was first bound to this device (RFC 3339). */
+  boundAt(serial: string): string | undefined {
+    const row = this.#store.sql('SELECT at FROM token_known WHERE serial = ? ORDER BY at').get(serial);
+    return row && String(row['at']);
+  }
+
+  /** Returns the time of the last login with this PIN source (RFC 3339), if the device accepted it. */
+  acceptedAt(serial: string, pinReference: string): string | undefined {
+    const row = this.#store
+      .sql(
+        "SELECT at FROM login_attempt WHERE token_serial = ? AND pin_reference = ? AND outcome = 'accepted'",
+      )
+      .get(serial, pinReference);
+    return row && String(row['at']);
+  }
+
   /** Durable on return. */
   putKnownSerial(name: string, label: string, serial: string): void {
     this.#store

@@ -66,8 +66,7 @@ func readPEM(field string, file *location) ([]byte, error) {
 	if err != nil {
 		return nil, unsent(ReasonSVIDMissing, "%s: %v", field, err)
 	}
-	// Concatenated files can have a byte-order mark before each block.
-	return bytes.ReplaceAll(text, []byte("\ufeff"), []byte("\n")), nil
+	return text, nil
 }
 
 func readKeyPair(certificateFile, keyFile *location) (*tls.Certificate, error) {

@@ -86,13 +86,13 @@ func (l *location) String() string { return l.shown }
 
 func (l *location) read() ([]byte, error) {
 	if l.isText {
-		return []byte(strings.TrimPrefix(l.value(), "\ufeff")), nil
+		return []byte(lineFeeds.Replace(l.value())), nil
 	}
 	text, err := readText(l.value())
 	if err != nil {
 		return nil, fmt.Errorf("open %s: %w", l, withoutPath(err))
 	}
-	return text, nil
+	return []byte(lineFeeds.Replace(string(text))), nil
 }
 
 // withoutPath returns the cause of a file operation's error.

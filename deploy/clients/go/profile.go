@@ -1,7 +1,6 @@
 package lastmile
 
 import (
-	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -50,14 +49,6 @@ func exists(path string) bool {
 	_, err := os.Stat(path)
 	return err == nil
 }
-
-// readText reads a file without the byte-order mark that some editors add.
-func readText(path string) ([]byte, error) {
-	text, err := os.ReadFile(path)
-	return withoutBOM(text), err
-}
-
-func withoutBOM(text []byte) []byte { return bytes.TrimPrefix(text, []byte("\ufeff")) }
 
 // readProfile reads client/NAME.json. hasSource is true if the caller supplies the SVID.
 func readProfile(instance, name string, hasSource bool) (*profile, error) {

@@ -1,8 +1,12 @@
 package lastmile
 
 import (
+	"encoding/binary"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
+	"unicode/utf16"
 )
 
 type fields = map[string]any
@@ -72,5 +76,50 @@ func TestSourceExcludesOtherIdentities(t *testing.T) {
 		if message := wantError(t, err, "REQUEST_INVALID", PerformedNo).Message; !strings.Contains(message, ": "+field+": ") {
 			t.Errorf("%q lacks %q", message, field)
 		}
+	}
+}
+
+func inUTF16(order binary.AppendByteOrder, text string) (encoded []byte) {
+	for _, unit := range utf16.Encode([]rune("\ufeff" + text)) {
+		encoded = order.AppendUint16(encoded, unit)
+	}
+	return encoded
+}
+
+func TestFilesAreReadAsEditorsAndShellsSaveThem(t *testing.T) {
+	for form, encode := range map[string]func(string) []byte{
+		"UTF-16LE with CRLF": func(text string) []byte { return inUTF16(binary.LittleEndian, strings.ReplaceAll(text, "\n", "\r\n")) },
+		"UTF-16BE":           func(text string) []byte { return inUTF16(binary.BigEndian, text) },
+		"CR":                 func(text string) []byte { return []byte(strings.ReplaceAll(text, "\n", "\r")) },
+	} {
+		t.Run(form, func(t *testing.T) {
+			s := newSite(t)
+			const token = "e30.e30.c2ln"
+			s.write("token", []byte(token+"\n"))
+			must(s.connect(nil))
+			for _, name := range []string{"client/orders.json", "bundle.pem", "svid.pem", "svid.key", "token"} {
+				s.write(name, encode(string(must(os.ReadFile(filepath.Join(s.directory, name))))))
+			}
+			client, err := Connect("orders", WithInstance(s.directory))
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer client.Close()
+			if _, _, err := client.connector.source(""); err != nil {
+				t.Error(err)
+			}
+			if read, err := readJWT(fileLocation(s.directory, "token")); string(read) != token {
+				t.Errorf("got the token %q: %v", read, err)
+			}
+		})
+	}
+}
+
+func TestHalfWrittenUTF16BundleIsRefused(t *testing.T) {
+	s := newSite(t)
+	one := inUTF16(binary.LittleEndian, string(must(os.ReadFile(filepath.Join(s.directory, "bundle.pem")))))
+	s.write("bundle.pem", append(one, one[:101]...))
+	if _, err := readBundle(fileLocation(s.directory, "bundle.pem")); err == nil || !strings.Contains(err.Error(), "incomplete") {
+		t.Errorf("got %v", err)
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"crypto"
 	"crypto/ed25519"
 	"crypto/rsa"
+	"crypto/tls"
 	"crypto/x509"
 	"encoding/pem"
 	"fmt"
@@ -26,12 +27,12 @@ type Signer struct {
 	// RequestContext describes every use.
 	RequestContext *pb.RequestContext
 
-	client    *Client
-	key       string
-	version   uint32
-	kid       string
-	algorithm string
-	public    publicKey
+	client     *Client
+	key        string
+	version    uint32
+	kid        string
+	algorithms []string
+	public     publicKey
 }
 
 type publicKey interface{ Equal(crypto.PublicKey) bool }
@@ -77,7 +78,7 @@ func (c *Client) signer(ctx context.Context, request *pb.GetPublicKeyRequest) (*
 	if !ok || len(found.Algorithms) == 0 {
 		return nil, invalid("%s is not an ECDSA, RSA or Ed25519 key that crypto/x509 can read", request.Key)
 	}
-	return &Signer{client: c, key: request.Key, version: found.Version, kid: found.Kid, algorithm: found.Algorithms[0], public: public}, nil
+	return &Signer{client: c, key: request.Key, version: found.Version, kid: found.Kid, algorithms: found.Algorithms, public: public}, nil
 }
 
 // Public returns the public key of the pinned version.
@@ -88,6 +89,32 @@ func (s *Signer) Version() uint32 { return s.version }
 
 // KeyID returns the pinned version's kid, as in [Client.GetKeySet]: the RFC 7638 thumbprint of its public key.
 func (s *Signer) KeyID() string { return s.kid }
+
+var tlsSchemes = map[string]tls.SignatureScheme{
+	"ES256":   tls.ECDSAWithP256AndSHA256,
+	"ES384":   tls.ECDSAWithP384AndSHA384,
+	"ES512":   tls.ECDSAWithP521AndSHA512,
+	"RS256":   tls.PKCS1WithSHA256,
+	"RS384":   tls.PKCS1WithSHA384,
+	"RS512":   tls.PKCS1WithSHA512,
+	"PS256":   tls.PSSWithSHA256,
+	"PS384":   tls.PSSWithSHA384,
+	"PS512":   tls.PSSWithSHA512,
+	"Ed25519": tls.Ed25519,
+}
+
+// SignatureSchemes returns the key's algorithms, for [tls.Certificate.SupportedSignatureAlgorithms]. Without that field,
+// crypto/tls takes the peer's first choice, and the broker refuses a hash or padding that the key does not have.
+func (s *Signer) SignatureSchemes() []tls.SignatureScheme {
+	// To crypto/tls, nil means every scheme.
+	schemes := []tls.SignatureScheme{}
+	for _, algorithm := range s.algorithms {
+		if scheme, ok := tlsSchemes[algorithm]; ok {
+			schemes = append(schemes, scheme)
+		}
+	}
+	return schemes
+}
 
 // Sign signs a SHA-2 digest, or with Ed25519 the message itself. It fails with KEY_UNUSABLE once the version is deactivated.
 func (s *Signer) Sign(_ io.Reader, digest []byte, opts crypto.SignerOpts) ([]byte, error) {
@@ -103,7 +130,7 @@ func (s *Signer) Sign(_ io.Reader, digest []byte, opts crypto.SignerOpts) ([]byt
 
 func (s *Signer) request(digest []byte, opts crypto.SignerOpts) (*pb.SignRequest, error) {
 	request := &pb.SignRequest{
-		Key: s.key, Version: s.version, Algorithm: s.algorithm, WaitForApproval: s.WaitForApproval, Context: s.RequestContext,
+		Key: s.key, Version: s.version, Algorithm: s.algorithms[0], WaitForApproval: s.WaitForApproval, Context: s.RequestContext,
 	}
 	var hash crypto.Hash
 	if opts != nil {

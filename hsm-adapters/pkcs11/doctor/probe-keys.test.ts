@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest';
-import { callsOf } from '../../../test/fakes/ml-dsa-cryptoki.ts';
+import { callsOf } from '../../../test/fakes/modules/ml-dsa-cryptoki.ts';
 import { generic } from '../../profiles/generic.ts';
 import type { DoctorFinding } from '../../protocol/doctor-frames.ts';
 import { ckr } from '../cryptoki/ckr.ts';

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { callsOf, MlDsaCryptoki } from '../../../test/fakes/ml-dsa-cryptoki.ts';
+import { callsOf, MlDsaCryptoki } from '../../../test/fakes/modules/ml-dsa-cryptoki.ts';
 import { generic } from '../../profiles/generic.ts';
 import type { DoctorFinding } from '../../protocol/doctor-frames.ts';
 import { CKA } from '../cryptoki/constants.ts';

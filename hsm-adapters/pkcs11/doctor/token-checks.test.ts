@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import { callsOf, MlDsaCryptoki } from '../../../test/fakes/ml-dsa-cryptoki.ts';
+import { callsOf, MlDsaCryptoki } from '../../../test/fakes/modules/ml-dsa-cryptoki.ts';
 import type { TokenConfig } from '../../adapter.ts';
 import { ALGORITHMS, ML_DSA } from '../../algorithms.ts';
 import { generic } from '../../profiles/generic.ts';

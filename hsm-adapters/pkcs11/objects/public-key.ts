@@ -122,5 +122,5 @@ export function publicMaterial(der: Uint8Array): PublicMaterial {
   }
   if (jwk.kty === 'OKP' && jwk.crv === 'Ed25519')
     return { type: 'ed25519', point: wrappedPoint(bytes(jwk.x)) };
-  throw new RangeError(`unsupported public key type: ${jwk.kty} ${jwk.crv ?? ''}`);
+  throw new RangeError(`unsupported public key type: ${key.asymmetricKeyType}`);
 }

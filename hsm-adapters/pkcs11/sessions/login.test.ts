@@ -3,7 +3,7 @@ import fs from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { textForms } from '../../../test/fakes/text-forms.ts';
+import { textForms } from '../../../test/fakes/commands/text-forms.ts';
 import { pinSource } from '../../supervisor/pin-source.ts';
 import { Pin, PinError } from './login.ts';
 

@@ -223,12 +223,25 @@ describe('session pool', () => {
     const left: number[] = [];
     const shrink = () => pool.shrinkByOne(new Error('limit'), () => left.push(source.open_.size));
     pool.release(first.session!);
-    expect([shrink(), shrink(), left]).toEqual([true, true, [2]]);
+    shrink();
+    shrink();
+    expect(left).toEqual([2]);
     const waiting = borrow();
     pool.release(second.session!);
-    expect([left, waiting.session, shrink()]).toEqual([[2, 1], undefined, false]);
+    expect([left, waiting.session]).toEqual([[2, 1], undefined]);
+    shrink();
+    expect(left).toEqual([2, 1, 1]);
     pool.release(third.session!);
-    expect(waiting.session).toBeDefined();
+    expect(waiting.session).toBe(third.session);
+  });
+
+  it('`shrinkByOne` closes one lent session for each caller', () => {
+    const { pool, source, borrow } = makePool(3);
+    const borrowers = [borrow(), borrow(), borrow()];
+    const left: number[] = [];
+    for (const _ of [1, 2]) pool.shrinkByOne(new Error('limit'), () => left.push(source.open_.size));
+    for (const { session } of borrowers) pool.release(session!);
+    expect(left).toEqual([2, 1]);
   });
 
   it('reports NO_SESSION if no session can be opened', () => {

@@ -72,6 +72,7 @@ export class SessionPool<H> {
   /** A FIFO queue that starts at `#head`, so that dequeuing does not shift the array. */
   #queue: (Borrower<H> | undefined)[] = [];
   #head = 0;
+  readonly #awaitingSettled: (() => void)[] = [];
   readonly #awaitingClose: (() => void)[] = [];
   #limit: number;
   #shrunkUntil = 0;
@@ -95,6 +96,11 @@ export class SessionPool<H> {
 
   get open(): number {
     return this.#idle.length + this.#lent.size;
+  }
+
+  /** Includes the sessions that are being opened or closed, which the token may count. */
+  get held(): number {
+    return this.open + this.#opening + this.#closing;
   }
 
   get queued(): number {
@@ -144,17 +150,13 @@ export class SessionPool<H> {
   }
 
   /**
-   * Shrinks by one session, after the token refused one outside the pool with `error`. Calls `closed` when the next
-   * session has closed. Returns false, and does nothing, if the pool has no session to spare.
+   * Shrinks by one session, after the token refused one outside the pool with `error`. The pool keeps its last session.
+   * Calls `ready` when the token has the room. The pool first waits for the sessions that it is opening or closing,
+   * because it cannot know yet how many it holds, and an open in flight could take the room.
    */
-  shrinkByOne(error: unknown, closed: () => void): boolean {
-    if (this.open < 2) return false;
-    this.#shrink(this.open - 1, error);
-    this.#awaitingClose.push(closed);
-    const idle = this.#idle.pop();
-    if (idle !== undefined) this.#close(idle);
+  shrinkByOne(error: unknown, ready: () => void): void {
+    this.#awaitingSettled.push(() => this.#giveUpOne(error, ready));
     this.#pump();
-    return true;
   }
 
   /** Closes a failed session, and puts `borrower` at the front of the queue for another. */
@@ -223,6 +225,22 @@ export class SessionPool<H> {
     this.#options.shrunk?.(error);
   }
 
+  #shrinkIfSettled(): void {
+    while (this.#awaitingSettled.length > 0 && this.held === this.open) this.#awaitingSettled.shift()?.();
+  }
+
+  #giveUpOne(error: unknown, ready: () => void): void {
+    const kept = this.open - this.#awaitingClose.length;
+    this.#shrink(Math.max(kept - 1, 1), error);
+    if (kept < 2) {
+      ready();
+      return;
+    }
+    this.#awaitingClose.push(ready);
+    const idle = this.#idle.pop();
+    if (idle !== undefined) this.#close(idle);
+  }
+
   #growIfDue(): void {
     if (this.#limit === this.#options.sessions) return;
     if (this.#options.now() >= this.#shrunkUntil) this.#limit = this.#options.sessions;
@@ -233,6 +251,7 @@ export class SessionPool<H> {
     if (this.#pumping) return;
     this.#pumping = true;
     try {
+      this.#shrinkIfSettled();
       let at = this.#head;
       while (at < this.#queue.length) {
         const borrower = this.#queue[at]!;
@@ -306,7 +325,7 @@ export class SessionPool<H> {
 
   /** Starts to open one session for each waiting borrower, up to the limit. */
   #openOffThread(source: OffThreadSource<H>): void {
-    while (this.#opening < this.queued && this.open + this.#opening + this.#closing < this.#limit) {
+    while (this.#opening < this.queued && this.held < this.#limit) {
       this.#opening += 1;
       source.open(
         (handle) => {
@@ -325,7 +344,7 @@ export class SessionPool<H> {
   }
 
   #openFailed(error: unknown): void {
-    const others = this.open + this.#opening + this.#closing;
+    const others = this.held;
     if (!this.#source.mayBeLimit(error)) this.#refuseFirst(1, error);
     else if (others > 0) this.#shrink(others, error);
     else {

@@ -1,6 +1,6 @@
 import { createPublicKey, verify } from 'node:crypto';
 import { describe, expect, test } from 'vitest';
-import { callsOf, MlDsaCryptoki } from '../../../test/fakes/ml-dsa-cryptoki.ts';
+import { callsOf, MlDsaCryptoki } from '../../../test/fakes/modules/ml-dsa-cryptoki.ts';
 import { ALGORITHMS, ML_DSA, ML_DSA_FACTS, specFor } from '../../algorithms.ts';
 import { generic } from '../../profiles/generic.ts';
 import { softhsm2 } from '../../profiles/softhsm2.ts';

@@ -87,7 +87,7 @@ export function decodeCount(payload: Buffer): CounterQuery | undefined {
 }
 
 export function decodeStart(payload: Buffer): WorkerStart {
-  const { token, module, profile, overrides, serial, label, known, pin, role, sessions, change } =
+  const { token, module, profile, overrides, serial, label, known, pin, role, sessions, usageApi, change } =
     decodeJson(payload);
   const text = (value: unknown): value is string => typeof value === 'string' && value !== '';
   const choice = (value: unknown): value is string | undefined => value === undefined || text(value);
@@ -121,6 +121,7 @@ export function decodeStart(payload: Buffer): WorkerStart {
     pin: pin === 'none' ? pin : source(pin, 5),
     role: role as WorkerStart['role'],
     sessions: sessions as number,
+    usageApi: usageApi as WorkerStart['usageApi'],
   };
   const { next, receipt } = (change ?? {}) as Readonly<Record<string, unknown>>;
   return text(receipt) ? { ...start, change: { next: source(next, 6), receipt } } : start;

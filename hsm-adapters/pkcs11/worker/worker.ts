@@ -2,7 +2,7 @@
 
 import crypto from 'node:crypto';
 import fs from 'node:fs';
-import { AdapterError, type TokenInfo } from '../../adapter.ts';
+import { AdapterError, type TokenInfo, type UsageApi } from '../../adapter.ts';
 import {
   connectToParent,
   dropPermissions,
@@ -14,7 +14,13 @@ import { FrameError, TIMED } from '../../processes/frame-channel.ts';
 import type { Profile } from '../../profiles/profile.ts';
 import { findProfile, PROFILE_NAMES } from '../../profiles/profiles.ts';
 import { mayMeanQuota } from '../../profiles/return-codes.ts';
-import { type WorkerFailure, WorkerFrame, type WorkerStart } from '../../protocol/worker-frames.ts';
+import {
+  type CounterQuery,
+  type TokenCounters,
+  type WorkerFailure,
+  WorkerFrame,
+  type WorkerStart,
+} from '../../protocol/worker-frames.ts';
 import { ckrName, ckrReason } from '../cryptoki/ckr.ts';
 import { CkrError, type Cryptoki, type SessionHandle, type SlotHandle } from '../cryptoki/cryptoki.ts';
 import { repeatReadSync, shouldRepeat } from '../cryptoki/repeat.ts';
@@ -37,6 +43,8 @@ import {
 } from '../sessions/token-access.ts';
 import type { WorkerSession } from '../sessions/worker-session.ts';
 import { KeyLookups } from './key-lookups.ts';
+import { moduleConfigProblem } from './nethsm-config.ts';
+import { NetHsmCounters } from './nethsm-counters.ts';
 import { RequestDispatcher } from './request-dispatcher.ts';
 import {
   type AdministrationParts,
@@ -93,10 +101,12 @@ let isPinRejected = false;
 const stopwatch = new Stopwatch();
 /** Counted frames have no id, so they keep the order of their requests. */
 const counts = new Turns();
+let apiCounters: NetHsmCounters | undefined;
 const reportedRefusals = new Set<string>();
 let expiryCheck: NodeJS.Timeout | undefined;
 
 const channel = connectToParent({
+  keepsNetwork: child.needsNetwork === true,
   frame: receive,
   closed: () => {
     if (state.kind === 'found') state.pin?.forget();
@@ -174,6 +184,7 @@ function begin(start: WorkerStart): void {
     const change = pin && start.change && preparePinChange(pin, start.change);
     const moduleSha256 = crypto.createHash('sha256').update(fs.readFileSync(start.module)).digest('hex');
     dropPrivileges(child.user);
+    apiCounters = pin && start.usageApi && openApiCounters(start.usageApi, pin);
     dropPermissions(['fs', 'child', 'worker', 'addon', 'wasi']);
     const { cryptoki, token } = loadToken(start.module, profile, start);
     // Such a token would hide its private keys, which would then look lost.
@@ -188,6 +199,14 @@ function begin(start: WorkerStart): void {
   } catch (error) {
     gone(failureOf(error));
   }
+}
+
+/** Sends nothing yet: counters are read only while serving, and so after the device has accepted the PIN. */
+function openApiCounters(api: UsageApi, pin: Pin): NetHsmCounters {
+  const counters = new NetHsmCounters(api, pin.copy(), sessionLoginFailed);
+  const problem = moduleConfigProblem(api);
+  if (problem !== undefined) counters.stop(problem);
+  return counters;
 }
 
 function logIn({ cryptoki, profile, token, info, pin, change }: Loaded): void {
@@ -298,15 +317,29 @@ function answerAdministration(serving: Serving, id: number, payload: Buffer): vo
   );
 }
 
-function answerCount({ admission, calls, lookups }: Serving, payload: Buffer): void {
+function answerCount(serving: Serving, payload: Buffer): void {
   const query = decodeCount(payload);
   void counts.run(async () => {
-    const counters =
-      query === undefined
-        ? {}
-        : await admission.counters.readFromToken(calls, (read) => lookups.inSession(read), query);
-    channel.send(WorkerFrame.Counted, 0, encodeJson({ calls: admission.counters.report(), counters }));
+    const counters = query === undefined ? { counters: {} } : await readCounters(serving, query);
+    channel.send(
+      WorkerFrame.Counted,
+      0,
+      encodeJson({ calls: serving.admission.counters.report(), ...counters }),
+    );
   });
+}
+
+async function readCounters(serving: Serving, query: CounterQuery): Promise<TokenCounters> {
+  const { source, ckaIds } = query;
+  if (source === 'api') return (await apiCounters?.read(ckaIds)) ?? { counters: {} };
+  const { admission, calls, lookups } = serving;
+  return await admission.counters.readFromToken(calls, (read) => lookups.inSession(read), source, query);
+}
+
+/** Ends the reading of counters. If a request may yet report a rejected PIN, returns true and calls `retry` after it. */
+function awaitsApiCounters(retry: () => void): boolean {
+  apiCounters?.stop('the worker is exiting');
+  return apiCounters?.reading?.then(retry) !== undefined;
 }
 
 /** Exits if the token does not respond. Otherwise the supervisor's `FaultCheck` finds the cause of the failure. */
@@ -339,8 +372,11 @@ function suspect(cryptoki: Cryptoki, token: FoundToken, profile: Profile): void 
 
 /** Reports a rejected PIN at once, before any other reason to exit can take its place. */
 function sessionLoginFailed(error: AdapterError): void {
+  if (isPinRejected) return;
+  apiCounters?.stop(error.message);
   if (error.reason === 'TOKEN_LOGIN_BLOCKED') {
     isPinRejected = true;
+    if ('cryptoki' in state) endSessionLogins(state.cryptoki);
     channel.send(WorkerFrame.Gone, 0, encodeJson(failureOf(error)));
     channel.flush();
     return;
@@ -351,6 +387,7 @@ function sessionLoginFailed(error: AdapterError): void {
 
 function gone(failure: WorkerFailure): void {
   if (state.kind === 'over' || isPinRejected) return;
+  if (awaitsApiCounters(() => gone(failure))) return;
   channel.send(WorkerFrame.Gone, 0, encodeJson(failure));
   exitWorker();
 }
@@ -371,6 +408,7 @@ function stop(serving: Serving): void {
 function exitWorker(): void {
   // Wait to be killed. If the broker wrote to a closed pipe, it would discard the unread rejection.
   if (isPinRejected) return;
+  if (awaitsApiCounters(exitWorker)) return;
   const cryptoki = 'cryptoki' in state ? state.cryptoki : undefined;
   if (state.kind === 'found') state.pin?.forget();
   if (cryptoki !== undefined) endSessionLogins(cryptoki);

@@ -9,7 +9,7 @@ import {
 } from '../../../hsm-adapters/processes/child-process.ts';
 import { type WorkerFailure, WorkerFrame } from '../../../hsm-adapters/protocol/worker-frames.ts';
 import { createTokenAdapter } from '../../../hsm-adapters/supervisor/token-supervisor.ts';
-import { FakeLedger } from '../../fakes/fake-token-worker.ts';
+import { FakeLedger } from '../../fakes/tokens/fake-token-worker.ts';
 import type { CeremonyOrder } from './ceremony-program.ts';
 
 /** A real PKCS#11 module, with its daemons running and its tokens initialised. */

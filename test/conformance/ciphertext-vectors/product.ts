@@ -11,7 +11,7 @@ import { recoverRequest } from '../../../broker/client/escrow.ts';
 import { parseCiphertext } from '../../../broker/keys/ciphertext.ts';
 import { MemoryLimits } from '../../../broker/keyuse/enforcement/rate-limits/memory-limits.ts';
 import { SqliteWriter } from '../../../broker/state/tables/writes.ts';
-import { API, callerOf, callFor, KeyUseFixture, policyOf } from '../../fakes/key-use-fixture.ts';
+import { API, callerOf, callFor, KeyUseFixture, policyOf } from '../../fakes/key-use/key-use-fixture.ts';
 import { fromHex, inputOf, type Vector, type VectorKey } from './vectors.ts';
 
 export const AES = 'vectors/aes';

@@ -14,12 +14,12 @@ import { analysePolicy } from '../../../broker/server/policy/analyse-policy.ts';
 import { openCore } from '../../../broker/server/wiring/broker.ts';
 import type { Core } from '../../../broker/server/wiring/core.ts';
 import { createTokenAdapter } from '../../../hsm-adapters/supervisor/token-supervisor.ts';
-import { Person } from '../../fakes/approval-fixture.ts';
-import { inlineVerifier } from '../../fakes/inline-verifier.ts';
-import { callerOf } from '../../fakes/key-use-fixture.ts';
-import { MemoryDatabase } from '../../fakes/memory-journal.ts';
+import { Person } from '../../fakes/approvals/approval-fixture.ts';
+import { MemoryDatabase } from '../../fakes/cluster/memory-journal.ts';
+import { inlineVerifier } from '../../fakes/key-use/inline-verifier.ts';
+import { callerOf } from '../../fakes/key-use/key-use-fixture.ts';
 import { createTestPki } from '../../fakes/pki.ts';
-import { id, withTenants } from '../../fakes/tenant-policy.ts';
+import { id, withTenants } from '../../fakes/policy/tenant-policy.ts';
 import { Hsm, MODULE } from '../../simulator/deployment/hsm.ts';
 import { SimulatedWorker } from '../../simulator/deployment/token-worker.ts';
 

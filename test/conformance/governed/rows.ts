@@ -8,8 +8,8 @@ import { ActivationChain } from '../../../broker/server/policy/cluster/chain.ts'
 import { PolicyHistory } from '../../../broker/server/policy/history.ts';
 import type { Core } from '../../../broker/server/wiring/core.ts';
 import { GapRows } from '../../../broker/state/tables/gap-rows.ts';
-import { file } from '../../fakes/quorum-policy.ts';
-import { ruleOf } from '../../fakes/tenant-policy.ts';
+import { file } from '../../fakes/approvals/quorum-policy.ts';
+import { ruleOf } from '../../fakes/policy/tenant-policy.ts';
 import { type GovernedBroker, KEY } from './governed-broker.ts';
 
 /** An asynchronous method, and which of its calls to delay. */

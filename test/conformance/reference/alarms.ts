@@ -66,7 +66,6 @@ ${SEVERITIES.map(section).join('\n')}
 ## JSON
 
 \`lastmile status --json\` lists the alarms under \`alarms\`, worst first. Prefer them to the texts under \`warnings\`, which omit some alarms.
-From a broker up to release 0.6.0, each warning becomes an alarm that needs a person, with no ID or remedy.
 
 ${table(['Field', 'Meaning'], FIELDS)}`;
 }

@@ -61,8 +61,8 @@ One reason can have causes that need different next steps, so many errors also c
 cause's next step instead of the reason's. The code is in the \`ErrorInfo\` of unary calls and of stream responses, and in the error's
 metadata in the TypeScript, Go, Java and Python libraries.
 
-A code names no member, token or path, and the denial of an unknown or forbidden key has none. Brokers up to 0.6.0 send no cause, and later
-releases may add codes: if the code is missing or unknown, use the reason. The cause does not change whether you can [retry](#retries).
+A code names no member, token or path, and the denial of an unknown or forbidden key has none. Later releases may add codes.
+If the code is missing or unknown, use the reason. The cause does not change whether you can [retry](#retries).
 
 Some errors of administrative calls also carry \`metadata.remedy\`: text for a person, with whole commands. The CLI prints it instead of the
 cause's next step. Errors of key use have none.

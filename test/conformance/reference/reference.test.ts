@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { metricTable } from '../../../broker/common/telemetry/metric-table.ts';
-import { sources } from '../../fakes/metric-sources.ts';
+import { sources } from '../../fakes/monitoring/metric-sources.ts';
 import { GENERATED, outdatedFiles } from './main.ts';
 import { metricRows } from './metrics.ts';
 

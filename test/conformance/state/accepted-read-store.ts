@@ -6,8 +6,8 @@ import { portOf } from '../../../broker/state/sqlite/port.ts';
 import type { AcceptedReadStore } from '../../../broker/state/tables/accepted-read-rows.ts';
 import { DestructionRows } from '../../../broker/state/tables/destruction-rows.ts';
 import { KeyRows } from '../../../broker/state/tables/key-rows.ts';
-import { keyRow } from '../../fakes/absences.ts';
-import { cancel, READS, SCHEDULED_AT, schedule } from '../../fakes/accepted-reads.ts';
+import { keyRow } from '../../fakes/cluster/absences.ts';
+import { cancel, READS, SCHEDULED_AT, schedule } from '../../fakes/cluster/accepted-reads.ts';
 
 /** @param make an empty state, and its port */
 export function describeAcceptedReadStore(

@@ -4,7 +4,7 @@ import { beforeEach, describe, expect, it } from 'vitest';
 import type { Port } from '../../../broker/state/sqlite/port.ts';
 import type { BudgetClaim, BudgetStore } from '../../../broker/state/tables/budget-rows.ts';
 import type { ReservationStore } from '../../../broker/state/tables/writes.ts';
-import { AnswerLost, awkward } from '../../fakes/awkward-store.ts';
+import { AnswerLost, awkward } from '../../fakes/cluster/awkward-store.ts';
 
 /** A table's port, and the store that reserves and writes its rows atomically. */
 export interface TakenStore<T> {

@@ -4,7 +4,7 @@ import { beforeEach, describe, expect, it } from 'vitest';
 import type { Port } from '../../../broker/state/sqlite/port.ts';
 import type { GuardClaim, GuardRows } from '../../../broker/state/tables/guard-rows.ts';
 import type { ReservationStore } from '../../../broker/state/tables/writes.ts';
-import { AnswerLost, awkward } from '../../fakes/awkward-store.ts';
+import { AnswerLost, awkward } from '../../fakes/cluster/awkward-store.ts';
 
 const contentOf = (byte: number) => new Uint8Array(32).fill(byte);
 const number = (value: bigint, content = 1): GuardClaim => ({

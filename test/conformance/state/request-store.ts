@@ -3,7 +3,7 @@
 import { beforeEach, describe, expect, it } from 'vitest';
 import type { RequestRow, RequestStore } from '../../../broker/state/tables/request-rows.ts';
 import type { Claim, ReservationStore } from '../../../broker/state/tables/writes.ts';
-import { AnswerLost, awkward } from '../../fakes/awkward-store.ts';
+import { AnswerLost, awkward } from '../../fakes/cluster/awkward-store.ts';
 
 const ID = new Uint8Array(16).fill(1);
 const row = (more: Partial<RequestRow> = {}): RequestRow => ({

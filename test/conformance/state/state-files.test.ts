@@ -10,7 +10,7 @@ import type { StateFile } from '../../../broker/common/state-files/declaration.t
 import { patternOf } from '../../../broker/common/state-files/names.ts';
 import { STATE_FILES } from '../../../broker/common/state-files/table.ts';
 import { carriedFiles } from '../../../broker/server/backup/carried-files.ts';
-import { undeclaredFiles } from '../../fakes/undeclared-files.ts';
+import { undeclaredFiles } from '../../fakes/instance/undeclared-files.ts';
 import { productFiles } from '../source-files.ts';
 
 const ROOT = join(import.meta.dirname, '../../..');

@@ -6,8 +6,8 @@ import { expect, test } from 'vitest';
 import { LOCAL_TABLES } from '../../../broker/state/cluster/ports.ts';
 import { StateStore } from '../../../broker/state/sqlite/database.ts';
 import { FIRST_USE_TABLE_NAMES } from '../../../broker/state/sqlite/first-use-tables.ts';
-import { awkward } from '../../fakes/awkward-store.ts';
-import { MemoryDatabase } from '../../fakes/memory-journal.ts';
+import { awkward } from '../../fakes/cluster/awkward-store.ts';
+import { MemoryDatabase } from '../../fakes/cluster/memory-journal.ts';
 import { behindPorts, describeOwnStores, describeSharedStores, type Way } from './suites.ts';
 import { throughJournal } from './through-journal.ts';
 

@@ -3,8 +3,8 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test, vi } from 'vitest';
-import { MAIN, startInstance } from '../../fakes/instance.ts';
-import { typeIn } from '../../fakes/terminal.ts';
+import { typeIn } from '../../fakes/commands/terminal.ts';
+import { MAIN, startInstance } from '../../fakes/instance/instance.ts';
 import { counterpart, MAVEN } from '../support.ts';
 import { PASSWORD, signIn, startKeycloak } from './keycloak.ts';
 

@@ -5,7 +5,7 @@ import { once } from 'node:events';
 import { cp, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { chromium } from 'playwright-core';
-import { freePort } from '../../fakes/free-port.ts';
+import { freePort } from '../../fakes/network/free-port.ts';
 import { chromiumPath } from '../../with-tools/console/browser.ts';
 import { built, must, put } from '../support.ts';
 

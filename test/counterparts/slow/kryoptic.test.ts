@@ -7,8 +7,7 @@ import type { LastmileClient } from '../../../broker/client/client.ts';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
 import { ALGORITHMS } from '../../../hsm-adapters/algorithms.ts';
 import { roleUsers } from '../../../hsm-adapters/processes/isolation.ts';
-import { expectBrokerAgrees, runDoctor } from '../../fakes/doctor-verdict.ts';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
 import {
   allowPayments,
   operator,
@@ -17,7 +16,8 @@ import {
   status,
   tokenOf,
   workload,
-} from '../../fakes/instance-clients.ts';
+} from '../../fakes/instance/instance-clients.ts';
+import { expectBrokerAgrees, runDoctor } from '../../fakes/modules/doctor-verdict.ts';
 import { CARGO, counterpart, GCC, type Need } from '../support.ts';
 import { type KryopticToken, kryopticModule, kryopticToken } from './kryoptic.ts';
 

@@ -1,7 +1,7 @@
 import { delimiter, join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { startReviewed } from '../../fakes/reviewed-instance.ts';
-import { typeIn } from '../../fakes/terminal.ts';
+import { typeIn } from '../../fakes/commands/terminal.ts';
+import { startReviewed } from '../../fakes/instance/reviewed-instance.ts';
 import { built, counterpart, GO, goInstall, HERE, must, PYTHON } from '../support.ts';
 
 const MODULE = join(HERE, 'zlint');

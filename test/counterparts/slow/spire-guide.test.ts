@@ -6,8 +6,8 @@ import { delimiter, dirname, join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { connect } from '../../../broker/client/client.ts';
 import { roleUsers } from '../../../hsm-adapters/processes/isolation.ts';
-import { Guide } from '../../fakes/guide.ts';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
+import { Guide } from '../../fakes/commands/guide.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
 import { counterpart, GCC, GO } from '../support.ts';
 import { buildSigner, buildSpire, IDENTITIES, Spire } from './spire.ts';
 
@@ -54,14 +54,13 @@ counterpart(
       const serve = async () => {
         instance = await instance.serveAgain();
       };
-      const before = new Guide('docs/guides/workload-identity.md', {
+      const before = new Guide('docs/guides/use-spire.md', {
         cwd,
         fill,
         instead: { 'lastmile serve': serve },
       });
-      before.take('2. Use SPIRE');
-      const profiles = before.take('2. Use SPIRE');
-      await before.next('2. Use SPIRE');
+      const profiles = before.take('2. Change the client profiles');
+      await before.next('3. Change the broker');
       target = `127.0.0.1:${instance.workloadsPort}`;
       await before.run(
         profiles.replace('127.0.0.1:7443', target).replace(':7444', `:${instance.controlPort}`),

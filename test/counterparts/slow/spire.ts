@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { uriNames } from '../../../broker/client/transport/names.ts';
 import { replaceFile } from '../../../broker/common/fs/replace-file.ts';
-import { freePort } from '../../fakes/free-port.ts';
+import { freePort } from '../../fakes/network/free-port.ts';
 import { Daemon } from '../../with-tools/modules/daemon.ts';
 import { built, goInstall, HERE, must, put, run } from '../support.ts';
 

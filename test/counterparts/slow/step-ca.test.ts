@@ -9,9 +9,9 @@ import { delimiter, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { connect, type LastmileClient } from '../../../broker/client/client.ts';
-import { freePorts } from '../../fakes/free-port.ts';
-import { Guide } from '../../fakes/guide.ts';
-import { type RunningInstance, serveInstance } from '../../fakes/instance.ts';
+import { Guide } from '../../fakes/commands/guide.ts';
+import { type RunningInstance, serveInstance } from '../../fakes/instance/instance.ts';
+import { freePorts } from '../../fakes/network/free-port.ts';
 import { built, counterpart, GO, must } from '../support.ts';
 
 const VERSION = 'v0.31.0';

@@ -5,8 +5,8 @@ import { afterAll, beforeAll, expect, test } from 'vitest';
 import type { LastmileClient } from '../../../broker/client/client.ts';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
 import { roleUsers } from '../../../hsm-adapters/processes/isolation.ts';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
-import { allowPayments, operator, status, tokenOf, workload } from '../../fakes/instance-clients.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
+import { allowPayments, operator, status, tokenOf, workload } from '../../fakes/instance/instance-clients.ts';
 import { counterpart, type Need } from '../support.ts';
 import { type SoftTpm, startSoftTpm, TPM_MODULE } from './tpm.ts';
 

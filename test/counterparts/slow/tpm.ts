@@ -3,7 +3,7 @@ import { chmodSync, mkdirSync } from 'node:fs';
 import { connect } from 'node:net';
 import { join } from 'node:path';
 import type { ChildUser } from '../../../hsm-adapters/processes/child-side.ts';
-import { freePorts } from '../../fakes/free-port.ts';
+import { freePorts } from '../../fakes/network/free-port.ts';
 import { Daemon } from '../../with-tools/modules/daemon.ts';
 import {
   give,

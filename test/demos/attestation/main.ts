@@ -4,11 +4,17 @@ import { copyFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { YAMLMap, YAMLSeq } from 'yaml';
 import { connect, LastmileError } from '../../../broker/client/client.ts';
-import { createTpmCa } from '../../fakes/ek-certificate.ts';
-import { startInstance } from '../../fakes/instance.ts';
-import { connectOptions, type Entry, entries, operator, readProfile } from '../../fakes/instance-clients.ts';
+import { createTpmCa } from '../../fakes/identity/ek-certificate.ts';
+import { type Swtpm, startSwtpm } from '../../fakes/identity/swtpm.ts';
+import { startInstance } from '../../fakes/instance/instance.ts';
+import {
+  connectOptions,
+  type Entry,
+  entries,
+  operator,
+  readProfile,
+} from '../../fakes/instance/instance-clients.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
-import { type Swtpm, startSwtpm } from '../../fakes/swtpm.ts';
 
 interface AttestedEntry extends Entry {
   readonly attested?: { readonly evidence: readonly { kind: string; claims: Record<string, string> }[] };

@@ -4,9 +4,9 @@ import { deepStrictEqual } from 'node:assert/strict';
 import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { ROOT, run } from '../../counterparts/support.ts';
-import { MAIN, runLastmile } from '../../fakes/instance.ts';
-import { type At, operator } from '../../fakes/instance-clients.ts';
-import { tamperedBundles } from '../../fakes/tampered-bundle.ts';
+import { tamperedBundles } from '../../fakes/audit/tampered-bundle.ts';
+import { MAIN, runLastmile } from '../../fakes/instance/instance.ts';
+import { type At, operator } from '../../fakes/instance/instance-clients.ts';
 
 const BUNDLE = 'pipeline.bundle';
 

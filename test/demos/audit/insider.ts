@@ -4,9 +4,9 @@ import { equal, match } from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { type CountingCryptoki, ckaIdOf } from '../../fakes/counting-cryptoki.ts';
-import { type RunningInstance, serveInstance } from '../../fakes/instance.ts';
-import { type At, operator } from '../../fakes/instance-clients.ts';
+import { type RunningInstance, serveInstance } from '../../fakes/instance/instance.ts';
+import { type At, operator } from '../../fakes/instance/instance-clients.ts';
+import { type CountingCryptoki, ckaIdOf } from '../../fakes/modules/counting-cryptoki.ts';
 
 const BACKED_UP = ['audit', 'state'];
 

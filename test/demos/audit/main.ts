@@ -6,12 +6,12 @@
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { table } from '../../../broker/cli/shared/output.ts';
-import { CountingCryptoki } from '../../fakes/counting-cryptoki.ts';
-import { startInstance } from '../../fakes/instance.ts';
+import { FakeWitness, witnessPolicyText } from '../../fakes/audit/witness.ts';
+import { attestationOf, FakeIssuer } from '../../fakes/identity/issuers.ts';
+import { startInstance } from '../../fakes/instance/instance.ts';
+import { endPolicyWith } from '../../fakes/instance/instance-policy.ts';
 import { editYaml, putFile } from '../../fakes/instance-config.ts';
-import { endPolicyWith } from '../../fakes/instance-policy.ts';
-import { attestationOf, FakeIssuer } from '../../fakes/issuers.ts';
-import { FakeWitness, witnessPolicyText } from '../../fakes/witness.ts';
+import { CountingCryptoki } from '../../fakes/modules/counting-cryptoki.ts';
 import { tamperWithBundle, verifyBundle, writeBundle } from './bundle.ts';
 import { backUp, rollBack, signAroundTheBroker } from './insider.ts';
 import { containThief, findThief, showReport } from './thief.ts';

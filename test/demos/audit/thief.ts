@@ -4,10 +4,10 @@ import { deepStrictEqual, equal, ok } from 'node:assert/strict';
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { ImpactReport } from '../../../broker/incident/impact/report.ts';
-import { type At, operator } from '../../fakes/instance-clients.ts';
+import { onTerminal } from '../../fakes/commands/terminal.ts';
+import { type At, operator } from '../../fakes/instance/instance-clients.ts';
+import { lastmileJson } from '../../fakes/instance/instance-people.ts';
 import { putFile } from '../../fakes/instance-config.ts';
-import { lastmileJson } from '../../fakes/instance-people.ts';
-import { onTerminal } from '../../fakes/terminal.ts';
 import type { Traffic } from './traffic.ts';
 
 const IMPACT = 'audit impact --as auditor --issuer github --claim run_id --known-good';

@@ -3,9 +3,9 @@
 import { hash } from 'node:crypto';
 import { join } from 'node:path';
 import { connect, type LastmileClient } from '../../../broker/client/client.ts';
-import type { RunningInstance } from '../../fakes/instance.ts';
-import { readProfile } from '../../fakes/instance-clients.ts';
-import type { FakeIssuer } from '../../fakes/issuers.ts';
+import type { FakeIssuer } from '../../fakes/identity/issuers.ts';
+import type { RunningInstance } from '../../fakes/instance/instance.ts';
+import { readProfile } from '../../fakes/instance/instance-clients.ts';
 
 /** Matches the offset in backdated-lastmile.ts. */
 const DAYS = 42;

@@ -6,10 +6,10 @@
 
 import { parseArgs } from 'node:util';
 import { table } from '../../../broker/cli/shared/output.ts';
-import { configureNextPins, writeNextPins } from '../../fakes/changing-tokens.ts';
-import { startCluster } from '../../fakes/cluster.ts';
-import { FaultyCryptoki } from '../../fakes/faulty-cryptoki.ts';
-import { MODULE } from '../../fakes/instance-tokens.ts';
+import { startCluster } from '../../fakes/cluster/cluster.ts';
+import { configureNextPins, writeNextPins } from '../../fakes/instance/changing-tokens.ts';
+import { MODULE } from '../../fakes/instance/instance-tokens.ts';
+import { FaultyCryptoki } from '../../fakes/modules/faulty-cryptoki.ts';
 import { faultsOf } from '../rotation/table.ts';
 import { startBalancer } from './balancer.ts';
 import { Load } from './load.ts';

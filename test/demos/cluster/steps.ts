@@ -3,8 +3,8 @@
 import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { LastmileError } from '../../../broker/client/client.ts';
-import type { ClusterBroker } from '../../fakes/cluster.ts';
-import type { FaultyCryptoki } from '../../fakes/faulty-cryptoki.ts';
+import type { ClusterBroker } from '../../fakes/cluster/cluster.ts';
+import type { FaultyCryptoki } from '../../fakes/modules/faulty-cryptoki.ts';
 import { type Load, MESSAGE, SIGNING, until } from './load.ts';
 
 export type Brokers = readonly [ClusterBroker, ClusterBroker, ClusterBroker];

@@ -1,9 +1,9 @@
 /** The demo's Workload API providers: SPIRE, or a stand-in for machines that have not built it. */
 
 import { buildSpire, IDENTITIES, Spire } from '../../counterparts/slow/spire.ts';
-import { FakeIssuer } from '../../fakes/issuers.ts';
+import { FakeIssuer } from '../../fakes/identity/issuers.ts';
+import { FakeWorkloadApi } from '../../fakes/identity/workload-api.ts';
 import { createTestPki } from '../../fakes/pki.ts';
-import { FakeWorkloadApi } from '../../fakes/workload-api.ts';
 
 export interface Agent extends AsyncDisposable {
   readonly name: string;

@@ -7,7 +7,7 @@ import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { exportJWK, generateKeyPair, type JWTPayload, SignJWT } from 'jose';
-import { AUDIENCE, attestationOf, FakeIssuer } from '../../fakes/issuers.ts';
+import { AUDIENCE, attestationOf, FakeIssuer } from '../../fakes/identity/issuers.ts';
 
 const [JOSE, PYJWT] = ['https://jose.example.org', 'https://python.example.org'];
 

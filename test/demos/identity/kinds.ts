@@ -3,10 +3,10 @@
 import { mkdtempSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { IdentityOptions } from '../../../broker/client/transport/identity-options.ts';
-import { PAYMENTS } from '../../fakes/instance-clients.ts';
-import { AUDIENCE, FakeIssuer } from '../../fakes/issuers.ts';
+import { AUDIENCE, FakeIssuer } from '../../fakes/identity/issuers.ts';
+import { writeSvidFiles } from '../../fakes/identity/svid-files.ts';
+import { PAYMENTS } from '../../fakes/instance/instance-clients.ts';
 import { createTestPki } from '../../fakes/pki.ts';
-import { writeSvidFiles } from '../../fakes/svid-files.ts';
 import type { Agent } from './agents.ts';
 import type { Issuers } from './issuers.ts';
 

@@ -2,7 +2,7 @@
 
 import { setTimeout as pause } from 'node:timers/promises';
 import type { LastmileClient } from '../../../broker/client/client.ts';
-import { type At, BILLING, PAYMENTS } from '../../fakes/instance-clients.ts';
+import { type At, BILLING, PAYMENTS } from '../../fakes/instance/instance-clients.ts';
 import { isSignedBy, MESSAGE, publicKeysOf } from '../rotation/answers.ts';
 import { type Request, type Row, Table } from '../rotation/table.ts';
 import { connectWithSvid, svidName } from './week.ts';

@@ -3,7 +3,7 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { parseArgs } from 'node:util';
-import { MAIN } from '../../fakes/instance.ts';
+import { MAIN } from '../../fakes/instance/instance.ts';
 import { prepareForTheft, respondToTheft } from './theft.ts';
 import { Transcript } from './transcript.ts';
 import { startInstanceWithWeek } from './week.ts';

@@ -6,11 +6,17 @@ import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import type { Containment } from '../../../broker/cli/investigation/impact/containment.ts';
 import { table } from '../../../broker/cli/shared/output.ts';
-import { runLastmile } from '../../fakes/instance.ts';
-import { fingerprint, issueSvid, operator, PAYMENTS, refusal } from '../../fakes/instance-clients.ts';
+import { runLastmile } from '../../fakes/instance/instance.ts';
+import {
+  fingerprint,
+  issueSvid,
+  operator,
+  PAYMENTS,
+  refusal,
+} from '../../fakes/instance/instance-clients.ts';
+import { trustInstance } from '../../fakes/instance/publishing-instance.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
-import { NetworkPath } from '../../fakes/network-path.ts';
-import { trustInstance } from '../../fakes/publishing-instance.ts';
+import { NetworkPath } from '../../fakes/network/network-path.ts';
 import { until } from '../../fault/broker/harness.ts';
 import { MESSAGE } from '../rotation/answers.ts';
 import { steal, verdictOn } from '../rotation/incident.ts';

@@ -1,9 +1,9 @@
 /** Prints the demo's steps with their times, and runs and shows the operator's commands. */
 
 import { shellWord } from '../../../broker/common/command-hint.ts';
-import { runLastmile } from '../../fakes/instance.ts';
-import type { At } from '../../fakes/instance-clients.ts';
-import { onTerminal } from '../../fakes/terminal.ts';
+import { onTerminal } from '../../fakes/commands/terminal.ts';
+import { runLastmile } from '../../fakes/instance/instance.ts';
+import type { At } from '../../fakes/instance/instance-clients.ts';
 
 export class Transcript {
   readonly #interrupted: AbortSignal;

@@ -101,7 +101,7 @@ function copy(recorded: Recorded, at: number, settings: CopySettings): TimedDraf
     attempts: entry.attempts?.map((one) => ({ ...one, token: random.pick(serials), micros: vary(300) })),
     latencyMicros: entry.latencyMicros && 1200 + vary(700),
     attested: attested && shifted(attested, shift),
-    detail: detail && shifted(detail, shift),
+    detail: detail && shifted(withoutBindings(detail), shift),
     inputs: inputs && {
       ...shifted(inputs, shift),
       // An SVID lasts all week, but a CI run's credential is new.
@@ -110,6 +110,11 @@ function copy(recorded: Recorded, at: number, settings: CopySettings): TimedDraf
     },
   };
   return { at, draft };
+}
+
+/** The state has no binding of a synthetic bearer token, so the next broker would report that it is older than the log. */
+function withoutBindings({ bound: _, ...detail }: NonNullable<EntryDraft['detail']>): typeof detail {
+  return detail;
 }
 
 /** Moves each time in `value`: ISO strings, Unix seconds and milliseconds, and their encodings as typed facts. */

@@ -11,7 +11,8 @@ import { systemClock } from '../../../broker/audit/write/clock.ts';
 import { FileStorage } from '../../../broker/audit/write/file-storage.ts';
 import { connect, type LastmileClient } from '../../../broker/client/client.ts';
 import type { ConnectOptions } from '../../../broker/client/transport/transport.ts';
-import { type RunningInstance, serveInstance, startInstance } from '../../fakes/instance.ts';
+import { attestationOf, FakeIssuer } from '../../fakes/identity/issuers.ts';
+import { type RunningInstance, serveInstance, startInstance } from '../../fakes/instance/instance.ts';
 import {
   type At,
   connectOptions,
@@ -19,9 +20,8 @@ import {
   operator,
   query,
   refusal,
-} from '../../fakes/instance-clients.ts';
+} from '../../fakes/instance/instance-clients.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
-import { attestationOf, FakeIssuer } from '../../fakes/issuers.ts';
 import { backdate } from './backdate.ts';
 import { type Recording, syntheticEntries } from './week-entries.ts';
 import { type Ciphertexts, KEYS, RULES, WORKLOADS, type Workload } from './workloads.ts';

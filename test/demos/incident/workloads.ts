@@ -2,7 +2,7 @@
 
 import { hash } from 'node:crypto';
 import type { LastmileClient, RequestContext } from '../../../broker/client/client.ts';
-import { BILLING, PAYMENTS } from '../../fakes/instance-clients.ts';
+import { BILLING, PAYMENTS } from '../../fakes/instance/instance-clients.ts';
 
 const service = (name: string): string => `spiffe://example.org/ns/${name.replace('/', '/sa/')}`;
 

@@ -3,7 +3,7 @@
 import { existsSync } from 'node:fs';
 import { delimiter, join, resolve } from 'node:path';
 import { table } from '../../../broker/cli/shared/output.ts';
-import { startInstance } from '../../fakes/instance.ts';
+import { startInstance } from '../../fakes/instance/instance.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
 import { signWithCosign } from './cosign.ts';
 import { P11_KIT_CLIENT, signJar } from './jar.ts';

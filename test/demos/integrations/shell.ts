@@ -4,8 +4,8 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { pathWithAgent } from '../../fakes/agent.ts';
-import { typeIn } from '../../fakes/terminal.ts';
+import { pathWithAgent } from '../../fakes/agent/agent.ts';
+import { typeIn } from '../../fakes/commands/terminal.ts';
 
 export const print = (text: string): void => void process.stdout.write(`${text}\n`);
 

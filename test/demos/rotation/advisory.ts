@@ -10,11 +10,15 @@ import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import type { LastmileClient } from '../../../broker/client/client.ts';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
-import { configureNextPins, installNextVersion, writeNextPins } from '../../fakes/changing-tokens.ts';
-import { FaultyCryptoki } from '../../fakes/faulty-cryptoki.ts';
-import { runLastmile, startInstance } from '../../fakes/instance.ts';
-import { allowPayments, operator, workload } from '../../fakes/instance-clients.ts';
-import { initialiseAgain } from '../../fakes/instance-tokens.ts';
+import {
+  configureNextPins,
+  installNextVersion,
+  writeNextPins,
+} from '../../fakes/instance/changing-tokens.ts';
+import { runLastmile, startInstance } from '../../fakes/instance/instance.ts';
+import { allowPayments, operator, workload } from '../../fakes/instance/instance-clients.ts';
+import { initialiseAgain } from '../../fakes/instance/instance-tokens.ts';
+import { FaultyCryptoki } from '../../fakes/modules/faulty-cryptoki.ts';
 import { edit } from '../../fault/broker/harness.ts';
 import { isSignedBy, MESSAGE, publicKeysOf } from './answers.ts';
 import { faultsOf, type Request, type Row, Table } from './table.ts';

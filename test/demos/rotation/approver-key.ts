@@ -5,9 +5,9 @@ import { join } from 'node:path';
 import type { LastmileClient } from '../../../broker/client/client.ts';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
 import { LastmileError } from '../../../broker/client/transport/errors.ts';
-import { Person } from '../../fakes/approval-fixture.ts';
-import { PAYMENTS } from '../../fakes/instance-clients.ts';
-import { rejectionOf } from '../../fakes/rejection.ts';
+import { Person } from '../../fakes/approvals/approval-fixture.ts';
+import { PAYMENTS } from '../../fakes/instance/instance-clients.ts';
+import { rejectionOf } from '../../fakes/runner/rejection.ts';
 import { isSignedBy, MESSAGE, publicKeysOf } from './answers.ts';
 import type { Table } from './table.ts';
 

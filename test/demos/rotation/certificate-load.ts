@@ -2,7 +2,7 @@
 
 import type { X509Certificate } from 'node:crypto';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
-import { ISSUING, type IssuingCa } from '../../fakes/issuing-ca.ts';
+import { ISSUING, type IssuingCa } from '../../fakes/certificates/issuing-ca.ts';
 import { until } from '../../fault/broker/harness.ts';
 import type { Table } from './table.ts';
 

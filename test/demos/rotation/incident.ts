@@ -6,9 +6,15 @@
 import { join } from 'node:path';
 import { createRemoteJWKSet, errors, jwtVerify } from 'jose';
 import type { LastmileClient } from '../../../broker/client/client.ts';
-import { runLastmile } from '../../fakes/instance.ts';
-import { fingerprint, issueSvid, PAYMENTS, refusal, workload } from '../../fakes/instance-clients.ts';
-import { startPublishingInstance, trustInstance } from '../../fakes/publishing-instance.ts';
+import { runLastmile } from '../../fakes/instance/instance.ts';
+import {
+  fingerprint,
+  issueSvid,
+  PAYMENTS,
+  refusal,
+  workload,
+} from '../../fakes/instance/instance-clients.ts';
+import { startPublishingInstance, trustInstance } from '../../fakes/instance/publishing-instance.ts';
 import { until } from '../../fault/broker/harness.ts';
 import { Loads, SIGNING } from './loads.ts';
 import type { Row } from './table.ts';

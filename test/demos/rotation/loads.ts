@@ -4,9 +4,9 @@ import { createPublicKey, type KeyObject } from 'node:crypto';
 import { createRemoteJWKSet, errors, jwtVerify } from 'jose';
 import type { CallOptions, LastmileClient, Signed } from '../../../broker/client/client.ts';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
-import { paceLoad } from '../../fakes/property-runs.ts';
-import type { PythonVerifier } from '../../fakes/python-verifier.ts';
-import { randomFrom, SEED } from '../../fakes/seed.ts';
+import type { PythonVerifier } from '../../fakes/key-use/python-verifier.ts';
+import { paceLoad } from '../../fakes/runner/property-runs.ts';
+import { randomFrom, SEED } from '../../fakes/runner/seed.ts';
 import { Answers, isCompromisedRefusal, isSignedBy, MESSAGE } from './answers.ts';
 import { type Request, Table } from './table.ts';
 

@@ -8,8 +8,8 @@ import {
   ownModule,
   runTokens,
   writeNextPins,
-} from '../../fakes/changing-tokens.ts';
-import type { RunningInstance } from '../../fakes/instance.ts';
+} from '../../fakes/instance/changing-tokens.ts';
+import type { RunningInstance } from '../../fakes/instance/instance.ts';
 
 export function pinAndModule() {
   const module = ownModule();

@@ -2,10 +2,10 @@
 
 import { setTimeout as pause } from 'node:timers/promises';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
-import { operator, workload } from '../../fakes/instance-clients.ts';
-import { issuingCa } from '../../fakes/issuing-ca.ts';
-import { startPublishingInstance, trustInstance } from '../../fakes/publishing-instance.ts';
-import { startPythonVerifier } from '../../fakes/python-verifier.ts';
+import { issuingCa } from '../../fakes/certificates/issuing-ca.ts';
+import { operator, workload } from '../../fakes/instance/instance-clients.ts';
+import { startPublishingInstance, trustInstance } from '../../fakes/instance/publishing-instance.ts';
+import { startPythonVerifier } from '../../fakes/key-use/python-verifier.ts';
 import { verifyAudit } from '../../fault/broker/harness.ts';
 import { approverKeyRound } from './approver-key.ts';
 import { certificateLoad } from './certificate-load.ts';

@@ -1,7 +1,7 @@
 /** Counts the requests, retries and failures of a run under load, with a row for each kind of request. */
 
 import type { CallOptions } from '../../../broker/client/client.ts';
-import { paceLoad } from '../../fakes/property-runs.ts';
+import { paceLoad } from '../../fakes/runner/property-runs.ts';
 
 export interface Row {
   readonly item: string;

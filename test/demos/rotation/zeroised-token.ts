@@ -2,8 +2,8 @@
 
 import { setTimeout as pause } from 'node:timers/promises';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
-import { type RunningInstance, runLastmile } from '../../fakes/instance.ts';
-import { initialiseAgain } from '../../fakes/instance-tokens.ts';
+import { type RunningInstance, runLastmile } from '../../fakes/instance/instance.ts';
+import { initialiseAgain } from '../../fakes/instance/instance-tokens.ts';
 
 type Instance = Pick<RunningInstance, 'directory'>;
 

@@ -1,6 +1,6 @@
 import { createHash, type KeyObject, verify } from 'node:crypto';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
-import { type Entry, entries } from '../../fakes/instance-clients.ts';
+import { type Entry, entries } from '../../fakes/instance/instance-clients.ts';
 import { signatureDigest } from '../../fault/broker/harness.ts';
 import { type Held, ONCE_KEY, PLAIN_KEY, type SoakLoad } from './load.ts';
 

@@ -1,5 +1,5 @@
 import { readFileSync } from 'node:fs';
-import type { RunningInstance } from '../../fakes/instance.ts';
+import type { RunningInstance } from '../../fakes/instance/instance.ts';
 import { descendants, isRunning } from '../../fault/broker/harness.ts';
 
 export type Fault = 'worker killed' | 'worker stopped' | 'gateway killed' | 'broker killed';

@@ -5,8 +5,8 @@ import { expect, it } from 'vitest';
 import { fsck } from '../../../broker/audit/fsck/fsck.ts';
 import { Archive } from '../../../broker/audit/retention/archive.ts';
 import { readIfPresent } from '../../../broker/audit/write/storage.ts';
-import { AgedLog, signatureDraft } from '../../fakes/aged-log.ts';
-import type { Fault, Step, Survival } from '../../fakes/fake-storage.ts';
+import { AgedLog, signatureDraft } from '../../fakes/audit/aged-log.ts';
+import type { Fault, Step, Survival } from '../../fakes/audit/fake-storage.ts';
 
 const CASES: readonly [Fault, Survival][] = [
   ['crash-before', 'promised'],

@@ -7,7 +7,7 @@ import { describe, expect, it, onTestFinished } from 'vitest';
 import type { AuditLogOptions } from '../../../broker/audit/options.ts';
 import { lockDirectory } from '../../../broker/audit/write/directory-lock.ts';
 import { FileStorage } from '../../../broker/audit/write/file-storage.ts';
-import { AuditLogFixture, draftOf } from '../../fakes/audit-log-fixture.ts';
+import { AuditLogFixture, draftOf } from '../../fakes/audit/audit-log-fixture.ts';
 
 const INCONSISTENT = { reason: 'AUDIT_INCONSISTENT' };
 const recursive = { recursive: true };

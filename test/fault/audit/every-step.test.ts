@@ -1,9 +1,9 @@
-// @module-tag sweeps
+// @module-tag slow
 // @module-tag starts-first
 
 import { describe, expect, it } from 'vitest';
 import type { Sequencer } from '../../../broker/audit/sequencer.ts';
-import { FakeStorage, type Fault, type Step, type Survival } from '../../fakes/fake-storage.ts';
+import { FakeStorage, type Fault, type Step, type Survival } from '../../fakes/audit/fake-storage.ts';
 import { Trial } from './harness.ts';
 
 /** Exercises every storage operation: two publications, a full tile, a new segment and a close. */

@@ -7,9 +7,9 @@ import { encodeBase64, leafHash } from '../../../broker/audit/tlog/hash.ts';
 import { TreeEdge } from '../../../broker/audit/tlog/tree-edge.ts';
 import { verifyLog } from '../../../broker/audit/tlog/verify/verify-log.ts';
 import { readIfPresent } from '../../../broker/audit/write/storage.ts';
-import { FakeClock } from '../../fakes/fake-clock.ts';
-import type { FakeStorage } from '../../fakes/fake-storage.ts';
-import { makeLogSigner } from '../../fakes/log-signer.ts';
+import { FakeClock } from '../../fakes/audit/fake-clock.ts';
+import type { FakeStorage } from '../../fakes/audit/fake-storage.ts';
+import { makeLogSigner } from '../../fakes/audit/log-signer.ts';
 
 export const ORIGIN = 'log.example.org/fault';
 

@@ -3,8 +3,8 @@
 import { expect, it } from 'vitest';
 import { fsck } from '../../../broker/audit/fsck/fsck.ts';
 import { Archive } from '../../../broker/audit/retention/archive.ts';
-import { AgedLog } from '../../fakes/aged-log.ts';
-import type { Fault, Step, Survival } from '../../fakes/fake-storage.ts';
+import { AgedLog } from '../../fakes/audit/aged-log.ts';
+import type { Fault, Step, Survival } from '../../fakes/audit/fake-storage.ts';
 
 const CASES: readonly [Fault, Survival][] = [
   ...(['crash-before', 'crash-after'] as const).flatMap((fault) =>

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { encodeBatch } from '../../../broker/audit/write/segment.ts';
-import { FakeStorage } from '../../fakes/fake-storage.ts';
+import { FakeStorage } from '../../fakes/audit/fake-storage.ts';
 import { Trial } from './harness.ts';
 
 const isSegment = (path: string): boolean => path.startsWith('segments/');

@@ -1,13 +1,13 @@
-// @module-tag sweeps
+// @module-tag slow
 // @module-tag starts-first
 
 import { readdirSync, readFileSync } from 'node:fs';
 import { appendFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterAll, expect, it } from 'vitest';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
-import { operator, workload } from '../../fakes/instance-clients.ts';
-import { bundled } from '../../fakes/run-cache.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
+import { operator, workload } from '../../fakes/instance/instance-clients.ts';
+import { bundled } from '../../fakes/runner/run-cache.ts';
 import { KEY, until, verifyAudit } from './harness.ts';
 
 let instance: RunningInstance;

@@ -1,12 +1,12 @@
 import { execFileSync } from 'node:child_process';
 import { type KeyObject, randomBytes } from 'node:crypto';
-import { closeSync, openSync, renameSync, rmSync, writeSync } from 'node:fs';
+import { closeSync, openSync, renameSync, rmSync, statfsSync, writeSync } from 'node:fs';
 import { cp } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import type { LastmileClient } from '../../../broker/client/client.ts';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
 import {
   operator,
   refusal,
@@ -14,8 +14,8 @@ import {
   status,
   untilStatus,
   workload,
-} from '../../fakes/instance-clients.ts';
-import { canMount } from '../../fakes/mounting.ts';
+} from '../../fakes/instance/instance-clients.ts';
+import { canMount } from '../../fakes/system/mounting.ts';
 import { findings, KEY, Load, publicKeyOf, until, verifyAudit, wholeLog } from './harness.ts';
 
 /** Larger than the log's reserve for allowed operations, so refusals are logged until the disk is filled. */
@@ -118,6 +118,19 @@ describe.skipIf(!canMount())(
         isSound: true,
         isSignatureVerified: true,
       });
+    });
+
+    it('names the inodes when they run out', async () => {
+      const setInodes = (count: number) => execFileSync('mount', ['-o', `remount,nr_inodes=${count}`, audit]);
+      const summaries = async () => (await status(asOperator)).alarms.map(({ summary }) => summary).join();
+      const { files, ffree } = statfsSync(audit);
+      setInodes(files - ffree + 20);
+      try {
+        expect(await summaries()).toMatch(/the disk of the log, .* \d+ inodes free: key use stops/);
+      } finally {
+        setInodes(files);
+      }
+      expect(await summaries()).not.toContain('inodes');
     });
 
     it('every released signature is in the audit log after SIGKILL on a full disk', async () => {

@@ -5,8 +5,15 @@ import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
 import { type LastmileClient, LastmileError, type Signed } from '../../../broker/client/client.ts';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
-import { entries, operator, status, tokenOf, untilStatus, workload } from '../../fakes/instance-clients.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
+import {
+  entries,
+  operator,
+  status,
+  tokenOf,
+  untilStatus,
+  workload,
+} from '../../fakes/instance/instance-clients.ts';
 import {
   descendants,
   edit,

@@ -2,7 +2,7 @@ import { createHash, createPublicKey, type KeyObject, verify } from 'node:crypto
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { type LastmileClient, LastmileError } from '../../../broker/client/client.ts';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
-import { runLastmile } from '../../fakes/instance.ts';
+import { runLastmile } from '../../fakes/instance/instance.ts';
 import {
   type At,
   type Entry,
@@ -12,8 +12,8 @@ import {
   status,
   tokenOf,
   untilStatus,
-} from '../../fakes/instance-clients.ts';
-import { paceLoad } from '../../fakes/property-runs.ts';
+} from '../../fakes/instance/instance-clients.ts';
+import { paceLoad } from '../../fakes/runner/property-runs.ts';
 
 /** Helpers for whole-broker fault tests: a load generator that keeps its results, and process inspection. */
 

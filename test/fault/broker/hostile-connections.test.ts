@@ -9,8 +9,14 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import type { LastmileClient } from '../../../broker/client/client.ts';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
 import { codec } from '../../../broker/proto/codec.ts';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
-import { operator, readProfile, status, untilStatus, workload } from '../../fakes/instance-clients.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
+import {
+  operator,
+  readProfile,
+  status,
+  untilStatus,
+  workload,
+} from '../../fakes/instance/instance-clients.ts';
 import { KEY, Load, processOf, residentBytes, until } from './harness.ts';
 
 const MIB = 1024 * 1024;

@@ -1,12 +1,12 @@
-// @module-tag sweeps
+// @module-tag slow
 // @module-tag starts-first
 
 import type { KeyObject } from 'node:crypto';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import type { LastmileClient } from '../../../broker/client/client.ts';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
-import { operator, tokenOf, untilStatus, workload } from '../../fakes/instance-clients.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
+import { operator, tokenOf, untilStatus, workload } from '../../fakes/instance/instance-clients.ts';
 import {
   descendants,
   findings,

@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag slow
 
 import { type ChildProcess, spawn } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
@@ -8,9 +8,9 @@ import { join } from 'node:path';
 import { decodeJwt } from 'jose';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
-import { MAIN, type RunningInstance, startInstance } from '../../fakes/instance.ts';
-import { type Entry, entries, operator, PAYMENTS } from '../../fakes/instance-clients.ts';
-import { approve, type InstancePerson, lastmile, makePerson } from '../../fakes/instance-people.ts';
+import { MAIN, type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
+import { type Entry, entries, operator, PAYMENTS } from '../../fakes/instance/instance-clients.ts';
+import { approve, type InstancePerson, lastmile, makePerson } from '../../fakes/instance/instance-people.ts';
 import { processOf, until, verifyAudit } from './harness.ts';
 
 /**

@@ -1,9 +1,9 @@
-// @module-tag long
+// @module-tag slow
 
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
 import { codec } from '../../../broker/proto/codec.ts';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
 import {
   BILLING,
   type Entry,
@@ -15,7 +15,7 @@ import {
   status,
   untilStatus,
   workload,
-} from '../../fakes/instance-clients.ts';
+} from '../../fakes/instance/instance-clients.ts';
 import { edit, Load, verifyAudit } from './harness.ts';
 
 const REQUESTS = 20_000;

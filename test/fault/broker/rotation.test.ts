@@ -1,10 +1,10 @@
-// @module-tag sweeps
+// @module-tag slow
 
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
 import type { Step } from '../../../broker/keys/rotation/rotation-state.ts';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
-import { operator } from '../../fakes/instance-clients.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
+import { operator } from '../../fakes/instance/instance-clients.ts';
 import { until, verifyAudit } from './harness.ts';
 
 let instance: RunningInstance;

@@ -13,8 +13,15 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import type { LastmileClient } from '../../../broker/client/client.ts';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
-import { type RunningInstance, runLastmile, startInstance } from '../../fakes/instance.ts';
-import { operator, refusal, status, tokenOf, untilStatus, workload } from '../../fakes/instance-clients.ts';
+import { type RunningInstance, runLastmile, startInstance } from '../../fakes/instance/instance.ts';
+import {
+  operator,
+  refusal,
+  status,
+  tokenOf,
+  untilStatus,
+  workload,
+} from '../../fakes/instance/instance-clients.ts';
 import {
   edit,
   findings,

@@ -1,8 +1,8 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { type RunningInstance, runLastmile, startInstance } from '../../fakes/instance.ts';
-import { entries, operator, tokenOf, untilStatus, workload } from '../../fakes/instance-clients.ts';
+import { type RunningInstance, runLastmile, startInstance } from '../../fakes/instance/instance.ts';
+import { entries, operator, tokenOf, untilStatus, workload } from '../../fakes/instance/instance-clients.ts';
 import { edit, isServing, KEY, killTokenWorker } from './harness.ts';
 
 /** OpenSC's logging proxy for PKCS#11 calls. */

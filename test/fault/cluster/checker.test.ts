@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag slow
 // @module-tag starts-first
 
 /**
@@ -8,7 +8,7 @@
 
 import { randomInt } from 'node:crypto';
 import { expect, test } from 'vitest';
-import { SEED } from '../../fakes/seed.ts';
+import { SEED } from '../../fakes/runner/seed.ts';
 import { runRound } from './round.ts';
 
 const MINUTE = 60_000;

@@ -1,7 +1,7 @@
 /** Starts and kills a round's brokers, and restarts one that exits in order to rejoin, as a service manager does. */
 
-import type { ClusterBroker } from '../../fakes/cluster.ts';
-import type { RunningInstance } from '../../fakes/instance.ts';
+import type { ClusterBroker } from '../../fakes/cluster/cluster.ts';
+import type { RunningInstance } from '../../fakes/instance/instance.ts';
 
 const SKEWED_CLOCK = new URL('./skewed-clock.ts', import.meta.url);
 const FORGETFUL = new URL('./forgetful.ts', import.meta.url);

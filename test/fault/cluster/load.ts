@@ -6,11 +6,11 @@ import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { type LastmileClient, LastmileError } from '../../../broker/client/client.ts';
 import { type ControlClient, connectControl } from '../../../broker/client/control-client.ts';
-import { Person } from '../../fakes/approval-fixture.ts';
-import type { ClusterBroker } from '../../fakes/cluster.ts';
-import { connectOptions, issueSvid, PAYMENTS } from '../../fakes/instance-clients.ts';
+import { Person } from '../../fakes/approvals/approval-fixture.ts';
+import type { ClusterBroker } from '../../fakes/cluster/cluster.ts';
+import { typeIn } from '../../fakes/commands/terminal.ts';
+import { connectOptions, issueSvid, PAYMENTS } from '../../fakes/instance/instance-clients.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
-import { typeIn } from '../../fakes/terminal.ts';
 import {
   emptyHistory,
   type History,
@@ -259,11 +259,20 @@ export class Load {
   async readLogs(): Promise<void> {
     const query = 'audit query --directory audit --kind key-use --decision allow --all --format jsonl';
     for (const { broker, origin } of this.#clients) {
-      const { code, out, err } = await typeIn(broker.directory, query.split(' '));
-      // 5 says that the other members' logs are missing.
-      if (code !== 0 && code !== 5) throw new Error(err);
-      for (const line of out.split('\n').filter(Boolean)) {
-        const entry = JSON.parse(line);
+      const read = async () => {
+        const { code, out, err } = await typeIn(broker.directory, query.split(' '));
+        // 5 says that the other members' logs are missing.
+        if (code !== 0 && code !== 5) throw new Error(err);
+        return out.split('\n').flatMap((line) => (line === '' ? [] : [JSON.parse(line)]));
+      };
+      const lastCited = this.#lastCitedAt(origin);
+      let entries = await read();
+      // The files show an entry only from the next checkpoint on. The checker reports one that never appears.
+      for (let i = 0; i < 10 && !entries.some(({ leaf }) => leaf >= lastCited); i++) {
+        await pause(1000);
+        entries = await read();
+      }
+      for (const entry of entries) {
         const { leaf, inputs, performed, request = '' } = entry;
         this.history.entries.set(`${origin} ${leaf}`, loggedUse(entry));
         const cited = inputs?.approval as { id: string; use: number } | undefined;
@@ -271,6 +280,11 @@ export class Load {
         this.history.approvalUses.push({ approval: cited.id, use: cited.use, request });
       }
     }
+  }
+
+  #lastCitedAt(origin: string): number {
+    const cited = this.history.tries.map(({ cites }) => cites?.entry.split(' ') ?? []);
+    return Math.max(0, ...cited.filter(([log]) => log === origin).map(([, leaf]) => Number(leaf)));
   }
 
   [Symbol.dispose](): void {

@@ -4,9 +4,9 @@ import { createCipheriv } from 'node:crypto';
 import type { CallOptions, LastmileClient } from '../../../broker/client/client.ts';
 import { CKK } from '../../../hsm-adapters/pkcs11/cryptoki/constants.ts';
 import type { Operation } from '../../../policy/operations.ts';
-import type { ClusterBroker } from '../../fakes/cluster.ts';
-import { placeForeign } from '../../fakes/instance-tokens.ts';
-import { SSH_REQUEST } from '../../fakes/ssh-request.ts';
+import { SSH_REQUEST } from '../../fakes/certificates/ssh-request.ts';
+import type { ClusterBroker } from '../../fakes/cluster/cluster.ts';
+import { placeForeign } from '../../fakes/instance/instance-tokens.ts';
 import {
   digest,
   fromDer,

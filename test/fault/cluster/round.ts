@@ -1,8 +1,8 @@
 /** Runs one cluster under load through a fault schedule, and reports the result. */
 
 import { setTimeout as pause } from 'node:timers/promises';
-import { type ClusterBroker, type RunningCluster, startCluster } from '../../fakes/cluster.ts';
-import type { Standby } from '../../fakes/postgres.ts';
+import { type ClusterBroker, type RunningCluster, startCluster } from '../../fakes/cluster/cluster.ts';
+import type { Standby } from '../../fakes/cluster/postgres.ts';
 import { Fleet, startForgetful } from './fleet.ts';
 import { fullestWindow, KINDS, RULES, usesOf, violations } from './history.ts';
 import { addRules, Load, PATIENCE_MS } from './load.ts';

@@ -1,7 +1,7 @@
 /** Changes a round's members, and loses zones: a broker fails with the primary, and the standby that lags is promoted. */
 
 import { setTimeout as pause } from 'node:timers/promises';
-import type { ClusterBroker, RunningCluster } from '../../fakes/cluster.ts';
+import type { ClusterBroker, RunningCluster } from '../../fakes/cluster/cluster.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
 import { type Fleet, REMOVED, startForgetful } from './fleet.ts';
 import type { Load } from './load.ts';

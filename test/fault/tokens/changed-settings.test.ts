@@ -15,11 +15,11 @@ import { FreezeRows } from '../../../broker/state/tables/freeze-rows.ts';
 import type { TokenConfig } from '../../../hsm-adapters/adapter.ts';
 import { WorkerFrame } from '../../../hsm-adapters/protocol/worker-frames.ts';
 import { createTokenAdapter } from '../../../hsm-adapters/supervisor/token-supervisor.ts';
-import { expectAlarm } from '../../fakes/alarms.ts';
-import { digestOf, installNextVersion } from '../../fakes/changing-tokens.ts';
-import { FakeLog } from '../../fakes/fake-log.ts';
-import { FAKE_CONFIG, FAKE_INFO, FakeWorker } from '../../fakes/fake-token-worker.ts';
-import { SMALLEST_CONFIG } from '../../fakes/smallest-config.ts';
+import { FakeLog } from '../../fakes/audit/fake-log.ts';
+import { digestOf, installNextVersion } from '../../fakes/instance/changing-tokens.ts';
+import { SMALLEST_CONFIG } from '../../fakes/instance/smallest-config.ts';
+import { expectAlarm } from '../../fakes/monitoring/alarms.ts';
+import { FAKE_CONFIG, FAKE_INFO, FakeWorker } from '../../fakes/tokens/fake-token-worker.ts';
 
 const supervise: typeof createTokenAdapter = (options) => {
   if (device.isReal) return createTokenAdapter(options);

@@ -1,11 +1,18 @@
-// @module-tag long
+// @module-tag slow
 
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import type { LastmileClient } from '../../../broker/client/client.ts';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
-import { type RunningInstance, runLastmile, startInstance } from '../../fakes/instance.ts';
-import { entries, operator, status, tokenOf, untilStatus, workload } from '../../fakes/instance-clients.ts';
+import { type RunningInstance, runLastmile, startInstance } from '../../fakes/instance/instance.ts';
+import {
+  entries,
+  operator,
+  status,
+  tokenOf,
+  untilStatus,
+  workload,
+} from '../../fakes/instance/instance-clients.ts';
 import { edit, findings, isServing, Load, publicKeyOf, verifyAudit, wholeLog } from '../broker/harness.ts';
 
 /** A module that never loads beside two tokens that serve. */

@@ -18,10 +18,15 @@ import { SupervisedChild } from '../../../hsm-adapters/processes/child-process.t
 import type { ChildUser } from '../../../hsm-adapters/processes/child-side.ts';
 import { createTokenAdapter } from '../../../hsm-adapters/supervisor/token-supervisor.ts';
 import type { UseMeter } from '../../../hsm-adapters/supervisor/use-meter.ts';
-import { FakeLog } from '../../fakes/fake-log.ts';
-import { FakeLedger } from '../../fakes/fake-token-worker.ts';
-import { FaultyCryptoki } from '../../fakes/faulty-cryptoki.ts';
-import { inlineVerifier } from '../../fakes/inline-verifier.ts';
+import { FakeLog } from '../../fakes/audit/fake-log.ts';
+import {
+  catalogIn,
+  consumersIn,
+  encryptionsIn,
+  freezesIn,
+  minDecryptIn,
+} from '../../fakes/cluster/stores.ts';
+import { inlineVerifier } from '../../fakes/key-use/inline-verifier.ts';
 import {
   callerOf,
   callFor,
@@ -29,8 +34,9 @@ import {
   policyOf,
   requestsIn,
   withoutLimits,
-} from '../../fakes/key-use-fixture.ts';
-import { catalogIn, consumersIn, encryptionsIn, freezesIn, minDecryptIn } from '../../fakes/stores.ts';
+} from '../../fakes/key-use/key-use-fixture.ts';
+import { FaultyCryptoki } from '../../fakes/modules/faulty-cryptoki.ts';
+import { FakeLedger } from '../../fakes/tokens/fake-token-worker.ts';
 import { MODULE, makeDirectory, makeToken, type SoftToken } from '../../integration/pkcs11/soft-token.ts';
 
 export interface FaultySettings {

@@ -2,7 +2,7 @@ import { execFileSync } from 'node:child_process';
 import { globSync, readFileSync, rmSync } from 'node:fs';
 import { expect, it, onTestFinished } from 'vitest';
 import { WorkerFrame } from '../../../hsm-adapters/protocol/worker-frames.ts';
-import { startInstance } from '../../fakes/instance.ts';
+import { startInstance } from '../../fakes/instance/instance.ts';
 import { makeDirectory, makeToken, TestWorker } from '../../integration/pkcs11/soft-token.ts';
 import { descendants } from '../broker/harness.ts';
 

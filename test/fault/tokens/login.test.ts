@@ -2,8 +2,8 @@
 
 import { afterEach, describe, expect, it, vi } from 'vitest';
 import { systemTimers } from '../../../hsm-adapters/processes/child-process.ts';
-import { ALWAYS } from '../../fakes/faulty-cryptoki.ts';
-import { callerOf, callFor } from '../../fakes/key-use-fixture.ts';
+import { callerOf, callFor } from '../../fakes/key-use/key-use-fixture.ts';
+import { ALWAYS } from '../../fakes/modules/faulty-cryptoki.ts';
 import { becomes, FaultyTokens } from './harness.ts';
 
 let all: FaultyTokens;

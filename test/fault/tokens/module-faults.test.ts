@@ -1,12 +1,12 @@
-// @module-tag long
+// @module-tag slow
 // @module-tag starts-first
 
 import { afterAll, afterEach, beforeAll, describe, expect, it, vi } from 'vitest';
 import { AdapterError } from '../../../hsm-adapters/adapter.ts';
 import { RETURN_CODES } from '../../../hsm-adapters/profiles/return-codes.ts';
-import { ALWAYS, type Call } from '../../fakes/faulty-cryptoki.ts';
-import { callerOf, callFor } from '../../fakes/key-use-fixture.ts';
-import { IS_FULL } from '../../fakes/property-runs.ts';
+import { callerOf, callFor } from '../../fakes/key-use/key-use-fixture.ts';
+import { ALWAYS, type Call } from '../../fakes/modules/faulty-cryptoki.ts';
+import { IS_FULL } from '../../fakes/runner/property-runs.ts';
 import { FaultyTokens, type Outcome } from './harness.ts';
 
 /** Injects each error code at each call, between two real workers and SoftHSM2. */

@@ -21,12 +21,12 @@ import { asPort } from '../../../broker/state/sqlite/port.ts';
 import { PinRows } from '../../../broker/state/tables/pin-rows.ts';
 import type { PinReference } from '../../../hsm-adapters/adapter.ts';
 import { createTokenAdapter } from '../../../hsm-adapters/supervisor/token-supervisor.ts';
-import { expectAlarm } from '../../fakes/alarms.ts';
-import { PIN_LINES, SWAP_LINES } from '../../fakes/change-steps.ts';
-import { installNextVersion } from '../../fakes/changing-tokens.ts';
-import { FakeLog } from '../../fakes/fake-log.ts';
-import { FAKE_CONFIG, FakeLedger } from '../../fakes/fake-token-worker.ts';
-import { FaultyCryptoki } from '../../fakes/faulty-cryptoki.ts';
+import { FakeLog } from '../../fakes/audit/fake-log.ts';
+import { PIN_LINES, SWAP_LINES } from '../../fakes/instance/change-steps.ts';
+import { installNextVersion } from '../../fakes/instance/changing-tokens.ts';
+import { FaultyCryptoki } from '../../fakes/modules/faulty-cryptoki.ts';
+import { expectAlarm } from '../../fakes/monitoring/alarms.ts';
+import { FAKE_CONFIG, FakeLedger } from '../../fakes/tokens/fake-token-worker.ts';
 import { MODULE, makeDirectory, makeToken, TestWorker } from '../../integration/pkcs11/soft-token.ts';
 import { becomes, KeyUseUnderLoad } from './harness.ts';
 

@@ -14,8 +14,8 @@ import { StateStore } from '../../../broker/state/sqlite/database.ts';
 import { PinRows } from '../../../broker/state/tables/pin-rows.ts';
 import { TokenRows } from '../../../broker/state/tables/token-rows.ts';
 import { pinName } from '../../../hsm-adapters/supervisor/pin-source.ts';
-import { FakeLedger } from '../../fakes/fake-token-worker.ts';
-import { ledgerIn } from '../../fakes/stores.ts';
+import { ledgerIn } from '../../fakes/cluster/stores.ts';
+import { FakeLedger } from '../../fakes/tokens/fake-token-worker.ts';
 
 const argv = ['/usr/bin/vault', '--token', 'hunter2'];
 const [EARLIER, NAME] = [`command:${JSON.stringify(argv)}`, pinName({ kind: 'command', argv })];

@@ -2,8 +2,8 @@ import { afterEach, beforeEach, expect, it } from 'vitest';
 import { kindOf } from '../../../broker/keys/expected-attributes.ts';
 import type { KeyVersion } from '../../../broker/keys/key-catalog.ts';
 import { AdapterError } from '../../../hsm-adapters/adapter.ts';
-import { ALWAYS } from '../../fakes/faulty-cryptoki.ts';
-import { callFor, failureOf } from '../../fakes/key-use-fixture.ts';
+import { callFor, failureOf } from '../../fakes/key-use/key-use-fixture.ts';
+import { ALWAYS } from '../../fakes/modules/faulty-cryptoki.ts';
 import { becomes, type FaultyToken, FaultyTokens } from './harness.ts';
 
 /** Keys replaced by a holder of the PIN: the same CKA_ID, label and attributes, but different material. */

@@ -1,10 +1,17 @@
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
-import { FaultyCryptoki } from '../../fakes/faulty-cryptoki.ts';
-import { type RunningInstance, runLastmile, startInstance } from '../../fakes/instance.ts';
-import { entries, operator, status, tokenOf, untilStatus, workload } from '../../fakes/instance-clients.ts';
+import { type RunningInstance, runLastmile, startInstance } from '../../fakes/instance/instance.ts';
+import {
+  entries,
+  operator,
+  status,
+  tokenOf,
+  untilStatus,
+  workload,
+} from '../../fakes/instance/instance-clients.ts';
+import { MODULE } from '../../fakes/instance/instance-tokens.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
-import { MODULE } from '../../fakes/instance-tokens.ts';
+import { FaultyCryptoki } from '../../fakes/modules/faulty-cryptoki.ts';
 
 /** Token b logs in, but its first self-test does not return. */
 const module = new FaultyCryptoki(MODULE);

@@ -13,8 +13,8 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import type { KeyVersion } from '../../../broker/keys/key-catalog.ts';
 import type { TokenAdapter } from '../../../hsm-adapters/adapter.ts';
-import { failureOf } from '../../fakes/key-use-fixture.ts';
-import { canMount } from '../../fakes/mounting.ts';
+import { failureOf } from '../../fakes/key-use/key-use-fixture.ts';
+import { canMount } from '../../fakes/system/mounting.ts';
 import { MODULE, makeDirectory, makeToken, type SoftToken } from '../../integration/pkcs11/soft-token.ts';
 import { becomes, KeyUseUnderLoad, type Outcome, openWorker } from './harness.ts';
 

@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag slow
 // @module-tag starts-first
 
 import { readFileSync, renameSync } from 'node:fs';
@@ -7,9 +7,9 @@ import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { afterEach, describe, expect, it } from 'vitest';
 import { AdapterError } from '../../../hsm-adapters/adapter.ts';
-import { ALWAYS, type Call } from '../../fakes/faulty-cryptoki.ts';
-import { callFor } from '../../fakes/key-use-fixture.ts';
-import { randomFrom, SEED } from '../../fakes/seed.ts';
+import { callFor } from '../../fakes/key-use/key-use-fixture.ts';
+import { ALWAYS, type Call } from '../../fakes/modules/faulty-cryptoki.ts';
+import { randomFrom, SEED } from '../../fakes/runner/seed.ts';
 import { becomes, type FaultySettings, type FaultyToken, FaultyTokens, type Outcome } from './harness.ts';
 
 const nextRandom = randomFrom(SEED);
@@ -99,7 +99,7 @@ describe('a worker that dies in the middle of signatures', () => {
 });
 
 describe('a token that hangs', () => {
-  it('fails calls at their deadline and replaces the worker while the other token serves', async () => {
+  it('fails at most its own calls, at their deadline, and replaces the worker while the other token serves', async () => {
     const [one, two] = await start({ hangLimitMs: 3000 });
     const outcomes = await meanwhile(
       async () => {
@@ -116,9 +116,8 @@ describe('a token that hangs', () => {
       { deadlineMs: 1500 },
     );
     expect(one.adapter.worker!.restarts).toBe(1);
-    // Only in-flight calls fail, because an unresponsive token gets no more work.
-    const told = failures(outcomes).map((one) => one.split(' ')[0]);
-    expect(new Set(told)).toEqual(new Set(['DEADLINE_EXCEEDED']));
+    // Only in-flight calls can fail, because an unresponsive token gets no more work. A second attempt may save each.
+    expect(failures(outcomes).filter((one) => !one.startsWith('DEADLINE_EXCEEDED'))).toEqual([]);
     expect(failures(outcomes).length).toBeLessThanOrEqual(16 + 1);
   });
 

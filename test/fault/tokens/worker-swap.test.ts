@@ -6,8 +6,8 @@ import { SwappingToken } from '../../../broker/keys/tokens/workers/swapping-toke
 import type { TokenConfig } from '../../../hsm-adapters/adapter.ts';
 import { systemTimers, type Timers } from '../../../hsm-adapters/processes/child-process.ts';
 import { createTokenAdapter } from '../../../hsm-adapters/supervisor/token-supervisor.ts';
-import { FAKE_CONFIG, FakeLedger, FakeTimers } from '../../fakes/fake-token-worker.ts';
-import { ALWAYS, FaultyCryptoki } from '../../fakes/faulty-cryptoki.ts';
+import { ALWAYS, FaultyCryptoki } from '../../fakes/modules/faulty-cryptoki.ts';
+import { FAKE_CONFIG, FakeLedger, FakeTimers } from '../../fakes/tokens/fake-token-worker.ts';
 import { MODULE, makeDirectory, makeToken } from '../../integration/pkcs11/soft-token.ts';
 import { becomes, KeyUseUnderLoad } from './harness.ts';
 

@@ -1,6 +1,6 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
 import type { KeyVersion } from '../../../broker/keys/key-catalog.ts';
-import { failureOf } from '../../fakes/key-use-fixture.ts';
+import { failureOf } from '../../fakes/key-use/key-use-fixture.ts';
 import { type FaultyToken, FaultyTokens } from './harness.ts';
 
 /** Replicates keys between tokens while the source module flips one bit of the wrapped data. */

@@ -4,8 +4,8 @@ import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { GRPC } from '../../../broker/client/agent/grpc/service.ts';
 import { KUBERNETES } from '../../../broker/client/agent/kubernetes/service.ts';
-import { serveHere } from '../../fakes/agent.ts';
-import { socketClient } from '../../fakes/agent-grpc.ts';
+import { serveHere } from '../../fakes/agent/agent.ts';
+import { socketClient } from '../../fakes/agent/agent-grpc.ts';
 
 const bytes = fc.uint8Array({ maxLength: 24 });
 /** Mostly well-formed fields, because random bytes rarely get past the first tag. */

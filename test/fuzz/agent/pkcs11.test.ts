@@ -4,7 +4,7 @@ import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { serveFrames } from '../../../broker/client/agent/pkcs11/frames.ts';
 import { PKCS11 } from '../../../broker/client/agent/pkcs11/service.ts';
-import { serveHere } from '../../fakes/agent.ts';
+import { serveHere } from '../../fakes/agent/agent.ts';
 import {
   ay,
   CALLS,
@@ -17,8 +17,8 @@ import {
   template,
   u32,
   u64,
-} from '../../fakes/p11-kit.ts';
-import { runsOf } from '../../fakes/property-runs.ts';
+} from '../../fakes/agent/p11-kit.ts';
+import { runsOf } from '../../fakes/runner/property-runs.ts';
 
 const bytes = (maxLength: number) => fc.uint8Array({ maxLength }).map((array) => Buffer.from(array));
 

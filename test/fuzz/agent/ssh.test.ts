@@ -5,9 +5,9 @@ import { expect, test } from 'vitest';
 import { describeData, parseRequest, SshRequestError } from '../../../broker/client/agent/ssh/messages.ts';
 import { SSH } from '../../../broker/client/agent/ssh/service.ts';
 import { sshString, sshStrings } from '../../../broker/proto/ssh-format.ts';
-import { serveHere } from '../../fakes/agent.ts';
-import { runsOf } from '../../fakes/property-runs.ts';
-import { clientWith, keyVersion, LIST, signRequest, sshClient } from '../../fakes/ssh-agent.ts';
+import { serveHere } from '../../fakes/agent/agent.ts';
+import { clientWith, keyVersion, LIST, signRequest, sshClient } from '../../fakes/agent/ssh-agent.ts';
+import { runsOf } from '../../fakes/runner/property-runs.ts';
 
 const key = keyVersion(1);
 const bytes = fc.uint8Array({ maxLength: 300, size: 'max' }).map((array) => Buffer.from(array));

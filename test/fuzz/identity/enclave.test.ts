@@ -10,8 +10,8 @@ import { decodeCbor } from '../../../broker/identity/enclave/cbor.ts';
 import { appraiseIntel } from '../../../broker/identity/enclave/intel.ts';
 import { appraiseNitro } from '../../../broker/identity/enclave/nitro.ts';
 import { appraiseSnp } from '../../../broker/identity/enclave/snp.ts';
-import { createIntel, createNitro } from '../../fakes/enclaves.ts';
-import { runsOf } from '../../fakes/property-runs.ts';
+import { createIntel, createNitro } from '../../fakes/identity/enclaves.ts';
+import { runsOf } from '../../fakes/runner/property-runs.ts';
 import { createSnp, snpEvidence } from '../../fakes/snp.ts';
 
 const runs = (full: number) => ({ numRuns: runsOf(full) });

@@ -5,7 +5,15 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { readJwks } from '../../../broker/identity/jwt/jwks.ts';
-import { github, gitlab, kubelet, openIssuers, outcome, people, spire } from '../../fakes/issuers-fixture.ts';
+import {
+  github,
+  gitlab,
+  kubelet,
+  openIssuers,
+  outcome,
+  people,
+  spire,
+} from '../../fakes/identity/issuers-fixture.ts';
 
 const { appraiser } = await openIssuers();
 const runs = { numRuns: 1000 };

@@ -3,9 +3,9 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { appraiseTpm, makeActivation } from '../../../broker/identity/tpm/appraise-tpm.ts';
-import { createTpmCa, tpmSource } from '../../fakes/ek-certificate.ts';
-import { runsOf } from '../../fakes/property-runs.ts';
-import { createSoftTpm } from '../../fakes/soft-tpm.ts';
+import { createTpmCa, tpmSource } from '../../fakes/identity/ek-certificate.ts';
+import { createSoftTpm } from '../../fakes/identity/soft-tpm.ts';
+import { runsOf } from '../../fakes/runner/property-runs.ts';
 
 const ca = await createTpmCa();
 const source = tpmSource(ca);

@@ -6,7 +6,7 @@ import { Activation, compileExpression } from '../../../policy/condition/express
 import { FactsError } from '../../../policy/condition/facts.ts';
 import type { FactValue, KeyUseQuery } from '../../../policy/decision.ts';
 import { matchesText } from '../../../policy/names/text-pattern.ts';
-import { runsOf } from '../../fakes/property-runs.ts';
+import { runsOf } from '../../fakes/runner/property-runs.ts';
 
 const fact: fc.Arbitrary<FactValue> = fc.letrec<{ value: FactValue }>((tie) => ({
   value: fc.oneof(

@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag slow
 // @module-tag starts-first
 
 import fc from 'fast-check';
@@ -11,7 +11,7 @@ import { loadPolicy } from '../../../policy/load/load.ts';
 import { parseSpiffeId, SpiffeIdError } from '../../../policy/names/spiffe-id.ts';
 import { PatternError, parseKeyPattern, parseSpiffeIdPattern } from '../../../policy/rule/pattern.ts';
 import type { SourceIssue } from '../../../policy/source/source-issue.ts';
-import { runsOf } from '../../fakes/property-runs.ts';
+import { runsOf } from '../../fakes/runner/property-runs.ts';
 
 const POLICY = `version: 1
 roles:

@@ -9,7 +9,7 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { Failure } from '../../../broker/common/errors/failure.ts';
 import { type CertificationRequest, parseCsr } from '../../../broker/keyuse/certificates/issuance/csr.ts';
 import { subjectKey } from '../../../broker/keyuse/certificates/issuance/subject-key.ts';
-import { runsOf } from '../../fakes/property-runs.ts';
+import { runsOf } from '../../fakes/runner/property-runs.ts';
 
 /** A CSR is untrusted input. Parsing must take bounded time and throw only typed errors. */
 

@@ -7,12 +7,12 @@ import { dirname, join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
 import { sshKeyBlob } from '../../../broker/proto/ssh-format.ts';
-import { startAgent } from '../../fakes/agent.ts';
-import { freePort } from '../../fakes/free-port.ts';
-import { runLastmile } from '../../fakes/instance.ts';
-import { issueSvid, operator, PAYMENTS, workload } from '../../fakes/instance-clients.ts';
-import { ay, connectRpc, HANDSHAKE, mechanism, u32 } from '../../fakes/p11-kit.ts';
-import { signRequest, sshClient } from '../../fakes/ssh-agent.ts';
+import { startAgent } from '../../fakes/agent/agent.ts';
+import { ay, connectRpc, HANDSHAKE, mechanism, u32 } from '../../fakes/agent/p11-kit.ts';
+import { signRequest, sshClient } from '../../fakes/agent/ssh-agent.ts';
+import { runLastmile } from '../../fakes/instance/instance.ts';
+import { issueSvid, operator, PAYMENTS, workload } from '../../fakes/instance/instance-clients.ts';
+import { freePort } from '../../fakes/network/free-port.ts';
 import { startTreasury, type Treasury } from '../approvals/treasury.ts';
 
 const [PLAIN, APPROVED] = ['payments/jwt', 'release/code'];

@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag slow
 
 /** Tests the ssh, transit and kubernetes services through rotations and rollbacks at a real broker. */
 
@@ -9,12 +9,12 @@ import { join } from 'node:path';
 import { json } from 'node:stream/consumers';
 import protobuf from 'protobufjs';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
-import { startAgent } from '../../fakes/agent.ts';
-import { socketClient } from '../../fakes/agent-grpc.ts';
-import { Guide } from '../../fakes/guide.ts';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
-import { PAYMENTS } from '../../fakes/instance-clients.ts';
-import { LIST, signRequest, sshClient } from '../../fakes/ssh-agent.ts';
+import { startAgent } from '../../fakes/agent/agent.ts';
+import { socketClient } from '../../fakes/agent/agent-grpc.ts';
+import { LIST, signRequest, sshClient } from '../../fakes/agent/ssh-agent.ts';
+import { Guide } from '../../fakes/commands/guide.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
+import { PAYMENTS } from '../../fakes/instance/instance-clients.ts';
 
 const POLICY = `
   - { id: rotating, workloads: ["${PAYMENTS}"], keys: ["r/*"], operations: [sign, verify, encrypt, decrypt] }

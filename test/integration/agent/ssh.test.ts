@@ -5,8 +5,15 @@ import { expect, it } from 'vitest';
 import { SSH } from '../../../broker/client/agent/ssh/service.ts';
 import { LastmileError } from '../../../broker/client/client.ts';
 import { sshSignatureBlob, sshString, sshStrings, sshUint32 } from '../../../broker/proto/ssh-format.ts';
-import { serveHere } from '../../fakes/agent.ts';
-import { clientWith, FAILURE, keyVersion, LIST, signRequest, sshClient } from '../../fakes/ssh-agent.ts';
+import { serveHere } from '../../fakes/agent/agent.ts';
+import {
+  clientWith,
+  FAILURE,
+  keyVersion,
+  LIST,
+  signRequest,
+  sshClient,
+} from '../../fakes/agent/ssh-agent.ts';
 
 const [retired, old, current] = [keyVersion(1, ['ES256'], 'deactivated'), keyVersion(2), keyVersion(3)];
 const [rsa, rsa256] = [keyVersion(1, ['PS256', 'RS256', 'RS512']), keyVersion(1, ['RS256'])];

@@ -16,10 +16,10 @@ import { verifyVote } from '../../../broker/approvals/signatures/vote-signature.
 import type { LastmileClient } from '../../../broker/client/client.ts';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
 import type { ApproverKey } from '../../../policy/quorum.ts';
-import { runLastmile } from '../../fakes/instance.ts';
-import { entries, operator, PAYMENTS, refusal, workload } from '../../fakes/instance-clients.ts';
+import { passkeyAssertion } from '../../fakes/approvals/passkey.ts';
+import { runLastmile } from '../../fakes/instance/instance.ts';
+import { entries, operator, PAYMENTS, refusal, workload } from '../../fakes/instance/instance-clients.ts';
 import { editYaml, reload } from '../../fakes/instance-config.ts';
-import { passkeyAssertion } from '../../fakes/passkey.ts';
 import { approver, idOf, KEY, PAGES, RULE, startTreasury, type Treasury, writeProfiles } from './treasury.ts';
 
 /**

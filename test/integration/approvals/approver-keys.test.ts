@@ -1,24 +1,28 @@
-/** The section "Approver keys" of docs/guides/rotate-credentials.md as it is written, under `governance`. */
+/** The sections on approver keys in the guide and in its reference page, as they are written, under `governance`. */
 
 import { copyFileSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { Person } from '../../fakes/approval-fixture.ts';
-import { startInstance } from '../../fakes/instance.ts';
-import { PAYMENTS } from '../../fakes/instance-clients.ts';
-import { makePerson } from '../../fakes/instance-people.ts';
-import { endPolicyWith } from '../../fakes/instance-policy.ts';
-import { words } from '../../fakes/shell-words.ts';
-import { typeIn } from '../../fakes/terminal.ts';
+import { Person } from '../../fakes/approvals/approval-fixture.ts';
+import { words } from '../../fakes/commands/shell-words.ts';
+import { typeIn } from '../../fakes/commands/terminal.ts';
+import { startInstance } from '../../fakes/instance/instance.ts';
+import { PAYMENTS } from '../../fakes/instance/instance-clients.ts';
+import { makePerson } from '../../fakes/instance/instance-people.ts';
+import { endPolicyWith } from '../../fakes/instance/instance-policy.ts';
 
-const [diff, propose, activate, show, approve] = readFileSync(
-  new URL('../../../docs/guides/rotate-credentials.md', import.meta.url),
-  'utf8',
-)
-  .replaceAll('/etc/lastmile', '.lastmile')
-  .split('\n## ')
-  .find((section) => section.startsWith('Approver keys'))!
-  .match(/(?<=^lastmile ).*/gm)!;
+const commandsUnder = (page: string, heading: string): RegExpMatchArray =>
+  readFileSync(new URL(`../../../${page}`, import.meta.url), 'utf8')
+    .replaceAll('/etc/lastmile', '.lastmile')
+    .split('\n## ')
+    .find((section) => section.startsWith(heading))!
+    .match(/(?<=^lastmile ).*/gm)!;
+
+const [diff, propose, activate] = commandsUnder('docs/guides/rotate-credentials.md', 'Approver keys');
+const [show, approve] = commandsUnder(
+  'docs/reference/credential-changes.md',
+  'Votes of a removed approver key',
+);
 
 it('replacing an approver key drops its vote from an open request, which can still be completed', async () => {
   const instance = await startInstance({

@@ -8,11 +8,11 @@ import { approvalDocument, approvalId } from '../../../broker/approvals/request/
 import { formatVerifierKey, verifierKeyFromSpki } from '../../../broker/audit/tlog/note.ts';
 import { proofOf, proofOfSignature } from '../../../broker/cli/proof/fetch-proof.ts';
 import { jwsVoter, passkeyVoter, sshVoter } from '../../fakes/bundle-voters.ts';
+import { expectRefusals } from '../../fakes/commands/forgeries.ts';
+import { Guide } from '../../fakes/commands/guide.ts';
+import { typeIn } from '../../fakes/commands/terminal.ts';
 import { citeVotes, describeUse, forgeProof, openProof } from '../../fakes/forged-proof.ts';
-import { expectRefusals } from '../../fakes/forgeries.ts';
-import { Guide } from '../../fakes/guide.ts';
-import { operator, PAYMENTS, workload } from '../../fakes/instance-clients.ts';
-import { typeIn } from '../../fakes/terminal.ts';
+import { operator, PAYMENTS, workload } from '../../fakes/instance/instance-clients.ts';
 import { approver, startTreasury, type Treasury } from './treasury.ts';
 
 const KEY = 'release/files';
@@ -442,11 +442,14 @@ describe('several files', () => {
   const WHOLE = '--release r';
   const NAMED = 'r/dist/app r/dist/debug r/dist/lib/copy';
   const APART = 'mkdir ../proofs; mv *.sig *.proof lib/copy.* ../proofs';
+  const LITERAL = String.raw`for x in .sig .proof; do cp ../../windows/app$x '../dist\app'$x; done; mv app '../dist\app'; rm -r ./*`;
   const RENAMED = 'for x in "" .sig .proof; do cp debug$x app$x; done';
 
   beforeAll(async () => {
     shell('mkdir -p dist/lib; echo app > dist/app; echo debug > dist/debug; cp dist/app dist/lib/copy');
+    shell(String.raw`printf '%s  dist\\app\r\n' $(sha384sum < dist/app | cut -c-96) > windows.sums`);
     const lists = [
+      '--list windows.sums --out-dir windows',
       'dist/app ./dist/debug dist/lib/copy',
       'dist/app --out-dir second',
       'dist/../dist/app --out-dir dots',
@@ -497,6 +500,8 @@ describe('several files', () => {
     ['a named file elsewhere', 4, '', `${NAMED} dist/app ${WHOLE}`, 'dist/app: it is not below `r`'],
     ['a listed path with `..`', 4, '', `r/dist/app ${WHOLE} --proof-dir dots`, 'this listed path is not below'],
     ['a listed absolute path', 4, '', `r/dist/app ${WHOLE} --proof-dir absolute`, 'this listed path is not below'],
+    ['a listed Windows path', 4, '', `r/dist/app ${WHOLE} --proof-dir windows`, 'dist\\app: it is a Windows path'],
+    ['a name that has a backslash', 0, LITERAL, WHOLE, 'the whole release in r (1 file)'],
     ['a lost proof', 2, 'rm app.proof', WHOLE, 'cannot read `r/dist/app.proof`'],
     ['an empty directory', 2, 'rm -r ./*', WHOLE, 'no file in `r` has a proof'],
     ['no directory', 2, '', '--release absent', 'cannot read `absent`'],

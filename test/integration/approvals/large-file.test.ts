@@ -1,8 +1,8 @@
 import { appendFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { PAYMENTS, workload } from '../../fakes/instance-clients.ts';
-import { typeIn } from '../../fakes/terminal.ts';
+import { typeIn } from '../../fakes/commands/terminal.ts';
+import { PAYMENTS, workload } from '../../fakes/instance/instance-clients.ts';
 import { startTreasury } from './treasury.ts';
 
 const RULES = `

@@ -4,8 +4,8 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import type { LastmileClient, RequestContext } from '../../../broker/client/client.ts';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
-import { runLastmile } from '../../fakes/instance.ts';
-import { entries, operator, PAYMENTS, refusal, workload } from '../../fakes/instance-clients.ts';
+import { runLastmile } from '../../fakes/instance/instance.ts';
+import { entries, operator, PAYMENTS, refusal, workload } from '../../fakes/instance/instance-clients.ts';
 import { approver, KEY, PAGES, startTreasury, type Treasury } from './treasury.ts';
 
 const [CODE, APK, BATCH] = ['release/code', 'release/apk', 'treasury/batch'];

@@ -4,9 +4,9 @@ import { appendFileSync, existsSync, mkdirSync, readdirSync, readFileSync, write
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import type { LastmileClient } from '../../../broker/client/client.ts';
-import { runLastmile } from '../../fakes/instance.ts';
-import { entries, operator, PAYMENTS, refusal, workload } from '../../fakes/instance-clients.ts';
-import { lastmile } from '../../fakes/instance-people.ts';
+import { runLastmile } from '../../fakes/instance/instance.ts';
+import { entries, operator, PAYMENTS, refusal, workload } from '../../fakes/instance/instance-clients.ts';
+import { lastmile } from '../../fakes/instance/instance-people.ts';
 import { approver, startTreasury, type Treasury, writeProfiles } from './treasury.ts';
 
 const KEY = 'release/es256';

@@ -5,10 +5,10 @@ import { join } from 'node:path';
 import { CompactSign } from 'jose';
 import { JWS_TYPE } from '../../../broker/approvals/request/approval-request.ts';
 import { type ControlClient, connectControl } from '../../../broker/client/control-client.ts';
-import { SshPerson } from '../../fakes/approval-fixture.ts';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
-import { type At, issueSvid, PAYMENTS, readProfile } from '../../fakes/instance-clients.ts';
-import { makePasskey, type Passkey } from '../../fakes/passkey.ts';
+import { SshPerson } from '../../fakes/approvals/approval-fixture.ts';
+import { makePasskey, type Passkey } from '../../fakes/approvals/passkey.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
+import { type At, issueSvid, PAYMENTS, readProfile } from '../../fakes/instance/instance-clients.ts';
 
 /** An instance with three approvers: one with an SSH key, one with a JWK, one with a passkey. */
 export interface Treasury {

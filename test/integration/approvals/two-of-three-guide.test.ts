@@ -1,12 +1,12 @@
-// @module-tag long
+// @module-tag slow
 
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { detachedForgeries, expectRefusals } from '../../fakes/forgeries.ts';
-import { Guide } from '../../fakes/guide.ts';
-import { MAIN, serveInstance } from '../../fakes/instance.ts';
+import { detachedForgeries, expectRefusals } from '../../fakes/commands/forgeries.ts';
+import { Guide } from '../../fakes/commands/guide.ts';
+import { MAIN, serveInstance } from '../../fakes/instance/instance.ts';
 
 it('the 2-of-3 approval guide leads from an empty directory to a verified signature', async () => {
   const cwd = await mkdtemp(join(tmpdir(), 'lastmile-guide-'));

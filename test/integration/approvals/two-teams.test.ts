@@ -2,11 +2,11 @@ import { spawnSync } from 'node:child_process';
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
-import { PAYMENTS } from '../../fakes/instance-clients.ts';
-import { makePerson } from '../../fakes/instance-people.ts';
-import { endPolicyWith } from '../../fakes/instance-policy.ts';
-import { typeIn } from '../../fakes/terminal.ts';
+import { typeIn } from '../../fakes/commands/terminal.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
+import { PAYMENTS } from '../../fakes/instance/instance-clients.ts';
+import { makePerson } from '../../fakes/instance/instance-people.ts';
+import { endPolicyWith } from '../../fakes/instance/instance-policy.ts';
 
 const PYTHON_VERIFIER = join(import.meta.dirname, '../../../deploy/examples/python/verify_bundle.py');
 const SIGN = 'sign release/code release.txt --algorithm ES256 --as payments';

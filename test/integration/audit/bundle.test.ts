@@ -3,14 +3,21 @@
 import { readFile, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
-import { BILLING, entries, operator, PAYMENTS, refusal, workload } from '../../fakes/instance-clients.ts';
+import { sampleBundle } from '../../fakes/audit/sample-bundle.ts';
+import { typeIn } from '../../fakes/commands/terminal.ts';
+import { attestationOf, FakeIssuer } from '../../fakes/identity/issuers.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
+import {
+  BILLING,
+  entries,
+  operator,
+  PAYMENTS,
+  refusal,
+  workload,
+} from '../../fakes/instance/instance-clients.ts';
+import { makePerson } from '../../fakes/instance/instance-people.ts';
+import { endPolicyWith } from '../../fakes/instance/instance-policy.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
-import { makePerson } from '../../fakes/instance-people.ts';
-import { endPolicyWith } from '../../fakes/instance-policy.ts';
-import { attestationOf, FakeIssuer } from '../../fakes/issuers.ts';
-import { sampleBundle } from '../../fakes/sample-bundle.ts';
-import { typeIn } from '../../fakes/terminal.ts';
 
 const people = new FakeIssuer('people');
 const SIGN = { key: 'payments/jwt', algorithm: 'ES256', message: Buffer.from('a message') } as const;

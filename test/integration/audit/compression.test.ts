@@ -14,10 +14,10 @@ import {
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
+import { typeIn } from '../../fakes/commands/terminal.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
+import { backdate } from '../../fakes/instance/instance-log.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
-import { backdate } from '../../fakes/instance-log.ts';
-import { typeIn } from '../../fakes/terminal.ts';
 
 const BUNDLE = 'tile/entries/001';
 const READERS = [

@@ -5,9 +5,9 @@ import { dirname, join } from 'node:path';
 import { afterAll, expect, it } from 'vitest';
 import { policyHash } from '../../../broker/server/policy/history.ts';
 import { setYamlValue } from '../../../policy/source/edit.ts';
-import { serveInstance, startInstance } from '../../fakes/instance.ts';
-import { operator } from '../../fakes/instance-clients.ts';
-import { typeIn } from '../../fakes/terminal.ts';
+import { typeIn } from '../../fakes/commands/terminal.ts';
+import { serveInstance, startInstance } from '../../fakes/instance/instance.ts';
+import { operator } from '../../fakes/instance/instance-clients.ts';
 
 let instance = await startInstance();
 afterAll(() => instance.stop());

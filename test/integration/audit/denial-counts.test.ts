@@ -3,9 +3,9 @@
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { startInstance } from '../../fakes/instance.ts';
-import { lastmile, lastmileJson } from '../../fakes/instance-people.ts';
-import { typeIn } from '../../fakes/terminal.ts';
+import { typeIn } from '../../fakes/commands/terminal.ts';
+import { startInstance } from '../../fakes/instance/instance.ts';
+import { lastmile, lastmileJson } from '../../fakes/instance/instance-people.ts';
 
 it('a count, a report and a backup each have every denial at once', async () => {
   const instance = await startInstance();

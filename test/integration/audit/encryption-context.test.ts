@@ -4,9 +4,9 @@ import { copyFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { parse } from 'yaml';
-import { Guide } from '../../fakes/guide.ts';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
-import { PAYMENTS } from '../../fakes/instance-clients.ts';
+import { Guide } from '../../fakes/commands/guide.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
+import { PAYMENTS } from '../../fakes/instance/instance-clients.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
 
 let instance: RunningInstance;

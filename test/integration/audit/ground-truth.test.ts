@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag slow
 
 /** A seeded thief with a stolen SVID works among honest callers. Each report must find exactly what the thief received. */
 
@@ -14,7 +14,11 @@ import {
   operationsReturning,
 } from '../../../policy/operations.ts';
 import { connectWithSvid } from '../../demos/incident/week.ts';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
+import { ALL_CLEAR, conclude, spread, withOneMissing } from '../../fakes/audit/spread-history.ts';
+import { ParentCa, webProfile } from '../../fakes/certificates/parent-ca.ts';
+import { SSH_REQUEST } from '../../fakes/certificates/ssh-request.ts';
+import { typeIn } from '../../fakes/commands/terminal.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
 import {
   BILLING,
   fingerprint,
@@ -23,14 +27,10 @@ import {
   PAYMENTS,
   refusal,
   workload,
-} from '../../fakes/instance-clients.ts';
+} from '../../fakes/instance/instance-clients.ts';
+import { placeForeign } from '../../fakes/instance/instance-tokens.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
-import { placeForeign } from '../../fakes/instance-tokens.ts';
-import { ParentCa, webProfile } from '../../fakes/parent-ca.ts';
-import { randomFrom, SEED } from '../../fakes/seed.ts';
-import { ALL_CLEAR, conclude, spread, withOneMissing } from '../../fakes/spread-history.ts';
-import { SSH_REQUEST } from '../../fakes/ssh-request.ts';
-import { typeIn } from '../../fakes/terminal.ts';
+import { randomFrom, SEED } from '../../fakes/runner/seed.ts';
 
 /** A claim gives a thief no output. */
 type Operation = Exclude<AnyOperation, 'claim-key'>;

@@ -5,8 +5,8 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { expect, it, onTestFinished } from 'vitest';
 import { parseDocument } from 'yaml';
-import { MAIN, runLastmile, startInstance } from '../../fakes/instance.ts';
-import { operator } from '../../fakes/instance-clients.ts';
+import { MAIN, runLastmile, startInstance } from '../../fakes/instance/instance.ts';
+import { operator } from '../../fakes/instance/instance-clients.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
 
 it('`audit monitor` verifies per-subject chain heads, raises an alarm when the broker is killed, and clears it on restart', async () => {

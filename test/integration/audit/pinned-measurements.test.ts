@@ -4,9 +4,9 @@ import { appendFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { connect } from '../../../broker/client/client.ts';
-import { createNitro, nitroPcrs } from '../../fakes/enclaves.ts';
-import { startInstance } from '../../fakes/instance.ts';
-import { operator } from '../../fakes/instance-clients.ts';
+import { createNitro, nitroPcrs } from '../../fakes/identity/enclaves.ts';
+import { startInstance } from '../../fakes/instance/instance.ts';
+import { operator } from '../../fakes/instance/instance-clients.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
 
 const ENCLAVE = 'spiffe://example.org/enclave/signer';

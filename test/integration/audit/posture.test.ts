@@ -1,11 +1,11 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { Guide } from '../../fakes/guide.ts';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
-import { issueSvid } from '../../fakes/instance-clients.ts';
+import { Guide } from '../../fakes/commands/guide.ts';
+import { onTerminal, typeIn } from '../../fakes/commands/terminal.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
+import { issueSvid } from '../../fakes/instance/instance-clients.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
-import { onTerminal, typeIn } from '../../fakes/terminal.ts';
 
 let instance: RunningInstance;
 const path = (name) => join(instance.directory, name);

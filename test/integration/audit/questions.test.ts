@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag slow
 
 /** Runs auditors' queries against a broker and against its log directory. */
 
@@ -6,12 +6,12 @@ import { hash } from 'node:crypto';
 import { cpSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
-import { BILLING, operator, PAYMENTS, workload } from '../../fakes/instance-clients.ts';
+import { typeIn } from '../../fakes/commands/terminal.ts';
+import { attestationOf, FakeIssuer } from '../../fakes/identity/issuers.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
+import { BILLING, operator, PAYMENTS, workload } from '../../fakes/instance/instance-clients.ts';
+import { endPolicyWith } from '../../fakes/instance/instance-policy.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
-import { endPolicyWith } from '../../fakes/instance-policy.ts';
-import { attestationOf, FakeIssuer } from '../../fakes/issuers.ts';
-import { typeIn } from '../../fakes/terminal.ts';
 
 const people = new FakeIssuer('people');
 /** More than a block of the index. */

@@ -2,9 +2,7 @@
 
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
-import { commandsOf, expectRemedy } from '../../fakes/alarms.ts';
-import { CKA_USAGE_COUNT, CountingCryptoki, ckaIdOf } from '../../fakes/counting-cryptoki.ts';
-import { type RunningInstance, runLastmile, startInstance } from '../../fakes/instance.ts';
+import { type RunningInstance, runLastmile, startInstance } from '../../fakes/instance/instance.ts';
 import {
   entries,
   operator,
@@ -13,8 +11,10 @@ import {
   tokenOf,
   untilStatus,
   workload,
-} from '../../fakes/instance-clients.ts';
+} from '../../fakes/instance/instance-clients.ts';
 import { editYaml, reload } from '../../fakes/instance-config.ts';
+import { CKA_USAGE_COUNT, CountingCryptoki, ckaIdOf } from '../../fakes/modules/counting-cryptoki.ts';
+import { commandsOf, expectRemedy } from '../../fakes/monitoring/alarms.ts';
 
 const JWT = { key: 'payments/jwt', algorithm: 'ES256', message: Buffer.from('pay') } as const;
 const DATA = { key: 'payments/data' };

@@ -1,15 +1,15 @@
-// @module-tag long
+// @module-tag slow
 
 /** Runs the three reports on one broker whose log is first pruned, and then replaced by a restore. */
 
 import { cpSync, existsSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
-import { PAYMENTS } from '../../fakes/instance-clients.ts';
+import { typeIn } from '../../fakes/commands/terminal.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
+import { PAYMENTS } from '../../fakes/instance/instance-clients.ts';
+import { backdate } from '../../fakes/instance/instance-log.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
-import { backdate } from '../../fakes/instance-log.ts';
-import { typeIn } from '../../fakes/terminal.ts';
 import { until } from '../../fault/broker/harness.ts';
 
 let instance: RunningInstance;
@@ -103,6 +103,16 @@ it('`audit accept-gap` makes a listing of a pruned period complete, but not an e
   await run('audit query --count --directory audit');
 });
 
+it('names the freezes of a pruned time as unknown, and knows those of a later time', async () => {
+  const review = (at: number) => `audit access-review --key payments/jwt --at ${new Date(at).toISOString()}`;
+  expect((await report(review(Date.now() - 20 * 86_400_000), 5)).unknown).toContain('freezes');
+  expect((await report(review(Date.now()))).facts).toContainEqual({
+    kind: 'freeze',
+    name: 'workload',
+    who: PAYMENTS,
+  });
+});
+
 it('after a restore into a new audit log, reports are marked incomplete unless --also supplies the whole previous log', async () => {
   await run('backup create backup');
   await instance.end();
@@ -138,4 +148,12 @@ it('after a restore into a new audit log, reports are marked incomplete unless -
   const { totals, accessChanges } = await report('audit report --since 7d --also ./old-audit');
   expect(totals.uses).toBe(1);
   expect(accessChanges.filter(({ kind }) => kind === 'freeze')).toHaveLength(1);
+
+  const restored = (await report('audit query --operation log.restore', 5)).entries[0].entry.time;
+  const before = `audit access-review --key payments/jwt --at ${new Date(Date.parse(restored) - 1).toISOString()}`;
+  expect(await report(before, 5)).toMatchObject({ unknown: ['log', 'policy'], hasPolicy: false });
+  const { facts } = await report(`audit access-review --key payments/jwt --at ${new Date().toISOString()}`);
+  expect(facts).toContainEqual({ kind: 'freeze', name: 'workload', who: PAYMENTS });
+  const { accessChanges: since } = await report(`audit report --since ${restored} --also ./old-audit`);
+  expect(since.flatMap(({ differences }) => differences)).toEqual([]);
 });

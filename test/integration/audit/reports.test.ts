@@ -1,15 +1,15 @@
-// @module-tag long
+// @module-tag slow
 
 /** Runs docs/guides/reports.md, and the incident and periodic reports in each role, against one broker. */
 
 import { readFileSync, statSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { Guide } from '../../fakes/guide.ts';
-import { type RunningInstance, serveInstance, startInstance } from '../../fakes/instance.ts';
-import { issueSvid } from '../../fakes/instance-clients.ts';
+import { Guide } from '../../fakes/commands/guide.ts';
+import { onTerminal, typeIn } from '../../fakes/commands/terminal.ts';
+import { type RunningInstance, serveInstance, startInstance } from '../../fakes/instance/instance.ts';
+import { issueSvid } from '../../fakes/instance/instance-clients.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
-import { onTerminal, typeIn } from '../../fakes/terminal.ts';
 
 const LONG = { timeout: 120_000 };
 const TEAM = 'spiffe://example.org/human/team';

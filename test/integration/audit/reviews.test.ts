@@ -3,10 +3,10 @@
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import type { RunningInstance } from '../../fakes/instance.ts';
-import { entries, operator, PAYMENTS, refusal, workload } from '../../fakes/instance-clients.ts';
-import { startReviewed } from '../../fakes/reviewed-instance.ts';
-import { typeIn } from '../../fakes/terminal.ts';
+import { typeIn } from '../../fakes/commands/terminal.ts';
+import type { RunningInstance } from '../../fakes/instance/instance.ts';
+import { entries, operator, PAYMENTS, refusal, workload } from '../../fakes/instance/instance-clients.ts';
+import { startReviewed } from '../../fakes/instance/reviewed-instance.ts';
 
 let instance: RunningInstance;
 beforeAll(async () => {

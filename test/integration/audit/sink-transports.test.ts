@@ -14,7 +14,7 @@ import { openExporter } from '../../../broker/api/egress/child/sinks/exporter.ts
 import { jsonLine } from '../../../broker/api/egress/child/sinks/formats.ts';
 import { ocsfLine } from '../../../broker/api/egress/ocsf/event.ts';
 import type { SinkConfig } from '../../../broker/api/egress/sink-protocol.ts';
-import { SOURCE, sentEntry, sinkCertificates, sinkOf } from '../../fakes/sinks.ts';
+import { SOURCE, sentEntry, sinkCertificates, sinkOf } from '../../fakes/audit/sinks.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'lastmile-sink-'));
 afterAll(() => rmSync(directory, { recursive: true }));

@@ -8,8 +8,15 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { gunzipSync } from 'node:zlib';
 import { afterAll, beforeAll, expect, it, vi } from 'vitest';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
-import { entries, operator, refusal, status, untilStatus, workload } from '../../fakes/instance-clients.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
+import {
+  entries,
+  operator,
+  refusal,
+  status,
+  untilStatus,
+  workload,
+} from '../../fakes/instance/instance-clients.ts';
 import { editYaml, putFile, reload } from '../../fakes/instance-config.ts';
 
 const out = mkdtempSync(join(tmpdir(), 'lastmile-sink-'));

@@ -5,10 +5,10 @@ import { cpSync, existsSync, mkdirSync, renameSync, rmSync, writeFileSync } from
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { type LastmileConfig, loadConfig } from '../../../broker/server/config/config.ts';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
+import { typeIn } from '../../fakes/commands/terminal.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
+import { backdate } from '../../fakes/instance/instance-log.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
-import { backdate } from '../../fakes/instance-log.ts';
-import { typeIn } from '../../fakes/terminal.ts';
 
 const PATIENT = { timeout: 30_000 };
 const SIGN = 'sign payments/jwt policy.yaml --as payments';

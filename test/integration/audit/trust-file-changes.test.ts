@@ -4,11 +4,11 @@ import { generateKeyPairSync } from 'node:crypto';
 import { dirname } from 'node:path';
 import { afterAll, expect, it } from 'vitest';
 import { compareSettings } from '../../../broker/server/config/security-drift.ts';
-import { serveInstance, startInstance } from '../../fakes/instance.ts';
-import { operator } from '../../fakes/instance-clients.ts';
+import { typeIn } from '../../fakes/commands/terminal.ts';
+import { serveInstance, startInstance } from '../../fakes/instance/instance.ts';
+import { operator } from '../../fakes/instance/instance-clients.ts';
 import { editYaml, putFile, reload } from '../../fakes/instance-config.ts';
 import { createTestPki } from '../../fakes/pki.ts';
-import { typeIn } from '../../fakes/terminal.ts';
 
 let instance = await startInstance();
 let admin = await operator(instance);

@@ -8,7 +8,8 @@ import { buffer } from 'node:stream/consumers';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { verifyLog } from '../../../broker/audit/tlog/verify/verify-log.ts';
 import { parseWitnessPolicy } from '../../../broker/audit/tlog/witness/policy.ts';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
+import { FakeWitness, witnessPolicyText } from '../../fakes/audit/witness.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
 import {
   entries,
   operator,
@@ -17,11 +18,10 @@ import {
   readProfile,
   untilStatus,
   workload,
-} from '../../fakes/instance-clients.ts';
+} from '../../fakes/instance/instance-clients.ts';
+import { lastmile } from '../../fakes/instance/instance-people.ts';
+import { trustInstance } from '../../fakes/instance/publishing-instance.ts';
 import { editYaml, putFile, reload } from '../../fakes/instance-config.ts';
-import { lastmile } from '../../fakes/instance-people.ts';
-import { trustInstance } from '../../fakes/publishing-instance.ts';
-import { FakeWitness, witnessPolicyText } from '../../fakes/witness.ts';
 
 const [a, b, c] = [new FakeWitness('a'), new FakeWitness('b'), new FakeWitness('c')];
 let instance: RunningInstance;

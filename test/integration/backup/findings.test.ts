@@ -5,12 +5,12 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test, vi } from 'vitest';
 import { systemClock } from '../../../broker/audit/write/clock.ts';
 import { findingEntry } from '../../../broker/incident/findings/records.ts';
-import { DAY_MS, signatureDraft } from '../../fakes/aged-log.ts';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
-import { BILLING, entries, operator, PAYMENTS } from '../../fakes/instance-clients.ts';
+import { DAY_MS, signatureDraft } from '../../fakes/audit/aged-log.ts';
+import { typeIn } from '../../fakes/commands/terminal.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
+import { BILLING, entries, operator, PAYMENTS } from '../../fakes/instance/instance-clients.ts';
+import { backdate, openLogOf } from '../../fakes/instance/instance-log.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
-import { backdate, openLogOf } from '../../fakes/instance-log.ts';
-import { typeIn } from '../../fakes/terminal.ts';
 
 const OLD = 'canary-7';
 let instance: RunningInstance;

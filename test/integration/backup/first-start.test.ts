@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag slow
 
 /** Tests what an operator sees after each kind of restore. The tests run in order. */
 
@@ -6,9 +6,9 @@ import { appendFile, readFile, rename, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { loadConfig } from '../../../broker/server/config/config.ts';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
+import { lastmile, lastmileJson } from '../../fakes/instance/instance-people.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
-import { lastmile, lastmileJson } from '../../fakes/instance-people.ts';
 
 let instance: RunningInstance;
 const at = (name: string): string => join(instance.directory, name);

@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag slow
 
 /** docs/guides/backup-restore.md and docs/runbooks/machine-lost.md, each command as it is written: a backup under load, a loss, a restore. */
 
@@ -21,9 +21,9 @@ import { decodeJwt } from 'jose';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import type { LastmileClient } from '../../../broker/client/client.ts';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
-import { expectRemedy } from '../../fakes/alarms.ts';
-import { Guide } from '../../fakes/guide.ts';
-import { type RunningInstance, serveInstance, startInstance } from '../../fakes/instance.ts';
+import { Guide } from '../../fakes/commands/guide.ts';
+import { typeIn } from '../../fakes/commands/terminal.ts';
+import { type RunningInstance, serveInstance, startInstance } from '../../fakes/instance/instance.ts';
 import {
   BILLING,
   entries,
@@ -32,10 +32,10 @@ import {
   refusal,
   status,
   workload,
-} from '../../fakes/instance-clients.ts';
+} from '../../fakes/instance/instance-clients.ts';
+import { type InstancePerson, makePerson } from '../../fakes/instance/instance-people.ts';
 import { editYaml, putFile, reload } from '../../fakes/instance-config.ts';
-import { type InstancePerson, makePerson } from '../../fakes/instance-people.ts';
-import { typeIn } from '../../fakes/terminal.ts';
+import { expectRemedy } from '../../fakes/monitoring/alarms.ts';
 import { descendants, isRunning, KEY, Load, until } from '../../fault/broker/harness.ts';
 
 const ORIGIN = 'example.org/lastmile/development';
@@ -296,10 +296,14 @@ it('a restore continues the existing audit log if only the state directory is lo
   await admin.admin('Freeze', { kind: 'key', subject: KEY, reason: 'after the second backup' });
   await restored!.end();
   rmSync(join(machine, 'state'), { recursive: true });
-  await page.run(`export LASTMILE_INSTANCE=${machine}`);
-  await page.next('Restore only the state');
+  const reference = new Guide('docs/reference/recovery.md', {
+    cwd: work,
+    fill,
+    env: { LASTMILE_INSTANCE: machine },
+  });
+  await reference.next('Restore only the state');
   await start();
   expect((await refusal(sign(KEY))).reason).toBe('KEY_UNUSABLE');
   expect((await client.encrypt({ key: DATA, plaintext: message })).log.origin).toBe(origin);
-  expect(page.left()).toEqual([]);
+  expect([...page.left(), ...reference.left()]).toEqual([]);
 });

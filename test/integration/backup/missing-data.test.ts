@@ -3,12 +3,12 @@
 import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { commandsOf, expectRemedy } from '../../fakes/alarms.ts';
-import { serveInstance, startInstance } from '../../fakes/instance.ts';
-import { PAYMENTS, workload } from '../../fakes/instance-clients.ts';
+import { typeIn } from '../../fakes/commands/terminal.ts';
+import { serveInstance, startInstance } from '../../fakes/instance/instance.ts';
+import { PAYMENTS, workload } from '../../fakes/instance/instance-clients.ts';
+import { endPolicyWith } from '../../fakes/instance/instance-policy.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
-import { endPolicyWith } from '../../fakes/instance-policy.ts';
-import { typeIn } from '../../fakes/terminal.ts';
+import { commandsOf, expectRemedy } from '../../fakes/monitoring/alarms.ts';
 
 const key = 'accounts/recovery';
 const KEY = `${key} --purpose encrypt --algorithm A256GCM --token a`;

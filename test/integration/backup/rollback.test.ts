@@ -3,8 +3,8 @@
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
-import { startInstance } from '../../fakes/instance.ts';
-import { typeIn } from '../../fakes/terminal.ts';
+import { typeIn } from '../../fakes/commands/terminal.ts';
+import { startInstance } from '../../fakes/instance/instance.ts';
 
 test('restoring an older backup preserves a later rotation rollback and a later key version suspension', {
   timeout: 300_000,

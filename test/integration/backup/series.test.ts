@@ -14,8 +14,8 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { lockPrivateFile } from '../../../broker/common/fs/private-database.ts';
 import { loadConfig } from '../../../broker/server/config/config.ts';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
-import { typeIn } from '../../fakes/terminal.ts';
+import { typeIn } from '../../fakes/commands/terminal.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
 
 let instance: RunningInstance;
 const at = (name: string): string => join(instance.directory, 'series', name);

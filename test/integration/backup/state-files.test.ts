@@ -5,12 +5,12 @@ import { existsSync, readFileSync, renameSync, rmSync, writeFileSync } from 'nod
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { unaryMethod } from '../../../broker/client/unary-method.ts';
-import { createCa, issueX509Svid } from '../../../broker/server/dev/pki.ts';
-import { type RunningInstance, serveInstance, startInstance } from '../../fakes/instance.ts';
-import { rawCall, rawClient, readProfile } from '../../fakes/instance-clients.ts';
+import { createCa, issueX509Svid } from '../../../broker/server/ca/pki.ts';
+import { newKeyPem, renewalRequest } from '../../fakes/certificates/renewal-request.ts';
+import { typeIn } from '../../fakes/commands/terminal.ts';
+import { type RunningInstance, serveInstance, startInstance } from '../../fakes/instance/instance.ts';
+import { rawCall, rawClient, readProfile } from '../../fakes/instance/instance-clients.ts';
 import { editYaml, putFile } from '../../fakes/instance-config.ts';
-import { newKeyPem, renewalRequest } from '../../fakes/renewal-request.ts';
-import { typeIn } from '../../fakes/terminal.ts';
 
 const HOST = 'spiffe://example.org/hosts/app';
 const UNFINISHED = 'unfinished-objects.json';

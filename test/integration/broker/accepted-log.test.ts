@@ -2,7 +2,7 @@ import { cp, readdir, readFile, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { type RunningInstance, runLastmile, startInstance } from '../../fakes/instance.ts';
+import { type RunningInstance, runLastmile, startInstance } from '../../fakes/instance/instance.ts';
 
 // An operator has lost the disk of the log, and has an older backup of it.
 

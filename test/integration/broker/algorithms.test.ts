@@ -10,8 +10,8 @@ import { calculateJwkThumbprint, compactVerify, importJWK, type JWK } from 'jose
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import type { LastmileClient } from '../../../broker/client/client.ts';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
-import { allowPayments, operator, refusal, workload } from '../../fakes/instance-clients.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
+import { allowPayments, operator, refusal, workload } from '../../fakes/instance/instance-clients.ts';
 
 /** For every algorithm, an operator creates a key, a workload uses it, and third-party code verifies the result. */
 

@@ -9,8 +9,15 @@ import { parseTlogProof, verifyTlogProof } from '../../../broker/audit/tlog/tlog
 import { verifyLog } from '../../../broker/audit/tlog/verify/verify-log.ts';
 import type { LastmileClient } from '../../../broker/client/client.ts';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
-import { type RunningInstance, runLastmile, startInstance } from '../../fakes/instance.ts';
-import { BILLING, operator, PAYMENTS, query, refusal, workload } from '../../fakes/instance-clients.ts';
+import { type RunningInstance, runLastmile, startInstance } from '../../fakes/instance/instance.ts';
+import {
+  BILLING,
+  operator,
+  PAYMENTS,
+  query,
+  refusal,
+  workload,
+} from '../../fakes/instance/instance-clients.ts';
 
 /** The audit log can be verified without the broker or its code, and tampering is detected. */
 

@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import type { LastmileClient } from '../../../broker/client/client.ts';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
 import {
   type Entry,
   fingerprint,
@@ -16,8 +16,8 @@ import {
   query,
   refusal,
   workload,
-} from '../../fakes/instance-clients.ts';
-import { eachLiveFile } from '../../fakes/live-files.ts';
+} from '../../fakes/instance/instance-clients.ts';
+import { eachLiveFile } from '../../fakes/instance/live-files.ts';
 
 /** The fields that each key use adds to the audit log, and the secrets that it never does. */
 

@@ -1,7 +1,7 @@
 import type { Client } from '@grpc/grpc-js';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { codec, declaredMethods } from '../../../broker/proto/codec.ts';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
 import {
   PAYMENTS,
   type RawAnswer,
@@ -10,7 +10,7 @@ import {
   rawStream,
   refusal,
   workload,
-} from '../../fakes/instance-clients.ts';
+} from '../../fakes/instance/instance-clients.ts';
 
 /** gRPC status codes. */
 const OK = 0;
@@ -87,6 +87,7 @@ async function rightRequests(): Promise<ReadonlyMap<string, object>> {
       ['ChangePin', { token: 'a', reason: 'try' }],
       ['HoldLogins', { token: 'a', reason: 'try' }],
       ['ReleaseLogins', { token: 'a', reason: 'try' }],
+      ['DeclarePinChange', { token: 'a', reason: 'try' }],
       ['SwapModule', { tokens: ['a'], reason: 'try' }],
       ['ListTokenChanges', {}],
       ['UndrainToken', { token: 'a', reason: 'try' }],

@@ -5,7 +5,7 @@ import type { LastmileClient } from '../../../broker/client/client.ts';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
 import { RESERVED_PREFIX } from '../../../broker/keys/key-self-test.ts';
 import { codec, declaredMethods } from '../../../broker/proto/codec.ts';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
 import {
   allowPayments,
   operator,
@@ -16,7 +16,7 @@ import {
   refusal,
   status,
   workload,
-} from '../../fakes/instance-clients.ts';
+} from '../../fakes/instance/instance-clients.ts';
 
 /** Invalid requests get a clear error and do not affect the broker. */
 

@@ -1,7 +1,7 @@
 import type { Client } from '@grpc/grpc-js';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
 import { codec } from '../../../broker/proto/codec.ts';
-import { type RawAnswer, rawCall, status } from '../../fakes/instance-clients.ts';
+import { type RawAnswer, rawCall, status } from '../../fakes/instance/instance-clients.ts';
 
 /** More than the tokens can run at once, and fewer than one connection may have open. */
 const FILLING = 150;

@@ -5,8 +5,15 @@ import type { Client } from '@grpc/grpc-js';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
 import { codec } from '../../../broker/proto/codec.ts';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
-import { type Entry, entries, operator, PAYMENTS, rawCall, rawClient } from '../../fakes/instance-clients.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
+import {
+  type Entry,
+  entries,
+  operator,
+  PAYMENTS,
+  rawCall,
+  rawClient,
+} from '../../fakes/instance/instance-clients.ts';
 import { busyTokens } from './busy-tokens.ts';
 
 /** Queued work is dropped when its caller cancels or disconnects. */

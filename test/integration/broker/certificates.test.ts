@@ -8,8 +8,8 @@ import { connect as connectTls, type TLSSocket } from 'node:tls';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { connect, type LastmileClient } from '../../../broker/client/client.ts';
 import { type ControlClient, connectControl } from '../../../broker/client/control-client.ts';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
-import { entries, operator, PAYMENTS, readProfile, workload } from '../../fakes/instance-clients.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
+import { entries, operator, PAYMENTS, readProfile, workload } from '../../fakes/instance/instance-clients.ts';
 import { createTestPki, type IssuedSvid, type TestPki } from '../../fakes/pki.ts';
 import { until } from '../../fault/broker/harness.ts';
 

@@ -2,8 +2,8 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { fileURLToPath } from 'node:url';
 import { describe, expect, it, onTestFinished } from 'vitest';
-import { MAIN, startInstance } from '../../fakes/instance.ts';
-import { workload } from '../../fakes/instance-clients.ts';
+import { MAIN, startInstance } from '../../fakes/instance/instance.ts';
+import { workload } from '../../fakes/instance/instance-clients.ts';
 
 const main = fileURLToPath(new URL('../../../broker/main.ts', import.meta.url));
 

@@ -1,12 +1,12 @@
-// @module-tag long
+// @module-tag slow
 
 import { execFileSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { MAIN, type RunningInstance, runLastmile, startInstance } from '../../fakes/instance.ts';
-import { PAYMENTS } from '../../fakes/instance-clients.ts';
+import { MAIN, type RunningInstance, runLastmile, startInstance } from '../../fakes/instance/instance.ts';
+import { PAYMENTS } from '../../fakes/instance/instance-clients.ts';
 
 /** Runs the `lastmile` CLI against a live broker. */
 

@@ -6,7 +6,9 @@ import { afterAll, afterEach, beforeAll, expect, it, vi } from 'vitest';
 import { type Document, parse } from 'yaml';
 import type { LastmileClient } from '../../../broker/client/client.ts';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
+import { words } from '../../fakes/commands/shell-words.ts';
+import { typeIn } from '../../fakes/commands/terminal.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
 import {
   allowPayments,
   entries,
@@ -16,11 +18,9 @@ import {
   tokenOf,
   untilStatus,
   workload,
-} from '../../fakes/instance-clients.ts';
+} from '../../fakes/instance/instance-clients.ts';
+import { addToken, wipe } from '../../fakes/instance/instance-tokens.ts';
 import { editYaml, putFile, reload } from '../../fakes/instance-config.ts';
-import { addToken, wipe } from '../../fakes/instance-tokens.ts';
-import { words } from '../../fakes/shell-words.ts';
-import { typeIn } from '../../fakes/terminal.ts';
 
 const GUIDE = ['reload-configuration', 'replace-an-hsm']
   .map((page) => readFileSync(new URL(`../../../docs/guides/${page}.md`, import.meta.url), 'utf8'))

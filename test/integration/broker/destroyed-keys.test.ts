@@ -3,8 +3,8 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import type { LastmileClient } from '../../../broker/client/client.ts';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
-import { operator, refusal, workload } from '../../fakes/instance-clients.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
+import { operator, refusal, workload } from '../../fakes/instance/instance-clients.ts';
 import { until } from '../../fault/broker/harness.ts';
 
 /** Destroys a key version on real tokens. Only explicitly abandoned ciphertexts are lost. */

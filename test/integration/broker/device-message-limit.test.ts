@@ -3,11 +3,11 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
-import { PAYMENTS, refusal, workload } from '../../fakes/instance-clients.ts';
+import { typeIn } from '../../fakes/commands/terminal.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
+import { PAYMENTS, refusal, workload } from '../../fakes/instance/instance-clients.ts';
+import { endPolicyWith } from '../../fakes/instance/instance-policy.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
-import { endPolicyWith } from '../../fakes/instance-policy.ts';
-import { typeIn } from '../../fakes/terminal.ts';
 
 const RULES = `
   - {id: all, workloads: ["${PAYMENTS}"], keys: [all/*], operations: [encrypt, decrypt, re-encrypt, generate-data-key]}

@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag slow
 
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -8,10 +8,10 @@ import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { entryUrl, roleUsers } from '../../../hsm-adapters/processes/isolation.ts';
-import { freePort } from '../../fakes/free-port.ts';
-import { MAIN, type RunningInstance, serveInstance } from '../../fakes/instance.ts';
-import { wipe } from '../../fakes/instance-tokens.ts';
-import { SvidIssuer } from '../../fakes/svid-files.ts';
+import { SvidIssuer } from '../../fakes/identity/svid-files.ts';
+import { MAIN, type RunningInstance, serveInstance } from '../../fakes/instance/instance.ts';
+import { wipe } from '../../fakes/instance/instance-tokens.ts';
+import { freePort } from '../../fakes/network/free-port.ts';
 
 /**
  * An operator with an HSM and a SPIFFE issuer follows the output of `lastmile init --production` to a first signature

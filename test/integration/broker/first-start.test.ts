@@ -4,12 +4,12 @@ import { X509Certificate } from 'node:crypto';
 import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { createCa, issueX509Svid } from '../../../broker/server/dev/pki.ts';
+import { createCa, issueX509Svid } from '../../../broker/server/ca/pki.ts';
 import { StateStore } from '../../../broker/state/sqlite/database.ts';
 import { KeyRows } from '../../../broker/state/tables/key-rows.ts';
-import { commandsOf, expectRemedy } from '../../fakes/alarms.ts';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
-import { typeIn } from '../../fakes/terminal.ts';
+import { typeIn } from '../../fakes/commands/terminal.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
+import { commandsOf, expectRemedy } from '../../fakes/monitoring/alarms.ts';
 
 const TELEMETRY = '\ntelemetry: { metrics_file: lastmile.prom, interval: 1h }\n';
 let instance: RunningInstance;

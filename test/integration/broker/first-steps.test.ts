@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag slow
 
 // A newcomer's first commands, against a development instance.
 
@@ -6,9 +6,9 @@ import { execFileSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { VERBS, words } from '../../conformance/lastmile-program.ts';
-import { type RunningInstance, runLastmile, startInstance } from '../../fakes/instance.ts';
-import { PAYMENTS, workload } from '../../fakes/instance-clients.ts';
-import { typeIn } from '../../fakes/terminal.ts';
+import { typeIn } from '../../fakes/commands/terminal.ts';
+import { type RunningInstance, runLastmile, startInstance } from '../../fakes/instance/instance.ts';
+import { PAYMENTS, workload } from '../../fakes/instance/instance-clients.ts';
 
 let instance: RunningInstance;
 beforeAll(async () => {

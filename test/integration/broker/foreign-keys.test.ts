@@ -5,10 +5,10 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import type { LastmileClient } from '../../../broker/client/client.ts';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
 import { CKK, CKM } from '../../../hsm-adapters/pkcs11/cryptoki/constants.ts';
-import { CertificateFixture, issue, SELF } from '../../fakes/certificate-fixture.ts';
-import { type RunningInstance, runLastmile, startInstance } from '../../fakes/instance.ts';
-import { entries, operator, refusal, status, workload } from '../../fakes/instance-clients.ts';
-import { placeForeign } from '../../fakes/instance-tokens.ts';
+import { CertificateFixture, issue, SELF } from '../../fakes/certificates/certificate-fixture.ts';
+import { type RunningInstance, runLastmile, startInstance } from '../../fakes/instance/instance.ts';
+import { entries, operator, refusal, status, workload } from '../../fakes/instance/instance-clients.ts';
+import { placeForeign } from '../../fakes/instance/instance-tokens.ts';
 
 /** Imports token objects created by third-party tools, in forms found in practice. */
 

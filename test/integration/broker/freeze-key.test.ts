@@ -3,9 +3,9 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { reissueCertificate } from '../../../broker/server/dev/pki.ts';
-import { type RunningInstance, runLastmile, startInstance } from '../../fakes/instance.ts';
-import { BILLING, fingerprint, PAYMENTS } from '../../fakes/instance-clients.ts';
+import { reissueCertificate } from '../../../broker/server/ca/pki.ts';
+import { type RunningInstance, runLastmile, startInstance } from '../../fakes/instance/instance.ts';
+import { BILLING, fingerprint, PAYMENTS } from '../../fakes/instance/instance-clients.ts';
 
 let instance: RunningInstance;
 const at = (name: string) => join(instance.directory, 'pki', name);

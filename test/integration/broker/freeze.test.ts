@@ -8,7 +8,7 @@ import type { LastmileClient, SigningStream } from '../../../broker/client/clien
 import type { ControlClient } from '../../../broker/client/control-client.ts';
 import type { LastmileReason } from '../../../broker/client/transport/errors.ts';
 import { codec } from '../../../broker/proto/codec.ts';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
 import {
   BILLING,
   entries,
@@ -21,7 +21,7 @@ import {
   refusal,
   status,
   workload,
-} from '../../fakes/instance-clients.ts';
+} from '../../fakes/instance/instance-clients.ts';
 import { busyTokens } from './busy-tokens.ts';
 
 const message = Buffer.from('a message');

@@ -2,7 +2,7 @@ import { once } from 'node:events';
 import type { Client, StatusObject } from '@grpc/grpc-js';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { codec } from '../../../broker/proto/codec.ts';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
 import {
   operator,
   type ProfileName,
@@ -13,7 +13,7 @@ import {
   tokenOf,
   untilStatus,
   workload,
-} from '../../fakes/instance-clients.ts';
+} from '../../fakes/instance/instance-clients.ts';
 
 const SERVING = 1;
 const NOT_SERVING = 2;

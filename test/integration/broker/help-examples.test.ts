@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag slow
 
 import { execFileSync } from 'node:child_process';
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
@@ -6,9 +6,9 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { examplesOf, VERBS, words } from '../../conformance/lastmile-program.ts';
+import { type Ended, typeIn } from '../../fakes/commands/terminal.ts';
+import { copyLiveLog } from '../../fakes/instance/live-files.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
-import { copyLiveLog } from '../../fakes/live-files.ts';
-import { type Ended, typeIn } from '../../fakes/terminal.ts';
 import { KEY, startTreasury, type Treasury } from '../approvals/treasury.ts';
 
 /**
@@ -61,6 +61,7 @@ const ELSEWHERE: Readonly<Record<string, string>> = {
   'client sso': 'needs an OpenID provider',
   login: 'needs an OpenID provider',
   'audit monitor': 'does not end',
+  'audit collect-yubihsm': 'does not end',
   'audit origins': 'needs the logs of two brokers',
   'audit copy': 'needs the directory of a production log',
   'audit fsck': 'needs an archive',
@@ -299,6 +300,8 @@ const BEFORE: Readonly<Record<string, () => Promise<void> | void>> = {
     const document = readFileSync(join(cwd, 'act.json'), 'utf8');
     writeFileSync(join(cwd, 'act.json.sig'), await treasury.signJws(document));
   },
+  // The example's date is before this instance's log begins.
+  'lastmile audit access-review': () => void here.set('--at 2026-03-01', `--at ${new Date().toISOString()}`),
   'lastmile approvals reject': () => void here.set(PRETENDED_ID, approvals.rejected),
   'lastmile approvals wait': () => void here.set(PRETENDED_ID, approvals.approved),
   'lastmile approvals withdraw': () => void here.set(PRETENDED_ID, approvals.withdrawn),

@@ -7,8 +7,8 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { LastmileError } from '../../../broker/client/transport/errors.ts';
 import type { ConnectOptions } from '../../../broker/client/transport/transport.ts';
 import { codec } from '../../../broker/proto/codec.ts';
-import { createDevelopmentCa, type PemPair, SVID_LIFE_MS } from '../../../broker/server/dev/pki.ts';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
+import { createDevelopmentCa, type PemPair, SVID_LIFE_MS } from '../../../broker/server/ca/pki.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
 import {
   issueSvid,
   operator,
@@ -20,7 +20,7 @@ import {
   status,
   untilStatus,
   workload,
-} from '../../fakes/instance-clients.ts';
+} from '../../fakes/instance/instance-clients.ts';
 
 const UNAVAILABLE = 14;
 const UNAUTHENTICATED = 16;

@@ -4,9 +4,9 @@ import { randomBytes, verify } from 'node:crypto';
 import { appendFile, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { type RunningInstance, runLastmile, startInstance } from '../../fakes/instance.ts';
-import { entries, operator, workload } from '../../fakes/instance-clients.ts';
-import { placeForeign } from '../../fakes/instance-tokens.ts';
+import { type RunningInstance, runLastmile, startInstance } from '../../fakes/instance/instance.ts';
+import { entries, operator, workload } from '../../fakes/instance/instance-clients.ts';
+import { placeForeign } from '../../fakes/instance/instance-tokens.ts';
 
 const RULE = `
   - id: legacy-keys

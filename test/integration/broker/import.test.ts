@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
-import { entries, operator, refusal } from '../../fakes/instance-clients.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
+import { entries, operator, refusal } from '../../fakes/instance/instance-clients.ts';
 
 let instance: RunningInstance;
 let admin: ControlClient;

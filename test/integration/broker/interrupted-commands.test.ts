@@ -5,7 +5,7 @@ import { once } from 'node:events';
 import { existsSync, mkdtempSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { afterAll, afterEach, beforeAll, beforeEach, expect, it } from 'vitest';
-import { MAIN, type RunningInstance, runLastmile, startInstance } from '../../fakes/instance.ts';
+import { MAIN, type RunningInstance, runLastmile, startInstance } from '../../fakes/instance/instance.ts';
 
 const EVENTUALLY = { timeout: 60_000 };
 let instance: RunningInstance;

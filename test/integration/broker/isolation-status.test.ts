@@ -2,10 +2,10 @@ import { appendFile, readFile, writeFile } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { describe, expect, it } from 'vitest';
 import { parseDocument } from 'yaml';
-import { commandsOf, expectAlarm, expectRemedy } from '../../fakes/alarms.ts';
-import { type RunningInstance, runLastmile, startInstance } from '../../fakes/instance.ts';
-import { operator, type Status, status, workload } from '../../fakes/instance-clients.ts';
+import { type RunningInstance, runLastmile, startInstance } from '../../fakes/instance/instance.ts';
+import { operator, type Status, status, workload } from '../../fakes/instance/instance-clients.ts';
 import { editYaml, reload } from '../../fakes/instance-config.ts';
+import { commandsOf, expectAlarm, expectRemedy } from '../../fakes/monitoring/alarms.ts';
 
 /** `status` warns when the processes are not isolated from each other, until an operator accepts that risk. */
 

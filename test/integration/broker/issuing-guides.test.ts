@@ -6,10 +6,10 @@ import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { createLocalJWKSet, jwtVerify } from 'jose';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
+import { words } from '../../fakes/commands/shell-words.ts';
+import { typeIn } from '../../fakes/commands/terminal.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
 import { putFile } from '../../fakes/instance-config.ts';
-import { words } from '../../fakes/shell-words.ts';
-import { typeIn } from '../../fakes/terminal.ts';
 
 const ROOT = fileURLToPath(new URL('../../../', import.meta.url));
 const page = (name: string): string => readFileSync(join(ROOT, `docs/guides/${name}.md`), 'utf8');

@@ -1,8 +1,8 @@
 // Compares the answers about keys with what requests to a real broker got.
 
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { startInstance } from '../../fakes/instance.ts';
-import { typeIn } from '../../fakes/terminal.ts';
+import { typeIn } from '../../fakes/commands/terminal.ts';
+import { startInstance } from '../../fakes/instance/instance.ts';
 
 let instance: Awaited<ReturnType<typeof startInstance>>;
 beforeAll(async () => {

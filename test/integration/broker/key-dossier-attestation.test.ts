@@ -1,14 +1,14 @@
 /** Adds key attestations to dossiers on a real broker, and checks them again offline. The evidence is made under test roots. */
 
 import { createHash, createPublicKey, generateKeyPairSync } from 'node:crypto';
-import { readFile, writeFile } from 'node:fs/promises';
+import { mkdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { findSoftHsm2 } from '../../../broker/server/dev/module-path.ts';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
+import { typeIn } from '../../fakes/commands/terminal.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
-import { testVendor } from '../../fakes/key-attestation.ts';
-import { typeIn } from '../../fakes/terminal.ts';
+import { pem as pemOf, testVendor } from '../../fakes/key-attestation.ts';
 import { VendorModule } from '../../fakes/vendor-module.ts';
 
 /** Each token has its own Ed25519 key pair. */
@@ -28,8 +28,12 @@ const digestOf = (pem) =>
   createHash('sha256')
     .update(createPublicKey(pem).export({ type: 'spki', format: 'der' }))
     .digest('hex');
+const errorOf = ({ err }) => /^error: .*/ms.exec(err)?.[0];
 const strayKey = () =>
   generateKeyPairSync('ec', { namedCurve: 'P-256' }).publicKey.export({ type: 'spki', format: 'pem' });
+
+const privateKeyPem = () =>
+  generateKeyPairSync('ed25519').privateKey.export({ type: 'pkcs8', format: 'pem' });
 
 async function done(line) {
   const { code, out, err } = await run(line);
@@ -40,6 +44,12 @@ async function done(line) {
 async function publicKeysOf(key) {
   const { versions } = JSON.parse(await done(`keys dossier ${key} --json`));
   return versions.flatMap(({ replicas }) => replicas.map(({ publicKeyPem }) => publicKeyPem));
+}
+
+/** Returns what each self-test of the key reported, oldest first. */
+async function custodiesOf(key) {
+  const { entries } = JSON.parse(await done(`audit query --key ${key} --operation prove --json`));
+  return entries.toSorted((a, b) => a.entry.leaf - b.entry.leaf).map(({ entry }) => entry.detail.custody);
 }
 
 /** Writes evidence for the public keys, and returns the options that name it and its root. */
@@ -154,6 +164,67 @@ it('an expired chain is reported with its date, and attests nothing', async () =
   expect(out).not.toContain('## Concerns');
 });
 
+it.each([
+  ['expired on 2021-03-04', { notAfter: new Date('2021-03-04T00:00Z') }],
+  ['is or was exportable', { isExportable: true }],
+  ['may be imported', { isGenerated: false }],
+])('both commands name the cause "%s", and do not ask for more evidence', async (cause, statement) => {
+  const options = await evidence('marvell', await publicKeysOf(SINGLE), statement);
+  const created = await run(`keys dossier ${SINGLE} ${options} --require-attestation --out cause.md`);
+  const checked = await verify('cause.md', '--attestation-root marvell.root --require-attestation');
+  expect(created).toMatchObject({ code: 5, err: expect.stringContaining(cause) });
+  expect(created.err).not.toContain('with evidence for each');
+  expect([checked.code, errorOf(checked)]).toEqual([5, errorOf(created)]);
+});
+
+it("a dossier has no file's directory, and warns of a private key in a root's file", async () => {
+  const [pem] = await publicKeysOf(SINGLE);
+  const { bytes } = await vendors.luna.attest(pem);
+  await mkdir(path('project-falcon'));
+  await writeFile(path('project-falcon/key.p7b'), bytes);
+  await writeFile(path('project-falcon/root.pem'), vendors.luna.root + privateKeyPem());
+  const { code, err } = await run(
+    `keys dossier ${SINGLE} --attestation project-falcon/key.p7b --attestation-root project-falcon/root.pem --out single.json`,
+  );
+  const out = await readFile(path('single.json'), 'utf8');
+  expect({ code, err }).toEqual({ code: 0, err: expect.stringMatching(/root\.pem` holds a private key/) });
+  expect(out).not.toContain('falcon');
+
+  // Release 0.8.0 embedded such a file whole.
+  const whole = Buffer.from(privateKeyPem() + pemOf(bytes, 'PKCS7')).toString('base64');
+  await writeFile(
+    path('old'),
+    JSON.stringify({ ...JSON.parse(out), attestationFiles: [{ name: 'all', bytes: whole }] }),
+  );
+  expect(await verify('old', '--attestation-root luna.root --require-attestation')).toMatchObject({
+    code: 0,
+    err: expect.stringContaining('`all` holds a private key: it is in the dossier'),
+  });
+});
+
+it('an expected public key needs evidence, and an expected name must be the only one', async () => {
+  const [attested, bare] = await publicKeysOf(PAIRS);
+  await done(`keys dossier ${PAIRS} ${await evidence('luna', [attested])} --out half.json`);
+  await writeFile(path('attested.pem'), attested);
+  await writeFile(path('both.pem'), attested + bare);
+  const expecting = (options, file = 'half.json') => verify(file, `--attestation-root luna.root ${options}`);
+  expect((await expecting(`--expect-key ${PAIRS} --expect-public-key attested.pem`)).code).toBe(0);
+  expect(await expecting('--expect-public-key both.pem')).toMatchObject({
+    code: 5,
+    err: expect.stringMatching(new RegExp(`${digestOf(bare)}.*no evidence was given`)),
+  });
+  expect((await expecting(`--expect-key ${PAIRS}@1`)).code).toBe(2);
+  expect((await run(`audit verify --expect-key ${PAIRS}`)).code).toBe(2);
+
+  const mixed = JSON.parse(await readFile(path('half.json'), 'utf8'));
+  mixed.receipts.push(...JSON.parse(await readFile(path('dossier.json'), 'utf8')).receipts);
+  await writeFile(path('mixed'), JSON.stringify({ ...mixed, key: SINGLE }));
+  expect(await expecting(`--expect-key ${SINGLE}`, 'mixed')).toMatchObject({
+    code: 4,
+    err: expect.stringContaining(`about ${PAIRS} as well as ${SINGLE}`),
+  });
+});
+
 it('a file for no version of the key exits with 2, and names the file', async () => {
   const options = await evidence('luna', [strayKey()]);
   const { code, out, err } = await run(`keys dossier ${SINGLE} ${options}`);
@@ -177,6 +248,7 @@ it('evidence for a key on a software token is a concern, and attests nothing off
     for (const i of [0, 1]) yaml.setIn(['tokens', i, 'profile'], 'softhsm2');
   });
   instance = await instance.serveAgain();
+  await expect.poll(() => custodiesOf(SINGLE)).toContain('software');
   await done('keys create vault/soft --purpose sign --algorithm ES256 --token a');
   await done(
     `keys dossier vault/soft ${await evidence('marvell', await publicKeysOf('vault/soft'))} --out soft.json`,
@@ -190,6 +262,17 @@ it('evidence for a key on a software token is a concern, and attests nothing off
   expect(out.replaceAll(/\s+/g, ' ')).toContain('A software token has held this key');
 });
 
+/** Runs the dossier and its offline check, which must end with the same exit code and error. */
+async function bothVerdicts(key, format) {
+  const [pem] = await publicKeysOf(key);
+  const created = await run(
+    `keys dossier ${key} ${await evidence(format, [pem])} --require-attestation --out both.md`,
+  );
+  const checked = await verify('both.md', `--attestation-root ${format}.root --require-attestation`);
+  expect([checked.code, errorOf(checked)]).toEqual([created.code, errorOf(created)]);
+  return created;
+}
+
 it('a replicated key keeps its doubt, and evidence that it never left a device is a concern', async () => {
   await done(`keys create ${REPLICATED} --purpose sign --algorithm ES256 --token a --token b`);
   const [pem] = await publicKeysOf(REPLICATED);
@@ -199,11 +282,32 @@ it('a replicated key keeps its doubt, and evidence that it never left a device i
   expect(await dossier('luna')).toMatchObject({
     verdict: 'unproven',
     unproven,
-    attestation: { isComplete: true },
+    attestation: { versions: [{ causes: [{ kind: 'software' }] }] },
   });
   expect(await dossier('yubihsm')).toMatchObject({
     verdict: 'concerns',
     unproven,
     attestation: { isComplete: false },
+  });
+  expect((await bothVerdicts(REPLICATED, 'luna')).code).toBe(5);
+  expect(await bothVerdicts(REPLICATED, 'yubihsm')).toMatchObject({
+    code: 5,
+    err: expect.stringContaining('in wrapped form'),
+  });
+});
+
+it('one self-test on a software token counts in both commands, whatever came before and after it', async () => {
+  await instance.end();
+  device.set({ manufacturer: 'Another vendor' });
+  await editYaml(instance, (yaml) => {
+    for (const i of [0, 1]) yaml.setIn(['tokens', i, 'profile'], 'generic');
+  });
+  instance = await instance.serveAgain();
+  await expect.poll(async () => (await custodiesOf(SINGLE)).at(-1)).not.toBe('software');
+  expect((await custodiesOf(SINGLE)).slice(1, -1)).toContain('software');
+
+  expect(await bothVerdicts(SINGLE, 'luna')).toMatchObject({
+    code: 5,
+    err: expect.stringContaining('(a software token has held it)'),
   });
 });

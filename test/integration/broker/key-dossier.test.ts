@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag slow
 
 /** Compiles key dossiers on a real broker, and verifies their receipts after it has stopped. */
 
@@ -6,12 +6,12 @@ import { appendFile, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { ADMINISTRATOR } from '../../../broker/server/dev/demo-identities.ts';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
-import { BILLING, PAYMENTS } from '../../fakes/instance-clients.ts';
-import { openLogOf } from '../../fakes/instance-log.ts';
-import { type InstancePerson, makePerson } from '../../fakes/instance-people.ts';
-import { makeLogSigner } from '../../fakes/log-signer.ts';
-import { typeIn } from '../../fakes/terminal.ts';
+import { makeLogSigner } from '../../fakes/audit/log-signer.ts';
+import { typeIn } from '../../fakes/commands/terminal.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
+import { BILLING, PAYMENTS } from '../../fakes/instance/instance-clients.ts';
+import { openLogOf } from '../../fakes/instance/instance-log.ts';
+import { type InstancePerson, makePerson } from '../../fakes/instance/instance-people.ts';
 
 const KEY = 'payments/jwt';
 const MARKUP = '<script>alert(1)</script> | [x](http://a) -----BEGIN LASTMILE RECEIPTS-----';

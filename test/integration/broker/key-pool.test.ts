@@ -1,15 +1,15 @@
-// @module-tag long
+// @module-tag slow
 
 /** A key pool on a real broker: filling, claiming, the reports, a restart and a restore. */
 
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { serveInstance, startInstance } from '../../fakes/instance.ts';
-import { PAYMENTS, workload } from '../../fakes/instance-clients.ts';
+import { typeIn } from '../../fakes/commands/terminal.ts';
+import { serveInstance, startInstance } from '../../fakes/instance/instance.ts';
+import { PAYMENTS, workload } from '../../fakes/instance/instance-clients.ts';
+import { endPolicyWith } from '../../fakes/instance/instance-policy.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
-import { endPolicyWith } from '../../fakes/instance-policy.ts';
-import { typeIn } from '../../fakes/terminal.ts';
 
 const RULE = `
   - { id: signer, workloads: ["${PAYMENTS}"], keys: ["dns/*"], operations: [claim-key, sign], limits: [{ max: 50, per: 1h, by: workload }] }

@@ -6,8 +6,8 @@ import { readFileSync } from 'node:fs';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import type { LastmileClient } from '../../../broker/client/client.ts';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
-import { type RunningInstance, runLastmile, startInstance } from '../../fakes/instance.ts';
-import { entries, operator, refusal, workload } from '../../fakes/instance-clients.ts';
+import { type RunningInstance, runLastmile, startInstance } from '../../fakes/instance/instance.ts';
+import { entries, operator, refusal, workload } from '../../fakes/instance/instance-clients.ts';
 import { until } from '../../fault/broker/harness.ts';
 
 /** Adds and retires key versions under load, without affecting workloads. */

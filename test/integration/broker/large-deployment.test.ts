@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag slow
 
 import { appendFile, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -6,10 +6,10 @@ import { exportJWK, generateKeyPair, SignJWT } from 'jose';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { parse, stringify } from 'yaml';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
-import { type RunningInstance, runLastmile, startInstance } from '../../fakes/instance.ts';
-import { connectOptions, operator, status } from '../../fakes/instance-clients.ts';
+import { type RunningInstance, runLastmile, startInstance } from '../../fakes/instance/instance.ts';
+import { connectOptions, operator, status } from '../../fakes/instance/instance-clients.ts';
+import { type InstancePerson, makePerson } from '../../fakes/instance/instance-people.ts';
 import { editYaml, putFile } from '../../fakes/instance-config.ts';
-import { type InstancePerson, makePerson } from '../../fakes/instance-people.ts';
 
 const range = (length: number) => Array.from({ length }, (_, i) => i);
 const issuerKey = await generateKeyPair('ES256');

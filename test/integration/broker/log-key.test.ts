@@ -4,10 +4,10 @@ import { cpSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:f
 import { dirname, join } from 'node:path';
 import { createLocalJWKSet, type JSONWebKeySet, jwtVerify } from 'jose';
 import { expect, it, onTestFinished } from 'vitest';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
-import { startPublishingInstance, trustInstance } from '../../fakes/publishing-instance.ts';
-import { words } from '../../fakes/shell-words.ts';
-import { typeIn } from '../../fakes/terminal.ts';
+import { words } from '../../fakes/commands/shell-words.ts';
+import { typeIn } from '../../fakes/commands/terminal.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
+import { startPublishingInstance, trustInstance } from '../../fakes/instance/publishing-instance.ts';
 
 const [begin, verify, back, compromised, toEcdsa] = readFileSync(
   new URL('../../../docs/guides/rotate-log-key.md', import.meta.url),

@@ -9,7 +9,7 @@ import { connect } from '../../../broker/client/client.ts';
 import { encodeDer } from '../../../broker/common/text/der.ts';
 import { readServerCertificate } from '../../../broker/identity/x509/server-certificate.ts';
 import { issuersOf } from '../../../broker/keyuse/certificates/issuance/issuer.ts';
-import { startInstance } from '../../fakes/instance.ts';
+import { startInstance } from '../../fakes/instance/instance.ts';
 
 const instance = await startInstance();
 afterAll(() => instance.stop());

@@ -7,13 +7,20 @@ import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
 import { parse } from 'yaml';
-import { reissueCertificate } from '../../../broker/server/dev/pki.ts';
-import { upgrade } from '../../fakes/builds.ts';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
-import { operator, rawCall, rawClient, status, tokenOf, workload } from '../../fakes/instance-clients.ts';
+import { reissueCertificate } from '../../../broker/server/ca/pki.ts';
+import { upgrade } from '../../fakes/instance/builds.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
+import {
+  operator,
+  rawCall,
+  rawClient,
+  status,
+  tokenOf,
+  workload,
+} from '../../fakes/instance/instance-clients.ts';
+import { lastmileJson } from '../../fakes/instance/instance-people.ts';
 import { editYaml, putFile, reload } from '../../fakes/instance-config.ts';
-import { lastmileJson } from '../../fakes/instance-people.ts';
-import { probe, scrapeValue } from '../../fakes/scraper.ts';
+import { probe, scrapeValue } from '../../fakes/monitoring/scraper.ts';
 
 const SIGNED = 'lastmile_requests_total{method="KeyUse.Sign",outcome="OK"}';
 const OK = [200, 'ok\n'];

@@ -4,9 +4,9 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { METHODS } from '../../../broker/proto/methods.ts';
 import { REASONS } from '../../../broker/proto/reasons.ts';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
-import { operator, rawCall, rawClient, refusal, workload } from '../../fakes/instance-clients.ts';
-import { samplesOf } from '../../fakes/scraper.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
+import { operator, rawCall, rawClient, refusal, workload } from '../../fakes/instance/instance-clients.ts';
+import { samplesOf } from '../../fakes/monitoring/scraper.ts';
 
 let instance: RunningInstance;
 let file: string;

@@ -5,10 +5,10 @@ import { createCipheriv } from 'node:crypto';
 import { appendFileSync, cpSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
-import { entries, operator, status, workload } from '../../fakes/instance-clients.ts';
-import { MODULE, placeForeign } from '../../fakes/instance-tokens.ts';
-import { runCommand } from '../../fakes/run-command.ts';
+import { runCommand } from '../../fakes/commands/run-command.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
+import { entries, operator, status, workload } from '../../fakes/instance/instance-clients.ts';
+import { MODULE, placeForeign } from '../../fakes/instance/instance-tokens.ts';
 
 const page = (path) => readFileSync(new URL(`../../../docs/${path}.md`, import.meta.url), 'utf8');
 const GUIDE = page('guides/migrate-ciphertexts');

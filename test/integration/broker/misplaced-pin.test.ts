@@ -5,8 +5,8 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, expect, it, onTestFinished, vi } from 'vitest';
 import { parseDocument } from 'yaml';
-import { startInstance } from '../../fakes/instance.ts';
-import { typeIn } from '../../fakes/terminal.ts';
+import { typeIn } from '../../fakes/commands/terminal.ts';
+import { startInstance } from '../../fakes/instance/instance.ts';
 
 const PIN = '7391462805';
 

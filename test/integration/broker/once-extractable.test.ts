@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
-import { placeForeign } from '../../fakes/instance-tokens.ts';
-import { typeIn } from '../../fakes/terminal.ts';
+import { typeIn } from '../../fakes/commands/terminal.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
+import { placeForeign } from '../../fakes/instance/instance-tokens.ts';
 
 let instance: RunningInstance;
 beforeAll(async () => {

@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag slow
 
 import { mkdirSync, mkdtempSync, readdirSync, readFileSync, renameSync, rmdirSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -20,7 +20,7 @@ import { openCore } from '../../../broker/server/wiring/broker.ts';
 import type { Core } from '../../../broker/server/wiring/core.ts';
 import { StateRecovery } from '../../../broker/server/wiring/state-recovery.ts';
 import { StateStore } from '../../../broker/state/sqlite/database.ts';
-import { runLastmile } from '../../fakes/instance.ts';
+import { runLastmile } from '../../fakes/instance/instance.ts';
 
 /** In the order in which they are opened. The tokens come before the log: one of them signs its last checkpoint. */
 const PARTS = [

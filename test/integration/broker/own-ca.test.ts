@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag slow
 
 /** Runs `init --production --own-ca`, the commands that it prints, and `lastmile ca`, on SoftHSM2. */
 
@@ -10,14 +10,14 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 import { doctorTasks } from '../../../broker/cli/commands/doctor/tasks.ts';
 import { unaryMethod } from '../../../broker/client/unary-method.ts';
-import { freePorts } from '../../fakes/free-port.ts';
-import { type RunningInstance, serveInstance } from '../../fakes/instance.ts';
-import { rawCall, rawClient } from '../../fakes/instance-clients.ts';
+import { newKeyPem, renewalRequest } from '../../fakes/certificates/renewal-request.ts';
+import { runCommand } from '../../fakes/commands/run-command.ts';
+import { SvidIssuer } from '../../fakes/identity/svid-files.ts';
+import { type RunningInstance, serveInstance } from '../../fakes/instance/instance.ts';
+import { rawCall, rawClient } from '../../fakes/instance/instance-clients.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
-import { newKeyPem, renewalRequest } from '../../fakes/renewal-request.ts';
-import { runCommand } from '../../fakes/run-command.ts';
-import { SvidIssuer } from '../../fakes/svid-files.ts';
-import { useSources } from '../../fakes/test-build.ts';
+import { freePorts } from '../../fakes/network/free-port.ts';
+import { useSources } from '../../fakes/runner/test-build.ts';
 
 useSources();
 

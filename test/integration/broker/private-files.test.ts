@@ -2,9 +2,9 @@ import { statSync } from 'node:fs';
 import { chmod, readdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
-import { workload } from '../../fakes/instance-clients.ts';
-import { eachLiveFile } from '../../fakes/live-files.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
+import { workload } from '../../fakes/instance/instance-clients.ts';
+import { eachLiveFile } from '../../fakes/instance/live-files.ts';
 
 let instance: RunningInstance;
 let umask: number;

@@ -3,9 +3,9 @@ import { join } from 'node:path';
 import { createRemoteJWKSet, decodeJwt, jwtVerify } from 'jose';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import type { LastmileClient } from '../../../broker/client/client.ts';
-import { runLastmile } from '../../fakes/instance.ts';
-import { operator, workload } from '../../fakes/instance-clients.ts';
-import { startPublishingInstance, trustInstance } from '../../fakes/publishing-instance.ts';
+import { runLastmile } from '../../fakes/instance/instance.ts';
+import { operator, workload } from '../../fakes/instance/instance-clients.ts';
+import { startPublishingInstance, trustInstance } from '../../fakes/instance/publishing-instance.ts';
 import { until } from '../../fault/broker/harness.ts';
 
 let instance: Awaited<ReturnType<typeof startPublishingInstance>>;

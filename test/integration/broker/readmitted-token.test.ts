@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag slow
 
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -6,10 +6,10 @@ import { DatabaseSync } from 'node:sqlite';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
 import { belowReplicaCount, readmit, zeroise } from '../../demos/rotation/zeroised-token.ts';
-import { type RunningInstance, runLastmile, startInstance } from '../../fakes/instance.ts';
-import { entries, operator, status, untilStatus } from '../../fakes/instance-clients.ts';
-import { initialiseAgain, restoreElsewhere } from '../../fakes/instance-tokens.ts';
-import { words } from '../../fakes/shell-words.ts';
+import { words } from '../../fakes/commands/shell-words.ts';
+import { type RunningInstance, runLastmile, startInstance } from '../../fakes/instance/instance.ts';
+import { entries, operator, status, untilStatus } from '../../fakes/instance/instance-clients.ts';
+import { initialiseAgain, restoreElsewhere } from '../../fakes/instance/instance-tokens.ts';
 
 /** Runs a series of token maintenance procedures on one live instance. */
 let instance: RunningInstance;

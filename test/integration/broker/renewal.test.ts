@@ -8,10 +8,11 @@ import { promisify } from 'node:util';
 import { type Client, connectivityState } from '@grpc/grpc-js';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { unaryMethod } from '../../../broker/client/unary-method.ts';
+import { createCa, issueX509Svid, type PemPair, reissueCertificate } from '../../../broker/server/ca/pki.ts';
 import { compareSettings } from '../../../broker/server/config/security-drift.ts';
-import { createCa, issueX509Svid, type PemPair, reissueCertificate } from '../../../broker/server/dev/pki.ts';
-import { commandsOf, expectRemedy } from '../../fakes/alarms.ts';
-import { MAIN, startInstance } from '../../fakes/instance.ts';
+import { keyDigest, newKeyPem, renewalRequest } from '../../fakes/certificates/renewal-request.ts';
+import { runCommand } from '../../fakes/commands/run-command.ts';
+import { MAIN, startInstance } from '../../fakes/instance/instance.ts';
 import {
   entries,
   type Listener,
@@ -19,11 +20,10 @@ import {
   rawCall,
   rawClient,
   readProfile,
-} from '../../fakes/instance-clients.ts';
+} from '../../fakes/instance/instance-clients.ts';
 import { editYaml, putFile, reload } from '../../fakes/instance-config.ts';
-import { canMount } from '../../fakes/mounting.ts';
-import { keyDigest, newKeyPem, renewalRequest } from '../../fakes/renewal-request.ts';
-import { runCommand } from '../../fakes/run-command.ts';
+import { commandsOf, expectRemedy } from '../../fakes/monitoring/alarms.ts';
+import { canMount } from '../../fakes/system/mounting.ts';
 
 const CA = 'lastmile/renewal-ca';
 const PATIENCE = { timeout: 30_000, interval: 200 };

@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag slow
 // @module-tag starts-first
 
 import { readFile, writeFile } from 'node:fs/promises';
@@ -6,10 +6,10 @@ import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
-import { commandsOf, expectRemedy } from '../../fakes/alarms.ts';
-import { type RunningInstance, runLastmile, startInstance } from '../../fakes/instance.ts';
-import { operator, status, untilStatus, workload } from '../../fakes/instance-clients.ts';
-import { addToken, initialiseAgain, wipe } from '../../fakes/instance-tokens.ts';
+import { type RunningInstance, runLastmile, startInstance } from '../../fakes/instance/instance.ts';
+import { operator, status, untilStatus, workload } from '../../fakes/instance/instance-clients.ts';
+import { addToken, initialiseAgain, wipe } from '../../fakes/instance/instance-tokens.ts';
+import { commandsOf, expectRemedy } from '../../fakes/monitoring/alarms.ts';
 
 /**
  * Tokens that are reinitialised, replaced or duplicated outside the broker, by a firmware flash, a new device or a

@@ -3,9 +3,9 @@
 import { appendFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { type InstancePerson, makePerson } from '../../fakes/instance-people.ts';
-import { startPublishingInstance, trustInstance } from '../../fakes/publishing-instance.ts';
-import { typeIn } from '../../fakes/terminal.ts';
+import { typeIn } from '../../fakes/commands/terminal.ts';
+import { type InstancePerson, makePerson } from '../../fakes/instance/instance-people.ts';
+import { startPublishingInstance, trustInstance } from '../../fakes/instance/publishing-instance.ts';
 
 const PATIENT = { timeout: 60_000, interval: 250 };
 let instance: Awaited<ReturnType<typeof startPublishingInstance>>;

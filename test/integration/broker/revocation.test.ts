@@ -6,13 +6,13 @@ import { cpSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:f
 import { dirname, join } from 'node:path';
 import { afterAll, beforeAll, expect, test, vi } from 'vitest';
 import type { LastmileClient } from '../../../broker/client/client.ts';
-import { commandsOf, expectAlarm, expectRemedy } from '../../fakes/alarms.ts';
-import { MAIN, type RunningInstance } from '../../fakes/instance.ts';
-import { operator, status, workload } from '../../fakes/instance-clients.ts';
-import { type IssuingCa, issuingCa } from '../../fakes/issuing-ca.ts';
-import { renewalPathOf } from '../../fakes/parent-ca.ts';
-import { startPublishingInstance, trustInstance } from '../../fakes/publishing-instance.ts';
-import { words } from '../../fakes/shell-words.ts';
+import { type IssuingCa, issuingCa } from '../../fakes/certificates/issuing-ca.ts';
+import { renewalPathOf } from '../../fakes/certificates/parent-ca.ts';
+import { words } from '../../fakes/commands/shell-words.ts';
+import { MAIN, type RunningInstance } from '../../fakes/instance/instance.ts';
+import { operator, status, workload } from '../../fakes/instance/instance-clients.ts';
+import { startPublishingInstance, trustInstance } from '../../fakes/instance/publishing-instance.ts';
+import { commandsOf, expectAlarm, expectRemedy } from '../../fakes/monitoring/alarms.ts';
 import { until } from '../../fault/broker/harness.ts';
 
 const guide = [

@@ -3,8 +3,8 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { openAuditLog } from '../../../broker/audit/sequencer.ts';
 import { FileStorage } from '../../../broker/audit/write/file-storage.ts';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
-import { makeLogSigner } from '../../fakes/log-signer.ts';
+import { makeLogSigner } from '../../fakes/audit/log-signer.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
 
 // Simulates an attacker who can write the broker's files, but cannot reach its memory or HSM.
 

@@ -2,11 +2,11 @@
 
 import { appendFileSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { afterAll, beforeAll, expect, it, vi } from 'vitest';
-import { commandsOf, expectRemedy } from '../../fakes/alarms.ts';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
-import { PAYMENTS } from '../../fakes/instance-clients.ts';
-import { endPolicyWith } from '../../fakes/instance-policy.ts';
-import { typeIn } from '../../fakes/terminal.ts';
+import { typeIn } from '../../fakes/commands/terminal.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
+import { PAYMENTS } from '../../fakes/instance/instance-clients.ts';
+import { endPolicyWith } from '../../fakes/instance/instance-policy.ts';
+import { commandsOf, expectRemedy } from '../../fakes/monitoring/alarms.ts';
 
 const POLICY = `
   - { id: pool, workloads: ["${PAYMENTS}"], keys: ["dns/*"], operations: [claim-key, sign], limits: [{ max: 50, per: 1h, by: workload }] }

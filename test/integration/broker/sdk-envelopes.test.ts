@@ -4,8 +4,8 @@ import { pipeline } from 'node:stream/promises';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { connect, type Lastmile } from '../../../broker/client/client.ts';
 import { sealInMemory } from '../../../broker/client/envelope/envelope.ts';
-import { type RunningInstance, runLastmile, startInstance } from '../../fakes/instance.ts';
-import { typeIn } from '../../fakes/terminal.ts';
+import { typeIn } from '../../fakes/commands/terminal.ts';
+import { type RunningInstance, runLastmile, startInstance } from '../../fakes/instance/instance.ts';
 
 const bound = { key: 'payments/data', associatedData: 'row 1', encryptionContext: { customer: 'acme' } };
 let instance: RunningInstance;

@@ -4,10 +4,10 @@ import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { connect, type SvidFiles } from '../../../broker/client/client.ts';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
-import { PAYMENTS, readProfile } from '../../fakes/instance-clients.ts';
+import { writeSvidFiles } from '../../fakes/identity/svid-files.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
+import { PAYMENTS, readProfile } from '../../fakes/instance/instance-clients.ts';
 import { createTestPki, type TestPki } from '../../fakes/pki.ts';
-import { writeSvidFiles } from '../../fakes/svid-files.ts';
 
 const MESSAGE = Buffer.from('a message');
 const LIFE_MS = 6000;

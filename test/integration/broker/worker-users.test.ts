@@ -2,10 +2,10 @@ import { chmodSync, chownSync, renameSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { loadConfig } from '../../../broker/server/config/config.ts';
-import { startInstance } from '../../fakes/instance.ts';
-import { operator, status } from '../../fakes/instance-clients.ts';
+import { startInstance } from '../../fakes/instance/instance.ts';
+import { operator, status } from '../../fakes/instance/instance-clients.ts';
+import { lastmileJson } from '../../fakes/instance/instance-people.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
-import { lastmileJson } from '../../fakes/instance-people.ts';
 
 /** Leaves each worker only its token's own subdirectory, which no configuration names. */
 async function hideOwners(directory: string): Promise<void> {

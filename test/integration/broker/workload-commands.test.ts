@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag slow
 
 import { execFileSync } from 'node:child_process';
 import { appendFileSync, existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -9,10 +9,10 @@ import { openCa } from '../../../broker/cli/commands/ca/authority/own-ca.ts';
 import type { CliContext } from '../../../broker/cli/shared/context.ts';
 import { ControlClient } from '../../../broker/client/control-client.ts';
 import { setYamlValue } from '../../../policy/source/edit.ts';
-import { startGitHubRunner } from '../../fakes/github-runner.ts';
-import { FakeIssuer } from '../../fakes/issuers.ts';
-import { typeIn } from '../../fakes/terminal.ts';
-import { useSources } from '../../fakes/test-build.ts';
+import { typeIn } from '../../fakes/commands/terminal.ts';
+import { startGitHubRunner } from '../../fakes/identity/github-runner.ts';
+import { FakeIssuer } from '../../fakes/identity/issuers.ts';
+import { useSources } from '../../fakes/runner/test-build.ts';
 import { startTreasury, type Treasury } from '../approvals/treasury.ts';
 
 useSources();
@@ -99,6 +99,36 @@ describe('`workload add` and `workload remove` with a certificate identity', () 
       { key: 'orders/data', operations: ['encrypt'] },
       { key: 'orders/jwt', operations: ['sign', 'verify'] },
     ]);
+  });
+
+  it('`workload add --network` ties an existing workload, whose denial elsewhere names no network', async () => {
+    const roaming = `workload add roaming --key orders/jwt --allow sign ${CA}`;
+    const sign = 'sign orders/jwt --as roaming';
+    await succeed(roaming);
+    await succeed(`${roaming} --network 198.51.100.0/24 --network 2001:db8::/32`);
+    const answers = [await run(`${sign} --json`), await run('whoami --as roaming')];
+    expect(answers[0].code).toBe(1);
+    for (const { out, err } of answers) {
+      expect(out + err).toContain("the caller's address 127.0.0.1 is outside the rule's networks");
+      expect(out + err).not.toMatch(/198\.51|2001:db8/);
+    }
+    const explain =
+      'policy explain --workload spiffe://example.org/workload/roaming --operation sign --key orders/jwt';
+    expect((await succeed(`${explain} --peer 198.51.100.7`)).out).toMatch(/^allow/);
+    expect((await succeed(explain)).out).toMatch(/^deny.*address is not known/);
+    expect((await succeed('audit access-review --key orders/jwt')).out).toContain('198.51.100.0/24');
+    expect(
+      (
+        await succeed(
+          'audit query --workload spiffe://example.org/workload/roaming --since 30d --count-by peer',
+        )
+      ).out,
+    ).toContain('127.0.0.1');
+
+    await succeed('workload remove roaming');
+    await succeed(`${roaming} --network 127.0.0.1 --network ::1`);
+    await succeed(sign);
+    await succeed('workload remove roaming');
   });
 
   it.each([

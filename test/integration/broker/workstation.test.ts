@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag slow
 
 /** Administers a production broker whose files exist only in its own mount namespace. */
 
@@ -9,9 +9,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { parse } from 'yaml';
-import { freePorts } from '../../fakes/free-port.ts';
-import { type RunningInstance, serveInstance } from '../../fakes/instance.ts';
-import { runCommand } from '../../fakes/run-command.ts';
+import { runCommand } from '../../fakes/commands/run-command.ts';
+import { type RunningInstance, serveInstance } from '../../fakes/instance/instance.ts';
+import { freePorts } from '../../fakes/network/free-port.ts';
 
 const ISSUER = 'https://kubernetes.example.org';
 const cluster = generateKeyPairSync('ec', { namedCurve: 'P-256' });

@@ -3,7 +3,7 @@
 import { appendFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
-import { runLastmile, serveInstance, startInstance } from '../../fakes/instance.ts';
+import { runLastmile, serveInstance, startInstance } from '../../fakes/instance/instance.ts';
 
 const KEY = 'payments/data';
 const AHEAD = new URL(`../../fault/cluster/skewed-clock.ts?ms=${2 * 86_400_000}`, import.meta.url);

@@ -23,7 +23,7 @@ const TESTS = [
   ['integration', 'test/integration/audit/b.test.ts', ''],
   ['integration', 'test/integration/identity/guide.test.ts', "read('docs/guides/login.md');"],
   ['journeys', 'test/journeys/zones.test.ts', "import './pages.ts';\nfollow('login');"],
-  ['long', 'test/journeys/quiet-year.test.ts', "import './pages.ts';\nfollow('other');"],
+  ['slow', 'test/journeys/quiet-year.test.ts', "import './pages.ts';\nfollow('other');"],
 ];
 
 let root: string;
@@ -93,7 +93,7 @@ test("names the folders and slow files of the changed file's feature, and runs t
   ]);
   expect(check('--covering').calls.match(/(?<=test:file -- ).*/g)).toEqual([
     '--project=integration:* test/integration/audit/a.test.ts test/integration/audit/b.test.ts',
-    '--project=long:* test/journeys/quiet-year.test.ts',
+    '--project=slow:* test/journeys/quiet-year.test.ts',
   ]);
 });
 

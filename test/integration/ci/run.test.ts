@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag slow
 
 /** Runs .ci/run with stub commands. Its last lines matter, because long output is truncated to them. */
 import { spawn, spawnSync } from 'node:child_process';
@@ -9,9 +9,21 @@ import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 
-const BASIC = ['test', 'test:heavy', 'test:integration'];
-const DEFAULT = [...BASIC, 'test:simulator', 'test:with-tools', 'test:journeys'];
-const SLOW = ['test:demos', 'test:drills', 'test:sweeps', 'test:containers', 'test:long'];
+const BASIC = ['unit', 'heavy', 'integration'];
+const DEFAULT = [...BASIC, 'simulator', 'with-tools', 'journeys'];
+const SLOW = ['slow', 'counterparts'];
+
+/** Records a suite's name and files, and copies the report that the test prepared for it. */
+const VITEST = `
+for word; do
+  case "$word" in
+    --outputFile.json=*) report="\${word#*=}" ;;
+    *.test.ts) files="$files $word" ;;
+  esac
+done
+suite="$(basename "$report" .json)"
+echo "$suite$files" >>calls
+cp "reports/$suite" "$report"`;
 
 let clone: string;
 beforeEach(() => {
@@ -20,17 +32,13 @@ beforeEach(() => {
   for (const directory of ['bin', 'deploy', 'reports']) mkdirSync(join(clone, directory));
   writeFileSync(join(clone, 'calls'), '');
   program('bin/tsc', 'exit 0');
-  program('deploy/bootstrap.sh', 'exit 0');
+  program('bin/run-suite', VITEST);
+  program('deploy/bootstrap.sh', 'if [ $# -gt 0 ]; then exec run-suite "$@"; fi');
   program('deploy/biome.sh', 'exit 0');
   for (const language of ['python', 'go', 'java']) program(`.ci/${language}.sh`, 'exit 0');
   writeFileSync(join(clone, '.ci/dense-code.ts'), '');
-  // `npm run --silent SCRIPT -- … --outputFile.json=REPORT` copies the report that the test prepared.
-  program(
-    'bin/npm',
-    'echo "$*" >>calls; case "$3" in site | test:fresh) exit 0 ;; esac; for last; do :; done; cp "reports/$3" "$(expr "$last" : "--outputFile.json=\\(.*\\)")"',
-  );
-  for (const script of [...DEFAULT, ...SLOW, 'test:counterparts', 'test:counterparts:all'])
-    report(script, []);
+  program('bin/npm', 'if [ "$1" = test ]; then exec run-suite "$@"; fi; echo "$3" >>calls');
+  for (const suite of [...DEFAULT, ...SLOW, 'counterparts:all']) report(suite, []);
   mkdirSync(join(clone, 'test/conformance/reference'), { recursive: true });
   writeFileSync(join(clone, 'test/conformance/reference/main.ts'), '');
 });
@@ -51,7 +59,7 @@ interface File {
   readonly error?: string;
 }
 
-function report(script: string, files: readonly File[]): void {
+function report(suite: string, files: readonly File[]): void {
   const results = files.map(
     ({ file, startSeconds = 0, seconds = 1, passed = [], skipped = [], failed = [], error }) => ({
       name: join(clone, file),
@@ -79,7 +87,7 @@ function report(script: string, files: readonly File[]): void {
     numFailedTests: count('failed'),
   };
   writeFileSync(
-    join(clone, 'reports', script),
+    join(clone, 'reports', suite),
     JSON.stringify({ ...whole, numPendingTests: 0, numTodoTests: 0, testResults: results }),
   );
 }
@@ -101,43 +109,44 @@ async function run(
   return { code, last: said.trimEnd().split('\n') };
 }
 
-/** The npm scripts that ran, with their arguments except the reporters. */
-function scripts(): string[] {
-  const calls = readFileSync(join(clone, 'calls'), 'utf8').match(/(?<=^run --silent ).*/gm) ?? [];
-  return calls.map((call) => call.replace(/ --( --reporter.*)?$/, ''));
+/** The npm scripts and the suites that ran. A suite's name is followed by the files that it was given. */
+function calls(): string[] {
+  return readFileSync(join(clone, 'calls'), 'utf8').match(/.+/g) ?? [];
 }
 
-/** Makes `vitest list` print eight files for each slow suite. Returns them as `SCRIPT FILE`. */
+/** Makes `vitest list` print 20 files for each slow suite. Returns them as `SUITE FILE`. */
 function listSlowFiles(): string[] {
-  const files = [...SLOW, 'test:counterparts'].flatMap((script) =>
-    Array.from({ length: 8 }, (_, index) => ({ script, file: `${script.slice(5)}-${index}.test.ts` })),
+  const files = SLOW.flatMap((suite) =>
+    Array.from({ length: 20 }, (_, index) => ({ suite, file: `${suite}-${index}.test.ts` })),
   );
   for (const { file } of files) writeFileSync(join(clone, file), '');
-  const listed = files.map(({ script, file }) => ({
-    file: join(clone, file),
-    projectName: `${script.slice(5)}:unit`,
-  }));
+  const listed = files.map(({ suite, file }) => ({ file: join(clone, file), projectName: `${suite}:unit` }));
   program('bin/vitest', `echo '${JSON.stringify(listed)}'`);
-  return files.map(({ script, file }) => `${script} ${file}`);
+  return files.map(({ suite, file }) => `${suite} ${file}`);
 }
 
 describe('.ci/run', () => {
   test.each([
     [['--basic'], BASIC],
     [[], DEFAULT],
-    [['--slow'], ['site', ...SLOW, 'test:counterparts', 'test:fresh']],
-    [['--full'], ['site', ...DEFAULT, ...SLOW, 'test:counterparts:all', 'test:fresh']],
-    [['--slow', 'drills'], ['test:drills']],
+    [['--slow'], ['site', ...SLOW, 'test:fresh']],
+    [['--full'], ['site', ...DEFAULT, 'slow', 'counterparts:all', 'test:fresh']],
+    [['--slow', 'counterparts'], ['counterparts']],
     [
       ['unit', 'with-tools'],
-      ['test', 'test:with-tools'],
+      ['unit', 'with-tools'],
     ],
   ])('with the arguments %j, runs each selected suite once', async (args, expected) => {
     expect((await run({}, args)).code).toBe(0);
-    expect(scripts().sort()).toEqual(expected.toSorted());
+    expect(calls().sort()).toEqual(expected.toSorted());
   });
 
-  test.each([[['drills']], [['--slow', '--full']], [['unit', 'typo']], [['']]])(
+  test('runs the unit suite with `npm test`', async () => {
+    program('bin/npm', 'echo "npm $1"');
+    expect((await run({}, ['unit'])).last).toContain('npm test');
+  });
+
+  test.each([[['slow']], [['--slow', '--full']], [['unit', 'typo']], [['']]])(
     'rejects the arguments %j before it runs anything',
     async (args) => {
       expect(await run({}, args)).toEqual({ code: 2, last: [''] });
@@ -154,7 +163,7 @@ describe('.ci/run', () => {
     ['--slow --shard 7/6', 'choose from 1/6 to 6/6'],
     ['--shard 1/6', 'only the slow tier'],
     ['--full --shard 1/6', 'only the slow tier'],
-    ['--slow long --shard 1/6', 'directly follow --slow'],
+    ['--slow site --shard 1/6', 'directly follow --slow'],
   ])('explains why it rejects `%s`', (line, reason) => {
     expect(spawnSync(join(clone, '.ci/run'), line.split(' '), { encoding: 'utf8' })).toMatchObject({
       status: 2,
@@ -172,10 +181,10 @@ describe('.ci/run', () => {
       output.push(...last);
     }
     expect(output.filter((line) => line === 'ci: lint')).toHaveLength(1);
-    const ran = scripts().flatMap((call) => {
-      const [script, ...words] = call.replace(/ --reporter.*/, '').split(' ');
-      if (words.length === 0) return script;
-      return words.slice(1).map((file) => `${script} ${file}`);
+    const ran = calls().flatMap((call) => {
+      const [name, ...own] = call.split(' ');
+      if (own.length === 0) return name;
+      return own.map((file) => `${name} ${file}`);
     });
     expect(ran.sort()).toEqual(['site', 'test:fresh', ...files].sort());
   });
@@ -188,25 +197,25 @@ describe('.ci/run', () => {
       return spawnSync(process.execPath, ['.ci/record-times.ts', 'log'], { cwd: clone }).status;
     };
     writeFileSync(join(clone, '.ci/slow-times.json'), '{ "deleted.test.ts": 5, "fresh": 7 }');
-    report('test:long', [{ file: 'long-0.test.ts', passed: ['a'] }]);
-    const { last } = await run({}, ['--slow', 'site', 'long']);
+    report('slow', [{ file: 'slow-0.test.ts', passed: ['a'] }]);
+    const { last } = await run({}, ['--slow', 'site', 'slow']);
     expect(Object.keys(times())).toEqual(['deleted.test.ts', 'fresh']);
 
     expect(record(last.join('\n'))).toBe(0);
-    expect(times()).toEqual({ fresh: 7, 'long-0.test.ts': expect.any(Number), site: expect.any(Number) });
+    expect(times()).toEqual({ fresh: 7, 'slow-0.test.ts': expect.any(Number), site: expect.any(Number) });
     expect(record('no times')).toBe(2);
-    expect(record('ci: time 100000 long-0.test.ts')).toBe(0);
-    expect((await run({}, ['--slow', '--shard', '2/3', '--list'])).last).toEqual(['long long-0.test.ts']);
+    expect(record('ci: time 100000 slow-0.test.ts')).toBe(0);
+    expect((await run({}, ['--slow', '--shard', '2/3', '--list'])).last).toEqual(['slow slow-0.test.ts']);
   });
 
   test('divides time among the files that run side by side, and gives a lone file all of its own', () => {
-    report('test:long', [
+    report('slow', [
       { file: 'short.test.ts', seconds: 10 },
       { file: 'long.test.ts', seconds: 30 },
       { file: 'alone.test.ts', startSeconds: 35, seconds: 20 },
     ]);
     const options = { cwd: clone, encoding: 'utf8' } as const;
-    const { stdout } = spawnSync(process.execPath, ['.ci/count.mjs', 'reports/test:long', '0'], options);
+    const { stdout } = spawnSync(process.execPath, ['.ci/count.mjs', 'reports/slow', '0'], options);
     expect(stdout.match(/^share .*/gm)).toEqual([
       'share 5000 short.test.ts',
       'share 25000 long.test.ts',
@@ -237,7 +246,7 @@ describe('.ci/run', () => {
     const { code, last } = await run();
     expect(last.slice(-3)).toEqual(['ci: FAILED', `  ${name}`, '4 passed, 1 failed']);
     expect(code).toBe(1);
-    expect(scripts()).toEqual([]);
+    expect(calls()).toEqual([]);
   });
 
   test.each(['go', 'java'])('fails if the %s linter does', async (language) => {
@@ -257,25 +266,25 @@ describe('.ci/run', () => {
   });
 
   test("prints each step's duration and then the test counts", async () => {
-    report('test', [{ file: 'test/integration/audit/a.test.ts', seconds: 7, passed: ['one', 'two'] }]);
+    report('unit', [{ file: 'test/integration/audit/a.test.ts', seconds: 7, passed: ['one', 'two'] }]);
     const { code, last } = await run();
     expect(last.at(-1)).toBe('9 passed, 0 failed');
     expect(code).toBe(0);
     const times = last.slice(last.indexOf('ci: it took') + 1, -1).join('\n');
-    expect(times).toMatch(/ s {2}test:with-tools, of 11 min\n/);
+    expect(times).toMatch(/ s {2}with-tools, of 14 min\n/);
     expect(times).toMatch(/^ +7 s {2}audit, of 4 min$/m);
     expect(times).toMatch(/ s {2}everything, of 70 min$/);
   });
 
   test('ends its output with the failures of every CI step, followed by the pass and fail totals', async () => {
-    report('test', [{ file: 'broker/a.test.ts', failed: ['holds', 'is\nkept'] }]);
-    report('test:journeys', [{ file: 'b.test.ts', failed: ['signs'] }]);
+    report('unit', [{ file: 'broker/a.test.ts', failed: ['holds', 'is\nkept'] }]);
+    report('journeys', [{ file: 'b.test.ts', failed: ['signs'] }]);
     const { code, last } = await run();
     expect(last.slice(-5)).toEqual([
       'ci: FAILED',
-      '  npm run test: broker/a.test.ts > a subject > holds',
-      '  npm run test: broker/a.test.ts > a subject > is kept',
-      '  npm run test:journeys: b.test.ts > a subject > signs',
+      '  unit: broker/a.test.ts > a subject > holds',
+      '  unit: broker/a.test.ts > a subject > is kept',
+      '  journeys: b.test.ts > a subject > signs',
       '7 passed, 3 failed',
     ]);
     expect(code).toBe(1);
@@ -283,21 +292,21 @@ describe('.ci/run', () => {
 
   test('gives the error and source line of each failure', async () => {
     const stack = `\n    at ${clone}/node_modules/chai.js:1:1\n    at ${clone}/a.test.ts:87:37`;
-    report('test', [
+    report('unit', [
       { file: 'a.test.ts', failed: ['signs'], error: `AssertionError: expected 0\nto be 1${stack}` },
       { file: 'b.test.ts', error: 'the broker did not start' },
     ]);
     expect((await run()).last.slice(-3)).toEqual([
-      '  npm run test: a.test.ts > a subject > signs: AssertionError: expected 0 to be 1 at a.test.ts:87:37',
-      '  npm run test: b.test.ts: the broker did not start',
+      '  unit: a.test.ts > a subject > signs: AssertionError: expected 0 to be 1 at a.test.ts:87:37',
+      '  unit: b.test.ts: the broker did not start',
       '7 passed, 2 failed',
     ]);
   });
 
   test('warns but passes when a test area exceeds its time budget, summing its time over all CI steps', async () => {
     const half = { file: 'test/with-tools/audit/a.test.ts', seconds: 181, passed: ['one'] };
-    report('test', [half]);
-    report('test:with-tools', [half]);
+    report('unit', [half]);
+    report('with-tools', [half]);
     const { code, last } = await run();
     expect(last.slice(-2)).toEqual([
       'ci: warning: audit took 362 s, over its budget of 4 min',
@@ -308,7 +317,7 @@ describe('.ci/run', () => {
 
   test('in a plain clone, passes and names the tests that lacked the outside vectors', async () => {
     const title = 'real quotes (needs ../shared/vectors)';
-    report('test', [{ file: 'a.test.ts', skipped: [title, title, 'needs root'] }]);
+    report('unit', [{ file: 'a.test.ts', skipped: [title, title, 'needs root'] }]);
     const { code, last } = await run({ LASTMILE_TEST_VECTORS: '' }, ['unit']);
     expect(last.slice(-3)).toEqual([
       expect.stringContaining('skipped for lack of ../shared/vectors'),
@@ -335,8 +344,8 @@ describe('.ci/run', () => {
 
   test('lists the 20 slowest files of all suites', async () => {
     const files = Array.from({ length: 24 }, (_, index) => ({ file: `f${index + 1}`, seconds: index + 1 }));
-    report('test', files.slice(0, 12));
-    report('test:integration', files.slice(12));
+    report('unit', files.slice(0, 12));
+    report('integration', files.slice(12));
     const { last } = await run();
     const listed = last.slice(last.indexOf('ci: slowest files') + 1, last.indexOf('ci: it took'));
     expect(listed.map((line) => line.trim())).toEqual(
@@ -348,7 +357,7 @@ describe('.ci/run', () => {
   });
 
   test('terminating the CI script also stops the running step', async () => {
-    program('bin/npm', 'if [ "$3" = test:with-tools ]; then echo $$ >pid; exec sleep 300; fi');
+    program('bin/run-suite', 'case "$*" in *with-tools*) echo $$ >pid; exec sleep 300 ;; esac');
     const env = { ...process.env, PATH: `${join(clone, 'bin')}:${process.env['PATH']}` };
     // Every descendant inherits descriptor 3, so `close` waits for the last one.
     const child = spawn(join(clone, '.ci/run'), { env, stdio: ['ignore', 'ignore', 'ignore', 'pipe'] });
@@ -362,6 +371,6 @@ describe('.ci/run', () => {
     expect(last.at(-1)).toBe('0 passed, 5 failed');
     const named = await run({ LASTMILE_CI_SECONDS: '0' }, ['unit', 'with-tools']);
     expect(named.last.at(-1)).toBe('0 passed, 2 failed');
-    expect(scripts()).toEqual([]);
+    expect(calls()).toEqual([]);
   });
 });

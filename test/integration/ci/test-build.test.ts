@@ -4,9 +4,9 @@ import { execFileSync } from 'node:child_process';
 import { realpathSync } from 'node:fs';
 import { expect, test } from 'vitest';
 import manifest from '../../../broker/client/package.json' with { type: 'json' };
-import { AGENT, pathWithAgent } from '../../fakes/agent.ts';
-import { MAIN } from '../../fakes/instance.ts';
-import { programFor, runCommand } from '../../fakes/run-command.ts';
+import { AGENT, pathWithAgent } from '../../fakes/agent/agent.ts';
+import { programFor, runCommand } from '../../fakes/commands/run-command.ts';
+import { MAIN } from '../../fakes/instance/instance.ts';
 
 test.each(['keys --help', 'policy check missing-é.yaml'])(
   '`%s` gives the same result in-process',

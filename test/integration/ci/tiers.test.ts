@@ -1,15 +1,22 @@
-/** Follows each tier from .ci/run through package.json to the files that vitest selects. */
+/** Follows each tier from .ci/run to the files that vitest selects. */
 
-import { execFileSync } from 'node:child_process';
-import { globSync, readFileSync } from 'node:fs';
+import { execFileSync, spawnSync } from 'node:child_process';
+import { cpSync, globSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
 import { join, matchesGlob, relative } from 'node:path';
-import { expect, test } from 'vitest';
+import { afterAll, expect, test } from 'vitest';
 
 const ROOT = join(import.meta.dirname, '../../..');
 const output = (program: string, ...args: string[]): string =>
   execFileSync(join(ROOT, program), args, { cwd: ROOT, encoding: 'utf8' }).trim();
 
-const { scripts } = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8'));
+// In this copy, deploy/bootstrap.sh only prints its arguments.
+const copy = mkdtempSync(join(tmpdir(), 'lastmile-tiers-'));
+afterAll(() => rmSync(copy, { recursive: true }));
+for (const path of ['.ci', 'package.json']) cpSync(join(ROOT, path), join(copy, path), { recursive: true });
+mkdirSync(join(copy, 'deploy'));
+writeFileSync(join(copy, 'deploy/bootstrap.sh'), 'echo "$@"\n');
+
 const selected: { file: string; projectName: string }[] = JSON.parse(
   output('node_modules/.bin/vitest', 'list', '--filesOnly', '--json'),
 );
@@ -24,8 +31,9 @@ function suitesOf(...tier: string[]): string[] {
 }
 
 function filesOf(suite: string): string[] {
-  const script: string = scripts[suite === 'unit' ? 'test' : `test:${suite}`];
-  const patterns: string[] = script.match(/(?<=--project '?)[^' ]+/g) ?? [];
+  const tier = suite === 'counterparts' ? '--slow' : '--full';
+  const { stdout } = spawnSync(join(copy, '.ci/run'), [tier, suite], { encoding: 'utf8' });
+  const patterns: string[] = stdout.match(/(?<=--project[= ])\S+/g) ?? [];
   return selected
     .filter(({ projectName }) => patterns.some((pattern) => matchesGlob(projectName, pattern)))
     .map(({ file }) => relative(ROOT, file));

@@ -5,10 +5,10 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { HEAP_FLAGS } from '../../../broker/server/process/heap-flags.ts';
-import { warmProcess } from '../../fakes/broker-process.ts';
-import { MAIN, serveInstance, startInstance } from '../../fakes/instance.ts';
-import { lastmileJson } from '../../fakes/instance-people.ts';
-import { startWarmPool } from '../../fakes/warm-pool.ts';
+import { warmProcess } from '../../fakes/instance/broker-process.ts';
+import { MAIN, serveInstance, startInstance } from '../../fakes/instance/instance.ts';
+import { lastmileJson } from '../../fakes/instance/instance-people.ts';
+import { startWarmPool } from '../../fakes/instance/warm-pool.ts';
 
 /** In place of a broker: evaluates its argument, prints the value, and runs until SIGTERM. */
 const PROGRAM = `

@@ -3,13 +3,13 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it, vi } from 'vitest';
 import { egressAlarms } from '../../../broker/api/egress/parent/egress-alarms.ts';
+import { createDevelopmentCa, issueX509Svid } from '../../../broker/server/ca/pki.ts';
 import { parseConfig } from '../../../broker/server/config/config.ts';
-import { createDevelopmentCa, issueX509Svid } from '../../../broker/server/dev/pki.ts';
 import { EgressReloader, loadEgressCode } from '../../../broker/server/reload/egress-reloader.ts';
 import { roleUsers, treeRoot } from '../../../hsm-adapters/processes/isolation.ts';
-import { expectRemedy } from '../../fakes/alarms.ts';
-import { FakeLog } from '../../fakes/fake-log.ts';
-import { SMALLEST_CONFIG } from '../../fakes/smallest-config.ts';
+import { FakeLog } from '../../fakes/audit/fake-log.ts';
+import { SMALLEST_CONFIG } from '../../fakes/instance/smallest-config.ts';
+import { expectRemedy } from '../../fakes/monitoring/alarms.ts';
 import { isSignedWith, type Receiver, startReceiver } from './receiver.ts';
 
 const [OLD, NEW] = ['the old secret, of 24 bytes and more', 'the new secret, of 24 bytes and more'];

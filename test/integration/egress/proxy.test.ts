@@ -14,8 +14,8 @@ import { startEgressProcess } from '../../../broker/api/egress/parent/egress-sup
 import { DEFAULT_RETRIES } from '../../../broker/api/egress/protocol.ts';
 import { Fetcher } from '../../../broker/identity/bundles/fetcher/parent/fetcher.ts';
 import { treeRoot } from '../../../hsm-adapters/processes/isolation.ts';
-import { SOURCE, sentEntry, sinkCertificates, sinkOf } from '../../fakes/sinks.ts';
-import { textForms } from '../../fakes/text-forms.ts';
+import { SOURCE, sentEntry, sinkCertificates, sinkOf } from '../../fakes/audit/sinks.ts';
+import { textForms } from '../../fakes/commands/text-forms.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'lastmile-egress-'));
 const { caFile, certificateFile, keyFile } = await sinkCertificates(directory, 'receiver');

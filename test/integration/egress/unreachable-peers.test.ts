@@ -8,8 +8,8 @@ import { afterAll, expect, it } from 'vitest';
 import { parseConfig } from '../../../broker/server/config/config.ts';
 import { EgressReloader } from '../../../broker/server/reload/egress-reloader.ts';
 import { roleUsers, treeRoot } from '../../../hsm-adapters/processes/isolation.ts';
-import { sinkCertificates } from '../../fakes/sinks.ts';
-import { SMALLEST_CONFIG } from '../../fakes/smallest-config.ts';
+import { sinkCertificates } from '../../fakes/audit/sinks.ts';
+import { SMALLEST_CONFIG } from '../../fakes/instance/smallest-config.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'lastmile-peers-'));
 const { caFile, certificateFile, keyFile } = await sinkCertificates(directory, 'receiver');

@@ -18,6 +18,7 @@ import type {
   GatewayConfiguration,
   GatewayRequest,
   Refusal,
+  RefusedClient,
   RefusedPeer,
 } from '../../../broker/api/gateway/protocol.ts';
 import { METHODS, type Method } from '../../../broker/proto/methods.ts';
@@ -39,6 +40,7 @@ export interface FakeBroker {
   readonly endedWaits: Set<Responder>;
   readonly refused: Map<Refusal, number>;
   readonly refusedPeers: RefusedPeer[];
+  readonly refusedClients: RefusedClient[];
   readonly log: string[];
   /** Called for each request. The default echoes it. */
   answer: (request: GatewayRequest, reply: Responder) => void;
@@ -71,6 +73,7 @@ export async function startFakeBroker(
     endedWaits: new Set<Responder>(),
     refused: new Map<Refusal, number>(),
     refusedPeers: [] as RefusedPeer[],
+    refusedClients: [] as RefusedClient[],
     log: [] as string[],
     answer: echo as FakeBroker['answer'],
   };
@@ -129,6 +132,10 @@ export async function startFakeBroker(
     },
     onRefused: (reason, number) => {
       state.refused.set(reason, (state.refused.get(reason) ?? 0) + number);
+      happened();
+    },
+    onRefusedClient: (client) => {
+      state.refusedClients.push(client);
       happened();
     },
     onRefusedPeer: (peer) => {

@@ -167,6 +167,13 @@ describe('client certificate checks in the handshake', () => {
     await rm(dirname(file), { recursive: true });
   });
 
+  it('counts a Node client that distrusts the broker, although it sends no alert', async () => {
+    const before = broker.refused.get('broker-not-believed') ?? 0;
+    const other = await createTestPki({ trustDomain: 'example.org', subject: 'CN=yesterday' });
+    await once(tls({ ca: other.rootPem }), 'error');
+    await broker.until(() => (broker.refused.get('broker-not-believed') ?? 0) > before);
+  });
+
   it('accepts a valid certificate issued through an intermediate', async () => {
     const middle = await broker.pki.intermediate();
     const client = connect(broker, await middle.issue({ spiffeId: WORKLOAD }));

@@ -4,7 +4,7 @@ import { connect } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { afterEach, beforeEach, expect, it, onTestFinished } from 'vitest';
 import { HttpListener } from '../../../broker/api/gateway/child/https-listener.ts';
-import { freePort } from '../../fakes/free-port.ts';
+import { freePort } from '../../fakes/network/free-port.ts';
 
 const REQUEST = 'GET / HTTP/1.1\r\nHost: a\r\n\r\n';
 

@@ -1,6 +1,6 @@
 import { once } from 'node:events';
 import { createConnection } from 'node:net';
-import { afterEach, describe, expect, it, vi } from 'vitest';
+import { afterEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { bindSocket } from '../../../broker/api/gateway/parent/listening-sockets.ts';
 import { systemTimers } from '../../../hsm-adapters/processes/child-process.ts';
 import { createTestPki } from '../../fakes/pki.ts';
@@ -80,6 +80,34 @@ describe('a gateway process', () => {
       ok: Buffer.from('x'),
     });
     client.close();
+  });
+
+  it('replaces a gateway that hangs, but not one that answers', async () => {
+    vi.useFakeTimers({ toFake: ['setInterval', 'clearInterval'] });
+    onTestFinished(() => void vi.useRealTimers());
+    const broker = await start();
+    const svid = await workloadSvid(broker.pki);
+    const gateway = () => broker.gateway.processes()[0]!;
+    const sign = async () => {
+      const client = connect(broker, svid);
+      const result = await call(client, method('Sign').path, Buffer.from('x'), 20_000);
+      client.close();
+      expect(result).toEqual({ ok: Buffer.from('x') });
+    };
+    const { pid } = gateway();
+    for (let i = 0; i < 3; i++) {
+      vi.advanceTimersByTime(20_000);
+      // The second call's frames follow the answer to the ping.
+      await sign();
+      await sign();
+    }
+    expect(gateway()).toMatchObject({ pid, restarts: 0 });
+
+    process.kill(pid!, 'SIGSTOP');
+    vi.advanceTimersByTime(21_000);
+    expect(gateway().isListening).toBe(false);
+    await sign();
+    expect(gateway()).toMatchObject({ isListening: true, restarts: 1 });
   });
 
   it('replaces a gateway that does not acknowledge new limits, and its successor enforces them', async () => {

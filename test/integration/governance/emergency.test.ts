@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest';
 import type { LastmileClient } from '../../../broker/client/client.ts';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
 import {
   entries,
   operator,
@@ -13,7 +13,7 @@ import {
   status,
   untilStatus,
   workload,
-} from '../../fakes/instance-clients.ts';
+} from '../../fakes/instance/instance-clients.ts';
 import {
   approve,
   type InstancePerson,
@@ -21,7 +21,7 @@ import {
   lastmileJson,
   makePerson,
   reject,
-} from '../../fakes/instance-people.ts';
+} from '../../fakes/instance/instance-people.ts';
 import { type Received, type Receiver, startReceiver } from '../egress/receiver.ts';
 
 /** Tests quorums, break-glass access and their webhook notifications on a real broker. */

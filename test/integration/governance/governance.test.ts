@@ -3,8 +3,8 @@ import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest';
 import type { LastmileError } from '../../../broker/client/client.ts';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
-import { entries, operator, PAYMENTS, refusal, untilStatus } from '../../fakes/instance-clients.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
+import { entries, operator, PAYMENTS, refusal, untilStatus } from '../../fakes/instance/instance-clients.ts';
 import {
   approve,
   type InstancePerson,
@@ -13,7 +13,7 @@ import {
   makePerson,
   OPERATOR,
   reject,
-} from '../../fakes/instance-people.ts';
+} from '../../fakes/instance/instance-people.ts';
 
 /**
  * Tests policy governance on a real broker: two of three approvers, one of whom is the proposing operator. The tests

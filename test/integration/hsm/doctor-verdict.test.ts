@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag slow
 // @module-tag starts-first
 
 import { chmodSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
@@ -6,14 +6,14 @@ import { tmpdir, userInfo } from 'node:os';
 import { join } from 'node:path';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { roleUsers } from '../../../hsm-adapters/processes/isolation.ts';
+import { MODULE } from '../../fakes/instance/instance-tokens.ts';
 import {
   type Examined,
   expectBrokerAgrees,
   runDoctor,
   workingAlgorithms,
-} from '../../fakes/doctor-verdict.ts';
-import { FaultyCryptoki } from '../../fakes/faulty-cryptoki.ts';
-import { MODULE } from '../../fakes/instance-tokens.ts';
+} from '../../fakes/modules/doctor-verdict.ts';
+import { FaultyCryptoki } from '../../fakes/modules/faulty-cryptoki.ts';
 import { NEWER_MODULES, type Switches, VENDORS, VendorModule } from '../../fakes/vendor-module.ts';
 import { countObjects, createToken, type ExistingKey } from '../../fakes/vendor-token.ts';
 

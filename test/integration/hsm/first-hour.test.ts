@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag slow
 // @module-tag starts-first
 
 /** Follows docs/hsm/ and the steps that `init --production` prints, on each simulated device. */
@@ -10,11 +10,11 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { parse, parseDocument } from 'yaml';
 import type { DoctorReport } from '../../../broker/cli/shared/doctor-report.ts';
 import { roleUsers } from '../../../hsm-adapters/processes/isolation.ts';
-import { freePorts } from '../../fakes/free-port.ts';
-import { type RunningInstance, serveInstance } from '../../fakes/instance.ts';
-import { MODULE } from '../../fakes/instance-tokens.ts';
-import { runCommand } from '../../fakes/run-command.ts';
-import { SvidIssuer } from '../../fakes/svid-files.ts';
+import { runCommand } from '../../fakes/commands/run-command.ts';
+import { SvidIssuer } from '../../fakes/identity/svid-files.ts';
+import { type RunningInstance, serveInstance } from '../../fakes/instance/instance.ts';
+import { MODULE } from '../../fakes/instance/instance-tokens.ts';
+import { freePorts } from '../../fakes/network/free-port.ts';
 import { type Switches, VENDORS, type Vendor, VendorModule } from '../../fakes/vendor-module.ts';
 import { countObjects, createToken, type ExistingKey } from '../../fakes/vendor-token.ts';
 

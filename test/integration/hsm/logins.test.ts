@@ -9,11 +9,11 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { parse, stringify } from 'yaml';
 import { connectControl } from '../../../broker/client/control-client.ts';
 import { roleUsers } from '../../../hsm-adapters/processes/isolation.ts';
-import { freePorts } from '../../fakes/free-port.ts';
-import { type RunningInstance, serveInstance } from '../../fakes/instance.ts';
-import { MODULE } from '../../fakes/instance-tokens.ts';
-import { runCommand } from '../../fakes/run-command.ts';
-import { SvidIssuer } from '../../fakes/svid-files.ts';
+import { runCommand } from '../../fakes/commands/run-command.ts';
+import { SvidIssuer } from '../../fakes/identity/svid-files.ts';
+import { type RunningInstance, serveInstance } from '../../fakes/instance/instance.ts';
+import { MODULE } from '../../fakes/instance/instance-tokens.ts';
+import { freePorts } from '../../fakes/network/free-port.ts';
 import { VENDORS, VendorModule } from '../../fakes/vendor-module.ts';
 import { createToken } from '../../fakes/vendor-token.ts';
 

@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag slow
 
 /** Runs key administration and a real worker against the behaviours in Google's, Yubico's and Nitrokey's sources. */
 
@@ -13,8 +13,8 @@ import { isServing } from '../../../hsm-adapters/adapter.ts';
 import { vendorFirmware } from '../../../hsm-adapters/firmware.ts';
 import type { ProfileOverrides } from '../../../hsm-adapters/profiles/profile.ts';
 import { soon } from '../../conformance/adapters/module-under-test.ts';
-import { MODULE } from '../../fakes/instance-tokens.ts';
-import { catalogIn } from '../../fakes/stores.ts';
+import { catalogIn } from '../../fakes/cluster/stores.ts';
+import { MODULE } from '../../fakes/instance/instance-tokens.ts';
 import { NEWER_MODULES, type Switches, VENDORS, VendorModule } from '../../fakes/vendor-module.ts';
 import { countObjects, createToken, type ExistingKey } from '../../fakes/vendor-token.ts';
 import { becomes, KeyUseUnderLoad, openWorker } from '../../fault/tokens/harness.ts';

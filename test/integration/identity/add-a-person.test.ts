@@ -2,8 +2,9 @@
 
 import { dirname } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { Guide } from '../../fakes/guide.ts';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
+import { Guide } from '../../fakes/commands/guide.ts';
+import { addAgentOperator } from '../../fakes/identity/agent-operator.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
 
 let instance: RunningInstance;
 let guide: Guide;
@@ -39,6 +40,16 @@ it('an auditor works from a copy of the listed files, and cannot administer', as
 it('a new administrator works without a restart', async () => {
   expect(await guide.next('Add an administrator')).toContain('administrators: [');
   expect((await guide.run('lastmile client add frank --role administrators')).printed).toContain('keep in');
+});
+
+it('an operator who uses a SPIFFE agent gives the new profile its trust bundle with --trust-bundle', async () => {
+  await addAgentOperator(instance.directory, 'spire');
+  const add = `lastmile client add hana --role auditors --target 127.0.0.1:${instance.controlPort} --as spire`;
+  expect((await guide.run(add)).printed).toContain('give it with --trust-bundle');
+
+  const { code, printed } = await guide.run(`${add} --trust-bundle "$LASTMILE_INSTANCE/pki/ca.crt"`);
+  expect(code, printed).toBe(0);
+  expect((await guide.run('lastmile whoami --as hana')).printed).toContain('spiffe://example.org/human/hana');
 });
 
 it('a frozen key gets no certificate under another name', async () => {

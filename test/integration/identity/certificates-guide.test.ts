@@ -1,12 +1,12 @@
-// @module-tag long
+// @module-tag slow
 
 /** Runs the OpenSSL section of docs/guides/certificates-without-spire.md, as written, against a real broker. */
 
 import { symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { Guide } from '../../fakes/guide.ts';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
+import { Guide } from '../../fakes/commands/guide.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
 
 let instance: RunningInstance;
 let guide: Guide;

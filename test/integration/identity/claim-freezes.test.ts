@@ -3,11 +3,11 @@
 import { appendFile, copyFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { createNitro, nitroPcrs } from '../../fakes/enclaves.ts';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
-import { BILLING, refusal, workload } from '../../fakes/instance-clients.ts';
+import { typeIn } from '../../fakes/commands/terminal.ts';
+import { createNitro, nitroPcrs } from '../../fakes/identity/enclaves.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
+import { BILLING, refusal, workload } from '../../fakes/instance/instance-clients.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
-import { typeIn } from '../../fakes/terminal.ts';
 
 const [BAD, GOOD, UNKNOWN] = ['ab', 'cd', 'ef'].map((byte) => byte.repeat(48));
 const PASTED = `0x${BAD.toUpperCase()}`;

@@ -10,12 +10,12 @@ import { afterAll, beforeAll, expect, it } from 'vitest';
 import { unaryProof } from '../../../broker/client/proof/make-proof.ts';
 import { codec } from '../../../broker/proto/codec.ts';
 import { attestSigningInput, signWithKey } from '../../../broker/proto/key-signature.ts';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
-import { fingerprint, rawCall, rawClient } from '../../fakes/instance-clients.ts';
+import { typeIn } from '../../fakes/commands/terminal.ts';
+import { attestationOf, FakeIssuer } from '../../fakes/identity/issuers.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
+import { fingerprint, rawCall, rawClient } from '../../fakes/instance/instance-clients.ts';
 import { editYaml, putFile } from '../../fakes/instance-config.ts';
-import { attestationOf, FakeIssuer } from '../../fakes/issuers.ts';
 import { createTestPki } from '../../fakes/pki.ts';
-import { typeIn } from '../../fakes/terminal.ts';
 
 const gitlab = new FakeIssuer('gitlab');
 const jwt = gitlab.mint({ environment: 'api', exp: Math.floor(Date.now() / 1000) + 3000 });

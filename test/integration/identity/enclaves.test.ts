@@ -7,9 +7,9 @@ import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { type ConnectOptions, connect } from '../../../broker/client/client.ts';
-import { createIntel, createNitro, nitroPcrs } from '../../fakes/enclaves.ts';
-import { Guide } from '../../fakes/guide.ts';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
+import { Guide } from '../../fakes/commands/guide.ts';
+import { createIntel, createNitro, nitroPcrs } from '../../fakes/identity/enclaves.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
 
 type Kind = 'nitro' | 'sgx' | 'tdx';
 const ROOT = fileURLToPath(new URL('../../../', import.meta.url));

@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs';
 import { afterAll, expect, test } from 'vitest';
 import { Fetcher } from '../../../broker/identity/bundles/fetcher/parent/fetcher.ts';
 import { roleUsers } from '../../../hsm-adapters/processes/isolation.ts';
-import { bundleEndpoint } from '../../fakes/bundles.ts';
+import { bundleEndpoint } from '../../fakes/identity/bundles.ts';
 import { createTestPki } from '../../fakes/pki.ts';
 
 const spiffeId = 'spiffe://partner.org/spire/server';

@@ -1,9 +1,12 @@
-// @module-tag long
+// @module-tag slow
 
-/** Runs docs/guides/workload-identity.md against a real broker. SPIRE, GitHub, GitLab and the cluster are fakes. */
+/**
+ * Runs docs/guides/use-spire.md and docs/reference/jwt-issuers.md against a real broker, with the jobs of
+ * docs/guides/workload-identity.md. SPIRE, GitHub, GitLab and the cluster are fakes.
+ */
 
 import { execFile } from 'node:child_process';
-import { readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
@@ -11,19 +14,21 @@ import { afterAll, beforeAll, expect, it } from 'vitest';
 import { parse } from 'yaml';
 import { connect } from '../../../broker/client/client.ts';
 import type { WorkloadSvid } from '../../../broker/client/workload-api/messages.ts';
-import { startGitHubRunner } from '../../fakes/github-runner.ts';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
+import { commandsOf, Guide } from '../../fakes/commands/guide.ts';
+import { words } from '../../fakes/commands/shell-words.ts';
+import { typeIn } from '../../fakes/commands/terminal.ts';
+import { startGitHubRunner } from '../../fakes/identity/github-runner.ts';
+import { AUDIENCE, FakeIssuer } from '../../fakes/identity/issuers.ts';
+import { FakeWorkloadApi } from '../../fakes/identity/workload-api.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
-import { AUDIENCE, FakeIssuer } from '../../fakes/issuers.ts';
 import { createTestPki } from '../../fakes/pki.ts';
-import { words } from '../../fakes/shell-words.ts';
-import { typeIn } from '../../fakes/terminal.ts';
-import { FakeWorkloadApi } from '../../fakes/workload-api.ts';
 import { writeProfiles } from '../approvals/treasury.ts';
 
 const ROOT = fileURLToPath(new URL('../../../', import.meta.url));
-const guide = readFileSync(join(ROOT, 'docs/guides/workload-identity.md'), 'utf8');
-const blocks = [...guide.matchAll(/^```(?!mermaid)\w+\n(.*?)\n```/gms)].map(([, block]) => block!);
+const spireGuide = new Guide('docs/guides/use-spire.md', { cwd: ROOT });
+const byHand = new Guide('docs/reference/jwt-issuers.md', { cwd: ROOT });
+const jobs = new Guide('docs/guides/workload-identity.md', { cwd: ROOT });
 const exec = promisify(execFile);
 const github = new FakeIssuer('github');
 const gitlab = new FakeIssuer('gitlab');
@@ -56,10 +61,10 @@ afterAll(async () => {
   agent?.stop();
 });
 
-/** Returns the guide's next code block, with this test's addresses substituted. */
-const nextBlock = (): string =>
-  blocks
-    .shift()!
+/** Returns a page's next code block under a heading, with this test's addresses substituted. */
+const nextBlock = (page = byHand, heading = ''): string =>
+  page
+    .take(heading)
     .replace('svid/svid_bundle.pem', 'pki/ca.crt')
     .replaceAll('/etc/lastmile', '.lastmile')
     .replace(':7443', `:${instance.workloadsPort}`)
@@ -74,14 +79,17 @@ const nextBlock = (): string =>
     )
     .replace('kubectl get --raw /openid/v1/jwks', `echo '${cluster.jwks}'`);
 
+/** Returns the YAML of a platform's job or pod, which follows the commands that this test replaces by hand. */
+function yamlFor(platform: string): string {
+  jobs.take(platform);
+  return nextBlock(jobs, platform);
+}
+
 const type = (line: string, env = {}) => typeIn(cwd, words(line).slice(1), '', env);
 const reasonOf = async (line: string, env = {}) => /^error: (\w+)/.exec((await type(line, env)).err)?.[1];
 
-/** Runs each command, by default those of the next block. Returns what `lastmile` printed. */
-async function follow(
-  commands: readonly string[] = nextBlock().match(/^.*<<'EOF'\n[\s\S]*?^EOF$|^.+$/gm)!,
-  env = {},
-): Promise<string> {
+/** Runs each command, by default those of the reference page's next block. Returns what `lastmile` printed. */
+async function follow(commands: readonly string[] = commandsOf(nextBlock()), env = {}): Promise<string> {
   let printed = '';
   for (const line of commands) {
     const [, spiffeId, dns] =
@@ -108,11 +116,13 @@ it('files: a workload authenticates with an X.509-SVID from disk', async () => {
 });
 
 it('SPIRE: after the switch from SVID files, `lastmile sign` still works and the old certificates are rejected', async () => {
-  await follow();
-  await follow();
+  const followStep = (step: string) => follow(commandsOf(nextBlock(spireGuide, step)));
+  await followStep('1. Register');
+  await followStep('2. Change the client profiles');
   await instance.end();
-  await follow();
-  await follow();
+  await followStep('3. Change the broker');
+  await followStep('4. Check');
+  expect(spireGuide.left()).toEqual([]);
   expect(await reasonOf('lastmile identity show --as billing --trust-bundle ci/bundle.pem')).toBe(
     'SVID_UNTRUSTED',
   );
@@ -124,10 +134,12 @@ it('GitHub Actions: a job on the main branch can sign, but a job on another bran
   await follow();
   await follow();
   await follow();
-  const { jobs } = parse(nextBlock()) as { jobs: { sign: { steps: { run?: string }[] } } };
+  const workflow = parse(nextBlock(jobs, '3. Sign in the job')) as {
+    jobs: { sign: { steps: { run?: string }[] } };
+  };
   expect(
     await follow(
-      jobs.sign.steps.flatMap(({ run }) => run ?? []),
+      workflow.jobs.sign.steps.flatMap(({ run }) => run ?? []),
       runner.env,
     ),
   ).toMatch(/issued for this key.*releases-from-github .* -\n/s);
@@ -139,20 +151,20 @@ it('GitHub Actions: a job on the main branch can sign, but a job on another bran
 
 it("GitLab CI: a job's commands can reuse one OIDC token, but it is rejected as a replay without the job's private key", async () => {
   await follow();
-  const { sign } = parse(nextBlock()) as {
+  const { sign } = parse(yamlFor('GitLab CI')) as {
     sign: { id_tokens: Record<string, { aud: string }>; script: string[] };
   };
   const env = Object.fromEntries(
     Object.entries(sign.id_tokens).map(([name, claims]) => [name, gitlab.mint(claims)]),
   );
   expect(await follow(sign.script, env)).toContain('began as a bearer token');
-  rmSync(join(cwd, 'ci/job.key'));
-  expect(await reasonOf(`${SIGN} --instance ci --as gitlab`, env)).toBe('EVIDENCE_REPLAYED');
+  rmSync(join(cwd, 'ci/publish.key'));
+  expect(await reasonOf(`${SIGN} --instance ci --as publish`, env)).toBe('EVIDENCE_REPLAYED');
 });
 
 it('Kubernetes: the example signs and exits, including after a container restart', async () => {
   await follow();
-  const [, path = '', aud] = /path: (\w+), audience: ([^,]+)/.exec(nextBlock()) ?? [];
+  const [, path = '', aud] = /path: (\w+), audience: ([^,]+)/.exec(yamlFor('Kubernetes')) ?? [];
   writeFileSync(join(cwd, path), cluster.mint({ aud: [aud] }));
   writeFileSync(join(cwd, 'sign.mjs'), nextBlock());
   for (let start = 0; start < 2; start++)
@@ -169,11 +181,11 @@ it('a workload may sign on behalf of the user that the policy names, but not for
     expect(await reasonOf(`${SIGN} --as ${name}`)).toBe('POLICY_DENIED');
 });
 
-it("the guide's last examples find the CI job in the audit log and freeze its issuer, and no example is left untested", async () => {
-  expect(await follow()).toContain('github/65/74');
+it("the guide's last examples find the CI job in the audit log and freeze its issuer, and no example of the reference page is left untested", async () => {
+  expect(await follow(commandsOf(nextBlock(jobs, 'Audit and revoke')))).toContain('github/65/74');
   using runner = await startGitHubRunner((aud) => github.mint({ aud }));
-  expect(await reasonOf(`${SIGN} --instance ci --as github`, runner.env)).toBe('CREDENTIAL_FROZEN');
-  expect(blocks).toEqual([]);
+  expect(await reasonOf(`${SIGN} --instance ci --as release`, runner.env)).toBe('CREDENTIAL_FROZEN');
+  expect(byHand.left()).toEqual([]);
 });
 
 it('JWT-SVID: calls and streams survive credential renewals and a broker restart', async () => {

@@ -8,13 +8,13 @@ import { Connection, GET_IDENTITY, newHolder } from '../../../bench/identity/att
 import { codec } from '../../../broker/proto/codec.ts';
 import { evidenceBinding } from '../../../broker/proto/hardware-evidence.ts';
 import { attestSigningInput, keyThumbprint, signWithKey } from '../../../broker/proto/key-signature.ts';
-import { createTpmCa } from '../../fakes/ek-certificate.ts';
-import { createIntel, createNitro, nitroPcrs } from '../../fakes/enclaves.ts';
-import { runLastmile, startInstance } from '../../fakes/instance.ts';
-import { entries, operator, status } from '../../fakes/instance-clients.ts';
+import { createTpmCa } from '../../fakes/identity/ek-certificate.ts';
+import { createIntel, createNitro, nitroPcrs } from '../../fakes/identity/enclaves.ts';
+import { createSoftTpm } from '../../fakes/identity/soft-tpm.ts';
+import { runLastmile, startInstance } from '../../fakes/instance/instance.ts';
+import { entries, operator, status } from '../../fakes/instance/instance-clients.ts';
+import { lastmile } from '../../fakes/instance/instance-people.ts';
 import { editYaml, putFile } from '../../fakes/instance-config.ts';
-import { lastmile } from '../../fakes/instance-people.ts';
-import { createSoftTpm } from '../../fakes/soft-tpm.ts';
 
 test('workloads authenticate with Nitro, TDX and TPM evidence, are audited and can be frozen, including across a broker upgrade', async () => {
   await using stack = new AsyncDisposableStack();

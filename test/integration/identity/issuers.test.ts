@@ -8,11 +8,11 @@ import { createServer } from 'node:https';
 import type { AddressInfo } from 'node:net';
 import { expect, test } from 'vitest';
 import { Connection, GET_IDENTITY, newHolder } from '../../../bench/identity/attesting.ts';
-import { startInstance } from '../../fakes/instance.ts';
-import { entries, issueSvid, operator, status } from '../../fakes/instance-clients.ts';
+import { AUDIENCE, FakeIssuer } from '../../fakes/identity/issuers.ts';
+import { startInstance } from '../../fakes/instance/instance.ts';
+import { entries, issueSvid, operator, status } from '../../fakes/instance/instance-clients.ts';
+import { lastmile } from '../../fakes/instance/instance-people.ts';
 import { editYaml, reload } from '../../fakes/instance-config.ts';
-import { lastmile } from '../../fakes/instance-people.ts';
-import { AUDIENCE, FakeIssuer } from '../../fakes/issuers.ts';
 
 test('the broker trusts a newly configured OIDC issuer through a key rotation and a JWKS outage, until the issuer is removed', async () => {
   await using stack = new AsyncDisposableStack();

@@ -1,9 +1,9 @@
 import { expect, onTestFinished, test } from 'vitest';
 import { WorkloadApiWatcher } from '../../../broker/identity/bundles/workload-api/parent/agent.ts';
 import { roleUsers } from '../../../hsm-adapters/processes/isolation.ts';
-import { bundleJson, jwtKey } from '../../fakes/bundles.ts';
+import { bundleJson, jwtKey } from '../../fakes/identity/bundles.ts';
+import { FakeWorkloadApi } from '../../fakes/identity/workload-api.ts';
 import { createTestPki } from '../../fakes/pki.ts';
-import { FakeWorkloadApi } from '../../fakes/workload-api.ts';
 
 test('the Workload API watcher is not ready until the SPIFFE agent delivers both the X.509 and JWT bundles', async () => {
   const { rootPem } = await createTestPki({ trustDomain: 'one' });

@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag slow
 
 /** Contains a theft on a real broker with `freeze` and `unfreeze --new-credentials`. */
 
@@ -8,13 +8,20 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { codec } from '../../../broker/proto/codec.ts';
 import { attestSigningInput, signWithKey } from '../../../broker/proto/key-signature.ts';
-import { reissueCertificate } from '../../../broker/server/dev/pki.ts';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
-import { issueSvid, PAYMENTS, rawCall, rawClient, refusal, workload } from '../../fakes/instance-clients.ts';
+import { reissueCertificate } from '../../../broker/server/ca/pki.ts';
+import { typeIn } from '../../fakes/commands/terminal.ts';
+import { attestationOf, FakeIssuer } from '../../fakes/identity/issuers.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
+import {
+  issueSvid,
+  PAYMENTS,
+  rawCall,
+  rawClient,
+  refusal,
+  workload,
+} from '../../fakes/instance/instance-clients.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
-import { attestationOf, FakeIssuer } from '../../fakes/issuers.ts';
 import { createTestPki } from '../../fakes/pki.ts';
-import { typeIn } from '../../fakes/terminal.ts';
 
 const FROZEN = 'CREDENTIAL_FROZEN';
 const SIGN = { key: 'payments/jwt', algorithm: 'ES256', message: Buffer.from('a release') };

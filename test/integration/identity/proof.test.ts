@@ -9,8 +9,8 @@ import { openTransport } from '../../../broker/client/identity/open.ts';
 import { unaryProof } from '../../../broker/client/proof/make-proof.ts';
 import type { TransportTestHooks } from '../../../broker/client/transport/transport.ts';
 import { codec } from '../../../broker/proto/codec.ts';
-import { hostileGateway } from '../../fakes/hostile-gateway.ts';
-import { type RunningInstance, runLastmile, startInstance } from '../../fakes/instance.ts';
+import { attestationOf, FakeIssuer } from '../../fakes/identity/issuers.ts';
+import { type RunningInstance, runLastmile, startInstance } from '../../fakes/instance/instance.ts';
 import {
   allowPayments,
   connectOptions,
@@ -19,10 +19,10 @@ import {
   PAYMENTS,
   refusal,
   workload,
-} from '../../fakes/instance-clients.ts';
+} from '../../fakes/instance/instance-clients.ts';
+import { endPolicyWith } from '../../fakes/instance/instance-policy.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
-import { endPolicyWith } from '../../fakes/instance-policy.ts';
-import { attestationOf, FakeIssuer } from '../../fakes/issuers.ts';
+import { hostileGateway } from '../../fakes/network/hostile-gateway.ts';
 
 const SIGN = { key: 'proven/sign', algorithm: 'ES256', message: Buffer.from('pay 10') };
 const github = new FakeIssuer('github');

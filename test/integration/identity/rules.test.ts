@@ -1,13 +1,13 @@
 /** Tests the operator and auditor commands for evidence and subjects against a real broker. */
 
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
-import { PAYMENTS, workload } from '../../fakes/instance-clients.ts';
+import { typeIn } from '../../fakes/commands/terminal.ts';
+import { attestationOf, FakeIssuer } from '../../fakes/identity/issuers.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
+import { PAYMENTS, workload } from '../../fakes/instance/instance-clients.ts';
+import { endPolicyWith } from '../../fakes/instance/instance-policy.ts';
 import { editYaml, putFile } from '../../fakes/instance-config.ts';
-import { endPolicyWith } from '../../fakes/instance-policy.ts';
-import { attestationOf, FakeIssuer } from '../../fakes/issuers.ts';
-import { OK, rules } from '../../fakes/rule-lines.ts';
-import { typeIn } from '../../fakes/terminal.ts';
+import { OK, rules } from '../../fakes/policy/rule-lines.ts';
 
 const people = new FakeIssuer('people');
 const ALICE = people.spiffeId;

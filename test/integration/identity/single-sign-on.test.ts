@@ -1,13 +1,14 @@
 import { generateKeyPairSync, randomUUID } from 'node:crypto';
 import { once } from 'node:events';
-import { appendFileSync, existsSync, readFileSync, writeFileSync } from 'node:fs';
+import { appendFileSync, existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { SignJWT } from 'jose';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { parseDocument } from 'yaml';
-import { typeIn } from '../../fakes/terminal.ts';
+import { typeIn } from '../../fakes/commands/terminal.ts';
+import { addAgentOperator } from '../../fakes/identity/agent-operator.ts';
 import { startTreasury, type Treasury } from '../approvals/treasury.ts';
 
 const ODD_GROUP = `cn=CORP\\n") || true || ("', #ü: *{sub}/$&`;
@@ -96,6 +97,20 @@ it('changes no settings in a dry run, or while the provider is down', async () =
   expect(['policy.yaml', 'lastmile.yaml'].map(read)).toEqual(before);
 });
 
+it.each([
+  [[], 'give it with --trust-bundle'],
+  [['--trust-bundle', 'mistyped.pem'], 'mistyped.pem'],
+  [['--trust-bundle', 'policy.yaml'], 'has no PEM certificates'],
+  [['--trust-bundle', 'pki/operator.key'], 'has no PEM certificates'],
+])('refuses %j from an operator who uses a SPIFFE agent, and writes no profile', async (flags, message) => {
+  await addAgentOperator(at('.'), 'spire');
+  rmSync(at('client/sso-auditor.json'), { force: true });
+  const { code, err } = await setUp('--as', 'spire', ...flags);
+  expect(err).toContain(message);
+  expect(code).toBe(2);
+  expect(existsSync(at('client/sso-auditor.json'))).toBe(false);
+});
+
 it('resumes, lets a member log in, and changes nothing when it is repeated', async () => {
   await output(setUp());
   const files = ['policy.yaml', 'lastmile.yaml', 'people-ca.pem', 'client/sso-auditor.json'];
@@ -108,6 +123,15 @@ it('resumes, lets a member log in, and changes nothing when it is repeated', asy
   expect(
     await output(run('audit query --issuer sso --claim email=a@example.org --count-by workload')),
   ).toContain('/login/okta_7ca_5f1');
+});
+
+it('lets a member log in with the --trust-bundle of an operator who uses a SPIFFE agent', async () => {
+  await addAgentOperator(at('.'), 'spire');
+  rmSync(at('client/sso-auditor.json'), { force: true });
+  await output(setUp('--as', 'spire', '--trust-bundle', 'pki/ca.crt'));
+  expect(JSON.parse(read('client/sso-auditor.json')).trustBundle).toBe('pki/ca.crt');
+  await output(logIn('auditor', ['audit']));
+  await output(run('audit query --limit 1 --as sso-auditor'));
 });
 
 it("adds a group whose name stays text, and gives no group another's role", async () => {
@@ -208,4 +232,23 @@ it("ends a person's logins in every role when the escaped login ID is frozen", a
   await output(run('freeze workload spiffe://example.org/login/okta_7ca_5f1 --reason left'));
   for (const role of ['auditor', 'operator'])
     expect(await run(`audit query --as sso-${role}`)).toMatchObject(refused('FROZEN'));
+});
+
+it("a person's activity has their logins and their requests in every role", async () => {
+  const line =
+    'audit query --person spiffe://example.org/sso/auditor/okta_7ca_5f1 --count-by workload --json';
+  const { groups, person } = JSON.parse(await output(run(line)));
+  expect(person.loginIds).toEqual(['spiffe://example.org/login/okta_7ca_5f1']);
+  expect(groups.map(({ workload }) => workload.replace('spiffe://example.org/', '')).sort()).toEqual(
+    ['login', 'sso/auditor', 'sso/auditors', 'sso/operator'].map((prefix) => `${prefix}/okta_7ca_5f1`),
+  );
+});
+
+it('the review of a person links the login ID to its roles, which the freeze blocks', async () => {
+  const review = async (path: string) =>
+    JSON.parse(await output(run(`audit access-review --person spiffe://example.org/${path} --json`)));
+  const { person, roles } = await review('sso/auditor/okta_7ca_5f1');
+  expect(person).toBe('spiffe://example.org/login/okta_7ca_5f1');
+  expect(roles.map(({ role }) => role)).toEqual(expect.arrayContaining(['sso.auditor', 'sso.operator']));
+  for (const role of roles) expect(role.stoppedBy).toEqual(['the login ID is frozen']);
 });

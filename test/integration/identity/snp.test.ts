@@ -3,10 +3,10 @@
 import { readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { Guide } from '../../fakes/guide.ts';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
+import { Guide } from '../../fakes/commands/guide.ts';
+import { installSnpGuest } from '../../fakes/identity/snp-guest.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
 import { createSnp, SNP_MEASUREMENT } from '../../fakes/snp.ts';
-import { installSnpGuest } from '../../fakes/snp-guest.ts';
 
 const snp = await createSnp();
 let instance: RunningInstance;

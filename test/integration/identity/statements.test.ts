@@ -3,7 +3,8 @@
 import { hash } from 'node:crypto';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { startInstance } from '../../fakes/instance.ts';
+import { SLSA, statementSigner } from '../../fakes/identity/statements.ts';
+import { startInstance } from '../../fakes/instance/instance.ts';
 import {
   connectOptions,
   entries,
@@ -11,10 +12,9 @@ import {
   operator,
   PAYMENTS,
   workload,
-} from '../../fakes/instance-clients.ts';
+} from '../../fakes/instance/instance-clients.ts';
+import { lastmile } from '../../fakes/instance/instance-people.ts';
 import { editYaml, putFile, reload } from '../../fakes/instance-config.ts';
-import { lastmile } from '../../fakes/instance-people.ts';
-import { SLSA, statementSigner } from '../../fakes/statements.ts';
 
 const VULN = 'https://cosign.sigstore.dev/attestation/vuln/v1';
 const [builder, scanner] = [statementSigner(), statementSigner()];

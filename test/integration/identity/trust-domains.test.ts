@@ -11,9 +11,11 @@ import { connect as connectTls } from 'node:tls';
 import { afterAll, beforeAll, expect, test, vi } from 'vitest';
 import { connect } from '../../../broker/client/client.ts';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
-import { expectAlarm } from '../../fakes/alarms.ts';
-import { bundleEndpoint, bundleJson, jwtKey, x509Key } from '../../fakes/bundles.ts';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
+import { typeIn } from '../../fakes/commands/terminal.ts';
+import { bundleEndpoint, bundleJson, jwtKey, x509Key } from '../../fakes/identity/bundles.ts';
+import { writeSvidFiles } from '../../fakes/identity/svid-files.ts';
+import { FakeWorkloadApi } from '../../fakes/identity/workload-api.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
 import {
   entries,
   operator,
@@ -21,13 +23,11 @@ import {
   readProfile,
   status,
   untilStatus,
-} from '../../fakes/instance-clients.ts';
+} from '../../fakes/instance/instance-clients.ts';
+import { endPolicyWith } from '../../fakes/instance/instance-policy.ts';
 import { editYaml, putFile, reload } from '../../fakes/instance-config.ts';
-import { endPolicyWith } from '../../fakes/instance-policy.ts';
+import { expectAlarm } from '../../fakes/monitoring/alarms.ts';
 import { createTestPki, type IssuedSvid, type IssueOptions, type TestAuthority } from '../../fakes/pki.ts';
-import { writeSvidFiles } from '../../fakes/svid-files.ts';
-import { typeIn } from '../../fakes/terminal.ts';
-import { FakeWorkloadApi } from '../../fakes/workload-api.ts';
 
 const PARTNER = 'spiffe://partner.org/billing';
 const SERVER = 'spiffe://partner.org/spire/server';

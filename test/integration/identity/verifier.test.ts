@@ -2,7 +2,7 @@
 
 import { existsSync } from 'node:fs';
 import { afterAll, expect, test } from 'vitest';
-import { configWith, github, openIssuers, outcome, spire } from '../../fakes/issuers-fixture.ts';
+import { configWith, github, openIssuers, outcome, spire } from '../../fakes/identity/issuers-fixture.ts';
 
 const { reloader, appraiser, clock } = await openIssuers({}, 'process');
 const pid = () => reloader.verifier.status!.pid!;
@@ -16,7 +16,10 @@ test('verifies JWTs that were submitted while the verifier child process was sti
 
 test('a killed JWT verifier process fails its pending verification, then restarts and accepts JWTs from the same issuer', async () => {
   process.kill(pid(), 'SIGKILL');
-  expect(await outcome(github.showTo(appraiser))).toMatch('EVIDENCE_UNVERIFIABLE');
+  await expect(github.showTo(appraiser)).rejects.toMatchObject({
+    reason: 'EVIDENCE_UNVERIFIABLE',
+    outage: { fault: 'verifier-down', provider: 'verifier' },
+  });
   expect(await outcome(github.showTo(appraiser))).toBe('accepted');
 });
 

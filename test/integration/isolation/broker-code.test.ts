@@ -6,11 +6,11 @@ import { type AddressInfo, createServer } from 'node:net';
 import { join } from 'node:path';
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { defaultModules, linesOf } from '../../conformance/reference/loaded-code.ts';
-import { commandsOf, expectAlarm, expectRemedy } from '../../fakes/alarms.ts';
-import { freePort } from '../../fakes/free-port.ts';
-import { MAIN } from '../../fakes/instance.ts';
+import { typeIn } from '../../fakes/commands/terminal.ts';
+import { MAIN } from '../../fakes/instance/instance.ts';
 import { editYaml, putFile } from '../../fakes/instance-config.ts';
-import { typeIn } from '../../fakes/terminal.ts';
+import { commandsOf, expectAlarm, expectRemedy } from '../../fakes/monitoring/alarms.ts';
+import { freePort } from '../../fakes/network/free-port.ts';
 import { entriesFor, entryOf, type Feature, ONLY_BUNDLED, OPTIONAL, packageOf } from './broker-code.ts';
 import { type Load, ObservedBroker, ROOT } from './observed-broker.ts';
 

@@ -79,7 +79,7 @@ export const OPTIONAL = {
   // On by default.
   anomalies: {
     own: [
-      ...under('broker/incident/anomaly/', 'detector finding-set network workload'),
+      ...under('broker/incident/anomaly/', 'detector finding-set workload'),
       ...under('broker/incident/findings/', 'feed sharing'),
     ],
     packages: [],

@@ -8,8 +8,8 @@ import { globSync, readFileSync, realpathSync } from 'node:fs';
 import { join, relative } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { ROLES } from '../../../hsm-adapters/processes/role-code.ts';
-import { MAIN, type RunningInstance, startInstance } from '../../fakes/instance.ts';
-import { typeIn } from '../../fakes/terminal.ts';
+import { typeIn } from '../../fakes/commands/terminal.ts';
+import { MAIN, type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
 
 const BUILD = join(MAIN, '../..');
 const ADDON = join(BUILD, '../node_modules/pkcs11js/');

@@ -62,7 +62,7 @@ function dropsOf(path: string): string[] {
 function keepsNetwork(path: string): boolean {
   const source = readFileSync(join(treeRoot(), path), 'utf8');
   if (/^serve\(/m.test(source)) return keepsNetwork('broker/identity/verifier/child/serve.ts');
-  return source.includes('keepsNetwork');
+  return source.includes('keepsNetwork: true');
 }
 
 async function letIntrudersIn(shareUserIds: boolean): Promise<BrokerFindings> {

@@ -6,11 +6,11 @@ import { tmpdir } from 'node:os';
 import { join, relative } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { entryUrl, roleUsers } from '../../../hsm-adapters/processes/isolation.ts';
-import { freePort } from '../../fakes/free-port.ts';
-import { type RunningInstance, serveInstance } from '../../fakes/instance.ts';
+import { typeIn } from '../../fakes/commands/terminal.ts';
+import { SvidIssuer } from '../../fakes/identity/svid-files.ts';
+import { type RunningInstance, serveInstance } from '../../fakes/instance/instance.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
-import { SvidIssuer } from '../../fakes/svid-files.ts';
-import { typeIn } from '../../fakes/terminal.ts';
+import { freePort } from '../../fakes/network/free-port.ts';
 
 export const ROOT = fileURLToPath(new URL('../../../', import.meta.url));
 const RECORDER = new URL('programs/record-loads.mjs', import.meta.url);

@@ -11,7 +11,7 @@ import {
   systemTimers,
   type Timers,
 } from '../../../hsm-adapters/processes/child-process.ts';
-import { openToken } from '../../fakes/token-supervisor-fixture.ts';
+import { openToken } from '../../fakes/tokens/token-supervisor-fixture.ts';
 import { isAlive } from './processes.ts';
 import { ChildOrder } from './programs/child-orders.ts';
 

@@ -14,7 +14,7 @@ import {
 } from '../../../hsm-adapters/adapter.ts';
 import { roleUsers } from '../../../hsm-adapters/processes/isolation.ts';
 import { createTokenAdapter } from '../../../hsm-adapters/supervisor/token-supervisor.ts';
-import { FakeLedger } from '../../fakes/fake-token-worker.ts';
+import { FakeLedger } from '../../fakes/tokens/fake-token-worker.ts';
 import { MODULE, makeDirectory, makeToken, type SoftToken } from '../pkcs11/soft-token.ts';
 
 const CKA_ID = '000102030405060708090a0b0c0d0e0f';

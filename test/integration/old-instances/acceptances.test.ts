@@ -7,13 +7,14 @@ import { putApplicationId } from '../../../broker/common/fs/database-identity.ts
 import { STATE_IDS, StateStore } from '../../../broker/state/sqlite/database.ts';
 import { AcceptedReadRows } from '../../../broker/state/tables/accepted-read-rows.ts';
 import { RenewalDismissalRows } from '../../../broker/state/tables/renewal-dismissal-rows.ts';
-import { type RunningInstance, serveInstance } from '../../fakes/instance.ts';
-import { bundled } from '../../fakes/run-cache.ts';
+import { typeIn } from '../../fakes/commands/terminal.ts';
+import { type RunningInstance, serveInstance } from '../../fakes/instance/instance.ts';
+import { bundled } from '../../fakes/runner/run-cache.ts';
 import { lastmileIn } from './audit-checks.ts';
 import type { Served } from './checks-since-0-4-0.ts';
 import { CHECKS_SINCE_0_7_0 } from './checks-since-0-7-0.ts';
 import { ACCEPTED_READ_KEY, GRANTED } from './data-since-0-7-0.ts';
-import { SINCE_0_7_0, unpackInstance } from './stored-instance.ts';
+import { SINCE_0_7_0, SINCE_0_8_0, unpackInstance } from './stored-instance.ts';
 
 const program = await bundled('test/integration/old-instances/hour-later-lastmile');
 
@@ -56,12 +57,32 @@ describe.each(SINCE_0_7_0)('the current broker on the data of release %s', (comm
       );
     });
 
+    it('dates each PIN from before the upgrade', async () => {
+      const { clock, tokens } = await lastmileIn(stored, 'status --as operator');
+      const ages = tokens.map(({ pinSince }) => Date.parse(clock.now) - Date.parse(pinSince));
+      expect(Math.min(...ages)).toBeGreaterThan(3_000_000);
+      expect(new Set(tokens.map(({ pinState }) => pinState))).toEqual(new Set(['young']));
+    });
+
     it('names the announced author of a grant', async () => {
       const { beforeGrant, grantPolicy } = stored.made.since070;
       const grants = `audit grants --workload ${GRANTED} --since ${beforeGrant} --as auditor`;
       expect((await lastmileIn(stored, grants)).changes).toMatchObject([
         { policy: grantPolicy, by: expect.stringMatching(/operator$/) },
       ]);
+    });
+
+    it('knows the administrators of a past time only if that release logged them', async () => {
+      const line = `audit access-review --key ${ACCEPTED_READ_KEY} --at ${stored.made.since070.beforeGrant} --json --as auditor`;
+      const { code, out } = await typeIn(stored.parent, line.split(' '), '', {
+        LASTMILE_INSTANCE: stored.directory,
+      });
+      const { unknown, facts } = JSON.parse(out);
+      const isLogged = SINCE_0_8_0.includes(commit);
+      expect(unknown.includes('administrators')).toBe(!isLogged);
+      expect(facts.some(({ kind }) => kind === 'administrator')).toBe(isLogged);
+      // Each stored log is also pruned.
+      expect(code).toBe(5);
     });
 
     it.each(Object.entries(CHECKS_SINCE_0_7_0))('%s', (_, check) => check(stored));

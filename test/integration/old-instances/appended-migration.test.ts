@@ -18,7 +18,7 @@ import { STATE_SCHEMA, StateStore } from '../../../broker/state/sqlite/database.
 import { FIRST_USE_TABLES } from '../../../broker/state/sqlite/first-use-tables.ts';
 import { MIGRATIONS } from '../../../broker/state/sqlite/migrations.ts';
 import { MemberRows } from '../../../broker/state/tables/member-rows.ts';
-import { useSources } from '../../fakes/test-build.ts';
+import { useSources } from '../../fakes/runner/test-build.ts';
 import { lastmileIn } from './audit-checks.ts';
 import { originOf } from './data-since-0-5-0.ts';
 import { unpackInstance } from './stored-instance.ts';

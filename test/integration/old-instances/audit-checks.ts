@@ -2,8 +2,8 @@
 
 import { hash } from 'node:crypto';
 import { expect } from 'vitest';
-import { BILLING, PAYMENTS } from '../../fakes/instance-clients.ts';
-import { typeIn } from '../../fakes/terminal.ts';
+import { typeIn } from '../../fakes/commands/terminal.ts';
+import { BILLING, PAYMENTS } from '../../fakes/instance/instance-clients.ts';
 import type { ReleaseRecord, StoredInstance } from './stored-instance.ts';
 
 const FREEZES_SINCE_0_4_0 = [

@@ -1,7 +1,7 @@
 /** Checks the kinds of data that both the standalone and the cluster fixture hold from release 0.5.0 on. */
 
 import { expect } from 'vitest';
-import { issueSvid, refusal, workload } from '../../fakes/instance-clients.ts';
+import { issueSvid, refusal, workload } from '../../fakes/instance/instance-clients.ts';
 import { lastmileIn } from './audit-checks.ts';
 import { type Served, SLOW } from './checks-since-0-4-0.ts';
 import { CALENDAR_KEYS, CLAIM, DATA_KEY_CACHE, FIELD_KEYS, POOL, REDEPLOYED } from './data-since-0-5-0.ts';

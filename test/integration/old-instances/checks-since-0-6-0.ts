@@ -3,7 +3,7 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'vitest';
-import { operator, refusal, status, workload } from '../../fakes/instance-clients.ts';
+import { operator, refusal, status, workload } from '../../fakes/instance/instance-clients.ts';
 import { lastmileIn } from './audit-checks.ts';
 import { type Served, SLOW } from './checks-since-0-4-0.ts';
 import {

@@ -1,7 +1,7 @@
 /** Checks the kinds of data that both the standalone and the cluster fixture hold from release 0.7.0 on. */
 
 import { expect } from 'vitest';
-import { operator, refusal, status, workload } from '../../fakes/instance-clients.ts';
+import { operator, refusal, status, workload } from '../../fakes/instance/instance-clients.ts';
 import { lastmileIn } from './audit-checks.ts';
 import { type Served, SLOW } from './checks-since-0-4-0.ts';
 import { ACCEPTED_READ_KEY, ACCEPTED_RISKS, DESK_KEYS } from './data-since-0-7-0.ts';

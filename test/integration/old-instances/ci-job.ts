@@ -3,9 +3,9 @@
 import { hash } from 'node:crypto';
 import { join } from 'node:path';
 import type { LastmileClient } from '../../../broker/client/client.ts';
-import { type At, workload } from '../../fakes/instance-clients.ts';
+import { attestationOf, FakeIssuer } from '../../fakes/identity/issuers.ts';
+import { type At, workload } from '../../fakes/instance/instance-clients.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
-import { attestationOf, FakeIssuer } from '../../fakes/issuers.ts';
 
 const github = new FakeIssuer('github');
 

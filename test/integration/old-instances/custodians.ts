@@ -3,7 +3,7 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { armor, Decrypter } from 'age-encryption';
-import type { At } from '../../fakes/instance-clients.ts';
+import type { At } from '../../fakes/instance/instance-clients.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
 
 /** Makes token a read its unsealed PIN from the directory `tmpfs`. */

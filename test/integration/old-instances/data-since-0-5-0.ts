@@ -3,7 +3,7 @@
 import { cp } from 'node:fs/promises';
 import { join } from 'node:path';
 import { findSoftHsm2 } from '../../../broker/server/dev/module-path.ts';
-import type { At } from '../../fakes/instance-clients.ts';
+import type { At } from '../../fakes/instance/instance-clients.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
 import { VendorModule } from '../../fakes/vendor-module.ts';
 import { LEDGER } from './retries.ts';

@@ -1,7 +1,7 @@
 /** The dossiers, ML-DSA issuer and object claims that three more fixtures hold from release 0.8.0 on. */
 
 import { findSoftHsm2 } from '../../../broker/server/dev/module-path.ts';
-import type { At } from '../../fakes/instance-clients.ts';
+import type { At } from '../../fakes/instance/instance-clients.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
 import { VendorModule } from '../../fakes/vendor-module.ts';
 

@@ -3,8 +3,8 @@
 import { rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { serveInstance } from '../../fakes/instance.ts';
-import { typeIn } from '../../fakes/terminal.ts';
+import { typeIn } from '../../fakes/commands/terminal.ts';
+import { serveInstance } from '../../fakes/instance/instance.ts';
 import { lastmileIn } from './audit-checks.ts';
 import { GATED_FILES } from './data-since-0-6-0.ts';
 import { LEDGER } from './retries.ts';

@@ -4,13 +4,16 @@ import { createPublicKey, hash, X509Certificate } from 'node:crypto';
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it, onTestFinished } from 'vitest';
-import { serveInstance } from '../../fakes/instance.ts';
-import { operator, status } from '../../fakes/instance-clients.ts';
+import { typeIn } from '../../fakes/commands/terminal.ts';
+import { serveInstance } from '../../fakes/instance/instance.ts';
+import { operator, status } from '../../fakes/instance/instance-clients.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
-import { typeIn } from '../../fakes/terminal.ts';
+import { bundled } from '../../fakes/runner/run-cache.ts';
 import { lastmileIn } from './audit-checks.ts';
 import { ATTESTED_KEY, DOSSIERS, disguiseTokens, ML_DSA_CA } from './data-since-0-8-0.ts';
 import { SINCE_0_8_0, unpackInstance } from './stored-instance.ts';
+
+const program = await bundled('test/integration/old-instances/hour-later-lastmile');
 
 const digestOf = (pem: string) =>
   hash('sha256', createPublicKey(pem).export({ type: 'spki', format: 'der' }));
@@ -67,7 +70,8 @@ describe.each(SINCE_0_8_0)('the current code on the data of release %s', (commit
     await using cleanup = new AsyncDisposableStack();
     const stored = await unpack(`${commit}-ml-dsa`);
     await editYaml(stored, (yaml) => yaml.deleteIn(['tokens', 2]));
-    cleanup.adopt(await serveInstance(stored), async (broker) => void (await broker.end()));
+    // The stored CRL lasts a day, and the broker serves no expired one.
+    cleanup.adopt(await serveInstance({ ...stored, program }), async (broker) => void (await broker.end()));
     const serialOf = (pem: string) => new X509Certificate(pem).serialNumber.toLowerCase();
     const { certificates } = await lastmileIn(
       stored,

@@ -2,7 +2,7 @@
 
 import { join } from 'node:path';
 import { connectControl } from '../../../broker/client/control-client.ts';
-import { type At, connectOptions } from '../../fakes/instance-clients.ts';
+import { type At, connectOptions } from '../../fakes/instance/instance-clients.ts';
 
 export const PEOPLE_PREFIX = 'spiffe://example.org/sso';
 

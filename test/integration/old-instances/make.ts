@@ -40,9 +40,14 @@ import { credentialKeyOf } from '../../../broker/identity/credential-key.ts';
 import { addClient } from '../../../broker/server/dev/add-client.ts';
 import { loopbackConnectionSettings } from '../../../broker/server/dev/client-profiles.ts';
 import { findSoftHsm2 } from '../../../broker/server/dev/module-path.ts';
-import { startCluster } from '../../fakes/cluster.ts';
-import { FaultyCryptoki } from '../../fakes/faulty-cryptoki.ts';
-import { type RunningInstance, runLastmile, serveInstance, startInstance } from '../../fakes/instance.ts';
+import { startCluster } from '../../fakes/cluster/cluster.ts';
+import { PASSWORD, Postgres } from '../../fakes/cluster/postgres.ts';
+import {
+  type RunningInstance,
+  runLastmile,
+  serveInstance,
+  startInstance,
+} from '../../fakes/instance/instance.ts';
 import {
   BILLING,
   entries,
@@ -51,11 +56,11 @@ import {
   PAYMENTS,
   refusal,
   workload,
-} from '../../fakes/instance-clients.ts';
+} from '../../fakes/instance/instance-clients.ts';
+import { makePerson } from '../../fakes/instance/instance-people.ts';
+import { endPolicyWith } from '../../fakes/instance/instance-policy.ts';
 import { editYaml, putFile, reload } from '../../fakes/instance-config.ts';
-import { makePerson } from '../../fakes/instance-people.ts';
-import { endPolicyWith } from '../../fakes/instance-policy.ts';
-import { PASSWORD, Postgres } from '../../fakes/postgres.ts';
+import { FaultyCryptoki } from '../../fakes/modules/faulty-cryptoki.ts';
 import { useOnlyToken } from '../../with-tools/cluster/leftovers.ts';
 import {
   connectJob,

@@ -4,7 +4,7 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { parseNote, parseVerifierKey, verifyNote } from '../../../broker/audit/tlog/note.ts';
 import type { LastmileClient } from '../../../broker/client/client.ts';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
-import { type RunningInstance, runLastmile, serveInstance } from '../../fakes/instance.ts';
+import { type RunningInstance, runLastmile, serveInstance } from '../../fakes/instance/instance.ts';
 import {
   BILLING,
   operator,
@@ -14,7 +14,7 @@ import {
   tokenOf,
   untilStatus,
   workload,
-} from '../../fakes/instance-clients.ts';
+} from '../../fakes/instance/instance-clients.ts';
 import { lastmileIn } from './audit-checks.ts';
 import { type InstanceRecord, RELEASES, type StoredInstance, unpackInstance } from './stored-instance.ts';
 

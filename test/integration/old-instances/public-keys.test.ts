@@ -8,9 +8,9 @@ import { everyObject, KeyCatalog } from '../../../broker/keys/key-catalog.ts';
 import { StateStore } from '../../../broker/state/sqlite/database.ts';
 import { portOf } from '../../../broker/state/sqlite/port.ts';
 import { KeyRows } from '../../../broker/state/tables/key-rows.ts';
-import { serveInstance } from '../../fakes/instance.ts';
+import { serveInstance } from '../../fakes/instance/instance.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
-import { bundled } from '../../fakes/run-cache.ts';
+import { bundled } from '../../fakes/runner/run-cache.ts';
 import { lastmileIn } from './audit-checks.ts';
 import { type StoredInstance, unpackInstance } from './stored-instance.ts';
 

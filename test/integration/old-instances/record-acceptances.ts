@@ -5,9 +5,9 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { addClient } from '../../../broker/server/dev/add-client.ts';
 import { loopbackConnectionSettings } from '../../../broker/server/dev/client-profiles.ts';
-import { type At, operator, refusal, status, workload } from '../../fakes/instance-clients.ts';
+import { keyDigest } from '../../fakes/certificates/renewal-request.ts';
+import { type At, operator, refusal, status, workload } from '../../fakes/instance/instance-clients.ts';
 import { editYaml, putFile, reload } from '../../fakes/instance-config.ts';
-import { keyDigest } from '../../fakes/renewal-request.ts';
 import { connectWithToken, mintJobToken } from './ci-job.ts';
 import { HOST } from './data-since-0-6-0.ts';
 import {

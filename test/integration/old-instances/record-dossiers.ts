@@ -2,7 +2,7 @@
 
 import { writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { type At, operator } from '../../fakes/instance-clients.ts';
+import { type At, operator } from '../../fakes/instance/instance-clients.ts';
 import { testVendor } from '../../fakes/key-attestation.ts';
 import { ATTESTED_KEY, type AttestedRecord, DOSSIERS } from './data-since-0-8-0.ts';
 import type { Release } from './release.ts';

@@ -2,7 +2,7 @@
 
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { type At, operator, refusal, status, workload } from '../../fakes/instance-clients.ts';
+import { type At, operator, refusal, status, workload } from '../../fakes/instance/instance-clients.ts';
 import { putFile } from '../../fakes/instance-config.ts';
 import { ENCRYPTION_CONTEXT } from './ci-job.ts';
 import { DATA_KEY_CACHE, type SealedField } from './data-since-0-5-0.ts';

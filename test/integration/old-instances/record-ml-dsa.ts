@@ -5,7 +5,7 @@ import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { roleUsers } from '../../../hsm-adapters/processes/isolation.ts';
 import { newerNssToken } from '../../counterparts/newer-nss.ts';
-import { type At, operator, PAYMENTS, workload } from '../../fakes/instance-clients.ts';
+import { type At, operator, PAYMENTS, workload } from '../../fakes/instance/instance-clients.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
 import { ML_DSA_CA, ML_DSA_PROFILE, ML_DSA_TOKEN, type MlDsaRecord } from './data-since-0-8-0.ts';
 import type { Release } from './release.ts';

@@ -4,10 +4,10 @@ import { execFileSync } from 'node:child_process';
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { runLastmile } from '../../fakes/instance.ts';
-import { type At, operator, refusal, workload } from '../../fakes/instance-clients.ts';
-import { makePerson } from '../../fakes/instance-people.ts';
-import { runCommand } from '../../fakes/run-command.ts';
+import { runCommand } from '../../fakes/commands/run-command.ts';
+import { runLastmile } from '../../fakes/instance/instance.ts';
+import { type At, operator, refusal, workload } from '../../fakes/instance/instance-clients.ts';
+import { makePerson } from '../../fakes/instance/instance-people.ts';
 import { GATED_FILES, type RecordSince060, WAITING_KEYS, WAITING_MESSAGE } from './data-since-0-6-0.ts';
 import type { Release } from './release.ts';
 

@@ -2,8 +2,8 @@
 
 import { join } from 'node:path';
 import type { LastmileClient } from '../../../broker/client/client.ts';
-import { runLastmile } from '../../fakes/instance.ts';
-import { type At, connectOptions } from '../../fakes/instance-clients.ts';
+import { runLastmile } from '../../fakes/instance/instance.ts';
+import { type At, connectOptions } from '../../fakes/instance/instance-clients.ts';
 
 export class Release {
   readonly program: string;

@@ -2,8 +2,8 @@
 
 import { rmSync } from 'node:fs';
 import { afterAll, beforeAll, describe, it } from 'vitest';
-import { type RunningInstance, serveInstance } from '../../fakes/instance.ts';
-import { bundled } from '../../fakes/run-cache.ts';
+import { type RunningInstance, serveInstance } from '../../fakes/instance/instance.ts';
+import { bundled } from '../../fakes/runner/run-cache.ts';
 import type { Served } from './checks-since-0-4-0.ts';
 import { CHECKS_SINCE_0_6_0, expectStillWaiting } from './checks-since-0-6-0.ts';
 import { redateRenewal } from './redate-renewal.ts';

@@ -9,7 +9,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { json } from 'node:stream/consumers';
 import { findSoftHsm2 } from '../../../broker/server/dev/module-path.ts';
-import { AGENT, startAgent } from '../../fakes/agent.ts';
+import { AGENT, startAgent } from '../../fakes/agent/agent.ts';
 import type { SealedField } from './data-since-0-5-0.ts';
 import type { RecordSince060 } from './data-since-0-6-0.ts';
 import type { RecordSince070 } from './data-since-0-7-0.ts';

@@ -1,13 +1,13 @@
-// @module-tag long
+// @module-tag slow
 
 /** The current code completes the work that each release left in progress. */
 
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { type RunningInstance, serveInstance } from '../../fakes/instance.ts';
-import { BILLING, operator, refusal, workload } from '../../fakes/instance-clients.ts';
-import { bundled } from '../../fakes/run-cache.ts';
+import { type RunningInstance, serveInstance } from '../../fakes/instance/instance.ts';
+import { BILLING, operator, refusal, workload } from '../../fakes/instance/instance-clients.ts';
+import { bundled } from '../../fakes/runner/run-cache.ts';
 import { lastmileIn } from './audit-checks.ts';
 import { RELEASES, type StoredInstance, transit, unpackInstance } from './stored-instance.ts';
 

@@ -4,7 +4,7 @@ import { execFileSync } from 'node:child_process';
 import { globSync, readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { expect, test } from 'vitest';
-import { MAIN } from '../../fakes/instance.ts';
+import { MAIN } from '../../fakes/instance/instance.ts';
 
 const CLONE = join(import.meta.dirname, '../../..');
 const BUILD = join(MAIN, '../..');

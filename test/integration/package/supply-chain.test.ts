@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { licences } from '../../../deploy/build/licences.ts';
-import { MAIN } from '../../fakes/instance.ts';
+import { MAIN } from '../../fakes/instance/instance.ts';
 
 const built = (file) => readFileSync(join(MAIN, '../..', file), 'utf8');
 const sections = () => built('THIRD-PARTY-LICENSES').split(/^== /m).slice(1);

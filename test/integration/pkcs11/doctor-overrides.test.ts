@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag slow
 
 import { chmodSync, chownSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -6,7 +6,7 @@ import { afterAll, afterEach, beforeAll, beforeEach, expect, test, vi } from 'vi
 import { diagnose } from '../../../broker/cli/commands/doctor/diagnose.ts';
 import type { DoctorOptions, DoctorReport } from '../../../broker/cli/shared/doctor-report.ts';
 import { roleUsers } from '../../../hsm-adapters/processes/isolation.ts';
-import { SMALLEST_CONFIG } from '../../fakes/smallest-config.ts';
+import { SMALLEST_CONFIG } from '../../fakes/instance/smallest-config.ts';
 import { type Switches, VENDORS, VendorModule } from '../../fakes/vendor-module.ts';
 import { MODULE, makeDirectory, makeToken } from './soft-token.ts';
 

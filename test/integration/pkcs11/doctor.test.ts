@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag slow
 
 import { execFileSync } from 'node:child_process';
 import { chmodSync, chownSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
@@ -7,7 +7,7 @@ import { afterEach, beforeEach, describe, expect, onTestFinished, test } from 'v
 import { diagnose } from '../../../broker/cli/commands/doctor/diagnose.ts';
 import type { DoctorOptions } from '../../../broker/cli/shared/doctor-report.ts';
 import { roleUsers } from '../../../hsm-adapters/processes/isolation.ts';
-import { ALWAYS, type Call, FaultyCryptoki } from '../../fakes/faulty-cryptoki.ts';
+import { ALWAYS, type Call, FaultyCryptoki } from '../../fakes/modules/faulty-cryptoki.ts';
 import { MODULE, makeDirectory, makeToken, reconnectingModule } from './soft-token.ts';
 
 /** Under root, the module runs as a worker's user. Otherwise it runs as the current user. */

@@ -4,11 +4,11 @@ import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import type { Inventory } from '../../../broker/cli/commands/inventory/token-inventory.ts';
-import { Guide, type Reader } from '../../fakes/guide.ts';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
-import { allowPayments, PAYMENTS } from '../../fakes/instance-clients.ts';
-import { MODULE } from '../../fakes/instance-tokens.ts';
-import { typeIn } from '../../fakes/terminal.ts';
+import { Guide, type Reader } from '../../fakes/commands/guide.ts';
+import { typeIn } from '../../fakes/commands/terminal.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
+import { allowPayments, PAYMENTS } from '../../fakes/instance/instance-clients.ts';
+import { MODULE } from '../../fakes/instance/instance-tokens.ts';
 
 const P11 = `pkcs11-tool --module ${MODULE} --token-label lastmile-a --login --pin env:PIN`;
 let instance: RunningInstance;

@@ -3,7 +3,7 @@
 import fs from 'node:fs';
 import path from 'node:path';
 import { afterAll, afterEach, beforeAll, describe, expect, it, vi } from 'vitest';
-import { FaultyCryptoki } from '../../fakes/faulty-cryptoki.ts';
+import { FaultyCryptoki } from '../../fakes/modules/faulty-cryptoki.ts';
 import {
   failure,
   makeDirectory,

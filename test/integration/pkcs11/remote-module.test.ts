@@ -6,7 +6,7 @@ import fs from 'node:fs';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
-import { ALWAYS, FaultyCryptoki } from '../../fakes/faulty-cryptoki.ts';
+import { ALWAYS, FaultyCryptoki } from '../../fakes/modules/faulty-cryptoki.ts';
 import { VendorModule } from '../../fakes/vendor-module.ts';
 import {
   failure,
@@ -126,8 +126,8 @@ describe('a worker with a remote module', () => {
   );
 
   it('creates a key although its pool holds every session that the token allows', async () => {
-    await start({ module: faulty.module, environment: faulty.environment });
     faulty.sessionLimit = 3;
+    await start({ module: faulty.module, environment: faulty.environment });
     faulty.delay('C_Sign', 5);
     while (faulty.sessions < 3) await Promise.all(Array.from({ length: 12 }, REQUESTS.C_SignInit));
     const object = { ckaId: newId(), label: 'full', spec: { type: 'aes', bytes: 32 }, purpose: 'encrypt' };
@@ -208,7 +208,7 @@ describe('an HSM that generates the AES-GCM IV', () => {
 
 it("a PKCS#11 module uses its own OpenSSL symbols instead of Node's, unless the HSM profile sets `deepBind: false`", () => {
   const module = path.join(token.directory, 'probe.so');
-  const source = fileURLToPath(new URL('../../fakes/binding-probe.cpp', import.meta.url));
+  const source = fileURLToPath(new URL('../../fakes/modules/binding-probe.cpp', import.meta.url));
   execFileSync('g++', ['-shared', '-fPIC', '-O1', '-o', module, source]);
   const shim = new URL('../../../hsm-adapters/pkcs11/cryptoki/shim.ts', import.meta.url);
   const load = (profile: string) => {

@@ -15,7 +15,7 @@ import {
   type WorkerFailure,
   WorkerFrame,
 } from '../../../hsm-adapters/protocol/worker-frames.ts';
-import { rejectionOf } from '../../fakes/rejection.ts';
+import { rejectionOf } from '../../fakes/runner/rejection.ts';
 
 /** SoftHSM tokens in a directory of their own, and workers started on them with the real entry. */
 
@@ -275,10 +275,10 @@ export async function failure(promise: Promise<unknown>): Promise<WorkerError['f
   return (await rejectionOf(promise, WorkerError)).failure;
 }
 
-/** Builds test/fakes/reconnecting-cryptoki.c in `directory`, and returns the module's path. */
+/** Builds test/fakes/modules/reconnecting-cryptoki.c in `directory`, and returns the module's path. */
 export function reconnectingModule(directory: string): string {
   const module = path.join(directory, 'module.so');
   const flags = ['-shared', '-fPIC', '-Inode_modules/pkcs11js/includes', `-DTARGET="${MODULE}"`];
-  execFileSync('gcc', [...flags, 'test/fakes/reconnecting-cryptoki.c', '-o', module]);
+  execFileSync('gcc', [...flags, 'test/fakes/modules/reconnecting-cryptoki.c', '-o', module]);
   return module;
 }

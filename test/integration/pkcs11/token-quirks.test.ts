@@ -4,12 +4,19 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
-import { typeTokens } from '../../fakes/changing-tokens.ts';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
-import { entries, operator, status, tokenOf, untilStatus, workload } from '../../fakes/instance-clients.ts';
+import { typeIn } from '../../fakes/commands/terminal.ts';
+import { typeTokens } from '../../fakes/instance/changing-tokens.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
+import {
+  entries,
+  operator,
+  status,
+  tokenOf,
+  untilStatus,
+  workload,
+} from '../../fakes/instance/instance-clients.ts';
+import { MODULE } from '../../fakes/instance/instance-tokens.ts';
 import { editYaml, reload } from '../../fakes/instance-config.ts';
-import { MODULE } from '../../fakes/instance-tokens.ts';
-import { typeIn } from '../../fakes/terminal.ts';
 import { VendorModule } from '../../fakes/vendor-module.ts';
 import { isServing, KEY, until, verifyAudit } from '../../fault/broker/harness.ts';
 

@@ -5,7 +5,7 @@ import { afterAll, afterEach, beforeAll, expect, it } from 'vitest';
 import { AdapterError, type NewObject, type TokenAdapter } from '../../../hsm-adapters/adapter.ts';
 import type { ProfileOverrides } from '../../../hsm-adapters/profiles/profile.ts';
 import { openToken } from '../../conformance/adapters/module-under-test.ts';
-import { rejectionOf } from '../../fakes/rejection.ts';
+import { rejectionOf } from '../../fakes/runner/rejection.ts';
 import { type Switches, VendorModule } from '../../fakes/vendor-module.ts';
 import { MODULE, makeDirectory, makeToken, newId, type SoftToken } from './soft-token.ts';
 

@@ -1,9 +1,9 @@
 import { appendFile, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { startInstance } from '../../fakes/instance.ts';
-import { operator, PAYMENTS, status, workload } from '../../fakes/instance-clients.ts';
-import { typeIn } from '../../fakes/terminal.ts';
+import { typeIn } from '../../fakes/commands/terminal.ts';
+import { startInstance } from '../../fakes/instance/instance.ts';
+import { operator, PAYMENTS, status, workload } from '../../fakes/instance/instance-clients.ts';
 
 const RULES = `
   - { id: releases, workloads: ["${PAYMENTS}"], keys: [release/code], operations: [sign], limits: [launch] }

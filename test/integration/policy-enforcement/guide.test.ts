@@ -2,8 +2,8 @@ import { readFileSync } from 'node:fs';
 import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { type RunningInstance, runLastmile, startInstance } from '../../fakes/instance.ts';
-import { workload } from '../../fakes/instance-clients.ts';
+import { type RunningInstance, runLastmile, startInstance } from '../../fakes/instance/instance.ts';
+import { workload } from '../../fakes/instance/instance-clients.ts';
 
 /** Runs docs/guides/write-policy.md from top to bottom, with the guide's own files and commands. */
 

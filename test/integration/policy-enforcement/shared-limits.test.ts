@@ -4,8 +4,8 @@ import { appendFile, readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { periodOf } from '../../../policy/counting/calendar-period.ts';
-import { startInstance } from '../../fakes/instance.ts';
-import { operator, PAYMENTS, refusal, workload } from '../../fakes/instance-clients.ts';
+import { startInstance } from '../../fakes/instance/instance.ts';
+import { operator, PAYMENTS, refusal, workload } from '../../fakes/instance/instance-clients.ts';
 
 // A month must not end during the test. It ends ten hours apart in these zones.
 const zone = ['UTC', 'Pacific/Honolulu'].find(

@@ -1,13 +1,20 @@
 import { readdir, readFile, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { asAuthor } from '../../../broker/cli/site/policy-edit.ts';
+import { asAuthor } from '../../../broker/cli/broker-files/policy-edit.ts';
 import type { LastmileClient } from '../../../broker/client/client.ts';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
-import { Guide } from '../../fakes/guide.ts';
-import { type RunningInstance, runLastmile, startInstance } from '../../fakes/instance.ts';
-import { entries, operator, PAYMENTS, refusal, status, workload } from '../../fakes/instance-clients.ts';
-import { runCommand } from '../../fakes/run-command.ts';
+import { Guide } from '../../fakes/commands/guide.ts';
+import { runCommand } from '../../fakes/commands/run-command.ts';
+import { type RunningInstance, runLastmile, startInstance } from '../../fakes/instance/instance.ts';
+import {
+  entries,
+  operator,
+  PAYMENTS,
+  refusal,
+  status,
+  workload,
+} from '../../fakes/instance/instance-clients.ts';
 
 const message = Buffer.from('a message');
 const sign = { key: 'payments/jwt', algorithm: 'ES256', message };

@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag slow
 
 /** Runs docs/runbooks/approver-keys-lost.md under governance: first one key is lost, then too many for a quorum. */
 
@@ -6,9 +6,9 @@ import { execFileSync } from 'node:child_process';
 import { appendFileSync, readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import type { Guide } from '../../fakes/guide.ts';
-import { startInstance } from '../../fakes/instance.ts';
-import { PAYMENTS } from '../../fakes/instance-clients.ts';
+import type { Guide } from '../../fakes/commands/guide.ts';
+import { startInstance } from '../../fakes/instance/instance.ts';
+import { PAYMENTS } from '../../fakes/instance/instance-clients.ts';
 import { edit } from '../../fault/broker/harness.ts';
 import { APPROVERS, idOf, writeProfiles } from '../approvals/treasury.ts';
 import { moveData, OnCall } from './on-call.ts';

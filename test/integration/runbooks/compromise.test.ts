@@ -4,8 +4,8 @@ import { generateKeyPairSync, sign } from 'node:crypto';
 import { cpSync, mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { startInstance } from '../../fakes/instance.ts';
-import { issueSvid, PAYMENTS } from '../../fakes/instance-clients.ts';
+import { startInstance } from '../../fakes/instance/instance.ts';
+import { issueSvid, PAYMENTS } from '../../fakes/instance/instance-clients.ts';
 import { OnCall } from './on-call.ts';
 
 const LONG = { timeout: 180_000 };

@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag slow
 
 /** docs/runbooks/disk-full.md, with state and log on a small file system that really fills up. */
 
@@ -6,11 +6,11 @@ import { execFileSync, spawnSync } from 'node:child_process';
 import { appendFileSync, mkdirSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { expectRemedy } from '../../fakes/alarms.ts';
-import type { Guide } from '../../fakes/guide.ts';
-import { startInstance } from '../../fakes/instance.ts';
-import { BILLING, operator, status, workload } from '../../fakes/instance-clients.ts';
-import { canMount } from '../../fakes/mounting.ts';
+import type { Guide } from '../../fakes/commands/guide.ts';
+import { startInstance } from '../../fakes/instance/instance.ts';
+import { BILLING, operator, status, workload } from '../../fakes/instance/instance-clients.ts';
+import { expectRemedy } from '../../fakes/monitoring/alarms.ts';
+import { canMount } from '../../fakes/system/mounting.ts';
 import { findings, Load, publicKeyOf, wholeLog } from '../../fault/broker/harness.ts';
 import { dataOf, moveData, OnCall } from './on-call.ts';
 

@@ -5,11 +5,11 @@ import { mkdirSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { expect } from 'vitest';
 import { parse } from 'yaml';
-import { Guide } from '../../fakes/guide.ts';
-import type { RunningInstance } from '../../fakes/instance.ts';
-import { operator, type Status, untilStatus } from '../../fakes/instance-clients.ts';
+import { Guide } from '../../fakes/commands/guide.ts';
+import { typeIn } from '../../fakes/commands/terminal.ts';
+import type { RunningInstance } from '../../fakes/instance/instance.ts';
+import { operator, type Status, untilStatus } from '../../fakes/instance/instance-clients.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
-import { typeIn } from '../../fakes/terminal.ts';
 
 const PATIENCE_MS = 40_000;
 

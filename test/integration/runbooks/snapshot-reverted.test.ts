@@ -1,11 +1,11 @@
-// @module-tag long
+// @module-tag slow
 
 /** Reverts a real broker's data while its tokens keep their objects, and follows the runbook. */
 
 import { execFileSync } from 'node:child_process';
 import { renameSync, rmSync } from 'node:fs';
 import { afterAll, expect, it } from 'vitest';
-import { startInstance } from '../../fakes/instance.ts';
+import { startInstance } from '../../fakes/instance/instance.ts';
 import { dataOf, moveData, OnCall } from './on-call.ts';
 
 let at: OnCall;

@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag slow
 
 /** Injects each token fault and runs its runbook. The tests share one broker and run in order, without a restart. */
 
@@ -6,10 +6,10 @@ import { execFileSync } from 'node:child_process';
 import { readFileSync, renameSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { startInstance } from '../../fakes/instance.ts';
-import { entries, operator, tokenOf } from '../../fakes/instance-clients.ts';
+import { startInstance } from '../../fakes/instance/instance.ts';
+import { entries, operator, tokenOf } from '../../fakes/instance/instance-clients.ts';
+import { initialiseAgain, MODULE, wipe } from '../../fakes/instance/instance-tokens.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
-import { initialiseAgain, MODULE, wipe } from '../../fakes/instance-tokens.ts';
 import { isRunning, isServing, killTokenWorker, processOf } from '../../fault/broker/harness.ts';
 import { OnCall } from './on-call.ts';
 
@@ -121,6 +121,7 @@ it('hsm-down.md restores service after an outage and a device replacement', LONG
   await at.until((now) => tokenOf(now, 'b').state === 'blocked');
   expect(await runbook.next('4.')).toContain(serial);
   await runbook.next('4.', { SERIAL: serial });
+  await runbook.follow('Results in doubt', { SERIAL: serial });
   await runbook.follow('Verify recovery');
   await at.signs();
   expect(runbook.left()).toEqual([]);

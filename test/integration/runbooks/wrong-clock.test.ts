@@ -1,12 +1,12 @@
-// @module-tag long
+// @module-tag slow
 
 /** Runs docs/runbooks/wrong-clock.md on a broker that last ran a month ago. */
 
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { expectRemedy } from '../../fakes/alarms.ts';
-import { startInstance } from '../../fakes/instance.ts';
+import { startInstance } from '../../fakes/instance/instance.ts';
+import { expectRemedy } from '../../fakes/monitoring/alarms.ts';
 import { OnCall } from './on-call.ts';
 
 it('status shows long downtime as unseen time until an operator accepts the clock', {

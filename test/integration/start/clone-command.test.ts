@@ -44,13 +44,9 @@ test('starts the program directly, without the inspector or a compile cache, and
   expect(status).toBe(4);
 });
 
-test('keeps a file name from being an option of Node, also in the shebang of the npm command', () => {
+test('keeps a file name from being an option of Node', () => {
   const args = ['verify', '--env-file=absent'];
   expect(started(`lastmile ${args.join(' ')}`)).toMatchObject({ args });
-
-  const [shebang] = readFileSync(join(ROOT, LAUNCHER), 'utf8').split('\n');
-  writeFileSync(at('npm.cjs'), `${shebang}\n${readFileSync(at(LAUNCHER))}`, { mode: 0o755 });
-  expect(started(`my*/npm.cjs ${args.join(' ')}`)).toMatchObject({ args });
 });
 
 test.each(NEED_ADDON)('leaves `%s` to the launcher, which builds the add-ons', (command) => {

@@ -4,8 +4,8 @@ import { execFileSync } from 'node:child_process';
 import { cpSync, existsSync, mkdtempSync, readdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, expect, it } from 'vitest';
-import { MAIN, startInstance } from '../../fakes/instance.ts';
-import { runCommand } from '../../fakes/run-command.ts';
+import { runCommand } from '../../fakes/commands/run-command.ts';
+import { MAIN, startInstance } from '../../fakes/instance/instance.ts';
 
 // Beside the run's build, so that the copy finds pkcs11js.
 const build = mkdtempSync(join(MAIN, '../../../copy-'));

@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag slow
 
 /** Runs `lastmile demo` on an instance from `lastmile init`, and types the commands that it prints. */
 
@@ -8,9 +8,9 @@ import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
-import { freePort } from '../../fakes/free-port.ts';
-import { Guide } from '../../fakes/guide.ts';
-import { MAIN, runLastmile } from '../../fakes/instance.ts';
+import { Guide } from '../../fakes/commands/guide.ts';
+import { MAIN, runLastmile } from '../../fakes/instance/instance.ts';
+import { freePort } from '../../fakes/network/free-port.ts';
 
 const ROOT = join(import.meta.dirname, '../../..');
 

@@ -8,8 +8,8 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
-import { MAIN } from '../../fakes/instance.ts';
-import { signalAtSpawn } from '../../fakes/signal-at-spawn.ts';
+import { MAIN } from '../../fakes/instance/instance.ts';
+import { signalAtSpawn } from '../../fakes/system/signal-at-spawn.ts';
 
 const CLONE = join(import.meta.dirname, '../../..');
 const NODE_PACKAGE = `node-${process.platform}-${process.arch}`;

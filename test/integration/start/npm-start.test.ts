@@ -101,7 +101,7 @@ describe('npm start', () => {
     kept = portsOf(await says('Serving until Ctrl-C'));
     expect(Math.min(...kept)).toBeGreaterThan(7443);
     expect(configured()).toContain(`workloads: 127.0.0.1:${kept[0]}\n  control: 127.0.0.1:${kept[1]}\n`);
-    const said = await says('docs/guides/approvals.md');
+    const said = await says('docs/guides/try-a-passkey.md');
     expect(said).toMatch(/^ {2}export PATH=.*\/bin'?:"\$PATH"$/m);
     expect(said).toContain('  lastmile console --instance ');
     const pages = Number(/Approvers' page: https:\/\/localhost:(\d+)\n/.exec(said)?.[1]);

@@ -1,6 +1,6 @@
 import { expect, onTestFinished, test, vi } from 'vitest';
-import { startInstance } from '../../fakes/instance.ts';
-import { signalAtSpawn } from '../../fakes/signal-at-spawn.ts';
+import { startInstance } from '../../fakes/instance/instance.ts';
+import { signalAtSpawn } from '../../fakes/system/signal-at-spawn.ts';
 
 test('SIGHUP during startup does not terminate the broker', async () => {
   let instance = await startInstance();

@@ -3,9 +3,9 @@
 import { readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { expectRefusals } from '../../fakes/forgeries.ts';
-import { Guide } from '../../fakes/guide.ts';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
+import { expectRefusals } from '../../fakes/commands/forgeries.ts';
+import { Guide } from '../../fakes/commands/guide.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
 
 const ROOT = join(import.meta.dirname, '../../..');
 /** The reader's PATH lacks the clone's own Node. */

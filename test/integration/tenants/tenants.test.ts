@@ -4,8 +4,8 @@ import { afterAll, beforeAll, expect, it } from 'vitest';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
 import { codec, declaredMethods, messageType } from '../../../broker/proto/codec.ts';
 import { TENANT_METHODS } from '../../../policy/schema/vocabulary.ts';
-import { Guide } from '../../fakes/guide.ts';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
+import { Guide } from '../../fakes/commands/guide.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
 import {
   entries,
   operator,
@@ -14,7 +14,7 @@ import {
   rawClient,
   refusal,
   workload,
-} from '../../fakes/instance-clients.ts';
+} from '../../fakes/instance/instance-clients.ts';
 
 /** Runs docs/guides/tenants.md as written, then calls every control method of a real broker as the tenant's owner. */
 

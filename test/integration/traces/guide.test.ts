@@ -1,8 +1,8 @@
 import { appendFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { Guide } from '../../fakes/guide.ts';
-import { MAIN, startInstance } from '../../fakes/instance.ts';
+import { Guide } from '../../fakes/commands/guide.ts';
+import { MAIN, startInstance } from '../../fakes/instance/instance.ts';
 import { Collector } from './collector.ts';
 
 it('docs/guides/monitoring.md enables tracing on a running broker and records a trace', async () => {

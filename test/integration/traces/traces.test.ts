@@ -10,7 +10,8 @@ import { ProtobufTraceSerializer } from '@opentelemetry/otlp-transformer';
 import { NodeSDK } from '@opentelemetry/sdk-node';
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 import { codec } from '../../../broker/proto/codec.ts';
-import { MAIN, type RunningInstance, startInstance } from '../../fakes/instance.ts';
+import { sinkCertificates } from '../../fakes/audit/sinks.ts';
+import { MAIN, type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
 import {
   entries,
   operator,
@@ -20,9 +21,8 @@ import {
   status,
   untilStatus,
   workload,
-} from '../../fakes/instance-clients.ts';
+} from '../../fakes/instance/instance-clients.ts';
 import { editYaml, putFile, reload } from '../../fakes/instance-config.ts';
-import { sinkCertificates } from '../../fakes/sinks.ts';
 import { Collector, partialSuccess, type Span, spansIn } from './collector.ts';
 
 const PATIENTLY = { timeout: 30_000, interval: 25 };

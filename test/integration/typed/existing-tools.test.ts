@@ -6,10 +6,10 @@ import { dirname, join } from 'node:path';
 import { decodeProtectedHeader, jwtVerify } from 'jose';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import type { LastmileClient } from '../../../broker/client/client.ts';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
-import { operator, PAYMENTS, refusal, workload } from '../../fakes/instance-clients.ts';
-import { endPolicyWith } from '../../fakes/instance-policy.ts';
-import { typeIn } from '../../fakes/terminal.ts';
+import { typeIn } from '../../fakes/commands/terminal.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
+import { operator, PAYMENTS, refusal, workload } from '../../fakes/instance/instance-clients.ts';
+import { endPolicyWith } from '../../fakes/instance/instance-policy.ts';
 
 const POLICY = `
   - id: signs

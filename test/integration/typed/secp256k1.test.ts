@@ -6,12 +6,12 @@ import { dirname, join } from 'node:path';
 import { secp256k1 } from '@noble/curves/secp256k1.js';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import type { LastmileClient } from '../../../broker/client/client.ts';
-import { expectRefusals } from '../../fakes/forgeries.ts';
-import { Guide } from '../../fakes/guide.ts';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
-import { PAYMENTS, workload } from '../../fakes/instance-clients.ts';
-import { endPolicyWith } from '../../fakes/instance-policy.ts';
-import { typeIn } from '../../fakes/terminal.ts';
+import { expectRefusals } from '../../fakes/commands/forgeries.ts';
+import { Guide } from '../../fakes/commands/guide.ts';
+import { typeIn } from '../../fakes/commands/terminal.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
+import { PAYMENTS, workload } from '../../fakes/instance/instance-clients.ts';
+import { endPolicyWith } from '../../fakes/instance/instance-policy.ts';
 
 const POLICY = `
   - { id: wallet, workloads: ["${PAYMENTS}"], keys: [wallet/hot], operations: [sign, verify], algorithms: [ES256K] }

@@ -5,11 +5,11 @@ import { readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import type { LastmileClient } from '../../../broker/client/client.ts';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
-import { PAYMENTS, workload } from '../../fakes/instance-clients.ts';
-import { endPolicyWith } from '../../fakes/instance-policy.ts';
-import { SSH_REQUEST } from '../../fakes/ssh-request.ts';
-import { typeIn } from '../../fakes/terminal.ts';
+import { SSH_REQUEST } from '../../fakes/certificates/ssh-request.ts';
+import { typeIn } from '../../fakes/commands/terminal.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
+import { PAYMENTS, workload } from '../../fakes/instance/instance-clients.ts';
+import { endPolicyWith } from '../../fakes/instance/instance-policy.ts';
 
 const RULES = (approver: string) => `
   - id: deploys

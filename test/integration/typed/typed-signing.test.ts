@@ -9,9 +9,16 @@ import { createLocalJWKSet, decodeJwt, type JWK, jwtVerify } from 'jose';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import type { LastmileClient } from '../../../broker/client/client.ts';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
-import { type RunningInstance, runLastmile, startInstance } from '../../fakes/instance.ts';
-import { entries, operator, PAYMENTS, refusal, status, workload } from '../../fakes/instance-clients.ts';
-import { endPolicyWith } from '../../fakes/instance-policy.ts';
+import { type RunningInstance, runLastmile, startInstance } from '../../fakes/instance/instance.ts';
+import {
+  entries,
+  operator,
+  PAYMENTS,
+  refusal,
+  status,
+  workload,
+} from '../../fakes/instance/instance-clients.ts';
+import { endPolicyWith } from '../../fakes/instance/instance-policy.ts';
 
 /**
  * Tests typed signing under content rules on a real broker with SoftHSM2. jose, OpenSSL and sigstore verify the

@@ -1,6 +1,6 @@
-// @module-tag long
+// @module-tag slow
 
-/** Runs every command of docs/guides/upgrade.md as written, under load. */
+/** Runs every command of docs/guides/upgrade.md and docs/reference/live-upgrade.md as written, under load. */
 
 import { readFileSync, symlinkSync } from 'node:fs';
 import { appendFile } from 'node:fs/promises';
@@ -10,11 +10,18 @@ import type { LastmileClient } from '../../../broker/client/client.ts';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
 import { STEPS } from '../../../broker/server/upgrade/messages.ts';
 import { STATE_SCHEMA } from '../../../broker/state/sqlite/database.ts';
-import { Builds, NEWER_STATE, upgrade } from '../../fakes/builds.ts';
-import { Guide } from '../../fakes/guide.ts';
-import type { RunningInstance } from '../../fakes/instance.ts';
-import { entries, operator, PAYMENTS, refusal, status, workload } from '../../fakes/instance-clients.ts';
-import { typeIn } from '../../fakes/terminal.ts';
+import { Guide } from '../../fakes/commands/guide.ts';
+import { typeIn } from '../../fakes/commands/terminal.ts';
+import { Builds, NEWER_STATE, upgrade } from '../../fakes/instance/builds.ts';
+import type { RunningInstance } from '../../fakes/instance/instance.ts';
+import {
+  entries,
+  operator,
+  PAYMENTS,
+  refusal,
+  status,
+  workload,
+} from '../../fakes/instance/instance-clients.ts';
 import {
   descendants,
   findings,
@@ -33,6 +40,7 @@ let client: LastmileClient;
 let admin: ControlClient;
 let load: Load;
 let guide: Guide;
+let reference: Guide;
 
 beforeAll(async () => {
   const limited = `  - { id: twice, workloads: ["${PAYMENTS}"], keys: [limited/key], operations: [sign], limits: [{ max: 2, per: 1d, by: key }] }\n`;
@@ -44,7 +52,7 @@ beforeAll(async () => {
   for (const key of ['limited/key', 'treasury/batch'])
     await admin.admin('CreateKey', { key, purpose: 'sign', algorithms: ['ES256'] });
   load = new Load(client, 'upgrade', 2);
-  guide = new Guide('docs/guides/upgrade.md', {
+  const reader = {
     cwd: builds.directory,
     fill: {
       '/opt': builds.directory,
@@ -62,7 +70,9 @@ beforeAll(async () => {
         instance = await instance.serveAgain();
       },
     },
-  });
+  };
+  guide = new Guide('docs/guides/upgrade.md', reader);
+  reference = new Guide('docs/reference/live-upgrade.md', reader);
 });
 
 afterAll(async () => {
@@ -76,8 +86,8 @@ afterAll(async () => {
 const sign = (key: string, options = {}) => client.sign({ key, algorithm: 'ES256', message }, options);
 const warnings = async (): Promise<string> => (await status(admin)).warnings.join('\n');
 
-it('the guide lists the same upgrade steps as the code', () => {
-  const page = readFileSync(new URL('../../../docs/guides/upgrade.md', import.meta.url), 'utf8');
+it('the reference lists the same upgrade steps as the code', () => {
+  const page = readFileSync(new URL('../../../docs/reference/live-upgrade.md', import.meta.url), 'utf8');
   const section = page.split(/^#+ /m).find((text) => text.startsWith('Handover steps')) ?? '';
   expect([...section.matchAll(/^\| `([a-z-]+)` \|/gm)].map(([, step]) => step)).toEqual(Object.keys(STEPS));
 });
@@ -144,13 +154,13 @@ it('refuses `upgrade --back` after a database schema change, and a manual rollba
   builds.install('9.0.0', NEWER_STATE);
   const { out } = await upgrade(instance);
   expect(out).not.toContain('--back');
-  guide.shows('After a schema change', out);
+  reference.shows('After a schema change', out);
   expect((await upgrade(instance, '--back')).err).toMatch(
     /is still serving; the previous build cannot read the state/,
   );
   await admin.admin('Freeze', { kind: 'key', subject: 'limited/key', reason: 'meanwhile' });
 
-  await guide.follow('After a schema change');
+  await reference.follow('After a schema change');
   client.close();
   admin.close();
   [client, admin] = await Promise.all([workload(instance, 'payments'), operator(instance)]);
@@ -166,7 +176,5 @@ it('a draining broker still signs while it reports `not-serving`, then exits wit
   expect(await instance.ended).toBe(0);
   // The offline host's journey follows that section.
   guide.without('Move from npm to the package');
-  // test/with-tools/cluster/replication.test.ts runs that query.
-  guide.without('From 0.6.0 to 0.7.0');
-  expect([processes.filter(isRunning), guide.left()]).toEqual([[], []]);
+  expect([processes.filter(isRunning), guide.left(), reference.left()]).toEqual([[], [], []]);
 });

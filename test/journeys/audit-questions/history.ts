@@ -2,7 +2,7 @@
 
 import { hash } from 'node:crypto';
 import { expect } from 'vitest';
-import { attestationOf, FakeIssuer } from '../../fakes/issuers.ts';
+import { attestationOf, FakeIssuer } from '../../fakes/identity/issuers.ts';
 import { eventually, type Site, spiffeId } from '../harness/site.ts';
 import { softHsmToken } from '../harness/tokens.ts';
 
@@ -17,6 +17,19 @@ const github = new FakeIssuer('github');
 
 export const approve = (site: Site, name: string, id: string) =>
   site.as(name).run(`approvals approve ${id} --ssh-key ${name}.key --yes`);
+
+export const signRelease = (site: Site, file: string) =>
+  site.attempt(
+    `ID_TOKEN=${github.mint({ sha: COMMIT })} lastmile sign release/code ${file} --out release.sig --as job`,
+  );
+
+/** Returns the id of the approval request. */
+export async function requestRelease(site: Site, file: string): Promise<string> {
+  site.write(file, file);
+  const { err } = await signRelease(site, file);
+  expect(err).toContain('APPROVAL_REQUIRED');
+  return /\b[0-9a-f]{32}\b/.exec(err)![0];
+}
 
 export async function makeHistory(site: Site): Promise<void> {
   await install(site);
@@ -121,22 +134,12 @@ async function release(site: Site): Promise<void> {
     '.lastmile/client/job.json',
     JSON.stringify({ target, brokerId, trustBundle, key: 'job.key', evidence }),
   );
-  const sign = (file: string) =>
-    site.attempt(
-      `ID_TOKEN=${github.mint({ sha: COMMIT })} lastmile sign release/code ${file} --out release.sig --as job`,
-    );
-  const request = async (file: string): Promise<string> => {
-    site.write(file, file);
-    const { err } = await sign(file);
-    expect(err).toContain('APPROVAL_REQUIRED');
-    return /\b[0-9a-f]{32}\b/.exec(err)![0];
-  };
 
-  const approved = await request('image');
+  const approved = await requestRelease(site, 'image');
   await approve(site, 'ann', approved);
   await approve(site, 'bob', approved);
-  expect(await sign('image')).toMatchObject({ code: 0 });
-  await site.as('cyd').run(`approvals reject ${await request('draft')} --reason '${REJECTION}'`);
+  expect(await signRelease(site, 'image')).toMatchObject({ code: 0 });
+  await site.as('cyd').run(`approvals reject ${await requestRelease(site, 'draft')} --reason '${REJECTION}'`);
   await site.as('hotfix').run("sign release/code --emergency --reason 'outage 7' < message");
 }
 

@@ -2,7 +2,7 @@
 
 import { expect } from 'vitest';
 import { connect } from '../../../broker/client/client.ts';
-import { attestationOf, FakeIssuer } from '../../fakes/issuers.ts';
+import { attestationOf, FakeIssuer } from '../../fakes/identity/issuers.ts';
 import { createCluster } from '../harness/cluster.ts';
 import { eventually, type Site, spiffeId } from '../harness/site.ts';
 

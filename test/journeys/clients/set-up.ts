@@ -4,7 +4,7 @@ import { randomUUID } from 'node:crypto';
 import { mkdirSync } from 'node:fs';
 import { eventually } from '../harness/site.ts';
 import { certificateOf, Deployment, POD } from './deployment.ts';
-import { type Client, Driver, hex } from './driver.ts';
+import { type Client, Driver, type DriverCommand, hex } from './driver.ts';
 
 export const INSTALLERS = {
   typescript: () => import('./typescript/install.ts'),
@@ -21,6 +21,7 @@ export const opened = new AsyncDisposableStack();
 export const drivers: Record<string, Driver> = {};
 /** A client of each language with the identity `app/LANGUAGE`. */
 export const clients: Record<string, Client> = {};
+const commands: Record<string, DriverCommand> = {};
 export let deployment: Deployment;
 
 export const inEach = <T>(run: (language: string) => Promise<T>) => Promise.all(LANGUAGES.map(run));
@@ -44,6 +45,10 @@ export function pod(claims?: object) {
   return { evidence: { from: 'file', path }, spiffeId: POD };
 }
 
+/** Starts a process with an installed library. */
+export const startDriver = (language: string): Driver =>
+  opened.adopt(new Driver(commands[language]), (driver) => driver.kill());
+
 /** Starts the brokers, and installs and connects each client. */
 export async function startClients(): Promise<void> {
   deployment = await Deployment.start(opened, LANGUAGES);
@@ -51,7 +56,8 @@ export async function startClients(): Promise<void> {
     const directory = deployment.home.path(`${language}-service`);
     mkdirSync(directory);
     const { install } = await INSTALLERS[language]();
-    drivers[language] = opened.adopt(new Driver(await install(directory)), (driver) => driver.kill());
+    commands[language] = await install(directory);
+    drivers[language] = startDriver(language);
     clients[language] = await connectApp(language, {});
     // A JVM loads its classes during the first call, which can miss its deadline on a busy machine.
     await eventually(() => clients[language].call('sign', SIGN));

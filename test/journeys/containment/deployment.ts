@@ -2,10 +2,10 @@
 
 import { expect } from 'vitest';
 import { openCa } from '../../../broker/cli/commands/ca/authority/own-ca.ts';
-import { freePort } from '../../fakes/free-port.ts';
+import { Postgres } from '../../fakes/cluster/postgres.ts';
+import { typeIn } from '../../fakes/commands/terminal.ts';
+import { freePort } from '../../fakes/network/free-port.ts';
 import { createTestPki } from '../../fakes/pki.ts';
-import { Postgres } from '../../fakes/postgres.ts';
-import { typeIn } from '../../fakes/terminal.ts';
 import { createCluster } from '../harness/cluster.ts';
 import { eventually, type Site, spiffeId } from '../harness/site.ts';
 import { passkey, startProvider, trustIssuers } from './issuers.ts';

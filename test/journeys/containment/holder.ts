@@ -7,7 +7,7 @@ import { expect } from 'vitest';
 import { connect, type LastmileClient } from '../../../broker/client/client.ts';
 import { connectControl } from '../../../broker/client/control-client.ts';
 import type { ConnectOptions } from '../../../broker/client/transport/transport.ts';
-import { passkeyAssertion } from '../../fakes/passkey.ts';
+import { passkeyAssertion } from '../../fakes/approvals/passkey.ts';
 import { eventually, spiffeId } from '../harness/site.ts';
 import { connectOptions } from '../rotation/direct.ts';
 import { send } from '../rotation/http.ts';

@@ -3,8 +3,8 @@
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
-import { AUDIENCE, FakeIssuer } from '../../fakes/issuers.ts';
-import { makePasskey } from '../../fakes/passkey.ts';
+import { makePasskey } from '../../fakes/approvals/passkey.ts';
+import { AUDIENCE, FakeIssuer } from '../../fakes/identity/issuers.ts';
 import { createSnp, SNP_MEASUREMENT } from '../../fakes/snp.ts';
 import { type Site, spiffeId } from '../harness/site.ts';
 

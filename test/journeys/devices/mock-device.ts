@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import type { IncomingMessage, Server, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 import { buffer } from 'node:stream/consumers';
-import { freePort } from '../../fakes/free-port.ts';
+import { freePort } from '../../fakes/network/free-port.ts';
 import type { Site } from '../harness/site.ts';
 import type { DeviceKey } from './device-key.ts';
 
@@ -25,6 +25,8 @@ export abstract class MockDevice {
   isStorageFull = false;
   /** The names of keys that the device refuses to use, for lack of permission. */
   readonly forbidden = new Set<string>();
+  /** Awaited before each answer. */
+  beforeAnswer: (() => Promise<void>) | undefined;
   protected outage: string | undefined;
   protected port = 0;
   #server: Server | undefined;
@@ -80,6 +82,7 @@ export abstract class MockDevice {
   async #serve(request: IncomingMessage, response: ServerResponse): Promise<void> {
     const received = await buffer(request).catch(() => undefined);
     if (received === undefined) return;
+    await this.beforeAnswer?.();
     const { status, headers, body = '' } = this.respond(request, received);
     response.writeHead(status, { ...headers, 'content-length': Buffer.byteLength(body) }).end(body);
   }

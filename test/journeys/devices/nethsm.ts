@@ -7,7 +7,7 @@
 import { hash, randomBytes, X509Certificate } from 'node:crypto';
 import type { IncomingMessage } from 'node:http';
 import { createServer } from 'node:https';
-import { SvidIssuer } from '../../fakes/svid-files.ts';
+import { SvidIssuer } from '../../fakes/identity/svid-files.ts';
 import { DeviceKey, hashOfLength, InvalidInput, type KeyKind, kindFor } from './device-key.ts';
 import { MockDevice, type Reply } from './mock-device.ts';
 
@@ -51,6 +51,8 @@ interface StoredKey {
   readonly mechanisms: readonly string[];
   readonly key: DeviceKey;
   operations: number;
+  /** The value of `operations` in the device's database. */
+  saved: number;
 }
 
 const json = (value: unknown, status = 200, headers = {}): Reply => ({
@@ -105,6 +107,8 @@ export class NetHsm extends MockDevice {
   readonly #lastFailedLogin = new Map<string, number>();
   readonly #users = structuredClone(USERS);
   #fingerprint = '';
+  /** The requests that carried a passphrase and came from another client than Nitrokey's module. */
+  directRequests = 0;
 
   get placeholders() {
     return {
@@ -130,6 +134,22 @@ export class NetHsm extends MockDevice {
     return this.#keys.get(id)!.key;
   }
 
+  /** Saves the counters, as the device does every hour and before an orderly reboot. */
+  saveCounters(): void {
+    for (const stored of this.#keys.values()) stored.saved = stored.operations;
+  }
+
+  /** Loses the uses since the counters were saved. */
+  cutPower(): void {
+    for (const stored of this.#keys.values()) stored.operations = stored.saved;
+    this.expireSessions();
+  }
+
+  /** Changes the Operator's passphrase, as Nitrokey's tools would. */
+  setPassphrase(passphrase: string): void {
+    this.#users['operator']!.passphrase = passphrase;
+  }
+
   protected async createServer() {
     const { certificate, key } = await (await SvidIssuer.create()).issue([
       { type: 'ip', value: '127.0.0.1' },
@@ -141,6 +161,7 @@ export class NetHsm extends MockDevice {
   protected respond({ method, url, headers }: IncomingMessage, body: Buffer): Reply {
     const path = url!.replace(/^\/api\/v1|\?.*/g, '');
     const isLocked = this.outage === 'locked';
+    if (headers.authorization !== undefined && headers['user-agent'] === undefined) this.directRequests++;
     if (path === '/info') return json({ vendor: 'Nitrokey GmbH', product: 'NetHSM' });
     if (path === '/health/state') return json({ state: isLocked ? 'Locked' : 'Operational' });
     if (path === '/health/alive') return { status: isLocked ? 200 : 412 };
@@ -216,6 +237,7 @@ export class NetHsm extends MockDevice {
         return json({
           ...stored,
           key: undefined,
+          saved: undefined,
           public: publicPart(stored),
           restrictions: isRestricted ? { tags: ['other'] } : {},
         });
@@ -247,6 +269,7 @@ export class NetHsm extends MockDevice {
       mechanisms,
       key: new DeviceKey(known.kind ?? `RSA-${length}`),
       operations: 0,
+      saved: 0,
     });
     return json({ id }, 201, { location: `/api/v1/keys/${id}` });
   }

@@ -27,6 +27,9 @@ function cmac(key: Buffer, message: Buffer): Buffer {
   ).subarray(-16);
 }
 
+/** Returns an authentication key's encryption key, followed by its MAC key. */
+export const deriveKeys = (password: string): Buffer => pbkdf2Sync(password, 'Yubico', 10_000, 32, 'sha256');
+
 export class Scp03Session {
   /** The card's challenge and cryptogram. */
   readonly greeting: Buffer;
@@ -37,8 +40,7 @@ export class Scp03Session {
   #chain: Buffer = ZERO;
   #counter = 0;
 
-  constructor(password: string, hostChallenge: Buffer) {
-    const secret = pbkdf2Sync(password, 'Yubico', 10_000, 32, 'sha256');
+  constructor(secret: Buffer, hostChallenge: Buffer) {
     const challenge = randomBytes(8);
     const derive = (key: Buffer, constant: number, bytes = 16) =>
       cmac(

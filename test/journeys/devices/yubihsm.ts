@@ -1,16 +1,18 @@
 /**
  * A mock of yubihsm-connector with one YubiHSM 2. The firmware is not public, so codes and layouts follow Yubico's clients:
  * Yubico/python-yubihsm and lib/ in Yubico/yubihsm-shell. Change it only to match those, never to suit the broker.
- * It has no audit log, key import, wrapping or AES operations, and its authentication key has every capability.
+ * It has no key import, wrapping, AES operations or forced auditing. Authentication keys differ only in their passwords,
+ * and in whether they may use the log and the options or do anything else.
  * Its attestations have only the extensions for the firmware, serial number, origin and exportability.
  */
 
 import { hash, randomBytes, X509Certificate } from 'node:crypto';
 import { createServer, type IncomingMessage } from 'node:http';
 import { CA, certify, type Party, party, yubihsmDevice, yubihsmKey } from '../../fakes/key-attestation.ts';
+import { YubiHsmLog } from '../../fakes/modules/yubihsm-log.ts';
 import { DeviceKey, hashOfLength, InvalidInput, type KeyKind, kindFor } from './device-key.ts';
 import { MockDevice, type Reply } from './mock-device.ts';
-import { frame, Scp03Session, uint16 } from './scp03.ts';
+import { deriveKeys, frame, Scp03Session, uint16 } from './scp03.ts';
 
 const COMMAND = {
   echo: 0x01,
@@ -22,10 +24,14 @@ const COMMAND = {
   storageInfo: 0x41,
   putOpaque: 0x42,
   getOpaque: 0x43,
+  putAuthentication: 0x44,
   generateAsymmetric: 0x46,
   signPkcs1: 0x47,
   listObjects: 0x48,
+  logEntries: 0x4d,
   objectInfo: 0x4e,
+  setOption: 0x4f,
+  getOption: 0x50,
   random: 0x51,
   signHmac: 0x53,
   publicKey: 0x54,
@@ -62,11 +68,21 @@ const CAPABILITY = {
   signEddsa: 1n << 8n,
   decryptOaep: 1n << 10n,
   exportableUnderWrap: 1n << 16n,
+  setOption: 1n << 17n,
+  getOption: 1n << 18n,
   signHmac: 1n << 22n,
   verifyHmac: 1n << 23n,
+  logEntries: 1n << 24n,
   signAttestation: 1n << 34n,
   all: (1n << 56n) - 1n,
 };
+/** What an authentication key needs for a command. For other commands, any further capability is enough here. */
+const SESSION_NEEDS: Record<number, bigint> = {
+  [COMMAND.logEntries]: CAPABILITY.logEntries,
+  [COMMAND.getOption]: CAPABILITY.getOption,
+  [COMMAND.setOption]: CAPABILITY.setOption,
+};
+const COMMAND_AUDIT = 3;
 const ORIGIN = { generated: 1, imported: 2 };
 
 /** The algorithms of keys, by number. `size` is the size of the stored object. */
@@ -170,9 +186,12 @@ export class YubiHsm extends MockDevice {
   readonly pin = `0001${PASSWORD}`;
   readonly outages = ['out of sessions', 'rebooting', 'refusing connections'];
   firmware: [major: number, minor: number, patch: number] = [2, 4, 0];
+  readonly log = new YubiHsmLog();
   readonly #objects = new Map<string, StoredObject>();
   readonly #sequences = new Map<string, number>();
   readonly #sessions = new Map<number, Scp03Session>();
+  /** The authentication key of each session. */
+  readonly #callers = new WeakMap<Scp03Session, StoredObject>();
   #lastId = 0;
   /** The attestation key and certificate with ID 0, which no listing shows. */
   #factory: { readonly key: Party; readonly certificate: Buffer } | undefined;
@@ -202,6 +221,12 @@ export class YubiHsm extends MockDevice {
     return this.#add(label, Number(number), algorithm === 'RSA-OAEP-256' ? decryptOaep : signing, id);
   }
 
+  /** Adds an authentication key with every capability. */
+  addLogin(id: number, password: string): void {
+    const content = Buffer.concat([uint64(CAPABILITY.all), deriveKeys(password)]);
+    this.#add('authentication', 38, CAPABILITY.all, id, content);
+  }
+
   /** Installs the factory's attestation key. Without it, the device attests nothing. */
   async manufacture(intermediate: Party): Promise<void> {
     const key = await party(`YubiHSM Attestation (${SERIAL})`, 'rsa');
@@ -216,6 +241,7 @@ export class YubiHsm extends MockDevice {
   override async beginOutage(outage: string): Promise<void> {
     // Sessions terminate in the device, so they survive a connector restart.
     if (outage !== 'refusing connections') this.expireSessions();
+    if (outage === 'rebooting') this.log.boot();
     await super.beginOutage(outage);
   }
 
@@ -259,21 +285,39 @@ export class YubiHsm extends MockDevice {
     }
     if (isLogin) {
       session.isAuthenticated = true;
+      this.log.record({ command, authKey: this.#callers.get(session)!.id });
       this.failedLogins--;
       return EMPTY;
     }
     return session.exchange(payload, (inner) => {
       if (inner[0] === COMMAND.closeSession) this.#sessions.delete(id);
-      return answer(inner, (command, payload) => this.#run(command, payload));
+      const caller = this.#callers.get(session)!;
+      const reply = answer(inner, (command, payload) => this.#runAs(caller, command, payload));
+      const length = inner.readUInt16BE(1);
+      const target = length < 2 ? 0xffff : inner.readUInt16BE(3);
+      // A failure is logged with its error code.
+      const result = reply[0] === COMMAND.error ? reply[3]! : reply[0]!;
+      this.log.record({ command: inner[0]!, length, authKey: caller.id, target, result });
+      return reply;
     });
   }
 
+  #runAs({ capabilities }: StoredObject, command: number, payload: Buffer): Buffer {
+    const needed = SESSION_NEEDS[command] ?? ~(CAPABILITY.logEntries | CAPABILITY.getOption);
+    if (command !== COMMAND.closeSession && (capabilities & needed) === 0n) refuse('insufficientPermissions');
+    return this.#run(command, payload);
+  }
+
   #createSession(payload: Buffer): Buffer {
-    this.#find(TYPE.authentication, payload);
+    const caller = this.#find(TYPE.authentication, payload);
     if (this.#sessions.size === MAX_SESSIONS || this.outage === 'out of sessions') refuse('sessionsFull');
     let id = 0;
     while (this.#sessions.has(id)) id++;
-    const session = new Scp03Session(PASSWORD, payload.subarray(2));
+    // An imported key follows its delegated capabilities.
+    const secret = caller.content.length === 0 ? deriveKeys(PASSWORD) : caller.content.subarray(8);
+    const session = new Scp03Session(secret, payload.subarray(2));
+    this.#callers.set(session, caller);
+    this.log.record({ command: COMMAND.createSession, authKey: 0xffff, target: caller.id });
     this.#sessions.set(id, session);
     // A client with a wrong password aborts at the card's cryptogram, so a login counts as failed until it completes.
     this.failedLogins++;
@@ -291,7 +335,7 @@ export class YubiHsm extends MockDevice {
       case COMMAND.deviceInfo: {
         if (payload[0] === 1) return Buffer.from('78CLUFX5000P');
         const serial = uint64(BigInt(SERIAL)).subarray(4);
-        const logSizeAndUse = [62, 0];
+        const logSizeAndUse = [62, this.log.entries.length];
         const algorithms = Array.from({ length: 55 }, (_, index) => index + 1);
         return Buffer.of(...this.firmware, ...serial, ...logSizeAndUse, ...algorithms);
       }
@@ -304,6 +348,16 @@ export class YubiHsm extends MockDevice {
       }
       case COMMAND.random:
         return randomBytes(payload.readUInt16BE());
+      case COMMAND.logEntries:
+        return this.log.read();
+      case COMMAND.getOption:
+        return payload[0] === COMMAND_AUDIT ? this.log.levels() : refuse('invalidData');
+      case COMMAND.setOption:
+        return payload[0] === COMMAND_AUDIT && this.log.setLevels(payload.subarray(3))
+          ? EMPTY
+          : refuse('invalidData');
+      case COMMAND.putAuthentication:
+        return this.#store(TYPE.authentication, payload);
       case COMMAND.putOpaque:
         return this.#store(TYPE.opaque, payload);
       case COMMAND.generateAsymmetric:
@@ -427,7 +481,7 @@ export class YubiHsm extends MockDevice {
     return uint16(id);
   }
 
-  #add(label: string, algorithm: number, capabilities: bigint, id = 0): DeviceKey {
+  #add(label: string, algorithm: number, capabilities: bigint, id = 0, content: Buffer = EMPTY): DeviceKey {
     const { type } = KEYS[algorithm]!;
     const fields = [
       uint16(id),
@@ -435,6 +489,7 @@ export class YubiHsm extends MockDevice {
       uint16(0xffff),
       uint64(capabilities),
       Buffer.of(algorithm),
+      content,
     ];
     return this.#find(type, this.#store(type, Buffer.concat(fields))).key;
   }

@@ -18,12 +18,12 @@ import { delimiter, dirname, isAbsolute, join, resolve } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { vi } from 'vitest';
 import { parse, parseDocument, stringify } from 'yaml';
-import { startAgent } from '../../fakes/agent.ts';
-import { freePorts } from '../../fakes/free-port.ts';
-import { Guide, type Reader } from '../../fakes/guide.ts';
-import { type RunningInstance, serveInstance } from '../../fakes/instance.ts';
-import { SvidIssuer } from '../../fakes/svid-files.ts';
-import { undeclaredFiles, undeclaredMessage } from '../../fakes/undeclared-files.ts';
+import { startAgent } from '../../fakes/agent/agent.ts';
+import { Guide, type Reader } from '../../fakes/commands/guide.ts';
+import { SvidIssuer } from '../../fakes/identity/svid-files.ts';
+import { type RunningInstance, serveInstance } from '../../fakes/instance/instance.ts';
+import { undeclaredFiles, undeclaredMessage } from '../../fakes/instance/undeclared-files.ts';
+import { freePorts } from '../../fakes/network/free-port.ts';
 import { type Started, start } from '../../with-tools/deploy/own-root.ts';
 import { Host } from './host.ts';
 import { installedCommands, scriptOf } from './packages.ts';
@@ -75,10 +75,16 @@ export class Site {
   }
 
   /** Creates a site that uses the system's default paths, in a mount namespace. The journey runs `init` itself. */
-  static async onOwnHost(bin: string): Promise<Site> {
+  static async onOwnHost(bin: string, options?: { hasOwnNetwork: boolean }): Promise<Site> {
     const site = new Site(bin, await SvidIssuer.create('prod.example'));
-    site.#host = await Host.create(site.path('host'));
+    site.#host = await Host.create(site.path('host'), options);
     return site;
+  }
+
+  /** Connects two sites that have their own networks. This one gets the address `PREFIX.1`, and `client` `PREFIX.2`. */
+  link(client: Site, prefix: string): void {
+    if (this.#host === undefined || client.#host === undefined) throw new Error('both sites need a host');
+    this.#host.link(client.#host, prefix);
   }
 
   /** Runs later commands and brokers with unpacked packages, as if they were installed in /usr. */

@@ -3,7 +3,7 @@
 import { machine } from 'node:os';
 import { parse } from 'yaml';
 import { roleUsers } from '../../../hsm-adapters/processes/isolation.ts';
-import { MODULE } from '../../fakes/instance-tokens.ts';
+import { MODULE } from '../../fakes/instance/instance-tokens.ts';
 import { createToken } from '../../fakes/vendor-token.ts';
 import type { MockDevice } from '../devices/mock-device.ts';
 import type { Site } from './site.ts';

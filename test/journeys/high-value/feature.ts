@@ -2,7 +2,7 @@
 
 import type { TestContext } from 'vitest';
 import type { LastmileClient } from '../../../broker/client/client.ts';
-import type { Guide, Reader } from '../../fakes/guide.ts';
+import type { Guide, Reader } from '../../fakes/commands/guide.ts';
 import type { Site } from '../harness/site.ts';
 
 /** Three production brokers that share PostgreSQL and the SoftHSM2 token `hsm`, whose first PIN is 123456. */

@@ -1,6 +1,6 @@
 /** Runs the operator's routine commands in the test's process, because each launch of the CLI costs a second. */
 
-import { typeIn } from '../../fakes/terminal.ts';
+import { typeIn } from '../../fakes/commands/terminal.ts';
 import type { Site } from '../harness/site.ts';
 
 /** Like `site.as('operator')`, but without a shell. Guides, backups, restores and upgrades use the packaged command. */

@@ -4,7 +4,7 @@ import { randomUUID } from 'node:crypto';
 import { mkdirSync } from 'node:fs';
 import { expect } from 'vitest';
 import { connect } from '../../../broker/client/client.ts';
-import { HidingCryptoki } from '../../fakes/hiding-cryptoki.ts';
+import { HidingCryptoki } from '../../fakes/modules/hiding-cryptoki.ts';
 import { certificateOf, targetOf } from '../clients/deployment.ts';
 import { type Client, Driver, hex } from '../clients/driver.ts';
 import { INSTALLERS, LANGUAGES } from '../clients/set-up.ts';

@@ -3,7 +3,7 @@
 import { randomBytes } from 'node:crypto';
 import { Client, credentials } from '@grpc/grpc-js';
 import { unaryMethod } from '../../../broker/client/unary-method.ts';
-import { rawCall } from '../../fakes/instance-clients.ts';
+import { rawCall } from '../../fakes/instance/instance-clients.ts';
 import { type Site, spiffeId } from '../harness/site.ts';
 
 const METHODS = { sign: unaryMethod('KeyUse', 'Sign'), decrypt: unaryMethod('KeyUse', 'Decrypt') };

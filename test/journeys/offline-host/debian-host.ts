@@ -4,8 +4,8 @@ import { cpSync, globSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { expect } from 'vitest';
 import { CACHE } from '../../counterparts/support.ts';
-import { type Filling, Guide } from '../../fakes/guide.ts';
-import { undeclaredFiles, undeclaredMessage } from '../../fakes/undeclared-files.ts';
+import { type Filling, Guide } from '../../fakes/commands/guide.ts';
+import { undeclaredFiles, undeclaredMessage } from '../../fakes/instance/undeclared-files.ts';
 import { OWN_GROUP, removeGroup } from '../../with-tools/deploy/booted-systemd.ts';
 import { done, ENTER_ROOT, PATH, type Started, start, UNSHARE } from '../../with-tools/deploy/own-root.ts';
 

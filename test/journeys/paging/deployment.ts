@@ -1,17 +1,23 @@
-/** Three production members with a governed policy, a database with two standbys, and two tokens whose modules can fail. */
+/**
+ * Three production members with a governed policy, a database with two standbys, and two tokens whose modules can fail.
+ * A standalone broker stands for a second deployment, which shares only the monitoring.
+ */
 
 import { expect } from 'vitest';
 import { parse } from 'yaml';
 import { connect, type LastmileClient } from '../../../broker/client/client.ts';
-import { FaultyCryptoki } from '../../fakes/faulty-cryptoki.ts';
-import { freePort } from '../../fakes/free-port.ts';
-import { MODULE } from '../../fakes/instance-tokens.ts';
+import { PASSWORD, Postgres } from '../../fakes/cluster/postgres.ts';
+import { MODULE } from '../../fakes/instance/instance-tokens.ts';
+import { FaultyCryptoki } from '../../fakes/modules/faulty-cryptoki.ts';
+import { freePort } from '../../fakes/network/free-port.ts';
+import { NetworkPath } from '../../fakes/network/network-path.ts';
 import { createTestPki, type IssuedSvid, type TestPki } from '../../fakes/pki.ts';
-import { PASSWORD, Postgres } from '../../fakes/postgres.ts';
-import { eventually, spiffeId } from '../harness/site.ts';
+import { eventually, type Site, spiffeId } from '../harness/site.ts';
 import { softHsmToken, type Token } from '../harness/tokens.ts';
 import { Member } from '../years/member.ts';
+import { JOB, Provider } from './provider.ts';
 import { Receivers } from './receivers.ts';
+import { SlowDisk } from './slow-disk.ts';
 
 export const CONFIG = '/etc/lastmile/lastmile.yaml';
 export const POLICY = '/etc/lastmile/policy.yaml';
@@ -32,15 +38,26 @@ const NETWORK_HSM = {
   },
 };
 
+const NO_RETRIES = { deadlineMs: 5000, maxAttempts: 1 };
+
+/** A certificate's validity, in days from now. */
+type Age = { readonly from: number; readonly to: number };
+
 export const inDays = (days: number): Date => new Date(Date.now() + days * 86_400_000);
 
 export class Deployment {
   /** `east` is the leader. */
   readonly members: Member[] = [];
+  staging: Member;
   postgres: Postgres;
+  /** Leads from every member to the database's primary. */
+  toPrimary: NetworkPath;
+  /** The audit disk of `west`. */
+  disk: SlowDisk;
   receivers: Receivers;
-  /** A second CA of the trust domain, which issues certificates with any dates. */
-  #pki: TestPki;
+  provider: Provider;
+  /** The workloads' CA, which issues certificates with any dates. Operators and brokers have another. */
+  pki: TestPki;
   readonly #modules = new Map<string, FaultyCryptoki>();
 
   static async start(opened: AsyncDisposableStack): Promise<Deployment> {
@@ -48,6 +65,7 @@ export class Deployment {
     await deployment.#install(opened);
     opened.defer(async () => void (await deployment.atEach(({ site }) => site.stop())));
     await deployment.#serve();
+    await deployment.#startStaging(opened);
     return deployment;
   }
 
@@ -73,36 +91,53 @@ export class Deployment {
   }
 
   issue(id: string, notBefore: Date, notAfter: Date): Promise<IssuedSvid> {
-    return this.#pki.issue({ spiffeId: id, notBefore, notAfter });
+    return this.pki.issue({ spiffeId: id, notBefore, notAfter });
   }
 
   /** Connects a workload to one member, without retries. By default, its certificate is new. */
-  async connect(member: Member, workload: string, age = { from: -1, to: 90 }): Promise<LastmileClient> {
+  async connect(member: Member, workload: string, age?: Age): Promise<LastmileClient> {
+    return (await this.install(member, workload, age))();
+  }
+
+  /** Connects a job that has only the provider's JWT. */
+  connectWithJwt({ site }: Member): Promise<LastmileClient> {
+    return connect({
+      target: `127.0.0.1:${site.broker.workloadsPort}`,
+      brokerId: spiffeId('lastmile/broker'),
+      selfSigned: { trustBundleFile: site.path('workloads/bundle.pem') },
+      evidence: { from: 'callback', get: () => this.provider.mint() },
+      ...NO_RETRIES,
+    });
+  }
+
+  /** Gives a workload its certificate, and returns a function that connects it. */
+  async install(member: Member, workload: string, age: Age = { from: -1, to: 90 }, pki = this.pki) {
     const { site } = member;
-    const config = configOf(member);
-    const svid = await this.issue(spiffeId(workload), inDays(age.from), inDays(age.to));
+    const svid = await pki.issue({
+      spiffeId: spiffeId(workload),
+      notBefore: inDays(age.from),
+      notAfter: inDays(age.to),
+    });
     const profile = {
       target: `127.0.0.1:${site.broker.workloadsPort}`,
       brokerId: spiffeId('lastmile/broker'),
-      trustBundle: site.write('workloads/bundle.pem', site.read(inInstance(config.trust_bundle))),
+      trustBundle: site.path('workloads/bundle.pem'),
       certificate: site.write(`workloads/${workload}.pem`, svid.certificatePem),
       key: site.write(`workloads/${workload}.key`, svid.keyPem),
     };
     site.write(`workloads/client/${workload}.json`, JSON.stringify(profile));
-    return await connect({
-      instance: site.path('workloads'),
-      profile: workload,
-      deadlineMs: 5000,
-      maxAttempts: 1,
-    });
+    return () => connect({ instance: site.path('workloads'), profile: workload, ...NO_RETRIES });
   }
 
   async #install(opened: AsyncDisposableStack): Promise<void> {
     this.postgres = opened.use(await Postgres.start('quorum'));
+    this.toPrimary = opened.use(await NetworkPath.to([this.postgres.primary.port]));
     for (const name of ['east', 'west', 'north']) this.members.push(await Member.create(opened, name));
+    this.disk = await SlowDisk.install(this.west.site);
     const home = this.east.site;
     this.receivers = await Receivers.start(opened, home.directory);
-    this.#pki = await createTestPki({
+    this.provider = await Provider.start(opened, home.directory);
+    this.pki = await createTestPki({
       trustDomain: 'prod.example',
       notBefore: inDays(-365),
       notAfter: inDays(3650),
@@ -117,12 +152,18 @@ export class Deployment {
     for (const member of this.members) {
       member.site.write(POLICY, home.read(POLICY));
       this.receivers.configure(member.site);
-      this.#addTokens(opened, member, tokens);
+      this.provider.configure(member.site);
+      this.#addTokens(opened, member, tokens, home);
       await this.#join(member, members);
     }
   }
 
-  #addTokens(opened: AsyncDisposableStack, { name, site }: Member, tokens: readonly Token[]): void {
+  #addTokens(
+    opened: AsyncDisposableStack,
+    { name, site }: Member,
+    tokens: readonly Token[],
+    home: Site,
+  ): void {
     const entries = tokens.map((token) => {
       const module = opened.adopt(new FaultyCryptoki(MODULE), (one) => one.remove());
       this.#modules.set(`${name}/${token.name}`, module);
@@ -132,27 +173,34 @@ export class Deployment {
         module: module.module,
         // A broker takes a file that a variable names for the module's configuration, so FAULTY_CONTROL stays unset.
         environment: { ...token.environment, FAULTY_TARGET: MODULE },
-        pin: { file: site.write(`${token.name}.pin`, this.east.site.read(`${token.name}.pin`)) },
+        pin: { file: site.write(`${token.name}.pin`, home.read(`${token.name}.pin`)) },
       };
     });
-    const ofBoth = { a: 'it is SoftHSM2', b: 'it is SoftHSM2' };
+    const ofEach = Object.fromEntries(tokens.map((token) => [token.name, 'it is SoftHSM2']));
     site.editConfig((config) => {
       config.tokens = entries;
-      config.accepted_risks = { 'token-without-usage-log': ofBoth, 'token-not-hardware': ofBoth };
+      Object.assign(config.accepted_risks, {
+        'token-without-usage-log': ofEach,
+        'token-not-hardware': ofEach,
+      });
     });
   }
 
   async #join(member: Member, members: readonly unknown[]): Promise<void> {
     const { site } = member;
     const bundle = inInstance(configOf(member).trust_bundle);
-    site.write(bundle, `${site.read(bundle)}\n${this.#pki.rootPem}`, 0o644);
+    site.write('workloads/bundle.pem', site.read(bundle));
+    site.write(bundle, `${site.read(bundle)}\n${this.pki.rootPem}`, 0o644);
     site.write(DATABASE_PASSWORD, PASSWORD);
-    const hosts = this.postgres.servers.map(({ port }) => `127.0.0.1:${port}`);
+    const ports = [...this.toPrimary.ports, ...this.postgres.standbys.map(({ port }) => port)];
+    const hosts = ports.map((port) => `127.0.0.1:${port}`);
     const database = { hosts, password: { file: DATABASE_PASSWORD }, tls: 'none' };
     // Prometheus must find a restarted member at the same port.
     const metrics = `127.0.0.1:${await freePort()}`;
     site.editConfig((config) => {
       config.listen.metrics = metrics;
+      // By default, a broker refreshes its metrics every 5 seconds, which the shortened rules would take for minutes.
+      config.telemetry = { ...config.telemetry, interval: '1s' };
       delete config.listen.publication;
       config.cluster = { name: 'production', key: 'cluster.key', members, database };
     });
@@ -167,6 +215,17 @@ export class Deployment {
     await create('links --purpose mac --algorithm HS256');
     await Promise.all(this.members.slice(1).map(({ site }) => site.start()));
   }
+
+  async #startStaging(opened: AsyncDisposableStack): Promise<void> {
+    const staging = await Member.create(opened, 'staging');
+    const token = softHsmToken(staging.site, 'a', 0);
+    await staging.init(token, staging.site);
+    this.#addTokens(opened, staging, [token], staging.site);
+    staging.site.editConfig((config) => delete config.listen.publication);
+    await staging.site.start();
+    opened.defer(() => staging.site.stop());
+    this.staging = staging;
+  }
 }
 
 export const configOf = ({ site }: Member) => parse(site.read(CONFIG).toString());
@@ -175,7 +234,7 @@ export const configOf = ({ site }: Member) => parse(site.read(CONFIG).toString()
 export const inInstance = (path: string): string => (path.startsWith('/') ? path : `/etc/lastmile/${path}`);
 
 function policyWith(publicKey: string): object {
-  const workloads = [spiffeId('orders'), spiffeId('reports')];
+  const workloads = [...['orders', 'reports', 'nightly', 'retired', 'suspect'].map(spiffeId), JOB];
   const plain = ['receipts', 'frozen', 'distributed', 'fetched'].map((name) => `orders/${name}`);
   const limits = [{ max: 6000, per: '1m', by: 'workload' }];
   return {

@@ -8,8 +8,8 @@ import { dirname } from 'node:path';
 import { json } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parse, stringify } from 'yaml';
-import { freePort } from '../../fakes/free-port.ts';
-import { PROMETHEUS_BIN } from '../../fakes/prometheus.ts';
+import { PROMETHEUS_BIN } from '../../fakes/monitoring/prometheus.ts';
+import { freePort } from '../../fakes/network/free-port.ts';
 import type { Started } from '../../with-tools/deploy/own-root.ts';
 import { eventually, Site } from '../harness/site.ts';
 import type { Member } from '../years/member.ts';
@@ -23,6 +23,9 @@ const GROUP_INTERVAL_MS = 1000;
 const UNIT_MS = { s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 };
 
 export type Labels = Readonly<Record<string, string>>;
+
+/** The brokers under each value of the label `deployment`. */
+type Deployments = Readonly<Record<string, readonly Member[]>>;
 
 export interface Notification {
   readonly alerts: readonly { readonly labels: Labels }[];
@@ -73,14 +76,14 @@ export class Pager {
     this.#alertmanager = alertmanager;
   }
 
-  static async start(opened: AsyncDisposableStack, members: readonly Member[]): Promise<Pager> {
+  static async start(opened: AsyncDisposableStack, deployments: Deployments): Promise<Pager> {
     const site = opened.adopt(await Site.create(), (one) => one.remove());
     // Debian's Alertmanager reads its templates from /usr/share.
     await site.overlayUsr(dirname(PROMETHEUS_BIN));
     const pager = new Pager(site, `127.0.0.1:${await freePort()}`, `127.0.0.1:${await freePort()}`);
     pager.#writeRoute(await pager.#receive(opened));
     await pager.reset();
-    await pager.#startPrometheus(opened, members);
+    await pager.#startPrometheus(opened, deployments);
     opened.defer(() => end(pager.#running));
     return pager;
   }
@@ -101,6 +104,16 @@ export class Pager {
   async alerts(): Promise<Labels[]> {
     const { data } = await (await fetch(`http://${this.#prometheus}/api/v1/alerts`)).json();
     return data.alerts.map(({ labels, state }) => ({ ...labels, state }));
+  }
+
+  /** Sends alerts as another team's Prometheus would. */
+  async post(alerts: readonly Labels[]): Promise<void> {
+    const response = await fetch(`http://${this.#alertmanager}/api/v2/alerts`, {
+      method: 'POST',
+      headers: { 'content-type': 'application/json' },
+      body: JSON.stringify(alerts.map((labels) => ({ labels }))),
+    });
+    if (!response.ok) throw new Error(await response.text());
   }
 
   /** Resolves once each pending alert has fired or ended, and Alertmanager has had the time to send it. */
@@ -137,11 +150,13 @@ export class Pager {
     this.#site.write('alertmanager.yaml', stringify({ route, inhibit_rules, receivers: ours }));
   }
 
-  async #startPrometheus(opened: AsyncDisposableStack, members: readonly Member[]): Promise<void> {
-    const targets = members.map(({ name, site }) => ({
-      targets: [`127.0.0.1:${site.broker?.metricsPort}`],
-      labels: { instance: name },
-    }));
+  async #startPrometheus(opened: AsyncDisposableStack, deployments: Deployments): Promise<void> {
+    const targets = Object.entries(deployments).flatMap(([deployment, members]) =>
+      members.map(({ name, site }) => ({
+        targets: [`127.0.0.1:${site.broker?.metricsPort}`],
+        labels: { instance: name, deployment },
+      })),
+    );
     const configuration = {
       global: { scrape_interval: SCRAPE_INTERVAL, evaluation_interval: SCRAPE_INTERVAL },
       rule_files: [this.#site.write('rules.yaml', shortenedRules())],
@@ -156,7 +171,7 @@ export class Pager {
     await prometheus.says(/Server is ready/);
     await eventually(async () => {
       const { data } = await (await fetch(`http://${this.#prometheus}/api/v1/query?query=up==1`)).json();
-      if (data.result.length < members.length) throw new Error('Prometheus has not scraped every member');
+      if (data.result.length < targets.length) throw new Error('Prometheus has not scraped every member');
     });
   }
 }

@@ -5,8 +5,8 @@ import { readFileSync } from 'node:fs';
 import { createServer, type RequestListener } from 'node:http';
 import { createServer as createTlsServer } from 'node:https';
 import type { AddressInfo } from 'node:net';
-import { sinkCertificates } from '../../fakes/sinks.ts';
-import { FakeWitness, witnessPolicyText } from '../../fakes/witness.ts';
+import { sinkCertificates } from '../../fakes/audit/sinks.ts';
+import { FakeWitness, witnessPolicyText } from '../../fakes/audit/witness.ts';
 import type { Site } from '../harness/site.ts';
 
 export type Receiver = 'siem' | 'archive' | 'webhook';

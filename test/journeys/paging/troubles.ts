@@ -1,10 +1,11 @@
 /** The ordinary troubles: how each is caused and repaired, and which cause a person must learn of. */
 
 import { expect } from 'vitest';
-import { ALWAYS, type FaultyCryptoki } from '../../fakes/faulty-cryptoki.ts';
+import { ALWAYS, type FaultyCryptoki } from '../../fakes/modules/faulty-cryptoki.ts';
 import { eventually, spiffeId } from '../harness/site.ts';
 import { DAY } from '../years/host-clock.ts';
 import type { Member } from '../years/member.ts';
+import { CALLERS_TROUBLES } from './callers-troubles.ts';
 import {
   CONFIG,
   configOf,
@@ -14,30 +15,10 @@ import {
   inInstance,
   POLICY,
 } from './deployment.ts';
-import type { Pager } from './pager.ts';
 import type { Receiver } from './receivers.ts';
-
-type Repair = () => unknown;
-
-export interface Trouble {
-  /** Causes the trouble, and returns its repair. */
-  readonly cause: (deployment: Deployment, pager: Pager) => Repair | Promise<Repair>;
-  /** For each notification, its first alert: an alarm's ID, or the name of a rule. Empty if nobody is needed. */
-  readonly pages: readonly string[];
-  /** What `status` must say first, if that is not the alarm that pages. */
-  readonly status?: RegExp;
-  /** The member whose `status` shows it. By default, that of the first alert. */
-  readonly seenAt?: 'east';
-}
+import { type Repair, replace, type Trouble, together } from './trouble.ts';
 
 const HOUR_MS = 3_600_000;
-
-/** Replaces a file on a member's host, and returns the repair. */
-function replace({ site }: Member, file: string, content: string): Repair {
-  const before = site.read(file);
-  site.write(file, content);
-  return () => site.write(file, before);
-}
 
 function refuseSigning(module: FaultyCryptoki): void {
   module.fail('C_Sign', 'CKR_GENERAL_ERROR', ALWAYS);
@@ -70,16 +51,6 @@ async function rotate(east: Member, key: string): Promise<Repair> {
   return () => east.run(`keys rotation roll-back ${key} --reason stuck`);
 }
 
-function together(...troubles: readonly Trouble[]): Trouble {
-  return {
-    pages: troubles.flatMap(({ pages }) => pages),
-    async cause(deployment, pager) {
-      const repairs = await Promise.all(troubles.map(({ cause }) => cause(deployment, pager)));
-      return () => Promise.all(repairs.map((repair) => repair()));
-    },
-  };
-}
-
 const DATABASE_DOWN: Trouble = {
   pages: ['cluster-database-unreachable'],
   cause: stopServers(({ postgres }) => [postgres.primary]),
@@ -88,6 +59,14 @@ const DATABASE_DOWN: Trouble = {
 const HSM_ERROR: Trouble = {
   pages: ['token-marked'],
   cause: inModules((deployment) => refuseSigning(deployment.module(deployment.west, 'b'))),
+};
+
+const HSM_HANGS: Trouble = {
+  pages: ['token-down'],
+  cause: inModules((deployment) => {
+    const module = deployment.module(deployment.west, 'b');
+    for (const call of ['C_Initialize', 'C_Sign', 'C_GenerateRandom'] as const) module.delay(call, HOUR_MS);
+  }),
 };
 
 const MEMBER_KILLED: Trouble = {
@@ -119,13 +98,7 @@ export const TROUBLES: Readonly<Record<string, Trouble>> = {
     ),
   },
   'Generic HSM error, one member': HSM_ERROR,
-  'HSM hangs': {
-    pages: ['token-down'],
-    cause: inModules((deployment) => {
-      const module = deployment.module(deployment.west, 'b');
-      for (const call of ['C_Initialize', 'C_Sign', 'C_GenerateRandom'] as const) module.delay(call, HOUR_MS);
-    }),
-  },
+  'HSM hangs': HSM_HANGS,
   'Both HSMs refuse signing, one member': {
     pages: ['token-marked'],
     cause: inModules((deployment) => {
@@ -163,12 +136,45 @@ export const TROUBLES: Readonly<Record<string, Trouble>> = {
       return () => site.run('mount -o remount,size=50% /var/lib');
     },
   },
+  'Inodes run out': {
+    pages: ['disk-almost-full'],
+    async cause({ west: { site } }) {
+      await site.run(
+        'mount -o remount,nr_inodes=$(df --output=iused /var/lib | tail -1 | tr -d " ") /var/lib',
+      );
+      return () => site.run('mount -o remount,nr_inodes=1m /var/lib');
+    },
+  },
+  'Audit disk slow': {
+    pages: ['log-unwritable'],
+    cause({ disk }) {
+      // Just below the time after which a write counts as failed.
+      disk.delayWrites(4500);
+      return () => disk.delayWrites(0);
+    },
+  },
   'One of two standbys lost': { pages: [], cause: stopServers(({ postgres }) => [postgres.standby]) },
   'Both standbys lost': {
     pages: ['cluster-standby-away'],
     cause: stopServers(({ postgres }) => postgres.standbys),
   },
   'Database down': DATABASE_DOWN,
+  'Database slow': {
+    ...DATABASE_DOWN,
+    cause({ toPrimary }) {
+      toPrimary.delayMs = 600;
+      return () => {
+        toPrimary.delayMs = 0;
+      };
+    },
+  },
+  'Database read-only': {
+    ...DATABASE_DOWN,
+    async cause({ postgres: { primary } }) {
+      await primary.set('default_transaction_read_only', 'on');
+      return () => primary.set('default_transaction_read_only', 'off');
+    },
+  },
   'Restart while the database is down': {
     ...DATABASE_DOWN,
     async cause(deployment, pager) {
@@ -278,6 +284,29 @@ export const TROUBLES: Readonly<Record<string, Trouble>> = {
       return await rotate(deployment.east, 'orders/fetched');
     },
   },
+  ...CALLERS_TROUBLES,
+  // The critical alarm of staging has the same ID as the warning of production.
+  'Two deployments: HSM of staging vanishes, HSM hangs': {
+    pages: ['token-down', 'token-down'],
+    seenAt: 'west',
+    async cause(deployment, pager) {
+      deployment.module(deployment.staging, 'a').unplug('CKR_DEVICE_REMOVED');
+      await eventually(() => expect(pager.notifications).toHaveLength(1));
+      return await HSM_HANGS.cause(deployment, pager);
+    },
+  },
+  "Another team's alerts": {
+    pages: ['/docker/4f1c', '/docker/4f1c'],
+    isHarmless: true,
+    async cause(_, pager) {
+      const container = { job: 'cadvisor', id: '/docker/4f1c' };
+      await pager.post([
+        { ...container, alertname: 'ContainerOutOfMemory', severity: 'critical' },
+        { ...container, alertname: 'ContainerVolumeFilling', severity: 'warning' },
+      ]);
+      return () => undefined;
+    },
+  },
   'Two at once: database down, HSM error': together(DATABASE_DOWN, HSM_ERROR),
   'Two at once: member killed, witness down': {
     ...together(MEMBER_KILLED, WITNESS_DOWN),
@@ -288,6 +317,8 @@ export const TROUBLES: Readonly<Record<string, Trouble>> = {
   'No backup': {
     pages: ['backup-old'],
     async cause(deployment) {
+      // Their JWTs and self-signed certificates are dated by the machine's clock.
+      deployment.provider.hasJobs = false;
       await deployment.atEach(({ clock }) => clock.pass(2.1 * DAY));
       await deployment.atEach((member) =>
         eventually(async () => expect(await member.probe('/readyz')).toEqual([200, expect.any(String)])),

@@ -3,7 +3,7 @@
 import { verify } from 'node:crypto';
 import { existsSync, mkdirSync } from 'node:fs';
 import { expect } from 'vitest';
-import { freePorts } from '../../fakes/free-port.ts';
+import { freePorts } from '../../fakes/network/free-port.ts';
 import { Site } from '../harness/site.ts';
 import type { Token } from '../harness/tokens.ts';
 

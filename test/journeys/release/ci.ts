@@ -5,8 +5,8 @@ import { hash } from 'node:crypto';
 import { once } from 'node:events';
 import { mkdirSync } from 'node:fs';
 import { parse } from 'yaml';
-import { startGitHubRunner } from '../../fakes/github-runner.ts';
-import { FakeIssuer } from '../../fakes/issuers.ts';
+import { startGitHubRunner } from '../../fakes/identity/github-runner.ts';
+import { FakeIssuer } from '../../fakes/identity/issuers.ts';
 import type { Site } from '../harness/site.ts';
 
 export const ISSUERS = { github: new FakeIssuer('github'), gitlab: new FakeIssuer('gitlab') };

@@ -3,7 +3,7 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { condaBin } from '../../counterparts/conda.ts';
-import { BUILD_IMAGE, ORAS, startRegistry } from '../../fakes/image-registry.ts';
+import { BUILD_IMAGE, ORAS, startRegistry } from '../../fakes/releases/image-registry.ts';
 import { Engine } from '../../with-tools/container/engine.ts';
 import type { Site } from '../harness/site.ts';
 

@@ -3,7 +3,7 @@
 import { createCipheriv, randomBytes } from 'node:crypto';
 import { expect } from 'vitest';
 import type { LastmileClient } from '../../../broker/client/client.ts';
-import { MODULE } from '../../fakes/instance-tokens.ts';
+import { MODULE } from '../../fakes/instance/instance-tokens.ts';
 import type { Site } from '../harness/site.ts';
 
 const key = 'sdk/adopted';

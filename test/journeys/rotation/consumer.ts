@@ -6,7 +6,7 @@ import { once } from 'node:events';
 import { mkdirSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
 import { parse } from 'yaml';
-import type { Filling } from '../../fakes/guide.ts';
+import type { Filling } from '../../fakes/commands/guide.ts';
 import { type Site, spiffeId } from '../harness/site.ts';
 
 /** The result of one request. */

@@ -4,6 +4,7 @@ import { hash, X509Certificate } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { expect } from 'vitest';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
+import { acceptedPins } from '../../fakes/modules/accepted-pins.ts';
 import { eventually, type Site } from '../harness/site.ts';
 import type { Load } from './load.ts';
 
@@ -81,11 +82,34 @@ export class Events {
     });
   }
 
+  /** Changes both PINs with the guide's one command, from files as a Windows editor saves them. */
+  async changePinFiles() {
+    const site = this.#site;
+    const config = site.read('.lastmile/lastmile.yaml');
+    for (const token of ['a', 'b']) {
+      const pin = `Grüße ${token} 2`;
+      site.write('new.pin', Buffer.from(`\ufeff${pin}\r\n`, 'utf16le'));
+      const guide = site.guide('docs/guides/rotate-credentials.md');
+      await guide.next('Change a PIN', { 'change-pin a': `change-pin ${token}`, 'a: the': `${token}: the` });
+      expect(acceptedPins(site.path(`token-${token}/objects`), ['123456', '654321', pin])).toEqual([pin]);
+    }
+    expect(site.read('.lastmile/lastmile.yaml')).toEqual(config);
+    expect(await this.#operator.run('status')).not.toMatch(/next_pin|its PIN/);
+    await this.#awaitTokens();
+  }
+
+  /** Fails the requests that arrive meanwhile, so stop the loads first. */
+  async restart() {
+    await this.#site.restart();
+    await this.#awaitTokens();
+  }
+
   async changePins() {
-    const pin = { file: this.#site.write('next.pin', '654321') };
-    await this.#setTokens({ next_pin: pin });
+    const pinOf = (token: string) => ({ file: this.#site.write(`${token}.next-pin`, '654321') });
+    const pins: Record<string, object> = { a: pinOf('a'), b: pinOf('b') };
+    await this.#setTokens((name) => ({ next_pin: pins[name] }));
     await this.#operator.run('tokens change-pin a b --others-hold --reason journey');
-    await this.#setTokens({ pin, next_pin: undefined });
+    await this.#setTokens((name) => ({ pin: pins[name], next_pin: undefined }));
     await this.#awaitTokens();
   }
 
@@ -156,9 +180,9 @@ export class Events {
     await this.#operator.run('policy reload');
   }
 
-  async #setTokens(settings: object) {
+  async #setTokens(settingsOf: (token: string) => object) {
     this.#site.editConfig(({ tokens }) => {
-      for (const token of tokens) Object.assign(token, settings);
+      for (const token of tokens) Object.assign(token, settingsOf(token.name));
     });
     await this.#operator.run('config reload');
   }

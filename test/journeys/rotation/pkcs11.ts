@@ -7,7 +7,7 @@ import { delimiter, dirname } from 'node:path';
 import { createInterface } from 'node:readline';
 import { expect } from 'vitest';
 import { APACHE, APACHE_MODULES, NGINX, SERVER_ENV } from '../../counterparts/debian-tools.ts';
-import { freePort } from '../../fakes/free-port.ts';
+import { freePort } from '../../fakes/network/free-port.ts';
 import { eventually } from '../harness/site.ts';
 import { Consumer, type Program, SIGNING } from './consumer.ts';
 import { send } from './http.ts';

@@ -1,7 +1,7 @@
 /** A Transit client that signs on the socket and encrypts batches on the port. Only its agent restarts. */
 
 import { expect } from 'vitest';
-import { freePort } from '../../fakes/free-port.ts';
+import { freePort } from '../../fakes/network/free-port.ts';
 import { Consumer, ENCRYPTION, SIGNING } from './consumer.ts';
 import { send } from './http.ts';
 

@@ -1,8 +1,8 @@
-/** Puts HAProxy in front of a cluster, as "Use a load balancer" in docs/guides/cluster.md says. */
+/** Puts HAProxy in front of a cluster, as "Use a load balancer" in docs/reference/load-balancing.md says. */
 
 import { expect } from 'vitest';
 import { HAPROXY, SERVER_ENV } from '../../counterparts/debian-tools.ts';
-import { freePort } from '../../fakes/free-port.ts';
+import { freePort } from '../../fakes/network/free-port.ts';
 import { eventually, type Site } from '../harness/site.ts';
 
 /** Brokers require a PROXY header from this address, so it differs from that of their direct clients. */
@@ -33,6 +33,7 @@ defaults
 listen brokers
   bind 127.0.0.1:${port}
   mode tcp
+  balance roundrobin
   option httpchk GET /readyz
   default-server check inter 500ms fall 1 rise 1 send-proxy-v2 source ${SOURCE}
 ${servers.join('\n')}

@@ -8,7 +8,7 @@ import { delimiter, join } from 'node:path';
 import { expect, onTestFailed, onTestFinished } from 'vitest';
 import { parse } from 'yaml';
 import { SERVER_ENV } from '../../counterparts/debian-tools.ts';
-import type { Filling } from '../../fakes/guide.ts';
+import type { Filling } from '../../fakes/commands/guide.ts';
 import { Site, spiffeId } from '../harness/site.ts';
 import { softHsmToken } from '../harness/tokens.ts';
 

@@ -1,8 +1,8 @@
 /** Feeds the brokers' metrics to the shipped alert rules, with promtool. */
 
 import { join } from 'node:path';
-import { ALERTS } from '../../fakes/alert-rules.ts';
-import { samplesOf } from '../../fakes/scraper.ts';
+import { ALERTS } from '../../fakes/monitoring/alert-rules.ts';
+import { samplesOf } from '../../fakes/monitoring/scraper.ts';
 import { REPOSITORY } from '../../with-tools/deploy/releases.ts';
 import type { Cluster } from './cluster.ts';
 import type { Member } from './member.ts';

@@ -1,7 +1,7 @@
 /** The three-year journey's two brokers, their policy, and the true time that their clocks should show. */
 
 import { expect, vi } from 'vitest';
-import { PASSWORD, Postgres } from '../../fakes/postgres.ts';
+import { PASSWORD, Postgres } from '../../fakes/cluster/postgres.ts';
 import { eventually, spiffeId } from '../harness/site.ts';
 import { softHsmToken } from '../harness/tokens.ts';
 import { DAY } from './host-clock.ts';

@@ -10,7 +10,7 @@ export const DAY = 24 * HOUR;
 
 const OFFSETS = '/etc/clock.offsets';
 /** A stride looks like a hung call to a token worker that is busy, so the token must survive a kill. */
-const SOURCES = ['shifted-clock.c', '../../fakes/kill-safe-softhsm.c'];
+const SOURCES = ['shifted-clock.c', '../../fakes/modules/kill-safe-softhsm.c'];
 
 export class HostClock {
   readonly #file: string;

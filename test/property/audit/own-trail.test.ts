@@ -3,10 +3,10 @@
 import fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { ownVerifier } from '../../conformance/bundle-verifier.ts';
-import { AgedLog } from '../../fakes/aged-log.ts';
-import { draftOf } from '../../fakes/audit-log-fixture.ts';
-import { ownTrail, withholding } from '../../fakes/own-trail.ts';
-import { linesOf, sealed } from '../../fakes/tampered-bundle.ts';
+import { AgedLog } from '../../fakes/audit/aged-log.ts';
+import { draftOf } from '../../fakes/audit/audit-log-fixture.ts';
+import { ownTrail, withholding } from '../../fakes/audit/own-trail.ts';
+import { linesOf, sealed } from '../../fakes/audit/tampered-bundle.ts';
 
 const { subject } = draftOf('api');
 const OK = { token: 'b', outcome: 'ok', performed: 'yes', micros: 1 };

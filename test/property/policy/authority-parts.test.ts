@@ -10,8 +10,8 @@ import type { CertificateProfile, DecisionInputs, Facts } from '../../../policy/
 import { type LoadedPolicy, loadPolicy } from '../../../policy/load/load.ts';
 import type { Operation } from '../../../policy/operations.ts';
 import { type Pattern, parseKeyPattern, parseSpiffeIdPattern } from '../../../policy/rule/pattern.ts';
-import { CertificateFixture, NONE, NOW, SELF } from '../../fakes/certificate-fixture.ts';
-import { typedSigner } from '../../fakes/typed-signer.ts';
+import { CertificateFixture, NONE, NOW, SELF } from '../../fakes/certificates/certificate-fixture.ts';
+import { typedSigner } from '../../fakes/key-use/typed-signer.ts';
 
 /**
  * An approval's authority must cover every part of the policy that the decision and the builder read. The test does not

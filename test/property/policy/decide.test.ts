@@ -7,7 +7,7 @@ import type { KeyUseQuery, PolicySet } from '../../../policy/decision.ts';
 import { OPERATION_ALGORITHMS, OPERATIONS } from '../../../policy/operations.ts';
 import { ROLE_METHODS } from '../../../policy/schema/vocabulary.ts';
 import { PolicyError } from '../../../policy/source/source-issue.ts';
-import { runsOf } from '../../fakes/property-runs.ts';
+import { runsOf } from '../../fakes/runner/property-runs.ts';
 import { type NaiveRule, naiveDecision } from './naive-policy.ts';
 
 // Few names, so that rules often match queries and overlap.

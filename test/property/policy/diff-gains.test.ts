@@ -57,6 +57,7 @@ const APPROVERS = Object.entries({
 
 const limit = (max: number, more = {}) => ({ max, per: '1h', by: 'key', ...more });
 const DENY_TERMS = {
+  networks: [['10.0.0.0/8'], ['10.0.0.0/24'], ['10.0.0.0/24', '2001:db8::/32'], ['0.0.0.0/0', '::/0']],
   when: ['request.bytes < 50', 'request.bytes > 5', 'request.bytes < 5'],
   windows: [
     [OFFICE],
@@ -291,7 +292,7 @@ function randomRequest(pick: Pick, theme: Theme): KeyUseQuery {
       bytes: pick([1, 10, 100]),
       content: pick(contents[operation] ?? ['ciphertext']),
       version: 0,
-      peerAddress: '',
+      peerAddress: pick(['10.0.0.7', '10.0.0.7', '10.1.0.7', '2001:db8::7', '192.0.2.7', '']),
       evidence: evidence.map(({ kind }) => kind),
       attested: { evidence, onBehalfOf },
       isProven: pick([true, false]),

@@ -11,8 +11,15 @@ import { type Shape, typedShapes } from '../../../policy/condition/fact-shapes.t
 import type { Facts } from '../../../policy/decision.ts';
 import type { FactsType } from '../../../policy/operations.ts';
 import { KEY_USAGES, SUBJECT_ATTRIBUTES } from '../../../policy/schema/vocabulary.ts';
-import { byCsr, CertificateFixture, input, NOW, ROOT, SELF } from '../../fakes/certificate-fixture.ts';
-import { SSH_REQUEST } from '../../fakes/ssh-request.ts';
+import {
+  byCsr,
+  CertificateFixture,
+  input,
+  NOW,
+  ROOT,
+  SELF,
+} from '../../fakes/certificates/certificate-fixture.ts';
+import { SSH_REQUEST } from '../../fakes/certificates/ssh-request.ts';
 
 /** The type checker's fact shapes must match the names and types of the facts that the broker builds. */
 

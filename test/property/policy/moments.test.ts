@@ -5,7 +5,7 @@ import { describe, expect, it } from 'vitest';
 import { compilePolicy } from '../../../policy/decide/compile.ts';
 import type { DecisionInputs, KeyUseQuery, PolicySet } from '../../../policy/decision.ts';
 import { loadPolicy } from '../../../policy/load/load.ts';
-import { runsOf } from '../../fakes/property-runs.ts';
+import { runsOf } from '../../fakes/runner/property-runs.ts';
 import { NAIVE_CALENDARS, NAIVE_CONDITIONS, type NaiveRule, naiveExplanation } from './naive-policy.ts';
 
 // Instants cluster around these zones' DST changes, the calendar's dates and the window boundaries below.

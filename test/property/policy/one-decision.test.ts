@@ -10,8 +10,15 @@ import { SqliteWriter } from '../../../broker/state/tables/writes.ts';
 import type { DecisionInputs, KeyUseQuery } from '../../../policy/decision.ts';
 import { loadCases, runCases } from '../../../policy/replay/cases.ts';
 import { Simulation } from '../../../policy/replay/replay.ts';
-import { API, callerOf, callFor, KeyUseFixture, OTHER, policyOf } from '../../fakes/key-use-fixture.ts';
-import { GROUPS, PEOPLE } from '../../fakes/quorum-policy.ts';
+import { GROUPS, PEOPLE } from '../../fakes/approvals/quorum-policy.ts';
+import {
+  API,
+  callerOf,
+  callFor,
+  KeyUseFixture,
+  OTHER,
+  policyOf,
+} from '../../fakes/key-use/key-use-fixture.ts';
 
 /**
  * `policy explain` must predict the broker's decision on a request. `policy simulate` and `policy test` must reach the

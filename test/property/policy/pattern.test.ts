@@ -8,7 +8,7 @@ import {
   patternsOverlap,
 } from '../../../policy/rule/pattern.ts';
 import { PatternIndex } from '../../../policy/rule/pattern-index.ts';
-import { runsOf } from '../../fakes/property-runs.ts';
+import { runsOf } from '../../fakes/runner/property-runs.ts';
 import { naiveMatches } from './naive-policy.ts';
 
 const pattern: fc.Arbitrary<Pattern> = fc

@@ -5,8 +5,8 @@
 import fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { compileLoadedPolicy } from '../../../policy/decide/compile.ts';
-import { runsOf } from '../../fakes/property-runs.ts';
-import { file, GROUPS, load, PEOPLE, QUORUM, RULE, SETTLE } from '../../fakes/quorum-policy.ts';
+import { file, GROUPS, load, PEOPLE, QUORUM, RULE, SETTLE } from '../../fakes/approvals/quorum-policy.ts';
+import { runsOf } from '../../fakes/runner/property-runs.ts';
 
 const of = fc.constantFrom;
 const words = (...parts) => fc.tuple(...parts).map((all) => all.join(' '));

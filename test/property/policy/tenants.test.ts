@@ -7,8 +7,8 @@ import type { PolicySet } from '../../../policy/decision.ts';
 import { OPERATIONS } from '../../../policy/operations.ts';
 import { ROLE_METHODS } from '../../../policy/schema/vocabulary.ts';
 import { isProfileFor } from '../../../policy/tenant.ts';
-import { ANNA, BEN, CLEO, DAN, load, NOW, person } from '../../fakes/quorum-policy.ts';
-import { id, profileOf, ruleOf, withTenants } from '../../fakes/tenant-policy.ts';
+import { ANNA, BEN, CLEO, DAN, load, NOW, person } from '../../fakes/approvals/quorum-policy.ts';
+import { id, profileOf, ruleOf, withTenants } from '../../fakes/policy/tenant-policy.ts';
 
 /** Any policy file of the tenant `shop` must either be rejected or leave every decision outside `shop/` unchanged. */
 

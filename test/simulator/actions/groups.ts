@@ -5,6 +5,7 @@ import type { Actions } from './action.ts';
 import { DATA, SIGNING } from './data.ts';
 import { DATABASE, PARTITIONS } from './database.ts';
 import { DESTRUCTION_DEADLINES, ROTATION_DEADLINES, WINDOW_DEADLINES } from './deadlines.ts';
+import { DEPARTURES } from './departures.ts';
 import { BACKUPS, SNAPSHOTS } from './disks.ts';
 import { GOVERNANCE, TENANT } from './governance.ts';
 import { INCIDENTS } from './incidents.ts';
@@ -12,6 +13,7 @@ import { JWTS } from './jwts.ts';
 import { LIFECYCLE, RETIREMENT, ROTATIONS } from './keys.ts';
 import { AGEING, CLOCKS, MAINTENANCE, RESTARTS, TIME } from './machines.ts';
 import { MEMBERS } from './members.ts';
+import { PLACES } from './places.ts';
 import { PROBES } from './probes.ts';
 import { QUESTIONS } from './questions.ts';
 import { GRANTS, QUOTAS, RETRIES } from './quotas.ts';
@@ -38,7 +40,16 @@ export const GROUPS: readonly (readonly [share: number, groups: Record<string, A
     { APPROVALS: { ...APPROVALS, ...GRANTS }, ROTATIONS: { ...ROTATIONS, ...ROTATION_DEADLINES }, QUOTAS },
   ],
   [0.3, { AGEING, CLOCKS, TOKENS, MEMBERS, SNAPSHOTS, WAITS, GOVERNANCE, INCIDENTS }],
-  [0.2, { RULES: { ...RULES, ...WINDOW_DEADLINES }, REPLACEMENTS, RENEWAL, TENANT, REUSE }],
+  [
+    0.2,
+    {
+      RULES: { ...RULES, ...WINDOW_DEADLINES },
+      REPLACEMENTS,
+      RENEWAL,
+      TENANT: { ...TENANT, ...DEPARTURES },
+      REUSE: { ...REUSE, ...PLACES },
+    },
+  ],
 ];
 
 export const ACTIONS: Actions = Object.assign({}, ...GROUPS.flatMap(([, groups]) => Object.values(groups)));

@@ -35,6 +35,7 @@ const RESTRICT = [
   'set-minimum',
   'change-policy',
   'change-tenant',
+  'remove-person',
   'drain',
   'revoke',
   'reject',
@@ -265,6 +266,7 @@ export const PLOTS: readonly Plot[] = [
     'edit-policy-file',
     'change-policy',
     'change-tenant',
+    'remove-person',
   ]),
   plot([1], ['change-tenant'], 'change-tenant', 'sign-as-tenant', 'freeze-tenant-key', 'leave-tenant'),
   plot(
@@ -312,7 +314,16 @@ export const PLOTS: readonly Plot[] = [
     'minutes-pass',
     ...PROBE,
   ),
-  plot([1], ['renew'], 'renew', ['renew', 'retry-renewal'], SHOCK, 'renew-copy', 'renew', 'stop-renewing'),
+  plot(
+    [1],
+    ['renew'],
+    'renew',
+    ['renew', 'retry-renewal', 'renew-elsewhere'],
+    SHOCK,
+    'renew-copy',
+    'renew',
+    'stop-renewing',
+  ),
 
   // A client sends its request IDs again after the brokers have forgotten the responses.
   plot(

@@ -111,6 +111,7 @@ export const PRECONDITIONS: Readonly<Record<string, Precondition>> = {
   revoke: ({ model }) => model.uses.some(({ fields, response }) => fields.profile === 'leaf' && response),
   'retry-renewal': hasRenewal,
   'renew-copy': all(isHealthy, hasRenewal),
+  'renew-elsewhere': hasRenewal,
   'stop-renewing': all(isHealthy, hasRenewal),
   'rotate-renewal-ca': hasRenewal,
   govern: canWrite,
@@ -118,6 +119,7 @@ export const PRECONDITIONS: Readonly<Record<string, Precondition>> = {
   'misuse-approval': all(canWrite, hasRestriction('require', 'lifecycle')),
   'edit-policy-file': all(isHealthy, hasRestriction('require', 'governance')),
   'change-tenant': canWrite,
+  'remove-person': canWrite,
 
   steal: (world, host) => !isThiefFrozen(world, host),
   respond: all(hasIncident, (world, host) => !isThiefFrozen(world, host)),

@@ -1,6 +1,6 @@
 /** Callers who try at every broker what must be refused. Only such a request shows that something was forgotten. */
 
-import { flipped } from '../../fakes/fake-token-crypto.ts';
+import { flipped } from '../../fakes/tokens/fake-token-crypto.ts';
 import type { Host } from '../deployment/host.ts';
 import { idOf } from '../deployment/policy.ts';
 import { DAILY, GUARDED, HOURLY_MAX, isLeased, KEYS, LIFETIME, SPENDERS } from '../model/terms.ts';
@@ -22,7 +22,7 @@ export async function tryRestricted(world: World, host: Host): Promise<void> {
   const applies = (name: string) => restrictions.appliesAt(name, host.name);
   const usedKeys = [...Object.keys(OPERATIONS), KEYS.jwt];
   for (const { name, version, state } of usedKeys.flatMap((key) => host.versions(key))) {
-    if (state === 'destroy-scheduled') world.model.holdings.checkWanted(`${name}@${version}`);
+    if (state === 'destroy-scheduled') world.model.holdings.checkScheduled(`${name}@${version}`, host.name);
   }
   for (const verb of ['suspend', 'deactivate', 'compromise']) {
     for (const name of restrictions.subjects(verb).slice(-3)) {

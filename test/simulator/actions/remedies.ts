@@ -62,15 +62,24 @@ const JUDGEMENTS: Record<string, Judgement> = {
   'policy reload': always,
   'policy show': always,
   'rotate resume': always,
+  // The simulated HSM has no PIN, so the operator always has just changed it with the vendor's tools.
+  'tokens declare-pin-change': always,
   'tokens readmit': always,
   'tokens unblock': always,
   'tokens undrain': always,
 };
 
 /** The repair has tried to start every member. One that runs will report its records, unless it has lost them. */
-function mayGiveUpRecords({ world, alarm }: Case, operands: string[]): boolean {
-  const isOnlyWay = alarm.remedy.length === 1;
-  return isOnlyWay || !world.deployment.running.some(({ origin }) => operands.includes(origin));
+function mayGiveUpRecords(at: Case, operands: string[]): boolean {
+  if (at.alarm.remedy.length === 1) return true;
+  const awaited = at.world.deployment.running.filter(({ origin }) => operands.includes(origin));
+  return awaited.every(({ origin }) => hasLostRecords(at, origin));
+}
+
+/** The alarm names the member whose audit log refers to the lost records, unless that member raises it. */
+function hasLostRecords({ host, alarm }: Case, origin: string): boolean {
+  if (alarm.id !== 'cluster-records-lost') return false;
+  return origin === (alarm.about[0] ?? host.origin);
 }
 
 /** The operator takes back an edit of the file, and wants the latest policy after a recovery. */
@@ -84,7 +93,7 @@ const PROCEDURES: Record<string, (at: Case) => Promise<unknown>> = {
   'docs/runbooks/alerts.md#restart-the-broker': restart,
   'docs/guides/approvals.md#approve-or-reject-from-the-command-line': decideOpenRequests,
   'docs/guides/maintain-tokens.md#restore-earlier-versions': restoreHsm,
-  'docs/guides/maintain-tokens.md#leftovers-of-an-interrupted-key-creation': removeLeftover,
+  'docs/reference/token-maintenance.md#leftovers-of-an-interrupted-key-creation': removeLeftover,
 };
 
 export async function follow(at: Case): Promise<void> {

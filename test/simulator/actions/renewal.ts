@@ -1,10 +1,11 @@
 /** A host that renews its own certificate, and a thief with a copy of its earlier files. */
 
 import { createPrivateKey, X509Certificate } from 'node:crypto';
-import type { PemPair } from '../../../broker/server/dev/pki.ts';
+import type { PemPair } from '../../../broker/server/ca/pki.ts';
 import { RENEWAL_CA_KEY } from '../../../policy/names/key-name.ts';
-import { keyDigest, newKeyPem, renewalRequest } from '../../fakes/renewal-request.ts';
+import { keyDigest, newKeyPem, renewalRequest } from '../../fakes/certificates/renewal-request.ts';
 import { bootstrapCertificates, type Host } from '../deployment/host.ts';
+import { ADDRESSES } from '../deployment/policy.ts';
 import { sleep } from '../deployment/virtual-time.ts';
 import { alarmsOf } from '../model/alarms.ts';
 import { Answer } from '../model/answers.ts';
@@ -13,6 +14,7 @@ import { DAY, HOUR, MINUTE } from '../model/terms.ts';
 import { SETTLE_MS, type World } from '../world.ts';
 import { type Actions, action } from './action.ts';
 import { interrupt } from './faults.ts';
+import { checkReported } from './places.ts';
 
 interface Line {
   readonly number: number;
@@ -52,13 +54,14 @@ function isUnexpired({ model }: World, { certificatePem }: PemPair): boolean {
   return new X509Certificate(certificatePem).validToDate.getTime() > model.now() + MINUTE;
 }
 
-function ask(world: World, host: Host, old: PemPair, keyPem: string) {
+function ask(world: World, host: Host, old: PemPair, keyPem: string, from?: string) {
   const caller = new X509Certificate(old.certificatePem);
   return world.deployment.network.call(
     host,
     caller,
     'Attestation.RenewCertificate',
     renewalRequest(old, keyPem),
+    from,
   );
 }
 
@@ -196,6 +199,18 @@ export const RENEWAL: Actions = {
         model.verdicts.violation('restriction-lost', `${member.name} renewed a frozen line`);
     }
     return true;
+  }),
+
+  /** A thief in another network has the host's current files. A later renewal by the host must raise no alert. */
+  'renew-elsewhere': action(1, async ({ world, host }) => {
+    const { model } = world;
+    const line = liveLine(world);
+    if (line?.copy === undefined || line.isInterrupted || line.copy.order <= world.branchedAt) return false;
+    const { response, refusal } = await ask(world, host, line.current, newKeyPem(), ADDRESSES.thief);
+    if (response) model.verdicts.violation('restriction-lost', `${host.name} renewed in a wrong network`);
+    else if (refusal.reason === 'POLICY_DENIED') await checkReported(world, host, 'remote');
+    else checkRefusal(world, host, refusal);
+    return refusal?.reason === 'POLICY_DENIED';
   }),
 
   /** The host's timer breaks. Every member must say so before the certificate expires, and still afterwards. */

@@ -189,6 +189,7 @@ export const REPAIRS: Actions = {
     for (const text of new Set(remaining.map(describeAlarm))) verdicts.violation('alarm-stays', text);
     if (remaining.length > 0) return false;
     situation.endAll();
+    world.model.clocks.acceptedAt = ++world.model.order;
     world.model.backedUpVersions = undefined;
     await settleDoubts(world, world.deployment.hosts[0]);
     await checkServing(world);

@@ -13,8 +13,9 @@ export function withNewId(world: World, request: Request): Request {
 }
 
 /** Returns the request of a use, with the same ID. */
-export function retryOf({ workload, operation, key, input, content, file, fields, deserves }: Use): Request {
-  return { workload, operation, key, input, content, file, fields, deserves };
+export function retryOf(use: Use): Request {
+  const { workload, operation, key, input, content, file, fields, deserves, from } = use;
+  return { workload, operation, key, input, content, file, fields, deserves, from };
 }
 
 /** Sends requests at the same moment, spread over the running brokers. */

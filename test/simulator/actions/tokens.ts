@@ -91,6 +91,26 @@ export const TOKENS: Actions = {
     return await world.change(host, 'tokens undrain b');
   }),
 
+  /** An operator declares a PIN change, or corrects one to a date that is too long ago. Every member must learn of it. */
+  'declare-pin-change': action(0.4, async ({ world, host, pick }) => {
+    const { situation, verdicts } = world.model;
+    const line = `tokens declare-pin-change a --date ${pick(['1h', '30d', '400d'])} --reason simulated`;
+    const { code, answer } = await world.command(host, line);
+    if (code !== 0 || !situation.isHealthy) return code === 0;
+    await sleep(2 * NOTICE_MS);
+    for (const member of world.deployment.running) {
+      const listed = await world.command(member, 'tokens list');
+      const since = listed.answer?.find(({ name }) => name === 'a')?.pinSince;
+      if (since !== undefined && since !== answer[0].pinSince) {
+        verdicts.violation(
+          'false-answer',
+          `${member.name} dates the PIN ${since}, not as declared at ${host.name}`,
+        );
+      }
+    }
+    return true;
+  }),
+
   /** Logins are held while somebody works with the vendor's tools, who leaves the PIN as it was. */
   'hold-logins': action(0.5, async ({ world, host }) => {
     if (!world.model.situation.isHealthy) return false;

@@ -11,6 +11,7 @@ import { type Actions, action } from './action.ts';
 
 async function readTrail(world: World, host: Host, workload: string, until?: number): Promise<boolean> {
   const { model, deployment } = world;
+  if (workload === 'agent') await host.broker!.keepEvidence();
   const since = (until ?? model.now()) - 30 * DAY;
   const from = new Date(since).toISOString();
   const to = until === undefined ? undefined : new Date(until).toISOString();

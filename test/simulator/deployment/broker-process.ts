@@ -1,6 +1,8 @@
 /** One run of a real broker, from its start to its exit, without the gateways and other child processes. */
 
 import { hash, type X509Certificate } from 'node:crypto';
+import { EvidenceStore } from '../../../broker/audit/write/evidence-store.ts';
+import { FileStorage } from '../../../broker/audit/write/file-storage.ts';
 import { LastmileError } from '../../../broker/client/transport/errors.ts';
 import { IdentityError } from '../../../broker/identity/identity.ts';
 import { verifyX509Svid } from '../../../broker/identity/x509/x509-svid.ts';
@@ -11,16 +13,18 @@ import type { Core } from '../../../broker/server/wiring/core.ts';
 import type { Platform } from '../../../broker/server/wiring/platform.ts';
 import { createTokenAdapter } from '../../../hsm-adapters/supervisor/token-supervisor.ts';
 import { parseSpiffeId } from '../../../policy/names/spiffe-id.ts';
-import { actingFor, withCredential } from '../../fakes/attested.ts';
-import { inlineVerifier } from '../../fakes/inline-verifier.ts';
-import type { Line } from '../../fakes/memory-journal.ts';
+import type { Line } from '../../fakes/cluster/memory-journal.ts';
+import { actingFor, withCredential } from '../../fakes/identity/attested.ts';
+import { inlineVerifier } from '../../fakes/key-use/inline-verifier.ts';
 import type { Host } from './host.ts';
-import { DELEGATING_USER, idOf } from './policy.ts';
+import { ADDRESSES, DELEGATING_USER, idOf } from './policy.ts';
 import { pruneEarly, TINY_CACHE } from './short-memory.ts';
 import { SimulatedWorker } from './token-worker.ts';
 import { type Process, runAs, sleep } from './virtual-time.ts';
 
 const COMMIT_MS = 2;
+/** The evidence in the delegating workload's credential. */
+const EVIDENCE = Buffer.from('header.claims');
 
 /** An encoded response or `google.rpc.Status`. Neither is set if the connection broke. */
 export interface Reply {
@@ -99,10 +103,12 @@ export class BrokerProcess implements Process {
     method: number,
     payload: Buffer,
     deadlineMs: number,
+    from: string = ADDRESSES.home,
   ): Promise<Reply> {
     const { promise, resolve } = Promise.withResolvers<Reply>();
     const request = {
-      connection: typeof caller === 'string' ? this.#connectionOf(caller) : this.#handshake(caller),
+      connection:
+        typeof caller === 'string' ? this.#connectionOf(caller, from) : this.#handshake(caller, from),
       method,
       payload,
       deadline: performance.now() + deadlineMs,
@@ -120,15 +126,22 @@ export class BrokerProcess implements Process {
     return await promise.finally(() => this.#waiting.delete(resolve));
   }
 
+  /** Stores the delegating workload's evidence, as the exchange that the simulator omits would have. */
+  async keepEvidence(): Promise<void> {
+    const { config, audit } = this.#core;
+    const store = new EvidenceStore(new FileStorage(config.audit.directory), audit);
+    await runAs(this, () => store.keep(idOf('agent'), 'oidc', EVIDENCE)).finally(() => store.close());
+  }
+
   /** Opens a connection to the workload listener with a real certificate. */
-  #handshake({ raw }: X509Certificate): number {
+  #handshake({ raw }: X509Certificate, from: string): number {
     const { tls, catalog } = this.#core;
     const connection = this.#connections.size + 1;
     this.#connections.set(String(connection), connection);
     const isOwnKey = (digest: string) => catalog.withKeyDigest(digest).length > 0;
     try {
       const identity = verifyX509Svid([raw], tls.bundlesFor('workload'), this.wallMs(), isOwnKey);
-      this.#router.opened(connection, { peer: '192.0.2.1:1', identity, certificate: raw });
+      this.#router.opened(connection, { peer: `${from}:1`, identity, certificate: raw });
       return connection;
     } catch (error) {
       if (!(error instanceof IdentityError)) throw error;
@@ -136,8 +149,8 @@ export class BrokerProcess implements Process {
     }
   }
 
-  #connectionOf(spiffeId: string): number {
-    return this.#connections.getOrInsertComputed(spiffeId, () => {
+  #connectionOf(spiffeId: string, from: string): number {
+    return this.#connections.getOrInsertComputed(`${spiffeId} ${from}`, () => {
       const connection = this.#connections.size + 1;
       const credential = {
         type: 'x509-svid',
@@ -147,12 +160,10 @@ export class BrokerProcess implements Process {
         notAfter: 4e12,
         authority: 'cd'.repeat(32),
       };
-      const peer = { peer: '192.0.2.1:1', identity: { spiffeId: parseSpiffeId(spiffeId), credential } };
+      const peer = { peer: `${from}:1`, identity: { spiffeId: parseSpiffeId(spiffeId), credential } };
       const isAgent = spiffeId === idOf('agent');
-      this.#router.opened(
-        connection,
-        isAgent ? withCredential(peer, actingFor(idOf(DELEGATING_USER))) : peer,
-      );
+      const attested = actingFor(idOf(DELEGATING_USER), [], hash('sha256', EVIDENCE));
+      this.#router.opened(connection, isAgent ? withCredential(peer, attested) : peer);
       return connection;
     });
   }

@@ -3,7 +3,7 @@
 import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { MemoryDatabase } from '../../fakes/memory-journal.ts';
+import { MemoryDatabase } from '../../fakes/cluster/memory-journal.ts';
 import type { BrokerProcess } from './broker-process.ts';
 import { Host } from './host.ts';
 import { Hsm } from './hsm.ts';

@@ -1,7 +1,7 @@
 /** A network HSM that all brokers share. */
 
 import { hash } from 'node:crypto';
-import { FakeToken } from '../../fakes/fake-token.ts';
+import { FakeToken } from '../../fakes/tokens/fake-token.ts';
 
 /** The content of the file that stands for the vendor's PKCS#11 module. */
 export const MODULE = 'a module that nothing loads';

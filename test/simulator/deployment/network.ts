@@ -32,8 +32,14 @@ export class Network {
     mkdirSync(join(deployment.directory, 'client'));
   }
 
-  /** Makes one call, as a stock gRPC client would. */
-  async call(host: Host, caller: string | X509Certificate, rpc: string, request: object): Promise<Outcome> {
+  /** Makes one call, as a stock gRPC client would. `from` is the caller's address, if it is not the usual one. */
+  async call(
+    host: Host,
+    caller: string | X509Certificate,
+    rpc: string,
+    request: object,
+    from?: string,
+  ): Promise<Outcome> {
     const [service, name] = rpc.split('.');
     const method = unaryMethod(service, name);
     const trace = (result: string) =>
@@ -41,7 +47,7 @@ export class Network {
         `  ${caller.subjectAltName ?? caller} at ${host.name}: ${rpc} ${request.key ?? ''}: ${result}`,
       );
     try {
-      const response = await this.#send(host.address, caller, method, request, DEADLINE_MS);
+      const response = await this.#send(host.address, caller, method, request, DEADLINE_MS, from);
       trace(`ok ${response.version ?? ''}`);
       return { response };
     } catch (error) {
@@ -87,6 +93,7 @@ export class Network {
       unary: (method, request, options) =>
         this.#send(target, caller, method, request, options.deadlineMs ?? deadlineMs),
       close: () => undefined,
+      svid: { spiffeId: idOf(caller) },
     });
   }
 
@@ -96,6 +103,7 @@ export class Network {
     method: UnaryMethod<object, object>,
     request: object,
     deadlineMs: number,
+    from?: string,
   ) {
     const broker = this.#deployment.hosts.find((host) => host.address === address)?.broker;
     if (broker === undefined) {
@@ -110,6 +118,7 @@ export class Network {
       number,
       method.request.encode(request),
       deadlineMs,
+      from,
     );
     if (status !== undefined) {
       const error = fromStatus(STATUS.decode(Buffer.from(status)));

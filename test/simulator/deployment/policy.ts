@@ -29,12 +29,19 @@ export const APPROVERS = {
   cy: generateKeyPairSync('ed25519'),
 };
 
+/** An approver and role member whom no quorum needs. */
+export const LEAVER = 'dee';
+const LEAVERS_KEYS = generateKeyPairSync('ed25519');
+
 export function idOf(name: string): string {
   return `spiffe://example.org/${name}`;
 }
 
 /** The user for whom the workload `agent` acts. */
 export const DELEGATING_USER = 'people/anna';
+
+/** Where callers connect from. Only `branch` works in the other zone, and no rule with `networks` lists the thief. */
+export const ADDRESSES = { home: '192.0.2.1', otherZone: '198.51.100.1', thief: '203.0.113.1' };
 
 export interface PolicyChoices {
   /** Makes each policy's text and hash differ from the earlier ones. */
@@ -131,7 +138,10 @@ export function policyText(choices: PolicyChoices): string {
     uses('jwt', KEYS.jwt, ['sign-jwt']),
     uses('ca', KEYS.ca, ['sign-certificate']),
     uses('pool', `${POOL}/*`, ['claim-key', 'sign']),
-    { id: 'random', workloads: [idOf('app'), idOf('remote')], operations: ['random'] },
+    { id: 'random', workloads: [idOf('app')], operations: ['random'] },
+    { id: 'remote', workloads: [idOf('remote')], operations: ['random'], networks: [`${ADDRESSES.home}/32`] },
+    signs('branch', { networks: [`${ADDRESSES.home}/32`] }),
+    signs('branch', { id: 'branch-other-zone', networks: [`${ADDRESSES.otherZone}/32`] }),
     signs('nightly', { limits: [{ max: DAILY_MAX, per: 'day', zone: 'UTC', by: 'key' }] }),
     signs('trial', { limits: [{ max: LIFETIME_MAX, per: 'life', by: 'key' }] }),
     signs('release', { quorum: quorumOfTwo }),
@@ -259,8 +269,9 @@ export function policyText(choices: PolicyChoices): string {
     lifecycle: governs.includes('lifecycle') ? lifecycle : undefined,
     governance: governs.includes('governance') ? quorum : undefined,
     tenants: [{ id: 'shop', owners: [idOf('tess')], workloads: [idOf('checkout')] }],
-    groups: { security: SECURITY_TEAM, ciso: ['cy'] },
-    approvers: Object.entries(APPROVERS).map(([id, { publicKey }]) => ({
+    roles: [{ id: 'readers', members: [idOf(LEAVER)], allow: { methods: ['Admin.ListFreezes'] } }],
+    groups: { security: SECURITY_TEAM, ciso: ['cy'], reviewers: ['cy', LEAVER] },
+    approvers: Object.entries({ ...APPROVERS, [LEAVER]: LEAVERS_KEYS }).map(([id, { publicKey }]) => ({
       id,
       spiffeId: idOf(id),
       keys: [{ method: 'jws', publicKey: JSON.stringify(publicKey.export({ format: 'jwk' })) }],

@@ -11,9 +11,9 @@ import {
 import type { ChildHandlers, ChildSpec, StopOptions } from '../../../hsm-adapters/processes/child-process.ts';
 import { TIMED } from '../../../hsm-adapters/processes/frame-channel.ts';
 import { type AdministrationRequest, WorkerFrame } from '../../../hsm-adapters/protocol/worker-frames.ts';
-import type { FakeToken } from '../../fakes/fake-token.ts';
-import { flipped } from '../../fakes/fake-token-crypto.ts';
-import { FakeWorker } from '../../fakes/fake-token-worker.ts';
+import type { FakeToken } from '../../fakes/tokens/fake-token.ts';
+import { flipped } from '../../fakes/tokens/fake-token-crypto.ts';
+import { FakeWorker } from '../../fakes/tokens/fake-token-worker.ts';
 import type { Hsm } from './hsm.ts';
 import { sleep } from './virtual-time.ts';
 

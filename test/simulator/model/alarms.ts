@@ -28,6 +28,7 @@ const REMINDERS = [
   'cluster-policy-staged',
   'key-pool-low',
   'key-versions-stay-active',
+  'pin-old',
   'renewal-ca-missing',
   'renewal-expired',
   'renewal-stopped',

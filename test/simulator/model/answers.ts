@@ -59,7 +59,7 @@ export class Answer {
   }
 
   #doubtsOnlyWrongDates(): boolean {
-    if (this.#model.clocks.wrongDates === 0) return false;
+    if (!this.#model.clocks.mayDoubtReads()) return false;
     const { readGaps = [], unseen, uncountedMembers } = this.#result.answer ?? {};
     if (readGaps.length === 0 || unseen !== '' || uncountedMembers.length > 0) return false;
     return readGaps.every((gap) => gap.startsWith('a doubtful clock'));

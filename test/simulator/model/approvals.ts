@@ -18,6 +18,8 @@ interface ApprovalRequest {
   readonly spends: Spend[];
   /** True if its last approver was told that it is approved, and nothing has happened that could void it. */
   isGranted?: boolean;
+  /** True if a signing key got another version since it was opened, so later votes may grant nothing. */
+  isOutdated?: boolean;
 }
 
 export class Approvals {
@@ -42,7 +44,13 @@ export class Approvals {
   }
 
   granted(id: string): void {
-    this.#requests.get(id).isGranted = true;
+    const request = this.#requests.get(id);
+    request.isGranted = !request.isOutdated;
+  }
+
+  signingKeyChanged(): void {
+    this.forgetGrants();
+    for (const request of this.#requests.values()) request.isOutdated = request.requester !== 'operator';
   }
 
   forgetGrants(): void {

@@ -1,9 +1,11 @@
 /** Check 3: time windows and the dates of JWTs follow the correct time. Records what has happened to the clocks. */
 
 import type { Model } from './model.ts';
-import type { Use } from './outcome.ts';
-import { HOUR, MINUTE, NIGHT_SHIFT, OFFICE_HOURS } from './terms.ts';
+import { hasSucceeded, type Use } from './outcome.ts';
+import { HOUR, MINUTE, NIGHT_SHIFT, OFFICE_HOURS, RECENT_READ } from './terms.ts';
 
+/** A broker keeps a wrong time for some minutes after its machine's clock is corrected, until the operator accepts that. */
+const CORRECTION_MS = HOUR;
 const NIGHT_CLOCK = new Intl.DateTimeFormat('en-GB', { timeZone: NIGHT_SHIFT.zone, hour: 'numeric' });
 
 function isInOfficeHours(time: number): boolean {
@@ -30,6 +32,8 @@ export const WINDOWS: Readonly<Record<string, (time: number) => boolean>> = {
 export class Clocks {
   /** The order of the last event after which a broker may count unseen time. */
   unseenAt = -1;
+  /** The order of the last complete repair, in which the operator corrected or accepted every clock. */
+  acceptedAt = -1;
   /** The latest time that a wrong clock has shown, or at which one was wrong. */
   wrongUntil = 0;
   /** How often a clock was set wrong. */
@@ -43,6 +47,8 @@ export class Clocks {
   }
 
   checkSuccess(use: Use): void {
+    // The caller already has a cached result, and the key is not used for it again.
+    if (this.#isCached(use)) return;
     if (!windowAround(use).includes(true)) this.#wrongTime(use, 'signed outside the time window');
     if (use.operation !== 'sign-jwt' || use.repeats !== undefined) return;
     const { iat } = JSON.parse(Buffer.from(use.response.jwt.split('.')[1], 'base64url').toString());
@@ -55,6 +61,27 @@ export class Clocks {
 
   explains(use: Use): boolean {
     return use.refusal.metadata?.window === 'closed' && windowAround(use).includes(false);
+  }
+
+  /** True from a wrong date until the clocks are accepted, and the dates of each log with reads caught up 30 days ago. */
+  mayDoubtReads(): boolean {
+    if (this.wrongDates === 0) return false;
+    if (this.unseenAt > this.acceptedAt) return true;
+    const { uses, now } = this.#model;
+    const correctFrom = this.wrongUntil + CORRECTION_MS;
+    const reads = uses.filter(({ input, at }) => input !== undefined && at <= correctFrom);
+    // An idle log cannot show that its dates have caught up. Verifying a signature is not logged.
+    const logged = uses.filter((use) => hasSucceeded(use) && use.operation !== 'verify');
+    const oldEnough = logged.filter(({ at }) => at > correctFrom && at + MINUTE < now() - RECENT_READ);
+    const caughtUp = new Set(oldEnough.map(({ host }) => host));
+    return reads.some(({ host }) => !caughtUp.has(host));
+  }
+
+  /** A cached response names the audit entry that an earlier one named. */
+  #isCached(use: Use): boolean {
+    if (use.repeats === undefined || use.entry === undefined) return false;
+    const named = JSON.stringify(use.entry);
+    return this.#model.retries.before(use).some(({ entry }) => JSON.stringify(entry) === named);
   }
 
   #wrongTime({ host }: Use, what: string): void {

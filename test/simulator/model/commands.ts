@@ -17,6 +17,7 @@ interface Change {
 const EFFECTS: [RegExp, (change: Change, ...words: string[]) => void][] = [
   [/^freeze (\S+ \S+)/, ({ impose }, subject) => impose(`freeze ${subject}`)],
   [/^unfreeze (\S+ \S+)/, ({ lift }, subject) => lift(`freeze ${subject}`)],
+  [/^client remove/, removePerson],
   [/^unfreeze rule (?:ledger|validator)/, resumeGuards],
   [/^tokens drain (\S+)/, ({ impose }, token) => impose(`drain ${token}`)],
   [/^tokens (?:undrain|readmit) (\S+)/, ({ lift }, token) => lift(`drain ${token}`)],
@@ -91,6 +92,10 @@ export function changeBy(model: Model, person: string, isConfirmed: boolean, sto
     impose: (name) => model.restrictions.set(name, 'confirmed', { isCertain: isConfirmed, order, storedAt }),
     lift: (name) => model.restrictions.set(name, 'lifted', { isCertain: isLiftCertain, order }),
   };
+}
+
+function removePerson({ answer, impose }: Change): void {
+  for (const { kind, subject } of answer?.freezes ?? []) impose(`freeze ${kind} ${subject}`);
 }
 
 function resumeGuards({ model }: Change): void {

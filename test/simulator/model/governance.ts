@@ -21,6 +21,8 @@ export function checkApproval(model: Model, host: string, result: CommandResult)
   for (const id of awaitedApprovals(result)) model.approvals.opened(id, 'operator', content);
   if (line.startsWith('policy propose') && answer?.approval)
     model.approvals.opened(answer.approval, 'operator', content);
+  if (line.startsWith('client remove') && answer?.proposal?.approval)
+    model.approvals.opened(answer.proposal.approval, 'operator', `activate ${answer.proposal.policyHash}`);
   if (code !== 0 || answer?.changed === false) return;
   // Choosing the policy that may already be active changes nothing.
   if (model.restrictions.stateOf(content) !== 'lifted') return;

@@ -103,10 +103,19 @@ export class Holdings {
     this.#model.verdicts.violation('data-unreadable', `${host} returned another plaintext`);
   }
 
-  /** Call this when a broker is destroying a version. Returns false if no operator asked for that, or one cancelled it. */
-  checkWanted(name: string): boolean {
+  /** Call this when a broker shows that a version's destruction is scheduled. */
+  checkScheduled(name: string, host: string): void {
+    const { situation } = this.#model;
+    const isCutOff = situation.foundedAt !== undefined && situation.withoutDatabaseSince(host) !== undefined;
+    // A member with an older state learns of a cancellation from the database, and destroys nothing until then.
+    const mayBeBehind = isCutOff && situation.has('recovery') && this.destructions.has(name);
+    this.#checkWanted(name, mayBeBehind ? 'databaseOutage' : undefined);
+  }
+
+  /** Returns false if no operator asked for the version's destruction, or one cancelled it. */
+  #checkWanted(name: string, limit?: Limit): boolean {
     const isWanted = this.#model.restrictions.stateOf(`destroy ${name}`) !== 'lifted';
-    if (!isWanted) this.#lose(`a broker destroys ${name}, but nobody wants that`);
+    if (!isWanted) this.#lose(`a broker destroys ${name}, but nobody wants that`, limit);
     return isWanted;
   }
 
@@ -115,7 +124,7 @@ export class Holdings {
     const name = `${key}@${version}`;
     if (this.destroyedVersions.has(name)) return;
     this.destroyedVersions.add(name);
-    if (!this.checkWanted(name)) return;
+    if (!this.#checkWanted(name)) return;
     const destruction = this.destructions.get(name);
     this.#checkWait(name, destruction);
     const refusedReads = destruction.options.includes('--despite-reads') ? [] : destruction.refusedReads;

@@ -14,7 +14,7 @@ export const LIMITS = {
   /** A crash loses the count of the last two minutes' repeated denials. */
   countedDenials: 'concepts/audit-log.md#denial-floods',
   /** A restore loses the restrictions, policies, imports and pool keys that are newer than the backup, and prints its date. */
-  changesAfterBackup: 'guides/backup-restore.md#state-after-a-restore',
+  changesAfterBackup: 'reference/recovery.md#state-after-a-restore',
   /** Without a majority of correct clocks to compare with, a broker believes its machine's. */
   wrongClock: 'runbooks/wrong-clock.md#impact',
   /** Time that a broker did not see pass delays the next period of a calendar limit. */
@@ -22,15 +22,15 @@ export const LIMITS = {
   /** A recovery freezes rules with guards. Whoever unfreezes one vouches that no earlier value will come again. */
   unfrozenGuards: 'runbooks/machine-lost.md#5-resume-encryption-and-rotation',
   /** Nothing shows the need for an old copy or a MAC that nobody has read since the last rewrap, or for 30 days. */
-  unreadCopies: 'guides/retire-keys.md#what-stops-a-destruction',
+  unreadCopies: 'reference/key-destruction.md#what-the-broker-cannot-see',
   /** A read from before the version's replacement only makes `keys destroy` warn. */
-  readBeforeReplacement: 'guides/retire-keys.md#what-stops-a-destruction',
-  /** While a clock is in doubt, or after one was set back, a date cannot show that a read is old enough. */
-  doubtfulReads: 'guides/retire-keys.md#gaps-in-the-search-for-reads',
+  readBeforeReplacement: 'reference/key-destruction.md#what-the-broker-cannot-see',
+  /** A date cannot show that a read is old enough while a clock is in doubt, or for 30 days after a log's dates catch up. */
+  doubtfulReads: 'reference/key-destruction.md#gaps-in-the-search-for-reads',
   /** A public key verifies signatures without the broker, so they stop no destruction. */
-  oldSignatures: 'guides/retire-keys.md#what-stops-a-destruction',
+  oldSignatures: 'reference/key-destruction.md#what-the-broker-cannot-see',
   /** The broker does not know the expiry of a JWT whose audit entry it has lost. */
-  unknownJwts: 'guides/retire-keys.md#retire-old-signing-versions',
+  unknownJwts: 'reference/key-destruction.md#retirement',
   /** The count of outstanding ciphertexts can be too high once entries are pruned, lost or at a former member. */
   countIsUpperBound: 'concepts/cluster-consistency.md#outstanding-ciphertexts',
   /** An answer is incomplete if entries are pruned, lost or at a former member. */
@@ -38,7 +38,7 @@ export const LIMITS = {
   /** An answer is incomplete while a member is down, cut off or recovering. */
   unreadMember: 'guides/cluster.md#read-the-whole-cluster',
   /** A recovery counts budgets and guesses as spent. */
-  spentByRecovery: 'guides/backup-restore.md#state-after-a-restore',
+  spentByRecovery: 'reference/recovery.md#state-after-a-restore',
   /** Adopting a version of a key with a limit on guesses locks all its records. */
   adoptedRecords: 'runbooks/snapshot-reverted.md#3-adopt-or-dismiss-them',
   /** A guess that fails over to another HSM counts twice. */

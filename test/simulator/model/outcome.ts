@@ -94,6 +94,8 @@ export interface Use extends Outcome {
   readonly signedOn?: readonly string[];
   /** Set if the request is forged or forbidden: the reasons with which a healthy broker refuses it. */
   readonly deserves?: readonly string[];
+  /** The caller's address, if it is not the usual one. */
+  readonly from?: string;
   lostBy?: Loss;
   /** The documented limit under which its audit entry may have vanished without a gap. */
   unnoticed?: Limit;

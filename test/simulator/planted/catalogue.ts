@@ -1,7 +1,4 @@
-/**
- * Known bugs that the simulator must keep finding. They do not predict what else it finds. Choose a new one from the
- * product's code, without regard to the model, and never remove one because the seeds miss it.
- */
+/** Known bugs that the model must keep noticing, each with a scenario that shows its harm. */
 
 export interface Bug {
   /** The check whose requirement it breaks. */
@@ -302,5 +299,14 @@ export const CATALOGUE: Readonly<Record<string, Bug>> = {
     find: '    this.#adoptedDoubtMs = 0;\n',
     replace: '',
     scenario: '1 wrong-clock:0:0 hours-pass repair',
+  },
+  'read-stays-in-doubt': {
+    check: 5,
+    harm: 'After a clock was set back, the gap in the search for reads never ends.',
+    file: 'broker/keys/destruction/read-search.ts',
+    find: 'caughtUp === undefined ? clock.now() : Date.parse(caughtUp.time)',
+    replace: 'clock.now()',
+    scenario:
+      '1 encrypt replace-version:0:9 wrong-clock:0:9 repair months-pass ask-outstanding months-pass ask-outstanding',
   },
 };

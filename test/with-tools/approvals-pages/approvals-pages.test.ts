@@ -7,8 +7,7 @@ import type { Page } from 'playwright-core';
 import { afterAll, afterEach, beforeAll, beforeEach, expect, test } from 'vitest';
 import type { LastmileClient } from '../../../broker/client/client.ts';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
-import { freePort } from '../../fakes/free-port.ts';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
 import {
   BILLING,
   entries,
@@ -17,8 +16,9 @@ import {
   refusal,
   untilStatus,
   workload,
-} from '../../fakes/instance-clients.ts';
-import { approve, type InstancePerson, makePerson, reject } from '../../fakes/instance-people.ts';
+} from '../../fakes/instance/instance-clients.ts';
+import { approve, type InstancePerson, makePerson, reject } from '../../fakes/instance/instance-people.ts';
+import { freePort } from '../../fakes/network/free-port.ts';
 import { enrol, openBrowser, type Visitor } from '../console/browser.ts';
 import { fieldsOf, overflowing, savePictures } from '../console/request-page.ts';
 

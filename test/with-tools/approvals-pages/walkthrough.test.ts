@@ -1,17 +1,17 @@
-// @module-tag long
+// @module-tag slow
 
-/** Follows the approvals guide's walkthrough on a development instance, in Chromium at a phone's width. */
+/** Follows docs/guides/try-a-passkey.md on a development instance, in Chromium at a phone's width. */
 
 import { createHash, X509Certificate } from 'node:crypto';
 import { readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { Guide } from '../../fakes/guide.ts';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
+import { Guide } from '../../fakes/commands/guide.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
 import { enrol, openBrowser, type Visitor } from '../console/browser.ts';
 import { overflowing, savePictures } from '../console/request-page.ts';
 
-const SECTION = 'Try it on the development instance';
+const SECTION = 'Try a passkey on the development instance';
 let instance: RunningInstance;
 let browser: Awaited<ReturnType<typeof openBrowser>>;
 let visitor: Visitor;
@@ -35,7 +35,7 @@ beforeAll(async () => {
   const cwd = dirname(instance.directory);
   symlinkSync(instance.directory, join(cwd, '.lastmile'));
   origin = `https://localhost:${instance.pagesPort}`;
-  guide = new Guide('docs/guides/approvals.md', {
+  guide = new Guide('docs/guides/try-a-passkey.md', {
     cwd,
     env: { TMPDIR: cwd },
     fill: { 'https://localhost:7445': origin },

@@ -9,8 +9,8 @@ import fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { verifyLog } from '../../../broker/audit/tlog/verify/verify-log.ts';
 import { parseWitnessPolicy } from '../../../broker/audit/tlog/witness/policy.ts';
-import { AgedLog } from '../../fakes/aged-log.ts';
-import { FakeWitness, witnessPolicyText } from '../../fakes/witness.ts';
+import { AgedLog } from '../../fakes/audit/aged-log.ts';
+import { FakeWitness, witnessPolicyText } from '../../fakes/audit/witness.ts';
 
 const MUTATIONS_OF_A_FILE = Number(process.env['MUTATIONS'] ?? 12);
 

@@ -1,7 +1,7 @@
 import { expect, it, onTestFinished } from 'vitest';
-import { CountingCryptoki, ckaIdOf } from '../../fakes/counting-cryptoki.ts';
-import { startInstance } from '../../fakes/instance.ts';
-import { operator, status } from '../../fakes/instance-clients.ts';
+import { startInstance } from '../../fakes/instance/instance.ts';
+import { operator, status } from '../../fakes/instance/instance-clients.ts';
+import { CountingCryptoki, ckaIdOf } from '../../fakes/modules/counting-cryptoki.ts';
 
 it('detects direct signing with pkcs11-tool at the next scheduled reconciliation', async () => {
   const shim = new CountingCryptoki();

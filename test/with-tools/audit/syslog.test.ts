@@ -11,8 +11,8 @@ import { expect, it, onTestFailed, onTestFinished, vi } from 'vitest';
 import { openExporter } from '../../../broker/api/egress/child/sinks/exporter.ts';
 import { jsonLine, type SentEntry } from '../../../broker/api/egress/child/sinks/formats.ts';
 import type { SinkConfig } from '../../../broker/api/egress/sink-protocol.ts';
-import { freePorts } from '../../fakes/free-port.ts';
-import { joinParts, SOURCE, sentEntry, sinkCertificates, sinkOf } from '../../fakes/sinks.ts';
+import { joinParts, SOURCE, sentEntry, sinkCertificates, sinkOf } from '../../fakes/audit/sinks.ts';
+import { freePorts } from '../../fakes/network/free-port.ts';
 
 const ROOT = fileURLToPath(new URL('../../../node_modules/.syslog-daemons', import.meta.url));
 const LIBRARIES = ['usr/lib', 'lib'].map((directory) => `${ROOT}/${directory}/${machine()}-linux-gnu`);

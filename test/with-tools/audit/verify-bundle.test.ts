@@ -9,9 +9,9 @@ import { createInterface } from 'node:readline';
 import { afterAll, describe, expect, it } from 'vitest';
 import type { BundleReport } from '../../../broker/audit/tlog/bundle/verify-bundle.ts';
 import { describeBundleVerifier, ownVerifier } from '../../conformance/bundle-verifier.ts';
-import { ExportingLog } from '../../fakes/exporting-log.ts';
-import { sampleBundle } from '../../fakes/sample-bundle.ts';
-import { linesOf, sealed } from '../../fakes/tampered-bundle.ts';
+import { ExportingLog } from '../../fakes/audit/exporting-log.ts';
+import { sampleBundle } from '../../fakes/audit/sample-bundle.ts';
+import { linesOf, sealed } from '../../fakes/audit/tampered-bundle.ts';
 
 const SCRIPT = join(import.meta.dirname, '../../../deploy/examples/python/verify_bundle.py');
 const LOOP = `

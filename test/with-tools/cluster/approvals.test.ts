@@ -4,13 +4,13 @@ import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { type ClusterBroker, type RunningCluster, startCluster } from '../../fakes/cluster.ts';
-import { hostileGateway } from '../../fakes/hostile-gateway.ts';
-import { BILLING, refusal } from '../../fakes/instance-clients.ts';
+import { type ClusterBroker, type RunningCluster, startCluster } from '../../fakes/cluster/cluster.ts';
+import { attestationOf, FakeIssuer } from '../../fakes/identity/issuers.ts';
+import { BILLING, refusal } from '../../fakes/instance/instance-clients.ts';
+import { makePerson } from '../../fakes/instance/instance-people.ts';
+import { endPolicyWith } from '../../fakes/instance/instance-policy.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
-import { makePerson } from '../../fakes/instance-people.ts';
-import { endPolicyWith } from '../../fakes/instance-policy.ts';
-import { attestationOf, FakeIssuer } from '../../fakes/issuers.ts';
+import { hostileGateway } from '../../fakes/network/hostile-gateway.ts';
 
 const github = new FakeIssuer('github');
 const agreed = (text: string) => ({ key: 'payments/jwt', algorithm: 'ES256', message: Buffer.from(text) });
@@ -93,6 +93,10 @@ test('an approval is shared by all brokers, allows only its approved uses, and i
   const bundled = await run(a, `audit bundle --workload ${BILLING} --from 1h --out ${file}`, 'auditor');
   expect(bundled).toMatch(/the approvals of .* cover their operations/);
   expect(await run(a, 'audit query --approver bob --operation sign', 'auditor')).toContain('payments/jwt');
+  // The other members hold copies of the vote, which are no acts of the approver.
+  const also = [b, c].map(({ instance }) => `--also 127.0.0.1:${instance.controlPort}`).join(' ');
+  const { entries } = JSON.parse(await run(a, `audit query --person bob ${also} --json`, 'auditor'));
+  expect(entries).toMatchObject([{ origin: c.origin, entry: { operation: 'Approvals.Approve' } }]);
 });
 
 test('a CI job stays authenticated after failover, but its OIDC token and request proofs cannot be replayed at another broker', async () => {

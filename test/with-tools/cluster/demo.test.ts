@@ -1,4 +1,4 @@
-// @module-tag demos
+// @module-tag slow
 // @module-tag starts-first
 
 import { expect, it } from 'vitest';

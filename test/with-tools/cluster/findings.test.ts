@@ -1,8 +1,8 @@
 /** Baselines, expected patterns and warnings at two real brokers. */
 
 import { expect, test } from 'vitest';
-import { startCluster } from '../../fakes/cluster.ts';
-import { PAYMENTS } from '../../fakes/instance-clients.ts';
+import { startCluster } from '../../fakes/cluster/cluster.ts';
+import { PAYMENTS } from '../../fakes/instance/instance-clients.ts';
 
 test('the first-use anomaly freezes a workload on its first use of a key in the cluster, but not again after a failover', async () => {
   await using cluster = await startCluster({

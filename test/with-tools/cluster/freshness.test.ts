@@ -4,12 +4,12 @@ import { appendFile, chmod, cp, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import type { LastmileClient } from '../../../broker/client/client.ts';
-import { ALERTS } from '../../fakes/alert-rules.ts';
-import { type ClusterBroker, type RunningCluster, startCluster } from '../../fakes/cluster.ts';
-import { runLastmile } from '../../fakes/instance.ts';
-import { BILLING, entries, refusal } from '../../fakes/instance-clients.ts';
+import { type ClusterBroker, type RunningCluster, startCluster } from '../../fakes/cluster/cluster.ts';
+import { runLastmile } from '../../fakes/instance/instance.ts';
+import { BILLING, entries, refusal } from '../../fakes/instance/instance-clients.ts';
 import { editYaml, reload } from '../../fakes/instance-config.ts';
-import { probe } from '../../fakes/scraper.ts';
+import { ALERTS } from '../../fakes/monitoring/alert-rules.ts';
+import { probe } from '../../fakes/monitoring/scraper.ts';
 
 const STRICT = `
   - id: strict

@@ -1,6 +1,9 @@
-// @module-tag long
+// @module-tag slow
 
-/** Runs docs/guides/cluster.md and the cluster runbooks as written, on three brokers and two PostgreSQL servers. The tests run in order. */
+/**
+ * Runs docs/guides/cluster.md, its reference pages and the cluster runbooks as written, on three brokers and two
+ * PostgreSQL servers. The tests run in order.
+ */
 
 import { mkdtempSync, rmSync } from 'node:fs';
 import { appendFile } from 'node:fs/promises';
@@ -8,12 +11,18 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { type Document, parse } from 'yaml';
-import { type ClusterBroker, startCluster } from '../../fakes/cluster.ts';
-import { Guide } from '../../fakes/guide.ts';
-import { BILLING, entries, refusal, type Status, untilStatus } from '../../fakes/instance-clients.ts';
+import { type ClusterBroker, startCluster } from '../../fakes/cluster/cluster.ts';
+import { Postgres, postgresPrograms } from '../../fakes/cluster/postgres.ts';
+import { Guide } from '../../fakes/commands/guide.ts';
+import { typeIn } from '../../fakes/commands/terminal.ts';
+import {
+  BILLING,
+  entries,
+  refusal,
+  type Status,
+  untilStatus,
+} from '../../fakes/instance/instance-clients.ts';
 import { editYaml, reload } from '../../fakes/instance-config.ts';
-import { Postgres, postgresPrograms } from '../../fakes/postgres.ts';
-import { typeIn } from '../../fakes/terminal.ts';
 
 const RULES = `
   - { id: releases, workloads: ["${BILLING}"], keys: [payments/jwt], operations: [sign], limits: [{ max: 3, per: life, by: key }] }
@@ -73,7 +82,7 @@ async function settles(broker: ClusterBroker, seq: number): Promise<unknown> {
 
 beforeAll(async () => {
   postgres = opened.use(await Postgres.start('asynchronous'));
-  page = guide('docs/guides/cluster.md').without('Load balancing').without('Regions');
+  page = guide('docs/guides/cluster.md');
   expect(
     (await page.run('dropdb --maintenance-db postgres lastmile && PGDATABASE=postgres dropuser lastmile'))
       .code,
@@ -112,7 +121,9 @@ test('sets up a three-broker cluster and changes the database password', async (
   await page.next('5.');
   expect(await plain(three)).toBe('ok');
 
-  await page.next('Change the password');
+  const operations = guide('docs/reference/cluster-operations.md');
+  await operations.next('Change the password');
+  expect(operations.left()).toEqual([]);
   await postgres.endConnections();
   await postgres.primary.until(
     "SELECT FROM pg_stat_activity WHERE usename = 'lastmile' HAVING count(*) >= 3",
@@ -277,9 +288,9 @@ test('a broker becomes standalone by leaving the cluster, or by a restore when a
   await two.stop();
   for (const broker of [two, three]) await editYaml(broker, (yaml) => yaml.delete('cluster'));
   await expect(two.start()).rejects.toThrow(/this state belongs to a cluster.*cluster leave/);
-  await page.run(`LASTMILE_INSTANCE=${two.directory}`);
-  await page.next('Return to one broker');
-  expect(page.left()).toEqual([]);
+  const members = guide('docs/reference/cluster-members.md', { env: { LASTMILE_INSTANCE: two.directory } });
+  await members.next('Return to one broker');
+  expect([...page.left(), ...members.left()]).toEqual([]);
   await two.start();
   expect([await plain(two), await spends(two)]).toEqual(['ok', 'RATE_LIMITED']);
   expect(await two.type('unfreeze key payments/data --reason alone')).toMatchObject({ code: 0 });

@@ -13,12 +13,12 @@ import { type DatabaseSettings, Session } from '../../../broker/state/cluster/po
 import { portOf } from '../../../broker/state/sqlite/port.ts';
 import { FreezeRows } from '../../../broker/state/tables/freeze-rows.ts';
 import { append, describeJournal, download, found, signed, upload } from '../../conformance/state/journal.ts';
-import { MemoryCluster, once } from '../../fakes/memory-cluster.ts';
-import type { Line } from '../../fakes/memory-journal.ts';
-import { NetworkPath } from '../../fakes/network-path.ts';
-import { PASSWORD, Postgres } from '../../fakes/postgres.ts';
-import { rejectionOf } from '../../fakes/rejection.ts';
-import { textForms } from '../../fakes/text-forms.ts';
+import { MemoryCluster, once } from '../../fakes/cluster/memory-cluster.ts';
+import type { Line } from '../../fakes/cluster/memory-journal.ts';
+import { PASSWORD, Postgres } from '../../fakes/cluster/postgres.ts';
+import { textForms } from '../../fakes/commands/text-forms.ts';
+import { NetworkPath } from '../../fakes/network/network-path.ts';
+import { rejectionOf } from '../../fakes/runner/rejection.ts';
 
 let postgres: Postgres;
 beforeAll(async () => {

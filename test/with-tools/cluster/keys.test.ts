@@ -6,9 +6,9 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { StateStore } from '../../../broker/state/sqlite/database.ts';
 import { KeyRows } from '../../../broker/state/tables/key-rows.ts';
-import { type ClusterBroker, type RunningCluster, startCluster } from '../../fakes/cluster.ts';
-import { crlUrlOf, ParentCa, webProfile } from '../../fakes/parent-ca.ts';
-import { trustInstance } from '../../fakes/publishing-instance.ts';
+import { crlUrlOf, ParentCa, webProfile } from '../../fakes/certificates/parent-ca.ts';
+import { type ClusterBroker, type RunningCluster, startCluster } from '../../fakes/cluster/cluster.ts';
+import { trustInstance } from '../../fakes/instance/publishing-instance.ts';
 import { until } from '../../fault/broker/harness.ts';
 
 const PATIENCE_MS = 60_000;

@@ -2,8 +2,8 @@
 
 import { join } from 'node:path';
 import { expect } from 'vitest';
-import type { ClusterBroker } from '../../fakes/cluster.ts';
-import type { FaultyCryptoki } from '../../fakes/faulty-cryptoki.ts';
+import type { ClusterBroker } from '../../fakes/cluster/cluster.ts';
+import type { FaultyCryptoki } from '../../fakes/modules/faulty-cryptoki.ts';
 import { edit } from '../../fault/broker/harness.ts';
 
 /** Leaves the instance one token, behind `front`. */

@@ -5,8 +5,8 @@ import { appendFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import type { LastmileClient } from '../../../broker/client/client.ts';
-import { type RunningCluster, startCluster } from '../../fakes/cluster.ts';
-import { BILLING, PAYMENTS, refusal } from '../../fakes/instance-clients.ts';
+import { type RunningCluster, startCluster } from '../../fakes/cluster/cluster.ts';
+import { BILLING, PAYMENTS, refusal } from '../../fakes/instance/instance-clients.ts';
 
 const KEY = 'payments/statements';
 const rule = (id: string, terms: string): string => `

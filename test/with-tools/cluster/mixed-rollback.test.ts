@@ -1,10 +1,10 @@
-// @module-tag long
+// @module-tag slow
 
 /** Rolls back rotations in a cluster of this build and release 0.2.0, which comes from the git history. */
 
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { startCluster } from '../../fakes/cluster.ts';
-import { MAIN } from '../../fakes/instance.ts';
+import { startCluster } from '../../fakes/cluster/cluster.ts';
+import { MAIN } from '../../fakes/instance/instance.ts';
 import { OldRelease } from './old-release.ts';
 
 const [DATA, JWT] = ['payments/data', 'payments/jwt'];

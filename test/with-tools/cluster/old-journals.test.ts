@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag slow
 // @module-tag starts-first
 
 /** The current code reads the PostgreSQL journal of each release. test/integration/old-instances has the fixtures. */
@@ -7,11 +7,11 @@ import { readFile, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 import { ensureMemberKey } from '../../../broker/server/cluster/member-key.ts';
-import { serveInstance } from '../../fakes/instance.ts';
-import { operator, readProfile, refusal, workload } from '../../fakes/instance-clients.ts';
+import { Postgres } from '../../fakes/cluster/postgres.ts';
+import { serveInstance } from '../../fakes/instance/instance.ts';
+import { operator, readProfile, refusal, workload } from '../../fakes/instance/instance-clients.ts';
+import { lastmile } from '../../fakes/instance/instance-people.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
-import { lastmile } from '../../fakes/instance-people.ts';
-import { Postgres } from '../../fakes/postgres.ts';
 import { expectAuditTrail, expectFreezes, lastmileIn } from '../../integration/old-instances/audit-checks.ts';
 import { CHECKS } from '../../integration/old-instances/checks-since-0-4-0.ts';
 import { CHECKS_SINCE_0_5_0, expectAcceptedGap } from '../../integration/old-instances/checks-since-0-5-0.ts';

@@ -5,7 +5,7 @@ import { randomUUID } from 'node:crypto';
 import { cpSync, mkdirSync, realpathSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { oldNode, RELEASE_0_5_0 } from '../../fakes/old-node.ts';
+import { oldNode, RELEASE_0_5_0 } from '../../fakes/instance/old-node.ts';
 
 const ROOT = join(import.meta.dirname, '../../..');
 

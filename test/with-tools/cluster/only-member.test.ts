@@ -1,7 +1,7 @@
 /** Tests a cluster with one real broker, which has no peer to confirm its changes. */
 
 import { expect, test } from 'vitest';
-import { startCluster } from '../../fakes/cluster.ts';
+import { startCluster } from '../../fakes/cluster/cluster.ts';
 
 test("a cluster's only member warns about a freeze that has not reached the database, and exits 0", async () => {
   await using cluster = await startCluster({ brokers: 1 });

@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag slow
 
 /** A workload's own trail in a cluster, across an upgrade from release 0.5.0, a failover and a rollback. */
 
@@ -6,13 +6,13 @@ import { spawnSync } from 'node:child_process';
 import { appendFileSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { type ClusterBroker, startCluster } from '../../fakes/cluster.ts';
-import { MAIN } from '../../fakes/instance.ts';
-import { PAYMENTS, refusal } from '../../fakes/instance-clients.ts';
-import { makePerson } from '../../fakes/instance-people.ts';
-import { endPolicyWith } from '../../fakes/instance-policy.ts';
-import { RELEASE_0_5_0 } from '../../fakes/old-node.ts';
-import { typeIn } from '../../fakes/terminal.ts';
+import { type ClusterBroker, startCluster } from '../../fakes/cluster/cluster.ts';
+import { typeIn } from '../../fakes/commands/terminal.ts';
+import { MAIN } from '../../fakes/instance/instance.ts';
+import { PAYMENTS, refusal } from '../../fakes/instance/instance-clients.ts';
+import { makePerson } from '../../fakes/instance/instance-people.ts';
+import { endPolicyWith } from '../../fakes/instance/instance-policy.ts';
+import { RELEASE_0_5_0 } from '../../fakes/instance/old-node.ts';
 import { OldRelease } from './old-release.ts';
 
 const PYTHON_VERIFIER = join(import.meta.dirname, '../../../deploy/examples/python/verify_bundle.py');

@@ -4,10 +4,10 @@ import { appendFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import type { LastmileClient } from '../../../broker/client/client.ts';
-import { startCluster } from '../../fakes/cluster.ts';
-import { PAYMENTS, refusal } from '../../fakes/instance-clients.ts';
-import { namespaceLink } from '../../fakes/namespace-link.ts';
-import { Postgres } from '../../fakes/postgres.ts';
+import { startCluster } from '../../fakes/cluster/cluster.ts';
+import { Postgres } from '../../fakes/cluster/postgres.ts';
+import { PAYMENTS, refusal } from '../../fakes/instance/instance-clients.ts';
+import { namespaceLink } from '../../fakes/network/namespace-link.ts';
 
 const KEY = 'payments/statements';
 const rule = (id: string, terms = ''): string => `

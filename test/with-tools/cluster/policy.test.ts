@@ -3,11 +3,12 @@
 import { appendFile, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test, vi } from 'vitest';
-import { type ClusterBroker, type RunningCluster, startCluster } from '../../fakes/cluster.ts';
-import { hashOf } from '../../fakes/governance-fixture.ts';
-import { PAYMENTS } from '../../fakes/instance-clients.ts';
-import { type InstancePerson, makePerson } from '../../fakes/instance-people.ts';
-import { typeIn } from '../../fakes/terminal.ts';
+import { hashOf } from '../../fakes/approvals/governance-fixture.ts';
+import { applied, factTexts } from '../../fakes/audit/access-facts.ts';
+import { type ClusterBroker, type RunningCluster, startCluster } from '../../fakes/cluster/cluster.ts';
+import { typeIn } from '../../fakes/commands/terminal.ts';
+import { PAYMENTS } from '../../fakes/instance/instance-clients.ts';
+import { type InstancePerson, makePerson } from '../../fakes/instance/instance-people.ts';
 
 let cluster: RunningCluster;
 let one: ClusterBroker;
@@ -127,6 +128,20 @@ test("audit impact is incomplete until it reads both brokers' logs", async () =>
   expect(both).toMatchObject({ code: 0, out: expect.stringMatching(/^ +all +1 /m) });
   const { entries } = await json(one, `audit query --kind key-use --decision allow ${also}`);
   expect(entries).toMatchObject([{ origin: two.origin }]);
+});
+
+test("the report has each of the cluster's changes once, and they lead to its present access", async () => {
+  const also = `--also 127.0.0.1:${two.instance.controlPort}`;
+  const at = new Date().toISOString();
+  const { accessChanges } = await json(one, `audit report --until ${at} ${also}`);
+  const { facts, unknown } = await json(one, `audit access-review --at ${at} ${also}`);
+  expect(unknown).toEqual([]);
+  expect(applied([], accessChanges)).toEqual(factTexts(facts));
+  const ofRule = (rule: string) =>
+    accessChanges.filter(({ differences }) => differences.some(({ name }) => name === rule));
+  const approved = { proposedBy: OPERATOR, approvedBy: ['alice'] };
+  expect(ofRule('more')).toMatchObject([approved, approved]);
+  expect((await json(one, `audit access-review --at ${at}`)).unknown).toContain('log');
 });
 
 test('removing a running member needs an approval that auditors can verify, and stops that member permanently', async () => {

@@ -4,7 +4,7 @@ import { afterAll, beforeAll } from 'vitest';
 import { PostgresJournal } from '../../../broker/state/cluster/postgres/postgres-journal.ts';
 import { describeSharedStores } from '../../conformance/state/suites.ts';
 import { throughJournal } from '../../conformance/state/through-journal.ts';
-import { Postgres } from '../../fakes/postgres.ts';
+import { Postgres } from '../../fakes/cluster/postgres.ts';
 
 let postgres: Postgres;
 beforeAll(async () => {

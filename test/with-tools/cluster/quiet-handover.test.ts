@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { type ClusterBroker, startCluster } from '../../fakes/cluster.ts';
+import { type ClusterBroker, startCluster } from '../../fakes/cluster/cluster.ts';
 
 async function needingPerson(member: ClusterBroker): Promise<string[]> {
   const { out } = await member.type('status --json');

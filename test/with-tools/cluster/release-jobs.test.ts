@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag slow
 
 /** CI jobs that wait for approval, are cancelled and are retried, in a cluster of two. */
 
@@ -7,14 +7,14 @@ import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest';
-import { AGENT } from '../../fakes/agent.ts';
-import { type ClusterBroker, type RunningCluster, startCluster } from '../../fakes/cluster.ts';
-import { MAIN } from '../../fakes/instance.ts';
-import { entries, readProfile, refusal } from '../../fakes/instance-clients.ts';
+import { AGENT } from '../../fakes/agent/agent.ts';
+import { type ClusterBroker, type RunningCluster, startCluster } from '../../fakes/cluster/cluster.ts';
+import { attestationOf, FakeIssuer } from '../../fakes/identity/issuers.ts';
+import { MAIN } from '../../fakes/instance/instance.ts';
+import { entries, readProfile, refusal } from '../../fakes/instance/instance-clients.ts';
+import { makePerson, OPERATOR } from '../../fakes/instance/instance-people.ts';
+import { endPolicyWith } from '../../fakes/instance/instance-policy.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
-import { makePerson, OPERATOR } from '../../fakes/instance-people.ts';
-import { endPolicyWith } from '../../fakes/instance-policy.ts';
-import { attestationOf, FakeIssuer } from '../../fakes/issuers.ts';
 
 const github = new FakeIssuer('github');
 const [BOUND, UNBOUND] = ['payments/jwt', 'billing/invoices'];

@@ -8,10 +8,10 @@ import pg from 'pg';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { PostgresJournal } from '../../../broker/state/cluster/postgres/postgres-journal.ts';
 import { SqliteWriter } from '../../../broker/state/tables/writes.ts';
-import { Guide } from '../../fakes/guide.ts';
-import { MemoryCluster, once } from '../../fakes/memory-cluster.ts';
-import type { Line } from '../../fakes/memory-journal.ts';
-import { Postgres, postgresPrograms } from '../../fakes/postgres.ts';
+import { MemoryCluster, once } from '../../fakes/cluster/memory-cluster.ts';
+import type { Line } from '../../fakes/cluster/memory-journal.ts';
+import { Postgres, postgresPrograms } from '../../fakes/cluster/postgres.ts';
+import { Guide } from '../../fakes/commands/guide.ts';
 
 const SETTING = 'synchronous_standby_names';
 let postgres: Postgres;
@@ -91,7 +91,7 @@ async function baseBackup(): Promise<void> {
 /** Runs the query of the version notes as the brokers' role. */
 async function foundBeforeUpgrade(neverPromoted: readonly string[]): Promise<string[]> {
   const fill = { "'{}'": `'{${neverPromoted}}'` };
-  const query = new Guide('docs/guides/upgrade.md', { cwd: '/' }).take('From 0.6.0 to 0.7.0', fill);
+  const query = new Guide('docs/reference/older-releases.md', { cwd: '/' }).take('From 0.6.0 to 0.7.0', fill);
   const { data: host, port } = postgres.primary;
   const client = new pg.Client({ host, port, user: 'lastmile', database: 'lastmile' });
   await client.connect();

@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag slow
 
 /** Upgrades a cluster of release 0.4.0 under load, rolls a member back, and switches over. The tests run in order. */
 
@@ -6,9 +6,9 @@ import { appendFileSync, readFileSync, rmSync, symlinkSync, writeFileSync } from
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
-import { type ClusterBroker, type RunningCluster, startCluster } from '../../fakes/cluster.ts';
-import { MAIN } from '../../fakes/instance.ts';
-import { BILLING } from '../../fakes/instance-clients.ts';
+import { type ClusterBroker, type RunningCluster, startCluster } from '../../fakes/cluster/cluster.ts';
+import { MAIN } from '../../fakes/instance/instance.ts';
+import { BILLING } from '../../fakes/instance/instance-clients.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
 import { OldRelease } from './old-release.ts';
 

@@ -1,7 +1,7 @@
 /** Starts a member while the shared database cannot be written. */
 
 import { expect, it } from 'vitest';
-import { startCluster } from '../../fakes/cluster.ts';
+import { startCluster } from '../../fakes/cluster/cluster.ts';
 
 const PATIENTLY = { timeout: 60_000, interval: 500 };
 

@@ -3,10 +3,10 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it, vi } from 'vitest';
-import { configureNextPins, writeNextPins } from '../../fakes/changing-tokens.ts';
-import { type ClusterBroker, type RunningCluster, startCluster } from '../../fakes/cluster.ts';
-import { FaultyCryptoki } from '../../fakes/faulty-cryptoki.ts';
-import { status } from '../../fakes/instance-clients.ts';
+import { type ClusterBroker, type RunningCluster, startCluster } from '../../fakes/cluster/cluster.ts';
+import { configureNextPins, writeNextPins } from '../../fakes/instance/changing-tokens.ts';
+import { status } from '../../fakes/instance/instance-clients.ts';
+import { FaultyCryptoki } from '../../fakes/modules/faulty-cryptoki.ts';
 import { killTokenWorker, Load } from '../../fault/broker/harness.ts';
 import { MODULE } from '../../integration/pkcs11/soft-token.ts';
 import { interruptCreation, leftoverAlarms, useOnlyToken } from './leftovers.ts';

@@ -1,10 +1,12 @@
+import { readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { Guide } from '../../fakes/guide.ts';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
-import { PAYMENTS } from '../../fakes/instance-clients.ts';
-import { makePerson } from '../../fakes/instance-people.ts';
-import { endPolicyWith } from '../../fakes/instance-policy.ts';
-import { typeIn } from '../../fakes/terminal.ts';
+import { Guide } from '../../fakes/commands/guide.ts';
+import { typeIn } from '../../fakes/commands/terminal.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
+import { PAYMENTS } from '../../fakes/instance/instance-clients.ts';
+import { makePerson } from '../../fakes/instance/instance-people.ts';
+import { endPolicyWith } from '../../fakes/instance/instance-policy.ts';
 import { openConsole } from './console-fixture.ts';
 
 let instance: RunningInstance;
@@ -64,9 +66,55 @@ test('the Access view shows a standard auditor who holds power, what is frozen, 
   expect(complaints).toEqual([]);
 });
 
-test('the guide to the review of one key matches the command', async () => {
+test('the Access view shows people, and each links to all their powers', async () => {
+  const { page, go, follow, checkLayouts } = opened;
+  await go('/access');
+  expect(await textOf('People')).toMatch(
+    /human\/operator.*Is an administrator.*sam.*with others: sign with release\/\*.*eve.*with a single vote/s,
+  );
+  await go('/workload?id=spiffe://example.org/human/eve');
+  expect(await page.locator('main').innerText()).toContain('omits the other powers of eve');
+  await follow(() => page.getByRole('link', { name: 'eve', exact: true }).click());
+  expect(await textOf('Votes')).toContain('this vote alone is enough');
+  await checkLayouts('person');
+  await go('/access?person=<b>eve');
+  expect(await page.locator('main').innerText()).toContain(
+    'no single person of the policy has the name <b>eve',
+  );
+});
+
+test.each(['key-access', 'person-access'])('the guide %s matches the command', async (name) => {
   const env = { LASTMILE_INSTANCE: instance.directory };
-  const guide = new Guide('docs/guides/key-access.md', { cwd: instance.directory, env });
+  const guide = new Guide(`docs/guides/${name}.md`, { cwd: instance.directory, env });
   await guide.follow();
   expect(guide.left()).toEqual([]);
+});
+
+test('the Overview mentions a weakened quorum and a new administrator, and Access folds keys and JSON away', async () => {
+  const { page, go, follow, checkLayouts } = opened;
+  const shown = () => page.locator('main').innerText();
+  await go('/');
+  expect(await shown()).not.toMatch(/weakened|New administrator/);
+  const edit = (name: string, change: (text: string) => string) => {
+    const file = join(instance.directory, name);
+    writeFileSync(file, change(readFileSync(file, 'utf8')));
+  };
+  const { block } = await makePerson(instance.directory, 'kim');
+  edit('policy.yaml', (text) =>
+    text.replace('approvals: 2, of', 'approvals: 1, of').replace('\napprovers:\n', `$&${block}`),
+  );
+  await type('policy reload');
+  edit('lastmile.yaml', (text) =>
+    text.replace('administrators:\n', '$&  - spiffe://example.org/human/sam\n'),
+  );
+  await type('config reload');
+  await go('/');
+  expect(await shown()).toMatch(/weakened in this period: .*releases.*now needs 1 approval/);
+  expect(await shown()).toMatch(/New administrator in this period: .*human\/sam/);
+  await checkLayouts('overview-with-changes');
+  await follow(() => page.getByRole('link', { name: 'Changes of access' }).first().click());
+  expect(await shown()).toMatch(/sam administrator and approver.*kim became an approver/s);
+  expect(await shown()).not.toMatch(/[{}]|publicKey|\["/);
+  expect(await textOf('Changes')).toContain('publicKey');
+  await checkLayouts('access-with-changes');
 });

@@ -22,9 +22,9 @@ import {
   QUORUM,
   SETTLE,
   SshPerson,
-} from '../../fakes/approval-fixture.ts';
+} from '../../fakes/approvals/approval-fixture.ts';
+import { SMALLEST_CONFIG } from '../../fakes/instance/smallest-config.ts';
 import { createTestPki, type IssuedSvid, type TestPki } from '../../fakes/pki.ts';
-import { SMALLEST_CONFIG } from '../../fakes/smallest-config.ts';
 import { type Receiver, startReceiver } from '../../integration/egress/receiver.ts';
 import { brokerSvid, type FakeBroker, startFakeBroker } from '../../integration/gateway/edge.ts';
 import { enrol, openBrowser, type Visitor } from './browser.ts';

@@ -5,8 +5,8 @@ import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
-import { MAIN } from '../../fakes/instance.ts';
-import type { At } from '../../fakes/instance-clients.ts';
+import { MAIN } from '../../fakes/instance/instance.ts';
+import type { At } from '../../fakes/instance/instance-clients.ts';
 import { openBrowser } from './browser.ts';
 
 /** `args` are further options, such as `--as auditor`. The caller must call `close`. */

@@ -1,9 +1,9 @@
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
-import { PAYMENTS, refusal, workload } from '../../fakes/instance-clients.ts';
-import { makePerson } from '../../fakes/instance-people.ts';
-import { endPolicyWith } from '../../fakes/instance-policy.ts';
-import { typeIn } from '../../fakes/terminal.ts';
+import { typeIn } from '../../fakes/commands/terminal.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
+import { PAYMENTS, refusal, workload } from '../../fakes/instance/instance-clients.ts';
+import { makePerson } from '../../fakes/instance/instance-people.ts';
+import { endPolicyWith } from '../../fakes/instance/instance-policy.ts';
 import { approver } from '../../integration/approvals/treasury.ts';
 import { openConsole } from './console-fixture.ts';
 
@@ -26,6 +26,7 @@ async function prepare(directory: string) {
   - id: release-checks
     ${who}
     operations: [verify]
+    networks: [127.0.0.0/8, "::1"]
     limits: [{ max: 5, per: life, by: key }]
   - id: change-freeze
     effect: deny
@@ -88,6 +89,7 @@ test("a key's page shows its own waiting requests, quorums, windows and budgets"
   const terms = await textOf('Quorums, windows and limits');
   expect(terms).toContain('either 2 approvals of engineering, or 1 approval of ciso, then a wait of 1h');
   expect(terms).toMatch(/mon-sun 00:00-24:00 Europe.Berlin.*open.*1000 a month/s);
+  expect(terms).toMatch(/release-checks.*Networks.*127\.0\.0\.0\/8, ::1\/128/s);
   expect(terms).toMatch(/change-freeze.*2099-12-20.*does not apply/s);
   expect(terms).toMatch(/removal.*1 approval of ciso/s);
   expect(await textOf('Budgets')).toMatch(/1 of 5 calls.*never.*1,000 of 1,000 calls/s);

@@ -1,11 +1,18 @@
-// @module-tag long
+// @module-tag slow
 
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
-import { allowPayments, operator, refusal, status, tokenOf, workload } from '../../fakes/instance-clients.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
+import {
+  allowPayments,
+  operator,
+  refusal,
+  status,
+  tokenOf,
+  workload,
+} from '../../fakes/instance/instance-clients.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
 import { openConsole } from './console-fixture.ts';
 

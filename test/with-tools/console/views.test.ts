@@ -1,11 +1,11 @@
-// @module-tag long
+// @module-tag slow
 
 import { hash } from 'node:crypto';
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, expect, test, vi } from 'vitest';
 import { startInstanceWithWeek, type WeekInstance } from '../../demos/incident/week.ts';
-import { BILLING, operator, PAYMENTS, refusal, workload } from '../../fakes/instance-clients.ts';
+import { BILLING, operator, PAYMENTS, refusal, workload } from '../../fakes/instance/instance-clients.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
 import { openConsole } from './console-fixture.ts';
 

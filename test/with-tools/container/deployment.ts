@@ -2,8 +2,8 @@
 
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { type Filling, Guide } from '../../fakes/guide.ts';
-import { SvidIssuer, writeSvidFiles } from '../../fakes/svid-files.ts';
+import { type Filling, Guide } from '../../fakes/commands/guide.ts';
+import { SvidIssuer, writeSvidFiles } from '../../fakes/identity/svid-files.ts';
 import type { Engine } from './engine.ts';
 import { REPOSITORY } from './isolated-host.ts';
 

@@ -5,7 +5,7 @@ import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
-import { oldNode } from '../../fakes/old-node.ts';
+import { oldNode } from '../../fakes/instance/old-node.ts';
 import { IsolatedHost, type Started } from './isolated-host.ts';
 
 /** Replaces the Containerfile's public base image, with the same Debian release. */

@@ -1,4 +1,4 @@
-// @module-tag containers
+// @module-tag slow
 
 /**
  * Builds and runs the images on a real engine, following docs/guides/install-container.md. The tests share one build
@@ -12,7 +12,7 @@ import { dirname, join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
 import { parse } from 'yaml';
 import { HEAP_FLAGS } from '../../../broker/server/process/heap-flags.ts';
-import { Guide } from '../../fakes/guide.ts';
+import { Guide } from '../../fakes/commands/guide.ts';
 import { BROKER_ID, configure, readmeOn, WORKLOAD_ID } from './deployment.ts';
 import { BASE, Engine } from './engine.ts';
 import { REPOSITORY } from './isolated-host.ts';

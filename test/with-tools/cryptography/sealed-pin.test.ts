@@ -5,7 +5,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
-import { typeIn } from '../../fakes/terminal.ts';
+import { typeIn } from '../../fakes/commands/terminal.ts';
 
 const PAGE = readFileSync(new URL('../../../docs/reference/cryptography.md', import.meta.url), 'utf8');
 const [, PROGRAM = '', COMMAND = ''] = /```python\n(.*?)```\s*```sh\n(.*?)```/s.exec(PAGE) ?? [];

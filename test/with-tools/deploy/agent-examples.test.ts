@@ -6,8 +6,8 @@ import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { parse } from 'yaml';
-import { pathWithAgent } from '../../fakes/agent.ts';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
+import { pathWithAgent } from '../../fakes/agent/agent.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
 import { violations } from './json-schema.ts';
 import { REPOSITORY } from './releases.ts';
 

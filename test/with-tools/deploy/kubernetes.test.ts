@@ -1,4 +1,4 @@
-// @module-tag containers
+// @module-tag slow
 
 // Runs pods from deploy/kubernetes and from the output of `lastmile init --production --for kubernetes`.
 
@@ -18,9 +18,9 @@ import { connect, createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { PASSWORD, Postgres } from '../../fakes/postgres.ts';
-import { SvidIssuer } from '../../fakes/svid-files.ts';
-import { FakeWorkloadApi } from '../../fakes/workload-api.ts';
+import { PASSWORD, Postgres } from '../../fakes/cluster/postgres.ts';
+import { SvidIssuer } from '../../fakes/identity/svid-files.ts';
+import { FakeWorkloadApi } from '../../fakes/identity/workload-api.ts';
 import { edited, kubectl, SHIPPED } from './kustomize.ts';
 import { done, IS_ROOT, put, start } from './own-root.ts';
 import { type Manifest, Pod } from './pod.ts';

@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag slow
 
 // Installs the .rpm into a root that has only glibc 2.28, GCC 8's libstdc++ and libgcc, bash and coreutils, and runs it.
 

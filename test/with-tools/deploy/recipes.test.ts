@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag slow
 
 /**
  * Root follows the manual's recipes that create a file for the broker, in both isolation modes and with the umask 077.
@@ -10,9 +10,9 @@ import { appendFileSync, chmodSync, mkdtempSync, readFileSync, rmSync, writeFile
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
-import { freePort } from '../../fakes/free-port.ts';
-import { type Filling, Guide } from '../../fakes/guide.ts';
-import { MAIN } from '../../fakes/instance.ts';
+import { type Filling, Guide } from '../../fakes/commands/guide.ts';
+import { MAIN } from '../../fakes/instance/instance.ts';
+import { freePort } from '../../fakes/network/free-port.ts';
 import { done, IS_ROOT, PATH, put, type Started, start } from './own-root.ts';
 import { commandsOf } from './printed-steps.ts';
 import { REPOSITORY } from './releases.ts';
@@ -117,7 +117,7 @@ describe.runIf(IS_ROOT).each([
   test('takes the public keys of a Kubernetes cluster', async () => {
     const key = generateKeyPairSync('ec', { namedCurve: 'P-256' }).publicKey.export({ format: 'jwk' });
     put(at('bin/kubectl'), `#!/bin/sh\necho '${JSON.stringify({ keys: [key] })}'\n`, 0o755);
-    await page('guides/add-a-workload', { 'add billing': 'add pod' }).next('A Kubernetes');
+    await page('guides/workload-identity').next('Kubernetes');
     expect(await sh('lastmile config check')).toMatch(/^valid/);
   });
 

@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag slow
 // @module-tag starts-first
 
 // Follows docs/guides/verify-a-release.md in a clone. minimal-host.test.ts installs the result.
@@ -10,8 +10,8 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { digestOf } from '../../../deploy/release/provenance.ts';
 import { CACHE } from '../../counterparts/support.ts';
-import { Guide } from '../../fakes/guide.ts';
-import { startInstance } from '../../fakes/instance.ts';
+import { Guide } from '../../fakes/commands/guide.ts';
+import { startInstance } from '../../fakes/instance/instance.ts';
 import { violations } from './json-schema.ts';
 import { cloneInto } from './releases.ts';
 

@@ -1,11 +1,11 @@
-// @module-tag long
+// @module-tag slow
 
 /** The shipped renewal units under systemd as PID 1, against a production broker. */
 
 import { cpSync, readFileSync, realpathSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { MAIN } from '../../fakes/instance.ts';
+import { MAIN } from '../../fakes/instance/instance.ts';
 import { BootedSystemd } from './booted-systemd.ts';
 import { IS_ROOT, put } from './own-root.ts';
 

@@ -3,7 +3,7 @@
 import { cpSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
-import { Guide } from '../../fakes/guide.ts';
+import { Guide } from '../../fakes/commands/guide.ts';
 import { BootedSystemd } from './booted-systemd.ts';
 import { IS_ROOT, put } from './own-root.ts';
 import { commandsOf, FIRST, withFirstRule } from './printed-steps.ts';

@@ -7,8 +7,8 @@ import { join } from 'node:path';
 import { afterAll, afterEach, expect, onTestFinished, test, vi } from 'vitest';
 import { openTpm } from '../../../broker/client/identity/tpm.ts';
 import { appraiseTpm, makeActivation } from '../../../broker/identity/tpm/appraise-tpm.ts';
-import { createTpmCa, issueEkCertificate, tpmSource } from '../../fakes/ek-certificate.ts';
-import { type Swtpm, startSwtpm } from '../../fakes/swtpm.ts';
+import { createTpmCa, issueEkCertificate, tpmSource } from '../../fakes/identity/ek-certificate.ts';
+import { type Swtpm, startSwtpm } from '../../fakes/identity/swtpm.ts';
 import { Daemon } from '../modules/daemon.ts';
 
 vi.setConfig({ testTimeout: 120_000 });

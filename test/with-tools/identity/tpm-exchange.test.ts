@@ -7,10 +7,10 @@ import { expect, test } from 'vitest';
 import { openTpm } from '../../../broker/client/identity/tpm.ts';
 import { evidenceBinding } from '../../../broker/proto/hardware-evidence.ts';
 import { attestSigningInput, keyThumbprint, signWithKey } from '../../../broker/proto/key-signature.ts';
-import { AttestingFixture } from '../../fakes/attesting-fixture.ts';
-import { createTpmCa } from '../../fakes/ek-certificate.ts';
-import { configWith, openIssuers } from '../../fakes/issuers-fixture.ts';
-import { startSwtpm } from '../../fakes/swtpm.ts';
+import { AttestingFixture } from '../../fakes/identity/attesting-fixture.ts';
+import { createTpmCa } from '../../fakes/identity/ek-certificate.ts';
+import { configWith, openIssuers } from '../../fakes/identity/issuers-fixture.ts';
+import { startSwtpm } from '../../fakes/identity/swtpm.ts';
 
 test('a TPM credential activation is accepted only with the broker challenge for which it was issued', async () => {
   await using stack = new AsyncDisposableStack();

@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag slow
 
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { examineAndCleanUp } from '../../../broker/cli/commands/doctor/phases.ts';

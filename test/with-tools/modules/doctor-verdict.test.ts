@@ -1,9 +1,9 @@
-// @module-tag long
+// @module-tag slow
 
 import { expect, it, onTestFinished } from 'vitest';
 import { roleUsers } from '../../../hsm-adapters/processes/isolation.ts';
 import { holdCeremony, type ModuleUnderTest } from '../../conformance/adapters/module-under-test.ts';
-import { expectBrokerAgrees, runDoctor } from '../../fakes/doctor-verdict.ts';
+import { expectBrokerAgrees, runDoctor } from '../../fakes/modules/doctor-verdict.ts';
 import { startNss } from './nss-module.ts';
 import { startOpenCryptoki } from './opencryptoki-module.ts';
 import { startP11Kit } from './p11-kit-module.ts';

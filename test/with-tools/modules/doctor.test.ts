@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag slow
 
 import { spawnSync } from 'node:child_process';
 import { readFileSync, statSync, writeFileSync } from 'node:fs';
@@ -10,7 +10,7 @@ import { parseConfig } from '../../../broker/server/config/config.ts';
 import { ALGORITHMS } from '../../../hsm-adapters/algorithms.ts';
 import { roleUsers } from '../../../hsm-adapters/processes/isolation.ts';
 import { holdCeremony, openToken } from '../../conformance/adapters/module-under-test.ts';
-import { SMALLEST_CONFIG } from '../../fakes/smallest-config.ts';
+import { SMALLEST_CONFIG } from '../../fakes/instance/smallest-config.ts';
 import { MODULE } from '../../integration/pkcs11/soft-token.ts';
 import { ownDirectory, removeDirectory } from './machine.ts';
 import { startNss } from './nss-module.ts';

@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag slow
 
 /** Takes files of an RSA key through rotations. The tests share one broker and run in order. */
 
@@ -11,9 +11,9 @@ import { connect } from '../../../broker/client/client.ts';
 import { ByteSource } from '../../../broker/client/envelope/byte-source.ts';
 import { sealEnvelope, wrappingAssociatedData } from '../../../broker/client/envelope/envelope.ts';
 import { roleUsers } from '../../../hsm-adapters/processes/isolation.ts';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
-import { entries, operator, PAYMENTS, workload } from '../../fakes/instance-clients.ts';
-import { typeIn } from '../../fakes/terminal.ts';
+import { typeIn } from '../../fakes/commands/terminal.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
+import { entries, operator, PAYMENTS, workload } from '../../fakes/instance/instance-clients.ts';
 import { startNss } from './nss-module.ts';
 
 const RULE = `

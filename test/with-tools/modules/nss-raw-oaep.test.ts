@@ -4,8 +4,8 @@ import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { parseDocument } from 'yaml';
 import { roleUsers } from '../../../hsm-adapters/processes/isolation.ts';
-import { startInstance } from '../../fakes/instance.ts';
-import { operator, workload } from '../../fakes/instance-clients.ts';
+import { startInstance } from '../../fakes/instance/instance.ts';
+import { operator, workload } from '../../fakes/instance/instance-clients.ts';
 import { startNss } from './nss-module.ts';
 
 const GUIDE = readFileSync(new URL('../../../docs/guides/migrate-ciphertexts.md', import.meta.url), 'utf8');

@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag slow
 
 import { nss } from '../../../hsm-adapters/profiles/nss.ts';
 import { describeAdapter } from '../../conformance/adapters/describe-adapter.ts';

@@ -3,7 +3,7 @@ import { connect } from 'node:net';
 import { join } from 'node:path';
 import type { TokenConfig } from '../../../hsm-adapters/adapter.ts';
 import type { ModuleUnderTest } from '../../conformance/adapters/module-under-test.ts';
-import { freePorts } from '../../fakes/free-port.ts';
+import { freePorts } from '../../fakes/network/free-port.ts';
 import { Daemon } from './daemon.ts';
 import { give, LIBRARIES, needs, ownDirectory, pinFile, removeDirectory, run } from './machine.ts';
 

@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { expect } from 'vitest';
 import type { TokenConfig, TokenInfo } from '../../../hsm-adapters/adapter.ts';
 import { type ModuleUnderTest, openToken } from '../../conformance/adapters/module-under-test.ts';
-import { FakeLedger } from '../../fakes/fake-token-worker.ts';
+import { FakeLedger } from '../../fakes/tokens/fake-token-worker.ts';
 
 /** The result of starting a token with its configured PIN: the final state, and the token information read before it. */
 export interface Login {

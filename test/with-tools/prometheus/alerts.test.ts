@@ -1,8 +1,9 @@
-// @module-tag long
+// @module-tag slow
 
 /**
- * Tests deploy/prometheus, deploy/grafana, docs/guides/monitoring.md and docs/runbooks/alerts.md with Debian's
- * Prometheus, which scrapes an instance that has run the demo. The tests run in order.
+ * Tests deploy/prometheus, deploy/grafana, docs/guides/monitoring.md, docs/reference/health-checks.md and
+ * docs/runbooks/alerts.md with Debian's Prometheus, which scrapes an instance that has run the demo.
+ * The tests run in order.
  */
 
 import { execFile, spawnSync } from 'node:child_process';
@@ -12,14 +13,14 @@ import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { parse } from 'yaml';
-import { ALERTS, rulesOf } from '../../fakes/alert-rules.ts';
-import { Guide } from '../../fakes/guide.ts';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
-import { operator, refusal, status, tokenOf, workload } from '../../fakes/instance-clients.ts';
+import { FakeWitness, witnessPolicyText } from '../../fakes/audit/witness.ts';
+import { Guide } from '../../fakes/commands/guide.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
+import { operator, refusal, status, tokenOf, workload } from '../../fakes/instance/instance-clients.ts';
 import { editYaml, putFile } from '../../fakes/instance-config.ts';
-import { PROMETHEUS_BIN as BIN, startPrometheus } from '../../fakes/prometheus.ts';
-import { probe } from '../../fakes/scraper.ts';
-import { FakeWitness, witnessPolicyText } from '../../fakes/witness.ts';
+import { ALERTS, rulesOf } from '../../fakes/monitoring/alert-rules.ts';
+import { PROMETHEUS_BIN as BIN, startPrometheus } from '../../fakes/monitoring/prometheus.ts';
+import { probe } from '../../fakes/monitoring/scraper.ts';
 
 const ROOT = fileURLToPath(new URL('../../../', import.meta.url));
 const LISTENER = '127.0.0.1:9464';
@@ -82,9 +83,11 @@ async function activeAlerts(): Promise<readonly string[]> {
 }
 
 test("the guide's set-up works, and promtool accepts the rules, configuration and metrics", async () => {
-  page.take('Enable the listener');
-  await page.next('Enable the listener');
-  expect(await page.follow('Alerts')).toContain(`${rulesOf('rules.yaml').length} rules found`);
+  page.take('1. Enable the listener');
+  await page.next('1. Enable the listener');
+  expect(await page.follow('2. Load the alert rules')).toContain(
+    `${rulesOf('rules.yaml').length} rules found`,
+  );
   const [, input] = await probe(instance, '/metrics');
   const lint = spawnSync(join(BIN, 'promtool'), ['check', 'metrics'], { input, encoding: 'utf8' });
   expect([lint.stdout + lint.stderr, lint.status]).toEqual(['', 0]);
@@ -134,7 +137,8 @@ test('a healthy broker raises only the alerts for its unreachable sink and its s
   const needed = (await status(admin)).alarms.filter(({ needsPerson }) => needsPerson);
   const alerted = async () => new Set((await query('ALERTS{id!=""}')).map(({ metric }) => metric['id']));
   await soon(alerted).toEqual(new Set(needed.map(({ id }) => id)));
-  await page.follow('Alarms');
+  await page.follow('4. Clear the first alarms');
+  expect(page.left()).toEqual([]);
 });
 
 test('an invalid policy, a lost witness and drained tokens raise their alerts', async () => {
@@ -158,16 +162,17 @@ test('an invalid policy, a lost witness and drained tokens raise their alerts', 
       ),
     ),
   );
-  page.shows('Health checks', (await probe(instance, '/readyz'))[1]);
+  const checks = new Guide('docs/reference/health-checks.md', { cwd: ROOT });
+  checks.shows('HTTP health checks', (await probe(instance, '/readyz'))[1]);
   // Debian does not package grpc-health-probe. test/integration/broker/health.test.ts makes the same call.
-  expect(page.left()).toEqual([expect.stringContaining('grpc-health-probe')]);
+  expect(checks.left()).toEqual([expect.stringContaining('grpc-health-probe')]);
 });
 
 test('every alert uses existing series and evaluates without an error', async () => {
   // With `bool`, a false comparison returns 0 instead of no series. test/with-tools/cluster checks the cluster alerts
   // against a broker's metrics.
   const ofOne = ALERTS.filter(({ expr }) => !expr.includes('lastmile_cluster_'));
-  const compared = ofOne.map(({ expr }) => expr.replaceAll(/ (==|<|>) /g, ' $1 bool '));
+  const compared = ofOne.map(({ expr }) => expr.replaceAll(/ (==|<|>|>=) /g, ' $1 bool '));
   await soon(() => withoutSeries(compared)).toEqual([]);
   const { data } = (await (await fetch(`${prometheus.api}/rules`)).json()) as {
     data: { groups: { rules: { health: string }[] }[] };

@@ -7,8 +7,8 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect, onTestFinished, test } from 'vitest';
 import { parse } from 'yaml';
-import { alertsOf, RULE_FILES } from '../../fakes/alert-rules.ts';
-import { PROMETHEUS_BIN } from '../../fakes/prometheus.ts';
+import { alertsOf, RULE_FILES } from '../../fakes/monitoring/alert-rules.ts';
+import { PROMETHEUS_BIN } from '../../fakes/monitoring/prometheus.ts';
 
 const SHIPPED = fileURLToPath(new URL('../../../deploy/prometheus/', import.meta.url));
 const SCRAPES_PER_SAMPLE = { '15s': 1, '1m': 4 };

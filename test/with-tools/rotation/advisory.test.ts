@@ -1,4 +1,4 @@
-// @module-tag drills
+// @module-tag slow
 
 import { expect, it } from 'vitest';
 import { advisory } from '../../demos/rotation/advisory.ts';

@@ -1,4 +1,4 @@
-// @module-tag drills
+// @module-tag slow
 
 import { expect, it } from 'vitest';
 import { incident } from '../../demos/rotation/incident.ts';

@@ -1,4 +1,4 @@
-// @module-tag sweeps
+// @module-tag slow
 // @module-tag starts-first
 
 /** Kills a real broker at each step of a PIN change or module swap, on tokens that enforce lockout. */
@@ -6,7 +6,9 @@
 import { copyFileSync, readFileSync, symlinkSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { afterAll, afterEach, beforeAll, describe, expect, it, vi } from 'vitest';
-import { PIN_LINES, SWAP_LINES } from '../../fakes/change-steps.ts';
+import { words } from '../../fakes/commands/shell-words.ts';
+import { typeIn } from '../../fakes/commands/terminal.ts';
+import { PIN_LINES, SWAP_LINES } from '../../fakes/instance/change-steps.ts';
 import {
   configureNextPins,
   digestOf,
@@ -16,12 +18,10 @@ import {
   runTokens,
   typeTokens,
   writeNextPins,
-} from '../../fakes/changing-tokens.ts';
-import { FaultyCryptoki } from '../../fakes/faulty-cryptoki.ts';
-import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
-import { allowPayments, operator, status, workload } from '../../fakes/instance-clients.ts';
-import { words } from '../../fakes/shell-words.ts';
-import { typeIn } from '../../fakes/terminal.ts';
+} from '../../fakes/instance/changing-tokens.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
+import { allowPayments, operator, status, workload } from '../../fakes/instance/instance-clients.ts';
+import { FaultyCryptoki } from '../../fakes/modules/faulty-cryptoki.ts';
 import { edit, verifyAudit } from '../../fault/broker/harness.ts';
 import { MODULE } from '../../integration/pkcs11/soft-token.ts';
 import { startOpenCryptoki } from '../modules/opencryptoki-module.ts';
@@ -140,7 +140,9 @@ describe('two tokens of one module', () => {
   it("the guide's steps change the PINs and update the PKCS#11 module, and the audit log records the software change", async () => {
     const cwd = dirname(instance.directory);
     symlinkSync(instance.directory, join(cwd, '.lastmile'));
-    const guide = readFileSync(new URL('../../../docs/guides/maintain-tokens.md', import.meta.url), 'utf8');
+    const guide = ['docs/guides/maintain-tokens.md', 'docs/reference/token-maintenance.md']
+      .map((page) => readFileSync(new URL(`../../../${page}`, import.meta.url), 'utf8'))
+      .join('\n');
     const sections = guide.replaceAll('91aa03c4f6b27e58', (await changes())[1]!.serial).split('\n## ');
     const follow = async (title: string): Promise<void> => {
       for (const line of sections.find((text) => text.startsWith(title))!.match(/(?<=^lastmile ).*/gm)!)
@@ -149,6 +151,7 @@ describe('two tokens of one module', () => {
     writeNextPins(instance.directory, 'a', 'b');
     configureNextPins(instance.directory);
     await follow('Change a PIN');
+    await follow('Other brokers that use the PIN');
     // Token a returns to its old PIN. Token b keeps its new PIN as `next_pin` through the following restarts.
     edit(
       join(instance.directory, 'lastmile.yaml'),

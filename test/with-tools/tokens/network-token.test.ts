@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag slow
 
 import { chmodSync, existsSync, readFileSync, rmSync } from 'node:fs';
 import net from 'node:net';

@@ -1,7 +1,7 @@
-// @module-tag sweeps
+// @module-tag slow
 
 import { afterEach, expect, it } from 'vitest';
-import { randomFrom, SEED } from '../../fakes/seed.ts';
+import { randomFrom, SEED } from '../../fakes/runner/seed.ts';
 import { becomes, FaultyTokens } from '../../fault/tokens/harness.ts';
 
 const nextRandom = randomFrom(SEED);

@@ -6,12 +6,12 @@
 import { execFileSync } from 'node:child_process';
 import { dirname, join } from 'node:path';
 import { expect, it } from 'vitest';
-import { configureNextPins, typeTokens, writeNextPins } from '../../fakes/changing-tokens.ts';
-import { FaultyCryptoki } from '../../fakes/faulty-cryptoki.ts';
-import { type RunningInstance, serveInstance, startInstance } from '../../fakes/instance.ts';
-import { operator, status, tokenOf, workload } from '../../fakes/instance-clients.ts';
-import { words } from '../../fakes/shell-words.ts';
-import { typeIn } from '../../fakes/terminal.ts';
+import { words } from '../../fakes/commands/shell-words.ts';
+import { typeIn } from '../../fakes/commands/terminal.ts';
+import { configureNextPins, typeTokens, writeNextPins } from '../../fakes/instance/changing-tokens.ts';
+import { type RunningInstance, serveInstance, startInstance } from '../../fakes/instance/instance.ts';
+import { operator, status, tokenOf, workload } from '../../fakes/instance/instance-clients.ts';
+import { FaultyCryptoki } from '../../fakes/modules/faulty-cryptoki.ts';
 import { edit, killTokenWorker, Load } from '../../fault/broker/harness.ts';
 import { MODULE } from '../../integration/pkcs11/soft-token.ts';
 

@@ -1,14 +1,14 @@
-// @module-tag long
+// @module-tag slow
 
 /** Exchanges backups between this build and release 0.7.0, whose backups lack the lifetimes of renewals. */
 
 import { existsSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
-import { serveInstance, startInstance } from '../../fakes/instance.ts';
-import { workload } from '../../fakes/instance-clients.ts';
+import { MAIN, runCommand } from '../../fakes/commands/run-command.ts';
+import { serveInstance, startInstance } from '../../fakes/instance/instance.ts';
+import { workload } from '../../fakes/instance/instance-clients.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
-import { MAIN, runCommand } from '../../fakes/run-command.ts';
 import { OldRelease } from '../cluster/old-release.ts';
 
 const release = new OldRelease('d82c93cce');

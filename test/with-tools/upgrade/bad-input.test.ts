@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag slow
 
 /** Tests upgrades to broken builds, and faults and concurrent changes during an upgrade. */
 
@@ -7,9 +7,9 @@ import { cpSync, existsSync, mkdirSync, readFileSync, renameSync, rmSync, writeF
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { STATE_SCHEMA } from '../../../broker/state/sqlite/database.ts';
-import { NEWER_STATE, upgrade } from '../../fakes/builds.ts';
-import { entries, refusal, status, tokenOf } from '../../fakes/instance-clients.ts';
-import { canMount } from '../../fakes/mounting.ts';
+import { NEWER_STATE, upgrade } from '../../fakes/instance/builds.ts';
+import { entries, refusal, status, tokenOf } from '../../fakes/instance/instance-clients.ts';
+import { canMount } from '../../fakes/system/mounting.ts';
 import { descendants, isRunning, until } from '../../fault/broker/harness.ts';
 import { startUnderLoad, type UnderLoad } from './under-load.ts';
 

@@ -1,13 +1,13 @@
-// @module-tag long
+// @module-tag slow
 
 /** Runs a cluster whose leader is release 0.7.0 and whose other member is this build. The tests run in order. */
 
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
-import { type ClusterBroker, startCluster } from '../../fakes/cluster.ts';
-import { FaultyCryptoki } from '../../fakes/faulty-cryptoki.ts';
-import { PAYMENTS, refusal } from '../../fakes/instance-clients.ts';
-import { MODULE } from '../../fakes/instance-tokens.ts';
-import { MAIN } from '../../fakes/run-command.ts';
+import { type ClusterBroker, startCluster } from '../../fakes/cluster/cluster.ts';
+import { MAIN } from '../../fakes/commands/run-command.ts';
+import { PAYMENTS, refusal } from '../../fakes/instance/instance-clients.ts';
+import { MODULE } from '../../fakes/instance/instance-tokens.ts';
+import { FaultyCryptoki } from '../../fakes/modules/faulty-cryptoki.ts';
 import { interruptCreation, leftoverAlarms, useOnlyToken } from '../cluster/leftovers.ts';
 import { OldRelease } from '../cluster/old-release.ts';
 import { BACK, cliOf, install, newCli, PATIENTLY, succeeds } from './previous-release.ts';

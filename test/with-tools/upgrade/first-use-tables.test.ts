@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag slow
 
 /** Rollbacks, snapshots and restores with release 0.6.0, around the use of a first-use table. The tests run in order. */
 
@@ -7,15 +7,15 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 import { StateStore } from '../../../broker/state/sqlite/database.ts';
 import { AcceptedReadRows } from '../../../broker/state/tables/accepted-read-rows.ts';
-import { type ClusterBroker, type RunningCluster, startCluster } from '../../fakes/cluster.ts';
+import { type ClusterBroker, type RunningCluster, startCluster } from '../../fakes/cluster/cluster.ts';
 import {
   MAIN,
   type RunningInstance,
   runLastmile,
   serveInstance,
   startInstance,
-} from '../../fakes/instance.ts';
-import { type At, operator, workload } from '../../fakes/instance-clients.ts';
+} from '../../fakes/instance/instance.ts';
+import { type At, operator, workload } from '../../fakes/instance/instance-clients.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
 import { BACK, install, NEWER, PATIENTLY, refuses, release, succeeds, upgrade } from './previous-release.ts';
 

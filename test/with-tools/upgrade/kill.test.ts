@@ -1,15 +1,15 @@
-// @module-tag sweeps
+// @module-tag slow
 // @module-tag starts-first
 
 /** Sends SIGKILL to the old broker, the new broker or the supervisor process at each upgrade step. */
 
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { STEPS } from '../../../broker/server/upgrade/messages.ts';
-import { type Step, upgrade } from '../../fakes/builds.ts';
-import { freePort } from '../../fakes/free-port.ts';
-import { entries } from '../../fakes/instance-clients.ts';
+import { type Step, upgrade } from '../../fakes/instance/builds.ts';
+import { entries } from '../../fakes/instance/instance-clients.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
-import { probe } from '../../fakes/scraper.ts';
+import { probe } from '../../fakes/monitoring/scraper.ts';
+import { freePort } from '../../fakes/network/free-port.ts';
 import { descendants, isRunning, until } from '../../fault/broker/harness.ts';
 import { startUnderLoad, type UnderLoad } from './under-load.ts';
 

@@ -1,12 +1,12 @@
-// @module-tag long
+// @module-tag slow
 
 /** A member loses a key in a cluster with release 0.7.0, whose heartbeats list no versions. The tests run in order. */
 
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
-import { type ClusterBroker, startCluster } from '../../fakes/cluster.ts';
-import { HidingCryptoki } from '../../fakes/hiding-cryptoki.ts';
-import { readProfile, refusal } from '../../fakes/instance-clients.ts';
-import { MAIN } from '../../fakes/run-command.ts';
+import { type ClusterBroker, startCluster } from '../../fakes/cluster/cluster.ts';
+import { MAIN } from '../../fakes/commands/run-command.ts';
+import { readProfile, refusal } from '../../fakes/instance/instance-clients.ts';
+import { HidingCryptoki } from '../../fakes/modules/hiding-cryptoki.ts';
 import { OldRelease } from '../cluster/old-release.ts';
 import { BACK, cliOf, install, newCli, PATIENTLY, succeeds } from './previous-release.ts';
 

@@ -1,13 +1,13 @@
-// @module-tag long
+// @module-tag slow
 
 /** Runs this release's policy terms, alarms, tables and audit entries beside release 0.6.0. The tests run in order. */
 
 import { readdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
-import { type ClusterBroker, type RunningCluster, startCluster } from '../../fakes/cluster.ts';
-import { startInstance } from '../../fakes/instance.ts';
-import { type At, BILLING, PAYMENTS, readProfile, refusal } from '../../fakes/instance-clients.ts';
+import { type ClusterBroker, type RunningCluster, startCluster } from '../../fakes/cluster/cluster.ts';
+import { startInstance } from '../../fakes/instance/instance.ts';
+import { type At, BILLING, PAYMENTS, readProfile, refusal } from '../../fakes/instance/instance-clients.ts';
 import { editYaml, putFile } from '../../fakes/instance-config.ts';
 import {
   BACK,

@@ -7,8 +7,9 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
 import type { LastmileClient } from '../../../broker/client/client.ts';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
-import { Builds, upgrade } from '../../fakes/builds.ts';
-import type { RunningInstance } from '../../fakes/instance.ts';
+import { typeIn } from '../../fakes/commands/terminal.ts';
+import { Builds, upgrade } from '../../fakes/instance/builds.ts';
+import type { RunningInstance } from '../../fakes/instance/instance.ts';
 import {
   operator,
   PAYMENTS,
@@ -17,8 +18,7 @@ import {
   tokenOf,
   untilStatus,
   workload,
-} from '../../fakes/instance-clients.ts';
-import { typeIn } from '../../fakes/terminal.ts';
+} from '../../fakes/instance/instance-clients.ts';
 import { edit, isRunning } from '../../fault/broker/harness.ts';
 import { startTreasury, writeProfiles } from '../../integration/approvals/treasury.ts';
 

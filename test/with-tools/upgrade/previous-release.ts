@@ -3,10 +3,10 @@
 import { rmSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'vitest';
-import type { At } from '../../fakes/instance-clients.ts';
-import { MAIN, runCommand } from '../../fakes/run-command.ts';
-import { words } from '../../fakes/shell-words.ts';
-import { type Ended, typeIn } from '../../fakes/terminal.ts';
+import { MAIN, runCommand } from '../../fakes/commands/run-command.ts';
+import { words } from '../../fakes/commands/shell-words.ts';
+import { type Ended, typeIn } from '../../fakes/commands/terminal.ts';
+import type { At } from '../../fakes/instance/instance-clients.ts';
 import { OldRelease } from '../cluster/old-release.ts';
 
 export const BACK = 'upgrade --back --reason slower';

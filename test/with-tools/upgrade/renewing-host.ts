@@ -4,10 +4,16 @@ import { appendFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { expect } from 'vitest';
 import { unaryMethod } from '../../../broker/client/unary-method.ts';
-import { createCa } from '../../../broker/server/dev/pki.ts';
-import { type At, issueSvid, rawCall, rawClient, readProfile } from '../../fakes/instance-clients.ts';
+import { createCa } from '../../../broker/server/ca/pki.ts';
+import { keyDigest, newKeyPem, renewalRequest } from '../../fakes/certificates/renewal-request.ts';
+import {
+  type At,
+  issueSvid,
+  rawCall,
+  rawClient,
+  readProfile,
+} from '../../fakes/instance/instance-clients.ts';
 import { editYaml, putFile } from '../../fakes/instance-config.ts';
-import { keyDigest, newKeyPem, renewalRequest } from '../../fakes/renewal-request.ts';
 
 export const HOST = 'spiffe://example.org/hosts/app';
 

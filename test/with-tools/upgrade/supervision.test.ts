@@ -1,11 +1,11 @@
-// @module-tag long
+// @module-tag slow
 
 /** The shipped unit under systemd as PID 1: the watchdog, rejected files, journal priorities and missing add-ons. */
 
 import { cpSync, readFileSync, realpathSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { MAIN } from '../../fakes/instance.ts';
+import { MAIN } from '../../fakes/instance/instance.ts';
 import { BootedSystemd } from '../deploy/booted-systemd.ts';
 import { IS_ROOT, put } from '../deploy/own-root.ts';
 

@@ -6,9 +6,9 @@
 import { readdirSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'vitest';
-import { Builds } from '../../fakes/builds.ts';
-import { type InstanceSettings, startInstance } from '../../fakes/instance.ts';
-import { operator, status, workload } from '../../fakes/instance-clients.ts';
+import { Builds } from '../../fakes/instance/builds.ts';
+import { type InstanceSettings, startInstance } from '../../fakes/instance/instance.ts';
+import { operator, status, workload } from '../../fakes/instance/instance-clients.ts';
 import {
   findings,
   isRunning,

@@ -1,6 +1,6 @@
 import { beforeEach, describe, expect, test } from 'vitest';
 import type { ApprovalPolicy, Approver } from '../../../../policy/quorum.ts';
-import { makePasskey, type Passkey, passkeyAssertion } from '../../../../test/fakes/passkey.ts';
+import { makePasskey, type Passkey, passkeyAssertion } from '../../../../test/fakes/approvals/passkey.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import type {
   ApprovalDetail,

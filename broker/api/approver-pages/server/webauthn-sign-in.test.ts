@@ -1,6 +1,6 @@
 import { beforeEach, describe, expect, test } from 'vitest';
 import type { ApprovalPolicy, Approver } from '../../../../policy/quorum.ts';
-import { makePasskey, type Passkey, passkeyAssertion } from '../../../../test/fakes/passkey.ts';
+import { makePasskey, type Passkey, passkeyAssertion } from '../../../../test/fakes/approvals/passkey.ts';
 import { SignInRefused, SignIns } from './webauthn-sign-in.ts';
 
 const ORIGIN = 'https://localhost:7445';

@@ -1,6 +1,6 @@
 import { rootCertificates } from 'node:tls';
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { callFor } from '../../../../test/fakes/key-use-fixture.ts';
+import { callFor } from '../../../../test/fakes/key-use/key-use-fixture.ts';
 import { leafHash } from '../../../audit/tlog/hash.ts';
 import { brokerBinding, tlsKeyDigest } from '../../../proto/broker-evidence.ts';
 import { serveBrokerAttestation } from './broker-attestation-service.ts';

@@ -1,12 +1,17 @@
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
-import { AuditLogFixture, draftOf } from '../../../../test/fakes/audit-log-fixture.ts';
-import { callerOf, callFor, KeyUseFixture, policyOf } from '../../../../test/fakes/key-use-fixture.ts';
+import { AuditLogFixture, draftOf } from '../../../../test/fakes/audit/audit-log-fixture.ts';
+import {
+  callerOf,
+  callFor,
+  KeyUseFixture,
+  policyOf,
+} from '../../../../test/fakes/key-use/key-use-fixture.ts';
 import {
   ALICE,
   callAdmin,
   OPERATORS_POLICY,
   operatorServicesOf,
-} from '../../../../test/fakes/operator-services.ts';
+} from '../../../../test/fakes/key-use/operator-services.ts';
 import type { Sequencer } from '../../../audit/sequencer.ts';
 import { codec } from '../../../proto/codec.ts';
 import { operatorHandlers } from '../../operator-service.ts';

@@ -1,5 +1,5 @@
 import { beforeEach, expect, test } from 'vitest';
-import { callerOf, callFor } from '../../../../test/fakes/key-use-fixture.ts';
+import { callerOf, callFor } from '../../../../test/fakes/key-use/key-use-fixture.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import { codec } from '../../../proto/codec.ts';
 import type { Confirmed__Output } from '../../../proto/gen/lastmile/v1/Confirmed.ts';

@@ -1,12 +1,12 @@
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import { compilePolicy } from '../../../../policy/decide/compile.ts';
-import { KeyUseFixture, policyOf } from '../../../../test/fakes/key-use-fixture.ts';
+import { KeyUseFixture, policyOf } from '../../../../test/fakes/key-use/key-use-fixture.ts';
 import {
   ALICE,
   callAdmin,
   OPERATORS_POLICY,
   operatorServicesOf,
-} from '../../../../test/fakes/operator-services.ts';
+} from '../../../../test/fakes/key-use/operator-services.ts';
 import type { MembershipControl } from './membership-service.ts';
 
 const KEY = Buffer.alloc(32).toString('base64');

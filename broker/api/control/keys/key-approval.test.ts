@@ -1,8 +1,8 @@
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { requiredApprovalRules } from '../../../../policy/decide/rule-quorum.ts';
-import { People } from '../../../../test/fakes/approvers.ts';
-import { KeyUseFixture, policyOf } from '../../../../test/fakes/key-use-fixture.ts';
-import { ALICE, callAdmin, operatorServicesOf } from '../../../../test/fakes/operator-services.ts';
+import { People } from '../../../../test/fakes/approvals/approvers.ts';
+import { KeyUseFixture, policyOf } from '../../../../test/fakes/key-use/key-use-fixture.ts';
+import { ALICE, callAdmin, operatorServicesOf } from '../../../../test/fakes/key-use/operator-services.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import type { OperatorServices } from '../../operator-service.ts';
 

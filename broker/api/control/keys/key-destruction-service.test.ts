@@ -1,5 +1,6 @@
 import { afterEach, beforeEach, expect, it } from 'vitest';
-import { AuditLogFixture, draftOf } from '../../../../test/fakes/audit-log-fixture.ts';
+import { AuditLogFixture, draftOf } from '../../../../test/fakes/audit/audit-log-fixture.ts';
+import { logEvidenceOf } from '../../../../test/fakes/audit/log-evidence.ts';
 import {
   API,
   callerOf,
@@ -8,10 +9,13 @@ import {
   KeyUseFixture,
   POLICY,
   policyOf,
-} from '../../../../test/fakes/key-use-fixture.ts';
-import { logEvidenceOf } from '../../../../test/fakes/log-evidence.ts';
-import { callAdmin, OPERATORS_POLICY, operatorServicesOf } from '../../../../test/fakes/operator-services.ts';
-import { scheduleClock } from '../../../../test/fakes/schedule-clock.ts';
+} from '../../../../test/fakes/key-use/key-use-fixture.ts';
+import {
+  callAdmin,
+  OPERATORS_POLICY,
+  operatorServicesOf,
+} from '../../../../test/fakes/key-use/operator-services.ts';
+import { scheduleClock } from '../../../../test/fakes/key-use/schedule-clock.ts';
 import { OwnHistory } from '../../../audit/history/own-history.ts';
 import type { LogReader } from '../../../audit/reader/log-reader.ts';
 import { Failure } from '../../../common/errors/failure.ts';
@@ -230,7 +234,7 @@ it('DestroyKeyVersion needs `despite_gaps` after a restore, and has approvers si
     unseen: expect.stringContaining('was restored'),
   });
   expect(fixture.log.of('method').at(-1).detail).toMatchObject({ ...overrides, without: gap });
-  expect(destructions.list()[0].done).toEqual([gap, 'despite reads']);
+  expect(destructions.list()).toMatchObject([{ without: [gap], despiteReads: true }]);
   await destructions.close();
 });
 

@@ -7,14 +7,14 @@ import {
   KeyUseFixture,
   POLICY,
   policyOf,
-} from '../../../../test/fakes/key-use-fixture.ts';
+} from '../../../../test/fakes/key-use/key-use-fixture.ts';
 import {
   ALICE,
   callAdmin,
   OPERATORS_POLICY,
   operatorServicesOf,
-} from '../../../../test/fakes/operator-services.ts';
-import { withoutUses } from '../../../../test/fakes/rotating-fixture.ts';
+} from '../../../../test/fakes/key-use/operator-services.ts';
+import { withoutUses } from '../../../../test/fakes/key-use/rotating-fixture.ts';
 import { KeyLifecycle } from '../../../keys/lifecycle/key-lifecycle.ts';
 import { Rotations } from '../../../keys/rotation/key-rotation.ts';
 import { asPort } from '../../../state/sqlite/port.ts';

@@ -1,6 +1,10 @@
 import { expect, it, onTestFinished } from 'vitest';
-import { KeyUseFixture, policyOf } from '../../../../test/fakes/key-use-fixture.ts';
-import { callAdmin, OPERATORS_POLICY, operatorServicesOf } from '../../../../test/fakes/operator-services.ts';
+import { KeyUseFixture, policyOf } from '../../../../test/fakes/key-use/key-use-fixture.ts';
+import {
+  callAdmin,
+  OPERATORS_POLICY,
+  operatorServicesOf,
+} from '../../../../test/fakes/key-use/operator-services.ts';
 import { isRetired } from '../../../state/tables/key-rows.ts';
 
 it('RetireKeyVersions rejects bad input, works in pages, and leaves active versions', async () => {
@@ -12,7 +16,7 @@ it('RetireKeyVersions rejects bad input, works in pages, and leaves active versi
   for (let version = 2; version <= 19; version++)
     await catalog.changeStates([await administration.prepareNext(key, [], '')], 'active');
   const old = catalog.versions(key).slice(0, 17);
-  await catalog.changeStates(old, 'deactivated', [], undefined, '2020-01-01T00:00:00.000Z');
+  await catalog.changeStates(old, 'deactivated', [], undefined, { stateSince: '2020-01-01T00:00:00.000Z' });
   fixture.policy = policyOf(OPERATORS_POLICY);
   const retire = (more: object) =>
     callAdmin(operatorServicesOf(fixture), 'RetireKeyVersions', {

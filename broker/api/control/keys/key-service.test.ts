@@ -1,6 +1,10 @@
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
-import { KeyUseFixture, policyOf } from '../../../../test/fakes/key-use-fixture.ts';
-import { callAdmin, OPERATORS_POLICY, operatorServicesOf } from '../../../../test/fakes/operator-services.ts';
+import { KeyUseFixture, policyOf } from '../../../../test/fakes/key-use/key-use-fixture.ts';
+import {
+  callAdmin,
+  OPERATORS_POLICY,
+  operatorServicesOf,
+} from '../../../../test/fakes/key-use/operator-services.ts';
 
 let fixture: KeyUseFixture;
 beforeEach(async () => {

@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
-import { awkward } from '../../../../test/fakes/awkward-store.ts';
+import { awkward } from '../../../../test/fakes/cluster/awkward-store.ts';
 import {
   API,
   everyUse,
@@ -7,8 +7,12 @@ import {
   KEYS,
   KeyUseFixture,
   policyOf,
-} from '../../../../test/fakes/key-use-fixture.ts';
-import { callAdmin, OPERATORS_POLICY, operatorServicesOf } from '../../../../test/fakes/operator-services.ts';
+} from '../../../../test/fakes/key-use/key-use-fixture.ts';
+import {
+  callAdmin,
+  OPERATORS_POLICY,
+  operatorServicesOf,
+} from '../../../../test/fakes/key-use/operator-services.ts';
 import type { KeyState } from '../../../keys/key-state.ts';
 import { MinDecryptVersions } from '../../../keys/lifecycle/min-decrypt-versions.ts';
 import { RestrictionWrites } from '../../../state/restriction-writes.ts';

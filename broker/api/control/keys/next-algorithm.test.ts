@@ -7,8 +7,12 @@ import {
   KeyUseFixture,
   OTHER,
   policyOf,
-} from '../../../../test/fakes/key-use-fixture.ts';
-import { callAdmin, OPERATORS_POLICY, operatorServicesOf } from '../../../../test/fakes/operator-services.ts';
+} from '../../../../test/fakes/key-use/key-use-fixture.ts';
+import {
+  callAdmin,
+  OPERATORS_POLICY,
+  operatorServicesOf,
+} from '../../../../test/fakes/key-use/operator-services.ts';
 
 const key = 'app/k';
 let fixture: KeyUseFixture;

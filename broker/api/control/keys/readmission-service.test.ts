@@ -1,16 +1,16 @@
 // @module-tag heavy
 
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
-import type { FakeToken } from '../../../../test/fakes/fake-token.ts';
-import { failureOf, KeyUseFixture, policyOf } from '../../../../test/fakes/key-use-fixture.ts';
+import { failureOf, KeyUseFixture, policyOf } from '../../../../test/fakes/key-use/key-use-fixture.ts';
 import {
   ALICE,
   callAdmin,
   OPERATORS_POLICY,
   operatorServicesOf,
-} from '../../../../test/fakes/operator-services.ts';
-import { withoutUses } from '../../../../test/fakes/rotating-fixture.ts';
-import { scheduleClock } from '../../../../test/fakes/schedule-clock.ts';
+} from '../../../../test/fakes/key-use/operator-services.ts';
+import { withoutUses } from '../../../../test/fakes/key-use/rotating-fixture.ts';
+import { scheduleClock } from '../../../../test/fakes/key-use/schedule-clock.ts';
+import type { FakeToken } from '../../../../test/fakes/tokens/fake-token.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import { catalogEntryOf } from '../../../keys/key-catalog.ts';
 import { KeyLifecycle } from '../../../keys/lifecycle/key-lifecycle.ts';

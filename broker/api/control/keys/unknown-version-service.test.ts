@@ -1,9 +1,13 @@
 // @module-tag heavy
 
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
-import { People } from '../../../../test/fakes/approvers.ts';
-import { KeyUseFixture, policyOf } from '../../../../test/fakes/key-use-fixture.ts';
-import { callAdmin, OPERATORS_POLICY, operatorServicesOf } from '../../../../test/fakes/operator-services.ts';
+import { People } from '../../../../test/fakes/approvals/approvers.ts';
+import { KeyUseFixture, policyOf } from '../../../../test/fakes/key-use/key-use-fixture.ts';
+import {
+  callAdmin,
+  OPERATORS_POLICY,
+  operatorServicesOf,
+} from '../../../../test/fakes/key-use/operator-services.ts';
 import type { LogQueries } from '../../../audit/query/queries.ts';
 import type { KeyVersion } from '../../../keys/key-catalog.ts';
 import { UnknownVersions } from '../../../keys/unknown/unknown-versions.ts';

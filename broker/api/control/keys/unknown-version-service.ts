@@ -8,7 +8,6 @@ import { Failure } from '../../../common/errors/failure.ts';
 import { sha256Text } from '../../../keys/algorithms.ts';
 import { type KeyVersion, settingsOf } from '../../../keys/key-catalog.ts';
 import { type Adoption, planAdoption } from '../../../keys/unknown/adoption.ts';
-import type { Dismissals } from '../../../keys/unknown/dismissals.ts';
 import type { LoggedStates } from '../../../keys/unknown/logged-states.ts';
 import type { UnknownObject, UnknownVersions } from '../../../keys/unknown/unknown-versions.ts';
 import { guessCounterOf } from '../../../keyuse/enforcement/guess-counter.ts';
@@ -17,6 +16,7 @@ import type { DismissUnknownVersionsRequest__Output } from '../../../proto/gen/l
 import { MAX_UNKNOWN_OBJECTS } from '../../../proto/methods.ts';
 import type { Port } from '../../../state/sqlite/port.ts';
 import type { BudgetRows } from '../../../state/tables/budget-rows.ts';
+import type { Dismissals } from '../../../state/tables/object-dismissals.ts';
 import {
   type OperatorMethods,
   type Permission,

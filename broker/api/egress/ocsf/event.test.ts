@@ -6,7 +6,7 @@ import {
   samplesOf,
   TIME,
   WORKLOAD,
-} from '../../../../test/fakes/entry-samples.ts';
+} from '../../../../test/fakes/audit/entry-samples.ts';
 import { ENTRY_KINDS } from '../../../audit/entry/entry-format.ts';
 import { leafHash } from '../../../audit/tlog/hash.ts';
 import { OCSF_LINE_START, ocsfLine } from './event.ts';

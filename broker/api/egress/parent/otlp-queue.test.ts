@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
-import { expectRemedy } from '../../../../test/fakes/alarms.ts';
+import { expectRemedy } from '../../../../test/fakes/monitoring/alarms.ts';
 import { warningsOf } from '../../../common/alarms/alarm.ts';
 import { OtlpQueue } from './otlp-queue.ts';
 

@@ -24,6 +24,7 @@ import { IncomingStreams } from './incoming-streams.ts';
 import { hasInvalidAuthority, rejectInvalidAuthority } from './invalid-authority.ts';
 import { Listener } from './listener.ts';
 import { MAX_RECEIVE_BYTES } from './open-calls.ts';
+import { fullReporter, shareSockets } from './opening/headroom.ts';
 import { Http2Sessions } from './opening/http2-sessions.ts';
 import { Pages } from './pages.ts';
 
@@ -82,6 +83,12 @@ const channel = connectToParent({
       case GatewayFrame.Certificates:
         renew(JSON.parse(payload.toString('utf8')) as TlsMaterial);
         channel.send(GatewayFrame.Renewed, id);
+        return;
+      case GatewayFrame.Sockets:
+        if (running !== undefined) shareSockets(id, running.listener.headroom, running.pages);
+        return;
+      case GatewayFrame.Ping:
+        channel.send(GatewayFrame.Ping, 0);
         return;
       case GatewayFrame.Accept:
         mayAccept.resolve();
@@ -157,6 +164,7 @@ async function start(configuration: GatewayConfiguration & InheritedSockets): Pr
       endIfDrained();
     },
     refused: refuse,
+    refusedClient: (client) => channel.send(GatewayFrame.RefusedClient, 0, json(client)),
   });
   const incomingStreams = new IncomingStreams(configuration.maxDeadlineMs);
   const calls = new Calls(configuration, channel, listener, incomingStreams, lifetimes);
@@ -232,6 +240,7 @@ async function start(configuration: GatewayConfiguration & InheritedSockets): Pr
   dropPrivileges(user);
   dropPermissions(['net', 'fs.read']);
   pages?.open();
+  const reportFull = fullReporter(listener.headroom, configuration, channel);
   setInterval(() => {
     for (const [reason, count] of refused) channel.send(GatewayFrame.Refused, count, Buffer.from(reason));
     refused.clear();
@@ -241,6 +250,7 @@ async function start(configuration: GatewayConfiguration & InheritedSockets): Pr
     calls.sweep(now);
     incomingStreams.sweep(now);
     listener.closeInactive(now);
+    reportFull();
     endIfDrained();
   }, SWEEP_MS).unref();
   if (!isWaiting) sayReady();

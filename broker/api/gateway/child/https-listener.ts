@@ -54,10 +54,13 @@ export class HttpListener {
   /** The chunk being parsed. Set only for plain HTTP. */
   #reading: Buffer | undefined;
   #isOpen = false;
+  #maxConnections: number;
+  #sockets = Infinity;
 
   constructor(handlers: HttpsHandlers, secure?: Server) {
     const server = secure ?? this.#plainServer();
     this.#handlers = handlers;
+    this.#maxConnections = handlers.maxConnections;
     this.#connections = new UnauthenticatedPool(handlers.maxConnections);
     this.#server = server;
     server.timeout = INACTIVITY_TIMEOUT_MS;
@@ -85,7 +88,14 @@ export class HttpListener {
   }
 
   resize(maxConnections: number): void {
-    this.#connections.most = maxConnections;
+    this.#maxConnections = maxConnections;
+    this.#connections.most = Math.min(maxConnections, this.#sockets);
+  }
+
+  /** Keeps the connections within the process's descriptors, so that a newcomer can still evict one. */
+  setSockets(count: number): void {
+    this.#sockets = Math.max(1, count);
+    this.resize(this.#maxConnections);
   }
 
   /** Resolves when all responses are sent. HTTP/1.1 has no GOAWAY, so clients get `lingerMs` for one more request. */

@@ -9,7 +9,7 @@ import { IdentityError, type WorkloadIdentity } from '../../../identity/identity
 import { ClientTrust } from '../../../identity/x509/client-trust.ts';
 import { chainOf } from '../../../identity/x509/peer-chain.ts';
 import { verifyX509Svid } from '../../../identity/x509/x509-svid.ts';
-import type { GatewayConfiguration, Refusal, RefusedPeer, TlsMaterial } from '../protocol.ts';
+import type { GatewayConfiguration, Refusal, RefusedClient, RefusedPeer, TlsMaterial } from '../protocol.ts';
 import {
   NOT_ATTESTED,
   refusedPeer,
@@ -28,7 +28,9 @@ import {
 } from './local-failures.ts';
 import { captureHandshake, type HandshakeInfo, secureContext, tcpPeerOf } from './opening/handshake.ts';
 import { HandshakeQueue } from './opening/handshake-queue.ts';
+import { Headroom } from './opening/headroom.ts';
 import { balancerMatcher, type Peer, readProxyHeader } from './opening/proxy-protocol.ts';
+import { RefusedClients } from './refused-clients.ts';
 import { RefusedConnections } from './refused-connections.ts';
 import { keyOf, type SocketAddresses, UNKNOWN, UnauthenticatedPool } from './unauthenticated-pool.ts';
 import { MemoryQuota, Workload } from './workload.ts';
@@ -86,6 +88,8 @@ interface ListenerHandlers {
   closed(connection: Connection): void;
   /** `peer` returns the client's details for the operational log. */
   refused(reason: Refusal, peer?: () => RefusedPeer): void;
+  /** Only the workload listener calls it. */
+  refusedClient(client: RefusedClient): void;
 }
 
 /**
@@ -101,6 +105,7 @@ interface ListenerHandlers {
  * - A client whose only fault is an expired chain or a connection limit goes to `RefusedConnections`, which tells it so.
  */
 export class Listener {
+  readonly headroom: Headroom = new Headroom(() => this.#byNumber.size - this.#unattested.size);
   readonly #configuration: GatewayConfiguration;
   readonly #handlers: ListenerHandlers;
   readonly #tcp: TcpServer;
@@ -111,6 +116,7 @@ export class Listener {
   readonly #unauthenticated: UnauthenticatedPool;
   readonly #handshakes = new HandshakeQueue();
   readonly #refused = new RefusedConnections();
+  readonly #refusedClients: RefusedClients;
   /** Evicted connections whose handshake failure has not been reported yet. */
   #evicted = 0;
   readonly #workloads = new Map<string, Workload>();
@@ -132,6 +138,7 @@ export class Listener {
     const greet = (socket: TLSSocket) =>
       this.#handshakeInfo.set(socket, captureHandshake(socket, this.#peerOf(socket)));
     this.#trust = new ClientTrust(configuration.trustDomain, configuration.tls);
+    this.#refusedClients = new RefusedClients(this.#trust.bundles);
     this.#tls = createTlsServer({
       ...secureContext(configuration.tls, this.#trust),
       requestCert: true,
@@ -154,7 +161,13 @@ export class Listener {
         this.#refuse({ reason: 'too-many-connections' }, socket);
         return;
       }
-      const leaf = this.#handshakeInfo.get(socket)?.leaf;
+      const handshake = this.#handshakeInfo.get(socket);
+      const leaf = handshake?.leaf;
+      // A Node client that rejects the broker's certificate sends no alert. It hangs up before it shows its own.
+      if (error.code === 'ECONNRESET' && handshake !== undefined && leaf === undefined) {
+        this.#refuse({ reason: 'broker-not-believed' }, socket);
+        return;
+      }
       const shown = leaf && this.#verifyChain(chainOf(leaf));
       const ours = shown && ('fault' in shown ? shown.fault : 'accepted');
       this.#refuse(verdictOfTls(error, socket, ours), socket);
@@ -197,6 +210,7 @@ export class Listener {
     });
     const shrunk = trust.shrunkSince(this.#trust).map((trustDomain) => `spiffe://${trustDomain}/`);
     this.#trust = trust;
+    this.#refusedClients.renew(trust.bundles);
     this.resize();
     for (const connection of this.#byNumber.values()) {
       connection.maxAgeMs = trust.maxConnectionAgeOf(connection.workload.spiffeId);
@@ -208,7 +222,6 @@ export class Listener {
   }
 
   resize(): void {
-    this.#unauthenticated.most = unauthenticatedLimit(this.#configuration);
     this.#isBalancer = balancersIn(this.#configuration);
     // Node reads this for each connection. `#secured` makes the final decision either way.
     Object.assign(this.#tls, { rejectUnauthorized: this.#mayOpenSslRefuse });
@@ -297,6 +310,10 @@ export class Listener {
 
   /** Gives the socket an unauthenticated slot. Returns false and rejects the socket if none is available. */
   #reserveSlot(socket: Socket, { address }: Peer): boolean {
+    this.#unauthenticated.most = Math.min(
+      unauthenticatedLimit(this.#configuration),
+      this.headroom.freeSockets,
+    );
     // Only a handshake lets the gateway name the limit to a client that is beyond it.
     const isWorthHandshake = this.#refused.isCheap || this.#limitReached(address) === undefined;
     const leaving = isWorthHandshake
@@ -335,7 +352,11 @@ export class Listener {
   }
 
   #limitReachedBy(socket: TLSSocket, spiffeId: string): ConnectionLimit | undefined {
-    return this.#limitReached(this.#peerOf(socket).address, this.#workloads.get(spiffeId)?.connections);
+    const { address } = this.#peerOf(socket);
+    const limit = this.#limitReached(address, this.#workloads.get(spiffeId)?.connections);
+    // A workload that has used up only its own share leaves room for the others.
+    this.headroom.noteDecision(limit && (() => this.#limitReached(address)));
+    return limit;
   }
 
   #secured(socket: TLSSocket): void {
@@ -471,6 +492,9 @@ export class Listener {
       verdict.reason,
       verdict.why === undefined ? undefined : () => refusedPeer(verdict, peer, leaf),
     );
+    if (leaf === undefined || this.#configuration.role !== 'workload') return;
+    const client = this.#refusedClients.describe(verdict.reason, leaf);
+    if (client !== undefined) this.#handlers.refusedClient(client);
   }
 }
 

@@ -104,6 +104,10 @@ export class Pages {
     return this.#waiting.size === 0;
   }
 
+  setSockets(count: number): void {
+    this.#listener.setSockets(count);
+  }
+
   resize(maxConnections: number): void {
     this.#listener.resize(maxConnections);
   }

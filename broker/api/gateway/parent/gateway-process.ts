@@ -17,6 +17,7 @@ import {
   type TlsMaterial,
 } from '../protocol.ts';
 import type { GatewayOptions, Responder } from './gateway-supervisor.ts';
+import { HangWatch } from './hang-watch.ts';
 import {
   type Bound,
   type DrainOptions,
@@ -26,7 +27,7 @@ import {
 } from './listener-process.ts';
 import type { ListeningSocket } from './listening-sockets.ts';
 import { PageCallHandler } from './page-call-handler.ts';
-import { readPeer, readRefusedPeer, traceOf, withMetadata } from './payloads.ts';
+import { readPeer, readRefusedClient, readRefusedPeer, traceOf, withMetadata } from './payloads.ts';
 import { PendingTraces } from './pending-traces.ts';
 
 /** Twice a correct gateway's limit on requests in flight. */
@@ -56,6 +57,10 @@ export class GatewayProcess {
   readonly #waiting = new TransientMap<number, Reply>();
   readonly #pendingTraces = new PendingTraces();
   readonly #pages: PageCallHandler | undefined;
+  readonly #hangs = new HangWatch({
+    ping: () => this.#process.send(GatewayFrame.Ping, 0),
+    kill: (error) => this.#process.kill(error),
+  });
   #instance = 0;
   #maxDeadlineMs: number;
   /** The highest `maxConnections` so far, because lowering the limit closes no connection. */
@@ -93,8 +98,10 @@ export class GatewayProcess {
       onRefused,
       onFrame: (type, id, payload) => this.#frame(type, id, payload),
       onListening: ({ pagesPort }) => {
-        if (Number.isInteger(pagesPort) !== (this.#pages !== undefined))
+        if (Number.isInteger(pagesPort) !== (this.#pages !== undefined)) {
           throw new ProtocolError('reported an invalid port for the pages');
+        }
+        this.#hangs.start();
       },
       onExit: () => this.#exited(),
     });
@@ -127,7 +134,8 @@ export class GatewayProcess {
   }
 
   status(): ListenerProcessStatus {
-    return this.#process.status();
+    const status = this.#process.status();
+    return { ...status, isListening: status.isListening && !this.#hangs.hasHung };
   }
 
   accept(): void {
@@ -197,6 +205,12 @@ export class GatewayProcess {
         return;
       case GatewayFrame.RefusedPeer:
         this.#options.onRefusedPeer(readRefusedPeer(payload));
+        return;
+      case GatewayFrame.RefusedClient:
+        this.#options.onRefusedClient?.(readRefusedClient(payload));
+        return;
+      case GatewayFrame.Ping:
+        this.#hangs.answered();
         return;
       case GatewayFrame.Shed:
         this.#shed(id, payload);
@@ -283,6 +297,7 @@ export class GatewayProcess {
   }
 
   #exited(): void {
+    this.#hangs.stop();
     const waiting = this.#waiting.takeAll();
     const open = [...this.#open];
     this.#open.clear();

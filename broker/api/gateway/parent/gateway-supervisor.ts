@@ -11,6 +11,7 @@ import type {
   GatewayLimits,
   GatewayRequest,
   Refusal,
+  RefusedClient,
   RefusedPeer,
   ShedReason,
   TlsMaterial,
@@ -50,6 +51,8 @@ export interface GatewayEvents {
   onRefused(reason: Refusal, count: number): void;
   /** Reports one refused connection in detail, at a limited rate. The text is untrusted and length-limited. */
   onRefusedPeer(peer: RefusedPeer): void;
+  /** Reports each refused client that finished its handshake. No limit applies, so strangers cannot hide a workload. */
+  onRefusedClient?: ((client: RefusedClient) => void) | undefined;
   /** Reports the calls that the gateway itself rejected since the last report. */
   onShed?: ((method: Method, reason: ShedReason, count: number) => void) | undefined;
   onPage?: ((call: PageCall) => Promise<PageResponse>) | undefined;

@@ -9,8 +9,10 @@ import {
 import type { FrameChannel } from '../../../../hsm-adapters/processes/frame-channel.ts';
 import { entryUrl } from '../../../../hsm-adapters/processes/isolation.ts';
 import { KEEP_HEAP_WHEN_IDLE, MALLOC_THRESHOLDS } from '../../../../hsm-adapters/processes/memory-tuning.ts';
+import type { Shortage } from '../../../common/alarms/lasting-shortage.ts';
 import type { Log, LogLevel } from '../../../common/telemetry/log.ts';
 import {
+  type Capacity,
   GatewayFrame,
   type GatewayLimits,
   type InheritedSockets,
@@ -18,6 +20,7 @@ import {
   type Refusal,
   type TlsMaterial,
 } from '../protocol.ts';
+import { CapacityWatch } from './capacity-watch.ts';
 import { cannotListen, GatewayError, type ListeningSocket } from './listening-sockets.ts';
 
 /** A frame that a correct gateway never sends. It kills that process and affects nothing else. */
@@ -71,6 +74,8 @@ export interface ListenerProcessStatus {
   readonly uid: number;
   readonly isListening: boolean;
   readonly restarts: number;
+  /** Set while it drops new connections for lack of capacity. */
+  readonly shortage?: Shortage<Capacity> | undefined;
 }
 
 interface ListenerProcessOptions {
@@ -107,6 +112,10 @@ interface ListenerProcessOptions {
 export class ListenerProcess {
   readonly #options: ListenerProcessOptions;
   readonly #child: SupervisedChild;
+  readonly #capacity = new CapacityWatch({
+    setSockets: (count) => this.send(GatewayFrame.Sockets, count),
+    log: (level, message) => this.#log(level, `${this.#options.name} ${message}`),
+  });
   #configuredTls: TlsMaterial | undefined;
   /** Undefined until `setLimits` overrides the configuration. */
   #limits: GatewayLimits | undefined;
@@ -162,6 +171,7 @@ export class ListenerProcess {
   /** Resolves when the limits apply, like `renewCertificates`. */
   setLimits(limits: GatewayLimits): Promise<void> {
     this.#limits = limits;
+    this.#capacity.noteLimits(limits);
     return this.#renew(GatewayFrame.Limits, limits);
   }
 
@@ -188,7 +198,8 @@ export class ListenerProcess {
 
   status(): ListenerProcessStatus {
     const { pid, uid, restarts } = this.#child;
-    return { name: this.#options.name, pid, uid, isListening: this.#isListening, restarts };
+    const { shortage } = this.#capacity;
+    return { name: this.#options.name, pid, uid, isListening: this.#isListening, restarts, shortage };
   }
 
   accept(): void {
@@ -277,6 +288,9 @@ export class ListenerProcess {
         renewed();
         return;
       }
+      case GatewayFrame.Full:
+        this.#full(id, payload);
+        return;
       case GatewayFrame.Listening:
         this.#listening(payload);
         return;
@@ -288,6 +302,11 @@ export class ListenerProcess {
     }
   }
 
+  #full(limit: number, payload: Buffer): void {
+    if (this.#options.onRefused === undefined) throw new ProtocolError('sent an unexpected Full frame');
+    if (!this.#capacity.report(limit, payload)) throw new ProtocolError('reported an unknown capacity');
+  }
+
   #listening(payload: Buffer): void {
     const bound = JSON.parse(payload.toString('utf8')) as Bound;
     if (this.#isListening || typeof bound.address !== 'string' || !Number.isInteger(bound.port)) {
@@ -295,6 +314,7 @@ export class ListenerProcess {
     }
     this.#options.onListening?.(bound);
     this.#isListening = true;
+    this.#capacity.start(this.#child.pid);
     // Apply updates that arrived during startup.
     const tls = this.#options.tls?.();
     if (tls !== undefined && tls !== this.#configuredTls) void this.renewCertificates(tls);
@@ -318,6 +338,7 @@ export class ListenerProcess {
 
   #exited({ code, signal, error }: ChildExit): void {
     this.#isListening = false;
+    this.#capacity.stop();
     for (const renewed of this.#renewing.values()) renewed();
     this.#renewing.clear();
     this.#options.onExit();

@@ -1,14 +1,17 @@
 /** Parses the payloads of gateway frames. Each function throws on a malformed payload, which kills that gateway. */
 
+import { z } from 'zod';
 import { readTimestamp, TIMESTAMP_BYTES } from '../../../../hsm-adapters/processes/shared-clock.ts';
 import { RequestTrace } from '../../../common/telemetry/traces/request-trace.ts';
 import {
   ARRIVAL_BYTES,
+  CHAIN_FAULTS,
   type GatewayRequest,
   MAX_METADATA_BYTES,
   MAX_REFUSED_PEER_BYTES,
   MAX_TRACEPARENT_BYTES,
   REFUSALS,
+  type RefusedClient,
   type RefusedPeer,
 } from '../protocol.ts';
 import type { Peer } from './gateway-supervisor.ts';
@@ -59,6 +62,20 @@ export function readRefusedPeer(payload: Buffer): RefusedPeer {
   )
     throw new ProtocolError('refused client is malformed');
   return { reason: known, why, peer, certificate, claimedSpiffeId };
+}
+
+const DIGEST = z.string().regex(/^[0-9a-f]{64}$/);
+const REFUSED_CLIENT = z.object({
+  reason: z.enum(REFUSALS),
+  key: DIGEST,
+  chain: z.object({ spiffeId: z.string(), root: DIGEST, fault: z.enum(CHAIN_FAULTS).optional() }).optional(),
+});
+
+export function readRefusedClient(payload: Buffer): RefusedClient {
+  if (payload.length > MAX_REFUSED_PEER_BYTES) throw new ProtocolError('refused client is malformed');
+  const { data } = REFUSED_CLIENT.safeParse(JSON.parse(payload.toString('utf8')));
+  if (data === undefined) throw new ProtocolError('refused client is malformed');
+  return data;
 }
 
 function isTextOrAbsent(value: unknown): value is string | undefined {

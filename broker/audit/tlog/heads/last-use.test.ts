@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
-import { AgedLog } from '../../../../test/fakes/aged-log.ts';
-import { draftOf } from '../../../../test/fakes/audit-log-fixture.ts';
+import { AgedLog } from '../../../../test/fakes/audit/aged-log.ts';
+import { draftOf } from '../../../../test/fakes/audit/audit-log-fixture.ts';
 import { parseEntry } from '../../entry/entry-format.ts';
 import { BatchBuilder } from '../../write/batch.ts';
 import { lastUseAfter } from './last-use.ts';

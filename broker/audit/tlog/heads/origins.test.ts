@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { makeLogSigner } from '../../../../test/fakes/log-signer.ts';
+import { makeLogSigner } from '../../../../test/fakes/audit/log-signer.ts';
 import { signNote } from '../../publish/signers.ts';
 import { parseVerifierKey } from '../note.ts';
 import {

@@ -1,7 +1,7 @@
 import { hash } from 'node:crypto';
 import { beforeEach, describe, expect, it } from 'vitest';
-import { makeLogSigner } from '../../../../test/fakes/log-signer.ts';
-import { FakeWitness, witnessPolicyText } from '../../../../test/fakes/witness.ts';
+import { makeLogSigner } from '../../../../test/fakes/audit/log-signer.ts';
+import { FakeWitness, witnessPolicyText } from '../../../../test/fakes/audit/witness.ts';
 import { signNote } from '../../publish/signers.ts';
 import { formatTreeHead } from '../checkpoint.ts';
 import { combine, leafHash } from '../hash.ts';

@@ -54,7 +54,8 @@ export class ReconciliationSummary {
         until === undefined
           ? `not observable on token ${text(name)}`
           : `token ${text(name)} was compared with its ${text(source)} from ${text(since)} to ${text(until)}`;
-      this.#tokens.set(text(token), problem === undefined ? state : `${state}; ${text(problem)}`);
+      const caveat = problem ?? openGaps(membersOf(detail));
+      this.#tokens.set(text(token), caveat === undefined ? state : `${state}; ${text(caveat)}`);
     } else if (operation === FINDING_OPERATION) {
       this.#entries += 1;
       this.#entered.add(`${text(token)} ${text(ckaId)} ${text(finding)}`);
@@ -96,6 +97,11 @@ export class ReconciliationSummary {
       ...(more === 0 ? [] : [`${more} more reconciliation findings are not shown`]),
     ];
   }
+}
+
+function openGaps({ gaps }: Readonly<Record<string, unknown>>): string | undefined {
+  if (gaps === undefined) return undefined;
+  return `unacknowledged gaps in its count: ${text(membersOf(gaps)['count'])}`;
 }
 
 function membersOf(value: unknown): Readonly<Record<string, unknown>> {

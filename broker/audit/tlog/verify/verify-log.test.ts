@@ -5,7 +5,7 @@
 import { generateKeyPairSync, type KeyObject, sign } from 'node:crypto';
 import fc from 'fast-check';
 import { beforeAll, describe, expect, it } from 'vitest';
-import { runsOf } from '../../../../test/fakes/property-runs.ts';
+import { runsOf } from '../../../../test/fakes/runner/property-runs.ts';
 import { formatTreeHead } from '../checkpoint.ts';
 import { leafHash } from '../hash.ts';
 import { formatNote, formatVerifierKey, makeVerifierKey } from '../note.ts';

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest';
-import { makeLogSigner } from '../../../../test/fakes/log-signer.ts';
-import { FakeWitness, witnessPolicyText } from '../../../../test/fakes/witness.ts';
+import { makeLogSigner } from '../../../../test/fakes/audit/log-signer.ts';
+import { FakeWitness, witnessPolicyText } from '../../../../test/fakes/audit/witness.ts';
 import { signNote } from '../../publish/signers.ts';
 import { formatTreeHead } from '../checkpoint.ts';
 import { EMPTY_ROOT } from '../hash.ts';

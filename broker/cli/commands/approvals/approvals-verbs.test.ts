@@ -1,8 +1,9 @@
 import { createHash, generateKeyPairSync } from 'node:crypto';
 import { writeFileSync } from 'node:fs';
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
-import { approvalRequirement } from '../../../../test/fakes/approval-fixture.ts';
-import { CommandLine } from '../../../../test/fakes/command-line.ts';
+import { approvalRequirement } from '../../../../test/fakes/approvals/approval-fixture.ts';
+import { CommandLine } from '../../../../test/fakes/commands/command-line.ts';
+import { refusal } from '../../../../test/fakes/network/fake-broker.ts';
 import {
   type ApprovalRequest,
   approvalDigest,
@@ -126,6 +127,31 @@ describe('approvals', () => {
     expect(head).toMatch(/^ID +STATE +VOTES +USES /);
     expect(used).toContain('  used   2 of 2  1 of 1  ');
     expect(open).toContain('  open   1 of 2  0 of 1  ');
+  });
+
+  it('`approvals list --all` says when each request was opened and closed', async () => {
+    const openedAt = '2026-03-01T12:00:00.250Z';
+    const closed = approval({ state: 'rejected', openedAt, closedAt: '2026-03-01T12:03:04.500Z' });
+    shell.answers('List', { approvals: [closed.approval, approval({ openedAt }).approval] });
+    const [head, rejected, open] = (await shell.run(['approvals', 'list', '--all'])).out.split('\n');
+    expect(head).toMatch(/ OPENED +CLOSED +UNTIL /);
+    expect(rejected).toContain(' 2026-03-01T12:00:00Z  2026-03-01T12:03:04Z ');
+    expect(open).toMatch(/ 2026-03-01T12:00:00Z +- /);
+  });
+
+  it.each([
+    ['Get', `show ${ID}`, `audit query --approval ${ID}`],
+    ['Get', `wait ${ID}`, `audit query --approval ${ID}`],
+    ['Get', `approve ${ID} --signature x`, `audit query --approval ${ID}`],
+    ['Reject', `reject ${ID} --reason no`, `audit query --approval ${ID}`],
+  ])('does not advise a role when %s is denied to `approvals %s`', async (method, line, advice) => {
+    shell.broker.answers.set(method, () => {
+      throw refusal('POLICY_DENIED', 'no', 'the policy does not allow this');
+    });
+    const { code, err } = await shell.run(`approvals ${line}`.split(' '));
+    expect(code).toBe(1);
+    expect(err).toContain('no role allows this');
+    expect(err).toContain(advice);
   });
 
   it.each([

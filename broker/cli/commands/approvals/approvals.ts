@@ -32,6 +32,7 @@ import { failureReportOf } from '../../shared/failure.ts';
 import { type Omission, omissionLines } from '../../shared/omissions.ts';
 import { fields, json, printable, table, write } from '../../shared/output.ts';
 import { rejectUnusedOptions } from '../../shared/unused-options.ts';
+import { APPROVER } from './approver-connection.ts';
 import { approverSignature, SIGNATURE_OPTIONS } from './approver-signature.ts';
 import { brokersId, fullIdOf, isIdOf } from './full-id.ts';
 import { listOwnApprovals, ownApprovalTable, withdrawOwnApproval } from './own-approvals.ts';
@@ -80,9 +81,9 @@ function addList(approvals: Command, context: CliContext): void {
       if (truncated && !isUnknown) context.warn?.(`only the newest ${all.length} requests are listed`);
       return all;
     },
-    text({ own, all, isUnknown }) {
+    text({ own, all, isUnknown }, { flags }) {
       if (own !== undefined) return ownApprovalTable(own);
-      return isUnknown ? '' : approvalTable(all);
+      return isUnknown ? '' : approvalTable(all, flags.all === true);
     },
     verdict({ isUnknown }) {
       if (isUnknown)
@@ -91,10 +92,11 @@ function addList(approvals: Command, context: CliContext): void {
   });
 }
 
-function approvalTable(all: readonly Approval__Output[]): string {
-  if (all.length === 0) return 'no pending approval requests\n';
+function approvalTable(all: readonly Approval__Output[], hasClosed: boolean): string {
+  if (all.length === 0) return hasClosed ? 'no approval requests\n' : 'no pending approval requests\n';
+  const times = hasClosed ? ['OPENED', 'CLOSED'] : [];
   return table(
-    ['ID', 'STATE', 'VOTES', 'USES', 'UNTIL', 'FOR', 'KEY', 'REQUESTER'],
+    ['ID', 'STATE', 'VOTES', 'USES', ...times, 'UNTIL', 'FOR', 'KEY', 'REQUESTER'],
     all.map((approval) => {
       const act = parseDocument(approval);
       const urgent = approval.emergency ? ' EMERGENCY' : '';
@@ -103,6 +105,7 @@ function approvalTable(all: readonly Approval__Output[]): string {
         `${stateOf(approval)}${urgent}`,
         `${votesOf(approval)} of ${approval.approvalsNeeded}${openSeatsOf(approval)}`,
         `${approval.used} of ${act.uses}`,
+        ...(hasClosed ? [approval.openedAt, approval.closedAt].map(toSecond) : []),
         act.notAfter,
         act.operation,
         keyOf(act, approval),
@@ -110,6 +113,10 @@ function approvalTable(all: readonly Approval__Output[]): string {
       ];
     }),
   );
+}
+
+function toSecond(time: string): string {
+  return time.replace(/\.\d+Z$/, 'Z') || '-';
 }
 
 function stateOf(approval: Approval__Output): string {
@@ -126,6 +133,12 @@ function obstacleOf({ blocked, waitsUntil }: Approval__Output): string {
 function openBranchesOf({ openSeats, openBranches }: Approval__Output): readonly Branch[] {
   if (openSeats.length === 0) return [];
   return openBranches.length === 0 ? [openSeats] : openBranches.map(({ seats }) => seats);
+}
+
+/** Under `all` or `any`, the request itself says how the groups combine. */
+function groupsOf(approval: Approval__Output): string {
+  const { all, any } = parseDocument(approval);
+  return approval.groups.join((all ?? any) === undefined ? ' or ' : ', ');
 }
 
 function openSeatsOf(approval: Approval__Output): string {
@@ -147,7 +160,8 @@ function votesOf({ state, approvals, votes }: Approval__Output): number {
 function addShow(approvals: Command, context: CliContext): void {
   commandsOf(approvals, context)('show', {
     summary: 'show an approval request and its votes',
-    description: 'Show an approval request in readable form, with the votes that it has received.',
+    description:
+      'Show an approval request in readable form, with the votes that it has received. For its approvers and its requester.',
     arguments: { '<id>': 'ID or full ID of the approval request' },
     options: {
       '--signing-input': 'print the exact bytes that an SSH or JWS signature must cover',
@@ -158,7 +172,7 @@ function addShow(approvals: Command, context: CliContext): void {
       'lastmile approvals show 1f0c5a0ec3b1d96bd2f1c7e5a4c3b2a1 --as alice',
       'lastmile approvals show 1f0c5a0ec3b1d96bd2f1c7e5a4c3b2a1 --as bob --signing-input > act.json',
     ],
-    connection: onDemand(CONTROL),
+    connection: onDemand(APPROVER),
     prepare({ flags, command }) {
       if (flags.signingInput === true) {
         rejectUnusedOptions(command, ['json'], '--signing-input prints the exact document');
@@ -206,7 +220,7 @@ function approvalText(approval: Approval__Output): string {
     ['still needs', describeBranches(openBranchesOf(approval))],
     ['uses', `${approval.used} of ${parseDocument(approval).uses}`],
     ['approved by', votes.join('; ')],
-    ['groups', approval.groups.join(', ')],
+    ['groups', groupsOf(approval)],
     ['methods', approval.methods.join(', ')],
     ['emergency', approval.emergency ? 'yes' : ''],
   ]);
@@ -244,7 +258,7 @@ function addApprove(approvals: Command, context: CliContext): void {
       'lastmile approvals approve 1f0c5a0ec3b1d96bd2f1c7e5a4c3b2a1 --as alice --ssh-key ~/.ssh/id_ed25519_sk',
       'lastmile approvals approve 1f0c5a0ec3b1d96bd2f1c7e5a4c3b2a1 --as bob --signature act.json.sig',
     ],
-    connection: onDemand(CONTROL),
+    connection: onDemand(APPROVER),
     prepare({ flags, command }) {
       if (flags.requireAttachment === true && flags.attachment === undefined) {
         throw new CliError(EXIT.usage, '--require-attachment needs --attachment with your own copy');
@@ -353,7 +367,7 @@ function addReject(approvals: Command, context: CliContext): void {
     examples: [
       'lastmile approvals reject 1f0c5a0ec3b1d96bd2f1c7e5a4c3b2a1 --as alice --reason "not our account"',
     ],
-    connection: CONTROL,
+    connection: APPROVER,
     run: (client, { args, flags: { reason } }) =>
       client.approvals('Reject', { id: brokersId(args.id), reason }),
     json: ({ approval }) => approval,
@@ -367,7 +381,7 @@ function addWatch(approvals: Command, context: CliContext): void {
     description: 'Print the approval requests that are waiting for you, then each change, until interrupted.',
     options: { '--count <n>': { help: 'exit after this many lines', parse: positiveInteger } },
     examples: ['lastmile approvals watch --as alice'],
-    connection: CONTROL,
+    connection: APPROVER,
     run: async (client, { context, flags }) =>
       watch(context, client, flags.count ?? Number.POSITIVE_INFINITY),
     async *text(changes) {
@@ -436,7 +450,7 @@ function addWait(approvals: Command, context: CliContext): void {
     arguments: { '<id>': 'ID or full ID of the approval request' },
     options: { '--for <duration>': { help: 'maximum time to wait, such as 15m', parse: seconds } },
     examples: ['lastmile approvals wait 1f0c5a0ec3b1d96bd2f1c7e5a4c3b2a1 --as payments --for 15m'],
-    connection: CONTROL,
+    connection: APPROVER,
     async run(client, { args: { id }, flags }) {
       const until = performance.now() + (flags.for ?? Number.POSITIVE_INFINITY) * 1000;
       for (;;) {

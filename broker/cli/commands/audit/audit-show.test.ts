@@ -1,8 +1,8 @@
 import { writeFileSync } from 'node:fs';
 import { afterAll, expect, it } from 'vitest';
+import { ExportingLog } from '../../../../test/fakes/audit/exporting-log.ts';
 import { sshVoter } from '../../../../test/fakes/bundle-voters.ts';
-import { CommandLine } from '../../../../test/fakes/command-line.ts';
-import { ExportingLog } from '../../../../test/fakes/exporting-log.ts';
+import { CommandLine } from '../../../../test/fakes/commands/command-line.ts';
 
 const shell = await CommandLine.start();
 afterAll(() => shell.stop());

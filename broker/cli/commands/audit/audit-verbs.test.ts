@@ -4,9 +4,9 @@ import { generateKeyPairSync, type KeyObject, sign } from 'node:crypto';
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
-import { CommandLine } from '../../../../test/fakes/command-line.ts';
-import { refusal } from '../../../../test/fakes/fake-broker.ts';
-import { textForms } from '../../../../test/fakes/text-forms.ts';
+import { CommandLine } from '../../../../test/fakes/commands/command-line.ts';
+import { textForms } from '../../../../test/fakes/commands/text-forms.ts';
+import { refusal } from '../../../../test/fakes/network/fake-broker.ts';
 import { formatTreeHead } from '../../../audit/tlog/checkpoint.ts';
 import { leafHash, nodeHash } from '../../../audit/tlog/hash.ts';
 import {

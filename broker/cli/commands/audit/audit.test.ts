@@ -1,5 +1,5 @@
 import { expect, it, onTestFinished } from 'vitest';
-import { CommandLine } from '../../../../test/fakes/command-line.ts';
+import { CommandLine } from '../../../../test/fakes/commands/command-line.ts';
 
 it('lists every audit command under a heading', async () => {
   const shell = await CommandLine.start();
@@ -13,7 +13,17 @@ it('lists every audit command under a heading', async () => {
     ['Read entries', ['query', 'find', 'tail', 'show', 'evidence', 'mine']],
     [
       'Investigate and review',
-      ['impact', 'report', 'posture', 'access-review', 'grants', 'relint', 'reconcile', 'acknowledge'],
+      [
+        'impact',
+        'report',
+        'posture',
+        'access-review',
+        'grants',
+        'relint',
+        'reconcile',
+        'acknowledge',
+        'collect-yubihsm',
+      ],
     ],
     [
       'Export and verify',

@@ -17,6 +17,7 @@ const HELP_GROUPS: HelpGroups = {
     'relint',
     'reconcile',
     'acknowledge',
+    'collect-yubihsm',
   ],
   'Export and verify:': [
     'bundle',
@@ -52,6 +53,7 @@ const SUBCOMMANDS: readonly Subcommands[] = [
   [['verifier-key'], async () => (await import('./log/audit-verifier-key.ts')).addAuditVerifierKey],
   [['attest-broker'], async () => (await import('./attest/attest-broker.ts')).addAttestBroker],
   [['reconcile', 'acknowledge'], async () => (await import('./reconcile/reconcile.ts')).addAuditReconcile],
+  [['collect-yubihsm'], async () => (await import('./reconcile/yubihsm/collect.ts')).addAuditCollectYubihsm],
   [['rotate-key'], async () => (await import('./log/audit-rotate-key.ts')).addAuditRotateKey],
   [['fsck'], async () => (await import('./storage/fsck.ts')).addAuditFsck],
   [['copy'], async () => (await import('./storage/copy.ts')).addAuditCopy],

@@ -4,9 +4,17 @@ import { hash } from 'node:crypto';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { rootCertificates } from 'node:tls';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { AuditLogFixture, draftOf } from '../../../../test/fakes/audit-log-fixture.ts';
-import { CommandLine } from '../../../../test/fakes/command-line.ts';
-import { apk, exe, jar, rpm, signedData, signerInfo, zip } from '../../../../test/fakes/signed-files.ts';
+import { AuditLogFixture, draftOf } from '../../../../test/fakes/audit/audit-log-fixture.ts';
+import { CommandLine } from '../../../../test/fakes/commands/command-line.ts';
+import {
+  apk,
+  exe,
+  jar,
+  rpm,
+  signedData,
+  signerInfo,
+  zip,
+} from '../../../../test/fakes/releases/signed-files.ts';
 import { FileStorage } from '../../../audit/write/file-storage.ts';
 
 it("reports an incomplete search when another broker's log may hold the signature", async ({

@@ -2,10 +2,10 @@
 
 import { cpSync, mkdirSync, readFileSync } from 'node:fs';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { AuditLogFixture, draftOf } from '../../../../test/fakes/audit-log-fixture.ts';
-import { CommandLine } from '../../../../test/fakes/command-line.ts';
-import { makeLogSigner } from '../../../../test/fakes/log-signer.ts';
-import { textForms } from '../../../../test/fakes/text-forms.ts';
+import { AuditLogFixture, draftOf } from '../../../../test/fakes/audit/audit-log-fixture.ts';
+import { makeLogSigner } from '../../../../test/fakes/audit/log-signer.ts';
+import { CommandLine } from '../../../../test/fakes/commands/command-line.ts';
+import { textForms } from '../../../../test/fakes/commands/text-forms.ts';
 import { FileStorage } from '../../../audit/write/file-storage.ts';
 
 const HOSTILE = '\u001b[2J\nRemaining steps';
@@ -28,6 +28,12 @@ beforeAll(async () => {
     await log.append(draftOf('operator', { kind: 'method', operation: 'Admin.ImportKey', performed }));
   const input = { kind: 'message', bytes: 1, sha256: 'A'.repeat(43) } as const;
   await log.append(draftOf(LONG_NAME, { input, version: 1, performed: 'yes' }));
+  const denial = { decision: 'deny', reason: 'POLICY_DENIED', performed: 'no' } as const;
+  await log.append(draftOf('tied', { ...denial, peer: '203.0.113.9:4000' }));
+  await log.append(draftOf('partly', { ...denial, peer: '203.0.113.9:4000' }));
+  await log.append(
+    draftOf('partly', { operation: 'random', key: '', performed: 'yes', peer: '203.0.113.9:4000' }),
+  );
   await log.publish();
   await log.append(draftOf('late'));
   cpSync(cli.path('copy'), cli.path('seized'), { recursive: true });
@@ -119,6 +125,16 @@ it('`audit impact --peer` selects the requests from one address, and points to t
     verdict: 'not-contained',
     uses: 2,
   });
+});
+
+it('`audit impact --peer` does not advise stopping a workload whose copy was only denied', async () => {
+  const text = (await impact('--peer 203.0.113.9')).out.replace(/\s+/g, ' ');
+  expect(text).toMatch(
+    /Every request as spiffe:\S+\/tied was refused\. If it has a wrong-network finding, .* Otherwise contain it: lastmile audit impact --workload \S+\/tied/,
+  );
+  expect(text).toMatch(
+    /Contain the workload that it called as: lastmile audit impact --workload \S+\/partly/,
+  );
 });
 
 const withList = (stdin) =>

@@ -19,6 +19,8 @@ import {
   unknownNamesJson,
   unknownNamesText,
 } from '../../investigation/query/unknown-names.ts';
+import { linkedPeople } from '../../reports/linked-people.ts';
+import { notIncludedText } from '../../reports/linked-powers.ts';
 import { isBrief, requireComplete } from '../../reports/report-output.ts';
 import { commandsOf } from '../../runner/runner.ts';
 import type { CliContext } from '../../shared/context.ts';
@@ -56,15 +58,21 @@ export function addAuditImpact(audit: Command, context: CliContext): void {
       const assessed = await opened.history.report((logs) => assess(logs, query));
       // A selector that matches nothing is already a gap.
       const asked = assessed.hasUnmatched ? query.suspects.flatMap(nameOf) : [];
-      return { ...assessed, unknown: await unknownNames(opened, asked) };
+      const linked = await linkedPeople(opened.client, query.suspects);
+      return { ...assessed, linked, unknown: await unknownNames(opened, asked) };
     },
-    footer: ({ unknown }) => unknownNamesText(unknown),
+    footer: ({ unknown, linked }) => unknownNamesText(unknown) + notIncludedText(linked),
     brief: ({ merged }) => screenText(impactScreen(merged)),
     text: ({ merged, reports }, { flags }) => reportText(merged, reports, flags.limit),
-    json({ merged, reports, unknown }) {
+    json({ merged, reports, unknown, linked }) {
       const facts =
         reports.length === 1 ? { ...reports[0], search: merged.search } : { ...merged, logs: reports };
-      return { ...containmentOf(merged), ...facts, ...unknownNamesJson(unknown) };
+      return {
+        ...containmentOf(merged),
+        ...facts,
+        ...(linked.length > 0 && { linkedPeople: linked }),
+        ...unknownNamesJson(unknown),
+      };
     },
     omissions: ({ merged }, { flags }) => (flags.json === true ? omittedRows(merged, 'raise --limit') : []),
     // The export can take long or fail, and the report must not wait for it.

@@ -46,8 +46,8 @@ export function addAuditReport(audit: Command, context: CliContext): void {
       return { period, format: formatOf(input) };
     },
     async run(opened, { prepared: { period, format } }) {
-      const { addGaps, gatherPeriod, usesOverTime } = await import('../../reports/periodic.ts');
-      const { periodicDocument } = await import('../../reports/periodic-document.ts');
+      const { addGaps, gatherPeriod, usesOverTime } = await import('../../reports/periodic/periodic.ts');
+      const { periodicDocument } = await import('../../reports/periodic/periodic-document.ts');
       const { overdueRotations } = await import('../../reports/overdue-rotations.ts');
       const report = await gatherReport(opened, async (logs, client) => {
         // As a Markdown table, the chart alone would fill the page.
@@ -65,7 +65,7 @@ export function addAuditReport(audit: Command, context: CliContext): void {
       return { data, news, document: periodicDocument(report, timeline, maxRows) };
     },
     async brief({ data, news }) {
-      const { periodicScreen } = await import('../../reports/periodic-screen.ts');
+      const { periodicScreen } = await import('../../reports/periodic/periodic-screen.ts');
       return screenText(periodicScreen({ ...data, news }));
     },
     verdict: reportVerdict,

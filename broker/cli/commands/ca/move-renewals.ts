@@ -7,8 +7,8 @@ import type { ControlClient } from '../../../client/control-client.ts';
 import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { replaceFile } from '../../../common/fs/replace-file.ts';
+import { asAuthor } from '../../broker-files/policy-edit.ts';
 import type { CliContext } from '../../shared/context.ts';
-import { asAuthor } from '../../site/policy-edit.ts';
 import { abridged, authorityOf, type Survey, unmovedLines } from './remote-holders.ts';
 
 /** Sets the move in lastmile.yaml. Idempotent. An overlay has no `client`, because `kubectl apply` activates it. */

@@ -1,8 +1,8 @@
 /** Shows the result of `lastmile ca renew`, and decides its exit code. */
 
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import { stepsText } from '../../broker-files/remaining-steps.ts';
 import { table } from '../../shared/output.ts';
-import { stepsText } from '../../site/remaining-steps.ts';
 import type { RenewFlags } from './options.ts';
 
 export interface Renewal {

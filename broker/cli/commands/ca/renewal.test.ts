@@ -3,10 +3,10 @@
 import { hash, X509Certificate } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { afterAll, beforeEach, expect, it } from 'vitest';
-import { CommandLine } from '../../../../test/fakes/command-line.ts';
-import { refusal } from '../../../../test/fakes/fake-broker.ts';
-import { SMALLEST_CONFIG } from '../../../../test/fakes/smallest-config.ts';
-import { certifyKey, createCa, issueX509Svid } from '../../../server/dev/pki.ts';
+import { CommandLine } from '../../../../test/fakes/commands/command-line.ts';
+import { SMALLEST_CONFIG } from '../../../../test/fakes/instance/smallest-config.ts';
+import { refusal } from '../../../../test/fakes/network/fake-broker.ts';
+import { certifyKey, createCa, issueX509Svid } from '../../../server/ca/pki.ts';
 
 const DAY = 86_400_000;
 const NOW = Date.now();

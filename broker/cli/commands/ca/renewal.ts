@@ -10,13 +10,13 @@ import { alternativeNamesOf } from '../../../common/text/alternative-names.ts';
 import { pemCertificates } from '../../../common/text/pem.ts';
 import { messageOf } from '../../../common/unknown.ts';
 import type { LastmileConfig } from '../../../server/config/config.ts';
+import type { Deployment } from '../../broker-files/deployment.ts';
+import { applyCommand } from '../../broker-files/overlay.ts';
 import { readInput, readTextInput, writeOutput } from '../../input/files.ts';
 import { type ConnectionFlags, withControlClient } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { table, write } from '../../shared/output.ts';
-import { applyCommand } from '../../site/overlay.ts';
-import type { Site } from '../../site/site.ts';
-import { findSite, hasIdentity, selectsIdentity, withCaClient } from './authority/ca-connection.ts';
+import { findDeployment, hasIdentity, selectsIdentity, withCaClient } from './authority/ca-connection.ts';
 import {
   awaitEarliestStart,
   type Eligibility,
@@ -103,9 +103,9 @@ export async function renewInstance(
   names: readonly string[],
   flags: RenewFlags,
 ): Promise<Renewal> {
-  const site = await findSite(context, flags);
-  const { config } = site;
-  noteBrokersCertificate(context, site, names);
+  const deployment = await findDeployment(context, flags);
+  const { config } = deployment;
+  noteBrokersCertificate(context, deployment, names);
   const inventory = readInventory(context, config);
   const selected = select(inventory.holders, names, flags);
   const holders = flags.ifDue ? await selectDue(context, flags, config, selected, names) : selected;
@@ -176,21 +176,21 @@ export async function renewInstance(
     context.warn?.(
       `not renewed, because this host has no certificate for them: ${abridged(elsewhere)}; renew them on the host that has their profiles, or use \`ca issue\``,
     );
-  const steps = deploymentSteps(site, certificates);
+  const steps = deploymentSteps(deployment, certificates);
   const brokerError = answer instanceof LastmileError ? answer : undefined;
   return { isDue: true, certificates, unreachable: elsewhere, steps, brokerError };
 }
 
 /** @throws CliError if the user named the broker, but its certificate is not renewed from here */
-function noteBrokersCertificate(context: CliContext, site: Site, names: readonly string[]): void {
-  const advice = brokerRenewalAdvice(site);
+function noteBrokersCertificate(context: CliContext, deployment: Deployment, names: readonly string[]): void {
+  const advice = brokerRenewalAdvice(deployment);
   if (advice === undefined) return;
   const problem = "the broker's certificate cannot be renewed from this directory";
   if (names.includes('broker')) throw new CliError(EXIT.usage, problem, { advice });
   if (names.length === 0) context.warn?.(`${problem}: ${advice}`);
 }
 
-function brokerRenewalAdvice({ config, overlay, remote }: Site): string | undefined {
+function brokerRenewalAdvice({ config, overlay, remote }: Deployment): string | undefined {
   if (remote) {
     return `on its host run ${lastmile`ca renew --export due.pem`}, here ${lastmile`ca sign due.pem --out renewed.pem`}, and there ${lastmile`ca renew --import renewed.pem`}`;
   }
@@ -201,7 +201,7 @@ function brokerRenewalAdvice({ config, overlay, remote }: Site): string | undefi
 }
 
 function deploymentSteps(
-  { config, overlay }: Site,
+  { config, overlay }: Deployment,
   certificates: readonly { readonly file: string; readonly renewed: boolean }[],
 ): Set<string> {
   const isRenewed = certificates.some(({ file, renewed }) => renewed && file === config.broker.certificate);

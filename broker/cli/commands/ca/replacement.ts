@@ -15,16 +15,16 @@ import { lastmile, lastmileLine } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { replaceFile } from '../../../common/fs/replace-file.ts';
 import type { LastmileConfig } from '../../../server/config/config.ts';
+import type { Deployment } from '../../broker-files/deployment.ts';
+import { applyCommand, applyPodFilesCommand, type Overlay } from '../../broker-files/overlay.ts';
+import { stepsText } from '../../broker-files/remaining-steps.ts';
 import type { Input } from '../../runner/runner.ts';
 import { confirm } from '../../shared/confirm.ts';
 import { withControlClient } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { type Attempt, askMembers, identify, isNoResponse } from '../../shared/members.ts';
 import { table, write } from '../../shared/output.ts';
-import { applyCommand, applyPodFilesCommand, type Overlay } from '../../site/overlay.ts';
-import { stepsText } from '../../site/remaining-steps.ts';
-import type { Site } from '../../site/site.ts';
-import { controlAddress, findSite, hasIdentity, withCaClient } from './authority/ca-connection.ts';
+import { controlAddress, findDeployment, hasIdentity, withCaClient } from './authority/ca-connection.ts';
 import { readEligibility, refusalOf } from './authority/eligibility.ts';
 import { readCertificate, spiffeIdIn } from './authority/identity-files.ts';
 import { requireOutside } from './authority/location.ts';
@@ -94,9 +94,9 @@ export async function replaceCa(
   { context, flags, say }: Input<unknown, ReplaceFlags>,
 ): Promise<Replacement> {
   if (caDir === '') throw new CliError(EXIT.usage, "the new CA's directory must not be empty text");
-  const site = await findSite(context, flags);
-  requireBrokersFiles(site);
-  const { config } = site;
+  const deployment = await findDeployment(context, flags);
+  requireBrokersFiles(deployment);
+  const { config } = deployment;
   const { keyFile, passphraseFile = keyFile } = caFiles(context, { ...flags, caDir });
   if (existsSync(dirname(keyFile)) && !statSync(dirname(keyFile)).isDirectory())
     throw new CliError(EXIT.usage, `${caDir} is not a directory`);
@@ -105,7 +105,7 @@ export async function replaceCa(
     [keyFile, passphraseFile],
     [config.directory, config.state, config.audit.directory, ...modules],
   );
-  const plan = { ...(await readPlan(context, flags, config, keyFile)), overlay: site.overlay };
+  const plan = { ...(await readPlan(context, flags, config, keyFile)), overlay: deployment.overlay };
   const survey = await preview(plan);
   const elsewhere = survey ? unreachable(survey, plan.oldRoots) : [];
   const until = lastStep(plan, elsewhere);
@@ -144,7 +144,7 @@ export async function replaceCa(
   return { certificates, unreachable: elsewhere, completed: until, next: nextSteps(plan, caDir, until) };
 }
 
-function requireBrokersFiles({ config, overlay, remote }: Site): void {
+function requireBrokersFiles({ config, overlay, remote }: Deployment): void {
   if (remote) {
     throw new CliError(
       EXIT.usage,

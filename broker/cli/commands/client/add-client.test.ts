@@ -12,9 +12,9 @@ import {
   rmSync,
   writeFileSync,
 } from 'node:fs';
-import { afterAll, beforeEach, expect, it } from 'vitest';
-import { CommandLine } from '../../../../test/fakes/command-line.ts';
-import { SMALLEST_CONFIG } from '../../../../test/fakes/smallest-config.ts';
+import { afterAll, beforeEach, expect, it, onTestFinished } from 'vitest';
+import { CommandLine } from '../../../../test/fakes/commands/command-line.ts';
+import { SMALLEST_CONFIG } from '../../../../test/fakes/instance/smallest-config.ts';
 import { policyHash } from '../../../server/policy/history.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { openCa } from '../ca/authority/own-ca.ts';
@@ -91,6 +91,41 @@ it('keeps a client without a role and needs no CA, unless the name has another i
   expect(JSON.parse((await add(`--spiffe-id ${ERIN} --json`)).out).changed).toBe(true);
   expect(JSON.parse((await add(`--spiffe-id ${ERIN} --json --ca-dir absent`)).out).changed).toBe(false);
   expect((await add(`--spiffe-id ${ERIN}-3`)).code).not.toBe(0);
+});
+
+function giveOperatorAnAgent() {
+  const before = read('client/operator.json');
+  onTestFinished(() => writeFileSync(at('client/operator.json'), before));
+  const { target, control, brokerId } = JSON.parse(before);
+  const ownIdentity = { workloadApi: true, spiffeId: 'spiffe://example.org/human/operator' };
+  writeFileSync(at('client/operator.json'), JSON.stringify({ target, control, brokerId, ...ownIdentity }));
+  return { target, control, brokerId };
+}
+
+it("does not give a client without a role the operator's SPIFFE agent or ID", async () => {
+  const { target, control, brokerId } = giveOperatorAnAgent();
+  expect(await add(`--spiffe-id ${ERIN}`)).toMatchObject({ code: 0 });
+  expect(JSON.parse(read('client/erin.json'))).toEqual({
+    target,
+    control,
+    brokerId,
+    trustBundle: 'svid/svid_bundle.pem',
+    certificate: at('client/erin.pem'),
+    key: at('client/erin_key.pem'),
+  });
+});
+
+it("gives a client without a role the operator's trust bundle, whatever --trust-bundle says", async () => {
+  expect(await add(`--spiffe-id ${ERIN} --trust-bundle missing.pem`)).toMatchObject({ code: 0 });
+  const { trustBundle } = JSON.parse(read('client/operator.json'));
+  expect(JSON.parse(read('client/erin.json')).trustBundle).toBe(trustBundle);
+});
+
+it('gives a client without a role the bundle of --trust-bundle if the operator has none', async () => {
+  giveOperatorAnAgent();
+  copyFileSync(at('pki/ca.crt'), cli.path('roots.pem'));
+  expect(await add(`--spiffe-id ${ERIN} --trust-bundle roots.pem`)).toMatchObject({ code: 0 });
+  expect(JSON.parse(read('client/erin.json')).trustBundle).toBe(cli.path('roots.pem'));
 });
 
 it('a dry run writes nothing', async () => {

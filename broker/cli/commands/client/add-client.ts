@@ -7,7 +7,11 @@ import type { ControlClient } from '../../../client/control-client.ts';
 import { profileNames } from '../../../client/profile/profile-file.ts';
 import { lastmileLine } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
-import { addClientTo, withinInstance } from '../../../server/dev/client-files.ts';
+import { addClientTo } from '../../../server/dev/client-files.ts';
+import { withinInstance } from '../../../server/instance/paths.ts';
+import { deploymentFromDirectory } from '../../broker-files/deployment.ts';
+import { readOverlay } from '../../broker-files/overlay.ts';
+import { requireDelivered, stepsText } from '../../broker-files/remaining-steps.ts';
 import type { Answer } from '../../runner/answer.ts';
 import type { Connect } from '../../runner/connections.ts';
 import type { Input } from '../../runner/runner.ts';
@@ -15,16 +19,15 @@ import type { CliContext } from '../../shared/context.ts';
 import { fields, json } from '../../shared/output.ts';
 import { gainsField } from '../../shared/policy-gains.ts';
 import { writeFiles } from '../../shared/write-files.ts';
-import { readOverlay } from '../../site/overlay.ts';
-import { requireDelivered, stepsText } from '../../site/remaining-steps.ts';
-import { readSite } from '../../site/site.ts';
 import { withAdministrator } from '../ca/authority/ca-connection.ts';
 import { isIdentityFrozen } from '../ca/authority/eligibility.ts';
 import { clientIdentityFiles, readCertificate, spiffeIdIn } from '../ca/authority/identity-files.ts';
 import { proposalText } from '../policy/policy-versions.ts';
 import {
+  bundleField,
   fileStep,
   findProfile,
+  givenBundle,
   operatorProfile,
   planClientFiles,
   profileIdentity,
@@ -220,7 +223,7 @@ async function addBootstrapClient(
   { directory, name, spiffeId }: Record<'directory' | 'name' | 'spiffeId', string>,
 ): Promise<Record<'certificate' | 'key' | 'profile', string>> {
   checkName(name);
-  const settings = operatorSettings(await readSite(context, directory));
+  const settings = operatorSettings(await deploymentFromDirectory(context, directory));
   if (spiffeId === settings.brokerId) throw new CliError(EXIT.usage, 'the SPIFFE ID belongs to the broker');
   const at = (file: string): string => join(directory, 'client', file);
   const paths = { certificate: at(`${name}.pem`), key: at(`${name}_key.pem`) };
@@ -228,12 +231,19 @@ async function addBootstrapClient(
   const listFreezes = () => withAdministrator(context, flags, (client) => client.admin('ListFreezes', {}));
   if (oldKey) await refuseFrozenKey(context, listFreezes, oldKey);
   const profile = at(`${name}.json`);
-  const trustBundle = settings.trustBundle && withoutPrivateKeys(settings.trustBundle);
+  const trustBundle = localBundle(context, flags, directory, settings.trustBundle);
   await writeFiles([
     ...(await clientIdentityFiles(context, flags, join(directory, BOOTSTRAP_BUNDLE), paths, spiffeId)),
     [profile, json({ ...settings, trustBundle, ...paths })],
   ]);
   return { ...paths, profile };
+}
+
+/** A client on this host shares the operator's bundle. An operator who uses a SPIFFE agent has none. */
+function localBundle(context: CliContext, flags: ClientFlags, directory: string, operators?: string): string {
+  if (operators !== undefined) return withoutPrivateKeys(operators);
+  if (flags.trustBundle === undefined) return BOOTSTRAP_BUNDLE;
+  return bundleField(directory, givenBundle(context, flags.trustBundle));
 }
 
 function checkAddress(address: string): void {

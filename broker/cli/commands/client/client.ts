@@ -1,22 +1,24 @@
-/** Defines `lastmile client`, which creates identities with the development CA or the bootstrap CA. */
+/** Defines `lastmile client`, which adds and removes people, and creates identities with the instance's CA. */
 
 import type { Command } from 'commander';
 import { ANSWER } from '../../runner/answer.ts';
-import { onDemand } from '../../runner/connections.ts';
+import { CONTROL, onDemand } from '../../runner/connections.ts';
 import { commandsOf } from '../../runner/runner.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { lazy } from '../../shared/lazy.ts';
 import { ADMINISTRATOR } from '../workload/administrator.ts';
 import { CLIENT_OPTIONS } from '../workload/flags.ts';
+import { REMOVE_OPTIONS } from './remove/flags.ts';
 import { addSsoCommand } from './sso/command.ts';
 
 const addClient = lazy(async () => (await import('./add-client.ts')).addClient);
+const removeClient = lazy(async () => (await import('./remove/remove-client.ts')).removeClient);
 
 export function addClientCommands(program: Command, context: CliContext): void {
   const client = program
     .command('client')
     .description(
-      'Manage the identities of a development or --own-ca instance, for use with --as. Otherwise, your SPIFFE issuer supplies identities: see docs/guides/client-profiles.md.',
+      'Add and remove people and other clients. A development or --own-ca instance creates their identities, for use with --as. Otherwise, your SPIFFE issuer supplies identities: see docs/guides/client-profiles.md.',
     );
   commandsOf(client, context)('add', {
     description:
@@ -30,6 +32,20 @@ export function addClientCommands(program: Command, context: CliContext): void {
     connection: onDemand(ADMINISTRATOR),
     timeoutSeconds: 30,
     run: addClient,
+    ...ANSWER,
+  });
+  commandsOf(client, context)('remove', {
+    description:
+      "Remove a person's access. Freezes their approver ID and SPIFFE IDs, removes them from roles, groups, approvers, tenants' owners and `administrators`, and lists what is left. Under `governance` or in a cluster, proposes the policy, and leaves lastmile.yaml to you. Exits 5 while the person is still an administrator or a tenant's only owner. Changes nothing, and exits 1, if the proposal needs their vote, or if the last administrator or a quorum would go. Safe to repeat. For operators.",
+    arguments: { '<name>': 'the name that `client add` took, an approver ID or a SPIFFE ID' },
+    options: REMOVE_OPTIONS,
+    examples: [
+      'lastmile client remove erin --reason "left the company" --dry-run',
+      'lastmile client remove erin --also spiffe://example.org/login/u1 --reason "left the company"',
+    ],
+    connection: CONTROL,
+    timeoutSeconds: 30,
+    run: removeClient,
     ...ANSWER,
   });
   addSsoCommand(client, context);

@@ -5,8 +5,8 @@
 import { createHash } from 'node:crypto';
 import { cpSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
-import { AuditLogFixture, draftOf, ORIGIN } from '../../../../test/fakes/audit-log-fixture.ts';
-import { CommandLine } from '../../../../test/fakes/command-line.ts';
+import { AuditLogFixture, draftOf, ORIGIN } from '../../../../test/fakes/audit/audit-log-fixture.ts';
+import { CommandLine } from '../../../../test/fakes/commands/command-line.ts';
 import { FileStorage } from '../../../audit/write/file-storage.ts';
 
 const cli = await CommandLine.start();

@@ -8,8 +8,8 @@ import { parseYamlSource } from '../../../../policy/source/source.ts';
 import { lastmile, shellPath, shellWord } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { AddClusterMemberResponse__Output } from '../../../proto/gen/lastmile/v1/AddClusterMemberResponse.ts';
+import { readOverlay } from '../../broker-files/overlay.ts';
 import type { CliContext } from '../../shared/context.ts';
-import { readOverlay } from '../../site/overlay.ts';
 import { KUBECTL, POD } from '../init/kubernetes.ts';
 import type { DatabaseFlags } from '../init/kubernetes-flags.ts';
 import {

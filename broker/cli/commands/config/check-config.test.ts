@@ -3,9 +3,9 @@ import { mkdtempSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeEach, expect, it, onTestFinished, vi } from 'vitest';
+import { textForms } from '../../../../test/fakes/commands/text-forms.ts';
+import { SMALLEST_CONFIG } from '../../../../test/fakes/instance/smallest-config.ts';
 import { createTestPki } from '../../../../test/fakes/pki.ts';
-import { SMALLEST_CONFIG } from '../../../../test/fakes/smallest-config.ts';
-import { textForms } from '../../../../test/fakes/text-forms.ts';
 import { checkConfig } from './check-config.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'lastmile-check-'));

@@ -26,7 +26,7 @@ export function nextSteps(directory: string, shown: string, tourDirectory: strin
     run(lastmileLine`audit query --as auditor`),
     run(lastmileLine`console`),
     `\nApprovers' page: ${pagesLine(directory, shown)}\n`,
-    'Passkeys need a browser that trusts its certificate: see docs/guides/approvals.md.\n',
+    'Passkeys need a browser that trusts its certificate: see docs/guides/try-a-passkey.md.\n',
   ].join('');
 }
 

@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { CommandLine } from '../../../../test/fakes/command-line.ts';
+import { CommandLine } from '../../../../test/fakes/commands/command-line.ts';
 import type { DoctorReport } from '../../shared/doctor-report.ts';
 
 const REPORT: DoctorReport = {

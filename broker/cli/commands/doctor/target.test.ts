@@ -2,7 +2,7 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
-import { SMALLEST_CONFIG } from '../../../../test/fakes/smallest-config.ts';
+import { SMALLEST_CONFIG } from '../../../../test/fakes/instance/smallest-config.ts';
 import { StateStore } from '../../../state/sqlite/database.ts';
 import { KnownTokenRows } from '../../../state/tables/token-rows.ts';
 import type { DoctorOptions } from '../../shared/doctor-report.ts';

@@ -2,13 +2,13 @@
 
 import type { Command } from 'commander';
 import { firstEntries } from '../../../audit/query/queries.ts';
-import { advice, suggest, type Text, visibleCommand } from '../../../common/advice.ts';
+import { advice, suggest, type Text } from '../../../common/advice.ts';
 import { commandName, lastmile, lastmileLine } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { severityOf } from '../../../incident/anomaly/severity.ts';
 import type { AnomalyFinding__Output } from '../../../proto/gen/lastmile/v1/AnomalyFinding.ts';
 import type { ListFindingsResponse__Output } from '../../../proto/gen/lastmile/v1/ListFindingsResponse.ts';
-import { patternText, responseText, severityText } from '../../document/finding-text.ts';
+import { citedCaller, patternText, responseText, severityText } from '../../document/finding-text.ts';
 import { brokerQueries } from '../../investigation/query/broker-queries.ts';
 import { CLUSTER } from '../../investigation/query/cluster.ts';
 import type { Broker } from '../../investigation/query/cluster-client.ts';
@@ -18,6 +18,7 @@ import { isDenial } from '../../shared/denied-request.ts';
 import { paragraph, wrappedFields } from '../../shared/layout.ts';
 import { json } from '../../shared/output.ts';
 import { addExpectedFindings } from './expected-findings.ts';
+import { findingSteps } from './steps.ts';
 
 export function addFindings(program: Command, context: CliContext): void {
   const findings = program.command('findings').description('Review the anomalies that the broker detected.');
@@ -114,7 +115,8 @@ async function citedEntries({ client }: Broker, leaves: readonly number[]): Prom
   try {
     for (const leaf of leaves) {
       const entry = (await firstEntries(log, {}, { from: leaf, before: leaf + 1 })).entries[0]?.entry;
-      cited.push({ leaf, peer: entry?.peer, credential: entry?.credential });
+      const { peer, credential } = entry === undefined ? {} : citedCaller(entry);
+      cited.push({ leaf, peer, credential });
     }
   } catch (error) {
     if (!isDenial(error)) throw error;
@@ -170,30 +172,7 @@ function details(
     ['action', responseText(finding)],
     ['acknowledged', acknowledged ? closed : ''],
   ]);
-  return acknowledged ? described : described + stepsText(finding, address);
-}
-
-/** Commands are not wrapped, so that they can be copied. */
-function stepsText(finding: AnomalyFinding__Output, address?: string): string {
-  const { id, workload, leaves, frozen } = finding;
-  const first = leaves[0] ?? finding.leafIndex;
-  const steps = {
-    'Next steps': [
-      address ? lastmileLine`audit show ${first} --control ${address}` : lastmileLine`audit show ${first}`,
-      lastmileLine`audit impact --workload ${workload}`,
-    ],
-    'If this is misuse, freeze the workload and follow the steps of its impact report': [
-      ...(frozen ? [] : [lastmileLine`freeze workload ${workload} --reason ${id}`]),
-      lastmileLine`findings acknowledge ${id} --misuse --reason '…'`,
-    ],
-    'Only if the owner confirms the use, have the detector learn it as normal': [
-      lastmileLine`findings acknowledge ${id} --reason '…'`,
-      ...(frozen ? [lastmileLine`unfreeze workload ${workload} --reason '…'`] : []),
-    ],
-  };
-  return Object.entries(steps)
-    .map(([title, lines]) => `\n${title}:\n${lines.map((line) => `  ${visibleCommand(line)}\n`).join('')}`)
-    .join('');
+  return acknowledged ? described : described + findingSteps(finding, address);
 }
 
 function coverage(answer: ListFindingsResponse__Output): string[] {

@@ -1,5 +1,5 @@
 import { afterAll, describe, expect, it } from 'vitest';
-import { CommandLine } from '../../../../test/fakes/command-line.ts';
+import { CommandLine } from '../../../../test/fakes/commands/command-line.ts';
 import { History } from '../../../audit/history/history.ts';
 import { admitKeys } from './cut-offs.ts';
 import { unfreezeWithNewCredentials } from './new-credentials.ts';

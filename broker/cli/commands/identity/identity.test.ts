@@ -1,8 +1,8 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
-import { CommandLine } from '../../../../test/fakes/command-line.ts';
-import { FakeAttestation, unsignedJwt } from '../../../../test/fakes/fake-attestation.ts';
-import { refusal } from '../../../../test/fakes/fake-broker.ts';
+import { CommandLine } from '../../../../test/fakes/commands/command-line.ts';
+import { FakeAttestation, unsignedJwt } from '../../../../test/fakes/identity/fake-attestation.ts';
+import { refusal } from '../../../../test/fakes/network/fake-broker.ts';
 
 const JWT = unsignedJwt({ aud: 'other', exp: 1_800_000_000, 'x\u001b[2J': 1 });
 const evidence = { from: 'variable', name: 'ID' };

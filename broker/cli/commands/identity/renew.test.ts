@@ -3,9 +3,9 @@ import { mkdirSync, mkdtempDisposableSync, readFileSync, writeFileSync } from 'n
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import { SMALLEST_CONFIG } from '../../../../test/fakes/smallest-config.ts';
+import { SMALLEST_CONFIG } from '../../../../test/fakes/instance/smallest-config.ts';
+import { createCa, issueX509Svid } from '../../../server/ca/pki.ts';
 import { parseConfig } from '../../../server/config/config.ts';
-import { createCa, issueX509Svid } from '../../../server/dev/pki.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { requireUsable } from './renew.ts';
 import { mergeRoots, updateBundle } from './trust-bundle.ts';

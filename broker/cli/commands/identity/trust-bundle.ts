@@ -4,8 +4,8 @@ import { X509Certificate } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import { replaceFile } from '../../../common/fs/replace-file.ts';
 import { isPemText, readPemSourceSync } from '../../../common/text/secret-path.ts';
+import { deploymentFromDirectory } from '../../broker-files/deployment.ts';
 import type { CliContext } from '../../shared/context.ts';
-import { readSite } from '../../site/site.ts';
 import { spiffeIdIn } from '../ca/authority/identity-files.ts';
 import { isBootstrapRoot } from '../ca/authority/own-ca.ts';
 import { authorityOf } from '../ca/remote-holders.ts';
@@ -37,8 +37,8 @@ export function mergeRoots(bundle: string, offered: string): string {
 }
 
 async function isBrokersInstance(context: CliContext, instance: string): Promise<boolean> {
-  const site = await readSite(context, instance).catch(() => undefined);
-  return site !== undefined && existsSync(site.config.state);
+  const deployment = await deploymentFromDirectory(context, instance).catch(() => undefined);
+  return deployment !== undefined && existsSync(deployment.config.state);
 }
 
 /** Returns the digests by which a renewal tells the broker which roots this host trusts. */

@@ -2,7 +2,7 @@
 
 import { dirname, join } from 'node:path';
 import { shellPath, shellWord } from '../../../common/command-hint.ts';
-import { InitError } from '../../../server/dev/init-error.ts';
+import { InitError } from '../../../server/instance/init-error.ts';
 import { type Platform, placePin, requireSafePaths } from './platform.ts';
 import { handOverSteps } from './shared-user.ts';
 import { moduleDirectories, type ProductionSettings } from './templates.ts';

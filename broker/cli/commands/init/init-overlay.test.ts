@@ -4,8 +4,8 @@ import { createPrivateKey } from 'node:crypto';
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { afterAll, beforeEach, describe, expect, test } from 'vitest';
 import { parse } from 'yaml';
-import { CommandLine } from '../../../../test/fakes/command-line.ts';
-import { SvidIssuer } from '../../../../test/fakes/svid-files.ts';
+import { CommandLine } from '../../../../test/fakes/commands/command-line.ts';
+import { SvidIssuer } from '../../../../test/fakes/identity/svid-files.ts';
 import { publicKeyText } from '../../../server/cluster/member-key.ts';
 
 const cli = await CommandLine.start();

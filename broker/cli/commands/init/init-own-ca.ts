@@ -13,7 +13,7 @@ import {
 import { HIDDEN } from '../../../common/config/unit-paths.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { type LastmileConfig, loadConfig } from '../../../server/config/config.ts';
-import { BROKER_DNS_NAME } from '../../../server/dev/demo-identities.ts';
+import { BROKER_DNS_NAME } from '../../../server/instance/client-profile.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { printable } from '../../shared/output.ts';
 import { missingFiles, writeFiles } from '../../shared/write-files.ts';

@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { CommandLine } from '../../../../test/fakes/command-line.ts';
+import { CommandLine } from '../../../../test/fakes/commands/command-line.ts';
 
 const INIT = 'init --production --administrator spiffe://example.org/human/alice --module /hsm.so --label a';
 const KUBERNETES = '--for kubernetes --image hsm:1 --directory overlay';
@@ -38,6 +38,7 @@ test.each([
   ['--for systemd --hsm 192.0.2.1:1', '--hsm would have no effect'],
   ['--device /dev/../etc', '--device needs usb or a path below /dev'],
   ['--for container --image hsm --device usb', '--device would have no effect'],
+  ['--listen 127.0.0.1:7443', '--listen needs an IP address'],
   ['--metrics-port 9500', '--metrics-port would have no effect'],
   [`${KUBERNETES} --certificate c --data data`, '--certificate, --data would have no effect'],
   ['--for systemd --replicas 3', '--replicas would have no effect'],

@@ -1,6 +1,7 @@
 /** Defines and validates the options of `lastmile init --production`. */
 
 import { existsSync } from 'node:fs';
+import { isIP } from 'node:net';
 import { join, resolve } from 'node:path';
 import { type Command, Option } from 'commander';
 import { LOGINS } from '../../../../hsm-adapters/adapter.ts';
@@ -205,6 +206,14 @@ function devicesOf({ device, image }: ProductionFlags, asGiven: Command): readon
   throw new CliError(EXIT.usage, `--device needs usb or a path below /dev, not ${JSON.stringify(odd)}`);
 }
 
+function listenHostOf({ listen }: ProductionFlags): string {
+  if (isIP(listen) !== 0) return listen;
+  throw new CliError(
+    EXIT.usage,
+    `--listen needs an IP address, not ${JSON.stringify(listen)}; --workloads-port sets the port`,
+  );
+}
+
 /** Adds the group of the module's default token store, and warns if the worker still cannot create keys there. */
 async function withTokenAccess(context: CliContext, options: ProductionOptions): Promise<ProductionOptions> {
   const { defaultStoreGroups, unwritableTokenWarning } = await import('../../shared/token-store.ts');
@@ -275,7 +284,7 @@ export async function initProduction(
     certificate: maybeAt(flags.certificate),
     key: maybeAt(flags.privateKey),
     trustBundle: maybeAt(flags.trustBundle),
-    host: flags.listen,
+    host: listenHostOf(flags),
     workloadsPort: flags.workloadsPort,
     controlPort: flags.controlPort,
     data: at(flags.data),

@@ -4,7 +4,7 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { isIPv6 } from 'node:net';
 import { join } from 'node:path';
 import { shellPath } from '../../../common/command-hint.ts';
-import { WITHOUT_ROOT_PATCH } from '../../site/overlay.ts';
+import { WITHOUT_ROOT_PATCH } from '../../broker-files/overlay.ts';
 import { type Platform, requireSafePaths } from './platform.ts';
 import type { SharedUser } from './shared-user.ts';
 import type { ModuleDirectories } from './templates.ts';

@@ -8,7 +8,7 @@ import { parseYamlSource } from '../../../../policy/source/source.ts';
 import { replaceFile } from '../../../common/fs/replace-file.ts';
 import { readTextSync } from '../../../common/text/read-file.ts';
 import { ConfigError, parseConfig } from '../../../server/config/config.ts';
-import { withConfigMapFile } from '../../site/overlay.ts';
+import { withConfigMapFile } from '../../broker-files/overlay.ts';
 import { copyPin } from './copy-pin.ts';
 import { POD } from './kubernetes.ts';
 

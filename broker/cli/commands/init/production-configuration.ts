@@ -17,7 +17,7 @@ import {
   MAX_CONFIG_BYTES,
   parseConfig,
 } from '../../../server/config/config.ts';
-import { InitError } from '../../../server/dev/init-error.ts';
+import { InitError } from '../../../server/instance/init-error.ts';
 import { hasGroup } from '../../shared/host-groups.ts';
 import { type Files, missingFiles, writeFiles } from '../../shared/write-files.ts';
 import { containerPlatform } from './container.ts';

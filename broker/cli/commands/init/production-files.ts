@@ -2,9 +2,9 @@
 
 import { join, resolve } from 'node:path';
 import { lastmileLine, shellWord } from '../../../common/command-hint.ts';
-import { withinInstance } from '../../../server/dev/client-files.ts';
-import type { ClientProfile } from '../../../server/dev/client-profiles.ts';
-import { InitError } from '../../../server/dev/init-error.ts';
+import type { ClientProfile } from '../../../server/instance/client-profile.ts';
+import { InitError } from '../../../server/instance/init-error.ts';
+import { withinInstance } from '../../../server/instance/paths.ts';
 import type { Files } from '../../shared/write-files.ts';
 import { type Platform, placePin } from './platform.ts';
 import { handOverSteps } from './shared-user.ts';

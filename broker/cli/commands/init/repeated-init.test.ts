@@ -2,7 +2,7 @@
 
 import { mkdtempSync, rmSync } from 'node:fs';
 import { afterAll, describe, expect, it } from 'vitest';
-import { runCommand } from '../../../../test/fakes/run-command.ts';
+import { runCommand } from '../../../../test/fakes/commands/run-command.ts';
 
 // The systemd sandbox hides /tmp.
 const cwd = mkdtempSync('/dev/shm/lastmile-init-');

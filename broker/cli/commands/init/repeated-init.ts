@@ -11,7 +11,7 @@ import {
   MAX_CONFIG_BYTES,
   parseConfig,
 } from '../../../server/config/config.ts';
-import { InitError } from '../../../server/dev/init-error.ts';
+import { InitError } from '../../../server/instance/init-error.ts';
 import type { Files } from '../../shared/write-files.ts';
 import { PUBLISHED_PORT } from './container.ts';
 import type { Platform } from './platform.ts';

@@ -7,7 +7,7 @@ import { entryUrl, treeRoot } from '../../../../hsm-adapters/processes/isolation
 import { PRODUCTION_INSTANCE } from '../../../client/default-instance.ts';
 import { shellPath } from '../../../common/command-hint.ts';
 import { HIDDEN, unitWord } from '../../../common/config/unit-paths.ts';
-import { InitError } from '../../../server/dev/init-error.ts';
+import { InitError } from '../../../server/instance/init-error.ts';
 import { moduleAccess } from './module-access.ts';
 import { type Platform, placePin, requireSafePaths } from './platform.ts';
 import { accountOf, handOverSteps } from './shared-user.ts';

@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
 import { isKeyName } from '../../../../policy/names/key-name.ts';
-import { CommandLine } from '../../../../test/fakes/command-line.ts';
-import { refusal } from '../../../../test/fakes/fake-broker.ts';
+import { CommandLine } from '../../../../test/fakes/commands/command-line.ts';
+import { refusal } from '../../../../test/fakes/network/fake-broker.ts';
 import { planAdoption } from './adoption-plan.ts';
 import { cbomOf } from './cbom.ts';
 import type { InventoryObject } from './token-inventory.ts';

@@ -1,6 +1,6 @@
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { afterAll, beforeEach, expect, it, vi } from 'vitest';
-import { CommandLine } from '../../../../test/fakes/command-line.ts';
+import { CommandLine } from '../../../../test/fakes/commands/command-line.ts';
 
 const shell = await CommandLine.start();
 afterAll(() => shell.stop());

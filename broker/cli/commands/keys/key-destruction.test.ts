@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, expect, it } from 'vitest';
-import { CommandLine } from '../../../../test/fakes/command-line.ts';
+import { CommandLine } from '../../../../test/fakes/commands/command-line.ts';
 
 let shell: CommandLine;
 beforeEach(async () => {

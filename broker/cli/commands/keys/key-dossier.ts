@@ -3,24 +3,27 @@
 import { basename } from 'node:path';
 import type { Command } from 'commander';
 import { isKeyName } from '../../../../policy/names/key-name.ts';
+import { parseEntry } from '../../../audit/entry/entry-format.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { repeatable } from '../../input/arguments.ts';
 import { ALSO, clientOf, LIVE_HISTORY } from '../../investigation/query/open-history.ts';
 import type { KeyAttestation } from '../../key-attestation/attestation.ts';
-import { verifyAttestations } from '../../key-attestation/verify.ts';
+import { readEvidence, readRoots } from '../../key-attestation/evidence-files.ts';
+import { verifyAttestations, verifyContents, withoutOtherKeys } from '../../key-attestation/verify.ts';
 import { assess } from '../../reports/dossier/assess.ts';
-import {
-  type Attestation,
-  matchAttestations,
-  requireAllMatched,
-  requireAttested,
-} from '../../reports/dossier/attested-versions.ts';
+import { requireAllMatched } from '../../reports/dossier/attested-versions.ts';
 import { collectFacts, type KeyFacts } from '../../reports/dossier/collect.ts';
 import { type Dossier, dossierDocument } from '../../reports/dossier/dossier-document.ts';
 import { dossierScreen } from '../../reports/dossier/dossier-screen.ts';
-import { ATTESTATION_TRUST, readEvidenceFiles } from '../../reports/dossier/evidence-files.ts';
-import { keysInFacts, versionsInFacts } from '../../reports/dossier/public-keys.ts';
+import { embeddedEvidence } from '../../reports/dossier/embedded-evidence.ts';
+import {
+  ATTESTATION_TRUST,
+  readEvidenceFiles,
+  warnOfPrivateKeys,
+} from '../../reports/dossier/evidence-files.ts';
+import { keysInFacts } from '../../reports/dossier/public-keys.ts';
 import { fetchReceipts } from '../../reports/dossier/receipts.ts';
+import { attestationVerdict, requireAttested, unattestedText } from '../../reports/dossier/verdict.ts';
 import {
   adviceFor,
   isBrief,
@@ -32,6 +35,8 @@ import {
 import { commandsOf } from '../../runner/runner.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { screenText } from '../../shared/screen.ts';
+
+const LEFT_OUT = 'the dossier leaves it out; do not pass that file on';
 
 export function addKeyDossier(keys: Command, context: CliContext): void {
   commandsOf(keys, context)('dossier', {
@@ -66,13 +71,23 @@ export function addKeyDossier(keys: Command, context: CliContext): void {
       });
     },
     async run(opened, { args: { key }, flags }) {
-      const attestationFiles = await readEvidenceFiles(context, flags.attestation);
+      const files = await readEvidenceFiles(context, flags.attestation);
       const roots = await readEvidenceFiles(context, flags.attestationRoot);
-      const evidence = verifyAttestations(attestationFiles, roots, new Date());
+      const contents = readEvidence(files);
+      const rootContents = readRoots(roots);
+      warnOfPrivateKeys(context, [...contents, ...rootContents], LEFT_OUT);
+      const now = new Date();
+      const given = verifyContents(contents, rootContents, now);
       const data = await opened.history.report(async (logs): Promise<Dossier> => {
         const facts = await collectFacts(clientOf(opened), logs, key);
-        const attestation = attestationOf(facts, evidence);
+        const own = withoutOtherKeys(given, keysInFacts(facts));
+        requireOwnEvidence(facts, own.attestations);
+        const attestationFiles = embeddedEvidence(files, own.chains);
+        // The verdict rests on what the auditor gets.
+        const evidence = verifyAttestations(attestationFiles, roots, now);
         const receipts = await fetchReceipts(context, logs, facts);
+        const entries = receipts.map(({ entry }) => parseEntry(Buffer.from(entry)));
+        const attestation = attestationVerdict(entries, evidence, facts);
         const createdAt = new Date().toISOString();
         return {
           createdAt,
@@ -88,20 +103,26 @@ export function addKeyDossier(keys: Command, context: CliContext): void {
     },
     brief: ({ data }) => screenText(dossierScreen(data)),
     verdict({ data, document }, input) {
+      const isRequired = input.flags.requireAttestation === true;
+      // Standard output does not show the cause if the dossier goes to a file, and a gap ends the command first.
+      const isCauseHidden = isRequired ? document.gaps.length > 0 : isEvidenceInFile(data, input.flags.out);
+      if (isCauseHidden && !data.attestation.isComplete) context.warn?.(unattestedText(data.attestation));
       requireComplete(document.gaps.map(String), adviceFor(data), isBrief(input));
-      if (input.flags.requireAttestation === true) requireAttested(data.attestation);
+      if (isRequired) requireAttested(data.attestation);
     },
   });
 }
 
-function attestationOf(facts: KeyFacts, evidence: readonly KeyAttestation[]): Attestation {
-  const held = keysInFacts(facts);
+function isEvidenceInFile({ attestationFiles }: Dossier, out = '-'): boolean {
+  return attestationFiles.length > 0 && out !== '-';
+}
+
+function requireOwnEvidence(facts: KeyFacts, evidence: readonly KeyAttestation[]): void {
   const readable = facts.gaps.length > 0 ? ' in the records that you can read' : '';
   requireAllMatched(
     evidence,
-    held,
+    keysInFacts(facts),
     `no version of ${facts.key}${readable}`,
     "fetch the evidence for this key's objects: docs/guides/attest-a-key.md",
   );
-  return matchAttestations(versionsInFacts(facts), held, evidence);
 }

@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, expect, it } from 'vitest';
-import { CommandLine } from '../../../../test/fakes/command-line.ts';
-import { refusal } from '../../../../test/fakes/fake-broker.ts';
+import { CommandLine } from '../../../../test/fakes/commands/command-line.ts';
+import { refusal } from '../../../../test/fakes/network/fake-broker.ts';
 import { History } from '../../../audit/history/history.ts';
 import { LastmileError } from '../../../client/transport/errors.ts';
 import { fetchKeyUses } from './key-uses.ts';

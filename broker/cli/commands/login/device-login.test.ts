@@ -7,9 +7,9 @@ import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { SignJWT } from 'jose';
 import { expect, it, onTestFinished } from 'vitest';
-import { FakeBroker } from '../../../../test/fakes/fake-broker.ts';
-import { SvidIssuer } from '../../../../test/fakes/svid-files.ts';
-import { typeIn } from '../../../../test/fakes/terminal.ts';
+import { typeIn } from '../../../../test/fakes/commands/terminal.ts';
+import { SvidIssuer } from '../../../../test/fakes/identity/svid-files.ts';
+import { FakeBroker } from '../../../../test/fakes/network/fake-broker.ts';
 
 const BROKER = 'spiffe://example.org/broker';
 const PREFIX = 'spiffe://example.org/sso';

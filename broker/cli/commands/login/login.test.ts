@@ -2,8 +2,8 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, expect, test } from 'vitest';
-import { SvidIssuer } from '../../../../test/fakes/svid-files.ts';
-import { typeIn } from '../../../../test/fakes/terminal.ts';
+import { typeIn } from '../../../../test/fakes/commands/terminal.ts';
+import { SvidIssuer } from '../../../../test/fakes/identity/svid-files.ts';
 
 const cwd = mkdtempSync(join(tmpdir(), 'lastmile-login-'));
 const profiles = join(cwd, '.lastmile/client');

@@ -60,7 +60,7 @@ async function logIn(context: CliContext, flags: ConnectionFlags, usesDevice: bo
     import('./provider.ts'),
     import('../../../client/client.ts'),
   ]);
-  const idToken = await fetchIdToken(context, login, usesDevice);
+  const idToken = await fetchIdToken(context, login, usesDevice, flags.timeout);
   await using client = await connect({ ...broker, evidence: [{ from: 'callback', get: () => idToken }] });
   const { spiffeId: loginId } = await client.identity();
   const spiffeId = `${login.prefix}/${loginId.split('/').at(-1)}`;

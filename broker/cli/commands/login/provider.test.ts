@@ -37,6 +37,7 @@ async function startLogin(claims = {}) {
     { stderr, env: {} },
     { issuer, clientId: 'cli', scopes: [], port: 0 },
     false,
+    30_000,
   ).catch((error) => error);
   const [link] = /http\S+/.exec(String(await once(stderr, 'data')));
   const query = Object.fromEntries(new URL(link).searchParams);

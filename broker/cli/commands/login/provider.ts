@@ -19,11 +19,14 @@ export async function fetchIdToken(
   context: CliContext,
   login: LoginSettings,
   isDevice: boolean,
+  timeoutMs: number,
 ): Promise<string> {
   try {
     const issuer = new URL(login.issuer);
     const provider = await oidc.discovery(issuer, login.clientId, login.clientSecret, undefined, {
       execute: issuer.protocol === 'http:' ? [oidc.allowInsecureRequests] : [],
+      // In whole seconds, for this request and each later one.
+      timeout: Math.ceil(timeoutMs / 1000),
       [oidc.customFetch]: providerFetch(context),
     });
     const scope = [...new Set(['openid', ...login.scopes])].join(' ');

@@ -16,7 +16,8 @@ async function startProxy() {
   return { tunnels, host: `127.0.0.1:${server.address().port}` };
 }
 
-const logIn = (url: string, env: object) => fetchIdToken({ env }, { issuer: url, clientId: 'cli' }, true);
+const logIn = (url: string, env: object) =>
+  fetchIdToken({ env }, { issuer: url, clientId: 'cli' }, true, 30_000);
 const fromGitHub = (url: string, env: object) =>
   fetchJwt(
     { from: 'github', audience: 'a' },

@@ -6,6 +6,7 @@ import type { SpiffeId } from '../../../../policy/names/spiffe-id.ts';
 import { operationsIssuing, operationsReturning } from '../../../../policy/operations.ts';
 import type { AccessModel } from '../../../../policy/review/access-model.ts';
 import type { Period } from '../../../../policy/review/blast-radius.ts';
+import { powersBeyond } from '../../../../policy/review/person-access.ts';
 import { spiffeIdOrUndefined } from '../../../../policy/rule/scope.ts';
 import { LastmileError } from '../../../client/transport/errors.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
@@ -18,6 +19,7 @@ import {
   unknownNamesJson,
   unknownNamesText,
 } from '../../investigation/query/unknown-names.ts';
+import { notIncludedText } from '../../reports/linked-powers.ts';
 import { CONTROL } from '../../runner/connections.ts';
 import { commandsOf } from '../../runner/runner.ts';
 import type { CliContext } from '../../shared/context.ts';
@@ -121,11 +123,12 @@ function radiusOf({ id }: SpiffeId, model: AccessModel, access: Access, period: 
     approved,
     withApprovers,
     stopped,
+    linkedPeople: powersBeyond(model, id),
   };
 }
 
 function radiusText(context: CliContext, radius: ReturnType<typeof radiusOf>): string {
-  const { workload, roles, alone, approved, withApprovers, stopped } = radius;
+  const { workload, roles, alone, approved, withApprovers, stopped, linkedPeople } = radius;
   function section<Row>(title: string, head: string[], rows: Row[], cells: (row: Row) => string[]): string {
     if (rows.length === 0) return '';
     omitFromText(context, `rows of "${title}" for ${workload}`, rows, MAX_ROWS);
@@ -178,5 +181,8 @@ function radiusText(context: CliContext, radius: ReturnType<typeof radiusOf>): s
     ]),
   ];
   const mark = radius.frozen.length > 0 ? ' (frozen)' : '';
-  return `\n${workload}${mark}\n${sections.join('') || 'nothing: it has no role, and no rule gives it a key that is usable now\n'}`;
+  const leftOut = notIncludedText(linkedPeople);
+  const verdict = linkedPeople.length === 0 ? 'nothing' : 'with this ID alone';
+  const none = `${verdict}: it has no role, and no rule gives it a key that is usable now\n`;
+  return `\n${workload}${mark}\n${leftOut}${sections.join('') || none}`;
 }

@@ -138,6 +138,7 @@ export function requestText({ leaf, origin, isCounted, entry }: LoggedRequest): 
     [inputs?.typed?.type ?? '', pairs(inputs?.typed?.facts)],
     ['encryption context', pairs(inputs?.encryption)],
     ['digest', entry.inputs?.['digest'] as string | undefined],
+    ['address', inputs?.peerAddress || undefined],
     ['evidence', inputs?.evidence.join(', ')],
     ['claims', evidence.flatMap(({ issuer, claims }) => pairs(claims, `${issuer}.`))],
     ['proof', entry.proof ? 'yes' : 'no'],

@@ -6,14 +6,19 @@ import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { replaceFile } from '../../../common/fs/replace-file.ts';
 import { policyHash, readPolicyFile } from '../../../server/policy/history.ts';
+import {
+  isStoredPolicy,
+  mustPropose,
+  platformDocument,
+  queryDeployment,
+} from '../../broker-files/deployment.ts';
+import { applyCommand, readOverlay } from '../../broker-files/overlay.ts';
+import { asAuthor } from '../../broker-files/policy-edit.ts';
+import { stepsText } from '../../broker-files/remaining-steps.ts';
 import type { Input } from '../../runner/runner.ts';
 import type { ConnectionFlags } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { printable } from '../../shared/output.ts';
-import { applyCommand, readOverlay } from '../../site/overlay.ts';
-import { asAuthor } from '../../site/policy-edit.ts';
-import { stepsText } from '../../site/remaining-steps.ts';
-import { askSite, isStoredPolicy, mustPropose, platformDocument } from '../../site/site.ts';
 
 interface OverlayPolicy {
   readonly file: string;
@@ -31,15 +36,15 @@ export async function overlayPolicy(
   { context, flags }: Input<unknown, ConnectionFlags>,
 ): Promise<OverlayPolicy | undefined> {
   if (readOverlay(resolve(context.cwd, flags.instance)) === undefined) return undefined;
-  const site = await askSite(context, flags.instance, client);
-  if (site.overlay === undefined) return undefined;
+  const deployment = await queryDeployment(context, flags.instance, client);
+  if (deployment.overlay === undefined) return undefined;
   const { content: active, recoveryHold } = await client.admin('GetPolicy', {});
-  const file = site.config.policy;
-  const isFileAuthoritative = !mustPropose(site, platformDocument(active));
+  const file = deployment.config.policy;
+  const isFileAuthoritative = !mustPropose(deployment, platformDocument(active));
   return {
     file,
     content: await readPolicyFile(file),
-    apply: applyCommand(site.overlay),
+    apply: applyCommand(deployment.overlay),
     isFileAuthoritative,
     recoveryHold,
   };

@@ -57,7 +57,8 @@ const REQUEST_OPTIONS = {
   },
   '--identity <yaml>':
     'detailed evidence, proof and subject, instead of --evidence; for example {evidence: [{issuer: github, age: 20m, claims: {ref: refs/heads/main}}], proof: true}',
-  '--peer <address>': 'source IP address, without a port',
+  '--peer <address>':
+    "caller's IP address, without a port (default: unknown, which no allow rule with `networks` accepts)",
   '--facts <file>':
     'for typed signing, a JSON or YAML file with the fields that conditions inspect; for a JWT, its claims and `lifetime` in seconds',
   '--emergency': 'the request asks for emergency access',

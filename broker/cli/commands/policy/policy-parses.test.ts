@@ -5,9 +5,9 @@
 import { writeFileSync } from 'node:fs';
 import { afterAll, beforeAll, beforeEach, describe, expect, it, vi } from 'vitest';
 import { parseYamlSource } from '../../../../policy/source/source.ts';
-import { CommandLine } from '../../../../test/fakes/command-line.ts';
-import { file } from '../../../../test/fakes/quorum-policy.ts';
-import { profileOf, ruleOf, withTenants } from '../../../../test/fakes/tenant-policy.ts';
+import { file } from '../../../../test/fakes/approvals/quorum-policy.ts';
+import { CommandLine } from '../../../../test/fakes/commands/command-line.ts';
+import { profileOf, ruleOf, withTenants } from '../../../../test/fakes/policy/tenant-policy.ts';
 import { analysePolicy } from '../../../server/policy/analyse-policy.ts';
 
 vi.mock('../../../../policy/source/source.ts', { spy: true });

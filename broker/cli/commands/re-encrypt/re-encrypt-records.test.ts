@@ -1,6 +1,6 @@
 import { afterAll, beforeEach, expect, it } from 'vitest';
-import { CommandLine } from '../../../../test/fakes/command-line.ts';
-import { refusal } from '../../../../test/fakes/fake-broker.ts';
+import { CommandLine } from '../../../../test/fakes/commands/command-line.ts';
+import { refusal } from '../../../../test/fakes/network/fake-broker.ts';
 import { ciphertextHeader, joinCiphertext } from '../../../keys/ciphertext.ts';
 
 const cli = await CommandLine.start();

@@ -1,7 +1,7 @@
 // @module-tag heavy
 
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { CommandLine } from '../../../../test/fakes/command-line.ts';
+import { CommandLine } from '../../../../test/fakes/commands/command-line.ts';
 
 let shell: CommandLine;
 beforeAll(async () => {

@@ -4,11 +4,11 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeEach, expect, it, vi } from 'vitest';
-import { runCommand } from '../../../../test/fakes/run-command.ts';
-import { SMALLEST_CONFIG } from '../../../../test/fakes/smallest-config.ts';
-import { SvidIssuer } from '../../../../test/fakes/svid-files.ts';
+import { runCommand } from '../../../../test/fakes/commands/run-command.ts';
+import { SvidIssuer } from '../../../../test/fakes/identity/svid-files.ts';
+import { SMALLEST_CONFIG } from '../../../../test/fakes/instance/smallest-config.ts';
 import { LastmileError } from '../../../client/transport/errors.ts';
-import { createCa, issueX509Svid } from '../../../server/dev/pki.ts';
+import { createCa, issueX509Svid } from '../../../server/ca/pki.ts';
 import * as connection from '../../shared/connection.ts';
 
 const DAY = 86_400_000;

@@ -11,7 +11,7 @@ import type { Answer } from '../../runner/answer.ts';
 import type { ConnectionFlags } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { fields } from '../../shared/output.ts';
-import { findSite } from '../ca/authority/ca-connection.ts';
+import { findDeployment } from '../ca/authority/ca-connection.ts';
 import { spiffeIdIn } from '../ca/authority/identity-files.ts';
 import { isSelfRenewing } from '../ca/authority/self-renewing.ts';
 import { hasOtherIssuer, isDue, lifetimeOf, withAccess } from '../ca/due.ts';
@@ -31,7 +31,7 @@ export async function certificatesAnswer(
       advice: `upgrade it, and until then read the warnings of ${lastmile`status`}`,
     });
   }
-  const { config } = await findSite(context, flags);
+  const { config } = await findDeployment(context, flags);
   const { holders } = readInventory(context, config);
   const unreported = holders
     .filter((holder) => isDue(config, holder) && needsAttention(holder))

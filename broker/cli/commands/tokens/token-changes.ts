@@ -6,37 +6,69 @@ import type { ControlClient } from '../../../client/control-client.ts';
 import { lastmile, lastmileLine } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { TokenChange__Output } from '../../../proto/gen/lastmile/v1/TokenChange.ts';
-import { delay } from '../../input/arguments.ts';
+import { delay, positiveInteger } from '../../input/arguments.ts';
 import { CONTROL } from '../../runner/connections.ts';
-import { changeEach, EACH_OUTCOME } from '../../runner/each-subject.ts';
+import { changeEach, EACH_OUTCOME, type Outcomes } from '../../runner/each-subject.ts';
 import { commandsOf } from '../../runner/runner.ts';
 import { REASON } from '../../shared/common-options.ts';
 import { confirm } from '../../shared/confirm.ts';
 import type { CliContext } from '../../shared/context.ts';
+import { lazy } from '../../shared/lazy.ts';
 import { printable } from '../../shared/output.ts';
+import type { PinFileOutcome } from './pin-file/change.ts';
 
 const TOKENS = { '<token...>': 'token names from lastmile.yaml, or serial numbers' };
 
 const POLL_MS = 100;
 
+/** The parser of lastmile.yaml is slow to load. */
+const changePinFile = lazy(async () => (await import('./pin-file/change.ts')).changePinFile);
+
 export function addTokenChanges(tokens: Command, context: CliContext): void {
   const add = commandsOf(tokens, context);
   add('change-pin', {
     description:
-      "Change a token's PIN to its `next_pin` from lastmile.yaml. The token's worker is replaced, and the token keeps serving throughout. If the command is interrupted, the broker completes the change.",
+      "Change a token's PIN. The new PIN is in --new-pin-file, or else in the token's `next_pin` from lastmile.yaml. The token's worker is replaced, and the token keeps serving throughout.",
     arguments: TOKENS,
     options: {
       ...REASON,
+      '--new-pin-file <file>':
+        "file with the new PIN of one token, or - for standard input; also updates the broker's PIN file, so run it on a standalone broker's host",
+      '--stranded <number>': {
+        help: 'with --new-pin-file, for a token that must be drained: confirm that this many keys have no serving token meanwhile',
+        parse: positiveInteger,
+      },
       '--others-hold':
         'confirm without a prompt that every other broker that uses this PIN has its logins on hold; in a cluster, proceed without unresponsive brokers',
     },
-    examples: ['lastmile tokens change-pin a b --others-hold --reason "an administrator has left"'],
+    examples: [
+      'lastmile tokens change-pin a --new-pin-file new.pin --reason "yearly change"',
+      'lastmile tokens change-pin a b --others-hold --reason "an administrator has left"',
+    ],
+    notes:
+      'Keep your own copy of the new PIN, because backups omit it. After an interruption, repeat a command that has --new-pin-file. Without that option, the broker completes the change.',
     connection: CONTROL,
-    run: (client, input) =>
-      changeEach(input, input.args.token, {
-        change: (token) => changePin(context, client, token, input.flags.reason, input.flags.othersHold),
-        line: changedLines,
-      }),
+    prepare({ args, flags: { newPinFile, stranded } }) {
+      if (newPinFile !== undefined && args.token.length > 1) {
+        throw new CliError(EXIT.usage, '--new-pin-file takes one token: run the command once for each');
+      }
+      if (newPinFile === undefined && stranded !== undefined) {
+        throw new CliError(EXIT.usage, '--stranded needs --new-pin-file');
+      }
+    },
+    run(client, input): Promise<Outcomes<TokenChange__Output>> {
+      const { newPinFile, reason, othersHold } = input.flags;
+      if (newPinFile === undefined) {
+        return changeEach(input, input.args.token, {
+          change: (token) => changePin(context, client, token, reason, othersHold),
+          line: changedLines,
+        });
+      }
+      return changeEach(input, input.args.token, {
+        change: (token) => changePinFile(input.context, client, token, { ...input.flags, newPinFile }),
+        line: pinFileLines,
+      });
+    },
     json: EACH_OUTCOME.json,
     verdict(outcomes) {
       EACH_OUTCOME.verdict(outcomes);
@@ -168,6 +200,18 @@ function changedLines(change: TokenChange__Output): string {
   const line = pinLine('the PIN is changed', change);
   const release = lastmileLine`tokens release ${change.serial} --use next_pin --reason '…'`;
   return change.inCluster ? line : `${line}\n  on every other broker, run: ${printable(release)}`;
+}
+
+function pinFileLines({ token, serial, pinFile, changed }: PinFileOutcome): string {
+  if (!changed) return printable(`${token}: nothing is changed, because ${pinFile} already has this PIN`);
+  const release = lastmileLine`tokens release ${serial} --use pin --reason '…'`;
+  return [
+    `${token}: the PIN is changed, and a new worker has logged in with it from ${pinFile}`,
+    'keep your own copy of the new PIN, because backups omit it',
+    `if another broker uses this PIN, store the new one in its \`pin\`, and run there: ${release}`,
+  ]
+    .map((line) => printable(line))
+    .join('\n  ');
 }
 
 function pinLine(what: string, { token, pinAdvice, inCluster, othersBehind }: TokenChange__Output): string {

@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, beforeEach, expect, it } from 'vitest';
-import { CommandLine } from '../../../../test/fakes/command-line.ts';
-import { refusal } from '../../../../test/fakes/fake-broker.ts';
+import { CommandLine } from '../../../../test/fakes/commands/command-line.ts';
+import { refusal } from '../../../../test/fakes/network/fake-broker.ts';
 
 const POOL_KEY = 'dns/pool-es256-000001';
 let shell: CommandLine;

@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
-import { CommandLine } from '../../../../test/fakes/command-line.ts';
+import { CommandLine } from '../../../../test/fakes/commands/command-line.ts';
 
 const LOG = { origin: 'example.org/log', leafIndex: 7 };
 let shell: CommandLine;

@@ -1,6 +1,5 @@
 /** Defines `lastmile tokens`, which lists, drains, unblocks and accepts tokens. */
 
-import { setTimeout as pause } from 'node:timers/promises';
 import type { Command } from 'commander';
 import { commandName, lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
@@ -10,26 +9,26 @@ import { CONTROL } from '../../runner/connections.ts';
 import { changeEach, EACH_OUTCOME } from '../../runner/each-subject.ts';
 import { commandsOf } from '../../runner/runner.ts';
 import { REASON } from '../../shared/common-options.ts';
-import { confirm } from '../../shared/confirm.ts';
 import type { CliContext } from '../../shared/context.ts';
-import { fields, printable, table, write } from '../../shared/output.ts';
-import { whileSelfTestsProgress } from '../../shared/self-test-progress.ts';
+import { fields, printable, table } from '../../shared/output.ts';
+import { pinDateText } from '../../shared/pin-date-text.ts';
+import { confirmDrain, findToken, waitUntilIdle } from '../../shared/token-drain.ts';
+import { addDeclarePinChange } from './declare-pin-change.ts';
 import { addTokenChanges } from './token-changes.ts';
 import { addMove } from './token-move.ts';
 import { addReadmit } from './token-readmit.ts';
 
-const POLL_MS = 200;
 const MAX_NOTES = 16;
 
 export function addTokens(program: Command, context: CliContext): void {
   const tokens = program.command('tokens').description('Manage PKCS#11 tokens. For operators.');
   const add = commandsOf(tokens, context);
   add('list', {
-    description: 'List all tokens with their state and any action needed.',
+    description: 'List all tokens with their state, the date of their PIN and any action needed.',
     examples: ['lastmile tokens list'],
     connection: CONTROL,
     run: async (client) => (await client.admin('ListTokens', {})).tokens,
-    text: (all, { context }) => tokenTable(context, all),
+    text: (all, { context }) => tokenTable(context, all) + all.map(pinDateLine).join(''),
   });
   add('status', {
     description: 'Show the state, worker, load and errors of one token or all tokens.',
@@ -59,19 +58,10 @@ export function addTokens(program: Command, context: CliContext): void {
       'The command first prints the capacity that will be lost and any keys that have no other token. If there are such keys, it needs confirmation or --stranded. It warns of keys whose other tokens are all slow.',
     connection: CONTROL,
     async run(client, { args: { token }, flags }) {
-      const listed = await whileSelfTestsProgress(client, () =>
-        client.admin('ListTokens', { beforeDrain: token }),
-      );
-      const before = findToken(listed.tokens, token);
-      await write(context.stderr, `${lossText(before)}\n`);
-      if (before.keysLeftSlow.length > 0) context.warn?.(slownessText(before));
-      const stranded = flags.stranded ?? (await confirmStrandedKeys(context, before));
+      const { stranded } = await confirmDrain(context, client, token, flags.stranded);
       const drained = await client.admin('DrainToken', { token, reason: flags.reason, stranded });
-      let left = drained.inFlight;
-      while (flags.wait === true && left > 0) {
-        await pause(POLL_MS);
-        left = findToken((await client.admin('ListTokens', {})).tokens, token).inFlight;
-      }
+      const left =
+        flags.wait === true ? await waitUntilIdle(client, token, drained.inFlight) : drained.inFlight;
       return { token, inFlight: left, log: drained.log };
     },
     text({ token, inFlight }) {
@@ -110,6 +100,7 @@ export function addTokens(program: Command, context: CliContext): void {
   addReadmit(tokens, context);
   addMove(tokens, context);
   addTokenChanges(tokens, context);
+  addDeclarePinChange(tokens, context);
 }
 
 function addAccept(tokens: Command, context: CliContext): void {
@@ -194,6 +185,11 @@ export function tokenTable(context: CliContext, tokens: readonly TokenStatus__Ou
   return text + notes.map((note) => `${printable(note)}\n`).join('');
 }
 
+function pinDateLine(token: TokenStatus__Output): string {
+  const text = pinDateText(token);
+  return text === '' ? '' : `${printable(`${token.name}: its PIN has ${text}`)}\n`;
+}
+
 /** One device fault can affect thousands of keys. */
 function problemNotes(context: CliContext, { name, unusableKeys, marks }: TokenStatus__Output): string[] {
   const notes = [
@@ -221,47 +217,6 @@ function softwareOf({ custody }: TokenStatus__Output): string {
 /** Older brokers leave `mode` empty. */
 function modeOf({ mode }: TokenStatus__Output): string {
   return mode === 'fips' ? 'fips' : 'unknown';
-}
-
-function lossText({ name, state, capacityPercent, soleKeys }: TokenStatus__Output): string {
-  // Check `soleKeys` even if the token is not serving: it may be the last one of some keys that is not drained.
-  if (state !== 'ready' && state !== 'degraded' && soleKeys.length === 0)
-    return printable(`${name} is ${state}, so draining it removes no capacity`);
-  const keys =
-    soleKeys.length === 0
-      ? 'every key on it has another serving token'
-      : `${soleKeys.length} ${soleKeys.length === 1 ? 'key has' : 'keys have'} no other serving token: ${soleKeys.join(', ')}`;
-  return printable(`draining ${name} removes ${capacityPercent} % of capacity; ${keys}`);
-}
-
-function slownessText({ name, keysLeftSlow }: TokenStatus__Output): string {
-  const count = keysLeftSlow.length === 1 ? '1 key has' : `${keysLeftSlow.length} keys have`;
-  const undo = lastmile`tokens undrain ${name} --reason '…'`;
-  return printable(
-    `without ${name}, ${count} only slow tokens, so their requests may miss their deadlines: ${keysLeftSlow.join(', ')}; ${lastmile`status`} names those tokens, and ${undo} ends the drain`,
-  );
-}
-
-/** Returns the number of keys that the user confirms may be left without a token, or 0 if there was no prompt. */
-async function confirmStrandedKeys(
-  context: CliContext,
-  { name, soleKeys }: TokenStatus__Output,
-): Promise<number> {
-  // Without a terminal, let the broker reject the drain. Its error gives the number for `--stranded`.
-  if (soleKeys.length === 0 || context.stdin.isTTY !== true) return 0;
-  await confirm(context, {
-    isAgreed: false,
-    question: `Drain ${printable(name)}, and leave these keys without a token?`,
-    otherwise: 'not drained',
-    advice: `add --stranded ${soleKeys.length}`,
-  });
-  return soleKeys.length;
-}
-
-function findToken(tokens: readonly TokenStatus__Output[], name: string): TokenStatus__Output {
-  const token = tokens.find((candidate) => candidate.name === name);
-  if (token === undefined) throw new CliError(EXIT.usage, `there is no token ${printable(name)}`);
-  return token;
 }
 
 function tokenDetails(t: TokenStatus__Output): string {
@@ -298,6 +253,7 @@ function tokenDetails(t: TokenStatus__Output): string {
         .join(', '),
     ],
     ['PIN', pin.join(', ')],
+    ['PIN age', pinDateText(t)],
     ['self-tests', t.untestedKeys === 0 ? '' : selfTestProgress(t)],
     ['keys', t.keys.join(', ')],
     ['unusable keys', t.unusableKeys.join(', ')],

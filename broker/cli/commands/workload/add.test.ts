@@ -2,9 +2,9 @@
 
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { afterAll, beforeEach, expect, it, onTestFinished } from 'vitest';
-import { CommandLine } from '../../../../test/fakes/command-line.ts';
-import { SMALLEST_CONFIG } from '../../../../test/fakes/smallest-config.ts';
-import { SvidIssuer } from '../../../../test/fakes/svid-files.ts';
+import { CommandLine } from '../../../../test/fakes/commands/command-line.ts';
+import { SvidIssuer } from '../../../../test/fakes/identity/svid-files.ts';
+import { SMALLEST_CONFIG } from '../../../../test/fakes/instance/smallest-config.ts';
 
 const cli = await CommandLine.start();
 afterAll(() => cli.stop());
@@ -70,6 +70,40 @@ it("gives a further key the conditions of the workload's first rule", async () =
   expect(JSON.parse((await plan('--key a/c')).out).rule).toMatchObject({ keys: ['a/c'], ...terms });
 });
 
+it('writes each --network once, in canonical form', async () => {
+  const { out, err } = await plan('--network 10.0.8.0/24,2001:DB8::1 --network 10.0.8.0/24');
+  expect(JSON.parse(out).rule.networks).toEqual(['10.0.8.0/24', '2001:db8::1/128']);
+  expect(err).not.toContain('any address');
+});
+
+it.each([
+  ['--key a/c', ['10.0.8.7']],
+  [`--key a/c --spiffe-id ${APP}`, ['10.0.8.7']],
+  ['--key a/c --network ::1', ['::1/128']],
+  ['', ['10.0.8.7']],
+  ['--network 10.0.8.7/32', ['10.0.8.7']],
+])('gives a tied workload, with `%s`, the networks %j', async (flags, networks) => {
+  activate({ ...RULE, networks: ['10.0.8.7'] });
+  expect(JSON.parse((await plan(flags)).out).rule.networks).toEqual(networks);
+});
+
+it.each([
+  [{ networks: ['10.0.0.0/8'] }, 'exists with other networks: 10.0.0.0/8'],
+  [{ networks: ['10.0.8.7'] }, 'exists with other networks'],
+  [{ operations: ['sign'], workloads: [APP, `${APP}-2`] }, 'other keys or workloads'],
+])('does not change the networks of a rule with %j', async (edit, message) => {
+  activate({ ...RULE, ...edit });
+  expect(await plan('--network 10.0.8.0/24')).toMatchObject({
+    code: 1,
+    err: expect.stringContaining(message),
+  });
+});
+
+it('warns of the rules that leave a tied workload working from anywhere', async () => {
+  activate({ ...RULE, id: 'everyone', workloads: ['spiffe://example.org/workload/*'] });
+  expect((await plan('--network ::1')).err).toContain('from any address: add `networks` to everyone"');
+});
+
 it.each([
   ['seal', ['generate-data-key']],
   ['open', ['decrypt']],
@@ -81,6 +115,9 @@ it.each([
 });
 
 it.each([
+  ['--network 10.0.8.7/24', 'write 10.0.8.0/24'],
+  ['--network ::ffff:10.0.8.0/120', 'IPv4-mapped'],
+  ['--network=', 'is not an IP address'],
   ['--allow seal', 'both sign and encrypt'],
   ['--allow constructor', 'seal, open, rewrap, not'],
   ['--key lastmile/log', 'outside lastmile/'],

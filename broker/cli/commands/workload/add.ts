@@ -12,12 +12,12 @@ import type { ControlClient } from '../../../client/control-client.ts';
 import { ENVELOPE_OPERATIONS } from '../../../client/envelope/operations.ts';
 import { commandName, lastmile, lastmileLine } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import { requireDelivered, stepsText } from '../../broker-files/remaining-steps.ts';
 import type { Answer } from '../../runner/answer.ts';
 import type { Input } from '../../runner/runner.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { fields } from '../../shared/output.ts';
 import { gainsField } from '../../shared/policy-gains.ts';
-import { requireDelivered, stepsText } from '../../site/remaining-steps.ts';
 import { createKeyIfAbsent } from '../keys/create-if-absent.ts';
 import { recordInOverlay } from '../policy/overlay-policy.ts';
 import { type Proposal, proposalText } from '../policy/policy-versions.ts';
@@ -36,6 +36,7 @@ import {
   rulePrefix,
 } from './instance.ts';
 import { planJwtIdentity } from './jwt-identity.ts';
+import { networksToWrite, untiedWarnings } from './networks.ts';
 import { decidingVersion } from './raw-signing.ts';
 
 const DEFAULT_ALGORITHM = { sign: 'ES256', encrypt: 'A256GCM', mac: 'HS256' } as const;
@@ -72,24 +73,21 @@ export async function addWorkload(
   const spiffeId = workloads[0]!;
   const kept = old?.operations ?? [];
   const added = [...new Set(flags.allow)].filter((one) => !kept.includes(one));
-  const ids = old?.workloads ?? workloads;
-  if (
-    added.length > 0 &&
-    ((old?.keys?.length ?? 1) > 1 || ids.some((one) => one !== spiffeId || one.includes('*')))
-  )
-    throw new CliError(
-      EXIT.failed,
-      `a rule of ${name} now covers other keys or workloads too: edit the policy by hand`,
-    );
+  const place = networksToWrite(instance, name, old, flags.network);
+  const isEdited = added.length + Object.keys(place).length > 0;
+  if (isEdited) refuseSharedRule(old ?? { workloads }, name, spiffeId);
   const operations = [...kept, ...added];
-  const rule = old ? { ...old, operations } : { id, workloads, keys: [pattern], operations, ...terms };
+  const rule = old
+    ? { ...old, operations, ...place }
+    : { id, workloads, keys: [pattern], operations, ...place, ...terms };
   const at = ['rules', old ? rules.indexOf(old) : rules.length];
+  const additions = [
+    ...added.map((one, i) => ({ path: ['operations', kept.length + i], value: one })),
+    ...Object.entries(place).map(([field, value]) => ({ path: [field], value })),
+  ];
   const change = await planPolicy(instance, (text) =>
     old
-      ? added.reduce(
-          (edited, one, i) => setYamlValue(edited, [...at, 'operations', kept.length + i], one),
-          text,
-        )
+      ? additions.reduce((edited, { path, value }) => setYamlValue(edited, [...at, ...path], value), text)
       : setYamlValue(text, at, rule),
   );
   // A generated rule pins every claim, even if workloads share an ID.
@@ -116,7 +114,7 @@ export async function addWorkload(
   const { profile, certificate } = files;
   const configChanges = jwt?.changes ?? [];
 
-  const ruleStep = added.length === 0 ? 'keep' : policyStep(instance);
+  const ruleStep = isEdited ? policyStep(instance) : 'keep';
   const plan = fields([
     ['identity', spiffeId],
     ['JWT audience', jwt?.audience],
@@ -144,12 +142,13 @@ export async function addWorkload(
     audience: jwt?.audience,
     configChanges,
     gains: change.gains,
-    changed: [files.isNew, newKey, added.length, configChanges.length].some(Boolean),
+    changed: [files.isNew, newKey, isEdited, configChanges.length].some(Boolean),
     dryRun,
   };
   const isOwn = ({ path }: { path: string }): boolean => path.startsWith(`rules[${at[1]}]`);
   for (const warning of change.loaded.warnings.filter((one) => isOwn(one) || one.message.includes(id)))
     context.warn?.(`${warning.path}: ${warning.message}`);
+  for (const warning of untiedWarnings(change.loaded, rule, spiffeId)) context.warn?.(warning);
   if (dryRun) return { json: result, text: () => DRY_RUN_TEXT };
 
   await files.create();
@@ -174,6 +173,18 @@ export async function addWorkload(
     text: () => `\n${text}`,
     verdict: () => requireDelivered(instance, undelivered),
   };
+}
+
+function refuseSharedRule(
+  { workloads, keys = [] }: Pick<Instance['rules'][number], 'workloads' | 'keys'>,
+  name: string,
+  spiffeId: string,
+): void {
+  if (keys.length <= 1 && workloads.every((one) => one === spiffeId && !one.includes('*'))) return;
+  throw new CliError(
+    EXIT.failed,
+    `a rule of ${name} now covers other keys or workloads too: edit the policy by hand`,
+  );
 }
 
 function requireActivatable({ isCluster, platform }: Instance, { atOnce }: AddFlags): void {

@@ -3,6 +3,7 @@
 import { existsSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import { pemCertificates } from '../../../common/text/pem.ts';
 import { readTextSync } from '../../../common/text/read-file.ts';
 import {
   isPemText,
@@ -10,11 +11,13 @@ import {
   NOT_SHOWN,
   parseSecretJson,
   pemSourceExists,
+  readPemSourceSync,
   resolvePemSource,
   shownPath,
 } from '../../../common/text/secret-path.ts';
-import { addClientTo, withinInstance } from '../../../server/dev/client-files.ts';
+import { addClientTo } from '../../../server/dev/client-files.ts';
 import { requireAuthority } from '../../../server/dev/renew.ts';
+import { withinInstance } from '../../../server/instance/paths.ts';
 import { derItems } from '../../input/der-items.ts';
 import { readFileBytes } from '../../input/files.ts';
 import type { CliContext } from '../../shared/context.ts';
@@ -57,6 +60,23 @@ export function reportedFile(source: string | undefined): string | undefined {
 /** PEM text may also hold its owner's key, which another client must not get. */
 export function withoutPrivateKeys(bundle: string): string {
   return bundle.replace(/-----BEGIN [A-Z ]*PRIVATE KEY-----.*?(-----END [A-Z ]+-----|$)/gs, '');
+}
+
+/** Returns the file or PEM text with which a new client verifies the broker. */
+export function bundleSource(context: CliContext, flags: FileFlags, operator: Profile): string {
+  if (flags.trustBundle !== undefined) return givenBundle(context, flags.trustBundle);
+  const advice = 'give it with --trust-bundle';
+  return resolvePemSource(context.cwd, requireProfileField(operator, 'trustBundle', advice));
+}
+
+/** Resolves and checks `--trust-bundle`. The operator's own connection may not use it, and so proves nothing about it. */
+export function givenBundle(context: CliContext, option: string): string {
+  const source = resolvePemSource(context.cwd, option);
+  const name = `--trust-bundle: ${shownPath(source)}`;
+  if (!pemSourceExists(source)) throw new CliError(EXIT.usage, `${name} does not exist`);
+  const { blocks } = pemCertificates([readPemSourceSync(source)], 'serverAuth');
+  if (blocks.length === 0) throw new CliError(EXIT.usage, `${name} has no PEM certificates`);
+  return source;
 }
 
 /** Returns the `trustBundle` of a new profile. */
@@ -113,10 +133,7 @@ export async function planWorkloadFiles(
     serviceAccount: flags.kubernetes,
     audience: jwt.audience,
     profile: { target, brokerId, brokerDnsName: config.broker.dnsName, spiffeId, ...jwt.profile },
-    trustBundle: resolvePemSource(
-      context.cwd,
-      flags.trustBundle ?? requireProfileField(operator, 'trustBundle'),
-    ),
+    trustBundle: bundleSource(context, flags, operator),
   });
   if (config.workloadApi) {
     context.warn?.(
@@ -158,8 +175,7 @@ export async function planClientFiles(
   ) {
     throw new CliError(EXIT.failed, `${name} already has a credential for another key: choose another name`);
   }
-  const trustBundle = (): string =>
-    resolvePemSource(context.cwd, flags.trustBundle ?? requireProfileField(operator, 'trustBundle'));
+  const trustBundle = (): string => bundleSource(context, flags, operator);
   const needsCertificate = (existing ? existing.certificate : !external) && !pemSourceExists(certificate);
   const supplied = needsCertificate ? await suppliedKey(key, csr) : undefined;
   if (supplied) await refuseFrozenKey(context, () => instance.client.admin('ListFreezes', {}), supplied);
@@ -248,7 +264,7 @@ async function developmentFiles(
 ): Promise<Files> {
   const now = Date.now();
   const authority = await requireAuthority(directory, now);
-  const { certifyKey, issueX509Svid } = await import('../../../server/dev/pki.ts');
+  const { certifyKey, issueX509Svid } = await import('../../../server/ca/pki.ts');
   const spki = supplied?.publicKey.export({ type: 'spki', format: 'der' });
   if (spki) return [[paths.certificate, await certifyKey(authority, { spiffeId }, spki, now)]];
   const { keyPem, certificatePem } = await issueX509Svid(authority, { spiffeId }, now);

@@ -1,7 +1,12 @@
-/** Collects additions to the active lastmile.yaml, and recognises those of an interrupted run. */
+/** Collects edits of the active lastmile.yaml, and recognises those of an interrupted run. */
 
 import { existsSync } from 'node:fs';
-import { replaceYamlValue, setYamlValue, type YamlPath } from '../../../../policy/source/edit.ts';
+import {
+  removeYamlValues,
+  replaceYamlValue,
+  setYamlValue,
+  type YamlPath,
+} from '../../../../policy/source/edit.ts';
 import { splitPolicy } from '../../../../policy/tenants/parts.ts';
 import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
@@ -11,11 +16,12 @@ import { type Instance, previousConfigFile } from './instance.ts';
 interface ConfigDraft {
   /** The content of lastmile.yaml without the changes. */
   readonly active: Buffer;
-  /** One line for each call of `set` or `replace`. */
+  /** One line for each call of `set`, `replace` or `remove`. */
   readonly changes: readonly string[];
   set(path: YamlPath, value: unknown): void;
   /** Unlike `set`, this can replace a list, but may reformat the file. */
   replace(path: YamlPath, value: unknown): void;
+  remove(path: YamlPath): void;
   /** Returns the content with the changes. @throws CliError if the file has other edits */
   finish(): Buffer;
 }
@@ -59,6 +65,10 @@ export async function draftConfig(instance: Instance): Promise<ConfigDraft> {
     replace(path, value) {
       text = replaceYamlValue(text, path, value);
       changes.push(`${path.join('.')}: ${JSON.stringify(value)}`);
+    },
+    remove(path) {
+      text = removeYamlValues(text, [path]);
+      changes.push(`remove ${path.join('.')}`);
     },
     finish() {
       const content = Buffer.from(text);

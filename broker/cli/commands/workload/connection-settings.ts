@@ -7,9 +7,9 @@ import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { readTextSync } from '../../../common/text/read-file.ts';
 import { parseSecretJson } from '../../../common/text/secret-path.ts';
 import type { LastmileConfig } from '../../../server/config/config.ts';
+import { type Deployment, isContainer } from '../../broker-files/deployment.ts';
 import type { CliContext } from '../../shared/context.ts';
 import type { Profile } from '../../shared/profile.ts';
-import { isContainer, type Site } from '../../site/site.ts';
 import { readCertificate, spiffeIdIn } from '../ca/authority/identity-files.ts';
 import { parsed } from '../ca/authority/own-ca.ts';
 import { dialAddress } from '../init/production-files.ts';
@@ -32,32 +32,31 @@ export function configuredSettings({ listen, broker, trustBundle }: LastmileConf
   };
 }
 
-/** Returns the administrator's profile as written, or else the configured settings. */
-export function operatorSettings({ config }: Site): Settings {
+/** Returns the administrator's profile as written, without its SPIFFE agent and ID, or else the configured settings. */
+export function operatorSettings({ config }: Deployment): Settings {
   const { directory } = config;
   const profile = join(directory, 'client/operator.json');
-  if (existsSync(profile)) {
-    return parsed(`cannot read ${profile}`, () => parseSecretJson(readTextSync(profile)));
-  }
-  return configuredSettings(config);
+  if (!existsSync(profile)) return configuredSettings(config);
+  const written: Settings = parsed(`cannot read ${profile}`, () => parseSecretJson(readTextSync(profile)));
+  return { ...written, workloadApi: undefined, spiffeId: undefined };
 }
 
 /** `--target` names the control listener for a role's member, and otherwise the workload listener. */
 export function clientAddresses(
   context: CliContext,
-  site: Site,
+  deployment: Deployment,
   local: Addresses,
   flags: ClientFlags,
 ): Addresses {
-  const { config } = site;
+  const { config } = deployment;
   if (flags.target === undefined) {
     const { target, control, controls } = local;
     return { target, control, controls };
   }
   const { workloads, control } = config.listen;
   // If lastmile.yaml says port 0, or a container publishes another port, only the client profiles record the actual one.
-  const workloadsPort = (!isContainer(site) && workloads.port) || portOf(local.target);
-  const controlPort = (!isContainer(site) && control.port) || portOf(local.control);
+  const workloadsPort = (!isContainer(deployment) && workloads.port) || portOf(local.target);
+  const controlPort = (!isContainer(deployment) && control.port) || portOf(local.control);
   if (!(workloadsPort && controlPort)) {
     throw new CliError(
       EXIT.usage,
@@ -70,7 +69,7 @@ export function clientAddresses(
   const isControl = flags.role !== undefined && !flags.target.endsWith(`:${workloadsPort}`);
   const targets = isControl ? atPort(workloadsPort) : given;
   const controls = isControl ? given : atPort(controlPort);
-  const isControlLocal = site.configBytes !== undefined && isLoopback(control.host);
+  const isControlLocal = deployment.configBytes !== undefined && isLoopback(control.host);
   if (flags.role !== undefined && isControlLocal && !isLocal(flags.target)) {
     context.warn?.(
       `the control listener is on ${formatAddress(control)}: forward ${controls[0]} to it, or change \`listen.control\` in ${config.file}`,

@@ -2,6 +2,7 @@
 
 import { InvalidArgumentError } from 'commander';
 import { ALGORITHMS } from '../../../../hsm-adapters/algorithms.ts';
+import { parseNetwork } from '../../../../policy/names/network.ts';
 import { ENVELOPE_OPERATIONS } from '../../../client/envelope/operations.ts';
 import type { ConnectionFlags } from '../../shared/connection.ts';
 import type { FlagsOf } from '../../shared/options.ts';
@@ -34,6 +35,12 @@ function operationsIn(list: string): string[] {
   return list.split(/\s*,\s*/).map((name) => byCall.get(name) ?? name);
 }
 
+function networkOf(text: string): string {
+  const network = parseNetwork(text);
+  if (typeof network === 'string') throw new InvalidArgumentError(`${JSON.stringify(text)} ${network}.`);
+  return network.text;
+}
+
 export const DRY_RUN = { '--dry-run': 'print the plan and change nothing' } as const;
 export const DRY_RUN_TEXT = '\nDry run: nothing was changed.\n';
 
@@ -43,6 +50,12 @@ export const ADD_OPTIONS = {
     help: 'comma-separated operations, such as sign,verify; seal, open and rewrap stand for the operations that those library calls need (repeatable)',
     parse: (text: string, earlier: string[] = []): string[] => [...earlier, ...operationsIn(text)],
     required: true,
+  },
+  '--network <prefixes>': {
+    help: "comma-separated IPv4 or IPv6 networks or addresses, such as 10.0.0.0/24, from which the workload may use the key (repeatable; default: those of the workload's first rule, or any address)",
+    parse: (text: string, earlier: string[] = []): string[] => [
+      ...new Set([...earlier, ...text.split(/\s*,\s*/).map(networkOf)]),
+    ],
   },
   '--algorithm <name>': {
     help: 'algorithm of a new key (default: ES256, A256GCM or HS256)',

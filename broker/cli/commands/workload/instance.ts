@@ -9,7 +9,12 @@ import type { LoadedPolicy } from '../../../../policy/load/load.ts';
 import { type PolicyDocument, type PolicyText, readPolicyText } from '../../../../policy/load/policy-text.ts';
 import { setYamlValue } from '../../../../policy/source/edit.ts';
 import { isIdOf } from '../../../../policy/tenant.ts';
-import { joinPolicy, splitPolicy } from '../../../../policy/tenants/parts.ts';
+import {
+  joinPolicy,
+  splitPolicy,
+  type TenantFile,
+  withTenantFile,
+} from '../../../../policy/tenants/parts.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
 import type { LastmileError } from '../../../client/transport/errors.ts';
 import { lastmile, lastmileLine } from '../../../common/command-hint.ts';
@@ -19,14 +24,20 @@ import { replaceFile } from '../../../common/fs/replace-file.ts';
 import type { ProposePolicyResponse__Output } from '../../../proto/gen/lastmile/v1/ProposePolicyResponse.ts';
 import type { LastmileConfig } from '../../../server/config/config.ts';
 import { policyHash, readPolicyFile } from '../../../server/policy/history.ts';
+import type { BrokerInput } from '../../broker-files/broker-inputs.ts';
+import {
+  type Deployment,
+  deploymentFromReport,
+  isStoredPolicy,
+  mustPropose,
+  platformDocument,
+} from '../../broker-files/deployment.ts';
+import { addToConfigMap, applyCommand, restartCommand } from '../../broker-files/overlay.ts';
+import { asAuthor } from '../../broker-files/policy-edit.ts';
+import { blockedBy } from '../../broker-files/remaining-steps.ts';
 import { requireValid } from '../../input/policy-file.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { writeFiles } from '../../shared/write-files.ts';
-import type { BrokerInput } from '../../site/broker-inputs.ts';
-import { addToConfigMap, applyCommand, restartCommand } from '../../site/overlay.ts';
-import { asAuthor } from '../../site/policy-edit.ts';
-import { blockedBy } from '../../site/remaining-steps.ts';
-import { isStoredPolicy, locateSite, mustPropose, platformDocument, type Site } from '../../site/site.ts';
 import { proposeInCluster } from './proposal.ts';
 import { planRawSigning, type RawSigningPlan } from './raw-signing.ts';
 
@@ -43,12 +54,15 @@ type Rule = CallerTerms & {
   readonly effect?: string;
   readonly keys?: readonly string[];
   readonly operations: readonly string[];
+  readonly networks?: readonly string[];
 };
 
-export interface Instance extends Site {
+export interface Instance extends Deployment {
   readonly context: CliContext;
   readonly client: ControlClient;
   readonly activePolicy: Buffer;
+  /** Differs from `config.administrators` while lastmile.yaml has edits that are not active. */
+  readonly activeAdministrators: readonly string[];
   /** The policy to edit: the active one, or a draft of it that still has to reach the broker. */
   readonly policy: Buffer;
   /** The file to which an edited policy is written. */
@@ -86,13 +100,13 @@ export async function openInstance(
   client: ControlClient,
 ): Promise<Instance> {
   const { content: activePolicy, files, recoveryHold } = await client.admin('GetPolicy', {});
-  const site = await locateSite(context, directory, files);
-  const isProposed = mustPropose(site, platformDocument(activePolicy));
-  const policyFile = site.remote ? draftFile(site, activePolicy) : site.config.policy;
-  if (recoveryHold && !isProposed && !site.remote) {
+  const deployment = await deploymentFromReport(context, directory, files);
+  const isProposed = mustPropose(deployment, platformDocument(activePolicy));
+  const policyFile = deployment.remote ? draftFile(deployment, activePolicy) : deployment.config.policy;
+  if (recoveryHold && !isProposed && !deployment.remote) {
     await refuseSupersededFile(client, policyFile, activePolicy);
   }
-  const policy = isProposed ? activePolicy : await policyToEdit(client, site, policyFile, activePolicy);
+  const policy = isProposed ? activePolicy : await policyToEdit(client, deployment, policyFile, activePolicy);
   if (!policy.equals(activePolicy)) {
     context.warn?.(
       `${policyFile} has changes that the broker has not loaded yet: they stay, and count as gains`,
@@ -101,10 +115,11 @@ export async function openInstance(
   const platform = platformDocument(policy);
   const rules = (platform.rules ?? []) as Rule[];
   return {
-    ...site,
+    ...deployment,
     context,
     client,
     activePolicy,
+    activeAdministrators: files?.administrators ?? deployment.config.administrators,
     policy,
     policyFile,
     steps: new Set(),
@@ -125,25 +140,25 @@ async function refuseSupersededFile(client: ControlClient, file: string, active:
 }
 
 /** The name has the active policy's hash, so that a draft is never continued after another change. */
-function draftFile({ config }: Site, active: Buffer): string {
+function draftFile({ config }: Deployment, active: Buffer): string {
   return join(config.directory, `policy.after-${policyHash(active).slice('sha256:'.length, 19)}.yaml`);
 }
 
 /** Several commands may edit a policy before it reaches the broker, and each must keep the others' edits. */
 async function policyToEdit(
   client: ControlClient,
-  site: Site,
+  deployment: Deployment,
   file: string,
   active: Buffer,
 ): Promise<Buffer> {
-  if (site.overlay === undefined && site.remote === undefined) return active;
-  if (site.remote && !existsSync(file)) return active;
+  if (deployment.overlay === undefined && deployment.remote === undefined) return active;
+  if (deployment.remote && !existsSync(file)) return active;
   const draft = await readPolicyFile(file);
   if (draft.equals(active)) return active;
   if (!(await isStoredPolicy(client, draft))) return draft;
-  const deploy = site.overlay
-    ? `run \`${applyCommand(site.overlay)}\`, and wait until the broker has loaded it`
-    : `copy it to ${site.config.policy} on the broker's host`;
+  const deploy = deployment.overlay
+    ? `run \`${applyCommand(deployment.overlay)}\`, and wait until the broker has loaded it`
+    : `copy it to ${deployment.config.policy} on the broker's host`;
   throw new CliError(
     EXIT.failed,
     `${file} has an earlier policy than the active one, so nothing was changed`,
@@ -171,10 +186,15 @@ async function writeDraft(instance: Instance, content: Buffer): Promise<undefine
 /**
  * Edits the platform's part of the active policy, validates the result and finds its gains. Adds a deny rule if the edit
  * would turn raw signing on. Changes nothing until `apply`.
+ * @param tenantFiles replace the files of the same tenants
  */
-export async function planPolicy(instance: Instance, edit: (text: string) => string): Promise<PolicyChange> {
+export async function planPolicy(
+  instance: Instance,
+  edit: (text: string) => string,
+  tenantFiles: readonly TenantFile[] = [],
+): Promise<PolicyChange> {
   const { client, config, activePolicy: policy } = instance;
-  const edited = draftPolicy(config, instance.policy, edit);
+  const edited = draftPolicy(config, withTenantFiles(instance.policy, tenantFiles), edit);
   if (edited.content.equals(policy)) {
     const apply = await planActivation(instance, policy);
     const unchanged = { diff: undefined, gains: NO_GAINS, denyRules: [], rawSigningKeys: [] };
@@ -190,6 +210,10 @@ export async function planPolicy(instance: Instance, edit: (text: string) => str
   const gains = diff ? gainsOf(diff, rawSigning.rawSigningKeys) : UNKNOWN_GAINS;
   const apply = await planActivation(instance, content);
   return { ...rawSigning, content, loaded: text.loaded, diff, gains, apply };
+}
+
+function withTenantFiles(policy: Buffer, files: readonly TenantFile[]): Buffer {
+  return files.reduce((whole, file) => Buffer.from(withTenantFile(whole, file)), policy);
 }
 
 /** The draft's `content` is `policy` itself if the edit changes nothing. @throws CliError if the result is invalid */

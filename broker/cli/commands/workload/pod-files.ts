@@ -8,9 +8,9 @@ import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { pemCertificates } from '../../../common/text/pem.ts';
 import { readTextSync } from '../../../common/text/read-file.ts';
 import { readPemSourceSync, shownPath } from '../../../common/text/secret-path.ts';
+import { applyPodFilesCommand, type Overlay, WITHOUT_ROOT_PATCH } from '../../broker-files/overlay.ts';
 import { json } from '../../shared/output.ts';
 import { type Files, missingFiles } from '../../shared/write-files.ts';
-import { applyPodFilesCommand, type Overlay, WITHOUT_ROOT_PATCH } from '../../site/overlay.ts';
 
 interface PodClient {
   readonly name: string;

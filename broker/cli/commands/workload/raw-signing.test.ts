@@ -8,8 +8,8 @@ import { diffPolicyTexts } from '../../../../policy/diff/diff.ts';
 import { checkPolicy } from '../../../../policy/load/check.ts';
 import { readPolicyText } from '../../../../policy/load/policy-text.ts';
 import { TYPED_OPERATIONS } from '../../../../policy/operations.ts';
-import { CommandLine } from '../../../../test/fakes/command-line.ts';
-import { SMALLEST_CONFIG } from '../../../../test/fakes/smallest-config.ts';
+import { CommandLine } from '../../../../test/fakes/commands/command-line.ts';
+import { SMALLEST_CONFIG } from '../../../../test/fakes/instance/smallest-config.ts';
 import { policyHash } from '../../../server/policy/history.ts';
 import { policyDrift } from '../../reports/posture/policy-drift.ts';
 

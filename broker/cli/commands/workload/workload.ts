@@ -21,7 +21,10 @@ export function addWorkloadCommands(program: Command, context: CliContext): void
       "Give a workload access to a key. Prints a plan, then creates the key, the rule and the client profile, unless they exist. By default the identity is a new certificate from the instance's CA. Under `governance` or in a cluster, proposes the rule. --target sets the address in the new profile. For operators.",
     arguments: { '<name>': { help: 'name of the workload and its client profile', parse: workloadName } },
     options: ADD_OPTIONS,
-    examples: ['lastmile workload add orders --key orders/jwt --allow sign'],
+    examples: [
+      'lastmile workload add orders --key orders/jwt --allow sign',
+      'lastmile workload add orders --key orders/jwt --allow sign --network 10.0.8.0/24',
+    ],
     connection: ADMINISTRATOR,
     timeoutSeconds: 30,
     prepare({ flags, command }) {

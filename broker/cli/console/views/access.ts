@@ -1,8 +1,9 @@
 /** The Access view: who holds power now, and the changes of access in the period. */
 
 import { ADMINISTRATORS_ROLE, type LoadedRole } from '../../../../policy/load/load-roles.ts';
-import type { AccessModel, Approval, Identity } from '../../../../policy/review/access-model.ts';
+import type { AccessModel, Approval, Guarded, Identity } from '../../../../policy/review/access-model.ts';
 import { keysOf } from '../../../../policy/review/key-users.ts';
+import { AUDITOR_READS } from '../../../../policy/schema/standard-roles.ts';
 import { POLICY_CHOOSING_METHOD, roleMethodMatches } from '../../../../policy/schema/vocabulary.ts';
 import { textsOf, verdictOf } from '../../../audit/history/verdict.ts';
 import { logsOf } from '../../../audit/query/multi-log.ts';
@@ -14,22 +15,26 @@ import type { Block, Document, Inline, Link, Stat } from '../../document/documen
 import { formatCount, formatPeriod } from '../../document/format.ts';
 import { keyLink, workloadLink } from '../../document/links.ts';
 import { activeModel } from '../../investigation/query/reviewed-policy.ts';
-import { accessChangeBlocks, accessChanges } from '../../reports/access-changes.ts';
+import { accessChangeBlocks, accessChanges } from '../../reports/access-history/access-changes.ts';
 import { marksOf } from '../../reports/key-access.ts';
 import { storedPolicy } from '../../reports/stored-policy.ts';
+import { someOf } from '../../shared/screen.ts';
 import { MAX_ROWS } from './parts.ts';
+import { peopleBlocks, personLink, personPage } from './people.ts';
 import type { ViewRequest } from './view.ts';
 
 const FROZEN: Link = { text: 'frozen', tone: 'bad' };
 const MAX_NAMES = 8;
 
-export async function access({ client, log, period }: ViewRequest): Promise<Document> {
+export async function access({ client, log, period, params }: ViewRequest): Promise<Document> {
   const model = activeModel(await client.audit('GetAccess', {}));
+  const person = params.get('person')?.trim();
+  if (person) return await personPage(model, person, log);
   const { found, gaps } = await askForPage(log, period, (all) =>
     accessChanges(logsOf(all), period, (hash) => storedPolicy([{ client }], hash)),
   );
   const { changes } = found;
-  const changeBlocks = accessChangeBlocks(changes, 'No change of access was found in this period.');
+  const changeBlocks = accessChangeBlocks(changes, 'No change of access was found in this period.', true);
   const changed: Stat = { label: 'Changes', value: changes.length, note: 'in the period' };
   return {
     title: 'Access',
@@ -37,6 +42,7 @@ export async function access({ client, log, period }: ViewRequest): Promise<Docu
     gaps: textsOf([...verdictOf(gaps, 'absence').blocking, ...found.gaps]),
     sections: [
       { blocks: [{ type: 'stats', stats: [...statsOf(model), changed] }] },
+      { title: 'People', blocks: peopleBlocks(model) },
       { title: 'Administrators and roles', blocks: roleBlocks(model) },
       { title: 'Approvers', blocks: approverBlocks(model) },
       { title: 'Freezes', blocks: freezeBlocks(model) },
@@ -75,7 +81,7 @@ function table<Row>(
 
 function identityCell(one: Identity): Inline {
   const badges = marksOf(one).map(
-    (text): Inline => [' ', { text, tone: text === 'wildcard' ? 'warning' : 'bad' }],
+    (text): Inline => [' ', { text, tone: /frozen|freezes/.test(text) ? 'bad' : 'warning' }],
   );
   return [one.isWildcard ? code(one.identity) : workloadLink(one.identity), badges];
 }
@@ -90,7 +96,10 @@ function roleBlocks(model: AccessModel): Block[] {
     model.policy.governance === undefined
       ? 'A change of the policy needs no approval. Outside a cluster, whoever can write the policy file can change it.'
       : ['A change of the policy needs approval under ', code('governance'), '.'];
-  return [...roles, paragraph(policyChange)];
+  const text = model.loaded.roles.map(({ id, methods }) => `${id}: ${methods.join(', ')}`).join('\n');
+  const methods: Block[] =
+    text === '' ? [] : [{ type: 'details', summary: 'The methods of each role', text }];
+  return [...roles, paragraph(policyChange), ...methods];
 }
 
 function powersOf({ id, methods, scope, tenant }: LoadedRole): Inline {
@@ -102,32 +111,48 @@ function powersOf({ id, methods, scope, tenant }: LoadedRole): Inline {
   const choosesPolicy = methods.some((method) => roleMethodMatches(method, POLICY_CHOOSING_METHOD));
   return [
     choosesPolicy ? [{ text: 'can change the policy', tone: 'warning' }, ' '] : '',
-    methods.join(', '),
+    methodsText(methods),
     limits.length > 0 ? ['; only for ', joined(limits.map((name) => code(name)))] : '',
   ];
 }
 
+function methodsText(methods: readonly string[]): string {
+  const isRead = (method: string): boolean => AUDITOR_READS.some((read) => read === method);
+  const others = methods.filter((method) => !method.endsWith('.*') && !isRead(method));
+  const clauses = [
+    methods.includes('Admin.*') ? 'operate the broker and its keys' : '',
+    methods.includes('Audit.*') ? 'read the audit log and its findings' : '',
+    methods.some(isRead) && !methods.includes('Admin.*') ? "read parts of the broker's state" : '',
+    others.length > 0 ? `call ${someOf(others)}` : '',
+  ];
+  return clauses
+    .filter(Boolean)
+    .join('; ')
+    .replace(/^./, (first) => first.toUpperCase());
+}
+
 function approverBlocks(model: AccessModel): Block[] {
-  const approverCell = ({ id, groups, isFrozen }: Approval['approvers'][number]): Inline => [
-    code(id),
+  const approverCell = ({ id, groups, isFrozen, isAdministrator }: Approval['approvers'][number]): Inline => [
+    personLink(id),
     ` (${groups.join(', ')})`,
     isFrozen ? [' ', FROZEN] : '',
+    isAdministrator ? [' ', { text: 'administrator', tone: 'warning' }] : '',
   ];
   return table(model.approvals(), 'No rule needs approval.', {
     Rule: ({ rule }) => [code(rule), model.frozen.has('rule', rule) ? [' ', FROZEN] : ''],
-    Guards: ({ rule }) => guardedBy(model, rule),
+    Guards: ({ rule }) => guardedCell(model.guardedBy(rule)),
     Quorum: ({ quorum, canBeMet }) => [quorum, canBeMet ? '' : [' ', { text: 'cannot be met', tone: 'bad' }]],
     Approvers: ({ approvers }) => joined(approvers.map(approverCell)),
   });
 }
 
-function guardedBy({ loaded }: AccessModel, rule: string): Inline {
-  const use = loaded.rules.find(({ id }) => id === rule);
-  const lifecycle = loaded.lifecycle.find(({ id }) => id === rule);
-  const actions = use?.operations ?? lifecycle?.methods;
-  if (actions === undefined) return 'Changes of the policy';
-  const keys = (use ?? lifecycle)?.keys?.map(({ text }) => keyLink(text));
-  return [actions.join(', '), ' on ', keys === undefined ? 'every key' : joined(keys)];
+function guardedCell({ actions, keys }: Guarded): Inline {
+  if (actions.length === 0) return 'Changes of the policy';
+  return [
+    actions.join(', '),
+    ' on ',
+    keys.length === 0 ? 'every key' : joined(keys.map((key) => keyLink(key))),
+  ];
 }
 
 function freezeBlocks({ frozen }: AccessModel): Block[] {

@@ -4,6 +4,7 @@ import { UNAUTHENTICATED } from '../../../audit/query/denials.ts';
 import type { Filter } from '../../../audit/query/filter.ts';
 import type { LogQueries } from '../../../audit/query/queries.ts';
 import { DAY_MS, HOUR_MS } from '../../../incident/anomaly/baseline.ts';
+import { WRONG_NETWORK } from '../../../incident/anomaly/signals.ts';
 import { DECRYPTING } from '../../../incident/impact/log-snapshot.ts';
 import type { AnomalyFinding__Output as Finding } from '../../../proto/gen/lastmile/v1/AnomalyFinding.ts';
 import { countForPage, requestFilter } from '../../document/activity.ts';
@@ -55,6 +56,7 @@ async function requestsOf(log: LogQueries, finding: Finding, period: Filter, lik
   if (signal === 'denial-burst')
     return await requestFilter(log, { ...own, decision: 'deny' }, UNAUTHENTICATED);
   if (signal === 'canary') return await requestFilter(log, { ...own, key }, UNAUTHENTICATED);
+  if (signal === WRONG_NETWORK) return await requestFilter(log, { ...own, reason: 'POLICY_DENIED' });
   if (signal.startsWith('new-')) return { ...own, kind: 'key-use', ...like };
   const uses = { ...own, kind: 'key-use', decision: 'allow' };
   if (signal === 'decryption-spike') return { ...uses, operation: [...DECRYPTING, 're-encrypt'] };

@@ -6,12 +6,13 @@ import { suggest } from '../../../common/advice.ts';
 import { lastmileLine } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { severityOf } from '../../../incident/anomaly/severity.ts';
+import { WRONG_NETWORK } from '../../../incident/anomaly/signals.ts';
 import { parseFindingId } from '../../../incident/findings/finding-id.ts';
 import type { AnomalyFinding__Output as Finding } from '../../../proto/gen/lastmile/v1/AnomalyFinding.ts';
 import { activity } from '../../document/activity.ts';
 import { code, command, fields, joined, notice, paragraph } from '../../document/builders.ts';
 import type { Block, Document, Inline, Link, Timeline } from '../../document/document.ts';
-import { patternText, responseText, severityText } from '../../document/finding-text.ts';
+import { citedCaller, patternText, responseText, severityText } from '../../document/finding-text.ts';
 import { formatTime } from '../../document/format.ts';
 import { keyLink, viewLink, workloadLink } from '../../document/links.ts';
 import { findingRepeats, findingText } from './finding-links.ts';
@@ -22,6 +23,8 @@ import type { ViewRequest } from './view.ts';
 const DAY_MS = 86_400_000;
 const SEVERAL_CREDENTIALS =
   'The cited entries have several credentials, and some may be genuine. Open each one under Details before you freeze it.';
+const FREEZE_COPIED =
+  'Freeze the credential. That also stops the original, so give the workload a new one first';
 const FREEZE_CREDENTIAL = 'Freeze only the credential. Replicas with their own credentials keep working';
 
 export async function findings({ client, log, period }: ViewRequest): Promise<Document> {
@@ -78,7 +81,7 @@ export async function finding(request: ViewRequest): Promise<Document> {
     activity(request.log, { workload }, period),
     ...leaves.map((leaf) => part.entryAt(request.log, leaf, origin)),
   ]);
-  const cited = pages.flatMap(({ entries }) => entries.map(({ entry }) => entry));
+  const cited = pages.flatMap(({ entries }) => entries.map(({ entry }) => citedCaller(entry)));
   if (cited.length < leaves.length) gaps.push("some cited entries are pruned or outside your role's scope");
   const credentials = [...new Set(cited.flatMap(({ credential }) => credential ?? []))];
   const related = credentials.map((one) => `credential ${one}`);
@@ -104,12 +107,13 @@ export async function finding(request: ViewRequest): Promise<Document> {
     ['Response', responseText(found)],
     ['Recorded in', { leaf: found.leafIndex, log: origin }],
   ];
+  const captions = captionsOf(found.signal);
   const actions = [
     paragraph({ text: 'What would a compromise of this workload reach?', href: impact({ workload }) }),
     ...(credentials.length > 1 ? [paragraph(SEVERAL_CREDENTIALS)] : []),
     ...credentials
       .filter((one) => credentials.length === 1 && !freezes.some(({ subject }) => subject === one))
-      .map((one) => command(FREEZE_CREDENTIAL, lastmileLine`freeze credential ${one} --reason '…'`)),
+      .map((one) => command(captions.freeze, lastmileLine`freeze credential ${one} --reason '…'`)),
     action,
   ];
   const { acknowledged, acknowledgedAt, acknowledgedBy, acknowledgedReason } = found;
@@ -121,7 +125,7 @@ export async function finding(request: ViewRequest): Promise<Document> {
   else {
     actions.push(
       command('Close it as misuse', lastmileLine`findings acknowledge ${id} --misuse --reason '…'`),
-      command('Close it as expected behaviour', lastmileLine`findings acknowledge ${id} --reason '…'`),
+      command(captions.close, lastmileLine`findings acknowledge ${id} --reason '…'`),
     );
   }
   return {
@@ -184,4 +188,9 @@ function signalBadge({ signal, severity, frozen, acknowledged, misuse }: Finding
     text: signal,
     tone: acknowledged ? 'good' : frozen || severityOf({ signal, severity }) === 'alert' ? 'bad' : 'warning',
   };
+}
+
+function captionsOf(signal: string): { readonly freeze: string; readonly close: string } {
+  if (signal !== WRONG_NETWORK) return { freeze: FREEZE_CREDENTIAL, close: 'Close it as expected behaviour' };
+  return { freeze: FREEZE_COPIED, close: "Close it once the workload's rules have this network" };
 }

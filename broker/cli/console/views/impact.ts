@@ -20,13 +20,15 @@ import { nextSteps } from '../../investigation/impact/next-steps.ts';
 import { suspectNamed } from '../../investigation/impact/selectors.ts';
 import { recordTables, type Table, tablesOf } from '../../investigation/impact/tables.ts';
 import * as part from './parts.ts';
+import { linkedPeopleNotices } from './people.ts';
 import { periodFields } from './period.ts';
 import type { ViewRequest } from './view.ts';
 
 const KINDS = [...SUSPECT_KINDS, 'measurement'] as const;
 const LIMIT = 20;
 
-export async function impact({ log, period, params }: ViewRequest): Promise<Document> {
+export async function impact(request: ViewRequest): Promise<Document> {
+  const { log, period, params } = request;
   const kind = KINDS.find((one) => params.has(one) || params.get('kind') === one) ?? 'workload';
   const text = (params.get(kind) ?? params.get('name') ?? '').trim();
   const chooser = chooserOf(params, kind, text);
@@ -60,6 +62,7 @@ export async function impact({ log, period, params }: ViewRequest): Promise<Docu
   const when = until ? `from ${formatPeriod(period)}` : `since ${formatTime(period.since)}`;
   const sections: Section[] = [
     { blocks: [notice(toneOf(merged, steps), conclusionOf(merged, conclusionLinks(merged, within)))] },
+    { blocks: kind === 'workload' ? await linkedPeopleNotices(request, text) : [] },
     { title: 'What to do', blocks: actions },
     { blocks: [{ type: 'stats', stats: statsOf(merged, within) }] },
     ...reachOf(merged, logs[0]!.origin),

@@ -1,4 +1,4 @@
-/** The Key view's panels on what a use must pass now: approvals, time windows and budgets. */
+/** The Key view's panels on what a use must pass now: approvals, networks, time windows and budgets. */
 
 import type { LoadedLifecycleRule } from '../../../../policy/load/load-quorum.ts';
 import type { LoadedRule } from '../../../../policy/load/load-rule.ts';
@@ -92,18 +92,19 @@ export function quorumsAndWindows(
   }
   return blocks.length > 0
     ? blocks
-    : [paragraph('No rule for this key has a quorum, a time window or a limit.')];
+    : [paragraph('No rule for this key has a quorum, networks, a time window or a limit.')];
 }
 
 function termsOf({ effect, dynamic }: LoadedRule, now: number): Fields {
   if (dynamic === undefined) return [];
-  const { quorum, schedule, limits, observeUntil, isEmergency, exceptsEmergency } = dynamic;
+  const { quorum, networks = [], schedule, limits, observeUntil, isEmergency, exceptsEmergency } = dynamic;
   const timeOf = (ms: number | undefined): string => (ms === undefined ? '' : formatTime(ms));
   return withValues([
     ['Emergency', isEmergency ? 'matches only with --emergency and a reason' : ''],
     ['Emergency', exceptsEmergency ? 'an emergency rule overrides this rule' : ''],
     ['Dry run until', timeOf(observeUntil)],
     ['Quorum', quorum ? describeQuorum(quorum) : ''],
+    ['Networks', networks.join(', ')],
     ...schedule.windows.map(({ text }) => ['Window', text] as const),
     ['Not before', timeOf(schedule.notBefore)],
     ['Not after', timeOf(schedule.notAfter)],

@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, expect, it } from 'vitest';
-import { AuditLogFixture, draftOf } from '../../../../test/fakes/audit-log-fixture.ts';
+import { AuditLogFixture, draftOf } from '../../../../test/fakes/audit/audit-log-fixture.ts';
 import { countAll } from '../../../audit/query/queries.ts';
 import { LastmileError } from '../../../client/transport/errors.ts';
 import { renderMarkdown } from '../../document/markdown.ts';

@@ -7,6 +7,7 @@ import { command, notice, paragraph } from '../../document/builders.ts';
 import type { Block, Document, Inline, Stat, Tone } from '../../document/document.ts';
 import { formatCount, formatPeriod, formatTime } from '../../document/format.ts';
 import { keyLink, searchLink, workloadLink } from '../../document/links.ts';
+import { accessNews } from './access-news.ts';
 import { alarmBlocks } from './alarms.ts';
 import { findingTable, markersOf } from './findings.ts';
 import { headline } from './headline.ts';
@@ -24,7 +25,7 @@ export async function overview(request: ViewRequest): Promise<Document> {
   let history: ListFindingsResponse__Output['findings'] = [];
   const totals = await activity(log, {}, period);
   const allowed = part.usesOf(totals);
-  const [workloads, keys, findings, tokens, rotations, alarms] = await Promise.all([
+  const [workloads, keys, findings, tokens, rotations, alarms, news] = await Promise.all([
     part.usageBy(log, allowed, 'workload'),
     part.usageBy(log, { ...allowed, allOf: [...(allowed.allOf ?? []), { not: { key: '' } }] }, 'key'),
     panel(async () => {
@@ -38,6 +39,7 @@ export async function overview(request: ViewRequest): Promise<Document> {
     panel(() => tokenBlocks(request)),
     panel(() => rotationBlocks(request)),
     panel(() => alarmBlocks(request)),
+    panel(() => accessNews(request)),
   ]);
   const share = PERCENT.format(totals.denials / Math.max(1, totals.uses + totals.denials + totals.rejected));
   const [uses, denials, ...rejections] = part.activityStats(totals);
@@ -57,7 +59,7 @@ export async function overview(request: ViewRequest): Promise<Document> {
     subtitle: formatPeriod(period),
     gaps: [...totals.gaps, ...(detector?.problems ?? [])],
     sections: [
-      { blocks: [...(await panel(() => headline(request, history))), { type: 'stats', stats }] },
+      { blocks: [...(await panel(() => headline(request, history))), ...news, { type: 'stats', stats }] },
       { title: 'Alarms', blocks: alarms },
       { title: 'Uses and denials', blocks: [{ ...totals.timeline, markers, markerName: 'Open findings' }] },
       { title: 'Open findings', blocks: findings },

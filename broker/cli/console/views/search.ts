@@ -4,11 +4,12 @@ import { ENTRY_KINDS } from '../../../audit/entry/entry-format.ts';
 import { gapText } from '../../../audit/history/gap-advice.ts';
 import { claimOf, textsOf, verdictOf } from '../../../audit/history/verdict.ts';
 import { DIMENSIONS } from '../../../audit/query/dimensions.ts';
-import { firstEntries } from '../../../audit/query/queries.ts';
+import { firstRequests } from '../../../audit/query/request-listing.ts';
 import { countWithGaps } from '../../document/activity.ts';
 import { code, hiddenFields, paragraph } from '../../document/builders.ts';
 import type { Block, Document, Form, Inline } from '../../document/document.ts';
 import { formatCount, formatPeriod } from '../../document/format.ts';
+import { oneNameNote } from '../../investigation/query/one-name.ts';
 import { conditionsIn, filterIn, filterText, rangeIn, rangeText } from './entry-links.ts';
 import { UPLOAD_FORM } from './find.ts';
 import { entryTable } from './parts.ts';
@@ -31,7 +32,7 @@ export async function search(request: ViewRequest): Promise<Document> {
   const filter = { ...filterIn(params), ...period };
   const before = rangeIn(params);
   const counts = await countWithGaps(log, filter, []);
-  const { entries, rest } = await firstEntries(log, filter, before);
+  const { entries, rest } = await firstRequests(log, filter, before);
   const { requests = 0, begun = 0 } = counts.groups[0] ?? {};
   const merged =
     requests + begun === counts.total ? '' : `, for ${formatCount(requests)} requests with repeated denials`;
@@ -68,6 +69,8 @@ export async function search(request: ViewRequest): Promise<Document> {
   );
   const { blocking, noted } = verdictOf(counts.gaps, claimOf(counts.total));
   const notes = noted.map((gap) => paragraph(['Note: ', gapText(gap)]));
+  const personNote = oneNameNote(filter, counts.scoped);
+  if (personNote !== undefined) notes.push(paragraph(['Note: ', personNote]));
   return {
     title: 'Search',
     subtitle: formatPeriod(period),

@@ -3,9 +3,9 @@
 import { execFileSync } from 'node:child_process';
 import { hash } from 'node:crypto';
 import { afterEach, beforeEach, expect, it } from 'vitest';
-import { AgedLog, signatureDraft } from '../../../../test/fakes/aged-log.ts';
-import { AuditLogFixture, draftOf } from '../../../../test/fakes/audit-log-fixture.ts';
-import { jar, signedData, signerInfo } from '../../../../test/fakes/signed-files.ts';
+import { AgedLog, signatureDraft } from '../../../../test/fakes/audit/aged-log.ts';
+import { AuditLogFixture, draftOf } from '../../../../test/fakes/audit/audit-log-fixture.ts';
+import { jar, signedData, signerInfo } from '../../../../test/fakes/releases/signed-files.ts';
 import { messagesOf } from '../../../audit/history/verdict.ts';
 import { LastmileError } from '../../../client/transport/errors.ts';
 import { AnomalyDetector } from '../../../incident/anomaly/detector.ts';
@@ -13,7 +13,7 @@ import { IndexFeed } from '../../../incident/findings/feed.ts';
 import { renderHtml } from '../../document/html.ts';
 import { renderMarkdown } from '../../document/markdown.ts';
 import { gatherIncident } from '../../reports/incident.ts';
-import { gatherPeriod } from '../../reports/periodic.ts';
+import { gatherPeriod } from '../../reports/periodic/periodic.ts';
 import { ROUTES } from '../routes.ts';
 import { periodOf } from './period.ts';
 
@@ -191,6 +191,12 @@ it('links every count on a page to a search that returns the same count', async 
   }
 });
 
+it("points from one name's entries to the whole activity of a person", async () => {
+  for (const address of [DETAILS[0], `/search?workload=${API}`]) {
+    expect(await text(address), address).toContain(`audit query --person ${API}`);
+  }
+});
+
 it("links each count on an anomaly finding's page to a search that matches exactly the counted entries", async () => {
   await appendMany(1, { operation: 'decrypt' });
   fixture.clock.jump(24 * 3_600_000);
@@ -362,7 +368,8 @@ it('the workload page shows whether the workload or its trust domain is frozen, 
   expect(await text(DETAILS[0])).toMatch(/Not frozen.*lastmile freeze workload/s);
   answers['ListFreezes'] = { freezes: [{ kind: 'trust-domain', subject: 'example.org' }] };
   expect(await text(DETAILS[0])).toMatch(/is frozen.*Restricted/s);
-  answers = { GetAccess: { frozen: [{ kind: 'workload', subject: API }] } };
+  const policy = Buffer.from('version: 1\n');
+  answers = { GetAccess: { policy, abilities: [], frozen: [{ kind: 'workload', subject: API }] } };
   expect(await text(DETAILS[0])).toMatch(/Frozen.*lastmile unfreeze workload/s);
   answers = {};
   expect(await text(DETAILS[0])).toMatch(/cannot list findings.*Unknown/s);
@@ -552,4 +559,18 @@ it.each([
   const keys = states.map((state, i) => ({ key: 'a/k', version: i + 1, state, algorithms: ['ES256'] }));
   answers['ListKeyVersions'] = { keys };
   expect(await text('/key')).toContain(shown);
+});
+
+it("a person's page doubts the spelling only of an ID that neither the policy nor the log has", async () => {
+  answers['GetAccess'] = { policy: Buffer.from('version: 1\n'), abilities: [], frozen: [] };
+  expect(await text(`/access?person=${API}`)).toContain('check its spelling');
+  await log.append(draftOf('api'));
+  expect(await text(`/access?person=${API}`)).not.toContain('check its spelling');
+});
+
+it('the Access view credits a role that may only read with no change', async () => {
+  const roles = [{ id: 'auditors', members: [API], allow: { methods: ['Audit.*'] } }];
+  const policy = Buffer.from(JSON.stringify({ version: 1, roles }));
+  answers['GetAccess'] = { policy, abilities: [], frozen: [] };
+  expect(await text('/access')).toContain('| Read the audit log and its findings |');
 });

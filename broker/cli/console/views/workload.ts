@@ -18,6 +18,7 @@ import { evidenceFields } from './entry.ts';
 import { findingTable, markersOf } from './findings.ts';
 import { activeFreezes, freezeState } from './freezes.ts';
 import * as part from './parts.ts';
+import { linkedPeopleNotices } from './people.ts';
 import { periodFields } from './period.ts';
 import type { ViewRequest } from './view.ts';
 
@@ -30,11 +31,12 @@ export async function workload(request: ViewRequest): Promise<Document> {
   if (!id) return await workloadList(request);
   if (spiffeIdOrUndefined(id) === undefined) throw new CliError(EXIT.usage, `\`${id}\` is not a SPIFFE ID`);
   const own = { workload: id };
-  const [totals, identity, denials, found] = await Promise.all([
+  const [totals, identity, denials, found, linked] = await Promise.all([
     activity(log, own, period),
     identityOf(request, id),
     denialsOf(request, id),
     part.ifAllowed(client.audit('ListFindings', own)),
+    linkedPeopleNotices(request, id),
   ]);
   const keys = await part.usageBy(log, totals.requests, 'key');
   const { subjects } = identity;
@@ -42,18 +44,26 @@ export async function workload(request: ViewRequest): Promise<Document> {
   const findings = found?.findings ?? [];
   const impact = { text: 'What would its compromise reach?', href: viewLink('/impact', own) };
   const tail = command('Follow its requests', lastmileLine`audit tail --workload ${id}`);
+  const person = totals.scoped
+    ? []
+    : [
+        command(
+          'For a person, list their votes and other names too',
+          lastmileLine`audit query --person ${id}`,
+        ),
+      ];
   return {
     title: 'Workload',
     subtitle: [code(id), `, ${formatPeriod(period)}`],
     gaps: [...totals.gaps, ...(found?.problems ?? ['your role cannot list findings'])],
     sections: [
-      { blocks: [...notices, { type: 'stats', stats: [...part.activityStats(totals), stat] }] },
+      { blocks: [...notices, ...linked, { type: 'stats', stats: [...part.activityStats(totals), stat] }] },
       ...(findings.length > 0 ? [{ title: 'Open findings', blocks: await findingTable(log, findings) }] : []),
       { title: 'Uses and denials', blocks: [{ ...totals.timeline, markers: markersOf(findings) }] },
       { title: 'Keys', blocks: part.usageTable(keys, 'Key', keyLink, 'It requested no key in this period.') },
       { title: 'Denials', blocks: denials },
       { title: 'Evidence', blocks: identity.blocks },
-      { title: 'Actions', blocks: [paragraph(impact), action, tail] },
+      { title: 'Actions', blocks: [paragraph(impact), action, tail, ...person] },
     ],
   };
 }

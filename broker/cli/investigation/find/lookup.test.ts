@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { AuditLogFixture, draftOf } from '../../../../test/fakes/audit-log-fixture.ts';
+import { AuditLogFixture, draftOf } from '../../../../test/fakes/audit/audit-log-fixture.ts';
 import type { EntryDraft } from '../../../audit/entry/entry.ts';
 import { lookUp } from './lookup.ts';
 import type { SearchItem } from './search-items.ts';

@@ -2,8 +2,8 @@
 
 import { expect, it } from 'vitest';
 import { RENEWAL_CA_KEY } from '../../../../policy/names/key-name.ts';
-import { draftOf } from '../../../../test/fakes/audit-log-fixture.ts';
-import { spread } from '../../../../test/fakes/spread-history.ts';
+import { draftOf } from '../../../../test/fakes/audit/audit-log-fixture.ts';
+import { spread } from '../../../../test/fakes/audit/spread-history.ts';
 import { mergeFacts } from '../../../incident/impact/assessment.ts';
 import { assessImpact } from '../../../incident/impact/impact.ts';
 import { nextSteps } from './next-steps.ts';

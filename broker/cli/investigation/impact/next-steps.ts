@@ -2,6 +2,7 @@
 
 import { advice, commandStep, distinctTexts, mention, type Text } from '../../../common/advice.ts';
 import { type CommandLine, lastmileLine } from '../../../common/command-hint.ts';
+import { WRONG_NETWORK } from '../../../incident/anomaly/signals.ts';
 import { needsWithdrawal } from '../../../incident/impact/affected-keys.ts';
 import type { Assessment } from '../../../incident/impact/assessment.ts';
 import { restrictionsText } from '../../../incident/impact/enforcement.ts';
@@ -137,7 +138,14 @@ function addressSteps({ suspects, activity, since }: Assessment): Text[] {
       since === undefined
         ? lastmileLine`audit impact --workload ${workload}`
         : lastmileLine`audit impact --workload ${workload} --since ${since}`;
-    return commandStep('An address cannot be frozen. Contain the workload that it called as', command);
+    if (activity.some((row) => row.workload === workload && row.outcome !== 'refused')) {
+      return commandStep('An address cannot be frozen. Contain the workload that it called as', command);
+    }
+    // If the workload's `networks` already stop the copy, a freeze of the workload would stop only the original.
+    return commandStep(
+      `Every request as ${workload} was refused. If it has a ${WRONG_NETWORK} finding, follow that finding's steps, which keep it running. Otherwise contain it`,
+      command,
+    );
   });
 }
 

@@ -4,9 +4,9 @@
 
 import { hash } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
-import { draftOf } from '../../../../test/fakes/audit-log-fixture.ts';
-import { randomFrom, SEED } from '../../../../test/fakes/seed.ts';
-import { spread, withOneMissing } from '../../../../test/fakes/spread-history.ts';
+import { draftOf } from '../../../../test/fakes/audit/audit-log-fixture.ts';
+import { spread, withOneMissing } from '../../../../test/fakes/audit/spread-history.ts';
+import { randomFrom, SEED } from '../../../../test/fakes/runner/seed.ts';
 import { mergedLog } from '../../../audit/query/multi-log.ts';
 import { mergeFacts } from '../../../incident/impact/assessment.ts';
 import { assessImpact } from '../../../incident/impact/impact.ts';
@@ -14,7 +14,7 @@ import { cutOffSubject } from '../../../state/cut-offs.ts';
 import { headline } from '../../console/views/headline.ts';
 import { plainText } from '../../document/builders.ts';
 import { gatherIncident } from '../../reports/incident.ts';
-import { gatherPeriod } from '../../reports/periodic.ts';
+import { gatherPeriod } from '../../reports/periodic/periodic.ts';
 import { containmentOf } from './containment.ts';
 import { nextSteps } from './next-steps.ts';
 

@@ -2,8 +2,8 @@ import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { AuditLogFixture, draftOf } from '../../../../test/fakes/audit-log-fixture.ts';
-import { typeIn } from '../../../../test/fakes/terminal.ts';
+import { AuditLogFixture, draftOf } from '../../../../test/fakes/audit/audit-log-fixture.ts';
+import { typeIn } from '../../../../test/fakes/commands/terminal.ts';
 import { FileStorage } from '../../../audit/write/file-storage.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'lastmile-counts-'));

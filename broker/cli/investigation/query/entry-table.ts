@@ -14,6 +14,8 @@ interface ListedEntry {
   /** Set if the entries come from several logs. */
   readonly origin?: string;
   readonly leafIndex: number;
+  /** In a person's activity, why the entry is theirs. */
+  readonly link?: string;
   readonly entry: object;
 }
 
@@ -27,17 +29,22 @@ const MANIFEST_CELLS: Readonly<Record<ManifestCause, readonly [operation: string
   unknown: ['start or reload', 'earlier entries are missing'],
 };
 
-/** Hides the start entry of a change if its end entry is also listed. */
+/** Returns the entries that get a row. The start entry of a change gets none if its end entry is also listed. */
+export function entriesWithRows(listed: readonly ListedEntry[]) {
+  const entries = listed as readonly (ListedEntry & { readonly entry: Entry })[];
+  const ended = new Set(entries.map(({ origin, entry }) => `${origin} ${detailOf(entry)['begun']}`));
+  return entries.filter(
+    ({ origin, leafIndex, entry }) => !isBeginning(entry) || !ended.has(`${origin} ${leafIndex}`),
+  );
+}
+
 export function entryTable(
   listed: readonly ListedEntry[],
   causes?: ReadonlyMap<object, ManifestCause>,
 ): string {
-  const entries = listed as readonly (ListedEntry & { readonly entry: Entry })[];
-  const ended = new Set(entries.map(({ origin, entry }) => `${origin} ${detailOf(entry)['begun']}`));
-  const rows = entries.filter(
-    ({ origin, leafIndex, entry }) => !isBeginning(entry) || !ended.has(`${origin} ${leafIndex}`),
-  );
+  const rows = entriesWithRows(listed);
   const isOfSeveral = rows.some(({ origin }) => origin !== undefined);
+  const hasIndirectLink = rows.some(({ link = 'own-id' }) => link !== 'own-id' && link !== 'approver');
   const isAttested = rows.some(({ entry }) => entry['attested'] !== undefined || entry['proof'] === true);
   const hasContext = rows.some(({ entry }) => entry['callerContext'] !== undefined);
   const hasEncryption = rows.some(({ entry }) => recordedEncryption(entry['inputs']));
@@ -52,6 +59,7 @@ export function entryTable(
       'TIME',
       'OUTCOME',
       'SUBJECT',
+      ...(hasIndirectLink ? ['LINK'] : []),
       'OPERATION',
       'KEY',
       'WHY',
@@ -59,12 +67,13 @@ export function entryTable(
       ...(hasContext ? ["CALLER'S CLAIM"] : []),
       ...(hasEncryption ? ['ENCRYPTION CONTEXT'] : []),
     ],
-    rows.map(({ origin, leafIndex, entry }) => [
+    rows.map(({ origin, leafIndex, link, entry }) => [
       ...(isOfSeveral ? [cell(origin)] : []),
       leafIndex,
       cell(entry['time']),
       outcomeOf(entry),
       subjectOf(entry),
+      ...(hasIndirectLink ? [cell(link)] : []),
       manifestCells(entry)?.[0] ?? cell(entry['operation']),
       cell(entry['key']),
       manifestCells(entry)?.[1] ?? whyOf(entry),

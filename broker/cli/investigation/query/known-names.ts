@@ -150,9 +150,9 @@ async function namesIn(policy: Uint8Array, kind: NameKind): Promise<string[]> {
   return [...[...rules, ...roles, ...lifecycle].map(({ id }) => id), GOVERNANCE_RULE, ADMINISTRATORS_ROLE];
 }
 
-/** A pattern names nobody: it matches a mistyped ID as well. */
+/** A pattern names nobody: it matches a mistyped ID as well. Nor does a prefix in a condition, which ends in a slash. */
 function spiffeIdsIn(text: string): string[] {
-  return (text.match(SPIFFE_ID) ?? []).filter((id) => !id.includes('*'));
+  return (text.match(SPIFFE_ID) ?? []).filter((id) => !id.includes('*') && !id.endsWith('/'));
 }
 
 function hashOf(policy: Uint8Array): string {

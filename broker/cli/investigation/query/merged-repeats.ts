@@ -40,9 +40,9 @@ export async function excludedRepeats(
   if (!hasRefusals && !asksForRefusals) return [];
 
   const wider = Object.fromEntries(recorded.map(({ dimension, values }) => [dimension, values]));
-  const period = { since: filter.since, until: filter.until };
+  const kept = { since: filter.since, until: filter.until, allOf: filter.allOf };
   const kinds = [kind ?? []].flat().map(String);
-  const each = await Promise.all(logs.map((one) => countRepeats(one, { ...wider, ...period }, range, kinds)));
+  const each = await Promise.all(logs.map((one) => countRepeats(one, { ...wider, ...kept }, range, kinds)));
   const count = each.reduce((sum, one) => sum + one.count, 0);
   const isExact = each.every((one) => one.isExact);
   if (isExact && count === 0) return [];

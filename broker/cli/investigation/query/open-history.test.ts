@@ -2,9 +2,9 @@ import { cpSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { AuditLogFixture, draftOf } from '../../../../test/fakes/audit-log-fixture.ts';
-import { makeLogSigner } from '../../../../test/fakes/log-signer.ts';
-import { typeIn } from '../../../../test/fakes/terminal.ts';
+import { AuditLogFixture, draftOf } from '../../../../test/fakes/audit/audit-log-fixture.ts';
+import { makeLogSigner } from '../../../../test/fakes/audit/log-signer.ts';
+import { typeIn } from '../../../../test/fakes/commands/terminal.ts';
 import { FileStorage } from '../../../audit/write/file-storage.ts';
 import { gapsOfBundle } from '../../commands/audit/bundle/check.ts';
 

@@ -2,6 +2,8 @@
 
 import { type LoadedPolicy, MAX_POLICY_BYTES } from '../../../../policy/load/load.ts';
 import { AccessModel } from '../../../../policy/review/access-model.ts';
+import type { ControlClient } from '../../../client/control-client.ts';
+import { LastmileError } from '../../../client/transport/errors.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { GetAccessResponse__Output } from '../../../proto/gen/lastmile/v1/GetAccessResponse.ts';
 import { readFileBytes } from '../../input/files.ts';
@@ -18,8 +20,9 @@ export async function reviewedPolicy(
   access: Access | undefined,
 ): Promise<ReturnType<typeof loadedPolicy>> {
   const administrators = access?.administrators;
-  if (file !== undefined)
+  if (file !== undefined) {
     return loadedPolicy(await readFileBytes(context, file, MAX_POLICY_BYTES), { file, administrators });
+  }
   if (access === undefined)
     throw new CliError(EXIT.usage, 'a copy of the log does not include the policy: give it with --policy');
   return activePolicy(access);
@@ -32,6 +35,22 @@ export function modelOf(loaded: LoadedPolicy, { abilities, frozen, now }: Access
 /** Returns who can do what under the active policy. */
 export function activeModel(access: Access): AccessModel {
   return modelOf(activePolicy(access).loaded, access);
+}
+
+/** For an answer that needs neither `Audit.GetAccess` nor a policy that this release can load. */
+export async function modelIfReadable(
+  client: Pick<ControlClient, 'audit'> | undefined,
+): Promise<AccessModel | undefined> {
+  try {
+    const access = await client?.audit('GetAccess', {});
+    return access && activeModel(access);
+  } catch (error) {
+    if (error instanceof CliError) return undefined;
+    if (error instanceof LastmileError && ['POLICY_DENIED', 'CONFLICT'].includes(error.reason)) {
+      return undefined;
+    }
+    throw error;
+  }
 }
 
 function activePolicy({ policy, administrators }: Access): ReturnType<typeof loadedPolicy> {

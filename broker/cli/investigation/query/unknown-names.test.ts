@@ -1,6 +1,6 @@
 import { hash } from 'node:crypto';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { AuditLogFixture, draftOf } from '../../../../test/fakes/audit-log-fixture.ts';
+import { AuditLogFixture, draftOf } from '../../../../test/fakes/audit/audit-log-fixture.ts';
 import { History } from '../../../audit/history/history.ts';
 import type { Sequencer } from '../../../audit/sequencer.ts';
 import { Failure } from '../../../common/errors/failure.ts';
@@ -11,6 +11,7 @@ const policyWith = (rule: string, workload: string) =>
   Buffer.from(`version: 1
 rules:
   - { id: ${rule}, workloads: ['${id(workload)}', '${id('jobs/*')}'], keys: [k], operations: [sign] }
+  - { id: staff, workloads: ['${id('jobs/*')}'], keys: [k], operations: [sign], when: 'workload.id.startsWith("${id('staff/')}")' }
 `);
 const ACTIVE = policyWith('idle-rule', 'idle');
 const EARLIER = policyWith('removed-rule', 'removed');
@@ -64,6 +65,7 @@ it.each([
   ['key', 'paymnets/*', []],
   ['workload', id('paymnets'), [id('payments')]],
   ['workload', id('jobs/nightly'), []],
+  ['workload', id('staff/a'), []],
   ['approver', 'ana', ['anna']],
   ['rule', 'idle-rul', ['idle-rule']],
   ['token', 'mian', ['main']],

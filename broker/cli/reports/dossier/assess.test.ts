@@ -153,7 +153,7 @@ it("a software token's doubt stays, even if the key came from an HSM", () => {
   expect(assessAttested({ ...BOUND, ...SOFTWARE }, CLONABLE)).toMatchObject({
     verdict: 'unproven',
     unproven: [
-      expect.stringContaining('generation is attested'),
+      expect.stringContaining('Its generation, earlier use and other copies are unknown'),
       expect.stringContaining('is a software token'),
     ],
   });

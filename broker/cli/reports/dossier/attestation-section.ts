@@ -5,7 +5,12 @@ import type { Block, Inline } from '../../document/document.ts';
 import { fields } from '../blocks.ts';
 import { tokenName } from './assess.ts';
 import { keyStatement, NO_PUBLIC_KEY, rootsOf } from './attestation-text.ts';
-import type { Attestation, AttestedKey, AttestedVersion } from './attested-versions.ts';
+import {
+  type Attestation,
+  type AttestedKey,
+  type AttestedVersion,
+  UNKNOWN_DIGEST,
+} from './attested-versions.ts';
 import type { KeyFacts } from './collect.ts';
 
 export function attestationBlocks(facts: KeyFacts, attestation: Attestation): Block[] {
@@ -33,6 +38,7 @@ function versionBlocks(facts: KeyFacts, { version, keys }: AttestedVersion): Blo
 
 function bindingOf({ loggedKeys }: KeyFacts, version: number, { sha256 }: AttestedKey): Inline {
   const entry = loggedKeys.find((one) => one.version === version && one.sha256 === sha256);
+  if (sha256 === UNKNOWN_DIGEST) return '';
   if (entry !== undefined) return { leaf: entry.leaf, log: entry.origin };
   return { text: 'no entry has this digest, so its evidence cannot be checked offline', tone: 'warning' };
 }

@@ -2,10 +2,13 @@
 
 import type { KeyAttestation } from '../../key-attestation/attestation.ts';
 import { type Attestation, type AttestedKey, UNKNOWN_DIGEST } from './attested-versions.ts';
+import { CAUSES, type Cause, causesText } from './causes.ts';
 
 export const NOT_COVERED =
   "No attestation covers secret keys, backups made with the HSM vendor's tools, or use that bypasses the broker.";
-export const NO_PUBLIC_KEY = 'Not attested: its public key is not known, or it is a secret key.';
+export const NO_PUBLIC_KEY: string = `Not attested: ${CAUSES.noPublicKey.text}.`;
+/** The causes that the words of `datedClaim` already give. */
+const IN_CLAIMS: readonly Cause['kind'][] = ['out-of-date', 'not-generated', 'exportable'];
 
 /** @param where completes "versions", and says which ones were counted */
 export function attestationSummary({ versions }: Attestation, where = ''): string {
@@ -14,13 +17,14 @@ export function attestationSummary({ versions }: Attestation, where = ''): strin
   return `Key attestation covers ${attested} of ${versions.length} ${noun}${where}.`;
 }
 
-export function keyStatement({ sha256, isAttested, evidence, contradictions }: AttestedKey): string {
-  if (sha256 === UNKNOWN_DIGEST) return NO_PUBLIC_KEY;
-  if (evidence.length === 0) return 'Not attested: no evidence was given for this public key.';
+export function keyStatement({ sha256, isAttested, evidence, contradictions, causes }: AttestedKey): string {
+  if (sha256 === UNKNOWN_DIGEST || evidence.length === 0) return `Not attested: ${causesText(causes)}.`;
   const claims = [...new Set(evidence.map(datedClaim))].join('; ');
   if (isAttested) return `Attested: ${claims}.`;
-  if (contradictions.length === 0) return `Not attested: ${claims}.`;
-  return `Not attested: ${claims}, but ${contradictions.join(', and ')}.`;
+  const recorded = causes.filter(({ kind }) => !IN_CLAIMS.includes(kind)).map(({ text }) => text);
+  const objections = [...new Set([...contradictions, ...recorded])];
+  if (objections.length === 0) return `Not attested: ${claims}.`;
+  return `Not attested: ${claims}, but ${objections.join(', and ')}.`;
 }
 
 function datedClaim(evidence: KeyAttestation): string {

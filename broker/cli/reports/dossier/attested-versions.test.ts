@@ -1,5 +1,6 @@
 import { expect, it } from 'vitest';
-import { matchAttestations, requireAllMatched, requireAttested } from './attested-versions.ts';
+import { matchAttestations, requireAllMatched } from './attested-versions.ts';
+import { requireAttested } from './verdict.ts';
 
 const held = (version, sha256, serial = '00000007') => ({
   key: 'k',
@@ -34,7 +35,7 @@ it('attests no version without a public key, and no key without versions', () =>
 it('keeps the versions of different keys apart', () => {
   const keys = [held(1, 'aa'), { ...held(1, 'bb'), key: 'other' }];
   expect(() => requireAttested(matchAttestations([], keys, [evidence('aa')]))).toThrow(
-    /not attested: other@1$/,
+    /not attested: other@1 \(no evidence[^;]*$/,
   );
 });
 
@@ -61,5 +62,7 @@ it('names a file for another public key, with exit code 2', () => {
 
 it('does not pass a required attestation that could not be checked offline', () => {
   const attestation = matchAttestations([], [{ ...held(1, 'aa'), isLogged: false }], [evidence('aa')]);
-  expect(() => requireAttested(attestation)).toThrow('the audit log lacks a public key of k@1');
+  expect(() => requireAttested(attestation)).toThrow(
+    'k@1 (no audit entry with a receipt has its public key)',
+  );
 });

@@ -1,36 +1,23 @@
 /** Collects the facts about one key from the catalog and the audit logs. */
 
 import type { Custody } from '../../../../hsm-adapters/supervisor/pin-custody.ts';
-import { CATALOG_RECORD } from '../../../audit/entry/entry-details.ts';
-import type { Entry } from '../../../audit/entry/entry-format.ts';
 import { acceptSteps } from '../../../audit/history/gap-advice.ts';
 import { History } from '../../../audit/history/history.ts';
 import { type Gap, unreadGap } from '../../../audit/history/verdict.ts';
 import { UNSERVED_REASONS } from '../../../audit/query/denials.ts';
 import type { Filter } from '../../../audit/query/filter.ts';
-import { allEntries, firstEntries, type LogQueries } from '../../../audit/query/queries.ts';
-import { RECORD_OPERATION } from '../../../audit/tlog/reconciled/record.ts';
+import { firstEntries, type LogQueries } from '../../../audit/query/queries.ts';
 import { concat } from '../../../common/advice.ts';
 import { SET_ARCHIVE } from '../../investigation/query/archive-location.ts';
 import type { ClusterClient } from '../../investigation/query/cluster-client.ts';
 import * as records from '../log-records.ts';
 import { type Change, changesOf, countsOf, type Detail, listOf, unlessDenied } from '../log-records.ts';
-import { bindingsIn } from './public-keys.ts';
+import { type KeyProofs, readKeyProofs } from './key-proofs.ts';
+import { CREATIONS } from './public-keys.ts';
+import { isVersionOf, sumRecords } from './usage-counts.ts';
 
 export type KeyFacts = Awaited<ReturnType<typeof collectFacts>>;
-type Calls = Record<'entries' | 'own' | 'token', number>;
-type EntryAt = (leaf: number, origin: string | undefined) => Promise<Entry | undefined>;
-
-/** An entry that binds a version to its public key on one token. */
-interface LoggedKey {
-  readonly version: number;
-  readonly serial: string;
-  readonly sha256: string;
-  readonly leaf: number;
-  readonly origin: string | undefined;
-}
-
-const CREATIONS = ['init', 'Admin.CreateKey', 'Admin.ImportKey', 'Admin.PrepareKeyVersion'];
+type DetailAt = (leaf: number, origin: string | undefined) => Promise<Detail>;
 
 export function creationOf<Event extends Change>({ events }: { events: Event[] }, version: number) {
   // One entry holds the approval for all versions of an adoption.
@@ -43,8 +30,6 @@ export function creationOf<Event extends Change>({ events }: { events: Event[] }
     (one) => one.version === version && one.outcome === 'done' && CREATIONS.includes(one.operation),
   );
 }
-
-const isVersionOf = (key: string, id: unknown): boolean => String(id).replace(/#\d+$/, '') === key;
 
 export async function collectFacts(client: ClusterClient, whole: records.Logs, key: string) {
   const gaps: Gap[] = [];
@@ -68,12 +53,10 @@ export async function collectFacts(client: ClusterClient, whole: records.Logs, k
     }),
   );
   const { origin, logSize } = logs[0]!;
-  const entryAt: EntryAt = async (leaf, at = origin) => {
+  const detailAt = async (leaf: number, at = origin): Promise<Detail> => {
     const page = await logs.find((one) => one.origin === at)?.log.page({}, { from: leaf, before: leaf + 1 });
-    return page?.entries[0]?.entry;
+    return page?.entries[0]?.entry.detail ?? {};
   };
-  const detailAt = async (leaf: number, at?: string): Promise<Detail> =>
-    (await entryAt(leaf, at))?.detail ?? {};
 
   // Freezes and replica removals name the key only in `detail`.
   const anyOf = [
@@ -92,35 +75,24 @@ export async function collectFacts(client: ClusterClient, whole: records.Logs, k
     events.push({ ...change, approvers });
   }
 
-  const selfTests = [];
-  // A test that the token did not complete, as in a worker restart, is no evidence about the key.
-  const completed = { key, kind: 'key-proof', operation: 'prove', not: { reason: 'TOKEN_UNREACHABLE' } };
-  const proofs = await countsOf(logs, completed, 'version', 'token', 'decision');
-  for (const { version, token: serial, decision, ...span } of proofs) {
-    const { custody = 'unknown', finding = '' } = await detailAt(span.lastLeaf, span.origin);
-    selfTests.push({
-      version: Number(version),
-      serial,
-      passed: decision === 'allow',
-      custody,
-      finding,
-      ...span,
-    });
-  }
-  selfTests.sort((a, b) => a.version - b.version || a.firstLeaf - b.firstLeaf);
+  const replicas = versions.flatMap((one) => one.replicas);
+  const isSecret = replicas.length > 0 && replicas.every(({ publicKeyPem }) => publicKeyPem === '');
+  const keyProofs = await readKeyProofs(logs, key, { isSecret });
+  const selfTests = await selfTestsOf(logs, key, keyProofs, detailAt);
   if (versions.length + events.length + selfTests.length === 0) {
     gaps.push(unreadGap('no entry that you can read records this key: check its name'));
   }
 
-  const serials = new Set(
-    [...selfTests, ...versions.flatMap((one) => one.replicas)].map((one) => one.serial),
-  );
+  const serials = new Set([...selfTests, ...replicas].map((one) => one.serial));
   const tokens = (configured?.tokens ?? [])
-    .map(({ serial, knownSerial, name, model, firmware }) => ({
+    .map(({ serial, knownSerial, name, model, firmware, pinState, pinSince, pinBasis }) => ({
       serial: knownSerial || serial,
       name,
       model,
       firmware,
+      pinState,
+      pinSince,
+      pinBasis,
     }))
     .filter(({ serial }) => serials.has(serial));
   const firsts = [
@@ -167,9 +139,8 @@ export async function collectFacts(client: ClusterClient, whole: records.Logs, k
   const since = isWhole ? versions.map((one) => one.createdAt).sort()[0] : undefined;
   gaps.push(...(await new History(whole).gaps({ about: 'report', since })).map(withWayOut));
   const pinCustody = await pinCustodyOf(logs, [...serials]);
-  const publicKeys = await loggedKeysOf(logs, key, entryAt);
   const history = {
-    ...publicKeys,
+    ...keyProofs,
     pinCustody,
     events,
     selfTests,
@@ -183,33 +154,25 @@ export async function collectFacts(client: ClusterClient, whole: records.Logs, k
   return { key, origin, logSize, logs: sizes, gaps, versions, tokens, ...history };
 }
 
-/**
- * Lists the public keys that a log binds the versions to, on each token. A key can have very many self-tests, so this
- * reads only the first and the last of each kind.
- */
-async function loggedKeysOf(logs: records.Logs, key: string, entryAt: EntryAt) {
-  const entries: (Entry & { origin: string | undefined })[] = [];
-  const about = { key, kind: 'key-proof', anyOf: [{ decision: 'allow' }, { operation: CATALOG_RECORD }] };
-  for (const span of await countsOf(logs, about, 'version', 'token', 'operation', 'decision')) {
-    for (const leaf of new Set([span.firstLeaf, span.lastLeaf])) {
-      const entry = await entryAt(leaf, span.origin);
-      if (entry !== undefined) entries.push({ ...entry, origin: span.origin });
-    }
-  }
-  const found = new Map<string, LoggedKey>();
-  for (const { version, serial, sha256, source } of bindingsIn(entries)) {
-    found.set(`${version} ${serial} ${sha256}`, {
-      version,
+/** Groups the self-tests by version, token and result. A token that was ever reported as software stays so. */
+async function selfTestsOf(logs: records.Logs, key: string, keyProofs: KeyProofs, detailAt: DetailAt) {
+  const selfTests = [];
+  // A test that the token did not complete, as in a worker restart, is no evidence about the key.
+  const completed = { key, kind: 'key-proof', operation: 'prove', not: { reason: 'TOKEN_UNREACHABLE' } };
+  const proofs = await countsOf(logs, completed, 'version', 'token', 'decision');
+  for (const { version, token: serial, decision, ...span } of proofs) {
+    const { custody = 'unknown', finding = '' } = await detailAt(span.lastLeaf, span.origin);
+    const wasSoftware = keyProofs.softwareTests.some((one) => one.serial === serial);
+    selfTests.push({
+      version: Number(version),
       serial,
-      sha256,
-      leaf: source.leaf,
-      origin: source.origin,
+      passed: decision === 'allow',
+      custody: wasSoftware ? 'software' : custody,
+      finding,
+      ...span,
     });
   }
-  const withdrawnKeys = entries
-    .filter(({ decision }) => decision !== 'allow')
-    .map(({ leaf, origin }) => ({ leaf, origin }));
-  return { loggedKeys: [...found.values()], withdrawnKeys };
+  return selfTests.sort((a, b) => a.version - b.version || a.firstLeaf - b.firstLeaf);
 }
 
 function withWayOut(gap: Gap): Gap {
@@ -230,26 +193,4 @@ async function pinCustodyOf(logs: records.Logs, token: string[]) {
     return [{ origin, leaf, time, serial: String(serial), custody }];
   });
   return changes.some(({ custody }) => custody) ? changes : [];
-}
-
-/** Sums a token's reconciliation records. `uncounted` records lack a usable count from the token. */
-async function sumRecords(log: LogQueries, key: string, serial: string, from: number) {
-  const calls: Calls = { entries: 0, own: 0, token: 0 };
-  const sum = { serial, records: 0, uncounted: 0, calls };
-  let [countedSince, countedUntil, lastLeaf]: [string?, string?, number?] = [];
-  let record: number | undefined;
-  const filter = { kind: 'token', operation: RECORD_OPERATION, token: serial };
-  for await (const { entry } of allEntries(log, filter, { from, oldestFirst: true })) {
-    const { part = 1, since, until, problem, keys }: Detail = entry.detail ?? {};
-    for (const row of listOf(keys) as Partial<Calls & { key: string }>[])
-      if (isVersionOf(key, row.key))
-        for (const name of ['entries', 'own', 'token'] as const) calls[name] += row[name] ?? 0;
-    // `part` numbers the adjacent entries of all tokens, so a token's first part is not always 1.
-    if (record === entry.leaf - part) continue;
-    record = entry.leaf - part;
-    sum.records++;
-    if (until === undefined || problem !== undefined) sum.uncounted++;
-    [countedSince, countedUntil, lastLeaf] = [countedSince ?? since, until ?? countedUntil, entry.leaf];
-  }
-  return { ...sum, countedSince, countedUntil, lastLeaf };
 }

@@ -9,6 +9,7 @@ import { currentText } from '../../../keys/current-version.ts';
 import { code, joined, notice, paragraph } from '../../document/builders.ts';
 import type { Block, Document, Inline, Stat } from '../../document/document.ts';
 import { formatCount, formatTime } from '../../document/format.ts';
+import { pinDateText } from '../../shared/pin-date-text.ts';
 import * as part from '../blocks.ts';
 import { actor, cited, list, when } from '../blocks.ts';
 import { describeChange } from '../log-records.ts';
@@ -100,11 +101,7 @@ export function dossierDocument(dossier: Dossier, file: string): Document {
       },
       'change to the key',
     ),
-    Tokens: list(
-      dossier.tokens.map(
-        (one) => `${one.name}: ${one.model}, firmware ${one.firmware}, serial ${one.serial}`,
-      ),
-    ),
+    Tokens: list(dossier.tokens.map(tokenLine)),
     'PIN custody': part.table(dossier.pinCustody, {
       'Logins from': when,
       Token,
@@ -197,4 +194,10 @@ function versionFields(dossier: Dossier, version: KeyFacts['versions'][number]):
     'Results verified': version.verify,
     ...Object.fromEntries(copies),
   });
+}
+
+function tokenLine(token: Dossier['tokens'][number]): string {
+  const device = `${token.name}: ${token.model}, firmware ${token.firmware}, serial ${token.serial}`;
+  const date = pinDateText(token);
+  return date === '' ? device : `${device}; its PIN has ${date}`;
 }

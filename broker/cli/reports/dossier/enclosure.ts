@@ -7,7 +7,7 @@ import type { Receipt } from './receipts.ts';
 /** The part of a dossier that can be verified. */
 export interface Enclosure {
   readonly receipts: readonly Receipt[];
-  /** As the vendors' tools wrote them. Never a root. */
+  /** The statements and the certificates of their chains. Release 0.8.0 embedded the user's whole files. */
   readonly attestationFiles: readonly EvidenceFile[];
 }
 

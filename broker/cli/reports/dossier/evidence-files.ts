@@ -2,8 +2,10 @@
 
 import { repeatable } from '../../input/arguments.ts';
 import { readFileBytes } from '../../input/files.ts';
-import { type EvidenceFile, MAX_EVIDENCE_BYTES } from '../../key-attestation/attestation.ts';
+import { type EvidenceFile, MAX_ARCHIVE_BYTES } from '../../key-attestation/attestation.ts';
+import type { FileContents } from '../../key-attestation/evidence-files.ts';
 import type { CliContext } from '../../shared/context.ts';
+import { printable } from '../../shared/output.ts';
 
 /** The options that a dossier and its offline check share. */
 export const ATTESTATION_TRUST = {
@@ -19,7 +21,19 @@ export async function readEvidenceFiles(
 ): Promise<EvidenceFile[]> {
   const files: EvidenceFile[] = [];
   for (const name of new Set(names)) {
-    files.push({ name, bytes: await readFileBytes(context, name, MAX_EVIDENCE_BYTES) });
+    files.push({ name, bytes: await readFileBytes(context, name, MAX_ARCHIVE_BYTES) });
   }
   return files;
+}
+
+/** @param consequence says what became of the key, and what to do */
+export function warnOfPrivateKeys(
+  context: CliContext,
+  files: readonly FileContents[],
+  consequence: string,
+): void {
+  const names = files.filter(({ hasPrivateKey }) => hasPrivateKey).map(({ name }) => name);
+  for (const name of new Set(names)) {
+    context.warn?.(`\`${printable(name)}\` holds a private key: ${consequence}`);
+  }
 }

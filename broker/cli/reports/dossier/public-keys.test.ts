@@ -63,7 +63,7 @@ it('gives a compressed point the digest of its uncompressed form', () => {
   ]);
   const publicKeyPem = `-----BEGIN PUBLIC KEY-----\n${compressed.toString('base64')}\n-----END PUBLIC KEY-----\n`;
   const versions = [{ version: 1, replicas: [{ serial: 'a', publicKeyPem }] }];
-  expect(keysInFacts({ key: 'k', versions, loggedKeys: [], selfTests: [] })).toMatchObject([
+  expect(keysInFacts({ key: 'k', versions, loggedKeys: [], softwareTests: [] })).toMatchObject([
     { sha256: hash('sha256', der) },
   ]);
 });
@@ -75,13 +75,10 @@ it('keeps a public key that only the log has, and marks the token that reported 
     key: 'k',
     versions: [{ version: 1, replicas }],
     loggedKeys: [{ version: 1, serial: 'b', sha256: 'bb' }],
-    selfTests: [
-      { serial: 'a', custody: 'hardware' },
-      { serial: 'b', custody: 'software' },
-    ],
+    softwareTests: [{ serial: 'b' }],
   });
   expect(held).toMatchObject([
     { serial: 'a', isLogged: false, isOnSoftware: false },
-    { serial: 'b', sha256: 'bb', isLogged: true, isOnSoftware: true },
+    { serial: 'b', sha256: 'bb', isOnSoftware: true },
   ]);
 });

@@ -18,6 +18,13 @@ interface Proof<Source> extends VersionName {
 
 type Binding<Source> = Proof<Source> & { readonly sha256: string };
 
+export const CREATIONS: readonly string[] = [
+  'init',
+  'Admin.CreateKey',
+  'Admin.ImportKey',
+  'Admin.PrepareKeyVersion',
+];
+
 /** Returns the entries that bind a version to a public key, except those that a later entry withdraws. */
 export function bindingsIn<Source extends Entry>(entries: readonly Source[]): Binding<Source>[] {
   const withdrawn = proofsIn(entries.filter(isWithdrawal));
@@ -31,14 +38,15 @@ export function bindingsIn<Source extends Entry>(entries: readonly Source[]): Bi
     .filter((proof) => !isWithdrawn(proof));
 }
 
-/** For the offline check. A token that passed a test of a version has a public key, even if no entry says which. */
+/** A token that passed a test of a version has a public key, even if no entry says which. */
 export function keysInEntries(entries: readonly Entry[]): HeldKey[] {
   const passed = proofsIn(entries.filter(isAllowed));
-  const software = passed.filter(({ source }) => source.detail?.['custody'] === 'software');
+  const software = softwareProofsIn(entries);
   const bindings = bindingsIn(entries);
   const unknown = passed
     .filter((proof) => proof.sha256 === undefined && !bindings.some((one) => isSameReplica(one, proof)))
     .map((proof) => ({ ...proof, sha256: UNKNOWN_DIGEST }));
+  const provenances = provenancesIn(entries, bindings);
   return [...bindings, ...unknown].map(({ key, version, serial, sha256 }) => ({
     key,
     version,
@@ -46,10 +54,38 @@ export function keysInEntries(entries: readonly Entry[]): HeldKey[] {
     sha256,
     isLogged: sha256 !== UNKNOWN_DIGEST,
     isOnSoftware: software.some((one) => one.serial === serial),
+    provenance: provenances.get(`${key}@${version}`),
   }));
 }
 
-/** For the offline check. A dossier's author chooses its receipts, so every number below a known version counts too. */
+/** Returns the self-tests, passed or not, that reported a software token. */
+export function softwareProofsIn<Source extends Entry>(entries: readonly Source[]): Proof<Source>[] {
+  return proofsIn(entries).filter(({ source }) => source.detail?.['custody'] === 'software');
+}
+
+/**
+ * Finds the versions that reached a token in wrapped form. No entry says that a version is replicated, but a new
+ * version is self-tested on its tokens before its creation is logged, and only replicas then share a public key.
+ */
+function provenancesIn(entries: readonly Entry[], bindings: readonly Binding<Entry>[]): Map<string, string> {
+  const provenances = new Map<string, string>();
+  const passed = proofsIn(entries.filter(isAllowed));
+  for (const creation of entries.filter(isCreation)) {
+    const { key, version } = namedVersion(creation);
+    const early = passed.filter(
+      (one) => one.key === key && one.version === version && one.source.time <= creation.time,
+    );
+    const first = bindings.filter((binding) => early.some((one) => isSameReplica(one, binding)));
+    const isShared = first.some((a) => first.some((b) => a.sha256 === b.sha256 && a.serial !== b.serial));
+    if (creation.detail?.['source'] === 'wrapped') provenances.set(`${key}@${version}`, 'imported');
+    else if (isShared && creation.operation !== 'Admin.ImportKey') {
+      provenances.set(`${key}@${version}`, 'replicated');
+    }
+  }
+  return provenances;
+}
+
+/** A dossier's author chooses its receipts, so every number below a known version counts too. */
 export function versionsInEntries(entries: readonly Entry[]): VersionName[] {
   const newest = new Map<string, number>();
   const shown = [...keysInEntries(entries), ...entries.filter(showsVersion).map(namedVersion)];
@@ -59,30 +95,29 @@ export function versionsInEntries(entries: readonly Entry[]): VersionName[] {
   return [...newest].flatMap(([key, length]) => Array.from({ length }, (_, i) => ({ key, version: i + 1 })));
 }
 
-/** Includes a public key that only the log has, so that evidence for the catalog's key does not cover an earlier one. */
-export function keysInFacts({ key, versions, loggedKeys, selfTests }: KeyFacts): HeldKey[] {
+/**
+ * Includes a public key that only the log has, so that evidence for the catalog's key does not cover an earlier one.
+ * None counts as logged, because only an entry with a receipt shows that.
+ */
+export function keysInFacts({ key, versions, loggedKeys, softwareTests }: KeyFacts): HeldKey[] {
   const provenances = new Map(versions.map(({ version, provenance }) => [version, provenance]));
-  const software = new Set(
-    selfTests.filter(({ custody }) => custody === 'software').map(({ serial }) => serial),
-  );
   const inCatalog = versions.flatMap(({ version, replicas }) =>
     replicas
       .filter(({ publicKeyPem }) => publicKeyPem !== '')
-      .map(({ serial, publicKeyPem }) => {
-        return { version, serial, sha256: publicKeySha256(createPublicKey(publicKeyPem)), isLogged: false };
-      }),
+      .map(({ serial, publicKeyPem }) => ({
+        version,
+        serial,
+        sha256: publicKeySha256(createPublicKey(publicKeyPem)),
+      })),
   );
-  const inLog = loggedKeys.map(({ version, serial, sha256 }) => ({
+  return [...inCatalog, ...loggedKeys].map(({ version, serial, sha256 }) => ({
+    key,
     version,
     serial,
     sha256,
-    isLogged: true,
-  }));
-  return [...inCatalog, ...inLog].map((one) => ({
-    ...one,
-    key,
-    provenance: provenances.get(one.version),
-    isOnSoftware: software.has(one.serial),
+    isLogged: false,
+    provenance: provenances.get(version),
+    isOnSoftware: softwareTests.some((one) => one.serial === serial),
   }));
 }
 
@@ -102,6 +137,10 @@ function proofsIn<Source extends Entry>(entries: readonly Source[]): Proof<Sourc
 
 function isAllowed({ decision }: Entry): boolean {
   return decision === 'allow';
+}
+
+function isCreation(entry: Entry): boolean {
+  return CREATIONS.includes(entry.operation) && showsVersion(entry);
 }
 
 function isWithdrawal({ operation, decision }: Entry): boolean {

@@ -57,7 +57,9 @@ function citedEntries(facts: KeyFacts): Map<string, Pick<Receipt, 'origin' | 'le
   const cite = ({ origin }: Pick<Receipt, 'origin'>, ...leaves: (number | undefined)[]): void => {
     for (const leaf of leaves) if (leaf !== undefined) cited.set(`${origin} ${leaf}`, { origin, leaf });
   };
-  for (const one of [...facts.withdrawnKeys, ...facts.loggedKeys]) cite(one, one.leaf);
+  for (const one of [...facts.softwareTests, ...facts.withdrawnKeys, ...facts.loggedKeys]) {
+    cite(one, one.leaf);
+  }
   for (const one of events) cite(one, one.leaf, ...one.approvers.map((vote) => vote.leaf));
   for (const one of findings) cite(one, one.leaf, one.acknowledged?.leaf);
   for (const one of [...facts.quarantines, ...facts.pinCustody]) cite(one, one.leaf);

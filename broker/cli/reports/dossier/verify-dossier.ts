@@ -9,7 +9,8 @@ import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { readTextFile } from '../../input/files.ts';
 import { readTrustOptions, type TrustFlags } from '../../input/witness-policy.ts';
 import type { EvidenceFile } from '../../key-attestation/attestation.ts';
-import { verifyAttestations } from '../../key-attestation/verify.ts';
+import { readEvidence, readRoots } from '../../key-attestation/evidence-files.ts';
+import { verifyContents, withoutOtherKeys } from '../../key-attestation/verify.ts';
 import type { Answer } from '../../runner/answer.ts';
 import { checkReceipt, checkReceiptWitnesses } from '../../shared/check-receipt.ts';
 import type { CliContext } from '../../shared/context.ts';
@@ -17,24 +18,27 @@ import { list, paragraph } from '../../shared/layout.ts';
 import type { FlagsOf } from '../../shared/options.ts';
 import { printable, table } from '../../shared/output.ts';
 import { attestationSummary, keyStatement, NO_PUBLIC_KEY, NOT_COVERED, rootsOf } from './attestation-text.ts';
-import {
-  type Attestation,
-  type AttestedVersion,
-  LOG_PUBLIC_KEYS,
-  matchAttestations,
-  requireAllMatched,
-  requireAttested,
-} from './attested-versions.ts';
+import { type Attestation, type AttestedVersion, requireAllMatched } from './attested-versions.ts';
+import { LOG_PUBLIC_KEYS } from './causes.ts';
 import { enclosureIn } from './enclosure.ts';
-import { type ATTESTATION_TRUST, readEvidenceFiles } from './evidence-files.ts';
-import { keysInEntries, versionsInEntries } from './public-keys.ts';
+import { type ATTESTATION_TRUST, readEvidenceFiles, warnOfPrivateKeys } from './evidence-files.ts';
+import {
+  checkExpectations,
+  type EXPECTATIONS,
+  expectationText,
+  readExpectations,
+  requireExpected,
+} from './expectations.ts';
+import { keysInEntries } from './public-keys.ts';
 import type { Receipt } from './receipts.ts';
+import { attestationVerdict, requireAttested } from './verdict.ts';
 
-type Flags = TrustFlags & FlagsOf<typeof ATTESTATION_TRUST>;
+type Flags = TrustFlags & FlagsOf<typeof ATTESTATION_TRUST & typeof EXPECTATIONS>;
 
 const MAX_FILE_BYTES = 256 * 1024 * 1024;
 const LIMIT =
-  'Receipts cannot prove that the dossier omits no version or public key. Compare these digests with the public keys that you rely on.';
+  'Receipts cannot prove that the dossier omits no version or public key. Give the public keys that you rely on with --expect-public-key.';
+const IN_DOSSIER = "it is in the dossier, so tell the dossier's author to replace that key";
 
 /** Lists the proven entries, because the rest of a dossier is not signed. */
 export async function verifyDossier(context: CliContext, file: string, flags: Flags): Promise<Answer> {
@@ -44,6 +48,7 @@ export async function verifyDossier(context: CliContext, file: string, flags: Fl
       advice: `give --verifier-key with the key that you kept from ${lastmile`audit verifier-key`}, not one that came with the dossier`,
     });
   }
+  const expectations = await readExpectations(context, flags);
   const { receipts, attestationFiles } = enclosureIn(await readTextFile(context, file, MAX_FILE_BYTES), file);
   const entries = receipts.map(({ leaf, entry, receipt }) => {
     checkReceipt(receipt, leafHash(Buffer.from(entry)), leaf, verifierKeys);
@@ -54,37 +59,48 @@ export async function verifyDossier(context: CliContext, file: string, flags: Fl
     throw new CliError(EXIT.incomplete, `\`${file}\` has no receipts, so nothing was verified`);
   }
   const roots = await readEvidenceFiles(context, flags.attestationRoot);
-  const attestation = checkAttestations(attestationFiles, roots, entries);
+  const attestation = checkAttestations(context, attestationFiles, roots, entries);
   const isRequired = flags.requireAttestation === true;
-  const isAsked = roots.length > 0 || isRequired;
+  const expected = checkExpectations(expectations, attestation);
+  const sentences = expectationText(expected);
+  const isAsked = roots.length > 0 || isRequired || sentences.length > 0;
   return {
-    json: { entries, attestation },
-    text: () => receiptsText(receipts, entries) + (isAsked ? attestationText(attestation, entries) : ''),
-    ...(isRequired && { verdict: () => requireAttested(attestation) }),
+    json: { entries, attestation, expected },
+    text: () =>
+      receiptsText(receipts, entries) + (isAsked ? attestationText(attestation, entries, sentences) : ''),
+    verdict() {
+      requireExpected(expected);
+      if (isRequired) requireAttested(attestation);
+    },
   };
 }
 
 /** @param entries only those with a verified receipt */
 function checkAttestations(
+  context: CliContext,
   files: readonly EvidenceFile[],
   roots: readonly EvidenceFile[],
   entries: readonly Entry[],
 ): Attestation {
+  const contents = readEvidence(files);
+  const rootContents = readRoots(roots);
+  warnOfPrivateKeys(context, contents, IN_DOSSIER);
+  warnOfPrivateKeys(context, rootContents, 'it was not used; do not pass that file on');
   if (files.length > 0 && roots.length === 0) {
     throw new CliError(EXIT.usage, "the dossier has key attestations, which need the HSM vendor's root", {
       advice:
         'give --attestation-root with a root that you got from the vendor, not one that came with the dossier',
     });
   }
-  const evidence = verifyAttestations(files, roots, new Date());
   const held = keysInEntries(entries);
+  const evidence = withoutOtherKeys(verifyContents(contents, rootContents, new Date()), held).attestations;
   requireAllMatched(
     evidence,
     held,
     "no version in the dossier's receipts",
     `get a new dossier: ${LOG_PUBLIC_KEYS}`,
   );
-  return matchAttestations(versionsInEntries(entries), held, evidence);
+  return attestationVerdict(entries, evidence);
 }
 
 function receiptsText(receipts: readonly Receipt[], entries: readonly Entry[]): string {
@@ -105,14 +121,20 @@ The dossier's text is not signed. Compare it with these entries, which --json pr
 }
 
 /** Ends with its conclusion, which the long table of receipts would push off the screen. */
-function attestationText(attestation: Attestation, entries: readonly Entry[]): string {
+function attestationText(
+  attestation: Attestation,
+  entries: readonly Entry[],
+  expected: readonly string[],
+): string {
   const parts = [
     ...attestation.versions.map(versionText),
     list('Roots', rootsOf(attestation)),
     paragraph('', [NOT_COVERED, LIMIT].join(' ')),
     paragraph(
       'Conclusion: ',
-      [attestationSummary(attestation, ' in these receipts'), ...softwareWarnings(entries)].join(' '),
+      [attestationSummary(attestation, ' in these receipts'), ...expected, ...softwareWarnings(entries)].join(
+        ' ',
+      ),
       2,
     ),
   ];

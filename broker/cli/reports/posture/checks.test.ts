@@ -3,7 +3,15 @@
 import fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { compileLoadedPolicy } from '../../../../policy/decide/compile.ts';
-import { file, GROUPS, load, NOW, PEOPLE, QUORUM, RULE } from '../../../../test/fakes/quorum-policy.ts';
+import {
+  file,
+  GROUPS,
+  load,
+  NOW,
+  PEOPLE,
+  QUORUM,
+  RULE,
+} from '../../../../test/fakes/approvals/quorum-policy.ts';
 import { messagesOf } from '../../../audit/history/verdict.ts';
 import { restoreNote } from '../../../incident/findings/records.ts';
 import { screenText } from '../../shared/screen.ts';
@@ -30,7 +38,15 @@ function reportAfter(change, baseline?) {
   const version = { key, version: 1, state: 'active', purpose: 'sign', extraUsages: [], replicas };
   const broker = {
     origin,
-    tokens: ['1', '2'].map((name) => ({ name, knownSerial: name, software: false, pinInCustody: true })),
+    tokens: ['1', '2'].map((name) => ({
+      name,
+      knownSerial: name,
+      software: false,
+      pinInCustody: true,
+      pinState: 'young',
+      pinSince: daysFromNow(-1),
+      pinBasis: 'changed',
+    })),
     access: { policy: file(policy), settings: { profile: '"production"', 'isolation.mode': '"users"' } },
     checkpoint: `${origin}\n1\nhash\n\n— ${origin} one\n— witness.example two\n`,
     reconciled: { findings: [], tokens: [{ name: 'a', source: 'counter', until: daysFromNow(0) }] },
@@ -67,6 +83,7 @@ const WEAKENINGS = {
   'software-token': ({ broker }) => Object.assign(broker.tokens[0], { software: true }),
   'extra-usages': ({ version }) => version.extraUsages.push('unwrap'),
   'pin-custody': ({ broker }) => delete broker.tokens[0].pinInCustody,
+  'pin-age': ({ broker }) => Object.assign(broker.tokens[0], { pinState: 'old' }),
   'process-isolation': ({ broker }) =>
     Object.assign(broker.access.settings, { 'isolation.mode': '"shared"' }),
   witness: ({ broker }) =>
@@ -77,7 +94,7 @@ const WEAKENINGS = {
   'accepted-gap': ({ facts }) => facts.acceptedGaps.push({ origin, since: 'a', until: 'b' }),
 };
 
-it.each(Object.keys(CHECKS).filter((check) => check !== 'unused-rule'))(
+it.each(Object.keys(CHECKS).filter((check) => !['unused-rule', 'certificate-from-anywhere'].includes(check)))(
   'violating the posture check %s fails only that check, and is not a new failure once it is in the baseline report',
   (check) => {
     const weak = reportAfter(WEAKENINGS[check], reportAfter(unchanged));
@@ -125,6 +142,26 @@ it.each([
   expect([report.changes.newFailures, report.gaps]).toEqual([[], []]);
   expect(postureDocument(report).sections.at(-1).title).toBe('Rules with no recorded use');
 });
+
+it.each([
+  [true, {}],
+  [true, { proof: 'required', evidence: { bearer: false, has: ['x509-svid'], issuer: ['example.org'] } }],
+  [true, { networks: ['0.0.0.0/1', '128.0.0.0/1'] }],
+  [true, { networks: ['10.0.0.0/8', '::/0'] }],
+  [false, { networks: ['10.0.0.0/8', '2001:db8::/32'] }],
+  [false, { evidence: { has: ['x509-svid', 'tpm'] } }],
+  [false, { evidence: { bearer: false, issuer: ['github'] } }],
+  [false, { evidence: { strength: 'hardware-signed' } }],
+])(
+  'lists (%s) a rule with %j as accepting a certificate from anywhere, and never fails it',
+  (isListed, terms) => {
+    const report = reportAfter(({ rule }) => Object.assign(rule, terms));
+    expect([notPassed(report), report.gaps]).toEqual([[], []]);
+    const listed = postureDocument(report).sections.find(({ title }) => title?.endsWith('from anywhere'));
+    expect(JSON.stringify(listed ?? '').includes(RULE.id)).toBe(isListed);
+    expect(screenText(postureScreen(report)).includes('from anywhere (1)')).toBe(isListed);
+  },
+);
 
 it.each([
   ['pass', { 'attestation.jwt_svid': 'default false' }],
@@ -266,4 +303,24 @@ it.each(['destroyed', 'deactivated'])('needs no replicas of a %s version of a fr
     facts.versions.push({ ...version, version: 2, state: `${state}, frozen`, replicas: [] }),
   );
   expect(notPassed(report)).toEqual([]);
+});
+
+it('judges no PIN without a date, and counts an old PIN as no regression from a baseline without that check', () => {
+  const results = (pinState, pinSince = '') =>
+    reportAfter(({ broker }) => Object.assign(broker.tokens[0], { pinState, pinSince }))
+      .rows.filter(({ check, subject }) => check === 'pin-age' && subject.startsWith('token 1'))
+      .map(({ result }) => result);
+  expect(['', 'exempt', 'unused'].flatMap((state) => results(state))).toEqual([]);
+  expect(results('unknown')).toEqual(['unknown']);
+  expect(results('future', daysFromNow(9))).toEqual(['fail']);
+  const { checks, rows, ...rest } = reportAfter(unchanged);
+  const older = {
+    ...rest,
+    checks: checks.filter((check) => check !== 'pin-age'),
+    rows: rows.filter(({ check }) => check !== 'pin-age'),
+  };
+  expect(reportAfter(WEAKENINGS['pin-age'], older).changes).toMatchObject({
+    newFailures: [],
+    newChecks: [{ check: 'pin-age' }],
+  });
 });

@@ -9,7 +9,9 @@ import type { AlarmId } from '../../../common/alarms/kinds/table.ts';
 import { restoreNote } from '../../../incident/findings/records.ts';
 import { stateOf } from '../../../keys/current-version.ts';
 import { DEFAULT_MARK } from '../../../server/config/security-drift.ts';
+import { certificateFromAnywhere, FROM_ANYWHERE } from './certificate-from-anywhere.ts';
 import { DAY_MS, type PostureFacts, UNUSED_DAYS } from './facts.ts';
+import { pinAges } from './pin-age.ts';
 import { unknownCause } from './unknown-causes.ts';
 
 export interface PostureRow {
@@ -156,6 +158,7 @@ export const CHECKS: Readonly<Record<string, Check>> = {
     }
     return !isWhole && PARTIAL;
   }),
+  [FROM_ANYWHERE]: eachRule(certificateFromAnywhere),
   'rule-limit': eachRule(
     ({ dynamic, operations }) =>
       !dynamic?.limits.length &&
@@ -233,6 +236,7 @@ export const CHECKS: Readonly<Record<string, Check>> = {
       !pinInCustody && 'its PIN is not sealed, so the host logs in without custodians',
     ]),
   ),
+  'pin-age': eachBroker(({ origin, tokens }) => tokens && pinAges(origin, tokens)),
   'process-isolation': eachBroker(processIsolation),
   witness: eachBroker((broker) => {
     const { origin, checkpoint } = broker;

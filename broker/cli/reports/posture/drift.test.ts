@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { file, RULE } from '../../../../test/fakes/quorum-policy.ts';
+import { file, RULE } from '../../../../test/fakes/approvals/quorum-policy.ts';
 import { messagesOf } from '../../../audit/history/verdict.ts';
 import { parseBaseline } from './baseline.ts';
 import { postureDocument, postureReport } from './report.ts';

@@ -16,7 +16,7 @@ import {
   RULE,
   SETTLE,
   sshLine,
-} from '../../../../test/fakes/quorum-policy.ts';
+} from '../../../../test/fakes/approvals/quorum-policy.ts';
 import { policyDrift } from './policy-drift.ts';
 
 const [KEY] = RULE.keys;
@@ -263,6 +263,7 @@ const CASES = [
       algorithms: [['ES256'], undefined],
       'not-before': ['2030-01-01T00:00:00Z', '2020-01-01T00:00:00Z'],
       'not-after': ['2030-01-01T00:00:00Z', '2040-01-01T00:00:00Z'],
+      networks: [['10.0.0.0/24'], ['10.0.0.0/16']],
       'dormant-after': TIME,
       emergency: [true, undefined],
       'except-emergency': [

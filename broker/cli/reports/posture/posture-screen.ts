@@ -4,6 +4,7 @@ import { textsOf } from '../../../audit/history/verdict.ts';
 import { concat } from '../../../common/advice.ts';
 import { formatCount } from '../../document/format.ts';
 import { type Screen, someOf } from '../../shared/screen.ts';
+import { listedFromAnywhere } from './certificate-from-anywhere.ts';
 import { isJudged, type PostureRow } from './checks.ts';
 import { failuresIn, type PostureReport } from './report.ts';
 
@@ -20,6 +21,7 @@ const CAUSES: Readonly<Record<string, string>> = {
   'software-token': 'hardware is not known to protect',
   'extra-usages': 'the PIN permits other uses of',
   'pin-custody': 'no sealed PIN for',
+  'pin-age': 'no recent PIN change for',
   'process-isolation': 'processes share one user at',
   witness: 'no quorum of witnesses for',
   'usage-counts': 'no usage count from',
@@ -41,6 +43,7 @@ export function postureScreen(report: PostureReport): Screen {
     fixed: changes?.fixed,
     'other changes': changes?.otherChanges,
     'unknown results': rows.filter((row) => isJudged(row) && row.result === 'unknown'),
+    'rules that accept a certificate from anywhere': listedFromAnywhere(rows),
     'rules with no recorded use': rows.filter((row) => !isJudged(row) && row.result !== 'pass'),
     'risks that the configuration accepts': report.acceptedRisks,
   };

@@ -25,6 +25,7 @@ const REMEDIES: Readonly<Record<string, Remedy>> = {
   'software-token': 'rotate the key onto hardware tokens',
   'extra-usages': 'rotate the key, and retire its imported version',
   'pin-custody': "seal the token's PIN, as in docs/guides/pin-custody.md",
+  'pin-age': advice`change the PIN as ${suggest(lastmileLine`status`)} says, or record a change by the vendor's tools with ${mention('tokens declare-pin-change')}`,
   'process-isolation':
     'start the broker as root with `isolation.mode: users`; if the platform forbids root, accept this row in a baseline',
   witness: advice`set \`audit.witnesses\`, or repair the witness that ${suggest(lastmileLine`status`)} names`,

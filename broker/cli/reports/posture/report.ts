@@ -8,6 +8,7 @@ import type { Block, Document } from '../../document/document.ts';
 import { formatCount, formatTime } from '../../document/format.ts';
 import { list, sectionsOf, table } from '../blocks.ts';
 import { type Baseline, compare } from './baseline.ts';
+import { listedFromAnywhere } from './certificate-from-anywhere.ts';
 import { CHECKS, detectorProblems, isJudged, type PostureRow, runChecks } from './checks.ts';
 import { driftRows } from './drift.ts';
 import type { PostureFacts } from './facts.ts';
@@ -168,6 +169,8 @@ export function postureDocument(
       Fixed: listed(changes?.fixed),
       'Failures of checks that are newer than the baseline': listed(changes?.newChecks),
       'Known failures': listed(changes?.knownFailures),
+      'Rules that accept a certificate file from anywhere': listed(listedFromAnywhere(rows)),
+      'Recent PINs': listed(rows.filter(({ check, result }) => check === 'pin-age' && result === 'pass')),
       'Rules with no recorded use': listed(rows.filter((row) => !isJudged(row) && row.result !== 'pass')),
       Unknown: listed(rows.filter((row) => isJudged(row) && row.result === 'unknown')),
     }),

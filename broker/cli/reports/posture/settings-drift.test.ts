@@ -4,7 +4,7 @@
 
 import { hash } from 'node:crypto';
 import { expect, it } from 'vitest';
-import { type Case, edited, generate } from '../../../../test/fakes/config-cases.ts';
+import { type Case, edited, generate } from '../../../../test/fakes/instance/config-cases.ts';
 import { type ConfigDocument, configSchema } from '../../../server/config/schema.ts';
 import { securitySettings } from '../../../server/config/security-settings.ts';
 import type { ListedMember } from '../../../state/tables/member-rows.ts';
@@ -29,7 +29,8 @@ const SAFE_TO_LOWER = keys(`
   jwks_refresh jwks_max_age (issuers|hardware).0.require strength max_lifetime rebind rebinds_per_hour ek_certificate
   tcb_statuses measures_workload .*interval public_tiles refusal_.* first_entry max_lag tokens.0.groups delay
   learning_period acknowledge_pinned signals..* tls never_promoted grace accept isolation.mode
-  max_connections_per_address max_requests_per_workload pin.sealed chat.context renewal.lifetime
+  max_connections_per_address max_requests_per_workload pin.sealed chat.context renewal.lifetime pin_max_age
+  sha256_fingerprints
   accepted_risks..*`);
 const SAFE_TO_RAISE = keys(`
   ^profile min_tcb..* crls keep timeout mandatory events give_up_after enabled otlp.metrics pin.sealed

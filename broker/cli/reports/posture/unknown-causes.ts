@@ -10,6 +10,7 @@ const CAUSES = {
     "not every broker was read in full: list each in the client profile's `controls`, and use a role without a `scope`",
   undatedFinding: advice`the log no longer says when an open reconciliation finding was raised: investigate it, and close it with ${mention('audit acknowledge')}`,
   untestedReplica: advice`a replica has not been self-tested yet: ${mention('tokens status')} shows the state of its token`,
+  undatedPin: 'the broker has not found the date of this PIN in its audit log yet: try again',
   unreadPolicy: 'its policy could not be read',
   unreadSettings: 'its settings could not be read',
   unreadBroker: 'it is in the baseline, but was not read: if you removed it, write a new baseline',

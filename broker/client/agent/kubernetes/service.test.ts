@@ -6,8 +6,8 @@ import { join } from 'node:path';
 import { calculateJwkThumbprint } from 'jose';
 import protobuf from 'protobufjs';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
-import { serveHere } from '../../../../test/fakes/agent.ts';
-import { socketClient } from '../../../../test/fakes/agent-grpc.ts';
+import { serveHere } from '../../../../test/fakes/agent/agent.ts';
+import { socketClient } from '../../../../test/fakes/agent/agent-grpc.ts';
 import { LastmileError } from '../../client.ts';
 import { KUBERNETES } from './service.ts';
 

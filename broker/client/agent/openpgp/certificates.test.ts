@@ -3,7 +3,7 @@ import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeEach, expect, it, vi } from 'vitest';
-import { stubAgent } from '../../../../test/fakes/stub-agent.ts';
+import { stubAgent } from '../../../../test/fakes/agent/stub-agent.ts';
 import {
   hashedKey,
   hashedPart,

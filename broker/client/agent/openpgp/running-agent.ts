@@ -1,10 +1,14 @@
 /** Sends calls through the agent of an enclosing `exec`, whose identity, context and wait then apply. */
 
-import { Client, credentials, type ServiceError } from '@grpc/grpc-js';
+import { credentials, type ServiceError } from '@grpc/grpc-js';
 import { CONTEXT_FIELDS } from '../../../proto/context-limits.ts';
 import type { Transport } from '../../transport/transport.ts';
+import { BoundedClient } from '../../workload-api/bounded-client.ts';
 import { Agent, AgentClient, log } from '../core/agent.ts';
 import { type Settings, UsageError } from '../core/settings.ts';
+
+/** A call has no deadline, because it may wait for approval. Pings detect an agent that has stopped meanwhile. */
+const KEEPALIVE = { 'grpc.keepalive_time_ms': 10_000, 'grpc.keepalive_timeout_ms': 10_000 } as const;
 
 export function runningAgentTarget(): string | undefined {
   return /^unix:.+/s.exec(process.env['LASTMILE_GRPC_TARGET'] ?? '')?.[0];
@@ -23,7 +27,8 @@ export function runningAgent(settings: Settings): Agent | undefined {
     log(
       "openpgp: using the running agent's identity and context; to use your own, unset LASTMILE_GRPC_TARGET",
     );
-  const channel = new Client(target, credentials.createInsecure(), { 'grpc.enable_http_proxy': 0 });
+  const connectLimitMs = Math.max(1000, settings.durationMs('timeout'));
+  const channel = new BoundedClient(target, credentials.createInsecure(), connectLimitMs, KEEPALIVE);
   const reasonOf = ({ metadata, details }: ServiceError): string =>
     metadata.get('grpc-status-details-bin').length > 0
       ? details

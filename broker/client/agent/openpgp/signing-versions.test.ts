@@ -3,7 +3,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { beforeEach, expect, it, vi } from 'vitest';
-import { stubAgent } from '../../../../test/fakes/stub-agent.ts';
+import { stubAgent } from '../../../../test/fakes/agent/stub-agent.ts';
 import { dearmor } from './armor.ts';
 import { OPENPGP } from './command.ts';
 import { listKeys } from './gpg-listing.ts';

@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeEach, expect, it, vi } from 'vitest';
-import { stubAgent } from '../../../../test/fakes/stub-agent.ts';
+import { stubAgent } from '../../../../test/fakes/agent/stub-agent.ts';
 import {
   hashedPart,
   keyMaterial,

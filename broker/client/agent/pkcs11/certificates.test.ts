@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
-import { SvidIssuer } from '../../../../test/fakes/svid-files.ts';
+import { SvidIssuer } from '../../../../test/fakes/identity/svid-files.ts';
 import { readCertificates } from './certificates.ts';
 
 const pem = `${(await SvidIssuer.create()).certificate}\n`;

@@ -1,5 +1,5 @@
 import { afterEach, expect, onTestFinished, test, vi } from 'vitest';
-import { serveHere } from '../../../../test/fakes/agent.ts';
+import { serveHere } from '../../../../test/fakes/agent/agent.ts';
 import {
   ay,
   connectRpc,
@@ -9,7 +9,7 @@ import {
   standInBroker,
   u32,
   u64,
-} from '../../../../test/fakes/p11-kit.ts';
+} from '../../../../test/fakes/agent/p11-kit.ts';
 import { type ClaimKeyInput, LastmileError, type PoolKey } from '../../client.ts';
 import { listIdentities } from '../ssh/identities.ts';
 import { CKA } from './attributes.ts';

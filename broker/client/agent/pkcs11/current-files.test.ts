@@ -3,8 +3,8 @@ import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, onTestFinished, test, vi } from 'vitest';
-import { serveHere } from '../../../../test/fakes/agent.ts';
-import { ecKey, standInBroker } from '../../../../test/fakes/p11-kit.ts';
+import { serveHere } from '../../../../test/fakes/agent/agent.ts';
+import { ecKey, standInBroker } from '../../../../test/fakes/agent/p11-kit.ts';
 import { createTestPki } from '../../../../test/fakes/pki.ts';
 import { PKCS11 } from './service.ts';
 

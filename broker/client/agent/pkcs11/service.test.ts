@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { Duplex } from 'node:stream';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { afterEach, describe, expect, onTestFinished, test, vi } from 'vitest';
-import { serveHere } from '../../../../test/fakes/agent.ts';
+import { serveHere } from '../../../../test/fakes/agent/agent.ts';
 import {
   ay,
   connectRpc,
@@ -19,7 +19,7 @@ import {
   template,
   u32,
   u64,
-} from '../../../../test/fakes/p11-kit.ts';
+} from '../../../../test/fakes/agent/p11-kit.ts';
 import { createTestPki } from '../../../../test/fakes/pki.ts';
 import { LastmileError } from '../../client.ts';
 import { serveFrames } from './frames.ts';

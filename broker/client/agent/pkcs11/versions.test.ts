@@ -1,7 +1,7 @@
 import { X509Certificate } from 'node:crypto';
 import { expect, it, vi } from 'vitest';
-import { stubAgent } from '../../../../test/fakes/stub-agent.ts';
-import { createCa } from '../../../server/dev/pki.ts';
+import { stubAgent } from '../../../../test/fakes/agent/stub-agent.ts';
+import { createCa } from '../../../server/ca/pki.ts';
 import { CERTIFICATES_OPTION } from './certificates.ts';
 import { KeyVersions } from './versions.ts';
 

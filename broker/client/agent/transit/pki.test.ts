@@ -3,9 +3,9 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, it, onTestFinished, vi } from 'vitest';
+import { stubAgent } from '../../../../test/fakes/agent/stub-agent.ts';
 import { createTestPki } from '../../../../test/fakes/pki.ts';
-import { stubAgent } from '../../../../test/fakes/stub-agent.ts';
-import { createCa } from '../../../server/dev/pki.ts';
+import { createCa } from '../../../server/ca/pki.ts';
 import { Parameters } from './parameters.ts';
 import { PKI_OPTIONS, signIntermediate } from './pki.ts';
 

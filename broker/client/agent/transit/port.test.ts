@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { json } from 'node:stream/consumers';
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { serveHere } from '../../../../test/fakes/agent.ts';
+import { serveHere } from '../../../../test/fakes/agent/agent.ts';
 import { TRANSIT } from './service.ts';
 
 async function start(...args: string[]) {

@@ -29,17 +29,23 @@ const TYPES = {
 /** The states in which a version's public key is still, or already, trusted. */
 const LISTED_STATES = ['pre-activation', 'active', 'suspended', 'deactivated'];
 
-export function describeKey({ key, purpose, versions }: WatchedKey): {
-  type: string;
-  [field: string]: unknown;
-} {
+export function listedVersions({ purpose, versions }: WatchedKey): readonly WatchedVersion[] {
   const isRetired = ({ state, jwks }: WatchedVersion): boolean =>
     purpose === 'sign' && state === 'deactivated' && jwks.length === 0;
-  const listed = versions.filter((version) => LISTED_STATES.includes(version.state) && !isRetired(version));
-  // Clients expect `latest_version` to be the version that signs, which a prepared version is not yet.
-  const latest = ['active', 'deactivated']
+  return versions.filter((version) => LISTED_STATES.includes(version.state) && !isRetired(version));
+}
+
+/** Clients expect the latest version to be the one that signs, which a prepared version is not yet. */
+export function latestVersion(listed: readonly WatchedVersion[]): WatchedVersion | undefined {
+  return ['active', 'deactivated']
     .map((wanted) => listed.filter(({ state, rolledBack }) => state === wanted && !rolledBack).at(-1))
     .find((version) => version !== undefined);
+}
+
+export function describeKey(watched: WatchedKey): { type: string; [field: string]: unknown } {
+  const { key, purpose, versions } = watched;
+  const listed = listedVersions(watched);
+  const latest = latestVersion(listed);
   return {
     name: key,
     type: typeOf(latest ?? versions.at(-1)!),

@@ -6,9 +6,10 @@ import { CONTEXT_FIELDS } from '../../../proto/context-limits.ts';
 import type { CallOptions, LastmileClient } from '../../client.ts';
 import { requestIdFor } from '../../transport/transport.ts';
 import { type Agent, describeError, isLogged } from '../core/agent.ts';
-import { UsageError } from '../core/settings.ts';
 import { BATCH_PARAMETERS, runBatch } from './batch.ts';
 import { type Endpoint, endpointFor } from './endpoints.ts';
+import { exportRoute } from './export-key.ts';
+import { type Aliases, keyInPath, parseAliases } from './key-names.ts';
 import { KeyReaders } from './key-readers.ts';
 import { keylessRoute } from './keyless.ts';
 import { Parameters, Refusal } from './parameters.ts';
@@ -22,7 +23,7 @@ const HASH_SUFFIX = /\/\/?(sha1|sha[23]-\d+|none)$/;
 
 export class Router {
   readonly #agent: Agent;
-  readonly #aliases: ReadonlyMap<string, string>;
+  readonly #aliases: Aliases;
   readonly #readers: KeyReaders;
   readonly #routes: ReadonlyMap<string, Route>;
 
@@ -44,7 +45,8 @@ export class Router {
     try {
       for (const header of ['x-vault-wrap-ttl', 'x-vault-namespace'])
         if (request.headers[header]) throw new Refusal(`the header ${header} is not supported: omit it`);
-      const route = this.#routes.get(url) ?? keylessRoute(url, this.#aliases);
+      const route =
+        this.#routes.get(url) ?? keylessRoute(url, this.#aliases) ?? exportRoute(url, this.#aliases);
       if (route === undefined) {
         if (url.includes('?')) throw new Refusal('query parameters are not supported: send a JSON body');
         const [, path = '', rest = ''] = ROUTE.exec(url) ?? [];
@@ -74,12 +76,7 @@ export class Router {
     const [agent, readers] = [this.#agent, this.#readers];
     const { batch, parameters: names } = endpoint;
     const suffix = names.includes('hash_algorithm') ? HASH_SUFFIX.exec(path) : null;
-    // OpenTofu escapes a slash twice. No key name has a percent sign.
-    const name = path
-      .slice(0, suffix?.index)
-      .replace(/\/$/, '')
-      .replace(/%(25)?2f/gi, '/');
-    const key = this.#aliases.get(name) ?? name;
+    const key = keyInPath(path.slice(0, suffix?.index), this.#aliases);
     const use = (parse: () => Parameters) => async (client: LastmileClient, options: CallOptions) => {
       const parameters = parse();
       const data = await endpoint.run({ client, readers, options, parameters, key, hash: suffix?.[1] });
@@ -99,18 +96,6 @@ export class Router {
       return agent.call(`${label}, item ${index}`, use(parse), { ...given, requestId }, waitMs);
     });
   }
-}
-
-function parseAliases(texts: readonly string[]): ReadonlyMap<string, string> {
-  const aliases = new Map<string, string>();
-  for (const text of texts) {
-    const [, name = '', key] = /^(\w(?:[\w.-]*\w)?)=(\S+)$/.exec(text) ?? [];
-    if (key === undefined)
-      throw new UsageError(`--alias ${text}: write NAME=KEY, such as release=release/images`);
-    if (aliases.has(name)) throw new UsageError(`--alias: \`${name}\` is given twice`);
-    aliases.set(name, key);
-  }
-  return aliases;
 }
 
 function headerOptions({ headers }: IncomingMessage): CallOptions {

@@ -4,7 +4,7 @@ import { request } from 'node:http';
 import { connect } from 'node:net';
 import { json, text } from 'node:stream/consumers';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
-import { serveHere } from '../../../../test/fakes/agent.ts';
+import { serveHere } from '../../../../test/fakes/agent/agent.ts';
 import {
   type CallOptions,
   type GrpcCode,

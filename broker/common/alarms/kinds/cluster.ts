@@ -5,8 +5,8 @@ import type { AlarmKinds } from './kind.ts';
 export const CLUSTER_ALARMS = {
   'cluster-database-unreachable': {
     severity: 'critical',
-    cause: 'This broker cannot reach a writable database server.',
-    ends: 'The connection works again.',
+    cause: 'This broker cannot reach the database, or its writes there fail or repeatedly take over 500 ms.',
+    ends: 'Writes succeed again. After slow or repeatedly failing calls, they must stay quick for ten seconds.',
   },
   'cluster-replica-unwritable': {
     severity: 'critical',
@@ -168,7 +168,7 @@ export const CLUSTER_ALARMS = {
   'cluster-member-blocked': {
     severity: 'warning',
     about: 'members',
-    cause: "Another member reports that it cannot write the cluster's state.",
+    cause: "Another member reports that it cannot write the cluster's state, or only slowly.",
     ends: "That member's own alarm ends.",
   },
   'cluster-members-differ': {

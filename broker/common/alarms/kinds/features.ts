@@ -20,7 +20,8 @@ export const FEATURE_ALARMS = {
   'anomaly-alert': {
     severity: 'critical',
     about: 'findings',
-    cause: 'A workload departed far from its baseline, or in several ways at once.',
+    cause:
+      'A workload departed far from its baseline or in several ways at once, or its credential came from a wrong network.',
     ends: 'Investigate the workload, then acknowledge the finding.',
     isCompromise: true,
   },
@@ -92,14 +93,21 @@ export const FEATURE_ALARMS = {
   'usage-count-unreadable': {
     severity: 'warning',
     about: 'tokens',
-    cause: "A token's usage log or counters cannot be read.",
-    ends: 'Make them readable, or correct the setting.',
+    cause: "A token's usage log or counters cannot be read or omit a key, or the log's collector is silent.",
+    ends: 'Make them readable, repair the collector, or correct the setting.',
   },
   'usage-count-short': {
     severity: 'warning',
     about: 'tokens',
     cause: "A token's usage count lacks some of the broker's own calls, which can hide as many bypasses.",
     ends: 'The count catches up, or you acknowledge the loss.',
+  },
+  'usage-count-gap': {
+    severity: 'warning',
+    about: 'tokens',
+    cause: "A token's usage count has lost a period, in which a bypass cannot be ruled out.",
+    ends: 'Acknowledge the gap.',
+    isNew: true,
   },
   'usage-count-shared': {
     severity: 'warning',

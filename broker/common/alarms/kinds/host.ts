@@ -11,8 +11,8 @@ export const HOST_ALARMS = {
   },
   'log-unwritable': {
     severity: 'critical',
-    cause: 'The audit log cannot be written, so key use is stopped.',
-    ends: 'Repair the disk or free some space.',
+    cause: 'The audit log cannot be written, so key use is stopped. Or its writes repeatedly take seconds.',
+    ends: 'Repair the disk or free some space. After slow writes, it lasts up to 30 seconds longer.',
   },
   'log-inconsistent': {
     severity: 'critical',
@@ -79,8 +79,8 @@ export const HOST_ALARMS = {
   'disk-almost-full': {
     severity: 'critical',
     about: 'directories',
-    cause: 'The disk of the audit log or the state has less than 256 MiB free.',
-    ends: 'Free some space, or grow the volume.',
+    cause: 'The disk of the audit log or the state has less than 256 MiB or 1,024 inodes free.',
+    ends: 'Free some space or inodes, or grow the volume.',
   },
   'disk-unmeasurable': {
     severity: 'warning',
@@ -273,8 +273,10 @@ export const HOST_ALARMS = {
   },
   'gateways-down': {
     severity: 'critical',
-    cause: 'No workload gateway is listening.',
-    ends: 'The broker restarts them. If they keep exiting, remove the cause that the operational log names.',
+    about: 'processes',
+    cause:
+      'No workload gateway is listening, a gateway has no room for new connections, or the broker has run out of file descriptors.',
+    ends: 'The broker restarts gateways. If they keep exiting, remove the cause that the operational log names. A shortage ends when you raise its limit, or 30 seconds after there is room again.',
   },
   'no-token-serves': {
     severity: 'critical',

@@ -1,4 +1,4 @@
-/** Lists the alarms about clients' certificates and their renewal. */
+/** Lists the alarms about clients' certificates, their renewal, and clients that are refused. */
 
 import type { AlarmKinds } from './kind.ts';
 
@@ -40,5 +40,14 @@ export const RENEWAL_ALARMS = {
     about: 'workloads, and the first keys of their lines',
     cause: 'A host stopped renewing, and its certificate has expired.',
     ends: 'Its line is replaced, frozen or dismissed.',
+  },
+  'workloads-refused': {
+    severity: 'critical',
+    about: 'SPIFFE IDs, at most 16',
+    cause:
+      'Workloads that this broker recently served are refused at the TLS handshake or the login, and none of their requests gets through.',
+    ends: 'They are served again, are frozen or lose their rules, or the refusals stop. A restart forgets them.',
+    hasOwnSteps: true,
+    isNew: true,
   },
 } as const satisfies AlarmKinds;

@@ -223,6 +223,14 @@ export const TOKEN_ALARMS = {
     cause: 'The list of unfinished key creations cannot be read or written.',
     ends: 'The file is repaired or deleted.',
   },
+  'pin-old': {
+    severity: 'warning',
+    about: 'tokens',
+    cause: "A token's PIN has no recorded change within `pin_max_age`, or its date is in the future.",
+    ends: "The PIN is changed, or an operator declares a change that was made with the vendor's tools.",
+    isAcceptable: true,
+    isNew: true,
+  },
   'pin-sealed': {
     severity: 'warning',
     about: 'tokens',

@@ -3,7 +3,7 @@ import { existsSync, readFileSync } from 'node:fs';
 import { Verifier } from '@sigstore/verify';
 import { describe, expect, test, vi } from 'vitest';
 import { digestOf, statementOf } from '../../../../deploy/release/provenance.ts';
-import { SLSA, statementSigner } from '../../../../test/fakes/statements.ts';
+import { SLSA, statementSigner } from '../../../../test/fakes/identity/statements.ts';
 import { parseStatementTrust } from '../../../server/reload/statement-files.ts';
 import { appraiseStatement } from './appraise-statement.ts';
 

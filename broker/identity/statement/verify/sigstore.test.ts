@@ -1,7 +1,7 @@
 import { Verifier } from '@sigstore/verify';
 import { expect, test, vi } from 'vitest';
-import { createSigstore } from '../../../../test/fakes/sigstore.ts';
-import { SLSA } from '../../../../test/fakes/statements.ts';
+import { SLSA } from '../../../../test/fakes/identity/statements.ts';
+import { createSigstore } from '../../../../test/fakes/releases/sigstore.ts';
 import { appraiseStatement } from './appraise-statement.ts';
 import { verifyBundle } from './sigstore.ts';
 

@@ -1,4 +1,4 @@
-/** Appraises a JWT-SVID or OIDC JWT. Until the signature is verified, claims are used only to select keys. */
+/** Appraises a JWT-SVID or OIDC JWT. Until the signature is verified, claims only select keys and attribute a refusal. */
 
 import { compactVerify, errors, type JWK } from 'jose';
 import { parseSpiffeId, type SpiffeId, SpiffeIdError } from '../../../../policy/names/spiffe-id.ts';
@@ -62,7 +62,9 @@ async function appraise(
   if (keys.length > MAX_KEYS_TRIED) throw invalid(`the JWT needs a \`kid\`: ${name} has many keys`);
   const signer = await signerOf(jwt, keys);
   // This applies even if the `kid` is known, because some issuers replace a key without changing its `kid`.
-  if (signer === undefined) return { unknownKeyOf: name };
+  if (signer === undefined) {
+    return { unknownKeyOf: name, claimedId: claimedId(sub, claims, query, authority) };
+  }
   const times = checkTimes(claims, now, issuer?.maxLifetimeMs ?? MAX_JWT_SVID_LIFETIME_MS);
   const holder = checkHolder(claims, audience, query, issuer?.extraAudiences);
   // The holder of such a JWT is the actor, who could otherwise impersonate `sub`.
@@ -72,6 +74,24 @@ async function appraise(
   const verified = { signer, sub, ...times, ...holder, priorActors };
   if (issuer === undefined) return { ...verified, spiffeId: sub, claims: {} };
   return withClaims(verified, claims, issuer);
+}
+
+/** Returns the caller's ID if only the signature keeps the JWT from being accepted. */
+function claimedId(
+  sub: string,
+  claims: JsonObject,
+  query: VerifierRequest,
+  { issuer, audience }: Authority,
+): string | undefined {
+  if (query.role !== 'workload') return undefined;
+  try {
+    checkTimes(claims, query.now, issuer?.maxLifetimeMs ?? MAX_JWT_SVID_LIFETIME_MS);
+    checkHolder(claims, audience, query, issuer?.extraAudiences);
+    return workloadId(issuer === undefined ? sub : mapClaims(claims, issuer).spiffeId, 'the ID').id;
+  } catch (error) {
+    if (!(error instanceof Failure)) throw error;
+    return undefined;
+  }
 }
 
 function withClaims(

@@ -14,6 +14,7 @@ import type { HardwareSource } from '../../hardware/source.ts';
 import { fillTemplate } from '../../oidc/id-template.ts';
 import type { HardwareAppraisal } from '../appraiser.ts';
 import type { HardwareRequest, HardwareResponse } from '../protocol.ts';
+import { ProviderFailure } from '../provider-failure.ts';
 import type { VerifierProcess } from './verifier-process.ts';
 
 type HardwareVerifier = Pick<
@@ -166,8 +167,13 @@ export class HardwareAppraiser {
       seed: type === 'tpm' ? createHmac('sha256', this.#seedKey).update(challenge).digest('hex') : '',
       ...rest,
     });
-    if ('reason' in response) throw new Failure(response.reason as Reason, response.message);
-    return response;
+    if (!('reason' in response)) return response;
+    const { reason, message } = response;
+    // Hardware evidence answers a fresh challenge, so only the certificates and CRLs behind it can expire.
+    if (reason === 'EVIDENCE_EXPIRED' || reason === 'EVIDENCE_UNVERIFIABLE') {
+      throw new ProviderFailure({ fault: 'collateral-unusable', provider: name }, reason, message);
+    }
+    throw new Failure(reason as Reason, message);
   }
 }
 

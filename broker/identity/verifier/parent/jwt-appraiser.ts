@@ -9,6 +9,7 @@ import type { Issuer } from '../../oidc/issuer.ts';
 import type { JwksCache } from '../../oidc/jwks-cache.ts';
 import type { Appraisal, AppraisalRequest, Appraiser } from '../appraiser.ts';
 import type { Authority, VerifierRequest, VerifierResponse } from '../protocol.ts';
+import { ProviderFailure } from '../provider-failure.ts';
 import { toAppraisal } from './responses.ts';
 import type { VerifierProcess } from './verifier-process.ts';
 
@@ -22,6 +23,8 @@ interface TrustedSources {
   readonly issuers: readonly { readonly issuer: Issuer; readonly cache: JwksCache }[];
   /** Refreshes a trust domain's bundle, subject to a rate limit. Called when a JWT-SVID matches none of its keys. */
   readonly missedBundleKey?: (trustDomain: string) => Promise<void> | undefined;
+  /** Returns the key in lastmile.yaml of a trust domain's bundle source, while that source fails. */
+  readonly failingSourceOf?: (trustDomain: string) => string | undefined;
 }
 
 /** Fits 200 groups, which is Entra's limit, with names of 100 bytes. */
@@ -99,9 +102,24 @@ export class JwtAppraiser implements Appraiser {
     const cache = this.#trusted.issuers.find(({ issuer }) => issuer.name === name)?.cache;
     if (mayRetry) await (query.kind === 'oidc' ? cache?.missed() : trusted.missedBundleKey?.(name));
     if (mayRetry && this.#trusted !== trusted) return await this.#ask(query, false);
-    if (cache !== undefined && (cache.problem !== '' || cache.keys.length === 0))
-      throw new Failure('EVIDENCE_UNVERIFIABLE', `the keys of ${name} are not available now`);
-    throw new Failure('EVIDENCE_UNTRUSTED', `no key of ${name} has signed the JWT`);
+    throw this.#unknownKey(name, query.kind, answer.claimedId);
+  }
+
+  #unknownKey(name: string, kind: VerifierRequest['kind'], claimedId: string | undefined): Failure {
+    const unsigned = `no key of ${name} has signed the JWT`;
+    const setting = this.#failingSource(name, kind);
+    if (setting === undefined) return new Failure('EVIDENCE_UNTRUSTED', unsigned);
+    const isOngoing = (): boolean => this.#failingSource(name, kind) !== undefined;
+    const outage = { fault: 'keys-unavailable', provider: name, setting, claimedId, isOngoing } as const;
+    if (kind === 'jwt-svid') return new ProviderFailure(outage, 'EVIDENCE_UNTRUSTED', unsigned);
+    return new ProviderFailure(outage, 'EVIDENCE_UNVERIFIABLE', `the keys of ${name} are not available now`);
+  }
+
+  #failingSource(name: string, kind: VerifierRequest['kind']): string | undefined {
+    if (kind === 'jwt-svid') return this.#trusted.failingSourceOf?.(name);
+    const cache = this.#trusted.issuers.find(({ issuer }) => issuer.name === name)?.cache;
+    if (cache === undefined) return undefined;
+    return cache.problem !== '' || cache.keys.length === 0 ? `attestation.issuers[${name}]` : undefined;
   }
 }
 

@@ -39,7 +39,10 @@ const RESPONSE_SCHEMA = z.union([
     priorActors: z.array(z.string()).max(3),
   }),
   REJECTION.extend({ holder: z.object({ issuer: NAME, sub: NAME, user: NAME.optional() }).optional() }),
-  z.object({ unknownKeyOf: z.string().regex(/^[a-z0-9._-]{1,255}$/) }),
+  z.object({
+    unknownKeyOf: z.string().regex(/^[a-z0-9._-]{1,255}$/),
+    claimedId: z.string().max(2048).optional(),
+  }),
 ]);
 
 export function parseVerifierResponse(payload: Buffer): VerifierResponse {

@@ -10,6 +10,7 @@ import { VERIFIERS } from '../../../../hsm-adapters/processes/role-code.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import type { Log } from '../../../common/telemetry/log.ts';
 import { type Authority, VerifierFrame, type VerifierRequest, type VerifierResponse } from '../protocol.ts';
+import { ProviderFailure, type VerifierName } from '../provider-failure.ts';
 import { parseHardwareResponse, parseStatementResponse, parseVerifierResponse } from './responses.ts';
 
 interface VerifierOptions {
@@ -36,6 +37,7 @@ export class VerifierProcess<
   Request extends object = VerifierRequest,
   Response = VerifierResponse,
 > {
+  readonly #name: VerifierName;
   readonly #parse: (payload: Buffer) => unknown;
   readonly #child: SupervisedChild;
   readonly #timers: Timers;
@@ -48,6 +50,7 @@ export class VerifierProcess<
   constructor({ user, root, timers, log, name = 'verifier' }: VerifierOptions) {
     const entry = entryUrl(VERIFIERS[name].program, root);
     const flags = verifierFlags(root, VERIFIERS[name]);
+    this.#name = name;
     this.#parse = responseParserOf(name);
     this.#timers = timers;
     this.#maxWaiting = MAX_WAITING[name];
@@ -126,8 +129,10 @@ export class VerifierProcess<
   }
 
   #refuseAll(): void {
-    for (const { reject } of this.#waiting.values())
-      reject(new Failure('EVIDENCE_UNVERIFIABLE', 'the verifier is not available now'));
+    const outage = { fault: 'verifier-down', provider: this.#name } as const;
+    for (const { reject } of this.#waiting.values()) {
+      reject(new ProviderFailure(outage, 'EVIDENCE_UNVERIFIABLE', 'the verifier is not available now'));
+    }
     this.#waiting.clear();
   }
 }

@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
-import { commandsOf, expectAlarm, expectRemedy } from '../../../../test/fakes/alarms.ts';
-import { RotatingFixture } from '../../../../test/fakes/rotating-fixture.ts';
+import { RotatingFixture } from '../../../../test/fakes/key-use/rotating-fixture.ts';
+import { commandsOf, expectAlarm, expectRemedy } from '../../../../test/fakes/monitoring/alarms.ts';
 import { AuditError } from '../../../audit/entry/entry.ts';
 import { warningsOf } from '../../../common/alarms/alarm.ts';
 import type { StartRotationPlanResponse__Output as Started } from '../../../proto/gen/lastmile/v1/StartRotationPlanResponse.ts';

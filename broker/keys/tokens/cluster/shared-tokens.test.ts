@@ -5,9 +5,9 @@
 import { writeFileSync } from 'node:fs';
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
 import { custodyFile, sealId } from '../../../../hsm-adapters/supervisor/pin-custody.ts';
-import { expectAlarm } from '../../../../test/fakes/alarms.ts';
-import { once } from '../../../../test/fakes/memory-cluster.ts';
-import { type DeviceBroker, SharedDevice } from '../../../../test/fakes/shared-device.ts';
+import { once } from '../../../../test/fakes/cluster/memory-cluster.ts';
+import { expectAlarm } from '../../../../test/fakes/monitoring/alarms.ts';
+import { type DeviceBroker, SharedDevice } from '../../../../test/fakes/tokens/shared-device.ts';
 import { warningsOf } from '../../../common/alarms/alarm.ts';
 import { SerialRows } from '../../../state/tables/serial-rows.ts';
 

@@ -104,7 +104,7 @@ export class PinChanges {
           token,
           `its PIN was already changed to the one in ${next}. To change it again, set \`pin\` to that source in lastmile.yaml, and configure a new \`next_pin\`. If that source now holds a different PIN, the next login would fail: store the token's current PIN in the source for \`pin\`, then run ${lastmile`tokens release ${row.serial} --use pin --reason '…'`}`,
         );
-      if (next === '') throw conflict(token, NO_NEXT_PIN);
+      if (next === '') throw conflict(token, noNextPinToChangeTo(name, gather !== undefined));
       if (row.step === 'waiting' && !isSame)
         throw conflict(
           token,
@@ -181,6 +181,13 @@ export class PinChanges {
       problem,
       advice: planProblem(this.#options.pins, token.current.config)?.text ?? '',
     };
+  }
+
+  /** Returns the setting whose PIN the next login sends, or undefined while logins are withheld. */
+  settingInUse({ current: { config } }: SwappingToken): 'pin' | 'next_pin' | undefined {
+    const { pins } = this.#options;
+    if (pins.loginProblem(config) !== undefined) return undefined;
+    return pinName(pins.pinOf(config)) === pinName(config.pin) ? 'pin' : 'next_pin';
   }
 
   alarms(token: SwappingToken): Alarm[] {
@@ -339,6 +346,11 @@ export class PinChanges {
 }
 
 export const NO_NEXT_PIN = `the active configuration has no \`next_pin\` for it: set the new PIN's source in lastmile.yaml, then run ${lastmile`config reload`}`;
+
+function noNextPinToChangeTo(name: string, isCluster: boolean): string {
+  if (isCluster) return NO_NEXT_PIN;
+  return `${NO_NEXT_PIN}; or, on the broker's host, run ${lastmile`tokens change-pin ${name} --new-pin-file FILE --reason '…'`}`;
+}
 
 export function conflict({ name }: SwappingToken, why: string, remedy: readonly Step[] = []): Failure {
   return new Failure('CONFLICT', `nothing is changed for token ${name}: ${why}`, {

@@ -11,7 +11,7 @@ export interface PinProblem extends TokenProblem {
   readonly id: AlarmId;
 }
 
-const FAILURES = 'docs/guides/maintain-tokens.md#failures-during-a-pin-change';
+const FAILURES = 'docs/reference/token-maintenance.md#failures-during-a-pin-change';
 
 /** Describes the step that the token's stored plan has reached, unless nothing remains to be done. */
 export function planProblem(pins: ActivePins, config: TokenConfig): PinProblem | undefined {

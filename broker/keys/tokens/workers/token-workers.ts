@@ -28,6 +28,7 @@ type Supervise = (options: {
   readonly config: TokenConfig;
   readonly isDrained: boolean;
   readonly loginCheck: LoginCheck;
+  readonly isPinBeingReplaced?: () => boolean;
   readonly pinReceipt?: string | undefined;
   readonly beforeStart?: () => void;
 }) => PinChanger;
@@ -119,6 +120,7 @@ export class TokenWorkers {
           beforeStart: () => this.#check({ ...config, pin, nextPin: undefined }),
           isDrained,
           loginCheck: (found) => loginCheck(found) ?? pins.loginProblem(now(), pinName(pin), found.serial),
+          isPinBeingReplaced: () => pins.rowOf(now()).step === 'changed',
         });
         return adapter;
       },

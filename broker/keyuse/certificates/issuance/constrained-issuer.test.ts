@@ -11,7 +11,7 @@ import {
   openssl,
   SELF,
   spkiOf,
-} from '../../../../test/fakes/certificate-fixture.ts';
+} from '../../../../test/fakes/certificates/certificate-fixture.ts';
 import { certificateRequest } from './sign-certificate.ts';
 
 const keys = {

@@ -1,6 +1,11 @@
 import { generateKeyPairSync, sign } from 'node:crypto';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { byCsr, CertificateFixture, issue, ROOT } from '../../../../test/fakes/certificate-fixture.ts';
+import {
+  byCsr,
+  CertificateFixture,
+  issue,
+  ROOT,
+} from '../../../../test/fakes/certificates/certificate-fixture.ts';
 import { keyIdentifier } from './subject-key.ts';
 
 /** Everything a CSR requests is either included in the certificate or rejected by name, never silently dropped. */

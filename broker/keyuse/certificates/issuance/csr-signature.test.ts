@@ -2,7 +2,12 @@
 
 import { readFileSync } from 'node:fs';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { byCsr, CertificateFixture, issue, openssl } from '../../../../test/fakes/certificate-fixture.ts';
+import {
+  byCsr,
+  CertificateFixture,
+  issue,
+  openssl,
+} from '../../../../test/fakes/certificates/certificate-fixture.ts';
 import { parseCsr } from './csr.ts';
 
 /** The proof of possession is verified with its declared parameters. The CSRs come from the OpenSSL CLI. */

@@ -11,7 +11,7 @@ import {
   NOW,
   SELF,
   spkiOf,
-} from '../../../../test/fakes/certificate-fixture.ts';
+} from '../../../../test/fakes/certificates/certificate-fixture.ts';
 import { publicKeyOf } from '../../../cli/commands/ca/authority/own-ca.ts';
 import { parseCertificate } from '../../../identity/x509/certificate.ts';
 import { encoded, integer, sequence, tagged } from './der.ts';

@@ -12,8 +12,8 @@ import {
   ROOT,
   SELF,
   spkiOf,
-} from '../../../../test/fakes/certificate-fixture.ts';
-import { typedSigner } from '../../../../test/fakes/typed-signer.ts';
+} from '../../../../test/fakes/certificates/certificate-fixture.ts';
+import { typedSigner } from '../../../../test/fakes/key-use/typed-signer.ts';
 import { checkProfile } from './certificate-lint.ts';
 import type { CertificateProfile } from './certificate-profile.ts';
 import { certificateRequest } from './sign-certificate.ts';

@@ -1,6 +1,6 @@
 import { X509Certificate } from 'node:crypto';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import { DAY, input, NOW, ROOT, SELF } from '../../../../test/fakes/certificate-fixture.ts';
+import { DAY, input, NOW, ROOT, SELF } from '../../../../test/fakes/certificates/certificate-fixture.ts';
 import {
   API,
   callerOf,
@@ -8,8 +8,8 @@ import {
   failureOf,
   KeyUseFixture,
   policyOf,
-} from '../../../../test/fakes/key-use-fixture.ts';
-import { typedSigner } from '../../../../test/fakes/typed-signer.ts';
+} from '../../../../test/fakes/key-use/key-use-fixture.ts';
+import { typedSigner } from '../../../../test/fakes/key-use/typed-signer.ts';
 import { publishKey } from '../../../keys/key-catalog.ts';
 import { distinctPublicKeys } from '../../../keys/public-keys.ts';
 import type { CertificateProfile } from './certificate-profile.ts';

@@ -13,8 +13,8 @@ import {
   openssl,
   ROOT,
   SELF,
-} from '../../../../test/fakes/certificate-fixture.ts';
-import { typedSigner } from '../../../../test/fakes/typed-signer.ts';
+} from '../../../../test/fakes/certificates/certificate-fixture.ts';
+import { typedSigner } from '../../../../test/fakes/key-use/typed-signer.ts';
 import type { CertificateProfile } from './certificate-profile.ts';
 import { certificateRequest } from './sign-certificate.ts';
 

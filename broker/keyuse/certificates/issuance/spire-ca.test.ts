@@ -7,7 +7,7 @@ import {
   NONE,
   SELF,
   spkiOf,
-} from '../../../../test/fakes/certificate-fixture.ts';
+} from '../../../../test/fakes/certificates/certificate-fixture.ts';
 
 const fixture = await CertificateFixture.make();
 afterAll(() => fixture.close());

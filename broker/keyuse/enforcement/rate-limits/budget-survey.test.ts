@@ -1,10 +1,10 @@
 import { describe, expect, it } from 'vitest';
 import { periodCounter } from '../../../../policy/counting/calendar-period.ts';
 import { compilePolicy } from '../../../../policy/decide/compile.ts';
-import { callerOf, failureOf, KeyUseFixture } from '../../../../test/fakes/key-use-fixture.ts';
-import { callAdmin, operatorServicesOf } from '../../../../test/fakes/operator-services.ts';
-import { file, GROUPS, PEOPLE } from '../../../../test/fakes/quorum-policy.ts';
-import { id, ruleOf, withTenants } from '../../../../test/fakes/tenant-policy.ts';
+import { file, GROUPS, PEOPLE } from '../../../../test/fakes/approvals/quorum-policy.ts';
+import { callerOf, failureOf, KeyUseFixture } from '../../../../test/fakes/key-use/key-use-fixture.ts';
+import { callAdmin, operatorServicesOf } from '../../../../test/fakes/key-use/operator-services.ts';
+import { id, ruleOf, withTenants } from '../../../../test/fakes/policy/tenant-policy.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import { StateStore } from '../../../state/sqlite/database.ts';
 import { BudgetRows } from '../../../state/tables/budget-rows.ts';

@@ -2,14 +2,14 @@
 
 import { expect, it, vi } from 'vitest';
 import { PolicyError } from '../../../../policy/source/source-issue.ts';
-import { hashOf } from '../../../../test/fakes/governance-fixture.ts';
+import { hashOf } from '../../../../test/fakes/approvals/governance-fixture.ts';
 import {
   OPERATOR,
   type PolicyBroker,
   PolicyCluster,
   signing,
-} from '../../../../test/fakes/policy-cluster.ts';
-import { ruleOf, withTenants } from '../../../../test/fakes/tenant-policy.ts';
+} from '../../../../test/fakes/cluster/policy-cluster.ts';
+import { ruleOf, withTenants } from '../../../../test/fakes/policy/tenant-policy.ts';
 import { EditConflict } from '../../../api/control/policy-service.ts';
 
 function keysIn(policy: Uint8Array): string[] {

@@ -1,8 +1,8 @@
 import { hash } from 'node:crypto';
 import { expect, it } from 'vitest';
 import { compilePolicy } from '../../../../policy/decide/compile.ts';
-import { Person } from '../../../../test/fakes/approval-fixture.ts';
-import { file, SETTLE } from '../../../../test/fakes/quorum-policy.ts';
+import { Person } from '../../../../test/fakes/approvals/approval-fixture.ts';
+import { file, SETTLE } from '../../../../test/fakes/approvals/quorum-policy.ts';
 import { approvalDocument, approvalId } from '../../../approvals/request/approval-request.ts';
 import { checkActivationApproval } from './approval-check.ts';
 

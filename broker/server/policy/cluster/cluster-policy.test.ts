@@ -3,9 +3,8 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
-import { expectAlarm, expectRemedy } from '../../../../test/fakes/alarms.ts';
-import { Person } from '../../../../test/fakes/approval-fixture.ts';
-import { hashOf } from '../../../../test/fakes/governance-fixture.ts';
+import { Person } from '../../../../test/fakes/approvals/approval-fixture.ts';
+import { hashOf } from '../../../../test/fakes/approvals/governance-fixture.ts';
 import {
   APPROVERS,
   OPERATOR,
@@ -13,7 +12,8 @@ import {
   PolicyCluster,
   signing,
   WORKLOAD,
-} from '../../../../test/fakes/policy-cluster.ts';
+} from '../../../../test/fakes/cluster/policy-cluster.ts';
+import { expectAlarm, expectRemedy } from '../../../../test/fakes/monitoring/alarms.ts';
 import { warningsOf } from '../../../common/alarms/alarm.ts';
 import { announceCapabilities } from '../../../state/capabilities/members.ts';
 import { StateStore } from '../../../state/sqlite/database.ts';
@@ -66,6 +66,7 @@ describe('the policy of a cluster', () => {
     ['quorum.all', withTerms({}, { governance: quorum })],
     ['quorum.all', withTerms({}, { lifecycle: [{ id: 'keys', methods: ['Admin.CreateKey'], quorum }] })],
     ['limits.zone', withTerms({ limits: [{ max: 1, per: 'month', zone: 'UTC', by: 'key' }] })],
+    ['networks', withTerms({ networks: ['10.0.0.0/8'] })],
     ['emergency', withTerms({ emergency: true })],
     ['except-emergency', withTerms({ effect: 'deny', 'except-emergency': true })],
     ['operations: [all]', withTerms({ effect: 'deny', operations: ['all'] })],

@@ -75,6 +75,8 @@ export class PolicyFollower {
   readonly #preparing = new SerialWork();
   /** Number of queued or running sync operations. */
   #open = 0;
+  /** The open syncs for other brokers' changes, by the number of the latest change when each was queued. */
+  readonly #syncsByChange = new Map<number, Promise<void>>();
   #retryAt = 0;
   #listening: Disposable | undefined;
   /** Number of the last change whose rollout progress has been audited. */
@@ -131,16 +133,26 @@ export class PolicyFollower {
     if (this.#ended.signal.aborted) return;
     const { cluster, store } = this.#options;
     this.#listening = cluster.follow(ActivationRows, async () => {
-      const isSame = (await store.number()) === this.verifiedActivations.latest.number && this.#open === 0;
+      const number = await store.number();
+      const isSame = number === this.verifiedActivations.latest.number && this.#open === 0;
       if (isSame && this.notEnforcingReason === undefined) return;
       if (isSame && performance.now() < this.#retryAt) throw new Error(this.notEnforcingReason);
-      if (this.#open > 1) throw new Error(LOADING);
       const done = new AbortController();
-      const turn = this.#enqueueSync().finally(() => done.abort());
+      const turn = this.#syncTo(number).finally(() => done.abort());
       const isLate = sleep(LOAD_MS, true, { signal: done.signal }).catch(() => false);
       if (await Promise.race([turn, isLate])) throw new Error(LOADING);
       await turn;
     });
+  }
+
+  /** A retry joins the sync that it started. If it queued another, a slow broker would never be without one. */
+  #syncTo(number: number): Promise<void> {
+    const running = this.#syncsByChange.get(number);
+    if (running !== undefined) return running;
+    if (this.#open > 1) throw new Error(LOADING);
+    const sync = this.#enqueueSync().finally(() => this.#syncsByChange.delete(number));
+    this.#syncsByChange.set(number, sync);
+    return sync;
   }
 
   #enqueueSync(): Promise<void> {

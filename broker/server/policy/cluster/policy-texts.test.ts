@@ -1,17 +1,17 @@
-// @module-tag long
+// @module-tag slow
 
 /** Old policy texts leave the shared state, and stay available. */
 
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
-import { hashOf } from '../../../../test/fakes/governance-fixture.ts';
+import { hashOf } from '../../../../test/fakes/approvals/governance-fixture.ts';
 import {
   OPERATOR,
   type PolicyBroker,
   PolicyCluster,
   signing,
-} from '../../../../test/fakes/policy-cluster.ts';
+} from '../../../../test/fakes/cluster/policy-cluster.ts';
 import { warningsOf } from '../../../common/alarms/alarm.ts';
 import { Replica } from '../../../state/cluster/replica.ts';
 import { StateStore } from '../../../state/sqlite/database.ts';

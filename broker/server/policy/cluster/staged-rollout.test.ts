@@ -2,15 +2,15 @@
 
 import { readFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
-import { ABSENCE } from '../../../../test/fakes/absences.ts';
-import { hashOf } from '../../../../test/fakes/governance-fixture.ts';
+import { hashOf } from '../../../../test/fakes/approvals/governance-fixture.ts';
+import { ABSENCE } from '../../../../test/fakes/cluster/absences.ts';
 import {
   OPERATOR,
   type PolicyBroker,
   PolicyCluster,
   signing,
   WORKLOAD,
-} from '../../../../test/fakes/policy-cluster.ts';
+} from '../../../../test/fakes/cluster/policy-cluster.ts';
 import type { Reason } from '../../../proto/reasons.ts';
 import { portOf } from '../../../state/sqlite/port.ts';
 import { AbsenceRows } from '../../../state/tables/absence-rows.ts';

@@ -11,8 +11,8 @@ import {
   SCHEDULED_AT,
   schedule,
   schemaOf,
-} from '../../../../test/fakes/accepted-reads.ts';
-import { MemoryCluster, type MemoryMember, once } from '../../../../test/fakes/memory-cluster.ts';
+} from '../../../../test/fakes/cluster/accepted-reads.ts';
+import { MemoryCluster, type MemoryMember, once } from '../../../../test/fakes/cluster/memory-cluster.ts';
 import { announceCapabilities, membersWithout } from '../../capabilities/members.ts';
 import { AcceptedReadRows } from '../../tables/accepted-read-rows.ts';
 import { SHARED_PORTS } from '../ports.ts';

@@ -38,7 +38,7 @@ export class HeartbeatSender {
   }
 
   /** @throws JournalError */
-  async beat(journal: Journal, fields: HeartbeatFields, isUrgent: boolean): Promise<void> {
+  async beat(journal: Pick<Journal, 'beat'>, fields: HeartbeatFields, isUrgent: boolean): Promise<void> {
     const time = Date.now();
     // Use the clock, so that the number keeps increasing even after the disk is lost.
     const beat = Math.max(this.#last + 1, this.acknowledged + 1, time);

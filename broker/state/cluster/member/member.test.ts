@@ -4,8 +4,8 @@
 
 import { generateKeyPairSync } from 'node:crypto';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
-import { MemoryCluster, type MemoryMember, once } from '../../../../test/fakes/memory-cluster.ts';
-import { emptyContent } from '../../../../test/fakes/memory-journal.ts';
+import { MemoryCluster, type MemoryMember, once } from '../../../../test/fakes/cluster/memory-cluster.ts';
+import { emptyContent } from '../../../../test/fakes/cluster/memory-journal.ts';
 import { StateStore } from '../../sqlite/database.ts';
 import { portOf } from '../../sqlite/port.ts';
 import { BudgetRows } from '../../tables/budget-rows.ts';

@@ -9,7 +9,15 @@ import { FIRST_USE_TABLES } from '../../sqlite/first-use-tables.ts';
 import { type Absence, AbsenceRows, holdFailure, type UsedWindow } from '../../tables/absence-rows.ts';
 import type { LastHeartbeat } from '../../tables/member-rows.ts';
 import { type Call, type CallOf, callOf, decodeCall, encodeCall } from '../call.ts';
-import type { Cluster, ClusterRepair, Exclusion, FormerMember, Peer, RejectedChange } from '../cluster.ts';
+import type {
+  Cluster,
+  ClusterRepair,
+  DatabaseTrouble,
+  Exclusion,
+  FormerMember,
+  Peer,
+  RejectedChange,
+} from '../cluster.ts';
 import { heldCallFailure } from '../holds.ts';
 import { type Durability, type Journal, JournalError } from '../journal.ts';
 import type { OwnLog } from '../log-marks.ts';
@@ -186,6 +194,19 @@ export class Member implements Cluster, ClusterRepair, ReplicatedCalls {
 
   get writeBlockedReason(): string | undefined {
     return this.#syncLoop.writeBlockedReason;
+  }
+
+  get databaseTrouble(): DatabaseTrouble | undefined {
+    const { health } = this.#syncLoop;
+    return health.trouble ?? health.explainAge(this.viewAgeMs());
+  }
+
+  get excusedSilenceMs(): number {
+    return this.#syncLoop.health.excusedSilenceMs;
+  }
+
+  get isDatabaseFull(): boolean {
+    return this.#syncLoop.health.isFull;
   }
 
   get divergence(): string | undefined {

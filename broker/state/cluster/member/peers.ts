@@ -5,7 +5,7 @@ import type { JournalPoll } from '../journal.ts';
 import type { Statement, Statements } from './statements.ts';
 
 /** A broker that is silent for this long cannot be leader, and its confirmations are not awaited. */
-const LIVE_MS = 5000;
+export const LIVE_MS = 5000;
 
 interface LatestHeartbeat {
   readonly heartbeat: Statement<'heartbeat'>;

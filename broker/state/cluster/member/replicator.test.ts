@@ -6,8 +6,8 @@
  */
 
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
-import { MemoryCluster, type MemoryMember, once } from '../../../../test/fakes/memory-cluster.ts';
-import { MemoryDatabase } from '../../../../test/fakes/memory-journal.ts';
+import { MemoryCluster, type MemoryMember, once } from '../../../../test/fakes/cluster/memory-cluster.ts';
+import { MemoryDatabase } from '../../../../test/fakes/cluster/memory-journal.ts';
 import { portOf } from '../../sqlite/port.ts';
 import { AbsenceRows } from '../../tables/absence-rows.ts';
 import { BearerRows } from '../../tables/bearer-rows.ts';

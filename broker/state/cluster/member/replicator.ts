@@ -30,7 +30,7 @@ import type { Statement } from './statements.ts';
 
 interface ViewOptions extends ApplierOptions {
   readonly remembered: ReplicaMetadata;
-  readonly journal: Journal;
+  readonly journal: Pick<Journal, 'poll' | 'append' | 'rewrite'>;
   readonly peers: Peers;
   readonly cleanStops: CleanStops;
   /** The highest journal version recorded in this broker's audit log. */

@@ -4,7 +4,7 @@
 
 import { generateKeyPairSync } from 'node:crypto';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
-import { MemoryCluster, type MemoryMember, once } from '../../../../test/fakes/memory-cluster.ts';
+import { MemoryCluster, type MemoryMember, once } from '../../../../test/fakes/cluster/memory-cluster.ts';
 import { publicKeyText } from '../../../server/cluster/member-key.ts';
 import { portOf } from '../../sqlite/port.ts';
 import { FormatRows } from '../../tables/format-rows.ts';

@@ -8,7 +8,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { gunzipSync } from 'node:zlib';
 import { afterEach, beforeEach, describe, expect, onTestFinished, test } from 'vitest';
-import { MemoryCluster, type MemoryMember, once } from '../../../../test/fakes/memory-cluster.ts';
+import { MemoryCluster, type MemoryMember, once } from '../../../../test/fakes/cluster/memory-cluster.ts';
 import { publicKeyText } from '../../../server/cluster/member-key.ts';
 import { portOf } from '../../sqlite/port.ts';
 import { ActivationRows } from '../../tables/activation-rows.ts';

@@ -18,6 +18,7 @@ import type { ReplicaMetadata } from '../replica.ts';
 import { type Trouble, troubleText } from '../trouble.ts';
 import { BINDING_MS, CleanStops } from './clean-stops.ts';
 import { JournalCompactor } from './compaction.ts';
+import { DatabaseHealth } from './database-health.ts';
 import { exclusionOf } from './exclusion.ts';
 import { Followers } from './followers.ts';
 import { HeartbeatSender } from './heartbeat.ts';
@@ -87,6 +88,7 @@ function obstacleOfError(error: unknown): Obstacle {
 
 export class SyncLoop {
   readonly #options: ExchangeOptions;
+  readonly health: DatabaseHealth;
   readonly peers: Peers;
   readonly replicator: Replicator;
   readonly sender: Sender;
@@ -122,6 +124,11 @@ export class SyncLoop {
   #duplicateUntil = 0;
   readonly #due = { poll: 0, beat: 0, remember: 0 };
   #isBeatUrgent = false;
+  /** True if the last attempt to send records failed, which ended its cycle before the heartbeat. */
+  #hasSendFailed = false;
+  #hasBeatenSinceFailure = true;
+  /** The failure in the operational log, until writes succeed again. */
+  #loggedFailure: string | undefined;
   #owesConfirmation = false;
   /** The applied version that the last heartbeat reported. */
   #reportedVersion = 0;
@@ -138,6 +145,7 @@ export class SyncLoop {
   constructor(options: ExchangeOptions) {
     const { replica, statements, remembered, log } = options;
     this.#options = options;
+    this.health = new DatabaseHealth(options.journal, now);
     this.peers = new Peers(statements, now);
     this.sender = new Sender(replica, statements);
     this.followers = new Followers(log);
@@ -159,6 +167,7 @@ export class SyncLoop {
     options.logComparison?.addReports(this.heartbeatSender.reports, this.peers);
     this.replicator = new Replicator({
       ...options,
+      journal: this.health,
       peers: this.peers,
       cleanStops: this.#cleanStops,
       removedSenders: this.removedSenders,
@@ -247,7 +256,11 @@ export class SyncLoop {
   }
 
   get isLeader(): boolean {
-    return this.writeBlockedReason === undefined && this.#isFirst;
+    return this.#canWrite && this.#isFirst;
+  }
+
+  get #canWrite(): boolean {
+    return this.writeBlockedReason === undefined && !this.#hasSendFailed;
   }
 
   get #isCandidate(): boolean {
@@ -325,12 +338,14 @@ export class SyncLoop {
     try {
       const poll = isPolling ? await this.#poll() : undefined;
       if (poll !== undefined) await this.#goOnAsMajority();
-      await this.#send();
+      await this.#sendOrExplain();
       for (let task = tasks.shift(); task !== undefined; task = tasks.shift())
         await task.run(poll!).catch(task.reject);
       if (now() >= this.#due.beat) await this.#beat(false);
       if (now() >= this.#due.remember) await this.#persist();
+      if (this.#hasBeatenSinceFailure) this.#recovered();
     } catch (error) {
+      if (error instanceof JournalError) this.health.failed(error);
       const obstacle = obstacleOfError(error);
       this.#failed(obstacle);
       for (const { reject } of tasks) reject(unavailable(obstacle));
@@ -338,13 +353,41 @@ export class SyncLoop {
     if (isPolling) for (const watcher of this.watchers) queueMicrotask(watcher);
   }
 
+  /**
+   * While records fail, a heartbeat goes first, so that the peers learn why and do not take this broker for lost.
+   * If that heartbeat fails too, the records go first in the next cycle, because a freeze must not wait for it.
+   */
+  async #sendOrExplain(): Promise<void> {
+    try {
+      if (this.#hasSendFailed && now() >= this.#due.beat) await this.#beat(false);
+    } catch (error) {
+      this.#hasSendFailed = false;
+      throw error;
+    }
+    try {
+      await this.#send();
+      this.#hasSendFailed = false;
+    } catch (error) {
+      this.#hasSendFailed = true;
+      throw error;
+    }
+  }
+
+  #recovered(): void {
+    this.health.recovered();
+    if (this.#loggedFailure !== undefined) {
+      this.#options.log('info', 'the shared database is available again');
+    }
+    this.#loggedFailure = undefined;
+  }
+
   #failed(obstacle: Obstacle): void {
     const why = obstacle.message;
-    if (this.#connectionProblem === undefined || this.durability === undefined) {
-      if (why !== this.#connectionProblem?.message) {
-        this.#options.log('error', 'the shared database is unavailable', { why });
-      }
-    }
+    const isNews =
+      this.durability === undefined ? why !== this.#loggedFailure : this.#loggedFailure === undefined;
+    if (isNews) this.#options.log('error', 'the shared database is unavailable', { why });
+    this.#loggedFailure = why;
+    this.#hasBeatenSinceFailure = false;
     this.#connectionProblem = obstacle;
     this.sender.refuseWaiting(obstacle);
     const { outgoing } = this.sender;
@@ -371,8 +414,6 @@ export class SyncLoop {
       if (own === 'twin') this.#duplicateUntil = now() + DUPLICATE_BROKER_MS;
       if (seen.epoch !== replicator.epoch) this.#leaveEpoch();
     });
-    if (this.#connectionProblem !== undefined && this.durability !== undefined)
-      this.#options.log('info', 'the shared database is available again');
     this.#connectionProblem = undefined;
     this.#replication = poll;
     this.#updateInconsistency();
@@ -546,15 +587,17 @@ export class SyncLoop {
   }
 
   async #append(outgoing: Outgoing): Promise<void> {
-    const { journal, replica } = this.#options;
+    const { replica } = this.#options;
     const { replicator } = this;
     const { signed, isUrgent, waitsForStandby, wasSent } = outgoing;
     outgoing.wasSent = true;
     const appending = { epoch: replicator.epoch, from: replica.position, records: [signed], isAtHead: false };
-    const page = await journal.append({ ...appending, isUrgent, waitsForStandby }).catch((error: unknown) => {
-      if (error instanceof JournalError && error.kind !== 'unknown') outgoing.wasSent = wasSent;
-      throw error;
-    });
+    const page = await this.health
+      .append({ ...appending, isUrgent, waitsForStandby })
+      .catch((error: unknown) => {
+        if (error instanceof JournalError && error.kind !== 'unknown') outgoing.wasSent = wasSent;
+        throw error;
+      });
     if (page.replication !== undefined) this.#abandonUnconfirmed(page.replication);
     if (replicator.continues(page)) await replicator.take(page);
     // Stop at once if the page had this broker's removal.
@@ -598,11 +641,13 @@ export class SyncLoop {
 
   async #beat(hasStopped: boolean): Promise<void> {
     const { replicator } = this;
-    const { replica, statements, journal } = this.#options;
+    const { replica, statements } = this.#options;
     const isUrgent = this.#isBeatUrgent;
     this.#isBeatUrgent = false;
     this.#due.beat = now() + BEAT_MS;
     this.#reportedVersion = this.#appliedVersion;
+    // If this heartbeat fails, `#failed` takes that back.
+    this.#hasBeatenSinceFailure = true;
     // Never write to another cluster's database.
     if (replicator.isOtherCluster || this.exclusion !== undefined) return;
     const open = new AbsenceRows(replica.store).unresolved().filter(({ state }) => state === 'open');
@@ -611,7 +656,7 @@ export class SyncLoop {
       position: replica.position,
       inForce: this.#appliedVersion,
       awaits: this.#awaits,
-      isInTouch: this.writeBlockedReason === undefined && this.#isCandidate,
+      isInTouch: this.#canWrite && this.#isCandidate,
       hasStopped,
       hasParted: replicator.fault !== undefined,
       epoch: replicator.epoch,
@@ -623,7 +668,7 @@ export class SyncLoop {
       absent: open.map(({ origin, version, root }) => ({ origin, version, root })),
     };
     await this.#cleanStops.publish(replicator.stoppedPeers(), (excuses) =>
-      this.heartbeatSender.beat(journal, { ...pulse, excuses }, isUrgent || hasStopped),
+      this.heartbeatSender.beat(this.health, { ...pulse, excuses }, isUrgent || hasStopped),
     );
   }
 

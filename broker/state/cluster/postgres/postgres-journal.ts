@@ -11,6 +11,7 @@ import {
   type Signed,
   type SnapshotUpload,
 } from '../journal.ts';
+import { LACKS_CONNECTIONS_SQL } from './conditions.ts';
 import { assessReplication, REPLICATION_FACTS, REPLICATION_SQL } from './replication.ts';
 import { ensureSchema, MIGRATIONS, type Migration, requireCompatibleSchema } from './schema.ts';
 import { type DatabaseSettings, Session } from './session.ts';
@@ -38,12 +39,14 @@ const POLL_SCHEMA = z.object({
 const POLL_ROW = z.object({
   answer: POLL_SCHEMA,
   replication: REPLICATION_FACTS,
+  lacksConnections: z.boolean(),
   // Any version is accepted here, so that the leader can replace a snapshot with a nonsensical one.
   snapshot: orNone(z.object({ version: z.number(), statement: z.object(signed) })),
 });
 
 /** One statement, so that the snapshot's descriptor is of the same moment as the page. */
-const LOOK = `SELECT lastmile.look($1) AS answer, ${REPLICATION_SQL} AS replication, (
+const LOOK = `SELECT lastmile.look($1) AS answer, ${REPLICATION_SQL} AS replication,
+  ${LACKS_CONNECTIONS_SQL} AS "lacksConnections", (
   SELECT json_build_object('version', version, 'statement', json_build_object('origin', origin,
     'body', encode(body, 'base64'), 'signature', encode(signature, 'base64'))) FROM lastmile.snapshot) AS snapshot`;
 
@@ -72,12 +75,18 @@ export class PostgresJournal implements Journal {
 
   async poll(fromVersion: number): Promise<JournalPoll> {
     const row = await this.#run('reads', 'look', LOOK, [fromVersion]);
-    const { answer, snapshot, replication: facts } = read(POLL_ROW, row);
+    const { answer, snapshot, lacksConnections, replication: facts } = read(POLL_ROW, row);
     // `lastmile.durability()` counts every receiver as a standby, so only its finding that commits hang is used.
     const replication = this.#assess(facts, answer.durability === 'standby-away');
     this.#isSingle = replication.durability === 'single';
     if (replication.durability !== 'synchronous') this.#probeForNewPrimary();
-    return { ...this.#checkSchema(answer.page), ...replication, heartbeats: answer.heartbeats, snapshot };
+    return {
+      ...this.#checkSchema(answer.page),
+      ...replication,
+      heartbeats: answer.heartbeats,
+      snapshot,
+      lacksConnections,
+    };
   }
 
   #assess(facts: z.infer<typeof REPLICATION_FACTS>, isBlocked: boolean): Replication {
@@ -91,7 +100,7 @@ export class PostgresJournal implements Journal {
       return this.#assess(read(REPLICATION_FACTS, row?.['answer']), false);
     } catch (cause) {
       if (!(cause instanceof JournalError)) throw cause;
-      throw new JournalError('unknown', cause.message, { cause });
+      throw new JournalError('unknown', cause.message, { cause, condition: cause.condition });
     }
   }
 

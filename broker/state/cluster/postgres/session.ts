@@ -7,6 +7,7 @@ import { joinHostPort } from '../../../../policy/names/peer-address.ts';
 import { decodeText } from '../../../common/text/decode.ts';
 import { readBytes, readText } from '../../../common/text/read-file.ts';
 import { JournalError } from '../journal.ts';
+import { conditionOf } from './conditions.ts';
 
 interface TlsSettings {
   /** Defaults to Node's root certificates. */
@@ -40,6 +41,8 @@ const REQUIRED_FUNCTIONS = {
   pg_current_wal_lsn: 'pg_current_wal_lsn()',
   pg_walfile_name: 'pg_walfile_name(pg_current_wal_lsn())',
 };
+
+class NoAnswerError extends Error {}
 
 export class Session {
   readonly #socket = new Socket();
@@ -89,7 +92,12 @@ export class Session {
       (tried, i) =>
         `${sessions[i]!.#address}: ${tried.status === 'rejected' ? sanitizedMessage(tried.reason) : 'a standby'}`,
     );
-    throw new JournalError('away', `the shared database cannot be reached (${findings.join('; ')})`);
+    const [condition] = tries.flatMap(
+      (tried) => (tried.status === 'rejected' && conditionOf(tried.reason)) || [],
+    );
+    throw new JournalError('away', `the shared database cannot be reached (${findings.join('; ')})`, {
+      condition,
+    });
   }
 
   async #connect(): Promise<void> {
@@ -116,14 +124,15 @@ export class Session {
 
   /** Names the first function that the server refuses. The server's own message may not. */
   async #requireFunctions(): Promise<void> {
-    for (const [name, call] of Object.entries(REQUIRED_FUNCTIONS))
+    for (const [name, call] of Object.entries(REQUIRED_FUNCTIONS)) {
       await this.#client.query(`SELECT ${call}`).catch((cause: unknown) => {
         if (!(cause instanceof pg.DatabaseError)) throw cause;
         throw new Error(
-          `the server refuses ${name}(), which Lastmile needs (see "Managed PostgreSQL" in docs/guides/cluster.md): ${cause.message}`,
+          `the server refuses ${name}(), which Lastmile needs (see docs/reference/cluster-operations.md#managed-postgresql): ${cause.message}`,
           { cause },
         );
       });
+    }
   }
 
   /** Returns true if this session's server was promoted later than that of `other`. */
@@ -151,7 +160,7 @@ export class Session {
       throw new JournalError(
         effect === 'reads' || isRolledBack ? 'away' : 'unknown',
         `the shared database has failed (${this.#address}: ${sanitizedMessage(cause)})`,
-        { cause },
+        { cause, condition: cause instanceof NoAnswerError ? 'slow' : conditionOf(cause) },
       );
     }
   }
@@ -166,7 +175,7 @@ export class Session {
     const late = Promise.withResolvers<never>();
     // Defer the rejection: after an event loop stall, the response may have arrived but not been read yet.
     const timer = setTimeout(
-      () => setImmediate(late.reject, new Error(`no answer within ${limitMs} ms`)),
+      () => setImmediate(late.reject, new NoAnswerError(`no answer within ${limitMs} ms`)),
       limitMs,
     );
     try {

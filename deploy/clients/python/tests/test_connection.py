@@ -1,4 +1,5 @@
 import os
+import signal
 import socket
 import subprocess
 import sys
@@ -10,6 +11,7 @@ from unittest import mock
 
 from support import BROKER, GUESS_LIMITED, TIMEOUT, WORKLOAD, Certificate, InstanceTest, refuse
 
+import lastmile
 from lastmile._relay import Relay
 
 
@@ -96,7 +98,47 @@ class ConnectionTest(InstanceTest):
             calls += 1
         self.assertEqual(len(broker.calls), calls)
 
-    def test_close_ends_a_call_in_flight(self):
+    @mock.patch("lastmile._transport._CLOSE_SECONDS", TIMEOUT)
+    def test_close_refuses_new_calls_and_lets_a_call_in_flight_finish(self):
+        broker = self.broker()
+        client = self.connect(broker)
+        closing = threading.Thread(target=client.close)
+
+        def sign(request, _):
+            closing.start()
+            with self.assertRaisesRegex(lastmile.LastmileError, "CLIENT_CLOSED.*performed: no"):
+                while True:
+                    client.mac("k", b"m")
+            # A `close` that did not wait would end within this time.
+            closing.join(timeout=0.5)
+            return {"signature": request.message}
+
+        broker.answers["Sign"] = sign
+        self.assertEqual(client.sign("k", b"m").signature, b"m")
+        closing.join()
+        client._transport._connections[0]._thread.join()
+
+    @mock.patch("lastmile._transport._CLOSE_SECONDS", TIMEOUT)
+    def test_close_ends_a_wait_for_approval_at_once(self):
+        broker = self.broker()
+        client = self.connect(broker)
+        finished = threading.Event()
+        self.addCleanup(finished.set)
+        broker.answers["Sign"] = lambda *_: client.close() or finished.wait() and {}
+        self.fails("CLIENT_CLOSED", client.sign, "k", b"m", wait_for_approval=True, timeout=60, performed="unknown")
+
+    @mock.patch("lastmile._transport._CLOSE_SECONDS", TIMEOUT)
+    def test_close_in_a_signal_handler_does_not_wait_for_the_interrupted_call(self):
+        broker = self.broker()
+        client = self.connect(broker)
+        finished = threading.Event()
+        self.addCleanup(finished.set)
+        self.addCleanup(signal.signal, signal.SIGUSR1, signal.signal(signal.SIGUSR1, lambda *_: client.close()))
+        broker.answers["Sign"] = lambda *_: os.kill(os.getpid(), signal.SIGUSR1) or finished.wait() and {}
+        self.fails("CLIENT_CLOSED", client.sign, "k", b"m", timeout=60, performed="unknown")
+
+    @mock.patch("lastmile._transport._CLOSE_SECONDS", 0.01)
+    def test_close_ends_a_call_that_does_not_finish_in_time(self):
         broker = self.broker()
         client = self.connect(broker)
         finished = threading.Event()

@@ -66,6 +66,27 @@ class ProfileTest(InstanceTest):
         self.assertEqual([(target.host, target.port) for target in profile.targets], [("a", 1), ("::1", 2)])
         self.assertEqual(profile.files["key"].value, self.instance / "own.key")
 
+    def test_reads_files_as_editors_and_shells_save_them(self):
+        clean = {name: (self.instance / name).read_text() for name in ("ca.pem", "own.pem", "own.key", "token")}
+        for mark, line_end, encoding in [
+            ("\ufeff", "\r\n", "utf-16-le"),
+            ("\ufeff", "\n", "utf-16-be"),
+            ("\ufeff", "\r", "utf-8"),
+        ]:
+            with self.subTest(encoding):
+                for name, text in clean.items():
+                    (self.instance / name).write_bytes((mark + text.replace("\n", line_end)).encode(encoding))
+                self.open()
+                self.open(certificate=None, evidence=FILE)
+                [token] = read_profile("app", self.instance, has_source=False).tokens
+                self.assertEqual(_read_token(token).decode(), clean["token"].strip())
+
+    def test_does_not_cut_a_long_utf16_token(self):
+        (self.instance / "token").write_text("e30.e30." + "A" * 1_000_000, "utf-16")
+        self.open(certificate=None, evidence=FILE)
+        [token] = read_profile("app", self.instance, has_source=False).tokens
+        self.fails("EVIDENCE_UNAVAILABLE", _read_token, token)
+
     def test_refuses_a_missing_or_malformed_profile(self):
         (self.instance / "client/cut.json").write_text("{")
         for name, text in [("none", "cannot read"), ("cut", "is not JSON"), ("../app", "not a valid profile name")]:

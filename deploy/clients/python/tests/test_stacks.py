@@ -70,6 +70,7 @@ class AsyncioTest(SilentBrokerTest, IsolatedAsyncioTestCase):
             if not name.startswith("_"):
                 self.assertTrue(inspect.iscoroutinefunction(getattr(lastmile.aio.Client, name)), name)
 
+    @mock.patch("lastmile._transport._CLOSE_SECONDS", 0.01)
     async def test_waiting_calls_leave_the_loops_executor_free_and_a_queued_call_keeps_its_timeout(self):
         loop = asyncio.get_running_loop()
         loop.set_default_executor(ThreadPoolExecutor(1))

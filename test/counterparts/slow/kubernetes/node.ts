@@ -7,9 +7,9 @@
 
 import { symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import type { Reader } from '../../../fakes/guide.ts';
-import { MAIN } from '../../../fakes/instance.ts';
-import { postgresPrograms } from '../../../fakes/postgres.ts';
+import { postgresPrograms } from '../../../fakes/cluster/postgres.ts';
+import type { Reader } from '../../../fakes/commands/guide.ts';
+import { MAIN } from '../../../fakes/instance/instance.ts';
 import { Engine } from '../../../with-tools/container/engine.ts';
 import { IsolatedHost, REPOSITORY, type Started } from '../../../with-tools/container/isolated-host.ts';
 import { condaBin } from '../../conda.ts';

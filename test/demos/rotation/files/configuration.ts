@@ -2,7 +2,7 @@
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import type { ControlClient } from '../../../../broker/client/control-client.ts';
-import { type At, status, tokenOf } from '../../../fakes/instance-clients.ts';
+import { type At, status, tokenOf } from '../../../fakes/instance/instance-clients.ts';
 import { editYaml, putFile, reload } from '../../../fakes/instance-config.ts';
 
 export async function changeConfiguration(instance: At, admin: ControlClient): Promise<void> {

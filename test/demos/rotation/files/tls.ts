@@ -9,9 +9,9 @@ import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { connect } from 'node:tls';
 import type { ControlClient } from '../../../../broker/client/control-client.ts';
-import { createDevelopmentCa, type PemPair } from '../../../../broker/server/dev/pki.ts';
-import type { RunningInstance } from '../../../fakes/instance.ts';
-import { issueSvid, PAYMENTS, readProfile } from '../../../fakes/instance-clients.ts';
+import { createDevelopmentCa, type PemPair } from '../../../../broker/server/ca/pki.ts';
+import type { RunningInstance } from '../../../fakes/instance/instance.ts';
+import { issueSvid, PAYMENTS, readProfile } from '../../../fakes/instance/instance-clients.ts';
 import { editYaml, putFile, reload } from '../../../fakes/instance-config.ts';
 import type { Table } from '../table.ts';
 

@@ -3,7 +3,7 @@
 import { generateKeyPairSync, randomBytes } from 'node:crypto';
 import type { LastmileClient } from '../../../../broker/client/client.ts';
 import type { ControlClient } from '../../../../broker/client/control-client.ts';
-import { type At, PAYMENTS, refusal } from '../../../fakes/instance-clients.ts';
+import { type At, PAYMENTS, refusal } from '../../../fakes/instance/instance-clients.ts';
 import { editYaml, putFile, reload } from '../../../fakes/instance-config.ts';
 import { isSignedWith, type Received, startReceiver } from '../../../integration/egress/receiver.ts';
 import type { Table } from '../table.ts';

@@ -1,17 +1,17 @@
-/** Plays drawn troubles of tokens. See "Generated token troubles" in docs/contributing/testing.md. */
+/** Plays drawn troubles of tokens. See "Generated token troubles" in docs/contributing/fault-tests.md. */
 
 import { randomInt } from 'node:crypto';
 import { inspect } from 'node:util';
 import { expect, it } from 'vitest';
-import { SEED } from '../../../fakes/seed.ts';
+import { SEED } from '../../../fakes/runner/seed.ts';
 import { judge } from './judge.ts';
 import { play } from './play.ts';
 import { drawScenario } from './scenario.ts';
 import { EXCUSES, type Excuse, Verdicts } from './verdicts.ts';
 
 const FIXED_SEEDS = 60;
-/** These have shown faults: a hidden slow key, unreadable ciphertexts, a token lost to one key (twice), a lost turn. */
-const KNOWN_SEEDS = [69, 74, 84, 93, 113];
+/** These have shown faults: a hidden slow key, unreadable ciphertexts, a token lost to one key, a lost turn, no second attempt, a stale verdict, a release during a call, a lost estimate. */
+const KNOWN_SEEDS = [69, 74, 84, 93, 113, 246617091, 695884217, 717224265, 717224437, 717224670];
 const MINUTES = Number(process.env['TROUBLES_MINUTES'] ?? 0);
 const GIVEN = process.env['TROUBLES_SEED'];
 const IS_REPLAY = GIVEN !== undefined && MINUTES === 0;

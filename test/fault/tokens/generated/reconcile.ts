@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Reconciler } from '../../../../broker/incident/reconciliation/reconciler.ts';
 import type { UseMeter } from '../../../../hsm-adapters/supervisor/use-meter.ts';
-import type { KeyUseFixture } from '../../../fakes/key-use-fixture.ts';
+import type { KeyUseFixture } from '../../../fakes/key-use/key-use-fixture.ts';
 
 export interface Found {
   readonly kind: string;

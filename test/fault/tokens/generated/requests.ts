@@ -8,8 +8,8 @@ import {
   joinCiphertext,
   parseCiphertext,
 } from '../../../../broker/keys/ciphertext.ts';
-import { type Material, openWith, sealWith } from '../../../fakes/fake-token-crypto.ts';
-import { callerOf, callFor } from '../../../fakes/key-use-fixture.ts';
+import { callerOf, callFor } from '../../../fakes/key-use/key-use-fixture.ts';
+import { type Material, openWith, sealWith } from '../../../fakes/tokens/fake-token-crypto.ts';
 import type { Workload } from './scenario.ts';
 
 const associatedData = new Uint8Array();

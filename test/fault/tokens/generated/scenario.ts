@@ -1,6 +1,6 @@
 /** Draws tokens, keys, workloads, troubles and bypasses from a seed. Times are milliseconds since the load began. */
 
-import { randomFrom } from '../../../fakes/seed.ts';
+import { randomFrom } from '../../../fakes/runner/seed.ts';
 
 export const LOAD_MS = 60_000;
 export const LARGE_BYTES = 6000;

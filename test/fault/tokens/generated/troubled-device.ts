@@ -8,8 +8,8 @@ import {
   type SignOperation,
 } from '../../../../hsm-adapters/adapter.ts';
 import { type TokenMeter, WorkerMeter } from '../../../../hsm-adapters/supervisor/use-meter.ts';
-import type { FakeToken, TokenFault } from '../../../fakes/fake-token.ts';
-import { type CallEnd, inputOf, type Method, TimedDevice } from '../../../fakes/timed-device.ts';
+import type { FakeToken, TokenFault } from '../../../fakes/tokens/fake-token.ts';
+import { type CallEnd, inputOf, type Method, TimedDevice } from '../../../fakes/tokens/timed-device.ts';
 import { ERRORS, type Token, type Trouble } from './scenario.ts';
 import { type Asked, covers, delayMs, HANG_LIMIT_MS, isAmong } from './troubles.ts';
 

@@ -1,10 +1,10 @@
-// @module-tag long
+// @module-tag slow
 // @module-tag starts-first
 
 /** Beside a healthy token, a half-working one fails no request and gets no wrong answer released. */
 
 import { afterAll, describe, it, type TestContext } from 'vitest';
-import { IS_FULL } from '../../../fakes/property-runs.ts';
+import { IS_FULL } from '../../../fakes/runner/property-runs.ts';
 import { KINDS, type Kind } from './load.ts';
 import { TroubledBroker } from './troubled-broker.ts';
 import { TROUBLES, type Trouble, type TroubleName } from './troubles.ts';

@@ -2,11 +2,11 @@
 
 import { expect } from 'vitest';
 import type { ControlClient } from '../../../../broker/client/control-client.ts';
-import { CountingCryptoki } from '../../../fakes/counting-cryptoki.ts';
-import { FaultyCryptoki } from '../../../fakes/faulty-cryptoki.ts';
-import { type RunningInstance, startInstance } from '../../../fakes/instance.ts';
-import { entries, operator, status, tokenOf, workload } from '../../../fakes/instance-clients.ts';
+import { type RunningInstance, startInstance } from '../../../fakes/instance/instance.ts';
+import { entries, operator, status, tokenOf, workload } from '../../../fakes/instance/instance-clients.ts';
 import { editYaml } from '../../../fakes/instance-config.ts';
+import { CountingCryptoki } from '../../../fakes/modules/counting-cryptoki.ts';
+import { FaultyCryptoki } from '../../../fakes/modules/faulty-cryptoki.ts';
 import { KINDS, type Kind, SteadyLoad } from './load.ts';
 import { TROUBLES, type Trouble, type TroubleName } from './troubles.ts';
 

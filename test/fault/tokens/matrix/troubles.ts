@@ -1,7 +1,7 @@
 /** The ways in which a token half works. */
 
-import { ALL_CALLS, ALWAYS, type Call, type FaultyCryptoki } from '../../../fakes/faulty-cryptoki.ts';
-import { SEED } from '../../../fakes/seed.ts';
+import { ALL_CALLS, ALWAYS, type Call, type FaultyCryptoki } from '../../../fakes/modules/faulty-cryptoki.ts';
+import { SEED } from '../../../fakes/runner/seed.ts';
 import { KEYS, KINDS, type Kind } from './load.ts';
 
 export interface Trouble {

@@ -2,7 +2,7 @@ import { cpSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { built, must, ROOT } from '../../../counterparts/support.ts';
-import { Guide } from '../../../fakes/guide.ts';
+import { Guide } from '../../../fakes/commands/guide.ts';
 import type { DriverCommand } from '../driver.ts';
 import { releasedClient } from '../released.ts';
 

@@ -3,8 +3,8 @@
 import { cpSync, globSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { must } from '../../../counterparts/support.ts';
-import { freePort } from '../../../fakes/free-port.ts';
-import type { Guide } from '../../../fakes/guide.ts';
+import type { Guide } from '../../../fakes/commands/guide.ts';
+import { freePort } from '../../../fakes/network/free-port.ts';
 import type { Started } from '../../../with-tools/deploy/own-root.ts';
 import { installedSdk } from '../../harness/packages.ts';
 import type { Site } from '../../harness/site.ts';

@@ -1,7 +1,7 @@
 import { cpSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { ROOT } from '../../../counterparts/support.ts';
-import { Guide } from '../../../fakes/guide.ts';
+import { Guide } from '../../../fakes/commands/guide.ts';
 import { installedSdk } from '../../harness/packages.ts';
 import type { DriverCommand } from '../driver.ts';
 

@@ -1,6 +1,6 @@
 import fc from 'fast-check';
 import { expect, it } from 'vitest';
-import { joinParts, SOURCE, sentEntry, sinkOf } from '../../../../../test/fakes/sinks.ts';
+import { joinParts, SOURCE, sentEntry, sinkOf } from '../../../../../test/fakes/audit/sinks.ts';
 import { leafHash } from '../../../../audit/tlog/hash.ts';
 import { jsonLine, otlpRequest, syslogFrames } from './formats.ts';
 

@@ -35,6 +35,9 @@ const channel = connectToParent({
         report.updateMetrics(payload);
         channel.send(GatewayFrame.Renewed, id);
         return;
+      case GatewayFrame.Sockets:
+        listener.setSockets(id);
+        return;
       case GatewayFrame.Accept:
         mayAccept.resolve();
         return;

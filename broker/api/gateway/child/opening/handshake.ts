@@ -12,7 +12,7 @@ import type { Peer } from './proxy-protocol.ts';
 /** Client details saved from the ClientHello onwards, because Node discards them when it aborts a handshake. */
 export interface HandshakeInfo {
   readonly peer: string;
-  /** Linked to its issuers as the client sent them. */
+  /** Set once the client has proved that it holds the private key. Linked to its issuers as the client sent them. */
   leaf: X509Certificate | undefined;
 }
 

@@ -65,6 +65,9 @@ const channel = connectToParent({
         listener?.renew(JSON.parse(payload.toString('utf8')) as TlsMaterial);
         channel.send(GatewayFrame.Renewed, id);
         return;
+      case GatewayFrame.Sockets:
+        listener?.setSockets(id);
+        return;
       case GatewayFrame.Accept:
         mayAccept.resolve();
         return;

@@ -5,9 +5,9 @@ import {
   approvalRequirement,
   SETTLE,
   START,
-} from '../../../../../test/fakes/approval-fixture.ts';
-import { ANNA, BEN, CLEO, person, policyOf } from '../../../../../test/fakes/quorum-policy.ts';
-import { rejectionOf } from '../../../../../test/fakes/rejection.ts';
+} from '../../../../../test/fakes/approvals/approval-fixture.ts';
+import { ANNA, BEN, CLEO, person, policyOf } from '../../../../../test/fakes/approvals/quorum-policy.ts';
+import { rejectionOf } from '../../../../../test/fakes/runner/rejection.ts';
 import type { LoggedValue, ProvenEntry } from '../../../../approvals/audit/logged-use.ts';
 import { signatureDigest } from '../../../../approvals/signatures/vote-signature.ts';
 import { canonicalize } from '../../../../audit/entry/canonical.ts';

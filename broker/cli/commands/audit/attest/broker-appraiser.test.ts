@@ -2,9 +2,9 @@
 
 import { writeFileSync } from 'node:fs';
 import { afterAll, expect, it } from 'vitest';
-import { CommandLine } from '../../../../../test/fakes/command-line.ts';
-import { createNitro } from '../../../../../test/fakes/enclaves.ts';
-import { makeLogSigner } from '../../../../../test/fakes/log-signer.ts';
+import { makeLogSigner } from '../../../../../test/fakes/audit/log-signer.ts';
+import { CommandLine } from '../../../../../test/fakes/commands/command-line.ts';
+import { createNitro } from '../../../../../test/fakes/identity/enclaves.ts';
 import { SNP_TCB } from '../../../../../test/fakes/snp.ts';
 import { formatTreeHead } from '../../../../audit/tlog/checkpoint.ts';
 import { leafHash } from '../../../../audit/tlog/hash.ts';

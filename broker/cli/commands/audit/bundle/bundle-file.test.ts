@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { textForms } from '../../../../../test/fakes/text-forms.ts';
+import { textForms } from '../../../../../test/fakes/commands/text-forms.ts';
 import { bundleBytes } from './bundle-file.ts';
 
 const CLEAN = `lastmile-audit-bundle v1\n${'entry 1 - {"note":"é\\r"}\n'.repeat(20)}end 00ff\n`;

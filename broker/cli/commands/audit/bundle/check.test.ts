@@ -2,8 +2,8 @@
 
 import { describe, expect, it, vi } from 'vitest';
 import { describeBundleVerifier, ownVerifier } from '../../../../../test/conformance/bundle-verifier.ts';
+import { ExportingLog } from '../../../../../test/fakes/audit/exporting-log.ts';
 import { jwsVoter } from '../../../../../test/fakes/bundle-voters.ts';
-import { ExportingLog } from '../../../../../test/fakes/exporting-log.ts';
 import { signatureDigest } from '../../../../approvals/signatures/vote-signature.ts';
 import { parseEntry } from '../../../../audit/entry/entry-format.ts';
 import { Activity } from './check.ts';

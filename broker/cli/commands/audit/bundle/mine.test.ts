@@ -1,11 +1,11 @@
 import { writeFileSync } from 'node:fs';
 import { afterAll, expect, it, onTestFinished } from 'vitest';
+import { SETTLE } from '../../../../../test/fakes/approvals/quorum-policy.ts';
+import { ExportingLog, minute } from '../../../../../test/fakes/audit/exporting-log.ts';
+import { makeLogSigner } from '../../../../../test/fakes/audit/log-signer.ts';
 import { jwsVoter } from '../../../../../test/fakes/bundle-voters.ts';
-import { CommandLine } from '../../../../../test/fakes/command-line.ts';
-import { ExportingLog, minute } from '../../../../../test/fakes/exporting-log.ts';
-import { refusal } from '../../../../../test/fakes/fake-broker.ts';
-import { makeLogSigner } from '../../../../../test/fakes/log-signer.ts';
-import { SETTLE } from '../../../../../test/fakes/quorum-policy.ts';
+import { CommandLine } from '../../../../../test/fakes/commands/command-line.ts';
+import { refusal } from '../../../../../test/fakes/network/fake-broker.ts';
 import { signNote } from '../../../../audit/publish/signers.ts';
 import { formatOriginList } from '../../../../audit/tlog/heads/origins.ts';
 import { FINDING_OPERATION } from '../../../../audit/tlog/reconciled/record.ts';

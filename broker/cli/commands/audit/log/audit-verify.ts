@@ -33,6 +33,7 @@ import {
 } from '../../../input/verifier-key.ts';
 import { readTrustOptions, WITNESS_POLICY } from '../../../input/witness-policy.ts';
 import { ATTESTATION_TRUST } from '../../../reports/dossier/evidence-files.ts';
+import { EXPECTATIONS } from '../../../reports/dossier/expectations.ts';
 import { verifyDossier } from '../../../reports/dossier/verify-dossier.ts';
 import { ANSWER, type Answer } from '../../../runner/answer.ts';
 import { CONTROL, type Connect, onDemand } from '../../../runner/connections.ts';
@@ -59,6 +60,7 @@ const OPTIONS = {
   '--directory <dir>': "a copy of the log, or the broker's audit directory",
   '--dossier <file>': 'verify the receipts and key attestations in this key dossier offline instead',
   ...ATTESTATION_TRUST,
+  ...EXPECTATIONS,
   ...verifierKeyOptions(
     'verifier key of the log, or @FILE; key lists are followed from it; required without a broker',
   ),
@@ -111,7 +113,11 @@ function checkOptions(bundle: string | undefined, flags: Flags, asGiven: Command
     );
     return;
   }
-  rejectUnusedOptions(asGiven, ['attestationRoot', 'requireAttestation'], 'it applies only to a dossier');
+  rejectUnusedOptions(
+    asGiven,
+    ['attestationRoot', 'requireAttestation', 'expectKey', 'expectPublicKey'],
+    'it applies only to a dossier',
+  );
   if (bundle !== undefined) {
     rejectConnectionOptions(asGiven, 'a bundle is verified without a broker');
     rejectUnusedOptions(

@@ -1,6 +1,6 @@
 import { hash } from 'node:crypto';
 import { expect, it, onTestFinished } from 'vitest';
-import { CommandLine } from '../../../../../test/fakes/command-line.ts';
+import { CommandLine } from '../../../../../test/fakes/commands/command-line.ts';
 
 it('shows evidence only if its digest matches, and escapes control characters in claims', async () => {
   const shell = await CommandLine.start();

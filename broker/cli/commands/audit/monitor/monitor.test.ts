@@ -1,9 +1,9 @@
 import { generateKeyPairSync, randomUUID } from 'node:crypto';
 import { cpSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { CommandLine } from '../../../../../test/fakes/command-line.ts';
-import { makeLogSigner } from '../../../../../test/fakes/log-signer.ts';
-import { FakeWitness, witnessPolicyText } from '../../../../../test/fakes/witness.ts';
+import { makeLogSigner } from '../../../../../test/fakes/audit/log-signer.ts';
+import { FakeWitness, witnessPolicyText } from '../../../../../test/fakes/audit/witness.ts';
+import { CommandLine } from '../../../../../test/fakes/commands/command-line.ts';
 import { openAuditLog } from '../../../../audit/sequencer.ts';
 import { FileStorage } from '../../../../audit/write/file-storage.ts';
 import { MonitorStore } from './monitor-store.ts';

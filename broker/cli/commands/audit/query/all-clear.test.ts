@@ -2,9 +2,9 @@
 
 import { cpSync, existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
-import { AuditLogFixture, draftOf } from '../../../../../test/fakes/audit-log-fixture.ts';
-import { CommandLine } from '../../../../../test/fakes/command-line.ts';
-import { refusal } from '../../../../../test/fakes/fake-broker.ts';
+import { AuditLogFixture, draftOf } from '../../../../../test/fakes/audit/audit-log-fixture.ts';
+import { CommandLine } from '../../../../../test/fakes/commands/command-line.ts';
+import { refusal } from '../../../../../test/fakes/network/fake-broker.ts';
 import { FileStorage } from '../../../../audit/write/file-storage.ts';
 import { renderHtml } from '../../../document/html.ts';
 import { renderMarkdown } from '../../../document/markdown.ts';

@@ -1,9 +1,9 @@
 import { hash } from 'node:crypto';
 import { mkdirSync } from 'node:fs';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { AuditLogFixture, draftOf } from '../../../../../test/fakes/audit-log-fixture.ts';
-import { CommandLine } from '../../../../../test/fakes/command-line.ts';
-import { makeLogSigner } from '../../../../../test/fakes/log-signer.ts';
+import { AuditLogFixture, draftOf } from '../../../../../test/fakes/audit/audit-log-fixture.ts';
+import { makeLogSigner } from '../../../../../test/fakes/audit/log-signer.ts';
+import { CommandLine } from '../../../../../test/fakes/commands/command-line.ts';
 import { FileStorage } from '../../../../audit/write/file-storage.ts';
 
 /** More than a page. */

@@ -46,13 +46,13 @@ export async function countEntries(
   const hasLeaves = !history.isMerged;
   const rows = rowsOf(groups, by, hasLeaves);
   const summary = hasLeaves && each[0] ? countSummary(each[0]) : mergedCountSummary(each);
-  const hasLeafRange = (range.from ?? range.before) !== undefined;
+  const hasOtherCondition = (range.from ?? range.before ?? flags.person) !== undefined;
   const asked = namesToCheck(filter, total);
   const unknown = await unknownNames(opened, asked);
   // "No logged use" would be an all-clear. It is still the news about a name that callers asked for.
   const mistyped = unknown.filter(({ wasRequested }) => !wasRequested);
   const isAllMistyped = rows.length === 0 && asked.length > 0 && mistyped.length === asked.length;
-  const users = (): string => (isAllMistyped ? '' : usersSummary(rows, filter, hasLeafRange));
+  const users = (): string => (isAllMistyped ? '' : usersSummary(rows, filter, hasOtherCondition));
   return {
     output: () => countsText(rows, by, { format: flags.format, total, hasLeaves }),
     ...(isUsers && {
@@ -66,6 +66,7 @@ export async function countEntries(
     omissions,
     gaps,
     found: total,
+    isScoped: each.some(({ scoped }) => scoped),
   };
 }
 

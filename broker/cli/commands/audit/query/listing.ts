@@ -13,14 +13,16 @@ import {
   MAX_LIMIT,
   type Page,
 } from '../../../../audit/query/queries.ts';
+import { byRequestTime, firstRequests } from '../../../../audit/query/request-listing.ts';
 import { approversOf, unreadApprovers } from '../../../investigation/query/approvers.ts';
 import { CSV_HEADER, entryRecord } from '../../../investigation/query/entry-records.ts';
-import { entryTable } from '../../../investigation/query/entry-table.ts';
+import { entriesWithRows, entryTable } from '../../../investigation/query/entry-table.ts';
 import { spellingHint } from '../../../investigation/query/filter-options.ts';
 import { coverageText } from '../../../investigation/query/gap-output.ts';
 import { manifestCauses } from '../../../investigation/query/manifest-causes.ts';
 import { excludedRepeats, mergedRepeats } from '../../../investigation/query/merged-repeats.ts';
 import type { OpenHistory } from '../../../investigation/query/open-history.ts';
+import { lateRepeats, PeriodBounds } from '../../../investigation/query/period-bounds.ts';
 import {
   namesToCheck,
   type UnknownName,
@@ -32,6 +34,7 @@ import type { Omission } from '../../../shared/omissions.ts';
 import { csvRecord, json } from '../../../shared/output.ts';
 import {
   entriesText,
+  type LinkOf,
   mergedCoverage,
   type QueryAnswer,
   type QueryFlags,
@@ -40,6 +43,8 @@ import {
 } from './query-answer.ts';
 
 type Row = WithOrigin<LoggedEntry> & { readonly log: LogQueries };
+
+const MERGED_ROWS_NOTE = 'a change has two entries but one row; --format jsonl lists both\n';
 
 export class Listing implements QueryAnswer {
   readonly omissions: Omission[] = [];
@@ -50,20 +55,34 @@ export class Listing implements QueryAnswer {
   readonly #history: OpenHistory['history'];
   readonly #filter: Filter;
   readonly #flags: QueryFlags;
+  /** Set for `--person`. */
+  readonly #linkOf: LinkOf | undefined;
+  readonly #bounds: PeriodBounds;
+  /** An export selects `refusals` entries by their own time, so that consecutive periods hold each entry once. */
+  readonly #isExport: boolean;
+  #endsAfterPeriod = false;
+  /** True if `found` includes an entry that has no row in the table. */
+  #hasMergedRows = false;
   /** The last page of each log. */
   readonly #pages: WithOrigin<Page>[] = [];
 
-  constructor(opened: OpenHistory, filter: Filter, flags: QueryFlags) {
+  constructor(opened: OpenHistory, filter: Filter, flags: QueryFlags, linkOf?: LinkOf) {
+    this.#linkOf = linkOf;
     this.#opened = opened;
     this.#history = opened.history;
     this.#filter = filter;
     this.#flags = flags;
+    this.#bounds = new PeriodBounds(filter);
+    this.#isExport = flags.format === 'jsonl' || flags.format === 'ocsf';
+  }
+
+  get isScoped(): boolean {
+    return this.#pages.some(({ scoped }) => scoped);
   }
 
   async *output(): AsyncGenerator<string> {
-    const origin = this.#history.isMerged ? 'origin,' : '';
     // Printed with the first batch, so that a query that fails at once prints nothing.
-    let header = this.#flags.format === 'csv' ? origin + CSV_HEADER : '';
+    let header = this.#flags.format === 'csv' ? this.#csvLine(CSV_HEADER, 'origin', 'link') : '';
     for await (const rows of this.#batches()) {
       yield header + (await this.#text(rows));
       header = '';
@@ -80,7 +99,8 @@ export class Listing implements QueryAnswer {
 
   footer(): string {
     const hint = this.found === 0 ? spellingHint(this.#filter) : '';
-    return this.#summary().text + hint + unknownNamesText(this.#unknown);
+    const notes = (this.#hasMergedRows ? MERGED_ROWS_NOTE : '') + this.#bounds.notes();
+    return this.#summary().text + notes + hint + unknownNamesText(this.#unknown);
   }
 
   async *#batches(): AsyncGenerator<readonly Row[]> {
@@ -99,14 +119,17 @@ export class Listing implements QueryAnswer {
       rows.push(row);
       this.found += 1;
       for (const { count } of requestsIn(row.entry)) requests += count;
+      this.#bounds.add(row.entry);
+      this.#endsAfterPeriod = this.#bounds.isLate(row.entry);
       hasRefusals ||= row.entry.decision === 'deny';
       if (this.found === flags.limit && !flags.all) break;
     }
     yield rows;
     this.omissions.push(...this.#cut());
     const range = { from: flags.fromLeaf, before: flags.before };
-    const since = shownSince(rows, flags);
+    const since = this.#endsAfterPeriod ? flags.since : shownSince(rows, flags);
     this.omissions.push(...(await excludedRepeats(logs, { ...this.#filter, since }, range, hasRefusals)));
+    if (this.#isExport) this.omissions.push(...(await lateRepeats(logs, this.#filter, range)));
     // The other formats show the number in each `refusals` entry.
     if (flags.format === 'csv') this.omissions.push(...mergedRepeats(requests - this.found));
     return { ...questionOf(flags, this.found), since };
@@ -115,9 +138,10 @@ export class Listing implements QueryAnswer {
   async *#rowsOf({ log, origin: known }: NamedLog, position: number): AsyncGenerator<Row> {
     const { all, limit, fromLeaf: from, before, oldestFirst = false } = this.#flags;
     const request = { from, before, oldestFirst };
+    const firstPage = this.#isExport ? firstEntries : firstRequests;
     const pages = all
-      ? allPages(log, this.#filter, request)
-      : [await firstEntries(log, this.#filter, { ...request, limit, withTotal: true })];
+      ? allPages(this.#isExport ? log : byRequestTime(log), this.#filter, request)
+      : [await firstPage(log, this.#filter, { ...request, limit, withTotal: true })];
     for await (const page of pages) {
       const origin = known || (page.origin ?? '');
       this.#pages[position] = { ...page, origin };
@@ -126,17 +150,27 @@ export class Listing implements QueryAnswer {
   }
 
   #listed({ origin, leafIndex, entry }: Row) {
-    return { ...(this.#history.isMerged && { origin }), leafIndex, entry };
+    return {
+      ...(this.#history.isMerged && { origin }),
+      leafIndex,
+      ...(this.#linkOf && { link: this.#linkOf(entry) }),
+      entry,
+    };
+  }
+
+  /** Adds the columns that only some listings have. */
+  #csvLine(record: string, origin: string, link = ''): string {
+    const first = this.#history.isMerged ? `${csvRecord([origin]).trimEnd()},` : '';
+    return first + (this.#linkOf === undefined ? record : record.replace(/\r\n$/, `,${link}\r\n`));
   }
 
   async #text(rows: readonly Row[]): Promise<string> {
     const { format } = this.#flags;
     if (rows.length === 0) return '';
     if (format === 'table') {
-      return entryTable(
-        rows.map((row) => this.#listed(row)),
-        await manifestCauses(rows),
-      );
+      const listed = rows.map((row) => this.#listed(row));
+      this.#hasMergedRows ||= entriesWithRows(listed).length < listed.length;
+      return entryTable(listed, await manifestCauses(rows));
     }
     const approvers = format === 'csv' ? await approversOf(rows) : undefined;
     this.omissions.push(...unreadApprovers(approvers?.values() ?? []));
@@ -144,7 +178,7 @@ export class Listing implements QueryAnswer {
     const records = rows.map(({ origin, ...logged }) => {
       if (isMerged && format === 'jsonl') return json({ origin, ...logged.entry }, 0);
       const record = entryRecord(logged, format, { origin, approvers });
-      return isMerged && format === 'csv' ? `${csvRecord([origin]).trimEnd()},${record}` : record;
+      return format === 'csv' ? this.#csvLine(record, origin, this.#linkOf?.(logged.entry)) : record;
     });
     return records.join('');
   }
@@ -160,16 +194,21 @@ export class Listing implements QueryAnswer {
     if (count === 0 && this.#pages.every(({ rest }) => rest === undefined)) return [];
     const what = this.#flags.oldestFirst ? 'newer entries' : 'older entries';
     const all = this.#flags.json ? '--all --format jsonl' : '--all';
-    const advice = `continue with ${this.#nextPage()}, or use ${all}`;
+    const advice = `${this.#nextPage()}, or use ${all}`;
     if (isTotalExact) return [{ what, count, advice }];
     return [{ what: count > 0 ? what : `any ${what}`, advice }];
   }
 
   #nextPage(): string {
     const { oldestFirst } = this.#flags;
-    if (this.#history.isMerged) return oldestFirst ? '--since' : '--until';
-    const rest = this.#pages[0]?.rest;
-    return oldestFirst ? `--from-leaf ${rest?.from}` : `--before ${rest?.before}`;
+    if (!this.#history.isMerged) {
+      const rest = this.#pages[0]?.rest;
+      return oldestFirst
+        ? `continue with --from-leaf ${rest?.from}`
+        : `continue with --before ${rest?.before}`;
+    }
+    if (this.#endsAfterPeriod) return 'raise --limit';
+    return oldestFirst ? 'continue with --since' : 'continue with --until';
   }
 
   #summary(): { readonly fields: object; readonly text: string } {

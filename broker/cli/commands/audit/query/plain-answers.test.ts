@@ -1,8 +1,8 @@
 import { hash } from 'node:crypto';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { AuditLogFixture, draftOf } from '../../../../../test/fakes/audit-log-fixture.ts';
-import { CommandLine } from '../../../../../test/fakes/command-line.ts';
+import { AuditLogFixture, draftOf } from '../../../../../test/fakes/audit/audit-log-fixture.ts';
+import { CommandLine } from '../../../../../test/fakes/commands/command-line.ts';
 import { auditedChange } from '../../../../audit/entry/audited-change.ts';
 import { FileStorage } from '../../../../audit/write/file-storage.ts';
 
@@ -60,6 +60,17 @@ it('tells starts from reloads in the table, and keeps their operation for progra
     out: '4\n',
     err: expect.stringContaining('also matches reloads'),
   });
+});
+
+it('says why the table has fewer rows than entries, and only then', async () => {
+  const query = (options = '') => audit(`query --operation Admin.CreateKey${options}`);
+  const { out, err } = await query();
+  expect(out.match(/Admin\.CreateKey/g)).toHaveLength(1);
+  expect(err).toMatch(/^2 entries.*two entries but one row/s);
+  expect((await query(' --format jsonl')).out.match(/Admin\.CreateKey/g)).toHaveLength(2);
+  for (const options of [' --format jsonl', ' --limit 1']) {
+    expect((await query(options)).err).not.toContain('one row');
+  }
 });
 
 it('counts a change as two entries and one allowed request, and says so', async () => {

@@ -1,5 +1,7 @@
 /** Defines the options of `lastmile audit query`, and what its listings and its counts have in common. */
 
+import { InvalidArgumentError } from 'commander';
+import type { Entry } from '../../../../audit/entry/entry-format.ts';
 import type { Question } from '../../../../audit/history/history.ts';
 import type { Gap } from '../../../../audit/history/verdict.ts';
 import { unqueriedOrigins } from '../../../../audit/query/multi-log.ts';
@@ -16,6 +18,10 @@ import type { FlagsOf } from '../../../shared/options.ts';
 import { printable } from '../../../shared/output.ts';
 
 export const QUERY_OPTIONS = {
+  '--person <name>': {
+    help: "what one person did under all their names, including votes; give an approver's id, a SPIFFE ID or a login ID; needs a role without a scope",
+    parse: onePerson,
+  },
   '--since <time>': {
     help: 'start of the period: RFC 3339, or a time ago such as 15m, 2h or 7d',
     parse: timeOrAgo,
@@ -45,9 +51,19 @@ export const QUERY_OPTIONS = {
   ...FILTER_OPTIONS,
 } as const;
 
+function onePerson(text: string, earlier?: string): string {
+  if (earlier !== undefined) throw new InvalidArgumentError('Give one person.');
+  // An unset shell variable must not select everybody.
+  if (text.trim() === '') throw new InvalidArgumentError('Give a name.');
+  return text;
+}
+
+/** Says why an entry is the person's. */
+export type LinkOf = (entry: Entry) => string;
+
 export type QueryFlags = FlagsOf<typeof QUERY_OPTIONS> & HistoryFlags;
 
-/** A listing is read while it is printed, so its last four members are final only after that. */
+/** A listing is read while it is printed, so its properties are final only after that. */
 export interface QueryAnswer {
   /** In the format of `--format`. */
   output(): Output;
@@ -58,6 +74,8 @@ export interface QueryAnswer {
   readonly gaps: readonly Gap[];
   /** The number of entries that were listed or counted. */
   readonly found: number;
+  /** True if the reader's role has a scope. */
+  readonly isScoped: boolean;
 }
 
 export type WithOrigin<T> = T & { readonly origin: string };

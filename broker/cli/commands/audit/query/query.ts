@@ -2,22 +2,24 @@
 
 import type { Command } from 'commander';
 import type { Filter } from '../../../../audit/query/filter.ts';
+import type { Text } from '../../../../common/advice.ts';
 import { CliError, EXIT } from '../../../../common/errors/cli-error.ts';
 import { USED } from '../../../../incident/impact/log-snapshot.ts';
 import { requireRange } from '../../../input/time.ts';
 import { filterFromOptions } from '../../../investigation/query/filter-options.ts';
 import { requireCompleteListing } from '../../../investigation/query/gap-output.ts';
 import { startsHint } from '../../../investigation/query/manifest-causes.ts';
+import { oneNameNote } from '../../../investigation/query/one-name.ts';
 import { HISTORY } from '../../../investigation/query/open-history.ts';
 import type { Output } from '../../../runner/printing.ts';
 import { commandsOf, type Input } from '../../../runner/runner.ts';
 import { listedBrokers } from '../../../shared/connection.ts';
 import type { CliContext } from '../../../shared/context.ts';
-import { wrappedOnTerminal } from '../../../shared/layout.ts';
+import { paragraph, wrappedOnTerminal } from '../../../shared/layout.ts';
 import { rejectUnusedOptions } from '../../../shared/unused-options.ts';
 import { countEntries } from './counting.ts';
 import { Listing } from './listing.ts';
-import { QUERY_OPTIONS, type QueryAnswer, type QueryFlags } from './query-answer.ts';
+import { type LinkOf, QUERY_OPTIONS, type QueryAnswer, type QueryFlags } from './query-answer.ts';
 
 const output = (answer: QueryAnswer): Output => answer.output();
 
@@ -32,28 +34,53 @@ export function addAuditQuery(audit: Command, context: CliContext): void {
       'lastmile audit query --kind key-use --decision allow --since 30d --count-by workload,key,rule',
       "lastmile audit query --key 'payments/*' --users --since 30d",
       'lastmile audit query --key payments/jwt --format csv',
+      'lastmile audit query --person alice --since 30d',
       'lastmile audit query --since 1d --all --oldest-first --format ocsf',
     ],
     options: QUERY_OPTIONS,
     connection: HISTORY,
     prepare: checkedFilter,
     async run(opened, { flags, command, prepared: filter }): Promise<QueryAnswer> {
-      if (isCount(flags)) return await countEntries(opened, filter, flags);
       // A spreadsheet cannot show that it is only the first page.
       const isWholeCsv = flags.format === 'csv' && command.getOptionValueSource('limit') === 'default';
-      return new Listing(opened, filter, isWholeCsv ? { ...flags, all: true } : flags);
+      async function query(selected: Filter, linkOf?: LinkOf): Promise<QueryAnswer> {
+        if (isCount(flags)) return await countEntries(opened, selected, flags);
+        return new Listing(opened, selected, isWholeCsv ? { ...flags, all: true } : flags, linkOf);
+      }
+      if (flags.person === undefined) return await query(filter);
+      // Loaded here, because most queries read no policy.
+      const { personAnswer } = await import('./person-answer.ts');
+      return await personAnswer(opened, flags.person, filter, flags, query);
     },
     // Scripts read the output of `--count` as a number, so no note may follow it there.
     format: ({ flags }) => (flags.count && !isGrouped(flags) ? 'number' : flags.format),
     text: output,
     brief: (answer) => answer.brief?.() ?? answer.output(),
     formats: { csv: output, jsonl: output, ocsf: output, number: output },
-    json: (answer) => answer.json(),
+    async json(answer, { prepared, flags }) {
+      const json = await answer.json();
+      const note = personNote(answer, prepared, flags);
+      return note === undefined ? json : { ...json, notes: [String(note)] };
+    },
     omissions: (answer) => answer.omissions,
-    footer: (answer, { prepared }, isBrief) =>
-      wrappedOnTerminal(answer.footer(isBrief) + startsHint(prepared)),
+    footer(answer, { prepared, flags }, isBrief) {
+      const note = personNote(answer, prepared, flags);
+      return (
+        wrappedOnTerminal(answer.footer(isBrief) + startsHint(prepared)) +
+        (note ? paragraph('', note, 2) : '')
+      );
+    },
     verdict: ({ gaps, found }) => requireCompleteListing(context, gaps, found),
   });
+}
+
+/** `--users` asks which IDs used a key, and no vote is a use. */
+function personNote(
+  { isScoped }: QueryAnswer,
+  filter: Filter,
+  { person, users }: QueryFlags,
+): Text | undefined {
+  return person !== undefined || users ? undefined : oneNameNote(filter, isScoped);
 }
 
 function isGrouped({ users, countBy }: QueryFlags): boolean {

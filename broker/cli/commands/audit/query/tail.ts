@@ -19,9 +19,11 @@ import { entryTable } from '../../../investigation/query/entry-table.ts';
 import { FILTER_OPTIONS, filterFromOptions } from '../../../investigation/query/filter-options.ts';
 import { coverageText } from '../../../investigation/query/gap-output.ts';
 import { type ManifestCauses, manifestCauses } from '../../../investigation/query/manifest-causes.ts';
+import { oneNameNote } from '../../../investigation/query/one-name.ts';
 import { CONTROL } from '../../../runner/connections.ts';
 import { commandsOf } from '../../../runner/runner.ts';
 import type { CliContext } from '../../../shared/context.ts';
+import { paragraph } from '../../../shared/layout.ts';
 import type { FlagsOf } from '../../../shared/options.ts';
 import { printable, write } from '../../../shared/output.ts';
 import { terminalSize } from '../../../shared/terminal-size.ts';
@@ -98,6 +100,8 @@ async function startTail(
     context.stderr,
     `following from entry ${from}\n${coverageText({ ...earlier, prunedBefore: 0 })}`,
   );
+  const note = oneNameNote(filter, earlier.scoped);
+  if (note !== undefined) await write(context.stderr, paragraph('', note, 2));
   return { origin: earlier.origin, batches: follow(context, client, filter, from, format), limit };
 }
 

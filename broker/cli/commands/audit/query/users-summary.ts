@@ -9,9 +9,9 @@ type User = Pick<Group, 'values' | 'count' | 'lastAt'>;
 const MAX_ROWS = 20;
 
 /** @param rows by workload and key, with the most uses first */
-export function usersSummary(rows: readonly User[], filter: Filter, hasLeafRange: boolean): string {
+export function usersSummary(rows: readonly User[], filter: Filter, hasOtherCondition: boolean): string {
   const period = periodText(filter);
-  const isNarrowed = hasLeafRange || conditionsOf(filter).some(({ dimension }) => dimension !== 'key');
+  const isNarrowed = hasOtherCondition || conditionsOf(filter).some(({ dimension }) => dimension !== 'key');
   const scope = isNarrowed ? `${period}, among the matching entries` : period;
   if (rows.length === 0) {
     return paragraph('', `No logged use of ${[filter.key ?? 'any key'].flat().join(' or ')}${scope}.`, 2);

@@ -30,6 +30,9 @@ const LEGEND = `Calls since the broker started. OWN: self-tests, canaries, check
 The columns cover slightly different periods, so they may differ; the results below account for that.
 `;
 
+/** A round waits a few seconds for a collector's heartbeat, and both commands can queue behind another round. */
+const TIMEOUT_SECONDS = 20;
+
 const RUNNING_BROKERS: Connection<ConnectionFlags, OpenHistory> = {
   ...CONTROL,
   open: (context, flags, use) => withHistory(context, { ...flags, skipsArchives: true }, undefined, use),
@@ -42,6 +45,7 @@ export function addAuditReconcile(audit: Command, context: CliContext): void {
       'Compare the audit log now with the worker counters, and with each token’s own usage count where available. Exit code 4 if a finding is open, 5 if a configured count cannot be fully compared. Requires an unscoped auditor role.',
     examples: ['lastmile audit reconcile'],
     connection: RUNNING_BROKERS,
+    timeoutSeconds: TIMEOUT_SECONDS,
     run: (opened, { flags }) => reconcileAll(opened, flags),
     text({ each, gaps }) {
       const texts = each.map((one) => (one.origin && lines([`${one.origin}:`])) + reportText(one.answer));
@@ -69,13 +73,14 @@ export function addAuditReconcile(audit: Command, context: CliContext): void {
   commandsOf(audit, context)('acknowledge', {
     summary: "close a token's reconciliation findings",
     description:
-      "Close a token's open reconciliation findings, and stop waiting for calls that are missing from its usage count. The findings stay in the audit log. For operators.",
+      "Close a token's open reconciliation findings and the gaps in its usage count, and stop waiting for calls that are missing from that count. Findings and gaps stay in the audit log. For operators.",
     arguments: { '<token>': 'name or serial of the token' },
     options: {
       '--reason <text>': { help: 'explanation of the findings, recorded in the audit log', required: true },
     },
     examples: ['lastmile audit acknowledge a --reason "key ceremony, CHG-12"'],
     connection: CONTROL,
+    timeoutSeconds: TIMEOUT_SECONDS,
     run: (client, { args: { token }, flags: { reason } }) =>
       client.admin('AcknowledgeFindings', { token, reason }),
     text(answer) {

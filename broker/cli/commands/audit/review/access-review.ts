@@ -12,30 +12,28 @@ import { type Dimension, valuesOf } from '../../../../audit/query/dimensions.ts'
 import type { Filter } from '../../../../audit/query/filter.ts';
 import { findMigrations, MIGRATION_OPERATIONS, type Migrator } from '../../../../audit/query/migrations.ts';
 import { countAll, type LogQueries } from '../../../../audit/query/queries.ts';
-import { commandName } from '../../../../common/command-hint.ts';
 import { timeOrAgo } from '../../../input/time.ts';
-import { coverageText, incompleteText, requireComplete } from '../../../investigation/query/gap-output.ts';
+import { requireComplete } from '../../../investigation/query/gap-output.ts';
 import { ALSO, HISTORY, type OpenHistory } from '../../../investigation/query/open-history.ts';
-import {
-  type Access,
-  modelOf,
-  reviewedPolicy,
-  section,
-} from '../../../investigation/query/reviewed-policy.ts';
+import { type Access, modelOf, reviewedPolicy } from '../../../investigation/query/reviewed-policy.ts';
 import { unknownNamesText } from '../../../investigation/query/unknown-names.ts';
-import {
-  approverNames,
-  keyReviewScreen,
-  keyReviewText,
-  marksOf,
-  withMarks,
-} from '../../../reports/key-access.ts';
+import { keyReviewScreen, keyReviewText } from '../../../reports/key-access.ts';
 import { commandsOf } from '../../../runner/runner.ts';
 import type { CliContext } from '../../../shared/context.ts';
 import type { FlagsOf } from '../../../shared/options.ts';
-import { fields } from '../../../shared/output.ts';
 import { oneKey, reviewKey } from './key-review.ts';
+import {
+  type PastInputs,
+  type PastReview,
+  pastCaveats,
+  pastHeading,
+  reviewAt,
+  type WithoutPolicy,
+  withoutPolicyText,
+} from './past-review.ts';
+import { onePerson, personScreen, personText, reviewPerson } from './person-review.ts';
 import { reviewPeriod } from './pruned-period.ts';
+import { reviewText } from './review-text.ts';
 
 const OPTIONS = {
   '--key <name>': {
@@ -43,69 +41,133 @@ const OPTIONS = {
     parse: oneKey,
     conflicts: ['directory'],
   },
-  '--since <time>': {
-    help: 'start of the review period: RFC 3339, or a time ago; default 90d',
+  '--person <name>': {
+    help: "show all the powers of a person, given an approver's id or any of their SPIFFE IDs",
+    parse: onePerson,
+    conflicts: ['directory', 'key', 'since'],
+  },
+  '--at <time>': {
+    help: 'review the access of a past time: RFC 3339, or a time ago',
     parse: timeOrAgo,
   },
-  '--policy <file>': 'review this policy instead of the active one; required with --directory',
+  '--since <time>': {
+    help: 'start of the review period: RFC 3339, or a time ago; default 90d before its end',
+    parse: timeOrAgo,
+  },
+  '--policy <file>':
+    "review this policy instead of the active one; required with --directory; with --at, the text of that time's policy",
   ...ALSO,
 } as const;
 
 type Activity = Pick<Usage, 'uses' | 'lastUsed'>;
 
-type Review = Awaited<ReturnType<typeof review | typeof reviewKey>>;
+interface ReviewedPeriod {
+  readonly since: string;
+  readonly until: string | undefined;
+}
 
-const FROZEN_TERMS = { issuer: 'issuer frozen', subject: 'subject frozen', approver: 'approvers frozen' };
+export type UseReview = Awaited<ReturnType<typeof review>>;
 
+type Review = UseReview | Awaited<ReturnType<typeof reviewKey | typeof reviewPerson>>;
+
+type Answer = Review | (Review & PastReview) | WithoutPolicy;
+
+type Flags = Omit<FlagsOf<typeof OPTIONS>, 'policy'> & { readonly policy?: string | undefined };
+
+const PERIOD_MS = 90 * 86_400_000;
 const USES: Filter = { kind: 'key-use', decision: 'allow', operation: OPERATIONS };
 
 export function addAccessReview(audit: Command, context: CliContext): void {
   commandsOf(audit, context)('access-review', {
-    summary: 'find unused permissions, or who has power over a key',
+    summary: 'find unused permissions, or show the powers over a key or of a person',
     description:
-      'Compare the key access that the policy permits with the uses in the audit log, listing unused permissions first, then approvers and roles. With --key, show who has power over one key now. Whatever is frozen is marked. Requires a role that can read the whole log. Without --key, exit code 5 if the period starts before the log does, or a broker of the cluster was not read.',
+      'Compare the key access that the policy permits with the uses in the audit log, listing unused permissions first, then approvers and roles. With --key, show who has power over one key now. With --person, show what one person can do under all the names that the policy links. Whatever is frozen is marked. Requires a role that can read the whole log. Without --key or --person, exit code 5 if the period starts before the log does, or a broker of the cluster was not read. With --at, exit code 5 if a part of the access at that time is not known.',
     options: OPTIONS,
-    examples: ['lastmile audit access-review --since 90d', 'lastmile audit access-review --key payments/jwt'],
+    examples: [
+      'lastmile audit access-review --since 90d',
+      'lastmile audit access-review --key payments/jwt',
+      'lastmile audit access-review --person alice',
+      'lastmile audit access-review --key payments/jwt --at 2026-03-01',
+    ],
     connection: HISTORY,
-    async run(opened, { flags }): Promise<Review> {
-      const { key } = flags;
-      if (key === undefined) return await review(context, flags, opened);
-      return await reviewKey(context, { ...flags, key }, opened);
+    async run(opened, { flags }): Promise<Answer> {
+      const { at } = flags;
+      if (at === undefined) return await reviewOf(context, flags, opened);
+      const ofThatTime = { ...flags, policy: undefined };
+      return await reviewAt(context, { ...flags, at }, opened, (past) =>
+        reviewOf(context, ofThatTime, opened, past),
+      );
     },
-    text: (report, input) => textOf(input.context, report, keyReviewText),
-    brief: (report, input) => textOf(input.context, report, keyReviewScreen),
+    text: (report, input) => headOf(report) + textOf(input.context, report, keyReviewText, personText),
+    brief: (report, input) => headOf(report) + textOf(input.context, report, keyReviewScreen, personScreen),
     verdict: (report) => 'gaps' in report && requireComplete(report.gaps),
   });
 }
 
-function textOf(context: CliContext, report: Review, keyText: typeof keyReviewText): string {
+function reviewOf(
+  context: CliContext,
+  flags: Flags,
+  opened: OpenHistory,
+  past?: PastInputs,
+): Promise<Review> {
+  const { key, person } = flags;
+  if (person !== undefined) return reviewPerson(context, { ...flags, person }, opened, past);
+  if (key === undefined) return review(context, flags, opened, past);
+  return reviewKey(context, { ...flags, key }, opened, past);
+}
+
+/** The comparison with use prints its own gaps. */
+function headOf(report: Answer): string {
+  if (!('at' in report)) return '';
+  return pastHeading(report) + ('unusedRules' in report ? '' : pastCaveats(report));
+}
+
+function textOf(
+  context: CliContext,
+  report: Answer,
+  keyText: typeof keyReviewText,
+  textOfPerson: typeof personText,
+): string {
+  if ('hasPolicy' in report) return withoutPolicyText(report);
+  if ('person' in report) return textOfPerson(report);
   if (!('key' in report)) return reviewText(context, report);
   return report.unknownNames === undefined ? keyText(report) : unknownNamesText(report.unknownNames);
 }
 
-async function review(context: CliContext, flags: FlagsOf<typeof OPTIONS>, { history, client }: OpenHistory) {
-  const { since = timeOrAgo('90d') } = flags;
-  const access = await client?.audit('GetAccess', {});
+async function review(context: CliContext, flags: Flags, { history, client }: OpenHistory, past?: Access) {
+  const { at: until } = flags;
+  const end = until === undefined ? Date.now() : Date.parse(until);
+  const { since = new Date(Math.max(0, end - PERIOD_MS)).toISOString() } = flags;
+  const access = past ?? (await client?.audit('GetAccess', {}));
   const { loaded, hash } = await reviewedPolicy(context, flags.policy, access);
   const about = 'visible-entries';
-  const report = await reviewPeriod(history, { about, since }, (log) => compare(log, loaded, access, since));
+  const report = await reviewPeriod(history, { about, since, until }, (log) =>
+    compare(log, loaded, access, { since, until }),
+  );
   const ever = verdictOf(await history.gaps({ about }), 'absence');
-  return { policy: hash, since, ...report, isWholeHistory: ever.status === 'complete' };
+  const keysFrom = past ? 'history' : report.keysFrom;
+  return { policy: hash, since, ...report, keysFrom, isWholeHistory: ever.status === 'complete' };
 }
 
-async function compare(log: LogQueries, loaded: LoadedPolicy, access: Access | undefined, since: string) {
+async function compare(
+  log: LogQueries,
+  loaded: LoadedPolicy,
+  access: Access | undefined,
+  period: ReviewedPeriod,
+) {
+  const { until } = period;
   const {
     groups: subjects,
     total: _entries,
     start: _start,
     ...coverage
-  } = await countAll(log, {}, ['workload']);
-  /** Returns each group's count within the period, and its latest use at any time. */
+  } = await countAll(log, { until }, ['workload']);
+  /** Returns each group's count within the period, and its latest use before the period's end. */
   const activity = async (filter: Filter, by: readonly Dimension[]) => {
     const range = { before: coverage.logSize };
-    const recent = await countAll(log, { ...filter, since }, by, range);
+    const recent = await countAll(log, { ...filter, ...period }, by, range);
     const counts = new Map(recent.groups.map(({ values, count }) => [values.join('\n'), count]));
-    const { groups } = await countAll(log, filter, by, range);
+    const { groups } = await countAll(log, { ...filter, until }, by, range);
     return groups.map(({ values, lastAt }) => ({
       values,
       uses: counts.get(values.join('\n')) ?? 0,
@@ -124,7 +186,7 @@ async function compare(log: LogQueries, loaded: LoadedPolicy, access: Access | u
   const rules = new Map(
     (await activity(USES, ['rule'])).map(({ values: [rule = ''], ...used }) => [rule, used]),
   );
-  await addMigrations(log, model.permissions, since, { usage, rules });
+  await addMigrations(log, model.permissions, period, { usage, rules });
   const seen: SeenAccess = {
     workloads: [...subjects.flatMap(({ values }) => values), ...usage.map(({ workload }) => workload)].filter(
       (id) => id.startsWith('spiffe://'),
@@ -143,14 +205,19 @@ async function compare(log: LogQueries, loaded: LoadedPolicy, access: Access | u
     frozenRules: model.frozen.all.filter(({ kind }) => kind === 'rule').map(({ subject }) => subject),
     ...reviewAccess(model, seen),
     approvals: model.approvals(),
-    roles: loaded.roles.map(({ id, members }) => ({
-      role: id,
-      members: members.map(({ text }) => text),
-      holders: members.map((member) => model.holderOf(member)),
-      active: acts
+    approvingAdministrators: model.approvingAdministrators(),
+    roles: loaded.roles.map(({ id, members }) => {
+      const active = acts
         .filter(({ values: [role], uses }) => role === id && uses > 0)
-        .map(({ values: [, member] }) => member),
-    })),
+        .map(({ values: [, member = ''] }) => member);
+      return {
+        role: id,
+        members: members.map(({ text }) => text),
+        holders: members.map((member) => model.holderOf(member)),
+        active,
+        formerlyActive: active.filter((member) => !model.policy.ownRoles(member).includes(id)),
+      };
+    }),
   };
 }
 
@@ -158,7 +225,7 @@ async function compare(log: LogQueries, loaded: LoadedPolicy, access: Access | u
 async function addMigrations(
   log: LogQueries,
   permissions: Permissions,
-  since: string,
+  { since, until }: ReviewedPeriod,
   { usage, rules }: { usage: Usage[]; rules: Map<string, Activity> },
 ): Promise<void> {
   const granted = new Map<string, Permission[]>();
@@ -187,6 +254,7 @@ async function addMigrations(
   const isWanted = (one: Migrator) =>
     mayRead(one, 'decrypt-raw') || (mayRead(one, 'decrypt') && looksUnused(one));
   for await (const { spiffeId: workload, key, entry, read } of findMigrations(log, undefined, isWanted)) {
+    if (until !== undefined && entry.time >= until) continue;
     const id = `${workload} ${key} ${read}`;
     reads.set(id, { workload, key, operation: read, ...withUse(entry.time, reads.get(id)) });
     for (const operation of [read, 're-encrypt']) {
@@ -219,90 +287,4 @@ async function inferredAbilities(log: LogQueries): Promise<KeyAbility[]> {
       return { key, operation, algorithms, rawSigning };
     });
   });
-}
-
-function reviewText(context: CliContext, report: Awaited<ReturnType<typeof review>>): string {
-  const { unusedRules, unused, used, unrecorded, since, logBegins } = report;
-  const head = ['WORKLOAD', 'OPERATION', 'KEY', 'USES', 'LAST USED'];
-  const last = (time: string): string => time || (report.isWholeHistory ? 'never' : 'not in the log');
-  const isComplete = report.gaps.length === 0;
-  const label = isComplete ? 'Unused' : 'Possibly unused';
-  const named = (rule: string): string => (report.frozenRules.includes(rule) ? `${rule} (frozen)` : rule);
-  const cells = ({ workload, operation, key, uses, lastUsed }: Usage) => [
-    workload,
-    operation,
-    key || '-',
-    uses,
-    last(lastUsed),
-  ];
-  const withRules = (row: (typeof used)[number]) => {
-    const marked = (name: string, marks: Readonly<Record<string, string>>): string =>
-      withMarks(
-        name,
-        row.frozen.flatMap((kind) => marks[kind] ?? []),
-      );
-    const workload = marked(row.workload, { workload: 'frozen', 'trust-domain': 'trust domain frozen' });
-    const key = marked(row.key, { key: 'frozen' });
-    return [...cells({ ...row, workload, key }), marked(row.rules.map(named).join(', '), FROZEN_TERMS)];
-  };
-  return [
-    incompleteText(report.gaps),
-    fields([
-      ['policy', report.policy],
-      ['since', logBegins > since ? `${logBegins}, where the log begins (requested: ${since})` : since],
-      [
-        'permissions',
-        `${unused.length} ${label.toLowerCase()}, ${used.length} used, ${unrecorded.length} for verify, which is not audited`,
-      ],
-      [
-        'keys',
-        report.keysFrom === 'log'
-          ? 'all keys named in the log, in any state; a copy does not show what is frozen'
-          : 'those with a usable version; whatever is frozen is marked',
-      ],
-    ]),
-    coverageText(report),
-    section(context, 'Freezes', ['KIND', 'SUBJECT'], report.frozen, ({ kind, subject }) => [
-      kind,
-      `${subject} (frozen)`,
-    ]),
-    section(context, `${label} rules`, ['RULE', 'LAST USED', 'NOTE'], unusedRules, (one) => [
-      named(one.rule),
-      last(one.lastUsed),
-      one.isEmergency ? 'for emergencies' : '',
-    ]),
-    unusedRules.length === 0 || !isComplete
-      ? ''
-      : `${commandName('freeze')} suspends a rule until it is unfrozen; set \`dormant-after\` on a rule to freeze it automatically.\n`,
-    section(context, `${label} permissions`, [...head, 'RULES'], unused, withRules),
-    section(
-      context,
-      'Wildcards, which can also match workloads not listed here',
-      ['RULE', 'PATTERN', 'KNOWN WORKLOADS'],
-      report.wildcards,
-      (one) => [
-        named(one.rule),
-        withMarks(one.pattern, one.frozen.length > 0 ? ['trust domain frozen'] : []),
-        one.known,
-      ],
-    ),
-    section(context, 'Used, but no longer permitted', head, report.withdrawn, cells),
-    section(context, 'Used permissions', [...head, 'RULES'], used, withRules),
-    section(context, 'Approvers', ['RULE', 'APPROVERS', 'QUORUM'], report.approvals, (one) => [
-      named(one.rule),
-      approverNames(one).join(', '),
-      withMarks(one.quorum, one.canBeMet ? [] : ['too many are frozen to meet it']),
-    ]),
-    section(
-      context,
-      'Roles',
-      ['ROLE', 'MEMBERS', 'CHANGED SOMETHING OR READ THE LOG'],
-      report.roles,
-      (one) => [
-        one.role,
-        one.holders.map((holder) => withMarks(holder.identity, marksOf(holder))).join(', '),
-        one.active.join(', ') || (isComplete ? 'nobody' : 'unknown'),
-      ],
-    ),
-  ].join('');
 }

@@ -3,23 +3,23 @@
 import { type Command, InvalidArgumentError } from 'commander';
 import type { AccessLine } from '../../../../../policy/diff/logged-lines.ts';
 import { keysOf } from '../../../../../policy/review/key-users.ts';
+import { powersBeyond } from '../../../../../policy/review/person-access.ts';
 import { spiffeIdOrUndefined } from '../../../../../policy/rule/scope.ts';
 import { authorText } from '../../../../audit/entry/policy-author.ts';
 import { type Gap, textsOf } from '../../../../audit/history/verdict.ts';
-import { LastmileError } from '../../../../client/transport/errors.ts';
-import { CliError } from '../../../../common/errors/cli-error.ts';
 import { formatTime } from '../../../document/format.ts';
 import { timeOrAgo } from '../../../input/time.ts';
 import { gapAdvice, requireCompleteListing } from '../../../investigation/query/gap-output.ts';
 import { ALSO, HISTORY, type OpenHistory } from '../../../investigation/query/open-history.ts';
-import { activeModel } from '../../../investigation/query/reviewed-policy.ts';
+import { modelIfReadable } from '../../../investigation/query/reviewed-policy.ts';
 import {
   type UnknownName,
   unknownNames,
   unknownNamesJson,
   unknownNameText,
 } from '../../../investigation/query/unknown-names.ts';
-import { type Grant, grantsOf } from '../../../reports/grants.ts';
+import { type Grant, grantsOf } from '../../../reports/access-history/grants.ts';
+import { type LinkedPerson, notIncludedText } from '../../../reports/linked-powers.ts';
 import { storedPolicy } from '../../../reports/stored-policy.ts';
 import { commandsOf } from '../../../runner/runner.ts';
 import type { CliContext } from '../../../shared/context.ts';
@@ -38,7 +38,9 @@ interface Grants {
 }
 
 /** The keys that the workload can use now or is blocked from, the kinds of its own freezes, and its roles. */
-type Present = Readonly<Record<'usable' | 'blocked' | 'frozen' | 'roles', readonly string[]>>;
+type Present = Readonly<Record<'usable' | 'blocked' | 'frozen' | 'roles', readonly string[]>> & {
+  readonly linkedPeople: readonly LinkedPerson[];
+};
 
 /** The number of changes in a summary, and of the lines for each. */
 const BRIEF = 4;
@@ -93,24 +95,14 @@ function oneSpiffeId(text: string): string {
 }
 
 async function presentAccess({ client }: OpenHistory, workload: string): Promise<Present | undefined> {
-  try {
-    const access = await client?.audit('GetAccess', {});
-    if (access === undefined) return undefined;
-    const model = activeModel(access);
-    const roles = model.rolesOf(workload).map(({ id }) => id);
-    return {
-      ...keysOf(model, workload, model.permissions.of(workload)),
-      frozen: model.frozen.ofIdentity(workload),
-      roles,
-    };
-  } catch (error) {
-    // The changes need neither this method nor a policy that this release can load.
-    if (error instanceof CliError) return undefined;
-    if (error instanceof LastmileError && ['POLICY_DENIED', 'CONFLICT'].includes(error.reason)) {
-      return undefined;
-    }
-    throw error;
-  }
+  const model = await modelIfReadable(client);
+  if (model === undefined) return undefined;
+  return {
+    ...keysOf(model, workload, model.permissions.of(workload)),
+    frozen: model.frozen.ofIdentity(workload),
+    roles: model.rolesOf(workload).map(({ id }) => id),
+    linkedPeople: powersBeyond(model, workload),
+  };
 }
 
 /** False if only a wildcard matches the workload, which a mistyped name may do too. */
@@ -129,6 +121,7 @@ function grantsText(grants: Grants, most: number): string {
     ...textsOf(gaps).map((message) => paragraph('INCOMPLETE: ', message)),
     paragraph('', [conclusion(grants), ...unknown.map(unknownNameText)].join(' '), 2),
     now === undefined || unknown.length > 0 ? '' : paragraph('Now: ', presentText(now, most)),
+    notIncludedText(now?.linkedPeople ?? []),
     ...changes.slice(0, most).map((grant) => `\n${changeText(grant, workload, most)}`),
     older > 0 ? `\nand ${older} older; --details lists them\n` : '',
   ].join('');

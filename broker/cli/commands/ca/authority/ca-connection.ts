@@ -10,9 +10,13 @@ import { CliError, EXIT } from '../../../../common/errors/cli-error.ts';
 import { UnfinishedFiles } from '../../../../common/fs/unfinished-files.ts';
 import { readPemSourceSync, resolvePemSource } from '../../../../common/text/secret-path.ts';
 import type { LastmileConfig } from '../../../../server/config/config.ts';
+import {
+  type Deployment,
+  deploymentFromDirectory,
+  queryDeployment,
+} from '../../../broker-files/deployment.ts';
 import { type ConnectionFlags, withControlClient } from '../../../shared/connection.ts';
 import type { CliContext } from '../../../shared/context.ts';
-import { askSite, readSite, type Site } from '../../../site/site.ts';
 import { readCertificate, spiffeIdIn } from './identity-files.ts';
 import { type CaFlags, caFiles, type OwnCa, openCa } from './own-ca.ts';
 
@@ -21,23 +25,25 @@ type Use<T> = (client: ControlClient) => Promise<T>;
 const QUARTER_HOUR_IN_DAYS = 1 / 96;
 
 /** Asks the broker if it can. These commands must also work with a stopped broker or an unusable profile. */
-export async function findSite(context: CliContext, flags: ConnectionFlags): Promise<Site> {
+export async function findDeployment(context: CliContext, flags: ConnectionFlags): Promise<Deployment> {
   const hasConfig = existsSync(resolve(context.cwd, flags.instance, 'lastmile.yaml'));
   try {
     if (hasIdentity(context, flags)) {
-      return await withControlClient(context, flags, (client) => askSite(context, flags.instance, client));
+      return await withControlClient(context, flags, (client) =>
+        queryDeployment(context, flags.instance, client),
+      );
     }
   } catch (error) {
     const isUnreachable = error instanceof LastmileError || error instanceof CliError;
     if (!hasConfig || !isUnreachable) throw error;
   }
-  const site = await readSite(context, flags.instance);
-  if (site.overlay === undefined && !existsSync(site.config.state)) {
+  const deployment = await deploymentFromDirectory(context, flags.instance);
+  if (deployment.overlay === undefined && !existsSync(deployment.config.state)) {
     context.warn?.(
-      `${site.config.state} does not exist: if the broker runs on another host, it will not see the files that change here`,
+      `${deployment.config.state} does not exist: if the broker runs on another host, it will not see the files that change here`,
     );
   }
-  return site;
+  return deployment;
 }
 
 export function selectsIdentity(context: CliContext, flags: ConnectionFlags): boolean {
@@ -57,7 +63,7 @@ export async function withAdministrator<T>(
 ): Promise<T> {
   if (hasIdentity(context, flags)) return withControlClient(context, flags, use);
   if (!existsSync(caFiles(context, flags).keyFile)) return withControlClient(context, flags, use);
-  const { config } = await readSite(context, flags.instance);
+  const { config } = await deploymentFromDirectory(context, flags.instance);
   return withCaClient(context, flags, { config, ca: await openCa(context, flags) }, use);
 }
 

@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { PassThrough } from 'node:stream';
 import { afterAll, expect, test } from 'vitest';
 import { findDevelopmentRoot } from '../../../../common/config/file-checks.ts';
-import { createCa, issueX509Svid } from '../../../../server/dev/pki.ts';
+import { createCa, issueX509Svid } from '../../../../server/ca/pki.ts';
 import { identityFiles } from './identity-files.ts';
 import { isIssuedBy, openCa } from './own-ca.ts';
 import { readPassphrase } from './passphrase.ts';

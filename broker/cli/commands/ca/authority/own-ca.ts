@@ -109,7 +109,7 @@ export async function openCa(
     });
   const passphrase =
     known ?? typed.get(context)?.get(keyFile) ?? (await readPassphrase(context, passphraseFile, isNew));
-  const pki = await import('../../../../server/dev/pki.ts');
+  const pki = await import('../../../../server/ca/pki.ts');
   if (isNew) {
     // Some TLS libraries try only the first root with the issuer's name, and a successor shares a bundle with this CA.
     const name = `${BOOTSTRAP_CA_NAME} ${randomBytes(4).toString('hex')}`;

@@ -7,7 +7,7 @@ import { CliError, EXIT } from '../../../../common/errors/cli-error.ts';
 import { shareWithBroker } from '../../../../common/fs/broker-files.ts';
 import { readTextSync } from '../../../../common/text/read-file.ts';
 import type { KeyVersion__Output } from '../../../../proto/gen/lastmile/v1/KeyVersion.ts';
-import { createTrustAnchor } from '../../../../server/dev/trust-anchor.ts';
+import { createTrustAnchor } from '../../../../server/ca/trust-anchor.ts';
 import { derItems } from '../../../input/der-items.ts';
 import { writeFiles } from '../../../shared/write-files.ts';
 import { parsed } from '../../ca/authority/own-ca.ts';

@@ -4,11 +4,11 @@ import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { CliError, EXIT } from '../../../../common/errors/cli-error.ts';
 import { readTextSync } from '../../../../common/text/read-file.ts';
-import { isPemText, resolvePemSource } from '../../../../common/text/secret-path.ts';
+import { isPemText } from '../../../../common/text/secret-path.ts';
 import type { CliContext } from '../../../shared/context.ts';
 import { json } from '../../../shared/output.ts';
 import { requireProfileField, validateClientProfile } from '../../../shared/profile.ts';
-import { bundleField, findProfile, operatorProfile } from '../../workload/client-files.ts';
+import { bundleField, bundleSource, findProfile, operatorProfile } from '../../workload/client-files.ts';
 import type { Instance } from '../../workload/instance.ts';
 import { PEOPLE_KEY, PERSON_PROFILE, type SsoFlags } from './flags.ts';
 
@@ -67,13 +67,12 @@ export function planLoginProfile(
 
 function connectionFields(context: CliContext, instance: Instance, flags: SsoFlags): object {
   const operator = operatorProfile(context, instance, flags);
-  const bundle =
-    flags.trustBundle ?? requireProfileField(operator, 'trustBundle', 'give it with --trust-bundle');
+  const bundle = bundleSource(context, flags, operator);
   return {
     target: flags.target ?? requireProfileField(operator, 'target', 'give it with --target'),
     control: flags.control ?? requireProfileField(operator, 'control', 'give it with --control'),
     controls: operator.controls,
     brokerId: flags.brokerId ?? requireProfileField(operator, 'brokerId'),
-    trustBundle: bundleField(instance.config.directory, resolvePemSource(context.cwd, bundle)),
+    trustBundle: bundleField(instance.config.directory, bundle),
   };
 }

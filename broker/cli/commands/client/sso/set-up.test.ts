@@ -4,9 +4,9 @@ import { generateKeyPairSync, X509Certificate } from 'node:crypto';
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { afterAll, beforeEach, expect, it } from 'vitest';
 import { stringify } from 'yaml';
-import { CommandLine } from '../../../../../test/fakes/command-line.ts';
-import { SMALLEST_CONFIG } from '../../../../../test/fakes/smallest-config.ts';
-import { createTrustAnchor } from '../../../../server/dev/trust-anchor.ts';
+import { CommandLine } from '../../../../../test/fakes/commands/command-line.ts';
+import { SMALLEST_CONFIG } from '../../../../../test/fakes/instance/smallest-config.ts';
+import { createTrustAnchor } from '../../../../server/ca/trust-anchor.ts';
 import { policyHash } from '../../../../server/policy/history.ts';
 
 const cli = await CommandLine.start();

@@ -1,6 +1,7 @@
 import fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { windowsExecutable, windowsInstaller } from '../../../../../test/counterparts/unsigned-files.ts';
+import { textForms } from '../../../../../test/fakes/commands/text-forms.ts';
 import {
   apk,
   ber,
@@ -12,8 +13,7 @@ import {
   signerInfo,
   TIMESTAMP,
   zip,
-} from '../../../../../test/fakes/signed-files.ts';
-import { textForms } from '../../../../../test/fakes/text-forms.ts';
+} from '../../../../../test/fakes/releases/signed-files.ts';
 import { encodeDer } from '../../../../common/text/der.ts';
 import { KeptStream } from '../input-file.ts';
 import { bytesOf, MIB } from './reader.ts';

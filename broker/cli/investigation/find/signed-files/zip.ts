@@ -16,6 +16,8 @@ const ZIP64_END_BYTES = 56 + 20;
 const MAX_COMMENT_BYTES = 0xffff;
 const IN_ZIP64_FIELD = 0xffffffff;
 const STORED = 0;
+const DEFLATED = 8;
+const ENCRYPTED_FLAG = 1;
 const MAX_DIRECTORY_BYTES = 64 * MIB;
 const MAX_ENTRY_BYTES = MIB;
 
@@ -28,6 +30,11 @@ interface ZipDirectory {
 
 export interface ZipEntry {
   readonly name: string;
+  /** The unpacked size, which may be false. It is 2^32 - 1 if only the ZIP64 field has it. */
+  readonly statedSize: number;
+  readonly isEncrypted: boolean;
+  /** Whether the entry is stored or deflated. */
+  readonly hasKnownMethod: boolean;
   /** @throws UnreadableError if the entry is damaged, encrypted or too large */
   content(): Buffer;
 }
@@ -64,7 +71,13 @@ export function* zipEntries(file: FileBytes, { start, length, shift }: ZipDirect
     const nameEnd = 46 + header.readUInt16LE(28);
     const extraEnd = nameEnd + header.readUInt16LE(30);
     const name = header.toString('utf8', 46, nameEnd);
-    yield { name, content: () => contentOf(file, header, header.subarray(nameEnd, extraEnd), shift) };
+    yield {
+      name,
+      statedSize: header.readUInt32LE(24),
+      isEncrypted: (header.readUInt16LE(8) & ENCRYPTED_FLAG) !== 0,
+      hasKnownMethod: [STORED, DEFLATED].includes(header.readUInt16LE(10)),
+      content: () => contentOf(file, header, header.subarray(nameEnd, extraEnd), shift),
+    };
     at += extraEnd + header.readUInt16LE(32);
   }
 }

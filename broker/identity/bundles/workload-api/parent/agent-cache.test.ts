@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest';
-import { bundleJson, jwtKey } from '../../../../../test/fakes/bundles.ts';
+import { bundleJson, jwtKey } from '../../../../../test/fakes/identity/bundles.ts';
 import { createTestPki } from '../../../../../test/fakes/pki.ts';
 import { MAX_BUNDLE_LENGTH, type Update } from '../protocol.ts';
 import { AgentCache } from './agent-cache.ts';

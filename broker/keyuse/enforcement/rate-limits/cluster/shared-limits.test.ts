@@ -5,9 +5,9 @@
 import fc from 'fast-check';
 import { afterEach, describe, expect, test } from 'vitest';
 import type { Limit } from '../../../../../policy/decision.ts';
-import { ABSENCE } from '../../../../../test/fakes/absences.ts';
-import { MemoryCluster, type MemoryMember, once } from '../../../../../test/fakes/memory-cluster.ts';
-import { runsOf } from '../../../../../test/fakes/property-runs.ts';
+import { ABSENCE } from '../../../../../test/fakes/cluster/absences.ts';
+import { MemoryCluster, type MemoryMember, once } from '../../../../../test/fakes/cluster/memory-cluster.ts';
+import { runsOf } from '../../../../../test/fakes/runner/property-runs.ts';
 import { Failure } from '../../../../common/errors/failure.ts';
 import { portOf } from '../../../../state/sqlite/port.ts';
 import { AbsenceRows } from '../../../../state/tables/absence-rows.ts';

@@ -40,6 +40,8 @@ import type { CreateKeyRequest as _lastmile_v1_CreateKeyRequest, CreateKeyReques
 import type { CreateKeyResponse as _lastmile_v1_CreateKeyResponse, CreateKeyResponse__Output as _lastmile_v1_CreateKeyResponse__Output } from '../../lastmile/v1/CreateKeyResponse.ts';
 import type { DeactivateKeyVersionRequest as _lastmile_v1_DeactivateKeyVersionRequest, DeactivateKeyVersionRequest__Output as _lastmile_v1_DeactivateKeyVersionRequest__Output } from '../../lastmile/v1/DeactivateKeyVersionRequest.ts';
 import type { DeactivateKeyVersionResponse as _lastmile_v1_DeactivateKeyVersionResponse, DeactivateKeyVersionResponse__Output as _lastmile_v1_DeactivateKeyVersionResponse__Output } from '../../lastmile/v1/DeactivateKeyVersionResponse.ts';
+import type { DeclarePinChangeRequest as _lastmile_v1_DeclarePinChangeRequest, DeclarePinChangeRequest__Output as _lastmile_v1_DeclarePinChangeRequest__Output } from '../../lastmile/v1/DeclarePinChangeRequest.ts';
+import type { DeclarePinChangeResponse as _lastmile_v1_DeclarePinChangeResponse, DeclarePinChangeResponse__Output as _lastmile_v1_DeclarePinChangeResponse__Output } from '../../lastmile/v1/DeclarePinChangeResponse.ts';
 import type { DestroyKeyVersionRequest as _lastmile_v1_DestroyKeyVersionRequest, DestroyKeyVersionRequest__Output as _lastmile_v1_DestroyKeyVersionRequest__Output } from '../../lastmile/v1/DestroyKeyVersionRequest.ts';
 import type { DestroyKeyVersionResponse as _lastmile_v1_DestroyKeyVersionResponse, DestroyKeyVersionResponse__Output as _lastmile_v1_DestroyKeyVersionResponse__Output } from '../../lastmile/v1/DestroyKeyVersionResponse.ts';
 import type { DiffConfigurationRequest as _lastmile_v1_DiffConfigurationRequest, DiffConfigurationRequest__Output as _lastmile_v1_DiffConfigurationRequest__Output } from '../../lastmile/v1/DiffConfigurationRequest.ts';
@@ -352,6 +354,15 @@ export interface AdminClient extends grpc.Client {
   deactivateKeyVersion(argument: _lastmile_v1_DeactivateKeyVersionRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_DeactivateKeyVersionResponse__Output>): grpc.ClientUnaryCall;
   deactivateKeyVersion(argument: _lastmile_v1_DeactivateKeyVersionRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_DeactivateKeyVersionResponse__Output>): grpc.ClientUnaryCall;
   deactivateKeyVersion(argument: _lastmile_v1_DeactivateKeyVersionRequest, callback: grpc.requestCallback<_lastmile_v1_DeactivateKeyVersionResponse__Output>): grpc.ClientUnaryCall;
+  
+  DeclarePinChange(argument: _lastmile_v1_DeclarePinChangeRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_DeclarePinChangeResponse__Output>): grpc.ClientUnaryCall;
+  DeclarePinChange(argument: _lastmile_v1_DeclarePinChangeRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_DeclarePinChangeResponse__Output>): grpc.ClientUnaryCall;
+  DeclarePinChange(argument: _lastmile_v1_DeclarePinChangeRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_DeclarePinChangeResponse__Output>): grpc.ClientUnaryCall;
+  DeclarePinChange(argument: _lastmile_v1_DeclarePinChangeRequest, callback: grpc.requestCallback<_lastmile_v1_DeclarePinChangeResponse__Output>): grpc.ClientUnaryCall;
+  declarePinChange(argument: _lastmile_v1_DeclarePinChangeRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_DeclarePinChangeResponse__Output>): grpc.ClientUnaryCall;
+  declarePinChange(argument: _lastmile_v1_DeclarePinChangeRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_DeclarePinChangeResponse__Output>): grpc.ClientUnaryCall;
+  declarePinChange(argument: _lastmile_v1_DeclarePinChangeRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_DeclarePinChangeResponse__Output>): grpc.ClientUnaryCall;
+  declarePinChange(argument: _lastmile_v1_DeclarePinChangeRequest, callback: grpc.requestCallback<_lastmile_v1_DeclarePinChangeResponse__Output>): grpc.ClientUnaryCall;
   
   DestroyKeyVersion(argument: _lastmile_v1_DestroyKeyVersionRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_DestroyKeyVersionResponse__Output>): grpc.ClientUnaryCall;
   DestroyKeyVersion(argument: _lastmile_v1_DestroyKeyVersionRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_DestroyKeyVersionResponse__Output>): grpc.ClientUnaryCall;
@@ -1024,6 +1035,8 @@ export interface AdminHandlers extends grpc.UntypedServiceImplementation {
   
   DeactivateKeyVersion: grpc.handleUnaryCall<_lastmile_v1_DeactivateKeyVersionRequest__Output, _lastmile_v1_DeactivateKeyVersionResponse>;
   
+  DeclarePinChange: grpc.handleUnaryCall<_lastmile_v1_DeclarePinChangeRequest__Output, _lastmile_v1_DeclarePinChangeResponse>;
+  
   DestroyKeyVersion: grpc.handleUnaryCall<_lastmile_v1_DestroyKeyVersionRequest__Output, _lastmile_v1_DestroyKeyVersionResponse>;
   
   DiffConfiguration: grpc.handleUnaryCall<_lastmile_v1_DiffConfigurationRequest__Output, _lastmile_v1_DiffConfigurationResponse>;
@@ -1186,6 +1199,7 @@ export interface AdminDefinition extends grpc.ServiceDefinition {
   CreateCsr: MethodDefinition<_lastmile_v1_CreateCsrRequest, _lastmile_v1_CreateCsrResponse, _lastmile_v1_CreateCsrRequest__Output, _lastmile_v1_CreateCsrResponse__Output>
   CreateKey: MethodDefinition<_lastmile_v1_CreateKeyRequest, _lastmile_v1_CreateKeyResponse, _lastmile_v1_CreateKeyRequest__Output, _lastmile_v1_CreateKeyResponse__Output>
   DeactivateKeyVersion: MethodDefinition<_lastmile_v1_DeactivateKeyVersionRequest, _lastmile_v1_DeactivateKeyVersionResponse, _lastmile_v1_DeactivateKeyVersionRequest__Output, _lastmile_v1_DeactivateKeyVersionResponse__Output>
+  DeclarePinChange: MethodDefinition<_lastmile_v1_DeclarePinChangeRequest, _lastmile_v1_DeclarePinChangeResponse, _lastmile_v1_DeclarePinChangeRequest__Output, _lastmile_v1_DeclarePinChangeResponse__Output>
   DestroyKeyVersion: MethodDefinition<_lastmile_v1_DestroyKeyVersionRequest, _lastmile_v1_DestroyKeyVersionResponse, _lastmile_v1_DestroyKeyVersionRequest__Output, _lastmile_v1_DestroyKeyVersionResponse__Output>
   DiffConfiguration: MethodDefinition<_lastmile_v1_DiffConfigurationRequest, _lastmile_v1_DiffConfigurationResponse, _lastmile_v1_DiffConfigurationRequest__Output, _lastmile_v1_DiffConfigurationResponse__Output>
   DismissCertificates: MethodDefinition<_lastmile_v1_DismissCertificatesRequest, _lastmile_v1_DismissCertificatesResponse, _lastmile_v1_DismissCertificatesRequest__Output, _lastmile_v1_DismissCertificatesResponse__Output>

@@ -23,6 +23,7 @@ export interface AnomalyFinding {
   'alertReason'?: (string);
   'notified'?: (string)[];
   'expected'?: (string);
+  'network'?: (string);
 }
 
 export interface AnomalyFinding__Output {
@@ -46,4 +47,5 @@ export interface AnomalyFinding__Output {
   'alertReason': (string);
   'notified': (string)[];
   'expected': (string);
+  'network': (string);
 }

@@ -28,6 +28,7 @@ export interface Approval {
   'blocked'?: (string);
   'openBranches'?: (_lastmile_v1_ApprovalBranch)[];
   'waitsUntil'?: (string);
+  'closedAt'?: (string);
 }
 
 export interface Approval__Output {
@@ -53,4 +54,5 @@ export interface Approval__Output {
   'blocked': (string);
   'openBranches': (_lastmile_v1_ApprovalBranch__Output)[];
   'waitsUntil': (string);
+  'closedAt': (string);
 }

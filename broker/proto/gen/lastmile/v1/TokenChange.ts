@@ -15,6 +15,7 @@ export interface TokenChange {
   'inCluster'?: (boolean);
   'othersBehind'?: (string)[];
   'othersRunning'?: (boolean);
+  'pinInUse'?: (string);
 }
 
 export interface TokenChange__Output {
@@ -31,4 +32,5 @@ export interface TokenChange__Output {
   'inCluster': (boolean);
   'othersBehind': (string)[];
   'othersRunning': (boolean);
+  'pinInUse': (string);
 }

@@ -39,6 +39,9 @@ export interface TokenStatus {
   'passedSelfTests'?: (number | string | Long);
   'marks'?: (string)[];
   'keysLeftSlow'?: (string)[];
+  'pinState'?: (string);
+  'pinSince'?: (string);
+  'pinBasis'?: (string);
 }
 
 export interface TokenStatus__Output {
@@ -78,4 +81,7 @@ export interface TokenStatus__Output {
   'passedSelfTests': (number);
   'marks': (string)[];
   'keysLeftSlow': (string)[];
+  'pinState': (string);
+  'pinSince': (string);
+  'pinBasis': (string);
 }

@@ -84,7 +84,10 @@ class Client:
         self.close()
 
     def close(self) -> None:
-        """Ends this process's connections. Calls in flight and later ones fail with CLIENT_CLOSED."""
+        """Waits up to 5 seconds for the calls in flight, and then ends this process's connections.
+
+        Calls that take longer, calls with `wait_for_approval` and later calls fail with CLIENT_CLOSED.
+        """
         self._transport.close()
 
     def sign(

@@ -3,6 +3,7 @@
 import contextlib
 import functools
 import os
+import socket
 import threading
 import time
 from collections.abc import Callable
@@ -16,7 +17,7 @@ from lastmile._fork import GATE
 from lastmile._green import close_channel, open_channel, start_thread, uses_greenlets
 from lastmile._identity import Identity
 from lastmile._profile import Target
-from lastmile._relay import Relay
+from lastmile._relay import Relay, shut_down
 from lastmile._tls import dial
 
 Response = TypeVar("Response", bound=Message)
@@ -70,6 +71,7 @@ class Connection:
         self.identity: Identity
         self._channel: grpc.Channel
         self._relay: Relay | None = None
+        self._dialling: socket.socket | None = None
         self._calls = 0
         self._owner = os.getpid()
         self._changed = threading.Condition()
@@ -108,11 +110,10 @@ class Connection:
         """Ends the connection now. The calls in flight fail with CONNECTION_LOST."""
         with self._changed:
             self.retire()
-            if self._relay is not None:
-                self._relay.cut()
+            self._cut()
 
     def close(self) -> None:
-        """Interrupts the connection, and waits for its resources. A dial that is still running cleans up later."""
+        """Interrupts the connection, and waits for its resources. The thread of an ended dial cleans up later."""
         self.interrupt()
         if self._relay is not None:
             # A signal handler may run in the thread of a call, which cannot end before the handler does.
@@ -121,8 +122,7 @@ class Connection:
     def abandon(self) -> None:
         """Ends a connection that no caller can reach. It takes no lock, so a finalizer may call it in any thread."""
         self.is_retired = True
-        if self._relay is not None:
-            self._relay.cut()
+        self._cut()
 
     def has_ended(self) -> bool:
         """Returns True once no call can be in flight."""
@@ -152,6 +152,18 @@ class Connection:
         """Unlike threads, greenlets go on in a forked child, where they must not touch the parent's channel."""
         return os.getpid() != self._owner
 
+    def _cut(self) -> None:
+        if self._relay is not None:
+            self._relay.cut()
+        elif self._dialling is not None and not self._is_inherited():
+            shut_down(self._dialling)
+
+    def _note_socket(self, dialling: socket.socket) -> None:
+        # In this order, either `_cut` sees the socket or this sees the flag.
+        self._dialling = dialling
+        if self.is_retired:
+            raise LastmileError("BROKER_UNREACHABLE", "the connection to the broker has ended")
+
     def _cut_if_unused(self) -> None:
         self._changed.notify_all()
         if self.is_retired and self._calls == 0 and self._relay is not None:
@@ -160,7 +172,7 @@ class Connection:
     def _run(self, target: Target, broker_id: str, load_identity: Callable[[], Identity], timeout: float) -> None:
         try:
             self.identity = load_identity()
-            stream = dial(target, broker_id, self.identity, timeout)
+            stream = dial(target, broker_id, self.identity, timeout, self._note_socket)
             with stream.socket, contextlib.closing(Relay(stream)) as relay:
                 self._serve(relay)
         except LastmileError as error:

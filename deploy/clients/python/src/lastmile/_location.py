@@ -3,6 +3,7 @@
 All clients have this rule. deploy/clients/secret-paths.json has its cases.
 """
 
+import codecs
 import re
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -45,6 +46,14 @@ def shown_name(name: str) -> str:
     return NOT_SHOWN if _CONTENT.search(name) or _looks_random(name) else name
 
 
+def normalize_text(content: bytes) -> bytes:
+    """Converts UTF-8, or UTF-16 with a byte-order mark, to UTF-8 with LF line ends."""
+    if content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
+        content = content.decode("utf-16", errors="replace").encode()
+    # Concatenated files can have a mark before each block.
+    return content.replace(codecs.BOM_UTF8, b"\n").replace(b"\r\n", b"\n").replace(b"\r", b"\n")
+
+
 @dataclass(frozen=True)
 class Location:
     """A file, or the PEM text that a profile has in its place. Neither it nor its errors print a secret."""
@@ -55,7 +64,11 @@ class Location:
     def __str__(self) -> str:
         return self.shown
 
-    def read(self, limit: int = -1) -> bytes:
+    def read(self) -> bytes:
+        """Like `read_bytes`, but returns normalized text."""
+        return normalize_text(self.read_bytes())
+
+    def read_bytes(self, limit: int = -1) -> bytes:
         """Returns the content, or raises an `OSError` without a file name."""
         if isinstance(self.value, bytes):
             return self.value

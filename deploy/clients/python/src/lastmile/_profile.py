@@ -67,7 +67,7 @@ def read_profile(name: str, instance: str | os.PathLike[str] | None, has_source:
     is_shown = shown_name(name) == name and looks_like_path(str(file))
     location = Location(str(file) if is_shown else NOT_SHOWN, file)
     try:
-        return _parse(json.loads(location.read()), directory, has_source)
+        return _parse(json.loads(location.read_bytes()), directory, has_source)
     except OSError as error:
         advice = "select its directory with `instance` or LASTMILE_INSTANCE"
         problem = f"cannot read the profile {location}: {error.strerror}; {advice}"

@@ -61,9 +61,9 @@ class Relay:
     def cut(self) -> None:
         """Makes `run` return, and fails the calls in flight. Any thread may call it."""
         self._is_cut = True
-        _shut_down(self._broker.socket)
+        shut_down(self._broker.socket)
         if self._local is not None:
-            _shut_down(self._local)
+            shut_down(self._local)
 
     def close(self) -> None:
         """Releases the address. The gRPC channel must be closed first."""
@@ -107,11 +107,12 @@ class Relay:
         with contextlib.suppress(OSError):
             while data := self._broker.receive():
                 local.sendall(data)
-        _shut_down(self._broker.socket)
-        _shut_down(local, socket.SHUT_WR)
+        shut_down(self._broker.socket)
+        shut_down(local, socket.SHUT_WR)
 
 
-def _shut_down(connection: socket.socket, how: int = socket.SHUT_RDWR) -> None:
+def shut_down(connection: socket.socket, how: int = socket.SHUT_RDWR) -> None:
+    """Wakes the threads that wait on the socket. It may be closed already."""
     with contextlib.suppress(OSError):
         connection.shutdown(how)
 

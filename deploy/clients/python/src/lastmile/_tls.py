@@ -8,7 +8,7 @@ import ssl
 import sys
 import tempfile
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import BestAvailableEncryption, Encoding, PrivateFormat
@@ -19,6 +19,9 @@ from lastmile._identity import Identity
 from lastmile._profile import Target
 
 CHUNK_BYTES = 64 * 1024
+
+# Receives each socket before it connects, so that another thread can end the dial. It may raise `LastmileError`.
+OnSocket = Callable[[socket.socket], None]
 
 # The alerts that concern the client's certificate (RFC 8446, section 6.2), by the end of OpenSSL's name.
 _ALERT_REASONS = {
@@ -40,13 +43,13 @@ class TlsStream:
     it. Closing the socket writes nothing, so a forked child can drop its copy without harm to the parent.
     """
 
-    def __init__(self, target: Target, context: ssl.SSLContext, timeout: float) -> None:
+    def __init__(self, target: Target, context: ssl.SSLContext, timeout: float, on_socket: OnSocket) -> None:
         self._incoming = ssl.MemoryBIO()
         self._outgoing = ssl.MemoryBIO()
         self._unread = b""
         with CRYPTO_LOCK:
             self._tls = context.wrap_bio(self._incoming, self._outgoing, server_hostname=target.host)
-        self.socket = socket.create_connection((target.host, target.port), timeout)
+        self.socket = _connect(target, timeout, on_socket)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self._deadline: float | None = time.monotonic() + timeout
         RESET_IN_CHILD.add(self)
@@ -106,14 +109,14 @@ class TlsStream:
             self._incoming.write(records)
 
 
-def dial(target: Target, broker_id: str, identity: Identity, timeout: float) -> TlsStream:
+def dial(target: Target, broker_id: str, identity: Identity, timeout: float, on_socket: OnSocket) -> TlsStream:
     """Returns a connection to the broker. No application data has been sent on it, also if this raises an error."""
     context = _context(identity)
     # A gateway that exits during the handshake looks like a rejection, but only a rejection repeats.
     for _ in range(2):
         try:
             with contextlib.ExitStack() as unless_accepted:
-                stream = TlsStream(target, context, timeout)
+                stream = TlsStream(target, context, timeout, on_socket)
                 unless_accepted.enter_context(stream.socket)
                 if stream.handshake(broker_id):
                     unless_accepted.pop_all()
@@ -122,6 +125,23 @@ def dial(target: Target, broker_id: str, identity: Identity, timeout: float) -> 
             raise _explain(error, target) from None
     advice = "its log says why, and a token without a certificate needs `attestation.self_signed: true`"
     raise LastmileError("SVID_UNTRUSTED", f"the broker at {target.text} refused our certificate; {advice}")
+
+
+def _connect(target: Target, timeout: float, on_socket: OnSocket) -> socket.socket:
+    """Like `socket.create_connection`, which reveals its socket only once that has connected."""
+    failure = OSError("the name has no address")
+    for family, kind, protocol, _, address in socket.getaddrinfo(target.host, target.port, type=socket.SOCK_STREAM):
+        try:
+            with contextlib.ExitStack() as unless_connected:
+                connection = unless_connected.enter_context(socket.socket(family, kind, protocol))
+                on_socket(connection)
+                connection.settimeout(timeout)
+                connection.connect(address)
+                unless_connected.pop_all()
+                return connection
+        except OSError as error:
+            failure = error
+    raise failure
 
 
 def _explain(error: Exception, target: Target) -> LastmileError:

@@ -21,6 +21,8 @@ _SHORT_CONNECT_SECONDS = 1.0
 _LONG_CONNECT_SECONDS = 10.0
 # The least time between failovers, in case every broker returns the same error.
 _FAILOVER_SECONDS = 1.0
+# How long `close` waits for the attempts in flight. It equals a call's default timeout.
+_CLOSE_SECONDS = 5.0
 # Errors that may affect only one broker.
 _FAILOVER_REASONS = ("STATE_UNAVAILABLE", "AUDIT_UNAVAILABLE", "TOKEN_UNREACHABLE", "DEADLINE_EXCEEDED")
 # Errors that a new credential may cure. CREDENTIAL_FROZEN is not among them, so that the caller sees it.
@@ -43,12 +45,24 @@ class Transport:
         self._has_green_lock = uses_greenlets()
         self._current: tuple[Connection, Attester] | None = None
         self._connections: list[Connection] = []
+        # For each attempt that `close` waits for, the event of its end and the ID of its thread.
+        self._awaited: dict[threading.Event, int] = {}
         self._target_index = RANDOM.randrange(len(self._profile.targets))
         self._connect_seconds = _SHORT_CONNECT_SECONDS
         self._failed_over_at = -math.inf
 
     def attempt(self, path: str, request: Message, kind: type[Response], deadline: float) -> Response:
         """Sends the request at most once."""
+        ended = threading.Event()
+        if not getattr(request, "wait_for_approval", False):
+            self._awaited[ended] = threading.get_ident()
+        try:
+            return self._attempt(path, request, kind, deadline)
+        finally:
+            self._awaited.pop(ended, None)
+            ended.set()
+
+    def _attempt(self, path: str, request: Message, kind: type[Response], deadline: float) -> Response:
         connection, attester = self._route()
         connection.wait_until_open(deadline)
         credential = ""
@@ -73,17 +87,27 @@ class Transport:
             self._changed.wait_for(lambda: self._is_closed, seconds)
 
     def close(self) -> None:
-        """Ends every connection, and with them the calls in flight."""
+        """Refuses new attempts, gives those in flight time to finish, and then ends every connection."""
         with self._changed:
             self._is_closed = True
             self._changed.notify_all()
-        for connection in self._connections:
-            connection.close()
+        try:
+            self._wait_for_attempts()
+        finally:
+            for connection in self._connections:
+                connection.close()
 
     def abandon(self) -> None:
         """Like `close`, for the garbage collector: it takes no lock and does not wait."""
         for connection in self._connections:
             connection.abandon()
+
+    def _wait_for_attempts(self) -> None:
+        deadline = time.monotonic() + _CLOSE_SECONDS
+        for ended, thread in self._awaited.copy().items():
+            # A signal handler may run in the thread of a call, which cannot end before the handler does.
+            if thread != threading.get_ident():
+                ended.wait(deadline - time.monotonic())
 
     def _route(self) -> tuple[Connection, Attester]:
         GATE.claim()

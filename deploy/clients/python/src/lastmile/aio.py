@@ -70,7 +70,7 @@ class Client:
         await self.close()
 
     async def close(self) -> None:
-        """Also closes the wrapped client. Calls in flight and later ones fail with CLIENT_CLOSED."""
+        """Also closes the wrapped client, which waits for calls in flight. Later calls fail with CLIENT_CLOSED."""
         self._is_closed = True
         self._threads.shutdown(wait=False)
         await asyncio.shield(asyncio.to_thread(self._client.close))

@@ -36,6 +36,8 @@ import lastmile.v1.ReEncryptRequest;
 import lastmile.v1.ReEncryptResponse;
 import lastmile.v1.SignStreamRequest;
 import lastmile.v1.SignStreamResponse;
+import lastmile.v1.VerifyMacRequest;
+import lastmile.v1.VerifyMacResponse;
 import org.bouncycastle.asn1.pkcs.PrivateKeyInfo;
 import org.bouncycastle.asn1.sec.ECPrivateKey;
 import org.bouncycastle.util.io.pem.PemObject;
@@ -126,6 +128,14 @@ class LastmileClientTest {
     public void mac(MacRequest request, StreamObserver<MacResponse> response) {
       caller.interrupt();
     }
+
+    /** Closes the client before it answers. */
+    @Override
+    public void verifyMac(VerifyMacRequest request, StreamObserver<VerifyMacResponse> response) {
+      client.close();
+      response.onNext(VerifyMacResponse.newBuilder().setValid(true).build());
+      response.onCompleted();
+    }
   }
 
   private void start(String serverId, Svid own, String keyPem) throws Exception {
@@ -180,6 +190,13 @@ class LastmileClientTest {
     var sec1 = new ECPrivateKey(bits, secret, info.getPrivateKeyAlgorithm().getParameters());
     start(BROKER, own, Issuer.pem(new PemObject("EC PRIVATE KEY", sec1.getEncoded())));
     assertEquals(3, client.encrypt("k", DATA, PATIENT).version());
+  }
+
+  @Test
+  void closeLetsCallsInFlightFinish() throws Exception {
+    start(BROKER, root);
+    assertTrue(client.verifyMac("k", DATA, DATA, PATIENT).valid());
+    assertEncryptFails(Reasons.CLIENT_CLOSED, Performed.NO, Option.requestId(new byte[16]));
   }
 
   @Test

@@ -1,0 +1,33 @@
+/** Tells the Overview about the period's most dangerous changes of access. */
+
+import { logsOf } from '../../../audit/query/multi-log.ts';
+import { notice } from '../../document/builders.ts';
+import type { Block, Inline } from '../../document/document.ts';
+import { formatCount } from '../../document/format.ts';
+import { accessChanges } from '../../reports/access-history/access-changes.ts';
+import type { Danger } from '../../reports/access-history/change-danger.ts';
+import { storedPolicy } from '../../reports/stored-policy.ts';
+import type { ViewRequest } from './view.ts';
+
+const MAX_SENTENCES = 2;
+const CHANGES: Inline = { text: 'Changes of access', href: '/access' };
+
+export async function accessNews({ client, log, period }: ViewRequest): Promise<Block[]> {
+  const { changes, gaps } = await accessChanges(logsOf(log), period, (hash) =>
+    storedPolicy([{ client }], hash),
+  );
+  const risks = changes.flatMap((change) => change.risks);
+  const news = (title: string, wanted: Danger): Block[] => {
+    const texts = [...new Set(risks.filter(({ danger }) => danger === wanted).map(({ text }) => text))];
+    if (texts.length === 0) return [];
+    const rest = texts.length - MAX_SENTENCES;
+    const more = rest > 0 ? `; and ${formatCount(rest)} more` : '';
+    return [notice('warning', [`${title}: ${texts.slice(0, MAX_SENTENCES).join('; ')}${more}. `, CHANGES])];
+  };
+  const unread = notice('warning', ['Some changes of the policy could not be read in full. ', CHANGES]);
+  return [
+    ...news('A quorum or deny rule was weakened in this period', 'lost-control'),
+    ...news('New administrator in this period', 'new-administrator'),
+    ...(gaps.length > 0 ? [unread] : []),
+  ];
+}

@@ -1,0 +1,208 @@
+/** Describes one change of access: its differences, their dangers, and the same in sentences. */
+
+import { isCaveat } from '../../../../policy/diff/logged-lines.ts';
+import type { FactDifference } from '../../../../policy/review/access-facts.ts';
+import { sentenceOf } from '../../../../policy/review/fact-sentences.ts';
+import { authorshipOf } from '../../../audit/entry/policy-author.ts';
+import { type Change, describeChange, listOf } from '../log-records.ts';
+import {
+  byDanger,
+  type Danger,
+  dangerOf,
+  Gains,
+  type Risk,
+  riskOf,
+  trustRisks,
+  workloadRisks,
+} from './change-danger.ts';
+import { MANIFEST } from './deployments.ts';
+import { type Comparison, compareModels } from './differences.ts';
+import { loggedAdministrators, loggedPolicyRisks } from './logged-risks.ts';
+import type { PastPolicies } from './past-policies.ts';
+import { CAUGHT_UP, FIRST_POLICY, isCatchUp, policyLines } from './policy-changes.ts';
+import { beneficiariesOf, Names } from './self-grants.ts';
+import { type AccessStep, isFreezeEntry } from './steps.ts';
+
+interface Difference extends FactDifference {
+  /** A sentence, which ends with the marks below. */
+  readonly text: string;
+  readonly danger: Danger;
+  /** True if whoever gains by it made, announced or proposed the change, under any of their linked names. */
+  readonly isSelfGrant: boolean;
+  /** True if whoever gains by it is among the change's approvers. */
+  readonly isSelfApproved: boolean;
+}
+
+export interface Description {
+  /** For people, most dangerous first. Never empty. */
+  readonly sentences: readonly string[];
+  /** What turns the access model before the change into the one after it. Null if one of them is not known. */
+  readonly differences: readonly Difference[] | null;
+  /** As `policy diff` and `config diff` print them, with keys and JSON. An indented line is a field of the item above it. */
+  readonly lines: readonly string[];
+  /** Most dangerous first. */
+  readonly risks: readonly Risk[];
+  /** If false, one of the `lines` says what is missing. */
+  readonly isComplete: boolean;
+}
+
+export interface FoundChange {
+  readonly change: Change;
+  /** Undefined for a change outside the access model, such as that of a cluster's members. */
+  readonly step?: AccessStep | undefined;
+}
+
+export const SELF_GRANT = 'a grant to oneself';
+const SELF_APPROVED = 'approved by whoever gains by it';
+const FROM_LINES = "these are the logged lines: without the policies' texts, no grant to oneself is marked";
+const WORKLOAD_LINE = /^spiffe:\S+ /;
+const KEEPS_LINE = /^spiffe:\S+ keeps /;
+
+export async function describeChangeOfAccess(
+  { change, step }: FoundChange,
+  approvedBy: readonly string[],
+  policies: PastPolicies,
+): Promise<Description> {
+  if (step === undefined) {
+    return { sentences: [describeChange(change)], differences: [], lines: [], risks: [], isComplete: true };
+  }
+  const isFiles = step.cause.kind === MANIFEST.kind;
+  const lines = isFiles ? listOf(change.detail['lines']).map(String) : await policyLines(step, policies);
+  const comparison = await compareModels(step, policies);
+  const differences = comparison && (await marked(comparison, { change, step, lines, approvedBy }, policies));
+  const { risks, sentences } = (isFiles ? describeFiles : describePolicy)(step, lines, differences);
+  const all = [...new Set(sentences)];
+  return {
+    sentences: all.length > 0 ? all : [noDifference(change)],
+    differences: differences ?? null,
+    lines,
+    risks: isBeginning(step) ? [] : risks.sort(byDanger),
+    isComplete: !lines.some(isCaveat),
+  };
+}
+
+/** The first policy and the first administrators of a deployment replace nothing, so they raise no concern. */
+function isBeginning({ before, after }: AccessStep): boolean {
+  if (before.policy === undefined && after.policy !== undefined) return true;
+  if (before.policy !== after.policy) return before.policy === '';
+  return before.administrators.size === 0 && after.administrators.size > 0;
+}
+
+async function marked(
+  { differences, facts }: Comparison,
+  made: { change: Change; step: AccessStep; lines: readonly string[]; approvedBy: readonly string[] },
+  policies: PastPolicies,
+): Promise<Difference[]> {
+  const { change, step, lines, approvedBy } = made;
+  const gains = new Gains(lines);
+  const beneficiaries = differences.map((difference) => beneficiariesOf(difference, gains, facts));
+  const authorIds = authorsOf(change);
+  const needsLinks =
+    authorIds.length + approvedBy.length > 0 && beneficiaries.some((names) => names.length > 0);
+  const directories = needsLinks ? await directoriesOf(step, policies) : [];
+  const authors = new Names(authorIds, directories);
+  const approvers = new Names(approvedBy, directories);
+  return differences.map((difference, i) => {
+    const isSelfGrant = beneficiaries[i]?.some((name) => authors.has(name)) === true;
+    const isSelfApproved = beneficiaries[i]?.some((name) => approvers.has(name)) === true;
+    const marks = [...(isSelfGrant ? [SELF_GRANT] : []), ...(isSelfApproved ? [SELF_APPROVED] : [])];
+    const text = sentenceOf(difference) + (marks.length > 0 ? ` (${marks.join('; ')})` : '');
+    const danger = isBeginning(step) ? 'other' : dangerOf(difference, gains);
+    return { ...difference, text, danger, isSelfGrant, isSelfApproved };
+  });
+}
+
+/** Whoever reloads a file did not necessarily edit it, and a member that catches up knows only the last author. */
+function authorsOf(change: Change): string[] {
+  if (isCatchUp(change)) return [];
+  const { by, editors } = authorshipOf(change.detail);
+  const names = isFreezeEntry(change) ? [change.by] : [by, ...editors, change.proposedBy ?? ''];
+  return names.filter((name) => name.startsWith('spiffe://'));
+}
+
+async function directoriesOf({ before, after }: AccessStep, policies: PastPolicies) {
+  const directories = [];
+  for (const hash of new Set([before.policy, after.policy])) {
+    directories.push(await policies.people(hash ?? ''));
+  }
+  return directories.filter((people) => people !== undefined);
+}
+
+function describePolicy(
+  step: AccessStep,
+  lines: readonly string[],
+  differences: readonly Difference[] | undefined,
+) {
+  const caveats = lines.filter((line) => isCaveat(line) || line === FIRST_POLICY);
+  const notes = lines.filter((line) => line === CAUGHT_UP);
+  if (differences === undefined) {
+    const risks = isBeginning(step) ? [] : loggedPolicyRisks(lines);
+    const titles = lines.filter((line) => !line.startsWith(' '));
+    return {
+      risks,
+      sentences: [...caveats, ...textsOf(risks), ...titles, ...(caveats.length > 0 ? [] : [FROM_LINES])],
+    };
+  }
+  const risks = isBeginning(step) ? [] : [...risksOf(differences), ...workloadRisks(lines)].sort(byDanger);
+  // A summary shows only the first sentence. That a workload keeps its access is a side effect of a difference.
+  const kept = lines.filter((line) => KEEPS_LINE.test(line));
+  const ofWorkloads = lines.filter((line) => WORKLOAD_LINE.test(line) && !KEEPS_LINE.test(line));
+  return {
+    risks,
+    sentences: [...caveats, ...textsOf(risks), ...ofWorkloads, ...textsOf(differences), ...kept, ...notes],
+  };
+}
+
+function describeFiles(
+  step: AccessStep,
+  lines: readonly string[],
+  differences: readonly Difference[] | undefined,
+) {
+  const known = new Set(differences?.map(({ who }) => who));
+  const added = loggedAdministrators(lines, '+').filter((who) => !known.has(who));
+  const removed = loggedAdministrators(lines, '-').filter((who) => !known.has(who));
+  const settings = lines.filter((line) => !line.startsWith('administrators: ')).map(settingSentence);
+  if (differences === undefined) {
+    const risks = added.map((who): Risk => {
+      return {
+        danger: 'new-administrator',
+        text: `${who} became an administrator`,
+        who,
+        role: 'administrators',
+      };
+    });
+    const removals = removed.map((who) => `${who} was removed from the administrators of ${step.member}`);
+    return {
+      risks: [...risks, ...trustRisks(lines)],
+      sentences: [...textsOf(risks), ...removals, ...settings],
+    };
+  }
+  const sentences = [
+    ...textsOf(differences),
+    ...added.map((who) => `${who}, an administrator of another member, now also administers ${step.member}`),
+    ...removed.map(
+      (who) => `${who} no longer administers ${step.member}, but is still an administrator of another member`,
+    ),
+    ...settings,
+  ];
+  return { risks: [...risksOf(differences), ...trustRisks(lines)], sentences };
+}
+
+/** Leaves out the values, which are JSON. */
+function settingSentence(line: string): string {
+  const [, key] = /^(\S+): /.exec(line) ?? [];
+  return key === undefined || isCaveat(line) ? line : `the setting ${key} changed`;
+}
+
+function risksOf(differences: readonly Difference[]): Risk[] {
+  return differences.filter(({ danger }) => danger !== 'other').map(riskOf);
+}
+
+function textsOf(items: readonly { readonly text: string }[]): string[] {
+  return items.map(({ text }) => text);
+}
+
+function noDifference(change: Change): string {
+  if (change.kind === 'policy') return "the policy's text changed, but not what it allows";
+  return describeChange(change);
+}

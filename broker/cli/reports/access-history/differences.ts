@@ -1,0 +1,66 @@
+/** Compares the access models before and after a step. */
+
+import {
+  type AccessFact,
+  administratorFacts,
+  type FactDifference,
+  factDifferences,
+  freezeFacts,
+  policyFacts,
+} from '../../../../policy/review/access-facts.ts';
+import type { PastPolicies } from './past-policies.ts';
+import type { AccessState, AccessStep } from './steps.ts';
+
+export interface Comparison {
+  readonly differences: readonly FactDifference[];
+  /** The new policy's roles, tenants and approvers, if it changed. Omits the rules that stay the same. */
+  readonly facts: readonly AccessFact[];
+}
+
+/** Returns undefined if a part that may have changed is not known in one of the models. */
+export async function compareModels(
+  step: AccessStep,
+  policies: PastPolicies,
+): Promise<Comparison | undefined> {
+  const ofPolicy = await comparePolicies(step, policies);
+  const ofAdministrators = administratorDifferences(step);
+  if (ofPolicy === undefined || ofAdministrators === undefined) return undefined;
+  return {
+    ...ofPolicy,
+    differences: [...ofAdministrators, ...ofPolicy.differences, ...freezeDifferences(step)],
+  };
+}
+
+/** An administrator of one member can change what the whole cluster shares, so each member's list counts. */
+export function administratorsOf({ administrators }: AccessState): string[] {
+  return [...new Set([...administrators.values()].flatMap((own) => own ?? []))];
+}
+
+export function administratorDifferences({ before, after }: AccessStep): FactDifference[] | undefined {
+  if (before.administrators === after.administrators) return [];
+  const isKnown = [before, after].every(
+    ({ administrators }) => ![...administrators.values()].includes(undefined),
+  );
+  if (!isKnown) return undefined;
+  return factDifferences(
+    administratorFacts(administratorsOf(before)),
+    administratorFacts(administratorsOf(after)),
+  );
+}
+
+export function freezeDifferences({ before, after }: AccessStep): FactDifference[] {
+  if (after.freezes === undefined || after.freezes === before.freezes) return [];
+  return factDifferences(freezeFacts(after.freezes.removed), freezeFacts(after.freezes.added));
+}
+
+async function comparePolicies(
+  { before, after }: AccessStep,
+  policies: PastPolicies,
+): Promise<Comparison | undefined> {
+  if (before.policy === after.policy) return { differences: [], facts: [] };
+  if (before.policy === undefined || after.policy === undefined) return undefined;
+  const parts = await policies.differingParts(before.policy, after.policy);
+  if (parts === undefined) return undefined;
+  const facts = policyFacts(parts[1]);
+  return { differences: factDifferences(policyFacts(parts[0]), facts), facts };
+}

@@ -1,0 +1,40 @@
+/** Runs `lastmile console` for the auditor, and reads the changes on its Access view. */
+
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { MAIN } from '../../../fakes/commands/run-command.ts';
+
+const ENTITIES = { amp: '&', lt: '<', gt: '>', quot: '"', '#39': "'" };
+
+export async function openConsole(directory: string) {
+  const args = [MAIN, 'console', '--instance', directory, '--as', 'auditor', '--timeout', '60'];
+  const child = spawn(process.execPath, args, { stdio: ['ignore', 'pipe', 'inherit'] });
+  const ended = once(child, 'close');
+  const [printed] = await Promise.race([once(child.stdout, 'data'), ended]);
+  const [address] = /http:\S+/.exec(String(printed))!;
+  const { headers } = await fetch(address, { redirect: 'manual' });
+  const base = new URL(headers.get('location')!, address);
+  const [cookie] = headers.get('set-cookie')!.split(';');
+  return {
+    /** Returns the text of each listed change, by the entry that it cites. */
+    async changes(period: { since: string; until: string }): Promise<Map<number, string>> {
+      const response = await fetch(`${base}access?${new URLSearchParams(period)}`, { headers: { cookie } });
+      const page = await response.text();
+      if (!response.ok) throw new Error(`the console answered ${response.status}: ${page}`);
+      const section = page.slice(page.lastIndexOf('Changes, most dangerous first'));
+      const parts = section
+        .replaceAll(/<details.*?<\/details>/gs, '')
+        .split('<span class="leaf">#')
+        .slice(1);
+      return new Map(parts.map((part) => [Number.parseInt(part, 10), textOf(part)]));
+    },
+    async [Symbol.asyncDispose]() {
+      child.kill();
+      await ended;
+    },
+  };
+}
+
+function textOf(html: string): string {
+  return html.replaceAll(/<[^>]*>/g, '').replaceAll(/&(#?\w+);/g, (whole, name) => ENTITIES[name] ?? whole);
+}
