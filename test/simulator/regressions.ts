@@ -231,4 +231,6 @@ export const RARE_PATHS: Readonly<Record<string, string>> = {
   'a time window opens and closes between two steps of a sequence':
     '1 spend-sequence await-window spend-sequence ask-budgets',
   "a delegating workload's trail has its evidence": '1 spend-metered:1:89 read-trail:1:83',
+  'a delegating workload cannot claim a key, also by retrying':
+    '1 spend-metered:2:77 reuse-ids reuse-any-id ask-budgets',
 };

@@ -126,8 +126,10 @@ export class Model {
 }
 
 /** Returns the reasons with which a request must be refused. Empty if the policy allows it. */
-function deservedBy({ workload, fields, deserves = [] }: Use): readonly string[] {
+function deservedBy({ workload, operation, fields, deserves = [] }: Use): readonly string[] {
   if (workload === 'stranger') return ['POLICY_DENIED'];
+  // A claim would outlast the delegation under which `agent` acts.
+  if (workload === 'agent' && operation === 'claim-key') return ['POLICY_DENIED'];
   const isUnderChangeFreeze = workload === 'on-call' && !(fields.emergency && fields.context?.reason);
   return isUnderChangeFreeze ? ['POLICY_DENIED'] : deserves;
 }
