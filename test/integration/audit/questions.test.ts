@@ -69,6 +69,14 @@ it('`audit query` shows the total number of matches and how to get the next page
   expect((await type('audit query --rule nobody')).err).toMatch(/^0 entries and no more/);
 });
 
+it('`audit query --all --json` exits 2 and names the format that prints every entry', async () => {
+  expect(await type('audit query --all --json')).toMatchObject({
+    code: 2,
+    out: '',
+    err: expect.stringContaining('--all --format jsonl'),
+  });
+});
+
 it('`audit query` finds an entry when the values of its own CSV export are used as filters', async () => {
   const [head, row] = (await done(`audit query ${RELEASES} --subject ${people.spiffeId} --format csv`))
     .split('\r\n')

@@ -34,7 +34,7 @@ export const QUERY_OPTIONS = {
   },
   '--all': {
     help: 'show all matching entries, for example to export them with --format',
-    conflicts: ['limit', 'json'],
+    conflicts: ['limit'],
   },
   '--before <leaf>': { help: 'show only entries before this leaf index', parse: positiveInteger },
   '--from-leaf <leaf>': { help: 'show only entries from this leaf index onwards', parse: count },

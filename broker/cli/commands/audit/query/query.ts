@@ -99,6 +99,11 @@ function checkedFilter({ flags, command, context }: Input<unknown, QueryFlags>):
   }
   const filter = { ...filterFromOptions(command), since, until, ...(users && { allOf: [USED] }) };
   if (isCount(flags)) rejectListingOptions(command, flags);
+  if (flags.all && flags.json) {
+    throw new CliError(EXIT.usage, '--all cannot be used with --json, which prints one page', {
+      advice: 'use --all --format jsonl to print every entry as JSON',
+    });
+  }
   if (flags.also.length > 0 || listedBrokers(context, flags).length > 0) {
     rejectUnusedOptions(
       command,
