@@ -94,6 +94,24 @@ it("`keys dossier` names the approver of a key's creation and includes a receipt
   expect(reasons).not.toContain('APPROVAL_REQUIRED');
 });
 
+it('`keys dossier` says that it omits the commands that a role or a freeze stopped, which `audit query` lists', async () => {
+  const rotate = 'keys rotate vault/root --reason INC-2 --as alice';
+  const stopped = [await run(rotate)];
+  await done(`freeze workload ${alice.spiffeId} --reason INC-2`);
+  stopped.push(await run(rotate));
+  await done(`unfreeze workload ${alice.spiffeId} --reason INC-2`);
+  expect(stopped.map(({ err }) => /POLICY_DENIED|FROZEN/.exec(err)?.[0])).toEqual([
+    'POLICY_DENIED',
+    'FROZEN',
+  ]);
+
+  const dossier = await done('keys dossier vault/root --format markdown');
+  expect(dossier).toContain('This log records no denied use of the key.');
+  expect(dossier).toContain('is logged without its key');
+  const attempts = await done('audit query --operation Admin.RotateKey --decision deny --count');
+  expect(Number(attempts)).toBe(2);
+});
+
 it.each([
   ['scoped', KEY, /may not call Admin.GetKey/],
   ['scoped', 'billing/typo', /check its name/],

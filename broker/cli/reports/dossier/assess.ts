@@ -31,6 +31,7 @@ const LIMITS = [
   'Direct use of a token after its latest usage count, which the Reconciliation table dates, is not detected yet.',
   "Backups and clones made with the HSM vendor's tools leave no entry in the audit log.",
   NOT_COVERED,
+  "A command that a freeze or the caller's role stopped is logged without its key, so no dossier lists it.",
   "Origin, attributes and current state come from the broker's catalog, and no receipt covers them.",
   'A receipt proves that an entry is in the log. It does not prove the totals, or that this dossier omits no entry.',
 ];

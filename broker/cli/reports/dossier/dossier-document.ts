@@ -130,7 +130,11 @@ export function dossierDocument(dossier: Dossier, file: string): Document {
       },
       'use of the key',
     ),
-    'Denied requests': table(dossier.denials, { Workload, Reason: (one) => one.reason, ...SPAN }, 'denial'),
+    'Denied uses': table(
+      dossier.denials,
+      { Workload, Reason: (one) => one.reason, ...SPAN },
+      'denied use of the key',
+    ),
     Reconciliation: part.table(dossier.reconciliation, {
       Token,
       'Logged uses': ({ records, calls }) => (records ? calls.entries : ''),
