@@ -94,6 +94,9 @@ it('lets copied files neither sign, replay nor renew, and tells the operator onc
   // That would stop the original, and gain nothing against a copy that is denied.
   expect(shown).not.toContain('freeze workload');
   expect(await broker.run(/lastmile audit query .*/.exec(shown)[0])).not.toContain(THIEF_NETWORK);
+  const { containment } = await json('audit report');
+  expect(containment).toMatchObject([{ name: WORKLOAD, verdict: 'not-contained', isDeniedCopy: true }]);
+  expect(containment[0].containment).toMatch(/^Not contained: credential \w+ is not frozen\.$/);
   expect((await json('status')).alarms).toContainEqual(
     expect.objectContaining({ id: 'anomaly-alert', severity: 'critical', about: [id] }),
   );

@@ -17,6 +17,8 @@ export const COPIED_CREDENTIAL = 'copied-credential';
 
 /** The same holds for this alert, about a valid credential that only its address stopped. It never freezes. */
 export const WRONG_NETWORK = 'wrong-network';
+/** The entry that such a finding cites. */
+export const NETWORK_DENIAL = { kind: 'log', operation: 'network.denial' } as const;
 
 export type Signal = (typeof SIGNALS)[number];
 

@@ -9,7 +9,7 @@ import { messageOf } from '../../common/unknown.ts';
 import type { Caller } from '../../identity/caller.ts';
 import { callerFields } from '../../identity/caller-facts.ts';
 import { networkOf } from '../anomaly/network.ts';
-import { WRONG_NETWORK } from '../anomaly/signals.ts';
+import { NETWORK_DENIAL, WRONG_NETWORK } from '../anomaly/signals.ts';
 import type { AnomalyMonitor } from './monitor.ts';
 import type { FindingRecord } from './records.ts';
 
@@ -118,9 +118,8 @@ export class WrongNetworkAlerts {
     const { monitor, audit } = this.#options;
     const { subject: workload, credential, credentialKey, peer } = callerFields(caller);
     const { leafIndex } = await audit.append({
-      kind: 'log',
+      ...NETWORK_DENIAL,
       subject: 'lastmile',
-      operation: 'network.denial',
       decision: 'allow',
       detail: { workload, requested: operation, credential, credentialKey, peer },
     });

@@ -96,7 +96,9 @@ async function misuseBlocks(
   const blocks = worstFirst.slice(0, MAX_NAMES).map((one) => {
     const { name, since } = one;
     const title = isAmong(confirmed, name) ? 'Confirmed misuse in this period' : 'Suspected misuse';
-    const report = { text: 'Impact', href: viewLink('/impact', { workload: name, since }) };
+    const report = one.isDeniedCopy
+      ? { text: 'Findings', href: viewLink('/findings') }
+      : { text: 'Impact', href: viewLink('/impact', { workload: name, since }) };
     return notice(isFinished(one) ? 'warning' : 'bad', [
       `${title}: `,
       workloadLink(name),
@@ -108,8 +110,8 @@ async function misuseBlocks(
   return [...blocks, ...line('Other workloads with misuse', others)];
 }
 
-function signOf({ workload, firstAt }: Finding): Sign {
-  return { subject: { kind: 'workload', name: workload }, firstAt };
+function signOf({ workload, signal, leaves, firstAt }: Finding): Sign {
+  return { subject: { kind: 'workload', name: workload }, signal, leaves: leaves.map(Number), firstAt };
 }
 
 function line(title: string, names: readonly Inline[], state = '', tone: Tone = 'bad'): Block[] {

@@ -153,9 +153,9 @@ async function freezeEvents(logs: Logs, changes: readonly Change[]): Promise<Fre
 }
 
 /** A reconciliation finding has the id `token NAME`, and no workload. */
-function signOf({ id, workload, firstAt }: Finding): Sign {
-  if (workload) return { subject: { kind: 'workload', name: workload }, firstAt };
-  return { subject: { kind: 'token', name: id.slice('token '.length) }, firstAt };
+function signOf({ id, workload, signal, leaves, firstAt }: Finding): Sign {
+  if (workload) return { subject: { kind: 'workload', name: workload }, signal, leaves, firstAt };
+  return { subject: { kind: 'token', name: id.slice('token '.length) }, signal, leaves, firstAt };
 }
 
 function bySubject(findings: readonly Finding[]): string[] {

@@ -3,6 +3,7 @@
 import { textsOf } from '../../../audit/history/verdict.ts';
 import { type Advice, commandStep } from '../../../common/advice.ts';
 import { type CommandLine, lastmileLine } from '../../../common/command-hint.ts';
+import { WRONG_NETWORK } from '../../../incident/anomaly/signals.ts';
 import { KEY_FREEZE } from '../../../incident/impact/freezes.ts';
 import { plainText } from '../../document/builders.ts';
 import { formatPeriod, formatTime } from '../../document/format.ts';
@@ -96,10 +97,13 @@ export function periodicScreen(report: PeriodicReport): Screen {
 
 /** Gives one step for each cause, with the command for its first subject. */
 function* stepsOf({ containment, findings, overdueRotations }: PeriodicReport): Generator<Advice> {
-  const unresolved = containment.find(({ verdict }) => verdict !== 'contained');
-  if (unresolved !== undefined) {
-    yield commandStep('List the steps that would contain it', impactCommand(unresolved));
+  const unresolved = containment.filter(({ verdict }) => verdict !== 'contained');
+  const misused = unresolved.find(({ isDeniedCopy }) => !isDeniedCopy);
+  if (misused !== undefined) {
+    yield commandStep('List the steps that would contain it', impactCommand(misused));
   }
+  const copied = unresolved.find(({ isDeniedCopy }) => isDeniedCopy);
+  if (copied !== undefined) yield deniedCopyStep(copied);
   const open = findings.filter(({ acknowledged }) => !acknowledged);
   if (open.some(({ signal }) => signal === 'reconciliation')) {
     yield commandStep('Investigate the open findings of reconciliation', lastmileLine`audit reconcile`);
@@ -120,6 +124,19 @@ function* stepsOf({ containment, findings, overdueRotations }: PeriodicReport): 
 function impactCommand({ kind, name, since }: SubjectContainment): CommandLine {
   if (kind === 'token') return lastmileLine`audit impact --token ${name} --since ${since}`;
   return lastmileLine`audit impact --workload ${name} --since ${since}`;
+}
+
+function deniedCopyStep({ name, verdict }: SubjectContainment): Advice {
+  if (verdict === 'not-contained') {
+    return commandStep(
+      `Follow the steps of the ${WRONG_NETWORK} finding, which keep the workload running`,
+      lastmileLine`findings list --all`,
+    );
+  }
+  return commandStep(
+    'Check that the workload has used keys only from its own addresses',
+    lastmileLine`audit query --workload ${name} --decision allow --count-by peer`,
+  );
 }
 
 /** A bare "and 1 more" after counts would read as one more request. */
