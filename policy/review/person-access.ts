@@ -52,6 +52,7 @@ export function accessOfPerson(model: AccessModel, person: Person) {
     .filter((rule) => rule.effect === 'allow' && !model.hasExpired(rule))
     .flatMap((rule) => holdings(rule.workloads).map((holding) => heldRule(model, rule, holding)));
   const approver = model.policy.approvers.get(person.approver ?? '');
+  const isOwnFreeze = (freeze: Freeze): boolean => isFreezeOf(person, names, freeze);
   return {
     person: person.name,
     names: {
@@ -69,7 +70,9 @@ export function accessOfPerson(model: AccessModel, person: Person) {
     roles,
     votes: approver === undefined ? [] : votesOf(model, approver),
     rules,
-    frozen: model.frozen.all.filter((freeze) => isFreezeOf(person, names, freeze)),
+    frozen: model.frozen.all.filter(isOwnFreeze),
+    /** Whom these stop depends on the request. The policy does not say whose a credential is. */
+    otherFreezes: model.frozen.byRequest().filter((freeze) => !isOwnFreeze(freeze)),
   };
 }
 
@@ -205,7 +208,15 @@ function voteStops(model: AccessModel, approver: Approver, rule: string, quorum:
   if (!canSign(approver, quorum)) {
     stops.push(`the approver has no key for ${quorum.methods.join(' or ')}`);
   }
-  return stops;
+  if (stops.length > 0) return stops;
+  if (!model.approvalOf(rule, quorum).canBeMet) return ['too few approvers can vote'];
+  return hasOnlyFrozenKeys(model, rule) ? [describeFreeze('key')] : [];
+}
+
+/** A wildcard also matches keys that are created later. A frozen key's lifecycle still needs votes. */
+function hasOnlyFrozenKeys(model: AccessModel, rule: string): boolean {
+  const keys = model.ruleNamed(rule)?.keys ?? [];
+  return keys.length > 0 && keys.every(({ exact, text }) => exact && model.frozen.has('key', text));
 }
 
 function isFreezeOf(person: Person, names: readonly Name[], { kind, subject }: Freeze): boolean {

@@ -72,7 +72,15 @@ export function personLists(review: PersonReview, most: number): { title: string
     { title: 'Emergency access', items: emergency.map((rule) => ruleText(rule, most)) },
     { title: 'Rules', items: ordinary.map((rule) => ruleText(rule, most)) },
     { title: 'Freezes', items: review.frozen.map((freeze) => `${freezeText(freeze)} is frozen`) },
+    { title: 'Other freezes', items: otherFreezeItems(review) },
   ].filter(({ items }) => items.length > 0);
+}
+
+/** An old deployment has many frozen credentials, so only `--json` lists them all. */
+function otherFreezeItems({ otherFreezes }: PersonReview): string[] {
+  if (otherFreezes.length === 0) return [];
+  const frozen = someOf(otherFreezes.map(freezeText));
+  return [`the review cannot tell whether these stop this person: ${frozen}`];
 }
 
 /** Returns, for example, `sign with release/code`. */

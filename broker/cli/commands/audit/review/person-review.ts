@@ -22,7 +22,7 @@ import { type PersonReview, personConclusion, personLists } from '../../../repor
 import type { CliContext } from '../../../shared/context.ts';
 import { list, paragraph } from '../../../shared/layout.ts';
 import { screenText, someOf } from '../../../shared/screen.ts';
-import { formerApprover } from './former-approver.ts';
+import { type FormerApprover, formerApprover } from './former-approver.ts';
 
 interface Asked {
   readonly person: string;
@@ -36,6 +36,10 @@ interface Lookup {
   readonly listedBy: readonly string[];
   /** Set for a former approver, whose names are those of the last policy that had the approver. */
   readonly approverUntil?: string;
+  /** Set instead if the approver only got another id. The review is then that of the new id. */
+  readonly renamedAt?: string;
+  /** The approvers who now have a former approver's own SPIFFE IDs. */
+  readonly idsTakenBy?: readonly string[];
   /** False if at most a wildcard of the policy matches it, and it is no former approver's. */
   readonly isNamed: boolean;
   /** True if the policy does not name it, and no audit entry that was read has it as the caller. */
@@ -84,13 +88,17 @@ async function personIn(model: AccessModel, asked: string, opened: OpenHistory):
     listedBy,
     isNamed: isKnown,
     mayBeMistyped: !isKnown && !(await isInLog(opened, person)),
-    ...(former && { approverUntil: former.until }),
+    ...(former && aboutFormer(former)),
     similarNames: isKnown ? [] : similarNames(asked, [...people.names()]),
     ...unknownNamesJson(unknown),
   };
   if (person === undefined) return { ...lookup, person: null };
   const access = accessOfPerson(model, person);
   return { ...lookup, ...access, rules: access.rules.map((rule) => withKeys(model, rule)) };
+}
+
+function aboutFormer({ until, isRenamed, idsTakenBy }: FormerApprover): Partial<Lookup> {
+  return isRenamed ? { renamedAt: until } : { approverUntil: until, idsTakenBy };
 }
 
 async function isInLog({ history }: OpenHistory, person: Person | undefined): Promise<boolean> {
@@ -157,10 +165,20 @@ function conclusionOf(answer: PersonAnswer): Text[] {
   ];
 }
 
-function formerText({ person, approverUntil }: Lookup & PersonReview): string[] {
+function formerText(answer: Lookup & PersonReview): Text[] {
+  const { asked, person, approverUntil, renamedAt, idsTakenBy = [] } = answer;
+  if (renamedAt !== undefined) return [`${person} was called ${asked} ${untilText(renamedAt)}.`];
   if (approverUntil === undefined) return [];
-  const when = approverUntil === '' ? 'in the active policy' : `until ${formatTime(approverUntil, 'second')}`;
-  return [`${person} was an approver ${when}. The names are those of that policy.`];
+  const former = `${person} was an approver ${untilText(approverUntil)}. The names are those of that policy.`;
+  if (idsTakenBy.length === 0) return [former];
+  return [
+    former,
+    advice`This policy gives the SPIFFE ID of ${person} to ${someOf(idsTakenBy)}, who may be the same person. ${eachText(idsTakenBy)}`,
+  ];
+}
+
+function untilText(time: string): string {
+  return time === '' ? 'in the active policy' : `until ${formatTime(time, 'second')}`;
 }
 
 /** True if the answer would be an all-clear for a name that is probably mistyped. */
