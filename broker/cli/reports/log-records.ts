@@ -184,6 +184,9 @@ export function describeChange({ operation, kind, key, version, detail }: Change
     return `${kind === 'freeze' ? 'Freeze' : 'Unfreeze'} ${detail.what} ${detail.whom}`;
   if (kind === 'policy' && operation === 'activate') return 'Activate policy';
   if (operation === 'log.restore') return 'Restore from a backup';
+  // The entry precedes the change on the token, which can still fail.
+  if (operation === 'Admin.ChangePin') return `Start a PIN change of token ${detail['token']}`;
+  if (operation === 'Admin.DeclarePinChange') return `Declare a PIN change of token ${detail['token']}`;
   const name = operation.replace(/^\w+\.(?=[A-Z])/, '').replace(/(?<=.)[A-Z]/g, (c) => ` ${c.toLowerCase()}`);
   const named = [detail['keys'], detail['ids'], key ? [] : detail['tokens']].flatMap(listOf);
   const single = [

@@ -47,6 +47,7 @@ it('shows a declared date in each report, audits it, and warns until the remedy 
   const audited = await run('audit query --operation Admin.DeclarePinChange --json');
   expect(audited).toMatch(/"changedAt": ?"2021-03-04T00:00:00.000Z"/);
   expect(audited).toContain('ticket-1');
+  expect(await run('audit report')).toContain('Declare a PIN change of token a');
   await expectRemedy('pin-old', alarms, (found) => run(commandsOf(found)[1].join(' ')));
 });
 
@@ -74,6 +75,9 @@ it('a change sets the date, which the audit log also keeps if the file is lost',
   const { pinSince, pinBasis } = await tokenA();
   expect([pinBasis, pinSince >= before]).toEqual(['changed', true]);
   expect(await alarms()).toContainEqual(expect.objectContaining({ about: ['accepted_risks.pin-old.a'] }));
+  expect((await json(`audit report --since ${before}`)).accessChanges).toContainEqual(
+    expect.objectContaining({ sentences: ['Start a PIN change of token a'], reason: 'yearly' }),
+  );
 
   await instance.end();
   rmSync(join(loadConfig(join(instance.directory, 'lastmile.yaml')).state, 'pin-dates.json'));

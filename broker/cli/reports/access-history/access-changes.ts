@@ -38,7 +38,7 @@ const LABELS: Readonly<Record<Danger, { readonly text: string; readonly tone?: T
 };
 
 const OUTSIDE_THE_MODEL =
-  /^Admin\.(SetTenantPolicy|ReloadConfiguration|ExpectFindings|(Add|Remove)ClusterMember)$/;
+  /^Admin\.(SetTenantPolicy|ReloadConfiguration|ExpectFindings|ChangePin|DeclarePinChange|(Add|Remove)ClusterMember)$/;
 
 /** Returns the changes ranked, and a gap if an entry is cut and `read` cannot supply the policies. */
 export async function accessChanges(
