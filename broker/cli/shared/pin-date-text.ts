@@ -8,7 +8,7 @@ export interface DatedPin {
 
 const BASES: Readonly<Record<string, string>> = {
   'first-use': 'its first known use',
-  changed: 'changed through a broker',
+  changed: 'when a broker changed it',
   declared: 'declared by an operator',
 };
 

@@ -130,7 +130,7 @@ it('`audit impact --peer` selects the requests from one address, and points to t
 it('`audit impact --peer` does not advise stopping a workload whose copy was only denied', async () => {
   const text = (await impact('--peer 203.0.113.9')).out.replace(/\s+/g, ' ');
   expect(text).toMatch(
-    /Every request as spiffe:\S+\/tied was refused\. If it has a wrong-network finding, .* Otherwise contain it: lastmile audit impact --workload \S+\/tied/,
+    /Every request from there as spiffe:\S+\/tied was refused\. If it has a wrong-network finding, .* Otherwise contain it: lastmile audit impact --workload \S+\/tied/,
   );
   expect(text).toMatch(
     /Contain the workload that it called as: lastmile audit impact --workload \S+\/partly/,

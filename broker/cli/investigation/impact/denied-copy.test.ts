@@ -17,7 +17,13 @@ const CALLER = { credential: hash('sha256', 'the certificate'), credentialKey: K
 const HOME = '10.1.0.2:4000';
 const THIEF = '10.2.0.2:4000';
 
-const own = (operation, detail) => ({ kind: 'log', subject: 'lastmile', decision: 'allow', operation, detail });
+const own = (operation, detail) => ({
+  kind: 'log',
+  subject: 'lastmile',
+  decision: 'allow',
+  operation,
+  detail,
+});
 const signed = (peer) => draftOf('api', { operation: 'sign', version: 1, performed: 'yes', peer, ...CALLER });
 const operate = (kind, operation, detail, more = {}) =>
   draftOf('operator', { kind, operation, performed: 'yes', detail: { why: 'INC-1', ...detail }, ...more });

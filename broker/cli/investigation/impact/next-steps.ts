@@ -143,7 +143,7 @@ function addressSteps({ suspects, activity, since }: Assessment): Text[] {
     }
     // If the workload's `networks` already stop the copy, a freeze of the workload would stop only the original.
     return commandStep(
-      `Every request as ${workload} was refused. If it has a ${WRONG_NETWORK} finding, follow that finding's steps, which keep it running. Otherwise contain it`,
+      `Every request from there as ${workload} was refused. If it has a ${WRONG_NETWORK} finding, follow that finding's steps, which keep it running. Otherwise contain it`,
       command,
     );
   });

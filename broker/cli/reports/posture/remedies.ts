@@ -42,7 +42,7 @@ function closeFinding(subject: string, isCluster: boolean): Text {
     return advice`investigate with ${suggest(lastmileLine`audit reconcile`)}, then close it with ${mention('audit acknowledge')}`;
   }
   const name = isCluster ? formatFindingId(id, origin) : id;
-  return advice`investigate with ${suggest(lastmileLine`findings show ${name}`)}, then run ${suggest(lastmileLine`findings acknowledge ${name} --reason '…'`)}`;
+  return advice`investigate with ${suggest(lastmileLine`findings show ${name}`)}, then run ${suggest(lastmileLine`findings acknowledge ${name} --reason '…'`)}, and add \`--misuse\` unless the use was legitimate`;
 }
 
 /** Returns distinct lines. A row's detail may quote an error, so only a listed cause serves as a remedy. */
