@@ -239,7 +239,7 @@ describe('diffLines', () => {
       expect(lines(file([], people), file([], governed))).toEqual([
         'governance added: from then on a changed file alone changes nothing',
         '  governance: 2 approvals of treasury, within 1d',
-        'nobody gains or loses anything',
+        'no workload gains or loses anything',
       ]);
       expect(lines(file([], governed), file([], people))[0]).toBe(
         'governance removed: from then on whoever can write the policy file changes the policy, and nobody has to agree',
