@@ -70,7 +70,7 @@ test('the Access view shows people, and each links to all their powers', async (
   const { page, go, follow, checkLayouts } = opened;
   await go('/access');
   expect(await textOf('People')).toMatch(
-    /human\/operator.*Is an administrator.*sam.*with others: sign with release\/\*.*eve.*with a single vote/s,
+    /human\/operator.*Is an administrator.*sam.*all are blocked: releases.*eve.*with a single vote/s,
   );
   await go('/workload?id=spiffe://example.org/human/eve');
   expect(await page.locator('main').innerText()).toContain('omits the other powers of eve');

@@ -19,6 +19,8 @@ const quorumsOf = ({ policy: { release, governance } }: Access): [string, Quorum
   Object.entries(governance ? { release, governance } : { release });
 const isStopped = (access: Access, rule: string, id: string): boolean =>
   isFrozen(access, id) || access.frozen.includes(`rule ${rule}`);
+const ableVoters = (access: Access, quorum: Quorum): string[] =>
+  votersOf(access.policy, quorum).filter((id) => !isApproverFrozen(access, id));
 
 export function recordedReview(access: Access): string[] {
   const { administrators, policy, frozen } = access;
@@ -27,7 +29,7 @@ export function recordedReview(access: Access): string[] {
     for (const id of members) lines.push(line('role', role, id, isFrozen(access, id) && 'frozen'));
   for (const [rule, quorum] of quorumsOf(access)) {
     const voters = votersOf(policy, quorum);
-    const able = voters.filter((id) => !isApproverFrozen(access, id));
+    const able = ableVoters(access, quorum);
     lines.push(line('quorum', rule, able.length < quorum.approvals && 'cannot be met'));
     for (const id of voters) lines.push(line('vote', rule, id, !able.includes(id) && 'frozen'));
   }
@@ -70,14 +72,9 @@ export function recordedPowers(access: Access): { name: string; powers: string[]
     }
     for (const [rule, quorum] of quorumsOf(access)) {
       if (approver === undefined || !votersOf(policy, quorum).includes(approver)) continue;
-      lines.push(
-        line(
-          'vote',
-          rule,
-          quorum.approvals === 1 && 'alone',
-          isApproverFrozen(access, approver) && 'stopped',
-        ),
-      );
+      const able = ableVoters(access, quorum);
+      const hasEffect = able.includes(approver) && able.length >= quorum.approvals;
+      lines.push(line('vote', rule, quorum.approvals === 1 && 'alone', !hasEffect && 'stopped'));
     }
     return lines.sort();
   };
