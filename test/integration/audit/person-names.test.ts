@@ -13,7 +13,7 @@ import { endPolicyWith } from '../../fakes/instance/instance-policy.ts';
 const human = (name) => `spiffe://example.org/human/${name}`;
 const LAPTOP = 'spiffe://example.org/laptop/dan';
 let instance: RunningInstance;
-/** The keys of two people whom the first policy does not list. */
+/** The keys of people whom the first policy does not list. */
 const spareKeys = [];
 
 async function prepare(directory) {
@@ -23,7 +23,7 @@ async function prepare(directory) {
     await entryOf('eve'),
     { ...(await entryOf('dan')), alsoRequestsAs: [LAPTOP] },
   ];
-  for (const name of ['one', 'other']) spareKeys.push((await entryOf(name)).keys);
+  for (const name of ['one', 'other', 'third']) spareKeys.push((await entryOf(name)).keys);
   await endPolicyWith(
     directory,
     `  - id: pay
@@ -87,6 +87,20 @@ it('says that it cannot tell whether a frozen credential stops the person', asyn
 it('finds an approver by their old id after a rename', async () => {
   await changeApprover('carol', { id: 'csmith' });
   expect(await review('carol')).toMatch(/^Conclusion: csmith can approve .*csmith was called carol until/);
+});
+
+it('still finds them by that id after their SPIFFE ID has changed too', async () => {
+  await changeApprover('csmith', { spiffeId: human('csmith') });
+  expect(await review('carol')).toMatch(/^Conclusion: csmith can approve .*csmith was called carol until/);
+});
+
+it('gives the date on which a renamed approver left, and not that of the rename', async () => {
+  await changeApprover('csmith', { id: 'frank', spiffeId: human('frank'), keys: spareKeys[2] });
+  const byNewId = JSON.parse(await review('csmith --json'));
+  const byOldId = JSON.parse(await review('carol --json'));
+  expect(byOldId).toMatchObject({ person: 'csmith', approverUntil: byNewId.approverUntil });
+  expect(byOldId.renamedAt < byOldId.approverUntil).toBe(true);
+  expect(await review('carol')).toMatch(/csmith was called carol until .*csmith was an approver until/);
 });
 
 it('names the approver who now has the SPIFFE ID of a former one', async () => {

@@ -12,13 +12,22 @@ import { holdersOfEntries } from '../query/person/holders.ts';
 export interface FormerApprover {
   /** Has the names of the last policy that listed the approver, except those that are now somebody else's. */
   readonly person: Person;
-  /** When that policy was replaced. Empty if it is still active, and another is being reviewed. */
-  readonly until: string;
-  /** True if the approver only got another id. `person` then has today's names. */
-  readonly isRenamed: boolean;
+  /** When that policy was replaced. Empty if it is still active, and another is being reviewed. Absent if they stayed. */
+  readonly approverUntil?: string;
+  /** When the approver got another id. If they stayed, `person` has today's names. */
+  readonly renamedAt?: string;
   /** The approvers who now have one of the person's own SPIFFE IDs. */
-  readonly idsTakenBy: readonly string[];
+  readonly idsTakenBy?: readonly string[];
 }
+
+/** An entry of `approvers`, and when its last policy was replaced. */
+interface DatedEntry {
+  readonly person: Person;
+  readonly until: string | undefined;
+}
+
+/** Newest first. The reviewed policy has no end. */
+type EndsOfPolicies = ReadonlyMap<People, string | undefined>;
 
 /** Each policy that is read adds an audit entry. */
 const MAX_POLICIES = 100;
@@ -29,23 +38,42 @@ export async function formerApprover(
   opened: OpenHistory,
 ): Promise<FormerApprover | undefined> {
   const policies = new PastPolicies((hash) => storedPolicy(opened.brokers, hash));
+  const ends = new Map<People, string | undefined>([[model.people, undefined]]);
   for (const { policy, until = '' } of await earlierPolicies(model, opened)) {
     const earlier = await policies.people(policy);
-    const person = earlier?.find(asked);
-    if (earlier === undefined || person?.approver === undefined || !isPersonal(person, asked)) continue;
-    const present = presentEntryOf(person, earlier, model.people);
-    if (present === undefined) return { ...departed(person, model.people), until, isRenamed: false };
-    // The approver is still there, and has only given up this name.
-    if (asked !== person.name && asked !== approverSubject(person.name)) return undefined;
-    return { person: present, until, isRenamed: true, idsTakenBy: [] };
+    if (earlier === undefined) continue;
+    ends.getOrInsert(earlier, until);
+    const person = earlier.find(asked);
+    if (person?.approver === undefined || !isPersonal(person, asked)) continue;
+    return followed({ person, until }, asked, ends, model.people);
   }
   return undefined;
 }
 
+/** Says what became of the approver whose last entry with the name `asked` is `found`. */
+function followed(
+  found: DatedEntry & { readonly until: string },
+  asked: string,
+  ends: EndsOfPolicies,
+  present: People,
+): FormerApprover | undefined {
+  const { person, until } = latestEntry(found, ends);
+  const now = until === undefined ? { person } : { ...departed(person, present), approverUntil: until };
+  if (person === found.person) return now;
+  const isAskedById = asked === found.person.name || asked === approverSubject(found.person.name);
+  // Otherwise the approver has only given up this name.
+  return isAskedById ? { ...now, renamedAt: found.until } : undefined;
+}
+
 /** Compares people as `audit query --person` does, so an id can change, or pass to somebody else. */
-function presentEntryOf(person: Person, earlier: People, present: People): Person | undefined {
-  const { entries = [] } = holdersOfEntries([present, earlier]).get(person) ?? {};
-  return entries.find((entry) => present.approvers.includes(entry));
+function latestEntry(found: DatedEntry, ends: EndsOfPolicies): DatedEntry {
+  const { entries = [] } = holdersOfEntries([...ends.keys()]).get(found.person) ?? {};
+  for (const [{ approvers }, until] of ends) {
+    if (approvers.includes(found.person)) break;
+    const person = approvers.find((entry) => entries.includes(entry));
+    if (person !== undefined) return { person, until };
+  }
+  return found;
 }
 
 function departed(former: Person, present: People): Pick<FormerApprover, 'person' | 'idsTakenBy'> {

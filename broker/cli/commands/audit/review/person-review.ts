@@ -36,7 +36,7 @@ interface Lookup {
   readonly listedBy: readonly string[];
   /** Set for a former approver, whose names are those of the last policy that had the approver. */
   readonly approverUntil?: string;
-  /** Set instead if the approver only got another id. The review is then that of the new id. */
+  /** Set if the approver got another id. The review is then that of the new id. */
   readonly renamedAt?: string;
   /** The approvers who now have a former approver's own SPIFFE IDs. */
   readonly idsTakenBy?: readonly string[];
@@ -97,8 +97,8 @@ async function personIn(model: AccessModel, asked: string, opened: OpenHistory):
   return { ...lookup, ...access, rules: access.rules.map((rule) => withKeys(model, rule)) };
 }
 
-function aboutFormer({ until, isRenamed, idsTakenBy }: FormerApprover): Partial<Lookup> {
-  return isRenamed ? { renamedAt: until } : { approverUntil: until, idsTakenBy };
+function aboutFormer({ person: _person, ...history }: FormerApprover): Partial<Lookup> {
+  return history;
 }
 
 async function isInLog({ history }: OpenHistory, person: Person | undefined): Promise<boolean> {
@@ -167,11 +167,12 @@ function conclusionOf(answer: PersonAnswer): Text[] {
 
 function formerText(answer: Lookup & PersonReview): Text[] {
   const { asked, person, approverUntil, renamedAt, idsTakenBy = [] } = answer;
-  if (renamedAt !== undefined) return [`${person} was called ${asked} ${untilText(renamedAt)}.`];
-  if (approverUntil === undefined) return [];
+  const renamed = renamedAt === undefined ? [] : [`${person} was called ${asked} ${untilText(renamedAt)}.`];
+  if (approverUntil === undefined) return renamed;
   const former = `${person} was an approver ${untilText(approverUntil)}. The names are those of that policy.`;
-  if (idsTakenBy.length === 0) return [former];
+  if (idsTakenBy.length === 0) return [...renamed, former];
   return [
+    ...renamed,
     former,
     advice`This policy gives the SPIFFE ID of ${person} to ${someOf(idsTakenBy)}, who may be the same person. ${eachText(idsTakenBy)}`,
   ];
