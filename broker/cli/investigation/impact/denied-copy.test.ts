@@ -25,6 +25,9 @@ const own = (operation, detail) => ({
   detail,
 });
 const signed = (peer) => draftOf('api', { operation: 'sign', version: 1, performed: 'yes', peer, ...CALLER });
+const denied = (peer, more) =>
+  draftOf('api', { operation: 'sign', decision: 'deny', reason: 'POLICY_DENIED', peer, ...CALLER, ...more });
+const ELSEWHERE = { detail: { wrongNetwork: 'sole-cause' } };
 const operate = (kind, operation, detail, more = {}) =>
   draftOf('operator', { kind, operation, performed: 'yes', detail: { why: 'INC-1', ...detail }, ...more });
 const freeze = (what, whom) => operate('freeze', 'Admin.Freeze', { what, whom, isAdministrator: false });
@@ -86,6 +89,40 @@ describe.each([[['a']], [['a', 'b']]])('a copy that only its address stopped, in
     });
   });
 
+  describe('and a second credential, which raises no finding while the first is open', () => {
+    const SECOND = { credentialKey: hash('sha256', 'the next key') };
+
+    it('is not contained if that was denied elsewhere too', async () => {
+      const history = [...THEFT, FREEZE, denied(THIEF, { ...SECOND, ...ELSEWHERE })];
+      expect(await answersTo(history, origins)).toMatchObject({
+        verdict: 'not-contained',
+        text: `Not contained: credential ${SECOND.credentialKey} is not frozen.`,
+      });
+    });
+
+    it('does not suspect it for a denial inside the networks', async () => {
+      const { verdict } = await answersTo([...THEFT, FREEZE, denied(HOME, SECOND)], origins);
+      expect(verdict).toBe('unknown');
+    });
+  });
+
+  it("names the finding's steps although another workload's copy is already frozen", async () => {
+    const workload = 'spiffe://example.org/web';
+    const other = { ...DENIAL.detail, workload, credentialKey: hash('sha256', 'another key') };
+    const finding = { ...alert('wrong-network', [3]).detail, id: 'second', workload };
+    const history = [
+      DENIAL,
+      own('network.denial', other),
+      ...THEFT.slice(1),
+      own('anomaly.finding', finding),
+    ];
+    await using one = await spread([...history, FREEZE], origins, () => 0);
+    const report = await gatherPeriod(one.logs, ALL_TIME, one.now);
+    expect(report.containment.map(({ verdict }) => verdict)).toEqual(['unknown', 'not-contained']);
+    const { lists } = periodicScreen({ ...report, detector: 'on', overdueRotations: {} });
+    expect(lists[0].items.join('\n')).toMatch(/findings list --all.*--count-by peer/s);
+  });
+
   it('is contained once the workload is frozen and its key is withdrawn', async () => {
     const settings = { version: 1, state: 'compromised' };
     const withdraw = operate('method', 'Admin.CompromiseKeyVersion', { settings }, { version: 1 });
@@ -95,6 +132,10 @@ describe.each([[['a']], [['a', 'b']]])('a copy that only its address stopped, in
 
   it.each([
     ['a use from the same address', [...THEFT, signed('10.2.0.2:4001'), FREEZE]],
+    [
+      'a use from an address that was denied later',
+      [...THEFT, signed('10.2.0.3:4000'), denied('10.2.0.3:4001', ELSEWHERE), FREEZE],
+    ],
     ['an alert of another kind', [...THEFT, alert('canary', [2]), FREEZE]],
     ['a denial that cannot be read', [...THEFT, alert('wrong-network', [99]), FREEZE]],
   ])("counts every use as the thief's after %s", async (_what, history) => {

@@ -102,8 +102,7 @@ function* stepsOf({ containment, findings, overdueRotations }: PeriodicReport): 
   if (misused !== undefined) {
     yield commandStep('List the steps that would contain it', impactCommand(misused));
   }
-  const copied = unresolved.find(({ isDeniedCopy }) => isDeniedCopy);
-  if (copied !== undefined) yield deniedCopyStep(copied);
+  yield* deniedCopySteps(unresolved.filter(({ isDeniedCopy }) => isDeniedCopy));
   const open = findings.filter(({ acknowledged }) => !acknowledged);
   if (open.some(({ signal }) => signal === 'reconciliation')) {
     yield commandStep('Investigate the open findings of reconciliation', lastmileLine`audit reconcile`);
@@ -126,16 +125,18 @@ function impactCommand({ kind, name, since }: SubjectContainment): CommandLine {
   return lastmileLine`audit impact --workload ${name} --since ${since}`;
 }
 
-function deniedCopyStep({ name, verdict }: SubjectContainment): Advice {
-  if (verdict === 'not-contained') {
-    return commandStep(
+function* deniedCopySteps(copies: readonly SubjectContainment[]): Generator<Advice> {
+  if (copies.some(({ verdict }) => verdict === 'not-contained')) {
+    yield commandStep(
       `Follow the steps of the ${WRONG_NETWORK} finding, which keep the workload running`,
       lastmileLine`findings list --all`,
     );
   }
-  return commandStep(
+  const frozen = copies.find(({ verdict }) => verdict !== 'not-contained');
+  if (frozen === undefined) return;
+  yield commandStep(
     'Check that the workload has used keys only from its own addresses',
-    lastmileLine`audit query --workload ${name} --decision allow --count-by peer`,
+    lastmileLine`audit query --workload ${frozen.name} --decision allow --count-by peer`,
   );
 }
 
