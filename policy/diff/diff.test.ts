@@ -241,6 +241,9 @@ describe('diffLines', () => {
         '  governance: 2 approvals of treasury, within 1d',
         'no workload gains or loses anything',
       ]);
+      const role = { id: 'export', members: ['spiffe://example.org/job'], allow: { methods: ['Audit.*'] } };
+      const withRole = { ...people, roles: [role] };
+      expect(lines(file([], withRole), file([], governed)).at(-1)).toBe('no workload gains anything');
       expect(lines(file([], governed), file([], people))[0]).toBe(
         'governance removed: from then on whoever can write the policy file changes the policy, and nobody has to agree',
       );

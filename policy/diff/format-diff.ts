@@ -42,12 +42,11 @@ export function otherGainLine(item: string): string {
 
 function noGainLine(parts: readonly PartChange[]): string {
   if (parts.length === 0) return 'no difference';
-  if (parts.some(({ part, change }) => part === 'governance' && change === 'added')) {
-    // Its approvers gain a vote, and whoever could change the policy alone loses that power.
-    return 'no workload gains or loses anything';
-  }
+  // New governance gives its approvers a vote, and whoever could change the policy alone loses that power.
+  const addsGovernance = parts.some(({ part, change }) => part === 'governance' && change === 'added');
+  const who = addsGovernance ? 'no workload' : 'nobody';
   const mayLose = parts.some(({ part, change }) => change !== 'added' && PEOPLE_PARTS.has(part));
-  return mayLose ? 'nobody gains anything' : 'nobody gains or loses anything';
+  return mayLose ? `${who} gains anything` : `${who} gains or loses anything`;
 }
 
 function partLines(changed: PartChange, fingerprint?: Fingerprint): string[] {
