@@ -25,10 +25,12 @@ const CHANGES: Filter = {
   not: { operation: [...READS, ...EDITS, 'reconcile', 'log.heads', 'log.key-status'] },
 };
 const PROPOSALS: Filter = { kind: 'method', operation: 'Admin.ProposePolicy', performed: 'yes' };
+const ACTIVATION_CALLS: Filter = { ...PROPOSALS, operation: 'Admin.ActivatePolicy' };
 
 export const ROTATION_START: RegExp = /^Admin\.(RotateKey|StartRotationPlan)$/;
 
 export type Logs = readonly NamedLog[];
+type LogRecord = Awaited<ReturnType<typeof entriesOf>>[number];
 export type Change = Awaited<ReturnType<typeof changesOf>>[number];
 export type Finding = Awaited<ReturnType<typeof findingsOf>>[number];
 
@@ -74,14 +76,16 @@ export async function changesOf(logs: Logs, filter: Filter = {}, among: Filter =
   const entries = await entriesOf(logs, { allOf: [among, filter] });
   const outcomes = new Map(entries.map((one) => [`${one.origin} ${one.detail['begun']}`, one]));
   const proposals = entries.some(({ detail }) => detail['way']) ? await entriesOf(logs, PROPOSALS) : [];
+  const calls = entries.some(isActivationWithoutReason) ? await entriesOf(logs, ACTIVATION_CALLS) : [];
   // A restore copies the active freezes into the new log, with `since`.
-  const isCopy = ({ kind, time, detail: { since, whom, why } }: (typeof entries)[number]) =>
+  const isCopy = ({ kind, time, detail: { since, whom, why } }: LogRecord) =>
     kind === 'freeze' &&
     since &&
     entries.some((one) => one.time < time && one.detail.whom === whom && one.detail['why'] === why);
   return entries
     .flatMap((one) => {
       if (isCopy(one)) return [];
+      if (isActivationWithoutReason(one)) return withReasonOfCall(one, calls);
       const outcome = outcomes.get(`${one.origin} ${one.leaf}`);
       if (!ROTATION_START.test(one.operation)) return outcome === undefined ? one : [];
       // A rotation's first steps precede its outcome entry, so it is placed at its start entry.
@@ -107,8 +111,22 @@ export async function changesOf(logs: Logs, filter: Filter = {}, among: Filter =
     }));
 }
 
+/** Only a cluster copies the operator's reason into the entry of an activation. */
+function isActivationWithoutReason({ kind, operation, detail }: LogRecord): boolean {
+  return kind === 'policy' && operation === 'activate' && 'by' in detail && !('why' in detail);
+}
+
+/** The call that caused an activation has its start entry before it, and its outcome entry after it. */
+function withReasonOfCall(activation: LogRecord, calls: readonly LogRecord[]): LogRecord {
+  const { origin, leaf, detail } = activation;
+  const call = calls
+    .filter((one) => one.origin === origin && Number(one.detail['begun']) < leaf && leaf < one.leaf)
+    .find((one) => one.subject === detail['by'] && one.detail['policy'] === detail['after']);
+  return call ? { ...activation, detail: { ...detail, why: call.detail['why'] } } : activation;
+}
+
 /** In a cluster without `governance`, an operator can activate another's proposal. Returns who proposed it first. */
-function proposerOf(proposals: Awaited<ReturnType<typeof entriesOf>>, activation: Detail, time: string) {
+function proposerOf(proposals: readonly LogRecord[], activation: Detail, time: string) {
   const { before, after, by, way, approvalId } = activation;
   if (way === undefined || way === 'went-back' || approvalId !== undefined) return undefined;
   const proposers = proposals

@@ -142,7 +142,7 @@ describe.each(SEEDS)('history %i', (seed) => {
         .soft(own.flatMap(({ differences }) => differences.map(factName)).sort(), label)
         .toEqual(changedBy(step));
       for (const change of own) {
-        const { kind, differences, proposedBy, approvedBy } = change;
+        const { kind, differences, reason, proposedBy, approvedBy } = change;
         if (differences.length === 0) {
           // A request to reload is outside the model, and is listed even if it changes nothing.
           expect
@@ -152,7 +152,7 @@ describe.each(SEEDS)('history %i', (seed) => {
         }
         const author = /unknown author/.test(change.author) ? 'unknown' : change.author;
         expect
-          .soft({ author, proposedBy, approvedBy: approvedBy.toSorted() }, label)
+          .soft({ author, reason, proposedBy, approvedBy: approvedBy.toSorted() }, label)
           .toEqual(authorshipOf(step, kind));
         for (const one of differences) {
           expect.soft(one, `${label}: ${one.text}`).toMatchObject({

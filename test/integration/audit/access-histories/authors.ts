@@ -7,13 +7,14 @@ import { LOGINS, laptopOf } from './record.ts';
 /** @param kind that of the change's audit entry */
 export function authorshipOf(step: Step, kind: string) {
   const by = LOGINS[step.by];
-  if (kind.endsWith('freeze')) return { author: by, proposedBy: undefined, approvedBy: [] };
-  if (step.votes.length > 0)
-    return { author: by, proposedBy: by, approvedBy: step.votes.map(({ approver }) => approver).sort() };
+  const commanded = { author: by, reason: 'generated' };
   const unapproved = { proposedBy: undefined, approvedBy: [] };
-  if (step.do === 'return') return { author: by, ...unapproved };
-  if (step.do !== 'edit') return { author: `announced by ${by}`, ...unapproved };
-  return { author: 'unknown', ...unapproved };
+  if (kind.endsWith('freeze')) return { ...commanded, ...unapproved };
+  if (step.votes.length > 0)
+    return { ...commanded, proposedBy: by, approvedBy: step.votes.map(({ approver }) => approver).sort() };
+  if (step.do === 'return') return { ...commanded, ...unapproved };
+  if (step.do !== 'edit') return { author: `announced by ${by}`, reason: '', ...unapproved };
+  return { author: 'unknown', reason: '', ...unapproved };
 }
 
 /** Returns the names that the policy links to the step's author, before or after it. */
