@@ -4,7 +4,7 @@ set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 if ! command -v go >/dev/null; then
-  echo 'ci: the Go checks need Go 1.26 or later' >&2
+  echo 'ci: the Go checks need Go 1.27 or later' >&2
   exit 1
 fi
 
