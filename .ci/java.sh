@@ -5,7 +5,7 @@ set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 if ! command -v mvn > /dev/null; then
-  echo 'ci: the Java checks need Maven and JDK 17 (Debian: sudo apt-get install -y maven default-jdk-headless)' >&2
+  echo 'ci: the Java checks need Maven 3.10 and JDK 25' >&2
   exit 1
 fi
 
@@ -13,7 +13,7 @@ jvm=(-XX:TieredStopAtLevel=1 -XX:+UseSerialGC)
 classpath=$(mktemp)
 trap 'rm -f "$classpath"' EXIT
 MAVEN_OPTS="${jvm[*]}" mvn --quiet --batch-mode --strict-checksums --file .ci/java/pom.xml \
-  org.codehaus.mojo:exec-maven-plugin:3.5.0:exec -Dexec.executable=echo -Dexec.args=%classpath -Dexec.outputFile="$classpath"
+  org.codehaus.mojo:exec-maven-plugin:3.8.1:exec -Dexec.executable=echo -Dexec.args=%classpath -Dexec.outputFile="$classpath"
 
 jvm+=(-cp "$(cat "$classpath")")
 # The formatter uses javac's parser.

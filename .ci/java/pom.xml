@@ -1,5 +1,5 @@
 <project xmlns="http://maven.apache.org/POM/4.0.0">
-  <!-- The tools that ../java.sh runs. These are the last versions for Java 17. -->
+  <!-- The tools that ../java.sh runs. -->
   <modelVersion>4.0.0</modelVersion>
   <groupId>lastmile.test</groupId>
   <artifactId>java-checks</artifactId>
@@ -9,7 +9,7 @@
     <dependency>
       <groupId>com.puppycrawl.tools</groupId>
       <artifactId>checkstyle</artifactId>
-      <version>12.3.1</version>
+      <version>14.6.0</version>
       <exclusions>
         <!-- Only for Checkstyle's own website. -->
         <exclusion>
@@ -22,12 +22,12 @@
       <!-- Checkstyle needs this, but gets it only through Doxia. -->
       <groupId>commons-logging</groupId>
       <artifactId>commons-logging</artifactId>
-      <version>1.3.5</version>
+      <version>1.4.0</version>
     </dependency>
     <dependency>
       <groupId>com.google.googlejavaformat</groupId>
       <artifactId>google-java-format</artifactId>
-      <version>1.28.0</version>
+      <version>2.0.0</version>
     </dependency>
   </dependencies>
 </project>

@@ -137,7 +137,7 @@ counterpart('Vault, OpenTofu and jsign through lastmile-agent', [MICROMAMBA, MAV
 
   it('jsign creates an Authenticode signature that osslsigncode verifies', async () => {
     const place = await built('jsign', [fileURLToPath(import.meta.url)], async (folder) => {
-      const copy = 'org.apache.maven.plugins:maven-dependency-plugin:3.7.1:copy';
+      const copy = 'org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy';
       const options = ['-Dartifact=net.jsign:jsign:7.1', `-DoutputDirectory=${folder}`];
       await must('mvn', ['--quiet', '--batch-mode', '-C', copy, ...options], { cwd: folder });
     });

@@ -28,7 +28,7 @@ const [LIBRARY] = blocks('xml');
 const WITHOUT_EXCLUSION = LIBRARY.replace(/<exclusions>.*<\/exclusions>/s, '');
 const [ORDERS] = blocks('java');
 const [ORDERS_OUTPUT] = blocks('text');
-const DEFAULT_SHADE = `<plugin><artifactId>maven-shade-plugin</artifactId><version>3.6.0</version>
+const DEFAULT_SHADE = `<plugin><artifactId>maven-shade-plugin</artifactId><version>3.6.2</version>
   <executions><execution><goals><goal>shade</goal></goals></execution></executions></plugin>`;
 const OTHER_GRPC = ['grpc-netty', 'grpc-protobuf', 'grpc-stub'].map(
   (name) =>
@@ -133,7 +133,7 @@ counterpart('the Java library', [MAVEN, JAVAC], () => {
       expect(members).toContain(`META-INF/maven/${group}/${name}/pom.properties`);
     }
 
-    const list = 'org.apache.maven.plugins:maven-dependency-plugin:3.7.1:list';
+    const list = 'org.apache.maven.plugins:maven-dependency-plugin:3.11.0:list';
     const project = join(scratch, 'resolved');
     const pom = readFileSync(fileOf('.pom'), 'utf8');
     await put(join(project, 'pom.xml'), pom);

@@ -78,7 +78,7 @@ counterpart(
         ];
         await must('python3', ['-m', 'venv', join(place, 'venv')]);
         await must(join(place, 'venv/bin/python'), [...pip, '--target', place, '-r', requirements]);
-        const copy = 'org.apache.maven.plugins:maven-dependency-plugin:3.7.1:copy-dependencies';
+        const copy = 'org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies';
         await must('mvn', ['--quiet', '--batch-mode', '-C', '-f', pom, copy, `-DoutputDirectory=${place}`]);
         await must('javac', ['-cp', `${place}/*`, '-d', place, java]);
       });

@@ -6,19 +6,19 @@
   <name>Lastmile client</name>
   <description>Signs and encrypts with keys that a Lastmile broker controls.</description>
   <properties>
-    <maven.compiler.release>17</maven.compiler.release>
+    <maven.compiler.release>25</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
     <project.build.outputTimestamp>2026-01-01T00:00:00Z</project.build.outputTimestamp>
     <grpc.version>1.86.0</grpc.version>
     <!-- No newer than gRPC's own protobuf-java, so that the stubs run on protobuf 3.25 and on 4. -->
-    <protoc.version>3.25.8</protoc.version>
+    <protoc.version>3.25.9</protoc.version>
   </properties>
   <dependencies>
     <!-- This brings protobuf-java. A direct dependency on that would override the version that Tink needs. -->
     <dependency>
       <groupId>com.google.api.grpc</groupId>
       <artifactId>proto-google-common-protos</artifactId>
-      <version>2.63.2</version>
+      <version>2.64.1</version>
     </dependency>
     <dependency>
       <groupId>com.google.code.gson</groupId>
@@ -64,7 +64,7 @@
     <dependency>
       <groupId>io.spiffe</groupId>
       <artifactId>java-spiffe-core</artifactId>
-      <version>0.8.17</version>
+      <version>0.10.1</version>
       <optional>true</optional>
       <exclusions>
         <exclusion>
@@ -89,6 +89,27 @@
       </extension>
     </extensions>
     <plugins>
+      <plugin>
+        <artifactId>maven-enforcer-plugin</artifactId>
+        <version>3.8.0</version>
+        <executions>
+          <execution>
+            <goals>
+              <goal>enforce</goal>
+            </goals>
+          </execution>
+        </executions>
+        <configuration>
+          <rules>
+            <requireJavaVersion>
+              <version>25</version>
+            </requireJavaVersion>
+            <requireMavenVersion>
+              <version>3.10</version>
+            </requireMavenVersion>
+          </rules>
+        </configuration>
+      </plugin>
       <plugin>
         <groupId>org.xolstice.maven.plugins</groupId>
         <artifactId>protobuf-maven-plugin</artifactId>
@@ -116,15 +137,15 @@
       </plugin>
       <plugin>
         <artifactId>maven-compiler-plugin</artifactId>
-        <version>3.13.0</version>
+        <version>3.16.0</version>
       </plugin>
       <plugin>
         <artifactId>maven-surefire-plugin</artifactId>
-        <version>3.5.4</version>
+        <version>3.7.0</version>
       </plugin>
       <plugin>
         <artifactId>maven-jar-plugin</artifactId>
-        <version>3.4.2</version>
+        <version>3.5.1</version>
         <configuration>
           <!-- A second build must not shade the shaded jar. -->
           <forceCreation>true</forceCreation>
@@ -136,7 +157,7 @@
       -->
       <plugin>
         <artifactId>maven-shade-plugin</artifactId>
-        <version>3.6.0</version>
+        <version>3.6.2</version>
         <executions>
           <execution>
             <goals>
@@ -205,7 +226,7 @@
       -->
       <plugin>
         <artifactId>maven-antrun-plugin</artifactId>
-        <version>3.1.0</version>
+        <version>3.2.0</version>
         <executions>
           <execution>
             <phase>package</phase>

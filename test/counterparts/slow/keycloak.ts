@@ -16,7 +16,7 @@ export const PASSWORD = 'a test password';
 
 function install(): Promise<string> {
   return built(`keycloak-${VERSION}`, [], async (place) => {
-    const copy = 'org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy';
+    const copy = 'org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy';
     const artifact = `-Dartifact=org.keycloak:keycloak-quarkus-dist:${VERSION}:tar.gz`;
     await must('mvn', ['--quiet', '--batch-mode', '-C', copy, artifact, `-DoutputDirectory=${place}`], {
       cwd: place,

@@ -42,7 +42,7 @@ export const PROGRAMS: Readonly<Record<string, () => Promise<string[]>>> = {
     const sources = [here('StockClient.java'), here('pom.xml'), JAVA_LIBRARY];
     const place = await built('java-stock', sources, async (directory) => {
       const [, version] = /<grpc\.version>(.+?)</.exec(readFileSync(JAVA_LIBRARY, 'utf8'));
-      const copy = 'org.apache.maven.plugins:maven-dependency-plugin:3.7.1:copy-dependencies';
+      const copy = 'org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies';
       await maven(here('.'), copy, `-Dgrpc.version=${version}`, `-DoutputDirectory=${directory}`);
       await must('javac', ['-cp', `${directory}/*`, '-d', directory, here('StockClient.java')]);
     });

@@ -8,7 +8,7 @@
     <dependency>
       <groupId>org.springframework.vault</groupId>
       <artifactId>spring-vault-core</artifactId>
-      <version>3.2.0</version>
+      <version>4.1.2</version>
     </dependency>
   </dependencies>
 </project>

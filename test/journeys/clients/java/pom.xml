@@ -5,7 +5,7 @@
   <artifactId>driver</artifactId>
   <version>1</version>
   <properties>
-    <maven.compiler.release>17</maven.compiler.release>
+    <maven.compiler.release>25</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
   </properties>
   <dependencies>
@@ -22,17 +22,17 @@
     <dependency>
       <groupId>io.spiffe</groupId>
       <artifactId>java-spiffe-core</artifactId>
-      <version>0.8.17</version>
+      <version>0.10.1</version>
     </dependency>
     <dependency>
       <groupId>io.spiffe</groupId>
       <artifactId>grpc-netty-linux</artifactId>
-      <version>0.8.17</version>
+      <version>0.10.1</version>
     </dependency>
     <dependency>
       <groupId>com.nimbusds</groupId>
       <artifactId>nimbus-jose-jwt</artifactId>
-      <version>10.5</version>
+      <version>10.11.2</version>
     </dependency>
   </dependencies>
   <build>
@@ -40,15 +40,15 @@
     <plugins>
       <plugin>
         <artifactId>maven-compiler-plugin</artifactId>
-        <version>3.13.0</version>
+        <version>3.16.0</version>
       </plugin>
       <plugin>
         <artifactId>maven-surefire-plugin</artifactId>
-        <version>3.5.4</version>
+        <version>3.7.0</version>
       </plugin>
       <plugin>
         <artifactId>maven-dependency-plugin</artifactId>
-        <version>3.7.1</version>
+        <version>3.11.0</version>
         <executions>
           <execution>
             <phase>package</phase>
@@ -63,7 +63,7 @@
       </plugin>
       <plugin>
         <artifactId>maven-jar-plugin</artifactId>
-        <version>3.4.2</version>
+        <version>3.5.1</version>
         <configuration>
           <archive>
             <manifest>

@@ -28,9 +28,8 @@ public final class ClientBuilder {
 
   /** Selects {@code client/NAME.json} in the instance directory. */
   public ClientBuilder profile(String name) {
-    return use(
-        () ->
-            Profile.read(name, Objects.requireNonNullElseGet(instance, Profile::defaultInstance)));
+    return use(() ->
+        Profile.read(name, Objects.requireNonNullElseGet(instance, Profile::defaultInstance)));
   }
 
   /** Gives the fields of a profile file, as strings, paths, booleans, maps and lists. */

@@ -9,8 +9,9 @@ import java.util.Arrays;
 import java.util.List;
 import java.util.Map;
 import java.util.stream.IntStream;
-import javax.crypto.Mac;
+import javax.crypto.KDF;
 import javax.crypto.SecretKey;
+import javax.crypto.spec.HKDFParameterSpec;
 import javax.crypto.spec.SecretKeySpec;
 import lastmile.client.LastmileException.Performed;
 
@@ -24,6 +25,7 @@ record Envelope(
 
   private static final int NEWEST_VERSION = 4;
   private static final int SALT_BYTES = 32;
+  private static final int FRAME_KEY_BYTES = 32;
   private static final int COMMITMENT_BYTES = 32;
   private static final int MAX_WRAPPED_BYTES = 65_536;
   private static final SecureRandom RANDOM = new SecureRandom();
@@ -138,24 +140,14 @@ record Envelope(
     if (!isSalted(version)) {
       return new DerivedKeys(new SecretKeySpec(dataKey, "AES"), new byte[0]);
     }
-    // Two blocks of HKDF-SHA-256 (RFC 5869), for which Java 17 has no API.
     byte[] info = magic(version).concat(ByteString.copyFrom(sha256(associatedData))).toByteArray();
-    byte[] extracted = hmac(salt.toByteArray(), dataKey);
-    byte[] first = hmac(extracted, info, new byte[] {1});
-    byte[] second = hmac(extracted, first, info, new byte[] {2});
-    SecretKey frameKey = new SecretKeySpec(first, "AES");
-    Arrays.fill(extracted, (byte) 0);
-    Arrays.fill(first, (byte) 0);
-    return new DerivedKeys(frameKey, second);
-  }
-
-  private static byte[] hmac(byte[] key, byte[]... parts) throws GeneralSecurityException {
-    Mac mac = Mac.getInstance("HmacSHA256");
-    mac.init(new SecretKeySpec(key, "HmacSHA256"));
-    for (byte[] part : parts) {
-      mac.update(part);
-    }
-    return mac.doFinal();
+    var extract = HKDFParameterSpec.ofExtract().addIKM(dataKey).addSalt(salt.toByteArray());
+    var expand = extract.thenExpand(info, FRAME_KEY_BYTES + COMMITMENT_BYTES);
+    byte[] derived = KDF.getInstance("HKDF-SHA256").deriveData(expand);
+    SecretKey frameKey = new SecretKeySpec(derived, 0, FRAME_KEY_BYTES, "AES");
+    byte[] commitment = Arrays.copyOfRange(derived, FRAME_KEY_BYTES, derived.length);
+    Arrays.fill(derived, (byte) 0);
+    return new DerivedKeys(frameKey, commitment);
   }
 
   private static byte[] sha256(ByteString bytes) throws GeneralSecurityException {

@@ -139,10 +139,8 @@ public final class Option {
           "a " + request.getDescriptorForType().getName() + " has no option " + name);
     }
     if (value instanceof Map<?, ?> pairs) {
-      pairs.forEach(
-          (key, text) ->
-              request.addRepeatedField(
-                  target, entry(request.newBuilderForField(target), key, text)));
+      pairs.forEach((key, text) ->
+          request.addRepeatedField(target, entry(request.newBuilderForField(target), key, text)));
     } else if (value instanceof RequestContext part) {
       request.setField(
           target, part.toBuilder().mergeFrom((Message) request.getField(target)).build());

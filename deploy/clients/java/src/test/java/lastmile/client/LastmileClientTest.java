@@ -330,12 +330,10 @@ class LastmileClientTest {
             EncryptRequest.getDefaultInstance(), MacResponse.class,
             MacResponse.getDefaultInstance(), MacResponse.class,
             SignStreamRequest.getDefaultInstance(), SignStreamResponse.class);
-    calls.forEach(
-        (request, type) -> {
-          var error =
-              assertThrows(LastmileException.class, () -> client.call(request, type, PATIENT));
-          assertEquals(Reasons.REQUEST_INVALID, error.reason());
-        });
+    calls.forEach((request, type) -> {
+      var error = assertThrows(LastmileException.class, () -> client.call(request, type, PATIENT));
+      assertEquals(Reasons.REQUEST_INVALID, error.reason());
+    });
   }
 
   @Test
