@@ -10,7 +10,7 @@ venv="${LASTMILE_CACHE:-$PWD/node_modules/.cache/lastmile}/python-checks"
 # The copy of the requirements is written last, so an interrupted installation starts again.
 if ! cmp -s "$requirements" "$venv/installed.txt" || [ ! -x "$venv/bin/python" ]; then
   if ! python3 -m venv --clear "$venv"; then
-    echo 'ci: the Python checks need Python 3.10 or later with venv (Debian: sudo apt-get install -y python3-venv)' >&2
+    echo 'ci: the Python checks need Python 3.14 or later with venv' >&2
     exit 1
   fi
   "$venv/bin/python" -m pip install --quiet --disable-pip-version-check --no-deps --only-binary :all: -r "$requirements"
@@ -18,8 +18,9 @@ if ! cmp -s "$requirements" "$venv/installed.txt" || [ ! -x "$venv/bin/python" ]
 fi
 
 code=0
-# The examples support Python 3.8.
-"$venv/bin/ruff" check --quiet --no-cache --config 'per-file-target-version = { "deploy/examples/**" = "py38" }' . || code=1
+# Outside auditors run these two scripts on whichever Python they have, from 3.8 on.
+verifiers='per-file-target-version = { "**/prove.py" = "py38", "**/verify_bundle.py" = "py38" }'
+"$venv/bin/ruff" check --quiet --no-cache --config "$verifiers" . || code=1
 library=deploy/clients/python
 "$venv/bin/ruff" format --check --quiet --no-cache --config "$library/ruff.toml" \
   "$library" test/journeys/clients/python deploy/examples/python/sign.py || code=1

@@ -521,6 +521,13 @@ unpack_registry() {
   download_and_unpack "$root" "$scratch"
 }
 
+# pyenv reads .python-version only inside this clone, and tests also run Python in temporary directories.
+select_python() {
+  local prefix
+  if ! command -v pyenv >/dev/null || [ "$(pyenv version-name 2>/dev/null)" = system ]; then return; fi
+  if prefix="$(pyenv prefix 2>/dev/null)" && [ -d "$prefix/bin" ]; then PATH="$(cd "$prefix/bin" && pwd -P):$PATH"; fi
+}
+
 if ! $fresh; then
   node_package="$(node_package)"
   if [ -z "$node_package" ]; then
@@ -537,6 +544,7 @@ if ! $fresh; then
   if $all && $tools; then unpack_newer_nss; fi
   if $tools; then unpack_servers; fi
   if $tools; then unpack_registry; fi
+  select_python
   export PATH="$node_directory:$PWD/node_modules/.bin:$PATH"
 fi
 

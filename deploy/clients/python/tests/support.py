@@ -30,7 +30,7 @@ class Certificate:
         self.key = ec.generate_private_key(ec.SECP256R1())
         serial = x509.random_serial_number()
         self.name = x509.Name.from_rfc4514_string(f"CN={serial}")
-        now = datetime.datetime.now(datetime.timezone.utc)
+        now = datetime.datetime.now(datetime.UTC)
         builder = (
             x509.CertificateBuilder((issuer or self).name, self.name, self.key.public_key(), serial)
             .not_valid_before(now - datetime.timedelta(days=2))

@@ -18,7 +18,7 @@ class ForkTest(InstanceTest):
 
     def run_program(self, scenario):
         with socket.create_server(("127.0.0.1", 0)) as silent:
-            # Python 3.12 warns of every fork in a process with threads.
+            # Python warns of every fork in a process with threads.
             command = [sys.executable, "-W", "ignore:This process", Path(__file__).with_name("forking.py")]
             command += [scenario, self.instance, f"127.0.0.1:{silent.getsockname()[1]}"]
             return subprocess.run(command, capture_output=True, text=True, timeout=2 * TIMEOUT, check=False)

@@ -39,7 +39,7 @@ export async function install(directory: string): Promise<DriverCommand> {
   const packages = join(directory, 'packages');
   cpSync(await installLibrary('python-driver', 'pyjwt'), packages, { recursive: true });
   cpSync(new URL('driver.py', import.meta.url), join(directory, 'driver.py'));
-  // -S hides the machine's packages. Python 3.12 warns of every fork in a process with threads.
+  // -S hides the machine's packages. Python warns of every fork in a process with threads.
   const command = ['python3', '-S', '-W', 'ignore:This process:DeprecationWarning', 'driver.py'];
   return { command, cwd: directory, env: { PYTHONPATH: packages } };
 }

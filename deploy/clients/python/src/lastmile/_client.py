@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any
+from typing import Any, Self, Unpack
 
 from google.protobuf.message import Message
 
@@ -28,9 +28,6 @@ from lastmile._results import (
 from lastmile._sealing import EnvelopeCall
 from lastmile._transport import Transport
 from lastmile.v1 import key_use_pb2 as api
-
-if TYPE_CHECKING:
-    from typing_extensions import Self, Unpack
 
 
 def connect(

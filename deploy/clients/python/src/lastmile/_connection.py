@@ -7,7 +7,6 @@ import socket
 import threading
 import time
 from collections.abc import Callable
-from typing import TypeVar
 
 import grpc
 from google.protobuf.message import Message
@@ -19,8 +18,6 @@ from lastmile._identity import Identity
 from lastmile._profile import Target
 from lastmile._relay import Relay, shut_down
 from lastmile._tls import dial
-
-Response = TypeVar("Response", bound=Message)
 
 # Without a service configuration, gRPC retries only the calls that the broker has provably not seen.
 _CHANNEL_OPTIONS = (
@@ -45,8 +42,8 @@ def _keep_grpc_initialised() -> grpc.Channel:
     return open_channel("unix:/dev/null")
 
 
-def _invoke(
-    method: "grpc.UnaryUnaryMultiCallable[Message, Response]",
+def _invoke[Response: Message](
+    method: grpc.UnaryUnaryMultiCallable[Message, Response],
     request: Message,
     timeout: float,
     metadata: tuple[tuple[str, str], ...],
@@ -85,7 +82,7 @@ class Connection:
                 raise copy_of(self.failure, "no")
             self._check_usable(deadline)
 
-    def call(
+    def call[Response: Message](
         self, path: str, request: Message, kind: type[Response], deadline: float, credential: str = ""
     ) -> Response:
         """Makes one attempt. `path` is such as `KeyUse/Sign`, and `deadline` is a value of `time.monotonic`."""
@@ -128,7 +125,9 @@ class Connection:
         """Returns True once no call can be in flight."""
         return not self._thread.is_alive()
 
-    def _send(self, path: str, request: Message, kind: type[Response], deadline: float, credential: str) -> Response:
+    def _send[Response: Message](
+        self, path: str, request: Message, kind: type[Response], deadline: float, credential: str
+    ) -> Response:
         metadata = (("lastmile-credential", credential),) if credential else ()
         try:
             return _invoke(

@@ -7,7 +7,7 @@ import tempfile
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, Generic, Protocol, TypeVar
+from typing import Any, Protocol
 
 from cryptography import x509
 from cryptography.exceptions import UnsupportedAlgorithm
@@ -21,7 +21,6 @@ from lastmile._fork import CRYPTO_LOCK
 from lastmile._location import Location
 from lastmile._profile import Profile, trust_domain_of
 
-_T = TypeVar("_T")
 _Pair = tuple[Sequence[x509.Certificate], PrivateKeyTypes]
 _UNUSABLE = (OSError, ValueError, TypeError, UnsupportedAlgorithm)
 
@@ -49,22 +48,22 @@ def open_identity(profile: Profile, source: X509Source | None) -> Callable[[], I
     return load
 
 
-class _Reloaded(Generic[_T]):
+class _Reloaded[T]:
     """Rereads related files, and keeps the last valid set while the new one is invalid or half replaced."""
 
-    def __init__(self, parse: Callable[..., _T], *paths: Location) -> None:
+    def __init__(self, parse: Callable[..., T], *paths: Location) -> None:
         self._parse = parse
         self._paths = paths
-        self._last: tuple[list[bytes], _T] | None = None
+        self._last: tuple[list[bytes], T] | None = None
 
-    def _load(self) -> _T:
+    def _load(self) -> T:
         contents = [path.read() for path in self._paths]
         with CRYPTO_LOCK:
             if self._last is None or self._last[0] != contents:
                 self._last = (contents, self._parse(*contents))
             return self._last[1]
 
-    def read(self) -> _T:
+    def read(self) -> T:
         # A renewal can switch both files between the reads of the certificate and the key.
         with contextlib.suppress(*_UNUSABLE):
             return self._load()
@@ -146,8 +145,8 @@ def _self_signed(key: ec.EllipticCurvePrivateKey) -> x509.Certificate:
     name = x509.Name.from_rfc4514_string("CN=lastmile-client")
     return (
         x509.CertificateBuilder(name, name, key.public_key(), x509.random_serial_number())
-        .not_valid_before(datetime.datetime(2000, 1, 1, tzinfo=datetime.timezone.utc))
-        .not_valid_after(datetime.datetime(9999, 12, 31, 23, 59, 59, tzinfo=datetime.timezone.utc))
+        .not_valid_before(datetime.datetime(2000, 1, 1, tzinfo=datetime.UTC))
+        .not_valid_after(datetime.datetime(9999, 12, 31, 23, 59, 59, tzinfo=datetime.UTC))
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
         .add_extension(x509.ExtendedKeyUsage([ExtendedKeyUsageOID.CLIENT_AUTH]), critical=False)
         .sign(key, hashes.SHA256())

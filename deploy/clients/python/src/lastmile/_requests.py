@@ -4,20 +4,15 @@ import dataclasses
 import json
 import math
 import secrets
-from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any, TypeAlias, TypedDict
+from collections.abc import Buffer, Mapping
+from typing import Any, TypedDict
 
 from google.protobuf.descriptor import FieldDescriptor
 from google.protobuf.message import Message
 
 from lastmile._errors import invalid_request
 
-if TYPE_CHECKING:
-    from typing_extensions import Buffer
-
-    BytesLike: TypeAlias = Buffer
-else:
-    BytesLike = bytes | bytearray | memoryview
+type BytesLike = Buffer
 
 # The broker's timers overflow soon after 24 days.
 _MAX_TIMEOUT_SECONDS = 24 * 86_400

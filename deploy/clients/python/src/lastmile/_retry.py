@@ -4,11 +4,9 @@ import random
 import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import TypeVar
 
 from lastmile._errors import LastmileError, Retryable, copy_of
 
-_T = TypeVar("_T")
 _TRANSIENT_REASONS = ("BUSY", "TOKEN_UNREACHABLE", "AUDIT_UNAVAILABLE", "STATE_UNAVAILABLE", "BROKER_UNREACHABLE")
 _BASE_SECONDS = 0.02
 _CAP_SECONDS = 1.0
@@ -44,7 +42,7 @@ class RetriedCall:
     _may_have_run: bool = field(default=False, init=False)
     _has_resumed_wait: bool = field(default=False, init=False)
 
-    def run(self, attempt: Callable[[], _T]) -> _T:
+    def run[T](self, attempt: Callable[[], T]) -> T:
         """Returns the first result, or raises the last error. That never says `no` if any attempt may have run."""
         started_at = self.now()
         late_retry_cause = None

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from google.protobuf.message import Message
 
 from lastmile._attestation import Attester
-from lastmile._connection import Connection, Response
+from lastmile._connection import Connection
 from lastmile._errors import LastmileError, Retryable, copy_of
 from lastmile._fork import GATE, RESET_IN_CHILD
 from lastmile._green import check_patches, prepare_grpc, uses_greenlets
@@ -51,7 +51,9 @@ class Transport:
         self._connect_seconds = _SHORT_CONNECT_SECONDS
         self._failed_over_at = -math.inf
 
-    def attempt(self, path: str, request: Message, kind: type[Response], deadline: float) -> Response:
+    def attempt[Response: Message](
+        self, path: str, request: Message, kind: type[Response], deadline: float
+    ) -> Response:
         """Sends the request at most once."""
         ended = threading.Event()
         if not getattr(request, "wait_for_approval", False):
@@ -62,7 +64,9 @@ class Transport:
             self._awaited.pop(ended, None)
             ended.set()
 
-    def _attempt(self, path: str, request: Message, kind: type[Response], deadline: float) -> Response:
+    def _attempt[Response: Message](
+        self, path: str, request: Message, kind: type[Response], deadline: float
+    ) -> Response:
         connection, attester = self._route()
         connection.wait_until_open(deadline)
         credential = ""

@@ -14,27 +14,21 @@ import threading
 import time
 from collections.abc import Callable, Coroutine
 from concurrent.futures import ThreadPoolExecutor
-from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, TypeVar
+from typing import Any, Concatenate, Self
 
 from lastmile._caller import CANCELLED
 from lastmile._client import Client as Blocking
 from lastmile._errors import LastmileError, invalid_request
 from lastmile._fork import RESET_IN_CHILD
 
-if TYPE_CHECKING:
-    from typing_extensions import Self
-
 __all__ = ["Client"]
 
-_P = ParamSpec("_P")
-_T = TypeVar("_T")
 
-
-def _awaitable(
-    method: Callable[Concatenate[Blocking, _P], _T],
-) -> Callable[Concatenate[Client, _P], Coroutine[Any, Any, _T]]:
+def _awaitable[**P, T](
+    method: Callable[Concatenate[Blocking, P], T],
+) -> Callable[Concatenate[Client, P], Coroutine[Any, Any, T]]:
     @functools.wraps(method)
-    async def operation(self: Client, /, *arguments: _P.args, **keywords: _P.kwargs) -> _T:
+    async def operation(self: Client, /, *arguments: P.args, **keywords: P.kwargs) -> T:
         call = functools.partial(method, self._client, *arguments, **keywords)
         return await self._run(call, keywords.get("timeout"))
 
@@ -91,13 +85,13 @@ class Client:
     get_key_set = _awaitable(Blocking.get_key_set)
     call = _awaitable(Blocking.call)
 
-    async def _run(self, call: Callable[..., _T], timeout: object) -> _T:
+    async def _run[T](self, call: Callable[..., T], timeout: object) -> T:
         if self._is_closed:
             raise LastmileError("CLIENT_CLOSED", "the client was closed")
         deadline = self._client._caller.deadline(timeout)
         cancelled = threading.Event()
 
-        def work() -> _T:
+        def work() -> T:
             CANCELLED.set(cancelled)
             return call(timeout=deadline - time.monotonic())
 
