@@ -1,5 +1,5 @@
 // `npm run pack:client` writes lastmile-client-VERSION.tgz to the given directory, by default the root of this clone.
-// The package has JavaScript for Node 20 and later, types, the .proto files, `lastmile-agent` and `lastmile-gpg`.
+// The package has JavaScript for Node 26 and later, types, the .proto files, `lastmile-agent` and `lastmile-gpg`.
 // It has no native add-on or install script. The SDK is CommonJS, which `import`, `require` and Jest all load as one copy.
 // The agent is ES modules.
 import { execFileSync } from 'node:child_process';

@@ -7,7 +7,7 @@ const SHELL = '/bin/sh';
 
 /**
  * Exits with `process.exitCode`. `process.exit` waits for each running `getaddrinfo`, which cannot be cancelled, so a
- * shell replaces the process while one runs. Node has no `execve` before 22.15, and then waits.
+ * shell replaces the process while one runs.
  */
 export function exitNow(): never {
   const isResolving = process.getActiveResourcesInfo().includes('GetAddrInfoReqWrap');

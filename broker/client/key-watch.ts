@@ -72,7 +72,7 @@ export async function* watchKeys(
   stopped: AbortSignal,
 ): AsyncGenerator<WatchedKeys, void, undefined> {
   let cursor = '';
-  for (let failures = 0; !stopped.aborted; ) {
+  for (let failures = 0; !stopped.aborted;) {
     const isFirst = cursor === '';
     const time = isFirst ? first : { deadlineMs: POLL_MS };
     let answer: WatchKeysResponse__Output;

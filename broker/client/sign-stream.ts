@@ -8,7 +8,6 @@ import type { SignStreamRequest } from '../proto/gen/lastmile/v1/SignStreamReque
 import type { SignStreamResponse__Output } from '../proto/gen/lastmile/v1/SignStreamResponse.ts';
 import { checkedMessage, checkedOptions } from './transport/arguments.ts';
 import { connectionDead } from './transport/channel.ts';
-import { deferred } from './transport/deferred.ts';
 import { fromServiceError, fromStatus, LastmileError } from './transport/errors.ts';
 import type { Liveness } from './transport/liveness.ts';
 import {
@@ -163,7 +162,7 @@ export class SignStream {
     if (signal?.aborted) throw cancelled(signal, 'no');
     if (remainingMs < 1) throw deadlineExceeded('no');
     const requestId = (this.#nextId++).toString(36);
-    const { promise, resolve, reject } = deferred<SignResponse__Output>();
+    const { promise, resolve, reject } = Promise.withResolvers<SignResponse__Output>();
     const abandon = (error: LastmileError): void => {
       pipe.waiting.delete(requestId);
       halfCloseWhenIdle(pipe, false);
@@ -213,7 +212,7 @@ export class SignStream {
       responseCodec,
       { deadlineAt: context.deadlineAt, signal: undefined },
     );
-    const { promise: over, resolve: finish } = deferred<void>();
+    const { promise: over, resolve: finish } = Promise.withResolvers<void>();
     const pipe: Pipe = {
       stream: opened.stream,
       waiting: new Map(),

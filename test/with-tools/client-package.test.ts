@@ -195,18 +195,8 @@ describe('the standalone client package', () => {
     await signsUnder(machineNode());
   });
 
-  test('signs with the first Node 20 LTS release, Node 22 and Node 24', async () => {
-    const nodes = join(scratch, 'nodes');
-    mkdirSync(nodes);
-    for (const file of ['package.json', 'package-lock.json']) cpSync(join(FILES, file), join(nodes, file));
-    npm(nodes, 'ci', '--prefer-offline');
-    const versions: string[] = [];
-    for (const line of [20, 22, 24]) {
-      const node = join(nodes, `node_modules/node-${line}-${process.arch}/bin/node`);
-      versions.push(await signsUnder(node));
-      await agentServesUnder(node);
-    }
-    expect(versions.map((version) => version.split('.')[0])).toEqual(['v20', 'v22', 'v24']);
+  test('serves the ssh-agent protocol, Transit and PKCS#11 through the installed agent', async () => {
+    await agentServesUnder(process.execPath);
   });
 
   describe('from CommonJS', () => {

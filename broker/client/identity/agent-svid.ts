@@ -1,6 +1,5 @@
 /** Gets the workload's X.509-SVID and the broker's trust bundle from the SPIFFE Workload API. */
 
-import { deferred } from '../transport/deferred.ts';
 import { invalidRequest, LastmileError } from '../transport/errors.ts';
 import type { IdentityOptions } from '../transport/identity-options.ts';
 import type { Pems, SvidOrigin } from '../transport/svid.ts';
@@ -37,7 +36,7 @@ export async function agentOrigin(
   let latest: Pems | undefined;
   let refusal: LastmileError | undefined = missing(`the Workload API sent nothing within ${waitMs} ms`);
   let distrust: LastmileError | undefined;
-  const first = deferred<void>();
+  const first = Promise.withResolvers<void>();
   api.watchX509Svids({
     onUpdate: ({ svids, bundles }) => {
       // Pin the first SPIFFE ID, so that the identity does not change when the agent reorders its list.

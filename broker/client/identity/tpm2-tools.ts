@@ -86,9 +86,9 @@ export async function withTools<T>(
 
 /** The lock is an abstract socket, which works across processes and which the kernel releases after a crash. */
 async function acquireLock(tcti: string, signal: AbortSignal | undefined): Promise<Server> {
-  // Node 20 pads the name to the size of `sun_path` and later versions do not, so the name fills it.
+  // The name fills `sun_path`, because processes of earlier releases take the same lock under that name.
   const name = `\0lastmile-tpm-${createHash('sha256').update(tcti).digest('hex')}`.padEnd(108, '-');
-  for (const deadline = performance.now() + TIMEOUT_MS; performance.now() < deadline; ) {
+  for (const deadline = performance.now() + TIMEOUT_MS; performance.now() < deadline;) {
     const server = createServer((socket) => socket.destroy()).listen({ path: name, exclusive: true });
     try {
       await once(server, 'listening');

@@ -10,7 +10,6 @@ import {
 } from '@grpc/grpc-js';
 import type { Codec } from '../../proto/codec.ts';
 import { BoundedClient } from '../workload-api/bounded-client.ts';
-import { deferred } from './deferred.ts';
 import { fromServiceError, LastmileError } from './errors.ts';
 import { brokerIdentityCheck, serverName, type Target } from './handshake.ts';
 import { Liveness } from './liveness.ts';
@@ -193,7 +192,7 @@ export function call<Out extends object>(
   const remainingMs = context.deadlineAt - performance.now();
   if (signal?.aborted) throw cancelled(signal, 'no');
   if (remainingMs <= 0) throw deadlineExceeded('no');
-  const { promise, resolve, reject } = deferred<Out>();
+  const { promise, resolve, reject } = Promise.withResolvers<Out>();
   const abort = (): void => {
     cancel();
     reject(cancelled(signal!, 'unknown'));

@@ -4,7 +4,6 @@ import { X509Certificate } from 'node:crypto';
 import { isIP } from 'node:net';
 import { type PeerCertificate, connect as tlsConnect } from 'node:tls';
 import type { Reason } from '../../proto/reasons.ts';
-import { deferred } from './deferred.ts';
 import { LastmileError } from './errors.ts';
 import { trustDomainOf, uriNames } from './names.ts';
 import type { Svid } from './svid.ts';
@@ -99,7 +98,7 @@ export function probe(
   signal: AbortSignal,
 ): Promise<Probe> {
   if (signal.aborted) return Promise.resolve({ outcome: 'unreachable', error: closed() });
-  const { promise, resolve } = deferred<Probe>();
+  const { promise, resolve } = Promise.withResolvers<Probe>();
   const socket = tlsConnect({
     host: target.host,
     port: target.port,

@@ -1,7 +1,5 @@
 /** Detects a connection that a NAT or a load balancer has forgotten, or that did not survive a suspended process. */
 
-import { deferred } from './deferred.ts';
-
 interface LivenessOptions {
   /** Sends a request that the gateway answers itself, and calls `onAnswer` then. Returns a function that cancels it. */
   readonly ping: (onAnswer: () => void) => () => void;
@@ -89,7 +87,7 @@ export class Liveness {
   }
 
   async #check(): Promise<void> {
-    const { promise, resolve } = deferred<boolean>();
+    const { promise, resolve } = Promise.withResolvers<boolean>();
     this.#endCheck = () => resolve(false);
     const timer = setTimeout(() => void this.#options.isReplaceable().then(resolve), PING_MS);
     const cancelPing = this.#options.ping(() => this.heard());

@@ -1,7 +1,6 @@
 /** Retries a call with backoff until its deadline. */
 
 import { setTimeout as delay } from 'node:timers/promises';
-import { deferred } from './deferred.ts';
 import { duringWait, isRetryable, LastmileError, Retryable, retryAfterMs } from './errors.ts';
 
 export interface CallContext {
@@ -251,7 +250,7 @@ export async function withinDeadline<T>(
   performed: 'no' | 'unknown',
 ): Promise<T> {
   const { signal } = context;
-  const { promise: lost, reject } = deferred<never>();
+  const { promise: lost, reject } = Promise.withResolvers<never>();
   const timer = setTimeout(
     () => reject(deadlineExceeded(performed)),
     Math.max(0, context.deadlineAt - performance.now()),

@@ -7,7 +7,7 @@ import type { Writable } from 'node:stream';
 const paths = new Set<unknown>();
 
 /**
- * Applies to every later stream of this method in the process, on Node 22.17 or later. grpc-js otherwise writes one
+ * Applies to every later stream of this method in the process. grpc-js otherwise writes one
  * message at a time, each costing an event loop turn, a TLS record, a system call and a gateway wake-up.
  */
 export function writeAheadOn(path: string): void {

@@ -91,7 +91,7 @@ function trustDomainName(id: string): string {
 /** Converts concatenated DER certificates to PEM. */
 function pemOf(der: Uint8Array): string {
   let pem = '';
-  for (let at = 0; at < der.length; ) {
+  for (let at = 0; at < der.length;) {
     const certificate = new X509Certificate(der.subarray(at));
     const { raw } = certificate;
     // Node would also accept a PEM block anywhere in the bytes.

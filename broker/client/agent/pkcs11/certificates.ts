@@ -84,11 +84,7 @@ function derCertificates(content: Buffer): Buffer[] {
 /** Returns the key's first certificate followed by its issuers, or nothing if the key has no certificate. */
 export function chainOf(publicKey: KeyObject, certificates: readonly X509Certificate[]): X509Certificate[] {
   const chain: X509Certificate[] = [];
-  // `equals` leaves an error in OpenSSL's queue if the types differ, which fails an unrelated call on Node 20.
-  let next = certificates.find(
-    (one) =>
-      one.publicKey.asymmetricKeyType === publicKey.asymmetricKeyType && one.publicKey.equals(publicKey),
-  );
+  let next = certificates.find((one) => one.publicKey.equals(publicKey));
   while (next !== undefined && chain.length < MAX_CHAIN_LENGTH) {
     const last = next;
     chain.push(last);

@@ -59,7 +59,7 @@ export function serveFrames(
   };
 
   const consume = (chunk: Buffer): void => {
-    for (let at = 0; ; ) {
+    for (let at = 0; ;) {
       if (isIdle() && socket.writableNeedDrain) {
         // The client is not reading its replies, so stop reading its requests.
         socket.pause();

@@ -82,7 +82,6 @@ async function encode(
     }
     return raw.toString('base64');
   }
-  // The broker encodes the key, because Node 20 cannot encode ML-DSA keys.
   const { pem } = await client.getPublicKey({ key, version, passive: true }, limits);
   return chosen === 'pem' ? pem : pem.replace(/-----[A-Z ]+-----|\s/g, '');
 }

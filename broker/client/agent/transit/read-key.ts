@@ -79,7 +79,7 @@ function typeOf({ algorithms: [algorithm = ''], jwks: [jwk] }: WatchedVersion): 
   return schemeOf(algorithm) === 'hmac' ? 'hmac' : algorithm.toLowerCase();
 }
 
-/** Transit gives Ed25519 keys as raw base64, and others as PEM. Node 20 cannot encode ML-DSA keys. */
+/** Transit gives Ed25519 keys as raw base64, and EC and RSA keys as PEM. */
 function encodePublicKey(jwk: WatchedVersion['jwks'][number]): string | undefined {
   if (jwk['kty'] === 'OKP') return Buffer.from(String(jwk['x']), 'base64url').toString('base64');
   if (jwk['kty'] !== 'EC' && jwk['kty'] !== 'RSA') return undefined;
