@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { FairQueue } from './fair-queue.ts';
 
@@ -85,8 +85,8 @@ describe('FairQueue', () => {
     expect([takeOne(queue), takeOne(queue), takeOne(queue)]).toEqual(['waits 0', 'waits 1', 'waits 2']);
   });
 
-  it('under random insertions and removals, dequeues each remaining item exactly once, in order for each caller', () => {
-    fc.assert(
+  it('under random insertions and removals, dequeues each remaining item exactly once, in order for each caller', async () => {
+    await fc.assert(
       fc.property(fc.array(fc.tuple(fc.nat(5), fc.boolean()), { maxLength: 200 }), (steps) => {
         const queue = new FairQueue<{ flow: string; n: number }>((flow) => Number(flow) + 1);
         const given: { flow: string; n: number }[] = [];

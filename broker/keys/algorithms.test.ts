@@ -1,5 +1,5 @@
 import { generateKeyPairSync, sign, verify } from 'node:crypto';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { ALGORITHMS, parseAlgorithm, specFor } from '../../hsm-adapters/algorithms.ts';
 import { ecdsaFromDer, ecdsaToDer, FACTS, normaliseEcdsa } from './algorithms.ts';
@@ -54,8 +54,8 @@ describe('algorithm names', () => {
 describe.each(CURVES)('ECDSA signature encoding for the algorithm %s', (algorithm, namedCurve) => {
   const curve = factsOf(algorithm);
 
-  it('converts any raw ECDSA signature to DER and back unchanged', () => {
-    fc.assert(
+  it('converts any raw ECDSA signature to DER and back unchanged', async () => {
+    await fc.assert(
       fc.property(rawSignature(curve.bytes), (raw) => {
         expect(ecdsaFromDer(ecdsaToDer(raw), curve.bytes)).toEqual(Buffer.from(raw));
       }),
@@ -74,9 +74,9 @@ describe.each(CURVES)('ECDSA signature encoding for the algorithm %s', (algorith
     }
   });
 
-  it('parses an ECDSA signature only if its DER encoding is canonical', () => {
+  it('parses an ECDSA signature only if its DER encoding is canonical', async () => {
     const der = rawSignature(curve.bytes).map((raw) => ecdsaToDer(raw));
-    fc.assert(
+    await fc.assert(
       fc.property(der, fc.nat(), fc.integer({ min: 1, max: 255 }), (good, position, change) => {
         const bad = Buffer.from(good);
         bad[position % bad.length]! ^= change;
@@ -86,8 +86,8 @@ describe.each(CURVES)('ECDSA signature encoding for the algorithm %s', (algorith
     );
   });
 
-  it('rejects truncated DER and trailing bytes', () => {
-    fc.assert(
+  it('rejects truncated DER and trailing bytes', async () => {
+    await fc.assert(
       fc.property(rawSignature(curve.bytes), fc.nat(), (raw, position) => {
         const der = ecdsaToDer(raw);
         const at = position % der.length;

@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { MAX_KEY_NAME_LENGTH } from '../../policy/names/key-name.ts';
 import { openWith, sealWith } from '../../test/fakes/tokens/fake-token-crypto.ts';
@@ -20,8 +20,8 @@ describe('format lastmile-ct-v1', () => {
     );
   });
 
-  it('round-trips any key name, version and body', () => {
-    fc.assert(
+  it('round-trips any key name, version and body', async () => {
+    await fc.assert(
       fc.property(
         fc.constantFrom('A256GCM' as const, 'RSA-OAEP-256' as const),
         name,
@@ -81,8 +81,8 @@ describe('format lastmile-ct-v1', () => {
     }
   });
 
-  it('encodes the header and associated data unambiguously', () => {
-    fc.assert(
+  it('encodes the header and associated data unambiguously', async () => {
+    await fc.assert(
       fc.property(name, name, version, fc.uint8Array(), fc.uint8Array(), (a, b, number, mine, theirs) => {
         fc.pre(a !== b || !Buffer.from(mine).equals(Buffer.from(theirs)));
         expect(associatedDataFor(ciphertextHeader('A256GCM', a, number), mine)).not.toEqual(
@@ -92,8 +92,8 @@ describe('format lastmile-ct-v1', () => {
     );
   });
 
-  it('never throws when parsing arbitrary bytes', () => {
-    fc.assert(
+  it('never throws when parsing arbitrary bytes', async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 200 }), (bytes) => {
         expect(parseCiphertext(bytes)).toBeUndefined();
         const parsed = parseCiphertext(Buffer.concat([Buffer.from('LMc1'), bytes]));

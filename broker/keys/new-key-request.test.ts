@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it, test } from 'vitest';
 import { loadPolicy } from '../../policy/load/load.ts';
 import { isKeyName, isReservedKeyName } from '../../policy/names/key-name.ts';
@@ -32,8 +32,8 @@ describe('reserved key names', () => {
   });
 
   const segment = fc.stringMatching(/^[A-Za-z0-9._-]{1,20}$/);
-  test('accepts every valid key name in a policy rule', () => {
-    fc.assert(
+  test('accepts every valid key name in a policy rule', async () => {
+    await fc.assert(
       fc.property(
         fc.array(segment, { minLength: 1, maxLength: 8 }).map((parts) => parts.join('/')),
         (key) => {

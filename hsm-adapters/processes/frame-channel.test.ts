@@ -1,7 +1,7 @@
 import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { Duplex } from 'node:stream';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
 import { FrameChannel, type FrameError, HEADER_BYTES, MAX_FRAME_BYTES } from './frame-channel.ts';
 
@@ -62,8 +62,8 @@ const anyFrame = fc.record({
 const anySizes = fc.array(fc.integer({ min: 1, max: 40 }), { minLength: 1, maxLength: 20 });
 
 describe('FrameChannel', () => {
-  test('reads the same frames regardless of chunk boundaries', () => {
-    fc.assert(
+  test('reads the same frames regardless of chunk boundaries', async () => {
+    await fc.assert(
       fc.property(fc.array(anyFrame, { maxLength: 12 }), anySizes, (sent, sizes) => {
         const { stream, frames, closes } = openChannel();
         for (const piece of cut(Buffer.concat(sent.map(encode)), sizes)) stream.emit('data', piece);
@@ -74,8 +74,8 @@ describe('FrameChannel', () => {
     );
   });
 
-  test('round-trips frames in a single write', () => {
-    fc.assert(
+  test('round-trips frames in a single write', async () => {
+    await fc.assert(
       fc.property(fc.array(anyFrame, { minLength: 1, maxLength: 12 }), (sent) => {
         const writer = openChannel();
         for (const { type, id, payload } of sent) {
@@ -91,8 +91,8 @@ describe('FrameChannel', () => {
     );
   });
 
-  test('closes with one error and delivers no more frames after garbage', () => {
-    fc.assert(
+  test('closes with one error and delivers no more frames after garbage', async () => {
+    await fc.assert(
       fc.property(
         fc.array(anyFrame, { maxLength: 3 }),
         fc.uint8Array({ maxLength: 400 }),

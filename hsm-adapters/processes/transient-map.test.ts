@@ -1,10 +1,10 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { TransientMap } from './transient-map.ts';
 
-test('has the same entries and order as a built-in Map after thousands of random insertions and removals', () => {
+test('has the same entries and order as a built-in Map after thousands of random insertions and removals', async () => {
   const step = fc.record({ key: fc.nat(20), isSet: fc.boolean() });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { minLength: 3000, maxLength: 3000 }), (steps) => {
       const map = new TransientMap<number, object>();
       const model = new Map<number, object>();

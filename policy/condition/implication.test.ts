@@ -1,5 +1,5 @@
 import { parse } from '@marcbachmann/cel-js';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { implies } from './implication.ts';
 
@@ -37,7 +37,7 @@ it('gives up on conditions that are too intricate', () => {
   expect(implies(names.join(' && '), names.toReversed().join(' && '))).toBe(false);
 });
 
-it('agrees with the evaluator, also if a fact is missing or has another type', () => {
+it('agrees with the evaluator, also if a fact is missing or has another type', async () => {
   const test = fc.constantFrom(
     ...['< 1', '<= 1', '< 2', '> 1', '>= 1', '== "a"', 'in ["a", "ab"]'].map((rest) => `f.x ${rest}`),
     ...['f.x.startsWith("a")', 'f.x.startsWith("ab")', 'f.y == "a"', 'f.y != "a"'],
@@ -61,7 +61,7 @@ it('agrees with the evaluator, also if a fact is missing or has another type', (
       }
     });
   };
-  const pairs = fc.sample(fc.tuple(condition, condition), { seed: 1, numRuns: 2000 });
+  const pairs = await fc.sample(fc.tuple(condition, condition), { seed: 1, numRuns: 2000 });
   const proven = pairs.filter(([narrow, wide]) => implies(narrow, wide));
   const wrong = proven.filter(([narrow, wide]) => {
     const ofWide = ranks(wide);

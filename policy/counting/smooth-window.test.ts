@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { EXACT_UP_TO, SmoothWindow } from './smooth-window.ts';
 
@@ -64,8 +64,8 @@ const traffic = fc
   );
 
 describe('the SmoothWindow sliding-window rate limiter', () => {
-  it('admits at most 1.05 × max in any window-length interval', () => {
-    fc.assert(
+  it('admits at most 1.05 × max in any window-length interval', async () => {
+    await fc.assert(
       fc.property(traffic, ({ max, perMs, arrivals }) => {
         const most = mostInAnInterval(admitted(perMs, arrivals, max), perMs);
         expect(most).toBeLessThanOrEqual(max <= EXACT_UP_TO ? max : 1.05 * max);
@@ -105,8 +105,8 @@ describe('the SmoothWindow sliding-window rate limiter', () => {
     expect(admitted(1000, [{ gapMs: 0, uses: 1, amount: 0 }, ...later], 1000)).toHaveLength(2);
   });
 
-  it('reports the retry delay to the millisecond', () => {
-    fc.assert(
+  it('reports the retry delay to the millisecond', async () => {
+    await fc.assert(
       fc.property(
         fc.integer({ min: 1, max: 200 }),
         fc.integer({ min: 2, max: 1000 }),

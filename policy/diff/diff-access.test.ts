@@ -1,6 +1,6 @@
 // @module-tag heavy
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { DENY_ALL, onboardedRules } from '../../test/fakes/policy/onboarded-rules.ts';
 import { compileLoadedPolicy } from '../decide/compile.ts';
@@ -34,7 +34,7 @@ const diff = (before, after, maxSteps?) => diffPolicyTexts(policy(before), polic
 const gains = ({ access }) => access.filter(({ change }) => change === 'gains');
 
 describe('the search', () => {
-  it('covers every name whose access changes, and reports no change that no name has', () => {
+  it('covers every name whose access changes, and reports no change that no name has', async () => {
     const pattern = fc
       .array(fc.constantFrom('a', 'b', '*', '**'), { minLength: 1, maxLength: 2 })
       .map((segments) => segments.join('/').replace('**/**', '**'));
@@ -54,7 +54,7 @@ describe('the search', () => {
       text
         .split(' that are also ')
         .every((one) => matchesPattern(parseKeyPattern(one.replace(DOMAIN, '')), name.split('/')));
-    fc.assert(
+    await fc.assert(
       fc.property(rules, (all) => {
         const texts = [0, 1].map((side) =>
           policy(

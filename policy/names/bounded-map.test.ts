@@ -1,10 +1,10 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it, vi } from 'vitest';
 import { BoundedMap } from './bounded-map.ts';
 
-it('behaves like a Map that drops its first entry when it is over the limit', () => {
+it('behaves like a Map that drops its first entry when it is over the limit', async () => {
   const step = fc.tuple(fc.nat(30), fc.nat(9));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.nat(8), fc.array(step, { minLength: 100 }), (limit, steps) => {
       const map = new BoundedMap<number, number>(limit);
       const model = new Map<number, number>();

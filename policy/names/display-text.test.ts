@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { escapeHidden, quoteLines, wrapForTerminal } from './display-text.ts';
 
@@ -24,9 +24,9 @@ describe('display of untrusted text', () => {
     expect(escapeHidden('a\n\tb\u200b', '\n\t')).toBe('a\n\tb\\u{200b}');
   });
 
-  test('wraps at 80 columns and prefixes every line', () => {
+  test('wraps at 80 columns and prefixes every line', async () => {
     const line = fc.string({ unit: 'binary', maxLength: 400 });
-    fc.assert(
+    await fc.assert(
       fc.property(line, (text) => {
         const lines = quoteLines(text);
         for (const one of lines) {

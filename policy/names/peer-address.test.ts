@@ -1,5 +1,5 @@
 import { BlockList, isIP, SocketAddress } from 'node:net';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { hostOfPeer, joinHostPort, peerAddress, peerNetwork } from './peer-address.ts';
 
@@ -34,8 +34,8 @@ describe('peerAddress', () => {
     '12345::',
   ])('rejects the invalid IP address “%s”', (text) => expect(peerAddress(text)).toBeUndefined());
 
-  it('normalises idempotently to an equivalent address', () => {
-    fc.assert(
+  it('normalises idempotently to an equivalent address', async () => {
+    await fc.assert(
       fc.property(fc.oneof(fc.ipV6(), fc.ipV4()), (text) => {
         const normal = peerAddress(text)!;
         expect(peerAddress(normal)).toBe(normal);

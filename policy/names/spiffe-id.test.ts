@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { parseSpiffeId, SpiffeIdError } from './spiffe-id.ts';
 
@@ -7,11 +7,11 @@ const ids = fc
   .record({ trustDomain: fc.stringMatching(/^[a-z0-9._-]{1,30}$/), segments: fc.array(segment) })
   .map((parts) => ({ ...parts, id: [`spiffe://${parts.trustDomain}`, ...parts.segments].join('/') }));
 
-test('parses any valid SPIFFE ID into its trust domain and segments', () => {
-  fc.assert(fc.property(ids, (made) => void expect(parseSpiffeId(made.id)).toEqual(made)));
+test('parses any valid SPIFFE ID into its trust domain and segments', async () => {
+  await fc.assert(fc.property(ids, (made) => void expect(parseSpiffeId(made.id)).toEqual(made)));
 });
 
-test('a changed SPIFFE ID is accepted exactly when the grammar has it, and is split as the URL parser splits it', () => {
+test('a changed SPIFFE ID is accepted exactly when the grammar has it, and is split as the URL parser splits it', async () => {
   const grammar = /^spiffe:\/\/[a-z0-9._-]+(\/(?!\.\.?(\/|$))[\w.-]+)*$/;
   const piece = fc.oneof(
     fc.constantFrom(...'/.:@?#%*\\ \n\0Aa', '/./', '/../', '%2f', '\u212a', ''),
@@ -28,7 +28,7 @@ test('a changed SPIFFE ID is accepted exactly when the grammar has it, and is sp
       segments: pathname.split('/').slice(1),
     });
   });
-  fc.assert(holds, { numRuns: 1000 });
+  await fc.assert(holds, { numRuns: 1000 });
 });
 
 test.each([

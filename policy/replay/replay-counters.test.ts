@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import type { Guard, Limit } from '../decision.ts';
 import { ReplayGuards, ReplayLimits } from './replay-counters.ts';
@@ -21,9 +21,9 @@ const request = (now: number, more: object = {}) => ({
 });
 
 describe('limits', () => {
-  test('admits a request exactly when the sliding window has capacity', () => {
+  test('admits a request exactly when the sliding window has capacity', async () => {
     const gaps = fc.array(fc.nat(400), { maxLength: 60 });
-    fc.assert(
+    await fc.assert(
       fc.property(gaps, fc.integer({ min: 1, max: 6 }), fc.boolean(), (pauses, max, bytes) => {
         const limits = new ReplayLimits();
         const of = limit({ max: bytes ? max * 10 : max, unit: bytes ? 'bytes' : 'calls' });

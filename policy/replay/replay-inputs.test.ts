@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import type { DecisionInputs, FactValue } from '../decision.ts';
 import { decodeInputs, encodeInputs, MAX_INPUTS_BYTES } from './replay-inputs.ts';
@@ -51,8 +51,8 @@ describe('decision inputs in audit entries', () => {
     });
   });
 
-  test('round-trips JWT, X.509 and DSSE fields through a JSON encoding that uses no nulls or fractions', () => {
-    fc.assert(
+  test('round-trips JWT, X.509 and DSSE fields through a JSON encoding that uses no nulls or fractions', async () => {
+    await fc.assert(
       fc.property(facts, fc.constantFrom('jwt', 'x509', 'dsse'), (given, type) => {
         const seen: DecisionInputs = { ...plain, content: 'typed', typed: { type, facts: given } };
         const inputs = encodeInputs(seen);

@@ -1,6 +1,6 @@
 // @module-tag heavy
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { compilePolicy } from '../decide/compile.ts';
 import { checkPolicy } from '../load/check.ts';
@@ -65,12 +65,12 @@ const seen: fc.Arbitrary<Seen> = fc
   });
 
 describe('SuggestionBuilder', () => {
-  test('produces a valid policy that allows exactly the previously allowed requests', () => {
+  test('produces a valid policy that allows exactly the previously allowed requests', async () => {
     const requests = fc.uniqueArray(fc.tuple(seen, fc.boolean()), {
       selector: ([one]) => JSON.stringify(one),
       maxLength: 60,
     });
-    fc.assert(
+    await fc.assert(
       fc.property(requests, (given) => {
         const entries = given.map(([one, isAllowed], leaf) => entryOf(one, isAllowed, leaf));
         const { yaml } = suggestionFrom(entries);
@@ -96,7 +96,7 @@ describe('SuggestionBuilder', () => {
     algorithm: 'ES256',
   } as const;
 
-  test('reports exactly how many previously allowed requests the suggested policy would deny', () => {
+  test('reports exactly how many previously allowed requests the suggested policy would deny', async () => {
     const signing = fc.record({
       workload: fc.constantFrom(workloads[0]!, workloads[3]!),
       key: fc.constantFrom('payments/jwt', 'payments/raw'),
@@ -104,7 +104,7 @@ describe('SuggestionBuilder', () => {
       algorithm: fc.constantFrom('ES256', ''),
       became: fc.constantFrom('allowed', 'allowed', 'approved', 'denied'),
     });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(signing, { maxLength: 40, size: 'max' }), (given) => {
         const entries = given.map(({ became, ...one }, leaf) => {
           const entry = entryOf(one, became === 'allowed' || became === 'approved', leaf);

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { compileLoadedPolicy } from '../decide/compile.ts';
 import type { KeyUseQuery } from '../decision.ts';
@@ -93,14 +93,14 @@ describe('the maximum key use available to a compromised workload', () => {
     ]);
   });
 
-  it('the reported maximum is never below the number of requests allowed to a simulated attacker who exhausts every limit', () => {
+  it('the reported maximum is never below the number of requests allowed to a simulated attacker who exhausts every limit', async () => {
     const limit = fc.record({
       max: fc.integer({ min: 5, max: 120 }),
       per: fc.constantFrom('7m', '30m', '1h', '1d'),
       by: fc.constant('key'),
     });
     const shape = fc.constantFrom({}, { window: 'fixed' }, { burst: 3 }, { per: 'life' });
-    fc.assert(
+    await fc.assert(
       fc.property(limit, shape, fc.integer({ min: 10, max: 59 }), (some, more, minute) => {
         const rules = [
           { limits: [{ ...some, ...more }] },

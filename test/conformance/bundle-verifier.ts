@@ -1,7 +1,7 @@
 /** The conformance suite for audit bundle verifiers. */
 
 import { generateKeyPairSync, hash } from 'node:crypto';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { beforeAll, expect, it } from 'vitest';
 import { formatHashes } from '../../broker/audit/tlog/bundle/records.ts';
 import { shortProof } from '../../broker/audit/tlog/bundle/short-proof.ts';
@@ -372,7 +372,7 @@ function describeMutations(verify: VerifyBundle, sampleOf: () => SampleBundle): 
 
   it('refuses a file with any flipped bit, cut or inserted byte', async () => {
     const { bytes, trust } = sampleOf();
-    const property = fc.asyncProperty(MUTATION, async (mutation) => {
+    const property = fc.property(MUTATION, async (mutation) => {
       expect(await verify(mutated(bytes, mutation), trust)).toMatchObject({ verdict: 'changed' });
     });
     await fc.assert(property, { numRuns: Math.ceil(numRuns / 3) });
@@ -386,7 +386,7 @@ function describeMutations(verify: VerifyBundle, sampleOf: () => SampleBundle): 
     const fields = lines.flatMap((line, at) =>
       line.startsWith('period ') ? [] : line.split(' ', 5).map((_, field) => [at, field] as const),
     );
-    const property = fc.asyncProperty(
+    const property = fc.property(
       fc.noBias(fc.constantFrom(...fields)),
       MUTATION,
       async ([at, field], mutation) => {

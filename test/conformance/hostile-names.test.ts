@@ -3,7 +3,7 @@
 import { execFileSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { lastmileLine } from '../../broker/common/command-hint.ts';
 import { adviceIn } from './advice-in-source.ts';
@@ -33,7 +33,7 @@ test('the CLI reads from every suggested command the values that were put in it'
   expect(TEMPLATES.size).toBeGreaterThan(100);
   const read = await valueReader();
   const name = fc.oneof(fc.constantFrom(...HOSTILE), fc.string());
-  const mixed = fc.sample(fc.array(name, { minLength: 8, maxLength: 8 }), { seed: 1, numRuns: 10 });
+  const mixed = await fc.sample(fc.array(name, { minLength: 8, maxLength: 8 }), { seed: 1, numRuns: 10 });
   const rows = [...HOSTILE.map((one) => Array<string>(8).fill(one)), ...mixed];
   const markers = Array.from({ length: 8 }, (_, i) => `VALUE${i}`);
   for (const template of TEMPLATES) {

@@ -1,11 +1,17 @@
 import { execFileSync } from 'node:child_process';
 import { globSync, readFileSync } from 'node:fs';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { SEED } from '../fakes/runner/seed.ts';
 
-test("property-based tests use the test suite's shared random seed", () => {
-  expect(fc.check(fc.property(fc.nat(), () => true)).seed).toBe(SEED);
+test("property-based tests use the test suite's shared random seed", async () => {
+  await expect(fc.assert(fc.property(fc.nat(), () => false))).rejects.toThrow(`{ seed: ${SEED},`);
+});
+
+test('every property is awaited or returned, because its test would otherwise pass before it ran', () => {
+  const files = globSync('{broker,policy,hsm-adapters,bench,test}/**/*.test.ts');
+  const isDropped = (file) => /^\s*(?<!=>\s*)fc\.assert\(/m.test(readFileSync(file, 'utf8'));
+  expect(files.filter(isDropped)).toEqual([]);
 });
 
 test('LASTMILE_TEST_SEED overrides the seed, and must be a number', () => {

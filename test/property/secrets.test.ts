@@ -3,7 +3,7 @@
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { writeSnapshot } from '../../broker/server/recovery/snapshots.ts';
 import { SETTLE } from '../fakes/approvals/approval-fixture.ts';
@@ -66,7 +66,7 @@ test('no two responses share a data key or a random value, for any IDs, callers,
     },
   );
   await fc.assert(
-    fc.asyncProperty(steps, async (all) => {
+    fc.property(steps, async (all) => {
       let broker = await origin.restartedAt(policyText);
       const secrets: string[] = [];
       for (const { rule, requestId, workload, clientKey, restarts, isRandom, atOnce } of all) {
@@ -141,7 +141,7 @@ test('two secret inputs of one length leave the same log, state and backup', asy
     maxLength: 32,
   });
   await fc.assert(
-    fc.asyncProperty(steps, secrets, async (all, bytes) => {
+    fc.property(steps, secrets, async (all, bytes) => {
       const one = await storedAfter(
         all,
         Uint8Array.from(bytes, ([byte]) => byte),

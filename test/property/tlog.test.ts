@@ -1,6 +1,6 @@
 // @module-tag heavy
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { EMPTY_ROOT, leafHash, nodeHash } from '../../broker/audit/tlog/hash.ts';
 import {
@@ -70,7 +70,7 @@ describe('a Merkle tree of any size', () => {
 
   it('reaches the same root when appending resumes from the saved partial tiles', async () => {
     await fc.assert(
-      fc.asyncProperty(fc.nat(600), fc.nat(100), async (first, more) => {
+      fc.property(fc.nat(600), fc.nat(100), async (first, more) => {
         const { edge } = publish(first);
         const resumed = TreeEdge.from(first, edgeTiles(edge));
         const ignore = (): void => undefined;
@@ -113,7 +113,7 @@ describe('a Merkle tree of any size', () => {
   it('verifies inclusion and consistency proofs that span tiles', async () => {
     const { edge, read } = publish(700);
     await fc.assert(
-      fc.asyncProperty(fc.nat(699), fc.integer({ min: 1, max: 700 }), async (index, from) => {
+      fc.property(fc.nat(699), fc.integer({ min: 1, max: 700 }), async (index, from) => {
         const proof = await inclusionProof(index, 700, read);
         expect(verifyInclusion(index, 700, leaves[index]!, edge.root(), proof)).toBe(true);
         const consistency = await consistencyProof(from, 700, read);
@@ -144,8 +144,8 @@ describe('tile paths', () => {
     }
   });
 
-  it("parsing a tile's path returns the level, index and width that it was built from", () => {
-    fc.assert(
+  it("parsing a tile's path returns the level, index and width that it was built from", async () => {
+    await fc.assert(
       fc.property(
         fc.integer({ min: 0, max: 6 }),
         fc.maxSafeNat(),

@@ -1,5 +1,5 @@
 import { X509Certificate } from 'node:crypto';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { decodeJwt } from 'jose';
 import { describe, expect, test } from 'vitest';
 import { Failure } from '../../broker/common/errors/failure.ts';
@@ -50,7 +50,7 @@ const claims = fc.dictionary(
 describe('a JWT', () => {
   test('contains exactly the claims that the rule evaluated, plus `jti`', async () => {
     await fc.assert(
-      fc.asyncProperty(claims, fc.integer({ min: 1, max: 31_622_400 }), async (given, lifetimeSeconds) => {
+      fc.property(claims, fc.integer({ min: 1, max: 31_622_400 }), async (given, lifetimeSeconds) => {
         const bytes = Buffer.from(JSON.stringify(given));
         const request = jwtRequest(
           { key: 'k', version: 0, algorithm: '', claims: bytes, lifetimeSeconds, type: '' },
@@ -88,7 +88,7 @@ const host = fc
 describe('a certificate', () => {
   test('contains exactly the names that the rule evaluated', async () => {
     await fc.assert(
-      fc.asyncProperty(
+      fc.property(
         fc.array(host, { maxLength: 3 }),
         fc.array(fc.ipV4(), { maxLength: 1 }),
         fc.string({ unit: 'grapheme', minLength: 1, maxLength: 20 }),
@@ -130,8 +130,8 @@ describe('a certificate', () => {
     );
   });
 
-  test('accepts a DNS name only if a profile pattern allows it', () => {
-    fc.assert(
+  test('accepts a DNS name only if a profile pattern allows it', async () => {
+    await fc.assert(
       fc.property(host, (name) => {
         const allowed = /^(?:[^.]+\.)+example\.org$|^[^.]+\.example\.net$/.test(name.toLowerCase());
         let taken: readonly string[];

@@ -1,7 +1,7 @@
 // @module-tag heavy
 
 import { createHash } from 'node:crypto';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { approvalRequirement } from '../../../test/fakes/approvals/approval-fixture.ts';
 import {
@@ -127,8 +127,8 @@ describe('renderApprovalRequest', () => {
     ).toContain('attached, 99 bytes');
   });
 
-  it('prevents a requester from spoofing request fields through the content or key name', () => {
-    fc.assert(
+  it('prevents a requester from spoofing request fields through the content or key name', async () => {
+    await fc.assert(
       fc.property(fc.string({ unit: 'binary' }), fc.string({ unit: 'binary' }), (text, key) => {
         const rendered = renderApprovalRequest({
           ...ACT,

@@ -1,5 +1,5 @@
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { formatEntry } from '../../../test/fakes/audit/entry-text.ts';
 import { canonicalize } from './canonical.ts';
@@ -98,8 +98,8 @@ const drafts = fc.record(
 ) as fc.Arbitrary<EntryDraft>;
 
 describe('formatEntry', () => {
-  it('serialises randomly generated audit entries as canonical JSON without losing a field', () => {
-    fc.assert(
+  it('serialises randomly generated audit entries as canonical JSON without losing a field', async () => {
+    await fc.assert(
       fc.property(drafts, (any) => {
         const written = formatEntry(any, place);
         expect(written).toBe(canonicalize(JSON.parse(written)));
@@ -228,8 +228,8 @@ describe('formatEntry', () => {
     expect(entry.inputs).toEqual({ omittedBytes: 4208 });
   });
 
-  it('truncates a long string at a character boundary and notes the omitted length', () => {
-    fc.assert(
+  it('truncates a long string at a character boundary and notes the omitted length', async () => {
+    await fc.assert(
       fc.property(fc.string({ unit: 'binary', minLength: 20, maxLength: 300 }), (long) => {
         const bounded = boundString(long.toWellFormed(), BOUNDS.short);
         expect(Buffer.byteLength(bounded)).toBeLessThanOrEqual(BOUNDS.short);

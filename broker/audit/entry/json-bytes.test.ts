@@ -1,6 +1,6 @@
 // @module-tag heavy
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { SubjectHeads } from '../tlog/heads/subject-heads.ts';
 import { splitBundle } from '../tlog/tile.ts';
@@ -18,8 +18,8 @@ function written(value: unknown): string {
 
 test.each(['binary', 'binary-ascii'] as const)(
   'writes the same RFC 8785 JSON as the `canonicalize` reference for random values with %s strings',
-  (stringUnit) => {
-    fc.assert(
+  async (stringUnit) => {
+    await fc.assert(
       fc.property(fc.jsonValue({ stringUnit }), (value) => {
         expect(written(value)).toBe(canonicalize(value));
       }),
@@ -27,9 +27,9 @@ test.each(['binary', 'binary-ascii'] as const)(
   },
 );
 
-test('serialises any safe integer to the same decimal text as String()', () => {
+test('serialises any safe integer to the same decimal text as String()', async () => {
   const edges = Array.from({ length: 16 }, (_, power) => [10 ** power - 1, 10 ** power]).flat();
-  fc.assert(
+  await fc.assert(
     fc.property(fc.maxSafeInteger(), (value) => written(value) === String(value)),
     { examples: [...edges, Number.MAX_SAFE_INTEGER, Number.MIN_SAFE_INTEGER].map((value) => [value]) },
   );

@@ -1,5 +1,5 @@
 import { hash } from 'node:crypto';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { runsOf } from '../../../test/fakes/runner/property-runs.ts';
 import type { EntryRow } from '../write/batch.ts';
@@ -16,13 +16,13 @@ function add(backlog: Backlog, entries: readonly Buffer[]): void {
   backlog.add({ body: bundled(entries), rows });
 }
 
-test('the buffer of unpublished entries behaves like a plain array under random appends and removals', () => {
+test('the buffer of unpublished entries behaves like a plain array under random appends and removals', async () => {
   const step = fc.record({
     added: fc.oneof(fc.nat(5), fc.constant(2000)),
     length: fc.constantFrom(1, 300, 700),
     droppedShare: fc.constantFrom(0, 0.3, 1),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 8 }), (steps) => {
       const backlog = new Backlog();
       const model: Buffer[] = [];

@@ -1,5 +1,5 @@
 import { execFileSync } from 'node:child_process';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { commandStep } from '../../common/advice.ts';
 import { lastmileLine } from '../../common/command-hint.ts';
@@ -43,8 +43,8 @@ const documentOf = (text) => ({
 });
 const adviceLines = (output) => output.split('\n').filter((line) => /^ *(lastmile |next:)/.test(line));
 
-it('prints only the composed command on a terminal', () => {
-  forHostile((text) => {
+it('prints only the composed command on a terminal', async () => {
+  await forHostile((text) => {
     const lists = [{ title: 'Steps', items: itemsOf(text), least: 2 }];
     const screen = screenText({
       gaps: [text],
@@ -58,8 +58,8 @@ it('prints only the composed command on a terminal', () => {
   });
 });
 
-it('shows only the composed command as code in HTML and Markdown', () => {
-  forHostile((text) => {
+it('shows only the composed command as code in HTML and Markdown', async () => {
+  await forHostile((text) => {
     expect(renderHtml(documentOf(text)).match(/<code>.*?<\/code>/g)).toEqual([`<code>${REAL}</code>`]);
     const unescaped = renderMarkdown(documentOf(text)).replace(/\\./g, '');
     expect(unescaped.match(/`[^`]*`?/g)).toEqual([`\`${REAL}\``]);
@@ -76,8 +76,8 @@ it('prints the command of a gap as one in every format', () => {
   expect(renderHtml(document).match(/<code>lastmile/g)).toHaveLength(1);
 });
 
-it("keeps quoted text from adding a line to an error's advice", () => {
-  forHostile((text) => {
+it("keeps quoted text from adding a line to an error's advice", async () => {
+  await forHostile((text) => {
     const error = new CliError(EXIT.failed, text, { advice: [`check ${text}`, 'repeat'] });
     const output = formatReport(failureReportOf(error));
     expect(adviceLines(output)).toEqual([expect.stringMatching(/^next: check /)]);

@@ -1,6 +1,6 @@
 import { hash } from 'node:crypto';
 import { gzipSync } from 'node:zlib';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import {
   certify,
@@ -191,7 +191,7 @@ describe('a ZIP archive', () => {
     expect(() => verify(given(archive))).toThrow(refusal('`given/a` is encrypted'));
   });
 
-  it('gives the true result or a CliError after damage', () => {
+  it('gives the true result or a CliError after damage', async () => {
     const archive = zipOf([attestation, ...vendors.marvell.chain]);
     const truth = verify(given(archive));
     const nearTheEnd = fc.nat(200).map((back) => archive.length - 1 - back);
@@ -209,7 +209,7 @@ describe('a ZIP archive', () => {
         expect(results).toEqual(truth);
       },
     );
-    fc.assert(property, { numRuns: runsOf(2000) });
+    await fc.assert(property, { numRuns: runsOf(2000) });
   }, 60_000);
 });
 

@@ -1,6 +1,6 @@
 import { createPublicKey, ECDH, generateKeyPairSync, hash, type KeyObject, sign } from 'node:crypto';
 import { gunzipSync, gzipSync } from 'node:zlib';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import {
   CA,
@@ -139,7 +139,7 @@ describe.for(FORMATS)('%s', (format) => {
       }
       expect(results).toEqual(truth);
     });
-    fc.assert(property, { numRuns: runsOf(2000) });
+    await fc.assert(property, { numRuns: runsOf(2000) });
   }, 120_000);
 });
 
@@ -490,7 +490,7 @@ describe("a Marvell card's roles and objects", () => {
     }
   });
 
-  it('parses any signed bytes to a result or a MalformedError', () => {
+  it('parses any signed bytes to a result or a MalformedError', async () => {
     const property = fc.property(EDITS, (edits) => {
       try {
         expect(readPrivateKey(edited(genuine.subarray(0, -256), edits)).publicKeySha256).toHaveLength(64);
@@ -498,7 +498,7 @@ describe("a Marvell card's roles and objects", () => {
         expect(error).toBeInstanceOf(MalformedError);
       }
     });
-    fc.assert(property, { numRuns: runsOf(20_000) });
+    await fc.assert(property, { numRuns: runsOf(20_000) });
   });
 });
 
@@ -569,13 +569,13 @@ describe('files', () => {
     expect(() => verify(Array(41).fill(many))).toThrow(refusal(2, 'limit of 4096 certificates'));
   }, 60_000);
 
-  it('of arbitrary bytes give a CliError', () => {
+  it('of arbitrary bytes give a CliError', async () => {
     const start = fc.constantFrom('', '\x30', '\x30\x02', '\x1f\x8b', '\xff\xfe', '-----BEGIN PKCS7-----\n');
     const property = fc.property(start, fc.uint8Array({ maxLength: 400 }), (prefix, rest) => {
       const given = file('given', Buffer.concat([Buffer.from(prefix, 'latin1'), rest]));
       expect(() => verify([given], [])).toThrow(CliError);
       expect(() => verify([], [given])).toThrow(CliError);
     });
-    fc.assert(property, { numRuns: runsOf(5000) });
+    await fc.assert(property, { numRuns: runsOf(5000) });
   });
 });

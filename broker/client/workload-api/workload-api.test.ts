@@ -1,6 +1,6 @@
 import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { EventEmitter, once } from 'node:events';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { SvidIssuer } from '../../../test/fakes/identity/svid-files.ts';
 import { FakeWorkloadApi, x509SvidMessage } from '../../../test/fakes/identity/workload-api.ts';
@@ -114,7 +114,7 @@ describe('the Workload API client', () => {
       .finish();
     const damage = fc.array(fc.tuple(fc.nat(whole.length - 1), fc.nat(255)), { minLength: 1, maxLength: 3 });
     await fc.assert(
-      fc.asyncProperty(damage, async (changes) => {
+      fc.property(damage, async (changes) => {
         const bytes = Buffer.from(whole);
         for (const [at, value] of changes) bytes[at] = value;
         const read = await Promise.resolve(bytes)

@@ -3,7 +3,7 @@
 import { createECDH, createPublicKey, hash } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
 import { p256, p384, p521 } from '@noble/curves/nist.js';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { runsOf } from '../../../test/fakes/runner/property-runs.ts';
 import { prepare } from './check.ts';
@@ -103,7 +103,7 @@ describe.each(ALGORITHMS)('verification of %s signatures over a precomputed dige
       expect(verdict(algorithm, { point, digest, r, s: any })).toBe(false);
   });
 
-  it('agrees with the reference implementation on random keys and digests, and boundary r and s', () => {
+  it('agrees with the reference implementation on random keys and digests, and boundary r and s', async () => {
     const good = made(z, 7n);
     const bounds = [
       0n,
@@ -123,7 +123,7 @@ describe.each(ALGORITHMS)('verification of %s signatures over a precomputed dige
     }
     const scalar = fc.bigInt({ min: 1n, max: n - 1n });
     const digest = fc.bigInt({ min: 0n, max: most });
-    fc.assert(
+    await fc.assert(
       fc.property(digest, scalar, fc.constantFrom(0n, 1n, 1n << 200n), (value, d, change) => {
         const question = made(value, d);
         fc.pre(question.s !== 0n);

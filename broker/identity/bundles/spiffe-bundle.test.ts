@@ -1,6 +1,6 @@
 import { hash } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { bundleJson, jwtKey, x509Key } from '../../../test/fakes/identity/bundles.ts';
 import { createTestPki } from '../../../test/fakes/pki.ts';
@@ -111,7 +111,7 @@ describe('a SPIFFE bundle', () => {
     ['with 65 roots', bundleJson(Array(65).fill(x509)), 'more than 64'],
   ])('rejects a bundle %s', (_name, text, why) => expect(() => read(text)).toThrow(why));
 
-  test('either parses a mutated bundle or throws IdentityError', () => {
+  test('either parses a mutated bundle or throws IdentityError', async () => {
     const good = bundleJson([x509, jwt], 1, 60);
     const member = fc.constantFrom(...Object.keys({ ...x509, ...jwt }));
     const texts = fc.oneof(
@@ -130,7 +130,7 @@ describe('a SPIFFE bundle', () => {
         return error instanceof IdentityError;
       }
     };
-    fc.assert(fc.property(texts, isHandled), { numRuns: 1500 });
+    await fc.assert(fc.property(texts, isHandled), { numRuns: 1500 });
   });
 });
 

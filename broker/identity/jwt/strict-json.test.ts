@@ -1,6 +1,6 @@
 // @module-tag heavy
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { Failure } from '../../common/errors/failure.ts';
 import { parseStrictJson } from './strict-json.ts';
@@ -23,8 +23,8 @@ function refusal(text: string | Uint8Array, integers = true): string {
 }
 
 describe('strict JSON', () => {
-  test('parses JSON.stringify output to the same value as JSON.parse', () => {
-    fc.assert(
+  test('parses JSON.stringify output to the same value as JSON.parse', async () => {
+    await fc.assert(
       fc.property(fc.json({ maxDepth: 5, noUnicodeString: false }), (text) => {
         fc.pre(!text.includes('__proto__'));
         expect(parse(JSON.stringify(JSON.parse(text)), false)).toEqual(normal(JSON.parse(text)));
@@ -32,8 +32,8 @@ describe('strict JSON', () => {
     );
   });
 
-  test('never accepts input that JSON.parse rejects', () => {
-    fc.assert(
+  test('never accepts input that JSON.parse rejects', async () => {
+    await fc.assert(
       fc.property(
         fc.string({ unit: fc.constantFrom(...'{}[]:,"\\u0123e+-. ntrue\n\u0001'), maxLength: 40 }),
         (text) => {

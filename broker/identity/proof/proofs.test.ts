@@ -1,7 +1,7 @@
 // Covers misuse of proofs by a compromised gateway, and malformed proofs from clients.
 
 import { generateKeyPairSync, randomUUID } from 'node:crypto';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { EmbeddedJWK, jwtVerify, SignJWT } from 'jose';
 import { beforeEach, describe, expect, it } from 'vitest';
 import { parseSpiffeId } from '../../../policy/names/spiffe-id.ts';
@@ -191,8 +191,8 @@ describe('unary request proofs', () => {
     expect(send(proof)).not.toBeInstanceOf(NonceNeeded);
   });
 
-  it('rejects arbitrary text or JSON with PROOF_INVALID', () => {
-    fc.assert(
+  it('rejects arbitrary text or JSON with PROOF_INVALID', async () => {
+    await fc.assert(
       fc.property(fc.oneof(fc.string(), fc.json()), (text) => {
         for (const proof of [text, signedTexts(text, '{}'), signedTexts(JSON.stringify(HEADER), text)])
           expect(outcome(proof)).toBe('PROOF_INVALID');
@@ -235,8 +235,8 @@ describe('stream proofs', () => {
     expect(after.pass(Buffer.concat([after.messages[0]!, added]))).toBe('PROOF_INVALID');
   });
 
-  it('rejects a message with any byte changed', () => {
-    fc.assert(
+  it('rejects a message with any byte changed', async () => {
+    await fc.assert(
       fc.property(fc.nat(), fc.integer({ min: 1, max: 255 }), (at, bits) => {
         const {
           messages: [message],

@@ -1,6 +1,6 @@
 /** One key against a collector that reads a small ring, with overflows and restarts of the broker. */
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { MeteredObject, Tally } from '../../../hsm-adapters/supervisor/use-meter.ts';
 import { KeyAccount } from './key-account.ts';
@@ -91,8 +91,8 @@ const RUNS = { numRuns: 1000, seed: 1 };
 const withoutDoubt = (all: readonly Step[]) =>
   all.filter((step) => step !== 'ask' && step !== 'restart as 0.8.0');
 
-it('takes no call of the broker for a bypass, and misses none, whatever overflows and restarts occur', () => {
-  fc.assert(
+it('takes no call of the broker for a bypass, and misses none, whatever overflows and restarts occur', async () => {
+  await fc.assert(
     fc.property(steps, (all) => {
       expect(new Deployment().play(...all, ...SETTLE)).toMatchObject({ found: 0, behind: 0 });
     }),
@@ -100,8 +100,8 @@ it('takes no call of the broker for a bypass, and misses none, whatever overflow
   );
 });
 
-it('finds later bypasses of a key that is never idle, except as many as it has uncollected calls', () => {
-  fc.assert(
+it('finds later bypasses of a key that is never idle, except as many as it has uncollected calls', async () => {
+  await fc.assert(
     fc.property(steps, (all) => {
       const deployment = new Deployment().play(...withoutDoubt(all), ...BUSY, ...BUSY, ...BUSY);
       expect(deployment.bypass(3).play(...BUSY).found).toBe(2);
@@ -111,8 +111,8 @@ it('finds later bypasses of a key that is never idle, except as many as it has u
   );
 });
 
-it('hides no more bypasses during a restart than the gaps lost calls', () => {
-  fc.assert(
+it('hides no more bypasses during a restart than the gaps lost calls', async () => {
+  await fc.assert(
     fc.property(steps, (all) => {
       const deployment = new Deployment().play(...withoutDoubt(all), 'collect', 'read', 'restart');
       const { found } = deployment.bypass(deployment.lost + 1).play(...SETTLE);

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { MeteredObject, Tally } from '../../../hsm-adapters/supervisor/use-meter.ts';
 import { KeyAccount } from './key-account.ts';
@@ -42,8 +42,8 @@ function play({ calls, delayMs, every, around }: History, beginsAt?: number) {
   return { found, behind };
 }
 
-it('never mistakes overlapping, failed or delayed broker calls for direct HSM access, regardless of when counting starts', () => {
-  fc.assert(
+it('never mistakes overlapping, failed or delayed broker calls for direct HSM access, regardless of when counting starts', async () => {
+  await fc.assert(
     fc.property(history, fc.option(fc.nat(40), { nil: undefined }), (one, beginsAt) => {
       expect(play({ ...one, around: [] }, beginsAt)).toEqual({ found: 0, behind: 0 });
     }),
@@ -51,8 +51,8 @@ it('never mistakes overlapping, failed or delayed broker calls for direct HSM ac
   );
 });
 
-it("counts each HSM key use that bypassed the broker exactly once, provided that none of the broker's own HSM calls failed", () => {
-  fc.assert(
+it("counts each HSM key use that bypassed the broker exactly once, provided that none of the broker's own HSM calls failed", async () => {
+  await fc.assert(
     fc.property(history, (one) => {
       const calls = one.calls.filter(({ outcome }) => !outcome.startsWith('failed'));
       expect(play({ ...one, calls }).found).toBe(one.around.length);
@@ -60,6 +60,6 @@ it("counts each HSM key use that bypassed the broker exactly once, provided that
   );
 });
 
-it('detects a key use that bypassed the broker, even after failed broker calls that the HSM may or may not have counted', () => {
-  fc.assert(fc.property(history, (one) => play({ ...one, around: [110] }).found === 1));
+it('detects a key use that bypassed the broker, even after failed broker calls that the HSM may or may not have counted', async () => {
+  await fc.assert(fc.property(history, (one) => play({ ...one, around: [110] }).found === 1));
 });

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it, vi } from 'vitest';
 import { sha256Text } from '../algorithms.ts';
 import { SharedUses } from '../cluster/shared-uses.ts';
@@ -90,14 +90,14 @@ const times = (length: number, record: number[]) => Array.from({ length }, () =>
 
 it('counts exactly the ciphertexts that no member has rewrapped', () =>
   fc.assert(
-    fc.asyncProperty(records(1), async (all) => {
+    fc.property(records(1), async (all) => {
       expect((await count(logsOf(all))).total).toBe(remaining(all));
     }),
   ));
 
 it.each([{ old: 'c' }, { former: 'c' }])('reaches zero if one log gives only sums: %j', (members) =>
   fc.assert(
-    fc.asyncProperty(records(2), async (all) => {
+    fc.property(records(2), async (all) => {
       expect((await count(logsOf(all), members)).total).toBe(0);
     }),
   ),
@@ -105,7 +105,7 @@ it.each([{ old: 'c' }, { former: 'c' }])('reaches zero if one log gives only sum
 
 it.each([{ old: 'c' }, { old: 'b', former: 'c' }])('is never too low beside %j', (members) =>
   fc.assert(
-    fc.asyncProperty(records(2), fc.nat(2), async (all, maker) => {
+    fc.property(records(2), fc.nat(2), async (all, maker) => {
       expect((await count(logsOf([...all, [maker]]), members)).total).toBeGreaterThan(0);
     }),
   ),

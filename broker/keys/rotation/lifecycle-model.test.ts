@@ -2,7 +2,7 @@
 
 /** Runs random lifecycle commands against a model of the versions' states. */
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { API, callerOf, callFor } from '../../../test/fakes/key-use/key-use-fixture.ts';
 import { RotatingFixture } from '../../../test/fakes/key-use/rotating-fixture.ts';
@@ -198,7 +198,7 @@ it.each(['', 'certificate', 'distribution'])(
   { timeout: 300_000 },
   (needs) =>
     fc.assert(
-      fc.asyncProperty(fc.constantFrom('', 'keep: 1s,', 'keep: 1m,'), sequence, async (keep, steps) => {
+      fc.property(fc.constantFrom('', 'keep: 1s,', 'keep: 1m,'), sequence, async (keep, steps) => {
         const trial = new Trial();
         await trial.start(needs, keep);
         try {

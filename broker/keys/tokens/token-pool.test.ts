@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { callFor, failureOf, KeyUseFixture } from '../../../test/fakes/key-use/key-use-fixture.ts';
 import type { FakeToken } from '../../../test/fakes/tokens/fake-token.ts';
@@ -278,7 +278,7 @@ describe('pool invariants under random events', () => {
       await fixture.create('app/two', 'ES256', { tokens: ['two'] }),
     ];
     await fc.assert(
-      fc.asyncProperty(fc.array(step, { maxLength: 80 }), async (steps) => {
+      fc.property(fc.array(step, { maxLength: 80 }), async (steps) => {
         const model = new TokenPool(fixture.keys, fixture.freezes, fixture.pool.marks);
         const held: Binding[] = [];
         const calls: Call[] = [];

@@ -1,7 +1,7 @@
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { expectAlarm, expectRemedy } from '../../../test/fakes/monitoring/alarms.ts';
 import {
@@ -171,13 +171,13 @@ describe('the broker’s clock', () => {
     expect(from.clock.uncertaintyMs()).toBe(Number.POSITIVE_INFINITY);
   });
 
-  it('its monotonic time follows elapsed time under arbitrary wall clock changes', () => {
+  it('its monotonic time follows elapsed time under arbitrary wall clock changes', async () => {
     const step = fc.record({
       passMs: fc.double({ min: 0, max: 100_000, noNaN: true }),
       setMs: fc.oneof(fc.constant(0), fc.integer({ min: -1e11, max: 1e11 })),
       accepts: fc.boolean(),
     });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(step, { maxLength: 50 }), (steps) => {
         const machine = new Machine();
         let passed = 0;

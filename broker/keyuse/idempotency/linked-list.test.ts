@@ -1,9 +1,9 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { LinkedList, type ListNode } from './linked-list.ts';
 
-test('keeps the same order as a Map under appends and removals, even during iteration', () => {
-  fc.assert(
+test('keeps the same order as a Map under appends and removals, even during iteration', async () => {
+  await fc.assert(
     fc.property(fc.array(fc.nat(7)), (values) => {
       const line = new LinkedList<number>();
       const nodes = new Map<number, ListNode<number>>();

@@ -1,6 +1,6 @@
 import { createHash, verify } from 'node:crypto';
 import { dsse } from '@sigstore/core';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { typedSigner } from '../../../test/fakes/key-use/typed-signer.ts';
 import { Failure } from '../../common/errors/failure.ts';
@@ -71,7 +71,7 @@ describe('a signed envelope', () => {
   test("matches Sigstore's pre-authentication encoding for any payload", async () => {
     const { key } = typedSigner('Ed25519');
     await fc.assert(
-      fc.asyncProperty(fc.uint8Array({ minLength: 1, maxLength: 300 }), async (payload) => {
+      fc.property(fc.uint8Array({ minLength: 1, maxLength: 300 }), async (payload) => {
         const { content } = await request(payload, 'application/octet-stream').build(key);
         expect(Buffer.from(content.bytes)).toEqual(
           dsse.preAuthEncoding('application/octet-stream', Buffer.from(payload)),

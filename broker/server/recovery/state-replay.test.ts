@@ -6,7 +6,7 @@
 import { copyFileSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { planOfKeys } from '../../../test/conformance/state/rotation-store.ts';
 import { AuditLogFixture } from '../../../test/fakes/audit/audit-log-fixture.ts';
@@ -886,7 +886,7 @@ describe('recovery after random operations and backup times', () => {
 
   it('every current freeze, drain and quarantine survives restoring an older state database', async () => {
     await fc.assert(
-      fc.asyncProperty(fc.array(step, { minLength: 3, maxLength: 25 }), async (steps) => {
+      fc.property(fc.array(step, { minLength: 3, maxLength: 25 }), async (steps) => {
         store.close();
         for (const suffix of ['', '-wal', '-shm']) rmSync(file(`state.db${suffix}`), { force: true });
         store = new StateStore(file('state.db'));

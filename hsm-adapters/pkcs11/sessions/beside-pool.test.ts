@@ -1,5 +1,5 @@
 import { setImmediate } from 'node:timers/promises';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { CkrError } from '../cryptoki/cryptoki.ts';
 import { openBesidePool } from './beside-pool.ts';
@@ -56,10 +56,10 @@ it('gets a session from a full token in any order of the calls that the pool has
     sessions: fc.integer({ min: 2, max: 6 }),
     requests: fc.array(fc.constantFrom('release', 'release', 'discard'), { minLength: 1, maxLength: 8 }),
     stepsBefore: fc.nat(12),
-    picks: fc.infiniteStream(fc.nat(11)),
+    picks: fc.iterator(fc.nat(11), { minLength: Infinity }),
   });
   await fc.assert(
-    fc.asyncProperty(run, async ({ limit, sessions, requests, stepsBefore, picks }) => {
+    fc.property(run, async ({ limit, sessions, requests, stepsBefore, picks }) => {
       const { token, pool, refusals, steps, step, request, open } = remoteToken(limit, sessions);
       for (const end of requests) request(end);
       for (let done = 0; done < stepsBefore; done += 1) await step(picks.next().value);

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import {
   type Borrower,
@@ -275,7 +275,7 @@ describe('session pool', () => {
     expect(pool.lent).toBe(0);
   });
 
-  it('never lends a session twice, reuses a discarded one or exceeds its size under random operations', () => {
+  it('never lends a session twice, reuses a discarded one or exceeds its size under random operations', async () => {
     const step = fc.oneof(
       fc.record({
         kind: fc.constant('borrow' as const),
@@ -293,7 +293,7 @@ describe('session pool', () => {
         fails: fc.boolean(),
       }),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(fc.integer({ min: 1, max: 4 }), fc.array(step, { maxLength: 80 }), (sessions, steps) => {
         const { pool, source, clock, borrow } = makePool(sessions, 6);
         const borrowers: FakeBorrower[] = [];

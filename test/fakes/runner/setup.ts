@@ -1,7 +1,7 @@
 /** vitest's `setupFiles` for every project. */
 
 import { join, relative } from 'node:path';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect } from 'vitest';
 import { preloadKillSafeSoftHsm } from '../modules/kill-safe-softhsm.ts';
 import { SEED } from './seed.ts';

@@ -1,6 +1,6 @@
 /** Sends random messages to the agent's gRPC services. Each must be served or refused, never fail internally. */
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { GRPC } from '../../../broker/client/agent/grpc/service.ts';
 import { KUBERNETES } from '../../../broker/client/agent/kubernetes/service.ts';
@@ -38,7 +38,7 @@ test.each([
   );
   using client = socketClient(agent.socket);
   const outcomes = new Set<string>();
-  for (const message of fc.sample(messages, { numRuns: 150 }))
+  for (const message of await fc.sample(messages, { numRuns: 150 }))
     outcomes.add(
       await client.call(path, Buffer.from(message.flat())).then(
         () => 'OK',

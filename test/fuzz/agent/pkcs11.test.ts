@@ -1,6 +1,6 @@
 import { Duplex } from 'node:stream';
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { serveFrames } from '../../../broker/client/agent/pkcs11/frames.ts';
 import { PKCS11 } from '../../../broker/client/agent/pkcs11/service.ts';
@@ -69,7 +69,7 @@ test('every mutated call gets a reply, and none causes an internal error', async
   const broker = standInBroker();
   using agent = await serveHere(PKCS11, broker.client);
   const results = new Set<string>();
-  const property = fc.asyncProperty(fc.array(exchange, { maxLength: 6 }), async (exchanges) => {
+  const property = fc.property(fc.array(exchange, { maxLength: 6 }), async (exchanges) => {
     const rpc = await connectRpc(agent.socket);
     await rpc.ok('Initialize', ...HANDSHAKE);
     await rpc.find(await rpc.open(), 3);
@@ -84,7 +84,7 @@ test('every mutated call gets a reply, and none causes an internal error', async
 });
 
 test('parses the same frames for any chunking and any trailing bytes', async () => {
-  const property = fc.asyncProperty(
+  const property = fc.property(
     fc.array(bytes(50)),
     bytes(30),
     fc.integer({ min: 1, max: 40 }),

@@ -1,6 +1,6 @@
 /** Fuzzes the SSH agent's framing and parsers, with a fixed seed. */
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { describeData, parseRequest, SshRequestError } from '../../../broker/client/agent/ssh/messages.ts';
 import { SSH } from '../../../broker/client/agent/ssh/service.ts';
@@ -28,7 +28,7 @@ const mutated = fc.tuple(valid, fc.nat(), fc.nat(255), fc.nat(3)).map(([message,
 const message = fc.oneof(bytes, valid, mutated);
 const runs = (full: number) => ({ numRuns: runsOf(full) });
 
-test('a request is parsed without loss, or refused with a typed error', () => {
+test('a request is parsed without loss, or refused with a typed error', async () => {
   const property = fc.property(message, (input) => {
     let request: ReturnType<typeof parseRequest>;
     try {
@@ -40,20 +40,20 @@ test('a request is parsed without loss, or refused with a typed error', () => {
       request.type === 'sign' ? signRequest(request.blob, request.data, request.flags) : LIST,
     );
   });
-  fc.assert(property, runs(5000));
+  await fc.assert(property, runs(5000));
 });
 
-test('describes any data to be signed in one printable line of at most 512 bytes', () => {
+test('describes any data to be signed in one printable line of at most 512 bytes', async () => {
   const property = fc.property(
     data.map(describeData),
     (text) => Buffer.byteLength(text) <= 512 && !/\p{C}/u.test(text),
   );
-  fc.assert(property, runs(5000));
+  await fc.assert(property, runs(5000));
 });
 
 test('every frame gets one answer, in order, however the stream is split', async () => {
   using agent = await serveHere(SSH, clientWith({ ec: [key] }).client);
-  const property = fc.asyncProperty(
+  const property = fc.property(
     fc.array(message),
     fc.integer({ min: 3, max: 700 }),
     async (messages, size) => {

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { Parameters, Refusal } from '../../../broker/client/agent/transit/parameters.ts';
 
@@ -16,9 +16,9 @@ const body = fc.oneof(
     .map((object) => Buffer.from(JSON.stringify(object))),
 );
 
-it('parses or cleanly rejects any request body, and accepts only canonical base64 input', () => {
+it('parses or cleanly rejects any request body, and accepts only canonical base64 input', async () => {
   let accepted = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(body, fc.boolean(), (bytes, isVersioned) => {
       try {
         const parameters = new Parameters(bytes, ['input', 'key_version']);

@@ -3,7 +3,7 @@
 /** Fuzzes the Nitro, DCAP and SEV-SNP parsers: every input yields the signed measurements or a printable `EVIDENCE_*` failure. */
 
 import { encode } from 'cborg';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { Failure } from '../../../broker/common/errors/failure.ts';
 import { decodeCbor } from '../../../broker/identity/enclave/cbor.ts';
@@ -47,12 +47,12 @@ function resultOf(run: () => unknown): unknown {
   }
 }
 
-test('the CBOR decoder either decodes arbitrary bytes or throws a typed error', () => {
+test('the CBOR decoder either decodes arbitrary bytes or throws a typed error', async () => {
   const byte = fc.oneof(
     fc.nat(255),
     fc.constantFrom(0x5f, 0x7f, 0x9f, 0xbf, 0xff, 0x81, 0xa1, 0x41, 0x61, 0x9b),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.array(byte, { maxLength: 40 }),
       (bytes) => void resultOf(() => decodeCbor(Buffer.from(bytes), 'the input')),
@@ -61,10 +61,10 @@ test('the CBOR decoder either decodes arbitrary bytes or throws a typed error', 
   );
 });
 
-test('a mutated Nitro attestation document is rejected or yields the original enclave measurements', () => {
+test('a mutated Nitro attestation document is rejected or yields the original enclave measurements', async () => {
   const document = nitro.document(binding);
   const expected = appraiseNitro(evidence(document), nitroSource);
-  fc.assert(
+  await fc.assert(
     fc.property(mutationsOf(document), (content) => {
       expect([undefined, expected]).toContainEqual(
         resultOf(() => appraiseNitro(evidence(content), nitroSource)),
@@ -74,7 +74,7 @@ test('a mutated Nitro attestation document is rejected or yields the original en
   );
 });
 
-test('a signed Nitro payload with changed bytes or fields of any type causes no internal error', () => {
+test('a signed Nitro payload with changed bytes or fields of any type causes no internal error', async () => {
   const names = fc.constantFrom('module_id', 'digest', 'pcrs', 'certificate', 'cabundle', 'nonce');
   const value = fc.oneof(fc.jsonValue({ maxDepth: 2 }), fc.uint8Array(), fc.array(fc.uint8Array()));
   const payloads = fc.oneof(
@@ -82,7 +82,7 @@ test('a signed Nitro payload with changed bytes or fields of any type causes no 
     fc.dictionary(names, value, { maxKeys: 2 }).map((fields) => nitro.payload(binding, fields)),
     value.map((each) => encode(each)),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(
       payloads,
       (payload) => void resultOf(() => appraiseNitro(evidence(nitro.seal(payload)), nitroSource)),
@@ -108,7 +108,7 @@ test.each(['sgx', 'tdx'] as const)(
       Buffer.from(JSON.stringify({ quote: quote.toString('base64'), collateral }));
     const quote = intel.quote(binding);
     const expected = appraiseIntel(evidence(wrap(quote)), source);
-    fc.assert(
+    await fc.assert(
       fc.property(fc.oneof(mutationsOf(quote).map(wrap), mutationsOf(wrap(quote))), (content) => {
         expect([undefined, expected]).toContainEqual(
           resultOf(() => appraiseIntel(evidence(content), source)),
@@ -132,7 +132,7 @@ test('mutated SEV-SNP evidence is either rejected or yields the original measure
       snpEvidence(report, [der.toString('base64'), ...issuers]),
     ),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(mutated, (content) => {
       expect([undefined, expected]).toContainEqual(resultOf(() => appraiseSnp(evidence(content), source)));
     }),

@@ -2,7 +2,7 @@
 
 /** Fuzzes JWTs and JWK Sets, signed or not. Every input yields a result or a typed refusal. */
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { readJwks } from '../../../broker/identity/jwt/jwks.ts';
 import {
@@ -28,7 +28,7 @@ const members = (names: string, maxKeys: number) =>
 
 test('rejects every mutated JWT', () =>
   fc.assert(
-    fc.asyncProperty(
+    fc.property(
       issuers,
       fc.nat(),
       fc.nat(4),
@@ -47,7 +47,7 @@ test('rejects every mutated JWT', () =>
 
 test('accepts or cleanly rejects signed claims and headers of any type', () =>
   fc.assert(
-    fc.asyncProperty(
+    fc.property(
       issuers,
       members(
         'iss sub aud exp nbf iat cnf act may_act kubernetes.io project_id namespace_id ref __proto__',

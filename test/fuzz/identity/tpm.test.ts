@@ -1,6 +1,6 @@
 /** Changed TPM evidence gets a typed refusal with a printable message, and never other claims. */
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { appraiseTpm, makeActivation } from '../../../broker/identity/tpm/appraise-tpm.ts';
 import { createTpmCa, tpmSource } from '../../fakes/identity/ek-certificate.ts';
@@ -36,7 +36,7 @@ test.each<[string, string, ((text: string) => object)?]>([
   ['its issuer', issuer, (text) => ({ ekCertificates: [leaf, text] })],
 ])(
   'rejects TPM evidence after any mutation of %s',
-  (field, base64, place = (text) => ({ [field]: text })) => {
+  async (field, base64, place = (text) => ({ [field]: text })) => {
     const original = Buffer.from(base64, 'base64');
     const position = fc.nat(original.length - 1);
     const changed = fc.oneof(
@@ -48,7 +48,7 @@ test.each<[string, string, ((text: string) => object)?]>([
           Buffer.concat([original.subarray(0, at), bytes, original.subarray(at + cut)]),
         ),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(changed, (bytes) => {
         fc.pre(!bytes.equals(original));
         expectRefusal(place(bytes.toString('base64')));
@@ -58,9 +58,9 @@ test.each<[string, string, ((text: string) => object)?]>([
   },
 );
 
-test('rejects TPM evidence in which any field is replaced by an arbitrary JSON value', () => {
+test('rejects TPM evidence in which any field is replaced by an arbitrary JSON value', async () => {
   const field = fc.constantFrom(...Object.keys(good));
-  fc.assert(
+  await fc.assert(
     fc.property(field, fc.jsonValue(), (name, value) => expectRefusal({ [name]: value })),
     runs,
   );

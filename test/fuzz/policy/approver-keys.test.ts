@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { ApproverKeyError, readApproverKey } from '../../../policy/load/approver-key.ts';
 import type { ApproverKey } from '../../../policy/quorum.ts';
@@ -73,8 +73,8 @@ function safeJson(value: unknown): string {
   }
 }
 
-it('an arbitrary approver key either throws ApproverKeyError or parses to a form that parses again unchanged', () => {
-  fc.assert(
+it('an arbitrary approver key either throws ApproverKeyError or parses to a form that parses again unchanged', async () => {
+  await fc.assert(
     fc.property(key, (one) => {
       let read: ReturnType<typeof readApproverKey>;
       try {

@@ -1,6 +1,6 @@
 // @module-tag heavy
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { Activation, compileExpression } from '../../../policy/condition/expression.ts';
 import { FactsError } from '../../../policy/condition/facts.ts';
@@ -143,8 +143,8 @@ const GOOD = [
 ];
 
 describe('expressions', () => {
-  it('never throws on a policy expression assembled from random syntax fragments', () => {
-    fc.assert(
+  it('never throws on a policy expression assembled from random syntax fragments', async () => {
+    await fc.assert(
       fc.property(
         fc.array(token, { maxLength: 25 }),
         fc.dictionary(fc.constantFrom('a', 'b'), fact),
@@ -154,8 +154,8 @@ describe('expressions', () => {
     );
   });
 
-  it('never throws on arbitrary text', () => {
-    fc.assert(
+  it('never throws on arbitrary text', async () => {
+    await fc.assert(
       fc.property(fc.string({ maxLength: 60, unit: 'binary' }), (text) => feed(text, {})),
       { numRuns: runsOf(1000) },
     );
@@ -163,8 +163,8 @@ describe('expressions', () => {
 
   it.each(GOOD)(
     'never throws on arbitrary request attributes or on mutations of the expression %s',
-    (good) => {
-      fc.assert(
+    async (good) => {
+      await fc.assert(
         fc.property(
           fc.nat(good.length),
           fc.nat(10),
@@ -192,7 +192,7 @@ describe('expressions', () => {
   });
 });
 
-it('wildcard matching agrees with a naive reference matcher', () => {
+it('wildcard matching agrees with a naive reference matcher', async () => {
   const naive = (pattern: string, text: string): boolean => {
     if (pattern === '') return text === '';
     if (pattern[0] === '*')
@@ -201,7 +201,7 @@ it('wildcard matching agrees with a naive reference matcher', () => {
   };
   const letters = (unit: string[], maxLength: number) =>
     fc.array(fc.constantFrom(...unit), { maxLength }).map((parts) => parts.join(''));
-  fc.assert(
+  await fc.assert(
     fc.property(letters(['a', 'b', '*'], 7), letters(['a', 'b'], 9), (pattern, text) => {
       expect(matchesText(pattern, text)).toBe(naive(pattern, text));
     }),

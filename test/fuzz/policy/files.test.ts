@@ -1,7 +1,7 @@
 // @module-tag slow
 // @module-tag starts-first
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { ConfigError, parseConfig } from '../../../broker/server/config/config.ts';
 import { compileLoadedPolicy } from '../../../policy/decide/compile.ts';
@@ -190,36 +190,39 @@ describe('policy and configuration files', () => {
     expect(parseConfig(utf8(CONFIG), { file: 'lastmile.yaml' }).tokens).toHaveLength(1);
   });
 
-  it('handles arbitrary bytes without crashing', () => {
-    fc.assert(fc.property(fc.uint8Array({ maxLength: 400 }), feed), { numRuns: runsOf(500) });
+  it('handles arbitrary bytes without crashing', async () => {
+    await fc.assert(fc.property(fc.uint8Array({ maxLength: 400 }), feed), { numRuns: runsOf(500) });
   });
 
-  it('handles random YAML tokens without crashing', () => {
-    fc.assert(
+  it('handles random YAML tokens without crashing', async () => {
+    await fc.assert(
       fc.property(fc.array(token, { maxLength: 60 }), (tokens) => feed(utf8(tokens.join('')))),
       { numRuns: runsOf(1500) },
     );
   });
 
-  it.each([POLICY, DYNAMIC_POLICY, CONFIG])('handles a mutated valid file without crashing (%#)', (good) => {
-    const piece = fc.oneof(token, fc.string({ maxLength: 8 }));
-    fc.assert(
-      fc.property(fc.nat(good.length), fc.nat(12), piece, (at, length, by) => {
-        feed(utf8(good.slice(0, at) + by + good.slice(at + length)));
-      }),
-      { numRuns: runsOf(1500) },
-    );
-  });
+  it.each([POLICY, DYNAMIC_POLICY, CONFIG])(
+    'handles a mutated valid file without crashing (%#)',
+    async (good) => {
+      const piece = fc.oneof(token, fc.string({ maxLength: 8 }));
+      await fc.assert(
+        fc.property(fc.nat(good.length), fc.nat(12), piece, (at, length, by) => {
+          feed(utf8(good.slice(0, at) + by + good.slice(at + length)));
+        }),
+        { numRuns: runsOf(1500) },
+      );
+    },
+  );
 
   it.each([POLICY, DYNAMIC_POLICY, CONFIG])(
     'handles any JSON value in any field without crashing (%#)',
-    (good) => {
+    async (good) => {
       const value = fc.json({ maxDepth: 2 });
       const places = [...good.matchAll(/(?<=: |- |\[)[^\n,\]}]+/g)].map(({ index, 0: { length } }) => ({
         index,
         length,
       }));
-      fc.assert(
+      await fc.assert(
         fc.property(fc.constantFrom(...places), value, ({ index, length }, by) => {
           feed(utf8(good.slice(0, index) + by + good.slice(index + length)));
         }),
@@ -336,8 +339,8 @@ describe('names', () => {
       .map((parts) => parts.join('')),
   );
 
-  it('a SPIFFE ID either round-trips or throws SpiffeIdError', () => {
-    fc.assert(
+  it('a SPIFFE ID either round-trips or throws SpiffeIdError', async () => {
+    await fc.assert(
       fc.property(text, (id) => {
         try {
           const parsed = parseSpiffeId(id);
@@ -353,8 +356,8 @@ describe('names', () => {
 
   it.each([parseSpiffeIdPattern, parseKeyPattern])(
     'parsing random text as a name pattern either preserves the text or throws PatternError (case %#)',
-    (parse) => {
-      fc.assert(
+    async (parse) => {
+      await fc.assert(
         fc.property(text, (pattern) => {
           try {
             expect(parse(pattern).segments.join('/')).toBe(pattern.replace(/^spiffe:\/\//, ''));

@@ -4,7 +4,7 @@ import { execFileSync } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { Failure } from '../../../broker/common/errors/failure.ts';
 import { type CertificationRequest, parseCsr } from '../../../broker/keyuse/certificates/issuance/csr.ts';
@@ -97,8 +97,8 @@ describe('parseCsr', () => {
     }
   });
 
-  test('bytes spliced from another CSR are rejected or leave the result unchanged', () => {
-    fc.assert(
+  test('bytes spliced from another CSR are rejected or leave the result unchanged', async () => {
+    await fc.assert(
       fc.property(
         fc.nat(2),
         fc.nat(2),
@@ -121,8 +121,8 @@ describe('parseCsr', () => {
     );
   });
 
-  test('rejects random bytes', () => {
-    fc.assert(
+  test('rejects random bytes', async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 600 }), (bytes) => {
         expect(outcome(bytes)).toBeUndefined();
         expect(outcome(sequence(bytes))).toBeUndefined();
@@ -161,8 +161,8 @@ describe('parseCsr', () => {
   });
 });
 
-test('subjectKey throws only typed errors for malformed public keys', () => {
-  fc.assert(
+test('subjectKey throws only typed errors for malformed public keys', async () => {
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 300 }), fc.nat(2), fc.nat(2000), (bytes, which, at) => {
       const spki = Buffer.from(outcome(requests[which]!)!.key.spki);
       spki.set(bytes.subarray(0, Math.max(0, spki.length - (at % spki.length))), at % spki.length);

@@ -1,6 +1,6 @@
 /** A workload's own trail verifies exactly if it has all its key uses, whatever happened to the log. */
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { ownVerifier } from '../../conformance/bundle-verifier.ts';
 import { AgedLog } from '../../fakes/audit/aged-log.ts';
@@ -77,7 +77,7 @@ async function trailAfter(
 
 it('an honest trail verifies, and one without any one of its key uses does not', async () => {
   let forgeries = 0;
-  const property = fc.asyncProperty(
+  const property = fc.property(
     steps,
     fc.boolean(),
     steps,

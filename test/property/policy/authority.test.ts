@@ -1,7 +1,7 @@
 // @module-tag heavy
 
 import { generateKeyPairSync } from 'node:crypto';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { compilePolicy } from '../../../policy/decide/compile.ts';
 import type { DecisionInputs, PolicySet } from '../../../policy/decision.ts';
@@ -193,8 +193,8 @@ describe('the policy excerpt that an approval is bound to', () => {
     expect(authority(document)).not.toBe(before);
   });
 
-  it('stays the same after any combination of policy edits that do not concern the approved request', () => {
-    fc.assert(
+  it('stays the same after any combination of policy edits that do not concern the approved request', async () => {
+    await fc.assert(
       fc.property(fc.shuffledSubarray([...UNRELATED]), (edits) => {
         const document = base();
         for (const [, edit] of edits) edit(document);
@@ -204,8 +204,8 @@ describe('the policy excerpt that an approval is bound to', () => {
     );
   });
 
-  it('changes when a relevant edit is combined with unrelated ones', () => {
-    fc.assert(
+  it('changes when a relevant edit is combined with unrelated ones', async () => {
+    await fc.assert(
       fc.property(fc.subarray([...UNRELATED]), fc.constantFrom(...RELATED), (others, [, edit]) => {
         const document = base();
         for (const [, other] of others) other(document);
@@ -285,9 +285,9 @@ describe('decisions with quorums', () => {
     emergency,
   };
 
-  it('tries matching allow rules in the order unconditional, time-windowed, rate-limited, quorum, emergency, then by ID', () => {
+  it('tries matching allow rules in the order unconditional, time-windowed, rate-limited, quorum, emergency, then by ID', async () => {
     const kinds = Object.keys(KINDS);
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(fc.constantFrom(...kinds), { minLength: 1, maxLength: 6 }), (chosen) => {
         const document = base();
         document.rules = chosen.map((kind, i) => ({ id: `r${(i * 3) % 7}-${kind}`, ...KINDS[kind] }));

@@ -1,6 +1,6 @@
 // @module-tag heavy
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { compilePolicy } from '../../../policy/decide/compile.ts';
 import type { KeyUseQuery, PolicySet } from '../../../policy/decision.ts';
@@ -89,8 +89,8 @@ const compiled = (rules: readonly NaiveRule[]): PolicySet =>
 const isAllowed = (set: PolicySet, asked: KeyUseQuery): boolean => set.decide(asked).effect === 'allow';
 
 describe('decisions on key use', () => {
-  it('policy decisions and their explanations match those of a simple reference implementation, even when cached', () => {
-    fc.assert(
+  it('policy decisions and their explanations match those of a simple reference implementation, even when cached', async () => {
+    await fc.assert(
       fc.property(rulesOf(8), questions, (rules, asked) => {
         const set = compiled(rules);
         for (const one of [...asked, ...asked]) {
@@ -106,21 +106,26 @@ describe('decisions on key use', () => {
     );
   });
 
-  it('decisions are independent of rule and query order', () => {
-    fc.assert(
-      fc.property(rulesOf(8), questions, fc.infiniteStream(fc.nat()), (rules, asked, order) => {
-        const keys = new Map(rules.map((rule) => [rule.id, order.next().value ?? 0]));
-        const shuffled = rules.toSorted((a, b) => (keys.get(a.id) ?? 0) - (keys.get(b.id) ?? 0));
-        const [one, other] = [compiled(rules), compiled(shuffled)];
-        const answers = asked.map((q) => one.decide(q));
-        expect(asked.toReversed().map((q) => other.decide(q))).toEqual(answers.toReversed());
-      }),
+  it('decisions are independent of rule and query order', async () => {
+    await fc.assert(
+      fc.property(
+        rulesOf(8),
+        questions,
+        fc.iterator(fc.nat(), { minLength: Infinity }),
+        (rules, asked, order) => {
+          const keys = new Map(rules.map((rule) => [rule.id, order.next().value ?? 0]));
+          const shuffled = rules.toSorted((a, b) => (keys.get(a.id) ?? 0) - (keys.get(b.id) ?? 0));
+          const [one, other] = [compiled(rules), compiled(shuffled)];
+          const answers = asked.map((q) => one.decide(q));
+          expect(asked.toReversed().map((q) => other.decide(q))).toEqual(answers.toReversed());
+        },
+      ),
       { numRuns: runsOf(200) },
     );
   });
 
-  it('adding a deny rule never widens access', () => {
-    fc.assert(
+  it('adding a deny rule never widens access', async () => {
+    await fc.assert(
       fc.property(rulesOf(6), keyRule, questions, (rules, added, asked) => {
         const before = compiled(rules);
         const after = compiled([{ ...added, id: 'added', effect: 'deny' }, ...rules]);
@@ -135,8 +140,8 @@ describe('decisions on key use', () => {
     );
   });
 
-  it('removing an allow rule never widens access', () => {
-    fc.assert(
+  it('removing an allow rule never widens access', async () => {
+    await fc.assert(
       fc.property(rulesOf(6), fc.nat(5), questions, (rules, at, asked) => {
         const removed = rules[at];
         fc.pre(removed !== undefined && removed.effect !== 'deny');
@@ -148,8 +153,8 @@ describe('decisions on key use', () => {
     );
   });
 
-  it('the operations listed as usable for a workload and key are exactly those that the policy allows', () => {
-    fc.assert(
+  it('the operations listed as usable for a workload and key are exactly those that the policy allows', async () => {
+    await fc.assert(
       fc.property(rulesOf(6), question, (rules, { spiffeId, key }) => {
         const set = compiled(rules);
         const usable = OPERATIONS.filter((operation) =>
@@ -165,14 +170,14 @@ describe('decisions on key use', () => {
 });
 
 describe('separation of duties', () => {
-  it('no valid policy lets a key user call control methods', () => {
+  it('no valid policy lets a key user call control methods', async () => {
     let accepted = 0;
     const role = fc.record({
       members: patterns(workloadPattern),
       allow: fc.constant({ methods: ['Admin.*', 'Audit.*'] }),
     });
     const callers = fc.array(question, { minLength: 20, maxLength: 40 });
-    fc.assert(
+    await fc.assert(
       fc.property(
         rulesOf(2),
         fc.array(role, { minLength: 1, maxLength: 2 }),

@@ -5,7 +5,7 @@
  * shares no code with the diff: it asks the evaluator, and then plays the broker in concrete situations.
  */
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { compileLoadedPolicy } from '../../../policy/decide/compile.ts';
 import type { Decision, KeyUseQuery, PolicySet } from '../../../policy/decision.ts';
@@ -414,7 +414,7 @@ function isReported({ access, otherGains }, query: KeyUseQuery, decisions: Decis
 const json = (value: unknown) =>
   JSON.stringify(value, (_, one) => (typeof one === 'bigint' ? Number(one) : one));
 
-test('every request that a policy change newly allows, or allows on easier terms, appears as a gain', () => {
+test('every request that a policy change newly allows, or allows on easier terms, appears as a gain', async () => {
   const seen = { newlyAllowed: 0, easier: 0, delegated: 0, diffsWithoutGain: 0 };
   const property = fc.property(fc.noShrink(fc.noBias(fc.integer())), (seed) => {
     const pick = picker(seed);
@@ -446,7 +446,7 @@ test('every request that a policy change newly allows, or allows on easier terms
       }
     }
   });
-  fc.assert(property, { numRuns: RUNS });
+  await fc.assert(property, { numRuns: RUNS });
   // Neither a generator that finds no gains nor a diff that calls everything a gain may pass.
   for (const [kind, count] of Object.entries(seen)) expect(count, kind).toBeGreaterThan(RUNS / 2);
 });

@@ -5,7 +5,7 @@
  * reads each written window against the wall clock, hour by hour, around a year's end and the daylight saving changes.
  */
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { diffPolicyTexts } from '../../../policy/diff/diff.ts';
 import { possibleGain } from '../../../policy/diff/restrictive-change.ts';
@@ -119,7 +119,7 @@ function verdicts(pair) {
   });
 }
 
-test('no change of windows that allows a new hour passes as restrictive, in any zones and with annual dates', () => {
+test('no change of windows that allows a new hour passes as restrictive, in any zones and with annual dates', async () => {
   const seen = { gains: 0, restrictions: 0 };
   const property = fc.property(arbitraryPair(ZONES, [...DATES, ...ANNUAL]), (pair) => {
     for (const { isGain, byDiff, byProof } of verdicts(pair)) {
@@ -128,15 +128,15 @@ test('no change of windows that allows a new hour passes as restrictive, in any 
       if (!byDiff) seen.restrictions++;
     }
   });
-  fc.assert(property, { numRuns: RUNS, seed: 1 });
+  await fc.assert(property, { numRuns: RUNS, seed: 1 });
   for (const [kind, count] of Object.entries(seen)) expect(count, kind).toBeGreaterThan(RUNS / 2);
 });
 
 // Brute force sees every case only without annual dates, and without an hour that daylight saving skips.
-test('within one zone, the diff reports a gain exactly if a new hour is allowed', () => {
+test('within one zone, the diff reports a gain exactly if a new hour is allowed', async () => {
   const property = fc.property(arbitraryPair(['UTC'], DATES), (pair) => {
     for (const { isGain, byDiff, byProof } of verdicts(pair))
       expect([byDiff, byProof]).toEqual([isGain, isGain]);
   });
-  fc.assert(property, { numRuns: RUNS, seed: 2 });
+  await fc.assert(property, { numRuns: RUNS, seed: 2 });
 });

@@ -1,6 +1,6 @@
 // @module-tag heavy
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { compilePolicy } from '../../../policy/decide/compile.ts';
 import type { DecisionInputs, KeyUseQuery, PolicySet } from '../../../policy/decision.ts';
@@ -116,9 +116,9 @@ const compiled = (rules: readonly NaiveRule[]): PolicySet => compilePolicy(bytes
 const isAllowed = (set: PolicySet, asked: KeyUseQuery): boolean => set.decide(asked).effect === 'allow';
 
 describe('decisions with time windows and conditions', () => {
-  it('policy decisions and their explanations match those of a simple reference implementation for random rules', () => {
+  it('policy decisions and their explanations match those of a simple reference implementation for random rules', async () => {
     const seen = new Map<string, number>();
-    fc.assert(
+    await fc.assert(
       fc.property(rulesOf(6), questions, (rules, asked) => {
         const set = compiled(rules);
         for (const one of asked) {
@@ -145,8 +145,8 @@ describe('decisions with time windows and conditions', () => {
     for (const count of seen.values()) expect(count).toBeGreaterThan(50);
   });
 
-  it("the recheck of an allow rule's time window passes at decision time, and never when a new decision would not match the rule", () => {
-    fc.assert(
+  it("the recheck of an allow rule's time window passes at decision time, and never when a new decision would not match the rule", async () => {
+    await fc.assert(
       fc.property(rulesOf(5), question, instant, (rules, asked, later) => {
         fc.pre(asked.decisionInputs !== undefined);
         const then = { ...asked, decisionInputs: { ...asked.decisionInputs, now: later, clockDoubtMs: 0 } };
@@ -161,8 +161,8 @@ describe('decisions with time windows and conditions', () => {
     );
   });
 
-  it('decisions are independent of rule and query order', () => {
-    fc.assert(
+  it('decisions are independent of rule and query order', async () => {
+    await fc.assert(
       fc.property(rulesOf(6), questions, (rules, asked) => {
         const [one, other] = [compiled(rules), compiled(rules.toReversed())];
         const told = (set: PolicySet, question: KeyUseQuery) => {
@@ -176,8 +176,8 @@ describe('decisions with time windows and conditions', () => {
     );
   });
 
-  it('adding a deny rule or removing an allow rule never widens access', () => {
-    fc.assert(
+  it('adding a deny rule or removing an allow rule never widens access', async () => {
+    await fc.assert(
       fc.property(rulesOf(5), denyRule.filter(isRight), fc.nat(4), questions, (rules, added, at, asked) => {
         const before = compiled(rules);
         const denied = compiled([{ ...(added as Omit<NaiveRule, 'id'>), id: 'added' }, ...rules]);
@@ -191,8 +191,8 @@ describe('decisions with time windows and conditions', () => {
     );
   });
 
-  it('greater clock uncertainty never widens access', () => {
-    fc.assert(
+  it('greater clock uncertainty never widens access', async () => {
+    await fc.assert(
       fc.property(rulesOf(5), question, fc.constantFrom(1, 500, 1000, 5000), (rules, asked, more) => {
         fc.pre(
           asked.decisionInputs !== undefined && !rules.some(({ when }) => when?.startsWith('now') === true),

@@ -1,7 +1,7 @@
 /** Checks the matching of `networks` against Node's BlockList, which shares no code with it. */
 
 import { BlockList, SocketAddress } from 'node:net';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { compilePolicy } from '../../../policy/decide/compile.ts';
 import { NetworkSet, parseNetwork } from '../../../policy/names/network.ts';
@@ -97,8 +97,8 @@ const from = (peerAddress: string) => ({
   },
 });
 
-test('a policy allows the addresses that BlockList finds in the allow rule and not in the deny rule', () => {
-  fc.assert(
+test('a policy allows the addresses that BlockList finds in the allow rule and not in the deny rule', async () => {
+  await fc.assert(
     fc.property(prefixLists, anyBits, ([allowed, denied], other) => {
       const policy = policyOf(allowed, denied);
       const isInAllow = oracleOf(allowed);
@@ -122,8 +122,8 @@ test('a policy allows the addresses that BlockList finds in the allow rule and n
   );
 });
 
-test('one list covers or overlaps another exactly if BlockList says so at every edge', () => {
-  fc.assert(
+test('one list covers or overlaps another exactly if BlockList says so at every edge', async () => {
+  await fc.assert(
     fc.property(prefixLists, ([one, other]) => {
       const [wide, narrow] = [one, other].map((prefixes) => new NetworkSet(prefixes.map(prefixText)));
       const inOther = edgesOf([...one, ...other]).filter(oracleOf(other));
@@ -134,12 +134,12 @@ test('one list covers or overlaps another exactly if BlockList says so at every 
   );
 });
 
-test('a prefix is accepted exactly if it has no host bit and is not IPv4-mapped', () => {
+test('a prefix is accepted exactly if it has no host bit and is not IPv4-mapped', async () => {
   const addresses = fc.oneof(
     anyBits,
     bitsOf(32).map((bits) => MAPPED + bits),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(addresses, fc.nat(128), fc.nat(128), (address, kept, draw) => {
       const bits = address.slice(0, kept).padEnd(address.length, '0');
       const length = draw % (bits.length + 1);

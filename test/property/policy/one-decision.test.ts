@@ -1,6 +1,6 @@
 // @module-tag heavy
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import type { Approvals } from '../../../broker/approvals/request/approval-requirement.ts';
 import { Failure } from '../../../broker/common/errors/failure.ts';
@@ -278,7 +278,7 @@ const EXPECTED: Readonly<Record<string, string>> = {
 test("`policy explain`, `policy simulate` and `policy test` reach the broker's decision on every request", async () => {
   let run = 0;
   await fc.assert(
-    fc.asyncProperty(
+    fc.property(
       fc.array(rule, { minLength: 1, maxLength: 4 }),
       fc.array(request, { minLength: 1, maxLength: 10 }),
       fc.boolean(),

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 import {
   matchesPattern,
@@ -25,8 +25,8 @@ for (let from = 0, length = 1; length <= 6; length++) {
   for (; from < to; from++) for (const next of ['a', 'b', 'z']) NAMES.push([...(NAMES[from] ?? []), next]);
 }
 
-it('matchesPattern and PatternIndex agree with a naive matcher', () => {
-  fc.assert(
+it('matchesPattern and PatternIndex agree with a naive matcher', async () => {
+  await fc.assert(
     fc.property(fc.array(pattern, { maxLength: 6 }), fc.constantFrom(...NAMES), (patterns, name) => {
       const index = new PatternIndex();
       for (const [i, one] of patterns.entries()) {
@@ -42,8 +42,8 @@ it('matchesPattern and PatternIndex agree with a naive matcher', () => {
   );
 });
 
-it('patternsOverlap is true exactly when a name matches both patterns', () => {
-  fc.assert(
+it('patternsOverlap is true exactly when a name matches both patterns', async () => {
+  await fc.assert(
     fc.property(pattern, pattern, (a, b) => {
       const shared = NAMES.some((name) => naiveMatches(a.segments, name) && naiveMatches(b.segments, name));
       expect(patternsOverlap(a, b)).toBe(shared);
@@ -53,8 +53,8 @@ it('patternsOverlap is true exactly when a name matches both patterns', () => {
   );
 });
 
-it('if patternCovers(a, b) is true, every name that matches pattern b also matches pattern a', () => {
-  fc.assert(
+it('if patternCovers(a, b) is true, every name that matches pattern b also matches pattern a', async () => {
+  await fc.assert(
     fc.property(pattern, pattern, (wide, narrow) => {
       expect(patternCovers(wide, wide)).toBe(true);
       fc.pre(patternCovers(wide, narrow));

@@ -2,7 +2,7 @@
 
 /** Compares what `policy check` says about a quorum bypass with the decisions on real requests. */
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { compileLoadedPolicy } from '../../../policy/decide/compile.ts';
 import { file, GROUPS, load, PEOPLE, QUORUM, RULE, SETTLE } from '../../fakes/approvals/quorum-policy.ts';
@@ -82,7 +82,7 @@ it.each([
   ['schedules', SCHEDULE, 1500, INSTANTS.map((now) => queryOf({}, now)), [windowOn('mon'), windowOn('tue')]],
 ])(
   'never calls a hole between %s sound, and states a bypass only if a request shows it',
-  (_, terms, runs, queries, [one, opposite]) => {
+  async (_, terms, runs, queries, [one, opposite]) => {
     const seen = new Set<string>();
     const property = fc.property(terms, terms, (free, approved) => {
       const rule = { ...RULE, operations: ['sign-jwt'] };
@@ -100,7 +100,7 @@ it.each([
       const hasHole = queries.some((query) => policy.decide(query).alternatives?.length === 2);
       expect(verdict).toBe(hasHole ? 'bypasses' : 'sound');
     });
-    fc.assert(property, {
+    await fc.assert(property, {
       numRuns: runsOf(runs),
       examples: [
         [one, opposite],

@@ -1,6 +1,6 @@
 // @module-tag heavy
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { chargesFor } from '../../../broker/keyuse/enforcement/rate-limits/charges.ts';
 import { MemoryLimits } from '../../../broker/keyuse/enforcement/rate-limits/memory-limits.ts';
@@ -45,7 +45,7 @@ const forLife = (max: number, unit: Limit['unit']): Limit => ({
 
 test("the policy simulator and the broker's rate limiter allow the same requests and give the same retry delays", async () => {
   await fc.assert(
-    fc.asyncProperty(
+    fc.property(
       fc.array(limit, { minLength: 1, maxLength: 3 }),
       fc.array(request, { minLength: 1, maxLength: 120 }),
       async (limits, requests) => {

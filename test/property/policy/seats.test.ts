@@ -1,6 +1,6 @@
 /** Compares the tally of a quorum with brute force, over random groups and votes in every order. */
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { meetsQuorum, tallySeats, votesToCite } from '../../../broker/approvals/signatures/tally.ts';
 import type { Seats } from '../../../policy/quorum.ts';
@@ -41,7 +41,7 @@ function orders(people: string[]): string[][] {
   return people.flatMap((one, i) => orders(people.toSpliced(i, 1)).map((rest) => [one, ...rest]));
 }
 
-test('the tally agrees with brute force in every order of the votes', () => {
+test('the tally agrees with brute force in every order of the votes', async () => {
   const seen = { met: 0, unmet: 0, enoughPeopleButUnmet: 0 };
   const voters = fc.subarray(PEOPLE, { maxLength: 5 });
   const property = fc.property(parts, directories, voters, (all, directory, people) => {
@@ -79,7 +79,7 @@ test('the tally agrees with brute force in every order of the votes', () => {
       expect(open.some(({ groups }) => groups.includes(group))).toBe(helps);
     }
   });
-  fc.assert(property, SEEDED);
+  await fc.assert(property, SEEDED);
   for (const [kind, count] of Object.entries(seen)) expect(count, kind).toBeGreaterThan(20);
 });
 
@@ -91,7 +91,7 @@ test('a person who is listed twice fills one seat', () => {
   expect(fillSeats(quorum.all, ['a', 'a'], { groupMembers: () => new Set(['a']) }).size).toBe(1);
 });
 
-test('whoever meets a quorum that the diff calls stricter also meets the old one', () => {
+test('whoever meets a quorum that the diff calls stricter also meets the old one', async () => {
   const written = (any: Seats[][]) => ({
     any: any.map((all) => ({ all: all.map(({ approvals, groups }) => ({ approvals, of: groups })) })),
   });
@@ -111,6 +111,6 @@ test('whoever meets a quorum that the diff calls stricter also meets the old one
       expect(old.some(isFull)).toBe(true);
     },
   );
-  fc.assert(property, { ...SEEDED, numRuns: 4000 });
+  await fc.assert(property, { ...SEEDED, numRuns: 4000 });
   expect(compared).toBeGreaterThan(20);
 });

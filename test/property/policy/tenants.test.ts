@@ -1,6 +1,6 @@
 // @module-tag heavy
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { compileLoadedPolicy } from '../../../policy/decide/compile.ts';
 import type { PolicySet } from '../../../policy/decision.ts';
@@ -184,10 +184,10 @@ const shopFile = fc
   })
   .map(({ more, ...parts }) => ({ ...parts, ...more }));
 
-it("no tenant's file changes a decision outside its prefix", () => {
+it("no tenant's file changes a decision outside its prefix", async () => {
   const without = outside(compileLoadedPolicy(load(withTenants(OTHERS)), 'h'));
   let taken = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(shopFile, (shop) => {
       const loaded = load(withTenants({ ...OTHERS, shop }));
       if (loaded.issues.length > 0) return;

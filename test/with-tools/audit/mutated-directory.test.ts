@@ -5,7 +5,7 @@ import { execFileSync } from 'node:child_process';
 import { mkdirSync, mkdtempDisposableSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { verifyLog } from '../../../broker/audit/tlog/verify/verify-log.ts';
 import { parseWitnessPolicy } from '../../../broker/audit/tlog/witness/policy.ts';
@@ -48,13 +48,13 @@ function claimsMoreEntries(treeHead: Buffer): boolean {
   return Number(claimed) > Number(size);
 }
 
-const mutations = [...files].flatMap(([path, bytes]) => {
+async function mutationsOf([path, bytes]: [string, Buffer]) {
   const change = fc.tuple(
     fc.constantFrom('flip', 'cut out', 'cut off', 'insert'),
     fc.nat(bytes.length - 1),
     fc.nat(255),
   );
-  const changes = fc.sample(change, MUTATIONS_OF_A_FILE);
+  const changes = await fc.sample(change, MUTATIONS_OF_A_FILE);
   if (path === 'treehead') changes.push(['insert', origin!.length + 1, '1'.charCodeAt(0)]);
   return changes.map(([how, at, value]) => {
     const rest = {
@@ -73,7 +73,8 @@ const mutations = [...files].flatMap(([path, bytes]) => {
         claimsMoreEntries(changed) && { named: new RegExp(`^entries ${size} to \\d+ are missing`) }),
     };
   });
-});
+}
+const mutations = (await Promise.all([...files].map(mutationsOf))).flat();
 
 it('every file in the audit log directory belongs to a file type that these corruption tests cover', () => {
   expect([...files.keys()].filter((path) => !PARTS.some(({ file }) => file.test(path)))).toEqual([]);

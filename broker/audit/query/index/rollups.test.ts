@@ -2,7 +2,7 @@
 
 import { DatabaseSync } from 'node:sqlite';
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it, vi } from 'vitest';
 import { draftOf } from '../../../../test/fakes/audit/audit-log-fixture.ts';
 import { formatEntry } from '../../../../test/fakes/audit/entry-text.ts';
@@ -122,7 +122,7 @@ describe('pre-aggregated counts (rollups) in the audit index', { timeout: 300_00
     expect(await search({ inScope: () => true }).count({}, ['day', 'key'])).toMatchObject({ total });
     expect(get.mock.calls.flat()).toEqual(total === SIZE ? [20] : [20, 7, 6, 5, 4, 3, 2, 1]);
     get.mockRestore();
-    const property = fc.asyncProperty(anyQuery, async ({ filter, by, range, oldestFirst, ...options }) => {
+    const property = fc.property(anyQuery, async ({ filter, by, range, oldestFirst, ...options }) => {
       const answers = [search(options), scan(options)].map(async (log) => {
         const { entries } = await firstEntries(log, filter, { ...range, oldestFirst, limit: 5 });
         return JSON.stringify([await countAll(log, filter, by, range), entries.map((one) => one.leafIndex)]);

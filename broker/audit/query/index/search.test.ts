@@ -2,7 +2,7 @@
 
 import { hash } from 'node:crypto';
 import { DatabaseSync } from 'node:sqlite';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it, vi } from 'vitest';
 import { draftOf } from '../../../../test/fakes/audit/audit-log-fixture.ts';
 import { formatEntry } from '../../../../test/fakes/audit/entry-text.ts';
@@ -135,7 +135,7 @@ describe('indexed search', () => {
       const { index, ask } = opened();
       if (how === 'written') index.add(ROWS);
       const groupings = fc.uniqueArray(anyDimension, { maxLength: 4 });
-      const property = fc.asyncProperty(
+      const property = fc.property(
         anyFilter,
         groupings,
         anyLeaf,

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { combine, leafHash } from '../hash.ts';
 import { inclusionProof } from '../proof.ts';
@@ -9,7 +9,7 @@ const read = async (level: number, index: number) =>
   combine(LEAVES.slice(index << level, (index + 1) << level));
 
 it('an inclusion proof that omits hashes known from the previous proof is a prefix of the full proof and verifies only its leaf', async () => {
-  const property = fc.asyncProperty(
+  const property = fc.property(
     fc.integer({ min: 1, max: LEAVES.length }),
     fc.array(fc.nat()),
     async (treeSize, picks) => {

@@ -1,5 +1,5 @@
 import { hash } from 'node:crypto';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { TlogError } from '../hash.ts';
 import { type Commitment, commitmentOf, HEADS_OPERATION } from './commitment.ts';
@@ -25,8 +25,8 @@ function tree(heads: SubjectHead[], depth = 0): Buffer {
   return H(5, tree(side(0), depth + 1), tree(side(1), depth + 1));
 }
 
-it("the Merkle tree of callers' latest audit entries has the documented root, and its old versions still give valid proofs", () => {
-  fc.assert(
+it("the Merkle tree of callers' latest audit entries has the documented root, and its old versions still give valid proofs", async () => {
+  await fc.assert(
     fc.property(fc.array(fc.uniqueArray(fc.nat(20)), { maxLength: 5 }), (rounds) => {
       const model = new Map<number, SubjectHead>();
       let newest = new HeadsMap();

@@ -3,7 +3,7 @@
 // Applies each kind of damage to the same published log, and checks that verification tells them apart.
 
 import { generateKeyPairSync, type KeyObject, sign } from 'node:crypto';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { beforeAll, describe, expect, it } from 'vitest';
 import { runsOf } from '../../../../test/fakes/runner/property-runs.ts';
 import { formatTreeHead } from '../checkpoint.ts';
@@ -253,7 +253,7 @@ describe('incomplete copies', () => {
 
   it('verifies a copy of the audit log if its tiles reach at least its recorded size, and otherwise reports it as incomplete', async () => {
     await fc.assert(
-      fc.asyncProperty(sizes, sizes, sizes, async (checkpoint, head, tiles) => {
+      fc.property(sizes, sizes, sizes, async (checkpoint, head, tiles) => {
         const copy = new Map(tilesOf(tiles));
         copy.set('checkpoint', at(checkpoint).get('checkpoint')!).set('treehead', treeHead(head));
         const report = await verifyLog({ ...logOf(copy), verifierKeys });

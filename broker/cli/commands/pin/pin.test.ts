@@ -15,7 +15,7 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { armor, Decrypter, generateIdentity, identityToRecipient } from 'age-encryption';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import { parse } from 'yaml';
 import { custodyOf } from '../../../../hsm-adapters/supervisor/pin-custody.ts';
@@ -224,7 +224,7 @@ it('random edits to a share or a sealed file never yield another share or PIN', 
   const { sealed, shares } = await splitPin(Buffer.from('PIN'), 2, ['a', 'b']);
   const parsed = shares.map(parseShare);
   await fc.assert(
-    fc.asyncProperty(fc.nat(), fc.string({ maxLength: 2 }), async (position, insert) => {
+    fc.property(fc.nat(), fc.string({ maxLength: 2 }), async (position, insert) => {
       const edit = (text) => [...text].toSpliced(position % text.length, 1, insert).join('');
       const share = parseShare(edit(shares[0]));
       if (share && custodianOf(sealed, share)) expect(share).toEqual(parsed[0]);

@@ -1,6 +1,6 @@
 import { generateKeyPairSync, randomBytes, sign, verify, X509Certificate } from 'node:crypto';
 import { rootCertificates } from 'node:tls';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { ecdsaToDer, FACTS, sha256Text } from '../../../keys/algorithms.ts';
 import { describeSignature } from '../../../keyuse/operations/signature-check.ts';
@@ -56,11 +56,13 @@ it('rejects truncated JSON, even after a complete item', () => {
     expect(() => signaturesIn(Buffer.from(text))).toThrow('cut off');
 });
 
-it('finds no signature in empty input, plain text or unrelated JSON, and does not throw on malformed DER', () => {
+it('finds no signature in empty input, plain text or unrelated JSON, and does not throw on malformed DER', async () => {
   for (const text of ['', 'abcd', '{"payload":1}', '# A file, '.repeat(20)])
     expect(signaturesIn(Buffer.from(text))).toEqual([]);
   const derLike = fc.array(fc.constantFrom(0, 1, 2, 3, 0x30, 0x80, 0x82, 0x84, 0xff));
-  fc.assert(fc.property(derLike, (bytes) => Array.isArray(signaturesIn(Buffer.from([0x30, ...bytes])))));
+  await fc.assert(
+    fc.property(derLike, (bytes) => Array.isArray(signaturesIn(Buffer.from([0x30, ...bytes])))),
+  );
 });
 
 it('matches the EIP-2098 and EIP-155 forms of a secp256k1 signature', () => {

@@ -1,5 +1,5 @@
 import { generateKeyPairSync } from 'node:crypto';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { runsOf } from '../../../../test/fakes/runner/property-runs.ts';
 import { publicKeySha256 } from '../../../common/crypto/public-key-digest.ts';
@@ -102,7 +102,7 @@ it('a dossier and its offline check give the same verdicts and causes', async ()
     expect(outcome(attestationVerdict(entries, evidence, facts))).toEqual(outcome(offline));
     for (const kinds of causesIn(offline)) seen.add(kinds.length > 1 ? 'several' : (kinds[0] ?? 'attested'));
   };
-  await fc.assert(fc.asyncProperty(stories, agrees), RUNS);
+  await fc.assert(fc.property(stories, agrees), RUNS);
   expect([...seen].sort().join(' ')).toBe(
     'attested exportable no-evidence not-generated other-device out-of-date several software wrapped',
   );
@@ -119,7 +119,7 @@ it('with receipts missing, a dossier attests no version that the offline check o
     expect(attested(entries, evidence)).toEqual(inDossier);
   };
   const mask = fc.array(fc.boolean(), { minLength: 18, maxLength: 18 });
-  await fc.assert(fc.asyncProperty(stories, mask, isNoMoreLenient), RUNS);
+  await fc.assert(fc.property(stories, mask, isNoMoreLenient), RUNS);
 });
 
 it.each([

@@ -1,6 +1,6 @@
 // @module-tag heavy
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { compileLoadedPolicy } from '../../../../policy/decide/compile.ts';
 import {
@@ -218,7 +218,7 @@ const HARMLESS = [
   ({ broker }) => Object.assign(broker.access.settings, { 'audit.sinks[second]': 'true' }),
 ];
 
-it('passes after any harmless changes, which hide no weakening', () => {
+it('passes after any harmless changes, which hide no weakening', async () => {
   const start = ({ rule, policy, facts }) => {
     policy.calendars = { holidays: ['12-25'] };
     rule.windows = [{ zone: 'UTC', from: '09:00', to: '17:00', except: ['holidays'] }];
@@ -231,7 +231,7 @@ it('passes after any harmless changes, which hide no weakening', () => {
     reportAfter((parts) => {
       for (const change of [start, ...changes]) change(parts);
     }, baseline);
-  fc.assert(
+  await fc.assert(
     fc.property(fc.subarray(HARMLESS), fc.constantFrom(...Object.keys(WEAKENINGS)), (harmless, check) => {
       expect(after(harmless)).toMatchObject({ gaps: [], changes: { newFailures: [] } });
       const { newFailures } = after([...harmless, WEAKENINGS[check]]).changes;

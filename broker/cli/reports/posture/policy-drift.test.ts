@@ -1,6 +1,6 @@
 // @module-tag heavy
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { z } from 'zod';
 import { readPolicyText } from '../../../../policy/load/policy-text.ts';
@@ -403,10 +403,10 @@ const withServices = (policy, numbers) => ({ ...policy, rules: [...numbers.map(s
 
 it.each(CASES)(
   'a weaker $path fails, while workloads with their own keys come and go',
-  ({ path, strong, weak, needs, along = {} }) => {
+  async ({ path, strong, weak, needs, along = {} }) => {
     const strict = policyWith(needs, { [path]: strong });
     const loose = policyWith(needs, { [path]: weak }, along);
-    fc.assert(
+    await fc.assert(
       fc.property(services, services, (old, next) => {
         const before = side(withServices(strict, old));
         expect(failures(before, side(withServices(strict, next)))).toEqual([]);

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { isForGitHub } from './git-credential.ts';
 
@@ -21,10 +21,10 @@ it.each([
   },
 );
 
-it('never matches a git request that names another host', () => {
+it('never matches a git request that names another host', async () => {
   const line = fc.oneof(fc.string(), fc.constantFrom('protocol=https', 'host=git.example', '', '\r'));
   const property = fc.property(fc.array(line), (lines) => {
     return !isForGitHub(['host=other.example', ...lines].join('\n'), new URL('https://git.example/api/v3'));
   });
-  fc.assert(property, { numRuns: 500 });
+  await fc.assert(property, { numRuns: 500 });
 });

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { spansIn } from '../../../../test/integration/traces/collector.ts';
 import { METHODS } from '../../../proto/methods.ts';
@@ -22,9 +22,9 @@ function spansOf(method: string, act: (trace: RequestTrace) => void) {
   return spansIn(batch.take().body);
 }
 
-it('nests each span within its parent for any times that a gateway or worker reports', () => {
+it('nests each span within its parent for any times that a gateway or worker reports', async () => {
   const moment = fc.oneof(fc.double(), fc.constantFrom(Number.NaN, Number.POSITIVE_INFINITY, -1e300));
-  fc.assert(
+  await fc.assert(
     fc.property(moment, moment, moment, moment, (arrived, began, ended, departed) => {
       const batch = new SpanBatch({});
       const trace = begin(batch, 'Sign', arrived);

@@ -3,7 +3,7 @@
 import { cpSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import type { Guard } from '../../../../policy/decision.ts';
 import { StateStore } from '../../../state/sqlite/database.ts';
@@ -228,7 +228,7 @@ describe('guard reservations', () => {
     );
     let run = 0;
     await fc.assert(
-      fc.asyncProperty(fc.array(step, { maxLength: 25 }), async (steps) => {
+      fc.property(fc.array(step, { maxLength: 25 }), async (steps) => {
         let name = `run${run++}`;
         let guards = open(name);
         let underWay: { value: number; content: Uint8Array; hold: Hold }[] = [];

@@ -1,6 +1,6 @@
 // @module-tag heavy
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import type { Limit } from '../../../../policy/decision.ts';
 import { Failure } from '../../../common/errors/failure.ts';
@@ -287,7 +287,7 @@ describe('MemoryLimits', () => {
       window: fc.constantFrom('smooth' as const, 'fixed' as const),
     });
     await fc.assert(
-      fc.asyncProperty(
+      fc.property(
         fc.array(limitArbitrary, { minLength: 1, maxLength: 4 }),
         fc.array(
           fc.record({

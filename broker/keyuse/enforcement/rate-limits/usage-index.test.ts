@@ -3,7 +3,7 @@
 import { mkdtempSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import type { Limit } from '../../../../policy/decision.ts';
 import { StateStore } from '../../../state/sqlite/database.ts';
@@ -118,7 +118,7 @@ describe('UsageIndex', () => {
 
   it('counts each entry once across any sequence of flushes and crashes', async () => {
     await fc.assert(
-      fc.asyncProperty(
+      fc.property(
         fc.array(
           fc.oneof(
             fc.record({ kind: fc.constant('use' as const), amount: fc.integer({ min: 0, max: 3 }) }),

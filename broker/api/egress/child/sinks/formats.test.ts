@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { joinParts, SOURCE, sentEntry, sinkOf } from '../../../../../test/fakes/audit/sinks.ts';
 import { leafHash } from '../../../../audit/tlog/hash.ts';
@@ -15,7 +15,7 @@ it('a JSON line is printable ASCII, and has the entry and its leaf hash', () => 
   });
 });
 
-it('splits an entry into syslog messages within the size limit, without loss', () => {
+it('splits an entry into syslog messages within the size limit, without loss', async () => {
   const text = fc.string({
     unit: fc.constantFrom('a', '"', '\\', '\n', '😀'),
     maxLength: 3_000,
@@ -23,7 +23,7 @@ it('splits an entry into syslog messages within the size limit, without loss', (
   });
   const source = { ...SOURCE, hostname: 'a host '.repeat(50) };
   const sink = sinkOf();
-  fc.assert(
+  await fc.assert(
     fc.property(text, fc.integer({ min: 1024, max: 8000 }), (key, maxMessageBytes) => {
       const entry = sentEntry(Number.MAX_SAFE_INTEGER, { key });
       const messages: string[] = [];

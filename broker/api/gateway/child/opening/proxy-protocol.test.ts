@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { balancerMatcher, parseProxyHeader } from './proxy-protocol.ts';
 
@@ -40,9 +40,9 @@ test.each([
   expect(parseProxyHeader(bytes, isBalancer)).toMatchObject({ reason });
 });
 
-test('never throws on arbitrary bytes and accepts headers only from load balancers', () => {
+test('never throws on arbitrary bytes and accepts headers only from load balancers', async () => {
   const starts = fc.constantFrom('', '21 11 00', '21 21 00');
-  fc.assert(
+  await fc.assert(
     fc.property(starts, fc.uint8Array({ maxLength: 300, size: 'max' }), (start, rest) => {
       const bytes = Buffer.concat([header(start), rest]);
       parseProxyHeader(bytes, true);

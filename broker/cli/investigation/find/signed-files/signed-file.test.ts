@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { windowsExecutable, windowsInstaller } from '../../../../../test/counterparts/unsigned-files.ts';
 import { textForms } from '../../../../../test/fakes/commands/text-forms.ts';
@@ -74,12 +74,12 @@ it.each(SIGNED)('reports a problem wherever %s is cut off', (_, file) => {
     expect(read(file.subarray(0, length))?.problem, `${length} bytes`).toBeDefined();
 });
 
-it('does not throw on a damaged file', () => {
+it('does not throw on a damaged file', async () => {
   const files = fc.constantFrom(...SIGNED.map(([, file]) => file), windowsInstaller(), join(PEM), join(MIME));
   const changes = fc.array(fc.tuple(fc.nat(), fc.constantFrom(0, 1, 0x30, 0x80, 0x84, 0xff)), {
     minLength: 1,
   });
-  fc.assert(
+  await fc.assert(
     fc.property(files, changes, (file, all) => {
       const damaged = Buffer.from(file);
       for (const [at, value] of all) damaged[at % file.length] = value;

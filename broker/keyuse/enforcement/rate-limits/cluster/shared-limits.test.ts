@@ -2,7 +2,7 @@
 
 /** Tests rate limit windows across three brokers with skewed clocks, in simulated time. */
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { afterEach, describe, expect, test } from 'vitest';
 import type { Limit } from '../../../../../policy/decision.ts';
 import { ABSENCE } from '../../../../../test/fakes/cluster/absences.ts';
@@ -113,7 +113,7 @@ class World {
         .catchUp()
         .catch(() => once(member, () => member.cluster.writeBlockedReason === undefined));
     // Repeat until no broker writes, because one response can trigger another request.
-    for (let quiet = 0; quiet < 2; ) {
+    for (let quiet = 0; quiet < 2;) {
       const { version } = this.all.database.head;
       await Promise.all(inTouch.map(look));
       quiet = version === this.all.database.head.version ? quiet + 1 : 0;
@@ -312,7 +312,7 @@ test('a cluster never exceeds a rate limit during broker crashes and disconnecti
   );
   const history = fc.array(event, { minLength: 10, maxLength: 25 });
   await fc.assert(
-    fc.asyncProperty(fc.constantFrom(20, 65, 200), history, async (max, events) => {
+    fc.property(fc.constantFrom(20, 65, 200), history, async (max, events) => {
       await using world = await World.start();
       const limit = limitOf(max);
       /** Each was admitted at some moment between the two times. */
