@@ -20,7 +20,7 @@ export async function warmCompilers(
   signal: AbortSignal,
 ): Promise<void> {
   const warm = async (forASecond: () => Promise<Sample>): Promise<void> => {
-    for (let done = 0; done < OPERATIONS; ) {
+    for (let done = 0; done < OPERATIONS;) {
       signal.throwIfAborted();
       const { operations, failures } = await forASecond();
       if (operations === 0) throw new Error(`no request succeeds: ${JSON.stringify(failures)}`);

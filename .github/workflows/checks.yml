@@ -28,6 +28,7 @@ jobs:
           # The check for dense code compares with an earlier release.
           fetch-depth: 0
           persist-credentials: false
+      - uses: ./.github/actions/toolchains
       - run: .ci/run checks
       # In one job, the full run would come close to GitHub's limit of six hours.
       - name: Give each other suite a job
@@ -50,7 +51,7 @@ jobs:
     # the container's own overlay, so /tmp is a volume. The tests' Kubernetes node needs cgroup v2 controllers, which a
     # private cgroup namespace cannot pass on.
     container:
-      image: node:22-bookworm
+      image: node:26-bookworm
       options: --privileged --cgroupns=host --init --shm-size=1g
       volumes:
         - /tmp
@@ -67,18 +68,12 @@ jobs:
         run: |
           chown -R root: .
           apt-get update
-          apt-get install -y --no-install-recommends python3-dev python3-venv
-      - uses: mamba-org/setup-micromamba@v3
-        with:
-          init-shell: none
+      - uses: ./.github/actions/toolchains
       - uses: actions/setup-go@v7
         if: matrix.suite == 'linters' || matrix.suite == 'journeys' || needs.checks.outputs.tier == '--full'
         with:
-          go-version: "1.26"
+          go-version: "1.27"
           cache: false
-      - name: Install Java
-        if: matrix.suite == 'linters' || needs.checks.outputs.tier == '--full'
-        run: apt-get install -y --no-install-recommends maven default-jdk-headless
       - uses: dtolnay/rust-toolchain@stable
         if: matrix.suite == 'counterparts:all'
       - name: Install the slow counterparts' build tools

@@ -42,10 +42,8 @@ jobs:
         with:
           node-version: 26
           package-manager-cache: false
-      - uses: mamba-org/setup-micromamba@v3
-        with:
-          init-shell: none
-      - run: sudo apt-get update && sudo apt-get install -y --no-install-recommends rpm maven
+      - uses: ./.github/actions/toolchains
+      - run: sudo apt-get update && sudo apt-get install -y --no-install-recommends rpm
       - name: Build the tarball, .deb, .rpm, client libraries, SBOM and provenance
         run: |
           # The client libraries are the same for every platform, so only one job builds them.

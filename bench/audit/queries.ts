@@ -47,7 +47,7 @@ export async function indexRows(signal: AbortSignal, sized: Sized): Promise<read
     for (let first = 0; first < entries; first += BLOCK_ROWS) {
       signal.throwIfAborted();
       const parse = async () => {
-        for (let leaf = first; leaf < first + BLOCK_ROWS; )
+        for (let leaf = first; leaf < first + BLOCK_ROWS;)
           for (const bytes of await copy.source.readBundle(leaf / TILE_WIDTH)) entryAt(leaf++, bytes!);
       };
       const isParseFirst = first % (2 * BLOCK_ROWS) === 0;

@@ -158,7 +158,7 @@ export class ApprovalLists {
     notifier: ApprovalNotifier,
   ): Promise<{ readonly views: readonly ApprovalView[]; readonly cursor: number }> {
     const { others } = this.#options;
-    for (let from = cursor; ; ) {
+    for (let from = cursor; ;) {
       if (others !== undefined && !signal.aborted) await others.catchUp();
       const seen = notifier.changes;
       const rows = await awaitStore(this.#options.store.changedSince(from, PAGE));

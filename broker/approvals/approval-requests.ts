@@ -64,7 +64,7 @@ export class ApprovalRequests {
     validity.now();
     const requestKey = this.#requestKey(terms, approvalRequirement);
     // An identical request may open an approval while the old one closes, so check again in the turn that opens.
-    for (let open = approvals.findByRequest(requestKey); open !== undefined; ) {
+    for (let open = approvals.findByRequest(requestKey); open !== undefined;) {
       const ending = validity.due(open);
       if (ending === undefined) return open.row.id;
       await closer.end(open, ending);

@@ -360,7 +360,7 @@ export async function requireUnretiredSigner(
       retainedEntriesOf(pruned, at) ?? splitBundle(await readTileOf(storage, edge.size, 'entries', at)),
   });
   try {
-    for (let range: LeafRange | undefined = {}; range !== undefined; ) {
+    for (let range: LeafRange | undefined = {}; range !== undefined;) {
       const page = await search.page(
         { kind: 'log', operation: KEY_LIST_OPERATION },
         { ...range, oldestFirst: true },

@@ -112,7 +112,7 @@ function createProcessContext(
 /** Serves until this broker is told to stop, its cluster excludes it, or another broker takes over. */
 async function run(first: Serving, context: ProcessContext): Promise<void> {
   const { link, control, log } = context;
-  for (let serving: Serving | undefined = first; serving !== undefined; ) {
+  for (let serving: Serving | undefined = first; serving !== undefined;) {
     const { core } = serving;
     link.onHangUp = () => reloadFiles(core, log);
     link.post({ type: 'settled', stopLimitMs: stopLimitOf(core.config), answersPing: true });

@@ -180,7 +180,7 @@ function heartbeat(relay: Relay, link: ProcessContext['link']): () => void {
 /** @param round indexes the published entries and resolves to their total number */
 async function untilCaughtUp(round: () => Promise<number>): Promise<void> {
   let size = await round();
-  for (let behind = Number.POSITIVE_INFINITY; behind > MAX_UNINDEXED; ) {
+  for (let behind = Number.POSITIVE_INFINITY; behind > MAX_UNINDEXED;) {
     const added = (await round()) - size;
     if (added >= behind) throw new Error('the log grows faster than its new index: upgrade under less load');
     behind = added;

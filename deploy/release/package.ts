@@ -53,9 +53,9 @@ export async function makeRelease(
     ...(extras.includes('deb') && { 'dpkg-deb': 'install dpkg, or pass --no-deb' }),
     ...(extras.includes('rpm') && { rpmbuild: 'install rpm (Debian) or rpm-build (RHEL), or pass --no-rpm' }),
     ...(hasClients && {
-      mvn: 'install Maven and JDK 17, or pass --no-clients',
-      javac: 'install JDK 17, or pass --no-clients',
-      python3: 'install Python 3.10 or later with pip, or pass --no-clients',
+      mvn: 'install Maven 3.10 and JDK 25, or pass --no-clients',
+      javac: 'install JDK 25, or pass --no-clients',
+      python3: 'install Python 3.14 or later with pip, or pass --no-clients',
     }),
   });
   const { commit, seconds } = await committedSource();

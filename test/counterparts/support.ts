@@ -17,12 +17,12 @@ export interface Need {
   readonly what: string;
   readonly from: string;
 }
-export const GO: Need = { what: 'go', from: 'Go 1.26 or later' };
+export const GO: Need = { what: 'go', from: 'Go 1.27 or later' };
 export const PROTOC: Need = { what: 'protoc', from: 'bash deploy/bootstrap.sh --all' };
-export const PYTHON: Need = { what: 'python3', from: 'Python 3.11 or later, with venv' };
-export const MAVEN: Need = { what: 'mvn', from: 'Debian: apt-get install maven default-jdk-headless' };
-export const JAVAC: Need = { what: 'javac', from: 'Debian: apt-get install default-jdk-headless' };
-export const CARGO: Need = { what: 'cargo', from: 'Rust 1.85 or later' };
+export const PYTHON: Need = { what: 'python3', from: 'Python 3.14 or later, with venv' };
+export const MAVEN: Need = { what: 'mvn', from: 'Maven 3.10 or later' };
+export const JAVAC: Need = { what: 'javac', from: 'JDK 25 or later' };
+export const CARGO: Need = { what: 'cargo', from: 'Rust 1.100 or later' };
 export const GCC: Need = { what: 'gcc', from: 'Debian: apt-get install gcc make perl' };
 
 /** Checks that a program is on the PATH or, given a path, that the file exists. `*` matches one folder. */

@@ -50,7 +50,7 @@ export class ApprovalMirror {
   async refresh(id?: string): Promise<void> {
     const { copy, votes, notifier } = this.#options;
     const before = this.#change;
-    for (let rows = copy.changedSince(before, PAGE); rows.length > 0; ) {
+    for (let rows = copy.changedSince(before, PAGE); rows.length > 0;) {
       for (const row of rows) this.#applyRow(row);
       this.#change = rows.at(-1)!.change;
       rows = rows.length < PAGE ? [] : copy.changedSince(this.#change, PAGE);

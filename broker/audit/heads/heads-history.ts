@@ -48,7 +48,7 @@ export class HeadsHistory {
   /** Also writes missing snapshots. `size` must be published. @throws TlogError for missing or modified entries */
   async headsAt(size: number, signal?: AbortSignal): Promise<SubjectHeads> {
     const { heads, size: from } = await this.#nearest(size);
-    for (let leaf = from, saved = from; leaf < size; ) {
+    for (let leaf = from, saved = from; leaf < size;) {
       signal?.throwIfAborted();
       const index = Math.floor(leaf / TILE_WIDTH);
       const entries = splitBundle(await this.#tile('entries', index, size));

@@ -51,7 +51,7 @@ export class Backlog {
   entries(from: number, to: number): Uint8Array[] {
     const copy = Buffer.from(this.bundled(from, to));
     const entries: Uint8Array[] = [];
-    for (let at = 0; at < copy.length; ) {
+    for (let at = 0; at < copy.length;) {
       const end = at + 2 + copy.readUInt16BE(at);
       entries.push(copy.subarray(at + 2, end));
       at = end;

@@ -156,7 +156,7 @@ export async function* allPages(
   filter: Filter,
   request: PageRequest = {},
 ): AsyncGenerator<Page> {
-  for (let range: LeafRange | undefined = {}; range !== undefined; ) {
+  for (let range: LeafRange | undefined = {}; range !== undefined;) {
     const page: Page = await log.page(filter, { limit: MAX_LIMIT, ...request, ...range });
     yield page;
     range = page.rest;

@@ -50,7 +50,7 @@ export async function* readEntriesFrom(
     firstLeaf: Math.max(fromLeaf, publisher.treeSize),
     entries: publisher.unpublishedEntries(fromLeaf),
   };
-  for (let leaf = fromLeaf; leaf < tail.firstLeaf; ) {
+  for (let leaf = fromLeaf; leaf < tail.firstLeaf;) {
     const bundle = Math.floor(leaf / TILE_WIDTH);
     const entries = await publisher.readEntries(bundle).catch((error: unknown) => {
       if (onGap === undefined || !(error instanceof PrunedError)) throw error;

@@ -22,7 +22,7 @@ export async function writeAllBytes(
   position: number | null,
 ): Promise<void> {
   // A write can be short without failing. The next write then reports the error.
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     const { bytesWritten } = await handle.write(
       bytes,
       at,

@@ -98,7 +98,7 @@ function batchAt(file: Buffer, at: number): (StoredBatch & { readonly bytes: num
 
 function splitEntries(body: Uint8Array): Uint8Array[] {
   const entries: Uint8Array[] = [];
-  for (let at = 0; at < body.length; ) {
+  for (let at = 0; at < body.length;) {
     const end = at + 2 + body[at]! * 256 + body[at + 1]!;
     if (end > body.length) throw new TlogError('a batch ends within an entry');
     entries.push(body.subarray(at + 2, end));

@@ -28,7 +28,7 @@ export class MalformedError extends Error {
 /** Splits consecutive values. @throws MalformedError */
 function derValues(bytes: Buffer): DerValue[] {
   const values: DerValue[] = [];
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     const span = derElement(bytes, at);
     if (span === undefined) throw new MalformedError('a DER value has an invalid length');
     values.push({

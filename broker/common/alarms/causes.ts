@@ -197,7 +197,7 @@ class OpenAlarms {
   /** Alarms that explain each other would hide each other, so none of them becomes an effect. */
   rootOf(effect: Alarm): Alarm {
     const seen = new Set<Alarm>();
-    for (let one = effect; !seen.has(one); ) {
+    for (let one = effect; !seen.has(one);) {
       seen.add(one);
       const cause = this.#direct.getOrInsertComputed(one, (alarm) => this.#causeOf(alarm));
       if (cause === undefined) return one;

@@ -85,7 +85,7 @@ interface BatchReader {
 /** Passes the records to `reader` in order, as views into `buffer`. Throws RangeError if the batch is malformed. */
 export function readBatch(buffer: ArrayBuffer, reader: BatchReader): void {
   const view = new DataView(buffer);
-  for (let at = 0; at < buffer.byteLength; ) {
+  for (let at = 0; at < buffer.byteLength;) {
     const kind = view.getUint8(at);
     const algorithm = SIGNATURE_ALGORITHMS[view.getUint8(at + 1)];
     const number = view.getUint16(at + 2, true);

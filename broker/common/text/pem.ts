@@ -122,7 +122,7 @@ function trustedBody(base64: string, purpose: PemPurpose): string | undefined {
 /** Splits consecutive DER values. Returns undefined if a length is invalid. */
 function derValues(bytes: Buffer): { readonly whole: Buffer; readonly content: Buffer }[] | undefined {
   const values = [];
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     const value = derElement(bytes, at);
     if (value === undefined) return undefined;
     values.push({ whole: bytes.subarray(at, value.end), content: bytes.subarray(value.start, value.end) });

@@ -32,7 +32,7 @@ class BoundedTokenizer extends Tokenizer {
 
   #chunks<Chunk>(type: Type): Chunk[] {
     const chunks: Chunk[] = [];
-    for (this._pos++; this.data[this._pos] !== BREAK; ) {
+    for (this._pos++; this.data[this._pos] !== BREAK;) {
       const token = super.next();
       if (token.type !== type) throw new Error('a chunk has the wrong type');
       chunks.push(token.value);

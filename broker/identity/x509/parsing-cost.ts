@@ -18,7 +18,7 @@ export function isCheapToParse(der: Uint8Array): boolean {
   let steps = 0;
   const parts = [der];
   for (const bytes of parts) {
-    for (let at = 0; at + 1 < bytes.length; ) {
+    for (let at = 0; at + 1 < bytes.length;) {
       let tag = bytes[at++]!;
       if ((tag & 0x1f) === 0x1f) {
         while ((bytes[at] ?? 0) >= 0x80) at++;

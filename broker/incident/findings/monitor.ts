@@ -309,7 +309,7 @@ export class AnomalyMonitor implements AsyncDisposable {
       await this.#recordPending(settings);
       await this.#exchange();
       await this.#saveIfDue();
-      for (const size = this.#reader.size; this.#detector && this.#detecting && this.#next < size; ) {
+      for (const size = this.#reader.size; this.#detector && this.#detecting && this.#next < size;) {
         this.#ended.signal.throwIfAborted();
         await this.#readBlock(this.#detector, size, this.#detecting.leaf);
         await this.#recordPending(settings);

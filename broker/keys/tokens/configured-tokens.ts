@@ -378,7 +378,7 @@ async function recoverSerialsFromLog({
     ),
   );
   try {
-    for (let before: number | undefined; wanted.size > 0; ) {
+    for (let before: number | undefined; wanted.size > 0;) {
       const found = await audit.reader.query({
         kind: 'token',
         operation: 'login-accepted',

@@ -128,7 +128,7 @@ export class Certificates {
     const { unsent } = this.#options;
     if (unsent === undefined || this.#subscriptions.disposed) return;
     // A certificate issued during this loop schedules another run.
-    for (let isFull = true; isFull; ) {
+    for (let isFull = true; isFull;) {
       const page = unsent.first(REPLICATION_BATCH);
       if (page.length === 0) return;
       await this.store.add(page.map(({ certificate }) => certificate));

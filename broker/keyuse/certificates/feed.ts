@@ -37,7 +37,7 @@ export class PublicationFeed {
   /** Resolves when the gateway is up to date or has exited. Calls must not overlap. @throws if the store fails */
   async sync(): Promise<void> {
     const { store, clock, keys, crls } = this.#sources;
-    for (let isComplete = false; !isComplete; ) {
+    for (let isComplete = false; !isComplete;) {
       // Send CRLs before each page, so that a revocation does not wait for a new process to receive all certificates.
       const paths = await this.#sendCrls();
       const rows = await store.changedAfter(this.#change, PAGE);

@@ -44,7 +44,7 @@ export class LinkedList<T> implements Iterable<T> {
 
   /** Iterates from the oldest value. The current value may be removed during iteration. */
   *[Symbol.iterator](): Iterator<T> {
-    for (let node = this.#first; node !== undefined; ) {
+    for (let node = this.#first; node !== undefined;) {
       const { value, next } = node;
       yield value;
       node = next;

@@ -316,7 +316,7 @@ export class ResponseCache {
   }
 
   #dropOldest(line: LinkedList<Slot>, isTooMuch: () => boolean): void {
-    for (let node = line.first; node !== undefined && isTooMuch(); ) {
+    for (let node = line.first; node !== undefined && isTooMuch();) {
       const slot = node.value;
       node = node.next;
       if (slot.waiting === undefined) this.#drop(slot);

@@ -168,7 +168,7 @@ export class TrustSources {
 /** Retries while a round makes progress, since one server may need another's bundle. Returns the failed domains. */
 export async function fetchAll(domains: readonly TrustDomain[]): Promise<readonly TrustDomain[]> {
   let waiting = domains.filter(({ endpoint }) => endpoint !== undefined);
-  for (let count = 0; count !== waiting.length; ) {
+  for (let count = 0; count !== waiting.length;) {
     count = waiting.length;
     await Promise.all(waiting.map(({ endpoint }) => endpoint?.refresh()));
     waiting = waiting.filter(({ endpoint }) => endpoint?.problem !== '');

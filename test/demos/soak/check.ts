@@ -33,7 +33,7 @@ export async function findings(
 
 async function usesInLog(client: ControlClient): Promise<ReadonlyMap<number, Told>> {
   const told = new Map<number, Told>();
-  for (let before: number | undefined; ; ) {
+  for (let before: number | undefined; ;) {
     const page: readonly Entry[] = await entries(client, {
       kind: 'key-use',
       ...(before === undefined ? {} : { before }),

@@ -15,7 +15,7 @@ export function eachLiveFile<T>(directory: string, look: (path: string) => T): T
 /** A copy of a log's directory during which no tree head or checkpoint was published. `to` is replaced. */
 export function copyLiveLog(from: string, to: string): void {
   const heads = () => ['treehead', 'checkpoint'].map((name) => readFileSync(join(from, name), 'utf8')).join();
-  for (let before = ''; before !== heads(); ) {
+  for (let before = ''; before !== heads();) {
     before = heads();
     again(() => {
       rmSync(to, { recursive: true, force: true });

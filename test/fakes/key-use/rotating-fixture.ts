@@ -149,7 +149,7 @@ export class RotatingFixture {
   /** Advances the clock and runs due work until no more entries are written. */
   async pass(ms: number): Promise<void> {
     await vi.advanceTimersByTimeAsync(ms);
-    for (let quiet = 0; quiet < 3; ) {
+    for (let quiet = 0; quiet < 3;) {
       const before = this.entries.length;
       for (let turn = 0; turn < 40; turn++) await new Promise(setImmediate);
       await vi.advanceTimersByTimeAsync(1);

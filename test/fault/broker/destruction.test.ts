@@ -60,7 +60,7 @@ it('key destruction completes and leaves other keys intact when the broker is ki
   const before = objects();
   expect(before.length).toBeGreaterThan(4);
   // A kill can skip a later crash point for that key, so repeat until a key is destroyed without a kill.
-  for (let kills = -1; kills < killedAt().length; ) {
+  for (let kills = -1; kills < killedAt().length;) {
     kills = killedAt().length;
     await destroyNew(`old/k${kills}`);
     expect(objects(), killedAt().join()).toEqual(before);

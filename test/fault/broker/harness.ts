@@ -174,7 +174,7 @@ export function descendants(pid: number): number[] {
     if (parent !== undefined) children.set(parent, [...(children.get(parent) ?? []), Number(name)]);
   }
   const found: number[] = [];
-  for (const queue = [pid]; queue.length > 0; ) {
+  for (const queue = [pid]; queue.length > 0;) {
     const next = children.get(queue.pop()!) ?? [];
     found.push(...next);
     queue.push(...next);

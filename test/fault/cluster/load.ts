@@ -399,7 +399,7 @@ export class Load {
     const from = this.now;
     await pause(1000);
     this.history.freezes.push({ confirmed, from, until: this.now });
-    for (let isLifted = false; !isLifted; ) {
+    for (let isLifted = false; !isLifted;) {
       if (this.#isRemoved(clients)) clients = this.#anyMember();
       await attempt(clients.operator.admin('Unfreeze', request));
       const listed = await attempt(clients.operator.admin('ListFreezes', {}));

@@ -179,7 +179,7 @@ describe('a 2-of-3 quorum', () => {
     let id = '';
     await using approvers = await approver(treasury.instance, 'alice');
     waiting.catch(() => undefined);
-    for (let cursor = 0; id === ''; ) {
+    for (let cursor = 0; id === '';) {
       const changes = await approvers.approvals('Watch', { cursor });
       cursor = changes.cursor;
       id = changes.approvals.find(({ act, state }) => act.includes('"pay 7"') && state === 'open')?.id ?? '';

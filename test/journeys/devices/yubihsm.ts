@@ -447,7 +447,7 @@ export class YubiHsm extends MockDevice {
 
   #list(filters: Buffer): Buffer {
     let found = [...this.#objects.values()];
-    for (let at = 0; at < filters.length; ) {
+    for (let at = 0; at < filters.length;) {
       const [length, matches] = FILTERS[filters[at++]!] ?? refuse('invalidData');
       found = found.filter((object) => matches(object, filters.subarray(at, at + length)));
       at += length;

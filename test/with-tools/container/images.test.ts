@@ -138,7 +138,7 @@ describe('the test container', () => {
     "passes the shell steps of the CI tutorial's job for %s",
     async (service) => {
       // The engine's host reaches no registry, and the project is already installed.
-      const fill = { 'npm install && ': '', 'node:24': BASE };
+      const fill = { 'npm install && ': '', 'node:26': BASE };
       const { jobs, test: gitlab } = parse(
         new Guide('docs/tutorials/test-in-ci.md', { cwd: project }).take(service, fill),
       );

@@ -94,7 +94,7 @@ async function countIn(source: OpenLog, query: UseQuery): Promise<Part> {
 
 async function countAtBroker(source: OpenLog, client: ControlClient, query: UseQuery): Promise<Part> {
   const totals: UseTotal__Output[] = [];
-  for (let before = 0; ; ) {
+  for (let before = 0; ;) {
     const page = await client.audit('CountUses', { ...query, before });
     totals.push(...page.totals);
     before = page.continueBefore;
@@ -109,7 +109,7 @@ async function countInCopy(source: OpenLog, { key, version, since }: UseQuery): 
   const coverage = await source.log.page({}, { before: 0, limit: 1 });
   const { signal } = new AbortController();
   const totals: UseTotal__Output[] = [];
-  for (let before: number | undefined; ; ) {
+  for (let before: number | undefined; ;) {
     const query = { key, version, since: since || undefined, before, isVisible: () => true };
     const page = await useTotals(pagesOf(source.log), query, Number.POSITIVE_INFINITY, signal);
     totals.push(...page.totals);

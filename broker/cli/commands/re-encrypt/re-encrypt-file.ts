@@ -145,7 +145,7 @@ async function replaceDataKey(files: FileRun, path: string): Promise<Outcome> {
 
 /** Unlike a read stream, it leaves no read pending when its consumer fails. */
 async function* chunksFrom(file: FileHandle, start: number): AsyncGenerator<Uint8Array> {
-  for (let position = start; ; ) {
+  for (let position = start; ;) {
     const { buffer, bytesRead } = await file.read({
       buffer: Buffer.allocUnsafe(MAX_CIPHERTEXT_BYTES),
       position,

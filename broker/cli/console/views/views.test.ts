@@ -323,7 +323,7 @@ it('the console counts every denial in an audit entry that summarises many, and 
 it('paginates search results without duplicates or gaps, and shows the same total on every page', async () => {
   await Promise.all(Array.from({ length: 120 }, () => log.append(draftOf('api'))));
   const leaves: number[] = [];
-  for (let href = '/search?kind=key-use&key=&field=operation&value=sign'; href; ) {
+  for (let href = '/search?kind=key-use&key=&field=operation&value=sign'; href;) {
     const parts = partsOf(await show(href));
     expect(parts.some(({ title }) => title === '120 matching entries')).toBe(true);
     leaves.push(...parts.flatMap(({ leaf }) => leaf ?? []));

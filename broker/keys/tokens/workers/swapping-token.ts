@@ -235,7 +235,7 @@ export class SwappingToken extends ReplaceableToken {
     };
     const run = async (): Promise<string | undefined> => {
       let isFollowing = true;
-      for (let isLast = false; !isLast && !this.#isClosed; ) {
+      for (let isLast = false; !isLast && !this.#isClosed;) {
         await sleep(CATCH_UP_MS);
         const { swaps, current, previous } = this;
         isLast = isOver && previous!.administering + previous!.adapter.inFlight === 0;

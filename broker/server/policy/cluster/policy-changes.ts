@@ -230,7 +230,7 @@ export class ClusterPolicyChanges {
     const { plan, overtakes, bytes, recheck } = how;
     const { store } = this.#options;
     const text = await compressPolicy(bytes);
-    for (let isDone = false; !isDone; ) {
+    for (let isDone = false; !isDone;) {
       const latest = (await store.from(await store.number())).at(-1)!;
       const { id, hash, by, origin } = latest.inForce;
       if (id !== seen.id) {

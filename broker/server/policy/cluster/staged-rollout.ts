@@ -79,7 +79,7 @@ export class StagedRollout {
   /** @throws Failure CONFLICT if no rollout is in progress; STATE_UNAVAILABLE */
   async abort(by: string, why: string): Promise<void> {
     const { store } = this.#options;
-    for (let isDone = false; !isDone; ) {
+    for (let isDone = false; !isDone;) {
       const [latest] = await store.from(await store.freshNumber());
       const stage = latest && activeStage(latest);
       if (stage === undefined) {

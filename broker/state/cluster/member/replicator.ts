@@ -356,7 +356,7 @@ export class Replicator {
 
   /** Stops at the first invalid record and sets `fault`. @throws if the state cannot be written */
   async take({ records }: Page): Promise<void> {
-    for (let rest = records; rest.length > 0 && this.fault === undefined; ) {
+    for (let rest = records; rest.length > 0 && this.fault === undefined;) {
       const { applied, fault } = await this.#applier.applyNext(rest);
       rest = rest.slice(applied.length);
       this.fault = fault;

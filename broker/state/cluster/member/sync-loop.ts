@@ -186,7 +186,7 @@ export class SyncLoop {
     this.#options.journal.listen(() => this.#pollSoon());
     this.#isBeatUrgent = true;
     await this.#cycle();
-    for (const until = now() + START_MS; this.#awaitsLivePeers() && now() < until; ) {
+    for (const until = now() + START_MS; this.#awaitsLivePeers() && now() < until;) {
       this.#due.poll = 0;
       await this.#cycle();
       if (this.#awaitsLivePeers()) await sleep(START_POLL_MS);

@@ -57,7 +57,7 @@ function rebuildCopy(context: CliContext, directory: string, file: string | unde
 }
 
 async function rebuildAtBroker(context: CliContext, client: ControlClient): Promise<number> {
-  for (let fromLeaf = 0; ; ) {
+  for (let fromLeaf = 0; ;) {
     const { continueFrom, logSize } = await client.admin('RebuildAuditIndex', { fromLeaf });
     if (continueFrom === 0) return logSize;
     if (context.stderr.isTTY === true) context.onProgress?.(positionText(continueFrom, logSize));

@@ -144,7 +144,7 @@ async function* follow(
   format: EntryFormat,
 ): AsyncGenerator<Batch> {
   let isUnreachable = false;
-  for (let fromLeaf = from; ; ) {
+  for (let fromLeaf = from; ;) {
     try {
       const { entries, continueFrom, prunedBefore, logSize } = await client.audit('Tail', {
         filter: filterMessage(filter),
