@@ -8,6 +8,8 @@ import { SEED } from './seed.ts';
 import { useBuild } from './test-build.ts';
 
 fc.configureGlobal({ seed: SEED });
+// A top-level bash takes Node's pipes, which are sockets, for a remote login, and reads a ~/.bashrc that may change PATH.
+process.env['SHLVL'] = '1';
 // A run of only unit tests has no build.
 const cache = process.env['RUN_CACHE'];
 if (cache !== undefined) preloadKillSafeSoftHsm(cache);
