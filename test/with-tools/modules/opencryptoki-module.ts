@@ -7,6 +7,8 @@ import { Daemon } from './daemon.ts';
 import { LIBRARIES, needs, ownDirectory, pinFile, removeDirectory, run } from './machine.ts';
 
 const MODULE = `${LIBRARIES}/pkcs11/libopencryptoki.so`;
+/** The copy that Debian's module was built for. It crashes in that of conda-forge's GCC 16, which a machine may prefer. */
+const LIBITM = `${LIBRARIES}/libitm.so.1`;
 const SO_PIN = '76543210';
 const PIN = '12341234';
 const NAMES = ['first', 'second'] as const;
@@ -78,7 +80,7 @@ export async function startOpenCryptoki(): Promise<OpenCryptoki> {
   const realNode = process.execPath;
   writeFileSync(
     node,
-    `#!/bin/sh\nexec nsenter --target ${target} --mount --ipc --wd="$PWD" -- '${realNode}' "$@"\n`,
+    `#!/bin/sh\nexec nsenter --target ${target} --mount --ipc --wd="$PWD" -- env LD_PRELOAD=${LIBITM} '${realNode}' "$@"\n`,
     { mode: 0o755 },
   );
   process.execPath = node;
