@@ -6,12 +6,12 @@ import shutil
 import socket
 import struct
 import sys
-import tempfile
 import time
 import weakref
 
 from lastmile._fork import RESET_IN_CHILD
 from lastmile._green import start_thread
+from lastmile._scratch import private_directory
 from lastmile._tls import CHUNK_BYTES, TlsStream
 
 # The broker does not keep a connection that stays silent after its handshake either.
@@ -32,7 +32,7 @@ class Relay:
         self._local: socket.socket | None = None
         self._is_cut = False
         self._is_linux = sys.platform == "linux"
-        directory = _private_directory()
+        directory = private_directory()
         self._remove_directory = weakref.finalize(self, _remove, directory, os.getpid())
         descriptor = os.open(directory, os.O_RDONLY)
         self._close_directory = weakref.finalize(self, os.close, descriptor)
@@ -115,14 +115,6 @@ def shut_down(connection: socket.socket, how: int = socket.SHUT_RDWR) -> None:
     """Wakes the threads that wait on the socket. It may be closed already."""
     with contextlib.suppress(OSError):
         connection.shutdown(how)
-
-
-def _private_directory() -> str:
-    try:
-        return tempfile.mkdtemp(prefix="lastmile-")
-    except OSError:
-        # A container with a read-only root file system can still write here.
-        return tempfile.mkdtemp(prefix="lastmile-", dir="/dev/shm")
 
 
 def _remove(directory: str, owner: int) -> None:

@@ -3,10 +3,10 @@
 import contextlib
 import os
 import secrets
+import shutil
 import socket
 import ssl
 import sys
-import tempfile
 import time
 from collections.abc import Callable, Iterator
 
@@ -17,6 +17,7 @@ from lastmile._errors import LastmileError
 from lastmile._fork import CRYPTO_LOCK, RESET_IN_CHILD
 from lastmile._identity import Identity
 from lastmile._profile import Target
+from lastmile._scratch import private_directory
 
 CHUNK_BYTES = 64 * 1024
 
@@ -193,12 +194,16 @@ def _context(identity: Identity) -> ssl.SSLContext:
 
 @contextlib.contextmanager
 def _as_file(content: bytes) -> Iterator[str]:
-    """`ssl` loads keys only from files. On Linux this one is in memory, and elsewhere it holds an encrypted key."""
+    """`ssl` loads keys only from files. This one is in memory if Python can do that, and its key is encrypted."""
     if sys.platform == "linux" and hasattr(os, "memfd_create"):
         with open(os.memfd_create("lastmile"), "wb", buffering=0) as memory:
             memory.write(content)
             yield f"/proc/self/fd/{memory.fileno()}"
         return
-    with tempfile.NamedTemporaryFile(buffering=0) as file:
-        file.write(content)
-        yield file.name
+    directory = private_directory()
+    try:
+        with open(os.path.join(directory, "identity"), "xb", buffering=0) as file:
+            file.write(content)
+            yield file.name
+    finally:
+        shutil.rmtree(directory, ignore_errors=True)
