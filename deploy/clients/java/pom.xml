@@ -10,11 +10,16 @@
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
     <project.build.outputTimestamp>2026-01-01T00:00:00Z</project.build.outputTimestamp>
     <grpc.version>1.86.0</grpc.version>
-    <!-- No newer than gRPC's own protobuf-java, so that the stubs run on protobuf 3.25 and on 4. -->
-    <protoc.version>3.25.9</protoc.version>
+    <!-- An old release, so that the stubs run on protobuf 3.25 and on 4. -->
+    <protoc.version>3.25.8</protoc.version>
   </properties>
   <dependencies>
-    <!-- This brings protobuf-java. A direct dependency on that would override the version that Tink needs. -->
+    <!-- Newer than the one that gRPC and Tink bring, whose use of sun.misc.Unsafe makes the JVM print warnings. -->
+    <dependency>
+      <groupId>com.google.protobuf</groupId>
+      <artifactId>protobuf-java</artifactId>
+      <version>4.37.1</version>
+    </dependency>
     <dependency>
       <groupId>com.google.api.grpc</groupId>
       <artifactId>proto-google-common-protos</artifactId>
@@ -211,6 +216,8 @@
                 <exclude>META-INF/services/java.security.Provider</exclude>
                 <exclude>META-INF/services/*BlockHound*</exclude>
                 <exclude>META-INF/versions/**</exclude>
+                <!-- gRPC would try to load their native library, which makes the JVM print warnings. -->
+                <exclude>io/grpc/netty/shaded/io/netty/channel/epoll/**</exclude>
                 <exclude>lastmile/v1/*Grpc*.class</exclude>
               </excludes>
             </filter>
@@ -288,7 +295,6 @@
             <describe group="io.netty" artifact="netty-handler-proxy" version="${netty-common.version}"/>
             <describe group="io.netty" artifact="netty-resolver" version="${netty-common.version}"/>
             <describe group="io.netty" artifact="netty-transport" version="${netty-common.version}"/>
-            <describe group="io.netty" artifact="netty-transport-classes-epoll" version="${netty-common.version}"/>
             <describe group="io.netty" artifact="netty-transport-native-unix-common" version="${netty-common.version}"/>
             <zip destfile="${project.build.directory}/${project.build.finalName}.jar" update="true" filesonly="true"
                 basedir="${project.build.outputDirectory}" includes="lastmile/v1/*Grpc*.class" modificationtime="2026-01-01T00:00:00">
