@@ -71,6 +71,10 @@
               <classpathPrefix>lib/</classpathPrefix>
               <mainClass>lastmile.driver.Driver</mainClass>
             </manifest>
+            <!-- java-spiffe opens its unix socket through Netty's native library. -->
+            <manifestEntries>
+              <Enable-Native-Access>ALL-UNNAMED</Enable-Native-Access>
+            </manifestEntries>
           </archive>
         </configuration>
       </plugin>
