@@ -1,4 +1,3 @@
-import com.fasterxml.jackson.databind.ObjectMapper;
 import java.net.URI;
 import java.util.List;
 import java.util.Map;
@@ -9,6 +8,7 @@ import org.springframework.vault.client.*;
 import org.springframework.vault.core.VaultTemplate;
 import org.springframework.vault.support.*;
 import org.springframework.web.client.HttpStatusCodeException;
+import tools.jackson.databind.ObjectMapper;
 
 /** Makes Spring Vault's Transit calls to VAULT_ADDR, and prints each result or error status as JSON. */
 public class SpringCalls {
