@@ -7,8 +7,6 @@ import { Daemon } from './daemon.ts';
 import { LIBRARIES, needs, ownDirectory, pinFile, removeDirectory, run } from './machine.ts';
 
 const MODULE = `${LIBRARIES}/pkcs11/libopencryptoki.so`;
-/** The copy that Debian's module was built for. It crashes in that of conda-forge's GCC 16, which a machine may prefer. */
-const LIBITM = `${LIBRARIES}/libitm.so.1`;
 const SO_PIN = '76543210';
 const PIN = '12341234';
 const NAMES = ['first', 'second'] as const;
@@ -26,6 +24,10 @@ mount --bind "$1/passwd" /etc/passwd
 mount --bind "$1/group" /etc/group
 mount --bind "$1/run" /run
 mount -t tmpfs none /dev/shm
+# The module crashes in the libitm of conda-forge's GCC 16, which the loader may prefer to Debian's.
+for library in $(ldconfig -p | awk '$1 == "libitm.so.1" { print $NF }'); do
+  mount --bind ${LIBRARIES}/libitm.so.1 "$library"
+done
 pkcsslotd
 # The end of standard input is the end of the test, however it ended.
 cat >/dev/null || true
@@ -80,7 +82,7 @@ export async function startOpenCryptoki(): Promise<OpenCryptoki> {
   const realNode = process.execPath;
   writeFileSync(
     node,
-    `#!/bin/sh\nexec nsenter --target ${target} --mount --ipc --wd="$PWD" -- env LD_PRELOAD=${LIBITM} '${realNode}' "$@"\n`,
+    `#!/bin/sh\nexec nsenter --target ${target} --mount --ipc --wd="$PWD" -- '${realNode}' "$@"\n`,
     { mode: 0o755 },
   );
   process.execPath = node;
