@@ -29,7 +29,7 @@ export function addUpgrade(program: Command, context: CliContext): void {
       'Upgrade the running broker without failing any request. Starts the build that the original start path now resolves to. If that build cannot take over, the old one keeps serving. For operators.',
     options: OPTIONS,
     examples: [
-      'lastmile upgrade --reason "0.9.0, CHG-1234"',
+      'lastmile upgrade --reason "0.10.0, CHG-1234"',
       'lastmile upgrade --back --reason "slower, INC-77"',
     ],
     connection: CONTROL,

@@ -68,7 +68,7 @@ export class Channel {
       {
         'grpc.ssl_target_name_override': serverName(target, brokerId),
         // Operators see this in a key's consumer list. A test checks it against the version in package.json.
-        'grpc.primary_user_agent': 'lastmile-client/0.9.0',
+        'grpc.primary_user_agent': 'lastmile-client/0.10.0',
         // A retry policy from a DNS record could repeat key uses without the client's knowledge.
         'grpc.service_config_disable_resolution': 1,
         'grpc.enable_channelz': 0,

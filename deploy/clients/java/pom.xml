@@ -2,7 +2,7 @@
   <modelVersion>4.0.0</modelVersion>
   <groupId>lastmile</groupId>
   <artifactId>lastmile-client</artifactId>
-  <version>0.9.0</version>
+  <version>0.10.0</version>
   <name>Lastmile client</name>
   <description>Signs and encrypts with keys that a Lastmile broker controls.</description>
   <properties>

@@ -21,7 +21,7 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       initContainers:
         - name: agent
-          image: registry.example.org/lastmile-agent:0.9.0
+          image: registry.example.org/lastmile-agent:0.10.0
           restartPolicy: Always
           command:
             - sh

@@ -13,7 +13,7 @@ patchesStrategicMerge:
 images:
   - name: lastmile
     newName: "registry.example.org/lastmile-hsm"
-    newTag: "0.9.0"
+    newTag: "0.10.0"
 configMapGenerator:
   - name: lastmile
     files: [lastmile-0.yaml, lastmile-1.yaml, lastmile-2.yaml, policy.yaml]

@@ -9,7 +9,7 @@ resources:
 images:
   - name: lastmile
     newName: "registry.example.org/lastmile-hsm"
-    newTag: "0.9.0"
+    newTag: "0.10.0"
 configMapGenerator:
   - name: lastmile
     files: [lastmile.yaml, policy.yaml]

@@ -115,7 +115,7 @@ counterpart('the Kubernetes guide on a real node', [MICROMAMBA, GCC], () => {
   beforeAll(async () => {
     node = await KubernetesNode.start();
     await node.buildImages('softhsm');
-    await node.tagImage('softhsm', 'registry.example.org/lastmile-hsm:0.9.0');
+    await node.tagImage('softhsm', 'registry.example.org/lastmile-hsm:0.10.0');
     // The overlay spreads its pods by this label.
     await node.sh('kubectl label node node --overwrite kubernetes.io/hostname=node');
     database = await node.startDatabase();

@@ -57,13 +57,13 @@ beforeAll(async () => {
     fill: {
       '/opt': builds.directory,
       '/var/lib/lastmile': instance.directory,
-      'lastmile-NEW': 'lastmile-0.9.0',
+      'lastmile-NEW': 'lastmile-0.10.0',
       'lastmile-OLD': 'lastmile-0.1.0',
       'schema-N': `schema-${STATE_SCHEMA}`,
     },
     env: { LASTMILE_INSTANCE: instance.directory },
     instead: {
-      'dpkg -i lastmile-0.9.0-linux-x64.deb': () => builds.link('0.9.0'),
+      'dpkg -i lastmile-0.10.0-linux-x64.deb': () => builds.link('0.10.0'),
       'dpkg -i lastmile-0.1.0-linux-x64.deb': () => builds.link('0.1.0'),
       'systemctl stop lastmile': () => instance.end(),
       'systemctl start lastmile': async () => {
@@ -111,7 +111,7 @@ it('a live upgrade preserves rate limit usage, and a call that was waiting for a
     onRetry: (_: number, error: unknown) => retried.push(error),
   });
   const before = descendants(instance.pid);
-  builds.make('0.9.0');
+  builds.make('0.10.0');
   await guide.next();
 
   expect(before.filter(isRunning)).toEqual([]);
@@ -137,7 +137,7 @@ it('rolls back without leaking processes', async () => {
   await guide.next('Roll back');
   expect(descendants(instance.pid)).toHaveLength(processes);
   expect(await warnings()).not.toContain('which a restart would run');
-  builds.install('0.9.0');
+  builds.install('0.10.0');
   expect(await warnings()).toContain('which a restart would run');
   expect((await upgrade(instance, '--back')).err).toContain('it has not replaced another build');
 });

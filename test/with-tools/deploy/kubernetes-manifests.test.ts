@@ -17,8 +17,8 @@ const built = (directory: string): readonly Manifest[] => kubectl(parent, ['kust
 
 describe.each([
   ['development', 'lastmile-development', 'lastmile:softhsm', 1],
-  ['production', 'lastmile', 'registry.example.org/lastmile-hsm:0.9.0', 1],
-  ['cluster', 'lastmile', 'registry.example.org/lastmile-hsm:0.9.0', 3],
+  ['production', 'lastmile', 'registry.example.org/lastmile-hsm:0.10.0', 1],
+  ['cluster', 'lastmile', 'registry.example.org/lastmile-hsm:0.10.0', 3],
 ])('the Kubernetes manifests built from the Kustomize overlay %s', (overlay, namespace, image, replicas) => {
   let manifests: readonly Manifest[];
   beforeAll(() => {

@@ -155,7 +155,7 @@ describe.runIf(IS_ROOT)(
 
     test('a reload and an upgrade keep the main PID', async () => {
       const before = await shown('MainPID');
-      await run('cp -al /opt/lastmile-0.9.0 /opt/lastmile-9.0.0; ln -sfn lastmile-9.0.0 /opt/lastmile');
+      await run('cp -al /opt/lastmile-0.10.0 /opt/lastmile-9.0.0; ln -sfn lastmile-9.0.0 /opt/lastmile');
       expect(await guide.next('Operate', { '--reason': '--timeout 60 --reason' })).toContain(
         '/opt/lastmile-9.0.0/broker/main.js',
       );

@@ -71,7 +71,7 @@ export class KubernetesNode extends IsolatedHost {
     await this.sh(`ctr --namespace k8s.io images import '${archive}'`);
   }
 
-  /** Gives `lastmile:TARGET` another full name, such as `registry.example.org/lastmile-hsm:0.9.0`. */
+  /** Gives `lastmile:TARGET` another full name, such as `registry.example.org/lastmile-hsm:0.10.0`. */
   async tagImage(target: string, name: string): Promise<void> {
     await this.sh(`ctr --namespace k8s.io images tag --force docker.io/library/lastmile:${target} ${name}`);
   }

@@ -22,7 +22,7 @@ from lastmile._tls import dial
 # Without a service configuration, gRPC retries only the calls that the broker has provably not seen.
 _CHANNEL_OPTIONS = (
     ("grpc.default_authority", "localhost"),
-    ("grpc.primary_user_agent", "lastmile-client-python/0.9.0"),
+    ("grpc.primary_user_agent", "lastmile-client-python/0.10.0"),
     ("grpc.enable_http_proxy", 0),
     ("grpc.use_local_subchannel_pool", 1),
     ("grpc.keepalive_time_ms", 10_000),
