@@ -1,6 +1,5 @@
 /** Divides time into the days, weeks, months, quarters or years of a time zone, and names the counter of each period. */
 
-/// <reference lib="esnext.temporal" />
 import type { LimitCalendar } from '../decision.ts';
 import { isTimeZone } from '../rule/windows.ts';
 

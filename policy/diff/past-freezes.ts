@@ -1,6 +1,5 @@
 /** Leaves the change freezes that are over out of a comparison, so that tidying them away is no gain. */
 
-/// <reference lib="esnext.temporal" />
 import type { CalendarDates } from '../rule/calendar-dates.ts';
 import type { Window } from '../rule/windows.ts';
 import type { ComparedRule } from './compared-rules.ts';

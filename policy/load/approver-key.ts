@@ -3,7 +3,6 @@
  * that one person cannot count twice by enrolling a key under another name, in another format or as its negated point.
  */
 
-/// <reference lib="esnext.typedarrays" />
 import { canonicalAlgorithmName, isSignatureAlgorithm, SCHEMES } from '../../hsm-adapters/algorithms.ts';
 import { rsaProblem } from '../names/rsa-limits.ts';
 import type { ApproverKey } from '../quorum.ts';

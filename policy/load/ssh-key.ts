@@ -1,7 +1,5 @@
 /** Parses SSH's binary encoding (RFC 4251, section 5) and public keys. The policy loader and the signature verifier share it. */
 
-/// <reference lib="esnext.typedarrays" />
-
 /** The message completes "the key …" or "the signature …". */
 export class SshFormatError extends Error {
   override readonly name = 'SshFormatError';

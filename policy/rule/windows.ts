@@ -7,7 +7,6 @@
  * freeze.
  */
 
-/// <reference lib="esnext.temporal" />
 import { type CalendarDates, includesDay } from './calendar-dates.ts';
 
 /** A recurring time window, as plain data that can cross threads. */
