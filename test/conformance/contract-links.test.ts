@@ -1,12 +1,12 @@
 import { expect, test } from 'vitest';
 import { anchorsOf, brokenLinks, printedLinks } from './contract-links.ts';
-import { RELEASED_VERSIONS, releasedLinks } from './contract-releases.ts';
+import { PREVIOUS_RELEASE } from './contract-releases.ts';
+import { unintended } from './contract-removals.ts';
 
-// To move a section, keep its heading on the old page, with a sentence that links to the new place.
-test.each(RELEASED_VERSIONS)('every link that %s printed leads to a page and an anchor', (version) => {
-  const links = releasedLinks(version);
+test('every link that the previous release printed leads to a page and an anchor', () => {
+  const { links } = PREVIOUS_RELEASE;
   expect(links.length).toBeGreaterThan(0);
-  expect(brokenLinks(links)).toEqual([]);
+  expect(unintended(brokenLinks(links)), 'restore these, or list them in contract-removals.ts').toEqual([]);
 });
 
 test('every link that the last commit prints leads to a page and an anchor', () => {

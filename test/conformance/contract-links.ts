@@ -17,8 +17,8 @@ const COMPUTED_LINK = /(\.md#[\w-]*|docs\/[\w/-]*)(\$\{(?!string\})|\{\{)/;
 const ALARM_LINK = 'docs/reference/alarms.md#{{ $labels.id }}';
 /** The broker completes this link with the name of an HSM profile that can detect direct use. */
 const VENDOR_LINK = /docs\/hsm\/\$\{profile\.name\}\.md#detect-direct-use/;
-/** The descriptions in a schema are relative to the configuration's reference page, which 0.1.0 had in deploy/. */
-const REFERENCE_FOLDERS = ['docs/reference', 'deploy'];
+/** The descriptions in a schema are relative to the configuration's reference page. */
+const REFERENCE_FOLDER = 'docs/reference';
 
 const git = (...args: string[]): string =>
   execFileSync('git', args, { cwd: ROOT, encoding: 'utf8', maxBuffer: 2 ** 28 });
@@ -27,7 +27,7 @@ const git = (...args: string[]): string =>
 export function printedLinks(commit: string): readonly string[] {
   const files = new Set(git('ls-tree', '-r', '--name-only', commit).split('\n'));
   const links = [...printedText(commit)].flatMap(([file, text]) => {
-    const folders = ['.', posix.dirname(file), ...REFERENCE_FOLDERS];
+    const folders = ['.', posix.dirname(file), REFERENCE_FOLDER];
     return [...expandTemplates(commit, file, text).matchAll(LINK)].flatMap(([, path = '', anchor = '']) => {
       const page = pageOf(path, folders, files);
       return page === undefined ? [] : [page + anchor];

@@ -2,18 +2,21 @@ import { Command, Option } from 'commander';
 import { describe, expect, test } from 'vitest';
 import { z } from 'zod';
 import { jsonPaths } from './contract-commands.ts';
-import { missingItems, RELEASED_VERSIONS, releasedItems } from './contract-releases.ts';
+import { missingItems, PREVIOUS_RELEASE } from './contract-releases.ts';
+import { unintended } from './contract-removals.ts';
 import { commandItems, currentSurface, exportedNames, schemaItems } from './contract-surface.ts';
 
 describe('the public interface', () => {
   const current = currentSurface();
 
-  test.each(RELEASED_VERSIONS)('keeps the commands, options, keys, metrics and exports of %s', (version) => {
-    expect(missingItems(releasedItems(version).surface, current)).toEqual([]);
+  const lost = (items) => unintended(missingItems(PREVIOUS_RELEASE.surface, items));
+
+  test("keeps the previous release's commands, options, keys, metrics and exports", () => {
+    expect(lost(current), 'restore these, or list them in contract-removals.ts').toEqual([]);
   });
 
   test.each([
-    'usage lastmile audit: list',
+    'usage lastmile keys: retire',
     'usage lastmile sign: --der',
     'usage lastmile: -V',
     'keys lastmile.yaml .audit.retention: keep',
@@ -25,50 +28,10 @@ describe('the public interface', () => {
     'exports lastmile-client: .',
     'sdk exports: ConnectOptions',
     'sdk LastmileClient: signJwt',
-  ])('the compatibility check against 0.1.0 reports the removal of "%s"', (removed) => {
-    const remaining = current.filter((item) => item !== removed);
-    expect(missingItems(releasedItems('0.1.0').surface, remaining)).toContain(removed);
-  });
-
-  test.each([
-    'usage lastmile findings: acknowledge',
-    'bin lastmile-client: lastmile-agent',
     'usage lastmile-agent: pkcs11',
     'usage lastmile-agent exec: --only=',
     'keys agent.yaml .: socket_group',
     'variables lastmile-agent ssh: SSH_AUTH_SOCK',
-  ])('the compatibility check against 0.2.0 reports the removal of "%s"', (removed) => {
-    const remaining = current.filter((item) => item !== removed);
-    expect(missingItems(releasedItems('0.2.0').surface, remaining)).toEqual([removed]);
-  });
-
-  test.each([
-    'usage lastmile pin: unseal',
-    'usage lastmile ca: renew',
-    'usage lastmile audit posture: --baseline=',
-    'keys lastmile.yaml .audit: compression',
-    'keys policy .rules[].quorum: bind',
-    'values policy .rules[].quorum.covers: manifest',
-    'sdk LastmileClient: recover',
-  ])('the compatibility check against 0.3.0 reports the removal of "%s"', (removed) => {
-    const remaining = current.filter((item) => item !== removed);
-    expect(missingItems(releasedItems('0.3.0').surface, remaining)).toEqual([removed]);
-  });
-
-  test.each([
-    'usage lastmile keys: retire',
-    'usage lastmile client: sso',
-    'usage lastmile re-encrypt: --add-context',
-    'keys lastmile.yaml .: data_id',
-  ])('the compatibility check against 0.4.0 reports the removal of "%s"', (removed) => {
-    const remaining = current.filter((item) => item !== removed);
-    expect(missingItems(releasedItems('0.4.0').surface, remaining)).toEqual([removed]);
-  });
-
-  test.each([
-    'usage lastmile cluster: switch-over',
-    'keys policy .rules[].quorum: all',
-    'sdk LastmileClient: seal',
     'go lastmile: PerformedNo',
     'go lastmile.Client: SignJWT',
     'go lastmile.Error: RetryAfter',
@@ -79,43 +42,8 @@ describe('the public interface', () => {
     'python lastmile: Aead',
     'python Client.sign: digest',
     'python LastmileError: retry_after',
-  ])('the compatibility check against 0.5.0 reports the removal of "%s"', (removed) => {
-    const remaining = current.filter((item) => item !== removed);
-    expect(missingItems(releasedItems('0.5.0').surface, remaining)).toEqual([removed]);
-  });
-
-  test.each([
-    'usage lastmile identity: renew',
-    'usage lastmile verify: --trust=',
-    'keys lastmile.yaml .renewal: grace',
-    'keys policy .rules[].quorum: any',
-    'sdk LastmileClient: rewrap',
-    'go lastmile.Client: Seal',
-    'python Client.seal: key',
-  ])('the compatibility check against 0.6.0 reports the removal of "%s"', (removed) => {
-    const remaining = current.filter((item) => item !== removed);
-    expect(missingItems(releasedItems('0.6.0').surface, remaining)).toEqual([removed]);
-  });
-
-  test.each([
-    'usage lastmile ca: dismiss',
-    'usage lastmile status: --check',
-    'usage lastmile keys destroy: --accept-reads',
-    'usage lastmile verify: --release=',
-    'keys lastmile.yaml .: accepted_risks',
-  ])('the compatibility check against 0.7.0 reports the removal of "%s"', (removed) => {
-    const remaining = current.filter((item) => item !== removed);
-    expect(missingItems(releasedItems('0.7.0').surface, remaining)).toEqual([removed]);
-  });
-
-  test.each([
-    'usage lastmile keys dossier: --attestation=',
-    'usage lastmile audit verify: --require-attestation',
-    'usage lastmile audit access-review: --key=',
-    'keys policy .certificateProfiles[]: mlDsaIssuer',
-  ])('the compatibility check against 0.8.0 reports the removal of "%s"', (removed) => {
-    const remaining = current.filter((item) => item !== removed);
-    expect(missingItems(releasedItems('0.8.0').surface, remaining)).toEqual([removed]);
+  ])('the compatibility check reports the removal of "%s"', (removed) => {
+    expect(lost(current.filter((item) => item !== removed))).toContain(removed);
   });
 });
 

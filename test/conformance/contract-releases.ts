@@ -1,41 +1,38 @@
 /**
- * The public interface of each released version, in `contract-releases/VERSION.txt`. Each line has a subject and its
- * items: `usage lastmile sign: #1! --der --out=`. contract.ts covers the gRPC interface.
- * `VERSION.links` lists the links into the manual that the release printed, one on each line.
+ * The public interface of the previous release, in `contract-releases/VERSION.txt`. Each line has a subject and its
+ * items: `usage lastmile sign: #1! --der --out=`. `VERSION.links` lists the links into the manual that the release
+ * printed, one on each line. contract.ts covers the gRPC interface, and contract-removals.ts lists what may be missing.
  *
- * `node test/conformance/contract-releases.ts` records the version in package.json. It never overwrites a list.
+ * `node test/conformance/contract-releases.ts` records the version in package.json in place of the previous release.
+ * It never overwrites a list.
  */
 
-import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { CONTRACT_FILE, storedContract } from './contract.ts';
 import { printedLinks } from './contract-links.ts';
+import { unintended } from './contract-removals.ts';
 
 const FOLDER = join(import.meta.dirname, 'contract-releases');
 
-export const RELEASED_VERSIONS = readdirSync(FOLDER)
-  .filter((file) => file.endsWith('.txt'))
-  .map((file) => file.replace(/\.txt$/, ''));
-
-export function releasedLinks(version: string): readonly string[] {
-  return readFileSync(join(FOLDER, `${version}.links`), 'utf8')
-    .trimEnd()
-    .split('\n');
+function recordedLines(extension: string): readonly string[] {
+  const [file, ...others] = readdirSync(FOLDER).filter((name) => name.endsWith(extension));
+  if (file === undefined || others.length > 0) throw new Error(`${FOLDER} must have one ${extension} file`);
+  return readFileSync(join(FOLDER, file), 'utf8').trimEnd().split('\n');
 }
 
-/** The items of a release as `subject: name`: those of contract-surface.ts, and those of contract-commands.ts. */
-export function releasedItems(version: string): Record<'surface' | 'commandResults', readonly string[]> {
-  const lines = readFileSync(join(FOLDER, `${version}.txt`), 'utf8')
-    .trimEnd()
-    .split('\n');
-  const items = lines.flatMap((line) => {
-    const [subject, names] = line.split(': ');
-    return names!.split(' ').map((name) => `${subject}: ${name}`);
-  });
-  return {
-    surface: items.filter((item) => !item.startsWith('run ')),
-    commandResults: items.filter((item) => item.startsWith('run ')),
-  };
-}
+const recordedItems = recordedLines('.txt').flatMap((line) => {
+  const [subject, names] = line.split(': ');
+  return names!.split(' ').map((name) => `${subject}: ${name}`);
+});
+
+export const PREVIOUS_RELEASE = {
+  /** The items of contract-surface.ts, as `subject: name`. */
+  surface: recordedItems.filter((item) => !item.startsWith('run ')),
+  /** The items of contract-commands.ts, in the same form. */
+  commandResults: recordedItems.filter((item) => item.startsWith('run ')),
+  links: recordedLines('.links'),
+};
 
 /** The released items that `current` lacks. A required argument or option (`!`) may become optional. */
 export function missingItems(released: readonly string[], current: Iterable<string>): readonly string[] {
@@ -54,6 +51,9 @@ if (import.meta.main) {
   );
   const links = printedLinks('HEAD').map((link) => `${link}\n`);
   const { version } = JSON.parse(readFileSync(join(import.meta.dirname, '../../package.json'), 'utf8'));
+  const previousFiles = readdirSync(FOLDER);
   writeFileSync(join(FOLDER, `${version}.txt`), lines.join(''), { flag: 'wx' });
   writeFileSync(join(FOLDER, `${version}.links`), links.join(''), { flag: 'wx' });
+  for (const file of previousFiles) rmSync(join(FOLDER, file));
+  writeFileSync(CONTRACT_FILE, `${unintended(storedContract()).join('\n')}\n`);
 }

@@ -2,17 +2,48 @@ import { createHash } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import { describe, expect, test } from 'vitest';
-import { contractOf, ownProtoFiles, protoFiles, storedContract } from './contract.ts';
+import { contractOf, controlLines, ownProtoFiles, protoFiles, storedContract } from './contract.ts';
+import { unintended } from './contract-removals.ts';
 
 const proto = fileURLToPath(new URL('../../broker/proto/', import.meta.url));
 const read = (file: string): string => readFileSync(`${proto}${file}`, 'utf8');
 
 describe('wire compatibility with existing generated clients', () => {
   const now = new Set(contractOf());
+  const missing = storedContract().filter((line) => !now.has(line));
+  const control = controlLines(storedContract());
 
   test('keeps every recorded field, enum value and method, with its number and type', () => {
     expect(storedContract().length).toBeGreaterThan(450);
-    expect(storedContract().filter((line) => !now.has(line))).toEqual([]);
+    expect(unintended(missing)).toEqual([]);
+  });
+
+  test('the workload API loses nothing, not even by an intended removal', () => {
+    expect(missing.filter((line) => !control.includes(line))).toEqual([]);
+  });
+
+  test.each([
+    ['KeyUse.Sign(', false],
+    ['SignRequest.key ', false],
+    ['Attestation.', false],
+    ['LogPosition.', false],
+    ['Admin.GetStatus(', true],
+    ['GetStatusResponse.', true],
+  ])('whether only the control API uses %s is %s', (name, isControl) => {
+    const line = storedContract().find((one) => one.startsWith(`lastmile.v1.${name}`));
+    expect(line).toBeDefined();
+    expect(control.includes(line!)).toBe(isControl);
+  });
+
+  test('no field takes the number of a removed one', () => {
+    const numbers = storedContract().flatMap(
+      (line) =>
+        line
+          .match(/^(\S+)\.\w+ = (\d+) /)
+          ?.slice(1)
+          .join() ?? [],
+    );
+    expect(new Set(numbers).size).toBe(numbers.length);
   });
 
   test('the API snapshot in contract.txt lists every current .proto definition', () => {

@@ -5,8 +5,8 @@ import protobuf from 'protobufjs';
 
 /**
  * Lists the definitions compiled into a generated client, one per line: fields and enum values with their numbers and
- * types, and methods with their messages. Lines may only be added, because removing or changing one breaks deployed
- * clients.
+ * types, and methods with their messages. Removing or changing a line breaks deployed clients, so the workload API
+ * only gains lines. A line of the control API may go if contract-removals.ts lists it.
  *
  * `node test/conformance/contract.ts` (part of `npm run types`) only adds new lines to contract.txt.
  *
@@ -80,7 +80,31 @@ export function storedContract(): readonly string[] {
     .filter((line) => line !== '');
 }
 
-if (process.argv[1] === fileURLToPath(import.meta.url)) {
+/** Returns the lines of `contract` that only the control listener's services use. All others are the workload API. */
+export function controlLines(contract: readonly string[]): readonly string[] {
+  const workload = linesUsedBy(['lastmile.v1.KeyUse', 'lastmile.v1.Attestation'], contract);
+  const control = linesUsedBy(['lastmile.v1.Admin', 'lastmile.v1.Audit', 'lastmile.v1.Approvals'], contract);
+  return [...control.difference(workload)].filter((line) => line.startsWith('lastmile.'));
+}
+
+/** Follows the messages of the services' methods, and the types of their fields. */
+function linesUsedBy(services: readonly string[], contract: readonly string[]): Set<string> {
+  const linesByOwner = Map.groupBy(contract, (line) => line.replace(/\.\w+[ (].*/, ''));
+  const ownersByName = Map.groupBy(linesByOwner.keys(), (owner) => owner.split('.').at(-1));
+  const owners = new Set(services);
+  const used = new Set<string>();
+  // A set's iterator also visits what the loop adds.
+  for (const owner of owners) {
+    for (const line of linesByOwner.get(owner) ?? []) {
+      used.add(line);
+      const typeNames = line.replace(/^[\w.]+/, '').match(/\w+/g) ?? [];
+      for (const type of typeNames.flatMap((name) => ownersByName.get(name) ?? [])) owners.add(type);
+    }
+  }
+  return used;
+}
+
+if (import.meta.main) {
   const lines = new Set([...storedContract(), ...contractOf()]);
   writeFileSync(CONTRACT_FILE, `${[...lines].sort().join('\n')}\n`);
 }

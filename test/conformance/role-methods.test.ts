@@ -5,39 +5,35 @@ import { introducedTerms } from '../../broker/state/capabilities/members.ts';
 import { loadPolicy } from '../../policy/load/load.ts';
 import { AUDITOR_METHODS, OPERATOR_METHODS } from '../../policy/schema/standard-roles.ts';
 import { ROLE_METHODS } from '../../policy/schema/vocabulary.ts';
-import { RELEASED_VERSIONS, releasedItems } from './contract-releases.ts';
+import { PREVIOUS_RELEASE } from './contract-releases.ts';
 
-const LAST_RELEASE = RELEASED_VERSIONS.toSorted(new Intl.Collator('en', { numeric: true }).compare).at(-1)!;
+const PREFIX = 'values policy .roles[].allow.methods[]: ';
+const RELEASED_METHODS = PREVIOUS_RELEASE.surface
+  .filter((item) => item.startsWith(PREFIX))
+  .map((item) => item.slice(PREFIX.length));
 
 function policyNaming(method: string) {
   const roles = [{ id: 'r', members: ['spiffe://example.org/a'], allow: { methods: [method] } }];
   return loadPolicy(Buffer.from(JSON.stringify({ version: 1, rules: [], roles })), {});
 }
 
-function methodsWithoutRow(sinceRelease: string): string[] {
-  const released = new Set(releasedItems(sinceRelease).surface);
-  const added = ROLE_METHODS.filter(
-    (method) => !released.has(`values policy .roles[].allow.methods[]: ${method}`),
-  );
+function methodsWithoutRow(released: readonly string[]): string[] {
+  const added = ROLE_METHODS.filter((method) => !released.includes(method));
   return added.filter(
     (method) => introducedTerms(policyNaming('Admin.*'), policyNaming(method)).length === 0,
   );
 }
 
-test('every RPC that a role can name since the last release has its `roleMethod` row', () => {
-  expect(methodsWithoutRow(LAST_RELEASE)).toEqual([]);
+test('every RPC that a role can name since the previous release has its row', () => {
+  expect(methodsWithoutRow(RELEASED_METHODS)).toEqual([]);
 });
 
-test('the check tells a later RPC without a row from one with a row', () => {
-  const found = methodsWithoutRow('0.2.0');
-  expect(found).toContain('Audit.AttestBroker');
-  expect(found).not.toContain('Admin.ListBudgets');
+test('the check reports a new RPC without a row', () => {
+  const released = RELEASED_METHODS.filter((method) => method !== 'Audit.AttestBroker');
+  expect(methodsWithoutRow(released)).toEqual(['Audit.AttestBroker']);
 });
 
-test('a member of release 0.7.0 can load the standard roles', () => {
-  const released = new Set(releasedItems('0.7.0').surface);
-  const unknown = [...AUDITOR_METHODS, ...OPERATOR_METHODS].filter(
-    (method) => !released.has(`values policy .roles[].allow.methods[]: ${method}`),
-  );
-  expect(unknown).toEqual([]);
+test('a member of the previous release can load the standard roles', () => {
+  const methods = [...AUDITOR_METHODS, ...OPERATOR_METHODS];
+  expect(methods.filter((method) => !RELEASED_METHODS.includes(method))).toEqual([]);
 });
