@@ -8,6 +8,7 @@ import { openStandby } from './standby.ts';
 import { type Offer, reportUpgradeStep } from './upgrade/messages.ts';
 import { Relay } from './upgrade/relay.ts';
 import { rollbackBlocker } from './upgrade/rollback.ts';
+import { requireOfferInWindow } from './upgrade/window.ts';
 import { openCore } from './wiring/broker.ts';
 import { Gateways } from './wiring/gateways.ts';
 
@@ -25,8 +26,9 @@ export async function takeOver(
 ): Promise<Serving | undefined> {
   const { link, sockets, control, log } = context;
   const { peer } = link;
-  control.markAsNewBroker(offer, await rollbackBlocker(offer));
   const relay = new Relay(peer, () => reportUpgradeStep('logging-in', log));
+  await requireOfferInWindow(offer, relay, peer);
+  control.markAsNewBroker(offer, await rollbackBlocker(offer));
   await using opened = new AsyncDisposableStack();
   const standby = opened.use(await openStandby(config, offer, relay, context));
   // Wait for the logins before any step that can fail, even when stopping, so that every outcome is recorded.

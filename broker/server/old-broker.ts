@@ -5,6 +5,7 @@ import { INDEX_FORMAT } from '../audit/query/index/block-store.ts';
 import { FileStorage } from '../audit/write/file-storage.ts';
 import { lastmile } from '../common/command-hint.ts';
 import { statePath } from '../common/state-files/names.ts';
+import { VERSION } from '../common/telemetry/version.ts';
 import { messageOf } from '../common/unknown.ts';
 import { removeStateCopy, STATE_SCHEMA } from '../state/sqlite/database.ts';
 import { authenticationSettings } from './config/governed-settings.ts';
@@ -61,6 +62,7 @@ export async function handOver(
     peer = link.startPeer(upgrade.program);
     peer.send('offer', {
       ...upgrade,
+      version: VERSION,
       stateCopy,
       stateSchema: STATE_SCHEMA,
       stateDirectory: core.config.state,

@@ -24,8 +24,7 @@ const BARE_OPTIONS: Readonly<Record<string, string>> = {
   'broker/common/command-hint.ts': '--online --reason',
   // A decrement.
   'broker/audit/entry/json-bytes.ts': '--at',
-  // Options of Node and Docker.
-  'broker/server/upgrade/node-support.ts': '--version',
+  // An option of Docker.
   'broker/server/preconditions.ts': '--user',
   // Text for the reference pages.
   'broker/common/alarms/kinds/keys.ts': '--despite-gaps',

@@ -4,7 +4,8 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import type { TokenAdapter } from '../../../hsm-adapters/adapter.ts';
 import { MemoryCluster, type MemoryMember, once } from '../../../test/fakes/cluster/memory-cluster.ts';
-import { expectAlarm } from '../../../test/fakes/monitoring/alarms.ts';
+import { releaseAway } from '../../../test/fakes/instance/versions.ts';
+import { expectAlarm, expectRemedy } from '../../../test/fakes/monitoring/alarms.ts';
 import { warningsOf } from '../../common/alarms/alarm.ts';
 import { VersionSkewMonitor } from './version-skew.ts';
 
@@ -73,6 +74,33 @@ it('tells release 0.5.0 that it enforces the freeze of a key', async () => {
   const software = () => a.cluster.peers()[0]?.reports['software'];
   await once(a, () => software() !== undefined);
   expect(software()).toHaveProperty(['freezes of public keys']);
+});
+
+it('raises a critical alarm while a member from outside the window runs', async () => {
+  await using all = new MemoryCluster(['a', 'b']);
+  const [a, b] = await all.startAll();
+  await using own = await running(a, 'one', [], {});
+  await using _other = await running(b, 'two', [], {});
+  async function alarmsBeside(version) {
+    b.cluster.report('status', () => ({ version }));
+    b.cluster.announce();
+    await once(a, () => a.cluster.peers()[0].reports['status']?.version === version);
+    return own.alarms();
+  }
+
+  expect(await alarmsBeside(releaseAway(-1))).toMatchObject([{ id: 'cluster-upgrading' }]);
+  for (const version of [releaseAway(-2), releaseAway(2), 'unreadable']) {
+    const critical = { id: 'cluster-member-unsupported', severity: 'critical', about: ['b'] };
+    expect(await alarmsBeside(version)).toMatchObject([critical]);
+  }
+  await expectRemedy(
+    'cluster-member-unsupported',
+    () => own.alarms(),
+    async () => {
+      await all.stop(b);
+      await once(a, () => a.cluster.peers()[0].hasStopped);
+    },
+  );
 });
 
 describe('during an upgrade', () => {

@@ -5,6 +5,7 @@ import type { TokenAdapter } from '../../../hsm-adapters/adapter.ts';
 import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
 import type { Log } from '../../common/telemetry/log.ts';
 import type { Cluster, Peer } from '../../state/cluster/cluster.ts';
+import { unsupportedPeer } from '../../state/cluster/unsupported-peer.ts';
 import type { LastmileConfig } from '../config/config.ts';
 import { ReleaseSkew } from './release-skew.ts';
 
@@ -51,7 +52,9 @@ export class VersionSkewMonitor implements AsyncDisposable {
     this.#noteReleases();
     const own = this.#digests();
     const live = this.#cluster.peers().filter(({ isLive }) => isLive);
-    return live.flatMap((peer) => this.#alarmAbout(peer.origin, differences(own, peer)) ?? []);
+    return live.flatMap(
+      (peer) => unsupportedAlarm(peer) ?? this.#alarmAbout(peer.origin, differences(own, peer)) ?? [],
+    );
   }
 
   #alarmAbout(origin: string, names: readonly string[]): Alarm | undefined {
@@ -118,6 +121,13 @@ export class VersionSkewMonitor implements AsyncDisposable {
     ];
     return { ...this.#release, ...digestsOf(parts) };
   }
+}
+
+function unsupportedAlarm(peer: Peer): Alarm | undefined {
+  const unsupported = unsupportedPeer(peer);
+  if (unsupported === undefined) return undefined;
+  const { origin, problem, remedy } = unsupported;
+  return alarm('cluster-member-unsupported', { about: [origin], summary: problem, remedy });
 }
 
 function releaseDigests(program: SoftwareSources['program']): Digests {

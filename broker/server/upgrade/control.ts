@@ -15,9 +15,9 @@ import type { RollbackRule, StoredData } from '../../state/capabilities/row.ts';
 import { revealedSocketAlarms } from '../status/unit-sandbox.ts';
 import { installedNodeAlarms } from './installed-node.ts';
 import type { Upgrade } from './messages.ts';
-import { nodeMismatch, restartRollbackHint } from './node-support.ts';
 import { checkProgram, holdProgram } from './program.ts';
 import { RollbackTarget } from './rollback.ts';
+import { programOutsideWindow } from './window.ts';
 
 interface ControlOptions {
   /** The program path that the first process was started with, without resolving symbolic links. */
@@ -66,8 +66,8 @@ export class UpgradeControl implements BrokerControl {
         );
       },
     );
-    const mismatch = await nodeMismatch(program);
-    if (mismatch !== undefined) throw this.#conflict(mismatch);
+    const unsupported = await programOutsideWindow(program);
+    if (unsupported !== undefined) throw this.#conflict(unsupported);
     this.#requireNoUpgrade();
     if (this.#isDraining)
       throw this.#conflict('it is being drained: start the new build after it has exited');
@@ -203,7 +203,7 @@ export class UpgradeControl implements BrokerControl {
     if (blocker !== '') throw this.#conflict(blocker);
     if (this.#previous === '') {
       throw this.#conflict(
-        `it has not replaced another build: install the one you want as ${this.#options.installed}, then ${lastmile`upgrade --reason '…'`}${restartRollbackHint()}`,
+        `it has not replaced another build: install the one you want as ${this.#options.installed}, then ${lastmile`upgrade --reason '…'`}`,
       );
     }
     const problems = await this.#rollbackProblems('blocks');

@@ -9,7 +9,7 @@ const HEAD_BYTES = 4096;
 const BUNDLED_NODE = '/runtime/bin/node';
 
 /** Returns where a release keeps the Node for its `broker/main.js`. An npm installation has no such file. */
-export const bundledNodeOf = (program: string): string => join(program, '../..', BUNDLED_NODE);
+const bundledNodeOf = (program: string): string => join(program, '../..', BUNDLED_NODE);
 
 /**
  * Returns an alarm if the service needs a restart.

@@ -35,6 +35,8 @@ export interface Upgrade {
 
 /** It also carries `OFFERED_CAPABILITIES`, which only `RollbackTarget` reads. */
 export interface Offer extends Upgrade {
+  /** The old broker's version. The previous release sends none, so its runtime manifest is read instead. */
+  readonly version?: string;
   /** A copy of state.db for the new broker to read while the old one holds the lock. */
   readonly stateCopy: string;
   readonly stateSchema: number;

@@ -3,9 +3,11 @@
 import { mkdirSync, mkdtempSync, realpathSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
+import { VERSION } from '../../../broker/common/telemetry/version.ts';
 import type { STEPS } from '../../../broker/server/upgrade/messages.ts';
 import { type Ended, typeIn } from '../commands/terminal.ts';
 import { MAIN, type RunningInstance, serveInstance } from './instance.ts';
+import { releaseAway } from './versions.ts';
 
 export type Step = keyof typeof STEPS;
 
@@ -28,6 +30,7 @@ export class Builds implements Disposable {
 
   make(name: string, prelude = ''): void {
     mkdirSync(dirname(this.programOf(name)), { recursive: true });
+    writeFileSync(join(this.programOf(name), '../../package.json'), JSON.stringify({ version: VERSION }));
     writeFileSync(
       this.programOf(name),
       `import { subscribe } from 'node:diagnostics_channel';
@@ -102,9 +105,9 @@ await import(${JSON.stringify(MAIN)});
   }
 }
 
-/** The prelude of version 9.0.0, which adds a table to the state. */
+/** The prelude of a next release that adds a table to the state. */
 export const NEWER_STATE = `patch('state/sqlite/migrations.ts', /\\];\\s*$/, "].concat('CREATE TABLE later (a TEXT) STRICT;');");
-patch('telemetry/version.ts', 'manifest.version', "'9.0.0'");`;
+patch('telemetry/version.ts', 'manifest.version', "'${releaseAway(1)}'");`;
 
 export function upgrade(
   { directory }: Pick<RunningInstance, 'directory'>,

@@ -171,6 +171,13 @@ export const CLUSTER_ALARMS = {
     cause: "Another member reports that it cannot write the cluster's state, or only slowly.",
     ends: "That member's own alarm ends.",
   },
+  'cluster-member-unsupported': {
+    severity: 'critical',
+    about: 'members',
+    cause:
+      "A running member's release is unknown, or is not adjacent to this broker's. The older one may ignore freezes and cut-offs.",
+    ends: 'The older member stops, or is upgraded.',
+  },
   'cluster-members-differ': {
     severity: 'warning',
     about: 'members',
