@@ -37,7 +37,7 @@ export function membersWithout(
 
 /** @throws Failure CONFLICT if a member is too old for the capability, or this broker cannot tell */
 export function requireCapability(
-  cluster: Pick<Cluster, 'peers' | 'isSwitchedOver' | 'obstacle'> | undefined,
+  cluster: Pick<Cluster, 'peers' | 'obstacle'> | undefined,
   name: Capability,
 ): void {
   if (cluster === undefined) return;
@@ -48,7 +48,7 @@ export function requireCapability(
     'CONFLICT',
     CAPABILITIES[name].neededBy === 'running members'
       ? `broker ${lacking[0]} runs a version of Lastmile that does not support \`${name}\`: upgrade all brokers first`
-      : `not every member has announced support for \`${name}\`: upgrade and start ${lacking.join(', ')}, or remove a lost member ${howToRemove(cluster)}`,
+      : `not every member has announced support for \`${name}\`: upgrade and start ${lacking.join(', ')}, or remove a lost member with ${commandName('cluster remove')}`,
     { because: 'member-outdated' },
   );
 }
@@ -68,6 +68,6 @@ export function introducedTerms(active: LoadedPolicy, next: LoadedPolicy): Capab
 }
 
 /** Completes the advice "remove the member …". */
-export function howToRemove({ isSwitchedOver }: Pick<Cluster, 'isSwitchedOver'>): string {
+export function howToRemove({ isSwitchedOver }: { readonly isSwitchedOver: boolean }): string {
   return isSwitchedOver ? `with ${commandName('cluster remove')}` : 'from cluster.members';
 }
