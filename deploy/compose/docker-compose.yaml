@@ -31,7 +31,6 @@ services:
     volumes:
       - ./prometheus.yaml:/etc/prometheus/prometheus.yml:ro
       - ../prometheus/rules.yaml:/etc/prometheus/rules.yaml:ro
-      - ../prometheus/alerts.yaml:/etc/prometheus/alerts.yaml:ro
       - prometheus:/prometheus
     # Loopback only, because Prometheus has no authentication.
     ports: ["127.0.0.1:9090:9090"]

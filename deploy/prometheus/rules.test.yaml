@@ -282,17 +282,10 @@ tests:
           values: "1x13 2x13 3x1 4x40",
         }
       - {
-          series: 'lastmile_process_start_time_seconds{job="lastmile",instance="older"}',
-          values: "1 2 3 4x40",
-        }
-      - {
           series: 'lastmile_process_start_time_seconds{job="lastmile",instance="upgraded"}',
           values: "1 2 3 4x40",
         }
-      - {
-          series: 'lastmile_alarm_causes{id="broker-stopping",severity="critical",job="lastmile",instance="upgraded"}',
-          values: "0x40",
-        }
+      - { series: 'lastmile_cold_start_time_seconds{job="lastmile",instance="upgraded"}', values: "1x43" }
       - { series: 'lastmile_gateway_restarts_total{job="lastmile",instance="gateway"}', values: "0 1 2 3x40" }
       - { series: 'lastmile_token_restarts_total{job="lastmile",instance="worker"}', values: "0 1 2 3x40" }
       - { series: 'lastmile_gateway_restarts_total{job="lastmile",instance="twice"}', values: "_x4 5 6 7x40" }
@@ -313,40 +306,25 @@ tests:
         eval_time: 10m
         exp_samples:
           - { labels: '{alertname="LastmileRestarting",instance="bad"}', value: 1 }
-          - { labels: '{alertname="LastmileRestarting",instance="older"}', value: 1 }
           - { labels: '{alertname="LastmileRestarting",instance="gateway"}', value: 1 }
           - { labels: '{alertname="LastmileRestarting",instance="worker"}', value: 1 }
           - { labels: '{alertname="LastmileWarning",instance="explained",id="token-down"}', value: 1 }
-  - name: release 0.7.0 alerts on its alarms and on its backups, and a later release only on its causes
+  - name: a broker alerts on its causes, and not on their effects
     interval: 15s
     input_series:
       - {
-          series: 'lastmile_alarms{id="broker-bypassed",severity="critical",job="lastmile",instance="older"}',
-          values: "1x40",
-        }
-      - { series: 'lastmile_backup_timestamp_seconds{job="lastmile",instance="older"}', values: "-172801x40" }
-      - { series: 'lastmile_backup_timestamp_seconds{job="lastmile",instance="young"}', values: "0x40" }
-      - { series: 'lastmile_process_start_time_seconds{job="lastmile",instance="young"}', values: "-3600x40" }
-      - {
-          series: 'lastmile_alarms{id="key-unusable",severity="critical",job="lastmile",instance="later"}',
+          series: 'lastmile_alarms{id="key-unusable",severity="critical",job="lastmile",instance="a"}',
           values: "1x40",
         }
       - {
-          series: 'lastmile_alarm_causes{id="token-down",severity="critical",job="lastmile",instance="later"}',
+          series: 'lastmile_alarm_causes{id="token-down",severity="critical",job="lastmile",instance="a"}',
           values: "1x40",
         }
-      - { series: 'lastmile_backup_timestamp_seconds{job="lastmile",instance="later"}', values: "-172801x40" }
     promql_expr_test:
-      - expr: *fired
-        eval_time: 0s
-        exp_samples:
-          - { labels: '{alertname="LastmileUrgent",instance="older",id="broker-bypassed"}', value: 1 }
       - expr: *fired
         eval_time: 10m
         exp_samples:
-          - { labels: '{alertname="LastmileUrgent",instance="older",id="broker-bypassed"}', value: 1 }
-          - { labels: '{alertname="LastmileWarning",instance="older",id="backup-old"}', value: 1 }
-          - { labels: '{alertname="LastmileCritical",instance="later",id="token-down"}', value: 1 }
+          - { labels: '{alertname="LastmileCritical",instance="a",id="token-down"}', value: 1 }
   - name: a database outage fires once, and at once if half of a short grace has passed
     interval: 15s
     input_series:
@@ -613,19 +591,6 @@ tests:
         }
     promql_expr_test:
       - { expr: *fired, eval_time: 10m }
-  - name: a client certificate in its last tenth is critical on release 0.7.0 too
-    interval: 15s
-    input_series:
-      - series: 'lastmile_certificate_expiry_timestamp_seconds{source="clients",job="lastmile",instance="older"}'
-        values: "86400x20"
-      - series: 'lastmile_certificate_lifetime_seconds{source="clients",job="lastmile",instance="older"}'
-        values: "8640000x20"
-    promql_expr_test:
-      - expr: *fired
-        eval_time: 2m
-        exp_samples:
-          - labels: '{alertname="LastmileCritical",instance="older",id="client-certificate-expiring"}'
-            value: 1
   - name: alerts keep the label of their deployment, and a member of the same name in another one silences none
     interval: 15s
     input_series:

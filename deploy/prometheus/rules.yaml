@@ -1,5 +1,5 @@
 # Alerting rules for Lastmile (docs/guides/monitoring.md#alerts), for Prometheus 2.42 or later. With the route in
-# alertmanager.yaml, one cause gives one notification. Load this file or alerts.yaml, not both.
+# alertmanager.yaml, one cause gives one notification.
 # The rules expect a scrape job named `lastmile`. `runbook` is relative to the Lastmile installation directory.
 groups:
   # Keep one group in this order: a rule reads the results of the rules above it.
@@ -18,26 +18,11 @@ groups:
         expr: |-
           lastmile_cluster_member
             or (last_over_time(lastmile:member[1h]) and on (job, instance) up == 0)
-      # Each broker's causes that need a person. The next three terms serve release 0.7.0, which exports no causes,
-      # and has no alarm about backups or a client certificate's last days.
-      # The last term keeps the causes through failed scrapes, until LastmileDown fires.
+      # Each broker's causes that need a person.
+      # The second term keeps the causes through failed scrapes, until LastmileDown fires.
       - record: lastmile:reported_causes
         expr: |-
           lastmile_alarm_causes{severity!="info"} > 0
-            or (lastmile_alarms{severity!="info"} > 0 unless on (job, instance) lastmile_alarm_causes)
-            or label_replace(label_replace(
-              sgn(
-                abs(time() - (lastmile_backup_timestamp_seconds != 0 or lastmile_process_start_time_seconds)) > 2 * 86400
-                  and lastmile_backup_timestamp_seconds
-              )
-                unless on (job, instance) (lastmile_alarm_causes or lastmile_alarms{id="development-instance"} > 0),
-              "id", "backup-old", "", ""), "severity", "warning", "", "")
-            or label_replace(label_replace(
-              group without (source) (
-                (lastmile_certificate_expiry_timestamp_seconds{source=~"clients|renewals"} - time()) / lastmile_certificate_lifetime_seconds < 0.1 >= 0
-              )
-                unless on (job, instance) lastmile_alarm_causes,
-              "id", "client-certificate-expiring", "", ""), "severity", "critical", "", "")
             or (
               lastmile:reported_causes and on (job, instance) up == 0
                 unless on (job, instance) ALERTS{alertname="LastmileDown", alertstate="firing"}
@@ -211,15 +196,11 @@ groups:
         annotations:
           summary: "The {{ $labels.directory }} disk will be full within a day"
           runbook: docs/runbooks/disk-full.md
-      # A live upgrade or rollback is no restart. The second term serves release 0.7.0, which cannot tell them apart.
+      # A live upgrade or rollback is no restart.
       # `increase` extrapolates, so two restarts give slightly more than 2.
       - alert: LastmileRestarting
         expr: |-
           changes(lastmile_cold_start_time_seconds[30m]) > 2
-            or (
-              changes(lastmile_process_start_time_seconds[30m]) > 2
-                unless on (job, instance) last_over_time(lastmile_alarm_causes{id="broker-stopping"}[30m])
-            )
             or (
               increase(lastmile_gateway_restarts_total[15m]) >= 3
                 unless on (job, instance) (ALERTS{id="gateways-down"} or last_over_time(ALERTS{id="gateways-down", alertstate="firing"}[15m]))

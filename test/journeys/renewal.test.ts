@@ -261,7 +261,7 @@ describe('two hosts of one workload', () => {
     await expectLines('stopped', 'renewing');
     expect(await expectAlarm('renewal-stopped', await alarms())).toMatchObject({ about: [ID, east] });
     await deployment.until(async () => {
-      expect(await deployment.firingAlerts()).toContain('CertificateExpiring at main');
+      expect(await deployment.firingAlerts()).toContain('renewal-stopped at main');
     });
   });
 
@@ -292,7 +292,7 @@ describe('two hosts of one workload', () => {
     await deployment.start();
     await expectLines('expired', 'renewing', 'renewing');
     await deployment.until(async () => {
-      expect(await deployment.firingAlerts()).toContain('CertificateAboutToEnd at main');
+      expect(await deployment.firingAlerts()).toContain('renewal-expired at main');
     });
   });
 

@@ -100,8 +100,8 @@ async function expectNoAlerts() {
   await cluster.atEach((member) => member.run(`backup create backup-${++backups}`));
   // In real time, because a faster clock makes heartbeats look late.
   await eventually(async () => {
-    const alerts = (await firingAlerts(cluster)).filter((alert) => !alert.startsWith('Disk'));
-    if (alerts.some((alert) => alert.startsWith('AnomalyDetected'))) await cluster.atEach(acknowledgeRareUse);
+    const alerts = (await firingAlerts(cluster)).filter((alert) => !/^disk/i.test(alert));
+    if (alerts.some((alert) => alert.startsWith('anomaly-notice'))) await cluster.atEach(acknowledgeRareUse);
     expect(alerts).toEqual([]);
   });
 }
@@ -171,7 +171,7 @@ describe('the first year', () => {
 describe('the second year', () => {
   it('reports old backups after a quarter without one', async () => {
     await passQuarter();
-    await expectAlerts('BackupOld at east', 'BackupOld at west');
+    await expectAlerts('backup-old at east', 'backup-old at west');
   });
 
   it('a paused VM dates nothing until it has adopted the time, and uses approvals only after `clock accept`', async () => {
@@ -184,7 +184,7 @@ describe('the second year', () => {
       await orders.signJwt(west);
       cluster.pass(MINUTE + 1);
       await orders.work();
-      await expectAlerts('ClockInDoubt at east');
+      await expectAlerts('clock-unseen-time at east');
       expect((await east.attempt(`${command} --timeout 5`)).out).toBe('');
     } finally {
       await acceptClock(east);
@@ -206,12 +206,12 @@ describe('the second year', () => {
     const { id, command } = await orders.requestRelease(east);
     await restartWithStep(west, 10 * DAY);
     try {
-      await expectAlerts('ClocksDiffer at east').finally(() => west.clock.step(-10 * DAY));
+      await expectAlerts('cluster-clocks-differ at east').finally(() => west.clock.step(-10 * DAY));
       await orders.encrypt(west);
       cluster.pass(HOUR);
       await cluster.ready();
       await orders.expectNoDatedSignature(west, /clock accept/);
-      await expectAlerts('ClockInDoubt at west');
+      await expectAlerts('clock-unseen-time at west');
       await orders.work([east]);
     } finally {
       await acceptClock(west);
@@ -245,7 +245,11 @@ describe('the second year', () => {
       await cluster.until(async () => expect(cluster.now().getTime()).toBeGreaterThan(end));
       // By its clock, its own certificate has expired.
       expect.soft(await east.probe('/readyz')).toEqual([503, expect.stringContaining('certificate')]);
-      await expectAlerts('NotServing at east', 'ClocksDiffer at west', 'ScheduleStalled at west');
+      await expectAlerts(
+        'tls-certificate-expired at east',
+        'cluster-clocks-differ at west',
+        'schedule-future-dated at west',
+      );
       await orders.signJwt(west);
     } finally {
       await restartWithStep(east, -365 * DAY);

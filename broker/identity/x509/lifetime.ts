@@ -6,7 +6,7 @@ export interface Lifetime {
   readonly notAfter: number;
 }
 
-/** The threshold of LastmileCertificateExpiring. cert-manager and `ca renew --if-due` renew with a third left. */
+/** Below the third that is left when cert-manager and `ca renew --if-due` renew. */
 export const OVERDUE_FRACTION = 0.25;
 const SHORT_LIVED_MS = 8 * 86_400_000;
 
@@ -68,7 +68,6 @@ const UNITS: readonly (readonly [number, string])[] = [
   [1000, 'second'],
 ];
 
-/** The threshold of LastmileCertificateAboutToEnd. */
 export function isInLastTenth({ notBefore, notAfter }: Lifetime, now: number): boolean {
   return notAfter - now < (notAfter - notBefore) / 10;
 }

@@ -32,7 +32,7 @@ export function anomalyAlarms(monitor: AnomalyMonitor, settings: AnomalyDetectio
       alarm('anomaly-detection-stalled', {
         summary: problem,
         remedy: [
-          { page: 'docs/runbooks/alerts.md#lastmileanomalydetectionstalled', note: 'repair the audit disk' },
+          { page: 'docs/runbooks/alerts.md#anomaly-detection-has-stalled', note: 'repair the audit disk' },
           { command: lastmileLine`audit reindex`, when: 'the audit index is damaged' },
         ],
       }),

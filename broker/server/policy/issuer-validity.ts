@@ -36,7 +36,6 @@ interface IssuerKey {
 
 /** Warn when this fraction of the usable lifetime remains, as for other certificates. */
 const WARNING_FRACTION = 1 / 3;
-/** The threshold of the alert LastmileCertificateAboutToEnd. */
 const CRITICAL_FRACTION = 0.1;
 const DAY_MS = 86_400_000;
 /** Caches each profile's parsed issuer for the lifetime of its policy. */

@@ -140,7 +140,7 @@ export class ConfigReloader {
       return alarm(id, { summary, remedy, warning: `${summary}; ${lastmile`config reload`} tries again` });
     };
     const fix = {
-      page: 'docs/runbooks/alerts.md#lastmilefilenotinforce',
+      page: 'docs/runbooks/alerts.md#a-changed-file-is-not-applied',
       note: 'fix or undo the change',
     } as const;
     const lapsed = this.#lapses().map((why) =>

@@ -100,7 +100,7 @@ export class EgressReloader implements ReloadableComponent {
       alarm('egress-files-rejected', {
         summary: `courier: its changed files were not applied, and the previous ones stay active: ${this.#refusal}`,
         remedy: [
-          { page: 'docs/runbooks/alerts.md#lastmilefilenotinforce', note: 'correct the file' },
+          { page: 'docs/runbooks/alerts.md#a-changed-file-is-not-applied', note: 'correct the file' },
           { command: lastmileLine`config reload` },
         ],
       }),

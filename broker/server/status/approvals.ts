@@ -3,7 +3,6 @@
 import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
 import { lastmileLine } from '../../common/command-hint.ts';
 
-/** The threshold of the alert LastmileApprovalsWaiting. */
 const MAX_PENDING_MS = 4 * 3_600_000;
 
 interface ApprovalState {

@@ -57,7 +57,7 @@ export function retentionAlarms(
     case 'unsigned':
       if (signsWithinMs === undefined) {
         return raise('retention-awaits-checkpoint', {
-          page: 'docs/runbooks/alerts.md#lastmilelogunsigned',
+          page: 'docs/runbooks/alerts.md#the-audit-log-is-unsigned',
           note: 'get the log signed, and archiving resumes within seconds',
         });
       }

@@ -6,7 +6,6 @@ import { formatSpan } from '../../common/format-span.ts';
 import type { LastmileConfig } from '../config/config.ts';
 import { lastBackupAt } from './last-backup.ts';
 
-/** The threshold of LastmileBackupOld. */
 const MAX_AGE_MS = 2 * 86_400_000;
 const GUIDE = 'docs/guides/backup-restore.md';
 

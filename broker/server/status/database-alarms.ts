@@ -186,7 +186,7 @@ function lostRecordsRemedy(awaited: readonly string[]): Remedy {
 function startStep({ untilMs = 0 }: Obstacle): Step {
   if (Date.now() < untilMs) return { untilMs };
   return {
-    page: 'docs/runbooks/alerts.md#lastmilepeersilent',
+    page: 'docs/runbooks/alerts.md#a-member-is-silent',
     note: 'reconnect or stop the member that has not confirmed the start',
   };
 }

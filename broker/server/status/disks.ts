@@ -9,7 +9,7 @@ import { SUSPECTS } from '../../common/alarms/causes.ts';
 import { messageOf } from '../../common/unknown.ts';
 
 const MIB = 1024 * 1024;
-/** The threshold of LastmileDiskAlmostFull. */
+/** Four times the reserve, below which the broker stops auditing denials. LastmileDiskFilling has this number too. */
 const ALMOST_FULL_BYTES = 256 * MIB;
 /** The log creates about two files for 256 entries, so these last about as long as `ALMOST_FULL_BYTES`. */
 const ALMOST_FULL_INODES = 1_024;

@@ -45,7 +45,7 @@ function alarmsOf({ counters, omitted }: LowCounters): Alarm[] {
     summary: `more budgets are low: ${count} besides those shown`,
     remedy: [
       { command: lastmileLine`policy limits`, note: 'list them' },
-      { page: 'docs/runbooks/alerts.md#lastmilebudgetlow' },
+      { page: 'docs/runbooks/alerts.md#a-budget-is-low' },
     ],
     warning: `more budgets are low: ${lastmile`policy limits`} lists the other ${count}`,
   });

@@ -35,7 +35,7 @@ export function retestRemedy(token: string): Remedy {
   return [
     { command: lastmileLine`tokens status ${token}`, note: 'see why' },
     {
-      page: 'docs/runbooks/alerts.md#lastmiletokenmarked',
+      page: 'docs/runbooks/alerts.md#a-token-fails-one-operation',
       note: "correct the device's firmware, mode or permissions",
     },
     { command: lastmileLine`tokens readmit ${token} --no-replace --reason '…'`, note: 'test the keys again' },

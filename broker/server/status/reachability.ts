@@ -54,7 +54,7 @@ export function unreachableReasons(
   if (forWorkloads.length > 0 && !forWorkloads.some(({ isListening }) => isListening)) {
     const summary = 'no workload gateway is running: the broker is restarting them';
     const remedy = [
-      { page: 'docs/runbooks/alerts.md#lastmilegatewayrestarting', note: 'remove the cause of their exits' },
+      { page: 'docs/runbooks/alerts.md#a-gateway-keeps-restarting', note: 'remove the cause of their exits' },
     ] as const;
     found.push({ reason: summary, alarm: alarm('gateways-down', { summary, remedy, warning: '' }) });
   }

@@ -85,7 +85,7 @@ it('has one record for each token that is not hardware, and one warning for each
   ]);
 });
 
-it('needs a person once a drain has left keys short of a replica for as long as LastmileKeysShort allows', async () => {
+it('needs a person once a drain has left keys short of a replica for 30 minutes', async () => {
   const token = new FakeToken('one');
   token.setState('draining');
   const after = (minutes) => tokenStateAlarms(token, ['k#1'], Date.now() - minutes * 60_000);

@@ -16,7 +16,6 @@ const BLOCKS = {
   stranger: 'token-unrecognised',
 } as const;
 
-/** As long as the rule LastmileKeysShort waits. */
 const LONG_DRAIN_MS = 30 * 60_000;
 
 interface Cause {

@@ -18,7 +18,6 @@ const INVESTIGATE: Remedy = [
 ];
 /** A copied certificate raises its own finding, which an operator can acknowledge. */
 const RENEWAL = 'Attestation.RenewCertificate';
-/** As long as the rule LastmileWrongHolder fires. */
 const RECENT_MS = 3_600_000;
 
 /** Counts since startup. The request counters stay exact even when the audit log only summarises a flood. */

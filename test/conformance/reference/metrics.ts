@@ -28,7 +28,9 @@ Callers cannot choose label values, so the number of time series depends only on
 | \`id\`, \`severity\` | An [alarm](alarms.md) and its severity |
 | \`member\` | The origin of a cluster member |
 | \`outcome\` | \`OK\` or an [error reason](errors.md) |
-| \`source\`, \`file\`, \`part\` | See the [alerts](../runbooks/alerts.md) |
+| \`source\` | The [setting or group](../runbooks/alerts.md#a-certificate-is-about-to-expire) that a certificate belongs to |
+| \`file\` | The kind of [file that is not applied](../runbooks/alerts.md#a-changed-file-is-not-applied) |
+| \`part\` | A part of the broker, such as \`courier\` (the egress process), \`identity\`, \`log-key\`, \`publication\`, \`rotation-plans\` or \`clock\` |
 | \`error\` | A PKCS#11 return code or reason. Rejected ciphertexts are not counted, to avoid a decryption oracle |
 | \`directory\` | \`log\` or \`state\`. A directory's metrics are omitted if its disk takes over a second to respond |
 

@@ -1,4 +1,4 @@
-/** The alerting rules of the two files in deploy/prometheus. */
+/** The alerting rules in deploy/prometheus/rules.yaml. */
 
 import { readFileSync } from 'node:fs';
 import { parse } from 'yaml';
@@ -14,16 +14,8 @@ interface AlertRule extends Rule {
   readonly annotations: { readonly summary: string; readonly runbook: string };
 }
 
+const text = readFileSync(new URL('../../../deploy/prometheus/rules.yaml', import.meta.url), 'utf8');
+
 /** Includes the recording rules. */
-export function rulesOf(file: string): Rule[] {
-  const text = readFileSync(new URL(`../../../deploy/prometheus/${file}`, import.meta.url), 'utf8');
-  return (parse(text) as { groups: { rules: Rule[] }[] }).groups.flatMap(({ rules }) => rules);
-}
-
-export function alertsOf(file: string): AlertRule[] {
-  return rulesOf(file).filter((rule): rule is AlertRule => 'alert' in rule);
-}
-
-export const RULE_FILES = ['rules.yaml', 'alerts.yaml'];
-/** The rules with one alert for each symptom. */
-export const ALERTS: readonly AlertRule[] = alertsOf('alerts.yaml');
+export const RULES: readonly Rule[] = parse(text).groups.flatMap(({ rules }) => rules);
+export const ALERTS = RULES.filter((rule): rule is AlertRule => 'alert' in rule);

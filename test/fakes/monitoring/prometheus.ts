@@ -13,8 +13,8 @@ const ROOT = fileURLToPath(new URL('../../../', import.meta.url));
 export const PROMETHEUS_BIN = join(ROOT, 'node_modules/.prometheus/usr/bin');
 
 /** Scrapes and evaluates twice a second, and keeps its files in `directory`. */
-export async function startPrometheus(directory: string, metricsPort: number, ruleFile = 'rules.yaml') {
-  const rules = readFileSync(join(ROOT, 'deploy/prometheus', ruleFile), 'utf8');
+export async function startPrometheus(directory: string, metricsPort: number) {
+  const rules = readFileSync(join(ROOT, 'deploy/prometheus/rules.yaml'), 'utf8');
   // A cause would stay pending for a minute after its end.
   writeFileSync(join(directory, 'rules.yaml'), rules.replaceAll('[1m]', '[2s]'));
   const shipped = readFileSync(join(ROOT, 'deploy/prometheus/prometheus.yaml'), 'utf8');

@@ -1,7 +1,7 @@
 /** Feeds the brokers' metrics to the shipped alert rules, with promtool. */
 
 import { join } from 'node:path';
-import { ALERTS } from '../../fakes/monitoring/alert-rules.ts';
+import { RULES } from '../../fakes/monitoring/alert-rules.ts';
 import { samplesOf } from '../../fakes/monitoring/scraper.ts';
 import { REPOSITORY } from '../../with-tools/deploy/releases.ts';
 import type { Cluster } from './cluster.ts';
@@ -9,13 +9,14 @@ import type { Member } from './member.ts';
 
 /** Unpacked by `deploy/bootstrap.sh --all`. */
 const PROMTOOL = join(REPOSITORY, 'node_modules/.prometheus/usr/bin/promtool');
-const USED_METRICS = new Set(ALERTS.flatMap(({ expr }) => expr.match(/\w+/g) ?? []));
+const USED_METRICS = new Set(RULES.flatMap(({ expr }) => expr.match(/\w+/g) ?? []));
 const INTERVAL_MINUTES = 5;
 /** Together longer than any rule's `for`. */
 const INTERVALS = 14;
 
 /**
- * Returns the alerts that fire if the brokers stay as they are now, as `ALERT at MEMBER`.
+ * Returns the alerts that fire if the brokers stay as they are now, as `ALARM at MEMBER`, or `ALERT at MEMBER` for an
+ * alert without a cause.
  * Counters stand still meanwhile, so rules about rates stay silent.
  */
 export async function firingAlerts(cluster: Pick<Cluster, 'atEach' | 'now' | 'east'>): Promise<string[]> {
@@ -26,7 +27,7 @@ export async function firingAlerts(cluster: Pick<Cluster, 'atEach' | 'now' | 'ea
   const file = site.write(
     'alerts.test.json',
     JSON.stringify({
-      rule_files: [join(REPOSITORY, 'deploy/prometheus/alerts.yaml')],
+      rule_files: [join(REPOSITORY, 'deploy/prometheus/rules.yaml')],
       evaluation_interval: interval,
       tests: [{ interval, input_series: series.flat(), promql_expr_test: [query] }],
     }),
@@ -35,7 +36,10 @@ export async function firingAlerts(cluster: Pick<Cluster, 'atEach' | 'now' | 'ea
   const { code, out, err } = await site.attempt(`'${PROMTOOL}' test rules ${file}`);
   const samples = [...(out + err).matchAll(/alertname="Lastmile(\w+)"[^}]*/g)];
   if (code !== 0 && samples.length === 0) throw new Error(`promtool failed:\n${out}${err}`);
-  const alerts = samples.map(([labels, name]) => `${name} at ${/instance="(\w+)"/.exec(labels)?.[1]}`);
+  const alerts = samples.map(([labels, name]) => {
+    const id = /\bid="([\w-]+)"/.exec(labels)?.[1];
+    return `${id ?? name} at ${/instance="(\w+)"/.exec(labels)?.[1]}`;
+  });
   return [...new Set(alerts)].sort();
 }
 

@@ -8,7 +8,7 @@ import { type ClusterBroker, type RunningCluster, startCluster } from '../../fak
 import { runLastmile } from '../../fakes/instance/instance.ts';
 import { BILLING, entries, refusal } from '../../fakes/instance/instance-clients.ts';
 import { editYaml, reload } from '../../fakes/instance-config.ts';
-import { ALERTS } from '../../fakes/monitoring/alert-rules.ts';
+import { RULES } from '../../fakes/monitoring/alert-rules.ts';
 import { probe } from '../../fakes/monitoring/scraper.ts';
 
 const STRICT = `
@@ -134,7 +134,7 @@ test('a broker partitioned beyond its grace period rejects signing and `unfreeze
     });
   }
   await soon(async () => (await probe(b.instance, '/readyz'))[0]).toBe(503);
-  const named = ALERTS.flatMap(({ expr }) => expr.match(/lastmile_cluster_\w+/g) ?? []);
+  const named = RULES.flatMap(({ expr }) => expr.match(/lastmile_cluster_\w+/g) ?? []);
   expect((await probe(b.instance, '/metrics'))[1].match(/^\w+/gm)).toEqual(expect.arrayContaining(named));
 
   const frozen = await b.type('freeze key payments/jwt --reason "at its own listener"');

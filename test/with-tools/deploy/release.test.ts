@@ -88,7 +88,7 @@ describe('the package', () => {
     const rules = tar(
       '-xO',
       '--wildcards',
-      ...['alerts', 'rules', 'alertmanager'].map((name) => `*/deploy/prometheus/${name}.yaml`),
+      ...['rules', 'alertmanager'].map((name) => `*/deploy/prometheus/${name}.yaml`),
     );
     const runbooks = rules.match(/docs\/[\w/-]+\.md/g) ?? [];
     expect(runbooks).not.toEqual([]);

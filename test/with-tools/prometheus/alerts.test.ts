@@ -18,14 +18,14 @@ import { Guide } from '../../fakes/commands/guide.ts';
 import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
 import { operator, refusal, status, tokenOf, workload } from '../../fakes/instance/instance-clients.ts';
 import { editYaml, putFile } from '../../fakes/instance-config.ts';
-import { ALERTS, rulesOf } from '../../fakes/monitoring/alert-rules.ts';
+import { RULES } from '../../fakes/monitoring/alert-rules.ts';
 import { PROMETHEUS_BIN as BIN, startPrometheus } from '../../fakes/monitoring/prometheus.ts';
 import { probe } from '../../fakes/monitoring/scraper.ts';
 
 const ROOT = fileURLToPath(new URL('../../../', import.meta.url));
 const LISTENER = '127.0.0.1:9464';
 /** These alerts depend on the test machine. */
-const OF_THE_MACHINE = /Clock|Disk|Slow/;
+const OF_THE_MACHINE = /^(clock|disk)-|DiskFilling|Overloaded/;
 
 const witness = new FakeWitness('w');
 let instance: RunningInstance;
@@ -55,7 +55,7 @@ beforeAll(async () => {
   page = new Guide('docs/guides/monitoring.md', { cwd: ROOT, env, fill }).without('Tracing');
   runbook = new Guide('docs/runbooks/alerts.md', { cwd: directory, env, fill });
 
-  prometheus = await startPrometheus(directory, metricsPort, 'alerts.yaml');
+  prometheus = await startPrometheus(directory, metricsPort);
   await promisify(execFile)(process.execPath, [
     join(ROOT, 'broker/cli/commands/demo/demo-client.ts'),
     directory,
@@ -76,18 +76,16 @@ async function withoutSeries(expressions: readonly string[]): Promise<readonly s
   return expressions.filter((_, i) => results[i]!.length === 0);
 }
 
-/** Returns the pending and firing alerts. */
+/** Returns the pending and firing alerts: the ID of each one's cause, or else its name. */
 async function activeAlerts(): Promise<readonly string[]> {
-  const names = (await query('count by (alertname) (ALERTS)')).map(({ metric }) => metric['alertname']!);
-  return names.filter((name) => !OF_THE_MACHINE.test(name)).sort();
+  const names = (await query('ALERTS')).map(({ metric }) => metric['id'] ?? metric['alertname']!);
+  return [...new Set(names)].filter((name) => !OF_THE_MACHINE.test(name)).sort();
 }
 
 test("the guide's set-up works, and promtool accepts the rules, configuration and metrics", async () => {
   page.take('1. Enable the listener');
   await page.next('1. Enable the listener');
-  expect(await page.follow('2. Load the alert rules')).toContain(
-    `${rulesOf('rules.yaml').length} rules found`,
-  );
+  expect(await page.follow('2. Load the alert rules')).toContain(`${RULES.length} rules found`);
   const [, input] = await probe(instance, '/metrics');
   const lint = spawnSync(join(BIN, 'promtool'), ['check', 'metrics'], { input, encoding: 'utf8' });
   expect([lint.stdout + lint.stderr, lint.status]).toEqual(['', 0]);
@@ -132,11 +130,11 @@ test('every query of the dashboard returns numbers while the broker signs and de
 });
 
 test('a healthy broker raises only the alerts for its unreachable sink and its standing risks', async () => {
-  await soon(activeAlerts).toEqual(['LastmileSinkBehind', 'LastmileWarningAlarm']);
+  await soon(activeAlerts).toContain('sink-behind');
   await using admin = await operator(instance);
-  const needed = (await status(admin)).alarms.filter(({ needsPerson }) => needsPerson);
-  const alerted = async () => new Set((await query('ALERTS{id!=""}')).map(({ metric }) => metric['id']));
-  await soon(alerted).toEqual(new Set(needed.map(({ id }) => id)));
+  const causes = (await status(admin)).alarms.filter(({ needsPerson, cause }) => needsPerson && !cause);
+  const ids = new Set(causes.map(({ id }) => id).filter((id) => !OF_THE_MACHINE.test(id)));
+  await soon(activeAlerts).toEqual([...ids].sort());
   await page.follow('4. Clear the first alarms');
   expect(page.left()).toEqual([]);
 });
@@ -155,29 +153,21 @@ test('an invalid policy, a lost witness and drained tokens raise their alerts', 
   await soon(async () => {
     await sign();
     return await activeAlerts();
-  }).toEqual(
-    expect.arrayContaining(
-      ['CriticalAlarm', 'FileNotInForce', 'NotServing', 'RequestsFailing', 'WitnessProblem'].map(
-        (name) => `Lastmile${name}`,
-      ),
-    ),
-  );
+  }).toEqual(expect.arrayContaining(['policy-file-invalid', 'witness-failing', 'token-drained']));
   const checks = new Guide('docs/reference/health-checks.md', { cwd: ROOT });
   checks.shows('HTTP health checks', (await probe(instance, '/readyz'))[1]);
   // Debian does not package grpc-health-probe. test/integration/broker/health.test.ts makes the same call.
   expect(checks.left()).toEqual([expect.stringContaining('grpc-health-probe')]);
 });
 
-test('every alert uses existing series and evaluates without an error', async () => {
-  // With `bool`, a false comparison returns 0 instead of no series. test/with-tools/cluster checks the cluster alerts
-  // against a broker's metrics.
-  const ofOne = ALERTS.filter(({ expr }) => !expr.includes('lastmile_cluster_'));
-  const compared = ofOne.map(({ expr }) => expr.replaceAll(/ (==|<|>|>=) /g, ' $1 bool '));
-  await soon(() => withoutSeries(compared)).toEqual([]);
+test('every rule reads metrics that the broker exports, and evaluates without an error', async () => {
+  // test/with-tools/cluster checks the cluster's metrics.
+  const names = new Set(RULES.flatMap(({ expr }) => expr.match(/lastmile_(?!cluster_)\w+/g) ?? []));
+  await soon(() => withoutSeries([...names])).toEqual([]);
   const { data } = (await (await fetch(`${prometheus.api}/rules`)).json()) as {
     data: { groups: { rules: { health: string }[] }[] };
   };
   expect(data.groups.flatMap(({ rules }) => rules.map(({ health }) => health))).toEqual(
-    ALERTS.map(() => 'ok'),
+    RULES.map(() => 'ok'),
   );
 });

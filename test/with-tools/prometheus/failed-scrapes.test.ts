@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect, onTestFinished, test } from 'vitest';
 import { parse } from 'yaml';
-import { alertsOf, RULE_FILES } from '../../fakes/monitoring/alert-rules.ts';
+import { ALERTS } from '../../fakes/monitoring/alert-rules.ts';
 import { PROMETHEUS_BIN } from '../../fakes/monitoring/prometheus.ts';
 
 const SHIPPED = fileURLToPath(new URL('../../../deploy/prometheus/', import.meta.url));
@@ -51,36 +51,30 @@ function flakySeries({ name, interval, input_series }) {
   return [...own, { series: `up{job="lastmile",instance="${name}"}`, values: scraped(() => 1, '0') }];
 }
 
-test.each(RULE_FILES)(
-  'every alert of %s fires despite failed scrapes, and LastmileDown does not',
-  (file) => {
-    const names = alertsOf(file)
-      .map(({ alert }) => alert)
-      .filter((name) => name !== 'LastmileDown');
-    const { tests } = parse(readFileSync(join(SHIPPED, file.replace('.', '.test.')), 'utf8'));
-    const fired = (labels: string) =>
-      `group by (alertname) (max_over_time(ALERTS{alertstate="firing",${labels}}[2h]))`;
-    const checks = names.map((name) => ({
-      expr: fired(`alertname=~"${name}|LastmileDown",instance="${name}"`),
-      eval_time: `${MINUTES - 1}m`,
-      exp_samples: [{ labels: `{alertname="${name}"}`, value: 1 }],
-    }));
-    const series = tests.filter(({ name }) => names.includes(name)).flatMap(flakySeries);
-    const directory = mkdtempSync(join(tmpdir(), 'lastmile-scrapes-'));
-    onTestFinished(() => rmSync(directory, { recursive: true }));
-    writeFileSync(
-      join(directory, 'test.json'),
-      JSON.stringify({
-        rule_files: [join(SHIPPED, file)],
-        evaluation_interval: '15s',
-        tests: [{ interval: '15s', input_series: series, promql_expr_test: checks }],
-      }),
-    );
-    const run = spawnSync(join(PROMETHEUS_BIN, 'promtool'), ['test', 'rules', 'test.json'], {
-      cwd: directory,
-      encoding: 'utf8',
-    });
-    expect([run.stderr, run.status]).toEqual(['', 0]);
-  },
-  120_000,
-);
+test('every alert fires despite failed scrapes, and LastmileDown does not', () => {
+  const names = ALERTS.map(({ alert }) => alert).filter((name) => name !== 'LastmileDown');
+  const { tests } = parse(readFileSync(join(SHIPPED, 'rules.test.yaml'), 'utf8'));
+  const fired = (labels: string) =>
+    `group by (alertname) (max_over_time(ALERTS{alertstate="firing",${labels}}[2h]))`;
+  const checks = names.map((name) => ({
+    expr: fired(`alertname=~"${name}|LastmileDown",instance="${name}"`),
+    eval_time: `${MINUTES - 1}m`,
+    exp_samples: [{ labels: `{alertname="${name}"}`, value: 1 }],
+  }));
+  const series = tests.filter(({ name }) => names.includes(name)).flatMap(flakySeries);
+  const directory = mkdtempSync(join(tmpdir(), 'lastmile-scrapes-'));
+  onTestFinished(() => rmSync(directory, { recursive: true }));
+  writeFileSync(
+    join(directory, 'test.json'),
+    JSON.stringify({
+      rule_files: [join(SHIPPED, 'rules.yaml')],
+      evaluation_interval: '15s',
+      tests: [{ interval: '15s', input_series: series, promql_expr_test: checks }],
+    }),
+  );
+  const run = spawnSync(join(PROMETHEUS_BIN, 'promtool'), ['test', 'rules', 'test.json'], {
+    cwd: directory,
+    encoding: 'utf8',
+  });
+  expect([run.stderr, run.status]).toEqual(['', 0]);
+}, 120_000);

@@ -23,7 +23,7 @@ export function egressAlarms(status: EgressProcessStatus | undefined): Alarm[] {
       alarm('notifications-lost', {
         summary: `courier: ${lost} deliveries were dropped since the broker started`,
         remedy: [
-          { page: 'docs/runbooks/alerts.md#lastmilenoticeslost', note: 'find the missed events' },
+          { page: 'docs/runbooks/alerts.md#notifications-were-lost', note: 'find the missed events' },
           { page: 'docs/runbooks/alerts.md#restart-the-broker', when: 'you have reviewed them' },
         ],
       }),

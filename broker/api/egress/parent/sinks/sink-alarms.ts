@@ -7,7 +7,7 @@ import { lastmileLine } from '../../../../common/command-hint.ts';
 import type { SinkFeed, SinkStatus } from './sink-feed.ts';
 
 const RELOAD: Step = { command: lastmileLine`config reload` };
-const RUNBOOK = 'docs/runbooks/alerts.md#lastmilesinkbehind';
+const RUNBOOK = 'docs/runbooks/alerts.md#a-sink-is-behind';
 /** A receiver's own words end in a quotation mark, so they never match. */
 const DISK_FULL = /(^|: )(ENOSPC|EDQUOT)$/;
 const RESTART = 'docs/runbooks/alerts.md#restart-the-broker';
