@@ -95,9 +95,7 @@ export const FEATURES: Readonly<Record<string, Feature>> = {
     topics: words('gateway contract integration/broker generated-clients grpcurl client hostile-connections'),
   },
   monitoring: {
-    sources: words(
-      'broker/api/egress/ broker/common/telemetry/ deploy/prometheus/ deploy/grafana/ deploy/runbooks/',
-    ),
+    sources: words('broker/api/egress/ broker/common/telemetry/ deploy/prometheus/ deploy/grafana/'),
     topics: words('egress traces metrics prometheus paging health'),
   },
   'the server': {

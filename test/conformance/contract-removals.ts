@@ -10,7 +10,45 @@ export interface Removal {
   readonly changelog: string | undefined;
 }
 
-export const REMOVALS: readonly Removal[] = [];
+export const REMOVALS: readonly Removal[] = [
+  {
+    patterns: [
+      'docs/reference/alerting.md#one-alert-for-each-symptom',
+      'docs/runbooks/alerts.md#lastmileanomalydetected',
+      'docs/runbooks/alerts.md#lastmileanomalydetectionstalled',
+      'docs/runbooks/alerts.md#lastmileapprovalsstopped',
+      'docs/runbooks/alerts.md#lastmileapprovalswaiting',
+      'docs/runbooks/alerts.md#lastmilebackupold',
+      'docs/runbooks/alerts.md#lastmilebudgetlow',
+      'docs/runbooks/alerts.md#lastmilecertificateexpiring',
+      'docs/runbooks/alerts.md#lastmileclocksdiffer',
+      'docs/runbooks/alerts.md#lastmilecriticalalarm',
+      'docs/runbooks/alerts.md#lastmilefilenotinforce',
+      'docs/runbooks/alerts.md#lastmilegatewayrestarting',
+      'docs/runbooks/alerts.md#lastmilehistorymissing',
+      'docs/runbooks/alerts.md#lastmilekeypoollow',
+      'docs/runbooks/alerts.md#lastmilekeysshort',
+      'docs/runbooks/alerts.md#lastmilekeyusedaroundbroker',
+      'docs/runbooks/alerts.md#lastmilelogunsigned',
+      'docs/runbooks/alerts.md#lastmilemaylosespends',
+      'docs/runbooks/alerts.md#lastmilememberabsent',
+      'docs/runbooks/alerts.md#lastmilenoticeslost',
+      'docs/runbooks/alerts.md#lastmilenotserving',
+      'docs/runbooks/alerts.md#lastmilepartneedsattention',
+      'docs/runbooks/alerts.md#lastmilepeersilent',
+      'docs/runbooks/alerts.md#lastmileremovedbrokerwrites',
+      'docs/runbooks/alerts.md#lastmileretentionstuck',
+      'docs/runbooks/alerts.md#lastmilerotationstopped',
+      'docs/runbooks/alerts.md#lastmileschedulestalled',
+      'docs/runbooks/alerts.md#lastmilesinkbehind',
+      'docs/runbooks/alerts.md#lastmiletokenmarked',
+      'docs/runbooks/alerts.md#lastmileversionstillread',
+      'docs/runbooks/alerts.md#lastmileviewold',
+      'docs/runbooks/alerts.md#lastmilewitnessproblem',
+    ],
+    changelog: 'alerts.yaml',
+  },
+];
 
 export function matches(pattern: string, item: string): boolean {
   return new RegExp(`^${pattern.split('*').map(RegExp.escape).join('.*')}$`).test(item);
