@@ -13,7 +13,6 @@ import { WORKLOAD } from '../runner/connections.ts';
 import { commandsOf } from '../runner/runner.ts';
 import { OUT } from '../shared/common-options.ts';
 import type { CliContext } from '../shared/context.ts';
-import { deniedAs } from '../shared/denied-request.ts';
 import { untriedAdvice } from '../shared/untried-versions.ts';
 import { rejectUnusedOptions } from '../shared/unused-options.ts';
 
@@ -70,7 +69,7 @@ export function addMac(program: Command, context: CliContext): void {
       }
       const verified = await callWithApproval(context, flags, (options) =>
         client.verifyMac({ ...input, mac }, options),
-      ).catch(deniedAs({ operation: 'verify-mac' }));
+      );
       return { verified };
     },
     data: ({ made }, { flags }) => made && encodeResult(context, made.mac, flags.encoding, flags.out),

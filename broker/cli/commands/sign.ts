@@ -17,7 +17,6 @@ import { commandsOf } from '../runner/runner.ts';
 import { OUT } from '../shared/common-options.ts';
 import { type ConnectionFlags, withWorkloadClient } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
-import { deniedAs } from '../shared/denied-request.ts';
 import type { FlagsOf } from '../shared/options.ts';
 import { inTrace } from '../shared/tracing.ts';
 
@@ -107,9 +106,7 @@ async function signWithProof(
   // Fetching a proof can repeat the request, which must then have the same idempotency key.
   const request = flags.proof === undefined ? flags : { requestId: randomUUID(), ...flags };
   const sign = (): Promise<Signed> =>
-    callWithApproval(context, request, (options) => client.sign(input, options)).catch(
-      deniedAs({ algorithm }),
-    );
+    callWithApproval(context, request, (options) => client.sign(input, options));
   let signed = await sign();
   if (flags.proof === undefined) return { algorithm, signed };
   try {

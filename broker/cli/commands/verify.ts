@@ -15,7 +15,6 @@ import { ANSWER, type Answer } from '../runner/answer.ts';
 import { onDemand, WORKLOAD } from '../runner/connections.ts';
 import { commandsOf } from '../runner/runner.ts';
 import type { CliContext } from '../shared/context.ts';
-import { deniedAs } from '../shared/denied-request.ts';
 import type { FlagsOf } from '../shared/options.ts';
 import { untriedAdvice } from '../shared/untried-versions.ts';
 import { rejectConnectionOptions, rejectUnusedOptions } from '../shared/unused-options.ts';
@@ -127,20 +126,18 @@ async function verifyOnline(
 ): Promise<Answer> {
   const algorithm = await soleAlgorithm(client, key, flags.keyVersion, flags.algorithm);
   const content = await signedContent(openInput(context, file), algorithm, flags.digest === true);
-  const verified = await client
-    .verify(
-      {
-        key,
-        ...optionalVersion(flags.keyVersion),
-        // Older versions may have other algorithms than the one that was looked up.
-        ...(flags.algorithm === undefined ? {} : { algorithm }),
-        ...content,
-        signature,
-        signatureFormat: flags.der === true ? 'der' : 'raw',
-      },
-      { context: contextOf(flags) },
-    )
-    .catch(deniedAs({ ...contextOf(flags) }));
+  const verified = await client.verify(
+    {
+      key,
+      ...optionalVersion(flags.keyVersion),
+      // Older versions may have other algorithms than the one that was looked up.
+      ...(flags.algorithm === undefined ? {} : { algorithm }),
+      ...content,
+      signature,
+      signatureFormat: flags.der === true ? 'der' : 'raw',
+    },
+    { context: contextOf(flags) },
+  );
   return {
     json: { key, ...verified },
     text: () => (verified.valid ? `valid, by ${key} version ${verified.version}\n` : ''),
