@@ -49,6 +49,6 @@ it("`audit find` knows each JWT, and the manual's search finds no free retry", a
     await site.as('operator').run(`audit find --signature ${site.write('found.jwt', jwt)}`);
   }
   site.env['LASTMILE_AS'] = 'operator';
-  const search = site.guide('docs/reference/older-releases.md').take('Find free retries');
+  const search = site.guide('docs/guides/upgrade.md').take('Find free retries');
   expect(await site.run(search)).toBe('');
 });
