@@ -242,5 +242,5 @@ function leftoverAlarm(
     },
   ];
   if (byHand === undefined) return alarm('leftover-not-removed', { about, summary, remedy });
-  return alarm('leftover-may-be-used', { about, summary, remedy, warning: `${summary}; ${byHand}` });
+  return alarm('leftover-may-be-used', { about, summary, remedy });
 }

@@ -5,6 +5,7 @@ import type { Alarm } from '../common/alarms/alarm.ts';
 import { formatAddress } from '../common/config/values.ts';
 import { CliError, EXIT } from '../common/errors/cli-error.ts';
 import { createLog, type Log, withMinimumLevel } from '../common/telemetry/log.ts';
+import { logAlarm } from '../common/telemetry/log-alarm.ts';
 import { messageOf } from '../common/unknown.ts';
 import { type LastmileConfig, loadOwnConfig } from './config/config.ts';
 import { MetricsListener } from './metrics-listener.ts';
@@ -179,7 +180,7 @@ function reloadFiles(core: Core, log: Log): void {
     .reload('SIGHUP')
     .catch((error: unknown) => log('error', 'configuration not reloaded', { error: String(error) }));
   core.files.alarms().then(
-    (alarms) => alarms.forEach(({ warning }) => void log('warn', warning)),
+    (alarms) => alarms.forEach((one) => void logAlarm(log, one)),
     (error: unknown) => log('error', 'files cannot be compared', { error: String(error) }),
   );
 }

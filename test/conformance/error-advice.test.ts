@@ -45,10 +45,6 @@ const BARE_OPTIONS: Readonly<Record<string, string>> = {
   'broker/server/backup/series.ts': '--keep',
   // An option to omit. Every command that queries a running broker has it.
   'broker/audit/history/gap-search.ts': '--control',
-  // Released `warnings`. The alarm's remedy has the command.
-  'broker/server/status/destructions.ts': '--despite-gaps --despite-reads',
-  'broker/server/recovery/missing-history.ts': '--nothing-lost',
-  'broker/server/status/absence-alarms.ts': '--nothing-lost',
 };
 
 /** Returns the statements that raise a reason which has no next step of its own, and give no cause. */

@@ -29,9 +29,10 @@ describe.runIf(IS_ROOT)('replacing the only HSM under systemd (needs root)', { t
   const workerUsers = async (): Promise<number[]> =>
     (await status()).processes.filter(({ role }) => role.startsWith('token')).map(({ uid }) => uid);
 
-  /** Some warnings list the tokens. */
+  /** Some alarms list the tokens, and others stand once for each. */
   async function warnings(): Promise<string[]> {
-    return (await status()).warnings.map((text: string) => text.replaceAll(/\b[abc]\b/g, '_'));
+    const summaries = (await status()).alarms.map(({ summary }) => summary.replaceAll(/\b[abc]\b/g, '_'));
+    return [...new Set<string>(summaries)];
   }
 
   function edit(change: (configuration: Document) => void): void {

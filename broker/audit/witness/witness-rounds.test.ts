@@ -283,7 +283,7 @@ test('witnesses that have never cosigned are a fault, and not the risk of having
   expect(rounds.alarms()).toMatchObject([
     {
       id: 'witness-quorum-missing',
-      warning: 'log is not witnessed: it proves nothing against the holder of its key',
+      summary: 'log is not witnessed: it proves nothing against the holder of its key',
     },
   ]);
 });

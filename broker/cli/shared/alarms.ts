@@ -1,6 +1,5 @@
 /** Reads the alarms from a broker's status, and gives the verdict that `status` and the console share. */
 
-import { inPlainWords } from '../../audit/tlog/reconciled/record.ts';
 import { incidentsOf } from '../../common/alarms/causes.ts';
 import { type AlarmKind, SEVERITIES } from '../../common/alarms/kinds/kind.ts';
 import { ALARM_KINDS } from '../../common/alarms/kinds/table.ts';
@@ -27,7 +26,7 @@ export function alarmsIn({ alarms, warnings }: Pick<Status, 'alarms' | 'warnings
     id: '',
     severity: 'warning',
     about: [],
-    summary: inPlainWords(warning),
+    summary: warning,
     remedy: [],
     needsPerson: true,
     accepted: '',

@@ -3,6 +3,7 @@
 import { SEVERITIES, type Severity } from './kinds/kind.ts';
 import { ALARM_KINDS, type AlarmId } from './kinds/table.ts';
 import type { Remedy } from './remedy.ts';
+import { stepText } from './remedy-text.ts';
 
 export interface Alarm {
   readonly id: AlarmId;
@@ -12,10 +13,6 @@ export interface Alarm {
   /** One sentence that says what is wrong and what follows from it. It has no advice and no final period. */
   readonly summary: string;
   readonly remedy: Remedy;
-  /** Its text in `warnings`, which programs match. Several alarms may share one. Empty if it has none. */
-  readonly warning: string;
-  /** The `warning` of another record about the same cause, which was folded into this one. */
-  readonly foldedWarning?: string;
   /** How many things it stands for, if a metric counts them and `about` does not list each. */
   readonly count?: number;
   /** The reason for which the configuration accepts this standing risk. */
@@ -48,16 +45,16 @@ export interface StoredMark {
   readonly why: string;
 }
 
-interface AlarmFacts extends Pick<Alarm, 'summary' | 'remedy'>, Partial<Pick<Alarm, 'about' | 'warning'>> {
+interface AlarmFacts extends Pick<Alarm, 'summary' | 'remedy'>, Partial<Pick<Alarm, 'about'>> {
   readonly place?: Alarm['place'] | undefined;
   readonly follows?: Alarm['follows'] | undefined;
   readonly member?: Alarm['member'] | undefined;
 }
 
 export function alarm(id: AlarmId, facts: AlarmFacts): Alarm {
-  const { about = [], summary, remedy, warning = summary, place, follows, member } = facts;
+  const { about = [], summary, remedy, place, follows, member } = facts;
   const links = { ...(place && { place }), ...(follows && { follows }), ...(member && { member }) };
-  return { id, severity: ALARM_KINDS[id].severity, about, summary, remedy, warning, ...links };
+  return { id, severity: ALARM_KINDS[id].severity, about, summary, remedy, ...links };
 }
 
 export function needsPerson({ severity, accepted }: Alarm): boolean {
@@ -73,8 +70,12 @@ function rankOf({ severity, accepted }: Alarm): number {
   return accepted === undefined ? SEVERITIES.indexOf(severity) : SEVERITIES.length;
 }
 
-/** Returns the texts for a `warnings` field or the operational log. */
+/** Returns the summary and the remedy in one line, for answers and messages that have only a text. */
+export function alarmText({ summary, remedy }: Alarm): string {
+  return [summary, ...remedy.map(stepText)].join('; ');
+}
+
+/** Returns the texts for a `warnings` field. */
 export function warningsOf(alarms: readonly Alarm[]): string[] {
-  const all = alarms.flatMap(({ warning, foldedWarning = '' }) => [foldedWarning, warning]);
-  return [...new Set(all)].filter((warning) => warning !== '');
+  return [...new Set(alarms.map(alarmText))];
 }

@@ -42,10 +42,7 @@ function actionOf({ command, untilMs, page }: AnyStep): string {
   return '';
 }
 
-/**
- * Returns the metadata that gives an operator's error its `next:` line. It serves a message that `warnings` may quote,
- * and that therefore keeps its released wording. It has names, so it must not reach a workload.
- */
+/** Returns the metadata that gives an operator's error its `next:` line. It has names, so it must not reach a workload. */
 export function remedyMetadata(steps: readonly AnyStep[]): Record<string, string> {
   return steps.length === 0 ? {} : { remedy: steps.map(stepText).join('; ') };
 }

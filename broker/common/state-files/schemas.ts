@@ -1,7 +1,7 @@
 /** Defines the content of the state directory's JSON files. Each schema accepts what any release has written. */
 
 import { z } from 'zod';
-import { alarm } from '../alarms/alarm.ts';
+import { type Alarm, alarm } from '../alarms/alarm.ts';
 import { ALARM_KINDS, type AlarmId } from '../alarms/kinds/table.ts';
 import type { Remedy } from '../alarms/remedy.ts';
 import { LOG_MARK } from '../log-mark.ts';
@@ -19,13 +19,26 @@ const ALARM = z
     id: z.custom<AlarmId>((id) => Object.hasOwn(ALARM_KINDS, String(id))),
     about: z.array(z.string()),
     summary: z.string(),
-    warning: z.string(),
     remedy: z.custom<Remedy>((steps) => STEPS.safeParse(steps).success),
     marks: z.array(MARK).optional(),
   })
   .transform(({ id, marks, ...facts }) => ({ ...alarm(id, facts), ...(marks && { marks }) }));
+/** An alarm whose ID this build lacks. It is skipped, so that a rollback or an upgrade keeps the others. */
+const UNKNOWN_ALARM = z.object({ id: z.string().refine((id) => !Object.hasOwn(ALARM_KINDS, id)) });
 /** By source. */
-export const ALARMS = z.record(z.string(), z.array(ALARM));
+export const ALARMS = z.record(
+  z.string(),
+  z.array(z.union([ALARM, UNKNOWN_ALARM])).transform((all) => all.filter((one) => 'summary' in one)),
+);
+
+/** Adds `warning` to each alarm, because release 0.9.0 requires it after a rollback. */
+export function alarmsFileText(bySource: Readonly<Record<string, readonly Alarm[]>>): string {
+  const sources = Object.entries(bySource).map(([source, alarms]) => [
+    source,
+    alarms.map((one) => ({ ...one, warning: one.summary })),
+  ]);
+  return JSON.stringify(Object.fromEntries(sources));
+}
 
 const SIGHTING = z.looseObject({
   notBefore: z.number(),

@@ -87,7 +87,7 @@ export interface MetricSources {
   readonly disks: () => Promise<readonly DiskMetrics[]>;
   /** By kind of file: true if the file on disk differs from the version that the broker uses. */
   readonly filesNotInForce: () => Promise<Readonly<Record<string, boolean>>>;
-  /** The number of `status` warnings, by component. */
+  /** The number of alarms, by component. */
   readonly problems: () => Readonly<Record<string, number>>;
   readonly freezes: () => Readonly<Record<string, number>>;
   readonly stalledSchedule: () => number;
@@ -419,8 +419,10 @@ export function metricTable(sources: MetricSources): readonly Metric[] {
     "Alarms that are no effect of another, by ID and their effects' worst severity; `member` marks one that happens at another member",
     async () => countCauses(await sources.alarms()),
   );
-  gauge('lastmile.problems', 'Warnings in the status report, by component', () =>
-    labelled('part', sources.problems()),
+  gauge(
+    'lastmile.problems',
+    'Alarms of the clock, egress, identity, the log key, publication and rotation plans',
+    () => labelled('part', sources.problems()),
   );
   gauge('lastmile.freezes', 'Active freezes, by kind', () => labelled('kind', sources.freezes()));
   gauge(

@@ -2,7 +2,7 @@
 
 import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
 import type { Step } from '../../common/alarms/remedy.ts';
-import { lastmile, lastmileLine } from '../../common/command-hint.ts';
+import { lastmileLine } from '../../common/command-hint.ts';
 import { COPIED_CREDENTIAL } from '../anomaly/signals.ts';
 import type { AnomalyDetectionConfig } from './config.ts';
 import { formatFindingId } from './finding-id.ts';
@@ -41,10 +41,6 @@ export function anomalyAlarms(monitor: AnomalyMonitor, settings: AnomalyDetectio
   return found;
 }
 
-function countText(origin: string, open: number, alerts: number): string {
-  return `open anomaly findings on ${origin}: ${open} (alerts: ${alerts})`;
-}
-
 function alarmIdOf({ signal, severity }: FindingRecord): FindingAlarmId {
   if (signal === COPIED_CREDENTIAL) return 'credential-copied';
   if (signal === 'canary') return 'canary-requested';
@@ -53,8 +49,6 @@ function alarmIdOf({ signal, severity }: FindingRecord): FindingAlarmId {
 
 function findingAlarms(monitor: AnomalyMonitor): Alarm[] {
   const open = monitor.openFindings();
-  const alerts = open.filter(({ severity }) => severity === 'alert').length;
-  const warning = `${countText('this broker', open.length, alerts)}; see ${lastmile`findings list`}`;
   return [...Map.groupBy(open, alarmIdOf)].map(([id, findings]) => {
     const about = findings.map((finding) => finding.id);
     const named = about.slice(0, NAMED_FINDINGS).map((one) => formatFindingId(one, monitor.sharing?.origin));
@@ -62,7 +56,6 @@ function findingAlarms(monitor: AnomalyMonitor): Alarm[] {
     return alarm(id, {
       about,
       summary,
-      warning,
       remedy: [reviewStep(named), ...responseSteps(id, named)],
     });
   });
@@ -97,12 +90,11 @@ function responseSteps(id: FindingAlarmId, findings: readonly string[]): Step[] 
 function memberAlarms({ sharing }: AnomalyMonitor): Alarm[] {
   const members = sharing?.summaries().filter(({ open }) => open > 0) ?? [];
   return members.map(({ origin, open, alerts }) => {
-    const summary = `cluster: ${countText(origin, open, alerts)}`;
+    const summary = `cluster: open anomaly findings on ${origin}: ${open} (alerts: ${alerts})`;
     return alarm('anomalies-on-member', {
       about: [origin],
       member: origin,
       summary,
-      warning: `${summary}; see ${lastmile`findings list`}`,
       remedy: [
         { command: lastmileLine`findings list`, note: 'review them' },
         { page: CLUSTER_PAGE, note: `acknowledge them at ${origin}` },
@@ -117,7 +109,7 @@ function baselineAlarms(monitor: AnomalyMonitor, { signals }: AnomalyDetectionCo
   if (sharing === undefined || !Object.values(actions).includes('freeze')) return [];
   return sharing.unread().map(({ origin, isLive }) => {
     const summary = `only canaries freeze workloads until ${origin} has shared its anomaly baselines`;
-    const facts = { about: [origin], summary, warning: `${summary}: start or upgrade it` };
+    const facts = { about: [origin], summary };
     const untilMs = isLive ? monitor.baselinesDueAt(origin) : undefined;
     if (untilMs !== undefined) return alarm('anomaly-baselines-loading', { ...facts, remedy: [{ untilMs }] });
     return alarm('anomaly-baselines-unshared', {

@@ -3,12 +3,12 @@
 import {
   BROKER_BYPASS,
   describeFinding,
-  inPlainWords,
+  describeUnobserved,
   WORKER_FAULTS,
 } from '../../audit/tlog/reconciled/record.ts';
-import { type Alarm, alarm, warningsOf } from '../../common/alarms/alarm.ts';
+import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
 import type { Remedy, Step } from '../../common/alarms/remedy.ts';
-import { lastmile, lastmileLine } from '../../common/command-hint.ts';
+import { lastmileLine } from '../../common/command-hint.ts';
 import type { Reconciler } from './reconciler.ts';
 import type { Finding } from './records.ts';
 import type { TokenAccount } from './token-account.ts';
@@ -24,9 +24,9 @@ export function findingText({ kind, count, token, key, ckaId }: Finding): string
   return describeFinding(kind, count, token, key?.id ?? ckaId);
 }
 
-/** Returns the reasons why a bypass could go undetected, with at most one for each token's count. */
+/** Returns the reasons why a bypass could go undetected. */
 export function problemsOf(reconciler: Reconciler): readonly string[] {
-  return warningsOf(problemAlarms(reconciler));
+  return problemAlarms(reconciler).map(({ summary }) => summary);
 }
 
 export function reconciliationAlarms(reconciler: Reconciler): Alarm[] {
@@ -40,15 +40,8 @@ export function reconciliationAlarms(reconciler: Reconciler): Alarm[] {
 export function unobservedAlarms(
   tokens: readonly { readonly name: string; readonly remedy: Remedy }[],
 ): Alarm[] {
-  const text = (names: string): string => `${BROKER_BYPASS}: not observable on token ${names}`;
-  const all = tokens.map(({ name }) => name).join(', ');
   return tokens.map(({ name, remedy }) =>
-    alarm('token-without-usage-log', {
-      about: [name],
-      summary: inPlainWords(text(name)),
-      warning: text(all),
-      remedy,
-    }),
+    alarm('token-without-usage-log', { about: [name], summary: describeUnobserved(name), remedy }),
   );
 }
 
@@ -58,7 +51,6 @@ export function sharedCountAlarm(token: string): Alarm {
   return alarm('usage-count-shared', {
     about: [token],
     summary,
-    warning: `${summary}; if it does not count their uses, set \`without_other_brokers: true\``,
     remedy: [
       {
         setting: `${setting}.log`,
@@ -76,10 +68,6 @@ export function sharedCountAlarm(token: string): Alarm {
   });
 }
 
-function worded(warning: string): Pick<Alarm, 'summary' | 'warning'> {
-  return { summary: inPlainWords(warning), warning };
-}
-
 function acknowledge(token: string, when: string): Step {
   return { command: lastmileLine`audit acknowledge ${token} --reason '…'`, when };
 }
@@ -91,8 +79,7 @@ function findingAlarms(findings: readonly Finding[]): Alarm[] {
   const shown = new Set<string>();
   for (const finding of findings) {
     const group = `${finding.serial} ${finding.kind}`;
-    if (found.length < SHOWN_FINDINGS) found.push(findingAlarm(finding));
-    else if (!shown.has(group)) found.push({ ...findingAlarm(finding), warning: '' });
+    if (found.length < SHOWN_FINDINGS || !shown.has(group)) found.push(findingAlarm(finding));
     shown.add(group);
   }
   const about = [...new Set(findings.map(({ token }) => token))];
@@ -100,7 +87,6 @@ function findingAlarms(findings: readonly Finding[]): Alarm[] {
   const total = alarm('reconciliation-findings-open', {
     about,
     summary,
-    warning: `${summary}; ${lastmile`audit reconcile`} lists them`,
     remedy: [
       { command: lastmileLine`audit reconcile`, note: 'list them' },
       ...about.map((token) => acknowledge(token, EXPLAINED)),
@@ -111,7 +97,7 @@ function findingAlarms(findings: readonly Finding[]): Alarm[] {
 
 function findingAlarm(finding: Finding): Alarm {
   const { kind, token } = finding;
-  const facts = { about: [token], ...worded(findingText(finding)) };
+  const facts = { about: [token], summary: findingText(finding) };
   const respond: Step = {
     page: 'docs/guides/reconcile.md#respond-to-a-finding',
     note: `take the action for \`${kind}\``,
@@ -133,7 +119,7 @@ function problemAlarms({ accounts, silent, lostState, isOverdue }: Reconciler): 
     found.push(
       alarm('reconciliation-worker-silent', {
         about: [name],
-        ...worded(`${WORKER_FAULTS}: the worker of token ${name} did not report its counters`),
+        summary: `${WORKER_FAULTS}: the worker of token ${name} did not report its counters`,
         remedy: [COMPARE_AGAIN, { page: 'docs/runbooks/hsm-down.md', when: 'the worker stays silent' }],
       }),
     );
@@ -144,7 +130,7 @@ function problemAlarms({ accounts, silent, lostState, isOverdue }: Reconciler): 
         summary: `reconciliation could not resume from its last record: ${lostState}`,
         remedy: [
           {
-            command: lastmileLine`audit list --operation reconcile-finding`,
+            command: lastmileLine`audit query --operation reconcile-finding`,
             note: 'list the earlier findings',
           },
           { page: INCOMPLETE, note: 'check the audit log' },
@@ -164,15 +150,14 @@ function problemAlarms({ accounts, silent, lostState, isOverdue }: Reconciler): 
   return found;
 }
 
-function countAlarms({ name, problem, readProblem, gap, shortfall }: TokenAccount): Alarm[] {
+function countAlarms({ name, readProblem, gap, shortfall }: TokenAccount): Alarm[] {
   const prefix = `${BROKER_BYPASS}: token ${name}: `;
-  const shared = { about: [name], warning: `${prefix}${problem}` };
   const found: Alarm[] = [];
   if (readProblem !== undefined) {
     found.push(
       alarm('usage-count-unreadable', {
-        ...shared,
-        summary: inPlainWords(prefix + readProblem),
+        about: [name],
+        summary: prefix + readProblem,
         remedy: [
           { page: INCOMPLETE, note: 'make the count readable, or repair its collector' },
           COMPARE_AGAIN,
@@ -183,8 +168,8 @@ function countAlarms({ name, problem, readProblem, gap, shortfall }: TokenAccoun
   if (gap !== undefined) {
     found.push(
       alarm('usage-count-gap', {
-        ...shared,
-        summary: inPlainWords(prefix + gap),
+        about: [name],
+        summary: prefix + gap,
         remedy: [
           { page: INCOMPLETE, note: 'find the cause of the gap' },
           acknowledge(name, 'you know the cause'),
@@ -195,8 +180,8 @@ function countAlarms({ name, problem, readProblem, gap, shortfall }: TokenAccoun
   if (shortfall !== undefined) {
     found.push(
       alarm('usage-count-short', {
-        ...shared,
-        summary: inPlainWords(prefix + shortfall),
+        about: [name],
+        summary: prefix + shortfall,
         remedy: [
           { page: INCOMPLETE, note: 'repair the log collector, or raise `delay`' },
           COMPARE_AGAIN,

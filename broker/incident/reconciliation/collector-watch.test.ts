@@ -39,12 +39,13 @@ function use(count = 1, ckaId = '00aa'): void {
   account.meter.of(ckaId).done += count;
 }
 
-/** Returns the findings and the problem after one reading. */
+/** Returns the findings and the problems after one reading. */
 async function read(): Promise<string[]> {
   const reading = { pause: () => () => undefined, isAlone: () => true, isOnDemand: false };
   await account.compareToken({ name: 'a', log: path, delayMs: 0 }, reading);
   const findings = account.findings.map(({ kind, ckaId, count }) => `${kind} ${ckaId} ${count}`);
-  return [...findings, account.problem ?? []].flat();
+  const problems = [account.readProblem, account.gap, account.shortfall];
+  return [...findings, ...problems.filter((problem) => problem !== undefined)];
 }
 
 /** Like a round of the reconciler, which reads again after the next heartbeat. */
@@ -226,7 +227,7 @@ it('ignores the uses of a key of another type with the same ID', async () => {
 
 it('reports an idle key whose ID is too long for the log, until it is destroyed', async () => {
   versions.push(versionOf('00bb01'));
-  expect(await round()).toEqual([expect.stringMatching(/^not observable .* 00bb01#1$/)]);
+  expect(await round()).toEqual([expect.stringMatching(/^cannot be detected .* 00bb01#1$/)]);
   versions[1].state = 'destroyed';
   expect(await round()).toEqual([]);
 });
@@ -237,5 +238,5 @@ it('reports a key that the log names by another ID, even after an acknowledgemen
   logged('00cc sign-ecdsa');
   await round();
   account.acknowledge();
-  expect(await round()).toEqual([expect.stringMatching(/^not observable .* 00bb#1$/)]);
+  expect(await round()).toEqual([expect.stringMatching(/^cannot be detected .* 00bb#1$/)]);
 });

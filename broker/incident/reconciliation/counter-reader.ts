@@ -91,7 +91,7 @@ export class CounterReader {
     const without = [...uncounted].flatMap(([ckaId, isAbsent]) => this.#noteUncounted(ckaId, isAbsent));
     if (without.length > 0 && uncounted.size === asked) throw new Error('no key has that counter');
     if (without.length === 0) return undefined;
-    return `not observable for keys without a counter: ${without.length}, such as ${without[0]}`;
+    return `cannot be detected for keys without a counter: ${without.length}, such as ${without[0]}`;
   }
 
   /** Returns the version's id if it should have had a counter, and nothing if it is rightly absent. */

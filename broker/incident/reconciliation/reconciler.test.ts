@@ -232,7 +232,10 @@ describe("reconciliation with the HSM's own usage log", () => {
     await broker.use('');
     expect(await round()).toEqual([expect.stringContaining('lacks 1 of the broker’s own calls')]);
     renameSync(file, `${file}.away`);
-    expect(await round()).toEqual([expect.stringContaining('cannot be read: ENOENT')]);
+    expect(await round()).toEqual([
+      expect.stringContaining('cannot be read: ENOENT'),
+      expect.stringContaining('lacks 1'),
+    ]);
     await restart('in order', () => renameSync(`${file}.away`, file));
     tokenLogs();
     expect(await round()).toEqual([]);
@@ -281,7 +284,7 @@ it('reports a usage counter that decreased, and keys without a counter', async (
   counts = [{ name: 'a', counter: 0x8000_0101, delayMs: 0 }];
   expect(await round()).toEqual([expect.stringContaining('no key has that counter')]);
   broker.worker.counters = { aa: 7 };
-  expect(await round()).toEqual([expect.stringMatching(/not observable .* ff#1/)]);
+  expect(await round()).toEqual([expect.stringMatching(/cannot be detected .* ff#1/)]);
   broker.worker.counters = { aa: 6, ff: 1 };
   expect(await round()).toEqual(['count-broken aa 1']);
 });
@@ -352,7 +355,7 @@ describe('counters from a NetHSM', () => {
   it('expects no counter of a destroyed version only if the token says that it is absent', async () => {
     delete broker.worker.counters['aa'];
     broker.worker.absent = ['aa'];
-    const unobserved = [expect.stringMatching(/not observable .* aa#1/)];
+    const unobserved = [expect.stringMatching(/cannot be detected .* aa#1/)];
     expect(await round()).toEqual(unobserved);
     versions[0] = versionOf(KEY, { state: 'destroyed' });
     broker.worker.absent = [];
@@ -426,17 +429,16 @@ describe('reconciliation alarms', () => {
     tokenLogs('garbled\n');
     await expectAlarm('reconciliation-mismatch', await afterRound());
     expect(alarms()).toHaveLength(7);
-    expect(warningsOf(alarms()).slice(5)).toEqual([
-      'open reconciliation findings: 51; `lastmile audit reconcile` lists them',
-    ]);
+    expect(alarms().at(-1).summary).toBe('open reconciliation findings: 51');
   });
 
-  it('gives an unreadable count and a short count their own remedies, and one warning', async () => {
+  it('gives an unreadable count and a short count their own remedies', async () => {
     await broker.use('');
     await round();
     renameSync(file, `${file}.away`);
     expect(warningsOf(await afterRound())).toEqual([
-      expect.stringMatching(/cannot be read.*; its count lacks/),
+      expect.stringContaining('cannot be read'),
+      expect.stringContaining('its count lacks'),
     ]);
     await expectRemedy('usage-count-unreadable', afterRound, () => renameSync(`${file}.away`, file));
     await expectRemedy('usage-count-short', afterRound, () => tokenLogs());

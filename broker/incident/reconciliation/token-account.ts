@@ -152,11 +152,6 @@ export class TokenAccount {
     return this.#collector.isBehind(at);
   }
 
-  /** The reason why a broker bypass could go undetected despite the token's count, if any. */
-  get problem(): string | undefined {
-    return joined(this.#readProblem, this.gap, this.shortfall);
-  }
-
   /** Describes the unacknowledged gaps in the token's count, if any. */
   get gap(): string | undefined {
     return describeGaps(this.#gaps.open);
@@ -287,7 +282,7 @@ export class TokenAccount {
       .filter(([ckaId, { state }]) => !isDestroyedOrDestroying(state) && this.#collector.isUnobserved(ckaId))
       .map(([, { id }]) => id);
     if (keys.length === 0) return undefined;
-    return `not observable for keys that its log does not name by their CKA_ID: ${keys.length}, such as ${keys[0]}`;
+    return `cannot be detected for keys that its log does not name by their CKA_ID: ${keys.length}, such as ${keys[0]}`;
   }
 
   async #readCounters(source: CounterSource, delayMs: number, reading: Reading): Promise<void> {

@@ -15,7 +15,6 @@ type Group<Task> = readonly [Task, ...Task[]];
 interface Wording<Task> {
   /** Describes the tasks that have one cause. */
   readonly summary: (tasks: Group<Task>) => string;
-  readonly warning: string;
   /** Shows more about the tasks. */
   readonly details?: Step;
 }
@@ -23,7 +22,7 @@ interface Wording<Task> {
 export function blockerAlarms<Task extends BlockedTask>(
   tasks: readonly Task[],
   now: number,
-  { summary, warning, details }: Wording<Task>,
+  { summary, details }: Wording<Task>,
 ): Alarm[] {
   return [...Map.groupBy(tasks, ({ blocker }) => blocker.id)].flatMap(([id, [first, ...others]]) => {
     if (first === undefined) return [];
@@ -33,7 +32,6 @@ export function blockerAlarms<Task extends BlockedTask>(
       about: group.map(({ subject }) => subject).filter((subject) => subject !== ''),
       summary: summary(group),
       remedy: details === undefined ? remedy : [...remedy, details],
-      warning,
       follows: suspectsOf(group),
       member: first.blocker.reportedBy,
     });

@@ -230,7 +230,9 @@ describe('the published JWKS', () => {
     policy = published({ verifiers: [{ audience: 'bank', algorithms: ['EdDSA'] }] });
     await changeTo(key('pay/jwt#1'));
     await expectAlarm('verifier-algorithm-mismatch', publication.alarms());
-    expect(warningsOf(publication.alarms())).toEqual(['pay/jwt signs ES256, and bank accepts Ed25519']);
+    expect(publication.alarms()).toMatchObject([
+      { summary: 'pay/jwt signs ES256, and bank accepts Ed25519' },
+    ]);
   });
 });
 

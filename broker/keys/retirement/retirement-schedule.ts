@@ -73,10 +73,10 @@ export class RetirementSchedule implements AsyncDisposable {
   alarms(): Alarm[] {
     const { cluster, clock } = this.#options;
     const notes = cluster?.isLeader === false ? this.#leaderNotes() : this.#ownNotes();
-    return notes.flatMap(({ problem, blocker, keys = [''] }) => {
+    return notes.flatMap(({ blocker, keys = [''] }) => {
       if (blocker === undefined) return [];
       const tasks = keys.map((subject) => ({ subject, blocker }));
-      return blockerAlarms(tasks, clock.now(), { summary: () => blocker.fact, warning: problem });
+      return blockerAlarms(tasks, clock.now(), { summary: () => blocker.fact });
     });
   }
 

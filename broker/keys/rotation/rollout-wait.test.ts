@@ -66,10 +66,10 @@ beforeEach(async () => {
 afterEach(() => broker.close());
 
 describe('activating a key version that first needs a certificate or distribution', () => {
-  it('sends one notification that the new version needs a certificate, and warns which workload must confirm that it has one', async () => {
+  it('sends one notification that the new version needs a certificate, and warns that a workload must confirm that it has one', async () => {
     await admin('RotateKey');
     expect(warnings()).toMatch(
-      /version 2 needs a certificate.*keys csr.*sa\/api confirms.*keys confirm web\/tls@2/,
+      /version 2 needs a certificate.*confirmedBy.*keys csr.*keys confirm web\/tls@2/,
     );
     await expectRemedy('rotation-awaits-confirmation', alarms, ({ remedy }) =>
       broker.pass(remedy[0].untilMs - Date.now()),
@@ -178,7 +178,7 @@ describe('deactivating the old version after a rotation', () => {
     vi.spyOn(broker.rotating.rotations, 'replaceLost').mockResolvedValue();
     await admin('CompromiseKeyVersion', { version: 2 });
     await broker.pass(2 * MINUTE);
-    expect(warnings()).toMatch(/web\/tls#2 is compromised: .*keys rotation roll-back .*keys rotate /);
+    expect(warnings()).toMatch(/web\/tls#2 is compromised; .*keys rotation roll-back .*keys rotate /);
     await admin('RollBackRotation');
     await admin('RotateKey');
     expect(broker.states(key)).toEqual(['active', 'compromised', 'pre-activation']);

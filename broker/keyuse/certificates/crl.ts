@@ -6,12 +6,13 @@
  * key's CRL in place of another's.
  */
 
-import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
+import { type Alarm, alarm, alarmText } from '../../common/alarms/alarm.ts';
 import type { Step } from '../../common/alarms/remedy.ts';
-import { lastmile, lastmileLine } from '../../common/command-hint.ts';
+import { lastmileLine } from '../../common/command-hint.ts';
 import { isDiskFull } from '../../common/errors/disk-full.ts';
 import { isFutureDated, pruningTime, type ScheduleClock } from '../../common/schedule-clock.ts';
 import type { Log } from '../../common/telemetry/log.ts';
+import { logAlarm } from '../../common/telemetry/log-alarm.ts';
 import { messageOf } from '../../common/unknown.ts';
 import { requireCapability } from '../../state/capabilities/members.ts';
 import type { Cluster } from '../../state/cluster/cluster.ts';
@@ -96,7 +97,7 @@ export class Crl {
   }
 
   get problem(): string {
-    return this.alarm?.warning ?? '';
+    return this.alarm === undefined ? '' : alarmText(this.alarm);
   }
 
   /** Undefined if there is no CRL, it has expired, or its key is compromised and so could sign any CRL. */
@@ -152,7 +153,7 @@ export class Crl {
       this.#retryAt = clock.now() + RETRY_MS;
       found = this.#signingAlarm(messageOf(error));
     }
-    if (found !== undefined && found.warning !== this.problem) log('warn', found.warning);
+    if (found !== undefined && found.summary !== this.alarm?.summary) logAlarm(log, found);
     this.alarm = found;
   }
 
@@ -188,7 +189,6 @@ export class Crl {
         about: [this.#id],
         summary,
         remedy,
-        warning: `${summary}: ${note}`,
       });
     }
     if (cluster?.writeBlockedReason !== undefined) return this.#signingAlarm(cluster.writeBlockedReason);
@@ -312,7 +312,6 @@ export class Crl {
     return {
       ...unsigned,
       summary,
-      warning: `${summary}: renew them (${lastmile`certificates list --issuer ${id}`} lists them)`,
       remedy: [
         { command: lastmileLine`certificates list --issuer ${id}`, note: 'list them, and renew each' },
         ...steps,
@@ -329,7 +328,6 @@ export class Crl {
     return alarm('crl-issuer-compromised', {
       about: [id],
       summary,
-      warning: `${summary}: ${note}, and run ${lastmile`certificates revoke --issuer ${id} --reason-code cACompromise --reason '…'`}`,
       remedy: [
         { page: RUNBOOK, note },
         {

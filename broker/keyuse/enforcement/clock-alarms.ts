@@ -12,10 +12,9 @@ const CHECK_AND_ACCEPT: Remedy = [
   { command: ACCEPT, when: 'the system time is correct' },
 ];
 
-export function outvotedAlarm(summary: string, warning: string): Alarm {
+export function outvotedAlarm(summary: string): Alarm {
   return alarm('clock-outvoted', {
     summary,
-    warning,
     remedy: [
       {
         page: 'docs/runbooks/wrong-clock.md#in-a-cluster',
@@ -27,12 +26,12 @@ export function outvotedAlarm(summary: string, warning: string): Alarm {
 }
 
 /** @param adoptedAt the system time at which the broker adopts the step, if it may */
-export function steppedAlarm(summary: string, warning: string, adoptedAt: number | undefined): Alarm {
+export function steppedAlarm(summary: string, adoptedAt: number | undefined): Alarm {
   const remedy: [Step, ...Step[]] = [...CHECK_AND_ACCEPT];
   if (adoptedAt !== undefined) {
     remedy.push({ untilMs: adoptedAt, note: 'let the broker recover by itself after a steady minute' });
   }
-  return alarm('clock-stepped', { summary, warning, remedy });
+  return alarm('clock-stepped', { summary, remedy });
 }
 
 /** Returns at most one alarm, because each remedy leads to the next. */
@@ -48,10 +47,9 @@ export function uncertaintyAlarms(uncertaintyMs: number, unseenMs: number): Alar
   }
   if (uncertaintyMs > 0) {
     const summary = `the clock may be wrong by ${uncertaintyMs} ms: time windows are closed if the policy's maxDoubt is lower`;
-    const warning = `${summary}; if the system time is correct, run \`${ACCEPT}\``;
-    return [alarm('clock-uncertain', { summary, warning, remedy: CHECK_AND_ACCEPT })];
+    return [alarm('clock-uncertain', { summary, remedy: CHECK_AND_ACCEPT })];
   }
   if (unseenMs === 0) return [];
   const summary = `the clock shows ${formatSpan(unseenMs)} that the broker did not see pass, so destruction and pruning wait that much longer`;
-  return [alarm('clock-unseen-time', { summary, warning: '', remedy: CHECK_AND_ACCEPT })];
+  return [alarm('clock-unseen-time', { summary, remedy: CHECK_AND_ACCEPT })];
 }

@@ -320,17 +320,13 @@ export class BrokerClock {
 
   alarms(): Alarm[] {
     const uncertain = uncertaintyAlarms(this.uncertaintyMs(), this.unseenMs());
-    const warning = this.datingFailure()?.message;
-    if (warning === undefined) return uncertain;
+    if (this.datingFailure() === undefined) return uncertain;
     const offsetMs = this.offsetMs();
     if (this.#outvoted !== undefined) {
-      return [outvotedAlarm(describeOutvoted(this.#outvoted.byMs, offsetMs), warning)];
+      return [outvotedAlarm(describeOutvoted(this.#outvoted.byMs, offsetMs))];
     }
     const steadyAt = Math.ceil(this.#offsetMs + this.#driftMs + this.#jumpedAt + STEADY_MS);
-    return [
-      steppedAlarm(describeStep(offsetMs), warning, this.#isAdoptable() ? steadyAt : undefined),
-      ...uncertain,
-    ];
+    return [steppedAlarm(describeStep(offsetMs), this.#isAdoptable() ? steadyAt : undefined), ...uncertain];
   }
 
   observe(): void {

@@ -204,10 +204,11 @@ it('names every stopped line in a few alarms', async () => {
   const alarms = lineAlarms(monitor.failing());
   const { about } = await expectAlarm('renewal-stopped', alarms);
   expect(new Set(alarms.flatMap((one) => one.about)).size).toBe(1 + 8);
-  expect(warningsOf(alarms)[0]).toBe(
-    `a host of ${workload} has stopped renewing, and its certificate expires 2030-01-08T00:00:00.000Z: check its timer; if the host is gone, run \`lastmile freeze credential ${about[1]} --reason '…'\``,
+  expect(alarms[0].summary).toBe(
+    `a host of ${workload} has stopped renewing, and its certificate expires 2030-01-08T00:00:00.000Z`,
   );
-  expect(warningsOf(alarms).slice(5)).toEqual(['hosts that have stopped renewing: 8 in all']);
+  expect(warningsOf(alarms)[0]).toContain(`lastmile freeze credential ${about[1]} --reason '…'`);
+  expect(alarms.slice(5)).toMatchObject([{ summary: 'hosts that have stopped renewing: 8 in all' }]);
 });
 
 it('gives every member the same verdict, and refuses only a dismissal beside an older member', async () => {

@@ -21,9 +21,11 @@ test('the broker that records an absence audits it, and after a restart audits o
     await once(a, () => audit.of('log').length > 0);
   }
   expect(warningsOf(absenceAlarms(a.cluster.absences(), a.cluster.awaited()))).toEqual([
-    'cluster: c is absent since the database failover at 2026-01-01T00:00:00.000Z: its last freezes and other restrictions may be missing',
+    expect.stringContaining(
+      'cluster: c is absent since the database failover at 2026-01-01T00:00:00.000Z: its last freezes and other restrictions may be missing',
+    ),
     expect.stringMatching(
-      /^cluster: these wait for c: budgets, .*`lastmile cluster go-on --without c --reason '…'`$/,
+      /^cluster: these wait for c: budgets, .*`lastmile cluster go-on --without c --reason '…'`/,
     ),
   ]);
   await absences.end('c', [ABSENCE.epoch], { windows: [], dropped: ['freezes.remove'] });

@@ -99,7 +99,7 @@ test('the status says what continuing would exhaust, changes nothing, and is sil
   await expectAlarm('cluster-go-on-preview', await repairs().alarms());
   expect(warningsOf(await repairs().alarms())).toEqual([
     expect.stringMatching(
-      /would exhaust .*\(releases\).*guards \(settles\).*approvals \(1\).*pool keys \(1\); `--nothing-lost` .*synchronous/,
+      /would exhaust .*\(releases\).*guards \(settles\).*approvals \(1\).*pool keys \(1\); .*--nothing-lost` .*synchronous/,
     ),
   ]);
   expect(warningsOf(await repairs(null).alarms())).toEqual([expect.stringContaining('use another broker')]);

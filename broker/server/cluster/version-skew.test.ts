@@ -58,7 +58,7 @@ it('warns about a peer with a different build or configuration while it is runni
   await once(a, () => a.cluster.peers().every(({ isLive, reports }) => isLive && 'software' in reports));
   expect(warningsOf(own.alarms())).toEqual([
     expect.stringContaining(
-      'c differs from this broker in its build, `administrators`, the module of token 2:',
+      'c differs from this broker in its build, `administrators`, the module of token 2;',
     ),
   ]);
   await expectAlarm('cluster-members-differ', own.alarms());

@@ -61,7 +61,7 @@ export class VersionSkewMonitor implements AsyncDisposable {
     if (names.length === 0) return undefined;
     const summary = `${origin} differs from this broker in ${names.join(', ')}`;
     const note = 'finish the change on all brokers, or revert it';
-    const facts = { about: [origin], summary, warning: `${summary}: ${note}` };
+    const facts = { about: [origin], summary };
     const isOnlyRelease = names.every((name) => name in this.#release);
     const graceEnd = isOnlyRelease ? this.#releaseSkew.graceEnd(origin) : undefined;
     if (graceEnd === undefined) {

@@ -87,10 +87,10 @@ describe('issuer expiry in a certificate profile', () => {
     expect(await warnings(issuer, 59)).toEqual([]);
     const [soon] = await warnings(issuer, 61);
     expect(soon).toBe(
-      `the certificate profile \`web\`: the issuer's certificate of CN=Example root expires at ${iso(days(90))}, in 29 days: then nothing can be issued, and requests for the default lifetime are refused from ${iso(days(89))}; add a renewed one`,
+      `the certificate profile \`web\`: the issuer's certificate of CN=Example root expires at ${iso(days(90))}, in 29 days: then nothing can be issued, and requests for the default lifetime are refused from ${iso(days(89))}; edit \`certificateProfiles[web].issuer\` in the policy: add a renewed certificate`,
     );
     const [over] = await warnings(issuer, 91);
-    expect(over).toContain(`expired at ${iso(days(90))}: nothing can be issued until you add a renewed one`);
+    expect(over).toContain(`expired at ${iso(days(90))}: nothing can be issued;`);
   });
 
   it("warns before and after the issuer's remaining life is below the default certificate lifetime", async () => {
@@ -137,7 +137,7 @@ describe('issuer expiry in a certificate profile', () => {
   it('names the expired certificate if the issuer has several keys', async () => {
     const both = [certificate(0, 90), certificate(0, 400, next, 'Next')];
     expect(await warnings(both, 91)).toEqual([
-      expect.stringMatching(/of CN=Example root expired at .*: nothing can be issued with its key until/),
+      expect.stringMatching(/of CN=Example root expired at .*: nothing can be issued with its key;/),
     ]);
     expect(await warnings(both, 401)).toHaveLength(2);
   });
@@ -180,7 +180,7 @@ describe('an issuer with a key pair per token', () => {
       ),
     ]);
     expect(told).toBe(
-      'the certificate profile `web`: ca/workloads#1 is a different key on each of its tokens, and the issuer has certificates for 1 of the 3: the other tokens cannot issue; get a certificate for each key that `lastmile public-key ca/workloads --all` prints',
+      'the certificate profile `web`: ca/workloads#1 is a different key on each of its tokens, and the issuer has certificates for 1 of the 3: the other tokens cannot issue; print the keys: run `lastmile public-key ca/workloads --all`; edit `certificateProfiles[web].issuer` in the policy: add a certificate for each key',
     );
     const all = [fixture.rootPem, await certificate(0, 90, next), await certificate(0, 90, third)].join('');
     expect(issuerKeyAlarms(fixture.web({ issuer: all }), several(fixture.root, next, third))).toEqual([]);

@@ -73,7 +73,6 @@ function identifierAlarms(profile: CertificateProfile): Alarm[] {
             note: 'distribute both, and remove the earlier one once all that it issued has expired',
           },
         ],
-        warning: `${summary}; have the parent CA keep the identifier, or keep distributing both`,
       });
     });
 }
@@ -104,7 +103,6 @@ function termAlarm(
       about,
       summary,
       remedy,
-      warning: `${summary} until you add a renewed one`,
     });
   }
   const left = end - now;
@@ -117,7 +115,7 @@ function termAlarm(
       : `, and requests for the default lifetime are refused from ${at(end - usualMs)}`;
   const summary = `${which} expires at ${at(end)}, in ${formatRemaining(left)}: then ${what}${already}`;
   const id = fraction < CRITICAL_FRACTION ? 'profile-issuer-about-to-expire' : 'profile-issuer-expiring';
-  return alarm(id, { about, summary, remedy, warning: `${summary}; add a renewed one` });
+  return alarm(id, { about, summary, remedy });
 }
 
 function renewal(profile: CertificateProfile): Remedy {
@@ -188,7 +186,6 @@ export function issuerKeyAlarms(profile: CertificateProfile, keys: readonly PerT
         { command: lastmileLine`public-key ${key} --all`, note: 'print the keys' },
         { setting: issuerSetting(profile), note: 'add a certificate for each key' },
       ],
-      warning: `${summary}; get a certificate for each key that ${lastmile`public-key ${key} --all`} prints`,
     });
   });
 }

@@ -45,7 +45,6 @@ export function refusalAlarm(id: RefusalCause, refused: RefusedFile): Alarm {
     about: [refused.file],
     summary: `${what}, and the file ${CAUSES[id]}`,
     remedy: remedyOf(id, refused),
-    warning: `${what} (see policyRefusal)`,
   });
 }
 
@@ -121,12 +120,9 @@ export function fallbackAlarm(
   const useLatest: Step = isStored
     ? { command: activation(latest), when }
     : { page: 'docs/reference/recovery.md#when-the-stored-policy-is-out-of-date', when, note };
-  const advice = isStored ? `run \`${activation(latest)}\`` : note;
-  const effect = refusesWorkloads ? '; until then, every workload is refused' : '';
   return alarm('policy-superseded', {
     about: [active, latest],
     summary: refusesWorkloads ? `${what}, so every workload is refused` : what,
     remedy: [{ command: activation(active), when: KEEP }, useLatest],
-    warning: `${what}: to keep the active policy, run \`${activation(active)}\`; to use the other, ${advice}${effect}`,
   });
 }

@@ -70,7 +70,6 @@ export function dataIdAlarms(
   return [
     alarm('data-id-unset', {
       summary,
-      warning: `${summary}: ${note} to lastmile.yaml`,
       remedy: [{ setting: 'data_id', note }, { command: lastmileLine`config reload` }],
     }),
   ];

@@ -7,8 +7,6 @@ import type { Remedy } from '../../common/alarms/remedy.ts';
 import { lastmileLine } from '../../common/command-hint.ts';
 import type { EntryPosition } from './restrictions.ts';
 
-const ADVICE =
-  'once you have repeated any lost freezes and revocations (docs/runbooks/snapshot-reverted.md), restart the broker to end the warning';
 const REPEAT_AND_RESTART: Remedy = [
   {
     page: 'docs/runbooks/snapshot-reverted.md#1-repeat-lost-restrictions',
@@ -158,7 +156,6 @@ export class StateDifferences {
     found.push(
       alarm('state-behind-log', {
         summary,
-        warning: `${summary}. ${cause}; \`${command}\` lists the affected items; ${ADVICE}`,
         remedy: [{ command, note: `list the affected items; ${cause.toLowerCase()}` }, ...REPEAT_AND_RESTART],
       }),
     );
@@ -201,5 +198,5 @@ export interface Replayer {
 }
 
 function recoveryAlarm(id: Alarm['id'], summary: string): Alarm {
-  return alarm(id, { summary, warning: `${summary}; ${ADVICE}`, remedy: REPEAT_AND_RESTART });
+  return alarm(id, { summary, remedy: REPEAT_AND_RESTART });
 }

@@ -11,7 +11,7 @@ import { firstEntries } from '../../audit/query/queries.ts';
 import { LOG_SUBJECT, type Sequencer } from '../../audit/sequencer.ts';
 import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
 import type { Remedy } from '../../common/alarms/remedy.ts';
-import { commandName, lastmileLine } from '../../common/command-hint.ts';
+import { lastmileLine } from '../../common/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import { statePath } from '../../common/state-files/names.ts';
 import type { Log } from '../../common/telemetry/log.ts';
@@ -91,7 +91,6 @@ function missingHistoryAlarm({ why, onlyLog }: HistoryRecord): Alarm {
   if (onlyLog) {
     return alarm('history-missing', {
       summary: `${missing}, so its earlier audit entries are unknown`,
-      warning: `${missing}. Its earlier audit entries are unknown. Stop the broker, then mount its data, or give up those entries with \`${discard}\``,
       remedy: [
         { page, note: 'stop the broker, then mount its data' },
         { command: discard, when: 'the broker is stopped, and its data is lost' },
@@ -110,7 +109,6 @@ function missingHistoryAlarm({ why, onlyLog }: HistoryRecord): Alarm {
   ];
   return alarm('history-missing', {
     summary: `${missing}, so earlier ${unknown}`,
-    warning: `${missing}. Earlier ${unknown}. Stop the broker, then mount its data, or use ${commandName('restore')}, or run \`${discard}\` (with --nothing-lost if the keys are another broker's)`,
     remedy,
   });
 }

@@ -2,8 +2,7 @@
 
 import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
 import type { Remedy, Step } from '../../common/alarms/remedy.ts';
-import { lastmile, lastmileLine } from '../../common/command-hint.ts';
-import { pausedHint } from '../../keys/rotation/rotation-state.ts';
+import { lastmileLine } from '../../common/command-hint.ts';
 import type { StateStore } from '../../state/sqlite/database.ts';
 import { RestoreRows } from '../../state/tables/restore-rows.ts';
 import { type RotationRow, RotationRows } from '../../state/tables/rotation-rows.ts';
@@ -27,7 +26,6 @@ export function restoreAlarms(store: StateStore, now = Date.now()): Alarm[] {
     alarm('restore-encryption-disabled', {
       about: keys,
       summary,
-      warning: `${summary}: \`${ROTATE}\` enables it; first adopt any newer versions that ${lastmile`keys unknown`} lists`,
       remedy: [
         {
           command: lastmileLine`keys unknown`,
@@ -90,7 +88,6 @@ function pausedAlarm(rotation: RotationRow): Alarm {
   return alarm('restore-rotation-paused', {
     about: [rotation.key],
     summary: `${waits}: it is paused, and the key cannot encrypt`,
-    warning: `${waits}: ${pausedHint(rotation)}`,
     remedy: resumption(rotation),
   });
 }

@@ -4,7 +4,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { type AddAuditDetail, auditedChange } from '../../audit/entry/audited-change.ts';
 import type { AuditLog } from '../../audit/entry/entry.ts';
 import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
-import { lastmile, lastmileLine } from '../../common/command-hint.ts';
+import { lastmileLine } from '../../common/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import { type FileContent, readContent } from '../../common/fs/file-content.ts';
 import { WatchedFiles } from '../../common/fs/watched-files.ts';
@@ -137,7 +137,7 @@ export class ConfigReloader {
     const retry = { command: lastmileLine`config reload`, note: 'try again' };
     const differs = (id: Alarm['id'], why: string, remedy: Alarm['remedy']): Alarm => {
       const summary = `${this.#current.file} differs from the active configuration: ${why}`;
-      return alarm(id, { summary, remedy, warning: `${summary}; ${lastmile`config reload`} tries again` });
+      return alarm(id, { summary, remedy });
     };
     const fix = {
       page: 'docs/runbooks/alerts.md#a-changed-file-is-not-applied',

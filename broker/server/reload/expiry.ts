@@ -89,7 +89,6 @@ export function expiryAlarm(ending: CertificateExpiry, now: number): Alarm | und
       place,
       summary,
       remedy: [{ page: 'docs/runbooks/wrong-clock.md', note: 'compare the clocks' }, { untilMs: notBefore }],
-      warning: `${summary}: compare the clocks`,
     });
   }
   const when = `${formatExpiry(notAfter)}, ${fromNow(notAfter, now)}`;
@@ -99,7 +98,6 @@ export function expiryAlarm(ending: CertificateExpiry, now: number): Alarm | und
     place,
     summary,
     remedy: replacementOf(ending),
-    warning: `${summary}; ${REPLACE}`,
   });
 }
 

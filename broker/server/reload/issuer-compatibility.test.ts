@@ -46,13 +46,13 @@ describe('a JWK Set', () => {
     served.set('gitlab', jwks(gitlab.jwk, ...skipped));
     await reloader.poll();
     await reloader.poll();
-    expect(warningsOf(reloader.alarms())).toEqual([
+    expect(reloader.alarms().map(({ summary }) => summary)).toEqual([
       'attestation.issuers[gitlab]: key "next?" is skipped: it lacks `n` and `e`',
       'attestation.issuers[gitlab]: key "leaked" is skipped: it contains the private key (`d`)',
       'attestation.issuers[gitlab]: key 4 is skipped: `alg` is not one of ES256',
     ]);
     expect(lines).toEqual([
-      ...warningsOf(reloader.alarms()),
+      ...reloader.alarms().map(({ summary }) => summary),
       expect.stringContaining('key "encryption" is skipped'),
     ]);
   });

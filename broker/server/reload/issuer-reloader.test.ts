@@ -155,7 +155,7 @@ test('an unreachable JWKS fails only the reload that adds it, and never startup'
   const { reloader } = await openIssuers({ gitlab: away });
   await (await reloader.prepare(configWith({ gitlab: away }))).commit();
   expect(warningsOf(reloader.alarms())).toEqual([
-    'attestation.issuers[gitlab]: its JWTs are refused: ECONNREFUSED',
+    expect.stringContaining('attestation.issuers[gitlab]: its JWTs are refused: ECONNREFUSED;'),
   ]);
   await expect(reloader.prepare(configWith({ github: { jwks_url: 'https://typo/' } }))).rejects.toThrow(
     'issuers[github]: ECONNREFUSED',

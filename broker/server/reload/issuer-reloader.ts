@@ -4,11 +4,12 @@ import { hash } from 'node:crypto';
 import { systemTimers, type Timers } from '../../../hsm-adapters/processes/child-process.ts';
 import { treeRoot } from '../../../hsm-adapters/processes/isolation.ts';
 import type { AuditLog } from '../../audit/entry/entry.ts';
-import { type Alarm, warningsOf } from '../../common/alarms/alarm.ts';
+import type { Alarm } from '../../common/alarms/alarm.ts';
 import { configuredPathProblem } from '../../common/config/file-checks.ts';
 import { readContent } from '../../common/fs/file-content.ts';
 import { WatchedFiles } from '../../common/fs/watched-files.ts';
 import type { Log } from '../../common/telemetry/log.ts';
+import { logAlarm } from '../../common/telemetry/log-alarm.ts';
 import { decodeText } from '../../common/text/decode.ts';
 import type { Fetch } from '../../identity/bundles/fetcher/protocol.ts';
 import { UNTRUSTED_ROOT } from '../../identity/bundles/fetcher/protocol.ts';
@@ -266,15 +267,15 @@ export class IssuerReloader implements ReloadableComponent {
   async #changed(): Promise<void> {
     const { tls, log } = this.#options;
     const { audience, jwtSvid } = this.#attestation;
-    const warnings = warningsOf(this.alarms());
-    for (const warning of warnings) if (!this.#logged.includes(warning)) log('warn', warning);
+    const alarms = this.alarms();
+    for (const one of alarms) if (!this.#logged.includes(one.summary)) logAlarm(log, one);
     const notes = this.#issuers().flatMap(({ issuer, cache }) =>
       cache.skipped.flatMap(({ message, isExpected }) =>
         isExpected ? `attestation.issuers[${issuer.name}]: ${message}` : [],
       ),
     );
     for (const note of notes) if (!this.#logged.includes(note)) log('info', note);
-    this.#logged = [...warnings, ...notes];
+    this.#logged = [...alarms.map(({ summary }) => summary), ...notes];
     this.#record();
     for (const follower of this.#followers) follower();
     const trusted = this.appraiser.trust({

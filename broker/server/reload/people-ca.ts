@@ -1,6 +1,6 @@
 /** Loads the certificates of `people_ca`. */
 
-import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
+import { type Alarm, alarm, alarmText } from '../../common/alarms/alarm.ts';
 import { checkSize, emptyBundle } from '../../identity/bundles/spiffe-bundle.ts';
 import { type TrustBundle, trustBundleFromPem } from '../../identity/x509/trust-bundle.ts';
 import type { LastmileConfig } from '../config/config.ts';
@@ -18,7 +18,6 @@ export function sharedKeyAlarms(people: TrustBundle, bundles: readonly TrustBund
         about: [trustDomain],
         summary,
         remedy: [{ setting: 'people_ca.file', note }],
-        warning: `${summary}: ${note}`,
       });
     if (roots.some((root) => people.roots.some((one) => one.publicKey.equals(root.publicKey)))) {
       return overlap(
@@ -50,7 +49,7 @@ export async function openPeopleCa(
     );
     if (!people.roots.every(({ ca }) => ca)) throw new NotTaken('it has a certificate that is not a CA');
     const [problem] = sharedKeyAlarms(people, bundles());
-    if (problem !== undefined) throw new NotTaken(problem.warning);
+    if (problem !== undefined) throw new NotTaken(alarmText(problem));
     return people;
   };
   return new ReloadableFileSet(

@@ -6,6 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it, onTestFinished, vi } from 'vitest';
 import { expectRemedy } from '../../../test/fakes/monitoring/alarms.ts';
+import { alarmText } from '../../common/alarms/alarm.ts';
 import type { ConfiguredPathKind } from '../../common/config/paths.ts';
 import { readOnlyPathAlarms } from './read-only-paths.ts';
 
@@ -25,8 +26,7 @@ beforeEach(() => {
 });
 afterEach(() => void vi.unstubAllEnvs());
 
-const readOnlyPathWarnings = async (...sources) =>
-  (await readOnlyPathAlarms(...sources)).map(({ warning }) => warning);
+const readOnlyPathWarnings = async (...sources) => (await readOnlyPathAlarms(...sources)).map(alarmText);
 const warningsOf = (kind: ConfiguredPathKind, path: string) =>
   readOnlyPathWarnings({ places: [{ kind, key: 'setting', yaml: [], path }], tokens: [] });
 
@@ -36,7 +36,7 @@ it.each<[ConfiguredPathKind, string]>([
   ['log-directory', '/usr'],
 ])('names the read-only directory of a %s until the unit allows it', async (kind, path) => {
   expect(await warningsOf(kind, path)).toEqual([
-    expect.stringMatching(/^setting: .*; add `ReadWritePaths=\/usr` .*`systemctl restart lastmile`$/),
+    expect.stringMatching(/^setting: .*; add `ReadWritePaths=\/usr` .*`systemctl restart lastmile`: see /),
   ]);
   sandbox('/usr');
   expect(await warningsOf(kind, path)).toEqual([]);

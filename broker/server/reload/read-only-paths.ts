@@ -39,7 +39,7 @@ export async function readOnlyPathAlarms(
     const { id, why, fix } = obstacle;
     const summary = `${key}: the broker cannot write to ${path}, so ${effect}: ${why}`;
     const remedy = [{ page: 'docs/guides/install-systemd.md#the-sandbox', note: fix }] as const;
-    found.push(alarm(id, { about: [path], summary, remedy, warning: `${summary}; ${fix}` }));
+    found.push(alarm(id, { about: [path], summary, remedy }));
   }
   return found;
 }

@@ -43,7 +43,7 @@ describe('StaleFileDetector', () => {
     expect(warningsOf(await files.alarms())).toEqual([]);
     const stale = filesInForce('module', Date.now() - HOUR_MS);
     expect(warningsOf(await stale.files.alarms())).toEqual([
-      `module: ${path} has changed since the worker of token b read it: \`lastmile tokens swap-module b --reason '…'\` loads it`,
+      `module: ${path} has changed since the worker of token b read it; load it: run \`lastmile tokens swap-module b --reason '…'\``,
     ]);
   });
 

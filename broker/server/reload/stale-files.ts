@@ -78,7 +78,6 @@ export class StaleFileDetector {
       about: [name],
       summary,
       remedy: [{ command, note: 'load it' }],
-      warning: `${summary}: \`${command}\` loads it`,
     });
   }
 

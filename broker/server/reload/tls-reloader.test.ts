@@ -140,7 +140,9 @@ describe("the broker's certificate and key", () => {
     const third = await old.issue({ spiffeId: ID });
     const found = await having(() => put('broker.pem', third.certificatePem));
     expect(found).toEqual([
-      'broker.certificate: the file was rejected, and the previous version stays active: /broker.pem: the certificate does not match the private key',
+      expect.stringContaining(
+        'broker.certificate: the file was rejected, and the previous version stays active: /broker.pem: the certificate does not match the private key;',
+      ),
     ]);
     expect(tls.material('workload').certificate).toBe(first.certificatePem);
     expect(tls.files().map(({ place, refusal }) => [place.key, refusal !== ''])).toEqual([

@@ -1,9 +1,9 @@
 /** Describes the members that the cluster went on without after a failover, and what waits for them. */
 
 import type { Alarm } from '../../common/alarms/alarm.ts';
-import { commandName, lastmile, lastmileLine } from '../../common/command-hint.ts';
+import { commandName, lastmileLine } from '../../common/command-hint.ts';
 import { goOnStep } from '../../state/cluster/remedies.ts';
-import { type Absence, goOnCommand, isUnresolved } from '../../state/tables/absence-rows.ts';
+import { type Absence, isUnresolved } from '../../state/tables/absence-rows.ts';
 import type { planExhaustion } from '../recovery/exhaust.ts';
 import { clusterAlarm } from './cluster-alarm.ts';
 
@@ -31,9 +31,8 @@ function holdAlarm(unresolved: readonly Absence[], awaited: readonly string[]): 
   const origins = absentOrigins(unresolved);
   const names = origins.join(' and ');
   const lost = absentOrigins(unresolved.filter(({ state }) => state === 'lost'));
-  const wayOut = lost.length > 0 ? 'run' : `start ${names}, or if that is impossible, run`;
   const summary = `these wait for ${names}: ${HELD}; rate limits count as full for one period`;
-  const facts = { about: origins, summary, warning: `${summary}; ${wayOut} ${goOnCommand(origins)}` };
+  const facts = { about: origins, summary };
   const toStart = awaited.filter((origin) => !lost.includes(origin)).join(' and ');
   if (toStart === '') {
     return clusterAlarm('cluster-work-held', {
@@ -72,7 +71,6 @@ export function goOnPreview(
   return clusterAlarm('cluster-go-on-preview', {
     about: awaited,
     summary,
-    warning: `${summary}; \`--nothing-lost\` ${NOTHING_LOST}`,
     remedy: [{ page: WAITING, note: `${commandName('cluster go-on --nothing-lost')} ${NOTHING_LOST}` }],
   });
 }
@@ -113,7 +111,6 @@ function lostPolicyAlarm({ origin, lostPolicy }: Absence): Alarm {
   return clusterAlarm('cluster-policy-change-lost', {
     about: [origin],
     summary,
-    warning: `${summary}: read it there with ${lastmile`policy show --hash ${lostPolicy}`}, and ${note}`,
     remedy: [
       { command: lastmileLine`policy show --hash ${lostPolicy}`, note: `read the lost policy at ${origin}` },
       { page: 'docs/guides/cluster.md#change-the-policy', note },

@@ -38,7 +38,6 @@ export function adoptedKeyAlarms(
         { page: 'docs/guides/retire-keys.md#stop-using-an-adopted-key', when: 'the key is no longer wanted' },
         ...steps,
       ],
-      warning: '',
     }),
   ];
 }

@@ -22,7 +22,6 @@ function stoppedAlarm(why: string): Alarm {
   return alarm('approvals-stopped', {
     summary,
     remedy: [{ command, when: 'you know why the state changed', note: 'close all open approvals' }],
-    warning: `${summary}; investigate, then run \`${command}\``,
   });
 }
 
@@ -36,6 +35,5 @@ function waitingAlarm(since: number): Alarm {
         note: 'have it approved or rejected',
       },
     ],
-    warning: '',
   });
 }

@@ -43,7 +43,7 @@ it('resumes archiving within seconds once the log key is back, and adds no entri
   await pass(60_000);
   expect(log.size).toBe(size);
   expect(alarms()).toMatchObject([
-    { warning: expect.stringContaining('the token with the log key is unavailable') },
+    { summary: expect.stringContaining('the token with the log key is unavailable') },
   ]);
   const { remedy } = await expectAlarm(
     'retention-awaits-checkpoint',

@@ -25,7 +25,7 @@ export function logWriteAlarms({ failure, checkpointWriteFailure }: Sequencer): 
   }
   if (checkpointWriteFailure === undefined) return [];
   const summary = `audit log: new entries get no checkpoint: ${checkpointWriteFailure}`;
-  return [alarm('checkpoint-unwritable', { summary, remedy: [REPAIR_DISK], warning: '' })];
+  return [alarm('checkpoint-unwritable', { summary, remedy: [REPAIR_DISK] })];
 }
 
 /** @param signsWithinMs the time to the next signed checkpoint, or undefined while the log cannot be signed */

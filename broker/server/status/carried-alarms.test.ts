@@ -3,7 +3,6 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { alarm } from '../../common/alarms/alarm.ts';
-import { ALARM_KINDS } from '../../common/alarms/kinds/table.ts';
 import { incidentAlarms } from '../wiring/cluster-alarms.ts';
 import { CarriedAlarms } from './carried-alarms.ts';
 
@@ -32,7 +31,7 @@ it('keeps an alarm through restarts until its source has checked again', async (
   carried.untilChecked('retention', [HELD], true);
   for (let i = 0; i < 2; i++) {
     await restart();
-    expect(carried.untilChecked('retention', [], false)).toMatchObject([{ id: HELD.id, warning: 'held' }]);
+    expect(carried.untilChecked('retention', [], false)).toMatchObject([{ id: HELD.id, summary: 'held' }]);
   }
   expect(carried.untilChecked('retention', [], true)).toEqual([]);
   await restart();
@@ -53,14 +52,18 @@ it('shows an alarm once if its source has found it again', async () => {
   expect(carried.untilChecked('retention', [HELD], false)).toEqual([HELD]);
 });
 
-it('stores exactly the IDs that release 0.7.0 can read back', async () => {
-  const list = new URL('../../../test/conformance/alarm-ids-0.7.0.txt', import.meta.url);
-  const known = readFileSync(list, 'utf8').trim().split('\n');
-  const all = Object.keys(ALARM_KINDS).map((id) => ({ ...HELD, id }));
-  expect(carried.whileOpen('all', all, () => true)).toEqual(all);
+it('stores each alarm with the `warning` that the previous release requires', async () => {
+  carried.untilChecked('retention', [HELD], true);
   await restart();
-  const stored = carried.earlierOf('all').map(({ id }) => id);
-  expect(stored.sort()).toEqual(known.sort());
+  const stored = JSON.parse(readFileSync(join(directory, 'alarms.json'), 'utf8'));
+  expect(stored).toMatchObject({ retention: [{ id: HELD.id, warning: 'held' }] });
+});
+
+it('keeps the other alarms of a file in which another release stored an unknown ID', async () => {
+  const stored = { retention: [{ ...HELD, id: 'of-another-release' }, HELD] };
+  writeFileSync(join(directory, 'alarms.json'), JSON.stringify(stored));
+  await restart();
+  expect(carried.earlierOf('retention')).toEqual([HELD]);
 });
 
 it('writes nothing on a healthy broker, and starts with a damaged file', async () => {

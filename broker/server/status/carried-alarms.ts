@@ -4,12 +4,12 @@
  */
 
 import { type Alarm, needsPerson } from '../../common/alarms/alarm.ts';
-import { ALARM_KINDS } from '../../common/alarms/kinds/table.ts';
 import type { Remedy } from '../../common/alarms/remedy.ts';
 import { replaceFile } from '../../common/fs/replace-file.ts';
 import { SerialWork } from '../../common/serial-work.ts';
 import { loadStateFile } from '../../common/state-files/load.ts';
 import { statePath } from '../../common/state-files/names.ts';
+import { alarmsFileText } from '../../common/state-files/schemas.ts';
 import { STATE_FILES } from '../../common/state-files/table.ts';
 import type { Log } from '../../common/telemetry/log.ts';
 
@@ -100,14 +100,12 @@ export class CarriedAlarms implements AsyncDisposable {
     return earlier;
   }
 
-  #store(source: string, open: readonly Alarm[]): void {
+  #store(source: string, alarms: readonly Alarm[]): void {
     if (this.#isClosed) return;
-    // After a rollback, release 0.7.0 would discard the whole file for one ID that it lacks.
-    const alarms = open.filter(({ id }) => ALARM_KINDS[id].isNew !== true);
     if (contentOf(alarms) === contentOf(this.#stored[source] ?? [])) return;
     this.#stored[source] = alarms;
     void this.#saving
-      .enqueue(() => replaceFile(this.#file, JSON.stringify(this.#stored)))
+      .enqueue(() => replaceFile(this.#file, alarmsFileText(this.#stored)))
       .catch((error: unknown) => this.#warn(error));
   }
 

@@ -3,7 +3,7 @@
 import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
 import { SUSPECTS } from '../../common/alarms/causes.ts';
 import type { Remedy } from '../../common/alarms/remedy.ts';
-import { lastmile, lastmileLine } from '../../common/command-hint.ts';
+import { lastmileLine } from '../../common/command-hint.ts';
 import { fromNow, isInLastTenth, type Lifetime } from '../../identity/x509/lifetime.ts';
 import { listed } from './listed.ts';
 
@@ -24,15 +24,13 @@ const RENEW: Remedy = [
 /** Returns an alarm for each of the first clients, and one of each ID for the rest. */
 export function dueClientAlarms(due: readonly DueClient[], now: number): Alarm[] {
   const shown = due.slice(0, SHOWN).map((client) => dueClientAlarm(client, now));
-  const warning = `client certificates to renew: ${due.length} in all`;
   const rest = Array.from(
     Map.groupBy(due.slice(SHOWN), (client) => idOf(client, now)),
     ([id, clients]) =>
       alarm(id, {
         about: clients.map((client) => client.id),
-        summary: `${warning}, including ${clients.length} more ${id === 'client-certificate-expired' ? 'past' : 'close to'} expiry`,
+        summary: `client certificates to renew: ${due.length} in all, including ${clients.length} more ${id === 'client-certificate-expired' ? 'past' : 'close to'} expiry`,
         remedy: RENEW,
-        warning,
       }),
   );
   return [...shown, ...rest];
@@ -44,7 +42,7 @@ export function aboutToExpireAlarms(due: readonly (DueClient & Lifetime)[], now:
   const about = [...new Set(ending.map(({ id }) => id))];
   if (about.length === 0) return [];
   const summary = `less than a tenth of the certificate's lifetime is left for: ${listed(about)}`;
-  return [alarm('client-certificate-about-to-expire', { about, summary, remedy: RENEW, warning: '' })];
+  return [alarm('client-certificate-about-to-expire', { about, summary, remedy: RENEW })];
 }
 
 /** Puts the clients whose chains ended with a root under that root's alarm. `rootEnds` are the roots' `notAfter`. */
@@ -77,6 +75,5 @@ function dueClientAlarm(client: DueClient, now: number): Alarm {
         when: 'no host uses this certificate any more',
       },
     ],
-    warning: `${summary}: renew it (${lastmile`status --certificates`} says which files go where); this warning ends when the client connects with the new one`,
   });
 }

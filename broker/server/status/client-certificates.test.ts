@@ -139,5 +139,5 @@ it('names every due client in a few alarms', async () => {
     { id: 'client-certificate-expired', about: ['f'] },
     { id: 'client-certificate-expiring', about: ['g', 'h'] },
   ]);
-  expect(warningsOf(clients.alarms()).slice(5)).toEqual(['client certificates to renew: 8 in all']);
+  expect(clients.alarms()[5].summary).toContain('client certificates to renew: 8 in all');
 });

@@ -1,8 +1,7 @@
-/** Creates an alarm whose texts begin with `cluster:`. */
+/** Creates an alarm whose summary begins with `cluster:`. */
 
 import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
 
 export function clusterAlarm(...[id, facts]: Parameters<typeof alarm>): Alarm {
-  const { summary, warning = summary } = facts;
-  return alarm(id, { ...facts, summary: `cluster: ${summary}`, warning: `cluster: ${warning}` });
+  return alarm(id, { ...facts, summary: `cluster: ${facts.summary}` });
 }

@@ -7,7 +7,7 @@ import type { Cluster, DatabaseTrouble } from '../../state/cluster/cluster.ts';
 import type { DatabaseCondition } from '../../state/cluster/journal.ts';
 import type { Obstacle } from '../../state/cluster/obstacle.ts';
 import { goOnStep } from '../../state/cluster/remedies.ts';
-import { type Trouble, troubleText } from '../../state/cluster/trouble.ts';
+import type { Trouble } from '../../state/cluster/trouble.ts';
 import { clusterAlarm } from './cluster-alarm.ts';
 
 const BLOCKED = 'replicated state cannot be changed, and limits, guards and approvals cannot be used';
@@ -70,7 +70,6 @@ function obstacleAlarm(obstacle: Obstacle, awaited: readonly string[]): Alarm {
   return clusterAlarm(id, {
     about,
     summary: `${BLOCKED}: ${obstacle.problem}`,
-    warning: `${BLOCKED}: ${obstacle.message}`,
     remedy,
   });
 }
@@ -209,7 +208,6 @@ export function lossRiskAlarm(risk: Trouble): Alarm {
   const { problem, remedy: note } = risk;
   return clusterAlarm('cluster-may-lose-spends', {
     summary: problem,
-    warning: troubleText(risk),
     remedy: [{ page: STANDBYS, note }],
   });
 }
@@ -219,7 +217,6 @@ export function compactionAlarm(origin: string, failure: Trouble): Alarm {
   return clusterAlarm('cluster-compaction-failing', {
     about: [origin],
     summary: problem,
-    warning: troubleText(failure),
     remedy: [{ page: 'docs/reference/cluster-operations.md#database-size', note }],
   });
 }

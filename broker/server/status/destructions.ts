@@ -2,7 +2,7 @@
 
 import type { Alarm } from '../../common/alarms/alarm.ts';
 import type { Step } from '../../common/alarms/remedy.ts';
-import { lastmile, lastmileLine } from '../../common/command-hint.ts';
+import { lastmileLine } from '../../common/command-hint.ts';
 import type { Blocker } from '../../keys/blockers/blocker.ts';
 import { blockerAlarms } from '../../keys/blockers/blocker-alarms.ts';
 import type { BlockedTask } from '../../keys/blockers/blocker-remedies.ts';
@@ -11,20 +11,12 @@ import type { Destruction, Destructions } from '../../keys/destruction/destructi
 
 export function destructionAlarms(destructions: Pick<Destructions, 'list'>, now: number): Alarm[] {
   return destructions.list().flatMap((destruction) => {
-    const { key, version, problem, blocker, isCancellable } = destruction;
+    const { key, version, blocker } = destruction;
     if (blocker === undefined) return [];
-    const what = `${key}#${version} is not destroyed yet`;
-    const cancel = `; ${lastmile`keys resume ${key}@${version} --reason '…'`} cancels the destruction`;
     return blockerAlarms([blockedDestruction(destruction, blocker)], now, {
-      summary: () => `${what}: ${blocker.fact}`,
-      warning: `${what}: ${releasedWording(problem)}${isCancellable ? cancel : ''}`,
+      summary: () => `${key}#${version} is not destroyed yet: ${blocker.fact}`,
     });
   });
-}
-
-/** Programs match a released `warning`, which names only the option. The alarm's remedy has the command. */
-function releasedWording(problem: string): string {
-  return problem.replace(/`\w+ keys destroy (--despite-gaps|--despite-reads)`$/, '$1');
 }
 
 export function blockedDestruction(destruction: Destruction, blocker: Blocker): BlockedTask {

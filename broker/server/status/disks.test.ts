@@ -8,12 +8,12 @@ const DIRECTORIES = { log: '/nowhere/log', state: '/nowhere/state' };
 const ROOMY = { bsize: 1 << 20, bavail: 1_000, files: 100_000, ffree: 50_000 };
 const alarms = (usage) => diskSpaceAlarms(DIRECTORIES, async () => ({ ...ROOMY, ...usage }));
 
-it('raises an alarm below 256 MiB, and adds a warning below 64 MiB', async () => {
+it('raises an alarm below 256 MiB, and names the consequences below 64 MiB', async () => {
   expect(warningsOf(await alarms({ bavail: 63 }))).toEqual(
     Array(2).fill(expect.stringMatching(/has 63 MiB free: .*; free some space/)),
   );
   let bavail = 255;
-  expect(warningsOf(await alarms({ bavail }))).toEqual([]);
+  expect((await alarms({ bavail }))[0].summary).toMatch(/has 255 MiB free$/);
   await expectRemedy(
     'disk-almost-full',
     () => alarms({ bavail }),

@@ -88,7 +88,7 @@ async function alarmsOf(what: Disk, directory: string, measure: Measure): Promis
   const remedy = [first, ...rest] as const;
   const left = `${disk} has ${lacks.map(({ free }) => free).join(' and ')} free`;
   const full = lacks.find(({ isFull }) => isFull);
-  if (full === undefined) return [alarm('disk-almost-full', { about, summary: left, remedy, warning: '' })];
+  if (full === undefined) return [alarm('disk-almost-full', { about, summary: left, remedy })];
   const summary = `${left}: ${full.consequences[what]}`;
   return [
     alarm('disk-almost-full', {
@@ -96,7 +96,6 @@ async function alarmsOf(what: Disk, directory: string, measure: Measure): Promis
       place: SUSPECTS.fullDisk(what).name,
       summary,
       remedy,
-      warning: `${summary}; ${full.action} (${RUNBOOK})`,
     }),
   ];
 }

@@ -18,8 +18,8 @@ const warnings = (): string => warningsOf(logKeyAlarms(LOG_KEY, fixture)).join('
 
 describe('the audit log key', () => {
   it('warns until the log key is created', async () => {
-    expect(warnings()).toContain(
-      'it has no key; `lastmile keys create lastmile/log --purpose sign --algorithm Ed25519`',
+    expect(warnings()).toMatch(
+      /it has no key; .*`lastmile keys create lastmile\/log --purpose sign --algorithm Ed25519`/,
     );
     await expectAlarm('log-key-missing', logKeyAlarms(LOG_KEY, fixture));
     await fixture.create(LOG_KEY, 'Ed25519');
@@ -32,8 +32,8 @@ describe('the audit log key', () => {
     expect(warnings()).toBe('');
     fixture.token.setState('down');
     await expectAlarm('log-key-unavailable', logKeyAlarms(LOG_KEY, fixture));
-    expect(warnings()).toBe(
-      'the log is not signed now: token one is down; entries are still written, and will be signed when the key is available again; if it is permanently lost, see docs/runbooks/log-key-lost.md',
+    expect(warnings()).toContain(
+      'the log is not signed now: token one is down; entries are still written, and will be signed when the key is available again; repair or restore its token',
     );
     const again = await failureOf(fixture.create(LOG_KEY, 'Ed25519', { tokens: ['two'] }));
     expect(again.message).toContain('exists already; recreate it only if');

@@ -3,9 +3,8 @@
 import { mustBeNamed } from '../../../hsm-adapters/profiles/token-profile.ts';
 import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
 import type { Remedy, Step } from '../../common/alarms/remedy.ts';
-import { type CommandLine, lastmile, lastmileLine } from '../../common/command-hint.ts';
+import { type CommandLine, lastmileLine } from '../../common/command-hint.ts';
 import type { KeyCatalog, KeyVersion } from '../../keys/key-catalog.ts';
-import { OR_ES256 } from '../../keys/log-key-algorithm.ts';
 import { isLost, replicasOf } from '../../keys/replicas.ts';
 import { isLoggedIn, type TokenKeys } from '../../keys/token-keys.ts';
 import { suspectsOf } from './replica-suspects.ts';
@@ -27,8 +26,6 @@ interface Sources {
 export interface CreationObstacle {
   readonly why: string;
   readonly remedy: Remedy;
-  /** The remedy as a clause. */
-  readonly advice: string;
 }
 
 const RECOVER: Step = { page: `${RUNBOOK}#1-try-to-recover-it`, note: 'repair or restore its token' };
@@ -52,10 +49,6 @@ function creationCommand(name: string, { tokens }: Keys): CommandLine {
   return lastmileLine`keys create ${name} --purpose sign --algorithm ${hasEdDsa ? 'Ed25519' : 'ES256'}`;
 }
 
-function creationHint(name: string): string {
-  return `${lastmile`keys create ${name} --purpose sign --algorithm Ed25519`} ${OR_ES256}`;
-}
-
 function missingAlarm(name: string, keys: Keys, obstacle: CreationObstacle | undefined): Alarm {
   const about = [name];
   if (obstacle !== undefined) {
@@ -64,7 +57,6 @@ function missingAlarm(name: string, keys: Keys, obstacle: CreationObstacle | und
       about,
       summary,
       remedy: obstacle.remedy,
-      warning: `${summary}; ${obstacle.advice}`,
     });
   }
   const summary = 'the log is not signed: it has no key';
@@ -77,7 +69,6 @@ function missingAlarm(name: string, keys: Keys, obstacle: CreationObstacle | und
         note: 'create one, which then signs all entries from the first',
       },
     ],
-    warning: `${summary}; ${creationHint(name)} creates one, which then signs all entries from the first`,
   });
 }
 
@@ -98,7 +89,6 @@ function retiredAlarm({ name, version, algorithms: [algorithm = 'Ed25519'] }: Ke
       ...imports,
       { command: creationCommand(name, keys), when: 'that key is gone' },
     ],
-    warning: `${summary}; ${lastmile`keys import ${name} --purpose sign --algorithm Ed25519 --token NAME --label LABEL`} (ES256 if it is an ECDSA key) binds the key that signed last, whose label is ${name}#VERSION; if that key is gone, ${creationHint(name)} creates a new one`,
   });
 }
 
@@ -122,7 +112,6 @@ function lostAlarm(version: KeyVersion, keys: Keys, isRotating: boolean): Alarm 
   const summary = `the log is not signed any more, its key is lost: ${whyUnusable(version, keys)}`;
   const when = 'the key cannot be restored';
   const rollBack = lastmileLine`keys rotation roll-back ${name} --reason '…'`;
-  const first = isRotating ? `\`${rollBack}\` ends its rotation, then ` : '';
   return alarm('log-key-lost', {
     about: [versionName(version)],
     follows: suspectsOf(replicasOf(version, keys)),
@@ -137,7 +126,6 @@ function lostAlarm(version: KeyVersion, keys: Keys, isRotating: boolean): Alarm 
         when: 'you have created a new key',
       },
     ],
-    warning: `${summary}; ${first}${creationHint(name)} creates a new one, and you must notify all verifiers of the log (${RUNBOOK})`,
   });
 }
 
@@ -148,7 +136,6 @@ function unavailableAlarm(version: KeyVersion, keys: Keys): Alarm {
     follows: suspectsOf(replicasOf(version, keys)),
     summary,
     remedy: [RECOVER, { page: `${RUNBOOK}#2-remove-the-token`, when: 'the key is permanently lost' }],
-    warning: `${summary}; if it is permanently lost, see ${RUNBOOK}`,
   });
 }
 

@@ -1,13 +1,11 @@
 import { expect, it } from 'vitest';
 import { expectAlarm } from '../../../test/fakes/monitoring/alarms.ts';
-import { warningsOf } from '../../common/alarms/alarm.ts';
 import { lowBudgetAlarms, lowCounterCount } from './low-budgets.ts';
 
 it('warns instead of failing the status if the budgets cannot be read', async () => {
   const low = () => Promise.reject(new Error('database disk image is malformed'));
-  expect(warningsOf([await expectAlarm('budgets-unreadable', await lowBudgetAlarms({ low }))])).toEqual([
-    'the budgets cannot be read: database disk image is malformed',
-  ]);
+  const { summary } = await expectAlarm('budgets-unreadable', await lowBudgetAlarms({ low }));
+  expect(summary).toBe('the budgets cannot be read: database disk image is malformed');
 });
 
 it('says when a lost count ends, and joins the budgets after the third', async () => {
@@ -20,6 +18,6 @@ it('says when a lost count ends, and joins the budgets after the third', async (
   });
   expect(await expectAlarm('budget-low', alarms)).toMatchObject({
     about: ['d', 'e'],
-    warning: expect.stringContaining('the other 3'),
+    summary: expect.stringContaining('3 besides those shown'),
   });
 });

@@ -2,7 +2,7 @@
 
 import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
 import type { Remedy } from '../../common/alarms/remedy.ts';
-import { lastmile, lastmileLine } from '../../common/command-hint.ts';
+import { lastmileLine } from '../../common/command-hint.ts';
 import { messageOf } from '../../common/unknown.ts';
 import type { BudgetSurvey } from '../../keyuse/enforcement/rate-limits/budget-survey.ts';
 
@@ -47,7 +47,6 @@ function alarmsOf({ counters, omitted }: LowCounters): Alarm[] {
       { command: lastmileLine`policy limits`, note: 'list them' },
       { page: 'docs/runbooks/alerts.md#a-budget-is-low' },
     ],
-    warning: `more budgets are low: ${lastmile`policy limits`} lists the other ${count}`,
   });
   return [...found, { ...more, count }];
 }
@@ -57,8 +56,7 @@ function counterAlarm({ limit, subject, left, max, unit, resetsAt, isLost }: Cou
   const budget = subject === '' ? `the budget ${limit}` : `the budget ${limit} for ${subject}`;
   if (isLost) {
     const summary = `${budget} is used up, because its count was lost`;
-    const warning = `${summary}: ${lostCountAdvice(resetsAt)}`;
-    return alarm('budget-count-lost', { about, summary, remedy: lostCountRemedy(limit, resetsAt), warning });
+    return alarm('budget-count-lost', { about, summary, remedy: lostCountRemedy(limit, resetsAt) });
   }
   const summary = `${budget} has ${left} of ${max} ${unit} left`;
   const raise = {
@@ -66,12 +64,10 @@ function counterAlarm({ limit, subject, left, max, unit, resetsAt, isLost }: Cou
     when: 'the use is expected',
     note: `raise the \`max\` of ${limit}, or remove the rule`,
   };
-  const orWait = resetsAt === '' ? '' : `, or wait until ${resetsAt}`;
   return alarm('budget-low', {
     about,
     summary,
     remedy: resetsAt === '' ? [raise] : [raise, { untilMs: Date.parse(resetsAt) }],
-    warning: `${summary}: raise its \`max\` in the policy, or remove the rule${orWait}`,
   });
 }
 
@@ -86,10 +82,4 @@ function lostCountRemedy(limit: string, resetsAt: string): Remedy {
     },
     { untilMs: Date.parse(resetsAt) },
   ];
-}
-
-/** A calendar limit keeps its name and `max`, which all later periods need. */
-function lostCountAdvice(resetsAt: string): string {
-  if (resetsAt === '') return 'rename the limit or its rule, or remove it';
-  return `wait until ${resetsAt}; or, unless its rule has guards, give the rule that time as \`not-before\`, and add a copy with a new id, that time as \`not-after\` and a limit of its own whose \`max\` is what remains (docs/reference/recovery.md#bridge-a-calendar-budget)`;
 }

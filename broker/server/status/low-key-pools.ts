@@ -43,7 +43,6 @@ export function lowKeyPoolAlarms(low: readonly LowPool[], catalog: Pick<KeyCatal
       about: [one.pool],
       summary,
       remedy: [{ command }],
-      warning: `${summary}: run \`${command}\``,
     });
   });
   const next = low[SHOWN_POOLS];

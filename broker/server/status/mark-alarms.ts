@@ -3,7 +3,7 @@
 import type { TokenAdapter } from '../../../hsm-adapters/adapter.ts';
 import { type Alarm, alarm, type StoredMark } from '../../common/alarms/alarm.ts';
 import type { Remedy } from '../../common/alarms/remedy.ts';
-import { lastmile, lastmileLine } from '../../common/command-hint.ts';
+import { lastmileLine } from '../../common/command-hint.ts';
 import type { Mark, TokenMarks } from '../../keys/tokens/token-marks.ts';
 
 /** Counts the marked versions by operation and algorithm, such as `encrypt A256GCM`. */
@@ -24,8 +24,7 @@ export function markAlarms(tokens: readonly TokenAdapter[], marks: TokenMarks): 
     byOperation(marks.of(token)).map(([operation, group]) => {
       const { name } = token;
       const summary = `token ${name} fails to ${operation} with ${group.length} of its key versions`;
-      const warning = `${summary}; ${lastmile`tokens status ${name}`} says why`;
-      const found = alarm('token-marked', { about: [name], summary, remedy: retestRemedy(name), warning });
+      const found = alarm('token-marked', { about: [name], summary, remedy: retestRemedy(name) });
       return { ...found, marks: group.map(storedMark) };
     }),
   );

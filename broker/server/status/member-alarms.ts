@@ -3,8 +3,7 @@
 import type { Alarm } from '../../common/alarms/alarm.ts';
 import { SUSPECTS } from '../../common/alarms/causes.ts';
 import type { Remedy, Step } from '../../common/alarms/remedy.ts';
-import { commandName, lastmile, lastmileLine } from '../../common/command-hint.ts';
-import { howToRemove } from '../../state/capabilities/members.ts';
+import { lastmileLine } from '../../common/command-hint.ts';
 import type { Cluster, Peer } from '../../state/cluster/cluster.ts';
 import { removalStep } from '../../state/cluster/remedies.ts';
 import { clusterAlarm } from './cluster-alarm.ts';
@@ -22,7 +21,6 @@ export function removedWriterAlarms({ removedWriters }: Cluster): Alarm[] {
     return clusterAlarm('cluster-removed-member-writes', {
       about: [origin],
       summary,
-      warning: `${summary}: ${note}; this warning ends an hour after its last write`,
       remedy: [
         { page: 'docs/runbooks/broker-lost.md#4-revoke-the-old-hosts-access', note },
         { untilMs: at + INCIDENT_MS },
@@ -41,7 +39,6 @@ export function rejectedChangeAlarms({ rejectedChange }: Cluster): Alarm[] {
     clusterAlarm('cluster-membership-change-rejected', {
       about: [broker],
       summary,
-      warning: `${summary}: unless an administrator requested it, treat that broker as compromised and use ${commandName('cluster remove')}`,
       remedy: [
         removalStep(broker, when),
         {
@@ -82,7 +79,6 @@ export function downMemberAlarm({ origin, silentMs, hasStopped }: Peer, cluster:
     about,
     member: origin,
     summary,
-    warning: `${summary}; ${lastmile`status --all`}; if it is lost, remove it ${howToRemove(cluster)}`,
     remedy: [
       { command: lastmileLine`status --all`, note: 'see its last report' },
       { page, note: `start or reconnect ${origin}` },
@@ -153,7 +149,6 @@ function skewAlarm(origin: string, difference: string): Alarm {
   return clusterAlarm('cluster-clocks-differ', {
     about: [origin],
     summary,
-    warning: `${summary}; set the clock`,
     remedy: [
       { page: 'docs/runbooks/wrong-clock.md#1-compare-the-clocks', note: 'set the clock that is wrong' },
     ],

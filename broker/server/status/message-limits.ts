@@ -66,7 +66,6 @@ function statusListAlarm(version: KeyVersion, cause: string): Alarm {
       },
       { page: 'docs/guides/rotate-log-key.md', note: 'give them the new key' },
     ],
-    warning: `${summary}; \`${command}\` switches to a key that signs a digest`,
   });
 }
 
@@ -77,7 +76,6 @@ function crlAlarm(version: KeyVersion, cause: string, profile: CertificateProfil
     about: [versionName(version)],
     summary,
     remedy: [{ page: 'docs/guides/issue-certificates.md#rotate-the-issuers-key', note }],
-    warning: `${summary}; ${note}`,
   });
 }
 

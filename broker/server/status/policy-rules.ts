@@ -38,7 +38,6 @@ export function observingAlarms({ observing }: Pick<PolicySet, 'observing'>, now
       about,
       summary,
       remedy: [{ setting: `policy:rules[${rule}].mode`, note: 'remove it and `until`' }],
-      warning: `${summary}: update the policy to match`,
     });
   });
 }
@@ -67,7 +66,6 @@ export async function idleRuleAlarms(
       about,
       summary: sentenceOf(group),
       remedy: [{ command, note: 'find the lines' }, ...edits],
-      warning: `${sentenceOf(issues)}; \`${command}\` says where`,
     });
   });
 }

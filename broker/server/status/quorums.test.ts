@@ -30,7 +30,7 @@ it.each([
   'with the approvers %j frozen, warns that these rules can no longer reach their quorum: %s',
   (frozen: string[], named) => {
     const warnings = warningsOf(quorumAlarms(policy, ({ id }) => frozen.includes(id)));
-    expect(warnings).toEqual(named === undefined ? [] : [expect.stringContaining(`for: ${named} (docs/`)]);
+    expect(warnings).toEqual(named === undefined ? [] : [expect.stringContaining(`for: ${named}; `)]);
   },
 );
 

@@ -45,7 +45,7 @@ export function quorumAlarms(
     })),
   ];
   const about = short.map(({ rule }) => rule);
-  return [alarm('quorum-frozen', { about, summary, remedy, warning: `${summary} (${RUNBOOK})` })];
+  return [alarm('quorum-frozen', { about, summary, remedy })];
 }
 
 /** A freeze of an approver's SPIFFE ID stops their votes too. */

@@ -50,9 +50,9 @@ it('needs one workload gateway', () => {
   expect(reasons(15, { listening: [false, true] })).toBe('');
 });
 
-it('raises a critical alarm for each reason, and adds no warning', async () => {
+it('raises a critical alarm for each reason', async () => {
   const alarms = outages(31, { listening: [false] }).map(({ alarm }) => alarm);
-  expect(alarms).toMatchObject(Array(3).fill({ severity: 'critical', warning: '' }));
+  expect(alarms).toMatchObject(Array(3).fill({ severity: 'critical' }));
   await expectAlarm('broker-certificate-invalid', alarms);
   await expectAlarm('no-valid-trust-root', alarms);
   await expectAlarm('gateways-down', alarms);

@@ -38,7 +38,7 @@ export function unreachableReasons(
     const remedy = [CHECK_CLOCK, renew, { page: REPLACE_FILE, note: 'replace the certificate' }] as const;
     found.push({
       reason: `${summary}; check the system's time, or replace the certificate`,
-      alarm: alarm('broker-certificate-invalid', { summary, remedy, warning: '' }),
+      alarm: alarm('broker-certificate-invalid', { summary, remedy }),
     });
   }
   if (roots.length === 0 && !allowsSelfSigned) {
@@ -47,7 +47,7 @@ export function unreachableReasons(
     const remedy = [CHECK_CLOCK, { page: REPLACE_FILE, note }] as const;
     found.push({
       reason: `${summary}: check the system's time, or ${note}`,
-      alarm: alarm('no-valid-trust-root', { summary, remedy, warning: '' }),
+      alarm: alarm('no-valid-trust-root', { summary, remedy }),
     });
   }
   const forWorkloads = gateways.filter(({ name }) => name.startsWith('gateway-'));
@@ -56,7 +56,7 @@ export function unreachableReasons(
     const remedy = [
       { page: 'docs/runbooks/alerts.md#a-gateway-keeps-restarting', note: 'remove the cause of their exits' },
     ] as const;
-    found.push({ reason: summary, alarm: alarm('gateways-down', { summary, remedy, warning: '' }) });
+    found.push({ reason: summary, alarm: alarm('gateways-down', { summary, remedy }) });
   }
   return found;
 }

@@ -32,7 +32,6 @@ export function missingCaAlarm(): Alarm {
     about: [RENEWAL_CA_KEY],
     summary,
     remedy: [{ command }],
-    warning: `${summary}: run \`${command}\``,
   });
 }
 
@@ -63,8 +62,7 @@ export function lineAlarm({ workload, firstKey, state, notAfter, mayBeLater }: L
   ];
   if (state === 'stopped') {
     const summary = `${stopped}, and its certificate expires ${expiry}`;
-    const warning = `${summary}: check its timer; if the host is gone, run \`${freeze}\``;
-    return alarm('renewal-stopped', { about, summary, remedy: [REPAIR, ...otherwise], warning });
+    return alarm('renewal-stopped', { about, summary, remedy: [REPAIR, ...otherwise] });
   }
   const summary = `${stopped}, and its certificate expired ${expiry}`;
   const reissue = {
@@ -76,6 +74,5 @@ export function lineAlarm({ workload, firstKey, state, notAfter, mayBeLater }: L
     about,
     summary,
     remedy: [START_AGAIN, reissue, ...otherwise],
-    warning: `${summary}: give it a certificate for a new key (docs/guides/renew-automatically.md#start-again); if the host is gone, or has another certificate, run \`${freeze}\``,
   });
 }

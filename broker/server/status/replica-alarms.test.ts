@@ -46,7 +46,7 @@ describe('token and replica warnings', () => {
       'destroy',
     );
     expect(warnings()).toMatch(
-      /token two is blocked: .*serial-new; keys that are missing a replica: app\/both#1, app\/there#1/,
+      /token two is blocked; keys that are missing a replica: app\/both#1, app\/there#1/,
     );
     expect(countReplicaShortages(fixture)).toEqual({ unusable: 1, short: 2 });
 
@@ -115,7 +115,7 @@ describe('token and replica warnings', () => {
     await fixture.keys.settled();
     expect(states('app/k')).toEqual(['one live', 'two unusable']);
     await expectAlarm('replica-missing', replicaAlarms(fixture));
-    expect(warnings()).toContain('token two cannot use: app/k#1; `lastmile tokens status two` says why');
+    expect(warnings()).toContain('token two cannot use: app/k#1; see why: run `lastmile tokens status two`');
     expect(warnings()).toMatch(/`lastmile tokens readmit two .*`lastmile keys destroy /);
     expect(countReplicaShortages(fixture)).toEqual({ unusable: 0, short: 1 });
   });
@@ -140,7 +140,7 @@ describe('token and replica warnings', () => {
   it('truncates a long key list and counts the rest', async () => {
     for (let i = 0; i < 20; i++) await fixture.create(`app/k${i}`, 'ES256', { tokens: ['two'] });
     fixture.tokens[1]!.setState('down');
-    expect(warnings()).toContain(' and 4 more; `lastmile keys list` says why');
+    expect(warnings()).toContain(' and 4 more; see why: run `lastmile keys list`');
   });
 });
 

@@ -6,7 +6,7 @@ import { isLogKeyName } from '../../../policy/names/key-name.ts';
 import { isPoolKeyName } from '../../../policy/names/pool-key-name.ts';
 import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
 import type { Remedy, Step } from '../../common/alarms/remedy.ts';
-import { commandName, lastmile, lastmileLine } from '../../common/command-hint.ts';
+import { lastmileLine } from '../../common/command-hint.ts';
 import type { KeyCatalog, KeyVersion } from '../../keys/key-catalog.ts';
 import { isDestroyedOrDestroying } from '../../keys/key-state.ts';
 import { isLost, mayServe, needsToken, type Replica, replicasOf } from '../../keys/replicas.ts';
@@ -87,17 +87,13 @@ function unusableKeyAlarms(holdings: readonly VersionReplicas[], sources: Source
   const { lost, away } = Object.groupBy(found, ({ version }) =>
     isLost(version, sources.keys) ? 'lost' : 'away',
   );
-  let warning = `no token can use: ${names(found)}; ${lastmile`keys list`} says why`;
-  if (away === undefined) {
-    warning += `; restore them from the HSM's backup; only if your records show that one was destroyed after the broker's own backup, deactivate it and repeat ${lastmile`keys destroy KEY@VERSION --reason '…'`}`;
-  }
   const alarms: Alarm[] = [];
-  if (away !== undefined) alarms.push(awayKeyAlarm(away, warning, sources));
-  if (lost !== undefined) alarms.push(lostKeyAlarm(lost, warning, sources));
+  if (away !== undefined) alarms.push(awayKeyAlarm(away, sources));
+  if (lost !== undefined) alarms.push(lostKeyAlarm(lost, sources));
   return alarms;
 }
 
-function awayKeyAlarm(away: readonly VersionReplicas[], warning: string, { pool }: Sources): Alarm {
+function awayKeyAlarm(away: readonly VersionReplicas[], { pool }: Sources): Alarm {
   const holders = new Set(away.flatMap(({ replicas }) => replicas.flatMap(({ token }) => token ?? [])));
   const drained = [...holders].filter(({ state }) => state === 'draining');
   const frozen = [...holders].filter((token) => pool.fitness.isFrozen(token));
@@ -123,11 +119,10 @@ function awayKeyAlarm(away: readonly VersionReplicas[], warning: string, { pool 
       })),
       { page: 'docs/runbooks/hsm-down.md#steps', note: 'return one of their tokens to service' },
     ],
-    warning,
   });
 }
 
-function lostKeyAlarm(lost: readonly VersionReplicas[], warning: string, { catalog }: Sources): Alarm {
+function lostKeyAlarm(lost: readonly VersionReplicas[], { catalog }: Sources): Alarm {
   const versions = lost.map(({ version }) => version);
   const when = "your records show that it was destroyed after the broker's own backup";
   return alarm('key-lost', {
@@ -139,7 +134,6 @@ function lostKeyAlarm(lost: readonly VersionReplicas[], warning: string, { catal
       { page: LOST_DEVICE, note: "restore them from the HSM's backup, or replace them" },
       ...stepsForFirst(withoutLogKey(versions, catalog), (version) => destructionSteps(version, when)),
     ],
-    warning,
   });
 }
 
@@ -188,24 +182,20 @@ function failedSelfTestAlarms(token: TokenAdapter, sources: Sources): Alarm[] {
     summary: `token ${name} cannot use: ${listed(versions.map(({ id }) => id))}`,
   });
   const inspect = lastmileLine`tokens status ${name}`;
-  let warning = `${factsOf(failed).summary}; \`${inspect}\` says why`;
   const alarms: Alarm[] = [];
   if (missing !== undefined) {
     const readmit = lastmileLine`tokens readmit ${name} --reason '…'`;
-    warning += `; restore missing objects from the HSM's backup and run \`${readmit}\`, which otherwise rotates their keys; for an earlier version without a backup, re-encrypt its data, deactivate it and run ${lastmile`keys destroy KEY@VERSION --reason '…'`}`;
     const remedy: Remedy = [
       { command: inspect, note: 'see why' },
       RESTORE,
       { command: readmit, note: 'bind the restored objects, and rotate the other keys' },
       ...stepsForFirst(missing, (version) => retirementSteps(version, sources.catalog)),
     ];
-    alarms.push(alarm('replica-missing', { ...factsOf(missing), remedy, warning }));
+    alarms.push(alarm('replica-missing', { ...factsOf(missing), remedy }));
   }
   if (failing !== undefined) {
     const follows = [{ ids: ['token-marked', 'token-slow'], name }] as const;
-    alarms.push(
-      alarm('replica-failing', { ...factsOf(failing), remedy: retestRemedy(name), warning, follows }),
-    );
+    alarms.push(alarm('replica-failing', { ...factsOf(failing), remedy: retestRemedy(name), follows }));
   }
   return alarms;
 }
@@ -235,7 +225,6 @@ function emptyTokenAlarm(name: string): Alarm {
       { command, note: 'bind the copies on a clone or a restored device' },
       { page, note: 'spread or move keys to it', when: 'it has no copies' },
     ],
-    warning: `${summary}; if it is a clone or was restored, \`${command}\` binds its copies; otherwise spread or move keys to it (${page})`,
   });
 }
 
@@ -263,7 +252,6 @@ function goneDeviceAlarms(holdings: readonly VersionReplicas[], tokens: readonly
           { command, when: 'the device is permanently gone' },
           { page: 'docs/guides/replace-an-hsm.md#add-the-token', when: 'the device is to return' },
         ],
-        warning: `${summary}; if it is permanently gone, \`${command}\``,
       });
     }
     const needed = held.filter(({ version }) => needsToken(version));
@@ -274,7 +262,6 @@ function goneDeviceAlarms(holdings: readonly VersionReplicas[], tokens: readonly
       about: [serial],
       summary,
       remedy: [{ page: LOST_DEVICE, note }],
-      warning: `${summary}; ${note} (docs/guides/replace-an-hsm.md, "A device that is lost")`,
     });
   });
 }
@@ -283,18 +270,13 @@ function shortageAlarms(holdings: readonly VersionReplicas[], sources: Sources):
   const found = holdings
     .map(({ version }) => version)
     .filter((version) => version.objects.length < expectedReplicas(version, sources.tokens));
-  const bind = lastmile`keys bind KEY@VERSION --token TOKEN --reason '…'`;
-  return [...Map.groupBy(found, ({ name }) => isPoolKeyName(name))].map(([isPool, versions]) => {
+  return [...Map.groupBy(found, ({ name }) => isPoolKeyName(name)).values()].map((versions) => {
     const counted = versions.map(({ id, objects, madeWith }) => `${id} (${objects.length} of ${madeWith})`);
     const summary = `keys with fewer replicas than they were created with: ${listed(counted)}`;
-    const otherwise = isPool
-      ? `run ${commandName('keys deactivate')} for each once no program uses it, since pool keys are never rotated`
-      : 'rotate their keys and re-encrypt their data before you destroy them';
     return alarm('key-short-of-replicas', {
       about: versions.map(versionName),
       summary,
       remedy: [RESTORE, ...stepsForFirst(versions, (version) => shortageSteps(version, sources))],
-      warning: `${summary}; restore them from the HSM's backup and run ${bind}, or ${otherwise}`,
     });
   });
 }

@@ -3,7 +3,7 @@
 import { mustBeNamed } from '../../../hsm-adapters/profiles/token-profile.ts';
 import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
 import type { Step } from '../../common/alarms/remedy.ts';
-import { lastmile, lastmileLine } from '../../common/command-hint.ts';
+import { lastmileLine } from '../../common/command-hint.ts';
 import type { KeyCatalog, KeyVersion } from '../../keys/key-catalog.ts';
 import { isDestroyedOrDestroying } from '../../keys/key-state.ts';
 import type { TokenKeys } from '../../keys/token-keys.ts';
@@ -41,7 +41,6 @@ export function residencyAlarms(catalog: Catalog, keys: Tokens): Alarm[] {
           ...destructionSteps(version, REPLACED),
         ]),
       ],
-      warning: `${summary}: ${lastmile`keys prepare ${first.name} --token OTHER --reason '…'`} creates a version in an allowed region; destroy this one when it is replaced`,
     });
   });
 }

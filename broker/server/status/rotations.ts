@@ -1,8 +1,7 @@
 /** Raises alarms for key rotations that are blocked or waiting for clients. */
 
 import type { Alarm } from '../../common/alarms/alarm.ts';
-import { lastmile, lastmileLine } from '../../common/command-hint.ts';
-import { problemText } from '../../keys/blockers/blocker.ts';
+import { lastmileLine } from '../../common/command-hint.ts';
 import { blockerAlarms } from '../../keys/blockers/blocker-alarms.ts';
 import type { Rotations } from '../../keys/rotation/key-rotation.ts';
 import { blockedRotation } from '../../keys/rotation/rotation-state.ts';
@@ -18,20 +17,17 @@ export function rotationAlarms(
   const waiting = all.flatMap((rotation) => {
     const blocker = rotation.problem === '' ? rotations.activationBlocker(rotation) : rotation.blocker;
     if (blocker === undefined) return [];
-    return { ...blockedRotation(rotation.key, blocker), why: rotation.problem || problemText(blocker) };
+    return blockedRotation(rotation.key, blocker);
   });
-  const list = lastmile`keys rotation list`;
   const listed = waiting.slice(0, MAX_LISTED).flatMap((task) =>
     blockerAlarms([task], now, {
       summary: () => `the rotation of ${task.subject} waits: ${task.blocker.fact}`,
-      warning: `the rotation of ${task.subject} waits: ${task.why}; ${list}`,
     }),
   );
   const more = waiting.slice(MAX_LISTED);
   const others = blockerAlarms(more, now, {
     summary: (tasks) =>
       `${tasks.length} more rotations wait, such as that of ${tasks[0].subject}: ${tasks[0].blocker.fact}`,
-    warning: `${more.length} more rotations wait; ${list}`,
     details: { command: lastmileLine`keys rotation list`, note: 'list them' },
   });
   return [...listed, ...others];

@@ -24,11 +24,9 @@ export function sealedPinAlarms({ name, pin, nextPin }: Token): Alarm[] {
 function alarmsFor(id: AlarmId, name: string, pin: Token['pin'], effect: string): Alarm[] {
   const problem = sealedProblem(name, pin);
   if (problem === undefined) return [];
-  const { summary, remedy, text } = problem;
+  const { summary, remedy } = problem;
   const opening = `token ${name} ${effect}`;
-  return [
-    alarm(id, { about: [name], summary: `${opening}: ${summary}`, remedy, warning: `${opening}: ${text}` }),
-  ];
+  return [alarm(id, { about: [name], summary: `${opening}: ${summary}`, remedy })];
 }
 
 /** False for a file that this user merely cannot see. */

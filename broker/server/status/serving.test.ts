@@ -42,7 +42,7 @@ test.each(TOKEN_STATES)(
       tokens: [{ name: 'a', state }],
       isTokenFrozen: () => true,
     });
-    expect(alarms).toMatchObject(Array(2).fill({ severity: 'critical', warning: '' }));
+    expect(alarms).toMatchObject(Array(2).fill({ severity: 'critical' }));
     await expectAlarm('broker-stopping', alarms);
     await expectAlarm('no-token-serves', alarms);
   },

@@ -66,7 +66,7 @@ function shutdown(): Outage {
   ] as const;
   return {
     reason: SHUTTING_DOWN,
-    alarm: alarm('broker-stopping', { summary: SHUTTING_DOWN, remedy, warning: '' }),
+    alarm: alarm('broker-stopping', { summary: SHUTTING_DOWN, remedy }),
   };
 }
 
@@ -88,7 +88,6 @@ function tokenOutages({ tokens, isTokenFrozen, hasNoUsableKey = false }: Serving
         about,
         summary: reason,
         remedy: [first, ...rest],
-        warning: '',
         follows: about.map(SUSPECTS.tokenOut),
       }),
     },

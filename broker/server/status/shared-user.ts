@@ -23,7 +23,6 @@ export function sharedUserAlarm(
     return alarm('shared-user', {
       summary,
       remedy: [workers.includes(undefined) ? becomeRoot : separateOwners],
-      warning: `${summary}: ${note}`,
     });
   }
   const summary =
@@ -36,7 +35,6 @@ export function sharedUserAlarm(
         note: 'give each process its own user',
       },
     ],
-    warning: `${summary}; see docs/guides/run-without-root.md`,
   });
 }
 
@@ -57,7 +55,6 @@ export function metricsFileAlarms(
       about: [directory],
       summary,
       remedy: [{ page: 'docs/guides/monitoring.md#metrics-export', note }],
-      warning: `${summary}: ${note}`,
     }),
   ];
 }

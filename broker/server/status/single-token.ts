@@ -5,7 +5,7 @@ import { isLogKeyName } from '../../../policy/names/key-name.ts';
 import { isPoolKeyName } from '../../../policy/names/pool-key-name.ts';
 import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
 import type { Step } from '../../common/alarms/remedy.ts';
-import { lastmile, lastmileLine } from '../../common/command-hint.ts';
+import { lastmileLine } from '../../common/command-hint.ts';
 import type { KeyCatalog, KeyVersion } from '../../keys/key-catalog.ts';
 import type { TokenKeys } from '../../keys/token-keys.ts';
 import { preparedVersion } from '../../keys/tokens/readmission.ts';
@@ -73,24 +73,21 @@ export function singleTokenAlarms(
 const REPLICABLE = {
   id: 'key-on-single-token',
   opening: 'keys on a single token',
-  advice: `with rotation.spread set to true in the policy, ${lastmile`keys rotate KEY --reason '…'`} replicates the next version; set it to false if one token is intended`,
 } as const;
 
 const PER_TOKEN = {
   id: 'key-pair-on-single-token',
   opening: 'keys on a single token, which get another public key with each further token',
-  advice: `${lastmile`keys prepare KEY --token ONE --token OTHER --reason '…'`} creates the next version on both; set rotation.spread to false in the policy if one token is intended`,
 } as const;
 
 function alarmsOf(
-  { id, opening, advice }: typeof REPLICABLE | typeof PER_TOKEN,
+  { id, opening }: typeof REPLICABLE | typeof PER_TOKEN,
   found: readonly SingleKey[],
 ): Alarm[] {
-  const warning = `${opening}: ${listed(found.map(({ name }) => name))}; ${advice}`;
   const groups = Map.groupBy(found, ({ isPrepared, isRotating }) => isPrepared && isRotating);
   return [...groups].map(([isSpreading, group]) => {
     const about = group.map(({ name }) => name);
-    const facts = { about, summary: `${opening}: ${listed(about)}`, warning };
+    const facts = { about, summary: `${opening}: ${listed(about)}` };
     if (!isSpreading) {
       return alarm(id, { ...facts, remedy: [KEEP_ONE, ...stepsForFirst(group, spreadSteps)] });
     }

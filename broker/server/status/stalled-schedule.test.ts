@@ -115,16 +115,14 @@ it('tells the known causes of late work from unexplained lateness', async () => 
     { id: 'schedule-stalled', about: ['app/0@1'] },
     { id: 'key-change-frozen', about: ['app/0'] },
   ]);
-  expect(warningsOf(mixed)).toHaveLength(1);
 });
 
-it('counts a task that is both blocked and overdue as one alarm, and keeps both warnings', () => {
+it('counts a task that is both blocked and overdue as one alarm', () => {
   const blocker = frozenBlocker('key', 'app/0');
   const sources = sourcesOf({ destruction: { dueAt: NOW - DAY, blocker, problem: blocker.fact } });
   const stalled = stalledScheduleAlarms(sources);
   const blocked = destructionAlarms(sources.destructions, NOW);
   const joined = withoutRepeats(stalled, blocked);
   expect(joined).toMatchObject([{ id: 'key-change-frozen', summary: expect.stringContaining('was due') }]);
-  expect(warningsOf(joined).sort()).toEqual(warningsOf([...stalled, ...blocked]).sort());
   expect(withoutRepeats(stalled, [])).toEqual(stalled);
 });

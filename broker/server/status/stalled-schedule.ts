@@ -2,7 +2,7 @@
 
 import type { KeyPolicy } from '../../../policy/decision.ts';
 import type { Alarm } from '../../common/alarms/alarm.ts';
-import { lastmile, lastmileLine } from '../../common/command-hint.ts';
+import { lastmileLine } from '../../common/command-hint.ts';
 import { isFutureDated } from '../../common/schedule-clock.ts';
 import { type Blocker, UNCERTAIN_CLOCK } from '../../keys/blockers/blocker.ts';
 import { blockerAlarms } from '../../keys/blockers/blocker-alarms.ts';
@@ -12,7 +12,7 @@ import type { KeyCatalog } from '../../keys/key-catalog.ts';
 import { isInTheWay } from '../../keys/rotation/automatic-rotation.ts';
 import type { Rotations } from '../../keys/rotation/key-rotation.ts';
 import { AUTOMATIC } from '../../keys/rotation/plan-rotation.ts';
-import { blockedRotation, pausedHint, type Rotation } from '../../keys/rotation/rotation-state.ts';
+import { blockedRotation } from '../../keys/rotation/rotation-state.ts';
 import type { UnknownVersions } from '../../keys/unknown/unknown-versions.ts';
 import { blockedDestruction } from './destructions.ts';
 
@@ -31,8 +31,6 @@ interface ScheduleSources {
 
 interface StalledTask extends BlockedTask {
   readonly description: string;
-  /** Follows the description in the warning. */
-  readonly hint?: string;
 }
 
 const UNEXPLAINED: Blocker = { id: 'schedule-stalled', fact: '' };
@@ -45,10 +43,8 @@ export function stalledScheduleAlarms(sources: ScheduleSources): Alarm[] {
     ...sources.destructions.list().map((destruction) => stalledDestruction(destruction, now)),
     ...[...sources.catalog.names()].map((key) => stalledStep(key, sources) ?? stalledStart(key, sources)),
   ].filter((task) => task !== undefined);
-  const all = sentenceOf(stalled.map(({ description, hint = '' }) => description + hint));
   return blockerAlarms(stalled, now, {
     summary: (tasks) => sentenceOf(tasks.map(withCause)),
-    warning: `${all}; first check the clock, the other warnings, ${lastmile`keys unknown`} and ${lastmile`keys rotation list`}`,
   });
 }
 
@@ -59,7 +55,7 @@ export function withoutRepeats(stalled: readonly Alarm[], blocked: readonly Alar
   const joined = blocked.map((one) => {
     const repeat = repeats.find(({ id, about: [first = ''] }) => id === one.id && one.about.includes(first));
     if (repeat === undefined) return one;
-    return { ...one, summary: `${one.summary}; ${repeat.summary}`, foldedWarning: repeat.warning };
+    return { ...one, summary: `${one.summary}; ${repeat.summary}` };
   });
   return [...stalled.filter((one) => !repeats.includes(one)), ...joined];
 }
@@ -98,7 +94,7 @@ function stalledStep(
   const awaitsWindow = rotation.step === 'activate' && rotation.awaited !== '' && rotation.problem === '';
   if (awaitsWindow) return undefined;
   const late = `was due to ${rotation.step} a version at ${format(rotation.dueAt)}`;
-  return { ...stalledRotation(key, late, rotation.blocker ?? UNEXPLAINED), hint: hintOf(rotation) };
+  return stalledRotation(key, late, rotation.blocker ?? UNEXPLAINED);
 }
 
 function stalledStart(key: string, sources: ScheduleSources): StalledTask | undefined {
@@ -120,8 +116,7 @@ function stalledStart(key: string, sources: ScheduleSources): StalledTask | unde
   // Windows repeat every week, so after that one has been missed.
   if (windows !== undefined && lateMs <= 7 * 86_400_000 + GRACE_MS) return undefined;
   const blocker = rotation?.blocker ?? startBlocker(key, sources);
-  const hint = rotation === undefined ? howToStart(key, blocker) : hintOf(rotation);
-  return { ...stalledRotation(key, `was due at ${format(dueAt)}`, blocker), hint };
+  return stalledRotation(key, `was due at ${format(dueAt)}`, blocker);
 }
 
 function stalledRotation(key: string, what: string, blocker: Blocker): StalledTask {
@@ -143,15 +138,6 @@ function startBlocker(key: string, sources: ScheduleSources): Blocker {
     return { id: 'rotation-held-by-unknown-version', fact: 'a token has an unknown newer version' };
   }
   return { id: 'rotation-overdue', fact: '' };
-}
-
-function hintOf(rotation: Rotation): string {
-  return rotation.isPaused ? `, but ${pausedHint(rotation)}` : '';
-}
-
-function howToStart(key: string, { id, fact }: Blocker): string {
-  const advice = ` (${lastmile`keys rotate ${key} --reason '…'`} starts it)`;
-  return id === 'rotation-postponed-by-restore' ? `, but ${fact}${advice}` : advice;
 }
 
 const format = (time: number): string => new Date(time).toISOString();

@@ -3,16 +3,15 @@ import { WorkerFrame } from '../../../hsm-adapters/protocol/worker-frames.ts';
 import { commandsOf, expectAlarm, expectRemedy } from '../../../test/fakes/monitoring/alarms.ts';
 import { FakeToken } from '../../../test/fakes/tokens/fake-token.ts';
 import { failure, find, openToken, serve } from '../../../test/fakes/tokens/token-supervisor-fixture.ts';
-import { needsPerson, warningsOf } from '../../common/alarms/alarm.ts';
+import { needsPerson } from '../../common/alarms/alarm.ts';
 import { notHardwareAlarms, sharedLabelAlarms, tokenStateAlarms } from './token-state.ts';
 
 const alarms = ({ token }) => tokenStateAlarms(token, []);
 
-function expectConditionalUnblock({ summary, remedy, warning }): void {
+function expectConditionalUnblock({ summary, remedy }): void {
   const command = "lastmile tokens unblock one --reason '…'";
   expect(remedy.at(-1)).toEqual({ command, when: expect.any(String) });
   expect(summary).not.toContain('unblock');
-  expect(warning).toContain(command);
 }
 
 it('never tells a script to spend another attempt on a rejected PIN', async () => {
@@ -74,13 +73,14 @@ it('advises selecting a token by its own serial if another has its label', async
   expect(remedy[0].note).toContain('cafe0001');
 });
 
-it('has one record for each token that is not hardware, and one warning for each kind', async () => {
+it('has one record for each token that is not hardware', async () => {
   const custodies = Object.entries({ a: 'software', b: 'unknown', c: 'hardware', d: 'software' });
   const found = notHardwareAlarms(custodies.map(([name, custody]) => ({ name, info: { custody } })));
   await expectAlarm('token-not-hardware', found);
   expect(found.map(({ about }) => about)).toEqual([['a'], ['d'], ['b']]);
-  expect(warningsOf(found)).toEqual([
-    'software token: a, d',
+  expect(found.map(({ summary }) => summary)).toEqual([
+    'software token: a',
+    'software token: d',
     'cannot determine whether the keys are in hardware: b',
   ]);
 });

@@ -33,15 +33,14 @@ export function tokenStateAlarms(
   shortVersions: readonly string[],
   missedSince?: number,
 ): Alarm[] {
-  const { name, state, advice } = token;
+  const { name, state } = token;
   if (state === 'ready') return [];
   const { id, why, remedy } = causeOf(token, missedSince);
   const short =
     shortVersions.length === 0 ? '' : `; keys that are missing a replica: ${listed(shortVersions)}`;
-  const sentence = (detail: string | undefined): string =>
-    `token ${name} is ${state}${detail === undefined ? '' : `: ${detail}`}${short}`;
+  const summary = `token ${name} is ${state}${why === undefined ? '' : `: ${why}`}${short}`;
   const follows = token.problem?.awaitsCluster && [SUSPECTS.database];
-  return [alarm(id, { about: [name], summary: sentence(why), remedy, warning: sentence(advice), follows })];
+  return [alarm(id, { about: [name], summary, remedy, follows })];
 }
 
 function causeOf(
@@ -107,13 +106,11 @@ export function notHardwareAlarms(tokens: readonly TokenAdapter[]): Alarm[] {
     const names = tokens
       .filter((token) => token.info !== undefined && reportedCustody(token) === custody)
       .map(({ name }) => name);
-    const warning = `${opening}: ${names.join(', ')}`;
     return names.map((name) =>
       alarm('token-not-hardware', {
         about: [name],
         summary: `${opening}: ${name}`,
         remedy: hardwareRemedy(name, custody),
-        warning,
       }),
     );
   });

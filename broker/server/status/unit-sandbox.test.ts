@@ -39,7 +39,7 @@ it.each([
 
 it("asks for a restart if systemd's socket has reappeared", async () => {
   const alarms = revealedSocketAlarms(run({ dbus: HIDDEN, 'systemd/private': VISIBLE }));
-  expect(alarms).toMatchObject([{ warning: expect.stringContaining('systemctl restart lastmile') }]);
+  expect(warningsOf(alarms)).toEqual([expect.stringContaining('systemctl restart lastmile')]);
   await expectAlarm('sandbox-socket-visible', alarms);
 });
 

@@ -1,4 +1,4 @@
-/** Builds status warnings about the sockets that lastmile.service hides with `InaccessiblePaths=`. */
+/** Builds the alarms about the sockets that lastmile.service hides with `InaccessiblePaths=`. */
 
 import { statSync } from 'node:fs';
 import type { TokenAdapter } from '../../../hsm-adapters/adapter.ts';
@@ -24,13 +24,11 @@ export function hiddenBusAlarms(
   if (visibility(`${run}/dbus`) !== 'hidden') return [];
   const summary = `token ${name}: the systemd unit hides the system D-Bus`;
   const when = 'the module or PIN command needs it, as with tpm2-abrmd';
-  const warning = `${summary}; if ${when}, see "D-Bus" in ${GUIDE}`;
   return [
     alarm('token-bus-hidden', {
       about: [name],
       summary,
       remedy: [{ page: `${GUIDE}#d-bus`, when }],
-      warning,
     }),
   ];
 }
@@ -50,7 +48,6 @@ export function revealedSocketAlarms(run = '/run'): readonly Alarm[] {
     alarm('sandbox-socket-visible', {
       summary,
       remedy: [{ page: 'docs/runbooks/alerts.md#restart-the-broker', note }],
-      warning: `${summary}: ${note}`,
     }),
   ];
 }

@@ -3,7 +3,7 @@
 import { isLogKeyName } from '../../../policy/names/key-name.ts';
 import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
 import type { Step } from '../../common/alarms/remedy.ts';
-import { lastmile, lastmileLine } from '../../common/command-hint.ts';
+import { lastmileLine } from '../../common/command-hint.ts';
 import type { UnknownVersions } from '../../keys/unknown/unknown-versions.ts';
 import { listed } from './listed.ts';
 
@@ -20,7 +20,6 @@ export function unknownVersionAlarms(
   const keys = [...unknown.alerts().keys()];
   if (keys.length === 0) return failures;
   const summary = `the tokens have unknown versions of ${listed(keys)}: if this broker's data was reverted or restored, freezes and guess counts may be lost too; a newer version holds its key's scheduled rotation`;
-  const otherCause = isCluster ? `; if ${IS_LEFTOVER}, that operation left the version` : '';
   const found = alarm('key-versions-unknown', {
     about: keys,
     summary,
@@ -28,7 +27,6 @@ export function unknownVersionAlarms(
       { command: lastmileLine`keys unknown`, note: 'list them' },
       ...decisionSteps(keys, logKey, isCluster),
     ],
-    warning: `${summary} until you adopt or dismiss it with ${lastmile`keys unknown`}${otherCause}`,
   });
   return [found, ...failures];
 }
@@ -66,6 +64,5 @@ function unlistedAlarm(token: string, why: string): Alarm {
       { command, note: 'try again' },
       { page: 'docs/runbooks/hsm-down.md#steps', when: 'it fails again' },
     ],
-    warning: `${summary}; \`${command}\` tries again`,
   });
 }

@@ -55,20 +55,24 @@ it('warns about a set of few but large keys', () => {
 it("warns at three quarters of a token's objects, which only destruction frees", () => {
   expect(warnings([...versions(191, 'deactivated'), ...versions(1, 'destroyed', 'app/a')])).toEqual([]);
   expect(warnings([...versions(1, 'destroy-scheduled', 'app/a'), ...versions(191, 'deactivated')])).toEqual([
-    expect.stringMatching(/192 of the 256 objects of token a.*app\/k \(191\), app\/a \(1\).*retire\.destroy/),
+    expect.stringMatching(
+      /192 of the 256 objects of token a.*app\/k \(191\), app\/a \(1\).*set `after` and `destroy`/,
+    ),
   ]);
 });
 
 it('advises retire where deactivated versions stay published', () => {
   expect(warnings(versions(2, 'deactivated'), 'publish: { as: app }')).toEqual([]);
   expect(warnings(versions(3, 'deactivated'), 'publish: { as: app }')).toEqual([
-    expect.stringContaining('stay published: app/k (3); set retire.after'),
+    expect.stringContaining('stay published: app/k (3); edit `keys[].retire.after`'),
   ]);
 });
 
 it('advises keep where replaced versions stay active', () => {
   expect(warnings(versions(3, 'active'))).toEqual([]);
-  expect(warnings(versions(4, 'active'))).toEqual([expect.stringContaining('app/k (3); set rotation.keep')]);
+  expect(warnings(versions(4, 'active'))).toEqual([
+    expect.stringContaining('app/k (3); edit `keys[].rotation.keep`'),
+  ]);
   expect(warnings(versions(4, 'active'), 'rotation: { keep: 7d }')).toEqual([]);
 });
 
@@ -78,7 +82,7 @@ it('stays short with 3,000 versions', () => {
   );
   const found = warnings(all.flat(), 'publish: { as: app }');
   expect(found).toHaveLength(4);
-  expect(found.join().length).toBeLessThan(1600);
+  expect(found.join().length).toBeLessThan(4000);
 });
 
 it('names the large key set and the full token', async () => {

@@ -5,7 +5,7 @@ import type { PolicySet } from '../../../policy/decision.ts';
 import { isReservedKeyName } from '../../../policy/names/key-name.ts';
 import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
 import type { Remedy, Step } from '../../common/alarms/remedy.ts';
-import { commandName, lastmileLine } from '../../common/command-hint.ts';
+import { lastmileLine } from '../../common/command-hint.ts';
 import { MAX_JWKS_KEYS } from '../../identity/jwt/jwks.ts';
 import type { KeyVersion } from '../../keys/key-catalog.ts';
 import { isVerifying, type PublishedKey, publishedKeys } from '../../keys/publication/key-set.ts';
@@ -54,7 +54,6 @@ function largeSetAlarms(published: readonly PublishedKey[]): Alarm[] {
       about: [name],
       summary,
       remedy: shrinkSet(versions),
-      warning: `${summary}: set retire.after in the policy, run ${commandName('keys retire')}, or split the set`,
     });
   });
   const others = large.slice(SHOWN_SETS);
@@ -120,7 +119,6 @@ function fullTokenAlarms(versions: readonly KeyVersion[], keys: Tokens): Alarm[]
             note: 'destroy the old versions of other keys',
           },
         ],
-        warning: `${summary}; for signing keys, set retire.after and retire.destroy in the policy or run ${commandName('keys retire')}; for others, use ${commandName('keys destroy')}`,
       }),
     );
   }
@@ -135,8 +133,7 @@ function stillPublishedAlarms(published: readonly PublishedKey[], policy: Policy
   if (counts.length === 0) return [];
   const about = namesOf(old, MANY_VERSIONS);
   const summary = `deactivated versions stay published: ${listed(counts)}`;
-  const warning = `${summary}; set retire.after in the policy, or run ${commandName('keys retire')}`;
-  return [alarm('key-versions-stay-published', { about, summary, remedy: retirement(about), warning })];
+  return [alarm('key-versions-stay-published', { about, summary, remedy: retirement(about) })];
 }
 
 function stillActiveAlarms(versions: readonly KeyVersion[], policy: Policy): Alarm[] {
@@ -165,8 +162,7 @@ function stillActiveAlarms(versions: readonly KeyVersion[], policy: Policy): Ala
     })),
     ...listing(about.length),
   ];
-  const warning = `${summary}; set rotation.keep in the policy, and the next rotation deactivates them`;
-  return [alarm('key-versions-stay-active', { about, summary, remedy, warning })];
+  return [alarm('key-versions-stay-active', { about, summary, remedy })];
 }
 
 function signsCrls({ objects }: KeyVersion, { certificateProfiles }: Policy): boolean {

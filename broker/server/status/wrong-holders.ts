@@ -4,7 +4,7 @@ import { firstEntries } from '../../audit/query/queries.ts';
 import type { LogReader } from '../../audit/reader/log-reader.ts';
 import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
 import type { Remedy } from '../../common/alarms/remedy.ts';
-import { lastmile, lastmileLine } from '../../common/command-hint.ts';
+import { lastmileLine } from '../../common/command-hint.ts';
 import type { RequestCounter } from '../../common/telemetry/request-counter.ts';
 
 const DESCRIPTIONS = {
@@ -44,7 +44,6 @@ export function wrongHolderAlarms(requests: RequestCounter): Alarm[] {
           note: 'reset the count, an hour or more after the last refusal',
         },
       ],
-      warning: `${summary}; see ${lastmile`audit query --decision deny`}`,
     });
   });
 }
@@ -74,7 +73,7 @@ export class EarlierWrongHolders {
       .filter(({ reason, untilMs }) => counts[reason] === 0 && this.#clock.now() < untilMs)
       .filter(({ reason }) => !carried.some(({ summary }) => summary.includes(reason)))
       .map(({ summary, untilMs }) =>
-        alarm('credential-wrong-holder', { summary, remedy: [...INVESTIGATE, { untilMs }], warning: '' }),
+        alarm('credential-wrong-holder', { summary, remedy: [...INVESTIGATE, { untilMs }] }),
       );
   }
 

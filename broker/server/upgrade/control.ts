@@ -4,7 +4,7 @@ import { randomUUID } from 'node:crypto';
 import { existsSync, realpathSync } from 'node:fs';
 import type { BrokerControl } from '../../api/control/broker-service.ts';
 import type { AuditLog } from '../../audit/entry/entry.ts';
-import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
+import { type Alarm, alarm, alarmText } from '../../common/alarms/alarm.ts';
 import { lastmile, lastmileLine } from '../../common/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { Log } from '../../common/telemetry/log.ts';
@@ -148,7 +148,7 @@ export class UpgradeControl implements BrokerControl {
   }
 
   restartReason(): string {
-    return installedNodeAlarms(this.#options.installed)[0]?.warning ?? '';
+    return installedNodeAlarms(this.#options.installed).map(alarmText).join();
   }
 
   alarms(): readonly Alarm[] {
@@ -174,12 +174,10 @@ export class UpgradeControl implements BrokerControl {
       { command, when: 'you want the installed build' },
       { ...pointBack, when: 'you want the running build' },
     ] as const;
-    const warning = `${summary}: point it back, or \`${command}\``;
     return [
       alarm('installed-build-differs', {
         summary,
         remedy: next === undefined ? [pointBack] : either,
-        warning,
       }),
     ];
   }

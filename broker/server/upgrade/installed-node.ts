@@ -32,7 +32,6 @@ export function installedNodeAlarms(installed: string, running = '/proc/self/exe
     alarm('installed-node-differs', {
       summary,
       remedy: [{ page: 'docs/runbooks/alerts.md#restart-the-broker', note }],
-      warning: `${summary}: ${note}`,
     }),
   ];
 }

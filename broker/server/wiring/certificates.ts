@@ -1,7 +1,6 @@
 /** Plugs in the record of issued certificates, and their CRLs. */
 
 import { systemClock } from '../../audit/write/clock.ts';
-import { warningsOf } from '../../common/alarms/alarm.ts';
 import type { CertificateStatus } from '../../keyuse/certificates/certificate-status.ts';
 import { Certificates, loadCrlCode } from '../../keyuse/certificates/certificates.ts';
 import type { BrokerClock } from '../../keyuse/enforcement/clock.ts';
@@ -35,7 +34,7 @@ export const CERTIFICATES: Feature<Needs, Pick<BrokerComponents, 'certificates'>
   open: (needs) => ({ certificates: openCertificates(needs) }),
   alarms: ({ certificates }) => prefixed('certificates', certificates.alarms()),
   metrics: ({ certificates }) => ({
-    problems: () => ({ publication: warningsOf(certificates.alarms()).length }),
+    problems: () => ({ publication: certificates.alarms().length }),
   }),
   close: ({ certificates }) => certificates.close(),
 };

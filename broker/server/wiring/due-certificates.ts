@@ -1,5 +1,6 @@
 /** Lists the certificates that this broker depends on or has seen in use, and that someone must replace soon. */
 
+import { alarmText } from '../../common/alarms/alarm.ts';
 import { lastmile } from '../../common/command-hint.ts';
 import { isOverdue, isShortLived, OVERDUE_FRACTION } from '../../identity/x509/lifetime.ts';
 import type { DueCertificate__Output as DueCertificate } from '../../proto/gen/lastmile/v1/DueCertificate.ts';
@@ -63,6 +64,6 @@ function dueRenewals({ renewal }: BrokerComponents): DueCertificate[] {
     name: line.workload,
     file: '',
     notAfterMs: line.notAfter,
-    advice: lineAlarm(line).warning,
+    advice: alarmText(lineAlarm(line)),
   }));
 }

@@ -29,11 +29,7 @@ export interface Feature<Needs, Parts, Metric extends keyof MetricSources = neve
   close(parts: Parts): void | Promise<void>;
 }
 
-/** Starts the texts of each alarm with the name of its feature. */
+/** Starts the summary of each alarm with the name of its feature. */
 export function prefixed(name: string, alarms: readonly Alarm[]): Alarm[] {
-  return alarms.map((one) => ({
-    ...one,
-    summary: `${name}: ${one.summary}`,
-    warning: `${name}: ${one.warning}`,
-  }));
+  return alarms.map((one) => ({ ...one, summary: `${name}: ${one.summary}` }));
 }

@@ -62,13 +62,11 @@ export class FirstLogKey {
   async #create(key: string, algorithm: string): Promise<CreationObstacle | undefined> {
     const { keys, audit, administration, log } = this.#options;
     const command = lastmileLine`keys create ${key} --purpose sign --algorithm ${algorithm}`;
-    const advice = `\`${command}\` creates a new key`;
     try {
       const refusal = await this.#refusal(key);
       if (refusal !== undefined) {
         return {
           why: refusal,
-          advice,
           remedy: [
             { command, when: 'the log has no earlier key to restore, and no other member creates one' },
           ],
@@ -88,7 +86,7 @@ export class FirstLogKey {
       return undefined;
     } catch (error) {
       const why = messageOf(error);
-      if (asFailure(error).reason !== 'OPERATION_UNSUPPORTED') return { why, advice, remedy: [{ command }] };
+      if (asFailure(error).reason !== 'OPERATION_UNSUPPORTED') return { why, remedy: [{ command }] };
       return unsupportedObstacle(why, key, algorithm, keys.tokens[0]?.name ?? 'TOKEN');
     }
   }
@@ -121,12 +119,10 @@ function unsupportedObstacle(why: string, key: string, algorithm: string, token:
   const byVendor = "a sign-only P-256 key labelled lastmile-log with the vendor's tools";
   const command = lastmileLine`keys import ${key} --purpose sign --algorithm ES256 --token ${token} --label lastmile-log`;
   const remedy: Remedy = [{ command, when: `you have generated ${byVendor}` }];
-  const advice = `generate ${byVendor}, then run \`${command}\``;
-  if (algorithm === 'ES256') return { why, remedy, advice };
+  if (algorithm === 'ES256') return { why, remedy };
   const when = 'the token can generate P-256 keys';
   return {
     why,
     remedy: [{ setting: 'audit.create_key', note: 'set it to ES256, and reload', when }, ...remedy],
-    advice: `if ${when}, set audit.create_key to ES256; otherwise ${advice}`,
   };
 }

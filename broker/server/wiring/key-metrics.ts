@@ -1,6 +1,6 @@
 /** Supplies the metrics about the life cycle of keys. */
 
-import { type Alarm, needsPerson, warningsOf } from '../../common/alarms/alarm.ts';
+import { type Alarm, needsPerson } from '../../common/alarms/alarm.ts';
 import { ALARM_KINDS } from '../../common/alarms/kinds/table.ts';
 import type { MetricSources } from '../../common/telemetry/metric-table.ts';
 import type { Rotation } from '../../keys/rotation/rotation-state.ts';
@@ -19,7 +19,7 @@ export function keyMetrics(parts: BrokerComponents) {
       for (const rotation of parts.rotations.list()) counts[stateOf(rotation)] += 1;
       return counts;
     },
-    problems: () => ({ 'rotation-plans': warningsOf(parts.plans.alarms()).length }),
+    problems: () => ({ 'rotation-plans': parts.plans.alarms().length }),
   } satisfies Partial<MetricSources>;
 }
 

@@ -88,7 +88,9 @@ test('warns about an unready egress process and failing destinations', () => {
   expect(egressWarnings(undefined)).toEqual([]);
   expect(egressWarnings(well)).toEqual([]);
   expect(egressWarnings({ ...well, isReady: false, untaken: 2 })).toEqual([
-    'courier: the egress process is not ready, so no notifications are sent; 2 notifications are waiting for it',
+    expect.stringContaining(
+      'courier: the egress process is not ready, so no notifications are sent; 2 notifications are waiting for it;',
+    ),
   ]);
   const failing = ['chat', 'pager'].map((destination) => ({
     destination,
@@ -96,8 +98,12 @@ test('warns about an unready egress process and failing destinations', () => {
     why: 'ECONNREFUSED',
   }));
   expect(egressWarnings({ ...well, queued: 3, failing })).toEqual([
-    'courier: chat has accepted nothing since 2026-11-21T08:00:00.000Z: ECONNREFUSED; 3 deliveries are queued',
-    'courier: pager has accepted nothing since 2026-11-21T08:00:00.000Z: ECONNREFUSED; 3 deliveries are queued',
+    expect.stringContaining(
+      'courier: chat has accepted nothing since 2026-11-21T08:00:00.000Z: ECONNREFUSED; 3 deliveries are queued;',
+    ),
+    expect.stringContaining(
+      'courier: pager has accepted nothing since 2026-11-21T08:00:00.000Z: ECONNREFUSED; 3 deliveries are queued;',
+    ),
   ]);
 });
 

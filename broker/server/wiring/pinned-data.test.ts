@@ -79,7 +79,6 @@ it.each([
 
 it('advises the setting only to an unpinned production broker', async () => {
   const alarms = dataIdAlarms({ profile: 'production' }, 'own');
-  expect(alarms).toMatchObject([{ warning: expect.stringContaining('data_id: "own"') }]);
   const { remedy } = await expectAlarm('data-id-unset', alarms);
   expect(remedy[0].note).toContain('data_id: "own"');
   expect(dataIdAlarms({ profile: 'production', dataId: 'own' }, 'own')).toEqual([]);

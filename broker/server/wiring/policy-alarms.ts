@@ -34,12 +34,11 @@ export function budgetAlarms(parts: BrokerComponents): Promise<Alarm[]> {
 
 function profileAlarms({ config, catalog, policy }: BrokerComponents, now: number): Alarm[] {
   const several = perTokenKeysIn(catalog);
-  const inFile = (text: string): string => `${config.policy}: ${text}`;
   return policy.current.certificateProfiles
     .flatMap((profile) => [
       ...issuerAlarms(profile, now),
       ...issuerKeyAlarms(profile, several),
       ...mlDsaIssuerAlarms(profile, catalog),
     ])
-    .map((one) => ({ ...one, summary: inFile(one.summary), warning: inFile(one.warning) }));
+    .map((one) => ({ ...one, summary: `${config.policy}: ${one.summary}` }));
 }

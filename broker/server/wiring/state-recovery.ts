@@ -3,6 +3,7 @@
 import type { StateSnapshots } from '../../api/control/broker-service.ts';
 import type { Sequencer } from '../../audit/sequencer.ts';
 import type { Alarm } from '../../common/alarms/alarm.ts';
+import { warningsOf } from '../../common/alarms/alarm.ts';
 import { lastmile } from '../../common/command-hint.ts';
 import type { Log } from '../../common/telemetry/log.ts';
 import type { EncryptionCounter } from '../../keys/gcm-limits.ts';
@@ -133,7 +134,7 @@ export class StateRecovery {
       alongside: () => (this.cluster === undefined ? encryptions.mark(counts) : () => undefined),
     });
     this.#timer = setInterval(() => this.#updateMark(), MARK_MS).unref();
-    for (const { warning } of this.differences.alarms()) log('error', warning, this.#logFields());
+    for (const warning of warningsOf(this.differences.alarms())) log('error', warning, this.#logFields());
     const entry = replayEntry(this.differences);
     if (entry === undefined) return;
     try {

@@ -65,7 +65,7 @@ A cause ranks, and pages, at the worst severity among its own and its effects'. 
 ${SEVERITIES.map(section).join('\n')}
 ## JSON
 
-\`lastmile status --json\` lists the alarms under \`alarms\`, worst first. Prefer them to the texts under \`warnings\`, which omit some alarms.
+\`lastmile status --json\` lists the alarms under \`alarms\`, worst first. \`warnings\` has each alarm's summary and remedy as one text.
 
 ${table(['Field', 'Meaning'], FIELDS)}`;
 }

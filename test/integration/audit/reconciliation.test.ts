@@ -115,7 +115,9 @@ it("detects direct HSM access from the token's own log or usage counter, and rep
   await expect(lastmile('auditor', 'audit', 'reconcile')).rejects.toThrow(
     new RegExp(`ended with 4:.*finding: direct HSM access: ${text}`, 's'),
   );
-  expect((await status(admin)).warnings).toContainEqual(expect.stringContaining(`broker bypass: ${text}`));
+  expect((await status(admin)).warnings).toContainEqual(
+    expect.stringContaining(`direct HSM access: ${text}`),
+  );
   expect(await entries(auditor, { key: JWT.key, operation: 'reconcile-finding' })).toHaveLength(2);
   const denied = await refusal(auditor.admin('AcknowledgeFindings', { token: 'a', reason: 'mine' }));
   expect(denied.reason).toBe('POLICY_DENIED');
@@ -166,8 +168,9 @@ it('reports a token without a usage counter in `status` and `audit verify`', asy
   await editYaml(instance, (yaml) => yaml.deleteIn(['reconciliation', 'tokens', 1]));
   await reload(admin);
   expect(await found()).toEqual([]);
-  const text = 'broker bypass: not observable on token b';
-  expect((await status(admin)).warnings).toContain(text);
+  expect((await status(admin)).warnings).toContainEqual(
+    expect.stringMatching(/^cannot detect direct HSM access: .* token b;/),
+  );
   const verified = await lastmile('auditor', 'audit', 'verify');
   expect(verified).toMatch(/^cannot detect direct HSM access: .* token b$/m);
   expect(verified).toContain(`token a was compared with its log ${shim.log}`);

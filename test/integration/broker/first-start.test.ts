@@ -46,12 +46,12 @@ it('the first start creates, audits and prints the log key', async () => {
   expect(await run('audit reconcile')).toMatchObject({ code: 0 });
 });
 
-it('`status` and `audit verify` warn that direct HSM access cannot be detected, which their JSON output calls "broker bypass"', async () => {
+it('`status` and `audit verify` warn that direct HSM access cannot be detected, also in JSON', async () => {
   for (const command of ['status', 'audit verify']) {
     const { out } = await run(command);
     expect(out).toContain('cannot detect direct HSM access');
     expect(out).not.toMatch(/bypass|observable|heads|broker and worker|manifest/);
-    expect((await run(`${command} --json`)).out).toContain('broker bypass: not observable');
+    expect((await run(`${command} --json`)).out).toContain('cannot detect direct HSM access');
   }
 });
 

@@ -121,7 +121,7 @@ describe('the renewal CA', () => {
       (await attempt(`keys import ${CA} --purpose sign --algorithm ES256 --token a --label x`)).err,
     ).toContain('cannot be imported');
     const { warnings } = await admin.admin('GetStatus', {});
-    expect(warnings.join()).toContain(`without the renewal CA: run \`lastmile keys create ${CA}`);
+    expect(warnings.join()).toContain(`without the renewal CA; run \`lastmile keys create ${CA}`);
     await expectRemedy(
       'renewal-ca-missing',
       async () => (await admin.admin('GetStatus', {})).alarms,

@@ -16,7 +16,9 @@ it('detects direct signing with pkcs11-tool at the next scheduled reconciliation
   await shim.signWithTool({ ...instance, token: 'a' }, await ckaIdOf(auditor, 'payments/jwt'));
 
   await instance.says(/not sent by the broker/);
-  expect((await status(admin)).warnings.filter((text) => text.includes('broker bypass'))).toEqual([
-    'broker bypass: payments/jwt#1 on token a: 1 call counted by the token but not sent by the broker',
+  expect((await status(admin)).warnings.filter((text) => text.startsWith('direct HSM access'))).toEqual([
+    expect.stringContaining(
+      'direct HSM access: payments/jwt#1 on token a: 1 call counted by the token but not sent by the broker;',
+    ),
   ]);
 });

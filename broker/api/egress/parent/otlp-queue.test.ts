@@ -28,7 +28,7 @@ it('sends one request at a time to a slow collector, and drops and counts the ol
   for (let batch = 1; batch <= 100; batch++) add(batch);
   expect(posts).toHaveLength(1);
   expect(warningsOf(queue.alarms())).toEqual([
-    expect.stringMatching(/960 spans were dropped.*lower telemetry.traces.ratio/),
+    expect.stringMatching(/960 spans were dropped.*`telemetry.traces.ratio`.*lower it/),
   ]);
   for (let i = 0; i < 4; i++) await answer({ rejected: 0 });
   expect(posts.map(({ batch }) => batch)).toEqual([1, 98, 99, 100]);
@@ -49,7 +49,7 @@ it('backs off during an hour-long collector outage, logs only its start and end,
   }
   expect(posts.length).toBeLessThan(3600 / 4);
   expect(warningsOf(queue.alarms())).toEqual([
-    expect.stringMatching(/does not accept traces: ECONNREFUSED; .*; start it/),
+    expect.stringMatching(/does not accept traces: ECONNREFUSED; .*: start it/),
   ]);
   await answer({ failure: 'ECONNREFUSED' });
   await vi.advanceTimersToNextTimerAsync();

@@ -2,7 +2,7 @@
 
 import { type Alarm, alarm } from '../../../common/alarms/alarm.ts';
 import type { Remedy, Step } from '../../../common/alarms/remedy.ts';
-import { lastmile, lastmileLine } from '../../../common/command-hint.ts';
+import { lastmileLine } from '../../../common/command-hint.ts';
 import type { Log } from '../../../common/telemetry/log.ts';
 import type { OtlpOutcome, Signal } from '../otlp-protocol.ts';
 import { printable } from './egress-supervisor.ts';
@@ -20,11 +20,6 @@ interface Batch {
   readonly body: Uint8Array;
   /** The number of spans or data points. */
   readonly items: number;
-}
-
-interface Hint {
-  readonly text: string;
-  readonly remedy: Remedy;
 }
 
 /** From OTLP, "Retryable Response Codes". A retry would not change any other status. */
@@ -48,7 +43,7 @@ export class OtlpQueue {
   #sending: Promise<void> | undefined;
   #pause: NodeJS.Timeout | undefined;
   #failures = 0;
-  #problem: { readonly why: string; readonly hint: Hint } | undefined;
+  #problem: { readonly why: string; readonly remedy: Remedy } | undefined;
   /** `performance.now()`. */
   #fullAt = Number.NEGATIVE_INFINITY;
   #isClosed = false;
@@ -97,14 +92,13 @@ export class OtlpQueue {
     const about = [signal];
     const lost = `${dropped['queue-full'] + dropped.rejected} ${ITEMS[signal]} were dropped since the start`;
     if (this.#problem !== undefined) {
-      const { why, hint } = this.#problem;
+      const { why, remedy } = this.#problem;
       const summary = `telemetry: the collector does not accept ${signal}: ${why}; ${lost}`;
       return [
         alarm('telemetry-rejected', {
           about,
           summary,
-          remedy: hint.remedy,
-          warning: `${summary}; ${hint.text}`,
+          remedy,
         }),
       ];
     }
@@ -117,7 +111,6 @@ export class OtlpQueue {
       alarm('telemetry-dropped', {
         about,
         summary,
-        warning: `${summary}; if this continues, ${verb} ${setting}, ${THEN}`,
         remedy: [
           { setting, note: `${verb} it`, when },
           { ...RELOAD, when },
@@ -164,7 +157,7 @@ export class OtlpQueue {
     this.counts.dropped.rejected += rejected;
     this.#failures = 0;
     if (rejected > 0)
-      this.#recordProblem(failure ?? `it rejects some${quotedReason}`, hintFor(status ?? 200));
+      this.#recordProblem(failure ?? `it rejects some${quotedReason}`, remedyFor(status ?? 200));
     else if (this.#problem !== undefined) {
       this.#options.log('info', 'the collector accepts telemetry again', { signal: this.#options.signal });
       this.#problem = undefined;
@@ -172,7 +165,7 @@ export class OtlpQueue {
   }
 
   #retry(batch: Batch, failure: string, { status, retryAfterMs = 0 }: OtlpOutcome): void {
-    this.#recordProblem(failure, hintFor(status));
+    this.#recordProblem(failure, remedyFor(status));
     this.#waiting.unshift(batch);
     this.#bytes += batch.body.length;
     this.#trim();
@@ -183,18 +176,16 @@ export class OtlpQueue {
     this.#pause = setTimeout(() => void this.flush(), pauseMs).unref();
   }
 
-  #recordProblem(why: string, hint: Hint): void {
+  #recordProblem(why: string, remedy: Remedy): void {
     const { signal, log } = this.#options;
     if (this.#problem === undefined) log('warn', 'the collector does not accept telemetry', { signal, why });
-    this.#problem = { why, hint };
+    this.#problem = { why, remedy };
   }
 }
 
-const THEN = `then ${lastmile`config reload`}`;
-
 const RELOAD: Step = { command: lastmileLine`config reload` };
 
-function hintFor(status: number | undefined): Hint {
+function remedyFor(status: number | undefined): Remedy {
   if (status === undefined) {
     return atBroker(
       'start it, or correct url (OTLP/HTTP, usually port 4318), ca or certificate in telemetry.otlp',
@@ -209,13 +200,13 @@ function hintFor(status: number | undefined): Hint {
   return atCollector(status === 413 ? 'configure it to accept requests of 2 MiB' : "see the collector's log");
 }
 
-function atBroker(advice: string): Hint {
+function atBroker(advice: string): Remedy {
   const note = `check the collector: ${advice}`;
-  return { text: `${advice}, ${THEN}`, remedy: [{ setting: 'telemetry.otlp', note }, RELOAD] };
+  return [{ setting: 'telemetry.otlp', note }, RELOAD];
 }
 
-function atCollector(note: string): Hint {
-  return { text: note, remedy: [{ page: 'docs/runbooks/alerts.md#deliveries-fail', note }] };
+function atCollector(note: string): Remedy {
+  return [{ page: 'docs/runbooks/alerts.md#deliveries-fail', note }];
 }
 
 function readOutcome(answer: unknown): OtlpOutcome {

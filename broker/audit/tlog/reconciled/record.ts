@@ -4,8 +4,8 @@
 export const RECORD_OPERATION = 'reconcile';
 export const FINDING_OPERATION = 'reconcile-finding';
 
-export const BROKER_BYPASS = 'broker bypass';
-export const WORKER_FAULTS = 'faults between broker and worker';
+export const BROKER_BYPASS = 'direct HSM access';
+export const WORKER_FAULTS = 'HSM calls and audit entries';
 
 /** Maps each kind of finding to its category and a description of what it counts. */
 export const FINDINGS = {
@@ -27,16 +27,8 @@ export function describeFinding(kind: FindingKind, count: number, token: string,
   return `${comparison}: ${key === '' ? '' : `${key} on `}token ${token}: ${count} ${unit} ${what}`;
 }
 
-/** Rewords a reconciliation line for people. JSON output and notifications keep the text that programs may match. */
-export function inPlainWords(line: string): string {
-  return line
-    .replace(
-      /^broker bypass: not observable(?: on (token [^;]+))?/,
-      (_, tokens = 'the tokens') =>
-        `cannot detect direct HSM access: the broker has read no usage log or counter of ${tokens}`,
-    )
-    .replace(`${BROKER_BYPASS}:`, 'direct HSM access:')
-    .replace(`${WORKER_FAULTS}: no reconciliation recorded`, `${WORKER_FAULTS}: not compared yet`)
-    .replace(`${WORKER_FAULTS}:`, 'HSM calls and audit entries:')
-    .replace('not observable for keys', 'cannot be detected for keys');
+/** Returns the line for a token whose use the broker cannot count, or for all tokens if none is named. */
+export function describeUnobserved(token?: string): string {
+  const which = token === undefined ? 'the tokens' : `token ${token}`;
+  return `cannot detect ${BROKER_BYPASS}: the broker has read no usage log or counter of ${which}`;
 }

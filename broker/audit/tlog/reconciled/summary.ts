@@ -3,6 +3,7 @@
 import {
   BROKER_BYPASS,
   describeFinding,
+  describeUnobserved,
   FINDING_OPERATION,
   FINDINGS,
   type FindingKind,
@@ -52,8 +53,8 @@ export class ReconciliationSummary {
       this.#addOpen(membersOf(detail));
       const state =
         until === undefined
-          ? `not observable on token ${text(name)}`
-          : `token ${text(name)} was compared with its ${text(source)} from ${text(since)} to ${text(until)}`;
+          ? describeUnobserved(text(name))
+          : `${BROKER_BYPASS}: token ${text(name)} was compared with its ${text(source)} from ${text(since)} to ${text(until)}`;
       const caveat = problem ?? openGaps(membersOf(detail));
       this.#tokens.set(text(token), caveat === undefined ? state : `${state}; ${text(caveat)}`);
     } else if (operation === FINDING_OPERATION) {
@@ -88,11 +89,11 @@ export class ReconciliationSummary {
 
   /** The lines contain untrusted log content, so escape them for terminals. */
   lines(): readonly string[] {
-    const tokens = this.#tokens.size === 0 ? ['not observable'] : [...this.#tokens.values()];
+    const tokens = this.#tokens.size === 0 ? [describeUnobserved()] : [...this.#tokens.values()];
     const more = this.omitted;
     return [
-      `${WORKER_FAULTS}: ${this.#workersUntil === undefined ? 'no reconciliation recorded' : `last compared ${this.#workersUntil}`}`,
-      ...tokens.map((state) => `${BROKER_BYPASS}: ${state}`),
+      `${WORKER_FAULTS}: ${this.#workersUntil === undefined ? 'not compared yet' : `last compared ${this.#workersUntil}`}`,
+      ...tokens,
       ...this.#listed(),
       ...(more === 0 ? [] : [`${more} more reconciliation findings are not shown`]),
     ];

@@ -53,9 +53,9 @@ function pagesLine(directory: string, shown: string): string {
   return httpsOrigin(pages.name, pages.publicPort ?? pages.address.port);
 }
 
-/** Shortens each of the broker's warnings to the words before its explanation. */
-export function caveats(warnings: readonly string[]): string {
-  const topics = warnings.map((warning) => warning.replace(/: .*/s, ''));
+/** Shortens the summary of each alarm to the words before its explanation. */
+export function caveats(summaries: readonly string[]): string {
+  const topics = new Set(summaries.map((summary) => summary.replace(/: .*/s, '')));
   const all = ['the demo plays the CI issuer and the approvers', ...topics];
   return `\nCaveats: ${all.join('; ')}. See ${commandName('status')}.\n`;
 }

@@ -7,8 +7,6 @@ import { entryUrl } from '../../../../hsm-adapters/processes/isolation.ts';
 import { startProcess } from '../../../../hsm-adapters/processes/start-process.ts';
 import { escapeHidden } from '../../../../policy/names/display-text.ts';
 import { GatewayError } from '../../../api/gateway/parent/listening-sockets.ts';
-import { inPlainWords } from '../../../audit/tlog/reconciled/record.ts';
-import { warningsOf } from '../../../common/alarms/alarm.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { Log } from '../../../common/telemetry/log.ts';
 import { messageOf } from '../../../common/unknown.ts';
@@ -89,7 +87,7 @@ async function demonstrate(run: Run, onResult?: (result: object) => void): Promi
   stdout.write(hasPassed ? '\nAll steps passed.\n' : '\nA step failed: see FAIL above.\n');
   const keepsServing = hasPassed && !run.once;
   if (keepsServing) stdout.write(nextSteps(directory, run.shown, tourDirectory));
-  stdout.write(caveats(warningsOf(serving.alarms).map(inPlainWords)));
+  stdout.write(caveats(serving.alarms.map(({ summary }) => summary)));
   if (keepsServing) await Promise.race([run.stopped, serving.ended]);
   return hasPassed;
 }

@@ -191,7 +191,6 @@ export const CLUSTER_ALARMS = {
     cause:
       'A running member has had another release or Node for less than a day, and differs in nothing else.',
     ends: 'The upgrade is finished on all brokers, or rolled back. After a day, `cluster-members-differ` replaces it.',
-    isNew: true,
   },
   'cluster-clocks-differ': {
     severity: 'warning',

@@ -107,7 +107,6 @@ export const FEATURE_ALARMS = {
     about: 'tokens',
     cause: "A token's usage count has lost a period, in which a bypass cannot be ruled out.",
     ends: 'Acknowledge the gap.',
-    isNew: true,
   },
   'usage-count-shared': {
     severity: 'warning',

@@ -93,7 +93,6 @@ export const HOST_ALARMS = {
     cause: 'A production broker that is over two days old has no backup from the last two days.',
     ends: 'Run `backup create`, or accept the risk if you back up by other means.',
     isAcceptable: true,
-    isNew: true,
   },
   'path-read-only': {
     severity: 'warning',
@@ -253,7 +252,6 @@ export const HOST_ALARMS = {
     about: 'configuration keys',
     cause: 'An entry of `accepted_risks` covers nothing, so it would hide that risk if it arose later.',
     ends: 'Delete the entry, and reload.',
-    isNew: true,
   },
   'broker-stopping': {
     severity: 'critical',

@@ -24,8 +24,6 @@ export interface AlarmKind {
   readonly isCompromise?: true;
   /** As an effect, it still has steps that help while its cause lasts. */
   readonly hasOwnSteps?: true;
-  /** Marks an ID that release 0.7.0 lacks. It is never stored in `alarms.json`, which that release would then discard. */
-  readonly isNew?: true;
 }
 
 /** By ID. IDs are public: never rename or reuse one. */

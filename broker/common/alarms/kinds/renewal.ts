@@ -15,7 +15,6 @@ export const RENEWAL_ALARMS = {
     cause:
       'A client certificate that is due, or whose renewals have stopped, has less than a tenth of its lifetime left.',
     ends: 'Its cause, `client-certificate-expiring` or `renewal-stopped`, ends.',
-    isNew: true,
   },
   'client-certificate-expired': {
     severity: 'critical',
@@ -48,6 +47,5 @@ export const RENEWAL_ALARMS = {
       'Workloads that this broker recently served are refused at the TLS handshake or the login, and none of their requests gets through.',
     ends: 'They are served again, are frozen or lose their rules, or the refusals stop. A restart forgets them.',
     hasOwnSteps: true,
-    isNew: true,
   },
 } as const satisfies AlarmKinds;

@@ -90,7 +90,6 @@ export const TOKEN_ALARMS = {
     cause:
       "A token answers all of the broker's own input far more slowly than usual, so it gets only work that no other token would finish sooner.",
     ends: 'A test is fast again.',
-    isNew: true,
   },
   'replica-slow': {
     severity: 'warning',
@@ -98,14 +97,12 @@ export const TOKEN_ALARMS = {
     cause:
       'An operation of some key versions is far slower than usual on a token, and other tokens have taken it over.',
     ends: 'A test of each such operation is fast again.',
-    isNew: true,
   },
   'key-slow': {
     severity: 'critical',
     about: 'key versions',
     cause: 'Every token that can use a key version is too slow, so requests miss their deadlines.',
     ends: 'A test is fast again on one of them, or another token that holds the version serves.',
-    isNew: true,
   },
   'token-results-in-doubt': {
     severity: 'warning',
@@ -113,7 +110,6 @@ export const TOKEN_ALARMS = {
     cause:
       'A token has failed the known-answer test of a secret key in use, so its recent results may be wrong.',
     ends: 'The key passes its self-test on that token again.',
-    isNew: true,
   },
   'tokens-disagree': {
     severity: 'critical',
@@ -122,7 +118,6 @@ export const TOKEN_ALARMS = {
       'Two tokens gave different MACs for one message, and neither contradicted itself or its known answer.',
     ends: 'One of the tokens is drained, or logs in again.',
     isCompromise: true,
-    isNew: true,
   },
   'token-unlisted': {
     severity: 'warning',
@@ -229,7 +224,6 @@ export const TOKEN_ALARMS = {
     cause: "A token's PIN has no recorded change within `pin_max_age`, or its date is in the future.",
     ends: "The PIN is changed, or an operator declares a change that was made with the vendor's tools.",
     isAcceptable: true,
-    isNew: true,
   },
   'pin-sealed': {
     severity: 'warning',

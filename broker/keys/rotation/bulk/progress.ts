@@ -1,13 +1,13 @@
 /** Derives a bulk rotation's progress from the catalog and the rotations, so a crash cannot make it wrong. */
 
 import { type Alarm, alarm } from '../../../common/alarms/alarm.ts';
-import { commandName, lastmile, lastmileLine } from '../../../common/command-hint.ts';
+import { commandName, lastmileLine } from '../../../common/command-hint.ts';
 import type { PlanKey, PlanRow, PlanTerms } from '../../../state/tables/plan-rows.ts';
 import { type Blocker, problemText } from '../../blockers/blocker.ts';
 import { blockerAlarms } from '../../blockers/blocker-alarms.ts';
 import type { FirmwareHistory } from '../../tokens/firmware-history.ts';
 import type { Rotation } from '../rotation-state.ts';
-import { blockedRotation, pausedHint } from '../rotation-state.ts';
+import { blockedRotation } from '../rotation-state.ts';
 import { estimateCompletion, type KeyGenerationTime } from './estimate.ts';
 import { affectedToken } from './selectors.ts';
 import { type PlanSources, unsuitableReason } from './sources.ts';
@@ -105,21 +105,15 @@ function lateAlarm({ id, keys, open, deadline }: Progress): Alarm {
       { page: 'docs/runbooks/alerts.md#a-plan-is-late', note: 'finish the remaining rotations' },
       { command: lastmileLine`rotate cancel ${id} --reason '…'`, when: 'the rotation is no longer wanted' },
     ],
-    warning: `${summary}; ${lastmile`rotate status ${id}`}`,
   });
 }
 
 function waitingAlarms({ id, keys }: Progress, now: number): Alarm[] {
   const waiting = keys.filter(({ state }) => state === 'waits');
-  const [first] = waiting;
-  if (first === undefined) return [];
-  const why = first.rotation?.isPaused ? pausedHint(first.rotation) : first.why;
-  const waitsWith = (count: number): string =>
-    `rotation plan ${id} waits with ${count} of ${keys.length} keys`;
   const tasks = waiting.flatMap(({ key, blocker }) => (blocker ? blockedRotation(key, blocker) : []));
   return blockerAlarms(tasks, now, {
-    summary: (group) => `${waitsWith(group.length)}: ${group[0].blocker.fact}`,
-    warning: `${waitsWith(waiting.length)}: ${why}; ${lastmile`rotate status ${id}`}`,
+    summary: (group) =>
+      `rotation plan ${id} waits with ${group.length} of ${keys.length} keys: ${group[0].blocker.fact}`,
     details: { command: lastmileLine`rotate status ${id}`, note: "follow the plan's progress" },
   });
 }

@@ -283,14 +283,17 @@ describe('a bulk rotation plan', () => {
     expect(inUse()[0]).toBe(2);
   });
 
-  it("gives each waiting key its own cause's alarm, under one warning", async () => {
+  it("gives each waiting key its own cause's alarm", async () => {
     await start(OLD);
     await broker.admin('PrepareKeyVersion', { key: 'app/b', reason });
     await broker.pass(MINUTE);
     const alarms = broker.rotating.plans.alarms();
     expect(commandsOf(await expectAlarm('rotation-version-unsuitable', alarms))[0]).toContain('app/b@2');
     expect(alarms.map(({ about }) => about)).toEqual([['app/a', 'app/c'], ['app/b']]);
-    expect(warningsOf(alarms)).toEqual([expect.stringContaining('3 of 3 keys')]);
+    expect(warningsOf(alarms)).toEqual([
+      expect.stringContaining('2 of 3 keys'),
+      expect.stringContaining('1 of 3 keys'),
+    ]);
   });
 
   it('raises an alarm while it cannot start any key', async () => {

@@ -308,7 +308,6 @@ function notFollowedAlarm(name: string, serial: string, problem: string): Alarm 
   return workerAlarm('pin-change-not-followed', name, {
     summary: "this broker cannot follow the cluster's change of its PIN",
     remedy: [{ page: GUIDE, note: problem }, ...releaseSteps(serial)],
-    text: problem,
   });
 }
 
@@ -321,7 +320,6 @@ function silentChangerAlarm(name: string, serial: string, changer: string): Alar
   return workerAlarm('pin-changer-silent', name, {
     summary,
     remedy: [{ page: GUIDE, note: `start ${changer}, which resumes the change` }, ...ifLost],
-    text: `${summary}: the change resumes when it restarts; if it is lost, ${releaseHint(serial)}`,
   });
 }
 

@@ -177,7 +177,6 @@ export class SharedTokens {
         },
         { command, when: 'the PIN is correct at every member' },
       ],
-      text: `${refusal}, then \`${command}\``,
     });
     const isOwn = refusedAt === this.#sharedState.cluster.origin;
     return [isOwn ? rejected : { ...rejected, member: refusedAt }, ...ofPlan];

@@ -102,7 +102,6 @@ export class ModuleSwaps {
         { command: swap, when: 'the token is drained' },
         { command: lastmileLine`tokens undrain ${name} --reason '…'`, when: 'the swap has succeeded' },
       ],
-      text: `a new module file waits: ${this.#obstacle(token)?.text ?? `run \`${swap}\``}`,
     });
   }
 

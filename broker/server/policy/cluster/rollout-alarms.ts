@@ -1,7 +1,7 @@
 /** Builds the alarms about a cluster's policy that is staged, or that this broker does not enforce. */
 
 import { type Alarm, alarm } from '../../../common/alarms/alarm.ts';
-import { lastmile, lastmileLine } from '../../../common/command-hint.ts';
+import { lastmileLine } from '../../../common/command-hint.ts';
 import type { Stage } from '../../../state/tables/activation-rows.ts';
 import { rolloutDeadline } from './verdict.ts';
 
@@ -15,7 +15,7 @@ export function notEnforcingAlarm(reason: string): Alarm {
 export function stageAlarm(stage: Stage, now: number): Alarm {
   const { hash } = stage.activation;
   const summary = `the policy ${hash} is being staged, at ${stage.brokers.join(', ') || 'no broker yet'}`;
-  const facts = { about: [hash], summary, warning: `${summary}: ${lastmile`policy stage`}` };
+  const facts = { about: [hash], summary };
   const show = { command: lastmileLine`policy stage`, note: 'see what the rollout waits for' };
   const untilMs = rolloutDeadline(stage);
   if (now < untilMs) return alarm('cluster-policy-staged', { ...facts, remedy: [show, { untilMs }] });

@@ -78,7 +78,6 @@ function lagAlarms(feed: SinkFeed): Alarm[] {
     alarm('sink-stops-key-use', {
       about: [name],
       summary,
-      warning: isStarting ? '' : summary,
       follows,
       remedy: [
         repair,

@@ -5,7 +5,6 @@ import { parseTreeHead } from '../../../../audit/tlog/checkpoint.ts';
 import { TlogError } from '../../../../audit/tlog/hash.ts';
 import { parseNote } from '../../../../audit/tlog/note.ts';
 import type { PublishedLog } from '../../../../audit/tlog/published.ts';
-import { inPlainWords } from '../../../../audit/tlog/reconciled/record.ts';
 import {
   type LogReport,
   type Verdict,
@@ -279,6 +278,6 @@ function reportText({ report, isKeyFromBroker }: Verification): string {
   const { lines, omitted } = report.reconciliation;
   // The runner reports the omission, which the last line would repeat.
   const listed = omitted === 0 ? lines : lines.slice(0, -1);
-  const reconciled = listed.map((line) => `${printable(inPlainWords(line))}\n`);
+  const reconciled = listed.map((line) => `${printable(line)}\n`);
   return summary + wrappedOnTerminal(reconciled.join('') + findings.join(''));
 }

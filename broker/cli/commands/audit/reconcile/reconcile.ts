@@ -5,9 +5,9 @@ import { acceptAdvice } from '../../../../audit/history/gap-advice.ts';
 import type { Gap } from '../../../../audit/history/verdict.ts';
 import {
   BROKER_BYPASS,
+  describeUnobserved,
   FINDINGS,
   type FindingKind,
-  inPlainWords,
   WORKER_FAULTS,
 } from '../../../../audit/tlog/reconciled/record.ts';
 import { LastmileError } from '../../../../client/transport/errors.ts';
@@ -147,7 +147,7 @@ function reportText({ tokens, findings, problems }: ReconcileResponse__Output): 
     `${WORKER_FAULTS}: ${open(WORKER_FAULTS)}`,
     ...tokens.map(({ name, source, since, until }) =>
       until === ''
-        ? `${BROKER_BYPASS}: not observable on token ${name}`
+        ? describeUnobserved(name)
         : `${BROKER_BYPASS}: ${open(BROKER_BYPASS, name)} on token ${name}, by its ${source} from ${since} to ${until}`,
     ),
     ...problems.map((problem) => `warning: ${problem}`),
@@ -156,5 +156,5 @@ function reportText({ tokens, findings, problems }: ReconcileResponse__Output): 
 }
 
 function lines(texts: readonly string[]): string {
-  return texts.map((text) => `${printable(inPlainWords(text))}\n`).join('');
+  return texts.map((text) => `${printable(text)}\n`).join('');
 }
