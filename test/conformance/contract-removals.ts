@@ -48,6 +48,7 @@ export const REMOVALS: readonly Removal[] = [
     ],
     changelog: 'alerts.yaml',
   },
+  { patterns: ['docs/guides/accept-a-risk.md#clusters-and-older-releases'], changelog: 'older-releases.md' },
 ];
 
 export function matches(pattern: string, item: string): boolean {

@@ -43,7 +43,7 @@ describe('links between documents', () => {
   });
 
   // Matches `steps.ts` and `api/wire/router.ts` by path suffix, and `KeyUseSteps.conclude` by its declaration.
-  test.each(documents.filter((document) => !/changelog\.md$/i.test(document)))(
+  test.each(documents.filter((document) => document !== 'CHANGELOG.md'))(
     '%s names files and methods that exist',
     (document) => {
       const names = [...read(document).matchAll(/`([\w./-]+)`/g)].map((match) => match[1] ?? '');

@@ -57,7 +57,7 @@ function unusedAlarm({ risk, token, why }: UnusedAcceptance): Alarm {
     summary: `${key} covers nothing, because ${why}, and it would hide that risk if it arose`,
     remedy: [
       {
-        page: 'docs/guides/accept-a-risk.md#clusters-and-older-releases',
+        page: 'docs/guides/accept-a-risk.md#clusters',
         note: 'give this broker a file of its own',
         when: 'a cluster member that has the risk shares this file',
       },

@@ -11,7 +11,6 @@ import { SqliteWriter } from '../../../broker/state/tables/writes.ts';
 import { MemoryCluster, once } from '../../fakes/cluster/memory-cluster.ts';
 import type { Line } from '../../fakes/cluster/memory-journal.ts';
 import { Postgres, postgresPrograms } from '../../fakes/cluster/postgres.ts';
-import { Guide } from '../../fakes/commands/guide.ts';
 
 const SETTING = 'synchronous_standby_names';
 let postgres: Postgres;
@@ -86,17 +85,6 @@ async function baseBackup(): Promise<void> {
     `--pgdata=${to}`,
   ]);
   await postgres.primary.until('SELECT FROM pg_stat_progress_basebackup');
-}
-
-/** Runs the query of the version notes as the brokers' role. */
-async function foundBeforeUpgrade(neverPromoted: readonly string[]): Promise<string[]> {
-  const fill = { "'{}'": `'{${neverPromoted}}'` };
-  const query = new Guide('docs/reference/older-releases.md', { cwd: '/' }).take('From 0.6.0 to 0.7.0', fill);
-  const { data: host, port } = postgres.primary;
-  const client = new pg.Client({ host, port, user: 'lastmile', database: 'lastmile' });
-  await client.connect();
-  const { rows } = await client.query(query).finally(() => client.end());
-  return rows.map(({ receiver }) => receiver).toSorted();
 }
 
 interface Case {
@@ -197,19 +185,18 @@ const CASES: Readonly<Record<string, Case>> = {
 };
 
 test.each(Object.entries(CASES))(
-  "brokers and the version notes' query judge %s",
+  'brokers judge %s',
   async (_, { names, receivers = [], neverPromoted = [], found = [], fix }) => {
     await postgres.primary.set(SETTING, names);
     for (const add of receivers) await add();
     const journal = journalWith(neverPromoted);
     const { durability, unpromotableQuorum } = await journal.poll(0);
     expect(durability).toBe(found.length === 0 ? 'synchronous' : 'asynchronous');
-    expect(await foundBeforeUpgrade(neverPromoted)).toEqual(found);
     for (const name of found) expect(unpromotableQuorum?.risk.problem).toContain(JSON.stringify(name));
     expect(/synchronous_standby_names = '(.*)'/.exec(unpromotableQuorum?.risk.remedy ?? '')?.[1]).toBe(fix);
     if (fix === undefined) return;
     await postgres.primary.set(SETTING, fix);
-    expect(await foundBeforeUpgrade(neverPromoted)).toEqual([]);
+    expect((await journal.poll(0)).unpromotableQuorum).toBeUndefined();
   },
 );
 
