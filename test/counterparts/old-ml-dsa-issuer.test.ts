@@ -6,14 +6,14 @@ import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { serveInstance } from '../fakes/instance/instance.ts';
-import { NSS_DATABASE } from '../integration/old-instances/data-since-0-8-0.ts';
+import { NSS_DATABASE } from '../integration/old-instances/dossiers-and-claims.ts';
 import { addNssToken, issue, revoke } from '../integration/old-instances/record-ml-dsa.ts';
-import { SINCE_0_8_0, unpackInstance } from '../integration/old-instances/stored-instance.ts';
+import { unpackInstance, WITH_DOSSIERS } from '../integration/old-instances/stored-instance.ts';
 import { NEWER_NSS } from './newer-nss.ts';
 import { counterpart, GCC } from './support.ts';
 
 counterpart('the ML-DSA CA of an earlier release', [...NEWER_NSS, GCC], () => {
-  test.each(SINCE_0_8_0)(
+  test.each(WITH_DOSSIERS)(
     'issues under the root of release %s, and continues its CRL',
     { timeout: 180_000 },
     async (commit) => {

@@ -1,4 +1,4 @@
-/** The current broker uses the kinds of data that the fixtures hold from release 0.7.0 on. */
+/** The current broker uses the acceptances, first-use tables and carried alarm that the fixtures hold. */
 
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
@@ -10,15 +10,15 @@ import { RenewalDismissalRows } from '../../../broker/state/tables/renewal-dismi
 import { typeIn } from '../../fakes/commands/terminal.ts';
 import { type RunningInstance, serveInstance } from '../../fakes/instance/instance.ts';
 import { bundled } from '../../fakes/runner/run-cache.ts';
+import { ACCEPTANCE_CHECKS } from './acceptance-checks.ts';
+import { ACCEPTED_READ_KEY, GRANTED } from './acceptances.ts';
 import { lastmileIn } from './audit-checks.ts';
-import type { Served } from './checks-since-0-4-0.ts';
-import { CHECKS_SINCE_0_7_0 } from './checks-since-0-7-0.ts';
-import { ACCEPTED_READ_KEY, GRANTED } from './data-since-0-7-0.ts';
-import { SINCE_0_7_0, SINCE_0_8_0, unpackInstance } from './stored-instance.ts';
+import type { Served } from './retry-checks.ts';
+import { unpackInstance, WITH_ACCEPTANCES, WITH_DOSSIERS, WITH_NETWORKS } from './stored-instance.ts';
 
 const program = await bundled('test/integration/old-instances/hour-later-lastmile');
 
-describe.each(SINCE_0_7_0)('the current broker on the data of release %s', (commit) => {
+describe.each(WITH_ACCEPTANCES)('the current broker on the data of release %s', (commit) => {
   it.each([
     ['state', commit, 'instance/state/state.db'],
     ['backup', commit, 'backup/state/state.db'],
@@ -61,7 +61,8 @@ describe.each(SINCE_0_7_0)('the current broker on the data of release %s', (comm
       const { clock, tokens } = await lastmileIn(stored, 'status --as operator');
       const ages = tokens.map(({ pinSince }) => Date.parse(clock.now) - Date.parse(pinSince));
       expect(Math.min(...ages)).toBeGreaterThan(3_000_000);
-      expect(new Set(tokens.map(({ pinState }) => pinState))).toEqual(new Set(['young']));
+      const declared = WITH_NETWORKS.includes(commit) ? 'old' : 'young';
+      expect(tokens.map(({ pinState }) => pinState)).toEqual(['young', declared]);
     });
 
     it('names the announced author of a grant', async () => {
@@ -78,13 +79,13 @@ describe.each(SINCE_0_7_0)('the current broker on the data of release %s', (comm
         LASTMILE_INSTANCE: stored.directory,
       });
       const { unknown, facts } = JSON.parse(out);
-      const isLogged = SINCE_0_8_0.includes(commit);
+      const isLogged = WITH_DOSSIERS.includes(commit);
       expect(unknown.includes('administrators')).toBe(!isLogged);
       expect(facts.some(({ kind }) => kind === 'administrator')).toBe(isLogged);
       // Each stored log is also pruned.
       expect(code).toBe(5);
     });
 
-    it.each(Object.entries(CHECKS_SINCE_0_7_0))('%s', (_, check) => check(stored));
+    it.each(Object.entries(ACCEPTANCE_CHECKS))('%s', (_, check) => check(stored));
   });
 });

@@ -1,4 +1,4 @@
-/** A later build, which has only appended migrations, opens the states, snapshot and backup of release 0.5.0. */
+/** A later build, which has only appended migrations, opens the states, snapshot and backup with schemas 40 and 41. */
 
 import { createReadStream, rmSync } from 'node:fs';
 import { join } from 'node:path';
@@ -20,7 +20,7 @@ import { MIGRATIONS } from '../../../broker/state/sqlite/migrations.ts';
 import { MemberRows } from '../../../broker/state/tables/member-rows.ts';
 import { useSources } from '../../fakes/runner/test-build.ts';
 import { lastmileIn } from './audit-checks.ts';
-import { originOf } from './data-since-0-5-0.ts';
+import { originOf } from './pools-and-members.ts';
 import { unpackInstance } from './stored-instance.ts';
 
 vi.mock('../../../broker/state/sqlite/migrations.ts', async (original) => ({
@@ -33,7 +33,7 @@ vi.mock('../../../broker/state/sqlite/migrations.ts', async (original) => ({
 // Commands run from the sources, because the bundled build lacks these migrations.
 useSources();
 
-// The schema skips 41, which 0.5.0 would open as switched over.
+// The schema skips 41, which means 40 migrations and switched over.
 const UNSWITCHED = {
   schema: MIGRATIONS.length + 1,
   hasTable: true,
@@ -109,15 +109,15 @@ it('switches a migrated state over, to the tables of one that switched over firs
   expect(summary(store)).toEqual(SWITCHED);
 });
 
-it.each(['0.5.0', 'the later build'])(
+it.each(['the release', 'the later build'])(
   'installs a switched snapshot with the schema of %s in a new member',
   async (writer) => {
     const { parent, file } = await unpack('dfc593d1-cluster');
     const scratch = join(parent, 'snapshot');
     await using content = new SnapshotContent(scratch);
-    if (writer === '0.5.0') await content.write(createReadStream(file).pipe(createGzip()));
+    if (writer === 'the release') await content.write(createReadStream(file).pipe(createGzip()));
     const founder = new Replica(closedLater(new StateStore(file)));
-    if (writer !== '0.5.0') await takeSnapshot(founder, scratch, content);
+    if (writer !== 'the release') await takeSnapshot(founder, scratch, content);
 
     const store = closedLater(new StateStore(join(parent, 'joiner.db')));
     const snapshot = { cluster: 'fixture', position: founder.position, content, reader: originOf('joiner') };
@@ -138,7 +138,7 @@ it("restores the release's backup, and verifies one of its own", async () => {
   expect(headerOf(join(stored.parent, 'later/state/state.db')).userVersion).toBe(UNSWITCHED.schema);
 });
 
-it('offers no live rollback to 0.5.0, which announces schema 40 also after the switch-over', async () => {
+it('offers no live rollback to a build that lacks the migrations', async () => {
   const { directory, state } = await unpack('dfc593d1-cluster');
   const offer = { logDirectory: join(directory, 'audit'), stateDirectory: state };
   await claimLogFormat(offer.logDirectory);

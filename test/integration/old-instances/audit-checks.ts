@@ -6,7 +6,7 @@ import { typeIn } from '../../fakes/commands/terminal.ts';
 import { BILLING, PAYMENTS } from '../../fakes/instance/instance-clients.ts';
 import type { ReleaseRecord, StoredInstance } from './stored-instance.ts';
 
-const FREEZES_SINCE_0_4_0 = [
+const ORIGIN_FREEZES = [
   { kind: 'claim', reason: 'stolen' },
   { kind: 'credential', reason: 'leaked' },
 ];
@@ -24,7 +24,7 @@ export async function lastmileIn({ parent, directory }: StoredInstance, line: st
 export async function expectFreezes(stored: StoredInstance): Promise<void> {
   const expected = [
     { kind: 'workload', subject: BILLING, reason: 'a laptop' },
-    ...(stored.made.leaked ? FREEZES_SINCE_0_4_0 : []),
+    ...(stored.made.leaked ? ORIGIN_FREEZES : []),
     ...(stored.made.cutOffAt ? [{ kind: 'cut-off', reason: 'redeployed' }] : []),
   ];
   const freezes = await lastmileIn(stored, 'freezes --as operator');

@@ -1,4 +1,4 @@
-/** The CI job whose bound approvals, encryption context and passcode records the fixtures hold from release 0.3.0 on. */
+/** The CI job whose bound approvals, encryption context and passcode records the fixtures hold. */
 
 import { hash } from 'node:crypto';
 import { join } from 'node:path';

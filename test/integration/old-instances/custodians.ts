@@ -1,4 +1,4 @@
-/** The three custodians of token a's PIN, whose age keys and shares the fixtures hold from release 0.3.0 on. */
+/** The three custodians of token a's PIN, whose age keys and shares the fixtures hold. */
 
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';

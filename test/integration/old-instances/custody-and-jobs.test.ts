@@ -1,4 +1,4 @@
-/** The current code uses the kinds of data that the fixtures hold from release 0.3.0 on. */
+/** The current code uses the CI job, sealed PIN, posture baseline and bootstrap CA that the fixtures hold. */
 
 import { X509Certificate } from 'node:crypto';
 import { cpSync, globSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
@@ -14,22 +14,21 @@ import { lastmileIn } from './audit-checks.ts';
 import { connectJob, ENCRYPTION_CONTEXT, ESCROW, signBound, signListed, trustJobIssuer } from './ci-job.ts';
 import { configureSealedPin, decryptShare } from './custodians.ts';
 import {
-  RELEASES,
   type ReleaseRecord,
-  SINCE_0_4_0,
   type StoredInstance,
   unpackInstance,
+  WITH_JOBS,
+  WITH_NETWORKS,
+  WITH_RETRIES,
 } from './stored-instance.ts';
 
 const program = await bundled('test/integration/old-instances/hour-later-lastmile');
-
-const SINCE_0_3_0 = RELEASES.filter((commit) => !['11ca0926', '143a45c1'].includes(commit));
 
 /** Posture checks whose results depend on the date of the test run. */
 const DATED_CHECKS = ['open-finding', 'rotation-overdue'];
 const ISSUER_KEYS = 'attestation.issuers[github].jwks_file at example.org/lastmile/development';
 
-describe.each(SINCE_0_3_0)('the current code on the data of release %s', (commit) => {
+describe.each(WITH_JOBS)('the current code on the data of release %s', (commit) => {
   let stored: StoredInstance<Required<ReleaseRecord>>;
   let tmpfs: string;
   let broker: RunningInstance;
@@ -75,7 +74,7 @@ describe.each(SINCE_0_3_0)('the current code on the data of release %s', (commit
     );
     const undated = newFailures.filter(({ check }) => !DATED_CHECKS.includes(check));
     // From 0.4.0 on, a baseline records the settings, and `trustJobIssuer` has replaced the issuer's key.
-    const drifted = SINCE_0_4_0.includes(commit) ? [ISSUER_KEYS] : [];
+    const drifted = WITH_RETRIES.includes(commit) ? [ISSUER_KEYS] : [];
     // From 0.5.0 on, the baseline already accepts keys that are on only one token.
     const unreplicated = stored.made.fields ? [] : ['later/key'];
     expect(new Set(undated.map(({ subject }) => subject))).toEqual(new Set([...unreplicated, ...drifted]));
@@ -132,7 +131,7 @@ describe.each(SINCE_0_3_0)('the current code on the data of release %s', (commit
     expect((await refusal(job.recover(request))).reason).toBe('RATE_LIMITED');
   });
 
-  it('restores the sealed PIN from the backup, and unseals it with two shares', async () => {
+  it('restores the sealed PIN from the backup, unseals it with two shares, and logs in', async () => {
     await broker.end();
     for (const lost of [tmpfs, path('instance/state'), path('instance/sealed/pin.sealed')])
       rmSync(lost, { recursive: true });
@@ -145,7 +144,12 @@ describe.each(SINCE_0_3_0)('the current code on the data of release %s', (commit
     expect(await unseal('c2')).toMatchObject({ state: 'sealed' });
     expect(await unseal('c3')).toMatchObject({ state: 'unsealed', custodians: ['c2', 'c3'] });
     const pin = readFileSync(path('instance/secrets/token-a.pin'), 'utf8').trim();
-    expect(readFileSync(join(tmpfs, 'a'), 'utf8')).toBe(pin);
+    const encoding = WITH_NETWORKS.includes(commit) ? 'utf-16le' : 'utf-8';
+    expect(new TextDecoder(encoding).decode(readFileSync(join(tmpfs, 'a'))).trim()).toBe(pin);
+
+    broker = await serveInstance({ ...stored, program });
+    await using admin = await operator(broker);
+    expect(tokenOf(await status(admin), 'a').state).toBe('ready');
   });
 
   it('issues and renews certificates with the bootstrap CA', async () => {

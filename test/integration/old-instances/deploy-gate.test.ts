@@ -1,4 +1,4 @@
-/** The current deploy gate reads the proofs and trust files that the fixtures hold from release 0.6.0 on. */
+/** The current deploy gate reads the proofs and trust files that the fixtures hold. */
 
 import { rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -6,13 +6,13 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { typeIn } from '../../fakes/commands/terminal.ts';
 import { serveInstance } from '../../fakes/instance/instance.ts';
 import { lastmileIn } from './audit-checks.ts';
-import { GATED_FILES } from './data-since-0-6-0.ts';
+import { GATED_FILES } from './renewals-and-quorums.ts';
 import { LEDGER } from './retries.ts';
-import { SINCE_0_6_0, type StoredInstance, unpackInstance } from './stored-instance.ts';
+import { type StoredInstance, unpackInstance, WITH_QUORUMS } from './stored-instance.ts';
 
 const METHODS = { alice: 'jws', bob: 'sshsig', carol: 'jws' };
 
-describe.each(SINCE_0_6_0.flatMap((commit) => [commit, `${commit}-cluster`]))('the fixture %s', (name) => {
+describe.each(WITH_QUORUMS.flatMap((commit) => [commit, `${commit}-cluster`]))('the fixture %s', (name) => {
   const cleanup = new AsyncDisposableStack();
   let stored: StoredInstance;
 

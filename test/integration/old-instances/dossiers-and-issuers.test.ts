@@ -1,4 +1,4 @@
-/** The current code reads the dossiers, public-key digests and ML-DSA issuer that the fixtures hold from release 0.8.0 on. */
+/** The current code reads the dossiers, public-key digests and ML-DSA issuer that the fixtures hold. */
 
 import { createPublicKey, hash, X509Certificate } from 'node:crypto';
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -10,8 +10,8 @@ import { operator, status } from '../../fakes/instance/instance-clients.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
 import { bundled } from '../../fakes/runner/run-cache.ts';
 import { lastmileIn } from './audit-checks.ts';
-import { ATTESTED_KEY, DOSSIERS, disguiseTokens, ML_DSA_CA } from './data-since-0-8-0.ts';
-import { SINCE_0_8_0, unpackInstance } from './stored-instance.ts';
+import { ATTESTED_KEY, DOSSIERS, disguiseTokens, ML_DSA_CA } from './dossiers-and-claims.ts';
+import { unpackInstance, WITH_DOSSIERS } from './stored-instance.ts';
 
 const program = await bundled('test/integration/old-instances/hour-later-lastmile');
 
@@ -24,7 +24,7 @@ async function unpack(name: string) {
   return stored;
 }
 
-describe.each(SINCE_0_8_0)('the current code on the data of release %s', (commit) => {
+describe.each(WITH_DOSSIERS)('the current code on the data of release %s', (commit) => {
   it.each(DOSSIERS)('verifies the $format evidence in $file offline', async ({ format, file }) => {
     const stored = await unpack(`${commit}-attested`);
     const { verifierKey, publicKeyPem } = stored.made;

@@ -1,4 +1,4 @@
-/** The logins, leaked key and CI run that the fixtures hold from release 0.4.0 on. */
+/** The logins, leaked key and CI run that the fixtures hold. */
 
 import { join } from 'node:path';
 import { connectControl } from '../../../broker/client/control-client.ts';

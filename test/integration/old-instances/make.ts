@@ -12,13 +12,14 @@
  * - `COMMIT-attested.tar.gz`: an instance whose tokens pass as hardware, with dossiers, their evidence and its roots.
  * - `COMMIT-ml-dsa.tar.gz`: an instance with an ML-DSA CA, and the NSS database that holds its key.
  * - `COMMIT-claims.tar.gz`: a cluster's only member and a dump of its journal, with object claims and a leftover object.
+ * - `COMMIT-usage-log.tar.gz`: an instance with a usage log that has heartbeats and a gap.
  *
  * The release's own `lastmile` and SDK write the stored data; this tree only edits YAML files and sends requests.
  * The keys and PINs in the fixtures belong to temporary instances with software tokens and protect nothing.
  */
 
 import { execFileSync, spawnSync } from 'node:child_process';
-import { generateKeyPairSync, hash, X509Certificate } from 'node:crypto';
+import { generateKeyPairSync, X509Certificate } from 'node:crypto';
 import {
   copyFileSync,
   cpSync,
@@ -62,6 +63,7 @@ import { endPolicyWith } from '../../fakes/instance/instance-policy.ts';
 import { editYaml, putFile, reload } from '../../fakes/instance-config.ts';
 import { FaultyCryptoki } from '../../fakes/modules/faulty-cryptoki.ts';
 import { useOnlyToken } from '../../with-tools/cluster/leftovers.ts';
+import { DESK_RULES } from './acceptances.ts';
 import {
   connectJob,
   ENCRYPTION_CONTEXT,
@@ -72,6 +74,9 @@ import {
   trustJobIssuer,
 } from './ci-job.ts';
 import { configureSealedPin, decryptShare } from './custodians.ts';
+import { disguiseTokens, NSS_DATABASE } from './dossiers-and-claims.ts';
+import { ALICES_RUN, LOGIN_ACTORS, listFreezesAs, PEOPLE_PREFIX, svidOptions } from './logins.ts';
+import { NETWORK_RULES } from './networks-and-pins.ts';
 import {
   addRsaOaep,
   CALENDAR_KEYS,
@@ -83,28 +88,27 @@ import {
   NAMED_LIMITS,
   originOf,
   POOL,
+  POOL_RULES,
   REDEPLOYED,
-  RULES_SINCE_0_5_0,
   type SealedField,
-} from './data-since-0-5-0.ts';
-import {
-  DOOMED_KEYS,
-  GROUPS_SINCE_0_6_0,
-  KEYS_SINCE_0_6_0,
-  LONG_CALENDAR_KEYS,
-  RULES_SINCE_0_6_0,
-} from './data-since-0-6-0.ts';
-import { RULES_SINCE_0_7_0 } from './data-since-0-7-0.ts';
-import { disguiseTokens, NSS_DATABASE } from './data-since-0-8-0.ts';
-import { ALICES_RUN, LOGIN_ACTORS, listFreezesAs, PEOPLE_PREFIX, svidOptions } from './logins.ts';
+} from './pools-and-members.ts';
 import { leaveAcceptances, leaveCarriedAlarm, prepareDismissal } from './record-acceptances.ts';
 import { addLegacyObject, leaveClaims } from './record-claims.ts';
 import { leaveDossiers } from './record-dossiers.ts';
 import { holdDestruction, leaveVersion4Envelopes, scheduleDestructions } from './record-encrypted-data.ts';
 import { addNssToken, leaveMlDsaIssuer } from './record-ml-dsa.ts';
+import { leaveNetworksAndPins, leaveUsageGap } from './record-networks-and-pins.ts';
 import { addApprovers, approve, leaveProofs, leaveWaitingApprovals } from './record-quorums.ts';
 import { addHosts, leaveRenewalLines, turnRenewalOn } from './record-renewals.ts';
+import { leaveUtf16Policies } from './record-utf16.ts';
 import { Release } from './release.ts';
+import {
+  DOOMED_KEY_SETTINGS,
+  DOOMED_KEYS,
+  LONG_CALENDAR_KEYS,
+  QUORUM_GROUPS,
+  QUORUM_RULES,
+} from './renewals-and-quorums.ts';
 import { LEDGER, LEDGER_KEYS, LEDGER_RULES, RETRY_CASES, type RecordedRequest, send } from './retries.ts';
 import {
   BACKDATED_SIGNATURES,
@@ -116,6 +120,7 @@ import {
   type UsedApproval,
   type WorkUnderWay,
 } from './stored-instance.ts';
+import { utf16 } from './utf16.ts';
 
 const ROOT = resolve(import.meta.dirname, '../../..');
 const MESSAGE = Buffer.from('made before');
@@ -153,11 +158,11 @@ const RULES = `
     workloads: ["${JOB}"]
     keys: [job/data, job/recovery]
     operations: [encrypt, decrypt]
-    limits: [{ max: 600, per: 1m, by: workload }]${LEDGER_RULES}${RULES_SINCE_0_5_0}${RULES_SINCE_0_6_0}${RULES_SINCE_0_7_0}
+    limits: [{ max: 600, per: 1m, by: workload }]${LEDGER_RULES}${POOL_RULES}${QUORUM_RULES}${DESK_RULES}${NETWORK_RULES}
 ${NAMED_LIMITS}keys:
   - { id: recovery, keys: [job/recovery], maxDecryptions: 3 }
   - { id: decoys, keys: [decoy/*], canary: true }
-${KEYS_SINCE_0_6_0}`;
+${DOOMED_KEY_SETTINGS}`;
 
 const AGENT_SETTINGS =
   'instance: instance\nas: payments\nreason: nightly job\ntimeout: 60s\nmax_connections: 8\n';
@@ -172,6 +177,7 @@ if (givenCheckout === undefined)
 const release = new Release(checkout);
 const { program } = release;
 const lastmile = release.lastmile.bind(release);
+await makeUsageLog();
 await makeMlDsa();
 await makeAttested();
 await makeClaims();
@@ -230,8 +236,22 @@ async function makeStandalone(): Promise<void> {
   cpSync(tmpfs, join(parent, 'unsealed'), { recursive: true });
   // The plain file has the same PIN, so only tests of custody need a tmpfs.
   await editYaml(instance, (yaml) => yaml.setIn(['tokens', 0, 'pin'], { file: 'secrets/token-a.pin' }));
-  await makeBootstrapCa(join(parent, 'production'));
+  await makeBootstrapCa(join(parent, 'production'), Buffer.from('a long passphrase\n'));
+  // "длинный пароль 2027" in Windows-1251.
+  await makeBootstrapCa(
+    join(parent, 'windows-1251'),
+    Buffer.from('e4ebe8ededfbe920efe0f0eeebfc20323032370d0a', 'hex'),
+  );
   pack(instance, record, commit);
+}
+
+async function makeUsageLog(): Promise<void> {
+  await using cleanup = new AsyncDisposableStack();
+  const instance = await startInstance({ program, prepare: async (directory) => prolongCa(directory) });
+  cleanup.defer(async () => void (await instance.stop()));
+  await leaveUsageGap(instance);
+  await instance.end();
+  pack(instance, { commit }, `${commit}-usage-log`);
 }
 
 async function makeRsa(): Promise<void> {
@@ -470,7 +490,7 @@ async function prepare(directory: string): Promise<void> {
   const account = `alsoActsAs: [{ issuer: github, claim: actor_id, value: "${ALICES_RUN.actor_id}" }]`;
   const alice = block.replace('keys:', `${account}, keys:`);
   const approvers = `approvers:\n${alice}${await addApprovers(directory)}`;
-  await endPolicyWith(directory, `${RULES}${approvers}groups:\n  treasury: [alice]\n${GROUPS_SINCE_0_6_0}`);
+  await endPolicyWith(directory, `${RULES}${approvers}groups:\n  treasury: [alice]\n${QUORUM_GROUPS}`);
   await addHosts(directory);
   await prepareDismissal(directory);
   const reach = loopbackConnectionSettings({ workloadsPort: 0, controlPort: 0 });
@@ -494,10 +514,10 @@ async function writeEnvelope(instance: RunningInstance): Promise<void> {
   );
 }
 
-/** Seals token a's PIN for two of three custodians, and unseals it as c1 and c2. */
+/** Seals token a's PIN, in UTF-16, for two of three custodians, and unseals it as c1 and c2. */
 async function sealPin(instance: RunningInstance, tmpfs: string): Promise<void> {
   const { directory } = instance;
-  const pin = (line: string, input: string) =>
+  const pin = (line: string, input: string | Buffer) =>
     execFileSync(process.execPath, [program, 'pin', ...line.split(' ')], { cwd: directory, input });
   let seal = 'seal --threshold 2 --out sealed';
   for (const custodian of ['c1', 'c2', 'c3']) {
@@ -505,23 +525,24 @@ async function sealPin(instance: RunningInstance, tmpfs: string): Promise<void> 
     writeFileSync(join(directory, `../${custodian}.key`), identity);
     seal += ` --custodian ${custodian}=${await identityToRecipient(identity)}`;
   }
-  pin(seal, readFileSync(join(directory, 'secrets/token-a.pin'), 'utf8'));
+  pin(seal, utf16(readFileSync(join(directory, 'secrets/token-a.pin'), 'utf8')));
   await configureSealedPin(instance, tmpfs);
   for (const custodian of ['c1', 'c2'])
     pin('unseal --token a --instance .', await decryptShare(instance, custodian));
 }
 
 /** Stores the CA, its passphrase and the instance directory of `init --production --own-ca`. */
-async function makeBootstrapCa(destination: string): Promise<void> {
+async function makeBootstrapCa(destination: string, passphrase: Buffer): Promise<void> {
   using host = mkdtempDisposableSync(join(tmpdir(), 'lastmile-own-ca-'));
   const { path } = host;
   shell(
     `set -e; cd "$1"; mkdir tokens; echo "directories.tokendir = $1/tokens" >hsm.conf
     SOFTHSM2_CONF=hsm.conf softhsm2-util --init-token --free --label a --pin 123456 --so-pin 12345678
     chown -R 64010:64010 tokens; chmod 755 .; chmod 644 hsm.conf
-    umask 077; echo 123456 >pin; echo a long passphrase >passphrase`,
+    umask 077; echo 123456 >pin`,
     path,
   );
+  writeFileSync(join(path, 'passphrase'), passphrase, { mode: 0o600 });
   const init = `init --production --own-ca --administrator spiffe://example.org/human/alice --listen 127.0.0.1
     --directory ${path}/etc --data ${path}/data --ca-dir ${path}/ca --ca-passphrase-file ${path}/passphrase
     --module ${findSoftHsm2()} --label a --sessions 2 --env SOFTHSM2_CONF=${path}/hsm.conf --pin-file ${path}/pin`;
@@ -565,7 +586,7 @@ async function archiveOldEntries(instance: RunningInstance): Promise<void> {
   await retain('36500d');
 }
 
-/** Leaves used limits and guards, a used and a pending approval, two policy versions, freezes and a drained token. */
+/** Leaves used limits and guards, a used and a pending approval, several policy versions, freezes and a drained token. */
 async function useInstance(
   instance: RunningInstance,
   { renewalCaId, doomed, since070 }: Awaited<ReturnType<typeof beginWithAllMembers>>,
@@ -602,14 +623,7 @@ async function useInstance(
   const { policyHash: policyBefore } = await admin.admin('ReloadPolicy', {});
   const policy = readFileSync(join(instance.directory, 'policy.yaml'), 'utf8');
   const changed = withLogins(policy.replace('within: 30d', 'within: 29d'), peopleCa);
-  await putFile(instance, 'policy.yaml', changed);
-  if (existsSync(join(instance.directory, 'secrets/cluster.key'))) {
-    await lastmile(instance, 'policy propose --reason shorter --as operator');
-    await lastmile(
-      instance,
-      `policy activate --hash sha256:${hash('sha256', changed)} --at-once --reason shorter --as operator`,
-    );
-  } else await admin.admin('ReloadPolicy', {});
+  const utf16Policies = await leaveUtf16Policies(release, instance, changed);
   // After the policy change, which would have cancelled the request.
   const pending = await requestApproval('pay 200');
   const job = await runJob(instance);
@@ -626,6 +640,8 @@ async function useInstance(
     waiting: await leaveWaitingApprovals(release, instance),
   };
   const underWay = await leaveWorkUnderWay(instance);
+  // Only now, because `leaveWorkUnderWay` expects no other finding.
+  const networksAndPins = await leaveNetworksAndPins(release, instance);
   await admin.admin('Freeze', { kind: 'workload', subject: BILLING, reason: 'a laptop' });
   await admin.admin('DrainToken', { token: 'b', reason: 'decommissioning' });
   const { checkpoint, verifierKey } = await admin.audit('GetCheckpoint', { fresh: true });
@@ -650,6 +666,8 @@ async function useInstance(
     fields,
     since060,
     since070,
+    utf16Policies,
+    networksAndPins,
     from,
     to: new Date().toISOString(),
   };

@@ -17,6 +17,7 @@ import {
 } from '../../fakes/instance/instance-clients.ts';
 import { lastmileIn } from './audit-checks.ts';
 import { type InstanceRecord, RELEASES, type StoredInstance, unpackInstance } from './stored-instance.ts';
+import { editPolicyText } from './utf16.ts';
 
 /**
  * Runs the current broker on the configuration, state, audit log, tokens and certificates of an older broker that was
@@ -124,7 +125,7 @@ describe.each(['bb7a259', ...RELEASES])(
       const { activations } = await admin.admin('ListPolicies', {});
       expect(activations.map(({ policyHash }) => policyHash)).toContain(stored.made.policyBefore);
       const { policyHash } = await admin.admin('ReloadPolicy', {});
-      await appendFile(join(instance.directory, 'policy.yaml'), '\n# looked through\n');
+      editPolicyText(instance, (text) => `${text}\n# looked through\n`);
       expect((await admin.admin('ReloadPolicy', {})).policyHash).not.toBe(policyHash);
     });
 

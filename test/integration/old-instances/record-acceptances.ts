@@ -1,4 +1,4 @@
-/** Records the data of data-since-0-7-0.ts. */
+/** Records the data of acceptances.ts. */
 
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -8,19 +8,19 @@ import { loopbackConnectionSettings } from '../../../broker/server/dev/client-pr
 import { keyDigest } from '../../fakes/certificates/renewal-request.ts';
 import { type At, operator, refusal, status, workload } from '../../fakes/instance/instance-clients.ts';
 import { editYaml, putFile, reload } from '../../fakes/instance-config.ts';
-import { connectWithToken, mintJobToken } from './ci-job.ts';
-import { HOST } from './data-since-0-6-0.ts';
 import {
   ACCEPTED_READ_KEY,
   ACCEPTED_RISKS,
+  type AcceptanceRecord,
   DESK_KEYS,
   DISMISSED_PROFILE,
   GRANTED,
   HOST_OWNERS_ROLE,
-  type RecordSince070,
-} from './data-since-0-7-0.ts';
+} from './acceptances.ts';
+import { connectWithToken, mintJobToken } from './ci-job.ts';
 import { replaceVersion } from './record-encrypted-data.ts';
 import type { Release } from './release.ts';
+import { HOST } from './renewals-and-quorums.ts';
 
 /** Call it before the broker starts. */
 export async function prepareDismissal(directory: string): Promise<void> {
@@ -31,7 +31,11 @@ export async function prepareDismissal(directory: string): Promise<void> {
 }
 
 /** Call it after `turnRenewalOn`, while every member has run. */
-export async function leaveAcceptances(release: Release, at: At, plaintext: Buffer): Promise<RecordSince070> {
+export async function leaveAcceptances(
+  release: Release,
+  at: At,
+  plaintext: Buffer,
+): Promise<AcceptanceRecord> {
   await using admin = await operator(at);
   await editYaml(at, (yaml) => yaml.set('accepted_risks', ACCEPTED_RISKS));
   await reload(admin);
@@ -80,7 +84,7 @@ async function dismissLine(release: Release, at: At): Promise<string> {
 }
 
 /** A standalone broker is told the author of the edit. A cluster activates a proposal. */
-async function grantAccess(release: Release, at: At): Promise<Omit<RecordSince070, 'dismissedKey'>> {
+async function grantAccess(release: Release, at: At): Promise<Omit<AcceptanceRecord, 'dismissedKey'>> {
   const beforeGrant = new Date().toISOString();
   const atOnce = existsSync(join(at.directory, 'secrets/cluster.key')) ? ' --at-once' : '';
   await release.lastmile(

@@ -9,7 +9,7 @@ import { statePath } from '../../../broker/common/state-files/names.ts';
 import type { ClusterBroker, RunningCluster } from '../../fakes/cluster/cluster.ts';
 import { ALWAYS, type FaultyCryptoki } from '../../fakes/modules/faulty-cryptoki.ts';
 import { interruptCreation } from '../../with-tools/cluster/leftovers.ts';
-import { type ClaimsRecord, IMPORTED_KEY, INTERRUPTED_KEY } from './data-since-0-8-0.ts';
+import { type ClaimsRecord, IMPORTED_KEY, INTERRUPTED_KEY } from './dossiers-and-claims.ts';
 import type { Release } from './release.ts';
 
 const LEGACY = { ckaId: 'b0030001b0030002b0030003b0030004', label: 'legacy' };

@@ -4,7 +4,7 @@ import { writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { type At, operator } from '../../fakes/instance/instance-clients.ts';
 import { testVendor } from '../../fakes/key-attestation.ts';
-import { ATTESTED_KEY, type AttestedRecord, DOSSIERS } from './data-since-0-8-0.ts';
+import { ATTESTED_KEY, type AttestedRecord, DOSSIERS } from './dossiers-and-claims.ts';
 import type { Release } from './release.ts';
 
 /** Call it on an instance with `disguiseTokens`. */

@@ -5,9 +5,9 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { type At, operator, refusal, status, workload } from '../../fakes/instance/instance-clients.ts';
 import { putFile } from '../../fakes/instance-config.ts';
 import { ENCRYPTION_CONTEXT } from './ci-job.ts';
-import { DATA_KEY_CACHE, type SealedField } from './data-since-0-5-0.ts';
-import { DOOMED_KEYS, V4_KEY } from './data-since-0-6-0.ts';
+import { DATA_KEY_CACHE, type SealedField } from './pools-and-members.ts';
 import type { Release } from './release.ts';
+import { DOOMED_KEYS, V4_KEY } from './renewals-and-quorums.ts';
 import { ENVELOPE_PLAINTEXT } from './stored-instance.ts';
 
 type Ciphertexts = ReadonlyMap<string, Uint8Array>;

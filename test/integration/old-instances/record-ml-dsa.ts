@@ -7,7 +7,7 @@ import { roleUsers } from '../../../hsm-adapters/processes/isolation.ts';
 import { newerNssToken } from '../../counterparts/newer-nss.ts';
 import { type At, operator, PAYMENTS, workload } from '../../fakes/instance/instance-clients.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
-import { ML_DSA_CA, ML_DSA_PROFILE, ML_DSA_TOKEN, type MlDsaRecord } from './data-since-0-8-0.ts';
+import { ML_DSA_CA, ML_DSA_PROFILE, ML_DSA_TOKEN, type MlDsaRecord } from './dossiers-and-claims.ts';
 import type { Release } from './release.ts';
 
 const PUBLICATION = {

@@ -8,8 +8,8 @@ import { runCommand } from '../../fakes/commands/run-command.ts';
 import { runLastmile } from '../../fakes/instance/instance.ts';
 import { type At, operator, refusal, workload } from '../../fakes/instance/instance-clients.ts';
 import { makePerson } from '../../fakes/instance/instance-people.ts';
-import { GATED_FILES, type RecordSince060, WAITING_KEYS, WAITING_MESSAGE } from './data-since-0-6-0.ts';
 import type { Release } from './release.ts';
+import { GATED_FILES, type QuorumRecord, WAITING_KEYS, WAITING_MESSAGE } from './renewals-and-quorums.ts';
 
 const LONG_WAIT_MS = 86_400_000;
 
@@ -30,7 +30,7 @@ export async function approve(release: Release, at: At, id: string, approver: st
   await release.lastmile(at, `approvals approve ${id} --as ${approver} ${key} --yes`);
 }
 
-export async function leaveProofs(release: Release, at: At): Promise<RecordSince060['gatedUses']> {
+export async function leaveProofs(release: Release, at: At): Promise<QuorumRecord['gatedUses']> {
   const gate = join(at.directory, '../gate');
   mkdirSync(gate);
   await using admin = await operator(at);
@@ -62,7 +62,7 @@ export async function leaveProofs(release: Release, at: At): Promise<RecordSince
   return uses;
 }
 
-export async function leaveWaitingApprovals(release: Release, at: At): Promise<RecordSince060['waiting']> {
+export async function leaveWaitingApprovals(release: Release, at: At): Promise<QuorumRecord['waiting']> {
   await using admin = await operator(at);
   await using ledger = await workload(at, 'ledger');
   const request = async (key: string) =>

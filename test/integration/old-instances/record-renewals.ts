@@ -6,8 +6,8 @@ import { join } from 'node:path';
 import { addClient } from '../../../broker/server/dev/add-client.ts';
 import { loopbackConnectionSettings } from '../../../broker/server/dev/client-profiles.ts';
 import { type At, operator } from '../../fakes/instance/instance-clients.ts';
-import { HOST, HOST_PROFILES } from './data-since-0-6-0.ts';
 import type { Release } from './release.ts';
+import { HOST, HOST_PROFILES } from './renewals-and-quorums.ts';
 
 /** Call it before the broker starts. */
 export async function addHosts(directory: string): Promise<void> {

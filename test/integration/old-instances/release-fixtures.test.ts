@@ -16,7 +16,7 @@ import {
   unpackInstance,
 } from './stored-instance.ts';
 
-it('finds the fixtures of releases 0.1.0 to 0.8.0', () => {
+it('finds the fixtures of releases 0.1.0 to 0.9.0', () => {
   expect(RELEASES).toEqual(
     expect.arrayContaining([
       '11ca0926',
@@ -27,6 +27,7 @@ it('finds the fixtures of releases 0.1.0 to 0.8.0', () => {
       '272d8b9d',
       'd82c93cc',
       'ba7a6240',
+      '09644279',
     ]),
   );
 });

@@ -11,8 +11,8 @@ import { credentialKeyOf } from '../../../broker/identity/credential-key.ts';
 import { operator, refusal, workload } from '../../fakes/instance/instance-clients.ts';
 import { lastmile } from '../../fakes/instance/instance-people.ts';
 import { lastmileIn } from './audit-checks.ts';
-import { type Served, SLOW } from './checks-since-0-4-0.ts';
-import { HOST } from './data-since-0-6-0.ts';
+import { HOST } from './renewals-and-quorums.ts';
+import { type Served, SLOW } from './retry-checks.ts';
 
 function keyIn({ directory }: Served, file: string): string {
   return credentialKeyOf(createPublicKey(readFileSync(join(directory, 'pki', file))));

@@ -1,18 +1,18 @@
-/** The current broker uses the kinds of data that the fixtures hold from release 0.6.0 on. */
+/** The current broker uses the renewal lines, waiting periods and destructions that the fixtures hold. */
 
 import { rmSync } from 'node:fs';
 import { afterAll, beforeAll, describe, it } from 'vitest';
 import { type RunningInstance, serveInstance } from '../../fakes/instance/instance.ts';
 import { bundled } from '../../fakes/runner/run-cache.ts';
-import type { Served } from './checks-since-0-4-0.ts';
-import { CHECKS_SINCE_0_6_0, expectStillWaiting } from './checks-since-0-6-0.ts';
+import { expectStillWaiting, QUORUM_CHECKS } from './quorum-checks.ts';
 import { redateRenewal } from './redate-renewal.ts';
 import { RENEWAL_CHECKS } from './renewal-checks.ts';
-import { SINCE_0_6_0, unpackInstance } from './stored-instance.ts';
+import type { Served } from './retry-checks.ts';
+import { unpackInstance, WITH_QUORUMS } from './stored-instance.ts';
 
 const program = await bundled('test/integration/old-instances/hour-later-lastmile');
 
-describe.each(SINCE_0_6_0)('the current broker on the data of release %s', (commit) => {
+describe.each(WITH_QUORUMS)('the current broker on the data of release %s', (commit) => {
   let stored: Served;
   let broker: RunningInstance | undefined;
 
@@ -31,7 +31,7 @@ describe.each(SINCE_0_6_0)('the current broker on the data of release %s', (comm
     it('keeps the later end of a waiting period that a freeze restarted', () =>
       expectStillWaiting(stored, 'restarted'));
 
-    it.each(Object.entries(CHECKS_SINCE_0_6_0))('%s', (_, check) => check(stored));
+    it.each(Object.entries(QUORUM_CHECKS))('%s', (_, check) => check(stored));
   });
 
   describe('today', () => {

@@ -1,4 +1,4 @@
-/** The current code uses the kinds of data that the fixtures hold from release 0.4.0 on. */
+/** The current code uses the retry records, origins, pools and fields that the fixtures hold. */
 
 import { cpSync, mkdtempSync, readFileSync, renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
@@ -7,25 +7,25 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { openStoredClock } from '../../../broker/keyuse/enforcement/stored-clock.ts';
 import { type RunningInstance, serveInstance } from '../../fakes/instance/instance.ts';
 import { lastmile } from '../../fakes/instance/instance-people.ts';
-import { editYaml } from '../../fakes/instance-config.ts';
 import { bundled } from '../../fakes/runner/run-cache.ts';
 import { lastmileIn } from './audit-checks.ts';
-import { CHECKS } from './checks-since-0-4-0.ts';
-import { CHECKS_SINCE_0_5_0, expectAcceptedGap, expectFieldsToOpen } from './checks-since-0-5-0.ts';
 import { trustJobIssuer } from './ci-job.ts';
-import { addRsaOaep } from './data-since-0-5-0.ts';
+import { expectAcceptedGap, expectFieldsToOpen, POOL_CHECKS } from './pool-checks.ts';
+import { addRsaOaep } from './pools-and-members.ts';
+import { RETRY_CHECKS } from './retry-checks.ts';
 import {
   DOWNTIME_MS,
   type ReleaseRecord,
-  SINCE_0_4_0,
-  SINCE_0_5_0,
   type StoredInstance,
   unpackInstance,
+  WITH_POOLS,
+  WITH_RETRIES,
 } from './stored-instance.ts';
+import { editPolicyText } from './utf16.ts';
 
 const program = await bundled('test/integration/old-instances/hour-later-lastmile');
 
-describe.each(SINCE_0_4_0)('the current broker on the data of release %s', (commit) => {
+describe.each(WITH_RETRIES)('the current broker on the data of release %s', (commit) => {
   let stored: StoredInstance<Required<ReleaseRecord>>;
   let broker: RunningInstance;
   /** A copy of the state directory as the release left it. */
@@ -53,10 +53,10 @@ describe.each(SINCE_0_4_0)('the current broker on the data of release %s', (comm
     expect(entries).toMatchObject([{ leafIndex: leaf }]);
   });
 
-  it.each(Object.entries(CHECKS))('%s', (_, check) => check(stored));
+  it.each(Object.entries(RETRY_CHECKS))('%s', (_, check) => check(stored));
 
-  if (SINCE_0_5_0.includes(commit)) {
-    it.each(Object.entries(CHECKS_SINCE_0_5_0))('%s', (_, check) => check(stored));
+  if (WITH_POOLS.includes(commit)) {
+    it.each(Object.entries(POOL_CHECKS))('%s', (_, check) => check(stored));
 
     it('counts the pruned entries as an accepted gap', () => expectAcceptedGap(stored, '--as auditor'));
 
@@ -102,12 +102,7 @@ describe.each(SINCE_0_4_0)('the current broker on the data of release %s', (comm
       );
     };
     expect(await drift()).toEqual([]);
-    const widen = (yaml) =>
-      yaml
-        .get('rules')
-        .items.find((rule) => rule.get('id') === 'ledger-budget')
-        .delete('limits');
-    await editYaml(stored, widen, 'policy.yaml');
+    editPolicyText(stored, (text) => text.replace(/(id: ledger-budget\n.*?)^ +limits: [^\n]*\n/ms, '$1'));
     await lastmileIn(stored, 'policy reload --as operator');
     expect(await drift()).toContainEqual(expect.objectContaining({ result: 'fail', subject: 'budget/*' }));
   });
@@ -121,7 +116,7 @@ describe.each(SINCE_0_4_0)('the current broker on the data of release %s', (comm
   });
 });
 
-it.each(SINCE_0_5_0)('opens the fields that release %s sealed under RSA keys', async (commit) => {
+it.each(WITH_POOLS)('opens the fields that release %s sealed under RSA keys', async (commit) => {
   await using cleanup = new AsyncDisposableStack();
   const stored = await unpackInstance(`${commit}-rsa`);
   cleanup.defer(() => rmSync(stored.parent, { recursive: true }));

@@ -1,4 +1,4 @@
-/** The requests whose retry records the fixtures hold from release 0.4.0 on. */
+/** The requests whose retry records the fixtures hold. */
 
 import type { LastmileClient } from '../../../broker/client/client.ts';
 

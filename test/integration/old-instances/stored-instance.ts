@@ -10,27 +10,37 @@ import { join } from 'node:path';
 import { json } from 'node:stream/consumers';
 import { findSoftHsm2 } from '../../../broker/server/dev/module-path.ts';
 import { AGENT, startAgent } from '../../fakes/agent/agent.ts';
-import type { SealedField } from './data-since-0-5-0.ts';
-import type { RecordSince060 } from './data-since-0-6-0.ts';
-import type { RecordSince070 } from './data-since-0-7-0.ts';
+import type { AcceptanceRecord } from './acceptances.ts';
+import type { NetworksAndPins } from './networks-and-pins.ts';
+import type { SealedField } from './pools-and-members.ts';
+import type { QuorumRecord } from './renewals-and-quorums.ts';
 import type { RecordedRequest } from './retries.ts';
+import type { Utf16Policies } from './utf16.ts';
 
 /** The commits with a full set of fixtures. bb7a259 predates the first release and has only an instance. */
 export const RELEASES = readdirSync(import.meta.dirname).flatMap(
   (file) => /^\w+(?=-cluster\.tar\.gz$)/.exec(file) ?? [],
 );
 
-export const SINCE_0_4_0 = RELEASES.filter(
-  (commit) => !['11ca0926', '143a45c1', 'b3b1e193'].includes(commit),
-);
+const without = (releases: readonly string[], ...older: readonly string[]): string[] =>
+  releases.filter((commit) => !older.includes(commit));
 
-export const SINCE_0_5_0 = SINCE_0_4_0.filter((commit) => commit !== '94853043');
+// Each list has the releases whose fixtures hold the data of one more file.
 
-export const SINCE_0_6_0 = SINCE_0_5_0.filter((commit) => commit !== 'dfc593d1');
-
-export const SINCE_0_7_0 = SINCE_0_6_0.filter((commit) => commit !== '272d8b9d');
-
-export const SINCE_0_8_0 = SINCE_0_7_0.filter((commit) => commit !== 'd82c93cc');
+/** ci-job.ts and custodians.ts, from 0.3.0 on. */
+export const WITH_JOBS = without(RELEASES, '11ca0926', '143a45c1');
+/** retries.ts and logins.ts, from 0.4.0 on. */
+export const WITH_RETRIES = without(WITH_JOBS, 'b3b1e193');
+/** pools-and-members.ts, from 0.5.0 on. */
+export const WITH_POOLS = without(WITH_RETRIES, '94853043');
+/** renewals-and-quorums.ts, from 0.6.0 on. */
+export const WITH_QUORUMS = without(WITH_POOLS, 'dfc593d1');
+/** acceptances.ts, from 0.7.0 on. */
+export const WITH_ACCEPTANCES = without(WITH_QUORUMS, '272d8b9d');
+/** dossiers-and-claims.ts, from 0.8.0 on. */
+export const WITH_DOSSIERS = without(WITH_ACCEPTANCES, 'd82c93cc');
+/** networks-and-pins.ts and utf16.ts, from 0.9.0 on. */
+export const WITH_NETWORKS = without(WITH_DOSSIERS, 'ba7a6240');
 
 /** The downtime that the standalone broker had not accepted, at least. */
 export const DOWNTIME_MS = 2 * 86_400_000;
@@ -87,10 +97,14 @@ export interface UsedApproval {
 }
 
 export interface ReleaseRecord extends InstanceRecord {
+  /** Absent before release 0.9.0. */
+  readonly utf16Policies?: Utf16Policies;
+  /** Absent before release 0.9.0. */
+  readonly networksAndPins?: NetworksAndPins;
   /** Absent before release 0.7.0. */
-  readonly since070?: RecordSince070;
+  readonly since070?: AcceptanceRecord;
   /** Absent before release 0.6.0. */
-  readonly since060?: RecordSince060;
+  readonly since060?: QuorumRecord;
   /** Absent before release 0.5.0. */
   readonly fields?: readonly SealedField[];
   /** Two of the pool's three keys. Absent before release 0.5.0. */

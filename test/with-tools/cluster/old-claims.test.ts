@@ -12,12 +12,12 @@ import { MODULE } from '../../fakes/instance/instance-tokens.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
 import { ALWAYS, FaultyCryptoki } from '../../fakes/modules/faulty-cryptoki.ts';
 import { lastmileIn } from '../../integration/old-instances/audit-checks.ts';
-import { INTERRUPTED_KEY } from '../../integration/old-instances/data-since-0-8-0.ts';
-import { SINCE_0_8_0, unpackInstance } from '../../integration/old-instances/stored-instance.ts';
+import { INTERRUPTED_KEY } from '../../integration/old-instances/dossiers-and-claims.ts';
+import { unpackInstance, WITH_DOSSIERS } from '../../integration/old-instances/stored-instance.ts';
 
 const EVENTUALLY = { timeout: 90_000, interval: 500 };
 
-describe.each(SINCE_0_8_0)('the object claims of release %s', { timeout: 180_000 }, (commit) => {
+describe.each(WITH_DOSSIERS)('the object claims of release %s', { timeout: 180_000 }, (commit) => {
   async function unpack() {
     const stored = await unpackInstance(`${commit}-claims`);
     onTestFinished(() => rm(stored.parent, { recursive: true }));

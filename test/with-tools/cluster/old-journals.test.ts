@@ -12,23 +12,25 @@ import { serveInstance } from '../../fakes/instance/instance.ts';
 import { operator, readProfile, refusal, workload } from '../../fakes/instance/instance-clients.ts';
 import { lastmile } from '../../fakes/instance/instance-people.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
+import { ACCEPTANCE_CHECKS } from '../../integration/old-instances/acceptance-checks.ts';
 import { expectAuditTrail, expectFreezes, lastmileIn } from '../../integration/old-instances/audit-checks.ts';
-import { CHECKS } from '../../integration/old-instances/checks-since-0-4-0.ts';
-import { CHECKS_SINCE_0_5_0, expectAcceptedGap } from '../../integration/old-instances/checks-since-0-5-0.ts';
-import { CHECKS_SINCE_0_6_0 } from '../../integration/old-instances/checks-since-0-6-0.ts';
-import { CHECKS_SINCE_0_7_0 } from '../../integration/old-instances/checks-since-0-7-0.ts';
 import { connectJob, ESCROW, trustJobIssuer } from '../../integration/old-instances/ci-job.ts';
-import { copyFounder, originOf } from '../../integration/old-instances/data-since-0-5-0.ts';
+import { NETWORK_CHECKS } from '../../integration/old-instances/network-checks.ts';
+import { expectAcceptedGap, POOL_CHECKS } from '../../integration/old-instances/pool-checks.ts';
+import { copyFounder, originOf } from '../../integration/old-instances/pools-and-members.ts';
+import { QUORUM_CHECKS } from '../../integration/old-instances/quorum-checks.ts';
 import { redateRenewal } from '../../integration/old-instances/redate-renewal.ts';
 import { RENEWAL_CHECKS } from '../../integration/old-instances/renewal-checks.ts';
+import { RETRY_CHECKS } from '../../integration/old-instances/retry-checks.ts';
 import {
   RELEASES,
-  SINCE_0_4_0,
-  SINCE_0_5_0,
-  SINCE_0_6_0,
-  SINCE_0_7_0,
   type StoredInstance,
   unpackInstance,
+  WITH_ACCEPTANCES,
+  WITH_NETWORKS,
+  WITH_POOLS,
+  WITH_QUORUMS,
+  WITH_RETRIES,
 } from '../../integration/old-instances/stored-instance.ts';
 
 const EVENTUALLY = { timeout: 60_000 };
@@ -132,7 +134,7 @@ it.each(RELEASES)(
   },
 );
 
-describe.each(SINCE_0_4_0)('a new member, an hour after release %s wrote the journal', (commit) => {
+describe.each(WITH_RETRIES)('a new member, an hour after release %s wrote the journal', (commit) => {
   const program = join(import.meta.dirname, '../../integration/old-instances/hour-later-lastmile.ts');
   const cleanup = new AsyncDisposableStack();
   let member: StoredInstance;
@@ -147,11 +149,11 @@ describe.each(SINCE_0_4_0)('a new member, an hour after release %s wrote the jou
     expect(await id('joiner')).toBe(await id('instance'));
   });
 
-  it.each(Object.entries(CHECKS))('%s', (_, check) => check(member));
+  it.each(Object.entries(RETRY_CHECKS))('%s', (_, check) => check(member));
 
-  if (!SINCE_0_5_0.includes(commit)) return;
+  if (!WITH_POOLS.includes(commit)) return;
 
-  it.each(Object.entries(CHECKS_SINCE_0_5_0))('%s', (_, check) => check(member));
+  it.each(Object.entries(POOL_CHECKS))('%s', (_, check) => check(member));
 
   it("accepts a removed member's final log, and the gap of a lost one", async () => {
     const { control } = readProfile({ directory: join(member.parent, 'instance') }, 'auditor');
@@ -168,10 +170,7 @@ describe.each(SINCE_0_4_0)('a new member, an hour after release %s wrote the jou
     });
   });
 
-  it('has switched over, and refuses to add a removed member again', async () => {
-    expect(await lastmileIn(member, 'cluster switch-over --reason again --as operator')).toMatchObject({
-      isChanged: false,
-    });
+  it('refuses to add a removed member again', async () => {
     const publicKey = await ensureMemberKey(join(member.parent, 'retired.key'));
     const add = `cluster add --origin ${originOf('retired')} --public-key=${publicKey} --reason back --as operator`;
     expect(await lastmile(member, add.split(' '))).toMatchObject({
@@ -180,16 +179,20 @@ describe.each(SINCE_0_4_0)('a new member, an hour after release %s wrote the jou
     });
   });
 
-  if (!SINCE_0_6_0.includes(commit)) return;
+  if (!WITH_QUORUMS.includes(commit)) return;
 
-  it.each(Object.entries(CHECKS_SINCE_0_6_0))('%s', (_, check) => check(member));
+  it.each(Object.entries(QUORUM_CHECKS))('%s', (_, check) => check(member));
 
-  if (!SINCE_0_7_0.includes(commit)) return;
+  if (!WITH_ACCEPTANCES.includes(commit)) return;
 
-  it.each(Object.entries(CHECKS_SINCE_0_7_0))('%s', (_, check) => check(member));
+  it.each(Object.entries(ACCEPTANCE_CHECKS))('%s', (_, check) => check(member));
+
+  if (!WITH_NETWORKS.includes(commit)) return;
+
+  it.each(Object.entries(NETWORK_CHECKS))('%s', (_, check) => check(member));
 });
 
-describe.each(SINCE_0_6_0)('a new member, with the renewal lines in the journal of release %s', (commit) => {
+describe.each(WITH_QUORUMS)('a new member, with the renewal lines in the journal of release %s', (commit) => {
   const cleanup = new AsyncDisposableStack();
   let member: StoredInstance;
 

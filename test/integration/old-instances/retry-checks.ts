@@ -1,4 +1,4 @@
-/** Checks the kinds of data that both the standalone and the cluster fixture hold from release 0.4.0 on. */
+/** Checks the retry records, origins and envelope that both the standalone and the cluster fixture hold. */
 
 import { execFileSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
@@ -21,7 +21,7 @@ function usedUp({ key }: LedgerRequest): string {
   return key.startsWith('budget/') ? 'RATE_LIMITED' : 'APPROVAL_REQUIRED';
 }
 
-export const CHECKS: Record<string, (served: Served) => Promise<void>> = {
+export const RETRY_CHECKS: Record<string, (served: Served) => Promise<void>> = {
   async 'answers a retry of a signature without a new charge or approval, and only for the same input'(
     served,
   ) {

@@ -1,4 +1,4 @@
-/** The acceptances, dismissal, denial, author and alarm that the fixtures hold from release 0.7.0 on. */
+/** The acceptances, dismissal, denial, author and alarm that the fixtures hold. */
 
 import { LEDGER } from './retries.ts';
 
@@ -22,7 +22,7 @@ export const GRANTED = 'spiffe://example.org/ns/orders/sa/api';
 export const HOST_OWNERS_ROLE =
   '  - { id: host-owners, members: [spiffe://example.org/human/host-owner], allow: { methods: [Admin.DismissCertificates] } }\n';
 
-export const RULES_SINCE_0_7_0 = `
+export const DESK_RULES = `
   - id: desks
     workloads: ["${LEDGER}"]
     keys: [desk/*]
@@ -33,7 +33,7 @@ export const RULES_SINCE_0_7_0 = `
     keys: [${DESK_KEYS.closed}]
     operations: [all]`;
 
-export interface RecordSince070 {
+export interface AcceptanceRecord {
   /** The first key of the dismissed line. */
   readonly dismissedKey: string;
   /** The hash of the policy that `workload add` wrote. */

@@ -1,4 +1,4 @@
-/** The dossiers, ML-DSA issuer and object claims that three more fixtures hold from release 0.8.0 on. */
+/** The dossiers, ML-DSA issuer and object claims that three more fixtures hold. */
 
 import { findSoftHsm2 } from '../../../broker/server/dev/module-path.ts';
 import type { At } from '../../fakes/instance/instance-clients.ts';

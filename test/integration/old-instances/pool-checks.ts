@@ -1,15 +1,15 @@
-/** Checks the kinds of data that both the standalone and the cluster fixture hold from release 0.5.0 on. */
+/** Checks the budgets, pool claims, fields and cut-off that both the standalone and the cluster fixture hold. */
 
 import { expect } from 'vitest';
 import { issueSvid, refusal, workload } from '../../fakes/instance/instance-clients.ts';
 import { lastmileIn } from './audit-checks.ts';
-import { type Served, SLOW } from './checks-since-0-4-0.ts';
-import { CALENDAR_KEYS, CLAIM, DATA_KEY_CACHE, FIELD_KEYS, POOL, REDEPLOYED } from './data-since-0-5-0.ts';
 import { svidOptions } from './logins.ts';
+import { CALENDAR_KEYS, CLAIM, DATA_KEY_CACHE, FIELD_KEYS, POOL, REDEPLOYED } from './pools-and-members.ts';
+import { type Served, SLOW } from './retry-checks.ts';
 
 const DAY_MS = 86_400_000;
 
-export const CHECKS_SINCE_0_5_0: Record<string, (served: Served) => Promise<void>> = {
+export const POOL_CHECKS: Record<string, (served: Served) => Promise<void>> = {
   async 'allows only the rest of a daily, a weekly and a monthly budget'(served) {
     await using ledger = await workload(served, 'ledger', SLOW);
     for (const key of CALENDAR_KEYS) {

@@ -1,14 +1,14 @@
-/** Checks the kinds of data that both the standalone and the cluster fixture hold from release 0.7.0 on. */
+/** Checks the acceptances, dismissal and denial that both the standalone and the cluster fixture hold. */
 
 import { expect } from 'vitest';
 import { operator, refusal, status, workload } from '../../fakes/instance/instance-clients.ts';
+import { ACCEPTED_READ_KEY, ACCEPTED_RISKS, DESK_KEYS } from './acceptances.ts';
 import { lastmileIn } from './audit-checks.ts';
-import { type Served, SLOW } from './checks-since-0-4-0.ts';
-import { ACCEPTED_READ_KEY, ACCEPTED_RISKS, DESK_KEYS } from './data-since-0-7-0.ts';
+import { type Served, SLOW } from './retry-checks.ts';
 
 const EVENTUALLY = { timeout: 90_000, interval: 200 };
 
-export const CHECKS_SINCE_0_7_0: Record<string, (served: Served) => Promise<void>> = {
+export const ACCEPTANCE_CHECKS: Record<string, (served: Served) => Promise<void>> = {
   async 'keeps the accepted risks with their reasons, and accepts no other'(served) {
     await using admin = await operator(served);
     const { alarms } = await status(admin);

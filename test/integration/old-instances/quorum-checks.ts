@@ -1,25 +1,25 @@
-/** Checks the kinds of data that both the standalone and the cluster fixture hold from release 0.6.0 on. */
+/** Checks the budgets, quorums, destructions and envelopes that both the standalone and the cluster fixture hold. */
 
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'vitest';
 import { operator, refusal, status, workload } from '../../fakes/instance/instance-clients.ts';
 import { lastmileIn } from './audit-checks.ts';
-import { type Served, SLOW } from './checks-since-0-4-0.ts';
 import {
   DOOMED_KEYS,
   LONG_CALENDAR_KEYS,
   V4_KEY,
   WAITING_KEYS,
   WAITING_MESSAGE,
-} from './data-since-0-6-0.ts';
+} from './renewals-and-quorums.ts';
 import { LEDGER } from './retries.ts';
+import { type Served, SLOW } from './retry-checks.ts';
 import { ENVELOPE_PLAINTEXT } from './stored-instance.ts';
 
 const EVENTUALLY = { timeout: 90_000, interval: 200 };
 const VERSION_4 = /^lastmile-envelope-v4\n/;
 
-export const CHECKS_SINCE_0_6_0: Record<string, (served: Served) => Promise<void>> = {
+export const QUORUM_CHECKS: Record<string, (served: Served) => Promise<void>> = {
   async 'allows only the rest of a quarterly and a yearly budget'(served) {
     await using ledger = await workload(served, 'ledger', SLOW);
     for (const key of LONG_CALENDAR_KEYS) {

@@ -1,4 +1,4 @@
-/** The calendar counters, pool claims, sealed fields, cut-off and members that the fixtures hold from release 0.5.0 on. */
+/** The calendar counters, pool claims, sealed fields, cut-off and members that the fixtures hold. */
 
 import { cp } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -16,7 +16,7 @@ export const CALENDAR_KEYS = ['calendar/day', 'calendar/week', 'calendar/month']
 
 export const NAMED_LIMITS = 'limits:\n  monthly: { max: 2, per: month, zone: Europe/Berlin, by: key }\n';
 
-export const RULES_SINCE_0_5_0 = `
+export const POOL_RULES = `
   - id: daily
     workloads: ["${LEDGER}"]
     keys: [calendar/day]

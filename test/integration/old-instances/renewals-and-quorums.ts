@@ -1,6 +1,6 @@
-/** The renewal lines, proofs, waiting approvals, destructions and envelopes that the fixtures hold from release 0.6.0 on. */
+/** The renewal lines, proofs, waiting approvals, destructions and envelopes that the fixtures hold. */
 
-import type { SealedField } from './data-since-0-5-0.ts';
+import type { SealedField } from './pools-and-members.ts';
 import { LEDGER } from './retries.ts';
 
 export const HOST = 'spiffe://example.org/ns/hosts/sa/api';
@@ -42,13 +42,13 @@ export const V4_KEY = 'labelled/data';
 /** The release used one of the two signatures of each. */
 export const LONG_CALENDAR_KEYS = ['calendar/quarter', 'calendar/year'];
 
-export const GROUPS_SINCE_0_6_0 = '  engineering: [alice, bob]\n  ciso: [carol]\n';
+export const QUORUM_GROUPS = '  engineering: [alice, bob]\n  ciso: [carol]\n';
 
-export const KEYS_SINCE_0_6_0 = '  - { id: doomed, keys: [doomed/*], destroyAfter: 30m }\n';
+export const DOOMED_KEY_SETTINGS = '  - { id: doomed, keys: [doomed/*], destroyAfter: 30m }\n';
 
 const EITHER = 'any: [{ approvals: 2, of: engineering }, { approvals: 1, of: ciso }], within: 7d';
 
-export const RULES_SINCE_0_6_0 = `
+export const QUORUM_RULES = `
   - id: hosts
     workloads: ["${HOST}"]
     keys: [payments/webhook]
@@ -94,7 +94,7 @@ export interface WaitingApproval {
   readonly waitsUntil: string;
 }
 
-export interface RecordSince060 {
+export interface QuorumRecord {
   /** The CKA_ID of the renewal CA on token a, in hex. */
   readonly renewalCaId: string;
   readonly waiting: Readonly<Record<keyof typeof WAITING_KEYS, WaitingApproval>>;
