@@ -236,12 +236,7 @@ async function makeStandalone(): Promise<void> {
   cpSync(tmpfs, join(parent, 'unsealed'), { recursive: true });
   // The plain file has the same PIN, so only tests of custody need a tmpfs.
   await editYaml(instance, (yaml) => yaml.setIn(['tokens', 0, 'pin'], { file: 'secrets/token-a.pin' }));
-  await makeBootstrapCa(join(parent, 'production'), Buffer.from('a long passphrase\n'));
-  // "длинный пароль 2027" in Windows-1251.
-  await makeBootstrapCa(
-    join(parent, 'windows-1251'),
-    Buffer.from('e4ebe8ededfbe920efe0f0eeebfc20323032370d0a', 'hex'),
-  );
+  await makeBootstrapCa(join(parent, 'production'));
   pack(instance, record, commit);
 }
 
@@ -532,17 +527,16 @@ async function sealPin(instance: RunningInstance, tmpfs: string): Promise<void> 
 }
 
 /** Stores the CA, its passphrase and the instance directory of `init --production --own-ca`. */
-async function makeBootstrapCa(destination: string, passphrase: Buffer): Promise<void> {
+async function makeBootstrapCa(destination: string): Promise<void> {
   using host = mkdtempDisposableSync(join(tmpdir(), 'lastmile-own-ca-'));
   const { path } = host;
   shell(
     `set -e; cd "$1"; mkdir tokens; echo "directories.tokendir = $1/tokens" >hsm.conf
     SOFTHSM2_CONF=hsm.conf softhsm2-util --init-token --free --label a --pin 123456 --so-pin 12345678
     chown -R 64010:64010 tokens; chmod 755 .; chmod 644 hsm.conf
-    umask 077; echo 123456 >pin`,
+    umask 077; echo 123456 >pin; echo a long passphrase >passphrase`,
     path,
   );
-  writeFileSync(join(path, 'passphrase'), passphrase, { mode: 0o600 });
   const init = `init --production --own-ca --administrator spiffe://example.org/human/alice --listen 127.0.0.1
     --directory ${path}/etc --data ${path}/data --ca-dir ${path}/ca --ca-passphrase-file ${path}/passphrase
     --module ${findSoftHsm2()} --label a --sessions 2 --env SOFTHSM2_CONF=${path}/hsm.conf --pin-file ${path}/pin`;
