@@ -34,16 +34,15 @@ export function excessUsages(found: Flagged, purpose: KeyPurpose): readonly stri
     .filter((usage) => !isImplied(usage, purpose));
 }
 
-/** Both objects of a pair can have CKA_DERIVE. This entry says that only the public one does. */
+/** Both objects of a pair can have CKA_DERIVE. This entry of a stored list says that only the public one does. */
 const PUBLIC_DERIVE = 'public-derive';
 
-/** Returns what an as-is import records. Release 0.5.0 refuses a key with an unrecorded flag, even a powerless one. */
+/** Returns what an as-is import records. */
 export function usagesToRecord(found: Flagged, purpose: KeyPurpose): readonly string[] {
-  const usages = unneededUsages(found, purpose);
-  return found.publicUsages?.includes('derive') === true ? [...usages, PUBLIC_DERIVE] : usages;
+  return excessUsages(found, purpose);
 }
 
-/** Like `excessUsages`, for a list from `usagesToRecord`. */
+/** Like `excessUsages`, for the stored list of an as-is import, which may also have flags that give no power. */
 export function recordedExcess(
   spec: KeySpec,
   usages: readonly string[],
@@ -54,7 +53,7 @@ export function recordedExcess(
   return excessUsages({ spec, usages, publicUsages }, purpose);
 }
 
-/** True if a list from `usagesToRecord` allows the private or secret object this usage. */
+/** True if the stored list of an as-is import allows the private or secret object this usage. */
 export function isRecorded(usage: string, recorded: readonly string[] = []): boolean {
   if (usage === 'derive' && recorded.includes(PUBLIC_DERIVE)) return false;
   return recorded.includes(usage);

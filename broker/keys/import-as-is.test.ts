@@ -1,7 +1,7 @@
 import { generateKeyPairSync } from 'node:crypto';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import type { NewObject, ObjectAttributes } from '../../hsm-adapters/adapter.ts';
-import { recordedExcess } from '../../hsm-adapters/usages.ts';
+import { isRecorded, recordedExcess } from '../../hsm-adapters/usages.ts';
 import { KeysCluster } from '../../test/fakes/cluster/keys-cluster.ts';
 import { once } from '../../test/fakes/cluster/memory-cluster.ts';
 import { callerOf, callFor, failureOf, KeyUseFixture } from '../../test/fakes/key-use/key-use-fixture.ts';
@@ -193,12 +193,17 @@ describe('flags that give no power', () => {
     expect((await failureOf(bring(options))).message).toContain(why);
   });
 
-  it('records them for release 0.5.0, without allowing them on the private object', async () => {
+  it('does not record them, and does not allow them on the private object', async () => {
     place(SIGNER);
     const version = await bring({ asIs: true });
-    expect(version.extraUsages).toEqual(expect.arrayContaining(['derive', 'sign-recover']));
-    expect(recordedExcess(version.spec, version.extraUsages!, 'sign')).toEqual([]);
+    expect(version).not.toHaveProperty('extraUsages');
     fixture.token.alter(CKA_ID, { ...SIGNER, publicUsages: ['verify'] });
     expect(await fixture.keys.selfTestNow(version, version.objects[0]!)).toBe(false);
+  });
+
+  it('reads a stored list that has them, without allowing them on the private object', () => {
+    const stored = ['derive', 'sign-recover', 'encrypt', 'unwrap', 'public-derive'];
+    expect(recordedExcess(EC.spec, stored, 'sign')).toEqual(['unwrap']);
+    expect([isRecorded('derive', stored), isRecorded('unwrap', stored)]).toEqual([false, true]);
   });
 });

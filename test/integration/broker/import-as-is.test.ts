@@ -70,7 +70,7 @@ it('`keys import` previews attribute restrictions with --dry-run, and a key impo
     const [adopted, , previewed] = await entries(admin, { operation: 'Admin.ImportKey', limit: 3 });
     expect(adopted?.detail).toMatchObject({
       asIs: true,
-      extraUsages: ['encrypt', 'decrypt', 'wrap', 'unwrap', 'sign-recover', 'verify-recover'],
+      extraUsages: ['decrypt', 'unwrap'],
       object: { ckaId },
     });
     expect(previewed?.detail).toMatchObject({ dryRun: true });
