@@ -4,7 +4,7 @@ import { hash } from 'node:crypto';
 
 /**
  * Turns `command:["/usr/bin/vault","read",…]` into `command:/usr/bin/vault#` and 16 hex digits of its SHA-256; other
- * names are unchanged. Earlier versions stored the first form, so readers of state and audit log call this too.
+ * names are unchanged. Stored states and audit logs may have the first form, so their readers call this too.
  */
 export function redactPinCommand(name: string): string {
   const program = /^command:\["((?:[^"\\]|\\.)*)"/.exec(name)?.[1];

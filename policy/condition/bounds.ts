@@ -21,7 +21,7 @@ export class BoundsError extends Error {
   }
 }
 
-/** A type error from `checkFacts`. Earlier versions accepted these, so an active policy may have them. */
+/** A type error from `checkFacts`. A stored policy may have these, so they do not refuse an active one. */
 export class FactError extends BoundsError {}
 
 const MAX_COMPREHENSION_DEPTH = 2;

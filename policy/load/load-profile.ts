@@ -9,7 +9,7 @@ import type { YamlPath } from '../source/source.ts';
 import { quoteSource } from '../source/source-issue.ts';
 
 const CERTIFICATE = /-----BEGIN CERTIFICATE-----\s[A-Za-z0-9+/=\s]+-----END CERTIFICATE-----/g;
-/** Releases without `mlDsaIssuer` load no longer issuer. One ML-DSA-87 certificate has 10,000 characters. */
+/** Only an ML-DSA issuer needs more: one ML-DSA-87 certificate has 10,000 characters. */
 const MAX_CLASSICAL_ISSUER_CHARACTERS = 65_536;
 const MAX_BACKDATE_SECONDS = 3600;
 const CRL_SECONDS = { min: 60, max: 30 * 86_400 };

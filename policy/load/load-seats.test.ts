@@ -135,7 +135,7 @@ it('refuses an `all` that needs the vote of its only requester', () => {
   );
 });
 
-it('keeps the authorities that 0.4.0 computes for thresholds', () => {
+it('keeps the authorities of thresholds, which stored approvals contain', () => {
   const loaded = load(policyOf(QUORUM, {}, { ...PLACES.keys(QUORUM), ...PLACES.governance(QUORUM) }));
   const texts = Object.keys(PLACES).map((id) => authorityOf(loaded, id, SETTLE, RULE.keys[0]));
   expect(hash('sha256', texts.join())).toBe(

@@ -51,7 +51,7 @@ export interface PolicyOptions extends KnownNames, PolicyFileNames {
   readonly administrators?: readonly string[] | undefined;
   /** Unix milliseconds. If set, expired rules warn, and a dry run that has ended or ends too late is an error. */
   readonly now?: number | undefined;
-  /** True for the active policy. Errors that earlier versions accepted are tolerated, so an upgrade causes no outage. */
+  /** True for the active policy. Errors that a stored policy may have are tolerated, so an upgrade causes no outage. */
   readonly isInForce?: boolean | undefined;
 }
 

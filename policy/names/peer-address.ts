@@ -14,7 +14,7 @@ export function joinHostPort(host: string, port: number): string {
   return host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`;
 }
 
-/** Returns the address part of `address:port`. Also accepts IPv6 without brackets, as in audit entries from 0.1.0. */
+/** Returns the address part of `address:port`. Also accepts IPv6 without brackets, as in some stored audit entries. */
 export function hostOfPeer(peer: string): string {
   const colon = peer.lastIndexOf(':');
   if (colon < 0) return peer;

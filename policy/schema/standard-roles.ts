@@ -3,7 +3,7 @@
 import type { ControlMethod } from '../../broker/proto/methods.ts';
 
 /**
- * Each of these only reads, and release 0.7.0 knows it. `effect: 'none'` is not enough: `Admin.SnapshotState` copies
+ * Each of these only reads, and the previous release knows it. `effect: 'none'` is not enough: `Admin.SnapshotState` copies
  * the state, and `Admin.GetPolicy` records the author of an edit. `Audit.GetAccess` returns the policies' texts.
  */
 export const AUDITOR_READS: readonly ControlMethod<{ effect: 'none' }>[] = [

@@ -42,7 +42,7 @@ export class Report {
     if (this.issues.length < MAX_ISSUES) this.issues.push(this.#source.issueWithin(path, offset, message));
   }
 
-  /** Like `refuseWithin`, for errors that earlier versions accepted. They are tolerated in an active policy. */
+  /** Like `refuseWithin`, for errors that a stored policy may have. They are tolerated in an active policy. */
   refuseUnlessActive(path: YamlPath, offset: number, message: string): void {
     const found = this.#isActive ? this.tolerated : this.issues;
     if (found.length < MAX_ISSUES) found.push(this.#source.issueWithin(path, offset, message));

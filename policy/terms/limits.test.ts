@@ -47,7 +47,7 @@ describe('loading', () => {
     ]);
   });
 
-  it('loads other limits exactly as release 0.4.0 did, because counters and digests depend on it', () => {
+  it('keeps the loaded form of other limits, because stored counters and digests depend on it', () => {
     const limits = [
       { max: 5, per: '60s', by: 'key', burst: 2 },
       { max: 9, per: 'life', by: 'rule', unit: 'bytes' },

@@ -44,7 +44,7 @@ export interface Entry extends EntryDraft {
   readonly salt: string;
   readonly seq: number;
   readonly prev: string;
-  /** Absent before release 0.6.0. */
+  /** Stored entries may lack it, and then count as a possible key use. */
   readonly lastUse?: number | undefined;
   readonly view?: EntryView | undefined;
 }

@@ -4,7 +4,7 @@ import type { Entry } from '../entry/entry-format.ts';
 import { evidenceOf } from './dimensions.ts';
 import { firstEntries, type LogQueries } from './queries.ts';
 
-/** Searches both ends, because entries of earlier versions, and those of stored evidence, have no key. */
+/** Searches both ends, because some stored entries lack `credentialKey`, and those of stored evidence have no key. */
 export async function findCredentialKey(log: LogQueries, digest: string): Promise<string | undefined> {
   for (const request of [{ limit: 1 }, { limit: 100 }, { limit: 100, oldestFirst: true }]) {
     const { entries } = await firstEntries(log, { credential: digest }, request);

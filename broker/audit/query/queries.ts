@@ -33,7 +33,6 @@ export interface PageRequest extends LeafRange {
 
 /** Where the history in a log starts. Absent, zero and empty members do not apply. Times are RFC 3339. */
 export interface LogStart {
-  /** Unknown for a broker before 0.5.0. */
   readonly origin?: string;
   readonly prunedBefore?: number;
   /** Time of the entry at `prunedBefore`. */

@@ -13,7 +13,7 @@ export interface FileToWrite {
 }
 
 export interface Compression {
-  /** Awaited before each compressed file is written. Must durably stop older versions from opening the log. */
+  /** Awaited before each compressed file is written. Must durably declare compression in the log's `format` file. */
   claimFormat(): Promise<void>;
 }
 

@@ -43,7 +43,7 @@ export function alarmsFileText(bySource: Readonly<Record<string, readonly Alarm[
 const SIGHTING = z.looseObject({
   notBefore: z.number(),
   notAfter: z.number(),
-  /** Absent in what releases up to 0.6.0 stored. */
+  /** Stored sightings may lack it. */
   keySha256: z.string().optional(),
   seenAt: z.number().exactOptional(),
 });
@@ -90,7 +90,7 @@ export const PIN_DATES = z.object({
   examined: z.array(z.tuple([z.string(), z.int()])),
 });
 
-/** A `PinRow`. Early releases did not store `written`. */
+/** A `PinRow`. Stored notices may lack `written`. */
 export const PIN_NOTICE = z.object({
   serial: z.string(),
   number: z.number(),

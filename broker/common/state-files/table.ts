@@ -59,7 +59,7 @@ export const STATE_FILES = {
     because: 'The audit log has only their hashes.',
   },
   recoveryHold: {
-    // Among the stored policies, so that every release's backups include it.
+    // Among the stored policies, where existing state directories and backups have it.
     name: 'policies/recovery.json',
     kind: 'json',
     schema: RECOVERY_HOLD,

@@ -1,5 +1,5 @@
 /**
- * Converts the typed fields of a write's parameters to the encodings that older brokers execute (see ../encodings/).
+ * Converts the typed fields of a write's parameters to the encodings that journal records contain (see ../encodings/).
  *
  * Nothing converts them back. Each encoder returns an encoded value unchanged, and the method applies the same encoder
  * before it stores, so it accepts both forms. Listeners get the encoded form, and should read the table instead.

@@ -1,6 +1,5 @@
 /**
- * Encodes an approval's opening `facts` as a member of its `quorum` JSON, which 0.2.0 brokers replicate unchanged. A new
- * column would make the replicas of a mixed cluster diverge.
+ * Encodes an approval's opening `facts` as a member of its `quorum` JSON. Stored rows and journal records have this form.
  */
 
 interface QuorumFields<Facts> {

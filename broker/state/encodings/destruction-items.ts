@@ -1,6 +1,6 @@
 /**
- * Encodes a destruction's overrides and refused decryptions as items of its list of token serials. Older releases share
- * that table in a cluster and after a rollback, and they ignore items that they do not know.
+ * Encodes a destruction's overrides and refused decryptions as items of its list of token serials. Stored rows and
+ * journal records have this form.
  */
 
 import { z } from 'zod';

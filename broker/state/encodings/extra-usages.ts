@@ -1,6 +1,5 @@
 /**
- * Encodes a key version's `extraUsages` as a member of its `spec` JSON. An older broker in the cluster stores that column
- * verbatim, so it refuses the key until it is upgraded and then accepts it. It would drop a new column for good.
+ * Encodes a key version's `extraUsages` as a member of its `spec` JSON. Stored rows and journal records have this form.
  */
 
 interface SpecFields {

@@ -1,6 +1,6 @@
 /**
- * Encodes a rotation's `confirmedVersion` as text in its `token`, which only the log key's rotation needs. An older
- * broker in the cluster stores that column verbatim, whereas it would drop a new one.
+ * Encodes a rotation's `confirmedVersion` as text in its `token`, which only the log key's rotation needs. Stored
+ * rows and journal records have this form.
  */
 
 interface TokenFields {

@@ -1,7 +1,6 @@
 /**
- * Encodes a key version's `stateMark` as the zone of its `state_since`, instead of `Z`. An older broker in the cluster
- * stores that verbatim and lets the version decrypt, whereas it would stop at a new state or drop a new column. Every
- * later change of state thus clears the mark.
+ * Encodes a key version's `stateMark` as the zone of its `state_since`, instead of `Z`. Stored rows and journal
+ * records have this form. Every later change of state clears the mark.
  */
 
 /** How a version reached its state. Ask `isRolledBack`, `isResumed` or `isRetired`, which also check the state. */

@@ -143,7 +143,6 @@ it('a copy succeeds although a write transaction is open when it starts', async 
   expect(copy.prepare('SELECT n FROM trial').all()).toHaveLength(2);
 });
 
-// 0.4.0 opens up to schema 40. 0.5.0 also opens 41, as switched over.
 it.each([
   [40, false, 40],
   [40, true, 41],

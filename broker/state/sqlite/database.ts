@@ -34,8 +34,8 @@ export function isNewerSchema(schema: number): boolean {
 }
 
 /**
- * Removes the arguments that earlier versions included in a PIN command's name. During an upgrade, an older broker can
- * leave rows under both names; the more restrictive outcome wins.
+ * Removes the arguments from stored names of PIN commands, which have the form `command:[…]`. A state can have rows
+ * under both names; the more restrictive outcome wins.
  */
 const RENAME_PIN_COMMANDS = `
   INSERT INTO login_attempt (token_serial, pin_reference, outcome, at, number)
@@ -147,7 +147,7 @@ export class StateStore {
     return hasMarker;
   }
 
-  /** Adds `SWITCHED_TABLES`, after which no release before 0.5.0 opens the state. Idempotent. */
+  /** Adds `SWITCHED_TABLES`. Idempotent. */
   switchOver(): void {
     if (this.isSwitchedOver) return;
     this.transaction(() => {

@@ -1,13 +1,12 @@
 /**
  * Converts between a count of migrations and the schema number in `PRAGMA user_version`.
  *
- * Release 0.5.0 has 40 migrations, and takes a state for switched over exactly if its number is 41, which earlier
- * releases refuse. That number is therefore reserved: the 41st migration leads to schema 42, which 0.5.0 refuses.
+ * Schema 41 means 40 migrations and the tables of switched-schema.ts. The 41st migration therefore leads to schema 42.
  *
  * While a state has first-use tables, its number is higher by 10,000 times the position of the newest one.
  */
 
-const SWITCHED_IN_0_5_0 = 41;
+const SWITCHED_SCHEMA = 41;
 const PER_TABLE_POSITION = 10_000;
 
 interface SchemaParts {
@@ -30,11 +29,11 @@ export function schemaNumber(
   migrations: number,
   { isSwitchedOver }: { readonly isSwitchedOver: boolean },
 ): number {
-  if (migrations >= SWITCHED_IN_0_5_0) return migrations + 1;
-  return isSwitchedOver ? SWITCHED_IN_0_5_0 : migrations;
+  if (migrations >= SWITCHED_SCHEMA) return migrations + 1;
+  return isSwitchedOver ? SWITCHED_SCHEMA : migrations;
 }
 
 /** Returns how many migrations were applied to a state with that base number. */
 export function appliedMigrations(schema: number): number {
-  return schema >= SWITCHED_IN_0_5_0 ? schema - 1 : schema;
+  return schema >= SWITCHED_SCHEMA ? schema - 1 : schema;
 }

@@ -1,6 +1,6 @@
 /**
- * The tables that a state gains when its cluster switches over. Releases before 0.5.0 refuse the resulting schema, so
- * opening a state never adds them. Never edit them: append a migration with `ifSwitchedOver`.
+ * The tables that a state gains when its cluster switches over. A journal record adds them, and opening a
+ * state never does. Never edit them: append a migration with `ifSwitchedOver`.
  */
 
 /** A state has switched over exactly if it has this table, so no migration may create, rename or drop it. */

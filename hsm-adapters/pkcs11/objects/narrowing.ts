@@ -22,7 +22,7 @@ interface Step {
   readonly handle: ObjectHandle;
   readonly what: string;
   readonly changes: readonly Change[];
-  /** False for flags that give no power. They are cleared where the token allows it, because release 0.5.0 refuses them. */
+  /** False for flags that give no power. They are cleared only where the token allows it. */
   readonly isRequired: boolean;
 }
 

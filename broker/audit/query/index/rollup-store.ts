@@ -39,7 +39,7 @@ interface RollupSummary extends Pick<Block, 'minTime' | 'maxTime'> {
   readonly bytes: number;
 }
 
-// A trigger also fires when a release without rollups replaces a block, so both can use the same index.
+// The trigger deletes a block's rollups in the transaction that replaces or removes the block.
 const SCHEMA = `
   DROP TABLE IF EXISTS rollups;
   CREATE TABLE rollups (

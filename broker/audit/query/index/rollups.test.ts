@@ -106,7 +106,7 @@ describe('pre-aggregated counts (rollups) in the audit index', { timeout: 300_00
     ['after the index is lost', async () => open()],
     ['after pruning', async () => open({ db: (await written()).db, pruned: BLOCK_ROWS + 256 })],
     [
-      'in an index of 0.2.0',
+      'in an index without the table of rollups',
       async () => {
         const { db } = await written({ hasRollups: false });
         db.exec('DROP TRIGGER invalidate_rollups; DROP TABLE rollups');
@@ -153,7 +153,7 @@ describe('pre-aggregated counts (rollups) in the audit index', { timeout: 300_00
     expect(get.mock.calls.flat()).toEqual([0, 2, 13]);
   });
 
-  it("removes pruned entries' workload names from the pre-aggregated counts, even if an older release does the pruning", async () => {
+  it("removes pruned entries' workload names from the pre-aggregated counts, also if the index that prunes builds none", async () => {
     const { db } = await written();
     const named = db.prepare("SELECT span FROM rollups WHERE dictionaries LIKE '%early%'");
     expect(named.all()).toHaveLength(2);

@@ -117,7 +117,7 @@ export class Chains {
   }
 }
 
-/** A higher or absent `lastUse`, as after a rollback, only proves less. */
+/** A higher or absent `lastUse` only proves less. */
 function hidesUse({ lastUse }: EntryFields, previous: SubjectHead): boolean {
   return isLastUse(lastUse) && lastUse < (previous.lastUse ?? NO_USE);
 }

@@ -13,7 +13,7 @@ interface Head {
 
 export interface SubjectHead extends Head {
   readonly subject: string;
-  /** The `lastUse` of its next entry. The map does not hash it, and snapshots from before 0.6.0 lack it. */
+  /** The `lastUse` of its next entry. The map does not hash it, and snapshots with four columns lack it. */
   readonly lastUse?: number | undefined;
 }
 

@@ -26,7 +26,7 @@ it("an entry names its subject's latest key use, even after that was pruned and 
   await log.close();
 });
 
-it('an entry or a snapshot of release 0.5.0 counts as a possible key use', () => {
+it('an entry or a snapshot without `lastUse` counts as a possible key use', () => {
   expect(lastUseAfter(DENIAL, 7)).toBe(7);
   const heads = new SubjectHeads();
   heads.set(throughSnapshot(HEAD)[0]);

@@ -32,7 +32,7 @@ export function isLastUse(value: unknown): value is number {
   return value === NO_USE || isCount(value);
 }
 
-/** Returns the `lastUse` of the subject's next entry. An entry from before 0.6.0 has none, and counts as a possible use. */
+/** Returns the `lastUse` of the subject's next entry. An entry without one counts as a possible use. */
 export function lastUseAfter(entry: UseFields, leaf: number): number {
   if (isKeyUse(entry)) return leaf;
   return isLastUse(entry.lastUse) ? entry.lastUse : leaf;

@@ -57,7 +57,6 @@ export function* parseSnapshot(size: number, file: Uint8Array): Generator<Subjec
   if (entries !== size) throw damaged;
 }
 
-/** Release 0.5.0 ignores the fifth column. */
 function rowOf({ subject, seq, head, leaf, lastUse }: SubjectHead): (string | number)[] {
   return lastUse === undefined ? [subject, seq, head, leaf] : [subject, seq, head, leaf, lastUse];
 }
