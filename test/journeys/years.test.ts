@@ -184,7 +184,7 @@ describe('the second year', () => {
       await orders.signJwt(west);
       cluster.pass(MINUTE + 1);
       await orders.work();
-      await expectAlerts('clock-unseen-time at east');
+      await expectAlerts('clock-uncertain at east');
       expect((await east.attempt(`${command} --timeout 5`)).out).toBe('');
     } finally {
       await acceptClock(east);
@@ -211,7 +211,7 @@ describe('the second year', () => {
       cluster.pass(HOUR);
       await cluster.ready();
       await orders.expectNoDatedSignature(west, /clock accept/);
-      await expectAlerts('clock-unseen-time at west');
+      await expectAlerts('clock-stepped at west');
       await orders.work([east]);
     } finally {
       await acceptClock(west);
