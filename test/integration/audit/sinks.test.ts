@@ -115,7 +115,9 @@ it('reports a dead sink, keeps serving, and loses nothing when the egress proces
 
 it('reloads a sink credential, and rejects a malformed one without quoting it', async () => {
   await putFile(instance, 'headers', 'Bearer second\n');
-  await expect(reload(admin)).rejects.toThrow(/sink otel: line 1 of `headers_file` is not `Name: value`$/);
+  await expect(reload(admin)).rejects.toThrow(
+    /sink otel: line 1 of `headers_file` is not `Name: value`; correct the file/,
+  );
   authorization = 'Bearer second';
   await putFile(instance, 'headers', `Authorization: ${authorization}\n`);
   await reload(admin);

@@ -112,7 +112,7 @@ test('a reload applies a valid witness policy and rejects an invalid one', async
     ({ witnesses, witnessedSize }) => witnessedSize > 0 && witnesses[2]?.problem !== '',
   );
   expect(warnings.filter((warning) => warning.includes('witness'))).toEqual([
-    'the witness c does not cosign: ECONNREFUSED',
+    expect.stringMatching(/^the witness c does not cosign: ECONNREFUSED; /),
   ]);
 });
 

@@ -252,8 +252,8 @@ it('a restore keeps freezes and policy governance, voids approvals, treats budge
   expect((await refusal(sign('release/key'))).reason).toBe('RATE_LIMITED');
   expect((await refusal(settle(9))).reason).toBe('POLICY_DENIED');
   expect((await refusal(encrypt())).reason).toBe('KEY_UNUSABLE');
-  expect((await status(admin)).warnings.join('\n')).toContain(
-    `encryption is disabled for ${DATA}: \`lastmile rotate start`,
+  expect((await status(admin)).warnings.join('\n')).toMatch(
+    new RegExp(`encryption is disabled for ${DATA}; .*lastmile rotate start`),
   );
   expect(
     await typeIn(work, ['keys', 'outstanding', `${DATA}@1`], '', { LASTMILE_INSTANCE: restored!.directory }),

@@ -49,7 +49,11 @@ afterAll(async () => {
 
 const run = (line: string, profile = 'operator') =>
   runLastmile([...line.split(' '), '--instance', instance.directory, '--as', profile]);
-const singleTokenKeys = async () => (await status(admin)).warnings.join('\n').match(/single\/\w+/g);
+const singleTokenKeys = async () =>
+  (await status(admin)).alarms
+    .map(({ summary }) => summary)
+    .join()
+    .match(/single\/\w+/g);
 
 it('accepts a JWT of the last of 256 issuers', async () => {
   const jwt = await new SignJWT({

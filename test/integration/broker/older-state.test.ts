@@ -72,8 +72,8 @@ describe('restoring an older state database', () => {
       advice: expect.stringContaining('rejected'),
     });
     expect(tokenOf(seen, 'b').state).toBe('draining');
-    const warning = seen.warnings.find((text) => text.startsWith('the state was older than the log'));
-    expect(warning).toContain('a freeze, a token out of service, a login that must not be retried');
+    const { summary } = seen.alarms.find(({ id }) => id === 'state-behind-log');
+    expect(summary).toContain('a freeze, a token out of service, a login that must not be retried');
     expect(instance.output()).toContain('the state was older than the log');
     const { freezes } = await again.admin('ListFreezes', {});
     expect(freezes).toMatchObject([{ kind: 'workload', subject: PAYMENTS, reason: 'stolen' }]);
@@ -105,7 +105,7 @@ describe('restoring an older state database', () => {
     await untilStatus(again, ({ tokens }) => tokens.every(({ state }) => state === 'ready'));
     expect(await entries(again, { kind: 'log', operation: 'state.replay' })).toHaveLength(1);
     // Only an orderly restart shows that an operator has reviewed the recovery, so the warning outlasts a crash.
-    expect((await status(again)).warnings).toContain(warning);
+    expect((await status(again)).alarms).toContainEqual(expect.objectContaining({ summary }));
     again.close();
     await instance.end('SIGTERM');
     instance = await instance.serveAgain();

@@ -314,7 +314,7 @@ describe('a collector', () => {
     collector.misbehave = (next) => next.destroy();
     response.destroy();
     expect(await warning(/accept traces/)).toMatch(
-      /does not accept traces: ECONNRESET; 0 spans were dropped since the start; start it, or correct url .* `lastmile config reload`$/,
+      /does not accept traces: ECONNRESET; 0 spans were dropped since the start; .*: start it, or correct url .* `lastmile config reload`$/,
     );
     expect((await status(admin)).state).toBe('serving');
     collector.misbehave = undefined;
@@ -326,7 +326,7 @@ describe('a collector', () => {
     collector.misbehave = (response) => response.end(partialSuccess(2));
     await sign();
     expect(await warning(/accept traces/)).toMatch(
-      /it rejects some: "words of the collector"; 2 spans were dropped since the start; see the collector's log$/,
+      /it rejects some: "words of the collector"; 2 spans were dropped since the start; see the collector's log: /,
     );
     collector.misbehave = undefined;
   });
@@ -335,7 +335,7 @@ describe('a collector', () => {
     collector.authorization = 'Bearer second';
     await sign();
     expect(await warning(/traces: status 401/)).toMatch(
-      /8 spans were dropped since the start; correct headers_file/,
+      /8 spans were dropped since the start; .*: correct headers_file/,
     );
     await putFile(instance, 'headers', 'Authorization: Bearer second\n');
     await reload(admin);
