@@ -1,10 +1,10 @@
-// Fails if Node has published a security release after a version in ./package.json, in the same major version.
-// Reads https://nodejs.org/dist/index.json on standard input. This file is plain JavaScript, for the system's Node.
+// Fails if Node has published a security release after the version in ./deploy/release/node.json, in the same major
+// version. Reads https://nodejs.org/dist/index.json on standard input.
 import { readFileSync } from 'node:fs';
 import { json } from 'node:stream/consumers';
 
 const releases = await json(process.stdin);
-const { optionalDependencies } = JSON.parse(readFileSync('package.json', 'utf8'));
+const pinned = JSON.parse(readFileSync('deploy/release/node.json', 'utf8'));
 const major = (version) => version.split('.')[0];
 
 function problemOf(bundled) {
@@ -18,8 +18,6 @@ function problemOf(bundled) {
   return `lacks the security fixes of ${missed.join(', ')}: update it, and publish a release`;
 }
 
-for (const [name, version] of Object.entries(optionalDependencies)) {
-  const problem = problemOf(`v${version}`);
-  process.stdout.write(`${name} ${version} ${problem ?? 'has every security fix'}\n`);
-  if (problem !== undefined) process.exitCode = 1;
-}
+const problem = problemOf(`v${pinned.version}`);
+process.stdout.write(`Node ${pinned.version} ${problem ?? 'has every security fix'}\n`);
+if (problem !== undefined) process.exitCode = 1;

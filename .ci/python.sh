@@ -18,9 +18,7 @@ if ! cmp -s "$requirements" "$venv/installed.txt" || [ ! -x "$venv/bin/python" ]
 fi
 
 code=0
-# Outside auditors run these two scripts on whichever Python they have, from 3.8 on.
-verifiers='per-file-target-version = { "**/prove.py" = "py38", "**/verify_bundle.py" = "py38" }'
-"$venv/bin/ruff" check --quiet --no-cache --config "$verifiers" . || code=1
+"$venv/bin/ruff" check --quiet --no-cache . || code=1
 library=deploy/clients/python
 "$venv/bin/ruff" format --check --quiet --no-cache --config "$library/ruff.toml" \
   "$library" test/journeys/clients/python deploy/examples/python/sign.py || code=1

@@ -2,7 +2,7 @@
  * Processor time of the same random integration test files here and in another checkout. Needs Linux and Python.
  *
  * Usage: node bench/test-time.ts BASELINE [FILES] [SEED]
- *   BASELINE  a clone after `npm ci`, with the same `../shared`; it runs on its own Node
+ *   BASELINE  a clone after `npm ci`, with the same `../shared`
  *   FILES     the size of the sample; default 30
  *   SEED      default 1
  */

@@ -38,10 +38,6 @@ jobs:
             echo "::error::package.json expects the tag $expected: change the version, or move the tag"
             exit 1
           fi
-      - uses: actions/setup-node@v7
-        with:
-          node-version: 26
-          package-manager-cache: false
       - uses: ./.github/actions/toolchains
       - run: sudo apt-get update && sudo apt-get install -y --no-install-recommends rpm
       - name: Build the tarball, .deb, .rpm, client libraries, SBOM and provenance

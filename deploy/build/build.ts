@@ -2,8 +2,8 @@
 
 import { cpSync, globSync, mkdirSync, readFileSync, realpathSync, writeFileSync } from 'node:fs';
 import { basename, join, relative } from 'node:path';
-import { ensureShim, isInstalled } from '../launcher/addon.cjs';
-import { isNodeAtLeast, REQUIRED_NODE } from '../launcher/node.cjs';
+import { compilesC23, ensureShim } from '../launcher/addon.cjs';
+import { REQUIRED_NODE, requireNode } from '../launcher/node.cjs';
 import { writeSbom } from '../release/sbom.ts';
 import { bundle, COMMAND_DIRECTORY } from './bundle.ts';
 import { COMMAND_HEADER } from './command-header.ts';
@@ -11,12 +11,9 @@ import { licences } from './licences.ts';
 
 /** Checks the version before anything that an old Node cannot parse. */
 const MAIN = `${COMMAND_HEADER}
-${isNodeAtLeast}
-if (isNodeAtLeast('${REQUIRED_NODE}')) await import('./${relative('broker', COMMAND_DIRECTORY)}/main.js');
-else {
-  process.stderr.write('lastmile: Node ${REQUIRED_NODE} or later is required; this is ' + process.version + '\\n');
-  process.exitCode = 1;
-}
+${requireNode}
+requireNode('${REQUIRED_NODE}');
+await import('./${relative('broker', COMMAND_DIRECTORY)}/main.js');
 `;
 
 /**
@@ -33,11 +30,13 @@ export async function buildTree(
   { compiler, hasAgent = false }: { readonly compiler?: string; readonly hasAgent?: boolean } = {},
 ): Promise<readonly string[]> {
   const read = (path: string): string => readFileSync(join(source, path), 'utf8');
-  const { name, version, description, license, type, dependencies, files } = JSON.parse(read('package.json'));
+  const { name, version, description, license, type, engines, dependencies, files } = JSON.parse(
+    read('package.json'),
+  );
   const manifest = {
     ...{ name, version, description, license, type, gitHead: commit },
-    ...{ engines: { node: `>=${REQUIRED_NODE}` }, bin: { lastmile: 'broker/main.js' }, dependencies },
-    exports: { './client': './broker/client/client.cjs' },
+    ...{ engines, bin: { lastmile: 'broker/main.js' }, dependencies },
+    exports: {},
   };
   mkdirSync(out, { recursive: true });
   // First, because it marks the directory as a build even if the rest fails.
@@ -49,8 +48,7 @@ export async function buildTree(
   ];
   writeFileSync(join(out, 'broker/main.js'), MAIN, { mode: 0o755 });
   // The npm package serves every platform, so it omits the add-ons, and `npm pack` needs no compiler.
-  if (process.env['npm_lifecycle_event'] !== 'prepare' || isInstalled(compiler))
-    ensureShim(process.execPath, out, compiler);
+  if (process.env['npm_lifecycle_event'] !== 'prepare' || compilesC23(compiler)) ensureShim(out, compiler);
   mkdirSync(join(out, 'native'), { recursive: true });
   writeFileSync(join(out, 'native/.npmignore'), '*\n');
   writeFileSync(join(out, 'THIRD-PARTY-LICENSES'), licences(packages));

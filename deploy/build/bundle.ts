@@ -43,12 +43,6 @@ export async function bundle(source: string, out: string, hasAgent: boolean): Pr
       comments: false,
     }),
     ...SINGLE_FILES.map((entry) => one(entry, dirname(entry), { codeSplitting: false })),
-    // The SDK, for `lastmile/client`. CommonJS, so that deploy/launcher/client.cjs can load it on every supported Node.
-    one('broker/client/client', 'broker/client', {
-      format: 'cjs',
-      entryFileNames: '[name].cjs',
-      codeSplitting: false,
-    }),
     // Outside broker/, so that the build digest, which a cluster compares, is the same with and without the agent.
     hasAgent ? one(['broker/client/agent/main', 'broker/client/agent/gpg'], 'agent', {}) : [],
   ]);

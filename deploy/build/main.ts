@@ -1,6 +1,5 @@
 /** Builds dist/, for `npm run build`, `npm pack` and an install from git. LASTMILE_COMMIT names the commit where git cannot. */
 
-import { execFileSync } from 'node:child_process';
 import { existsSync, readFileSync, rmSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -29,9 +28,3 @@ const commit = sourceCommit() ?? (process.env['LASTMILE_COMMIT'] || undefined);
 const { buildTree } = await import('./build.ts');
 // For the `agent` image. With npm, the agent comes in lastmile-client.
 await buildTree(ROOT, out, commit, { hasAgent: process.argv.includes('--with-agent') });
-
-// The types of `lastmile/client`.
-const compiler = [join(ROOT, 'node_modules/typescript/bin/tsc'), '-p', join(ROOT, 'tsconfig.client.json')];
-execFileSync(process.execPath, [...compiler, '--emitDeclarationOnly', '--outDir', join(out, 'types')], {
-  stdio: ['ignore', 2, 2],
-});

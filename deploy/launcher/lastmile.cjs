@@ -1,11 +1,11 @@
 #!/bin/sh
 // 2>/dev/null; exec node -- "$0" "$@"
 // The shell runs the line above, and Node skips it. deploy/build/command-header.ts explains why.
-/** The `lastmile` command of the npm package and of a clone: runs the program on Node 26, whatever Node started this. */
+/** The `lastmile` command of the npm package and of a clone: builds the add-ons, and starts the program safely. */
 
 const { existsSync } = require('node:fs');
 const { join } = require('node:path');
-const { findNode } = require('./node.cjs');
+const { REQUIRED_NODE, requireNode } = require('./node.cjs');
 
 /** The commands that load a PKCS#11 module. The others work without a compiler. */
 const NEED_ADDON = ['serve', 'demo', 'init', 'doctor'];
@@ -13,11 +13,13 @@ const FORWARDED = /** @type {const} */ (['SIGTERM', 'SIGINT', 'SIGHUP', 'SIGQUIT
 
 /** @param {string[]} args */
 function launch(args) {
-  const node = findNode();
+  const node = process.execPath;
   const sources = join(__dirname, '../../broker/main.ts');
   const program = existsSync(sources) ? sources : join(__dirname, '../../dist/broker/main.js');
   if (NEED_ADDON.includes(args[0] ?? '') && !args.includes('--help') && !args.includes('-h'))
-    require('./addon.cjs').ensureAddon(node);
+    require('./addon.cjs').ensureAddon();
+  // An installation that skipped its scripts has not made this check.
+  if (args[0] === 'upgrade') require('./npm-node.cjs').refuseNpmNode();
 
   // Cached code is not covered by the recorded software digest.
   const { NODE_COMPILE_CACHE: _, ...env } = process.env;
@@ -26,7 +28,7 @@ function launch(args) {
   // Node closes inherited descriptors on exec. Keep those that arguments name, as a shell's `<(…)` does.
   const named = args.map((arg) => Number(/\/(?:dev|proc\/self)\/fd\/(\d{1,4})$/.exec(arg)?.[1] ?? 0));
   const last = Math.max(2, ...named.filter((fd) => existsSync(`/dev/fd/${fd}`)));
-  // From Node 22.15 on. It does not return.
+  // This does not return.
   if (last === 2) process.execve?.(node, [node, ...argv], env);
 
   // Listen first: a signal just after the spawn would otherwise end this process and orphan the program.
@@ -49,6 +51,7 @@ function fail(error) {
   process.exitCode = 1;
 }
 
+requireNode(REQUIRED_NODE);
 try {
   launch(process.argv.slice(2));
 } catch (error) {

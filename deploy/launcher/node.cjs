@@ -1,28 +1,28 @@
-/** Finds the Node that Lastmile runs on. The launcher's files are plain JavaScript, for any Node from 18 on. */
+/**
+ * Refuses a Node that is too old. The launcher is CommonJS without new syntax, so that such a Node gets this far.
+ *
+ * Usage: node deploy/launcher/node.cjs
+ */
 
-const { dirname, join } = require('node:path');
+const REQUIRED_NODE = require('../../package.json').engines.node.replace('>=', '');
 
-const REQUIRED_NODE = '26.4';
-
-/** @param {string} required such as `26.4` @returns {boolean} */
-function isNodeAtLeast(required) {
+/**
+ * Exits unless this Node is at least `required`. The build copies this function's text, so it uses only `process`.
+ *
+ * @param {string} required such as `26.4`
+ */
+function requireNode(required) {
   const [major = 0, minor = 0] = process.versions.node.split('.').map(Number);
   const [requiredMajor = 0, requiredMinor = 0] = required.split('.').map(Number);
-  return major > requiredMajor || (major === requiredMajor && minor >= requiredMinor);
+  if (major > requiredMajor) return;
+  if (major === requiredMajor && minor >= requiredMinor) return;
+  process.stderr.write(
+    `lastmile: Node ${required} or later is required, but ${process.execPath} is ${process.version}. ` +
+      'Install it from https://nodejs.org/en/download, and put it first on the PATH.\n',
+  );
+  process.exit(1);
 }
 
-/** @returns {string} the Node that npm installed with Lastmile, or else this one if it is new enough */
-function findNode() {
-  const name = `${process.platform === 'darwin' ? 'node-bin' : 'node'}-${process.platform}-${process.arch}`;
-  try {
-    return join(dirname(require.resolve(`${name}/package.json`)), 'bin', 'node');
-  } catch {
-    if (isNodeAtLeast(REQUIRED_NODE)) return process.execPath;
-    throw new Error(
-      `Node ${REQUIRED_NODE} or later is required, this is ${process.version}, and the package ${name} is not installed. ` +
-        'Install a newer Node, or reinstall Lastmile without --omit=optional.',
-    );
-  }
-}
+module.exports = { REQUIRED_NODE, requireNode };
 
-module.exports = { REQUIRED_NODE, findNode, isNodeAtLeast };
+if (require.main === module) requireNode(REQUIRED_NODE);

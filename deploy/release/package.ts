@@ -1,5 +1,5 @@
 /**
- * Builds a commit's packages, SBOM and provenance reproducibly. The output depends only on the commit, Node and the
+ * Builds a commit's packages, SBOM and provenance reproducibly. The output depends only on the commit and the
  * tools that the provenance names, and not on the directory, user, umask or clock.
  */
 
@@ -10,10 +10,11 @@ import { NATIVE_PACKAGE } from '../../hsm-adapters/processes/role-code.ts';
 import { buildTree } from '../build/build.ts';
 import { CLIENT_BUILDERS } from './clients.ts';
 import { type Format, PACKERS, pack } from './formats.ts';
+import { fetchNode } from './pinned-node.ts';
 import { digestOf, STATEMENT_FILE, statementOf } from './provenance.ts';
 import { ReleaseError } from './release-error.ts';
 import { clearToolSettings, requireTools, run, together } from './run.ts';
-import { addRuntime, fetchNode } from './runtime.ts';
+import { addRuntime } from './runtime.ts';
 import { sbomOf, writeSbom } from './sbom.ts';
 import { createScratch, removeAbandonedScratch } from './scratch.ts';
 import { COMPILER, installToolchain, toolchainDigests } from './toolchain.ts';
@@ -72,7 +73,7 @@ export async function makeRelease(
     onStep('fetching the compiler, Node and the npm packages');
     const [toolchain, node] = await together([
       installToolchain(CACHE),
-      fetchNode(ROOT, scratch),
+      fetchNode(scratch),
       installSource(source),
     ]);
     if (hasClients) onStep('building the client libraries');
@@ -105,7 +106,7 @@ export async function makeRelease(
     write(sbom, sbomOf(source, included, { archive, runtime }));
     const inputs = {
       'package-lock.json': digestOf(join(ROOT, 'package-lock.json')),
-      node: digestOf(process.execPath),
+      node: digestOf(join(node.directory, 'bin/node')),
       ...toolchainDigests(toolchain),
     };
     const tools = await versionsOf([

@@ -1,53 +1,19 @@
 /** Adds what makes a build self-contained: Node, the library that Node needs and a minimal host lacks, and the commands. */
 
-import { createHash } from 'node:crypto';
 import { appendFileSync, chmodSync, copyFileSync, mkdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { NODE_PACKAGE, type NodePackage } from './pinned-node.ts';
 import { digestOf } from './provenance.ts';
-import { ReleaseError } from './release-error.ts';
 import { run } from './run.ts';
 import type { Component } from './sbom.ts';
 import { GCC_VERSION } from './toolchain.ts';
 
 export const COMMANDS = ['lastmile', 'lastmile-agent', 'lastmile-gpg'];
 
-const NODE_PACKAGE = `node-linux-${process.arch}`;
 const NODE = 'runtime/bin/node';
 const LIBATOMIC = 'runtime/lib/libatomic.so.1';
 const LIBATOMIC_LICENCE = 'GPL-3.0-or-later WITH GCC-exception-3.1';
 const GCC_SOURCE = `https://gcc.gnu.org/pub/gcc/releases/gcc-${GCC_VERSION}/gcc-${GCC_VERSION}.tar.xz`;
-
-export interface NodePackage {
-  readonly directory: string;
-  readonly version: string;
-  /** SHA-512 of the npm tarball, hex. */
-  readonly sha512: string;
-}
-
-/** Unpacks the lockfile's Node below `scratch`, after checking its digest. */
-export async function fetchNode(source: string, scratch: string): Promise<NodePackage> {
-  const { packages } = JSON.parse(readFileSync(join(source, 'package-lock.json'), 'utf8'));
-  const { version, integrity } = packages[`node_modules/${NODE_PACKAGE}`];
-  await run('npm', ['pack', '--prefer-offline', '--silent', `${NODE_PACKAGE}@${version}`], { cwd: scratch });
-  const archive = join(scratch, `${NODE_PACKAGE}-${version}.tgz`);
-  const digest = createHash('sha512').update(readFileSync(archive)).digest();
-  if (integrity !== `sha512-${digest.toString('base64')}`) {
-    throw new ReleaseError(
-      'DIGEST_MISMATCH',
-      `${NODE_PACKAGE} ${version} does not have the digest in package-lock.json: check npm's registry and cache`,
-    );
-  }
-  await run('tar', [
-    '-xzf',
-    archive,
-    '--no-same-owner',
-    '-C',
-    scratch,
-    'package/bin/node',
-    'package/LICENSE',
-  ]);
-  return { directory: join(scratch, 'package'), version, sha512: digest.toString('hex') };
-}
 
 /** Writes `runtime/` and `bin/` into `tree`, adds their licences, and returns their SBOM components. */
 export async function addRuntime(
@@ -76,7 +42,7 @@ export async function addRuntime(
     `\n== node ${node.version} (MIT)\n`,
     readFileSync(join(node.directory, 'LICENSE'), 'utf8'),
     `== libatomic ${GCC_VERSION} (${LIBATOMIC_LICENCE})\n`,
-    `Source: ${GCC_SOURCE}, as built by conda-forge for its package libgcc-ng.\n`,
+    `Source: ${GCC_SOURCE}, as built by conda-forge for its package libgcc.\n`,
     gcc('RUNTIME.LIBRARY.EXCEPTION'),
     gcc('COPYING3'),
   ];
@@ -111,7 +77,7 @@ export async function addRuntime(
       name: 'libatomic',
       version: GCC_VERSION,
       licenses: [{ expression: LIBATOMIC_LICENCE }],
-      purl: `pkg:conda/libgcc-ng@${GCC_VERSION}?channel=conda-forge`,
+      purl: `pkg:conda/libgcc@${GCC_VERSION}?channel=conda-forge`,
       externalReferences: [{ type: 'source-distribution', url: GCC_SOURCE }],
     },
   ];

@@ -1,6 +1,6 @@
 /**
- * Installs the compiler and libraries that a release is built with: GCC 8 and glibc 2.28, as on RHEL 8 and Debian 10.
- * The build host's own would make the add-ons require the build host's glibc.
+ * Installs the compiler and libraries that a release is built with: a pinned GCC, and a sysroot with glibc 2.28, as on
+ * RHEL 8 and Debian 10. The build host's own would make the add-ons require the build host's glibc.
  */
 
 import { createHash } from 'node:crypto';
@@ -8,7 +8,7 @@ import { globSync, mkdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { run } from './run.ts';
 
-export const GCC_VERSION = '8.5.0';
+export const GCC_VERSION = '16.2.0';
 
 const IS_ARM = process.arch === 'arm64';
 const SUBDIR = IS_ARM ? 'linux-aarch64' : 'linux-64';
@@ -20,7 +20,7 @@ const PACKAGES = [
   ...['gcc_impl', 'gxx_impl', 'libgcc-devel', 'libstdcxx-devel'].map(
     (name) => `${name}_${SUBDIR}=${GCC_VERSION}`,
   ),
-  ...['libgcc-ng', 'libstdcxx-ng'].map((name) => `${name}=${GCC_VERSION}`),
+  ...['libgcc', 'libstdcxx'].map((name) => `${name}=${GCC_VERSION}`),
   ...['binutils_impl', 'ld_impl'].map((name) => `${name}_${SUBDIR}=2.46.1`),
   `sysroot_${SUBDIR}=2.28`,
   `kernel-headers_${SUBDIR}=4.18.0`,

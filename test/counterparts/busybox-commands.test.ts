@@ -45,8 +45,10 @@ counterpart('the commands', [BUSYBOX], () => {
     const server = at('npm/node_modules/lastmile');
     await buildTree(ROOT, join(server, 'dist'), undefined, { hasAgent: true });
     cpSync(join(ROOT, 'deploy/launcher'), join(server, 'deploy/launcher'), { recursive: true });
-    const { name, version, type, bin } = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8'));
-    writeFileSync(join(server, 'package.json'), JSON.stringify({ name, version, type, bin }));
+    const { name, version, type, engines, bin } = JSON.parse(
+      readFileSync(join(ROOT, 'package.json'), 'utf8'),
+    );
+    writeFileSync(join(server, 'package.json'), JSON.stringify({ name, version, type, engines, bin }));
     await linkWithNpm('npm', name);
 
     const client = at('npm/node_modules/lastmile-client');

@@ -28,7 +28,7 @@ inside() {
     if [ -n "${!name:-}" ]; then variables+=("$name=${!name}"); fi
   done
   chroot "$root" /usr/bin/env -i PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin HOME=/root LANG=C.UTF-8 NO_COLOR=1 \
-    DEBIAN_FRONTEND=noninteractive "${variables[@]}" "$@"
+    DEBIAN_FRONTEND=noninteractive npm_config_globalconfig=/etc/npmrc "${variables[@]}" "$@"
 }
 
 # Copies files that the host's settings refer to, keeping their paths.
@@ -89,16 +89,44 @@ clone() {
   if [ -d ../shared/vectors ]; then mkdir "$root$1/shared" && cp -r ../shared/vectors "$root$1/shared/"; fi
 }
 
-demonstrate() { inside sh -c 'cd /root/lastmile && npm start -- --once'; }
-smoke_tests() { inside sh -c 'cd /root/lastmile && bash deploy/bootstrap.sh -- vitest run --project "smoke:*" --project "acceptance:*" --reporter=dot'; }
+demonstrate() { in_clone 'npm start -- --once'; }
+smoke_tests() { in_clone 'bash deploy/bootstrap.sh -- vitest run --project "smoke:*" --project "acceptance:*" --reporter=dot'; }
 pack() { inside sh -c 'git clone -q /root/lastmile /root/packed && cd /root/packed && npm pack'; }
 # Runs a command in a new, empty project.
 in_project() { inside sh -c "cd \"\$(mktemp -d)\" && echo '{}' >package.json && $1"; }
-install_without_compiler() {
-  ! in_project 'npm install /root/packed/lastmile-*.tgz' >"$output.refused" 2>&1 || return
+# Passes if a command fails, and prints a line that matches $1.
+refuses() {
+  local pattern="$1"
+  shift
+  ! "$@" >"$output.refused" 2>&1 || return
   cat "$output.refused"
-  grep -q 'Run: sudo apt-get install -y g++' "$output.refused"
+  grep -q "$pattern" "$output.refused"
 }
+in_clone() { inside sh -c "cd /root/lastmile && $1"; }
+# Each of these needs the right tools, so it must fail with the message $1.
+clone_refuses() {
+  refuses "$1" in_clone 'npm start -- --once' && refuses "$1" in_clone 'npm test'
+}
+install_tarball() { in_project 'npm install /root/packed/lastmile-*.tgz'; }
+with_debians_node() { in_project 'PATH=/usr/bin:/bin && npm install /root/packed/lastmile-*.tgz'; }
+
+install_node() {
+  local npm="$root/usr/local/lib/node_modules/npm"
+  inside apt-get -qq install -y --no-install-recommends libatomic1 &&
+    cp -r "$FRESH_SCRATCH"/package/{bin,include} "$root/usr/local/" &&
+    mkdir -p "$npm" &&
+    tar -C "$npm" --strip-components=1 --no-same-owner -xf "$FRESH_SCRATCH/npm.tgz" &&
+    ln -s ../lib/node_modules/npm/bin/npm-cli.js "$root/usr/local/bin/npm" &&
+    # Otherwise node-gyp downloads Node's headers.
+    echo nodedir=/usr/local >>"$root/etc/npmrc"
+}
+install_debians_compiler() { inside apt-get -qq install -y --no-install-recommends g++ make python3; }
+install_gcc() {
+  mkdir "$root/opt/gcc" &&
+    mount --bind -o ro "$FRESH_GCC" "$root/opt/gcc" &&
+    ln -s "/opt/gcc/bin/$(uname -m)-conda-linux-gnu-g++" "$root/usr/local/bin/g++"
+}
+
 # Installs with these arguments. The command must name the clone's commit and pass its demonstration.
 install_and_demonstrate() {
   in_project "npm install $1 && $2 version | grep $(git rev-parse HEAD) && $2 demo --once"
@@ -112,6 +140,8 @@ demonstrate_to_user() {
   inside runuser -u somebody -- env HOME=/home/somebody sh -c 'cd ~/lastmile && npm start -- --once'
 }
 
+OLD_NODE='lastmile: Node 26.* or later is required'
+OLD_COMPILER='it needs a compiler for C23'
 base="$FRESH_CACHE/$suite-$(uname -m).tar"
 
 # A function, so that bash has read all of it before the first step: this file may change while it runs.
@@ -126,11 +156,20 @@ main() {
   if [ ! -e "$root/usr/bin/npm" ]; then step 'apt install nodejs npm git ca-certificates' install_packages; fi
   furnish_apt
   furnish_npm
-  echo "fresh: $suite: Debian $(cat "$root/etc/debian_version"), Node $(inside node --version), npm $(inside npm --version)"
   clone /root
+  step "npm start and npm test refuse Debian's Node $(inside node --version)" clone_refuses "$OLD_NODE"
+  step 'install Node' install_node
+  echo "fresh: $suite: Debian $(cat "$root/etc/debian_version"), Node $(inside node --version), npm $(inside npm --version)"
   if [[ "$parts" = *installs* ]]; then
     step 'npm pack' pack
-    step 'npm install without a compiler names the install command' install_without_compiler
+    step "npm install refuses Debian's Node" refuses "$OLD_NODE" with_debians_node
+    step 'npm install without a compiler names the install command' refuses 'Run: sudo apt-get install -y g++' install_tarball
+  fi
+  step 'apt install g++ make python3' install_debians_compiler
+  if [ "$suite" = bookworm ]; then
+    step "npm start and npm test refuse Debian's compiler" clone_refuses "$OLD_COMPILER"
+    if [[ "$parts" = *installs* ]]; then step "npm install refuses Debian's compiler" refuses "$OLD_COMPILER" install_tarball; fi
+    step 'install GCC' install_gcc
   fi
   step 'npm start -- --once, as root' demonstrate
   if [[ "$parts" = *smoke* ]]; then

@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
 # Tests npm start, the smoke tests and the npm installs on machines with only the README's prerequisites: Debian 12 and 13
-# from debootstrap, with their own nodejs, npm, git and ca-certificates. They inherit the host's
-# package sources, proxies, CA certificates and npm registry.
+# from debootstrap, with git, ca-certificates, Node 26 and a compiler for C23. Debian's own Node, and the compiler of
+# Debian 12, must be refused first. The machines inherit the host's package sources, proxies, CA certificates and npm registry.
 #
-# Usage: npm run test:fresh [-- [--short] SUITE ...]     needs root; bookworm and trixie side by side if none is named
+# Usage: npm run test:fresh [-- [--short] SUITE ...]     needs root and micromamba; bookworm and trixie side by side if none is named
 #   --short   no smoke tests; only the first machine starts as an ordinary user, and only the last one runs the npm installs
 #
 # Each machine's mounts and processes live in its own namespaces, which disappear when their first process exits for any
@@ -57,6 +57,13 @@ trap 'exit 130' INT
 trap 'exit 129' HUP
 
 if [ -n "$(git status --porcelain)" ]; then echo 'fresh: what is not committed is not tried' >&2; fi
+# What the machines install: the pinned Node, this machine's version of npm, and a GCC for Debian 12.
+node deploy/release/pinned-node.ts "$FRESH_SCRATCH"
+(cd "$FRESH_SCRATCH" && mv "$(npm pack --silent "npm@$(npm --version)")" npm.tgz)
+export FRESH_GCC
+FRESH_GCC="$(node --input-type=module --eval "
+  import { installToolchain } from './deploy/release/toolchain.ts';
+  console.log(await installToolchain(process.argv[1]));" "${LASTMILE_CACHE:-$PWD/node_modules/.cache/lastmile}")"
 for suite in "${suites[@]}"; do
   parts=
   if ! "$is_short"; then parts+=' smoke'; fi

@@ -4,13 +4,11 @@
 
 import { X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
-import { existsSync, realpathSync } from 'node:fs';
-import { createRequire } from 'node:module';
-import { join } from 'node:path';
+import { existsSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
 import { connect } from 'node:tls';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
-import type { LastmileClient } from '../../broker/client/client.ts';
+import { connect as connectClient, type LastmileClient } from '../../broker/client/client.ts';
 import { startPrometheus } from '../fakes/monitoring/prometheus.ts';
 import { YubiHsm } from './devices/yubihsm.ts';
 import { eventually, type Site, spiffeId } from './harness/site.ts';
@@ -53,9 +51,8 @@ describe('on SoftHSM2', () => {
   const serialOf = (file: string) => new X509Certificate(site.read(file)).serialNumber;
   const guide = (page: string) => site.guide(`docs/guides/${page}.md`, { fill: DOMAIN });
 
-  /** Connects as `orders`, with the installed package's SDK. */
   function connectOrders(): Promise<LastmileClient> {
-    return createRequire(realpathSync(join(bin, 'lastmile')))('lastmile/client').connect({
+    return connectClient({
       target: `127.0.0.1:${site.broker!.workloadsPort}`,
       brokerId: spiffeId('lastmile/broker'),
       svid: {

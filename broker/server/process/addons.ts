@@ -13,13 +13,13 @@ import { messageOf } from '../../common/unknown.ts';
 
 const BUILDER = 'deploy/launcher/addon.cjs';
 const COPY_NAME = patternOf(STATE_FILES.addonBuild.name);
-const NOT_COPIED = /^(\.git|\.lastmile.*|node-linux-.*)$/;
+const NOT_COPIED = /^(\.git|\.lastmile.*)$/;
 
 /** The exports of `BUILDER`. */
 interface Builder {
   readonly NotWritableError: new () => Error;
   areAddonsBuilt(root: string): boolean;
-  ensureAddon(node: string): void;
+  ensureAddon(): void;
   pkcs11jsIn(project: string): string;
 }
 
@@ -59,12 +59,12 @@ function treeWithAddons(root: string, stateDirectory: string | undefined): strin
   // Token workers load these files as other users.
   const umask = process.umask(0o022);
   try {
-    builder.ensureAddon(process.execPath);
+    builder.ensureAddon();
     return root;
   } catch (error) {
     if (!(error instanceof builder.NotWritableError) || stateDirectory === undefined) throw error;
     const copy = copyTree(root, builder.pkcs11jsIn(root), stateDirectory);
-    builderOf(copy).ensureAddon(process.execPath);
+    builderOf(copy).ensureAddon();
     return copy;
   } finally {
     process.umask(umask);

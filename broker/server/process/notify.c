@@ -12,7 +12,7 @@
 #include <unistd.h>
 
 /* addon.cjs searches the binary for this text, and rebuilds a binary that is out of date. */
-__attribute__((used)) static const char build_id[] = BUILD_ID;
+[[gnu::used]] static const char build_id[] = BUILD_ID;
 
 /* macOS lacks it, and has no systemd either. */
 #ifndef SOCK_CLOEXEC
@@ -37,20 +37,20 @@ static napi_value send_datagram(napi_env env, napi_callback_info info) {
   napi_value arguments[2];
   size_t count = 2, path_length, length;
   void *path, *message;
-  if (napi_get_cb_info(env, info, &count, arguments, NULL, NULL) != napi_ok ||
+  if (napi_get_cb_info(env, info, &count, arguments, nullptr, nullptr) != napi_ok ||
       napi_get_buffer_info(env, arguments[0], &path, &path_length) != napi_ok ||
       napi_get_buffer_info(env, arguments[1], &message, &length) != napi_ok) {
-    napi_throw_type_error(env, NULL, "expected two buffers");
-    return NULL;
+    napi_throw_type_error(env, nullptr, "expected two buffers");
+    return nullptr;
   }
   int error = send_to(path, path_length, message, length);
-  if (error != 0) napi_throw_error(env, NULL, strerror(error));
-  return NULL;
+  if (error != 0) napi_throw_error(env, nullptr, strerror(error));
+  return nullptr;
 }
 
 NAPI_MODULE_INIT() {
   napi_value function;
-  napi_create_function(env, "send", NAPI_AUTO_LENGTH, send_datagram, NULL, &function);
+  napi_create_function(env, "send", NAPI_AUTO_LENGTH, send_datagram, nullptr, &function);
   napi_set_named_property(env, exports, "send", function);
   return exports;
 }

@@ -4,7 +4,7 @@
     python3 prove.py --log copy/ --verifier-key log.vkey --signature message.sig --message message.txt
 
 It needs a copy of the audit log's directory and the log's verifier keys (`lastmile audit verifier-key`), and does not
-trust the broker or its software. It requires Python 3.8 or later (standard library only) and `openssl` 3.0 or later.
+trust the broker or its software. It requires Python 3.14 or later (standard library only) and `openssl` 3.0 or later.
 It follows public specifications: RFC 6962, c2sp.org/tlog-tiles, c2sp.org/signed-note and c2sp.org/tlog-checkpoint.
 If the log's key was rotated, it follows the signed key lists in the log (docs/reference/audit-formats.md).
 

@@ -3,7 +3,7 @@
 
     python3 verify_bundle.py payments.bundle --verifier-key log.vkey --witness-policy witnesses.policy
 
-This single file can be shared with a bundle. It needs Python 3.8 or later (standard library only), `openssl` 3.0 or
+This single file can be shared with a bundle. It needs Python 3.14 or later (standard library only), `openssl` 3.0 or
 later, and `ssh-keygen` 8.2 or later if approvers sign with SSH keys. The format is in
 docs/reference/bundle-format.md; it builds on RFC 6962 and on c2sp.org's signed-note, tlog-checkpoint, tlog-cosignature
 and tlog-policy. Get the keys and the witness policy from a trusted source, not from the bundle's sender.

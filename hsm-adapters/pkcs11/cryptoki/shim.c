@@ -16,7 +16,7 @@
 #include "pkcs11/pkcs11.h"
 
 /* addon.cjs searches the binary for this text, and rebuilds a binary that is out of date. */
-__attribute__((used)) static const char build_id[] = BUILD_ID;
+[[gnu::used]] static const char build_id[] = BUILD_ID;
 
 #ifdef __GLIBC__
 #include <link.h>
@@ -31,12 +31,12 @@ __attribute__((used)) static const char build_id[] = BUILD_ID;
  * Node's executable holds its own copies of `environ`, `std::cerr` and some C++ locale ids (copy relocations), and only
  * those are initialised. A deep-bound module gets the originals in libc and libstdc++, and would crash on them.
  */
-static void initialise_originals(void) {
+static void initialise_originals() {
   void *runtime = dlopen("libstdc++.so.6", RTLD_LAZY | RTLD_NOLOAD);
-  if (runtime == NULL) runtime = dlopen("libc.so.6", RTLD_LAZY | RTLD_NOLOAD);
+  if (runtime == nullptr) runtime = dlopen("libc.so.6", RTLD_LAZY | RTLD_NOLOAD);
   struct link_map *node;
-  if (runtime == NULL || dlinfo(dlopen(NULL, RTLD_LAZY), RTLD_DI_LINKMAP, &node) != 0) return;
-  ElfW(Addr) tags[DT_NUM] = {0};
+  if (runtime == nullptr || dlinfo(dlopen(nullptr, RTLD_LAZY), RTLD_DI_LINKMAP, &node) != 0) return;
+  ElfW(Addr) tags[DT_NUM] = {};
   for (const ElfW(Dyn) *entry = node->l_ld; entry->d_tag != DT_NULL; entry++)
     if (entry->d_tag < DT_NUM) tags[entry->d_tag] = entry->d_un.d_ptr;
   const ElfW(Rela) *relocations = (const ElfW(Rela) *)tags[DT_RELA];
@@ -44,15 +44,15 @@ static void initialise_originals(void) {
     if (ELF64_R_TYPE(relocations[at].r_info) != COPY_RELOCATION) continue;
     const ElfW(Sym) *symbol = (const ElfW(Sym) *)tags[DT_SYMTAB] + ELF64_R_SYM(relocations[at].r_info);
     const char *name = (const char *)tags[DT_STRTAB] + symbol->st_name;
-    if (strstr(name, "environ") == NULL && strncmp(name, "_ZSt", 4) != 0 && strncmp(name, "_ZNSt", 5) != 0) continue;
+    if (strstr(name, "environ") == nullptr && strncmp(name, "_ZSt", 4) != 0 && strncmp(name, "_ZNSt", 5) != 0) continue;
     void *original = dlsym(runtime, name);
     const void *copy = (const void *)(node->l_addr + relocations[at].r_offset);
     /* A constant is in read-only memory, and never differs. */
-    if (original != NULL && memcmp(original, copy, symbol->st_size) != 0) memcpy(original, copy, symbol->st_size);
+    if (original != nullptr && memcmp(original, copy, symbol->st_size) != 0) memcpy(original, copy, symbol->st_size);
   }
 }
 
-static int deep_bind_flag(void) {
+static int deep_bind_flag() {
   /*
    * A deep-bound module calls libc's `free`, also on memory that libc got from a replacement allocator. `malloc` is
    * unsuitable for detecting one, because its address can be a stub in the executable.
@@ -66,12 +66,12 @@ static int deep_bind_flag(void) {
 }
 #else
 /* macOS binds each symbol to the library that it was linked with. musl has no such flag. */
-static int deep_bind_flag(void) { return 0; }
+static int deep_bind_flag() { return 0; }
 #endif
 
 /* Keep both in step with shim.ts. */
-enum operation { SIGN, ENCRYPT, DECRYPT, RANDOM, OPEN_SESSION, CLOSE_SESSION, TOKEN_INFO, FUNCTION };
-enum { MECHANISM_WORDS = 7 };
+enum operation : uint32_t { SIGN, ENCRYPT, DECRYPT, RANDOM, OPEN_SESSION, CLOSE_SESSION, TOKEN_INFO, FUNCTION };
+static constexpr uint32_t MECHANISM_WORDS = 7;
 
 struct bytes {
   CK_BYTE_PTR data;
@@ -81,7 +81,7 @@ struct bytes {
 /* Owns the mechanism and its parameter until the last call returns, because a module may keep pointers to both. */
 struct job {
   CK_FUNCTION_LIST_PTR module;
-  uint32_t operation;
+  enum operation operation;
   CK_ULONG target, argument;
   CK_MECHANISM mechanism;
   union {
@@ -102,17 +102,17 @@ struct job {
 static CK_RV call_function(const struct job *job) {
   CK_RV (*function)(CK_ULONG, CK_ULONG, CK_ULONG, CK_ULONG, CK_ULONG, CK_ULONG, CK_ULONG, CK_ULONG);
   CK_ULONG words[8];
-  _Static_assert(sizeof(CK_ULONG) == 8 && sizeof(void *) == 8, "shim.ts lays out structures in 64-bit words");
+  static_assert(sizeof(CK_ULONG) == 8 && sizeof(void *) == 8, "shim.ts lays out structures in 64-bit words");
   size_t offset = offsetof(CK_FUNCTION_LIST, C_Initialize) + job->target * sizeof function;
   if (offset >= sizeof(CK_FUNCTION_LIST)) return CKR_ARGUMENTS_BAD;
   if (job->input.length != sizeof words) return CKR_ARGUMENTS_BAD;
   memcpy(&function, (const char *)job->module + offset, sizeof function);
-  if (function == NULL) return CKR_FUNCTION_NOT_SUPPORTED;
+  if (function == nullptr) return CKR_FUNCTION_NOT_SUPPORTED;
   memcpy(words, job->input.data, sizeof words);
   return function(words[0], words[1], words[2], words[3], words[4], words[5], words[6], words[7]);
 }
 
-static void execute(napi_env env, void *data) {
+static void execute(napi_env, void *data) {
   struct job *job = data;
   CK_FUNCTION_LIST_PTR module = job->module;
   CK_C_SignInit init = module->C_SignInit;
@@ -126,7 +126,7 @@ static void execute(napi_env env, void *data) {
       job->result = module->C_GenerateRandom(job->target, job->output.data, job->output.length);
       return;
     case OPEN_SESSION:
-      job->result = module->C_OpenSession(job->target, job->argument, NULL, NULL, (CK_ULONG *)job->output.data);
+      job->result = module->C_OpenSession(job->target, job->argument, nullptr, nullptr, (CK_ULONG *)job->output.data);
       return;
     case CLOSE_SESSION:
       job->result = module->C_CloseSession(job->target);
@@ -134,6 +134,8 @@ static void execute(napi_env env, void *data) {
     case TOKEN_INFO:
       job->result = module->C_GetTokenInfo(job->target, &info);
       return;
+    case SIGN:
+      break;
     case ENCRYPT:
       init = module->C_EncryptInit;
       run = module->C_Encrypt;
@@ -160,14 +162,14 @@ static void complete(napi_env env, napi_status status, void *data) {
   napi_delete_reference(env, job->done);
   napi_delete_async_work(env, job->work);
   free(job);
-  napi_call_function(env, global, done, 3, results, NULL);
+  napi_call_function(env, global, done, 3, results, nullptr);
 }
 
-/* Reads a typed array. Anything else gives NULL and 0. */
+/* Reads a typed array. Anything else gives a null pointer and 0. */
 static struct bytes bytes_of(napi_env env, napi_value value) {
-  void *data = NULL;
+  void *data = nullptr;
   size_t length = 0;
-  napi_get_typedarray_info(env, value, NULL, &length, &data, NULL, NULL);
+  napi_get_typedarray_info(env, value, nullptr, &length, &data, nullptr, nullptr);
   return (struct bytes){data, length};
 }
 
@@ -201,9 +203,9 @@ static napi_value start(napi_env env, napi_callback_info info) {
   napi_value args[9], name;
   size_t count = 9;
   void *module;
-  napi_get_cb_info(env, info, &count, args, NULL, &module);
+  napi_get_cb_info(env, info, &count, args, nullptr, &module);
   struct job *job = calloc(1, sizeof *job);
-  if (job == NULL) napi_fatal_error("start", NAPI_AUTO_LENGTH, "out of memory", NAPI_AUTO_LENGTH);
+  if (job == nullptr) napi_fatal_error("start", NAPI_AUTO_LENGTH, "out of memory", NAPI_AUTO_LENGTH);
   job->module = module;
   job->operation = word_of(env, args[1]);
   job->target = word_of(env, args[2]);
@@ -213,17 +215,17 @@ static napi_value start(napi_env env, napi_callback_info info) {
   read_mechanism(env, job, args[6], args[7], args[8]);
   if (napi_create_reference(env, args[0], 1, &job->done) != napi_ok ||
       napi_create_string_latin1(env, "PKCS11", NAPI_AUTO_LENGTH, &name) != napi_ok ||
-      napi_create_async_work(env, NULL, name, execute, complete, job, &job->work) != napi_ok ||
+      napi_create_async_work(env, nullptr, name, execute, complete, job, &job->work) != napi_ok ||
       napi_queue_async_work(env, job->work) != napi_ok)
     napi_fatal_error("start", NAPI_AUTO_LENGTH, "cannot queue a PKCS#11 call", NAPI_AUTO_LENGTH);
-  return NULL;
+  return nullptr;
 }
 
 /* Asking for a typed array's data moves it out of V8's heap, so the address is stable while the array lives. */
 static napi_value address_of(napi_env env, napi_callback_info info) {
   napi_value array, address;
   size_t count = 1;
-  napi_get_cb_info(env, info, &count, &array, NULL, NULL);
+  napi_get_cb_info(env, info, &count, &array, nullptr, nullptr);
   napi_create_bigint_uint64(env, (uintptr_t)bytes_of(env, array).data, &address);
   return address;
 }
@@ -264,25 +266,25 @@ static CK_FUNCTION_LIST_PTR loaded;
 /* pkcs11js gets the module's functions from here. Asking the module twice gives two instances with p11-kit-client. */
 CK_RV C_GetFunctionList(CK_FUNCTION_LIST_PTR_PTR list) {
   *list = loaded;
-  return loaded == NULL ? CKR_GENERAL_ERROR : CKR_OK;
+  return loaded == nullptr ? CKR_GENERAL_ERROR : CKR_OK;
 }
 
 static napi_value load(napi_env env, napi_callback_info info) {
-  napi_value args[3], function = NULL;
+  napi_value args[3], function = nullptr;
   size_t count = 3;
   char path[4097] = "";
   bool deep = false, locks_sessions = false;
-  napi_get_cb_info(env, info, &count, args, NULL, NULL);
-  napi_get_value_string_utf8(env, args[0], path, sizeof path, NULL);
+  napi_get_cb_info(env, info, &count, args, nullptr, nullptr);
+  napi_get_value_string_utf8(env, args[0], path, sizeof path, nullptr);
   napi_get_value_bool(env, args[1], &deep);
   napi_get_value_bool(env, args[2], &locks_sessions);
   void *library = dlopen(path, RTLD_LAZY | RTLD_LOCAL | (deep ? deep_bind_flag() : 0));
-  CK_C_GetFunctionList get = library == NULL ? NULL : (CK_C_GetFunctionList)dlsym(library, "C_GetFunctionList");
-  CK_FUNCTION_LIST_PTR module = NULL;
-  if (get == NULL) {
+  CK_C_GetFunctionList get = library == nullptr ? nullptr : (CK_C_GetFunctionList)dlsym(library, "C_GetFunctionList");
+  CK_FUNCTION_LIST_PTR module = nullptr;
+  if (get == nullptr) {
     const char *why = dlerror();
-    napi_throw_error(env, NULL, why == NULL ? "C_GetFunctionList is missing" : why);
-  } else if (get(&module) != CKR_OK || module == NULL) napi_throw_error(env, NULL, "C_GetFunctionList failed");
+    napi_throw_error(env, nullptr, why == nullptr ? "C_GetFunctionList is missing" : why);
+  } else if (get(&module) != CKR_OK || module == nullptr) napi_throw_error(env, nullptr, "C_GetFunctionList failed");
   else {
     if (locks_sessions) module = with_session_lock(module);
     napi_create_function(env, "start", NAPI_AUTO_LENGTH, start, module, &function);
@@ -293,9 +295,9 @@ static napi_value load(napi_env env, napi_callback_info info) {
 
 NAPI_MODULE_INIT() {
   napi_value function;
-  napi_create_function(env, "load", NAPI_AUTO_LENGTH, load, NULL, &function);
+  napi_create_function(env, "load", NAPI_AUTO_LENGTH, load, nullptr, &function);
   napi_set_named_property(env, exports, "load", function);
-  napi_create_function(env, "addressOf", NAPI_AUTO_LENGTH, address_of, NULL, &function);
+  napi_create_function(env, "addressOf", NAPI_AUTO_LENGTH, address_of, nullptr, &function);
   napi_set_named_property(env, exports, "addressOf", function);
   return exports;
 }

@@ -4,7 +4,7 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { delimiter, dirname, join } from 'node:path';
+import { delimiter, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { AGENT_OPTIONS, Agent, type AgentClient } from '../../../broker/client/agent/core/agent.ts';
 import type { Service } from '../../../broker/client/agent/core/service.ts';
@@ -20,12 +20,10 @@ export const AGENT: string = BUILT
   ? join(BUILT, 'lastmile-agent')
   : fileURLToPath(new URL('../../../broker/client/agent/main.ts', import.meta.url));
 
-/** A PATH with `lastmile-agent`, this Node and the given folders. */
+/** A PATH with `lastmile-agent` and the given folders. */
 export function pathWithAgent(...folders: string[]): string {
   const bin = fileURLToPath(new URL('./bin', import.meta.url));
-  return [...(BUILT ? [BUILT] : []), bin, dirname(process.execPath), ...folders, process.env['PATH']].join(
-    delimiter,
-  );
+  return [...(BUILT ? [BUILT] : []), bin, ...folders, process.env['PATH']].join(delimiter);
 }
 
 /** Starts services as a process, for example `['pkcs11', '--instance', directory, '--as', 'payments']`. */

@@ -21,7 +21,7 @@ export async function setup(): Promise<() => void | Promise<void>> {
   // Some tests run the build as another user.
   chmodSync(directory, 0o711);
   process.env['RUN_CACHE'] = directory;
-  ensureShim(process.execPath, ROOT);
+  ensureShim(ROOT);
   await buildTree(ROOT, join(directory, 'build'), sourceCommit());
   buildKillSafeSoftHsm(directory);
   await bundleAgent(join(directory, 'agent'));

@@ -13,8 +13,8 @@ beforeEach(() => {
   clone = mkdtempSync(join(tmpdir(), 'lastmile-bootstrap-'));
   const from = fileURLToPath(new URL('../../../', import.meta.url));
   mkdirSync(join(clone, 'bin'));
-  for (const path of ['deploy/bootstrap.sh', 'package.json', 'package-lock.json'])
-    cpSync(join(from, path), join(clone, path));
+  for (const path of ['deploy/bootstrap.sh', 'deploy/launcher', 'package.json', 'package-lock.json'])
+    cpSync(join(from, path), join(clone, path), { recursive: true });
   writeFileSync(join(clone, 'bin/npm'), '#!/bin/sh\necho "npm is $$" >&2\nexec sleep 600\n', { mode: 0o755 });
 });
 afterEach(() => rmSync(clone, { recursive: true }));
@@ -25,7 +25,7 @@ test.each([
 ] as const)('stops npm before exiting on %s during an installation', async (signal, expected) => {
   const script = spawn('bash', ['deploy/bootstrap.sh', '--', 'echo', 'this must not be run'], {
     cwd: clone,
-    env: { PATH: `${join(clone, 'bin')}:${process.env['PATH'] ?? ''}` },
+    env: { PATH: `${join(clone, 'bin')}:${process.env['PATH'] ?? ''}`, CXX: process.env['CXX'] },
     stdio: ['ignore', 'pipe', 'pipe'],
   });
   const ended = once(script, 'close');

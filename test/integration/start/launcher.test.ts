@@ -2,23 +2,22 @@
 
 import { execFileSync, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { cpSync, existsSync, mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { cpSync, existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { text } from 'node:stream/consumers';
-import { afterEach, beforeEach, describe, expect, test } from 'vitest';
+import { afterEach, beforeEach, describe, expect, onTestFinished, test } from 'vitest';
 import { MAIN } from '../../fakes/instance/instance.ts';
 import { signalAtSpawn } from '../../fakes/system/signal-at-spawn.ts';
 
 const CLONE = join(import.meta.dirname, '../../..');
-const NODE_PACKAGE = `node-${process.platform}-${process.arch}`;
-/** Makes this Node look like Node 20, which has no `execve`. */
-const AS_NODE_20 = `data:text/javascript,process.execve=undefined;Object.defineProperty(process,'version',{value:'v20.1.0'});Object.defineProperty(process.versions,'node',{value:'20.1.0'})`;
+/** An argument that names a descriptor makes the launcher start a child process, instead of replacing itself. */
+const AS_CHILD = { stdio: ['pipe', 'pipe', 'pipe', 'pipe'], argument: '/dev/fd/3' };
 
 let project: string;
 const at = (path) => join(project, 'node_modules', path);
-const launcher = (...args) => ['--import', AS_NODE_20, at('lastmile/deploy/launcher/lastmile.cjs'), ...args];
+const launcher = (...args) => [at('lastmile/deploy/launcher/lastmile.cjs'), ...args];
 const run = (args, env = {}) =>
   spawnSync(process.execPath, launcher(...args), { env: { ...process.env, ...env }, encoding: 'utf8' });
 const program = (source) => writeFileSync(at('lastmile/dist/broker/main.js'), source);
@@ -26,6 +25,7 @@ const program = (source) => writeFileSync(at('lastmile/dist/broker/main.js'), so
 beforeEach(() => {
   project = mkdtempSync(join(tmpdir(), 'lastmile-launcher-'));
   for (const path of [
+    'package.json',
     'deploy/launcher',
     'hsm-adapters/pkcs11/cryptoki/shim.c',
     'broker/common/crypto/ecdsa.c',
@@ -33,8 +33,8 @@ beforeEach(() => {
   ])
     cpSync(join(CLONE, path), at(`lastmile/${path}`), { recursive: true });
   cpSync(join(CLONE, 'node_modules/pkcs11js'), at('pkcs11js'), { recursive: true });
-  symlinkSync(join(CLONE, 'node_modules', NODE_PACKAGE), at(NODE_PACKAGE));
   mkdirSync(at('lastmile/dist/broker'), { recursive: true });
+  writeFileSync(at('lastmile/dist/package.json'), '{}');
   program('console.log("ran")');
 });
 afterEach(() => rmSync(project, { recursive: true }));
@@ -60,7 +60,7 @@ describe('the launcher', () => {
       program(
         `process.on('${signal}', () => process.exit(7)); console.log('ready'); setInterval(() => {}, 1e3)`,
       );
-      const child = spawn(process.execPath, launcher());
+      const child = spawn(process.execPath, launcher(AS_CHILD.argument), AS_CHILD);
       await once(child.stdout, 'data');
       child.kill(signal);
       expect(await once(child, 'close')).toEqual([7, null]);
@@ -69,8 +69,8 @@ describe('the launcher', () => {
 
   test('forwards a signal that arrives just as the program starts', () => {
     program('setTimeout(() => console.log("orphaned"), 30_000)');
-    const args = ['--import', signalAtSpawn('SIGTERM'), ...launcher()];
-    expect(spawnSync(process.execPath, args, { encoding: 'utf8' })).toMatchObject({
+    const args = ['--import', signalAtSpawn('SIGTERM'), ...launcher(AS_CHILD.argument)];
+    expect(spawnSync(process.execPath, args, { ...AS_CHILD, encoding: 'utf8' })).toMatchObject({
       signal: 'SIGTERM',
       stdout: '',
     });
@@ -78,24 +78,17 @@ describe('the launcher', () => {
 
   test('exits with the signal that killed the program', () => {
     program('process.kill(process.pid, "SIGTERM"); setInterval(() => {}, 1e3)');
-    expect(run([]).signal).toBe('SIGTERM');
+    expect(spawnSync(process.execPath, launcher(AS_CHILD.argument), AS_CHILD).signal).toBe('SIGTERM');
   });
 
   test('leaves no broker behind when it is killed', async () => {
-    program(`import(${JSON.stringify(MAIN)})`);
-    const child = spawn(process.execPath, launcher('demo', '--instance', join(project, 'instance')));
+    program(`process.argv.pop(); import(${JSON.stringify(MAIN)})`);
+    const args = launcher('demo', '--instance', join(project, 'instance'), AS_CHILD.argument);
+    const child = spawn(process.execPath, args, AS_CHILD);
     await once(child.stdout, 'data');
     child.kill('SIGKILL');
     // The output ends when the last process that holds it has exited.
     expect(await text(child.stdout)).toContain('Stopped by SIGTERM');
-  });
-
-  test('explains the fix when npm installed no Node package', () => {
-    rmSync(at(NODE_PACKAGE));
-    expect(run([])).toMatchObject({
-      status: 1,
-      stderr: expect.stringMatching(/^lastmile: Node 26\.4 or later is required.*--omit=optional\.\n$/),
-    });
   });
 });
 
@@ -134,43 +127,40 @@ describe('the native add-on', () => {
     expect(run(['demo'], env)).toMatchObject({ status: 1, stdout: '', stderr });
     expect(run(['sign'], env)).toMatchObject({ status: 0, stdout: 'ran\n' });
     expect(existsSync(addon())).toBe(false);
-    const check = [at('lastmile/deploy/launcher/addon.cjs'), '--check-tools'];
+    const check = [at('lastmile/deploy/launcher/preinstall.cjs')];
     expect(
       spawnSync(process.execPath, check, { env: { ...process.env, ...env }, encoding: 'utf8' }),
     ).toMatchObject({ status: 1, stderr });
   });
 });
 
-test('the built CLI exits with a one-line error that names the required Node version when run on Node 20', () => {
-  expect(
-    spawnSync(process.execPath, ['--import', AS_NODE_20, MAIN, '--help'], { encoding: 'utf8' }),
-  ).toMatchObject({
-    status: 1,
-    stdout: '',
-    stderr: 'lastmile: Node 26.4 or later is required; this is v20.1.0\n',
-  });
-});
+describe.each([
+  ['inside the package', 'lastmile/node_modules'],
+  ['beside the package', '.'],
+])('the Node that npm installed with 0.9.0, %s,', (_, place) => {
+  const node = () => at(`${place}/node-linux-${process.arch}/bin/node`);
+  const refuse = (units) =>
+    createRequire(at('lastmile/'))('./deploy/launcher/npm-node.cjs').refuseNpmNode(units);
 
-describe('`lastmile/client`', () => {
-  const SCRIPT = `
-    import { connect, LastmileClient, LastmileError } from 'lastmile/client';
-    const error = await connect({ target: 'no port' }).catch((refused) => refused);
-    console.log(typeof LastmileClient, error instanceof LastmileError, error.reason);`;
-  const imported = (cwd) =>
-    execFileSync(process.execPath, ['--input-type=module', '-e', SCRIPT], { cwd, encoding: 'utf8' });
-
-  test('loads from the sources in a clone, with every value that the SDK exports', async () => {
-    expect(imported(CLONE)).toBe('function true REQUEST_INVALID\n');
-    const exported = createRequire(import.meta.url)('lastmile/client');
-    expect(Object.keys(exported).sort()).toEqual(
-      Object.keys(await import('../../../broker/client/client.ts')).sort(),
+  test.each(['lastmile.service', 'lastmile-backup.service.d/instance.conf'])('is refused in %s', (name) => {
+    const file = join(project, 'units', name);
+    mkdirSync(dirname(file), { recursive: true });
+    writeFileSync(file, `ExecStart=/another/node_modules/node-linux-${process.arch}/bin/node main.js`);
+    expect(() => refuse(join(project, 'units'))).not.toThrow();
+    writeFileSync(file, `ExecStart=${node()} main.js`);
+    expect(() => refuse(join(project, 'units'))).toThrow(
+      `replace that path with ${process.execPath} in ${file},`,
     );
   });
 
-  test('loads from the build in an installed package, without other packages', () => {
-    cpSync(join(CLONE, 'package.json'), at('lastmile/package.json'));
-    for (const folder of ['client', 'proto'])
-      cpSync(join(dirname(MAIN), folder), at(`lastmile/dist/broker/${folder}`), { recursive: true });
-    expect(imported(project)).toBe('function true REQUEST_INVALID\n');
+  test('stops the installation and `upgrade` while a broker runs on it', async () => {
+    const broker = spawn('sh', ['-c', 'read line', 'serve'], { argv0: node() });
+    onTestFinished(() => broker.stdin.end());
+    await once(broker, 'spawn');
+    const refused = { status: 1, stderr: expect.stringContaining('First stop the broker') };
+    const preinstall = [at('lastmile/deploy/launcher/preinstall.cjs')];
+    expect(spawnSync(process.execPath, preinstall, { encoding: 'utf8' })).toMatchObject(refused);
+    expect(run(['upgrade'])).toMatchObject(refused);
+    expect(run(['status'])).toMatchObject({ status: 0, stdout: 'ran\n' });
   });
 });

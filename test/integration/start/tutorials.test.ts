@@ -8,8 +8,8 @@ import { Guide } from '../../fakes/commands/guide.ts';
 import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
 
 const ROOT = join(import.meta.dirname, '../../..');
-/** The reader's PATH lacks the clone's own Node. */
-const env = { PATH: '/usr/local/bin:/usr/bin:/bin' };
+/** The reader's PATH lacks the clone's node_modules/.bin. */
+const env = { PATH: `${dirname(process.execPath)}:/usr/bin:/bin` };
 
 let instance: RunningInstance;
 let cwd: string;

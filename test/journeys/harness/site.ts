@@ -58,7 +58,7 @@ export class Site {
     this.#bin = bin;
     this.#issuer = issuer;
     this.env = {
-      PATH: [bin, dirname(process.execPath), process.env['PATH']].join(delimiter),
+      PATH: [bin, process.env['PATH']].join(delimiter),
       HOME: this.directory,
       // The default of 5 seconds would make the journeys depend on the machine's speed.
       LASTMILE_TIMEOUT: '100',

@@ -5,12 +5,20 @@ import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
-import { oldNode } from '../../fakes/instance/old-node.ts';
+import { fetchNode } from '../../../deploy/release/pinned-node.ts';
 import { IsolatedHost, type Started } from './isolated-host.ts';
 
 /** Replaces the Containerfile's public base image, with the same Debian release. */
 export const BASE = 'lastmile-base';
 const SUITE = 'trixie';
+/** The base's Node, which the images must replace. */
+const STALE_NODE = {
+  version: '26.10.0',
+  integrity: {
+    arm64: 'sha512-idArV/cmqW9M9ODyGlbOIiyxFourDh1mJB0SdKCdMbSZjjef9CLEN3o1/eE4yf+B0+5BD+F74MpTTHiB3XXTBQ==',
+    x64: 'sha512-OmAztarr1gK4PD+sNyoku4N5Q40d8eqMuLjNa/zRvxF33aCsVKVIQLs4V5HYPWSWWlMiTdkmbZE/6Phigma0hw==',
+  },
+};
 const SECRETS = ['apt.conf', 'sources.list', 'npmrc', 'ca.crt'];
 const PROXIES = ['http_proxy', 'https_proxy', 'no_proxy', 'HTTP_PROXY', 'HTTPS_PROXY', 'NO_PROXY'];
 
@@ -44,11 +52,10 @@ export class Engine extends IsolatedHost {
   async importBase(): Promise<void> {
     const site = join(this.directory, 'site');
     mkdirSync(site);
-    const node = await oldNode();
+    const node = await fetchNode(this.directory, STALE_NODE);
     await Promise.all([
       runScript('site.sh', SUITE, site),
-      // A stale base, whose Node the images must replace.
-      runScript('base.sh', SUITE, this.directory, node),
+      runScript('base.sh', SUITE, this.directory, node.directory),
     ]);
     await this.sh(`docker import ${this.directory}/base.tar ${BASE} && rm ${this.directory}/base.tar`);
   }

@@ -12,6 +12,7 @@ import { dirname, join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
 import { parse } from 'yaml';
 import { HEAP_FLAGS } from '../../../broker/server/process/heap-flags.ts';
+import pinned from '../../../deploy/release/node.json' with { type: 'json' };
 import { Guide } from '../../fakes/commands/guide.ts';
 import { BROKER_ID, configure, readmeOn, WORKLOAD_ID } from './deployment.ts';
 import { BASE, Engine } from './engine.ts';
@@ -62,13 +63,10 @@ describe('the images', () => {
     expect(found.split('\n')).toEqual(present);
   });
 
-  test.each(['broker', 'test'])(
-    "the %s image runs the lockfile's Node instead of its base's",
-    async (name) => {
-      expect(await inImage(BASE, 'node --version')).not.toBe(process.version);
-      expect(await inImage(`lastmile:${name}`, 'node --version')).toBe(process.version);
-    },
-  );
+  test.each(['broker', 'test'])("the %s image runs the pinned Node instead of its base's", async (name) => {
+    expect(await inImage(BASE, 'node --version')).not.toBe(`v${pinned.version}`);
+    expect(await inImage(`lastmile:${name}`, 'node --version')).toBe(`v${pinned.version}`);
+  });
 
   test('the test image contains no key, token, configuration or package mirror address', async () => {
     const hosts = ['sources.list', 'npmrc'].map((name) => {

@@ -2,7 +2,7 @@
 
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { dirname, join } from 'node:path';
+import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { text } from 'node:stream/consumers';
 import { fileURLToPath } from 'node:url';
@@ -33,7 +33,7 @@ export class IsolatedHost implements AsyncDisposable {
       join(REPOSITORY, 'node_modules/.docker-engine/usr/bin'),
     ];
     this.env = {
-      PATH: [...programs, dirname(process.execPath), process.env['PATH']].join(':'),
+      PATH: [...programs, process.env['PATH']].join(':'),
       HOME: directory,
       TMPDIR: directory,
       ...env,

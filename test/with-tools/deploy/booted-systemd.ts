@@ -3,6 +3,8 @@
 import { cpSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { vi } from 'vitest';
+import { COMPILER, installToolchain } from '../../../deploy/release/toolchain.ts';
+import { CACHE } from '../../counterparts/support.ts';
 import {
   done,
   ENTER_ROOT,
@@ -78,6 +80,15 @@ export class BootedSystemd implements AsyncDisposable {
     this.#pid = readFileSync(`/proc/${pid}/task/${pid}/children`, 'utf8').trim();
     // Exits with 0 once the boot is complete and no unit has failed.
     await vi.waitFor(() => this.run('systemctl is-system-running'), { timeout: 60_000 });
+  }
+
+  /** Adds what builds the add-ons: Node's headers, and a GCC that is new enough. Returns the value for `CXX`. */
+  async installCompiler(): Promise<string> {
+    cpSync(join(process.execPath, '../../include/node'), join(this.root, 'usr-local/include/node'), {
+      recursive: true,
+    });
+    await done(['cp', '-a', await installToolchain(CACHE), join(this.root, 'opt/gcc-for-tests')]);
+    return `/opt/gcc-for-tests/bin/${COMPILER}`;
   }
 
   /** Runs a shell command as root, in /root. @throws Error with the output unless the exit code is 0 */

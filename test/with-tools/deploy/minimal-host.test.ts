@@ -47,17 +47,18 @@ describe.skipIf(!IS_ROOT)('a minimal host (needs root)', () => {
   beforeAll(async () => {
     const toolchain = await installToolchain(CACHE);
     const tools = await condaBin('bash=5.2.37', 'coreutils=9.11');
+    const gcc8 = await condaBin('libstdcxx-ng=8.5.0', 'libgcc-ng=8.5.0');
     mkdirSync(root);
     const fill = `mkdir -p dev proc tmp usr/bin lib64
       ln -s usr/bin bin
       cp -a /dev/null /dev/urandom dev/
       cp -a "$0"/*/sysroot/lib64/*.so* lib64/
-      cp -a "$0"/lib/libstdc++.so* "$0"/lib/libgcc_s.so* lib64/
+      cp -a "$2"/libstdc++.so* "$2"/libgcc_s.so* lib64/
       cp -a "$1"/../lib/lib*readline.so* "$1"/../lib/libtinfo*.so* lib64/
       cp -a "$1"/. usr/bin/
       ln -sf bash usr/bin/sh
       test ! -e lib64/libatomic.so.1`;
-    await done(['sh', '-ec', fill, toolchain, tools], { PATH }, root);
+    await done(['sh', '-ec', fill, toolchain, tools, join(gcc8, '../lib')], { PATH }, root);
     await repackage('rpm', join(parent, 'first'), {
       version: '9.0.0',
       edit: (tree) => writeFileSync(join(tree, 'only-in-first'), ''),

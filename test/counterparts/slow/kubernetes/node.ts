@@ -6,7 +6,7 @@
  */
 
 import { symlinkSync, writeFileSync } from 'node:fs';
-import { dirname, join } from 'node:path';
+import { join } from 'node:path';
 import { postgresPrograms } from '../../../fakes/cluster/postgres.ts';
 import type { Reader } from '../../../fakes/commands/guide.ts';
 import { MAIN } from '../../../fakes/instance/instance.ts';
@@ -43,7 +43,7 @@ export class KubernetesNode extends IsolatedHost {
   static async start(): Promise<KubernetesNode> {
     const kubernetes = await condaBin(...KUBERNETES, 'etcd=3.4.16');
     const CNI_PLUGINS = join(await condaBin('cni-plugins=1.3.0'), '../lib/cni');
-    const programs = [kubernetes, CONTAINERD, dirname(process.execPath), process.env['PATH'], '/usr/sbin'];
+    const programs = [kubernetes, CONTAINERD, process.env['PATH'], '/usr/sbin'];
     // No other variable is passed on: a proxy's address, for example, is unreachable from the node.
     const env = { PATH: programs.join(':'), TMPDIR: process.env['TMPDIR'], CNI_PLUGINS };
     const started = await IsolatedHost.run(join(import.meta.dirname, 'namespaces.sh'), env);
