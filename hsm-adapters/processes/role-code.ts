@@ -144,6 +144,7 @@ export const WORKLOAD_API_CODE: RoleCode = {
   data: ['broker/proto/third-party/spiffe/'],
   own: [
     'broker/client/workload-api/',
+    'broker/common/backoff',
     'broker/common/text/alternative-names',
     'broker/identity/bundles/workload-api/child/',
     'broker/identity/bundles/workload-api/protocol',
@@ -163,6 +164,7 @@ export const WORKER_CODE: RoleCode = {
   own: [
     'broker/common/command-hint',
     'broker/common/serial-work',
+    'broker/common/text/decode',
     'broker/proto/algorithms',
     'broker/proto/jwk',
     'hsm-adapters/adapter',
@@ -176,7 +178,7 @@ export const WORKER_CODE: RoleCode = {
     'hsm-adapters/protocol/worker-frames',
     'hsm-adapters/usages',
   ],
-  packages: [NATIVE_PACKAGE],
+  packages: ['@exodus/bytes', NATIVE_PACKAGE],
 };
 
 export const DOCTOR_CODE: RoleCode = {
@@ -192,6 +194,7 @@ export const DOCTOR_CODE: RoleCode = {
 
 const VERIFIER_BASE = [
   'broker/common/errors/failure',
+  'broker/common/text/pasted',
   'broker/identity/verifier/child/',
   'broker/identity/verifier/protocol',
   'broker/proto/causes',
@@ -207,7 +210,7 @@ export const VERIFIER_CODE: RoleCode = {
     'broker/common/text/decode',
     'policy/names/',
   ],
-  packages: ['jose'],
+  packages: ['@exodus/bytes', 'jose'],
 };
 
 const HARDWARE_BASE = [
@@ -235,7 +238,13 @@ export const VERIFIERS: Readonly<
       'broker/proto/key-signature',
       'broker/proto/statements',
     ],
-    packages: ['@sigstore/bundle', '@sigstore/core', '@sigstore/protobuf-specs', '@sigstore/verify'],
+    packages: [
+      '@exodus/bytes',
+      '@sigstore/bundle',
+      '@sigstore/core',
+      '@sigstore/protobuf-specs',
+      '@sigstore/verify',
+    ],
   },
   'tpm-verifier': {
     program: 'broker/identity/verifier/child/tpm-verifier',
@@ -270,13 +279,14 @@ export const EGRESS_CODE: RoleCode = {
     'broker/api/egress/notification',
     'broker/api/egress/ocsf/',
     'broker/api/egress/protocol',
+    'broker/common/backoff',
     'broker/common/http/',
     'broker/common/serial-work',
     'broker/common/text/',
     'hsm-adapters/processes/',
     'policy/names/peer-address',
   ],
-  packages: [],
+  packages: ['@exodus/bytes', 'long', ...GATEWAY_CODE.packages.filter((name) => name.includes('protobufjs'))],
 };
 
 export const ROLES: readonly RoleCode[] = [

@@ -32,9 +32,15 @@ it.each([
 it.each([
   ['a list in flow style', 'rules:\n  [ { id: x } ]\n', 'utf8'],
   ['a text within a document in flow style', '{ a: "\nrules:\n- id: x\n" }\n', 'utf8'],
-  ['UTF-16', '\ufeffrules:\n  - id: x\n', 'utf16le'],
 ] as const)('leaves %s whole', (_name, text, encoding) => {
   expect(items(text, encoding).keeping(() => false)).toEqual(Buffer.from(text, encoding));
+});
+
+it('cuts the items out of UTF-16', () => {
+  const cut = items('\ufeffrules:\r\n  - id: x\r\n  - id: ü\r\n', 'utf16le').keeping((item) =>
+    item.includes('ü'),
+  );
+  expect(parsed(cut)).toEqual({ rules: [{ id: 'ü' }] });
 });
 
 it.each([

@@ -4,6 +4,8 @@
  * A list in flow style is left whole.
  */
 
+import { decodeLossily } from '../../broker/common/text/decode.ts';
+
 interface List {
   readonly name: string;
   /** The text of each item, with its indentation. */
@@ -25,9 +27,7 @@ export class ListItems {
   /** @param names the lists to cut, in every document of the text */
   constructor(bytes: Uint8Array, names: readonly string[]) {
     this.#bytes = bytes;
-    const text = new TextDecoder().decode(bytes).replaceAll(/\r\n?/g, '\n');
-    // UTF-16 has zero bytes.
-    if (!text.includes('\0')) this.#split(text.replace(/\n$/, '').split('\n'), names);
+    this.#split(decodeLossily(bytes, 'the policy').replace(/\n$/, '').split('\n'), names);
   }
 
   /** Returns the text with only those items that `isKept` accepts. */

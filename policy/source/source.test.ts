@@ -88,7 +88,7 @@ describe('invalid YAML', () => {
     ['two documents', 'a: 1\n---\nb: 1', 'f.yaml:2:1: only one document'],
     ['an empty file', '', 'f.yaml:1:1: the file is empty'],
     ['a file with only comments', '# hello\n', 'f.yaml:1:1: the file is empty'],
-    ['NUL', 'a: 1\nb: x\u0000', 'f.yaml:2:5: the invisible character U+0000'],
+    ['NUL', 'a: 1\nb: x\u0000', 'f.yaml:1:1: the file contains NUL characters'],
     ['escaped NUL', 'a: "x\\0"', 'f.yaml:1:4: the text has an invisible character'],
     ['a bidirectional override', 'a: "\u202eb"', 'f.yaml:1:5: the invisible character U+202E'],
     ['an integer that loses digits', 'a: 9007199254740993', 'f.yaml:1:4: the number is out of range'],

@@ -184,10 +184,7 @@ export function parseYamlSource(input: Uint8Array | string, options: YamlSourceO
   if (input.length > maxBytes) return refuse(1, 1, `the file is larger than ${maxBytes} bytes`);
   let text: string;
   try {
-    text =
-      typeof input === 'string'
-        ? input.replace(/^\ufeff/, '').replace(/\r\n?/g, '\n')
-        : decodeText(input, 'the file', 'refuse');
+    text = decodeText(typeof input === 'string' ? new TextEncoder().encode(input) : input, 'the file');
   } catch (error) {
     if (!(error instanceof InputFileError)) throw error;
     return refuse(1, 1, error.message);

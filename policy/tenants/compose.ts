@@ -30,7 +30,7 @@ interface Composed {
   /** Maps paths in the merged document to their source files. */
   readonly places: SourceLocator;
   readonly tenants: readonly Tenant[];
-  /** Earlier versions accepted these, so they do not refuse a policy that is already active. */
+  /** A stored policy may have these, so they do not refuse a policy that is already active. */
   readonly nearMisses: readonly SourceIssue[];
 }
 

@@ -4,7 +4,7 @@
  * cannot affect the next part.
  */
 
-import { decodeText, InputFileError } from '../../broker/common/text/decode.ts';
+import { decodeText, encodingOf, InputFileError } from '../../broker/common/text/decode.ts';
 import { PolicyError } from '../source/source-issue.ts';
 
 /** Small enough that 100 tenants leave space for the platform's part. */
@@ -88,9 +88,9 @@ export function joinPolicy({ platform, files }: PolicyParts): Uint8Array {
 
 /** Converts UTF-16 to UTF-8, so that all parts share one encoding. Returns undefined for malformed UTF-16. */
 function asUtf8(bytes: Uint8Array): Uint8Array | undefined {
-  if (bytes[0] !== 0xff && bytes[0] !== 0xfe) return bytes;
+  if (encodingOf(bytes) === 'utf-8') return bytes;
   try {
-    return new TextEncoder().encode(decodeText(bytes, 'the file', 'refuse'));
+    return new TextEncoder().encode(decodeText(bytes, 'the file'));
   } catch (error) {
     if (error instanceof InputFileError) return undefined;
     throw error;

@@ -44,6 +44,7 @@ const CONFINED: Record<string, string[]> = {
     'broker/common/text/decode.ts',
     'broker/common/text/duration-units.ts',
     'broker/common/text/edit-distance.ts',
+    'broker/common/text/pasted.ts',
   ],
   'hsm-adapters/': [
     'node:',
@@ -62,6 +63,7 @@ const CONFINED: Record<string, string[]> = {
     'node:',
     'broker/common/command-hint.ts',
     'broker/common/serial-work.ts',
+    'broker/common/text/decode.ts',
     'broker/proto/jwk.ts',
     ...ADAPTER,
     PROCESSES,
@@ -73,6 +75,7 @@ const CONFINED: Record<string, string[]> = {
   'broker/client/': [
     'node:',
     'broker/proto/',
+    'broker/common/backoff.ts',
     'broker/common/text/',
     'broker/common/fs/standard-streams.ts',
     'broker/common/fs/unfinished-files.ts',
@@ -107,6 +110,7 @@ const CONFINED: Record<string, string[]> = {
   'broker/api/egress/child/': [
     'node:',
     'broker/api/egress/',
+    'broker/common/backoff.ts',
     'broker/common/http/',
     'broker/common/serial-work.ts',
     'broker/common/text/',
@@ -242,6 +246,7 @@ const IMPORTERS: Record<string, string[]> = {
   'broker/common/http/send.ts': ['broker/client/', 'broker/cli/commands/login/'],
   'broker/common/http/http-client.ts': ['broker/api/egress/child/', 'broker/identity/bundles/fetcher/child/'],
 
+  '@exodus/bytes': ['broker/common/text/decode.ts'],
   '@grpc/': ['broker/api/gateway/child/', 'broker/client/'],
   '@marcbachmann/cel-js': ['policy/condition/'],
   '@noble/curves': ['broker/cli/proof/signed-digest.ts'],
@@ -260,8 +265,10 @@ const IMPORTERS: Record<string, string[]> = {
   asn1js: ['broker/cli/investigation/find/signed-files/'],
   cborg: ['broker/identity/enclave/'],
   commander: ['broker/cli/'],
+  'csv-parse': ['broker/cli/input/list.ts'],
   'graphene-pk11': ['hsm-adapters/pkcs11/doctor/'],
   jose: ['broker/identity/verifier/', 'broker/identity/proof/', 'broker/approvals/signatures/'],
+  'lru-cache': ['broker/', 'policy/'],
   'openid-client': ['broker/cli/commands/login/'],
   pg: ['broker/state/cluster/postgres/'],
   pino: ['broker/common/telemetry/'],
@@ -271,6 +278,7 @@ const IMPORTERS: Record<string, string[]> = {
     'broker/client/workload-api/',
     'broker/client/agent/',
     'broker/common/telemetry/',
+    'broker/api/egress/child/sinks/otlp.ts',
     'broker/api/gateway/child/',
   ],
   'rate-limiter-flexible': ['broker/keyuse/enforcement/'],

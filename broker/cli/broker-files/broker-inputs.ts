@@ -2,7 +2,7 @@
 
 import { join, resolve } from 'node:path';
 import { withinInstance } from '../../server/instance/paths.ts';
-import { readTextFile } from '../input/files.ts';
+import { readPemArgument } from '../input/files.ts';
 import type { CliContext } from '../shared/context.ts';
 import { type Deployment, isContainer } from './deployment.ts';
 
@@ -27,5 +27,5 @@ export async function brokerInput(
   const isOutside = withinInstance(directory, file) === file;
   const isUnmounted = isOutside && isContainer(deployment);
   if (!(deployment.overlay || deployment.remote || isUnmounted)) return { setting: file, file };
-  return { setting: name, file: join(directory, name), text: await readTextFile(context, file, 1 << 20) };
+  return { setting: name, file: join(directory, name), text: await readPemArgument(context, file, 1 << 20) };
 }

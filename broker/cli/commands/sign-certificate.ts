@@ -3,7 +3,7 @@
 import { type Command, InvalidArgumentError } from 'commander';
 import type { CertificateApplicant } from '../../client/client.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
-import { decodeText } from '../../common/text/decode.ts';
+import { decodePem } from '../../common/text/decode.ts';
 import { repeatable, seconds } from '../input/arguments.ts';
 import { derItems } from '../input/der-items.ts';
 import { readFileBytes } from '../input/files.ts';
@@ -119,7 +119,7 @@ async function pemOrDer(context: CliContext, file: string, label: string): Promi
         advice: 'save each block in a file of its own',
       },
     );
-  return decodeText(content, file).replaceAll(/^[ \t]*#.*/gm, '');
+  return decodePem(content, file).replaceAll(/^[ \t]*#.*/gm, '');
 }
 
 function attribute(text: string, previous: readonly Attribute[]): Attribute[] {

@@ -30,7 +30,7 @@ async function readContent(
   // Converting the claims to UTF-8 is safe, because the broker reserialises them before signing.
   // UTF-16 with CRLF takes up to four times the bytes of the same text in UTF-8.
   const bytes = await readAtMost(openInput(context, file), 4 * MAX_CLAIMS_BYTES, tooLarge);
-  const claims = Buffer.from(decodeText(bytes, inputName(file), 'refuse'));
+  const claims = Buffer.from(decodeText(bytes, inputName(file)));
   if (claims.length > MAX_CLAIMS_BYTES) throw new CliError(EXIT.usage, tooLarge);
   return { claims, lifetimeSeconds: lifetime, ...(notBefore && { notBefore }) };
 }

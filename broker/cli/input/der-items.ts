@@ -1,6 +1,6 @@
 /** Splits a file of certificates, CRLs or requests into its DER items, whether the file is PEM or DER. */
 
-import { decodeText, InputFileError } from '../../common/text/decode.ts';
+import { decodePem, InputFileError } from '../../common/text/decode.ts';
 import { derElement } from '../../common/text/der.ts';
 import { pastedPemBlocks } from '../../common/text/pem.ts';
 
@@ -30,11 +30,12 @@ export function derItems(bytes: Buffer, file: string): DerItem[] {
   });
 }
 
-/** Returns undefined for a binary file. @throws InputFileError for UTF-16 without a byte-order mark */
+/** Returns undefined for a file that is not text. @throws InputFileError for UTF-16 without a byte-order mark */
 export function textIn(bytes: Buffer, file: string): string | undefined {
   try {
-    return decodeText(bytes, file);
+    return decodePem(bytes, file);
   } catch (error) {
+    // Taken for a binary signature, such text would be reported as never signed.
     if (/^\0?(?:[\t-~]\0){16}/.test(bytes.toString('latin1', 0, 33))) throw error;
     return undefined;
   }

@@ -9,7 +9,7 @@ import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { shareIfNeeded } from '../../common/fs/broker-files.ts';
 import { syncDirectory } from '../../common/fs/replace-file.ts';
 import { UnfinishedFiles, uninterrupted } from '../../common/fs/unfinished-files.ts';
-import { decodeText, InputFileError } from '../../common/text/decode.ts';
+import { decodePem, decodeText, InputFileError } from '../../common/text/decode.ts';
 import { readBytes } from '../../common/text/read-file.ts';
 import type { CliContext } from '../shared/context.ts';
 import { printable, write } from '../shared/output.ts';
@@ -41,9 +41,13 @@ export async function readFileBytes(context: CliContext, file: string, maxBytes:
   }
 }
 
-/** Accepts any encoding that `decodeText` does. */
 export async function readTextFile(context: CliContext, file: string, maxBytes: number): Promise<string> {
   return decodeText(await readFileBytes(context, file, maxBytes), `\`${file}\``);
+}
+
+/** Like `readTextFile`, for certificates and keys. */
+export async function readPemArgument(context: CliContext, file: string, maxBytes: number): Promise<string> {
+  return decodePem(await readFileBytes(context, file, maxBytes), `\`${file}\``);
 }
 
 /** Reads standard input if `file` is `-` or undefined. */
@@ -58,6 +62,10 @@ export function inputName(file: string | undefined): string {
 
 export async function readTextInput(context: CliContext, file: string, maxBytes: number): Promise<string> {
   return decodeText(await readInput(context, file, maxBytes), inputName(file));
+}
+
+export async function readPemInput(context: CliContext, file: string, maxBytes: number): Promise<string> {
+  return decodePem(await readInput(context, file, maxBytes), inputName(file));
 }
 
 export async function readAtMost(source: ByteSource, maxBytes: number, tooLarge: string): Promise<Buffer> {

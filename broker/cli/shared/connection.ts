@@ -12,11 +12,10 @@ import { LastmileError } from '../../client/transport/errors.ts';
 import type { ConnectOptions } from '../../client/transport/transport.ts';
 import { lastmile } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
-import { readTextSync } from '../../common/text/read-file.ts';
+import { readPemFileSync } from '../../common/text/read-file.ts';
 import { resolvePemSource } from '../../common/text/secret-path.ts';
 import { instanceOption, jsonOption } from './common-options.ts';
 import type { CliContext } from './context.ts';
-import { isDenial, noteDenial } from './denied-request.ts';
 import { printable } from './output.ts';
 import {
   asUsageError,
@@ -99,9 +98,6 @@ export async function withWorkloadClient<T>(
       const finish = withdrawOnCancel(client, (line) => context.stderr.write(`${printable(line)}\n`));
       try {
         return await use(client);
-      } catch (error) {
-        if (isDenial(error)) noteDenial(error, await callerOf(client));
-        throw error;
       } finally {
         await finish();
       }
@@ -119,13 +115,6 @@ export function workloadTargets(context: CliContext, flags: ConnectionFlags): st
 export type CliCallerType = 'workload' | 'operator' | 'operator-as-workload' | 'login';
 
 const callerTypes = new WeakMap<LastmileError, CliCallerType>();
-
-/** A self-signed certificate has no SPIFFE ID, so the broker is asked for the attested one. */
-async function callerOf(client: LastmileClient): Promise<Parameters<typeof noteDenial>[1]> {
-  if (client.svid.spiffeId !== '') return { workload: client.svid.spiffeId };
-  const identity = await client.identity().catch(() => undefined);
-  return { workload: identity?.spiffeId, evidence: identity?.evidence[0]?.kind };
-}
 
 export function callerTypeOf(error: LastmileError): CliCallerType {
   return callerTypes.get(error) ?? 'workload';
@@ -259,7 +248,7 @@ function checkLogin({ file, certificate = '' }: Profile, listener: 'target' | 'c
   const advice = `log in with ${lastmile`login --as ${basename(file, '.json')}`}`;
   let expiry: Date;
   try {
-    expiry = new X509Certificate(readTextSync(certificate)).validToDate;
+    expiry = new X509Certificate(readPemFileSync(certificate)).validToDate;
   } catch (cause) {
     throw new CliError(EXIT.failed, 'you are not logged in', { advice, cause });
   }

@@ -1,6 +1,7 @@
 /** Finds and derives a TPM's endorsement keys (TCG EK Credential Profile). */
 
 import { X509Certificate } from 'node:crypto';
+import { decodePem } from '../../common/text/decode.ts';
 import { readBytes } from '../../common/text/read-file.ts';
 import { isPemText, shownPath } from '../../common/text/secret-path.ts';
 import type { Tools } from './tpm2-tools.ts';
@@ -140,7 +141,9 @@ async function readNv(tools: Tools, indexes: readonly number[]): Promise<Buffer>
 
 async function readCertificateFile(path: string): Promise<{ type: EkType; chain: Buffer[] }> {
   const bytes = isPemText(path) ? Buffer.from(path) : await readBytes(path);
-  const blocks = String(bytes).match(/(?<=-----BEGIN CERTIFICATE-----)[^-]+/g);
+  const isDer = bytes[0] === 0x30 && !bytes.includes('-----BEGIN ');
+  const text = isDer ? '' : decodePem(bytes, shownPath(path));
+  const blocks = text.match(/(?<=-----BEGIN CERTIFICATE-----)[^-]+/g);
   const chain = blocks?.map((block): Buffer => Buffer.from(block, 'base64')) ?? splitCertificates(bytes);
   let cause: unknown;
   try {

@@ -2,6 +2,7 @@
 
 import { text as textOf } from 'node:stream/consumers';
 import { send } from '../../common/http/send.ts';
+import { decodeText } from '../../common/text/decode.ts';
 import { readSecretFile, shownName, shownPath } from '../../common/text/secret-path.ts';
 import { LastmileError, Retryable } from '../transport/errors.ts';
 import type { EvidenceSource, IdentityOptions, ShownEvidence } from '../transport/identity-options.ts';
@@ -80,7 +81,8 @@ function readerOf(
     case 'command': {
       const command = withAudience(source.command, `${source.audience}#${keyThumbprint}`);
       const { env = process.env } = options;
-      return [`the command \`${command[0]}\``, () => runCommand(command, env, signal).then(String)];
+      const read = async () => decodeText(await runCommand(command, env, signal), 'its output');
+      return [`the command \`${command[0]}\``, read];
     }
     case 'callback':
       return ['the callback', () => source.get({ keyThumbprint, signal })];

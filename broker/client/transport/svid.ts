@@ -116,8 +116,7 @@ async function readAll(origin: SvidOrigin): Promise<Contents> {
 /** Normalises to UTF-8 with LF line endings. @throws LastmileError SVID_MISSING or SVID_INVALID */
 export async function readPem(file: string, what: string): Promise<Buffer> {
   try {
-    // Concatenated files can have a byte-order mark before each block.
-    return Buffer.from((await readPemSource(file, MAX_PEM_BYTES)).replaceAll('\ufeff', ''));
+    return Buffer.from(await readPemSource(file, MAX_PEM_BYTES));
   } catch (cause) {
     if (cause instanceof InputFileError) {
       throw unusablePem('pem-malformed', `the ${what} is not a PEM file: ${cause.message}`, cause);

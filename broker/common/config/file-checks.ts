@@ -11,7 +11,7 @@ import { resolvePathStepsSync } from '../fs/path-resolution.ts';
 import type { Owner } from '../fs/replace-file.ts';
 import { InputFileError } from '../text/decode.ts';
 import { pemCertificates, unusedSuffix } from '../text/pem.ts';
-import { isDenied, readTextSync } from '../text/read-file.ts';
+import { isDenied, readPemFileSync } from '../text/read-file.ts';
 import {
   isDocument,
   isMisplacedSecret,
@@ -353,7 +353,7 @@ export function findDevelopmentMarker(path: string): FileFinding {
 export function findDevelopmentRoot(path: string): FileFinding {
   let text: string;
   try {
-    text = readTextSync(path);
+    text = readPemFileSync(path);
   } catch (error) {
     if (error instanceof InputFileError) return error.message;
     throw error;

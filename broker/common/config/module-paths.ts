@@ -6,7 +6,8 @@ import type { ChildUser } from '../../../hsm-adapters/processes/child-side.ts';
 import { findProfile } from '../../../hsm-adapters/profiles/profiles.ts';
 import { suggestProfile } from '../../../hsm-adapters/profiles/suggest.ts';
 import { hasAccess, type TokenLocation, WRITE } from '../../../hsm-adapters/supervisor/token-files.ts';
-import { readTextSync } from '../text/read-file.ts';
+import { decodeLossily } from '../text/decode.ts';
+import { readBytesSync } from '../text/read-file.ts';
 
 type Token = Omit<TokenLocation, 'directory'> & { readonly directory?: string | undefined };
 
@@ -81,7 +82,8 @@ function settingsIn(path: string): string {
 }
 
 export function settingsOf(file: string): readonly string[] {
-  const lines = orUndefined(() => readTextSync(file))?.split('\n') ?? [];
+  // A vendor's comment in another encoding must not hide the settings from the checks.
+  const lines = orUndefined(() => decodeLossily(readBytesSync(file), file))?.split('\n') ?? [];
   return lines.filter((line) => !/^\s*[#;]/.test(line));
 }
 

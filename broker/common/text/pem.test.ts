@@ -23,7 +23,6 @@ const subjects = (text, purpose?) =>
 it.each([
   ['comments between blocks', `# a\n${A}subject=b\n${B}`],
   ['files joined without a newline', A.trim() + B],
-  ['files joined with byte-order marks', `\ufeff${A}\ufeff${B}`],
   ['trailing spaces', (A + B).replaceAll('\n', ' \n')],
   ['the label X509 CERTIFICATE', A + B.replaceAll('CERTIFICATE', 'X509 CERTIFICATE')],
   ['a TRUSTED CERTIFICATE without settings', A + trusted('')],

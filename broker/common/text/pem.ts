@@ -84,13 +84,11 @@ export function pastedDer(text: string, ...labels: readonly string[]): Buffer[] 
   );
 }
 
-/** `cat` leaves a byte-order mark at the start of a line, and joins END and BEGIN if a file has no final newline. */
+/** `cat` joins END and BEGIN if a file has no final newline. */
 function* linesOf(text: string): Generator<readonly [number, string]> {
   for (const [i, line] of text.split(/\r\n?|\n/).entries())
-    for (const part of line.startsWith('-----END ')
-      ? line.split(/(?<=-----)(?=\ufeff?-----BEGIN )/, 2)
-      : [line])
-      yield [i + 1, part.replace(/^\ufeff/, '').trimEnd()];
+    for (const part of line.startsWith('-----END ') ? line.split(/(?<=-----)(?=-----BEGIN )/, 2) : [line])
+      yield [i + 1, part.trimEnd()];
 }
 
 function beginProblem(line: string): string {

@@ -3,7 +3,6 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, describe, expect, test } from 'vitest';
 import { textForms } from '../../../test/fakes/commands/text-forms.ts';
-import { decodeText } from './decode.ts';
 import { readBytes, readBytesSync, readText, readTextSync } from './read-file.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'lastmile-text-'));
@@ -46,10 +45,4 @@ describe.each([
     await expect(bytesOf(path)).rejects.toThrow('is larger than 1048576 bytes');
     await expect(bytesOf('/dev/zero')).rejects.toThrow('is larger than 1048576 bytes');
   });
-});
-
-test('decodeText replaces malformed UTF-8 with U+FFFD by default, and throws in `refuse` mode', () => {
-  const latin1 = Buffer.from('# größe\nkey', 'latin1');
-  expect(decodeText(latin1, 'a.pem')).toMatch(/^# gr\ufffd+e\nkey$/);
-  expect(() => decodeText(latin1, 'a.yaml', 'refuse')).toThrow('a.yaml is not valid UTF-8 text');
 });

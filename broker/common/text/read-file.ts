@@ -2,7 +2,7 @@
 
 import { accessSync, closeSync, constants, fstatSync, openSync, readSync } from 'node:fs';
 import { type FileHandle, open } from 'node:fs/promises';
-import { decodeText, InputFileError } from './decode.ts';
+import { decodePem, decodeText, InputFileError } from './decode.ts';
 
 /** For certificates, keys, tokens, passwords and other small files that have no limit of their own. */
 const MAX_SMALL_FILE_BYTES = 1 << 20;
@@ -76,6 +76,15 @@ export async function readText(path: string, maxBytes?: number): Promise<string>
 
 export function readTextSync(path: string, maxBytes?: number): string {
   return decodeText(readBytesSync(path, maxBytes), path);
+}
+
+/** Reads a file of certificates or keys, and decodes it with `decodePem`. @throws InputFileError, or a system error */
+export async function readPemFile(path: string, maxBytes?: number): Promise<string> {
+  return decodePem(await readBytes(path, maxBytes), path);
+}
+
+export function readPemFileSync(path: string): string {
+  return decodePem(readBytesSync(path), path);
 }
 
 /** True if this user may not read `path`, or may not find out whether it exists. */

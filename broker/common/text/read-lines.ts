@@ -1,23 +1,14 @@
 /** Streams the lines of a text that is too large to read whole. */
 
 import { createReadStream } from 'node:fs';
-import { InputFileError } from './decode.ts';
+import { decodeStream, InputFileError } from './decode.ts';
 
 /**
- * Decodes like `decodeText`, but keeps NUL characters, because a crash can leave them in a log.
- * @throws InputFileError for a line of more than `maxLength` characters, or a system error
+ * Reads a log whose lines the caller verifies. A crash can leave NULs or half a character in it, which must not hide the
+ * other lines. @throws InputFileError for a line of more than `maxLength` characters, or a system error
  */
-export function readLines(path: string, maxLength: number): AsyncGenerator<string> {
-  return splitLines(decodeFile(path), path, maxLength);
-}
-
-async function* decodeFile(path: string): AsyncGenerator<string> {
-  let decoder: InstanceType<typeof TextDecoder> | undefined;
-  for await (const chunk of createReadStream(path) as AsyncIterable<Buffer>) {
-    const mark = chunk.toString('hex', 0, 2);
-    decoder ??= new TextDecoder(mark === 'fffe' ? 'utf-16le' : mark === 'feff' ? 'utf-16be' : 'utf-8');
-    yield decoder.decode(chunk, { stream: true });
-  }
+export async function* readLines(path: string, maxLength: number): AsyncGenerator<string> {
+  yield* splitLines(decodeStream(createReadStream(path), path, { isDamageKept: true }), path, maxLength);
 }
 
 /**
@@ -32,6 +23,7 @@ export async function* splitLines(
   let rest = '';
   let endsInCr = false;
   for await (const text of texts) {
+    if (text === '') continue;
     const lines = text.slice(endsInCr && text.startsWith('\n') ? 1 : 0).split(/\r\n?|\n/);
     endsInCr = text.endsWith('\r');
     lines[0] = rest + lines[0];

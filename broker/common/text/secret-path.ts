@@ -6,8 +6,8 @@
 
 import { existsSync } from 'node:fs';
 import { isAbsolute, resolve } from 'node:path';
-import { decodeText, InputFileError } from './decode.ts';
-import { readText, readTextSync } from './read-file.ts';
+import { decodePem, InputFileError } from './decode.ts';
+import { readPemFile, readPemFileSync, readText, readTextSync } from './read-file.ts';
 
 export const NOT_SHOWN = '<not shown: it may be a secret>';
 /** Follows the name of a setting for which `isMisplacedSecret` or `isDocument` is true. */
@@ -124,13 +124,23 @@ export function readSecretFileSync(path: string): string {
   }
 }
 
-/** Like `readSecretFile`, but `source` may be the PEM text itself. */
+/** Like `readPemFile`, with errors that are safe to show. `source` may be the PEM text itself. */
 export async function readPemSource(source: string, maxBytes?: number): Promise<string> {
-  return isPemText(source) ? readPemSourceSync(source) : await readSecretFile(source, maxBytes);
+  if (isPemText(source)) return readPemSourceSync(source);
+  try {
+    return await readPemFile(source, maxBytes);
+  } catch (error) {
+    throw withoutSecretPath(error, source);
+  }
 }
 
 export function readPemSourceSync(source: string): string {
-  return isPemText(source) ? decodeText(Buffer.from(source), shownPath(source)) : readSecretFileSync(source);
+  if (isPemText(source)) return decodePem(Buffer.from(source), shownPath(source));
+  try {
+    return readPemFileSync(source);
+  } catch (error) {
+    throw withoutSecretPath(error, source);
+  }
 }
 
 export function pemSourceExists(source: string): boolean {

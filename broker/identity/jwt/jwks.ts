@@ -56,7 +56,7 @@ export function readJwks(bytes: Uint8Array, onSkipped?: (key: SkippedKey) => voi
 
 /** Accepts any common text encoding. Returns `{}` for JSON that is not an object. @throws Error */
 export function readJsonDocument(bytes: Uint8Array, name: string, what: string): JsonObject {
-  const text = Buffer.from(decodeText(bytes, name, 'refuse'));
+  const text = Buffer.from(decodeText(bytes, name));
   const document = parseStrictJson(text, { what, maxDepth: 8, integers: false });
   return isJsonObject(document) ? document : {};
 }

@@ -1,3 +1,4 @@
+import { hash } from 'node:crypto';
 import { appendFileSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -47,4 +48,25 @@ it.each([
   ['\0\0\0\0', 1],
 ])('counts no key use for the HSM log line %j, and reports %i unreadable lines', async (line, unreadable) => {
   expect(await read(`${line}\n`)).toEqual([[], unreadable]);
+});
+
+const USE = '2026-03-01T12:00:00Z 7d78ab ce1a sign größe\r\n';
+
+it('counts the lines of UTF-16 without a byte-order mark as unreadable', async () => {
+  const [uses, unreadable] = await read(Buffer.from(USE, 'utf16le'));
+  expect(uses).toEqual([]);
+  expect(unreadable).toBeGreaterThan(0);
+});
+
+it('reads on in UTF-16 from a stored cursor that points into a line break', async () => {
+  const path = join(directory, 'resumed');
+  const bytes = Buffer.from(`\ufeff${USE.repeat(2000)}`, 'utf16le');
+  writeFileSync(path, bytes);
+  const offset = 2 * (1 + USE.length) - 1;
+  const cursor = { offset, tail: hash('sha256', bytes.subarray(0, offset), 'base64url') };
+  await using log = await TokenLog.open(path);
+  const uses = [];
+  const result = await log.read(cursor, '7d78ab', (ckaId) => uses.push(ckaId));
+  expect(result).toMatchObject({ unreadableLines: 0, cursor: { offset: bytes.length } });
+  expect(uses).toHaveLength(1999);
 });

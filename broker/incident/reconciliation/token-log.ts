@@ -2,6 +2,7 @@
 
 import { hash } from 'node:crypto';
 import { constants, type FileHandle, open } from 'node:fs/promises';
+import { type Encoding, encodingOf, MARK_BYTES } from '../../common/text/decode.ts';
 import type { Heartbeat } from './collector-watch.ts';
 
 /** The position at which reading resumes. It is identified by content, so it survives rotation by rename or by copy. */
@@ -41,6 +42,13 @@ const CKA_ID = /^(?:[0-9a-f]+|[0-9a-f]{2}(?::[0-9a-f]{2})+|-)$/;
 const KEY_TYPE = /\skey-type=(asymmetric|hmac|aes)(?!\S)/;
 const NOTE = /^# (heartbeat|gap) (.*?)(?: reason=(.*))?$/;
 const MAX_SILENCE_SECONDS = 3600;
+
+/** Returns the number of bytes up to the end of the last line break. */
+function completeLinesLength(chunk: Buffer, encoding: Encoding): number {
+  if (encoding === 'utf-8') return Math.max(chunk.lastIndexOf('\n'), chunk.lastIndexOf('\r')) + 1;
+  const units = new TextDecoder(encoding, { ignoreBOM: true }).decode(chunk);
+  return 2 * (Math.max(units.lastIndexOf('\n'), units.lastIndexOf('\r')) + 1);
+}
 
 const normalised = (field: string): string => field.toLowerCase().replace(/^0x/, '');
 
@@ -147,17 +155,16 @@ export class TokenLog implements AsyncDisposable {
   }
 
   async #lines(from: number, onLine: OnLine): Promise<LinesRead> {
-    let offset = from;
+    const encoding = encodingOf(await this.#bytes(0, MARK_BYTES));
+    // A stored cursor may point into the code unit of a line break.
+    let offset = encoding === 'utf-8' ? from : Math.min(this.#size, from + (from % 2));
     let unreadableLines = 0;
     for (;;) {
       const chunk = await this.#bytes(offset, Math.min(this.#size, offset + CHUNK_BYTES));
-      const lastBreak = Math.max(chunk.lastIndexOf('\n'), chunk.lastIndexOf('\r'));
-      const end = lastBreak + 1 || (chunk.length === CHUNK_BYTES ? CHUNK_BYTES : 0);
+      const end = completeLinesLength(chunk, encoding) || (chunk.length === CHUNK_BYTES ? CHUNK_BYTES : 0);
       if (end === 0) break;
-      // The fields are ASCII, so dropping byte-order marks and single NULs also decodes UTF-16 from any offset.
-      const text = chunk
-        .toString('latin1', 0, end)
-        .replaceAll(/\xef\xbb\xbf|\xff\xfe|\xfe\xff|(?<!\0)\0(?!\0)/g, '');
+      // Not strict: a damaged line counts as unreadable, and must not hide the uses after it.
+      const text = new TextDecoder(encoding).decode(chunk.subarray(0, end));
       for (const line of text.split(/[\r\n]/)) if (!onLine(line)) unreadableLines += 1;
       offset += end;
     }

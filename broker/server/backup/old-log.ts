@@ -69,7 +69,7 @@ const MAX_LINE_LENGTH = 16 << 20;
 async function* entriesInLines(file: string, origin: string, after: Uint8Array): AsyncGenerator<OldEntry> {
   const refused = (what: string): CliError =>
     new CliError(EXIT.usage, `${file} ${what}`, {
-      advice: `pass the JSON lines that a sink received from ${origin}, oldest first, or omit --entries`,
+      advice: `pass the JSON lines that a sink received from ${origin}, oldest first and in UTF-8, or omit --entries`,
     });
   const end = parseEntry(after).leaf;
   const skipped: [number, number][] = [];

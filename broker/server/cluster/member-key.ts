@@ -3,7 +3,7 @@
 import { createPrivateKey, generateKeyPairSync, type KeyObject } from 'node:crypto';
 import { shareWithBroker } from '../../common/fs/broker-files.ts';
 import { createFile } from '../../common/fs/replace-file.ts';
-import { readText } from '../../common/text/read-file.ts';
+import { readPemFile } from '../../common/text/read-file.ts';
 import { StateError } from '../../state/sqlite/database.ts';
 
 /** Generates the key unless the file exists, and returns its `public_key`. @throws StateError */
@@ -18,7 +18,7 @@ export async function ensureMemberKey(file: string): Promise<string> {
 
 export async function readMemberKey(file: string): Promise<KeyObject> {
   try {
-    const key = createPrivateKey(await readText(file));
+    const key = createPrivateKey(await readPemFile(file));
     if (key.asymmetricKeyType !== 'ed25519')
       throw new Error(`its key is of the type ${key.asymmetricKeyType}`);
     return key;

@@ -4,7 +4,7 @@ import { X509Certificate } from 'node:crypto';
 import { join } from 'node:path';
 import { formatAddress } from '../../common/config/values.ts';
 import type { Log } from '../../common/telemetry/log.ts';
-import { readText } from '../../common/text/read-file.ts';
+import { readPemFile } from '../../common/text/read-file.ts';
 import { parseCertificate } from '../../identity/x509/certificate.ts';
 import { type LastmileConfig, loadConfig } from '../config/config.ts';
 import type { ConnectionSettings } from '../instance/client-profile.ts';
@@ -65,7 +65,7 @@ async function connectionSettingsOf(
 ): Promise<ConnectionSettings> {
   const { trustBundle, broker } = config;
   // Clients read only PEM. If the broker has no PEM bundle, they keep trusting the CA that issued their SVIDs.
-  const isPem = trustBundle !== undefined && !(await readText(trustBundle)).trimStart().startsWith('{');
+  const isPem = trustBundle !== undefined && !(await readPemFile(trustBundle)).trimStart().startsWith('{');
   return {
     target: workloads,
     control,
@@ -78,7 +78,7 @@ async function connectionSettingsOf(
 async function brokerIdOf({ broker, workloadApi, trustDomain }: LastmileConfig): Promise<string> {
   if (broker.certificate === undefined)
     return workloadApi?.spiffeId ?? `spiffe://${trustDomain}/lastmile/broker`;
-  const { raw } = new X509Certificate(await readText(broker.certificate));
+  const { raw } = new X509Certificate(await readPemFile(broker.certificate));
   return (
     parseCertificate(raw).alternativeNames.flatMap((name) => name.uniformResourceIdentifier ?? [])[0] ?? ''
   );

@@ -6,9 +6,9 @@ import { join } from 'node:path';
 import { commandName, lastmile } from '../../common/command-hint.ts';
 import { isFileMissing, replaceFile } from '../../common/fs/replace-file.ts';
 import type { Log } from '../../common/telemetry/log.ts';
-import { InputFileError } from '../../common/text/decode.ts';
+import { decodePem, InputFileError } from '../../common/text/decode.ts';
 import { pemBlocks } from '../../common/text/pem.ts';
-import { readBytes, readText } from '../../common/text/read-file.ts';
+import { readBytes, readPemFile } from '../../common/text/read-file.ts';
 import { DEVELOPMENT_CA_NAME } from '../../identity/x509/bootstrap-root.ts';
 import type { PemPair } from '../ca/pki.ts';
 import { InitError } from '../instance/init-error.ts';
@@ -53,9 +53,9 @@ async function renewIfDue(
   issuer: () => Promise<Authority | string>,
   now: number,
 ): Promise<Outcome> {
-  const content = await readBytes(file).catch(readErrorMessage);
-  if (typeof content === 'string') return { why: content };
-  const certificates = certificatesIn(content);
+  const read = await readCertificateFile(file).catch(readErrorMessage);
+  if (typeof read === 'string') return { why: read };
+  const certificates = certificatesIn(read.text);
   if (typeof certificates === 'string') return { why: certificates };
   const [certificate, ...others] = certificates;
   if (certificate.validToDate.getTime() - now > RENEWAL_WINDOW_MS) return 'not due';
@@ -67,8 +67,8 @@ async function renewIfDue(
 
   const { reissueCertificate } = await import('../ca/pki.ts');
   const pem = await reissueCertificate(authority, certificate.toString(), now);
-  const text = content.toString('utf8').replace(PEM_CERTIFICATE, () => pem.trimEnd());
-  if (await replaceFile(file, text, { expected: content })) return 'renewed';
+  const text = read.text.replace(PEM_CERTIFICATE, () => pem.trimEnd());
+  if (await replaceFile(file, text, { expected: read.bytes })) return 'renewed';
   return { why: 'another process changed it during the renewal' };
 }
 
@@ -84,7 +84,7 @@ interface Authority extends PemPair {
 }
 
 /** The block that a renewal replaces in place. Its BEGIN starts a line, as `pemBlocks` requires. */
-const PEM_CERTIFICATE = /(?<=^\ufeff?)-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/m;
+const PEM_CERTIFICATE = /^-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/m;
 
 /** An entry is undefined if its block cannot be parsed. */
 function parseCertificates(text: string): (X509Certificate | undefined)[] {
@@ -124,9 +124,14 @@ function renewalRejection(certificate: X509Certificate, authority: Authority): s
   return certificate.ca ? 'it is the certificate of a CA' : undefined;
 }
 
+async function readCertificateFile(file: string): Promise<{ bytes: Buffer; text: string }> {
+  const bytes = await readBytes(file);
+  return { bytes, text: decodePem(bytes, file) };
+}
+
 /** Returns the file's certificates, or a description of the problem if there are none or one is malformed. */
-function certificatesIn(bytes: Buffer): readonly [X509Certificate, ...X509Certificate[]] | string {
-  const parsed = parseCertificates(bytes.toString('utf8'));
+function certificatesIn(text: string): readonly [X509Certificate, ...X509Certificate[]] | string {
+  const parsed = parseCertificates(text);
   const readable = parsed.filter((certificate) => certificate !== undefined);
   if (readable.length < parsed.length) return 'it holds a certificate that cannot be read';
   const [first, ...others] = readable;
@@ -167,7 +172,7 @@ async function certificateNames(directory: string): Promise<readonly string[]> {
 
 async function readIfPresent(file: string): Promise<string | undefined> {
   try {
-    return await readText(file);
+    return await readPemFile(file);
   } catch (error) {
     if (isFileMissing(error)) return undefined;
     throw error;

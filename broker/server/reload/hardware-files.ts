@@ -4,7 +4,7 @@ import { X509Certificate } from 'node:crypto';
 import { configuredPathProblem, type FileCheckSettings } from '../../common/config/file-checks.ts';
 import type { ConfiguredPathKind } from '../../common/config/paths.ts';
 import { readContent } from '../../common/fs/file-content.ts';
-import { decodeText } from '../../common/text/decode.ts';
+import { decodePem } from '../../common/text/decode.ts';
 import { pemBlocks, pemCertificates, unusedSuffix } from '../../common/text/pem.ts';
 import { messageOf } from '../../common/unknown.ts';
 import { invalidCollateralField } from '../../identity/hardware/collateral-fields.ts';
@@ -48,7 +48,7 @@ export async function readSourceFile(
   path: string,
   checks: FileCheckSettings,
 ): Promise<string> {
-  return decodeText(await readSourceBytes(kind, path, checks), path);
+  return decodePem(await readSourceBytes(kind, path, checks), path);
 }
 
 async function readSourceBytes(
@@ -114,7 +114,7 @@ export function checkCollateral(text: string, path: string): string {
 /** Returns the file's CRL as base64 DER. The verifier checks its signature and dates. */
 export function parseCrlFile(bytes: Uint8Array, path: string): string {
   try {
-    const [block, ...more] = bytes[0] === 0x30 ? [] : pemBlocks(decodeText(bytes, path), ['X509 CRL']);
+    const [block, ...more] = bytes[0] === 0x30 ? [] : pemBlocks(decodePem(bytes, path), ['X509 CRL']);
     const der =
       block && 'body' in block && more.length === 0 ? Buffer.from(block.body!, 'base64') : Buffer.from(bytes);
     parseCrl(der);

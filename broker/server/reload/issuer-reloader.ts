@@ -10,7 +10,7 @@ import { readContent } from '../../common/fs/file-content.ts';
 import { WatchedFiles } from '../../common/fs/watched-files.ts';
 import type { Log } from '../../common/telemetry/log.ts';
 import { logAlarm } from '../../common/telemetry/log-alarm.ts';
-import { decodeText } from '../../common/text/decode.ts';
+import { decodePem, decodeText } from '../../common/text/decode.ts';
 import type { Fetch } from '../../identity/bundles/fetcher/protocol.ts';
 import { UNTRUSTED_ROOT } from '../../identity/bundles/fetcher/protocol.ts';
 import type { HardwareSource } from '../../identity/hardware/source.ts';
@@ -209,7 +209,7 @@ export class IssuerReloader implements ReloadableComponent {
   async #load(source: JwksSource): Promise<Buffer> {
     const { file = '', url, caFile, tokenFile, discoveryOf, egress } = source;
     if (url === undefined) return await this.#read('jwks', file);
-    const ca = caFile && decodeText(await this.#read('roots', caFile), caFile);
+    const ca = caFile && decodePem(await this.#read('roots', caFile), caFile);
     const token = tokenFile && decodeText(await this.#read('password', tokenFile), tokenFile).trim();
     if (token !== undefined && !/^[!-~]+$/.test(token))
       throw new Error(`${tokenFile} must contain one bearer token and nothing else`);

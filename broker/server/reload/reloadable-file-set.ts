@@ -4,7 +4,7 @@ import type { Alarm } from '../../common/alarms/alarm.ts';
 import { configuredPathProblem, type FileCheckSettings } from '../../common/config/file-checks.ts';
 import type { ConfiguredPath } from '../../common/config/paths.ts';
 import { type FileContent, readContent } from '../../common/fs/file-content.ts';
-import { decodeText, InputFileError } from '../../common/text/decode.ts';
+import { decodePem, InputFileError } from '../../common/text/decode.ts';
 import { type PemPurpose, pemCertificates } from '../../common/text/pem.ts';
 import { skippedAlarm } from './trust-alarms.ts';
 
@@ -114,7 +114,7 @@ export class ReloadableFileSet<T> {
       return bytes ?? Buffer.alloc(0);
     });
     try {
-      const texts = contents.map((bytes, i) => decodeText(bytes, places[i]!.path));
+      const texts = contents.map((bytes, i) => decodePem(bytes, places[i]!.path));
       const [{ key, path }, second] = places;
       const alarms = pemCertificates(texts.slice(0, 1), purpose)
         // A certificate and its key may share a file.

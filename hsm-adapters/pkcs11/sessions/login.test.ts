@@ -84,9 +84,13 @@ describe('PIN', () => {
     ['\ufeff\r\n', 'empty'],
     [Buffer.from('1234\r\n', 'utf16le'), 'without a byte-order mark'],
     [Buffer.from('fffe3100ff', 'hex'), 'not valid UTF-16'],
+    [Buffer.from('größe\n', 'latin1'), 'not valid UTF-8'],
+    [Buffer.from('\ufeff12\ud80034', 'utf16le'), 'not valid UTF-16'],
+    ['12\u000034', 'NUL'],
     ['7'.repeat(1025), 'more than 1024 bytes'],
   ])('rejects the empty, wrongly encoded or oversized PIN file %j', (content, message) => {
     expect(() => read(content)).toThrow(message);
+    expect(() => read(content)).toThrow(PinError);
   });
 
   it('reports why a PIN file cannot be opened or read', () => {

@@ -1,6 +1,7 @@
 /** Reads the PIN and calls C_Login, with no PIN retries. */
 
 import fs from 'node:fs';
+import { decodeKeepingLineEnds, InputFileError } from '../../../broker/common/text/decode.ts';
 import type { PinInput } from '../../protocol/worker-frames.ts';
 import { ckr, ckrName } from '../cryptoki/ckr.ts';
 import { ckrText } from '../cryptoki/ckr-text.ts';
@@ -15,7 +16,7 @@ export class PinError extends Error {
 }
 
 /**
- * A single-use PIN, read before the worker drops privileges and zeroed when C_Login returns. The string for pkcs11js
+ * A single-use PIN, read before the worker drops privileges and zeroed when C_Login returns. Its strings
  * and the module's copy cannot be zeroed, but no other process has the PIN and core dumps are disabled.
  */
 export class Pin {
@@ -43,6 +44,7 @@ export class Pin {
       return new Pin(pin);
     } catch (error) {
       if (error instanceof PinError) throw error;
+      if (error instanceof InputFileError) throw new PinError(error.message);
       throw new PinError(`the PIN cannot be read: ${errorCode(error)}`, { cause: error });
     } finally {
       buffer.fill(0);
@@ -77,29 +79,14 @@ export class Pin {
 }
 
 /**
- * Returns a copy of the PIN in UTF-8, keeping spaces and all inner bytes. `decodeText` is unsuitable: it would change a
- * CR inside a PIN, and keep UTF-8 input in a string that cannot be zeroed. To store a PIN that ends in LF, append a CR.
+ * Returns the PIN in UTF-8, keeping spaces and inner line breaks. To store a PIN that ends in LF, append a CR. Invalid
+ * text is refused here, so that it does not use up one of the token's PIN retries.
  */
 function decodePin(content: Buffer): Buffer {
-  const mark = content.length < 2 ? 0 : content.readUInt16BE();
-  const isUtf16 = mark === 0xfffe || mark === 0xfeff;
-  if (isUtf16 && content.length % 2 !== 0)
-    throw new PinError('the PIN is not valid UTF-16: save it as UTF-8');
-  if (mark === 0xfeff) content.swap16();
-  const bytes = isUtf16 ? Buffer.from(content.toString('utf16le')) : content;
-  try {
-    const start = bytes[0] === 0xef && bytes[1] === 0xbb && bytes[2] === 0xbf ? 3 : 0;
-    const lineEnds = bytes.at(-1) === 0x0a ? [0x0a, 0x0d] : [0x0d];
-    const end = bytes.findLastIndex((byte) => !lineEnds.includes(byte)) + 1;
-    if (end <= start) throw new PinError('the PIN is empty');
-    const pin = bytes.subarray(start, end);
-    // Reject it here, so that it does not use up one of the token's PIN retries.
-    if (pin.length >= 4 && [0, 1].some((half) => pin.every((byte, i) => i % 2 !== half || byte === 0)))
-      throw new PinError('the PIN is UTF-32, or UTF-16 without a byte-order mark: save it as UTF-8');
-    return Buffer.from(new Uint8Array(pin).buffer);
-  } finally {
-    bytes.fill(0);
-  }
+  const text = decodeKeepingLineEnds(content, 'the PIN');
+  const pin = text.replace(text.endsWith('\n') ? /[\r\n]+$/ : /\r+$/, '');
+  if (pin === '') throw new PinError('the PIN is empty');
+  return Buffer.from(new TextEncoder().encode(pin).buffer);
 }
 
 /** Such a PIN may be right, so it is not refused. */

@@ -52,10 +52,10 @@ export const ALWAYS: BrokerCode = {
   ],
   packages: [
     // The command line, files and messages.
-    ...['commander', 'long', 'protobufjs', 'yaml', 'zod'],
+    ...['@exodus/bytes', 'commander', 'long', 'protobufjs', 'yaml', 'zod'],
     ...under('@protobufjs/', 'aspromise base64 codegen eventemitter fetch float path pool utf8'),
     // Conditions and rate limits.
-    ...['@marcbachmann/cel-js', 'rate-limiter-flexible', 're2js'],
+    ...['@marcbachmann/cel-js', 'lru-cache', 'rate-limiter-flexible', 're2js'],
     // Certificates, votes and sealed results.
     ...under('@peculiar/', 'asn1-schema asn1-x509 utils'),
     ...['asn1js', 'jose', 'pvtsutils', 'pvutils', 'tslib'],

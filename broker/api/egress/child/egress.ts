@@ -6,7 +6,7 @@ import {
   readChildArguments,
 } from '../../../../hsm-adapters/processes/child-side.ts';
 import { InputFileError } from '../../../common/text/decode.ts';
-import { readTextSync } from '../../../common/text/read-file.ts';
+import { readPemFileSync, readTextSync } from '../../../common/text/read-file.ts';
 import { type Notification, parseNotification } from '../notification.ts';
 import { type Destination, EgressFrame, type EgressProcessConfiguration } from '../protocol.ts';
 import { chatMessage, readChatUrl } from './chat.ts';
@@ -98,7 +98,7 @@ function readCredentials(destination: Exclude<Destination, { kind: 'hook' }>): C
     return {
       url: kind === 'chat' ? readChatUrl(text, destination.allowsLoopbackHttp) : destination.url,
       secrets: kind === 'chat' ? [] : readSecrets(text),
-      ca: caFile === undefined ? undefined : readTextSync(caFile),
+      ca: caFile === undefined ? undefined : readPemFileSync(caFile),
     };
   } catch (cause) {
     const { code, message, path = secretFile } = cause as NodeJS.ErrnoException;

@@ -1,7 +1,7 @@
 /** Relays `add-checkpoint` requests (c2sp.org/tlog-witness) to witnesses and returns their responses unparsed. */
 
 import { request } from '../../../common/http/http-client.ts';
-import { readTextSync } from '../../../common/text/read-file.ts';
+import { readPemFileSync } from '../../../common/text/read-file.ts';
 import type { EgressProcessConfiguration } from '../protocol.ts';
 import { reasonOf } from './outbound/delivery-error.ts';
 import { checkRoots } from './outbound/roots.ts';
@@ -17,7 +17,7 @@ export function openWitnesses(
 ): EgressService {
   if (witnesses === undefined) return { methods: {} };
   const { urls, caFile, timeoutMs } = witnesses;
-  const ca = caFile === undefined ? undefined : readTextSync(caFile);
+  const ca = caFile === undefined ? undefined : readPemFileSync(caFile);
   if (isDryRun && ca !== undefined) checkRoots(ca, "the witnesses'");
   const addCheckpoint = async ({ url }: { readonly url: string }, body: Buffer) => {
     if (!urls.includes(url)) throw new Error('the egress process does not know this witness');

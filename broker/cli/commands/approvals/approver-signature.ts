@@ -6,7 +6,7 @@ import { resolve } from 'node:path';
 import { JWS_TYPE, SSHSIG_NAMESPACE } from '../../../approvals/request/approval-request.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { parseSecretJson } from '../../../common/text/secret-path.ts';
-import { readTextFile } from '../../input/files.ts';
+import { readPemArgument } from '../../input/files.ts';
 import type { CliContext } from '../../shared/context.ts';
 import type { FlagsOf } from '../../shared/options.ts';
 import { printableLines } from '../../shared/output.ts';
@@ -33,7 +33,7 @@ export async function approverSignature(
   if (ways.length !== 1) throw new CliError(EXIT.usage, 'give one of --ssh-key, --jws-key and --signature');
   if (sshKey !== undefined) return { sshsig: await sshSign(context, sshKey, document) };
   if (jwsKey !== undefined) return { jws: jwsSign(await privateKey(context, jwsKey), document) };
-  const made = (await readTextFile(context, signature!, MAX_SIGNATURE_BYTES)).trim();
+  const made = (await readPemArgument(context, signature!, MAX_SIGNATURE_BYTES)).trim();
   if (made.startsWith('-----BEGIN SSH SIGNATURE-----')) return { sshsig: `${made}\n` };
   if (/^[A-Za-z0-9_-]+\.[A-Za-z0-9_-]*\.[A-Za-z0-9_-]+$/.test(made)) return { jws: made };
   throw new CliError(EXIT.usage, `\`${signature}\` is neither an SSH signature nor a compact JWS`);
@@ -79,7 +79,7 @@ function sshSign(context: CliContext, key: string, document: string): Promise<st
 }
 
 async function privateKey(context: CliContext, file: string): Promise<KeyObject> {
-  const text = await readTextFile(context, file, MAX_KEY_BYTES);
+  const text = await readPemArgument(context, file, MAX_KEY_BYTES);
   try {
     return text.trimStart().startsWith('{')
       ? createPrivateKey({ key: parseSecretJson(text), format: 'jwk' })

@@ -13,8 +13,7 @@ import { jsonOption } from '../../shared/common-options.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { lazy } from '../../shared/lazy.ts';
 import { fields, json, printable, write } from '../../shared/output.ts';
-import { type CaFlags, caFiles, openCa, withCaOptions } from './authority/own-ca.ts';
-import { readPassphrase } from './authority/passphrase.ts';
+import { type CaFlags, caFiles, openCa, replacePassphrase, withCaOptions } from './authority/own-ca.ts';
 import { addDismiss } from './dismiss.ts';
 import { AUTO_RENEW_OPTIONS, RENEW_OPTIONS, REPLACE_OPTIONS } from './options.ts';
 import { renewalJson, renewalText, requireRenewed } from './renewal-report.ts';
@@ -171,12 +170,8 @@ export function addCa(program: Command, context: CliContext): void {
     .action(async (flags: CaFlags & { newPassphraseFile?: string; json?: boolean }) => {
       if (flags.newPassphraseFile === undefined && context.stdin.isTTY !== true)
         throw new CliError(EXIT.usage, 'standard input is not a terminal: give --new-passphrase-file');
-      const ca = await openCa(context, flags);
-      await ca.changePassphrase(await readPassphrase(context, flags.newPassphraseFile, true));
+      await replacePassphrase(context, flags, flags.newPassphraseFile);
       const changed = caFiles(context, flags).keyFile;
-      context.warn?.(
-        'copies of the CA still open with the old passphrase: if one may have leaked, use `ca replace`',
-      );
       await write(context.stdout, flags.json ? json({ changed }) : fields([['changed', changed]]));
     });
 }

@@ -4,7 +4,7 @@ import { X509Certificate } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import { LastmileError } from '../../../client/transport/errors.ts';
 import { pemCertificates } from '../../../common/text/pem.ts';
-import { readTextSync } from '../../../common/text/read-file.ts';
+import { readPemFileSync } from '../../../common/text/read-file.ts';
 import { type Lifetime, validityStage } from '../../../identity/x509/lifetime.ts';
 import type { LastmileConfig } from '../../../server/config/config.ts';
 import { type ConnectionFlags, withControlClient } from '../../shared/connection.ts';
@@ -30,7 +30,7 @@ export function isDue(config: LastmileConfig, holder: Holder): boolean {
 }
 
 export function bootstrapRoots({ trustBundle }: LastmileConfig): X509Certificate[] {
-  const { blocks } = pemCertificates(trustBundle === undefined ? [] : [readTextSync(trustBundle)]);
+  const { blocks } = pemCertificates(trustBundle === undefined ? [] : [readPemFileSync(trustBundle)]);
   return blocks.map((block) => new X509Certificate(block)).filter(isBootstrapRoot);
 }
 

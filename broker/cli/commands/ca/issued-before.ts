@@ -2,7 +2,7 @@
 
 import { createPrivateKey } from 'node:crypto';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
-import { readTextSync } from '../../../common/text/read-file.ts';
+import { readPemFileSync } from '../../../common/text/read-file.ts';
 import { certifies } from '../workload/client-files.ts';
 import { readCertificate, spiffeIdIn } from './authority/identity-files.ts';
 import { parsed } from './authority/own-ca.ts';
@@ -26,7 +26,7 @@ export function requireIssued(file: string, { spiffeId, dnsNames, csr, keyFile }
   if (csr !== undefined && !certifies(file, csr)) throw conflict("it does not certify the CSR's key");
   if (keyFile === undefined) return;
   const key = parsed(`cannot read a private key from ${keyFile}`, () =>
-    createPrivateKey(readTextSync(keyFile)),
+    createPrivateKey(readPemFileSync(keyFile)),
   );
   if (!certificate.checkPrivateKey(key)) throw conflict(`it does not certify ${keyFile}`);
 }

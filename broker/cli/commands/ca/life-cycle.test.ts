@@ -32,7 +32,7 @@ const cwd = mkdtempSync(join(tmpdir(), 'ca-life-'));
 afterAll(() => rmSync(cwd, { recursive: true }));
 const at = (name: string) => resolve(cwd, 'etc', name);
 const read = (name: string) => readFileSync(at(name), 'utf8');
-const put = (name: string, text: string) => writeFileSync(at(name), text);
+const put = (name: string, text: string | Buffer) => writeFileSync(at(name), text);
 const certificate = (name: string) => new X509Certificate(read(`${name}.pem`));
 const roots = (file = 'bundle.pem') => pemCertificates([read(file)]).blocks;
 const isTrusted = (one: X509Certificate, file?: string) => roots(file).some((root) => isIssuedBy(one, root));
@@ -379,6 +379,25 @@ describe('ca replace', () => {
     await ca('replace next --yes');
     await expect(ca('replace old --yes')).rejects.toThrow('an earlier CA');
   });
+});
+
+it('only `ca passphrase` opens a CA whose passphrase lost its invalid bytes, and no new one may have any', async () => {
+  const key = createPrivateKey(old.keyPem).export({
+    type: 'pkcs8',
+    format: 'pem',
+    cipher: 'aes-256-cbc',
+    passphrase: 'a gr\ufffdner passphrase',
+  });
+  put('../old/ca.key', key + old.certificatePem);
+  put('../passphrase', Buffer.from('a grüner passphrase\r\n', 'latin1'));
+  put('../second', 'a grüner passphrase');
+  await expect(ca('renew')).rejects.toMatchObject({
+    message: expect.stringContaining('is not valid UTF-8 text'),
+    advice: expect.stringContaining('ca passphrase'),
+  });
+  await expect(ca('passphrase --new-passphrase-file passphrase')).rejects.toThrow('is not valid UTF-8 text');
+  expect(await ca('passphrase --new-passphrase-file second')).toContain('also open with other passphrases');
+  expect(await ca('renew --ca-passphrase-file second')).not.toContain('skipped');
 });
 
 it('`ca passphrase` keeps the CA, and ends the old passphrase', async () => {

@@ -7,6 +7,7 @@ import type { ControlClient } from '../../../client/control-client.ts';
 import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { replaceFile } from '../../../common/fs/replace-file.ts';
+import { decodeForEditing } from '../../../common/text/decode.ts';
 import { asAuthor } from '../../broker-files/policy-edit.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { abridged, authorityOf, type Survey, unmovedLines } from './remote-holders.ts';
@@ -19,7 +20,7 @@ export async function moveRenewals(
   client?: ControlClient,
 ): Promise<void> {
   const before = await readFile(file);
-  let text = before.toString();
+  let text = decodeForEditing(before, file);
   text = setYamlValue(text, ['renewal', 'move_from'], authorityOf(from));
   text = setYamlValue(text, ['renewal', 'move_to'], authorityOf(to));
   const diff = await client?.admin('DiffConfiguration', { file, content: Buffer.from(text) });

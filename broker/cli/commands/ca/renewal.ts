@@ -12,7 +12,7 @@ import { messageOf } from '../../../common/unknown.ts';
 import type { LastmileConfig } from '../../../server/config/config.ts';
 import type { Deployment } from '../../broker-files/deployment.ts';
 import { applyCommand } from '../../broker-files/overlay.ts';
-import { readInput, readTextInput, writeOutput } from '../../input/files.ts';
+import { readInput, readPemInput, writeOutput } from '../../input/files.ts';
 import { type ConnectionFlags, withControlClient } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { table, write } from '../../shared/output.ts';
@@ -48,7 +48,7 @@ const MAX_BYTES = 64 << 20;
 const CANNOT_ASK = ['BROKER_UNREACHABLE', 'BROKER_UNTRUSTED', 'SVID_EXPIRED', 'SVID_NOT_YET_VALID'];
 
 export async function readCertificates(context: CliContext, file: string): Promise<X509Certificate[]> {
-  const text = isInProfile(file) ? readStoredPem(file) : await readTextInput(context, file, MAX_BYTES);
+  const text = isInProfile(file) ? readStoredPem(file) : await readPemInput(context, file, MAX_BYTES);
   return parseCertificates(text, file);
 }
 
@@ -67,7 +67,7 @@ export async function signExported(
   file: string,
   flags: CaFlags & { readonly days?: number; readonly allowExpired?: boolean },
 ): Promise<string> {
-  const text = await readTextInput(context, file, MAX_BYTES);
+  const text = await readPemInput(context, file, MAX_BYTES);
   const due = parseCertificates(text, file);
   const [, serial, dnsName] = /^Add DNS name to (\w+): (\S+)/m.exec(text) ?? [];
   const addedName = (old: X509Certificate) => (old.serialNumber === serial ? dnsName : undefined);

@@ -7,7 +7,7 @@ import { warningsOf } from '../../../common/alarms/alarm.ts';
 import { missingFilesOf } from '../../../common/config/file-checks.ts';
 import type { ConfiguredPath } from '../../../common/config/paths.ts';
 import { pemCertificates, unusedSuffix } from '../../../common/text/pem.ts';
-import { readBytes, readText } from '../../../common/text/read-file.ts';
+import { readBytes, readPemFile, readText } from '../../../common/text/read-file.ts';
 import { messageOf } from '../../../common/unknown.ts';
 import { MAX_JWKS_BYTES, readJwks, type SkippedKey } from '../../../identity/jwt/jwks.ts';
 import { readServerCertificate } from '../../../identity/x509/server-certificate.ts';
@@ -95,7 +95,7 @@ async function checkFile(
       return keys.length === 0 ? [`${path} has no usable key`, ...warnings] : warnings;
     }
     case 'roots': {
-      const { blocks, isCutOff, unused } = pemCertificates([await readText(path)], 'serverAuth');
+      const { blocks, isCutOff, unused } = pemCertificates([await readPemFile(path)], 'serverAuth');
       if (isCutOff) throw new Error(`${path} ends in the middle of a certificate`);
       if (blocks.length === 0) throw new Error(`${path} has no PEM certificate${unusedSuffix(unused)}`);
       for (const [index, block] of blocks.entries())
@@ -104,7 +104,7 @@ async function checkFile(
     }
     case 'public-keys':
     case 'sigstore-root':
-      parseStatementTrust(kind, await readText(path), path);
+      parseStatementTrust(kind, await readPemFile(path), path);
       return [];
     case 'ek-list':
       return parseEkList(await readText(path), path).length === 0 ? [`${path} lists no EK`] : [];
@@ -114,11 +114,12 @@ async function checkFile(
       return [];
     case 'certificate': {
       const itsKey = config.places.find((place) => place.key === key.replace(/certificate$/, 'key'));
-      if (itsKey !== undefined) readServerCertificate(await readText(path), await readText(itsKey.path));
+      if (itsKey !== undefined)
+        readServerCertificate(await readPemFile(path), await readPemFile(itsKey.path));
       return [];
     }
     case 'private-key': {
-      const pem = await readText(path);
+      const pem = await readPemFile(path);
       parsed(`${path} has no unencrypted PEM private key`, () => createPrivateKey(pem));
       return [];
     }

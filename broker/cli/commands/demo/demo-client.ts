@@ -11,6 +11,7 @@ import { connect, LastmileError } from '../../../client/client.ts';
 import { connectControl } from '../../../client/control-client.ts';
 import type { ConnectOptions } from '../../../client/transport/transport.ts';
 import { standardOutput } from '../../../common/fs/standard-streams.ts';
+import { readTextSync } from '../../../common/text/read-file.ts';
 import { parseSecretJson, resolvePemSource } from '../../../common/text/secret-path.ts';
 
 const directory = process.argv[2] ?? '';
@@ -23,7 +24,7 @@ function show(ok: boolean, text: string): void {
 }
 
 function profile(name: string): { target: string; control: string; options: Omit<ConnectOptions, 'target'> } {
-  const parsed = parseSecretJson(readFileSync(join(directory, 'client', `${name}.json`), 'utf8')) as Record<
+  const parsed = parseSecretJson(readTextSync(join(directory, 'client', `${name}.json`))) as Record<
     string,
     string
   >;
@@ -46,7 +47,7 @@ function keepVerifierKey(vkey: string, verifierKey: string): void {
     writeFileSync(vkey, `${verifierKey}\n`, { flag: 'wx' });
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code !== 'EEXIST') throw error;
-    const isSame = readFileSync(vkey, 'utf8').trim() === verifierKey;
+    const isSame = readTextSync(vkey).trim() === verifierKey;
     const otherwise = 'with a different key (if you expected this, remove the file)';
     show(isSame, `the log is signed ${isSame ? 'with the key in' : otherwise}: ${vkey}`);
   }

@@ -4,6 +4,7 @@ import { createServer } from 'node:net';
 import { parseYamlSource } from '../../../../policy/source/source.ts';
 import { formatAddress } from '../../../common/config/values.ts';
 import { replaceFile } from '../../../common/fs/replace-file.ts';
+import { decodeForEditing } from '../../../common/text/decode.ts';
 import { readBytes } from '../../../common/text/read-file.ts';
 import { loadConfig } from '../../../server/config/config.ts';
 import {
@@ -21,7 +22,7 @@ interface Move {
 }
 
 /**
- * Saves the ports in lastmile.yaml, because clients store the address. Also replaces port 0 from older versions.
+ * Saves the ports in lastmile.yaml, because clients store the address. Also replaces a stored port 0.
  * @throws StateError if a running broker of this instance is using the ports
  */
 export async function assignFreePorts(configPath: string): Promise<readonly Move[]> {
@@ -44,10 +45,7 @@ export async function assignFreePorts(configPath: string): Promise<readonly Move
   if (moved.length === 0) return [];
   (await openState(state)).close();
   const bytes = await readBytes(configPath);
-  // Preserve the file's encoding, byte-order mark and line endings.
-  const encoding = bytes[0] === 0xff || bytes[0] === 0xfe ? 'utf16le' : 'utf8';
-  const ordered = (content: Buffer) => (bytes[0] === 0xfe ? Buffer.from(content).swap16() : content);
-  let text = ordered(bytes).toString(encoding);
+  let text = decodeForEditing(bytes, configPath);
   const moves: Move[] = [];
   for (const { path, host, port, to } of moved) {
     const before = text;
@@ -57,7 +55,7 @@ export async function assignFreePorts(configPath: string): Promise<readonly Move
       moves.push({ from: formatAddress({ host, port }), to: formatAddress({ host, port: to }) });
   }
   // A concurrent edit wins. Broker startup reports any port conflict that remains.
-  if (!(await replaceFile(configPath, ordered(Buffer.from(text, encoding)), { expected: bytes }))) return [];
+  if (!(await replaceFile(configPath, text, { expected: bytes }))) return [];
   return moves;
 }
 

@@ -6,6 +6,7 @@ import { resolve } from 'node:path';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { pemCertificates } from '../../../common/text/pem.ts';
 import { credentialKeyOf } from '../../../identity/credential-key.ts';
+import { textIn } from '../../input/der-items.ts';
 import { readFileBytes } from '../../input/files.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { printable } from '../../shared/output.ts';
@@ -47,7 +48,7 @@ export async function targetOf(
   if (subject === '' || !existsSync(resolve(context.cwd, subject))) return { subject };
   const file = await readFileBytes(context, subject, MAX_CERTIFICATE_BYTES);
   try {
-    const { blocks, isCutOff } = pemCertificates([file.toString()]);
+    const { blocks, isCutOff } = pemCertificates([textIn(file, 'it') ?? '']);
     if (isCutOff) throw new Error('a certificate is cut off');
     const certificates = (blocks.length > 0 ? blocks : [file]).map((one) => new X509Certificate(one));
     const [leaf, ...others] = certificates.filter(({ ca }) => !ca);

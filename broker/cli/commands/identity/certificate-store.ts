@@ -18,7 +18,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { isLockHeld, lockPrivateFile } from '../../../common/fs/private-database.ts';
 import { replaceFile, syncDirectory } from '../../../common/fs/replace-file.ts';
-import { readTextSync } from '../../../common/text/read-file.ts';
+import { readPemFileSync } from '../../../common/text/read-file.ts';
 import { credentialKeyOf } from '../../../identity/credential-key.ts';
 import { copyAttributes } from '../../input/file-attributes.ts';
 
@@ -162,7 +162,7 @@ export class CertificateStore {
 
   /** Named after the key that it succeeds, so that new credentials never continue with a key that a thief has. */
   #pendingFile(): string {
-    const current = createPublicKey(createPrivateKey(readTextSync(this.#paths.key)));
+    const current = createPublicKey(createPrivateKey(readPemFileSync(this.#paths.key)));
     return join(this.#directory, `after-${credentialKeyOf(current)}.key`);
   }
 
@@ -170,7 +170,7 @@ export class CertificateStore {
   async #pendingKey(): Promise<KeyObject> {
     const file = this.#pendingFile();
     const key = existsSync(file)
-      ? createPrivateKey(readTextSync(file))
+      ? createPrivateKey(readPemFileSync(file))
       : generateKeyPairSync('ec', { namedCurve: 'P-256' }).privateKey;
     // An earlier attempt may have died before its file was durable.
     await replaceFile(file, pemOf(key), { throughLink: false });

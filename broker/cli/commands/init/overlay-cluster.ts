@@ -12,7 +12,7 @@ import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { pemCertificates } from '../../../common/text/pem.ts';
 import { parseSecretJson } from '../../../common/text/secret-path.ts';
 import { publicKeyText } from '../../../server/cluster/member-key.ts';
-import { readTextFile } from '../../input/files.ts';
+import { readPemArgument } from '../../input/files.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { egressPolicy, POD } from './kubernetes.ts';
 import type { DatabaseFlags } from './kubernetes-flags.ts';
@@ -46,7 +46,7 @@ export function requireFile(option: string, path: string): string {
 
 /** The file goes into a ConfigMap, so it must hold nothing secret. */
 export async function readCertificates(context: CliContext, option: string, file: string): Promise<string> {
-  const text = await readTextFile(context, file, 512 * 1024);
+  const text = await readPemArgument(context, file, 512 * 1024);
   if (text.includes('PRIVATE KEY')) {
     throw new CliError(EXIT.usage, `${option}: ${file} contains a private key: give only the certificates`);
   }

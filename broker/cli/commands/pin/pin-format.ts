@@ -3,7 +3,6 @@
 import { randomBytes } from 'node:crypto';
 import { findProfile } from '../../../../hsm-adapters/profiles/profiles.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
-import { decodeText } from '../../../common/text/decode.ts';
 
 const FORMATS: Readonly<Record<string, { pin: RegExp; user?: RegExp; separator?: string; length?: number }>> =
   {
@@ -25,8 +24,8 @@ export function generatePin(profile: string, user = ''): Buffer {
   }
 }
 
-export function requirePinFormat(profile: string, pin: Uint8Array): void {
-  const text = decodeText(pin, 'the PIN').replace(/\n+$/, '');
+export function requirePinFormat(profile: string, content: string): void {
+  const text = content.replace(/\n+$/, '');
   if (text.includes('\n')) throw new CliError(EXIT.usage, 'the PIN has several lines: give only the PIN');
   if (text === '' || FORMATS[profile]?.pin.test(text) === false)
     throw new CliError(

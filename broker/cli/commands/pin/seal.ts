@@ -8,6 +8,7 @@ import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { shareWithBroker } from '../../../common/fs/broker-files.ts';
 import { createFile, createPrivateDirectory } from '../../../common/fs/replace-file.ts';
 import { UnfinishedFiles } from '../../../common/fs/unfinished-files.ts';
+import { decodeText } from '../../../common/text/decode.ts';
 import { CUSTODIAN_ID, MAX_CUSTODIANS, readSealedFile } from '../../../keys/tokens/sealed-file.ts';
 import { readInput } from '../../input/files.ts';
 import type { CliContext } from '../../shared/context.ts';
@@ -76,7 +77,7 @@ async function pinToSeal(context: CliContext, flags: SealFlags) {
   const pin = flags.generate
     ? generatePin(flags.profile, flags.user)
     : await readInput(context, '-', MAX_PIN_BYTES);
-  requirePinFormat(flags.profile, pin);
+  requirePinFormat(flags.profile, decodeText(pin, 'the PIN'));
   return pin;
 }
 

@@ -16,6 +16,7 @@ import { configuredPathProblem } from '../../../common/config/file-checks.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { deniedMessage } from '../../../common/fs/file-content.ts';
 import { isFileMissing, replaceFile } from '../../../common/fs/replace-file.ts';
+import { decodeLossily } from '../../../common/text/decode.ts';
 import { isDenied } from '../../../common/text/read-file.ts';
 import { readSealedFile, type SealedFile, sealedFileError } from '../../../keys/tokens/sealed-file.ts';
 import { parseConfig } from '../../../server/config/config.ts';
@@ -99,7 +100,8 @@ export async function unseal(context: CliContext, configPath: string, name: stri
     try {
       const secret = await recoverPin(sealed, [...shares.values()]);
       if (secret === undefined) throw sealedFileError(pin.sealed);
-      requirePinFormat(token.profile, secret);
+      // The seal may be the PIN's only copy, so even invalid text is written. A worker refuses it before any login.
+      requirePinFormat(token.profile, decodeLossily(secret, 'the PIN'));
       if (existsSync(pin.path) && !secret.equals(await readFile(pin.path)))
         throw new CliError(EXIT.failed, `${pin.path} holds another PIN, which may be its only copy`, {
           advice:

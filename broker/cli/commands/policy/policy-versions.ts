@@ -1,12 +1,11 @@
 /** Defines `lastmile policy history`, `show` and `propose`, which manage policy versions. */
 
-import { isUtf8 } from 'node:buffer';
 import type { Command } from 'commander';
 import { authorText } from '../../../audit/entry/policy-author.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
 import { commandName, lastmile, lastmileLine } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
-import { decodeText } from '../../../common/text/decode.ts';
+import { decodeForEditing } from '../../../common/text/decode.ts';
 import type { PolicyActivation__Output } from '../../../proto/gen/lastmile/v1/PolicyActivation.ts';
 import type { ProposePolicyResponse__Output } from '../../../proto/gen/lastmile/v1/ProposePolicyResponse.ts';
 import { positiveInteger } from '../../input/arguments.ts';
@@ -28,7 +27,7 @@ const MAX_ACTIVATIONS = 1000;
 
 /** UTF-8 keeps its byte-order mark and line endings, so that `content` in `--json` matches the hash. */
 function textOf(content: Buffer): string {
-  return isUtf8(content) ? content.toString('utf8') : decodeText(content, 'the policy');
+  return decodeForEditing(content, 'the policy');
 }
 
 export function addPolicyVersions(policy: Command, context: CliContext): void {

@@ -7,9 +7,9 @@ import {
   setYamlValue,
   type YamlPath,
 } from '../../../../policy/source/edit.ts';
-import { splitPolicy } from '../../../../policy/tenants/parts.ts';
 import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import { decodeForEditing } from '../../../common/text/decode.ts';
 import { readBytesSync } from '../../../common/text/read-file.ts';
 import { type Instance, previousConfigFile } from './instance.ts';
 
@@ -53,7 +53,7 @@ export async function draftConfig(instance: Instance): Promise<ConfigDraft> {
   const isResumed = !overlay && existsSync(previous) && !(await isActive(configBytes));
   const active = isResumed ? readBytesSync(previous) : configBytes;
   if (!overlay && !(await isActive(active))) throw notActive;
-  let text = Buffer.from(splitPolicy(active).platform).toString();
+  let text = decodeForEditing(active, file);
   const changes: string[] = [];
   return {
     active,

@@ -3,7 +3,7 @@
 import { createPublicKey, type KeyObject } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
-import { readTextSync } from '../../../common/text/read-file.ts';
+import { readPemFileSync } from '../../../common/text/read-file.ts';
 import { messageOf } from '../../../common/unknown.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { type Eligibility, isKeyFrozen } from '../ca/authority/eligibility.ts';
@@ -21,7 +21,9 @@ export async function suppliedKey(keyFile: string, csr?: Buffer): Promise<Suppli
     return { publicKey: createPublicKey({ key, type: 'spki', format: 'der' }), source: 'the CSR' };
   }
   if (!existsSync(keyFile)) return undefined;
-  const publicKey = parsed(`${keyFile} is not a private key`, () => createPublicKey(readTextSync(keyFile)));
+  const publicKey = parsed(`${keyFile} is not a private key`, () =>
+    createPublicKey(readPemFileSync(keyFile)),
+  );
   return { publicKey, source: keyFile };
 }
 

@@ -21,6 +21,7 @@ import { lastmile, lastmileLine } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { shareExistingFiles, shareWithBroker } from '../../../common/fs/broker-files.ts';
 import { replaceFile } from '../../../common/fs/replace-file.ts';
+import { decodeForEditing } from '../../../common/text/decode.ts';
 import type { ProposePolicyResponse__Output } from '../../../proto/gen/lastmile/v1/ProposePolicyResponse.ts';
 import type { LastmileConfig } from '../../../server/config/config.ts';
 import { policyHash, readPolicyFile } from '../../../server/policy/history.ts';
@@ -173,7 +174,7 @@ async function writeDraft(instance: Instance, content: Buffer): Promise<undefine
   if (!content.equals(policy)) {
     await asAuthor(instance, { before: policy, after: content }, async () => {
       if (overlay || existsSync(policyFile)) await replaceUnchanged(policyFile, policy, content);
-      else await writeFiles([[policyFile, content.toString()]]);
+      else await writeFiles([[policyFile, decodeForEditing(content, policyFile)]]);
     });
   }
   if (content.equals(activePolicy)) return;
@@ -220,7 +221,7 @@ function withTenantFiles(policy: Buffer, files: readonly TenantFile[]): Buffer {
 function draftPolicy(config: LastmileConfig, policy: Buffer, edit: (text: string) => string): Draft {
   const { policy: file, administrators, trustDomain } = config;
   const { platform, files } = splitPolicy(policy);
-  const edited = Buffer.from(edit(Buffer.from(platform).toString()));
+  const edited = Buffer.from(edit(decodeForEditing(platform, file)));
   const content = edited.equals(platform) ? policy : Buffer.from(joinPolicy({ platform: edited, files }));
   const text = readPolicyText(content, { file, administrators, trustDomain });
   requireValid(text.loaded);

@@ -1,7 +1,7 @@
 /** Plans changes to `renewal.workloads` in lastmile.yaml. */
 
 import { setYamlValue } from '../../../../policy/source/edit.ts';
-import { splitPolicy } from '../../../../policy/tenants/parts.ts';
+import { decodeForEditing } from '../../../common/text/decode.ts';
 import { parseConfig } from '../../../server/config/config.ts';
 import { draftConfig } from './config-draft.ts';
 import { activationStep, changeConfig, type Instance, writeConfig } from './instance.ts';
@@ -51,7 +51,7 @@ function planForRestart(instance: Instance, before: Buffer, ids: readonly string
   const changed = ids.filter((id) => !renewal.workloads.includes(id));
   const append = (text: string, id: string, i: number): string =>
     setYamlValue(text, [...PATH, renewal.workloads.length + i], id);
-  const content = Buffer.from(changed.reduce(append, Buffer.from(splitPolicy(before).platform).toString()));
+  const content = Buffer.from(changed.reduce(append, decodeForEditing(before, file)));
   parseConfig(content, { file });
   async function apply(): Promise<void> {
     if (changed.length > 0) await writeConfig(instance, before, content);

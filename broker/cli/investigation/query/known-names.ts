@@ -6,6 +6,7 @@ import type { Dimension } from '../../../audit/query/dimensions.ts';
 import type { Filter } from '../../../audit/query/filter.ts';
 import { allEntries, countAll, firstEntries, type LogQueries } from '../../../audit/query/queries.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
+import { decodeText } from '../../../common/text/decode.ts';
 import type { GetAccessResponse__Output as Access } from '../../../proto/gen/lastmile/v1/GetAccessResponse.ts';
 import { isDenial } from '../../shared/denied-request.ts';
 
@@ -141,7 +142,7 @@ export class BrokerNames {
 }
 
 async function namesIn(policy: Uint8Array, kind: NameKind): Promise<string[]> {
-  if (kind === 'workload') return spiffeIdsIn(Buffer.from(policy).toString());
+  if (kind === 'workload') return spiffeIdsIn(decodeText(policy, 'the policy'));
   // Loaded here, because most queries read no policy.
   const { loadPolicy } = await import('../../../../policy/load/load.ts');
   const { ADMINISTRATORS_ROLE } = await import('../../../../policy/load/load-roles.ts');

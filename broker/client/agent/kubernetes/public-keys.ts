@@ -2,7 +2,7 @@
 
 import { createHash, createPublicKey, type KeyObject } from 'node:crypto';
 import { pemBlocks } from '../../../common/text/pem.ts';
-import { readSecretFileSync, shownPath } from '../../../common/text/secret-path.ts';
+import { readPemSourceSync, shownPath } from '../../../common/text/secret-path.ts';
 import type { WatchedVersion } from '../../client.ts';
 import { UsageError } from '../core/settings.ts';
 
@@ -30,7 +30,7 @@ export function keysOf({ jwks }: WatchedVersion): ListedKey[] {
 /** Returns a file's keys, each with its RFC 7638 thumbprint. @throws UsageError */
 export function readKeyFile(file: string): [thumbprint: string, key: ListedKey][] {
   try {
-    const blocks = [...pemBlocks(readSecretFileSync(file))].filter(
+    const blocks = [...pemBlocks(readPemSourceSync(file))].filter(
       (block) => 'problem' in block || block.label !== 'EC PARAMETERS',
     );
     if (blocks.length === 0) throw new Error('it has no PEM key');

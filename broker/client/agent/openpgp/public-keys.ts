@@ -1,7 +1,7 @@
 /** Converts key versions to OpenPGP public keys, and reads those of existing certificates. */
 
 import { isUtf8 } from 'node:buffer';
-import { decodeText } from '../../../common/text/decode.ts';
+import { decodePem } from '../../../common/text/decode.ts';
 import { readBytesSync } from '../../../common/text/read-file.ts';
 import { fingerprint } from '../../../proto/openpgp-format.ts';
 import { describeError } from '../core/agent.ts';
@@ -49,7 +49,7 @@ export function readPacketFile(file: string, options?: { complete: boolean }): P
   if (isBinary && !bytes.includes('-----BEGIN PGP')) return readPackets(bytes);
   if (isBinary && options?.complete && !isUtf8(bytes))
     throw new Error('it mixes binary and armored certificates: use one form');
-  return dearmor(decodeText(bytes, 'it'), options);
+  return dearmor(decodePem(bytes, 'it'), options);
 }
 
 /** Returns the packets of each certificate. They grant nothing, so no signature is verified. @throws UsageError */

@@ -4,7 +4,7 @@ import { type KeyObject, X509Certificate } from 'node:crypto';
 import { statSync } from 'node:fs';
 import { readdir, readFile, stat } from 'node:fs/promises';
 import { join } from 'node:path';
-import { decodeText } from '../../../common/text/decode.ts';
+import { decodePem } from '../../../common/text/decode.ts';
 import { pastedPemBlocks } from '../../../common/text/pem.ts';
 import { type OptionSpec, type Settings, UsageError } from '../core/settings.ts';
 
@@ -73,7 +73,7 @@ export async function readCertificates(
 /** Accepts DER, PEM and bare base64. The folder grants no trust, so PEM is read leniently. */
 function derCertificates(content: Buffer): Buffer[] {
   if (content[0] === 0x30 && content[1]! > 0x80) return [content];
-  const text = decodeText(content, 'it');
+  const text = decodePem(content, 'it');
   if (/^\s*MI[A-Za-z0-9+/=\s]+$/.test(text)) return [Buffer.from(text, 'base64')];
   const blocks = pastedPemBlocks(text).filter(({ label }) => label.endsWith('CERTIFICATE'));
   if (blocks.length === 0) throw new Error('it has no certificate');

@@ -35,7 +35,7 @@ export async function dpopHeaders(
   const htm = settings.required('method').toUpperCase();
   if (!/^[A-Z-]+$/.test(htm)) throw new UsageError('--method must be an HTTP method, such as POST');
   const { token, dpop } = parseObject(
-    process.stdin.isTTY ? '' : await readBounded(process.stdin, MAX_INPUT_BYTES),
+    process.stdin.isTTY ? '' : await readBounded(process.stdin, 'standard input', MAX_INPUT_BYTES),
   );
   const { key, version, algorithm } = Object(dpop);
   if (!isToken(token) || !isToken(key) || !isToken(algorithm) || !(version >= 1))

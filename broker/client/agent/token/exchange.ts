@@ -1,6 +1,7 @@
 /** Exchanges a signed JWT for a token over HTTP, and keeps both out of every error message. */
 
 import { type Message, send } from '../../../common/http/send.ts';
+import { decodeStream } from '../../../common/text/decode.ts';
 import { log } from '../core/agent.ts';
 import { type Settings, UsageError } from '../core/settings.ts';
 
@@ -52,18 +53,28 @@ export function isoTime(unixMs: number): string | undefined {
 /** Reads a stream to its end, or until `isComplete`. */
 export async function readBounded(
   stream: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
+  name: string,
   maxBytes: number,
   isComplete?: (text: string) => boolean,
 ): Promise<string> {
-  const decoder = new TextDecoder();
-  let [text, bytes] = ['', 0];
-  for await (const chunk of stream) {
-    bytes += chunk.length;
-    if (bytes > maxBytes) throw new Error(`received more than ${maxBytes} bytes`);
-    text += decoder.decode(chunk, { stream: true });
+  let text = '';
+  for await (const part of decodeStream(limited(stream, maxBytes), name)) {
+    text += part;
     if (isComplete?.(text)) break;
   }
   return text;
+}
+
+async function* limited(
+  stream: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
+  maxBytes: number,
+): AsyncGenerator<Uint8Array> {
+  let bytes = 0;
+  for await (const chunk of stream) {
+    bytes += chunk.length;
+    if (bytes > maxBytes) throw new Error(`received more than ${maxBytes} bytes`);
+    yield chunk;
+  }
 }
 
 export function parseObject(text: string): Json {
@@ -99,7 +110,13 @@ export async function exchange(
   const message = { ...request, headers: { 'user-agent': 'lastmile-agent', ...request.headers } };
   const options = { env: process.env, signal, warn: log };
   const [{ statusCode: status = 0, headers }, text] = await send(url, message, options)
-    .then(async (reply) => [reply, await readBounded(reply, MAX_RESPONSE_BYTES)] as const)
+    .then(
+      async (reply) =>
+        [
+          reply,
+          await readBounded(reply, `the response (HTTP ${reply.statusCode})`, MAX_RESPONSE_BYTES),
+        ] as const,
+    )
     .catch(({ code, message }: NodeJS.ErrnoException) =>
       fail(signal.aborted ? 'no complete response within --http-timeout' : message || String(code)),
     );

@@ -27,7 +27,9 @@ export async function gitCredential(
   // There is nothing to store or erase, and git requires helpers to ignore unknown actions.
   if (action !== 'get') return '';
   const api = endpoint(settings, 'github-api');
-  const request = await readBounded(process.stdin, MAX_REQUEST_BYTES, (text) => END.test(text));
+  const request = await readBounded(process.stdin, 'standard input', MAX_REQUEST_BYTES, (text) =>
+    END.test(text),
+  );
   if (!isForGitHub(request, api)) return '';
   const { token, expires_at: expires } = await githubToken(settings, open);
   const expiry = expires ? `password_expiry_utc=${Math.floor(Date.parse(expires) / 1000)}\n` : '';

@@ -1,5 +1,7 @@
 /** Parses the JSON body of a Transit request, and refuses the parameters that an endpoint does not implement. */
 
+import { decodeText, InputFileError } from '../../../common/text/decode.ts';
+
 /** A request that the agent refuses without asking the broker to use a key. */
 export class Refusal extends Error {
   readonly status: number;
@@ -25,7 +27,7 @@ export class Parameters {
 
   /** @throws Refusal, as every method does */
   constructor(body: Buffer | JsonObject, implemented: readonly string[]) {
-    const object = Buffer.isBuffer(body) ? parseObject(body.toString() || '{}', 'the body') : body;
+    const object = Buffer.isBuffer(body) ? parseObject(textOf(body) || '{}', 'the body') : body;
     const given = Object.entries(object).filter(
       ([name, value]) =>
         value !== null && !IGNORED.includes(name) && (value !== '' || MAY_BE_EMPTY.includes(name)),
@@ -112,6 +114,14 @@ export type Encoding = 'base64' | 'base64url';
 
 function isObject(value: unknown): value is JsonObject {
   return typeof value === 'object' && value !== null && !Array.isArray(value);
+}
+
+function textOf(body: Buffer): string {
+  try {
+    return decodeText(body, 'the body');
+  } catch (error) {
+    throw error instanceof InputFileError ? new Refusal(error.message) : error;
+  }
 }
 
 function parseObject(text: string, what: string): JsonObject {

@@ -1,9 +1,14 @@
 /** Controls access to Transit's loopback port, which every local user and every web page in a local browser can reach. */
 
 import { createHash, randomBytes, timingSafeEqual } from 'node:crypto';
-import { existsSync, readFileSync, statSync, writeFileSync } from 'node:fs';
+import { existsSync, statSync, writeFileSync } from 'node:fs';
 import type { IncomingMessage } from 'node:http';
-import { NAMES_NO_FILE, shownPath, writtenPart } from '../../../common/text/secret-path.ts';
+import {
+  NAMES_NO_FILE,
+  readSecretFileSync,
+  shownPath,
+  writtenPart,
+} from '../../../common/text/secret-path.ts';
 import type { LoopbackPort, Variables } from '../core/service.ts';
 import { type OptionSpec, type Settings, UsageError } from '../core/settings.ts';
 import { share } from '../core/sockets.ts';
@@ -105,7 +110,7 @@ function loadToken(file: string, group: string | undefined): string {
       `the token file ${shownPath(file)} must be a file of this user or root, with mode 0600 or 0640`,
     );
   }
-  const token = readFileSync(file, 'utf8').trim();
+  const token = readSecretFileSync(file).trim();
   if (/^[!-~]{24,4096}$/.test(token)) return token;
   throw new UsageError(
     `${shownPath(file)} must hold one token of at least 24 characters: delete it to get a new one`,

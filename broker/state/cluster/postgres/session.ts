@@ -4,8 +4,7 @@ import { isIP, Socket } from 'node:net';
 import { type ConnectionOptions, checkServerIdentity, createSecureContext } from 'node:tls';
 import pg from 'pg';
 import { joinHostPort } from '../../../../policy/names/peer-address.ts';
-import { decodeText } from '../../../common/text/decode.ts';
-import { readBytes, readText } from '../../../common/text/read-file.ts';
+import { readPemFile, readText } from '../../../common/text/read-file.ts';
 import { JournalError } from '../journal.ts';
 import { conditionOf } from './conditions.ts';
 
@@ -196,7 +195,7 @@ export class Session {
 /** @throws JournalError */
 async function readCredentials({ passwordFile: file, tls }: DatabaseSettings) {
   try {
-    const text = file === undefined ? '' : decodeText(await readBytes(file), file, 'refuse');
+    const text = file === undefined ? '' : await readText(file);
     return { password: text.replace(/\n+$/, ''), tlsFor: tls && (await readTls(tls)) };
   } catch (cause) {
     throw new JournalError(
@@ -211,12 +210,12 @@ async function readTls(tls: TlsSettings): Promise<(host: string) => ConnectionOp
   const { caFile, serverName, skipsNameCheck, client } = tls;
   // Cloud SQL's common name, PROJECT:INSTANCE, is not a host name, so Node never matches it.
   const isInstanceName = serverName?.includes(':') === true && isIP(serverName) === 0;
-  const ca = caFile && (await readText(caFile));
+  const ca = caFile && (await readPemFile(caFile));
   // Node would trust its default roots instead of an empty file.
   if (ca?.includes('CERTIFICATE-----') === false) throw new Error(`${caFile} contains no PEM certificate`);
   const pair = client && {
-    cert: await readText(client.certificateFile),
-    key: await readText(client.keyFile),
+    cert: await readPemFile(client.certificateFile),
+    key: await readPemFile(client.keyFile),
   };
   try {
     const secureContext = createSecureContext({ ca, ...pair });

@@ -4,7 +4,7 @@ import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { createSecureContext, type SecureContext } from 'node:tls';
 import { gzipSync } from 'node:zlib';
 import type { Egress } from '../../../../common/http/proxy.ts';
-import { readTextSync } from '../../../../common/text/read-file.ts';
+import { readPemFileSync, readTextSync } from '../../../../common/text/read-file.ts';
 import { OCSF_LINE_START, ocsfLine } from '../../ocsf/event.ts';
 import type { SinkConfig, SinkSource } from '../../sink-protocol.ts';
 import { DeliveryError, quoteReceiver } from '../outbound/delivery-error.ts';
@@ -94,7 +94,9 @@ export function secureContextOf({
   certificateFile,
   keyFile,
 }: Pick<SinkConfig, 'caFile' | 'certificateFile' | 'keyFile'>): SecureContext {
-  const [ca, cert, key] = [caFile, certificateFile, keyFile].map(readIfNamed);
+  const [ca, cert, key] = [caFile, certificateFile, keyFile].map((file) =>
+    file === undefined ? undefined : readPemFileSync(file),
+  );
   if (ca !== undefined) checkRoots(ca);
   try {
     // Node's TLS accepts an empty file or a key of another type, and then presents no certificate.

@@ -18,6 +18,16 @@ it.each(textForms(CLEAN))(
   },
 );
 
+it.each([
+  [Buffer.from(CLEAN, 'latin1'), 'not valid UTF-8'],
+  [Buffer.from(CLEAN.replaceAll('é', 'e'), 'utf16le'), 'UTF-16 without a byte-order mark'],
+])('names the encoding of a bundle that it cannot read (case %#)', async (bytes, cause) => {
+  await expect(read(bytes, 7)).rejects.toMatchObject({
+    exitCode: 2,
+    message: expect.stringContaining(cause),
+  });
+});
+
 it.each(['', 'hello\n', '\0\x01'])(
   'reports a file that is no audit bundle (%j) as a usage error, not as a forgery',
   async (text) => {

@@ -12,7 +12,7 @@ import {
 } from '../../../../audit/tlog/note.ts';
 import { CliError, EXIT } from '../../../../common/errors/cli-error.ts';
 import { seconds } from '../../../input/arguments.ts';
-import { readTextFile, writeOutput } from '../../../input/files.ts';
+import { readPemArgument, writeOutput } from '../../../input/files.ts';
 import { timeOrAgo } from '../../../input/time.ts';
 import { readVerifierKeys } from '../../../input/verifier-key.ts';
 import { jsonOption } from '../../../shared/common-options.ts';
@@ -112,7 +112,7 @@ async function signList(context: CliContext, logs: readonly ListedLog[], flags: 
 }
 
 async function signingKey(context: CliContext, file: string): Promise<KeyObject> {
-  const pem = await readTextFile(context, file, MAX_KEY_BYTES);
+  const pem = await readPemArgument(context, file, MAX_KEY_BYTES);
   try {
     const key = createPrivateKey(pem);
     if (key.asymmetricKeyType !== 'ed25519') throw new TypeError(`its type is ${key.asymmetricKeyType}`);

@@ -5,6 +5,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { compileLoadedPolicy } from '../../../../../policy/decide/compile.ts';
 import { hasPolicyAccess } from '../../../../../policy/decide/has-access.ts';
 import type { ControlClient } from '../../../../client/control-client.ts';
+import { decodeText } from '../../../../common/text/decode.ts';
 import { credentialKeyOf } from '../../../../identity/credential-key.ts';
 import { suspectsIn } from '../../../../incident/impact/certificate-names.ts';
 import type { LastmileConfig } from '../../../../server/config/config.ts';
@@ -92,7 +93,7 @@ export async function readEligibility(client: ControlClient, config: LastmileCon
   const { freezes } = await client.admin('ListFreezes', {});
   const { loaded } = loadedPolicy(content, { file, administrators, trustDomain, isInForce: true });
   const policy = compileLoadedPolicy(loaded, '');
-  const text = content.toString().replace(/(^|\s)#.*/g, '');
+  const text = decodeText(content, 'the active policy').replace(/(^|\s)#.*/g, '');
   return {
     freezes,
     named: [...administrators, ...(text.match(/spiffe:\/\/[\w./-]*[\w-](?![\w./*{$-])/g) ?? [])],

@@ -18,7 +18,7 @@ afterAll(() => rmSync(cwd, { recursive: true }));
 const PASSPHRASE = 'a long $passphrase é';
 const spiffeId = 'spiffe://example.org/orders';
 const openssl = (line: string) => execFileSync('openssl', line.split(' '), { cwd, stdio: 'pipe' });
-function typing(text: string, isTTY = true) {
+function typing(text: string | Buffer, isTTY = true) {
   const stdin = Object.assign(new PassThrough().end(text), { isTTY });
   return { cwd, env: { HOME: cwd }, stdin, stdout: new PassThrough(), stderr: new PassThrough() };
 }
@@ -39,11 +39,12 @@ test('stores the CA key with mode 0600, encrypted so that only the passphrase de
 
 test.each([
   ['at least 12', typing('short\rshort\r')],
+  ['not valid UTF-8', typing(Buffer.from(`${PASSPHRASE}\r${PASSPHRASE}\r`, 'latin1'))],
   ['differ', typing(`${PASSPHRASE}\rother\r`)],
   ['no passphrase', typing('\x03')],
   ['not a terminal', typing('', false)],
 ])('rejects an unusable new passphrase for the CA key with the error: %s', async (message, context) => {
-  await expect(readPassphrase(context, undefined, true)).rejects.toThrow(message);
+  await expect(readPassphrase(context, undefined, 'new')).rejects.toThrow(message);
 });
 
 test.each(['ed25519', 'rsa:2048 -outform DER'])(

@@ -7,12 +7,14 @@ import { homedir } from 'node:os';
 import { dirname, join, resolve } from 'node:path';
 import type { Command } from 'commander';
 import { spiffeIdOrUndefined } from '../../../../../policy/rule/scope.ts';
+import { commandName } from '../../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../../common/errors/cli-error.ts';
 import { createFileAtomically, replaceFile } from '../../../../common/fs/replace-file.ts';
+import { hasLostBytes } from '../../../../common/text/decode.ts';
 import { messageOf } from '../../../../common/unknown.ts';
 import { BOOTSTRAP_CA_NAME } from '../../../../identity/x509/bootstrap-root.ts';
 import { derItems } from '../../../input/der-items.ts';
-import { readTextFile } from '../../../input/files.ts';
+import { readPemArgument } from '../../../input/files.ts';
 import type { CliContext } from '../../../shared/context.ts';
 import { addOptions } from '../../../shared/options.ts';
 import { requirePath } from '../../../shared/secret-options.ts';
@@ -101,14 +103,12 @@ export async function openCa(
   known?: string,
 ): Promise<OwnCa> {
   const { keyFile, passphraseFile } = caFiles(context, flags);
+  if (createFor === undefined) requireCa(keyFile);
   const isNew = !existsSync(keyFile);
-  if (isNew && createFor === undefined)
-    throw new CliError(EXIT.usage, `there is no CA in ${dirname(keyFile)}`, {
-      advice:
-        'give its directory with --ca-dir; if it is on another machine, use `ca issue --csr` there, or `ca renew --export` here (docs/guides/certificates-without-spire.md)',
-    });
   const passphrase =
-    known ?? typed.get(context)?.get(keyFile) ?? (await readPassphrase(context, passphraseFile, isNew));
+    known ??
+    typed.get(context)?.get(keyFile) ??
+    (await readPassphrase(context, passphraseFile, isNew ? 'new' : 'current'));
   const pki = await import('../../../../server/ca/pki.ts');
   if (isNew) {
     // Some TLS libraries try only the first root with the issuer's name, and a successor shares a bundle with this CA.
@@ -117,7 +117,7 @@ export async function openCa(
     await mkdir(dirname(keyFile), { recursive: true, mode: 0o700 });
     await createFileAtomically(keyFile, encryptKey(keyPem, passphrase) + certificatePem);
   }
-  const text = await readTextFile(context, keyFile, 65_536);
+  const text = await readPemArgument(context, keyFile, 65_536);
   const [issuer, trustDomain] = parsed(`${keyFile} is not a bootstrap CA`, () => {
     const certificate = new X509Certificate(text);
     return [certificate, pki.trustDomainOf(certificate.toString())] as const;
@@ -166,6 +166,33 @@ export async function openCa(
       await replaceFile(keyFile, encryptKey(ca.keyPem, next) + ca.certificatePem);
     },
   };
+}
+
+/** Implements `ca passphrase`, the only command that takes a passphrase which is not valid text. */
+export async function replacePassphrase(
+  context: CliContext,
+  flags: CaFlags,
+  newFile: string | undefined,
+): Promise<void> {
+  const { keyFile, passphraseFile } = caFiles(context, flags);
+  requireCa(keyFile);
+  const old = await readPassphrase(context, passphraseFile, 'old');
+  const ca = await openCa(context, flags, undefined, old);
+  await ca.changePassphrase(await readPassphrase(context, newFile, 'new'));
+  const replace = `if one may have leaked, use ${commandName('ca replace')}`;
+  context.warn?.(
+    hasLostBytes(old)
+      ? `the old passphrase was not valid text and had lost its letters, so copies of the CA also open with other passphrases: ${replace}`
+      : `copies of the CA still open with the old passphrase: ${replace}`,
+  );
+}
+
+function requireCa(keyFile: string): void {
+  if (existsSync(keyFile)) return;
+  throw new CliError(EXIT.usage, `there is no CA in ${dirname(keyFile)}`, {
+    advice:
+      'give its directory with --ca-dir; if it is on another machine, use `ca issue --csr` there, or `ca renew --export` here (docs/guides/certificates-without-spire.md)',
+  });
 }
 
 /** A lifetime that the issuer's own expiry cut short is not passed on. */

@@ -2,24 +2,34 @@
 
 import { createCipheriv, createPrivateKey, pbkdf2Sync, randomBytes } from 'node:crypto';
 import { createInterface } from 'node:readline';
+import { commandName } from '../../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../../common/errors/cli-error.ts';
-import { readTextFile } from '../../../input/files.ts';
+import { decodeLossily, hasLostBytes } from '../../../../common/text/decode.ts';
+import { readFileBytes } from '../../../input/files.ts';
 import type { CliContext } from '../../../shared/context.ts';
 
 const MIN_LENGTH = 12;
 /** OpenSSL cannot decrypt with a passphrase of more than 1024 bytes. */
 const MAX_BYTES = 1000;
 
-/** Returns the first line of `file`, as OpenSSL does, or prompts. A new passphrase is typed twice. */
+/** `old` opens the CA only to replace its passphrase. */
+type PassphraseUse = 'new' | 'current' | 'old';
+
+/**
+ * Returns the first line of `file`, as OpenSSL does, or prompts. A new passphrase is typed twice. One that is not valid
+ * text is refused, except as `old`: a stored key may be encrypted under U+FFFD in place of each invalid byte.
+ */
 export async function readPassphrase(
   context: CliContext,
   file: string | undefined,
-  isNew: boolean,
+  use: PassphraseUse,
 ): Promise<string> {
+  const isNew = use === 'new';
   const [passphrase = '', repeated = passphrase] =
     file === undefined
       ? await prompt(context, isNew ? ['New CA passphrase', 'Repeat it'] : ['CA passphrase'])
-      : (await readTextFile(context, file, 4096)).split(/\r?\n/, 1);
+      : decodeLossily(await readFileBytes(context, file, 4096), `\`${file}\``).split('\n', 1);
+  if (use !== 'old' && hasLostBytes(passphrase)) throw invalidPassphrase(file, isNew);
   if (passphrase !== repeated)
     throw new CliError(EXIT.usage, 'the passphrases differ: run the command again');
   if (isNew && (passphrase.length < MIN_LENGTH || Buffer.byteLength(passphrase) > MAX_BYTES))
@@ -28,6 +38,17 @@ export async function readPassphrase(
       `the CA passphrase needs at least ${MIN_LENGTH} characters, and at most ${MAX_BYTES} bytes`,
     );
   return passphrase;
+}
+
+function invalidPassphrase(file: string | undefined, isNew: boolean): CliError {
+  const subject = file === undefined ? 'the typed passphrase' : `the passphrase in \`${file}\``;
+  const convert = file === undefined ? 'set the terminal to UTF-8' : 'save the file as UTF-8';
+  const replace = `if the CA was created with it, give it unchanged to ${commandName('ca passphrase')}, which replaces it`;
+  return new CliError(
+    EXIT.usage,
+    `${subject} is not valid UTF-8 text, so it is damaged or in another encoding, such as Windows-1252`,
+    { advice: isNew ? convert : `${replace}; otherwise ${convert}` },
+  );
 }
 
 async function prompt({ stdin, stderr }: CliContext, questions: readonly string[]): Promise<string[]> {

@@ -5,7 +5,7 @@ import { existsSync } from 'node:fs';
 import type { ControlClient } from '../../../../client/control-client.ts';
 import { CliError, EXIT } from '../../../../common/errors/cli-error.ts';
 import { shareWithBroker } from '../../../../common/fs/broker-files.ts';
-import { readTextSync } from '../../../../common/text/read-file.ts';
+import { readPemFileSync } from '../../../../common/text/read-file.ts';
 import type { KeyVersion__Output } from '../../../../proto/gen/lastmile/v1/KeyVersion.ts';
 import { createTrustAnchor } from '../../../../server/ca/trust-anchor.ts';
 import { derItems } from '../../../input/der-items.ts';
@@ -29,7 +29,7 @@ export async function planPeopleCa(client: ControlClient, file: string): Promise
   );
   const isNewKey = versions.length === 0;
   const publicKeys = isNewKey ? [placeholderKey()] : activePublicKeys(versions);
-  const preview = existsSync(file) ? readTextSync(file) : await certify(publicKeys);
+  const preview = existsSync(file) ? readPemFileSync(file) : await certify(publicKeys);
   const certified = publicKeysIn(preview, file);
   if (!publicKeys.every((pem) => certified.some((key) => key.equals(createPublicKey(pem)))))
     throw new CliError(EXIT.failed, `${file} has no certificate for the active version of ${PEOPLE_KEY}`, {

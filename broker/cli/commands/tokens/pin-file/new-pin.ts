@@ -33,7 +33,7 @@ export function hasPin(content: Uint8Array, pin: string): boolean {
 }
 
 function pinIn(content: Uint8Array, name: string): string {
-  return decodeText(content, name, 'refuse').replace(/\n+$/, '');
+  return decodeText(content, name).replace(/\n+$/, '');
 }
 
 function flawOf(pin: string): string | undefined {

@@ -5,12 +5,12 @@ import { realpathSync } from 'node:fs';
 import { relative, resolve } from 'node:path';
 import type { TokenConfig } from '../../../../../hsm-adapters/adapter.ts';
 import { removeYamlKey, setYamlValue } from '../../../../../policy/source/edit.ts';
-import { splitPolicy } from '../../../../../policy/tenants/parts.ts';
 import type { ControlClient } from '../../../../client/control-client.ts';
 import { LastmileError } from '../../../../client/transport/errors.ts';
 import { lastmile } from '../../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../../common/errors/cli-error.ts';
 import { replaceFile } from '../../../../common/fs/replace-file.ts';
+import { decodeForEditing } from '../../../../common/text/decode.ts';
 import { messageOf } from '../../../../common/unknown.ts';
 import type { Deployment } from '../../../broker-files/deployment.ts';
 import { asAuthor } from '../../../broker-files/policy-edit.ts';
@@ -45,7 +45,7 @@ export class NextPinSetting {
     this.#token = name;
     this.#onDisk = configBytes ?? Buffer.alloc(0);
     const path = ['tokens', config.tokens.indexOf(token), 'next_pin'];
-    const text = Buffer.from(splitPolicy(this.#onDisk).platform).toString();
+    const text = decodeForEditing(this.#onDisk, config.file);
     try {
       const added = isOwn ? text : setYamlValue(text, path, { file: value });
       const removed = removeYamlKey(added, path);

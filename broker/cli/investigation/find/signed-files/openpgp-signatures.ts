@@ -3,6 +3,7 @@
 import { canonicalText, dearmor } from '../../../../client/agent/openpgp/armor.ts';
 import { type Packet, readPackets, readSignature, TAG } from '../../../../client/agent/openpgp/packets.ts';
 import { CliError, EXIT } from '../../../../common/errors/cli-error.ts';
+import { encodingOf } from '../../../../common/text/decode.ts';
 import { textIn } from '../../../input/der-items.ts';
 
 interface OpenPgpSignature {
@@ -25,8 +26,9 @@ export function openPgpSignatures(file: Buffer, name: string): OpenPgpSignature[
     if (isBinary) return signaturesOf(readPackets(file));
     if (!text.includes('-----BEGIN PGP SIGNED MESSAGE-----')) return signaturesOf(dearmor(text));
     // Signed text need not be UTF-8, so keep its bytes, unless the file was saved as UTF-16.
-    const exact = (file.includes(0) ? Buffer.from(text) : file).toString('latin1');
-    return exact.split(/(?<=\n|^\xef\xbb\xbf)(?=-----BEGIN PGP SIGNED MESSAGE-----)/).flatMap((message) => {
+    const exact = (encodingOf(file) === 'utf-8' ? file : Buffer.from(text)).toString('latin1');
+    const fromFirstAscii = exact.replace(/^[\x80-\xff]+/, '');
+    return fromFirstAscii.split(/(?<=\n)(?=-----BEGIN PGP SIGNED MESSAGE-----)/).flatMap((message) => {
       // Without a signature block, the expression would take quadratic time to fail.
       const match = message.includes('\n-----BEGIN PGP SIGNATURE-----') ? CLEAR_SIGNED.exec(message) : null;
       const [, signed, block = message] = match ?? [];

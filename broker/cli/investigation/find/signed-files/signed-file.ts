@@ -1,7 +1,7 @@
 /** Recognises files that carry their own signatures, and extracts those of the signers. It verifies nothing. */
 
 import { shellWord } from '../../../../common/command-hint.ts';
-import { InputFileError } from '../../../../common/text/decode.ts';
+import { decodeLossily, InputFileError } from '../../../../common/text/decode.ts';
 import { cmsFileSignatures, cmsTextSignatures, isCms } from './cms.ts';
 import { archiveSignatures } from './jar-apk.ts';
 import { msiSignatures } from './msi.ts';
@@ -126,18 +126,28 @@ function isZip({ head, tail }: Ends): boolean {
 }
 
 function isCmsText({ head }: Ends): boolean {
-  const isUtf16 = /^(?:fffe|feff|(?:00..){8}|(?:..00){8})/.test(head.toString('hex', 0, 16));
   const text = ascii(head);
   const isMime =
     /^(?:[\w-]+:.*\n(?:[ \t].*\n)*)*?Content-Type:\s*(?:multipart\/signed|application\/)[^:]*pkcs7-/i;
   if (isMime.test(text)) return true;
+  if (isCms(Buffer.from(text.slice(0, 64), 'base64'))) return true;
+  const begin = text.search(/^[ \t]*-----BEGIN (?:CMS|PKCS7)-----/m);
+  if (begin === 0) return true;
   // An uncompressed archive may merely contain such a file.
-  if (!isUtf16 && head.includes(0)) return false;
-  if (/^[ \t]*-----BEGIN (?:CMS|PKCS7)-----/m.test(text)) return true;
-  return isCms(Buffer.from(text.slice(0, 64), 'base64'));
+  return begin > 0 && isText(head);
 }
 
-/** Drops what UTF-16 and a byte-order mark add to ASCII, and ends lines with LF. */
+function isText(bytes: Buffer): boolean {
+  try {
+    decodeLossily(bytes, 'it');
+    return true;
+  } catch (error) {
+    if (error instanceof InputFileError) return false;
+    throw error;
+  }
+}
+
+/** Keeps the printable ASCII of any bytes, for a search in a file of unknown format, and ends lines with LF. */
 function ascii(bytes: Buffer): string {
   return bytes
     .toString('latin1')
