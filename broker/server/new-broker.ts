@@ -54,7 +54,7 @@ export async function takeOver(
   const prepared = await standby.lock(released?.logSize);
   reportUpgradeStep('locked', log);
   const core = opened.adopt(await openCore(config, log, { control, prepared }), (open) => open.close());
-  if (released?.credentials !== undefined) core.attesting.credentials.takeOver(released.credentials);
+  if (released !== undefined) core.attesting.credentials.takeOver(released.credentials);
   await core.announce();
   gateways.answer('workload', core);
   reportUpgradeStep('answering', log);

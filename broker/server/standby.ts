@@ -172,7 +172,7 @@ function heartbeat(relay: Relay, link: ProcessContext['link']): () => void {
     if (link.isStopped) throw new Error('the service is stopping');
     if (performance.now() < dueAt) return;
     dueAt = performance.now() + HEARTBEAT_MS;
-    // All versions treat any call as a heartbeat. The result is ignored.
+    // The old broker treats any call as a heartbeat. The result is ignored.
     void Promise.allSettled([relay.audit.reader.query({ limit: 1 })]);
   };
 }
@@ -239,7 +239,7 @@ async function compilePolicy(
     throw new Error(
       `administrators: the policy has \`governance\`, so ${added.join(', ')} cannot be added by an upgrade: remove them from lastmile.yaml, and give them a role with ${commandName('policy propose')}`,
     );
-  if (compiled.policy.governance !== undefined && offer.authentication !== undefined) {
+  if (compiled.policy.governance !== undefined) {
     const reasons = checkGovernedSettings(offer.authentication, config);
     if (reasons.length > 0) throw new Error(reasons.join('; '));
   }

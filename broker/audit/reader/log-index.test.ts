@@ -7,7 +7,7 @@ import { AuditLogFixture, draftOf } from '../../../test/fakes/audit/audit-log-fi
 import { FIELDS } from '../query/dimensions.ts';
 import { BLOCK_ROWS } from '../query/index/block.ts';
 
-it('rebuilds the index after an older build has overwritten its schema', async () => {
+it('rebuilds an index of format 3, which has other tables', async () => {
   using directory = mkdtempDisposableSync(join(tmpdir(), 'lastmile-index-'));
   const indexPath = join(directory.path, 'index');
   const fixture = new AuditLogFixture();
@@ -16,7 +16,7 @@ it('rebuilds the index after an older build has overwritten its schema', async (
   await log.close();
   {
     using earlier = new DatabaseSync(indexPath);
-    earlier.exec(`DROP TABLE state; DROP TABLE heads; DROP TABLE bundles; DROP TABLE terms;
+    earlier.exec(`DROP TABLE state; DROP TABLE terms;
       CREATE TABLE terms (term TEXT NOT NULL, bundle INTEGER NOT NULL); PRAGMA user_version = 3`);
   }
   const { reader } = await fixture.open({ indexPath, onWarning: (message) => expect.fail(message) });
@@ -24,7 +24,7 @@ it('rebuilds the index after an older build has overwritten its schema', async (
   await fixture.close();
 });
 
-it('rebuilds an index that 0.3.0 wrote without the keys of credentials', async () => {
+it('rebuilds an index of format 7, which lacks the keys of credentials', async () => {
   using directory = mkdtempDisposableSync(join(tmpdir(), 'lastmile-index-'));
   const indexPath = join(directory.path, 'index');
   const fixture = new AuditLogFixture();

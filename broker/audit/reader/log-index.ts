@@ -9,13 +9,10 @@ import { SearchIndex } from '../query/index/search-index.ts';
 import type { EntryRow } from '../write/batch.ts';
 import { UseSums } from './use-sums.ts';
 
-/** ASCII `LMix`. */
+/** ASCII `LMix`. The tables are those of an index without an application id. */
 const OWN: DatabaseIdentity = { applicationId: 0x4c4d6978, tables: ['state', 'heads', 'bundles', 'terms'] };
 const SCHEMA = `
   CREATE TABLE IF NOT EXISTS state (id INTEGER PRIMARY KEY CHECK (id = 1), size INTEGER NOT NULL, last_hash TEXT NOT NULL);
-  -- Empty: an earlier build, after a roll-back, cannot open an index without the tables that it wants to drop.
-  CREATE TABLE IF NOT EXISTS heads (unused);
-  CREATE TABLE IF NOT EXISTS bundles (unused);
   CREATE TABLE IF NOT EXISTS uses (
     key TEXT NOT NULL, version INTEGER NOT NULL, operation TEXT NOT NULL, generation INTEGER NOT NULL, token TEXT NOT NULL,
     uses INTEGER NOT NULL, unexpiring INTEGER NOT NULL, expiresAt INTEGER NOT NULL, pinnedAt TEXT NOT NULL,

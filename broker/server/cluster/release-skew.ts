@@ -1,6 +1,6 @@
 /**
  * Stores since when each peer has run another release or Node, so that a restart does not extend the day that an
- * upgrade may take. It is a file of its own, which older releases ignore.
+ * upgrade may take.
  */
 
 import { replaceFile } from '../../common/fs/replace-file.ts';

@@ -67,15 +67,6 @@ it('warns about a peer with a different build or configuration while it is runni
   expect(warningsOf(own.alarms())).toEqual([]);
 });
 
-it('tells release 0.5.0 that it enforces the freeze of a key', async () => {
-  await using all = new MemoryCluster();
-  const [a, b] = (await all.startAll()) as [MemoryMember, MemoryMember];
-  await using _current = await running(b, 'one', [], {});
-  const software = () => a.cluster.peers()[0]?.reports['software'];
-  await once(a, () => software() !== undefined);
-  expect(software()).toHaveProperty(['freezes of public keys']);
-});
-
 it('raises a critical alarm while a member from outside the window runs', async () => {
   await using all = new MemoryCluster(['a', 'b']);
   const [a, b] = await all.startAll();

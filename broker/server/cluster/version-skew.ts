@@ -92,8 +92,6 @@ export class VersionSkewMonitor implements AsyncDisposable {
     const { configuration, tls, tokens } = this.#sources;
     const { administrators, attestation, limits, cluster } = configuration.current;
     const parts: (readonly [string, unknown])[] = [
-      // Releases 0.4.0 and 0.5.0 look for this capability here.
-      ['freezes of public keys', true],
       ['the trust bundle', tls.bundleSha256],
       ['`administrators`', administrators.toSorted()],
       [
@@ -101,7 +99,7 @@ export class VersionSkewMonitor implements AsyncDisposable {
         {
           ...attestation,
           issuers: attestation.issuers.map((one) => ({ ...one, jwks: undefined })),
-          // Omitted if empty, so that the digest equals that of a build without this setting.
+          // Omitted if empty, because the previous release digests it that way.
           hardware:
             attestation.hardware.length === 0
               ? undefined

@@ -18,7 +18,7 @@ const bundledNodeOf = (program: string): string => join(program, '../..', BUNDLE
  */
 export function installedNodeAlarms(installed: string, running = '/proc/self/exe'): Alarm[] {
   const bundled = bundledNodeOf(installed);
-  // npm and system packages replace Node in place.
+  // Otherwise the service runs the machine's Node, which its updates replace in place.
   const next = existsSync(bundled) ? bundled : process.execPath;
   const own = fingerprint(running);
   const other = fingerprint(next);

@@ -16,7 +16,7 @@ const FILE = 'format';
 /** Includes freeze kinds, because a version that does not know one would list it as active without enforcing it. */
 const KINDS: ReadonlySet<string> = new Set([...ENTRY_KINDS, ...FREEZE_KINDS.map((kind) => `freeze:${kind}`)]);
 
-/** Listed among the kinds once a bundle is compressed, because that line makes every older version refuse the log. */
+/** Listed among the kinds once a bundle is compressed, so that a build which reads no compressed file refuses the log. */
 const COMPRESSED = 'zstd-compressed';
 
 /** True if the file covers all that this version writes. @throws AuditError if the log may have unreadable entries */

@@ -1,6 +1,6 @@
 /**
- * Defines the upgrade protocol, which is JSON over Node's IPC channel. The processes run different versions, and the
- * supervisor may be years older than both brokers, so fields may be added but never changed or removed.
+ * Defines the upgrade protocol, which is JSON over Node's IPC channel. The two brokers are of adjacent releases. The
+ * supervisor may be years older than both, so what it reads or sends may gain fields, but never change or lose one.
  *
  *     old broker                            new broker
  *     offer     ───────────────────────▶   logs in, self-tests keys, reads the log, starts gateways
@@ -45,12 +45,9 @@ export interface Offer extends Upgrade {
   readonly policyHash: string;
   /** The active administrators, which may differ from those in lastmile.yaml on disk. */
   readonly administrators: readonly string[];
-  /** Not sent by earlier versions, which allow a reload to change these settings anyway. */
-  readonly authentication?: AuthenticationSettings;
-  /** Not sent by earlier versions. */
-  readonly issuerKeys?: IssuerReloader['held'];
-  /** Not sent by earlier versions, which also wrote no snapshots of chain heads. */
-  readonly indexFormat?: number;
+  readonly authentication: AuthenticationSettings;
+  readonly issuerKeys: IssuerReloader['held'];
+  readonly indexFormat: number;
 }
 
 export interface TokenReport {
@@ -67,10 +64,9 @@ export interface PeerMessages {
   readonly ready: { readonly tokens: readonly TokenReport[] };
   readonly accept: object;
   readonly holding: object;
-  /** Earlier versions omit `credentials`, in which case workloads attest again. */
-  readonly released: { readonly logSize: number; readonly credentials?: CredentialHandover };
-  /** Earlier versions omit `answersPing`, and ignore a `ping`. */
-  readonly serving: { readonly answersPing?: true };
+  readonly released: { readonly logSize: number; readonly credentials: CredentialHandover };
+  /** A supervisor of an earlier release arms its watchdog only for a broker that sends `answersPing`. */
+  readonly serving: { readonly answersPing: true };
   readonly unpublished: object;
   /** Records which key versions each client has fetched. Sent after `serving` because it can be large. */
   readonly consumers: { readonly looks: readonly HandedOverFetches[] };
@@ -91,7 +87,7 @@ export type ToSupervisor =
   /** Asks the peer to stop, and kills it after `graceMs`. */
   | { readonly type: 'end-peer'; readonly graceMs: number }
   /** The sender is now the only broker and is serving. It needs at most `stopLimitMs` to shut down gracefully. */
-  | { readonly type: 'settled'; readonly stopLimitMs: number; readonly answersPing?: true }
+  | { readonly type: 'settled'; readonly stopLimitMs: number; readonly answersPing: true }
   | { readonly type: 'pong' }
   /** Names the changed files that the sender has rejected since it settled. Empty once all are active. */
   | { readonly type: 'rejected'; readonly files: string }

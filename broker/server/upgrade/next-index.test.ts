@@ -1,10 +1,11 @@
 // @module-tag heavy
 
-import { mkdirSync, mkdtempDisposableSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, mkdtempDisposableSync, readdirSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, it, vi } from 'vitest';
 import { AuditLogFixture, draftOf, ORIGIN } from '../../../test/fakes/audit/audit-log-fixture.ts';
+import { INDEX_FORMAT } from '../../audit/query/index/block-store.ts';
 import { recover } from '../../audit/recovery.ts';
 import { FileStorage } from '../../audit/write/file-storage.ts';
 import { NextIndex } from './next-index.ts';
@@ -14,7 +15,11 @@ const USES = 16_400;
 
 it('builds the new audit index before an upgrade pauses requests, so that opening the log reads only its tail', async () => {
   using directory = mkdtempDisposableSync(join(tmpdir(), 'lastmile-next-index-'));
-  const offer = { stateDirectory: directory.path, logDirectory: join(directory.path, 'log') };
+  const offer = {
+    stateDirectory: directory.path,
+    logDirectory: join(directory.path, 'log'),
+    indexFormat: INDEX_FORMAT - 1,
+  };
   mkdirSync(offer.logDirectory);
   const storage = new FileStorage(offer.logDirectory);
   const fixture = new AuditLogFixture();
@@ -22,7 +27,6 @@ it('builds the new audit index before an upgrade pauses requests, so that openin
   for (let n = 0; n < USES; n += 2050)
     await Promise.all(Array.from({ length: 2050 }, () => old.append(draftOf('api'))));
   await old.close();
-  rmSync(join(offer.logDirectory, 'heads'), { recursive: true });
   writeFileSync(join(directory.path, 'audit-index.db-wal'), 'of an old broker that was killed');
   const verifierKeys = [fixture.signer.verifierKey];
   const recovered = await recover({ storage, origin: ORIGIN, verifierKeys, signedTree: undefined });

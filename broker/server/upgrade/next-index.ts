@@ -1,11 +1,9 @@
 /** Builds the audit index in this version's format while the old broker serves, instead of while requests are held. */
 
 import { rename, rm } from 'node:fs/promises';
-import { HeadsHistory } from '../../audit/heads/heads-history.ts';
 import { INDEX_FORMAT } from '../../audit/query/index/block-store.ts';
 import { LogIndex } from '../../audit/reader/log-index.ts';
 import { catchUpIndex, type Recovered } from '../../audit/recovery.ts';
-import { SNAPSHOTS } from '../../audit/tlog/heads/snapshot.ts';
 import { FileStorage } from '../../audit/write/file-storage.ts';
 import { statePath } from '../../common/state-files/names.ts';
 import type { Offer } from './messages.ts';
@@ -45,10 +43,6 @@ export class NextIndex implements AsyncDisposable {
     } finally {
       index.close();
     }
-    // An old broker that sends `indexFormat` writes the chain-head snapshots itself, and they allow only one writer.
-    if (this.#offer.indexFormat !== undefined) return;
-    await this.#storage.makeDirectory(SNAPSHOTS);
-    await new HeadsHistory(this.#storage, fail).headsAt(recovered.published.edge.size);
   }
 
   /** Replaces the old broker's index with this one. The caller must hold the state lock. */

@@ -89,12 +89,7 @@ export class Relay {
       },
       recordOutcome: relayed('recordOutcome'),
       recordNoOutcome: relayed('recordNoOutcome'),
-      lookup: async (serial, pin) => {
-        const last = await relayed<Awaited<ReturnType<LoginLedger['lookup']>>>('lookup')(serial, pin);
-        // Earlier versions identify a PIN command differently (`redactPinCommand`), so check the migrated local rows
-        // too.
-        return last === 'clear' && pin.startsWith('command:') ? await own.lookup(serial, pin) : last;
-      },
+      lookup: relayed('lookup'),
       recordFinding: relayed('recordFinding'),
       finding: relayed('finding'),
     };

@@ -12,13 +12,7 @@ import { HEAP_ENVIRONMENT, missingHeapFlags } from '../process/heap-flags.ts';
 import { closeSockets, type Sockets } from '../process/sockets.ts';
 import type { Notify } from '../process/systemd.ts';
 import { SupervisorLink } from './link.ts';
-import {
-  type FromSupervisor,
-  type PeerMessages,
-  START_VARIABLE,
-  type Start,
-  type ToSupervisor,
-} from './messages.ts';
+import { type FromSupervisor, START_VARIABLE, type Start, type ToSupervisor } from './messages.ts';
 import { Watchdog } from './watchdog.ts';
 
 /** The first descriptor after the standard streams and the IPC channel. */
@@ -109,7 +103,7 @@ export class BrokerSupervisor {
     switch (message.type) {
       case 'peer':
         other?.send(message);
-        if (message.name === 'serving') this.#onServing(from, message.body);
+        if (message.name === 'serving') this.#onServing(from);
         return;
       case 'start-peer':
         // Try the new program first, because it may already have migrated the state's schema.
@@ -125,7 +119,7 @@ export class BrokerSupervisor {
         this.#fallbacks = [];
         this.#stopLimitMs = message.stopLimitMs;
         if (!this.#isStopping) this.#options.notify({ READY: '1', STATUS: statusText(from, '') });
-        this.#onServing(from, message);
+        this.#onServing(from);
         return;
       case 'pong':
         this.#watchdog.onAnswer(from);
@@ -141,10 +135,8 @@ export class BrokerSupervisor {
     }
   }
 
-  #onServing(broker: Broker, { answersPing }: PeerMessages['serving']): void {
-    if (this.#isStopping) return;
-    if (answersPing === true) this.#watchdog.watch(broker);
-    else this.#watchdog.disarm();
+  #onServing(broker: Broker): void {
+    if (!this.#isStopping) this.#watchdog.watch(broker);
   }
 
   #start(program: string): void {

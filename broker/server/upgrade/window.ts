@@ -2,7 +2,7 @@
 
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { outsideWindow, SKIP_A_RELEASE } from '../../common/release-window.ts';
+import { outsideWindow, SKIP_A_RELEASE } from '../../common/telemetry/release-window.ts';
 import type { Peer } from './link.ts';
 import type { Offer } from './messages.ts';
 import type { Relay } from './relay.ts';

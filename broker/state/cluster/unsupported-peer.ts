@@ -2,7 +2,7 @@
 
 import { z } from 'zod';
 import type { Remedy } from '../../common/alarms/remedy.ts';
-import { outsideWindow, SKIP_A_RELEASE } from '../../common/release-window.ts';
+import { outsideWindow, SKIP_A_RELEASE } from '../../common/telemetry/release-window.ts';
 import type { Peer } from './cluster.ts';
 
 const STATUS = z.object({ version: z.string() });

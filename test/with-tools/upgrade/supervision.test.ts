@@ -40,8 +40,7 @@ describe.runIf(IS_ROOT)('the supervisor under real systemd (needs root)', { time
     cpSync(realpathSync('node_modules/pkcs11js'), inside('/opt/first/node_modules/pkcs11js'), {
       recursive: true,
     });
-    cpSync(join(process.execPath, '../../include'), inside('/usr-local/include'), { recursive: true });
-    // What `init` writes for an installation by npm, since 0.4.0.
+    // What `init` writes for an installation by npm.
     const dropIn = `[Service]
 ExecStart=
 ExecStart=/usr/local/bin/node --disable-sigusr1 /opt/lastmile/broker/main.js serve
@@ -55,7 +54,6 @@ LoadCredentialEncrypted=
     install -d -m 0711 /var/lib/lastmile
     node /opt/first/broker/main.js init --instance ${INSTANCE}
     for name in second older bare; do cp -a /opt/first /opt/$name; done
-    sed -i 's/answersPing: true/answersPing: undefined/' /opt/older/broker/bundle/*.js
     rm -r /opt/bare/node_modules/pkcs11js/build /opt/bare/native/shim.node
     echo stale >/opt/bare/native/ecdsa.node
     systemctl daemon-reload; systemctl start lastmile`);
@@ -87,12 +85,11 @@ LoadCredentialEncrypted=
     expect(await journal('warning')).toContain('development instance');
   });
 
-  test("keeps the operator's timeout, and disarms it while an older build serves", async () => {
+  test("keeps the operator's timeout across upgrades", async () => {
     await configure('WatchdogSec=20');
     await run('systemctl restart lastmile');
     await install('older');
     await lastmile('upgrade --reason test');
-    await expect.poll(() => shown('WatchdogUSec'), SOON).toBe('0');
     await install('second');
     await lastmile('upgrade --reason test');
     await expect.poll(() => shown('WatchdogUSec'), SOON).toBe('20s');
@@ -139,7 +136,7 @@ LoadCredentialEncrypted=
   });
 
   test('a read-only installation with missing and stale add-ons starts, and leaves nothing behind', async () => {
-    await configure('TimeoutStartSec=5min');
+    await configure(`TimeoutStartSec=5min\nEnvironment=CXX=${await machine.installCompiler()}`);
     await run('mkdir /var/lib/lastmile/build-of-process-999999999; systemctl start lastmile');
     expect(await status()).toMatchObject({ state: 'serving' });
     expect(readFileSync(inside('/opt/bare/native/ecdsa.node'), 'utf8')).toBe('stale\n');

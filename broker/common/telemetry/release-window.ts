@@ -3,9 +3,9 @@
  * This build has no code for an older one, which would ignore some of its restrictions without a sign.
  */
 
-import { VERSION } from './telemetry/version.ts';
+import { VERSION } from './version.ts';
 
-export const SKIP_A_RELEASE = 'docs/guides/upgrade.md';
+export const SKIP_A_RELEASE = 'docs/guides/upgrade.md#skip-a-release';
 
 interface Release {
   readonly major: number;
