@@ -12,14 +12,15 @@ import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { VERSION } from '../../broker/common/telemetry/version.ts';
-import { OLD_NODE, RELEASE_0_5_0 } from '../fakes/instance/old-node.ts';
+import { releaseAway } from '../fakes/instance/versions.ts';
+import { previousRelease, versionAt } from '../with-tools/cluster/old-release.ts';
 import { IS_ROOT } from '../with-tools/deploy/own-root.ts';
 import { commandsOf } from '../with-tools/deploy/printed-steps.ts';
 import { repackage } from '../with-tools/deploy/releases.ts';
 import { DebianHost } from './offline-host/debian-host.ts';
-import { installNpm, npmInstall, npmPackage, releasedPackage } from './offline-host/packages.ts';
+import { installNpm, npmInstall, releasedPackage } from './offline-host/packages.ts';
 
-const RELEASE_0_4_0 = '94853043';
+const PREVIOUS = previousRelease();
 const TUTORIAL = 'docs/tutorials/go-to-production.md';
 const MODULE = '/usr/lib/softhsm/libsofthsm2.so';
 const INIT = `lastmile init --production --own-ca --for systemd --administrator spiffe://example.org/human/alice --module ${MODULE} --label payments --pin-file token.pin`;
@@ -72,10 +73,10 @@ describe.runIf(IS_ROOT)('an offline HSM host (needs root)', { timeout: 600_000 }
     return await installed();
   }
 
-  /** Checks the serving broker's release and Node, and that it signs. */
-  async function expectServing(release: string, node: string): Promise<void> {
+  /** Checks the serving broker's release, and that it signs. */
+  async function expectServing(release: string): Promise<void> {
     const status = await run(`${SIGN}; lastmile status --json`);
-    expect(JSON.parse(status)).toMatchObject({ version: release, node: { version: node.slice(1) } });
+    expect(JSON.parse(status)).toMatchObject({ version: release });
   }
 
   async function initialise(): Promise<void> {
@@ -131,11 +132,13 @@ describe.runIf(IS_ROOT)('an offline HSM host (needs root)', { timeout: 600_000 }
       const pid = await shown('MainPID');
       const original = await installed();
       await host.underLoad(async () => {
-        const second = await install('0.6.1');
+        const second = await install(releaseAway(1));
         expect(await run('lastmile upgrade --reason second')).toContain(second);
         expect(await run('lastmile status')).not.toContain('restart needed');
 
-        const third = await install('0.6.2', (tree) => appendFileSync(join(tree, 'runtime/bin/node'), '\0'));
+        const third = await install(releaseAway(2), (tree) =>
+          appendFileSync(join(tree, 'runtime/bin/node'), '\0'),
+        );
         expect([original, second].map((build) => existsSync(host.path(build)))).toEqual([true, true]);
         expect(await run('lastmile upgrade --reason third')).toContain(third);
         expect(await run('lastmile status')).toContain('restart needed');
@@ -274,101 +277,50 @@ describe.runIf(IS_ROOT)('an offline HSM host (needs root)', { timeout: 600_000 }
     });
   });
 
-  describe("that has 0.5.0's package", () => {
+  describe("that has the previous release's package", () => {
     beforeAll(async () => {
       await createHost('/var/lib/softhsm/tokens');
-      host.copy(await releasedPackage(RELEASE_0_5_0, 'deb'), '/root/old.deb');
+      host.copy(await releasedPackage(PREVIOUS, 'deb'), '/root/old.deb');
       await run('dpkg -i old.deb');
       await initialise();
     }, SET_UP_MS);
     afterAll(() => host[Symbol.asyncDispose]());
 
-    it('upgrades and rolls back on the old Node, with no failed request', async () => {
+    it('upgrades and rolls back with no failed request', async () => {
       await host.underLoad(async () => {
-        expect(await run('dpkg -i lastmile-*.deb; lastmile upgrade --reason new')).toContain(
-          'restart needed',
-        );
-        await expectServing(VERSION, OLD_NODE);
+        await run('dpkg -i lastmile-*.deb; lastmile upgrade --reason new');
+        await expectServing(VERSION);
         await run('lastmile upgrade --back --reason slower');
-        await expectServing('0.5.0', OLD_NODE);
+        await expectServing(versionAt(PREVIOUS));
         await run('lastmile upgrade --reason again');
       });
     });
 
-    it('runs the new Node after a restart', async () => {
-      expect(await run('systemctl restart lastmile; lastmile status')).not.toContain('restart needed');
-      await expectServing(VERSION, process.version);
-    });
-
-    it('then refuses a live rollback, and names the restart that goes back', async () => {
-      await host.underLoad(async () => {
-        await expect(host.run('lastmile upgrade --back --reason slower')).rejects.toThrow(
-          'restart the service',
-        );
-        await expect(host.run('dpkg -i old.deb; lastmile upgrade --reason slower')).rejects.toThrow(
-          /0\.5\.0 does not run on Node.*systemctl restart lastmile/s,
-        );
-      });
+    it('rolls back live after a restart, once the old package is installed', async () => {
       await run('systemctl restart lastmile');
-      await expectServing('0.5.0', OLD_NODE);
+      await expectServing(VERSION);
+      await host.underLoad(async () => {
+        await run('dpkg -i old.deb; lastmile upgrade --reason slower');
+        await expectServing(versionAt(PREVIOUS));
+      });
       expect(await run(VERIFY_LOG)).toMatch(VALID);
     });
   });
 
-  describe("that has 0.5.0's npm installation", () => {
-    let old: string;
-    let current: string;
-
-    async function upgradeTo(file: string): Promise<void> {
-      await host.underLoad(async () => {
-        await npmInstall(host.path('/usr/local'), file);
-        await run('lastmile upgrade --reason npm');
-      });
-    }
-
+  describe("that has the previous release's npm installation", () => {
     beforeAll(async () => {
       await createHost('/var/lib/softhsm/tokens');
-      old = await releasedPackage(RELEASE_0_5_0, 'tgz');
-      current = await npmPackage(join(packages, 'npm'));
       await installNpm(host.path('/usr/local'));
-      await npmInstall(host.path('/usr/local'), old);
+      await npmInstall(host.path('/usr/local'), await releasedPackage(PREVIOUS, 'tgz'));
       await run('ldconfig');
       await initialise();
     }, SET_UP_MS);
     afterAll(() => host[Symbol.asyncDispose]());
 
-    it('upgrades with no failed request, onto the Node that npm replaced in place', async () => {
-      await upgradeTo(current);
-      await expectServing(VERSION, process.version);
-    });
-
-    it('rolls back with no failed request even after a restart, because npm puts the old Node back', async () => {
-      await run('systemctl restart lastmile');
-      await upgradeTo(old);
-      await expectServing('0.5.0', OLD_NODE);
-      expect(await run(VERIFY_LOG)).toMatch(VALID);
-    });
-  });
-
-  describe("that has 0.4.0's npm installation", () => {
-    beforeAll(async () => {
-      // That release's unit can write a token only here.
-      await createHost('/var/lib/tokens', '/etc/hsm.conf');
-      await run(`install -d -m 0711 /var/lib/lastmile
-        mv /var/lib/tokens /var/lib/lastmile/
-        echo 'directories.tokendir = /var/lib/lastmile/tokens' >/etc/hsm.conf`);
-      await installNpm(host.path('/usr/local'));
-      await npmInstall(host.path('/usr/local'), await releasedPackage(RELEASE_0_4_0, 'tgz'));
-      await run('ldconfig');
-    }, SET_UP_MS);
-    afterAll(() => host[Symbol.asyncDispose]());
-
     it('moves to the package, and keeps its keys and its log', async () => {
-      for (const line of commandsOf(await run(`${INIT} --env SOFTHSM2_CONF=/etc/hsm.conf`), 1))
-        await run(line);
-      await run(`${ADD_WORKLOAD}; ${SIGN}; lastmile audit verifier-key --out log.vkey`);
+      await run(SIGN);
       const key = await run('lastmile public-key orders/jwt');
-      expect(await run('lastmile --version')).toContain('0.4.0');
+      expect(await run('lastmile --version')).toContain(versionAt(PREVIOUS));
 
       await host.guide('docs/guides/upgrade.md').next('Move from npm to the package');
       await run('rm -r /usr/local/bin/* /usr/local/lib/* later.sig');

@@ -176,5 +176,9 @@ it('a draining broker still signs while it reports `not-serving`, then exits wit
   expect(await instance.ended).toBe(0);
   // The offline host's journey follows that section.
   guide.without('Move from npm to the package');
+  // npm-upgrade.test.ts follows that section.
+  guide.without("Move to the machine's Node");
+  // test/journeys/limits.test.ts runs that search.
+  guide.without('Find free retries');
   expect([processes.filter(isRunning), guide.left(), reference.left()]).toEqual([[], [], []]);
 });

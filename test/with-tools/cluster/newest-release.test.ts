@@ -1,22 +1,26 @@
 // @module-tag starts-first
 
-/** Runs a short cluster whose leader is the previous release, and whose other member is this build. The tests run in order. */
+/**
+ * Tests the window with real programs: a cluster moves from the previous release to this build and back, and a cluster
+ * of an earlier release must stop first. The tests run in order.
+ */
 
-import { execFileSync } from 'node:child_process';
-import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
-import { type ClusterBroker, startCluster } from '../../fakes/cluster/cluster.ts';
+import { VERSION } from '../../../broker/common/telemetry/version.ts';
+import { type ClusterBroker, type RunningCluster, startCluster } from '../../fakes/cluster/cluster.ts';
 import { MAIN } from '../../fakes/commands/run-command.ts';
-import { BILLING, PAYMENTS, refusal } from '../../fakes/instance/instance-clients.ts';
+import { BILLING, PAYMENTS, readProfile, refusal } from '../../fakes/instance/instance-clients.ts';
 import { makePerson } from '../../fakes/instance/instance-people.ts';
 import { endPolicyWith } from '../../fakes/instance/instance-policy.ts';
-import { RELEASES } from '../../integration/old-instances/stored-instance.ts';
-import { BACK, cliOf, install, newCli, PATIENTLY, succeeds } from '../upgrade/previous-release.ts';
-import { allowRenewal, newHost } from '../upgrade/renewing-host.ts';
-import { OldRelease } from './old-release.ts';
+import { editYaml, putFile } from '../../fakes/instance-config.ts';
+import { Load } from '../../fault/broker/harness.ts';
+import { OldRelease, previousRelease, releaseBelowWindow } from './old-release.ts';
+import { cliOf, newCli, refuses, succeeds } from './operator-commands.ts';
+import { allowRenewal, newHost } from './renewing-host.ts';
 
-const ROOT = join(import.meta.dirname, '../../..');
+const BACK = 'upgrade --back --reason slower';
+const PATIENTLY = { timeout: 60_000, interval: 300 };
 const KEY = 'payments/jwt';
 const DATA_KEY = 'payments/data';
 const RULES = `
@@ -25,24 +29,12 @@ const RULES = `
 `;
 const SIGNED = { key: KEY, algorithm: 'ES256', message: Buffer.from('a message') };
 
-const git = (...args: string[]) => execFileSync('git', args, { cwd: ROOT, encoding: 'utf8' }).trim();
-const versionIn = (tree: string) => JSON.parse(readFileSync(join(tree, 'package.json'), 'utf8')).version;
-const versionAt = (commit: string) => JSON.parse(git('show', `${commit}:package.json`)).version;
-
-/** Returns the newest recorded release whose version is not this build's. */
-function previousRelease(): string {
-  // Do not skip, as the slow tier does: this is the only earlier program that the default tier runs.
-  const missing = RELEASES.find((commit) => !new OldRelease(commit).isAvailable);
-  if (missing !== undefined) {
-    throw new Error(`commit ${missing} is missing; use a full clone, or run \`git fetch --unshallow\``);
-  }
-  const earlier = RELEASES.filter((commit) => versionAt(commit) !== versionIn(ROOT));
-  return git('merge-base', '--independent', ...earlier);
-}
-
 const release = new OldRelease(previousRelease());
+const unsupported = new OldRelease(releaseBelowWindow());
 const oldCli = cliOf(release);
 const opened = new AsyncDisposableStack();
+let cluster: RunningCluster;
+/** The older member leads. */
 const members: { older?: ClusterBroker; newer?: ClusterBroker } = {};
 const renewedKeys: string[] = [];
 const retiredVersions: number[] = [];
@@ -93,12 +85,43 @@ async function expectStateAtBoth(version: string, state: string) {
 
 const signingVersion = async (at) => (await sign(at)).version;
 
+/** No signature fails during `change`, for a client that knows only these members and prefers the first. */
+async function underLoad(known: ClusterBroker[], change: () => Promise<unknown>) {
+  const target = known.map((member) => readProfile(member, 'payments').target).join();
+  await using client = await known[0].workload('payments', { deadlineMs: 60_000, target });
+  const load = new Load(client, 'load', 2);
+  try {
+    await load.more(5);
+    await change();
+    await load.more(5);
+  } finally {
+    await load.stop();
+  }
+  expect(load.errors).toEqual([]);
+}
+
+function restartUnderLoad(member: ClusterBroker, other: ClusterBroker, program: string) {
+  return underLoad([member, other], async () => {
+    await member.stop();
+    await member.startWith(program);
+  });
+}
+
+async function expectVersions(...expected: string[]) {
+  for (const cli of [oldCli, newCli]) {
+    await expectAtBoth(async (at) => {
+      const { brokers } = await json(at, 'status --all', cli);
+      return brokers.map(({ version }) => version).sort();
+    }, expected.toSorted());
+  }
+}
+
 beforeAll(async () => {
-  opened.defer(() => release.remove());
-  await release.build();
-  const cluster = await startCluster({
+  for (const one of [release, unsupported]) opened.defer(() => one.remove());
+  await Promise.all([release.build(), unsupported.build()]);
+  cluster = await startCluster({
     brokers: 2,
-    programs: ['older', 'newer'].map((name) => install(name, release.program, release)),
+    programs: [release.program, release.link('newer', release.program)],
     async prepare(directory) {
       await allowRenewal(directory, '1h');
       const alice = await makePerson(directory, 'alice');
@@ -107,19 +130,18 @@ beforeAll(async () => {
   });
   [members.older, members.newer] = opened.use(cluster).brokers;
   await succeeds(members.older, 'keys create lastmile/renewal-ca --purpose sign --algorithm ES256', oldCli);
-  install('newer', MAIN, release);
-  expect(await succeeds(members.newer, 'upgrade --reason next')).toContain(MAIN);
 }, 600_000);
-afterAll(() => opened.disposeAsync());
+afterAll(() => opened.disposeAsync(), 120_000);
 
-it('lists both releases with either CLI', async () => {
-  const expected = [versionIn(release.directory), versionIn(ROOT)].sort();
-  for (const cli of [oldCli, newCli]) {
-    await expectAtBoth(async (at) => {
-      const { brokers } = await json(at, 'status --all', cli);
-      return brokers.map(({ version }) => version).sort();
-    }, expected);
-  }
+it('upgrades a member live under load, and lists both releases with either CLI', async () => {
+  release.link('newer', MAIN);
+  await underLoad([members.newer], async () => {
+    expect(await succeeds(members.newer, 'upgrade --reason next')).toContain(MAIN);
+  });
+  await expectVersions(release.version, VERSION);
+  const { alarms } = await json(members.newer, 'status');
+  const aboutPeer = alarms.filter(({ about }) => about.includes(members.older.origin));
+  expect(aboutPeer).toMatchObject([{ id: 'cluster-upgrading' }]);
 });
 
 it('counts the spends of both members against one budget', async () => {
@@ -190,6 +212,18 @@ describe.each([
     expect((await refusal(here.mac(request))).reason).toBe('APPROVAL_REQUIRED');
   });
 
+  it('a policy', async () => {
+    const change = `# Changed at the ${writer} member.`;
+    await putFile(
+      members[writer],
+      'next.yaml',
+      `${await succeeds(members[writer], 'policy show')}\n${change}\n`,
+    );
+    const { policyHash } = await json(members[writer], 'policy propose next.yaml --at-once --reason test');
+    await succeeds(members[writer], `policy activate --hash ${policyHash} --at-once --reason test`);
+    await expectAtBoth((at) => succeeds(at, 'policy show'), expect.stringContaining(change));
+  });
+
   it('a renewal', async () => {
     const { firstKey, renew } = await newHost(members[writer]);
     await renew(members[writer]);
@@ -199,14 +233,92 @@ describe.each([
   });
 });
 
-it('rolls the newer member back live, and keeps its state and a valid log', async () => {
-  const { newer } = members;
-  expect(await succeeds(newer, BACK)).toContain(release.program);
-  expect(await signingVersion(newer)).toBe(1);
-  expect(await publishedKeyIds(newer)).toHaveLength(1);
-  expect(await renewedLines(newer)).toEqual(renewedKeys.toSorted());
-  expect((await refusal(sign(newer, 'billing'))).reason).toBe('RATE_LIMITED');
-  for (const cli of [oldCli, newCli]) {
-    expect(await succeeds(newer, 'audit verify', cli)).toMatch(/result: +valid/);
+it('finishes the upgrade with a restart of the leader under load', async () => {
+  await restartUnderLoad(members.older, members.newer, MAIN);
+  await expectVersions(VERSION, VERSION);
+});
+
+it("lets a new member of the previous release join from this build's snapshot", async () => {
+  const { broker, publicKey } = await cluster.newHost();
+  const added = await succeeds(
+    members.older,
+    `cluster add --origin ${broker.origin} --public-key ${publicKey} --reason more`,
+  );
+  await editYaml(broker, (yaml) => {
+    yaml.addIn(['cluster', 'members'], { origin: broker.origin, public_key: publicKey });
+    yaml.setIn(['cluster', 'added_at'], Number(/added_at: (\d+)/.exec(added)?.[1]));
+  });
+  await broker.startWith(release.program);
+  expect((await refusal(sign(broker, 'billing'))).reason).toBe('RATE_LIMITED');
+  await broker.stop();
+});
+
+it('rolls both members back under load, live and by a restart, with their state and valid logs', async () => {
+  const { older, newer } = members;
+  await underLoad([newer], async () => expect(await succeeds(newer, BACK)).toContain(release.program));
+  await restartUnderLoad(older, newer, release.program);
+  for (const member of [older, newer]) {
+    expect(await json(member, 'status')).toMatchObject({ version: release.version });
+    expect(await signingVersion(member)).toBe(1);
+    expect(await publishedKeyIds(member)).toHaveLength(1);
+    expect(await renewedLines(member)).toEqual(renewedKeys.toSorted());
+    expect((await refusal(sign(member, 'billing'))).reason).toBe('RATE_LIMITED');
+    for (const cli of [oldCli, newCli]) {
+      expect(await succeeds(member, 'audit verify', cli)).toMatch(/result: +valid/);
+    }
   }
+});
+
+describe('a cluster from below the window', () => {
+  const NOT_ADJACENT = `release ${unsupported.version}, which is not adjacent to ${VERSION}`;
+  let one: ClusterBroker;
+  let two: ClusterBroker;
+  let signed: Awaited<ReturnType<typeof sign>>;
+  const alarmsAt = async (at) => JSON.parse((await newCli(at, 'status --json')).out).alarms;
+
+  beforeAll(async () => {
+    await cluster[Symbol.asyncDispose]();
+    const programs = [unsupported.program, unsupported.link('two', unsupported.program)];
+    [one, two] = opened.use(await startCluster({ brokers: 2, programs })).brokers;
+    signed = await sign(one);
+  }, 300_000);
+
+  it('is refused a live upgrade, and keeps serving', async () => {
+    unsupported.link('two', MAIN);
+    await underLoad([two], async () => {
+      expect(await refuses(two, 'upgrade --reason skip')).toContain(`the running broker is ${NOT_ADJACENT}`);
+    });
+  });
+
+  it('is refused a rolling upgrade', async () => {
+    await two.stop();
+    await expect(two.startWith(MAIN)).rejects.toThrow(`${one.origin} is ${NOT_ADJACENT}`);
+  });
+
+  it('starts this build once every broker has stopped, even right after a crash', async () => {
+    await one.kill();
+    await two.startWith(unsupported.link('two', MAIN));
+    expect(await verifies(two, signed)).toBe(true);
+  });
+
+  it('raises a critical alarm while a member from before returns, and none once that is upgraded', async () => {
+    const alarm = expect.objectContaining({
+      id: 'cluster-member-unsupported',
+      severity: 'critical',
+      about: [one.origin],
+    });
+    await one.startWith(unsupported.program);
+    await eventually(async () => expect(await alarmsAt(two)).toContainEqual(alarm));
+    await one.stop();
+    await one.startWith(MAIN);
+    await eventually(async () => expect(await alarmsAt(two)).not.toContainEqual(alarm));
+    expect(await verifies(two, await sign(one))).toBe(true);
+  });
+
+  it('cannot go back to that release live', async () => {
+    unsupported.link('two', unsupported.program);
+    expect(await refuses(two, 'upgrade --reason back')).toContain(
+      `${unsupported.program} is ${NOT_ADJACENT}`,
+    );
+  });
 });

@@ -1,6 +1,6 @@
 // @module-tag slow
 
-/** A workload's own trail in a cluster, across an upgrade from release 0.5.0, a failover and a rollback. */
+/** A workload's own trail in a cluster, across an upgrade from the previous release, a failover and a rollback. */
 
 import { spawnSync } from 'node:child_process';
 import { appendFileSync, readFileSync, writeFileSync } from 'node:fs';
@@ -12,12 +12,11 @@ import { MAIN } from '../../fakes/instance/instance.ts';
 import { PAYMENTS, refusal } from '../../fakes/instance/instance-clients.ts';
 import { makePerson } from '../../fakes/instance/instance-people.ts';
 import { endPolicyWith } from '../../fakes/instance/instance-policy.ts';
-import { RELEASE_0_5_0 } from '../../fakes/instance/old-node.ts';
-import { OldRelease } from './old-release.ts';
+import { OldRelease, previousRelease } from './old-release.ts';
 
 const PYTHON_VERIFIER = join(import.meta.dirname, '../../../deploy/examples/python/verify_bundle.py');
 const SIGN = { key: 'payments/jwt', algorithm: 'ES256', message: Buffer.from('hello') } as const;
-const release = new OldRelease(RELEASE_0_5_0);
+const release = new OldRelease(previousRelease());
 
 beforeAll(() => release.build(), 300_000);
 afterAll(() => release.remove());
@@ -64,73 +63,68 @@ async function decryptWithApproval(broker: ClusterBroker): Promise<void> {
   await client.decrypt({ ...record, ciphertext });
 }
 
-it.runIf(release.isAvailable)(
-  'a trail with approvals, denials and a failover verifies, unless it withholds entries of 0.5.0, which still reads the log',
-  { timeout: 400_000 },
-  async () => {
-    await using cluster = await startCluster({
-      brokers: 2,
-      programs: [release.program, release.program],
-      prepare,
-    });
-    const [a, b] = cluster.brokers;
-    const cwd = a.directory;
-    for (const broker of [a, b])
-      appendFileSync(join(cwd, 'log.vkey'), await run(broker, 'audit verifier-key'));
-    const verify = ['audit', 'verify', 'trail', '--verifier-key', '@log.vkey'];
-    const trailSince = async (from: string) => {
-      const targets = [a, b].map(
-        ({ directory }) => JSON.parse(readFileSync(join(directory, 'client/payments.json'))).target,
-      );
-      await run(a, `audit mine --from ${from} --target ${targets} --out trail`, 'payments');
-      return await typeIn(cwd, verify);
-    };
-    const python = () =>
-      spawnSync('python3', [PYTHON_VERIFIER, 'trail', '--verifier-key', 'log.vkey'], {
-        cwd,
-        encoding: 'utf8',
-      });
-    const oldCli = (...args: string[]) =>
-      spawnSync(process.execPath, [release.program, ...args], { cwd, encoding: 'utf8' });
-    const restart = async (broker: ClusterBroker, program: string) => {
-      await broker.stop();
-      await broker.startWith(program);
-    };
-
-    await run(a, 'keys create release/files --purpose sign --algorithm ES384');
-    await run(a, 'keys create release/data --purpose encrypt --algorithm A256GCM');
-    await signAndBeRefused(a);
-    for (const broker of [a, b]) await restart(broker, MAIN);
-    expect(await trailSince('1h')).toMatchObject({ code: 5 });
-    expect(python()).toMatchObject({ status: 5 });
-
-    const upgraded = new Date().toISOString();
-    await decryptWithApproval(a);
-    await signAndBeRefused(a);
-    writeFileSync(join(cwd, 'app.tar'), 'a release');
-    const signFiles = `sign-files release/files ${join(cwd, 'app.tar')}`;
-    await approve(a, /\b[0-9a-f]{32}\b/.exec((await a.type(signFiles, 'payments')).err)[0]);
-    await a.kill();
-    await run(b, signFiles, 'payments');
-    await signAndBeRefused(b);
-    await a.start();
-    const out = expect.stringMatching(
-      /no key use is among them.*votes of 2 entries.*who was enrolled.*approved by: +anna/s,
+it('a trail with approvals, denials and a failover verifies with either release, and across a rollback', {
+  timeout: 400_000,
+}, async () => {
+  await using cluster = await startCluster({
+    brokers: 2,
+    programs: [release.program, release.program],
+    prepare,
+  });
+  const [a, b] = cluster.brokers;
+  const cwd = a.directory;
+  for (const broker of [a, b]) appendFileSync(join(cwd, 'log.vkey'), await run(broker, 'audit verifier-key'));
+  const verify = ['audit', 'verify', 'trail', '--verifier-key', '@log.vkey'];
+  const trailSince = async (from: string) => {
+    const targets = [a, b].map(
+      ({ directory }) => JSON.parse(readFileSync(join(directory, 'client/payments.json'))).target,
     );
-    expect(await trailSince(upgraded)).toMatchObject({ code: 0, out });
-    expect(python()).toMatchObject({ status: 0, stdout: expect.stringContaining('who was enrolled') });
-    expect(oldCli(...verify, '--accept-withheld')).toMatchObject({ status: 0, stderr: '' });
+    await run(a, `audit mine --from ${from} --target ${targets} --out trail`, 'payments');
+    return await typeIn(cwd, verify);
+  };
+  const python = () =>
+    spawnSync('python3', [PYTHON_VERIFIER, 'trail', '--verifier-key', 'log.vkey'], {
+      cwd,
+      encoding: 'utf8',
+    });
+  const oldCli = (...args: string[]) =>
+    spawnSync(process.execPath, [release.program, ...args], { cwd, encoding: 'utf8' });
+  const restart = async (broker: ClusterBroker, program: string) => {
+    await broker.stop();
+    await broker.startWith(program);
+  };
 
-    await restart(a, release.program);
-    await signAndBeRefused(a);
-    expect(oldCli('audit', 'verify', '--instance', cwd, '--as', 'auditor')).toMatchObject({ status: 0 });
-    expect(await trailSince(upgraded)).toMatchObject({ code: 5 });
+  await run(a, 'keys create release/files --purpose sign --algorithm ES384');
+  await run(a, 'keys create release/data --purpose encrypt --algorithm A256GCM');
+  await signAndBeRefused(a);
+  for (const broker of [a, b]) await restart(broker, MAIN);
+  expect(await trailSince('1h')).toMatchObject({ code: 0 });
+  expect(python()).toMatchObject({ status: 0 });
 
-    await restart(a, MAIN);
-    expect(await trailSince(upgraded)).toMatchObject({ code: 5 });
-    const upgradedAgain = new Date().toISOString();
-    await signAndBeRefused(a);
-    expect(await trailSince(upgradedAgain)).toMatchObject({ code: 0 });
-    await run(a, 'audit verify', 'auditor');
-  },
-);
+  const upgraded = new Date().toISOString();
+  await decryptWithApproval(a);
+  await signAndBeRefused(a);
+  writeFileSync(join(cwd, 'app.tar'), 'a release');
+  const signFiles = `sign-files release/files ${join(cwd, 'app.tar')}`;
+  await approve(a, /\b[0-9a-f]{32}\b/.exec((await a.type(signFiles, 'payments')).err)[0]);
+  await a.kill();
+  await run(b, signFiles, 'payments');
+  await signAndBeRefused(b);
+  await a.start();
+  const out = expect.stringMatching(
+    /no key use is among them.*votes of 2 entries.*who was enrolled.*approved by: +anna/s,
+  );
+  expect(await trailSince(upgraded)).toMatchObject({ code: 0, out });
+  expect(python()).toMatchObject({ status: 0, stdout: expect.stringContaining('who was enrolled') });
+  expect(oldCli(...verify)).toMatchObject({ status: 0, stderr: '' });
+
+  await restart(a, release.program);
+  await signAndBeRefused(a);
+  expect(oldCli('audit', 'verify', '--instance', cwd, '--as', 'auditor')).toMatchObject({ status: 0 });
+  expect(await trailSince(upgraded)).toMatchObject({ code: 0 });
+
+  await restart(a, MAIN);
+  await signAndBeRefused(a);
+  expect(await trailSince(upgraded)).toMatchObject({ code: 0 });
+  await run(a, 'audit verify', 'auditor');
+});

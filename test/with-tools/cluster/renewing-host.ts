@@ -15,7 +15,7 @@ import {
 } from '../../fakes/instance/instance-clients.ts';
 import { editYaml, putFile } from '../../fakes/instance-config.ts';
 
-export const HOST = 'spiffe://example.org/hosts/app';
+const HOST = 'spiffe://example.org/hosts/app';
 
 const bootstrap = await createCa('Lastmile bootstrap CA 1', 'example.org', Date.now());
 
