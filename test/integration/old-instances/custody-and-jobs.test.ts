@@ -1,9 +1,9 @@
 /** The current code uses the CI job, sealed PIN, posture baseline and bootstrap CA that the fixtures hold. */
 
 import { X509Certificate } from 'node:crypto';
-import { cpSync, globSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { cpSync, globSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
 import type { LastmileClient } from '../../../broker/client/client.ts';
 import { parseConfig } from '../../../broker/server/config/config.ts';
 import { typeIn } from '../../fakes/commands/terminal.ts';
@@ -174,4 +174,25 @@ describe.each(WITH_JOBS)('the current code on the data of release %s', (commit) 
       administrators: ['spiffe://example.org/human/alice'],
     });
   });
+});
+
+// Only release 0.9.0 recorded such a CA. Its key is encrypted under U+FFFD in place of each letter.
+it('opens a CA whose passphrase is in Windows-1251 only to replace that passphrase', async () => {
+  const stored = await unpackInstance('09644279');
+  onTestFinished(() => rmSync(stored.parent, { recursive: true }));
+  using _now = vi.spyOn(Date, 'now').mockReturnValue(Date.parse(stored.made.to) + 86_400_000);
+  const cwd = join(stored.parent, 'windows-1251');
+  const ca = (line: string, passphrase: string) =>
+    typeIn(cwd, `ca ${line} --ca-dir ca --ca-passphrase-file ${passphrase}`.split(' '));
+  const issue = 'issue spiffe://example.org/human/bob --out bob.pem';
+  expect(await ca(issue, 'passphrase')).toMatchObject({
+    code: 2,
+    err: expect.stringMatching(/not valid UTF-8.*ca passphrase/s),
+  });
+
+  writeFileSync(join(cwd, 'new'), 'длинный пароль 2027\n', { mode: 0o600 });
+  expect(await ca('passphrase --new-passphrase-file new', 'passphrase')).toMatchObject({ code: 0 });
+  expect(await ca(issue, 'new')).toMatchObject({ code: 0 });
+  const certificate = (name: string) => new X509Certificate(readFileSync(join(cwd, name)));
+  expect(certificate('bob.pem').verify(certificate('etc/svid/svid_bundle.pem').publicKey)).toBe(true);
 });
