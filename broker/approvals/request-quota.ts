@@ -3,6 +3,7 @@
 import { escapeHidden } from '../../policy/names/display-text.ts';
 import { isIdOf } from '../../policy/tenant.ts';
 import { canonicalize } from '../audit/entry/canonical.ts';
+import { backoffMs } from '../common/backoff.ts';
 import { Failure } from '../common/errors/failure.ts';
 import type { ApprovalRequest } from './request/approval-request.ts';
 
@@ -118,7 +119,6 @@ export class ApprovalQuota {
       const pauseMs = this.#cooldownMs(key, now);
       if (pauseMs === 0) continue;
       const { state = '', reason = '' } = this.#lastOutcome.get(key) ?? {};
-      // SDKs before 0.4.0 recognise the start of this message.
       const message = `wait before requesting approval again: your last request was ${describeOutcome(state, reason)}`;
       throw rateLimited(message, pauseMs, { cooldown: state });
     }
@@ -156,7 +156,8 @@ export class ApprovalQuota {
     const recent = lastHour(this.#closeTimes.get(name), now);
     const last = recent.at(-1);
     if (last === undefined) return 0;
-    const pauseMs = Math.min(this.#limits.maxPauseMs, this.#limits.pauseMs * 2 ** (recent.length - 1));
+    const { pauseMs: firstMs, maxPauseMs: longestMs } = this.#limits;
+    const pauseMs = backoffMs({ firstMs, longestMs }, recent.length - 1);
     return Math.max(0, last + pauseMs - now);
   }
 }

@@ -1,13 +1,13 @@
 /** Writes batches to write-ahead segments with group commit, and starts a new segment after any failure. */
 
+import { backoffMs } from '../../common/backoff.ts';
 import { TlogError } from '../tlog/hash.ts';
 import type { Batch } from './batch.ts';
 import { type Clock, sleep } from './clock.ts';
 import { encodeBatch, SEGMENTS, segmentGeneration, segmentPath } from './segment.ts';
 import { type DurableFile, type Storage, StorageError } from './storage.ts';
 
-const FIRST_RETRY_MS = 50;
-const LAST_RETRY_MS = 1000;
+const RETRY = { firstMs: 50, longestMs: 1000 };
 /** More generations than another writer can create unnoticed, since it checks the directory before each new segment. */
 const GENERATIONS_AHEAD = 2;
 
@@ -152,7 +152,7 @@ export class SegmentWriter {
   }
 
   async #run(): Promise<void> {
-    let retryMs = FIRST_RETRY_MS;
+    let retries = 0;
     while (!this.#isStopped && (this.#isDue || this.#pending.length > 0)) {
       this.#isDue = false;
       this.#deadline?.cancel();
@@ -175,11 +175,10 @@ export class SegmentWriter {
         this.#writingSince = undefined;
         this.#options.onFailure(error);
         await this.#abandonCurrent();
-        await Promise.race([sleep(this.#options.clock, retryMs), this.#stopped.promise]);
-        retryMs = Math.min(LAST_RETRY_MS, retryMs * 2);
+        await Promise.race([sleep(this.#options.clock, backoffMs(RETRY, retries++)), this.#stopped.promise]);
         continue;
       }
-      retryMs = FIRST_RETRY_MS;
+      retries = 0;
       this.#cancelWatchdog?.();
       this.#cancelWatchdog = undefined;
       this.#pending.splice(0, batches.length);

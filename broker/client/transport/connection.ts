@@ -1,5 +1,6 @@
 /** Manages the connection to a broker: certificate renewal, failover between targets, and diagnosis of failures. */
 
+import { backoffMs } from '../../common/backoff.ts';
 import { alternativeNamesOf } from '../../common/text/alternative-names.ts';
 import { Channel, MAX_CONNECT_MS } from './channel.ts';
 import { ChannelRotator } from './channel-rotator.ts';
@@ -208,9 +209,8 @@ export class Connection implements Routes {
   }
 
   async #connectOrFailOver(channel: Channel): Promise<Dialled> {
-    const { firstMs, longestMs } =
-      this.#targets.length === 1 ? SINGLE_TARGET_CONNECT : SEVERAL_TARGETS_CONNECT;
-    const limitMs = Math.min(firstMs * 2 ** this.#timeouts, longestMs);
+    const limits = this.#targets.length === 1 ? SINGLE_TARGET_CONNECT : SEVERAL_TARGETS_CONNECT;
+    const limitMs = backoffMs(limits, this.#timeouts);
     const outcome = await channel.connect(limitMs);
     if (outcome === 'connected') this.#timeouts = 0;
     if (outcome === 'connected' || outcome === 'failed') return outcome;

@@ -2,6 +2,7 @@
 
 import { isIP } from 'node:net';
 import { credentials, Metadata, type StatusObject, status } from '@grpc/grpc-js';
+import { backoffMs } from '../../common/backoff.ts';
 import { BoundedClient } from './bounded-client.ts';
 import {
   type Bundles,
@@ -41,8 +42,7 @@ interface Watcher<T> {
 
 /** Leaves time for a second attempt within the default deadline of the SDK's `connect`. */
 const CONNECT_LIMIT_MS = 4000;
-const FIRST_RETRY_MS = 50;
-const LONGEST_RETRY_MS = 5000;
+const RETRY = { firstMs: 50, longestMs: 5000, jitter: 0.5 };
 const asIs = (bytes: Buffer): Buffer => bytes;
 
 /** Opens a separate connection for each call. A watch keeps the process alive until `close`. */
@@ -93,18 +93,18 @@ export class WorkloadApi {
     const { signal } = this.#closed;
     let timer: NodeJS.Timeout | undefined;
     signal.addEventListener('abort', () => clearTimeout(timer));
-    const follow = async (retryMs: number): Promise<void> => {
+    const follow = async (earlierRetries: number): Promise<void> => {
       const startedAt = performance.now();
       const error = await this.#call(method, Buffer.alloc(0), read, watcher, signal);
       if (signal.aborted) return;
       // Reset the backoff only after a long-lived stream, so that an agent that keeps disconnecting causes no tight
       // loop.
-      const waitMs = performance.now() - startedAt > LONGEST_RETRY_MS ? FIRST_RETRY_MS : retryMs;
-      const again = (): void => void follow(Math.min(2 * waitMs, LONGEST_RETRY_MS));
-      if (error.fault !== 'unsupported') timer = setTimeout(again, (waitMs * (1 + Math.random())) / 2);
+      const retries = performance.now() - startedAt > RETRY.longestMs ? 0 : earlierRetries;
+      const again = (): void => void follow(retries + 1);
+      if (error.fault !== 'unsupported') timer = setTimeout(again, backoffMs(RETRY, retries));
       watcher.onError(error);
     };
-    void follow(FIRST_RETRY_MS);
+    void follow(0);
   }
 
   /** Resolves with the reason that the call ended. On the wire, a unary call is a stream of one response. */

@@ -3,6 +3,7 @@
 import { existsSync } from 'node:fs';
 import { mkdir, readFile } from 'node:fs/promises';
 import { dirname } from 'node:path';
+import { backoffMs } from '../../common/backoff.ts';
 import { replaceFile } from '../../common/fs/replace-file.ts';
 import type { Egress } from '../../common/http/proxy.ts';
 import { decodeText } from '../../common/text/decode.ts';
@@ -138,7 +139,8 @@ export class BundleEndpoint {
     this.#failures = problem === '' ? 0 : this.#failures + 1;
     const { least, withoutHint, most } = REFRESH_MS;
     const hinted = Math.max(least, this.bundle.refreshHintMs ?? withoutHint);
-    const retry = problem === '' ? most : Math.min(withoutHint, FIRST_RETRY_MS * 2 ** (this.#failures - 1));
+    const backoff = { firstMs: FIRST_RETRY_MS, longestMs: withoutHint };
+    const retry = problem === '' ? most : backoffMs(backoff, this.#failures - 1);
     this.#timer = setTimeout(() => void this.refresh(), Math.min(hinted, retry)).unref();
     this.#options.changed();
   }

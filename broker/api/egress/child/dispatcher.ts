@@ -1,5 +1,6 @@
 /** Delivers each notification to its destinations, and retries until it is accepted or expires. */
 
+import { backoffMs } from '../../../common/backoff.ts';
 import { isUrgent, type Notification } from '../notification.ts';
 import type { Destination, EgressProcessConfiguration, Outcome } from '../protocol.ts';
 import { DeliveryError } from './outbound/delivery-error.ts';
@@ -126,8 +127,8 @@ export class Dispatcher {
       attempts,
       why,
     });
-    const doubled = configuration.firstRetryMs * 2 ** Math.min(attempts - 1, 30);
-    const pause = Math.min(doubled, configuration.longestRetryMs) * (1 - JITTER * random());
+    const { firstRetryMs: firstMs, longestRetryMs: longestMs } = configuration;
+    const pause = backoffMs({ firstMs, longestMs, jitter: JITTER }, attempts - 1, random);
     const asked = error instanceof DeliveryError ? (error.retryAfterMs ?? 0) : 0;
     after(Math.max(pause, asked), () => this.#enqueue(target, delivery));
   }

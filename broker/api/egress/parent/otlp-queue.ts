@@ -2,6 +2,7 @@
 
 import { type Alarm, alarm } from '../../../common/alarms/alarm.ts';
 import type { Remedy, Step } from '../../../common/alarms/remedy.ts';
+import { backoffMs } from '../../../common/backoff.ts';
 import { lastmileLine } from '../../../common/command-hint.ts';
 import type { Log } from '../../../common/telemetry/log.ts';
 import type { OtlpOutcome, Signal } from '../otlp-protocol.ts';
@@ -156,9 +157,9 @@ export class OtlpQueue {
     this.counts.exported += items - rejected;
     this.counts.dropped.rejected += rejected;
     this.#failures = 0;
-    if (rejected > 0)
+    if (rejected > 0) {
       this.#recordProblem(failure ?? `it rejects some${quotedReason}`, remedyFor(status ?? 200));
-    else if (this.#problem !== undefined) {
+    } else if (this.#problem !== undefined) {
       this.#options.log('info', 'the collector accepts telemetry again', { signal: this.#options.signal });
       this.#problem = undefined;
     }
@@ -170,8 +171,10 @@ export class OtlpQueue {
     this.#bytes += batch.body.length;
     this.#trim();
     // Add jitter, because all brokers lose a collector at the same time.
-    const ownMs =
-      Math.min(PAUSE_MS.first * 2 ** this.#failures++, PAUSE_MS.longest) * (1 - Math.random() / 2);
+    const ownMs = backoffMs(
+      { firstMs: PAUSE_MS.first, longestMs: PAUSE_MS.longest, jitter: 0.5 },
+      this.#failures++,
+    );
     const pauseMs = Math.max(ownMs, Math.min(retryAfterMs, PAUSE_MS.longestAsked));
     this.#pause = setTimeout(() => void this.flush(), pauseMs).unref();
   }

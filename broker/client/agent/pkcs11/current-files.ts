@@ -15,6 +15,7 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { join } from 'node:path';
+import { backoffMs } from '../../../common/backoff.ts';
 import { type Agent, describeError } from '../core/agent.ts';
 import { readCertificates } from './certificates.ts';
 import type { ChainedVersion } from './versions.ts';
@@ -107,7 +108,8 @@ export class CurrentFiles {
       if (changes === this.#changesSinceStart) rmSync(this.#marker, { force: true });
       [this.#failures, this.#retryAt] = [0, 0];
     } catch (error) {
-      this.#retryAt = performance.now() + Math.min(MAX_RETRY_MS, 1000 * 2 ** this.#failures++);
+      this.#retryAt =
+        performance.now() + backoffMs({ firstMs: 1000, longestMs: MAX_RETRY_MS }, this.#failures++);
       this.#log(`pkcs11: the reload command failed, and will be retried: ${describeError(error)}`);
     }
   }

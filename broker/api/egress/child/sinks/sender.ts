@@ -1,5 +1,6 @@
 /** Delivers one sink's queue in order, one delivery at a time, and retries indefinitely. */
 
+import { backoffMs } from '../../../../common/backoff.ts';
 import type { QueueState, SinkConfig } from '../../sink-protocol.ts';
 import { DeliveryError, reasonOf } from '../outbound/delivery-error.ts';
 import type { BatchQueue } from './batch-queue.ts';
@@ -93,8 +94,7 @@ export class Sender {
       error instanceof DeliveryError ? error : new DeliveryError(reasonOf(error));
     const longestMs = MAX_BACKOFF_MS[this.#sink.isMandatory ? 'mandatory' : 'other'];
     // Add jitter, because all brokers lose a receiver at the same time.
-    const pauseMs =
-      Math.min(this.#sink.intervalMs * 2 ** this.#failures, longestMs) * (1 - Math.random() / 2);
+    const pauseMs = backoffMs({ firstMs: this.#sink.intervalMs, longestMs, jitter: 0.5 }, this.#failures);
     // Cap a mandatory sink's `Retry-After`, so that one proxy response cannot keep blocking key use.
     const askedMs = this.#sink.isMandatory ? Math.min(retryAfterMs, this.#sink.maxLagMs / 4) : retryAfterMs;
     [this.#failure, this.#failures, this.#bytes] = [message, this.#failures + 1, 0];
