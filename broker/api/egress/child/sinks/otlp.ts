@@ -1,5 +1,9 @@
 /** The rules of OTLP/HTTP that logs, traces and metrics share: the URL of a signal, and the content of a response. */
 
+import protobuf from 'protobufjs/minimal.js';
+
+const VARINT = 0;
+const LENGTH_DELIMITED = 2;
 const SIGNAL_PATH = /(\/v1\/(logs|traces|metrics))?\/*$/;
 
 /** Appends `/v1/SIGNAL` to the base URL, in place of a signal's path that is already there. */
@@ -49,23 +53,17 @@ function parseJson(body: Buffer): Record<string, unknown> | undefined {
 function protobufFields(message: Buffer | number | undefined): ReadonlyMap<number, Buffer | number> {
   const fields = new Map<number, Buffer | number>();
   if (!Buffer.isBuffer(message)) return fields;
-  let at = 0;
-  const varint = (): number => {
-    let value = 0;
-    for (let weight = 1; at < message.length && weight < 2 ** 49; weight *= 128) {
-      const byte = message[at++]!;
-      value += (byte & 127) * weight;
-      if (byte < 128) break;
+  const reader = protobuf.Reader.create(message);
+  try {
+    while (reader.pos < reader.len) {
+      const tag = reader.uint32();
+      const wireType = tag & 7;
+      if (wireType === VARINT) fields.set(tag >>> 3, Number(reader.int64().toString()));
+      else if (wireType === LENGTH_DELIMITED) fields.set(tag >>> 3, Buffer.from(reader.bytes()));
+      else break;
     }
-    return value;
-  };
-  while (at < message.length) {
-    const [tag, value] = [varint(), varint()];
-    if (tag % 8 === 0) fields.set(tag >> 3, value);
-    else if (tag % 8 === 2 && at + value <= message.length) {
-      fields.set(tag >> 3, message.subarray(at, at + value));
-      at += value;
-    } else break;
+  } catch {
+    // The body is cut off, or is no protobuf.
   }
   return fields;
 }
