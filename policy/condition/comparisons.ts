@@ -1,7 +1,7 @@
 /** Rewrites a condition as alternatives, each a list of comparisons between an expression and literals. */
 
 import { type ASTNode, evaluate, parse } from '@marcbachmann/cel-js';
-import { RecentCache } from '../names/recent-cache.ts';
+import { LRUCache } from 'lru-cache';
 import { textOf } from './implication.ts';
 
 /** Durations and timestamps are in seconds, and a list of strings is JSON. */
@@ -32,7 +32,7 @@ const MIRRORED = { '<': '>', '<=': '>=', '>': '<', '>=': '<=', in: 'in' } as con
 /** These return one of the types of `Literal`. Other types, such as `uint`, have their own equality. */
 const CONVERSIONS = ['size', 'int', 'double', 'string', 'lowerAscii', 'upperAscii'];
 
-const cache = new RecentCache<Alternatives>(1024);
+const cache = new LRUCache<string, Alternatives>({ max: 1024 });
 
 /** The condition, which must parse, is true exactly if all comparisons of some alternative have their `result`. */
 export function alternativesOf(condition: string): Alternatives {

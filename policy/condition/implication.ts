@@ -1,7 +1,7 @@
 /** Proves from their structure that one condition is stricter than another. Whatever it cannot prove counts as false. */
 
 import { type ASTNode, parse } from '@marcbachmann/cel-js';
-import { RecentCache } from '../names/recent-cache.ts';
+import { LRUCache } from 'lru-cache';
 
 type Formula = { readonly op: '&&' | '||'; readonly operands: readonly Formula[] } | Test;
 
@@ -24,7 +24,7 @@ type Constraint = { readonly subject: string } & (
 const MAX_STEPS = 10_000;
 
 // The diff compares each rule several times.
-const formulas = new RecentCache<Formula>(1024);
+const formulas = new LRUCache<string, Formula>({ max: 1024 });
 
 /** True only if `wide` is true whenever `narrow` is true, and `narrow` is false whenever `wide` is false. */
 export function implies(narrow: string, wide: string): boolean {

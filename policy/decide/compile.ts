@@ -1,5 +1,6 @@
 /** Compiles a policy into a `PolicySet`, whose decision cost does not depend on the number of unrelated rules. */
 
+import { LRUCache } from 'lru-cache';
 import { canonicalAlgorithmName, isRsaEncryption } from '../../hsm-adapters/algorithms.ts';
 import type {
   Budget,
@@ -19,7 +20,6 @@ import { termsByKey } from '../load/load-keys.ts';
 import type { LoadedRole } from '../load/load-roles.ts';
 import { MIN_FRESHNESS_MS } from '../load/load-schedule.ts';
 import { isKeyName, isReservedKeyName } from '../names/key-name.ts';
-import { RecentCache } from '../names/recent-cache.ts';
 import { OPERATION_ALGORITHMS, OPERATIONS, type Operation } from '../operations.ts';
 import { matchesPattern, type Pattern, parseSpiffeIdPattern, spiffeIdSegments } from '../rule/pattern.ts';
 import { PatternIndex } from '../rule/pattern-index.ts';
@@ -85,6 +85,8 @@ const GUESS_LIMIT_DENIED =
 const IDENTITY_CACHE_SIZE = 8192;
 const PAIR_CACHE_SIZE = 32_768;
 const KEY_CACHE_SIZE = 4096;
+/** With `max`, every compiled policy would allocate its whole caches at once, which is over 1 MB. */
+const growingTo = (maxSize: number) => ({ maxSize, sizeCalculation: () => 1 });
 const EMPTY_SET: ReadonlySet<string> = new Set();
 const NO_OPERATIONS: readonly Operation[] = Object.freeze([]);
 
@@ -128,12 +130,12 @@ class CompiledPolicy implements PolicySet {
   readonly #byWeighted = new PatternIndex();
   readonly #weights: readonly number[];
   readonly #profiles: ReadonlyMap<string, CertificateProfile>;
-  readonly #takesRaw = new RecentCache<boolean>(KEY_CACHE_SIZE);
-  readonly #weightOf = new RecentCache<number>(IDENTITY_CACHE_SIZE);
-  readonly #identities = new RecentCache<ReadonlySet<number>>(IDENTITY_CACHE_SIZE);
+  readonly #takesRaw = new LRUCache<string, boolean>(growingTo(KEY_CACHE_SIZE));
+  readonly #weightOf = new LRUCache<string, number>(growingTo(IDENTITY_CACHE_SIZE));
+  readonly #identities = new LRUCache<string, ReadonlySet<number>>(growingTo(IDENTITY_CACHE_SIZE));
   /** By the values of `#identities`. */
   readonly #isTied = new WeakMap<ReadonlySet<number>, boolean>();
-  readonly #pairs = new RecentCache<PairRules>(PAIR_CACHE_SIZE);
+  readonly #pairs = new LRUCache<string, PairRules>(growingTo(PAIR_CACHE_SIZE));
   readonly #otherAddresses = new OtherAddresses();
   #budgets: readonly Budget[] | undefined;
 

@@ -1,8 +1,8 @@
 /** Decides what a caller's address means beyond one request: whether it alone caused a denial, and where a workload works. */
 
+import { LRUCache } from 'lru-cache';
 import type { Decision, KeyUseQuery } from '../decision.ts';
 import { NetworkSet } from '../names/network.ts';
-import { RecentCache } from '../names/recent-cache.ts';
 import { coveredOperations, type Operation } from '../operations.ts';
 import { type Pattern, patternCovers } from '../rule/pattern.ts';
 import { MAX_DRY_RUN_MS } from '../terms/dry-run.ts';
@@ -20,7 +20,7 @@ interface Grant {
 
 /** Repeats a denied request from other addresses. It serves one policy. */
 export class OtherAddresses {
-  readonly #samples = new RecentCache<readonly string[]>(SAMPLE_CACHE_SIZE);
+  readonly #samples = new LRUCache<string, readonly string[]>({ max: SAMPLE_CACHE_SIZE });
 
   /** See `PolicySet.isDeniedOnlyByAddress`. `rules` must include every rule that `decide` can consider. */
   wouldAllow(

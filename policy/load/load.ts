@@ -1,8 +1,8 @@
 /** Loads a policy file into validated rules, collecting errors and warnings with their positions in one pass. */
 
+import { LRUCache } from 'lru-cache';
 import type { CertificateProfile, Limit } from '../decision.ts';
 import { parseDuration } from '../names/duration.ts';
-import { RecentCache } from '../names/recent-cache.ts';
 import type { Approver, Governance } from '../quorum.ts';
 import { GOVERNANCE_RULE } from '../quorum.ts';
 import type { CalendarDates } from '../rule/calendar-dates.ts';
@@ -149,7 +149,7 @@ export function loadComposed(composed: ComposedPolicy, options: PolicyOptions = 
     now: options.now,
     isTenant: tenant !== undefined,
     report,
-    expressions: new RecentCache(EXPRESSION_CACHE_SIZE),
+    expressions: new LRUCache({ max: EXPRESSION_CACHE_SIZE }),
   });
   const context = contextOf(undefined);
   const contexts = new Map<Tenant | undefined, RuleContext>(tenants.map((one) => [one, contextOf(one)]));

@@ -3,6 +3,7 @@
 /**
  * A new iterator of a Map steps over the slots of all deleted entries, so evicting with `keys().next()` takes time in
  * proportion to the map's size. This map keeps one iterator at its oldest entry instead.
+ * `lru-cache` takes eight times as long to find and delete its oldest entry, which a queue does for every request.
  *
  * As in a Map, setting an existing key keeps its position. Delete it first to make it the newest.
  */

@@ -5,9 +5,9 @@
  * assumed about the offset between two zones, because a government can change it after the comparison.
  */
 
+import { LRUCache } from 'lru-cache';
 import { canonical } from '../names/canonical.ts';
 import type { Steps } from '../names/overlap.ts';
-import { RecentCache } from '../names/recent-cache.ts';
 import { type CalendarDates, monthDayOf } from './calendar-dates.ts';
 import { isSameZone, type Minutes, openMinutes, type Window, weekday } from './windows.ts';
 
@@ -27,7 +27,7 @@ export const WHOLE_DAY: Window = {
 };
 
 // Many rules share their windows, and the diff compares each rule several times.
-const results = new RecentCache<boolean>(64);
+const results = new LRUCache<string, boolean>({ max: 64 });
 
 /** True only if `wide` is open at every instant at which `narrow` is. False if the lists are too intricate to compare. */
 export function areWindowsWithin(narrow: readonly Window[], wide: readonly Window[]): boolean {

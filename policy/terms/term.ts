@@ -1,9 +1,9 @@
 /** Defines the interface of a rule term. `table.ts` assigns a term to each field of a rule. */
 
+import type { LRUCache } from 'lru-cache';
 import type { CompiledExpression } from '../condition/expression.ts';
 import type { DecisionInputs, Guard, IdentityInputs, KeyUseQuery, Limit } from '../decision.ts';
 import type { EvidenceSource } from '../names/identity-facts.ts';
-import type { RecentCache } from '../names/recent-cache.ts';
 import type { Operation } from '../operations.ts';
 import type { Quorum } from '../quorum.ts';
 import type { CalendarDates } from '../rule/calendar-dates.ts';
@@ -58,7 +58,7 @@ export interface RuleContext {
   readonly isTenant: boolean;
   readonly report: Report;
   /** Caches compilation results, because many rules share an expression. */
-  readonly expressions: RecentCache<CompiledExpression>;
+  readonly expressions: LRUCache<string, CompiledExpression>;
 }
 
 interface QuorumLoader {

@@ -1,6 +1,6 @@
 /** Implements KeyUse.GetReceipt: a workload's own key use, and on request the approval that it cites. */
 
-import { RecentCache } from '../../../policy/names/recent-cache.ts';
+import { LRUCache } from 'lru-cache';
 import { citedApproval } from '../../approvals/audit/used-approval.ts';
 import { causeOfAuditError } from '../../audit/entry/audit-failure.ts';
 import { AuditError, type EntryDraft } from '../../audit/entry/entry.ts';
@@ -27,7 +27,7 @@ export const RECEIPT_OPERATION = 'get-receipt';
 const CACHED_MANIFESTS = 8;
 
 export function receiptSource(reader: LogReader, evidence: Pick<EvidenceStore, 'read'>): ReceiptSource {
-  const manifests = new RecentCache<Uint8Array>(CACHED_MANIFESTS);
+  const manifests = new LRUCache<string, Uint8Array>({ max: CACHED_MANIFESTS });
   return {
     origin: reader.origin,
     getReceipt: (leafIndex) => reader.getReceipt(leafIndex),

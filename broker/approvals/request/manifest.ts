@@ -5,8 +5,8 @@
 
 import { isUtf8 } from 'node:buffer';
 import { hash } from 'node:crypto';
+import { LRUCache } from 'lru-cache';
 import { escapeHidden } from '../../../policy/names/display-text.ts';
-import { RecentCache } from '../../../policy/names/recent-cache.ts';
 import type { DigestedContent } from '../../audit/entry/entry.ts';
 
 /** Every request carries the whole list, so the traffic grows with the square of its length. */
@@ -36,7 +36,7 @@ export interface Manifest {
 }
 
 const byBytes = new WeakMap<Uint8Array, Manifest>();
-const byDigest = new RecentCache<Manifest>(16);
+const byDigest = new LRUCache<string, Manifest>({ max: 16 });
 
 /** Accepts only lines of `HEX  NAME`, as `sha256sum`, `sha384sum` and `sha512sum` write them. @throws ManifestError */
 export function parseManifest(bytes: Uint8Array): Manifest {

@@ -1,10 +1,10 @@
 /** The response cache that makes requests with a `request_id` idempotent. */
 
+import { BoundedMap } from '../../../policy/names/bounded-map.ts';
 import { sameBytes } from '../../common/crypto/same-bytes.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { Caller } from '../../identity/caller.ts';
 import type { Call } from './call.ts';
-import { LinkedList, type ListNode } from './linked-list.ts';
 import {
   type IdempotencyStores,
   MAX_REQUEST_ID_BYTES,
@@ -66,9 +66,8 @@ interface AnswersOptions {
 /** The cached requests of one SPIFFE ID. */
 class Workload {
   readonly subject: string;
-  /** Keyed by `Slot.id`. */
-  readonly slots = new Map<string, Slot>();
-  readonly line = new LinkedList<Slot>();
+  /** Keyed by `Slot.id`, the oldest first. */
+  readonly slots = new BoundedMap<string, Slot>(Infinity);
   bytes = 0;
 
   constructor(subject: string) {
@@ -86,8 +85,6 @@ class Slot {
   readonly id: string;
   readonly digest: string;
   readonly workload: Workload;
-  readonly workloadNode: ListNode<Slot>;
-  readonly globalNode: ListNode<Slot>;
   /** A `performance.now()` time. */
   readonly expiresAt: number;
   state: RetryState | CachedResponse;
@@ -96,13 +93,11 @@ class Slot {
   bytes = 0;
   #mismatches = 0;
 
-  constructor(id: string, use: RetryState, workload: Workload, all: LinkedList<Slot>, expiresAt: number) {
+  constructor(id: string, use: RetryState, workload: Workload, expiresAt: number) {
     this.id = id;
     this.digest = use.digest;
     this.state = use;
     this.workload = workload;
-    this.workloadNode = workload.line.append(this);
-    this.globalNode = all.append(this);
     this.expiresAt = Math.ceil(expiresAt);
     workload.slots.set(id, this);
   }
@@ -158,7 +153,7 @@ export class ResponseCache {
   readonly #options: AnswersOptions;
   readonly #limits: ResponseCacheLimits;
   readonly #workloads = new Map<string, Workload>();
-  #all = new LinkedList<Slot>();
+  #all = new BoundedMap<Slot, Slot>(Infinity);
   readonly #counted = new WeakSet<Caller['identity']>();
   #bytes = 0;
   #sweep: NodeJS.Timeout | undefined;
@@ -267,7 +262,7 @@ export class ResponseCache {
     clearInterval(this.#sweep);
     this.#sweep = undefined;
     // Drop everything at once, because requests wait for this during an upgrade.
-    this.#all = new LinkedList();
+    this.#all = new BoundedMap(Infinity);
     this.#workloads.clear();
   }
 
@@ -277,13 +272,8 @@ export class ResponseCache {
 
   #open(name: string, use: RetryState, call: Call, { identity }: Caller): Slot {
     const workload = this.#workloads.getOrInsertComputed(use.subject, (subject) => new Workload(subject));
-    const slot = new Slot(
-      name,
-      use,
-      workload,
-      this.#all,
-      Math.max(performance.now() + CACHE_TTL_MS, call.deadline),
-    );
+    const slot = new Slot(name, use, workload, Math.max(performance.now() + CACHE_TTL_MS, call.deadline));
+    this.#all.set(slot, slot);
     this.#count(slot, SLOT_BYTES);
     if (identity.credential.type === 'issued' && !this.#counted.has(identity)) {
       this.#counted.add(identity);
@@ -309,23 +299,25 @@ export class ResponseCache {
   #evict(workload: Workload): void {
     const { perWorkload, bytesPerWorkload, total, bytes } = this.#limits;
     this.#dropOldest(
-      workload.line,
-      () => workload.line.size > perWorkload || workload.bytes > bytesPerWorkload,
+      workload.slots,
+      () => workload.slots.size > perWorkload || workload.bytes > bytesPerWorkload,
     );
     this.#dropOldest(this.#all, () => this.#all.size > total || this.#bytes > bytes);
   }
 
-  #dropOldest(line: LinkedList<Slot>, isTooMuch: () => boolean): void {
-    for (let node = line.first; node !== undefined && isTooMuch();) {
-      const slot = node.value;
-      node = node.next;
-      if (slot.waiting === undefined) this.#drop(slot);
+  #dropOldest<Key>(slots: BoundedMap<Key, Slot>, isTooMuch: () => boolean): void {
+    while (isTooMuch()) {
+      const slot = oldestIdle(slots);
+      if (slot === undefined) return;
+      this.#drop(slot);
     }
   }
 
   #forgetExpired(): void {
     const now = performance.now();
-    for (const slot of this.#all) if (slot.waiting === undefined && slot.expiresAt <= now) this.#drop(slot);
+    for (const slot of this.#all.values()) {
+      if (slot.waiting === undefined && slot.expiresAt <= now) this.#drop(slot);
+    }
     if (this.#all.size > 0) return;
     clearInterval(this.#sweep);
     this.#sweep = undefined;
@@ -336,8 +328,7 @@ export class ResponseCache {
     // Already dropped, or cleared by `close`.
     if (this.#find(workload.subject, id) !== slot) return;
     workload.slots.delete(id);
-    workload.line.remove(slot.workloadNode);
-    this.#all.remove(slot.globalNode);
+    this.#all.delete(slot);
     this.#count(slot, -bytes);
     if (workload.slots.size === 0) this.#workloads.delete(workload.subject);
   }
@@ -346,6 +337,11 @@ export class ResponseCache {
 /** The audit log shows request ids, so another holder of the workload's identity must not find a secret request by one. */
 function slotName(id: string, isSecret: boolean, { identity: { credential } }: Caller): string {
   return isSecret ? `${id} ${credential.keySha256 ?? credential.sha256}` : id;
+}
+
+function oldestIdle<Key>(slots: BoundedMap<Key, Slot>): Slot | undefined {
+  const [, oldest] = slots.oldest() ?? [];
+  return oldest?.waiting === undefined ? oldest : slots.values().find(({ waiting }) => waiting === undefined);
 }
 
 function asBuffer(bytes: Uint8Array): Buffer {
