@@ -24,14 +24,11 @@ export function remoteAdministration(
 ): TokenAdministration {
   return {
     bind: (ref, query, publicKey) =>
-      administer(
-        { op: 'bind', ref, query, publicKey: publicKey === undefined ? undefined : base64(publicKey) },
-        (payload) => {
-          const attributes = readObjectAttributes(payload);
-          meter()?.bound(ref, query.ckaId ?? attributes.ckaId);
-          return attributes;
-        },
-      ),
+      administer({ op: 'bind', ref, query, publicKey: publicKey?.toBase64() }, (payload) => {
+        const attributes = readObjectAttributes(payload);
+        meter()?.bound(ref, query.ckaId ?? attributes.ckaId);
+        return attributes;
+      }),
     narrow: (query, purpose) => administer({ op: 'narrow', query, purpose }, readChanges),
     release: (ref) => {
       meter()?.released(ref);
@@ -40,8 +37,9 @@ export function remoteAdministration(
     generate: (object) => administer({ op: 'generate', object }, readObjectAttributes),
     openReplicaTransport: () => administer({ op: 'open-replica-transport' }, readTransport),
     generateReplicated: (object, destinations) =>
-      administer({ op: 'generate-replicated', object, destinations: destinations.map(base64) }, (payload) =>
-        readReplicas(payload, destinations.length),
+      administer(
+        { op: 'generate-replicated', object, destinations: destinations.map((bytes) => bytes.toBase64()) },
+        (payload) => readReplicas(payload, destinations.length),
       ),
     receiveReplica: (transport, object, { wrappedKek, wrappedKey }) =>
       administer(
@@ -49,27 +47,23 @@ export function remoteAdministration(
           op: 'receive-replica',
           transport,
           object,
-          wrappedKek: base64(wrappedKek),
-          wrappedKey: base64(wrappedKey),
+          wrappedKek: wrappedKek.toBase64(),
+          wrappedKey: wrappedKey.toBase64(),
         },
         readObjectAttributes,
       ),
     closeReplicaTransport: (transport) =>
       administer({ op: 'close-replica-transport', transport }, readNothing),
     importWrapped: (request) => {
-      const publicKey = request.publicKey === undefined ? undefined : base64(request.publicKey);
+      const publicKey = request.publicKey?.toBase64();
       return administer(
-        { op: 'import-wrapped', request: { ...request, blob: base64(request.blob), publicKey } },
+        { op: 'import-wrapped', request: { ...request, blob: request.blob.toBase64(), publicKey } },
         readObjectAttributes,
       );
     },
     list: (cursor) => administer({ op: 'list', cursor }, readObjectPage),
     destroy: (query) => administer({ op: 'destroy', query }, readNothing),
     destroyBound: (ref, publicKey) =>
-      administer({ op: 'destroy-bound', ref, publicKey: base64(publicKey) }, readNothing),
+      administer({ op: 'destroy-bound', ref, publicKey: publicKey.toBase64() }, readNothing),
   };
-}
-
-function base64(bytes: Uint8Array): string {
-  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString('base64');
 }

@@ -2,8 +2,9 @@
  * Parses `2026-12-24`, the inclusive range `2026-12-24..2027-01-06`, or `12-25` for every year. Days count from
  * 1970-01-01 in the proleptic Gregorian calendar. The window supplies the time zone.
  */
+import { parseInstant } from '../names/instant.ts';
+
 const DAY_MS = 86_400_000;
-const DATE = /^(\d{4})-(\d{2})-(\d{2})$/;
 const EVERY_YEAR = /^(\d{2})-(\d{2})$/;
 
 /** An inclusive range of days, or an annual date. Plain data that can cross threads. */
@@ -39,12 +40,8 @@ export function parseCalendarDates(text: string): CalendarDates {
 }
 
 function dayOf(text: string): number | undefined {
-  const [, year, month, day] = (DATE.exec(text) ?? []).map(Number);
-  if (year === undefined || month === undefined || day === undefined) return undefined;
-  const ms = Date.UTC(year, month - 1, day);
-  // `Date.UTC` would roll 31 April over to 1 May.
-  if (year < 1970 || !new Date(ms).toISOString().startsWith(text)) return undefined;
-  return ms / DAY_MS;
+  const ms = parseInstant(`${text}T00:00:00Z`);
+  return ms === undefined || ms < 0 ? undefined : ms / DAY_MS;
 }
 
 export function includesDay(dates: readonly CalendarDates[], day: number): boolean {

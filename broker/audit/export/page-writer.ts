@@ -6,7 +6,7 @@ import type { LoggedEntry } from '../query/queries.ts';
 import { formatHashes, formatRecord } from '../tlog/bundle/records.ts';
 import { membersOf, RECENT, type Reference, referencesOf } from '../tlog/bundle/references.ts';
 import { shortProof } from '../tlog/bundle/short-proof.ts';
-import { encodeBase64, leafHash } from '../tlog/hash.ts';
+import { leafHash } from '../tlog/hash.ts';
 import type { ReadNode } from '../tlog/tile.ts';
 import type { ExportCursor } from './page-token.ts';
 
@@ -72,7 +72,7 @@ export class PageWriter {
     this.write(
       isShown
         ? formatRecord('entry', place, textOf(bytes))
-        : formatRecord('withheld', place, encodeBase64(leafHash(bytes))),
+        : formatRecord('withheld', place, leafHash(bytes).toBase64()),
     );
     this.position.from = leafIndex + 1;
     return true;
@@ -84,7 +84,7 @@ export class PageWriter {
       this.write(formatRecord(type, await this.placeOf(Number(name)), textOf(content)));
       return true;
     }
-    const line = formatRecord(type, name, encodeBase64(content));
+    const line = formatRecord(type, name, content.toBase64());
     const end = this.position.offset + PAGE_BYTES - this.#bytes;
     this.write(line.slice(this.position.offset, end));
     this.position.offset = end < line.length ? end : 0;

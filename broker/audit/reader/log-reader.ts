@@ -9,7 +9,7 @@ import type { Publisher, SignedCheckpoint } from '../publish/publisher.ts';
 import type { Block } from '../query/index/block.ts';
 import { Search, type SearchOptions } from '../query/index/search.ts';
 import type { LoggedEntry, LogQueries } from '../query/queries.ts';
-import { encodeBase64, TlogError } from '../tlog/hash.ts';
+import { TlogError } from '../tlog/hash.ts';
 import { KEY_LIST_OPERATION, keyListIn } from '../tlog/key-list.ts';
 import { consistencyProof, inclusionProof, treeRoot } from '../tlog/proof.ts';
 import { MissingError, PrunedError } from '../tlog/published.ts';
@@ -207,12 +207,12 @@ export class LogReader implements VersionUses {
   /** Returns the base64 root hash of the first `size` durable entries. */
   async rootAt(size: number): Promise<string> {
     if (size >= this.#publisher.treeSize) return this.unpublishedRoot(size);
-    return encodeBase64(await mapMissingError(treeRoot(size, this.nodes())));
+    return (await mapMissingError(treeRoot(size, this.nodes()))).toBase64();
   }
 
   /** Synchronous `rootAt`, for a `size` no smaller than the published tree. */
   unpublishedRoot(size: number): string {
-    return encodeBase64(this.#publisher.pendingRootAt(size));
+    return this.#publisher.pendingRootAt(size).toBase64();
   }
 
   /** Sets the totals of the logs that a restore replaced. They count like those of pruned entries. */

@@ -1,6 +1,6 @@
 /** Formats, parses and verifies checkpoints (c2sp.org/tlog-checkpoint). */
 
-import { decodeBase64, encodeBase64, HASH_BYTES, isCount, parseCount, TlogError } from './hash.ts';
+import { decodeBase64, HASH_BYTES, isCount, parseCount, TlogError } from './hash.ts';
 import { parseNote, type VerifierKey, verifyNote } from './note.ts';
 
 /** The body of a checkpoint, without its signatures. */
@@ -14,7 +14,7 @@ export function formatTreeHead(head: TreeHead): string {
   if (head.origin === '' || /[\n\r]/.test(head.origin))
     throw new TlogError('an origin must be one non-empty line');
   if (!isCount(head.treeSize) || head.rootHash.length !== HASH_BYTES) throw new TlogError('not a tree head');
-  return `${head.origin}\n${head.treeSize}\n${encodeBase64(head.rootHash)}\n`;
+  return `${head.origin}\n${head.treeSize}\n${head.rootHash.toBase64()}\n`;
 }
 
 /** Extension lines are allowed and ignored. */

@@ -78,10 +78,6 @@ export function decodeBase64(text: string): Uint8Array {
   return bytes;
 }
 
-export function encodeBase64(bytes: Uint8Array): string {
-  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString('base64');
-}
-
 /** Parses a decimal integer without a sign, leading zeros or an exponent. */
 export function parseCount(text: string): number {
   const value = Number(text);

@@ -4,7 +4,7 @@
  */
 
 import { parseTreeHead, type TreeHead } from './checkpoint.ts';
-import { decodeBase64, encodeBase64, equalHashes, parseCount, TlogError } from './hash.ts';
+import { decodeBase64, equalHashes, parseCount, TlogError } from './hash.ts';
 import {
   formatVerifierKey,
   MAX_NOTE_BYTES,
@@ -34,7 +34,7 @@ const SIGNED_LIST = /^lastmile-log-keys-v1\n(?:\S+ .+\n)+\n(?:\u2014 .+\n)+/u;
 
 export function formatKeyList({ treeSize, rootHash, key, next, retired }: KeyList): string {
   const lines = [`key ${key}\n`, next ? `next ${next}\n` : '', ...retired.map((vkey) => `retired ${vkey}\n`)];
-  return `lastmile-log-keys-v1\ntree ${treeSize} ${encodeBase64(rootHash)}\n${lines.join('')}`;
+  return `lastmile-log-keys-v1\ntree ${treeSize} ${rootHash.toBase64()}\n${lines.join('')}`;
 }
 
 /** Parses a key list without verifying its signatures. @throws TlogError if the note is not a key list */

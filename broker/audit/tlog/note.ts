@@ -1,7 +1,7 @@
 /** Formats, parses and verifies signed notes (c2sp.org/signed-note) with Ed25519 and ECDSA P-256 keys. */
 
 import { createPublicKey, hash, type KeyObject, verify } from 'node:crypto';
-import { decodeBase64, encodeBase64, equalHashes, TlogError } from './hash.ts';
+import { decodeBase64, equalHashes, TlogError } from './hash.ts';
 
 export interface VerifierKey {
   readonly name: string;
@@ -90,7 +90,7 @@ export function formatVerifierKey(key: VerifierKey): string {
 }
 
 export function formatKeyOfType(key: VerifierKey, type: SignatureType): string {
-  const typed = encodeBase64(Buffer.concat([Uint8Array.of(type), key.publicKey]));
+  const typed = Buffer.concat([Uint8Array.of(type), key.publicKey]).toBase64();
   return `${key.name}+${Buffer.from(key.noteKeyId).toString('hex')}+${typed}`;
 }
 
@@ -119,7 +119,7 @@ export function formatNote(note: Note): string {
   if (!note.text.endsWith('\n')) throw new TlogError('the text of a note must end with a newline');
   let text = `${note.text}\n`;
   for (const { name, noteKeyId, signature } of note.signatures) {
-    text += `${DASH} ${name} ${encodeBase64(Buffer.concat([noteKeyId, signature]))}\n`;
+    text += `${DASH} ${name} ${Buffer.concat([noteKeyId, signature]).toBase64()}\n`;
   }
   return text;
 }

@@ -1,7 +1,7 @@
 /** Formats, parses and verifies receipts (c2sp.org/tlog-proof@v1), which prove offline that an entry is in a log. */
 
 import { type TreeHead, verifyCheckpoint } from './checkpoint.ts';
-import { decodeBase64, encodeBase64, HASH_BYTES, leafHash, parseCount, TlogError } from './hash.ts';
+import { decodeBase64, HASH_BYTES, leafHash, parseCount, TlogError } from './hash.ts';
 import { splitKeyLists, TrustedKeys } from './key-list.ts';
 import type { VerifierKey } from './note.ts';
 import { verifyInclusion } from './proof.ts';
@@ -21,8 +21,8 @@ const MAX_HASHES = 64;
 const MAX_LINES = 3 + MAX_HASHES;
 
 export function formatTlogProof(proof: TlogProof): string {
-  const extra = proof.extra === undefined ? '' : `extra ${encodeBase64(proof.extra)}\n`;
-  const hashes = proof.hashes.map((hash) => `${encodeBase64(hash)}\n`).join('');
+  const extra = proof.extra === undefined ? '' : `extra ${proof.extra.toBase64()}\n`;
+  const hashes = proof.hashes.map((hash) => `${hash.toBase64()}\n`).join('');
   return `${HEADER}\n${extra}index ${proof.leafIndex}\n${hashes}\n${proof.checkpoint}`;
 }
 

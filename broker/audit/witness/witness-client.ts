@@ -2,7 +2,7 @@
 
 import { messageOf } from '../../common/unknown.ts';
 import type { SignedCheckpoint } from '../publish/publisher.ts';
-import { encodeBase64, parseCount } from '../tlog/hash.ts';
+import { parseCount } from '../tlog/hash.ts';
 import { formatNote, parseNote } from '../tlog/note.ts';
 import { type Cosignature, findCosignature } from '../tlog/witness/cosignature.ts';
 import type { Witness } from '../tlog/witness/policy.ts';
@@ -75,7 +75,10 @@ export class WitnessClient {
   async #request({ note, treeSize }: SignedCheckpoint): ReturnType<AddCheckpoint> {
     const { hashes } = await this.#log.getProof({ fromSize: this.#size }, treeSize);
     const send = (signed: string) =>
-      this.#send(this.witness, [`old ${this.#size}`, ...hashes.map(encodeBase64), '', signed].join('\n'));
+      this.#send(
+        this.witness,
+        [`old ${this.#size}`, ...hashes.map((hash) => hash.toBase64()), '', signed].join('\n'),
+      );
     // While two keys sign, try the next key alone first. Operators then learn in time which witnesses do not know it.
     const { text, signatures } = parseNote(note);
     const answer = await send(formatNote({ text, signatures: signatures.slice(-1) }));

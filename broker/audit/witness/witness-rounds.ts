@@ -4,7 +4,7 @@ import type { Alarm } from '../../common/alarms/alarm.ts';
 import { SerialWork } from '../../common/serial-work.ts';
 import type { SignedCheckpoint } from '../publish/publisher.ts';
 import type { Sequencer } from '../sequencer.ts';
-import { encodeBase64, equalHashes } from '../tlog/hash.ts';
+import { equalHashes } from '../tlog/hash.ts';
 import { formatNote, parseNote } from '../tlog/note.ts';
 import type { Cosignature } from '../tlog/witness/cosignature.ts';
 import type { Witness } from '../tlog/witness/policy.ts';
@@ -78,7 +78,7 @@ export class WitnessRounds {
     this.#options = options;
     this.#file = new WitnessedFile(storage, onWarning);
     this.#members = policy.witnesses.map((witness) => {
-      const publicKey = encodeBase64(witness.key.publicKey);
+      const publicKey = witness.key.publicKey.toBase64();
       const rejection = record.objections.find((one) => one.publicKey === publicKey);
       return {
         client: new WitnessClient(witness, log.reader, send),

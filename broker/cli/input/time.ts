@@ -2,12 +2,12 @@
 
 import { InvalidArgumentError } from 'commander';
 import { parseDuration } from '../../../policy/names/duration.ts';
-import { parseInstant } from '../../../policy/names/instant.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 
 const MONTHS = 'jan feb mar apr may jun jul aug sep oct nov dec'.split(' ');
 const ISO_DATE = String.raw`(?<year>\d{4})-(?<month>\d\d)-(?<day>\d\d)`;
-const CLOCK = String.raw`(?<minutes>\d\d:\d\d)(?<seconds>:\d\d(?:[.,]\d+)?)?`;
+/** Temporal would accept a leap second in every minute. */
+const CLOCK = String.raw`(?<minutes>\d\d:\d\d)(?<seconds>:(?:[0-5]\d|(?<=59:)60)(?:[.,]\d+)?)?`;
 const ZONE = String.raw`(?: ?(?<zone>Z|UTC?|GMT|[+-]\d\d(?::?\d\d)?))?`;
 const FORMS = [
   `${ISO_DATE}(?:[T ]${CLOCK}${ZONE})?`,
@@ -30,11 +30,21 @@ export function parseTime(text: string): number | undefined {
   const { year, month = '', day = '', minutes, seconds = ':00', zone } = parts;
   const monthNumber = /\d/.test(month) ? month : String(MONTHS.indexOf(month.toLowerCase()) + 1);
   const date = `${year}-${monthNumber.padStart(2, '0')}-${day.padStart(2, '0')}`;
-  const dateTime = `${date}T${minutes ?? '00:00'}${seconds.replace(',', '.')}`;
-  const [, offsetHours, offsetMinutes = '00'] = /^([+-]\d\d):?(\d\d)?$/.exec(zone ?? '') ?? [];
-  const at = parseInstant(dateTime + (offsetHours === undefined ? 'Z' : `${offsetHours}:${offsetMinutes}`));
-  if (at === undefined || minutes === undefined || zone !== undefined) return at;
-  return Date.parse(new Date(at).toISOString().slice(0, -1));
+  const nanoseconds = seconds.replace(/([.,]\d{9})\d+/, '$1');
+  const dateTime = `${date}T${minutes ?? '00:00'}${nanoseconds}`;
+  try {
+    if (minutes !== undefined && zone === undefined) return localTime(dateTime);
+    return Temporal.Instant.from(dateTime + (zone ?? 'Z').replace(/^(?:UTC?|GMT)$/i, 'Z')).epochMilliseconds;
+  } catch (error) {
+    // The day, hour or offset does not exist.
+    if (error instanceof RangeError) return undefined;
+    throw error;
+  }
+}
+
+/** `Date` applies the zone, because Temporal cannot name one that `TZ` gives as a rule or a file. */
+function localTime(dateTime: string): number {
+  return Date.parse(Temporal.PlainDateTime.from(dateTime).toString({ smallestUnit: 'millisecond' }));
 }
 
 /** Parses an absolute time and returns it as RFC 3339 in UTC. */

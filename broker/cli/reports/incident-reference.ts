@@ -13,7 +13,7 @@ type Claim = Awaited<ReturnType<typeof claimsOf>>[number];
 
 /** Matches the reference as a whole word, in any case. A final `…` marks a truncated reason, and so a partial word. */
 export function wordMatcher(reference: string): (text: string) => boolean {
-  const literal = reference.replace(/[$()*+.?[\\\]^{|}]/g, '\\$&');
+  const literal = RegExp.escape(reference);
   const word = new RegExp(`(?<![\\p{L}\\p{N}_]|\\d[-.])${literal}(?![\\p{L}\\p{N}_]|[-.]\\d|…$)`, 'iu');
   return (text) => word.test(text);
 }

@@ -30,7 +30,7 @@ export function statePath<Id extends StateFileId>(state: string, id: Id, ...valu
 export function patternOf(name: string): RegExp {
   const parts = name.split(PLACEHOLDER).map((part) => {
     const pattern = PLACEHOLDERS[part];
-    return pattern === undefined ? part.replaceAll(/\W/g, '\\$&') : `(${pattern})`;
+    return pattern === undefined ? RegExp.escape(part) : `(${pattern})`;
   });
   return new RegExp(`^${parts.join('')}$`);
 }

@@ -13,7 +13,7 @@ import { recover } from '../../audit/recovery.ts';
 import { newRestoredOrigin } from '../../audit/restored-origin.ts';
 import { LOG_SUBJECT, openAuditLog, type Sequencer } from '../../audit/sequencer.ts';
 import { parseTreeHead, type TreeHead } from '../../audit/tlog/checkpoint.ts';
-import { encodeBase64, TlogError } from '../../audit/tlog/hash.ts';
+import { TlogError } from '../../audit/tlog/hash.ts';
 import { FileStorage } from '../../audit/write/file-storage.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { putApplicationId } from '../../common/fs/database-identity.ts';
@@ -155,7 +155,7 @@ async function beginLog(restoreContext: RestoreContext, origin: string): Promise
     predecessor: {
       origin: old.origin,
       treeSize: edge.size,
-      rootHash: encodeBase64(edge.root()),
+      rootHash: edge.root().toBase64(),
       checkpoint: checkpoint?.note ?? '',
     },
     knownUntil,
@@ -174,7 +174,7 @@ async function beginLog(restoreContext: RestoreContext, origin: string): Promise
   const [first] = await Promise.all(drafts.map((draft) => log.append(draft))).finally(() => log.close());
   // Record the new tree. Otherwise an empty log directory would make the broker start this origin a second time.
   const begun = await treeOf(config.audit.directory);
-  new LogRows(store).putSignedTree(origin, begun.treeSize, encodeBase64(begun.rootHash));
+  new LogRows(store).putSignedTree(origin, begun.treeSize, begun.rootHash.toBase64());
   const [key] = (await catalogOf(store)).find(config.audit.key, 0)?.objects ?? [];
   const verifierKey = key === undefined ? '' : verifierKeyOf(origin, key);
   return {

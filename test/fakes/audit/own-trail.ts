@@ -3,7 +3,7 @@
 import { buffer } from 'node:stream/consumers';
 import { ownTrailHandler } from '../../../broker/api/workload/own-trail.ts';
 import type { Sequencer } from '../../../broker/audit/sequencer.ts';
-import { encodeBase64, leafHash } from '../../../broker/audit/tlog/hash.ts';
+import { leafHash } from '../../../broker/audit/tlog/hash.ts';
 import { fetchBundle } from '../../../broker/cli/commands/audit/bundle/fetch.ts';
 import { codec } from '../../../broker/proto/codec.ts';
 import { callerOf, callFor } from '../key-use/key-use-fixture.ts';
@@ -36,7 +36,7 @@ export function withholding(bundle: Uint8Array, leaves: readonly number[]): Buff
     linesOf(bundle).map((line) => {
       const [, leaf, proof, text] = /^entry (\d+) (\S+) (.*)$/s.exec(line) ?? [];
       if (!leaves.includes(Number(leaf))) return line;
-      return `withheld ${leaf} ${proof} ${encodeBase64(leafHash(Buffer.from(text, 'latin1')))}`;
+      return `withheld ${leaf} ${proof} ${leafHash(Buffer.from(text, 'latin1')).toBase64()}`;
     }),
   );
 }

@@ -3,7 +3,7 @@ import { AuditError, type EntryDraft } from '../../../broker/audit/entry/entry.t
 import { type Entry, parseEntry } from '../../../broker/audit/entry/entry-format.ts';
 import type { AuditLimits } from '../../../broker/audit/options.ts';
 import { openAuditLog, type Sequencer } from '../../../broker/audit/sequencer.ts';
-import { encodeBase64, leafHash } from '../../../broker/audit/tlog/hash.ts';
+import { leafHash } from '../../../broker/audit/tlog/hash.ts';
 import { TreeEdge } from '../../../broker/audit/tlog/tree-edge.ts';
 import { verifyLog } from '../../../broker/audit/tlog/verify/verify-log.ts';
 import { readIfPresent } from '../../../broker/audit/write/storage.ts';
@@ -90,7 +90,7 @@ export class Trial {
       onEntry: (_, bytes) => {
         entries.push(parseEntry(bytes));
         edge.append(leafHash(bytes), () => undefined);
-        if (roots.has(edge.size)) roots.set(edge.size, encodeBase64(edge.root()));
+        if (roots.has(edge.size)) roots.set(edge.size, edge.root().toBase64());
       },
     });
     expect(report.findings.filter(({ severity }) => severity === 'problem')).toEqual([]);

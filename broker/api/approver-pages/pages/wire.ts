@@ -37,6 +37,7 @@ export function element<T extends HTMLElement>(id: string, kind: abstract new ()
   return element;
 }
 
+/** `Uint8Array.toBase64` and `fromBase64` are missing on older phones that have passkeys, such as those with iOS 17. */
 export function toBase64Url(bytes: ArrayBuffer | Uint8Array): string {
   let binary = '';
   for (const byte of new Uint8Array(bytes)) binary += String.fromCharCode(byte);

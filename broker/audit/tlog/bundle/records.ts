@@ -1,7 +1,7 @@
 /** Writes and reads the lines of an audit bundle as a stream (see docs/reference/bundle-format.md). */
 
 import { createHash, type Hash } from 'node:crypto';
-import { decodeBase64, encodeBase64, HASH_BYTES, TlogError } from '../hash.ts';
+import { decodeBase64, HASH_BYTES, TlogError } from '../hash.ts';
 
 const FIRST_LINE = 'lastmile-audit-bundle v1\n';
 
@@ -73,7 +73,7 @@ export function formatRecord(type: RecordType, ...fields: readonly (string | num
 
 /** Encodes hashes as one field: their concatenation in base64, or `-` if there are none. */
 export function formatHashes(hashes: readonly Uint8Array[]): string {
-  return hashes.length === 0 ? '-' : encodeBase64(Buffer.concat(hashes));
+  return hashes.length === 0 ? '-' : Buffer.concat(hashes).toBase64();
 }
 
 export function parseHashes(field: string): Uint8Array[] {

@@ -1,6 +1,5 @@
 /** Verifies a bundle in one pass, with memory independent of its entry count (docs/reference/bundle-format.md). */
 
-import { encodeBase64 } from '../hash.ts';
 import { logsServing, type OriginList, verifyOriginList } from '../heads/origins.ts';
 import { parseVerifierKey } from '../note.ts';
 import type { WitnessPolicy } from '../witness/policy.ts';
@@ -89,7 +88,7 @@ async function verifyRecords(
     const tree = await readSignedTree(records, keysOf, trust.witnessPolicy, claim.to);
     if (has(tree.origin)) throw new BundleError('origins', `the bundle has ${tree.origin} twice`);
     const section = await new Section(records, claim, tree, checks).verify();
-    logs.push({ ...tree, rootHash: encodeBase64(tree.rootHash), ...section });
+    logs.push({ ...tree, rootHash: tree.rootHash.toBase64(), ...section });
   } while ((await records.peek()) !== 'end');
   await records.end();
 

@@ -1,7 +1,7 @@
 /** Holds a monitor's resumable state, computed from a log's entries. It does not grow with their number. */
 
 import type { Findings } from '../findings.ts';
-import { decodeBase64, encodeBase64, leafHash } from '../hash.ts';
+import { decodeBase64, leafHash } from '../hash.ts';
 import { Chains, type ChainsState, readFields } from '../heads/chains.ts';
 import { snapshotPath } from '../heads/snapshot.ts';
 import { KEY_LIST_OPERATION, keyListIn } from '../key-list.ts';
@@ -62,7 +62,7 @@ export class RecomputedLog {
   }
 
   get state(): RecomputedState {
-    const edge = this.edge.partialTiles().map(({ level, bytes }) => ({ level, bytes: encodeBase64(bytes) }));
+    const edge = this.edge.partialTiles().map(({ level, bytes }) => ({ level, bytes: bytes.toBase64() }));
     return { size: this.edge.size, edge, chains: this.chains.state, facts: this.facts };
   }
 

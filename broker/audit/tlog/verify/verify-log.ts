@@ -2,7 +2,7 @@
 
 import { parseTreeHead, type TreeHead, verifyCheckpoint } from '../checkpoint.ts';
 import { type Finding, type FindingKind, Findings } from '../findings.ts';
-import { encodeBase64, equalHashes, TlogError } from '../hash.ts';
+import { equalHashes, TlogError } from '../hash.ts';
 import { hasSignatureLineFor, keyListIn, TrustedKeys } from '../key-list.ts';
 import { formatVerifierKey, parseNote, parseVerifierKey, type VerifierKey } from '../note.ts';
 import { treeRoot } from '../proof.ts';
@@ -196,7 +196,7 @@ export async function verifyLog(options: VerifyLogOptions): Promise<LogReport> {
     subjects: walk.subjects,
     commitments: walk.commitments,
     checkpointSize,
-    rootHash: believed === undefined ? '' : encodeBase64(believed.rootHash),
+    rootHash: believed === undefined ? '' : believed.rootHash.toBase64(),
     isSignatureVerified: isVerified,
     currentKeys: verdict === 'sound' ? currentKeys : [],
     kept: kept

@@ -3,7 +3,7 @@
 import { resolve } from 'node:path';
 import { type OpenCopy, openCopy } from '../../../audit/query/index/copy.ts';
 import { parseTreeHead } from '../../../audit/tlog/checkpoint.ts';
-import { encodeBase64, TlogError } from '../../../audit/tlog/hash.ts';
+import { TlogError } from '../../../audit/tlog/hash.ts';
 import { treeRoot } from '../../../audit/tlog/proof.ts';
 import { type PublishedLog, requireTile } from '../../../audit/tlog/published.ts';
 import { nodesFromTiles, tileWidth } from '../../../audit/tlog/tile.ts';
@@ -56,7 +56,7 @@ export async function rootAt(files: ReadableEntries, size: number): Promise<stri
   const nodes = nodesFromTiles((level, index) =>
     requireTile(files, { level, index, width: tileWidth(treeSize, level, index) }),
   );
-  return encodeBase64(await treeRoot(size, nodes));
+  return (await treeRoot(size, nodes)).toBase64();
 }
 
 /** Implements `NamedLog.verifiedRootAt`. Verifies the copy at the first call. */
