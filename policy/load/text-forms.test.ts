@@ -69,6 +69,7 @@ describe('typographic mistakes', () => {
       /^p:7:1: .*indented with .*U\+00A0/,
     ],
     [withLine('    effect:\u00a0deny'), /^p:7:.*U\+00A0/],
+    ['version:\u00a01\n# A comment.\n\nrules: []\n', /^p:1:9: the colon is followed by .*U\+00A0/],
     ...['10,000', '10.000', '10.500', '1.000.000', '10_000', '10 000', "10'000"].map((max) => [
       limit(max),
       /^p:7:.*without thousands separators/,

@@ -1,24 +1,17 @@
 /** Recognizes YAML that looks right and means something else, usually after a copy from a web page or a word processor. */
 
-const CURLY_QUOTE = /[\u2018-\u201f]/;
-const SPECIAL_SPACE = /[\u00a0\u2000-\u200b\u202f\u3000]/;
+import { CURLY_QUOTE, SPECIAL_SPACE, typographicCause } from '../../broker/common/text/pasted.ts';
+
 const DOTTED_THOUSANDS = /[1-9]\d{0,2}\.\d{3}(?![\d.])/;
 const SUSPECT = new RegExp(`${CURLY_QUOTE.source}|${SPECIAL_SPACE.source}|[ [,:]${DOTTED_THOUSANDS.source}`);
 const LEADING_DOTTED_THOUSANDS = new RegExp(`^${DOTTED_THOUSANDS.source}`);
-const SPECIAL_INDENT = new RegExp(`^[ -]*${SPECIAL_SPACE.source}`, 'm');
+const SPECIAL_INDENT = new RegExp(`^[ -]*(?:[\\w"'.][\\w"'.-]*:)?${SPECIAL_SPACE.source}`, 'm');
 /** The number of characters on each side of an error to search for its cause. */
 const NEARBY = 120;
 
 export const NO_SEPARATORS = 'write the number without thousands separators';
 
-function characterCause(character: string): string | undefined {
-  const code = `U+${character.charCodeAt(0).toString(16).toUpperCase().padStart(4, '0')}`;
-  if (CURLY_QUOTE.test(character))
-    return `a curly quote (${code}), which is not a quotation mark in YAML: use straight quotes`;
-  return SPECIAL_SPACE.test(character)
-    ? `a non-breaking or other special space (${code}), which is not white space in YAML: use ordinary spaces`
-    : undefined;
-}
+const characterCause = (character: string): string | undefined => typographicCause(character, 'YAML');
 
 /** A cheap test that lets most files skip `valueNearMiss`. */
 export function mayHaveNearMiss(text: string): boolean {
@@ -38,14 +31,15 @@ export function valueNearMiss(value: unknown, written: string): string | undefin
   return cause && `has ${cause}`;
 }
 
-/** Finds the first line that is indented with a special space. The parser would report the error at another line. */
+/** Finds the first line with a special space in its indentation or after its key. The parser would report the error at another line. */
 export function specialIndent(
   text: string,
 ): { readonly offset: number; readonly message: string } | undefined {
   const found = SPECIAL_INDENT.exec(text);
   if (found === null) return undefined;
   const offset = found.index + found[0].length - 1;
-  return { offset, message: `the line is indented with ${characterCause(text.charAt(offset))}` };
+  const place = text.charAt(offset - 1) === ':' ? 'the colon is followed by' : 'the line is indented with';
+  return { offset, message: `${place} ${characterCause(text.charAt(offset))}` };
 }
 
 /** Finds a tab in the indentation at or beside a syntax error. Elsewhere, as in a block of text, tabs are valid. */

@@ -1,6 +1,7 @@
 /** Reads Cloud KMS's KeyOperationAttestation as JSON, alone or in the `attestation` field of a key version. */
 
 import { decodeText, InputFileError } from '../../common/text/decode.ts';
+import { withJsonMistake } from '../../common/text/pasted.ts';
 import { isRecord } from '../../common/unknown.ts';
 import { MalformedError } from './der-values.ts';
 import { unusable } from './refusals.ts';
@@ -54,7 +55,7 @@ function attestationIn(name: string, text: string): Readonly<Record<string, unkn
     json = JSON.parse(text);
   } catch {
     // The parser's message would quote the file.
-    throw unusable(name, 'cannot be read: its JSON is cut off or damaged');
+    throw unusable(name, withJsonMistake('cannot be read: its JSON is cut off or damaged', text));
   }
   if (!isRecord(json) || Array.isArray(json)) {
     throw unusable(name, 'is a JSON list', 'give the JSON of each key version in its own file');

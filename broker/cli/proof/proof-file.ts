@@ -5,6 +5,7 @@ import { MAX_APPROVERS } from '../../../policy/schema/quorum-schema.ts';
 import { formatPath } from '../../../policy/source/source.ts';
 import { exceededEntryLimit, exceededJsonLimit } from '../../audit/tlog/json-limits.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
+import { withJsonMistake } from '../../common/text/pasted.ts';
 import type { OutputForm } from '../input/derived-output.ts';
 import { readTextFile } from '../input/files.ts';
 import type { CliContext } from '../shared/context.ts';
@@ -58,7 +59,7 @@ function parseProof(text: string, file: string): Proof {
   try {
     value = JSON.parse(text);
   } catch {
-    throw notAProof(file, 'it is not valid JSON');
+    throw notAProof(file, withJsonMistake('it is not valid JSON', text));
   }
   const parsed = proofSchema.safeParse(value);
   if (parsed.success) return parsed.data;

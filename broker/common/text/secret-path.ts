@@ -7,6 +7,7 @@
 import { existsSync } from 'node:fs';
 import { isAbsolute, resolve } from 'node:path';
 import { decodePem, InputFileError } from './decode.ts';
+import { withJsonMistake } from './pasted.ts';
 import { readPemFile, readPemFileSync, readText, readTextSync } from './read-file.ts';
 
 export const NOT_SHOWN = '<not shown: it may be a secret>';
@@ -153,7 +154,7 @@ export function parseSecretJson(text: string): ReturnType<typeof JSON.parse> {
     return JSON.parse(text);
   } catch (error) {
     const [position = ''] = / \(line \d+ column \d+\)$/.exec((error as Error).message) ?? [];
-    throw new SyntaxError(`invalid syntax${position}`);
+    throw new SyntaxError(withJsonMistake(`invalid syntax${position}`, text));
   }
 }
 

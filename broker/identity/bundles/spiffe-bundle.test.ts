@@ -45,9 +45,9 @@ describe('a SPIFFE bundle', () => {
     expect(read(bundleJson(keys))).toMatchObject({ roots: [], jwtAuthorities: [] });
   });
 
-  test('treats null and empty members as absent, and accepts a byte-order mark', () => {
+  test('treats null and empty members as absent', () => {
     const keys = [x509, jwt].map((key) => ({ d: null, key_ops: [], oth: [], x5c: null, n: '', ...key }));
-    const text = `\ufeff${JSON.stringify({ keys, spiffe_sequence: null, spiffe_refresh_hint: null })}`;
+    const text = JSON.stringify({ keys, spiffe_sequence: null, spiffe_refresh_hint: null });
     const { roots, ...rest } = readBundleFile('example.org', text);
     expect(roots).toHaveLength(1);
     expect(rest).toMatchObject({ jwtAuthorities: [jwt], sequence: undefined, skippedKeys: [] });

@@ -1,6 +1,7 @@
 /** Parses a trust bundle from PEM certificates or a JWK Set (SPIFFE_Trust_Domain_and_Bundle.md, section 4). */
 
 import { createPublicKey } from 'node:crypto';
+import { withJsonMistake } from '../../common/text/pasted.ts';
 import { isRecord } from '../../common/unknown.ts';
 import { IdentityError } from '../identity.ts';
 import { describeSkipped, readKey, withoutEmptyMembers } from '../jwt/jwks.ts';
@@ -105,13 +106,11 @@ function parse(text: string): Members {
     throw bundleError(`has more than ${MAX_VALUES} JSON values`);
   let document: unknown;
   try {
-    document = JSON.parse(
-      text.replace(/^\ufeff/, ''),
-      (_name, value: unknown, { source = '' }: { source?: string } = {}) =>
-        /^\d{1,20}$/.test(source) ? BigInt(source) : value,
+    document = JSON.parse(text, (_name, value: unknown, { source = '' }: { source?: string } = {}) =>
+      /^\d{1,20}$/.test(source) ? BigInt(source) : value,
     );
   } catch (cause) {
-    throw bundleError('is not JSON', cause);
+    throw bundleError(withJsonMistake('is not JSON', text), cause);
   }
   if (!isRecord(document)) throw bundleError('is not a JSON object');
   return document;

@@ -2,6 +2,7 @@
 
 import { Failure } from '../../common/errors/failure.ts';
 import { invalid, quoted } from './compact-jwt.ts';
+import { timeUnitProblem } from './numeric-date.ts';
 import { isJsonObject, type JsonObject, type JsonValue } from './strict-json.ts';
 
 /** How far the issuer's clock may run ahead. `exp` gets no leeway, because a token's binding ends at `exp`. */
@@ -15,6 +16,8 @@ export function checkTimes(claims: JsonObject, now: number, maxLifetimeMs: numbe
     if (seconds === undefined) return undefined;
     if (typeof seconds !== 'number' || seconds < 0)
       throw invalid(`\`${name}\` must be seconds since the epoch`);
+    const problem = timeUnitProblem(name, seconds);
+    if (problem !== undefined) throw invalid(problem);
     return Math.floor(seconds * 1000);
   });
   if (expiresAt === undefined) throw invalid('the JWT has no `exp`');

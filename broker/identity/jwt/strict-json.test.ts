@@ -62,8 +62,10 @@ describe('strict JSON', () => {
     ['a nested duplicate member', '[{"x":{"y":1,"y":1}}]', 'duplicate member name'],
     ['`__proto__`', '{"__proto__":{"admin":true}}', '`__proto__` cannot be'],
     ['two values', '{} {}', 'unexpected data after the value'],
-    ['a trailing comma', '{"a":1,}', 'not a string'],
-    ['a comment', '{/* */}', 'not a string'],
+    ['a trailing comma', '{"a":1,}', 'line 1 has a comma before a closing bracket'],
+    ['a comment', '{/* */}', 'a comment'],
+    ['curly quotes', '{\n“a”: 1}', 'line 2 has a curly quote (U+201C)'],
+    ['a no-break space', '{"a":\u00a01}', 'space (U+00A0)'],
     ['a lone surrogate', '["\\ud800"]', 'a lone surrogate'],
     ['a raw control character', '["\u0000"]', 'not a string'],
     ['excessive nesting', '[[[[[[[[[0]]]]]]]]]', 'nested too deeply'],
@@ -71,18 +73,18 @@ describe('strict JSON', () => {
     ['more than 2^53', '[9007199254740993]', 'not an integer'],
     ['infinity', '[1e999]', 'not an integer'],
     ['a leading zero', '[01]', 'unterminated array'],
-    ['a byte order mark', '\ufeff{}', 'found a UTF-8 byte-order mark; save it'],
-    ['UTF-16LE', Buffer.from('\ufeff{}', 'utf16le'), 'found UTF-16'],
-    ['UTF-16BE', Buffer.from('\ufeff{}', 'utf16le').swap16(), 'found UTF-16'],
-    ['UTF-16 without a mark', Buffer.from('{}', 'utf16le'), 'found UTF-16'],
-    ['UTF-32', Buffer.from('fffe000031000000', 'hex'), 'found UTF-32'],
+    ['a byte order mark', '\ufeff{}', 'a byte-order mark: save it'],
+    ['UTF-16LE', Buffer.from('\ufeff{}', 'utf16le'), 'not UTF-8'],
+    ['UTF-16BE', Buffer.from('\ufeff{}', 'utf16le').swap16(), 'not UTF-8'],
+    ['UTF-16 without a mark', Buffer.from('{}', 'utf16le'), 'as in UTF-16'],
+    ['UTF-32', Buffer.from('fffe000031000000', 'hex'), 'not UTF-8'],
     ['empty input', '', 'not a JSON value'],
   ])('refuses %s', (_, text, problem) => {
     expect(refusal(text)).toContain(problem);
   });
 
   test('rejects invalid UTF-8', () => {
-    expect(refusal(Uint8Array.of(0x22, 0xc0, 0xaf, 0x22))).toBe('claims: not UTF-8');
+    expect(refusal(Uint8Array.of(0x22, 0xc0, 0xaf, 0x22))).toContain('claims: not UTF-8');
   });
 
   test('accepts fractions when enabled, but rejects infinity', () => {

@@ -1,6 +1,7 @@
 /** Parses JSON strictly, rejecting input that different parsers could interpret differently. */
 
 import { Failure } from '../../common/errors/failure.ts';
+import { jsonMistake } from '../../common/text/pasted.ts';
 
 export type JsonValue = string | number | boolean | null | readonly JsonValue[] | JsonObject;
 export interface JsonObject {
@@ -13,41 +14,28 @@ interface JsonBounds {
   readonly maxDepth: number;
   /** Reject numbers that are not safe integers, since another parser may round them differently. */
   readonly integers: boolean;
+  /** Members of the outermost object that `integers` leaves to the caller, which has better advice. */
+  readonly exempt?: readonly string[];
 }
 
 /**
  * Parses unambiguous JSON (RFC 8259) into frozen values. Requires UTF-8 without a byte order mark. Rejects lone
  * surrogates (RFC 7493, section 2.1) and duplicate member names, where parsers disagree on which one wins and which
  * `JSON.parse` cannot detect.
- * @throws Failure REQUEST_INVALID, whose message gives an offset and never quotes the input
+ * @throws Failure REQUEST_INVALID, whose message gives a place and never quotes the input
  */
 export function parseStrictJson(bytes: Uint8Array, bounds: JsonBounds): JsonValue {
-  const encoding = wrongEncoding(bytes);
-  if (encoding !== undefined)
-    throw new Failure(
-      'REQUEST_INVALID',
-      `${bounds.what}: found ${encoding}; save it as UTF-8 without a byte-order mark`,
-    );
   let text: string;
   try {
     text = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true }).decode(bytes);
   } catch (cause) {
-    throw new Failure('REQUEST_INVALID', `${bounds.what}: not UTF-8`, { cause });
+    throw new Failure(
+      'REQUEST_INVALID',
+      `${bounds.what}: not UTF-8; save it as UTF-8 without a byte-order mark`,
+      { cause },
+    );
   }
   return new Reader(text, bounds).whole();
-}
-
-/** JSON starts with an ASCII character, so its first bytes reveal a wider encoding even without a mark. */
-function wrongEncoding(bytes: Uint8Array): string | undefined {
-  const [a, b, c, d] = bytes;
-  if (a === 0xef && b === 0xbb && c === 0xbf) return 'a UTF-8 byte-order mark';
-  const hasLittleEndianMark = a === 0xff && b === 0xfe;
-  const hasBigEndianMark = a === 0xfe && b === 0xff;
-  const hasZero = a === 0 || b === 0;
-  if (!hasZero && !hasLittleEndianMark && !hasBigEndianMark) return undefined;
-  if (a === 0 && b === 0) return 'UTF-32';
-  if (c === 0 && d === 0) return 'UTF-32';
-  return 'UTF-16';
 }
 
 export function isJsonObject(value: JsonValue | undefined): value is JsonObject {
@@ -73,11 +61,11 @@ class Reader {
   whole(): JsonValue {
     const value = this.#value(1);
     this.#skipSpace();
-    if (this.#at !== this.#text.length) throw this.#error('unexpected data after the value');
+    if (this.#at !== this.#text.length) throw this.#syntaxError('unexpected data after the value');
     return value;
   }
 
-  #value(depth: number): JsonValue {
+  #value(depth: number, integers: boolean = this.#bounds.integers): JsonValue {
     if (depth > this.#bounds.maxDepth) throw this.#error('nested too deeply');
     this.#skipSpace();
     switch (this.#text[this.#at]) {
@@ -94,7 +82,7 @@ class Reader {
       case 'n':
         return this.#word('null', null);
       default:
-        return this.#number();
+        return this.#number(integers);
     }
   }
 
@@ -108,10 +96,11 @@ class Reader {
       if (Object.hasOwn(found, name)) throw this.#error('duplicate member name');
       // Assigning this name would set the object's prototype.
       if (name === '__proto__') throw this.#error('`__proto__` cannot be the name of a member');
-      if (!this.#consume(':')) throw this.#error('no colon after a name');
-      found[name] = this.#value(depth + 1);
+      if (!this.#consume(':')) throw this.#syntaxError('no colon after a name');
+      const isExempt = depth === 1 && this.#bounds.exempt?.includes(name) === true;
+      found[name] = this.#value(depth + 1, this.#bounds.integers && !isExempt);
     } while (this.#consume(','));
-    if (!this.#consume('}')) throw this.#error('unterminated object');
+    if (!this.#consume('}')) throw this.#syntaxError('unterminated object');
     return Object.freeze(found);
   }
 
@@ -121,7 +110,7 @@ class Reader {
     if (this.#consume(']')) return Object.freeze(found);
     do found.push(this.#value(depth + 1));
     while (this.#consume(','));
-    if (!this.#consume(']')) throw this.#error('unterminated array');
+    if (!this.#consume(']')) throw this.#syntaxError('unterminated array');
     return Object.freeze(found);
   }
 
@@ -131,9 +120,9 @@ class Reader {
     return value;
   }
 
-  #number(): number {
+  #number(integers: boolean): number {
     const value = Number(this.#match(NUMBER, 'not a JSON value'));
-    if (this.#bounds.integers && !Number.isSafeInteger(value)) {
+    if (integers && !Number.isSafeInteger(value)) {
       throw this.#error('a number is not an integer within ±(2^53 − 1): write it as a string');
     }
     if (!Number.isFinite(value)) throw this.#error('a number is too large');
@@ -142,7 +131,7 @@ class Reader {
   }
 
   #word<T>(word: string, value: T): T {
-    if (!this.#text.startsWith(word, this.#at)) throw this.#error('not a JSON value');
+    if (!this.#text.startsWith(word, this.#at)) throw this.#syntaxError('not a JSON value');
     this.#at += word.length;
     return value;
   }
@@ -150,7 +139,7 @@ class Reader {
   #match(pattern: RegExp, problem: string): string {
     pattern.lastIndex = this.#at;
     const found = pattern.exec(this.#text)?.[0];
-    if (found === undefined || found === '') throw this.#error(problem);
+    if (found === undefined || found === '') throw this.#syntaxError(problem);
     this.#at += found.length;
     return found;
   }
@@ -165,6 +154,13 @@ class Reader {
   #skipSpace(): void {
     SPACE.lastIndex = this.#at;
     this.#at += SPACE.exec(this.#text)?.[0].length ?? 0;
+  }
+
+  /** Prefers a usual mistake to the parser's own view, which is often that of a later character. */
+  #syntaxError(problem: string): Failure {
+    const mistake = jsonMistake(this.#text);
+    if (mistake === undefined) return this.#error(problem);
+    return new Failure('REQUEST_INVALID', `${this.#bounds.what} cannot be parsed: ${mistake}`);
   }
 
   #error(problem: string): Failure {

@@ -176,6 +176,12 @@ describe('unary request proofs', () => {
     expect(outcome(proof)).toBe('PROOF_EXPIRED');
   });
 
+  it('does not blame the clocks for `iat` in milliseconds', () => {
+    expect(send(madeWith({}, { iat: now }))).toMatchObject({
+      message: expect.stringContaining('milliseconds'),
+    });
+  });
+
   it('rejects a replay after a clock rollback, or at another or restarted broker', () => {
     const proof = unaryProof(proving(), BODY);
     expect(outcome(proof)).toBe(true);

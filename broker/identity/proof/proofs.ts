@@ -5,6 +5,7 @@ import { Failure } from '../../common/errors/failure.ts';
 import type { Method } from '../../proto/methods.ts';
 import { proofDigest, SEALED_PATHS } from '../../proto/proof-format.ts';
 import type { Caller } from '../caller.ts';
+import { timeUnitProblem } from '../jwt/numeric-date.ts';
 import { ProvenStream } from './proven-stream.ts';
 import { invalid, type ProofClaims, readProof } from './read-proof.ts';
 import { ReplayCache } from './replay-cache.ts';
@@ -109,11 +110,13 @@ export class ProofVerifier {
       );
     if (seal !== undefined && !SEALED_PATHS.has(path))
       throw invalid('has `seal`, which only Decrypt and GenerateDataKey accept');
-    if (Math.abs(now - iat * 1000) > WINDOW_MS)
+    if (Math.abs(now - iat * 1000) > WINDOW_MS) {
       throw new Failure(
         'PROOF_EXPIRED',
-        `\`iat\` of the proof is more than ${WINDOW_MS / 1000} s from the broker's time, ${new Date(now).toISOString()}: compare the clocks`,
+        timeUnitProblem('iat', iat) ??
+          `\`iat\` of the proof is more than ${WINDOW_MS / 1000} s from the broker's time, ${new Date(now).toISOString()}: compare the clocks`,
       );
+    }
     const { nonce, jtis } = this.#replayState;
     if (claims['nonce'] !== nonce) {
       const Refusal = claims['nonce'] === undefined ? NonceNeeded : Failure;

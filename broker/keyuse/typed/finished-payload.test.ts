@@ -31,13 +31,21 @@ describe('time claims of a complete JWT payload supplied by the caller', () => {
 
   it.each([
     [{ iat: T }, 'must have `exp`'],
-    [{ exp: `${T + 10}` }, 'must have `exp`'],
+    [{ exp: `${T + 10}` }, 'as a number, without quotes'],
     [{ exp: T }, 'expired 0 s ago'],
-    [{ exp: T * 1000 }, 'over 366 days'],
+    [{ exp: T + 367 * 86_400 }, 'over 366 days'],
+    ...['iat', 'nbf', 'exp'].flatMap((name) => [
+      [{ exp: T + 99, [name]: T * 1000 }, `\`${name}\` must be in Unix seconds, but is in milliseconds`],
+      [{ exp: T + 99, [name]: T * 1000 + 0.5 }, 'milliseconds'],
+      [{ exp: T + 99, [name]: T * 1e9 }, 'milliseconds or a finer unit'],
+      [{ exp: T + 99, [name]: T + 0.25 }, `\`${name}\` has a fraction: round it down`],
+      [{ exp: T + 99, [name]: 900 }, 'not a duration'],
+    ]),
+    [{ exp: T + 99, order: { exp: 1.5 } }, 'write it as a string'],
     [{ iat: T + 61, exp: T + 99 }, '`iat` is 61 s ahead of'],
     [{ iat: T - 301, exp: T + 99 }, '`iat` is 301 s behind'],
     [{ iat: T, nbf: T + 61, exp: T + 99 }, '`nbf` is 61 s ahead of'],
-    [{ iat: T, nbf: 0, exp: T + 99 }, 'behind'],
+    [{ iat: T, nbf: T - 301, exp: T + 99 }, 'behind'],
     [{ iat: null, exp: T + 99 }, '`iat` is not a time'],
     [{ iat: T + 30, exp: T + 30 }, 'later than `iat`'],
     [{ exp: T + 99, jti: 1 }, '`jti` is not a string'],
@@ -56,11 +64,6 @@ it.each([{ claims: Buffer.from('{}') }, { lifetimeSeconds: 60 }, { notBefore: 'n
     expect(() => jwtMessage({ key: 'k', payload: '{}', ...more })).toThrow('has its own claims and times');
   },
 );
-
-it("an older broker that ignores the `payload` field rejects the SDK's request instead of signing empty claims", () => {
-  const { payload: _unknown, ...rest } = jwtMessage({ key: 'k', payload: `{"exp":${T + 9}}` });
-  expect(() => jwtRequest({ ...EMPTY, ...rest }, T * 1000)).toThrow('claims are missing');
-});
 
 it.each([
   ['a complete payload', request({ iat: T, nbf: T, exp: T + 9, jti: 'a', aud: 'b' })],

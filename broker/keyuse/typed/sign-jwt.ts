@@ -2,6 +2,7 @@
 
 import { createHash, createPublicKey, type KeyObject, X509Certificate } from 'node:crypto';
 import type { Facts, JwtNotBefore } from '../../../policy/decision.ts';
+import { timeUnitProblem } from '../../identity/jwt/numeric-date.ts';
 import {
   isJsonObject,
   type JsonObject,
@@ -29,6 +30,9 @@ const BROKER_CLAIMS = {
   nbf: 'request it with not_before, and the broker sets it to the signing time',
   jti: `the broker sets it to a random value; ${TO_CHOOSE}`,
 } as const;
+const TIME_NAMES = ['iat', 'nbf', 'exp'] as const;
+/** 1973. A smaller `iat`, `nbf` or `exp` is a duration. */
+const MIN_UNIX_SECONDS = 1e8;
 /** Fields that conditions read alongside the claims. A claim with one of these names could shadow them. */
 const FACT_NAMES = ['header', 'lifetime'] as const;
 /** A media type without `application/` (RFC 7515, section 4.1.9). */
@@ -161,18 +165,17 @@ function completedPayload(input: JwtInput, iat: number, defaultNotBefore: JwtNot
 function finishedPayload(bytes: Uint8Array, input: JwtInput, now: number): Payload {
   if (input.claims.length > 0 || input.lifetimeSeconds !== 0 || input.notBefore)
     throw invalid('a payload has its own claims and times: omit claims, lifetime_seconds and not_before');
-  const { iat, nbf, exp, ...claims } = parseClaims(bytes);
-  if (typeof exp !== 'number') throw invalid('the payload must have `exp`, in Unix seconds');
+  const { iat, nbf, exp: givenExp, ...claims } = parseClaims(bytes);
+  const given = { iat: unixSeconds('iat', iat), nbf: unixSeconds('nbf', nbf) };
+  const exp = unixSeconds('exp', givenExp);
+  if (exp === undefined) throw invalid('the payload must have `exp`, in Unix seconds');
   if (exp <= now) throw invalid(`the payload expired ${now - exp} s ago by the broker's clock`);
   if (claims.jti !== undefined && typeof claims.jti !== 'string')
     throw invalid('claim `jti` is not a string');
   const starts: { iat?: number; nbf?: number } = {};
-  for (const [name, time] of [
-    ['iat', iat],
-    ['nbf', nbf],
-  ] as const) {
+  for (const name of ['iat', 'nbf'] as const) {
+    const time = given[name];
     if (time === undefined) continue;
-    if (typeof time !== 'number') throw invalid(`claim \`${name}\` is not a time in Unix seconds`);
     if (time > now + MAX_AHEAD_SECONDS || time < now - MAX_BEHIND_SECONDS) {
       const [side, limit] = time > now ? ['ahead of', MAX_AHEAD_SECONDS] : ['behind', MAX_BEHIND_SECONDS];
       throw invalid(
@@ -183,16 +186,36 @@ function finishedPayload(bytes: Uint8Array, input: JwtInput, now: number): Paylo
     starts[name] = time;
   }
   const lifetime = exp - (starts.iat ?? starts.nbf ?? now);
-  if (lifetime > MAX_JWT_LIFETIME_SECONDS)
-    throw invalid("the payload's lifetime is over 366 days: `exp` must be in Unix seconds");
+  if (lifetime > MAX_JWT_LIFETIME_SECONDS) throw invalid("the payload's lifetime is over 366 days");
   const encoded = async (): Promise<string> => Buffer.from(bytes).toString('base64url');
   return { claims, times: { ...starts, exp }, lifetime, encoded };
+}
+
+function unixSeconds(name: string, time: JsonValue | undefined): number | undefined {
+  if (time === undefined) return undefined;
+  if (typeof time !== 'number') {
+    throw invalid(`claim \`${name}\` is not a time: write Unix seconds as a number, without quotes`);
+  }
+  const problem = timeUnitProblem(name, time);
+  if (problem !== undefined) throw invalid(`claim ${problem}`);
+  if (time < MIN_UNIX_SECONDS) {
+    throw invalid(`claim \`${name}\` must be a time in Unix seconds, not a duration`);
+  }
+  if (!Number.isInteger(time)) {
+    throw invalid(`claim \`${name}\` has a fraction: round it down to whole Unix seconds`);
+  }
+  return time;
 }
 
 function parseClaims(bytes: Uint8Array): JsonObject {
   if (bytes.length === 0) throw invalid('claims are missing');
   if (bytes.length > MAX_CLAIMS_BYTES) throw invalid('claims are over 16 KiB');
-  const claims = parseStrictJson(bytes, { what: 'claims', maxDepth: MAX_DEPTH, integers: true });
+  const claims = parseStrictJson(bytes, {
+    what: 'claims',
+    maxDepth: MAX_DEPTH,
+    integers: true,
+    exempt: TIME_NAMES,
+  });
   if (!isJsonObject(claims)) throw invalid('claims are not a JSON object');
   for (const name of FACT_NAMES) {
     if (Object.hasOwn(claims, name)) {

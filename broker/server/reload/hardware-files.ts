@@ -5,6 +5,7 @@ import { configuredPathProblem, type FileCheckSettings } from '../../common/conf
 import type { ConfiguredPathKind } from '../../common/config/paths.ts';
 import { readContent } from '../../common/fs/file-content.ts';
 import { decodePem } from '../../common/text/decode.ts';
+import { withJsonMistake } from '../../common/text/pasted.ts';
 import { pemBlocks, pemCertificates, unusedSuffix } from '../../common/text/pem.ts';
 import { messageOf } from '../../common/unknown.ts';
 import { invalidCollateralField } from '../../identity/hardware/collateral-fields.ts';
@@ -105,7 +106,7 @@ export function checkCollateral(text: string, path: string): string {
   try {
     field = invalidCollateralField(JSON.parse(text));
   } catch (cause) {
-    throw new Error(`${path} is not DCAP collateral: it is not valid JSON`, { cause });
+    throw new Error(withJsonMistake(`${path} is not DCAP collateral: it is not valid JSON`, text), { cause });
   }
   if (field === undefined) return text;
   throw new Error(`${path} is not DCAP collateral: it has no valid \`${field}\``);

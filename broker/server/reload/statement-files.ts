@@ -2,6 +2,7 @@
 
 import { createPublicKey } from 'node:crypto';
 import type { FileCheckSettings } from '../../common/config/file-checks.ts';
+import { withJsonMistake } from '../../common/text/pasted.ts';
 import { messageOf } from '../../common/unknown.ts';
 import type { StatementSource } from '../../identity/statement/source.ts';
 import { algorithmOfKey, WORKLOAD_KEYS } from '../../proto/key-signature.ts';
@@ -37,7 +38,9 @@ export function parseStatementTrust(
   } catch (cause) {
     const what = kind === 'public-keys' ? 'a file of public keys' : 'a file of Sigstore trusted roots';
     const why =
-      cause instanceof SyntaxError ? 'it is not one JSON value, or one on each line' : messageOf(cause);
+      cause instanceof SyntaxError
+        ? withJsonMistake('it is not one JSON value, or one on each line', text)
+        : messageOf(cause);
     throw new Error(`${path} is not ${what}: ${why}`, { cause });
   }
 }

@@ -10,6 +10,7 @@ import {
   withOptions,
 } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import { withJsonMistake } from '../../../common/text/pasted.ts';
 import type { LastmileConfig } from '../../../server/config/config.ts';
 import { readTextFile } from '../../input/files.ts';
 import type { CliContext } from '../../shared/context.ts';
@@ -151,7 +152,8 @@ async function trustServiceAccounts(
   }
   if (jwksFile === undefined) return;
   const text = await readTextFile(context, jwksFile, 512 * 1024);
-  parsed(`${jwksFile} is not a set of public keys: save \`kubectl get --raw /openid/v1/jwks\``, () => {
+  const problem = `${jwksFile} is not a set of public keys: save \`kubectl get --raw /openid/v1/jwks\``;
+  parsed(withJsonMistake(problem, text), () => {
     const { keys } = JSON.parse(text) as { keys: readonly object[] };
     if (keys.length === 0 || keys.some((key) => 'd' in key || 'k' in key)) throw new Error('no public keys');
   });

@@ -3,6 +3,7 @@
 import { isUtf8 } from 'node:buffer';
 import { z } from 'zod';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import { withJsonMistake } from '../../../common/text/pasted.ts';
 import type { EncryptionContext } from '../../../proto/context-limits.ts';
 import { printableJson } from '../../shared/output.ts';
 
@@ -68,7 +69,8 @@ function parseJson(text: string, subject: string): unknown {
   try {
     return JSON.parse(text, exactInteger);
   } catch {
-    throw invalidRecord(`${subject} is not JSON`, text.includes('\\\\"') ? ESCAPED_TWICE : undefined);
+    if (text.includes('\\\\"')) throw invalidRecord(`${subject} is not JSON`, ESCAPED_TWICE);
+    throw invalidRecord(withJsonMistake(`${subject} is not JSON`, text));
   }
 }
 

@@ -6,6 +6,7 @@ import { z } from 'zod';
 import { type Pattern, parseSpiffeIdPattern } from '../../../../policy/rule/pattern.ts';
 import type { YamlPath } from '../../../../policy/source/edit.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import { withJsonMistake } from '../../../common/text/pasted.ts';
 import { readTextSync } from '../../../common/text/read-file.ts';
 import { fillTemplate } from '../../../identity/oidc/id-template.ts';
 import { PRESETS } from '../../../identity/oidc/issuer.ts';
@@ -147,7 +148,8 @@ async function planJwks(
     throw new CliError(EXIT.usage, `the issuer ${known.name} gets its keys elsewhere: omit --jwks-file`);
   }
   if (input.text === undefined) return [input];
-  const { data } = jwkSetSchema.safeParse(parsed(`${given} is not JSON`, () => JSON.parse(input.text ?? '')));
+  const problem = withJsonMistake(`${given} is not JSON`, input.text);
+  const { data } = jwkSetSchema.safeParse(parsed(problem, () => JSON.parse(input.text ?? '')));
   if (data === undefined) throw new CliError(EXIT.usage, `${given} is not a JWK Set of public keys`);
   if (!existsSync(input.file) || readTextSync(input.file) === input.text) return [input];
   // The other workloads of the issuer depend on these keys.

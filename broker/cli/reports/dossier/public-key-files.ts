@@ -5,6 +5,7 @@ import { asSshKeyLine } from '../../../../policy/load/ssh-key.ts';
 import { parseSshPublicKey } from '../../../approvals/signatures/ssh-wire.ts';
 import { publicKeySha256 } from '../../../common/crypto/public-key-digest.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import { jsonMistake } from '../../../common/text/pasted.ts';
 import { publicKeyOfJwk } from '../../../proto/jwk.ts';
 import { derItems, textIn } from '../../input/der-items.ts';
 import { readFileBytes } from '../../input/files.ts';
@@ -42,7 +43,7 @@ export async function readPublicKeyDigests(context: CliContext, file: string): P
 
 function publicKeysIn(bytes: Buffer): KeyObject[] {
   const text = textIn(bytes, 'it')?.trim() ?? '';
-  if (text.startsWith('{')) return decoded('its JSON', () => jwksIn(text)).map(keyOfJwk);
+  if (text.startsWith('{')) return jwksIn(text).map(keyOfJwk);
   if (/BEGIN [A-Z0-9 ]*PRIVATE KEY/.test(text)) throw new Error(PRIVATE_KEY);
   const items = derItems(bytes, 'it');
   if (items.length > 0 && OTHER_FORMS.test(text)) throw new Error(MIXED);
@@ -63,8 +64,12 @@ function decoded<T>(what: string, decode: () => T): T {
 }
 
 function jwksIn(text: string): webcrypto.JsonWebKey[] {
-  const document = JSON.parse(text);
-  return [...(document.keys ?? [document])].map((jwk) => ({ ...jwk }));
+  const mistake = jsonMistake(text);
+  if (mistake !== undefined) throw new Error(`its JSON is damaged: ${mistake}`);
+  return decoded('its JSON', () => {
+    const document = JSON.parse(text);
+    return [...(document.keys ?? [document])].map((jwk) => ({ ...jwk }));
+  });
 }
 
 function keyOfJwk(jwk: webcrypto.JsonWebKey): KeyObject {

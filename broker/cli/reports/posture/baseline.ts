@@ -3,6 +3,7 @@
 import { z } from 'zod';
 import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import { withJsonMistake } from '../../../common/text/pasted.ts';
 import { printable } from '../../shared/output.ts';
 import { CHECKS, isJudged, type PostureRow } from './checks.ts';
 import { isEarlierOrigin, type Lineage, NO_LINEAGE } from './lineage.ts';
@@ -19,7 +20,7 @@ const SCHEMA = z.object({
       detail: z.string(),
     }),
   ),
-  /** Absent up to release 0.3.0. */
+  /** Absent in a baseline that holds only the results of its checks. */
   snapshot: SNAPSHOT.optional(),
 });
 export type Baseline = z.infer<typeof SCHEMA>;
@@ -39,7 +40,7 @@ export function parseBaseline(
   try {
     document = JSON.parse(text);
   } catch {
-    throw refusal('is not a posture report in JSON');
+    throw refusal(withJsonMistake('is not a posture report in JSON', text));
   }
   const parsed = SCHEMA.safeParse(document);
   if (!parsed.success) {

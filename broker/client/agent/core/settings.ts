@@ -3,6 +3,7 @@
 import { dirname, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
 import { UNIT_MS } from '../../../common/text/duration-units.ts';
+import { withJsonMistake, withYamlMistake } from '../../../common/text/pasted.ts';
 import {
   isDocument,
   isMisplacedSecret,
@@ -140,9 +141,8 @@ async function readConfig(file: string, specs: readonly OptionSpec[]): Promise<V
       // The parser's messages quote the text.
       if (!(error instanceof YAMLError)) throw new Error('not YAML: put text that starts with `*` in quotes');
       const problem = error.code.toLowerCase().replaceAll('_', ' ');
-      throw new Error(
-        `not YAML: ${problem} at line ${error.linePos?.[0].line}, column ${error.linePos?.[0].col}`,
-      );
+      const place = `line ${error.linePos?.[0].line}, column ${error.linePos?.[0].col}`;
+      throw new Error(withYamlMistake(`not YAML: ${problem} at ${place}`, text));
     }
   });
   // A block scalar ends with a newline, which no setting accepts.
@@ -150,7 +150,7 @@ async function readConfig(file: string, specs: readonly OptionSpec[]): Promise<V
     const name = key.replaceAll('_', '-');
     return specs.some((spec) => spec.name === name && name !== 'config')
       ? [name, typeof value === 'string' ? value.trimEnd() : value]
-      : fail(`${file}: unknown setting \`${shownName(key)}\``);
+      : fail(withYamlMistake(`${file}: unknown setting \`${shownName(key)}\``, key));
   });
   return normalized(Object.fromEntries(named), specs, dirname(file), file);
 }
@@ -180,7 +180,9 @@ function readMapping(file: string, parse: (text: string) => unknown): [string, u
     const { code, message } = error as NodeJS.ErrnoException;
     fail(`cannot read ${shownPath(file)}: ${code ?? message}`);
   }
-  if (typeof content !== 'object' || Array.isArray(content)) fail(`${file} must be a mapping of settings`);
+  if (typeof content !== 'object' || Array.isArray(content)) {
+    fail(withYamlMistake(`${file} must be a mapping of settings`, String(content)));
+  }
   return Object.entries(content as object);
 }
 
@@ -198,7 +200,9 @@ function normalized(
     if (Array.isArray(raw[name]) && !multiple) wrong('takes one value, not a list');
     values[name] = [raw[name]].flat().map((item) => {
       if (item === '' || item === null) wrong('is empty');
-      if (kind === 'JSON') return jsonWithPaths(item, base) ?? wrong('must be a JSON object');
+      if (kind === 'JSON') {
+        return jsonWithPaths(item, base) ?? wrong(withJsonMistake('must be a JSON object', String(item)));
+      }
       if (typeof item === 'object') wrong('must be text, not a mapping');
       if (!/^(FILE|DIR|PATH)$/.test(kind)) return String(item);
       return resolveOption(base, String(item), holds) ?? wrong(NAMES_NO_FILE);

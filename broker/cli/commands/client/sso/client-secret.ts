@@ -1,6 +1,7 @@
 /** Reads `--client-secret-file`: the secret alone, or the JSON file that a provider offers for download. */
 
 import { CliError, EXIT } from '../../../../common/errors/cli-error.ts';
+import { withJsonMistake } from '../../../../common/text/pasted.ts';
 import { readTextFile } from '../../../input/files.ts';
 import type { CliContext } from '../../../shared/context.ts';
 import type { SsoFlags } from './flags.ts';
@@ -16,9 +17,12 @@ export async function readClientSecret(
       advice: "give a file with only this client's secret, or its JSON file from Google's console",
     });
   const text = (await readTextFile(context, file, 4096)).trim();
-  const client = /^[{[]\s*["{]|^\{\s*\}$/.test(text) ? clientIn(text) : { client_secret: text };
+  const isJson = /^[{[]\s*["{]|^\{\s*[\u2018-\u201f]|^\{\s*\}$/.test(text);
+  const client = isJson ? clientIn(text) : { client_secret: text };
   const { client_secret: secret, client_id: id = clientId } = client;
-  if (typeof secret !== 'string' || secret === '') throw refusal('has no client secret');
+  if (typeof secret !== 'string' || secret === '') {
+    throw refusal(withJsonMistake('has no client secret', text));
+  }
   if (/[\r\n]/.test(secret)) throw refusal('has several lines');
   if (id !== clientId) throw refusal('has the secret of another client than --client-id');
   return secret;
