@@ -1,6 +1,8 @@
 /** Reads lists of values in the forms that people type and tools export: lines, CSV, JSON and JSON Lines. */
 
+import { CsvError, parse as parseCsv } from 'csv-parse/sync';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
+import { jsonMistake } from '../../common/text/pasted.ts';
 import type { FlagsOf } from '../shared/options.ts';
 
 export type ListFlags = FlagsOf<typeof LIST_OPTIONS>;
@@ -63,7 +65,9 @@ export function jsonDocuments(text: string, file: string): object[] {
     }
     if (start < text.length) throw new SyntaxError('it is cut off, or other text follows it');
   } catch (error) {
-    throw new CliError(EXIT.usage, `${file} is not JSON: ${(error as Error).message}`, { cause: error });
+    throw new CliError(EXIT.usage, `${file} is not JSON: ${jsonMistake(text) ?? (error as Error).message}`, {
+      cause: error,
+    });
   }
   return documents;
 }
@@ -75,28 +79,46 @@ interface Row {
   readonly label?: string | undefined;
 }
 
-/** One line, or several where a quoted field has line breaks (RFC 4180). */
-const RECORD = /(?:[ \t]*#[^\n]*|(?:[^\n"]+|(?<=^|[,;\t"])"[^"]*"|")*)(?:\n|$)/gm;
-/** Excel writes `="0012"` to keep a number as text. */
+interface CsvRecord {
+  readonly record: readonly string[];
+  readonly raw: string;
+}
+
+const WORD_OPTIONS = { delimiter: [' ', '\t'], relax_quotes: true };
+const CSV_OPTIONS = {
+  raw: true,
+  trim: true,
+  relax_quotes: true,
+  relax_column_count: true,
+  record_delimiter: '\n',
+};
+/** A quoted value as CSV, Excel (`="0012"`), `jq`, YAML or a word processor writes it. */
 const QUOTED =
-  /(?<=^|[,;\s])=?(?:"((?:[^"\\]|""|\\"(?![,;\s]|$)|\\){0,65536})"|'([^']{0,1024})'|“([^”]{0,1024})”)(?=[,;\s]|$)/g;
-/** Matches a trailing comment. A `#` before a digit, as in `Fix #12`, does not start one. */
-const COMMENT = /\s#(?!\d).*/;
+  /(?<=^|[,;\s])=?(?:"((?:[^"\\]|""|\\"(?![,;\s]|$)|\\){0,65536})"|'([^'\n]{0,1024})'|“([^”\n]{0,1024})”)(?=[,;\s]|$)/g;
+/** A line of comment, the `sep=` line from which Excel reads its delimiter, and the dash of a YAML list. */
+const LINE_MARKUP = /^[ \t]*(?:#|\/\/).*|^sep=.$|^ *- /;
+/** A `#` before a digit, as in `Fix #12`, starts no comment. In a table, one must follow the last field. */
+const COMMENT = { line: /[ \t]#(?!\d).*/, table: /[ \t]#[ \t][^,;\t\n]*$/ };
 const DELIMITERS = ['\t', ';', ','];
 const LABEL = /^(?:name|file|filename|path)$/;
 const isWordWithDigit = (text: string): boolean => /\d/.test(text) && !/\s/.test(text);
+const withEmptyQuotes = (csv: string): string => csv.replaceAll(/(?<=^|[,;\s])"[^"]*(?:""[^"]*)*"/g, '""');
 
-/** The delimiter that most lines at the start of the text contain outside quotes and comments. */
-function delimiterOf(text: string): string | undefined {
-  const lines = text
-    .slice(0, 65_536)
-    .replaceAll(/^[ \t]*#.*/gm, '')
-    .replaceAll(QUOTED, 'x')
-    .split('\n')
-    .map((line) => line.replace(COMMENT, '').trim());
-  const counts = DELIMITERS.map((delimiter) => lines.filter((line) => line.includes(delimiter)).length);
+/** Drops the comments and writes every quoted value as CSV does. Each value stays on its line. */
+function asCsv(text: string, comment: RegExp): string {
+  const pattern = new RegExp(`${LINE_MARKUP.source}|${QUOTED.source}(?: +#.*)?|${comment.source}`, 'gm');
+  return text.replaceAll(pattern, (_all, double?: string, single?: string, curly?: string) => {
+    const value = double?.replaceAll(/""|\\["\\]/g, (pair) => pair.slice(1)) ?? single ?? curly;
+    return value === undefined ? '' : `"${value.replaceAll('"', '""')}"`;
+  });
+}
+
+/** The delimiter that most lines at the start of the text contain outside quotes and comments, or else a space. */
+function delimiterOf(text: string): string {
+  const lines = withEmptyQuotes(asCsv(text.slice(0, 65_536), COMMENT.line)).split('\n');
+  const counts = DELIMITERS.map((one) => lines.filter((line) => line.trim().includes(one)).length);
   const most = Math.max(...counts);
-  return most === 0 ? undefined : DELIMITERS[counts.indexOf(most)];
+  return most === 0 ? ' ' : (DELIMITERS[counts.indexOf(most)] ?? ' ');
 }
 
 class ListParser {
@@ -188,49 +210,62 @@ class ListParser {
   }
 
   #rows(text: string): Row[] {
-    const rows: Row[] = [];
+    const lines = text.split('\n');
+    const isCommentOrEmpty = (line: string): boolean => line.replace(LINE_MARKUP, '').trim() === '';
+    const wholeRows = lines.map((line, i) => this.#wholeRow(line, i + 1));
+    // A file name in the output of `sha256sum` can look like broken CSV.
+    if (lines.every((line, i) => wholeRows[i] !== undefined || isCommentOrEmpty(line))) {
+      return wholeRows.filter((row) => row !== undefined);
+    }
     const delimiter = delimiterOf(text);
+    const csv = asCsv(text, delimiter === ' ' ? COMMENT.line : COMMENT.table);
+    const rows: Row[] = [];
     let line = 1;
-    for (const [record] of text.matchAll(RECORD)) {
-      const where = `${this.#file}:${line}`;
-      line += record.split('\n').length - 1;
-      // `- ` starts an item of a YAML list. Excel reads its delimiter from a `sep=` line.
-      const content = record.replace(/^ *- /, '').replace(/\n$/, '');
-      if (/^\s*(?:#|\/\/|sep=.$|$)/.test(content)) continue;
-      const whole = this.#flags?.column === undefined ? this.#kind.wholeLine?.(content.trim()) : undefined;
-      if (whole !== undefined) {
-        rows.push({ where, cells: [whole.value], label: whole.label });
-        continue;
-      }
-      // Each quoted value is replaced by a NUL, which decoded text never contains.
-      const quoted: string[] = [];
-      const bare = content
-        .replaceAll(QUOTED, (_all, double?: string, single?: string, curly?: string) => {
-          quoted.push(double?.replaceAll(/""|\\["\\]/g, (pair) => pair[1]!) ?? single ?? curly!);
-          return '\0';
-        })
-        .replace(delimiter === undefined ? COMMENT : /\s#\s[^,;\t]*$/, '');
-      // A distinguished name, such as `CN=a,O=b`, is one value.
-      const isName = delimiter === ',' && /^\s*[A-Za-z]{1,2}=[^=,]/.test(bare);
-      const words = bare.trim().split(/\s+/);
-      const isSpaced =
-        this.#flags?.listFormat === 'values' ||
-        /^\d{4,}$/.test(words[0]!) ||
-        words.every((word) => word === '\0' || this.#isValue(word));
-      const fields =
-        delimiter !== undefined && !isName && bare.includes(delimiter)
-          ? bare.split(delimiter)
-          : isSpaced
-            ? words
-            : [bare];
-      if (fields.some((field) => /^["“]/.test(field.trim())))
-        throw this.#usageError(`${where} has an unbalanced quotation mark`);
-      const isQuoted = fields.every((field) => /^\0?$/.test(field.trim()));
-      let next = 0;
-      const cells = fields.map((field) => field.replaceAll('\0', () => quoted[next++]!).trim());
-      if (cells.some((cell) => cell !== '')) rows.push({ where, cells, isQuoted });
+    const onRecord = (parsed: unknown): undefined => {
+      // The library's types ignore that `raw` wraps each record.
+      const { record, raw } = parsed as CsvRecord;
+      const row = wholeRows[line - 1] ?? this.#row({ record, raw }, delimiter, `${this.#file}:${line}`);
+      if (row.cells.some((cell) => cell !== '')) rows.push(row);
+      line += raw.split('\n').length - 1;
+    };
+    try {
+      parseCsv(csv, { ...CSV_OPTIONS, delimiter, on_record: onRecord });
+    } catch (error) {
+      throw error instanceof CsvError ? this.#unbalanced(`${this.#file}:${line}`) : error;
     }
     return rows;
+  }
+
+  #wholeRow(text: string, line: number): Row | undefined {
+    if (this.#flags?.column !== undefined) return undefined;
+    const whole = this.#kind.wholeLine?.(text.replace(/^ *- /, '').trim());
+    return whole && { where: `${this.#file}:${line}`, cells: [whole.value], label: whole.label };
+  }
+
+  #row({ record, raw }: CsvRecord, delimiter: string, where: string): Row {
+    const bare = withEmptyQuotes(raw).trim();
+    // `relax_quotes` has kept the text of a field that does not end with its quotation mark.
+    if (bare.split(delimiter).some((field) => /^\s*(?:“|"(?!"\s*$))/.test(field))) {
+      throw this.#unbalanced(where);
+    }
+    const isQuoted = /^[",;\s]*$/.test(bare);
+    const cells = record.map((cell) => cell.trim());
+    // A distinguished name, such as `CN=a,O=b`, is one value.
+    const isName = delimiter === ',' && /^[A-Za-z]{1,2}=[^=,]/.test(bare);
+    const isSplit = delimiter !== ' ' && !isName && cells.length > 1;
+    if (isSplit) return { where, cells, isQuoted };
+    const words = bare.split(/\s+/);
+    const isSpaced =
+      this.#flags?.listFormat === 'values' ||
+      /^\d{4,}(?:\s|$)/.test(bare) ||
+      words.every((word) => word === '""' || this.#isValue(word));
+    if (!isSpaced) return { where, cells: [raw.trim()] };
+    const [spaced = []] = bare.includes('"') ? parseCsv(raw.trim(), WORD_OPTIONS) : [words];
+    return { where, cells: spaced.map((word) => word.trim()).filter((word) => word !== ''), isQuoted };
+  }
+
+  #unbalanced(where: string): CliError {
+    return this.#usageError(`${where} has an unbalanced quotation mark`);
   }
 
   #isValue(text: string): boolean {
