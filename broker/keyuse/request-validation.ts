@@ -4,6 +4,7 @@ import { hash as digestNow } from 'node:crypto';
 import { type Algorithm, HASH_BYTES, parseAlgorithm } from '../../hsm-adapters/algorithms.ts';
 import type { DigestedContent } from '../audit/entry/entry.ts';
 import { Failure } from '../common/errors/failure.ts';
+import { isSurelyText } from '../common/text/encoded-bytes.ts';
 import { FACTS, sha256Text } from '../keys/algorithms.ts';
 import { RESERVED_PREFIX } from '../keys/key-self-test.ts';
 
@@ -27,6 +28,13 @@ export function messageProblem(message: Uint8Array, advice: string): string | un
   if (message.length > MAX_MESSAGE_BYTES) return `message is over 1 MiB. ${advice}`;
   if (isReservedInput(message)) return 'message begins with a prefix that is reserved for key self-tests';
   return undefined;
+}
+
+/** Text in place of such bytes would be signed as a digest of nothing, or be called a forgery. */
+export function textProblem(field: string, bytes: Uint8Array): string | undefined {
+  return isSurelyText(bytes)
+    ? `${field} is text, such as hex or base64: decode it, and send the bytes`
+    : undefined;
 }
 
 /** Checks that the algorithm can sign this kind of content, without reading the content. */
@@ -76,6 +84,8 @@ export function contentProblem(
   const facts = FACTS[jose];
   if (der && facts.curve === undefined) return 'only ECDSA signatures have a DER form';
   if (content.kind === 'digest') {
+    const asText = textProblem('digest', content.bytes);
+    if (asText !== undefined) return asText;
     if (content.bytes.length === facts.digestBytes || anyDigest?.() === true) return undefined;
     const advice = anyDigest ? ", unless the key has `anyDigest: true` in the policy's `keys` section" : '';
     return `digest must be ${facts.digestBytes} bytes for ${jose}${advice}`;

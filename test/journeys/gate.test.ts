@@ -332,7 +332,7 @@ it('ignores a tag that moves to that image after the check, and refuses it at th
   await expectDeployed('v1.4.0', {
     'docker run': `oras tag ${images.repository}:forged v1.4.0 && docker run`,
   });
-  await expectNotDeployed('v1.4.0', 'is not a binary ES256 signature of this digest');
+  await expectNotDeployed('v1.4.0', 'is not a valid ES256 signature of this digest');
 });
 
 it('refuses an approved image under the tag of another release', async () => {

@@ -1,4 +1,4 @@
-import { createPublicKey, verify } from 'node:crypto';
+import { createPublicKey, hash, verify } from 'node:crypto';
 import { calculateJwkThumbprint } from 'jose';
 import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { formatEntry } from '../../../test/fakes/audit/entry-text.ts';
@@ -156,6 +156,27 @@ describe('key use handlers', () => {
     expect(await ask('VerifyMac', { ...authentic, mac })).toMatchObject({ valid: true });
     expect(await ask('VerifyMac', { ...authentic, mac: Buffer.alloc(32) })).toMatchObject({ valid: false });
     expect((await ask('GenerateRandom', { length: 48 }))['random']).toHaveLength(48);
+  });
+
+  it.each(['hex', 'base64', 'base64url'])('names %s in place of bytes, and calls no token', async (form) => {
+    await fixture.create('app/k', 'ES512');
+    await fixture.create('app/mac', 'HS256');
+    await fixture.create('app/box', 'A256GCM');
+    const text = Buffer.from(hash(form === 'hex' ? 'sha256' : 'sha384', MESSAGE, form));
+    const calls = fixture.tokens.flatMap((token) => token.calls).length;
+    for (const [method, request, reason] of [
+      ['Sign', { key: 'app/k', digest: text }, 'REQUEST_INVALID'],
+      ['Sign', { key: 'app/k', algorithm: 'ES256', digest: text }, 'REQUEST_INVALID'],
+      ['Verify', { key: 'app/k', digest: text, signature: Buffer.alloc(132) }, 'REQUEST_INVALID'],
+      ['Verify', { key: 'app/k', message: MESSAGE, signature: text }, 'REQUEST_INVALID'],
+      ['VerifyMac', { key: 'app/mac', message: MESSAGE, mac: text }, 'REQUEST_INVALID'],
+      ['Decrypt', { key: 'app/box', ciphertext: text, raw: { version: 1 } }, 'REQUEST_INVALID'],
+      ['Decrypt', { key: 'app/box', ciphertext: text }, 'CIPHERTEXT_REJECTED'],
+    ] as const) {
+      const message = expect.stringContaining('is text, such as hex or base64');
+      expect(await failureOf(ask(method, request))).toMatchObject({ reason, message });
+    }
+    expect(fixture.tokens.flatMap((token) => token.calls)).toHaveLength(calls);
   });
 
   it('lists only the keys that the caller may use', async () => {

@@ -7,6 +7,7 @@ import { MAX_CIPHERTEXT_BYTES, openCiphertext } from '../../client/envelope/enve
 import { EnvelopeError } from '../../client/envelope/frames.ts';
 import { commandName } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
+import { openCiphertextInput } from '../input/binary-input.ts';
 import {
   authenticatedFields,
   checkRawOptions,
@@ -14,7 +15,7 @@ import {
   RAW_OPTIONS,
   rawFields,
 } from '../input/encryption-options.ts';
-import { openInput, writeOutput } from '../input/files.ts';
+import { writeOutput } from '../input/files.ts';
 import { callWithApproval, KEY_USE_OPTIONS } from '../input/request-options.ts';
 import { WORKLOAD } from '../runner/connections.ts';
 import { commandsOf } from '../runner/runner.ts';
@@ -51,7 +52,8 @@ export function addDecrypt(program: Command, context: CliContext): void {
       }
     },
     async run(client, { args: { key, file }, flags }) {
-      const plaintext = decrypted(context, client, key, openInput(context, file), flags);
+      const source = await openCiphertextInput(context, file);
+      const plaintext = decrypted(context, client, key, source, flags);
       return { key, bytes: await writeOutput(context, flags.out, plaintext, OWNER_ONLY) };
     },
   });

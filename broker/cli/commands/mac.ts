@@ -4,9 +4,10 @@ import type { Command } from 'commander';
 import type { Verified } from '../../client/client.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { positiveInteger } from '../input/arguments.ts';
+import { readBinaryFile } from '../input/binary-input.ts';
 import { MAX_MESSAGE_BYTES } from '../input/content.ts';
-import { ENCODING, encodeResult, warnIfEncodingUnused } from '../input/encoding.ts';
-import { openInput, readNonEmpty } from '../input/files.ts';
+import { ENCODING, encodeResult, rejectUnusedEncoding } from '../input/encoding.ts';
+import { openInput } from '../input/files.ts';
 import { selectedKey } from '../input/key-options.ts';
 import { callWithApproval, KEY_USE_OPTIONS } from '../input/request-options.ts';
 import { WORKLOAD } from '../runner/connections.ts';
@@ -38,7 +39,7 @@ export function addMac(program: Command, context: CliContext): void {
         help: 'key version to use (default: the active version; --verify then tries older ones)',
         parse: positiveInteger,
       },
-      '--verify <file>': 'verify the binary MAC in this file instead of computing one',
+      '--verify <file>': 'verify the MAC in this file (binary, hex or base64) instead of computing one',
       ...OUT,
       ...ENCODING,
       ...KEY_USE_OPTIONS,
@@ -46,7 +47,7 @@ export function addMac(program: Command, context: CliContext): void {
     examples: ['lastmile mac payments/webhook body.json --as payments --encoding hex'],
     connection: WORKLOAD,
     async prepare({ args: { key, file }, flags, command }) {
-      warnIfEncodingUnused(command, flags);
+      rejectUnusedEncoding(command, flags);
       if (flags.verify !== undefined) {
         rejectUnusedOptions(command, ['out', 'encoding'], 'verification produces no MAC to write');
       }
@@ -61,7 +62,7 @@ export function addMac(program: Command, context: CliContext): void {
       if (flags.verify === undefined) return { input };
       if (flags.waitForApproval !== undefined || flags.emergency === true)
         throw new CliError(EXIT.usage, 'approval options do not apply to verification');
-      return { input, mac: await readNonEmpty(context, flags.verify, MAX_MAC_BYTES) };
+      return { input, mac: await readBinaryFile(context, flags.verify, 'MAC', MAX_MAC_BYTES) };
     },
     async run(client, { flags, prepared: { input, mac } }) {
       if (mac === undefined) {

@@ -108,7 +108,7 @@ describe('keys', () => {
     const argv = ['keys', 'import', 'k', '--purpose', 'sign', '--algorithm', 'ES256', '--token', 'a'];
     await shell.run([...argv, '--label', 'old']);
     expect(shell.seen).toMatchObject({ key: 'k', token: 'a', label: 'old' });
-    writeFileSync(shell.path('blob'), 'wrapped');
+    writeFileSync(shell.path('blob'), Buffer.alloc(40));
     writeFileSync(shell.path('key.pem'), 'PEM');
     await shell.run([
       ...argv,
@@ -122,7 +122,7 @@ describe('keys', () => {
       'key.pem',
     ]);
     expect(shell.seen?.['wrapped']).toMatchObject({
-      blob: Buffer.from('wrapped'),
+      blob: Buffer.alloc(40),
       unwrappingKey: '01',
       mechanism: 'aes-kwp',
       publicKeyPem: 'PEM',
@@ -229,7 +229,12 @@ describe('freeze', () => {
 describe('status', () => {
   const status = {
     state: 'serving',
-    warnings: ['processes not isolated', 'software token'],
+    alarms: ['processes not isolated', 'software token'].map((summary) => ({
+      id: 'risk',
+      severity: 'warning',
+      summary,
+      needsPerson: true,
+    })),
     version: '0.1.0',
     origin: 'example.org/log',
     policyHash: 'sha256:00',
@@ -247,7 +252,7 @@ describe('status', () => {
     const run = await shell.run(['status']);
     expect(run.code).toBe(0);
     expect(run.out).toMatch(
-      /^2 alarms need a person.\nwarning: processes not isolated\nwarning: software token\n\nstate: +serving\n/,
+      /^2 alarms need a person.\nwarning: processes not isolated .*\nwarning: software token .*\n\nstate: +serving\n/,
     );
     expect(run.out).toContain('12 (10 covered by a signed checkpoint)');
     expect(run.out).toContain('SVID_EXPIRED 3');

@@ -3,7 +3,7 @@
 import type { Command } from 'commander';
 import { positiveInteger } from '../input/arguments.ts';
 import { STATEMENT_OPTIONS } from '../input/context-options.ts';
-import { ENCODING, encodeResult, warnIfEncodingUnused } from '../input/encoding.ts';
+import { ENCODING, encodeResult, rejectUnusedEncoding } from '../input/encoding.ts';
 import { callWithApproval, requestIdOptions } from '../input/request-options.ts';
 import { WORKLOAD } from '../runner/connections.ts';
 import { commandsOf } from '../runner/runner.ts';
@@ -23,7 +23,7 @@ export function addRandom(program: Command, context: CliContext): void {
     },
     examples: ['lastmile random 32 --as payments --encoding hex'],
     connection: WORKLOAD,
-    prepare: ({ flags, command }) => warnIfEncodingUnused(command, flags),
+    prepare: ({ flags, command }) => rejectUnusedEncoding(command, flags),
     run: (client, { args, flags }) =>
       callWithApproval(context, flags, (options) => client.generateRandom(args.bytes, options), {
         generatesSecret: true,

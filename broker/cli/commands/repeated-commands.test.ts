@@ -44,8 +44,9 @@ it('`keys pool fill` shows its progress, also without a terminal', async () => {
 
 describe('keys import --if-absent', () => {
   const IMPORT = 'keys import a/b --if-absent --purpose sign --algorithm ES256 --token a';
-  const WRAPPED = '--wrapped same.pub --unwrapping-key 01 --mechanism aes-kwp';
+  const WRAPPED = '--wrapped key.bin --unwrapping-key 01 --mechanism aes-kwp';
   beforeEach(() => {
+    writeFileSync(cli.path('key.bin'), Buffer.alloc(40));
     writeFileSync(cli.path('same.pub'), 'SAME\r\n');
     writeFileSync(cli.path('other.pub'), 'OTHER\n');
     const version = {

@@ -73,7 +73,6 @@ it.each([
 it.each([
   ['true', 'sub/../a', 'cannot be absolute or contain'],
   ['ln -s a alias', 'alias', 'refuse `alias` in a whole release'],
-  ['true', 'a --encoding hex', 'refuse a signature in hex'],
 ])('warns of what the gate will refuse after `%s`, given %s', async (script, words, warning) => {
   shell(script);
   sign.mockImplementation(() => {

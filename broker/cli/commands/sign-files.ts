@@ -100,7 +100,7 @@ export function addSignFiles(program: Command, context: CliContext): void {
       const release = { context, say, flags: { ...flags, requestId, keyVersion }, client, key, algorithm };
       const manifest = manifestOf(listed);
       await checkFiles(release, files);
-      if (flags.proof === true) await warnOfGateRefusals(context, files, listed, flags.encoding);
+      if (flags.proof === true) await warnOfGateRefusals(context, files, listed);
       await checkOutputs(context, files, listed, flags);
       reportSkipped(context, new Set(names).difference(new Set(inputs)));
       const ordered = await unprovenFirst(release, files);

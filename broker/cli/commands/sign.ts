@@ -7,7 +7,7 @@ import type { LastmileClient, Signed } from '../../client/client.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { optionalVersion } from '../input/arguments.ts';
 import { signedContent, soleAlgorithm } from '../input/content.ts';
-import { ENCODING, encodeResult, warnIfEncodingUnused } from '../input/encoding.ts';
+import { ENCODING, encodeResult, rejectUnusedEncoding } from '../input/encoding.ts';
 import { openInput } from '../input/files.ts';
 import { ALGORITHM, KEY_VERSION } from '../input/key-options.ts';
 import { callWithApproval, KEY_USE_OPTIONS } from '../input/request-options.ts';
@@ -23,7 +23,7 @@ import { inTrace } from '../shared/tracing.ts';
 const OPTIONS = {
   ...ALGORITHM,
   ...KEY_VERSION,
-  '--digest': 'treat the input as a precomputed digest',
+  '--digest': 'treat the input as a precomputed digest (binary, hex or base64)',
   '--der': 'encode an ECDSA signature as DER, which openssl expects (default: r‖s)',
   ...OUT,
   '--proof <file>': 'also save the receipt, approval request and votes, for a deploy gate',
@@ -66,7 +66,7 @@ export function addSign(program: Command, context: CliContext): void {
     ],
     connection: TRACEABLE,
     prepare({ args, flags, command }) {
-      warnIfEncodingUnused(command, flags);
+      rejectUnusedEncoding(command, flags);
       checkProofPath(context, args.file, flags);
     },
     async run(client, { args: { key, file }, flags }) {

@@ -35,7 +35,7 @@ const ADVICE =
 
 const OPTIONS = {
   '--signature <file>':
-    'file that contains the binary signature; required, but FILE.sig by default with --trust',
+    'file that contains the signature (binary, hex or base64); required, but FILE.sig by default with --trust',
   '--trust <file>': once('--trust', "verify offline against a deploy gate's trust file"),
   '--proof <file>': "with --trust: the signature's proof (default: FILE.proof)",
   '--proof-dir <directory>': 'with --trust: where the signatures and proofs are (default: beside each file)',
@@ -57,7 +57,7 @@ const OPTIONS = {
     help: 'key version that signed (default: try the active version, then older ones)',
     parse: positiveInteger,
   },
-  '--digest': 'treat the input as a precomputed digest',
+  '--digest': 'treat the input as a precomputed digest (binary, hex or base64)',
   '--der': 'read an ECDSA signature as DER',
   ...CONTEXT_OPTIONS,
 } as const;

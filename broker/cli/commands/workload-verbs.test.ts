@@ -15,6 +15,8 @@ import { refusal } from '../../../test/fakes/network/fake-broker.ts';
 
 const LOG = { origin: 'example.org/log', leafIndex: 7 };
 const TOKEN_KEY = randomBytes(32);
+const SIGNATURE = createHash('sha512').update('signature').digest();
+const FORGERY = createHash('sha512').update('another').digest();
 let shell: CommandLine;
 let seen: Record<string, unknown>;
 
@@ -45,6 +47,7 @@ afterAll(() => shell.stop());
 beforeEach(() => {
   const { answers } = shell.broker;
   answers.clear();
+  answers.set('WatchKeys', () => ({ cursor: 'c', keys: [] }));
   seen = {};
   answers.set('GetPublicKey', () => ({
     pem: 'PEM\n',
@@ -60,7 +63,7 @@ beforeEach(() => {
   });
   answers.set('Verify', (request) => {
     seen = { ...request };
-    return { valid: (request.signature as Buffer).toString() === 'signature', version: 2 };
+    return { valid: SIGNATURE.equals(request.signature as Buffer), version: 2 };
   });
   answers.set('Encrypt', (request) => ({
     ciphertext: sealByToken(request.plaintext as Buffer, request.associatedData as Buffer),
@@ -169,8 +172,8 @@ describe('sign', () => {
 
 describe('verify', () => {
   it('prints "valid" for a good signature and exits 4 for a bad one', async () => {
-    writeFileSync(shell.path('good.sig'), 'signature');
-    writeFileSync(shell.path('bad.sig'), 'another');
+    writeFileSync(shell.path('good.sig'), SIGNATURE);
+    writeFileSync(shell.path('bad.sig'), FORGERY);
     const good = await shell.run(['verify', 'k', '--as', 'payments', '--signature', 'good.sig'], {
       stdin: Buffer.from('x'),
     });
@@ -187,7 +190,7 @@ describe('verify', () => {
   });
 
   it('sends no algorithm of its own, and says if older versions were left untried', async () => {
-    writeFileSync(shell.path('old.sig'), 'another');
+    writeFileSync(shell.path('old.sig'), FORGERY);
     const untried = (request) => {
       seen = { ...request };
       return { valid: false, version: 9, versionsUntried: true, log: LOG };
@@ -201,6 +204,53 @@ describe('verify', () => {
       expect(run).toMatchObject({ code: 4, err: expect.stringContaining('name one with --key-version') });
       expect(seen.algorithm ?? '').toBe('');
     }
+  });
+});
+
+describe('text where bytes are expected', () => {
+  const run = (words: string, stdin: Uint8Array | string = 'body') =>
+    shell.run([...words.split(' '), '--as', 'payments'], { stdin: Buffer.from(stdin) });
+
+  it.each(['hex', 'base64', 'base64url'])(
+    'verifies a signature and a MAC in %s, and no forgery',
+    async (form) => {
+      writeFileSync(shell.path('text.sig'), `${SIGNATURE.toString(form)}\n`);
+      writeFileSync(shell.path('forged.sig'), `${FORGERY.toString(form)}\n`);
+      await run(`mac k --encoding ${form} --out text.mac`);
+      expect((await run('verify k --signature text.sig')).code).toBe(0);
+      expect((await run('mac k --verify text.mac')).code).toBe(0);
+      expect((await run('verify k --signature forged.sig')).code).toBe(4);
+      expect((await run('mac k --verify text.mac', 'other')).code).toBe(4);
+    },
+  );
+
+  it.each(['verify k --signature page', 'mac k --verify page', 'decrypt k page', 'sign k page --digest'])(
+    '`%s` names an error page as text',
+    async (words) => {
+      writeFileSync(shell.path('page'), '<html>404: Not Found</html>'.padEnd(32));
+      expect(await run(words)).toMatchObject({ code: 2, err: expect.stringContaining('is text, but not') });
+    },
+  );
+
+  it('signs the bytes of a digest in hex, unless it is of another hash', async () => {
+    const digest = createHash('sha256').update('body').digest();
+    expect((await run('sign k --digest', digest.toString('hex'))).code).toBe(0);
+    expect(seen.digest).toEqual(digest);
+    expect(await run('sign k --digest --algorithm ES512', digest.toString('hex'))).toMatchObject({
+      code: 2,
+      err: expect.stringContaining('has 64 bytes, this input is the hex or base64 of 32'),
+    });
+  });
+
+  it.each([10, 200_000])('decrypts %d bytes from wrapped base64', async (size) => {
+    const plaintext = randomBytes(size);
+    const { stdout } = await run('encrypt k', plaintext);
+    const opened = await run('decrypt k', stdout.toString('base64').replaceAll(/.{76}/g, '$&\r\n'));
+    expect(opened.stdout.equals(plaintext)).toBe(true);
+  });
+
+  it('reports an envelope that ends after its first line as damaged', async () => {
+    expect((await run('decrypt k', 'lastmile-envelope-v2\n')).code).toBe(4);
   });
 });
 

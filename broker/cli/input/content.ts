@@ -5,6 +5,7 @@ import { HASH_BYTES, schemeOf, signedHashOf } from '../../../hsm-adapters/algori
 import type { Content, LastmileClient } from '../../client/client.ts';
 import type { ByteSource } from '../../client/envelope/byte-source.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
+import { binaryValue } from './binary-input.ts';
 
 /** The largest message that the broker accepts. */
 export const MAX_MESSAGE_BYTES = 1024 * 1024;
@@ -16,22 +17,8 @@ export async function signedContent(
   algorithm: string,
   isDigest: boolean,
 ): Promise<Content> {
+  if (isDigest) return { digest: await givenDigest(source, algorithm) };
   const hash = signedHashOf(algorithm);
-  if (isDigest) {
-    const digest = await source.read(MAX_MESSAGE_BYTES);
-    const expected = hash === undefined ? undefined : HASH_BYTES[hash];
-    if (expected === undefined) throw new CliError(EXIT.usage, `${algorithm} signs messages, not digests`);
-    // The broker decides whether an ECDSA key accepts the other hashes.
-    const isOtherHash =
-      schemeOf(algorithm) === 'ecdsa' && Object.values<number>(HASH_BYTES).includes(digest.length);
-    if (digest.length !== expected && !isOtherHash) {
-      throw new CliError(
-        EXIT.usage,
-        `a digest for ${algorithm} has ${expected} bytes, this input has ${digest.length}`,
-      );
-    }
-    return { digest };
-  }
   if ((await source.peek(MAX_MESSAGE_BYTES + 1)).length <= MAX_MESSAGE_BYTES) {
     return { message: await source.read(MAX_MESSAGE_BYTES) };
   }
@@ -46,6 +33,25 @@ export async function signedContent(
     if (piece.length === 0) return { digest: digest.digest() };
     digest.update(piece);
   }
+}
+
+async function givenDigest(source: ByteSource, algorithm: string): Promise<Buffer> {
+  const hash = signedHashOf(algorithm);
+  if (hash === undefined) throw new CliError(EXIT.usage, `${algorithm} signs messages, not digests`);
+  const content = await source.read(MAX_MESSAGE_BYTES);
+  const digest = binaryValue(content, 'the input', 'digest');
+  if (digest.length === HASH_BYTES[hash]) return digest;
+  const expected = `a digest for ${algorithm} has ${HASH_BYTES[hash]} bytes`;
+  if (digest !== content) {
+    throw new CliError(EXIT.usage, `${expected}, this input is the hex or base64 of ${digest.length}`, {
+      advice: `hash the file with ${hash}sum; a key with \`anyDigest\` takes another hash only in binary`,
+    });
+  }
+  // The broker decides whether an ECDSA key accepts the other hashes.
+  if (schemeOf(algorithm) === 'ecdsa' && Object.values<number>(HASH_BYTES).includes(digest.length)) {
+    return digest;
+  }
+  throw new CliError(EXIT.usage, `${expected}, this input has ${digest.length}`);
 }
 
 export async function soleAlgorithm(

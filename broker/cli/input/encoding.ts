@@ -15,7 +15,7 @@ export const ENCODING = {
   },
 } as const;
 
-export function warnIfEncodingUnused(
+export function rejectUnusedEncoding(
   command: Command,
   flags: { readonly json?: boolean; readonly out?: string },
 ): void {

@@ -86,15 +86,6 @@ export async function requireRegularFile(context: CliContext, file: string): Pro
   });
 }
 
-/** Reads a signature or a MAC. @throws CliError with exit code 2 if it is empty, which shows no tampering */
-export async function readNonEmpty(context: CliContext, file: string, maxBytes: number): Promise<Buffer> {
-  const content = await readFileBytes(context, file, maxBytes);
-  if (content.length > 0) return content;
-  throw new CliError(EXIT.usage, `\`${file}\` is empty`, {
-    advice: 'check the step that wrote or downloaded it',
-  });
-}
-
 export function cannotRead(file: string, cause: unknown): CliError {
   return new CliError(EXIT.usage, `cannot read \`${file}\`: ${(cause as NodeJS.ErrnoException).code}`, {
     cause,

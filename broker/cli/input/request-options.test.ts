@@ -23,7 +23,7 @@ const VERBS: readonly (readonly [string, readonly string[], Message])[] = [
     { certificate: Buffer.from('c') },
   ],
   ['Encrypt', ['encrypt', 'a/key', 'input'], { ciphertext: Buffer.from('c') }],
-  ['Decrypt', ['decrypt', 'a/key', 'input'], { plaintext: Buffer.from('p') }],
+  ['Decrypt', ['decrypt', 'a/key', 'bytes'], { plaintext: Buffer.from('p') }],
   ['Mac', ['mac', 'a/key', 'input'], { mac: Buffer.from('m') }],
 ];
 
@@ -34,6 +34,7 @@ let seen: { readonly wait: unknown; readonly emergency: unknown }[];
 beforeAll(async () => {
   shell = await CommandLine.start();
   writeFileSync(shell.path('input'), '{"aud": "x"}');
+  writeFileSync(shell.path('bytes'), Buffer.alloc(32));
 });
 afterAll(() => shell.stop());
 beforeEach(() => {
@@ -137,7 +138,7 @@ describe('request IDs', () => {
     answer('GenerateRandom', () => ({ random: Buffer.from('r'), log: LOG }));
     answer('VerifyMac', () => ({ valid: true, version: 1, log: LOG }));
     await run(['random', '4', '--encoding', 'hex'], '--request-id', uuid);
-    await run(['mac', 'a/key', 'input', '--verify', 'input'], '--request-id', uuid);
+    await run(['mac', 'a/key', 'input', '--verify', 'bytes'], '--request-id', uuid);
     expect(ids).toEqual(['', uuid]);
   });
 

@@ -15,11 +15,7 @@ export async function warnOfGateRefusals(
   context: CliContext,
   files: readonly ReleaseFile[],
   listed: readonly ReleaseFile[],
-  encoding = 'binary',
 ): Promise<void> {
-  if (encoding !== 'binary') {
-    context.warn?.(`the gate will refuse a signature in ${encoding}: omit --encoding with --proof`);
-  }
   const own = new Set(files);
   const namesByProblem = new Map<string, string[]>();
   for (const file of listed) {

@@ -202,7 +202,7 @@ async function gate(algorithm, flaws = {}) {
   }
 }
 
-const NOT_SIGNED = /^the signature is not a binary/;
+const NOT_SIGNED = /^the signature is not a valid/;
 
 describe.each(SIGNATURE_ALGORITHMS)('with %s', (algorithm) => {
   const { scheme, hash: isHashed } = SCHEMES[algorithm];

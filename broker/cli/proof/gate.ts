@@ -181,7 +181,7 @@ async function checkSignature(
   if (signed !== undefined) return signed;
   const subject = 'digest' in file ? 'digest' : 'file';
   throw new GateRefusal(
-    `the signature is not a binary ${algorithm} signature of this ${subject} by a public key of the trust file`,
+    `the signature is not a valid ${algorithm} signature of this ${subject} by a public key of the trust file`,
   );
 }
 

@@ -1,7 +1,7 @@
 /** Names a file's sidecars: the signature and the proof that `sign-files` writes and `verify` reads. */
 
 import { basename, join, resolve } from 'node:path';
-import { readNonEmpty } from '../input/files.ts';
+import { readBinaryFile } from '../input/binary-input.ts';
 import type { CliContext } from '../shared/context.ts';
 
 /** The broker's limit. An ML-DSA-87 signature has 4627 bytes. */
@@ -34,5 +34,5 @@ export function dropSidecars(
 }
 
 export function readSignature(context: CliContext, file: string): Promise<Buffer> {
-  return readNonEmpty(context, file, MAX_SIGNATURE_BYTES);
+  return readBinaryFile(context, file, 'signature', MAX_SIGNATURE_BYTES);
 }

@@ -1,5 +1,6 @@
 /** Tells a signature file that Lastmile may have written from those of other tools, by its form alone. */
 
+import { isUtf8 } from 'node:buffer';
 import { ecdsaFromDer } from '../../keys/algorithms.ts';
 import type { OutputForm } from '../input/derived-output.ts';
 import { MAX_SIGNATURE_BYTES } from './sidecars.ts';
@@ -33,7 +34,7 @@ function isSignature(bytes: Buffer): boolean {
 }
 
 function isText(bytes: Buffer): boolean {
-  return /^[^\p{Cc}\ufffd]*$/u.test(bytes.toString().replaceAll(/\s/g, ''));
+  return isUtf8(bytes) && !/\p{Cc}/u.test(bytes.toString().replaceAll(/\s/g, ''));
 }
 
 /** Recognises one signature packet, as `gpg --detach-sign` writes it (RFC 9580, section 4.2). */

@@ -3,7 +3,7 @@
 import { hash as digestNow } from 'node:crypto';
 import type { Caller } from '../../identity/caller.ts';
 import type { Call } from '../idempotency/call.ts';
-import { messageProblem } from '../request-validation.ts';
+import { messageProblem, textProblem } from '../request-validation.ts';
 import type { OperationParts, OperationRequest, Verdict } from '../steps/operation.ts';
 import type { CompletedUse, KeyPermitted, MacWork } from '../use.ts';
 
@@ -41,8 +41,10 @@ export class MessageAuthentication {
 
   verify(caller: Caller, call: Call, request: VerifyMacRequest): Promise<CompletedUse & Verdict> {
     const { message, mac } = request;
+    const { intent, problem } = macRequest('verify-mac', request);
     return this.#parts.useKey(caller, call, {
-      ...macRequest('verify-mac', request),
+      intent,
+      problem: () => problem?.() ?? textProblem('mac', mac),
       mac,
       compute: (permitted) => macWork(permitted, message),
     });

@@ -6,6 +6,7 @@ import {
   isRsaEncryption,
 } from '../../../hsm-adapters/algorithms.ts';
 import { ciphertextRejected, Failure } from '../../common/errors/failure.ts';
+import { isSurelyText } from '../../common/text/encoded-bytes.ts';
 import {
   associatedDataFor,
   type Ciphertext,
@@ -23,7 +24,7 @@ import {
   nonEmptyContext,
 } from '../../proto/context-limits.ts';
 import type { Call } from '../idempotency/call.ts';
-import { associatedDataProblem, MAX_PLAINTEXT_BYTES } from '../request-validation.ts';
+import { associatedDataProblem, MAX_PLAINTEXT_BYTES, textProblem } from '../request-validation.ts';
 import type { OperationParts, OperationRequest } from '../steps/operation.ts';
 import { type Intent, type KeyPermitted, Refused, type Use } from '../use.ts';
 
@@ -100,7 +101,7 @@ export function readCiphertext(
   });
   // A ciphertext that has a context does not decrypt without it, so no context is ever replaced.
   const encryption = addsContext ? undefined : intent.encryption;
-  const hint = envelopeHint(ciphertext, operation);
+  const hint = formatHint(ciphertext, operation);
   const check: CiphertextRequest['check'] = (permitted, use) => {
     if (hint !== '') {
       const { reason, message } = ciphertextRejected();
@@ -128,9 +129,13 @@ export function readCiphertext(
   return { intent, problem: () => decryptionProblem(request, addsContext, hint), version, check };
 }
 
-/** Names the right call for an envelope, or returns ''. It reveals nothing, because the prefix is not encrypted. */
-function envelopeHint(ciphertext: Uint8Array, operation: 'decrypt' | 're-encrypt'): string {
-  if (!ENVELOPE_PREFIX.equals(ciphertext.subarray(0, ENVELOPE_PREFIX.length))) return '';
+/** Names an envelope or text as such, or returns ''. It reveals nothing, because it depends on no key. */
+function formatHint(ciphertext: Uint8Array, operation: 'decrypt' | 're-encrypt'): string {
+  if (!ENVELOPE_PREFIX.equals(ciphertext.subarray(0, ENVELOPE_PREFIX.length))) {
+    return isSurelyText(ciphertext)
+      ? ' (it is text, such as hex or base64: decode it, and send the bytes)'
+      : '';
+  }
   const call = operation === 'decrypt' ? 'open' : 'rewrap';
   return ` (the broker takes only an envelope's wrapped key, which a library's \`${call}\` sends)`;
 }
@@ -191,7 +196,7 @@ function readRaw(
     if (record.length > (raw.iv.length || IV_BYTES) + MAX_PLAINTEXT_BYTES + TAG_BYTES) {
       return 'a raw ciphertext can hold at most 64 KiB';
     }
-    return associatedDataProblem(associatedData);
+    return textProblem('ciphertext', request.ciphertext) ?? associatedDataProblem(associatedData);
   };
   const check: CiphertextRequest['check'] = (permitted) => {
     const { version, algorithm, decision } = permitted;

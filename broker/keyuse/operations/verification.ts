@@ -7,7 +7,7 @@ import type { Caller } from '../../identity/caller.ts';
 import { ecdsaFromDer, FACTS } from '../../keys/algorithms.ts';
 import { distinctPublicKeys } from '../../keys/public-keys.ts';
 import type { Call } from '../idempotency/call.ts';
-import { signingInput, validated } from '../request-validation.ts';
+import { signingInput, textProblem, validated } from '../request-validation.ts';
 import type { OperationParts, Verdict } from '../steps/operation.ts';
 import { type KeyPermitted, Refused } from '../use.ts';
 import { verifierFailure, verifierInput } from './signature-check.ts';
@@ -74,6 +74,8 @@ export class Verification {
 }
 
 function signatureProblem({ signature }: VerifyRequest): string | undefined {
-  if (signature.length > 0 && signature.length <= MAX_SIGNATURE_BYTES) return undefined;
+  if (signature.length > 0 && signature.length <= MAX_SIGNATURE_BYTES) {
+    return textProblem('signature', signature);
+  }
   return `signature must be 1 to ${MAX_SIGNATURE_BYTES} bytes`;
 }

@@ -364,8 +364,8 @@ describe('the gate', () => {
     ['a retry hours later', 0, forged(later(5)), 'approved by'],
     ['a passkey of a trusted page', 0, forged(voted(1, passkeyVoter()), set('trust.passkeyOrigins', ['https://approvals.example.org/'])), 'bob (webauthn)'],
 
-    ['a changed file', 4, set('file', 'other'), 'not a binary ES256 signature of this file'],
-    ['a changed signature', 4, set('signature', (bytes) => bytes.reverse()), 'not a binary ES256 signature'],
+    ['a changed file', 4, set('file', 'other'), 'not a valid ES256 signature of this file'],
+    ['a changed signature', 4, set('signature', (bytes) => bytes.reverse()), 'not a valid ES256 signature'],
     ['an empty signature', 2, set('signature', ''), '`case.sig` is empty'],
     ['an unlogged signature', 4, signed('the release'), 'the receipt is for another signature'],
     ['an unbound claim', 4, set('flags', ' --claim ref=v1'), 'not bound to the claim `ref`'],

@@ -8,7 +8,9 @@ import {
   readHeader,
   rewrappedHeader,
 } from '../../../client/envelope/envelope.ts';
+import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { parseCiphertext } from '../../../keys/ciphertext.ts';
+import { isCiphertextAsText } from '../../input/binary-input.ts';
 import { ignoreTooLong } from '../../input/data-key.ts';
 import { authenticatedFields, rawFields } from '../../input/encryption-options.ts';
 import { replaceContent, replaceFileHeader } from '../../input/files.ts';
@@ -75,6 +77,10 @@ async function readStored(
   const length = header?.bytes.length ?? start.length;
   // A file that already has Lastmile's header is never raw, so an interrupted migration can run again.
   if (parsed === undefined) {
+    // Ignoring it would leave data under a key version that is about to be destroyed.
+    if (isCiphertextAsText(start)) {
+      throw new CliError(EXIT.failed, 'it is a ciphertext in hex or base64: decode it, and run this again');
+    }
     if (flags.raw !== true || header !== undefined || flags.key === undefined) return undefined;
     return {
       input: { key: flags.key, ...fields, ...rawFields(start, flags) },

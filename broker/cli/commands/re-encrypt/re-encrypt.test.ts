@@ -45,6 +45,7 @@ beforeEach(() => {
   active = 1;
   const { answers } = shell.broker;
   answers.clear();
+  answers.set('WatchKeys', () => ({ cursor: 'c', keys: [] }));
   answers.set('ListKeys', () => ({
     keys: ['app/box', 'app/other'].map((key) => ({
       key,
@@ -111,6 +112,12 @@ describe('re-encrypt', () => {
     expect(JSON.parse((await shell.run(run)).out)).toMatchObject({ reEncrypted: 0, upToDate: 3 });
   });
 
+  it.each(['hex', 'base64'])('reports a ciphertext in %s instead of ignoring it', async (form) => {
+    writeFileSync(shell.path('as-text'), `${seal('app/box', 1, Buffer.from('card')).toString(form)}\n`);
+    const run = await shell.run(['re-encrypt', 'as-text', '--as', 'payments']);
+    expect(run).toMatchObject({ code: 1, err: expect.stringContaining('a ciphertext in hex or base64') });
+  });
+
   it('keeps and reports a file whose ciphertext is rejected, and continues', async () => {
     for (const name of ['a', 'b', 'c']) await encrypt('app/box', name, Buffer.from(name));
     active = 2;
@@ -142,7 +149,8 @@ describe('re-encrypt', () => {
         return { ...answer(request, call), encryptionContextBound: true };
       });
     }
-    answers.set('ReEncrypt', () => {
+    answers.set('ReEncrypt', ({ discard }) => {
+      if (discard) return { log: LOG, encryptionContextBound: true };
       throw refusal('REQUEST_INVALID', 'no', 'too long', { max_message_bytes: '1' });
     });
     const line =

@@ -1,5 +1,7 @@
 /** Reads and writes binary columns in the text forms that databases and Transit clients use. */
 
+import { fromBase64, fromHex } from '../../../common/text/encoded-bytes.ts';
+
 export const INPUT_ENCODINGS = ['base64', 'hex'] as const;
 export const OUTPUT_ENCODINGS = ['base64', 'base64url', 'hex', 'bytea', 'vault'] as const;
 export type InputEncoding = (typeof INPUT_ENCODINGS)[number];
@@ -24,6 +26,8 @@ const PREFIXES = [
  */
 export function decodeColumn(wrapped: string, unprefixed: InputEncoding): Column | undefined {
   const text = wrapped.replace(/[\r\n]/g, '');
+  // `fromBase64` would skip it, but it shows that the column holds something else.
+  if (/\s/.test(text)) return undefined;
   const form = PREFIXES.find(({ prefix }) => prefix.test(text));
   if (form !== undefined) return column(form.decode(text.replace(form.prefix, '')), form.encoding);
   if (unprefixed === 'hex') return column(fromHexLiteral(text), 'hex');
@@ -44,20 +48,6 @@ export function looksLikeHex(text: string): boolean {
 
 function column(bytes: Buffer | undefined, encoding: OutputEncoding): Column | undefined {
   return bytes && { bytes, encoding };
-}
-
-/** Accepts either alphabet, with or without padding. Node alone would skip invalid characters. */
-function fromBase64(text: string): Buffer | undefined {
-  if (!/^([A-Za-z0-9+/]*|[\w-]*)={0,2}$/.test(text)) return undefined;
-  if (text.length % 4 === 1) return undefined;
-  if (text.endsWith('=') && text.length % 4 !== 0) return undefined;
-  return Buffer.from(text, 'base64');
-}
-
-function fromHex(text: string): Buffer | undefined {
-  if (!/^[0-9a-f]*$/i.test(text)) return undefined;
-  if (text.length % 2 !== 0) return undefined;
-  return Buffer.from(text, 'hex');
 }
 
 /** Accepts `C0DE`, and SQL's `0xC0DE` and `X'C0DE'`. */
